@@ -176,7 +176,7 @@ impl Generation {
 
     /// Hands out all records. A thread of its own reads and decodes them while the caller takes them.
     pub(super) fn read_all(&self, take: &mut dyn FnMut(Record)) -> Result<BlockReader, StorageError> {
-        let (batches, read) = crossbeam_channel::bounded(READ_AHEAD_BATCHES);
+        let (batches, read) = std::sync::mpsc::sync_channel(READ_AHEAD_BATCHES);
         std::thread::scope(|scope| {
             let reading = scope.spawn(move || {
                 let mut batch = Vec::with_capacity(BATCH_RECORDS);
