@@ -13,7 +13,7 @@ use super::{Action, LeaseRecord, View};
 use crate::types::{Instant, LeaseId, LogIndex, NodeId, Term};
 
 /// Most leases that one entry ends, and most whose time it notes.
-const LEASES_MAX: usize = 1_000;
+const LEASES_MAX: usize = 400;
 /// An entry that deletes this many keys ends no further lease.
 const KEYS_MAX: usize = 4_096;
 /// The time that is left is noted of leases that live this long at least.
