@@ -4,6 +4,8 @@
 //! `tracing-appender` has such a queue, but its shutdown prints to standard error with `eprintln!`. That call waits for
 //! ever on a full pipe and panics on a closed one, and lines that could not be written are not counted.
 
+mod filter;
+
 use std::backtrace::{Backtrace, BacktraceStatus};
 use std::io::{self, ErrorKind, Write};
 use std::panic::PanicHookInfo;
@@ -14,6 +16,8 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use tracing_subscriber::fmt::MakeWriter;
+
+pub use filter::{FilterError, filter, follow_filter, parse_filter, set_filter};
 
 use crate::metrics::IntCounter;
 

@@ -22,6 +22,7 @@ mod lease;
 mod list;
 mod listing;
 mod lock;
+mod log_level;
 mod manual;
 mod member;
 mod output;
@@ -101,6 +102,8 @@ enum CliCommand {
     Ui(Box<ui::UiFlags>),
     /// Show the state of the nodes
     Status(Box<status::StatusFlags>),
+    /// Show or change what the nodes log, until their next start
+    LogLevel(Box<log_level::LogLevelFlags>),
     /// Write an archive with the state of nodes and their logs, for a report of a bug
     Report(Box<report::ReportFlags>),
     /// Show and change the members of the cluster
@@ -207,6 +210,7 @@ pub fn run() -> ExitCode {
         CliCommand::Import(args) => import::import(&args),
         CliCommand::ImportEtcd(args) => import_etcd::import_etcd(&args),
         CliCommand::Compact(args) => txn::compact(&args),
+        CliCommand::LogLevel(args) => log_level::run(&args),
         CliCommand::Ui(args) => ui::run(&args),
         CliCommand::Status(args) => status::run(&args),
         CliCommand::Report(args) => report::run(&args),

@@ -41,24 +41,30 @@ fn follow_parent(parent: u32) -> Result<(), CliError> {
     }
 }
 
-/// Libraries whose errors this program reports itself, unless --log-level names them.
-const OWN_ERRORS_ONLY: &str = "kube_client=off";
-
 /// Longest wait for the log's reader when the process ends.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
 fn init_logging(log: &LogSettings) -> Result<Lines, CliError> {
     // Checked with the other settings, so the fallback is never met.
-    let filter = format!("{OWN_ERRORS_ONLY},{}", log.level);
-    let filter = EnvFilter::try_new(filter).unwrap_or_else(|_| EnvFilter::new("info"));
+    let filter = logging::parse_filter(&log.level).unwrap_or_else(|_| EnvFilter::new("info"));
     let lines = Lines::start(io::stderr())
         .map_err(|error| CliError::Failed(format!("cannot start the thread of the log: {error}")))?;
     let subscriber = tracing_subscriber::fmt().with_env_filter(filter).with_writer(lines.clone());
     // Colours are for people; in a file they are noise.
     let subscriber = subscriber.with_ansi(io::stderr().is_terminal());
     match log.format {
-        LogFormat::Text => subscriber.init(),
-        LogFormat::Json => subscriber.json().flatten_event(true).init(),
+        LogFormat::Text => {
+            let subscriber = subscriber.with_filter_reloading();
+            let handle = subscriber.reload_handle();
+            logging::follow_filter(&log.level, move |filter| handle.reload(filter).is_ok());
+            subscriber.init();
+        }
+        LogFormat::Json => {
+            let subscriber = subscriber.json().flatten_event(true).with_filter_reloading();
+            let handle = subscriber.reload_handle();
+            logging::follow_filter(&log.level, move |filter| handle.reload(filter).is_ok());
+            subscriber.init();
+        }
     }
     logging::log_panics();
     Ok(lines)

@@ -8,7 +8,7 @@ use hyper::header::{self, HeaderValue};
 
 use super::cluster::{ClusterClient, RequestKind};
 use super::connection::{Client, ClientError, ClientRequest, encode, parse_json, request, timeout_parameter};
-use super::wire::{ChangeResult, MEMBERS_PREFIX, MemberToAdd, MembersReport, TransferTo};
+use super::wire::{ChangeResult, LogLevel, MEMBERS_PREFIX, MemberToAdd, MembersReport, TransferTo};
 use crate::types::LogIndex;
 
 /// What to do with members; a member is named by its name or its id.
@@ -75,6 +75,20 @@ impl Client {
     /// As [`Client::request`].
     pub async fn members(&mut self) -> Result<MembersReport, ClientError> {
         parse_json(&self.request(members_request()?).await?)
+    }
+
+    /// What the node logs, after it was changed to `level` if that is given.
+    ///
+    /// # Errors
+    /// As [`Client::request`].
+    pub async fn log_level(&mut self, level: Option<&str>) -> Result<String, ClientError> {
+        let (method, body) = match level {
+            Some(level) => (Method::PUT, json(&LogLevel { level: level.to_owned() })),
+            None => (Method::GET, Bytes::new()),
+        };
+        let request = json_request(method, "/v1/log-level".into(), body)?;
+        let LogLevel { level } = parse_json(&self.request(request).await?)?;
+        Ok(level)
     }
 }
 

@@ -44,6 +44,10 @@ pub(super) struct ClientPortFlags {
     #[arg(long, value_name = "DURATION", default_value = "10m", help_heading = "Timing")]
     watch_progress_interval: Span,
 
+    /// Log requests of clients that take this long, at most one line a second
+    #[arg(long, value_name = "DURATION", default_value = "1s", help_heading = "Process")]
+    slow_request: Span,
+
     /// The version of etcd that clients are told: they decide by it what they may ask for
     #[arg(long, value_name = "VERSION", default_value = "3.6.0", value_parser = version, help_heading = "Access")]
     etcd_version: String,
@@ -70,6 +74,8 @@ pub struct ClientSettings {
     pub answer_memory_bytes: Option<usize>,
     /// After so much time without changes, a watcher of the etcd v3 API hears how far it is.
     pub watch_progress_interval: Duration,
+    /// A request that takes as long is logged.
+    pub slow_request: Duration,
     /// The version of etcd that clients are told.
     pub etcd_version: String,
 }
@@ -90,6 +96,7 @@ impl ClientPortFlags {
             request_memory_bytes: self.request_memory.map(|size| size.0),
             answer_memory_bytes: self.answer_memory.map(|size| size.0),
             watch_progress_interval: self.watch_progress_interval.0,
+            slow_request: self.slow_request.0,
             etcd_version: self.etcd_version.clone(),
         })
     }

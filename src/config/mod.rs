@@ -275,13 +275,8 @@ pub enum ConfigError {
     )]
     Retention(String),
     /// No log filter.
-    #[error("--log-level `{level}` is not understood ({message}): use error, warn, info, debug or trace")]
-    LogLevel {
-        /// As given.
-        level: String,
-        /// Why.
-        message: String,
-    },
+    #[error("--log-level: {0}")]
+    LogLevel(#[from] crate::logging::FilterError),
 }
 
 /// How long another process's lock of the data directory is waited for outside Kubernetes.
@@ -333,9 +328,7 @@ impl Config {
         raft.check()?;
         let limits = limits(&flags)?;
         let log_segment_bytes = log_segment_bytes(flags.log_segment_bytes)?;
-        if let Err(error) = tracing_subscriber::EnvFilter::try_new(&flags.log_level) {
-            return Err(ConfigError::LogLevel { level: flags.log_level, message: error.to_string() });
-        }
+        crate::logging::parse_filter(&flags.log_level)?;
         // A pod's previous process ends by itself; a pod that did not wait would be started over and over.
         let lock_timeout = flags.lock_timeout.map(|span| span.0);
         let lock_timeout = lock_timeout.or_else(|| kubernetes.is_none().then_some(LOCK_TIMEOUT));

@@ -27,6 +27,7 @@ pub(super) fn service_settings(config: &Config) -> ServiceSettings {
         // that is not committed and applied yet (`raft_settings`).
         request_memory_bytes: clients.request_memory_bytes.unwrap_or_else(|| part(64, 8 << 20, 20 << 20)),
         watch_progress_interval: clients.watch_progress_interval,
+        slow_request: clients.slow_request,
         etcd_version: clients.etcd_version.clone(),
         answer_memory_bytes: clients.answer_memory_bytes.unwrap_or_else(|| part(32, 16 << 20, 256 << 20)),
         ..ServiceSettings::default()

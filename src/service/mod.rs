@@ -16,13 +16,14 @@ mod members;
 #[cfg(any(test, feature = "fuzzing"))]
 mod sample;
 mod settings;
+mod slow;
 mod snapshot_slots;
 #[cfg(test)]
 mod tests;
 mod time;
 mod watch;
 
-use std::sync::{Arc, OnceLock, RwLock};
+use std::sync::{Arc, Mutex, OnceLock, RwLock};
 
 use tokio::sync::Semaphore;
 
@@ -47,6 +48,7 @@ use crate::metrics::Metrics;
 use crate::types::NodeId;
 use health::ProcessState;
 use leases::LeaseKeeper;
+use slow::SlowRequests;
 use snapshot_slots::SnapshotSlots;
 use watch::Watchers;
 
@@ -94,6 +96,7 @@ pub struct Service {
     log_reader: tokio::sync::Mutex<()>,
     /// One for each stream of watches.
     watch_streams: Arc<Semaphore>,
+    slow_requests: Mutex<SlowRequests>,
 }
 
 impl Service {
@@ -124,6 +127,7 @@ impl Service {
             event_streams: Arc::new(Semaphore::new(maintenance::EVENT_STREAMS_MAX)),
             log_reader: tokio::sync::Mutex::default(),
             watch_streams: Arc::new(Semaphore::new(watch::WATCH_STREAMS_MAX)),
+            slow_requests: Mutex::default(),
         }
     }
 

@@ -10,6 +10,8 @@ use crate::types::FeatureLevel;
 pub struct ServiceSettings {
     /// Longest a request may take; a client can only shorten it. Default 5 s.
     pub request_timeout: Duration,
+    /// A request that takes as long is logged. Default 1 s.
+    pub slow_request: Duration,
     /// Bytes of a key. Default 4 KiB.
     pub key_bytes_max: usize,
     /// Bytes of a value. Default 1.5 MiB.
@@ -40,6 +42,7 @@ impl Default for ServiceSettings {
     fn default() -> Self {
         Self {
             request_timeout: Duration::from_secs(5),
+            slow_request: Duration::from_secs(1),
             key_bytes_max: 4 << 10,
             value_bytes_max: 3 << 19,
             request_bytes_max: 2 << 20,

@@ -55,6 +55,8 @@ const PREFIX_BYTES: usize = 5;
 /// Calls with a stream of requests. Each of these is small; the bodies of all other calls are read as a whole.
 const STREAMS: [&str; 3] = ["/etcdserverpb.Watch/Watch", "/etcdserverpb.Lease/LeaseKeepAlive", REFLECTION];
 const REFLECTION: &str = "/grpc.reflection.v1.ServerReflection/ServerReflectionInfo";
+/// Calls that wait for other clients.
+const WAITING: [&str; 2] = ["/v3lockpb.Lock/Lock", "/v3electionpb.Election/Campaign"];
 /// Longest request in a stream: a watcher of two long keys.
 const STREAMED_BYTES_MAX: usize = 64 << 10;
 /// Smaller answers need no share of the memory for answers.
@@ -122,8 +124,13 @@ impl GrpcRoutes {
                 Err(error) => return status(&error).into_http(),
             }
         }
+        let (started, uri) = (Instant::now(), parts.uri.clone());
         let answered = self.router.clone().oneshot(Request::from_parts(parts, body)).await;
         let (mut parts, body) = answered.unwrap_or_else(|never| match never {}).into_parts();
+        if !is_stream && !WAITING.contains(&uri.path()) {
+            let code = parts.headers.get("grpc-status").and_then(|code| code.to_str().ok()).unwrap_or("0");
+            service.note_duration(uri.path(), code, started.elapsed());
+        }
         match parts.extensions.remove::<HeldAnswer>() {
             Some(held) => Response::from_parts(parts, memory::hold(body, held)),
             None => Response::from_parts(parts, body),

@@ -16,6 +16,7 @@ mod kv;
 mod leases;
 mod listing;
 mod log;
+mod log_level;
 mod members;
 mod problem;
 mod query;

@@ -1,5 +1,6 @@
 //! Counts and times requests. Handles are resolved once for each route and code, not once a request.
 
+use std::fmt;
 use std::sync::OnceLock;
 use std::time::Duration;
 
@@ -25,6 +26,7 @@ pub(super) enum Route {
     Cluster,
     ClusterEvents,
     Log,
+    LogLevel,
     Scenarios,
     Scenario,
     Member,
@@ -42,7 +44,7 @@ pub(super) enum Route {
 }
 
 /// Labels in the order of [`Route`].
-const ROUTES: [&str; 30] = [
+const ROUTES: [&str; 31] = [
     "/set",
     "/get",
     "/v1/kv/{key}",
@@ -59,6 +61,7 @@ const ROUTES: [&str; 30] = [
     "/v1/cluster",
     "/v1/cluster/events",
     "/v1/log",
+    "/v1/log-level",
     "/v1/scenarios",
     "/v1/scenarios/{name}",
     "/v1/members/{id}",
@@ -74,6 +77,12 @@ const ROUTES: [&str; 30] = [
     "/v3/{call}",
     "other",
 ];
+
+impl fmt::Display for Route {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(ROUTES[*self as usize])
+    }
+}
 
 /// The codes that are sent; any other counts as the last.
 const CODES: [&str; 18] = [

@@ -15,7 +15,7 @@ use super::query::Parameters;
 use super::request_metrics::{RequestMetrics, Route};
 use super::{
     HttpResult, Problem, Scenarios, access, cluster, compact, etcd_metrics, events, kv, leases, listing, log,
-    members, snapshot, status, txn, watch,
+    log_level, members, snapshot, status, txn, watch,
 };
 use crate::api::grpc::Gateway;
 use crate::client::wire::KV_PREFIX;
@@ -75,6 +75,7 @@ pub(super) fn router(shared: RouteState, gateway: &Gateway) -> Router {
             route(GET, Route::Watch, |service, request, _| ready(watch::watch(service, &request))),
         )
         .route("/v1/compact", admin(POST, Route::Compact, compact::compact))
+        .route("/v1/log-level", admin(GET.or(MethodFilter::PUT), Route::LogLevel, log_level::log_level))
         .route("/v1/members", admin(POST, Route::Members, members::add))
         .route("/v1/members/{id}", admin(MethodFilter::DELETE, Route::Member, members::change))
         .route("/v1/members/{id}/promote", admin(POST, Route::Member, members::change))
@@ -208,10 +209,11 @@ where
     H: Fn(Arc<Service>, Request, Instant) -> F,
     F: Future<Output = HttpResult>,
 {
-    let started = Instant::now();
-    let answer = handler(shared.service, request, started).await;
-    let response = answer.unwrap_or_else(IntoResponse::into_response);
-    shared.requests.observe(route, response.status(), started.elapsed());
+    let (started, method) = (Instant::now(), request.method().clone());
+    let answer = handler(Arc::clone(&shared.service), request, started).await;
+    let (response, duration) = (answer.unwrap_or_else(IntoResponse::into_response), started.elapsed());
+    shared.requests.observe(route, response.status(), duration);
+    shared.service.note_duration(format_args!("{method} {route}"), response.status().as_u16(), duration);
     response
 }
 

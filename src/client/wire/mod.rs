@@ -227,6 +227,14 @@ pub struct MemberDetail {
     pub silent_ms: Option<u64>,
 }
 
+/// The body of `PUT /v1/log-level`, and the answer.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct LogLevel {
+    /// A level, or several for single modules: `info,kuberaft::raft=debug`.
+    pub level: String,
+}
+
 /// The body of `POST /v1/members`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]

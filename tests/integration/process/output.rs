@@ -87,6 +87,40 @@ fn a_node_that_cannot_start_says_so_and_ends_even_if_nobody_reads_that() {
 }
 
 #[test]
+fn the_log_level_changes_while_a_node_runs() {
+    let cluster = Cluster::start(1);
+    let (node, endpoint) = (&cluster.nodes[0], cluster.nodes[0].client.address());
+    let debug_lines = || node.log().matches(" DEBUG ").count();
+    assert_eq!(cluster.insist(&["log-level"], &[]), format!("{endpoint}: info\n"));
+    assert_eq!(debug_lines(), 0);
+    assert_eq!(
+        cluster.insist(&["log-level", "kuberaft=debug"], &[]),
+        format!("{endpoint}: kuberaft=debug\n")
+    );
+    until("there are such lines", || (debug_lines() > 0).then_some(()));
+    let (code, output) = cluster.run(&["log-level", "loud"], &[]);
+    assert_eq!(code, Some(1), "{output}");
+    assert!(output.contains("expected error, warn, info, debug or trace"), "{output}");
+    assert_eq!(cluster.insist(&["log-level"], &[]), format!("{endpoint}: kuberaft=debug\n"));
+}
+
+#[test]
+fn a_request_that_takes_long_is_logged_without_its_key() {
+    let mut cluster = Cluster::prepare(1, &["--slow-request=0s"]);
+    cluster.start_all();
+    cluster.ready();
+    cluster.insist(&["put", "my-secret", "value"], &[]);
+    // Other requests may have had the line of this second.
+    let line = until("a write is logged", || {
+        cluster.nodes[0].put("my-secret", "value").unwrap();
+        let log = cluster.nodes[0].log();
+        log.lines().find(|line| line.contains("slow request") && line.contains("PUT")).map(str::to_owned)
+    });
+    assert!(line.contains("request=PUT /v1/kv/{key} status=200 took_ms="), "{line}");
+    assert!(!cluster.nodes[0].log().contains("my-secret"));
+}
+
+#[test]
 fn a_result_that_cannot_be_printed_is_an_error() {
     let cluster = Cluster::start(1);
     cluster.insist(&["put", "key", "value"], &[]);
