@@ -89,6 +89,17 @@ tls:
     # DNS name that each member's certificate must have; empty: with cert-manager the headless Service's, otherwise none
     # in particular
     allowedName: ""
+  selfSigned:
+    # The chart makes an authority and the client port's certificate, and keeps both across upgrades. Needs tls.enabled. Not
+    # for Argo CD or `helm template`, which cannot read what the chart made before
+    enabled: false
+    # Lifetime of the certificate
+    validDays: 825
+    # `helm upgrade` renews the certificate when it has fewer days left. Nothing renews it between upgrades
+    renewBeforeDays: 550
+    # Further names of the certificate, for example a load balancer's
+    dnsNames: []
+    clusterDomain: cluster.local
   certManager:
     # cert-manager makes and renews the Secrets
     enabled: false
@@ -246,6 +257,23 @@ metrics:
     labels: {}
     # Names of alerts to leave out, for example [KuberaftEvenVoters]
     excludeRules: []
+    thresholds:
+      # KuberaftLeaderChangesOften: changes in 15 minutes
+      leaderChanges: 4
+      # KuberaftSlowFlush: 99th percentile of a flush
+      flushSeconds: 0.1
+      # KuberaftSlowPeer: round trip to a member
+      peerSeconds: 0.1
+      # KuberaftProposalsFailing: failed writes
+      failuresPerSecond: 1
+      # KuberaftNearQuota: share of the quota
+      quotaRatio: 0.8
+      # KuberaftMemoryHigh: share of resources.limits.memory. Without a limit the chart leaves this alert out
+      memoryRatio: 0.85
+      # KuberaftDiskLow: free space. Keep it above the members' reserve, which is 192 MiB by default
+      diskFreeMiB: 512
+      # KuberaftCertificateExpiry: remaining lifetime
+      certificateDays: 7
     # Base address of the runbook pages
     runbookUrl: https://github.com/kuberaft/kuberaft/blob/main/docs/runbooks
   dashboards:

@@ -396,3 +396,37 @@ tests:
               summary: Prometheus reaches fewer members of NAMESPACE/FULLNAME than are ready
               description: The other alerts see nothing of the members that are not scraped.
               runbook_url: RUNBOOKS/not-scraped.md
+
+  - name: a disk that is nearly full and stays so, without statistics of the kubelet
+    interval: 1m
+    input_series:
+      - { series: 'kuberaft_storage_free_bytes{namespace="n",release="r",pod="kv-a"}', values: '209715200x10' }
+      # A member that starts shows 0 until it has measured.
+      - { series: 'kuberaft_storage_free_bytes{namespace="n",release="r",pod="kv-b"}', values: '0 600000000x9' }
+    alert_rule_test:
+      - { eval_time: 4m, alertname: KuberaftDiskLow }
+      - eval_time: 6m
+        alertname: KuberaftDiskLow
+        exp_alerts:
+          - exp_labels: { severity: critical, namespace: n, release: r, pod: kv-a }
+            exp_annotations:
+              summary: The disk of n/kv-a has 200MiB left
+              description: Below its reserve a member takes no more entries; with a majority of members there, writes stop.
+              runbook_url: RUNBOOKS/disk-low.md
+
+  - name: a member close to its memory limit, next to a larger program
+    interval: 1m
+    input_series:
+      - series: 'process_resident_memory_bytes{namespace="NAMESPACE",service="FULLNAME-peers",release="r",pod="kv-a"}'
+        values: '900000000x9 966367642x10'
+      - { series: 'process_resident_memory_bytes{namespace="NAMESPACE",service="shop",pod="shop"}', values: '4000000000x20' }
+    alert_rule_test:
+      - { eval_time: 9m, alertname: KuberaftMemoryHigh }
+      - eval_time: 16m
+        alertname: KuberaftMemoryHigh
+        exp_alerts:
+          - exp_labels: { severity: warning, namespace: NAMESPACE, release: r, pod: kv-a }
+            exp_annotations:
+              summary: NAMESPACE/kv-a uses 90% of its memory limit
+              description: At the limit the kernel kills the member. All members hold the same data, so they may reach it together.
+              runbook_url: RUNBOOKS/memory-high.md

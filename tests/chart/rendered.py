@@ -10,6 +10,7 @@ manifests, those in docs/ too, are checked against the Kubernetes API of every s
 of the Prometheus operator and of cert-manager; a field that is not known there is an error.
 """
 
+import base64
 import copy
 import difflib
 import functools
@@ -21,6 +22,7 @@ import subprocess
 import sys
 import tempfile
 import textwrap
+import time
 
 import yaml
 
@@ -120,6 +122,10 @@ def without_noise(value):
                 common = re.sub(r'"uid": "kuberaft-[0-9a-f]{12}"', '"uid": "kuberaft-cluster"', inner)
                 same = common != inner and common.strip() == read(os.path.join(CHART, "dashboards", key)).strip()
                 cleaned[key] = f"<dashboards/{key}>" if same else inner
+            elif key in ("ca.crt", "tls.crt", "tls.key"):
+                cleaned[key] = f"<{base64.b64decode(inner).decode().splitlines()[-1].strip('-').removeprefix('END ')}>"
+            elif key == "kuberaft.io/not-after":
+                cleaned[key] = f"<in {round((int(inner) - time.time()) / 86400)} days>"
             elif key == "groups":
                 cleaned[key] = alerts_or(inner)
             else:
@@ -128,8 +134,6 @@ def without_noise(value):
     if isinstance(value, list):
         return [without_noise(inner) for inner in value]
     if isinstance(value, str):
-        if re.fullmatch(r"[0-9]{10}", value):
-            return "<seconds since 1970>"
         return re.sub(rf"(/kuberaft):{re.escape(about()['appVersion'])}$", r"\1:VERSION", value)
     return value
 
@@ -427,7 +431,7 @@ def check_names_fit():
     """The longest names of the longest releases are still names."""
     for arguments in (["--set", f"fullnameOverride={'a' * 52}"], ["--set", f"nameOverride={'a' * 52}"]):
         arguments += ["--values", os.path.join(HERE, "every-option.yaml")] if "full" in arguments[1] else []
-        arguments += ["--set", "backup.enabled=true,backup.persistence.existingClaim=,waitJob.enabled=true"]
+        arguments += ["--set", "backup.check.schedule=@daily,backup.enabled=true,backup.persistence.existingClaim=,waitJob.enabled=true"]
         for document in helm_template("helm", *arguments):
             name = document["metadata"]["name"]
             longest = {"CronJob": 52, "StatefulSet": 52}.get(document["kind"], 63)

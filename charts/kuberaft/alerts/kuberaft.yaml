@@ -1,4 +1,5 @@
-# Alerts on a cluster. Words in capitals are filled in by the template.
+# Alerts on a cluster. Words in capitals are filled in by the template. It also replaces each number that has a name in a
+# comment behind it: with that value of metrics.prometheusRule.thresholds, or with the memory limit.
 groups:
   - name: kuberaft
     rules:
@@ -42,7 +43,7 @@ groups:
           description: As many voters are away as may be. The next loss leaves no majority.
           runbook_url: RUNBOOKS/failure-tolerance-zero.md
       - alert: KuberaftLeaderChangesOften
-        expr: max by (namespace, release) (increase(kuberaft_raft_leader_changes_total[15m])) > 4
+        expr: max by (namespace, release) (increase(kuberaft_raft_leader_changes_total[15m])) > 4 # leaderChanges
         for: 5m
         labels: { severity: warning }
         annotations:
@@ -61,7 +62,7 @@ groups:
           runbook_url: RUNBOOKS/member-down.md
       - alert: KuberaftSlowFlush
         expr: |
-          histogram_quantile(0.99, sum by (namespace, release, pod, le) (rate(kuberaft_storage_flush_duration_seconds_bucket[5m]))) > 0.1
+          histogram_quantile(0.99, sum by (namespace, release, pod, le) (rate(kuberaft_storage_flush_duration_seconds_bucket[5m]))) > 0.1 # flushSeconds
         for: 10m
         labels: { severity: warning }
         annotations:
@@ -69,7 +70,7 @@ groups:
           description: Every write waits for a majority's flush. A disk this slow delays writes, and elections when it gets worse.
           runbook_url: RUNBOOKS/slow-flush.md
       - alert: KuberaftSlowPeer
-        expr: max by (namespace, release, peer) (kuberaft_raft_peer_rtt_seconds) > 0.1
+        expr: max by (namespace, release, peer) (kuberaft_raft_peer_rtt_seconds) > 0.1 # peerSeconds
         for: 10m
         labels: { severity: warning }
         annotations:
@@ -95,7 +96,7 @@ groups:
           description: It is not caught up or not steady, so it does not count for majorities.
           runbook_url: RUNBOOKS/learner-stuck.md
       - alert: KuberaftProposalsFailing
-        expr: sum by (namespace, release, reason) (rate(kuberaft_raft_proposals_failed_total[5m])) > 1
+        expr: sum by (namespace, release, reason) (rate(kuberaft_raft_proposals_failed_total[5m])) > 1 # failuresPerSecond
         for: 5m
         labels: { severity: warning }
         annotations:
@@ -112,8 +113,28 @@ groups:
           summary: Volume {{ $labels.namespace }}/{{ $labels.persistentvolumeclaim }} is full in less than six hours
           description: Below its reserve a member takes no more entries; with a majority of members there, writes stop.
           runbook_url: RUNBOOKS/disk-filling.md
+      # Local volumes have no statistics at the kubelet, and a disk that is full already shows no trend.
+      - alert: KuberaftDiskLow
+        expr: min by (namespace, release, pod) (kuberaft_storage_free_bytes) < 1024 * 1024 * 512 # diskFreeMiB
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: The disk of {{ $labels.namespace }}/{{ $labels.pod }} has {{ $value | humanize1024 }}B left
+          description: Below its reserve a member takes no more entries; with a majority of members there, writes stop.
+          runbook_url: RUNBOOKS/disk-low.md
+      - alert: KuberaftMemoryHigh
+        expr: |
+          max by (namespace, release, pod) (process_resident_memory_bytes{namespace="NAMESPACE", service="FULLNAME-peers"})
+            / 1073741824 # memoryLimitBytes
+            > 0.85 # memoryRatio
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: '{{ $labels.namespace }}/{{ $labels.pod }} uses {{ $value | humanizePercentage }} of its memory limit'
+          description: At the limit the kernel kills the member. All members hold the same data, so they may reach it together.
+          runbook_url: RUNBOOKS/memory-high.md
       - alert: KuberaftNearQuota
-        expr: max by (namespace, release) (kuberaft_kv_bytes / kuberaft_kv_quota_bytes) > 0.8
+        expr: max by (namespace, release) (kuberaft_kv_bytes / kuberaft_kv_quota_bytes) > 0.8 # quotaRatio
         for: 5m
         labels: { severity: warning }
         annotations:
@@ -174,7 +195,7 @@ groups:
       - alert: KuberaftCertificateExpiry
         # Certificates that members make of their secret last for 24 hours, and are replaced after 12.
         expr: |
-          min by (namespace, release, pod, use) (kuberaft_tls_certificate_expiry_seconds{use!="peer_secret"}) - time() < 7 * 86400
+          min by (namespace, release, pod, use) (kuberaft_tls_certificate_expiry_seconds{use!="peer_secret"}) - time() < 86400 * 7 # certificateDays
             or min by (namespace, release, pod, use) (kuberaft_tls_certificate_expiry_seconds{use="peer_secret"}) - time() < 6 * 3600
         for: 1h
         labels: { severity: warning }

@@ -237,3 +237,10 @@ does not undo `kubectl scale`; else the value.
   value: {{ $value | quote }}
 {{- end }}
 {{- end }}
+
+{{/* A quantity of Kubernetes, such as 1.5Gi, in bytes. */}}
+{{- define "kuberaft.bytes" -}}
+{{- $units := dict "" 1 "m" 0.001 "k" 1e3 "M" 1e6 "G" 1e9 "T" 1e12 "Ki" 1024 "Mi" 1048576 "Gi" 1073741824 "Ti" 1099511627776 }}
+{{- $unit := regexFind "[A-Za-z]*$" (toString .) }}
+{{- mulf (toString . | trimSuffix $unit) (get $units $unit | required (printf "%v is no amount of memory" .)) | int64 }}
+{{- end }}

@@ -35,10 +35,10 @@ tls.peer.mode is auto, certificates that the other values name for this port are
 
 {{/* The Secrets with tls.crt, tls.key and ca.crt. */}}
 {{- define "kuberaft.tls.clientSecret" -}}
-{{- if .Values.tls.certManager.enabled }}
+{{- if or .Values.tls.certManager.enabled .Values.tls.selfSigned.enabled }}
 {{- printf "%s-client-tls" (include "kuberaft.fullname" .) }}
 {{- else }}
-{{- required "tls.enabled needs tls.certManager.enabled, or tls.secretName or tls.client.secretName" (default .Values.tls.secretName .Values.tls.client.secretName) }}
+{{- required "tls.enabled needs tls.selfSigned.enabled, tls.certManager.enabled, tls.secretName or tls.client.secretName" (default .Values.tls.secretName .Values.tls.client.secretName) }}
 {{- end }}
 {{- end }}
 
@@ -57,6 +57,22 @@ tls.peer.mode is auto, certificates that the other values name for this port are
 {{- else if eq (include "kuberaft.tls.peerMode" .) "certManager" }}
 {{- printf "%s.%s.svc" (include "kuberaft.headless" .) .Release.Namespace }}
 {{- end }}
+{{- end }}
+
+{{/* Names of the client port's certificate, as a list. `source` has clusterDomain and further dnsNames. */}}
+{{- define "kuberaft.tls.clientNames" -}}
+{{- $name := include "kuberaft.fullname" .root }}
+{{- $headless := include "kuberaft.headless" .root }}
+{{- $names := list }}
+{{- range $service := list $name (printf "%s-leader" $name) $headless (printf "*.%s" $headless) }}
+{{- if not (hasPrefix "*" $service) }}
+{{- $names = append $names $service }}
+{{- end }}
+{{- range list "" ".svc" (printf ".svc.%s" $.source.clusterDomain) }}
+{{- $names = append $names (printf "%s.%s%s" $service $.root.Release.Namespace .) }}
+{{- end }}
+{{- end }}
+{{- concat $names (list "localhost") (default list .source.dnsNames) | toYaml }}
 {{- end }}
 
 {{/* Before the address of a client port. */}}

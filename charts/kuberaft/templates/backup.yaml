@@ -35,7 +35,7 @@
 apiVersion: batch/v1
 kind: CronJob
 metadata:
-  name: {{ $name }}{{ if not $isSave }}-check{{ end }}
+  name: {{ if $isSave }}{{ $name }}{{ else }}{{ $name | trunc 46 | trimSuffix "-" }}-check{{ end }}
   namespace: {{ .Release.Namespace }}
   labels:
     {{- include "kuberaft.labels" . | nindent 4 }}

@@ -1,7 +1,6 @@
 {{- $ofPeers := eq (include "kuberaft.tls.peerMode" .) "certManager" }}
 {{- $ofClients := and (include "kuberaft.tls.client" .) .Values.tls.certManager.enabled }}
 {{- if or $ofPeers $ofClients }}
-{{- $name := include "kuberaft.fullname" . }}
 {{- $headless := include "kuberaft.headless" . }}
 {{- $namespace := .Release.Namespace }}
 {{- $certManager := .Values.tls.certManager }}
@@ -50,18 +49,7 @@ spec:
   privateKey: { algorithm: ECDSA, size: 256, rotationPolicy: Always }
   usages: [digital signature, server auth, client auth]
   dnsNames:
-    {{- range $service := list $name (printf "%s-leader" $name) $headless (printf "*.%s" $headless) }}
-    {{- if not (hasPrefix "*" $service) }}
-    - {{ $service | quote }}
-    {{- end }}
-    - "{{ $service }}.{{ $namespace }}"
-    - "{{ $service }}.{{ $namespace }}.svc"
-    - "{{ $service }}.{{ $namespace }}.svc.{{ $certManager.clusterDomain }}"
-    {{- end }}
-    - localhost
-    {{- range $certManager.dnsNames }}
-    - {{ . | quote }}
-    {{- end }}
+    {{- include "kuberaft.tls.clientNames" (dict "root" . "source" $certManager) | nindent 4 }}
   ipAddresses: [127.0.0.1]
 {{- end }}
 {{- end }}

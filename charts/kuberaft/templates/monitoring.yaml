@@ -49,13 +49,23 @@ spec:
   {{- end }}
   {{- $rules = $rules | replace "RUNBOOKS" .Values.metrics.prometheusRule.runbookUrl | replace "NAMESPACE" .Release.Namespace }}
   {{- $rules = $rules | replace "FULLNAME" (include "kuberaft.fullname" .) }}
-  {{- if .Values.metrics.prometheusRule.excludeRules }}
+  {{- $numbers := deepCopy (default dict .Values.metrics.prometheusRule.thresholds) }}
+  {{- $excluded := default list .Values.metrics.prometheusRule.excludeRules }}
+  {{- with ((.Values.resources).limits).memory }}
+  {{- $_ := set $numbers "memoryLimitBytes" (include "kuberaft.bytes" . | int64) }}
+  {{- else }}
+  {{- $excluded = append $excluded "KuberaftMemoryHigh" }}
+  {{- end }}
+  {{- range $name, $number := $numbers }}
+  {{- $rules = regexReplaceAllLiteral (printf "[0-9.]+ # %s" $name) $rules (printf "%s # %s" (toJson $number) $name) }}
+  {{- end }}
+  {{- if $excluded }}
   groups:
     {{- range (fromYaml $rules).groups }}
     - name: {{ .name }}
       rules:
         {{- range .rules }}
-        {{- if not (has .alert $.Values.metrics.prometheusRule.excludeRules) }}
+        {{- if not (has .alert $excluded) }}
         - {{ toYaml . | nindent 10 | trim }}
         {{- end }}
         {{- end }}

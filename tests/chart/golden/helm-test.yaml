@@ -34,7 +34,12 @@ added:
         - --endpoints
         - http://kv-kuberaft:7001
         - helm-test
-        - <seconds since 1970>
+        - $(POD_UID)
+        env:
+        - name: POD_UID
+          valueFrom:
+            fieldRef:
+              fieldPath: metadata.uid
         securityContext:
           allowPrivilegeEscalation: false
           capabilities:
@@ -49,8 +54,13 @@ added:
         - --endpoints
         - http://kv-kuberaft:7001
         - --expect
-        - <seconds since 1970>
+        - $(POD_UID)
         - helm-test
+        env:
+        - name: POD_UID
+          valueFrom:
+            fieldRef:
+              fieldPath: metadata.uid
         securityContext:
           allowPrivilegeEscalation: false
           capabilities:
@@ -68,6 +78,11 @@ added:
         - 2m
         - --endpoints
         - http://kv-kuberaft:7001
+        env:
+        - name: POD_UID
+          valueFrom:
+            fieldRef:
+              fieldPath: metadata.uid
         securityContext:
           allowPrivilegeEscalation: false
           capabilities:

@@ -83,7 +83,7 @@ added:
             runbook_url: https://github.com/kuberaft/kuberaft/blob/main/docs/runbooks/slow-flush.md
             summary: Flushes of {{ $labels.namespace }}/{{ $labels.pod }} take {{ $value | humanizeDuration }} (p99)
           expr: 'histogram_quantile(0.99, sum by (namespace, release, pod, le) (rate(kuberaft_storage_flush_duration_seconds_bucket[5m])))
-            > 0.1
+            > 0.1 # flushSeconds
 
             '
           for: 10m
@@ -140,6 +140,25 @@ added:
             }[1h], 6 * 3600) < 0\n  and on (namespace, persistentvolumeclaim) kubelet_volume_stats_available_bytes / kubelet_volume_stats_capacity_bytes\
             \ < 0.4\n"
           for: 15m
+          labels:
+            severity: warning
+        - alert: KuberaftDiskLow
+          annotations:
+            description: Below its reserve a member takes no more entries; with a majority of members there, writes stop.
+            runbook_url: https://github.com/kuberaft/kuberaft/blob/main/docs/runbooks/disk-low.md
+            summary: The disk of {{ $labels.namespace }}/{{ $labels.pod }} has {{ $value | humanize1024 }}B left
+          expr: min by (namespace, release, pod) (kuberaft_storage_free_bytes) < 1024 * 1024 * 512
+          for: 5m
+          labels:
+            severity: critical
+        - alert: KuberaftMemoryHigh
+          annotations:
+            description: At the limit the kernel kills the member. All members hold the same data, so they may reach it together.
+            runbook_url: https://github.com/kuberaft/kuberaft/blob/main/docs/runbooks/memory-high.md
+            summary: '{{ $labels.namespace }}/{{ $labels.pod }} uses {{ $value | humanizePercentage }} of its memory limit'
+          expr: "max by (namespace, release, pod) (process_resident_memory_bytes{namespace=\"default\", service=\"kv-kuberaft-peers\"\
+            })\n  / 1073741824 # memoryLimitBytes\n  > 0.85 # memoryRatio\n"
+          for: 5m
           labels:
             severity: warning
         - alert: KuberaftNearQuota
@@ -210,8 +229,8 @@ added:
             summary: The {{ $labels.use }} certificate of {{ $labels.namespace }}/{{ $labels.pod }} ends in {{ $value | humanizeDuration
               }}
           expr: "min by (namespace, release, pod, use) (kuberaft_tls_certificate_expiry_seconds{use!=\"peer_secret\"}) - time()\
-            \ < 7 * 86400\n  or min by (namespace, release, pod, use) (kuberaft_tls_certificate_expiry_seconds{use=\"peer_secret\"\
-            }) - time() < 6 * 3600\n"
+            \ < 86400 * 7 # certificateDays\n  or min by (namespace, release, pod, use) (kuberaft_tls_certificate_expiry_seconds{use=\"\
+            peer_secret\"}) - time() < 6 * 3600\n"
           for: 1h
           labels:
             severity: warning

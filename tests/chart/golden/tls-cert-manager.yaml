@@ -85,9 +85,9 @@ changed:
     spec.initContainers[put].args[2]:
       was: http://kv-kuberaft:7001
       is: https://kv-kuberaft:7001
-    spec.initContainers[put].env:
+    spec.initContainers[put].env[KUBERAFT_TLS_CA]:
       is:
-      - name: KUBERAFT_TLS_CA
+        name: KUBERAFT_TLS_CA
         value: /etc/kuberaft/tls/client/ca.crt
     spec.initContainers[put].volumeMounts:
       is:
@@ -97,9 +97,9 @@ changed:
     spec.initContainers[get].args[2]:
       was: http://kv-kuberaft:7001
       is: https://kv-kuberaft:7001
-    spec.initContainers[get].env:
+    spec.initContainers[get].env[KUBERAFT_TLS_CA]:
       is:
-      - name: KUBERAFT_TLS_CA
+        name: KUBERAFT_TLS_CA
         value: /etc/kuberaft/tls/client/ca.crt
     spec.initContainers[get].volumeMounts:
       is:
@@ -123,9 +123,9 @@ changed:
       - https://kv-kuberaft:7001
       - --tls-server-name
       - kv-kuberaft
-    spec.containers[members].env:
+    spec.containers[members].env[KUBERAFT_TLS_CA]:
       is:
-      - name: KUBERAFT_TLS_CA
+        name: KUBERAFT_TLS_CA
         value: /etc/kuberaft/tls/client/ca.crt
     spec.containers[members].volumeMounts:
       is:

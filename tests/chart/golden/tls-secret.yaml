@@ -239,13 +239,17 @@ changed:
     spec.initContainers[put].args[2]:
       was: http://kv-kuberaft:7001
       is: https://kv-kuberaft:7001
-    spec.initContainers[put].env:
+    spec.initContainers[put].env[KUBERAFT_TLS_CA]:
       is:
-      - name: KUBERAFT_TLS_CA
+        name: KUBERAFT_TLS_CA
         value: /etc/kuberaft/tls/client/ca.crt
-      - name: KUBERAFT_TLS_CERT
+    spec.initContainers[put].env[KUBERAFT_TLS_CERT]:
+      is:
+        name: KUBERAFT_TLS_CERT
         value: /etc/kuberaft/tls/client/tls.crt
-      - name: KUBERAFT_TLS_KEY
+    spec.initContainers[put].env[KUBERAFT_TLS_KEY]:
+      is:
+        name: KUBERAFT_TLS_KEY
         value: /etc/kuberaft/tls/client/tls.key
     spec.initContainers[put].volumeMounts:
       is:
@@ -255,13 +259,17 @@ changed:
     spec.initContainers[get].args[2]:
       was: http://kv-kuberaft:7001
       is: https://kv-kuberaft:7001
-    spec.initContainers[get].env:
+    spec.initContainers[get].env[KUBERAFT_TLS_CA]:
       is:
-      - name: KUBERAFT_TLS_CA
+        name: KUBERAFT_TLS_CA
         value: /etc/kuberaft/tls/client/ca.crt
-      - name: KUBERAFT_TLS_CERT
+    spec.initContainers[get].env[KUBERAFT_TLS_CERT]:
+      is:
+        name: KUBERAFT_TLS_CERT
         value: /etc/kuberaft/tls/client/tls.crt
-      - name: KUBERAFT_TLS_KEY
+    spec.initContainers[get].env[KUBERAFT_TLS_KEY]:
+      is:
+        name: KUBERAFT_TLS_KEY
         value: /etc/kuberaft/tls/client/tls.key
     spec.initContainers[get].volumeMounts:
       is:
@@ -285,13 +293,17 @@ changed:
       - https://kv-kuberaft:7001
       - --tls-server-name
       - kv-kuberaft
-    spec.containers[members].env:
+    spec.containers[members].env[KUBERAFT_TLS_CA]:
       is:
-      - name: KUBERAFT_TLS_CA
+        name: KUBERAFT_TLS_CA
         value: /etc/kuberaft/tls/client/ca.crt
-      - name: KUBERAFT_TLS_CERT
+    spec.containers[members].env[KUBERAFT_TLS_CERT]:
+      is:
+        name: KUBERAFT_TLS_CERT
         value: /etc/kuberaft/tls/client/tls.crt
-      - name: KUBERAFT_TLS_KEY
+    spec.containers[members].env[KUBERAFT_TLS_KEY]:
+      is:
+        name: KUBERAFT_TLS_KEY
         value: /etc/kuberaft/tls/client/tls.key
     spec.containers[members].volumeMounts:
       is:

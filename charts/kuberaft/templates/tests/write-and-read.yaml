@@ -1,5 +1,6 @@
 {{- $client := printf "%s://%s:%v" (include "kuberaft.scheme" .) (include "kuberaft.fullname" .) .Values.ports.client }}
-{{- $value := now | unixEpoch | toString }}
+{{- /* Differs with each run, although the rendering is always the same. */}}
+{{- $value := "$(POD_UID)" }}
 {{- $members := list "status" "--members" "--wait" "2m" "--endpoints" $client }}
 {{- if include "kuberaft.tls.client" . }}
 {{- /* Members are asked at their pods' addresses. */}}
@@ -55,8 +56,12 @@ spec:
   imagePullPolicy: {{ .root.Values.image.pullPolicy }}
   args:
     {{- toYaml .args | nindent 4 }}
-  {{- with include "kuberaft.tls.clientEnv" .root | trim }}
   env:
+    - name: POD_UID
+      valueFrom:
+        fieldRef:
+          fieldPath: metadata.uid
+  {{- with include "kuberaft.tls.clientEnv" .root | trim }}
     {{- . | nindent 4 }}
   {{- end }}
   {{- with include "kuberaft.tls.clientMounts" .root | trim }}

@@ -1,0 +1,33 @@
+{{- /*
+Renders nothing. Kubernetes merges some lists by a key. If two elements have the same key, Helm 3 may silently drop one,
+and Helm 4 fails half way through. So the chart refuses such values before anything is applied.
+*/}}
+{{- define "kuberaft.unique" }}
+{{- $seen := dict }}
+{{- range .list }}
+{{- $key := toString (get . $.key) }}
+{{- if hasKey $seen $key }}
+{{- fail (printf "two %s have the %s %s; the chart may use it itself" $.what $.key $key) }}
+{{- end }}
+{{- $_ := set $seen $key true }}
+{{- end }}
+{{- end }}
+
+{{- $pods := list (include (print .Template.BasePath "/statefulset.yaml") . | fromYaml).spec.template.spec }}
+{{- range include (print .Template.BasePath "/backup.yaml") . | splitList "\n---\n" }}
+{{- with ((fromYaml .).spec).jobTemplate }}
+{{- $pods = append $pods .spec.template.spec }}
+{{- end }}
+{{- end }}
+{{- range $pods }}
+{{- $containers := concat .containers (default list .initContainers) }}
+{{- include "kuberaft.unique" (dict "what" "containers" "key" "name" "list" $containers) }}
+{{- include "kuberaft.unique" (dict "what" "volumes" "key" "name" "list" .volumes) }}
+{{- range $containers }}
+{{- include "kuberaft.unique" (dict "what" "variables" "key" "name" "list" .env) }}
+{{- include "kuberaft.unique" (dict "what" "ports" "key" "containerPort" "list" .ports) }}
+{{- include "kuberaft.unique" (dict "what" "mounts" "key" "mountPath" "list" .volumeMounts) }}
+{{- end }}
+{{- end }}
+{{- /* The StatefulSet controller adds this volume to each pod. */}}
+{{- include "kuberaft.unique" (dict "what" "volumes" "key" "name" "list" (append (default list .Values.extraVolumes) (dict "name" "data"))) }}
