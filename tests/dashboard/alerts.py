@@ -36,6 +36,8 @@ def problems():
             yield f"{alert}: no page docs/runbooks/{page}"
         elif not read(os.path.join(RUNBOOKS, page)).startswith(f"# {alert}\n"):
             yield f"docs/runbooks/{page} is not called {alert}"
+        if f"[{alert}](runbooks/{page})" not in read(os.path.join(ROOT, "docs", "alerts.md")):
+            yield f"{alert}: docs/alerts.md does not list it"
         cases = [case.split("eval_time")[0] for case in re.split(rf"alertname: {alert}\b", tests)[1:]]
         if not any("exp_alerts" in case for case in cases):
             yield f"{alert}: no test in which it fires"

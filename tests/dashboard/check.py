@@ -38,7 +38,7 @@ def main():
         out.write(IMPORT + f"export const dashboard: ClusterDashboard = {json.dumps(dashboard, indent=2)};\n")
     with open(os.path.join(folder, "refused.ts"), "w", encoding="utf-8") as out:
         out.writelines(refused)
-    print(f"ok: {len(dashboard['panels'])} panels, all named, described, with units and in their places; {checked} mistakes refused")
+    print(f"ok: {len(file.graphs(dashboard))} panels, all named, described, with units and in their places; {checked} mistakes refused")
     print(f"ok: {len(alerts.names())} alerts, each with a runbook page, and tested to fire and not to")
 
 

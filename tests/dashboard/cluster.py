@@ -130,10 +130,13 @@ class Cluster:
 
     def __init__(self, processes, binary, folder):
         self.processes, self.binary, self.folder = processes, binary, folder
+        self.secret = os.path.join(folder, "peer-secret")
         ports = iter(free_ports(3 * len(PODS)))
         self.ports = {pod: {use: next(ports) for use in ("client", "peer", "ops")} for pod in PODS}
 
     def start(self):
+        with open(os.open(self.secret, os.O_WRONLY | os.O_CREAT, 0o600), "w", encoding="utf-8") as file:
+            file.write(os.urandom(32).hex())
         for pod in PODS:
             self.start_node(pod)
         self.wait_ready()
@@ -141,7 +144,7 @@ class Cluster:
     def start_node(self, pod):
         address = lambda of, use: f"127.0.0.1:{self.ports[of][use]}"
         members = ",".join(f"{of}/{address(of, 'peer')}" for of in PODS)
-        command = [self.binary, "serve", "--name", pod, "--initial-cluster", members]
+        command = [self.binary, "serve", "--name", pod, "--initial-cluster", members, "--peer-secret-file", self.secret]
         command += [flag for use in ("client", "peer", "ops") for flag in (f"--{use}-addr", address(pod, use))]
         # What fails without a majority fails soon.
         command += ["--data-dir", os.path.join(self.folder, pod), "--request-timeout", "2s"]

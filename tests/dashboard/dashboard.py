@@ -10,7 +10,7 @@ FILE = os.path.join(ROOT, "charts", "kuberaft", "dashboards", "kuberaft.json")
 UID = "kuberaft-cluster"
 GRID_WIDTH = 24
 # Grafana's names of units (packages/grafana-data/src/valueFormats/categories.ts); an unknown one is shown as a suffix.
-UNITS = {"none", "short", "s", "bytes", "Bps", "ops", "opm", "reqps"}
+UNITS = {"none", "short", "s", "d", "bytes", "Bps", "ops", "opm", "reqps"}
 # What issue and interface ask for, each with the metrics that such a panel shows.
 WANTED = {
     "leader timeline by pod": ("state-timeline", ["kuberaft_raft_is_leader", "by (pod)"]),
@@ -28,6 +28,8 @@ WANTED = {
     "failure tolerance": ("timeseries", ["kuberaft_raft_failure_tolerance"]),
     "storage": ("timeseries", ["kuberaft_storage_bytes"]),
     "state in memory": ("timeseries", ["kuberaft_kv_bytes", "kuberaft_kv_quota_bytes"]),
+    "memory": ("timeseries", ["process_resident_memory_bytes"]),
+    "days of certificates": ("timeseries", ["kuberaft_tls_certificate_expiry_seconds"]),
     "requests": ("timeseries", ["rate(kuberaft_http_requests_total"]),
     "request latency": ("timeseries", ["kuberaft_http_request_duration_seconds_bucket"]),
 }
@@ -36,6 +38,11 @@ WANTED = {
 def load():
     with open(FILE, encoding="utf-8") as file:
         return json.load(file)
+
+
+def graphs(dashboard):
+    """The panels that show data: all but the headings of rows."""
+    return [panel for panel in dashboard["panels"] if panel["type"] != "row"]
 
 
 def substitute(text, values):
@@ -68,7 +75,10 @@ def problems(dashboard):
     panels = dashboard["panels"]
     ids = [panel["id"] for panel in panels]
     found += [f"id {id} is there twice" for id in sorted(set(ids)) if ids.count(id) > 1]
-    for panel in panels:
+    for link in dashboard["links"]:
+        if not os.path.isfile(os.path.join(ROOT, link["url"].partition("/blob/main/")[2])):
+            found.append(f"the link {link['url']} leads to no file")
+    for panel in graphs(dashboard):
         found += [f"panel {panel.get('title')!r}: {what}" for what in panel_problems(panel, known)]
     for at, one in enumerate(panels):
         for other in panels[at + 1 :]:

@@ -189,6 +189,11 @@ def directions(series, _cluster):
     expect(set(by("direction", series)) == LABEL_VALUES["direction"], "other directions", series)
 
 
+def less_than_a_day(series, _cluster):
+    days = by("use", series)
+    expect(set(days) == {"peer_secret"} and 0.5 < days["peer_secret"][-1] < 1.01, "not the members' own certificates", days)
+
+
 QUERIES = {
     ("Leader", "stat", "A"): leader_is_named,
     ("Term", "stat", "A"): is_now(lambda cluster: max(status["term"] for status in cluster.status())),
@@ -221,6 +226,8 @@ QUERIES = {
     ("State in memory", "timeseries", "A"): ends_above_zero,
     ("State in memory", "timeseries", "B"): ends_above_zero,
     ("State in memory", "timeseries", "C"): quota,
+    ("Memory", "timeseries", "A"): ends_above_zero,
+    ("Certificates", "timeseries", "A"): less_than_a_day,
     ("Requests", "timeseries", "A"): routes,
     ("Request errors", "timeseries", "A"): refusals,
     ("Request latency", "timeseries", "A"): durations_by("route", ROUTES),

@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 """Runs every query of the dashboard and of the alerts against a real Prometheus, which scrapes a real cluster through
-elections and the loss of its majority.
+elections, the loss of its majority and a total outage.
 
 usage: tests/dashboard/live.py KUBERAFT
 
@@ -61,6 +61,7 @@ def run(cluster, prometheus):
     annotations(dashboard, prometheus, start)
     alerts(prometheus)
     names(cluster, dashboard, prometheus)
+    outage(cluster, prometheus)
 
 
 def positive(prometheus, expression):
@@ -128,6 +129,20 @@ def majority_lost(cluster, prometheus, start):
     print("majority lost and found again: requests were refused meanwhile")
 
 
+def outage(cluster, prometheus):
+    """All members die. The alert is pending for a minute before it fires; only a long run waits for that."""
+    cluster.end_load()
+    for pod in PODS:
+        cluster.kill(pod)
+    wanted = {"firing"} if os.environ.get("KUBERAFT_TEST_LONG") else {"pending", "firing"}
+
+    def state():
+        return next(rule["state"] for rule in prometheus.rules() if rule["name"] == "KuberaftAllMembersDown")
+
+    wait("the alert on a total outage is raised", lambda: state() in wanted, state)
+    print(f"ok: with all members down, KuberaftAllMembersDown is {state()}")
+
+
 def holding(prometheus):
     """The alerts whose condition holds now, whether or not it did long enough."""
     return {rule["name"] for rule in prometheus.rules() if prometheus.instant(rule["query"])}
@@ -150,7 +165,7 @@ def variables(dashboard, prometheus):
 def panels(dashboard, prometheus, cluster, start):
     """Each query of each panel; while one's data is not yet as it should be, it is asked again."""
     left = set(expectations.QUERIES)
-    for panel in dashboard["panels"]:
+    for panel in file.graphs(dashboard):
         for target in panel["targets"]:
             key = (panel["title"], panel["type"], target["refId"])
             expect = expectations.QUERIES.get(key)
@@ -172,7 +187,7 @@ def panels(dashboard, prometheus, cluster, start):
             wait(f"panel {key} shows what it should", holds, lambda last=last: last.get("why"))
     if left:
         raise Failed(f"expected, and not on the dashboard: {sorted(left)}")
-    print(f"ok: {len(expectations.QUERIES)} queries of {len(dashboard['panels'])} panels return what they should")
+    print(f"ok: {len(expectations.QUERIES)} queries of {len(file.graphs(dashboard))} panels return what they should")
 
 
 def annotations(dashboard, prometheus, start):

@@ -6,8 +6,6 @@ import re
 from dashboard import ROOT
 
 PAGE = os.path.join(ROOT, "docs", "metrics.md")
-# Shown only with TLS, which the cluster of this test is without.
-ONLY_WITH_TLS = "kuberaft_tls_"
 # What the text format adds to a histogram's name, and to its labels.
 HISTOGRAM_PARTS = ("_bucket", "_sum", "_count")
 
@@ -48,8 +46,7 @@ def differences(texts):
         if name not in page:
             yield f"{name} is shown and not on the page"
         elif name not in nodes:
-            if not name.startswith(ONLY_WITH_TLS):
-                yield f"{name} is on the page and not shown"
+            yield f"{name} is on the page and not shown"
         elif page[name] != nodes[name]:
             yield f"{name} is {nodes[name]} and on the page {page[name]}"
     for label, values in label_values().items():
@@ -63,5 +60,5 @@ def unknown(queries):
     page = listed()
     for name in sorted(set(re.findall(r"kuberaft_[a-z_]+", queries))):
         bases = {name, *(name.removesuffix(part) for part in HISTOGRAM_PARTS)}
-        if not bases & page.keys() and not name.startswith(ONLY_WITH_TLS):
+        if not bases & page.keys():
             yield f"{name} is asked for and not on the page"

@@ -1,7 +1,7 @@
 // What a dashboard file may hold: Grafana's published types, with each panel's own options for its type.
 //
 // A dashboard is JSON, so where Grafana's types have an enum the file has that enum's value: `Json` says so.
-import type { AnnotationQuery, Dashboard, DataQuery, Panel, VariableModel } from '@grafana/schema';
+import type { AnnotationQuery, Dashboard, DataQuery, Panel, RowPanel, VariableModel } from '@grafana/schema';
 import type { Options as StatOptions } from '@grafana/schema/dist/esm/raw/composable/stat/panelcfg/x/StatPanelCfg_types.gen';
 import type {
   FieldConfig as TimelineFieldConfig,
@@ -49,6 +49,7 @@ type PanelOf<Type extends string, Options, Custom> = Omit<Panel, 'type' | 'optio
 };
 
 type AnyPanel =
+  | RowPanel
   | PanelOf<'stat', StatOptions, never>
   | PanelOf<'state-timeline', TimelineOptions, TimelineFieldConfig>
   | PanelOf<'timeseries', TimeSeriesOptions, TimeSeriesFieldConfig>;
