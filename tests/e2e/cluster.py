@@ -10,7 +10,8 @@ import subprocess
 import threading
 import time
 
-CHART = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "charts", "kuberaft")
+ROOT = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..")
+CHART = os.path.join(ROOT, "charts", "kuberaft")
 # Generous: it says that something is stuck, not that it is slow.
 STUCK_S = float(os.environ.get("KUBERAFT_E2E_TIMEOUT", "300"))
 RELEASE = "kv"

@@ -5,6 +5,7 @@ import time
 
 from cluster import RELEASE, SET, LATCH, Failed, names, pod_name
 from documented import manifests
+from object_store import BUCKET, PASSWORD, USER, ObjectStore
 from rows import expect, row
 
 BACKUP = f"{SET}-backup"
@@ -103,6 +104,49 @@ def backup_and_restore(test):
     cluster.purge()
     return (f"backup of {backup['keys']} keys in {backed_up:.1f} s; restored to three members in {took:.1f} s, the same "
             f"state; a backup without members fails, its next try succeeds; uninstalling leaves the four claims only")
+
+
+def store_values(store, below):
+    return "--set", (f"{below}.url=s3://{BUCKET}/kv,{below}.env.AWS_ENDPOINT_URL={store.endpoint},"
+                     f"{below}.env.AWS_ACCESS_KEY_ID={USER},{below}.env.AWS_SECRET_ACCESS_KEY={PASSWORD}")
+
+
+@row(is_fresh=True)
+def object_store(test):
+    """By values alone: a backup to an S3 server under load, its check, and a new release that begins with it, only once."""
+    cluster = test.cluster
+    cluster.purge()
+    with ObjectStore(test) as store:
+        cluster.install("--set", "backup.enabled=true,backup.check.schedule=@yearly", *store_values(store, "backup.objectStore"))
+        cluster.settle(3)
+        # Enough for an upload in several parts.
+        cluster.exec(pod_name(0), "bench", "--op=put", f"--requests={KEYS}", "--duration=0s", f"--keys={KEYS}", "--value-bytes=32KiB")
+        with test.measured("backup") as measured:
+            backup = back_up(cluster, "e2e-save")
+        test.load.finish()
+        expect(store.size(backup["file"]) == backup["file_bytes"], f"the server has another size than {backup}")
+        cluster.kubectl("create", "job", f"--from=cronjob/{BACKUP}-check", "e2e-check")
+        cluster.wait_for("the check", lambda: job_counts(cluster, "e2e-check")[0] == 1)
+        checked = json.loads(cluster.kubectl("logs", "job/e2e-check"))
+        expect(checked == backup, f"the check finds {checked}, not {backup}")
+        cluster.purge()
+
+        cluster.install(*store_values(store, "restore"))
+        took = cluster.settle(3)
+        restored = json.loads(cluster.kubectl("logs", pod_name(0), "-c", "restore"))
+        expect(restored["state_hash"] == backup["state_hash"], f"another state: {restored}, backup {backup}")
+        cluster.wait_for("all keys", lambda: {cluster.metric(pod, "kuberaft_kv_keys ") for pod in names(3)} == {backup["keys"]})
+        # The value stays set. A first pod that loses its volume must join the others, and restore nothing.
+        cluster.exec(pod_name(0), "put", "after", "restore")
+        uid = cluster.pods()[pod_name(0)].uid
+        cluster.kubectl("delete", "pvc", f"data-{pod_name(0)}", "--wait=false")
+        cluster.delete(pod_name(0))
+        cluster.wait_replaced({pod_name(0): uid})
+        cluster.settle(3)
+        cluster.exec(pod_name(0), "get", "after", "--expect", "restore")
+    cluster.purge()
+    return (f"{backup['file_bytes'] / 2 ** 20:.0f} MiB saved under load, {measured.round}; same size and digest in the store; "
+            f"restored to three members in {took:.1f} s, the same state; not again after the loss of a volume")
 
 
 def lacks(cluster, key):

@@ -4,7 +4,7 @@ import json
 import os
 import time
 
-from cluster import SET, STUCK_S, Pod, names
+from cluster import SET, STUCK_S, Failed, Pod, names, pod_name
 from rows import expect, row
 
 SOAK_S = int(os.environ.get("KUBERAFT_E2E_SOAK", "600"))
@@ -14,6 +14,9 @@ MEMORY_SHARE_MAX = 0.8
 PAUSE_S = 2
 # The volumes may be folders of one disk: a tail of 10,000 entries of 1 MiB on each of three members would fill that.
 TRAILING_ENTRIES = 200
+# Of the row quota. The members make a quarter of it their quota.
+SMALL_LIMIT = "256Mi"
+REFUSED_S = 20
 
 # Opens connections and sends nothing; those that are closed are opened again. Prints how many are open at the end.
 IDLE = r"""
@@ -170,3 +173,53 @@ def per_second(report):
 
 def p99(report, kind):
     return f"{report[kind]['latency_ms']['p99']:.0f} ms" if report[kind] else "none done"
+
+
+def refusal(cluster):
+    """Why a put is refused; empty if it is accepted."""
+    path = f"/api/v1/namespaces/{cluster.namespace}/pods/{pod_name(0)}:7001/proxy/v1/kv/one-more"
+    status, body = cluster.proxy.request("PUT", path, b"value", timeout=30)
+    return "" if status < 300 else f"{status} {body.decode()}"
+
+
+@row(is_fresh=True)
+def quota(test):
+    """A writer of ever new keys, and members with 256 MiB: it gets no_space, and no pod is killed. After a deletion and a
+    compaction the members accept puts again."""
+    cluster, peaks = test.cluster, Peaks()
+    cluster.purge()
+    cluster.install("--set", f"resources.limits.memory={SMALL_LIMIT}")
+    cluster.settle(3)
+    before = cluster.starts()
+
+    def is_full():
+        peaks.look(cluster)
+        expect(cluster.starts() == before, f"a member restarted, with {peaks.resident / 2 ** 20:.0f} MiB seen: "
+                                           f"{[each.found['status']['containerStatuses'] for each in cluster.pods().values()]}")
+        return "NOSPACE" in (cluster.ask(pod_name(0), "/v1/alarms") or "")
+
+    words = ["bench", f"--endpoints={SET}:7001", "--op=put", "--no-fill", "--keys=1000000000", "--value-bytes=16KiB", "--duration=24h"]
+    cluster.kubectl("apply", "-f", "-", input=json.dumps(pod("e2e-endless", cluster.image, test.load.node(), words)))
+    try:
+        took = cluster.wait_for("the alarm", is_full)
+        until = time.monotonic() + REFUSED_S
+        cluster.wait_for("the writer to continue against the alarm", lambda: is_full() and time.monotonic() > until)
+        expect(not ended(cluster, "e2e-endless"), "the writer ended")
+        why = refusal(cluster)
+        expect("no_space" in why, f"a put above the quota: {why or 'accepted'}")
+    finally:
+        # Without a grace period the command would return while the process still writes.
+        cluster.kubectl("delete", "pod", "e2e-endless", "--grace-period=1")
+    held = cluster.metric(pod_name(0), "kuberaft_kv_bytes ")
+    cluster.exec(pod_name(0), "del", "--prefix", "bench-")
+    try:
+        cluster.exec(pod_name(0), "compact", str(cluster.status(cluster.leader())["revision"]))
+    except Failed as error:
+        # The leader compacts by itself when the history exceeds the quota, and may be first.
+        expect("410 compacted" in str(error), str(error))
+    again = cluster.wait_for("a put to be accepted", lambda: not is_full() and not refusal(cluster))
+    cluster.settle(3)
+    expect(cluster.starts() == before, "a member restarted")
+    cluster.purge()
+    return (f"no_space after {took:.1f} s with {held / 2 ** 20:.0f} MiB of keys; at most {peaks.resident / 2 ** 20:.0f} MiB resident "
+            f"of {SMALL_LIMIT}, no restart; puts again {again:.1f} s after deletion and compaction")
