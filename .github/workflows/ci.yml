@@ -23,3 +23,10 @@ jobs:
           name: pictures-of-the-page
           path: target/page
           if-no-files-found: ignore
+  # Nodes run only on Linux. The client commands must compile for macOS, too.
+  macos:
+    runs-on: macos-15
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v4
+      - run: cargo check --locked

@@ -19,10 +19,11 @@ jobs:
       - uses: Swatinem/rust-cache@v2
       - uses: azure/setup-helm@v4
       - run: cargo build --locked --release
-      - run: scripts/kind --nodes 3 --no-install
+      # One for the control plane, three for the members.
+      - run: scripts/kind --nodes 4 --no-install
       - name: tests/e2e/run
         env:
-          KUBERAFT_E2E_IMAGE: kuberaft:kind
+          KUBERAFT_E2E_IMAGE: localhost/kuberaft:kind
           KUBERAFT_E2E_BINARY: target/release/kuberaft
           ROWS: ${{ inputs.rows || '--quick' }}
         run: |

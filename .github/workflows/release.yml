@@ -38,9 +38,12 @@ jobs:
           KUBERAFT_REVISION: ${{ github.sha }}
           NAME: kuberaft-${{ needs.version.outputs.version }}-linux-${{ matrix.arch }}
         run: |
+          # As in the Dockerfile: kernels for 64-bit Arm have pages of up to 64 KiB.
+          if [ "$(uname -m)" = aarch64 ]; then export JEMALLOC_SYS_WITH_LG_PAGE=16; fi
           cargo build --locked --release
           mkdir -p "$NAME/man" "$NAME/completions"
           install --strip target/release/kuberaft "$NAME/kuberaft"
+          ln -s kuberaft "$NAME/kubectl-kuberaft"
           "$NAME/kuberaft" man "$NAME/man"
           for shell in bash zsh fish; do "$NAME/kuberaft" completion "$shell" > "$NAME/completions/kuberaft.$shell"; done
           cp LICENSE README.md "$NAME"
