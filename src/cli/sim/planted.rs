@@ -102,7 +102,7 @@ fn page(args: &Sim, rows: &str, verdict: &str) -> String {
          ```\n\n\
          For each bug, seeds are run from {} on until one is caught, at most {SEEDS_MOST} from each start. \"Caught by\" \
          is the first rule that was broken, with how many of the {STARTS} starts ended so; the rules are those of \
-         `src/sim/invariants.rs`, `linearizable` and `whole transactions` judge what clients were told, `liveness` what must happen once \
+         `src/sim/invariants/`, `linearizable` and `whole transactions` judge what clients were told, `liveness` what must happen once \
          faults stop, and `an impossible state` an assertion in a node. One caught seed is looked at with \
          `kuberaft sim --plant BUG`, which prints the command that replays it.\n\n\
          Not planted: that acknowledgements of an earlier membership count. It does no harm here. A node id is added once, \

@@ -5,6 +5,7 @@
 //! compiles. Commit a change of output only when you understand what caused it.
 //! Whatever drives the nodes, [`invariants`] are checked after every step.
 
+mod checks;
 mod clients;
 mod cluster;
 mod commit;

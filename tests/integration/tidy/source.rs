@@ -2,8 +2,6 @@
 //! name, and which of them are test code. No full parser: what it cannot tell apart (a path built by a
 //! macro from pieces) the rules do not see.
 
-use std::collections::BTreeSet;
-
 /// One source file, taken apart.
 pub(super) struct Source {
     /// Relative to the package, with `/` between parts: `src/raft/mod.rs`.
@@ -15,7 +13,7 @@ pub(super) struct Source {
     pub(super) test_files: Vec<String>,
     /// The first line, as it stands.
     pub(super) first_line: String,
-    lines: usize,
+    pub(super) lines: usize,
 }
 
 /// One word or sign of the source.
@@ -70,18 +68,6 @@ impl Source {
         for token in &mut self.tokens {
             token.is_test = true;
         }
-        self.lines = 0;
-    }
-
-    /// Lines that are not within test code; comments and empty lines count.
-    pub(super) fn lines_without_tests(&self) -> usize {
-        let mut test_lines = BTreeSet::new();
-        for pair in self.tokens.windows(2) {
-            if pair[0].is_test && pair[1].is_test {
-                test_lines.extend(pair[0].line..=pair[1].line);
-            }
-        }
-        self.lines.saturating_sub(test_lines.len())
     }
 
     /// All paths of two or more segments, and all that `use` names.
