@@ -5,16 +5,13 @@ use std::io;
 use std::sync::Arc;
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
 
-use super::CallError;
+use super::key::RequestTemplate;
 use super::tally::OperationKind;
+use super::{CallError, dial};
 use crate::client::{Consistency, Endpoint};
 use crate::tls::{Connector, Wire, refusal};
-use crate::types::Address;
 
-/// Digits of a key's number.
-const DIGITS: usize = 10;
 /// What a response's head may be at most, in bytes.
 const HEAD_BYTES_MAX: usize = 16 << 10;
 /// What a response's body may be at most, in bytes.
@@ -30,12 +27,6 @@ pub(super) struct Http {
     put: RequestTemplate,
     get: RequestTemplate,
     received: Vec<u8>,
-}
-
-/// A request but for its key's digits.
-struct RequestTemplate {
-    bytes: Vec<u8>,
-    digits_at: usize,
 }
 
 /// A response's head.
@@ -54,22 +45,17 @@ impl Http {
         at: usize,
         (value, consistency): (&[u8], Consistency),
     ) -> Self {
-        let query = match consistency {
-            Consistency::Linearizable => "",
-            Consistency::Stale => "?consistency=stale",
-        };
         let at = at % endpoints.len();
-        let mut http = Self {
-            put: RequestTemplate::new("PUT", "", Some(value), &endpoints[at].address),
-            get: RequestTemplate::new("GET", query, None, &endpoints[at].address),
-            endpoints,
-            tls,
-            at,
-            stream: None,
-            received: Vec::with_capacity(4 << 10),
-        };
-        http.received.clear();
-        http
+        let host = &endpoints[at].address;
+        let put = RequestTemplate::new("", |target| {
+            let head =
+                format!("PUT {target} HTTP/1.1\r\nhost: {host}\r\ncontent-length: {}\r\n\r\n", value.len());
+            [head.as_bytes(), value].concat()
+        });
+        let get = RequestTemplate::new(read_query(consistency), |target| {
+            format!("GET {target} HTTP/1.1\r\nhost: {host}\r\n\r\n").into_bytes()
+        });
+        Self { put, get, endpoints, tls, at, stream: None, received: Vec::with_capacity(4 << 10) }
     }
 
     /// The endpoint in use.
@@ -80,13 +66,7 @@ impl Http {
     /// Dials the present endpoint unless that is done.
     pub(super) async fn connect(&mut self) -> io::Result<()> {
         if self.stream.is_none() {
-            let Endpoint { address: Address { host, port }, is_tls } = &self.endpoints[self.at];
-            let tcp = TcpStream::connect((host.as_str(), *port)).await?;
-            tcp.set_nodelay(true)?;
-            self.stream = Some(match self.tls.as_ref().filter(|_| *is_tls) {
-                Some(tls) => tls.connect(host, tcp).await?,
-                None => Wire::Plain(tcp),
-            });
+            self.stream = Some(dial(&self.endpoints[self.at], self.tls.as_ref()).await?);
         }
         Ok(())
     }
@@ -125,7 +105,7 @@ impl Http {
     pub(super) async fn call(&mut self, op: OperationKind, key: u64) -> Result<(), CallError> {
         if let Err(error) = self.connect().await {
             self.fail_over();
-            return Err(CallError::new("connect").because(&error));
+            return Err(CallError::new(CallError::CONNECT).because(&error));
         }
         match self.send(op, key).await {
             Ok(head) if (200..300).contains(&head.status) => {
@@ -135,7 +115,8 @@ impl Http {
                 Ok(())
             }
             Ok(head) => {
-                let code = problem_code(&self.received[head.body_at..], head.status);
+                let code = problem_code(&self.received[head.body_at..])
+                    .unwrap_or_else(|| format!("http_{}", head.status));
                 // A node without a leader may be cut off: the others may know better.
                 if head.close || head.status == 503 {
                     self.fail_over();
@@ -144,7 +125,7 @@ impl Http {
             }
             Err(error) => {
                 self.fail_over();
-                Err(CallError::new("connection_lost").because(&refusal(&error).unwrap_or(error)))
+                Err(CallError::new(CallError::CONNECTION_LOST).because(&refusal(&error).unwrap_or(error)))
             }
         }
     }
@@ -155,8 +136,7 @@ impl Http {
             OperationKind::Put => &mut self.put,
             OperationKind::Get => &mut self.get,
         };
-        request.set_key(key);
-        exchange(stream, &request.bytes, &mut self.received).await
+        exchange(stream, request.with(key), &mut self.received).await
     }
 }
 
@@ -177,25 +157,6 @@ async fn exchange(stream: &mut Wire, request: &[u8], received: &mut Vec<u8>) -> 
             }
         }
         return Ok(head);
-    }
-}
-
-impl RequestTemplate {
-    fn new(method: &str, query: &str, body: Option<&[u8]>, host: &Address) -> Self {
-        let before = format!("{method} /v1/kv/bench-");
-        let digits = "0".repeat(DIGITS);
-        let length = body.map(|body| format!("content-length: {}\r\n", body.len())).unwrap_or_default();
-        let head = format!("{before}{digits}{query} HTTP/1.1\r\nhost: {host}\r\n{length}\r\n");
-        let mut bytes = head.into_bytes();
-        bytes.extend_from_slice(body.unwrap_or_default());
-        Self { bytes, digits_at: before.len() }
-    }
-
-    fn set_key(&mut self, mut number: u64) {
-        for digit in self.bytes[self.digits_at..self.digits_at + DIGITS].iter_mut().rev() {
-            *digit = b'0' + u8::try_from(number % 10).expect("a remainder of 10 is below 10");
-            number /= 10;
-        }
     }
 }
 
@@ -228,28 +189,23 @@ impl Head {
     }
 }
 
-/// The `code` of a problem document (RFC 9457), or the status where there is none.
-fn problem_code(body: &[u8], status: u16) -> String {
-    let problem: Option<serde_json::Value> = serde_json::from_slice(body).ok();
-    match problem.as_ref().and_then(|problem| problem["code"].as_str()) {
-        Some(code) => code.to_owned(),
-        None => format!("http_{status}"),
+/// The `code` of a problem document (RFC 9457).
+pub(super) fn problem_code(body: &[u8]) -> Option<String> {
+    let problem: serde_json::Value = serde_json::from_slice(body).ok()?;
+    problem["code"].as_str().map(str::to_owned)
+}
+
+/// What follows the key in the target of a read.
+pub(super) fn read_query(consistency: Consistency) -> &'static str {
+    match consistency {
+        Consistency::Linearizable => "",
+        Consistency::Stale => "?consistency=stale",
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_request_is_patched_in_place() {
-        let mut request = RequestTemplate::new("PUT", "", Some(b"abc"), &"127.0.0.1:7001".parse().unwrap());
-        request.set_key(9_876_543_210);
-        request.set_key(42);
-        let expected =
-            "PUT /v1/kv/bench-0000000042 HTTP/1.1\r\nhost: 127.0.0.1:7001\r\ncontent-length: 3\r\n\r\nabc";
-        assert_eq!(request.bytes, expected.as_bytes());
-    }
 
     #[test]
     fn a_head_is_parsed_once_it_is_complete() {
@@ -275,7 +231,7 @@ mod tests {
 
     #[test]
     fn problems_are_counted_by_their_code() {
-        assert_eq!(problem_code(br#"{"code":"no_leader","status":503}"#, 503), "no_leader");
-        assert_eq!(problem_code(b"gone", 502), "http_502");
+        assert_eq!(problem_code(br#"{"code":"no_leader","status":503}"#).unwrap(), "no_leader");
+        assert_eq!(problem_code(b"gone"), None);
     }
 }

@@ -2,7 +2,11 @@
 //! its own and keeps its own results; what they share are a few atomics.
 
 mod etcd;
+mod grpc;
 mod http;
+mod http2;
+mod key;
+mod multiplexed;
 mod report;
 mod schedule;
 mod tally;
@@ -17,11 +21,14 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use clap::ValueEnum;
+use tokio::net::TcpStream;
 use tokio::runtime;
 use tokio::task::{JoinSet, LocalSet};
 
 use self::etcd::Etcd;
 use self::http::Http;
+use self::http2::{Dialect, Http2Link};
+use self::multiplexed::Multiplexed;
 pub use self::report::BenchReport;
 use self::schedule::{Schedule, Turn};
 use self::tally::{OperationKind, RunCounters, Tally};
@@ -29,7 +36,7 @@ use self::watchers::{BenchStream, WriteTimes};
 pub use self::watchers::{WatchSettings, WatchedKeys};
 use crate::client::{Consistency, Endpoint};
 use crate::random::Random;
-use crate::tls::{Connector, is_misunderstanding};
+use crate::tls::{Connector, Wire, is_misunderstanding};
 
 /// How long a client rests after a failure, so that a cluster without a leader is not flooded.
 const REST: Duration = Duration::from_millis(5);
@@ -53,7 +60,7 @@ pub struct BenchSettings {
     pub consistency: Consistency,
     /// Clients, each with one operation at a time; at least one.
     pub clients: u16,
-    /// gRPC connections that the clients share; `None`: one for ten clients, at least one for each endpoint.
+    /// HTTP/2 connections that the clients share; `None`: one for ten clients, at least one for each endpoint.
     pub connections: Option<u16>,
     /// How long to run; zero: until `requests` are done, which must be given then.
     pub duration: Duration,
@@ -96,9 +103,11 @@ pub struct BenchProgress {
 /// What the servers speak.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 pub enum Protocol {
-    /// The HTTP interface.
+    /// The HTTP API over HTTP/1.1, with a connection for each client.
     #[default]
     Http,
+    /// The HTTP API over HTTP/2.
+    Http2,
     /// The etcd v3 API over gRPC.
     Etcd,
 }
@@ -113,12 +122,17 @@ pub enum BenchOperation {
     Get,
     /// Both.
     Mixed,
+    /// Transactions that compare and put; only with [`Protocol::Etcd`].
+    Txn,
+    /// Renewals of one lease for each client; only with [`Protocol::Etcd`].
+    Renew,
 }
 
 impl Protocol {
     fn name(self) -> &'static str {
         match self {
             Self::Http => "http",
+            Self::Http2 => "http2",
             Self::Etcd => "etcd",
         }
     }
@@ -132,6 +146,8 @@ impl BenchOperation {
             Self::Put => "put",
             Self::Get => "get",
             Self::Mixed => "mixed",
+            Self::Txn => "txn",
+            Self::Renew => "renew",
         }
     }
 
@@ -140,7 +156,7 @@ impl BenchOperation {
     }
 
     fn reads(self) -> bool {
-        self != Self::Put
+        matches!(self, Self::Get | Self::Mixed)
     }
 }
 
@@ -153,7 +169,24 @@ struct CallError {
     detail: String,
 }
 
+impl std::fmt::Display for CallError {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(format!("{} {}", self.code, self.detail).trim_end())
+    }
+}
+
 impl CallError {
+    const CONNECT: &str = "connect";
+    const CONNECTION_LOST: &str = "connection_lost";
+
+    /// Whether another node may be able to answer.
+    fn is_unavailable(&self) -> bool {
+        matches!(
+            &*self.code,
+            Self::CONNECT | Self::CONNECTION_LOST | "unavailable" | "no_leader" | "no_quorum"
+        )
+    }
+
     fn new(code: &str) -> Self {
         Self { code: code.to_owned(), detail: String::new() }
     }
@@ -164,9 +197,22 @@ impl CallError {
     }
 }
 
+/// Connects, under TLS if the endpoint asks for it.
+async fn dial(endpoint: &Endpoint, tls: Option<&Connector>) -> std::io::Result<Wire> {
+    let host = &endpoint.address.host;
+    let tcp = TcpStream::connect((host.as_str(), endpoint.address.port)).await?;
+    tcp.set_nodelay(true)?;
+    match tls.filter(|_| endpoint.is_tls) {
+        // The state of a handshake would make the future of every call large.
+        Some(tls) => Box::pin(tls.connect(host, tcp)).await,
+        None => Ok(Wire::Plain(tcp)),
+    }
+}
+
 /// A client's way to the servers.
 enum Connection {
     Http(Box<Http>),
+    Http2(Box<Multiplexed>),
     Etcd(Box<Etcd>),
 }
 
@@ -175,11 +221,13 @@ impl Connection {
     async fn call(&mut self, op: OperationKind, key: u64, timeout: Duration) -> Result<(), CallError> {
         let done = match self {
             Self::Http(http) => tokio::time::timeout(timeout, http.call(op, key)).await,
+            Self::Http2(http) => tokio::time::timeout(timeout, http.call(op, key)).await,
             Self::Etcd(etcd) => tokio::time::timeout(timeout, etcd.call(op, key)).await,
         };
         done.unwrap_or_else(|_| {
             match self {
                 Self::Http(http) => http.fail_over(),
+                Self::Http2(http) => http.fail_over(),
                 Self::Etcd(etcd) => etcd.fail_over(),
             }
             Err(CallError::new("client_timeout"))
@@ -351,15 +399,25 @@ impl BenchThread<'_> {
         let value = value(self.settings.value_bytes);
         let consistency = self.settings.consistency;
         let tls = self.settings.tls.clone();
-        if self.settings.protocol == Protocol::Etcd {
+        if self.settings.protocol != Protocol::Http {
             let clients = usize::from(self.settings.clients);
             let wanted =
                 self.settings.connections.map_or(clients.div_ceil(10).max(endpoints.len()), usize::from);
             let mine = wanted.min(clients).div_ceil(self.threads);
-            let connecting = etcd::connect(&endpoints, tls.as_ref(), mine, self.settings.timeout);
-            let channels = connecting.await.map_err(BenchError)?;
-            let client = |n| Etcd::new(channels.clone(), n / self.threads, value.clone(), consistency);
-            return Ok(numbers().map(|n| Connection::Etcd(Box::new(client(n)))).collect());
+            let dialect =
+                if self.settings.protocol == Protocol::Etcd { Dialect::Grpc } else { Dialect::Http };
+            let connecting =
+                Http2Link::connect(&endpoints, tls.as_ref(), dialect, mine, self.settings.timeout);
+            let links = connecting.await.map_err(BenchError)?;
+            let client = |number| {
+                let (links, at, load) =
+                    (Rc::clone(&links), number / self.threads, (value.clone(), consistency));
+                match dialect {
+                    Dialect::Grpc => Connection::Etcd(Box::new(Etcd::new(links, at, self.settings.op, load))),
+                    Dialect::Http => Connection::Http2(Box::new(Multiplexed::new(links, at, load))),
+                }
+            };
+            return Ok(numbers().map(client).collect());
         }
         let mut connections = Vec::new();
         for number in numbers() {
@@ -413,9 +471,7 @@ impl BenchThread<'_> {
             });
         }
         let done: Result<Vec<_>, CallError> = clients.join_all().await.into_iter().collect();
-        done.map_err(|CallError { code, detail }| {
-            BenchError(format!("writing the keys failed: {code} {detail}").trim_end().to_owned())
-        })
+        done.map_err(|error| BenchError(format!("writing the keys failed: {error}")))
     }
 }
 
@@ -474,7 +530,7 @@ impl BenchClient {
             BenchOperation::Mixed if self.random.below(100) < u64::from(self.settings.read_percent) => {
                 OperationKind::Get
             }
-            BenchOperation::Put | BenchOperation::Mixed => OperationKind::Put,
+            _ => OperationKind::Put,
         }
     }
 }

@@ -7,16 +7,13 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use clap::ValueEnum;
-use tokio::sync::mpsc;
 use tokio::task::spawn_local;
-use tokio_stream::wrappers::ReceiverStream;
-use tonic::Streaming;
-use tonic::transport::Channel;
 
-use super::etcd;
+use super::grpc::GrpcStream;
+use super::http2::{Dialect, Http2Link};
 use super::tally::Tally;
+use super::{CallError, key};
 use crate::client::Endpoint;
-use crate::etcd::etcdserverpb::watch_client::WatchClient;
 use crate::etcd::etcdserverpb::watch_request::RequestUnion;
 use crate::etcd::etcdserverpb::{WatchCreateRequest, WatchRequest, WatchResponse};
 use crate::tls::Connector;
@@ -84,9 +81,7 @@ impl WriteTimes {
 
 /// One stream with all its watchers. It ends when it is dropped.
 pub(super) struct BenchStream {
-    responses: Streaming<WatchResponse>,
-    /// The server ends a stream whose client has closed its half.
-    requests: mpsc::Sender<WatchRequest>,
+    call: GrpcStream,
     is_stalled: bool,
 }
 
@@ -104,14 +99,13 @@ pub(super) async fn open(
     // Those that do not read have connections of their own: they fill them.
     for (count, is_stalled) in [(settings.streams, false), (settings.stalled_streams, true)] {
         let count = usize::from(count);
-        let numbers: Vec<usize> = (0..count).collect();
-        for (shared, endpoint) in numbers.chunks(STREAMS_PER_CONNECTION).zip(endpoints.iter().cycle()) {
-            let channel = etcd::channel(endpoint, tls, timeout).await?;
-            for number in shared {
-                let opening = open_one(settings, channel.clone(), *number, is_stalled);
-                let opened = tokio::time::timeout(timeout, opening).await;
-                streams.push(opened.map_err(|_| "a watcher was not there in time".to_owned())??);
-            }
+        let connections = count.div_ceil(STREAMS_PER_CONNECTION);
+        let links = Http2Link::connect(endpoints, tls, Dialect::Grpc, connections, timeout).await?;
+        for (number, link) in links.iter().cycle().take(count).enumerate() {
+            let opened = tokio::time::timeout(timeout, open_one(settings, link, number)).await;
+            let opened = opened.map_err(|_| "a watcher was not there in time".to_owned())?;
+            let call = opened.map_err(|error| format!("a watcher was refused: {error}"))?;
+            streams.push(BenchStream { call, is_stalled });
         }
     }
     Ok(streams)
@@ -119,32 +113,23 @@ pub(super) async fn open(
 
 async fn open_one(
     settings: &WatchSettings,
-    channel: Channel,
+    link: &Http2Link,
     number: usize,
-    is_stalled: bool,
-) -> Result<BenchStream, String> {
-    let (requests, sent) = mpsc::channel(1);
-    let refused = |status: tonic::Status| format!("a watcher was refused: {}", status.message());
-    let mut client = WatchClient::new(channel);
-    let first = requests.send(create(settings.keys, number, 0));
-    let (opened, _) = tokio::join!(client.watch(ReceiverStream::new(sent)), first);
-    let mut responses = opened.map_err(refused)?.into_inner();
-    for watcher in 1..=settings.watchers {
-        // The next one is asked for once the one before is there.
-        let response = responses.message().await.map_err(refused)?;
-        if !response.is_some_and(|response| response.created && !response.canceled) {
-            return Err("a watcher was not created".to_owned());
-        }
-        if watcher < settings.watchers {
-            let _ = requests.send(create(settings.keys, number, watcher)).await;
+) -> Result<GrpcStream, CallError> {
+    let mut call = GrpcStream::open(link, "/etcdserverpb.Watch/Watch").await?;
+    for watcher in 0..settings.watchers {
+        call.send(&create(settings.keys, number, watcher));
+        let response: WatchResponse = call.message().await?;
+        if !response.created || response.canceled {
+            return Err(CallError::new("not_created").because(&response.cancel_reason));
         }
     }
-    Ok(BenchStream { responses, requests, is_stalled })
+    Ok(call)
 }
 
 fn create(keys: WatchedKeys, stream: usize, watcher: u16) -> WatchRequest {
     let (key, range_end) = match keys {
-        WatchedKeys::All => ("bench-".to_owned(), "bench."),
+        WatchedKeys::All => (key::PREFIX.to_owned(), key::END),
         WatchedKeys::Quiet => (format!("quiet-{stream}-{watcher}"), ""),
     };
     let (key, range_end) = (key.into(), range_end.into());
@@ -156,15 +141,17 @@ impl BenchStream {
     /// Counts what comes until the run is over. A stalled stream only stays open.
     pub(super) fn follow(self, times: Arc<WriteTimes>, tally: Rc<RefCell<Tally>>, measured_from: Instant) {
         spawn_local(async move {
-            let Self { mut responses, requests: _requests, is_stalled } = self;
+            let Self { mut call, is_stalled } = self;
             if is_stalled {
                 std::future::pending::<()>().await;
             }
             loop {
-                match responses.message().await {
-                    Ok(Some(response)) => count(&response, &times, &tally, measured_from),
-                    Ok(None) => return tally.borrow_mut().on_failed("watch_ended"),
-                    Err(status) => return tally.borrow_mut().on_failed(&etcd::watch_code(&status)),
+                match call.message::<WatchResponse>().await {
+                    Ok(response) if response.canceled => {
+                        return tally.borrow_mut().on_failed("watch_canceled");
+                    }
+                    Ok(response) => count(&response, &times, &tally, measured_from),
+                    Err(error) => return tally.borrow_mut().on_failed(&format!("watch_{}", error.code)),
                 }
             }
         });
@@ -174,17 +161,12 @@ impl BenchStream {
 fn count(response: &WatchResponse, times: &WriteTimes, tally: &RefCell<Tally>, measured_from: Instant) {
     let now = Instant::now();
     for event in &response.events {
-        let key = event.kv.as_ref().and_then(|kv| number_of(&kv.key));
+        let key = event.kv.as_ref().and_then(|kv| key::number_of(&kv.key));
         let begun = key.and_then(|key| times.of(key));
         if let Some(begun) = begun.filter(|begun| *begun >= measured_from) {
             tally.borrow_mut().on_event(now.saturating_duration_since(begun));
         }
     }
-}
-
-/// The number of a key of the load.
-fn number_of(key: &[u8]) -> Option<u64> {
-    std::str::from_utf8(key.strip_prefix(b"bench-")?).ok()?.parse().ok()
 }
 
 #[cfg(test)]
@@ -201,8 +183,6 @@ mod tests {
         times.note(3, first);
         times.note(3, second);
         assert_eq!((times.of(3), times.of(4)), (Some(second), None));
-        assert_eq!(number_of(b"bench-0000000003"), Some(3));
-        assert_eq!((number_of(b"quiet-1-2"), number_of(b"bench-x")), (None, None));
         let unwatched = WriteTimes::new(10, WatchSettings::default());
         unwatched.note(3, first);
         assert_eq!(unwatched.of(3), None);

@@ -17,11 +17,12 @@ pub(super) struct Args {
     #[command(flatten)]
     endpoints: Endpoints,
 
-    /// What the servers speak: http, kuberaft's own, or etcd, the etcd v3 API over gRPC
+    /// What the servers speak: http or http2 (kuberaft's own API), or etcd (the etcd v3 API over gRPC)
     #[arg(long, value_enum, default_value_t, value_name = "NAME", hide_possible_values = true)]
     protocol: Protocol,
 
-    /// What to do: put, get, or mixed
+    /// What to do: put, get, mixed, txn (compare and put) or renew (a lease for each client). The last two need
+    /// --protocol etcd, and count as writes
     #[arg(long, value_enum, default_value_t, value_name = "NAME", hide_possible_values = true)]
     op: BenchOperation,
 
@@ -37,7 +38,7 @@ pub(super) struct Args {
     #[arg(long, value_name = "COUNT", default_value_t = 64, value_parser = clap::value_parser!(u16).range(1..))]
     clients: u16,
 
-    /// gRPC connections that the clients share [default: one for ten clients, at least one for each endpoint]
+    /// HTTP/2 connections that the clients share [default: one for ten clients, at least one for each endpoint]
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u16).range(1..))]
     connections: Option<u16>,
 
@@ -150,6 +151,9 @@ pub(super) fn run(args: &Args) -> Result<(), CliError> {
         return Err(CliError::Usage(
             "--duration 0s needs --requests: otherwise nothing ends the run".to_owned(),
         ));
+    }
+    if matches!(args.op, BenchOperation::Txn | BenchOperation::Renew) && args.protocol != Protocol::Etcd {
+        return Err(CliError::Usage(format!("--op {} needs --protocol etcd", args.op.name())));
     }
     let is_terminal = std::io::stderr().is_terminal();
     let name = args.op.name();
