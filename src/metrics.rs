@@ -127,12 +127,15 @@ impl Metrics {
         Ok(text)
     }
 
-    /// Adds the metrics of this operating system process; once for each process, not for each node in it.
+    /// Adds the metrics of this operating system process; once for each process, not for each node in it. Only
+    /// Linux has them.
     ///
     /// # Errors
     /// They are there already.
     pub fn add_process(&self) -> Result<(), prometheus::Error> {
-        self.registry.register(Box::new(prometheus::process_collector::ProcessCollector::for_self()))
+        #[cfg(target_os = "linux")]
+        self.registry.register(Box::new(prometheus::process_collector::ProcessCollector::for_self()))?;
+        Ok(())
     }
 }
 

@@ -4,7 +4,7 @@ use std::ffi::OsString;
 use std::io::{self, IsTerminal};
 use std::time::Duration;
 
-use rustix::process::{Pid, Signal, getppid, set_parent_process_death_signal};
+use rustix::process::{Pid, getppid};
 use tracing_subscriber::EnvFilter;
 
 use super::CliError;
@@ -15,6 +15,11 @@ use crate::server;
 /// Runs a node; `arguments` are the flags of `serve`.
 pub(super) fn run(arguments: Vec<OsString>) -> Result<(), CliError> {
     let config = Config::load(arguments, |name| std::env::var_os(name))?;
+    if cfg!(not(target_os = "linux")) {
+        return Err(CliError::Failed(
+            "a node runs only on Linux; on this system, use the client commands".to_owned(),
+        ));
+    }
     if let Some(parent) = config.exit_with_parent {
         follow_parent(parent)?;
     }
@@ -30,7 +35,8 @@ pub(super) fn run(arguments: Vec<OsString>) -> Result<(), CliError> {
 
 /// Has the kernel kill this process when its parent ends. A crash is what every node is built for, so nothing is lost.
 fn follow_parent(parent: u32) -> Result<(), CliError> {
-    set_parent_process_death_signal(Some(Signal::KILL))
+    #[cfg(target_os = "linux")]
+    rustix::process::set_parent_process_death_signal(Some(rustix::process::Signal::KILL))
         .map_err(|error| CliError::Failed(format!("cannot tie this process to its parent: {error}")))?;
     // The parent may have ended before the line above; then nobody would send the signal.
     let now = getppid().map(Pid::as_raw_nonzero).and_then(|pid| u32::try_from(pid.get()).ok());

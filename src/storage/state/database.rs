@@ -1,14 +1,11 @@
 //! sled, set up so that its flush holds what it says, and so that damage is an error.
 
-use std::fs::File;
 use std::io::{self, ErrorKind};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use crc32c::{crc32c, crc32c_append};
-use rustix::fs::{FallocateFlags, fallocate};
-use rustix::io::retry_on_intr;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -143,10 +140,20 @@ pub(super) fn trim_cache(tree: &sled::Tree, key: &[u8]) -> sled::Result<()> {
 }
 
 /// Gives the file `path` blocks for the next `bytes` behind its end, which stays where it is.
+#[cfg(target_os = "linux")]
 fn allocate_behind(path: &Path, bytes: u64) -> io::Result<()> {
-    let file = wait_for(path, || File::options().write(true).open(path))?;
+    use rustix::fs::{FallocateFlags, fallocate};
+    use rustix::io::retry_on_intr;
+
+    let file = wait_for(path, || std::fs::File::options().write(true).open(path))?;
     let end = file.metadata()?.len();
     Ok(retry_on_intr(|| fallocate(&file, FallocateFlags::KEEP_SIZE, end, bytes))?)
+}
+
+/// Only Linux can do that.
+#[cfg(not(target_os = "linux"))]
+fn allocate_behind(_: &Path, _: u64) -> io::Result<()> {
+    Err(ErrorKind::Unsupported.into())
 }
 
 /// Removes snapshots that sled began and a crash cut short. sled would take the newest for a finished one and call it
