@@ -1,11 +1,12 @@
 //! Apply's thread: changes the state, answers clients, passes changes to the checkpoint.
 
+use std::sync::mpsc::{Receiver, RecvError};
 use std::time::Instant;
 
-use crossbeam_channel::{Receiver, RecvError, Sender};
 use tokio::sync::watch;
 
 use super::checkpoint::ChangesIn;
+use super::core_thread::CoreSender;
 use super::messages::{Callers, Completion};
 use super::shutdown::ReplicaFailure;
 use super::snapshots::SendSnapshot;
@@ -18,7 +19,7 @@ use crate::types::Revision;
 
 pub(super) struct ApplyQueues {
     pub(super) jobs: Receiver<ApplyJob<Callers>>,
-    pub(super) done: Sender<Completion>,
+    pub(super) done: CoreSender<Completion>,
     pub(super) changes: ChangesIn,
     /// Announces each new revision of the store.
     pub(super) revision: watch::Sender<Revision>,

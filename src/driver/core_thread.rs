@@ -1,9 +1,15 @@
-//! The core's thread: takes what waits, in order of urgency, steps the core, and passes its output on.
+//! The core's turns, and who runs them: the thread that has something for it, if the core is idle; otherwise the core's thread.
+//!
+//! A turn takes a few microseconds and never blocks. Waking a thread for it takes longer than that, and a write needs many
+//! turns on three nodes. A thread that finds the core busy uses the queue, which wakes the core's thread. So no thread but
+//! that one ever waits for the lock, and nothing stays in a queue unnoticed.
 
-use std::sync::{Arc, PoisonError, RwLock};
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::mpsc::SyncSender;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 use std::time::Duration;
 
-use crossbeam_channel::{Receiver, Select, Sender};
+use crossbeam_channel::{Receiver, Select, SendError, Sender, TrySendError, bounded};
 
 use super::messages::{Callers, Completion, FromPeer, LogJob, Request};
 use super::observe::Observer;
@@ -19,15 +25,181 @@ use crate::types::{ClusterId, Instant, LogIndex, NodeId, StagedId};
 /// Time between updates of a leader's peers in the status.
 const PEERS_INTERVAL: Duration = Duration::from_millis(100);
 
+/// The core, for as long as its thread runs.
+#[derive(Clone, Default)]
+pub(super) struct SharedCore(Arc<Mutex<Option<RunningCore>>>);
+
+struct RunningCore {
+    turns: CoreTurns,
+    /// What the core's thread waits for.
+    awaited: Awaited,
+    /// Makes the core's thread check again.
+    wake: Sender<()>,
+    /// Set by the last turn.
+    end: Option<Result<(), ReplicaFailure>>,
+}
+
+#[derive(Clone, Copy)]
+struct Awaited {
+    deadline: Instant,
+    /// Messages and requests lead to a turn, and not only completions.
+    has_credit: bool,
+}
+
+impl RunningCore {
+    fn turn(&mut self, offered: Offered) -> Awaited {
+        if self.end.is_none() {
+            // A panic must end the replica on whichever thread it happens. No turn follows it.
+            let turn = catch_unwind(AssertUnwindSafe(|| self.turns.turn(offered)));
+            self.end = turn.unwrap_or(Some(Err(ReplicaFailure::Panicked("core"))));
+        }
+        let deadline = if self.end.is_some() { Instant(0) } else { self.turns.next_deadline() };
+        Awaited { deadline, has_credit: self.turns.dispatcher.has_credit() }
+    }
+}
+
+impl SharedCore {
+    /// The core's thread. Runs until told to stop, or until the core halts. Then it drops the core, which closes its queues.
+    pub(super) fn run(&self, turns: CoreTurns, beat: &Beat) -> Result<(), ReplicaFailure> {
+        let CoreQueues { done, messages, requests, .. } = &turns.queues;
+        let (done, messages, requests) = (done.clone(), messages.clone(), requests.clone());
+        let (wake, woken) = bounded(1);
+        let awaited = Awaited { deadline: Instant(0), has_credit: true };
+        *self.lock() = Some(RunningCore { turns, awaited, wake, end: None });
+        let mut has_short_slice = false;
+        loop {
+            // Waiting for the lock counts as work, so a turn that hangs on another thread shows here.
+            beat.works(std::time::Instant::now());
+            let mut slot = self.lock();
+            let core = slot.as_mut().expect("only this thread removes it");
+            let _ = woken.try_recv();
+            core.awaited = core.turn(Offered::default());
+            if let Some(end) = core.end.take() {
+                *slot = None;
+                return end;
+            }
+            let (awaited, is_late) = (core.awaited, core.turns.are_messages_slow());
+            drop(slot);
+            if std::mem::replace(&mut has_short_slice, is_late) != is_late {
+                if is_late { time_slice::shorten() } else { time_slice::restore() }
+            }
+            beat.waits();
+            let mut select = Select::new();
+            select.recv(&woken);
+            select.recv(&done);
+            if awaited.has_credit {
+                select.recv(&messages);
+                select.recv(&requests);
+            }
+            // The next turn finds out whether something came or time is up.
+            let _ = select.ready_timeout(awaited.deadline.since(clock::now()));
+        }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Option<RunningCore>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The way to the core that falls back on `queue`.
+    pub(super) fn sender<T>(&self, queue: Sender<T>) -> CoreSender<T> {
+        CoreSender { core: self.clone(), queue }
+    }
+}
+
+/// What the core takes.
+pub(super) trait CoreInput {
+    /// Whether a turn takes it only with a credit for the log.
+    const NEEDS_CREDIT: bool = true;
+
+    fn offered(self) -> Offered;
+}
+
+impl CoreInput for Completion {
+    const NEEDS_CREDIT: bool = false;
+
+    fn offered(self) -> Offered {
+        Offered { done: Some(self), ..Offered::default() }
+    }
+}
+
+impl CoreInput for FromPeer {
+    fn offered(self) -> Offered {
+        Offered { message: Some(self), ..Offered::default() }
+    }
+}
+
+impl CoreInput for Vec<Request<Callers>> {
+    fn offered(self) -> Offered {
+        Offered { requests: self, ..Offered::default() }
+    }
+}
+
+/// Gives the core something: by a turn on the caller's thread, or through a queue. The caller must hold no lock that a
+/// turn takes: that of the status, or of the transport's peers.
+pub(super) struct CoreSender<T> {
+    core: SharedCore,
+    queue: Sender<T>,
+}
+
+impl<T> Clone for CoreSender<T> {
+    fn clone(&self) -> Self {
+        self.core.sender(self.queue.clone())
+    }
+}
+
+impl<T: CoreInput> CoreSender<T> {
+    /// Waits for room in the queue, if it needs that.
+    pub(super) fn send(&self, input: T) -> Result<(), SendError<T>> {
+        self.run_turn(input).or_else(|input| self.queue.send(input))
+    }
+
+    /// Never waits.
+    pub(super) fn try_send(&self, input: T) -> Result<(), TrySendError<T>> {
+        self.run_turn(input).or_else(|input| self.queue.try_send(input))
+    }
+}
+
+impl<T> CoreSender<T> {
+    /// For callers that may hold a lock.
+    pub(super) fn queue(&self) -> &Sender<T> {
+        &self.queue
+    }
+
+    /// Runs a turn with `input` if the core is idle, and otherwise gives it back.
+    pub(super) fn run_turn<I: CoreInput>(&self, input: I) -> Result<(), I> {
+        // It must not overtake what its sender has queued. What has left the queue is handled before the lock is free.
+        if !self.queue.is_empty() {
+            return Err(input);
+        }
+        let Ok(mut slot) = self.core.0.try_lock() else { return Err(input) };
+        // Slow messages mean a busy machine. The system could suspend the caller in the middle of the turn, whereas the
+        // core's thread has a short time slice then.
+        let is_free = |core: &&mut RunningCore| core.end.is_none() && !core.turns.are_messages_slow();
+        let Some(core) = slot
+            .as_mut()
+            .filter(is_free)
+            .filter(|core| !I::NEEDS_CREDIT || core.turns.dispatcher.has_credit())
+        else {
+            return Err(input);
+        };
+        let next = core.turn(input.offered());
+        if next.deadline < core.awaited.deadline || next.has_credit != core.awaited.has_credit {
+            let _ = core.wake.try_send(());
+        }
+        Ok(())
+    }
+}
+
 pub(super) struct CoreQueues {
     pub(super) done: Receiver<Completion>,
     pub(super) messages: Receiver<FromPeer>,
     pub(super) requests: Receiver<Request<Callers>>,
-    pub(super) log: Sender<LogJob>,
-    pub(super) apply: Sender<ApplyJob<Callers>>,
+    pub(super) log: SyncSender<LogJob>,
+    pub(super) apply: SyncSender<ApplyJob<Callers>>,
 }
 
-pub(super) struct CoreThread {
+/// Takes what waits, in order of urgency, steps the core, and passes its output on.
+pub(super) struct CoreTurns {
     dispatcher: Dispatcher<Callers>,
     queues: CoreQueues,
     send: Send,
@@ -36,24 +208,17 @@ pub(super) struct CoreThread {
     status: Arc<RwLock<ReplicaStatus>>,
     /// When to show how far each peer is.
     peers_due: Instant,
-    haste: Haste,
-}
-
-/// Whether this thread asks for a short time slice: while the election timeout in force is longer than the configured one,
-/// which means that messages are slow. Otherwise it lets others finish what they do, and finds more to do at once.
-struct Haste {
+    /// The election timeout as it is configured, and as it is in force.
     usual_timeout: Duration,
-    is_short: bool,
+    election_timeout: Duration,
 }
 
-impl Haste {
-    fn adapt(&mut self, election_timeout: Duration) {
-        let is_short = election_timeout > self.usual_timeout;
-        if is_short != self.is_short {
-            self.is_short = is_short;
-            if is_short { time_slice::shorten() } else { time_slice::restore() }
-        }
-    }
+/// What the thread that runs a turn brings with it. It comes before what waits in the queues.
+#[derive(Default)]
+pub(super) struct Offered {
+    done: Option<Completion>,
+    message: Option<FromPeer>,
+    requests: Vec<Request<Callers>>,
 }
 
 /// What the handle shows of the core.
@@ -85,7 +250,7 @@ pub(super) fn status(
     }
 }
 
-impl CoreThread {
+impl CoreTurns {
     pub(super) fn new(
         core: Core,
         queues: CoreQueues,
@@ -96,7 +261,8 @@ impl CoreThread {
     ) -> Self {
         let usual_timeout = core.raft().status(clock::now()).election_timeout;
         Self {
-            haste: Haste { usual_timeout, is_short: false },
+            usual_timeout,
+            election_timeout: usual_timeout,
             dispatcher: Dispatcher::new(core, getrandom::u64().unwrap_or(clock::now().0), Credits::default()),
             queues,
             send,
@@ -107,45 +273,38 @@ impl CoreThread {
         }
     }
 
-    /// Runs until told to stop, or until the core halts.
-    pub(super) fn run(mut self, beat: &Beat) -> Result<(), ReplicaFailure> {
-        loop {
-            beat.waits();
-            self.wait();
-            beat.works(std::time::Instant::now());
-            let CoreQueues { done, messages, requests, .. } = &self.queues;
-            let messages = messages.try_iter().map(|FromPeer(event, _room)| event);
-            self.dispatcher.take(clock::now, done.try_iter(), messages, requests.try_iter());
-            self.dispatcher.check_time(clock::now);
-            while let Some(task) = self.dispatcher.next_task() {
-                self.carry_out(task);
-            }
-            self.publish();
-            match self.dispatcher.end(clock::now) {
-                None => {}
-                // The log's thread has told why.
-                Some(End::Stopped | End::Halted(HaltReason::DiskFailed)) => return Ok(()),
-                Some(End::Halted(HaltReason::DataLost)) => return Err(ReplicaFailure::DataLost),
-                Some(End::Halted(HaltReason::Diverged)) => return Err(ReplicaFailure::Diverged),
-                // Nobody counts on this node any more; the other threads end as their queues do.
-                Some(End::Removed(index)) => return Err(ReplicaFailure::Removed { index }),
-            }
+    /// Runs one turn. If it was the last one, returns how the core has ended.
+    fn turn(&mut self, offered: Offered) -> Option<Result<(), ReplicaFailure>> {
+        let CoreQueues { done, messages, requests, .. } = &self.queues;
+        self.dispatcher.take(
+            clock::now,
+            offered.done.into_iter().chain(done.try_iter()),
+            offered.message.into_iter().chain(messages.try_iter()).map(|FromPeer(event, _room)| event),
+            offered.requests.into_iter().chain(requests.try_iter()),
+        );
+        self.dispatcher.check_time(clock::now);
+        while let Some(task) = self.dispatcher.next_task() {
+            self.carry_out(task);
         }
+        self.publish();
+        Some(match self.dispatcher.end(clock::now)? {
+            // The log's thread has told why.
+            End::Stopped | End::Halted(HaltReason::DiskFailed) => Ok(()),
+            End::Halted(HaltReason::DataLost) => Err(ReplicaFailure::DataLost),
+            End::Halted(HaltReason::Diverged) => Err(ReplicaFailure::Diverged),
+            // Nobody counts on this node any more; the other threads end as their queues do.
+            End::Removed(index) => Err(ReplicaFailure::Removed { index }),
+        })
     }
 
-    /// Waits until there is something to do.
-    fn wait(&mut self) {
-        if self.dispatcher.is_due() {
-            return;
-        }
-        let mut select = Select::new();
-        select.recv(&self.queues.done);
-        if self.dispatcher.has_credit() {
-            select.recv(&self.queues.messages);
-            select.recv(&self.queues.requests);
-        }
-        // Whether something came or time is up is seen when the queues are read.
-        let _ = select.ready_timeout(self.dispatcher.next_deadline().since(clock::now()));
+    /// When the next turn is due if nothing comes.
+    fn next_deadline(&self) -> Instant {
+        if self.dispatcher.is_due() { Instant(0) } else { self.dispatcher.next_deadline() }
+    }
+
+    /// Whether slow messages have made the election timeout longer than it is configured.
+    fn are_messages_slow(&self) -> bool {
+        self.election_timeout > self.usual_timeout
     }
 
     fn carry_out(&mut self, task: Task<Callers>) {
@@ -172,7 +331,7 @@ impl CoreThread {
     fn publish(&mut self) {
         let now = clock::now();
         let raft = self.dispatcher.core().raft().status(now);
-        self.haste.adapt(raft.election_timeout);
+        self.election_timeout = raft.election_timeout;
         let observations = self.dispatcher.take_observations();
         self.observer.observe(now, self.dispatcher.core(), &raft, observations);
         let CoreQueues { done, messages, requests, .. } = &self.queues;

@@ -8,14 +8,16 @@ use crossbeam_channel::{Sender, TrySendError};
 use tokio::sync::{oneshot, watch};
 
 use super::clock;
+use super::core_thread::CoreSender;
 pub use super::events::{EventStream, Events, NextEvent, Observed, unix_ms};
+use super::gathering::{Gathering, reason};
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) use super::memory_replica::MemoryReplica;
 use super::messages::{Callers, LogRead, Request};
 use super::samples::Samples;
 pub use super::samples::{Sample, SampleStream};
 use crate::kv;
-use crate::metrics::{IntCounter, Metrics};
+use crate::metrics::Metrics;
 use crate::raft::LatestTerms;
 // What a handle's users need of the core.
 pub use crate::raft::{
@@ -32,13 +34,14 @@ const GRACE: Duration = Duration::from_millis(500);
 /// A clonable way to write, read and look.
 #[derive(Clone)]
 pub struct Handle {
+    /// For writes and reads.
+    gathering: Arc<Gathering>,
+    /// For requests that share no round with others.
     requests: Sender<Request<Callers>>,
     store: Arc<RwLock<kv::Store>>,
     revision: watch::Receiver<Revision>,
     status: Arc<RwLock<ReplicaStatus>>,
     feeds: ReplicaFeeds,
-    /// Counts the writes for which the core's queue had no room.
-    overloaded: IntCounter,
 }
 
 /// What those who watch a replica can follow.
@@ -123,15 +126,15 @@ impl ReplicaStatus {
 
 impl Handle {
     pub(super) fn new(
-        requests: Sender<Request<Callers>>,
+        requests: CoreSender<Request<Callers>>,
         store: Arc<RwLock<kv::Store>>,
         revision: watch::Receiver<Revision>,
         status: Arc<RwLock<ReplicaStatus>>,
         feeds: ReplicaFeeds,
         metrics: &Metrics,
     ) -> Self {
-        let overloaded = metrics.raft_proposals_failed_total.with_label_values(&["overloaded"]);
-        Self { requests, store, revision, status, feeds, overloaded }
+        let (requests, gathering) = (requests.queue().clone(), Arc::new(Gathering::new(requests, metrics)));
+        Self { gathering, requests, store, revision, status, feeds }
     }
 
     /// Replicates an encoded command and returns what applying it answered.
@@ -140,7 +143,7 @@ impl Handle {
     /// The reason and whether the write may still take effect. Returns within `timeout` and half a second.
     pub async fn propose(&self, command: Bytes, timeout: Duration) -> Result<kv::Answer, Refusal> {
         let (reply, answer) = oneshot::channel();
-        self.ask(Request::Write { command, timeout, reply })?;
+        self.gathering.add(Request::Write { command, timeout, reply }).await;
         await_answer(answer, timeout).await
     }
 
@@ -150,7 +153,7 @@ impl Handle {
     /// The reason; returns within `timeout` and half a second.
     pub async fn read_barrier(&self, timeout: Duration) -> Result<(), Refusal> {
         let (reply, answer) = oneshot::channel();
-        self.ask(Request::Read { timeout, reply })?;
+        self.gathering.add(Request::Read { timeout, reply }).await;
         await_answer(answer, timeout).await
     }
 
@@ -231,16 +234,7 @@ impl Handle {
     }
 
     fn ask(&self, request: Request<Callers>) -> Result<(), Refusal> {
-        self.requests.try_send(request).map_err(|error| match error {
-            TrySendError::Full(request) => {
-                if matches!(request, Request::Write { .. }) {
-                    self.overloaded.inc();
-                }
-                Refusal::not_applied(RefusalReason::Overloaded)
-            }
-            // The replica is stopping.
-            TrySendError::Disconnected(_) => Refusal::not_applied(RefusalReason::NoLeader),
-        })
+        self.requests.try_send(request).map_err(|error| Refusal::not_applied(reason(&error)))
     }
 
     /// The applied state. Hold the guard only briefly and never across an await: apply waits for it.
@@ -259,6 +253,13 @@ impl Handle {
     pub fn leads(&self, term: Term) -> bool {
         let status = self.status.read().unwrap_or_else(PoisonError::into_inner);
         status.role == RoleName::Leader && status.term == term
+    }
+
+    /// Cluster, node and term, as of the latest turn. Cheaper than [`Handle::status`].
+    #[must_use]
+    pub fn identity(&self) -> (ClusterId, NodeId, Term) {
+        let status = self.status.read().unwrap_or_else(PoisonError::into_inner);
+        (status.cluster_id, status.node_id, status.term)
     }
 
     /// The state of the replica as of its latest turn.
@@ -297,6 +298,7 @@ mod tests {
     use crossbeam_channel::{Receiver, bounded};
 
     use super::*;
+    use crate::driver::core_thread::SharedCore;
 
     const SECOND: Duration = Duration::from_secs(1);
 
@@ -306,7 +308,7 @@ mod tests {
         let (requests_in, requests) = bounded(room);
         let status = Arc::new(RwLock::new(ReplicaStatus::sample()));
         let handle = Handle::new(
-            requests_in,
+            SharedCore::default().sender(requests_in),
             Arc::default(),
             watch::channel(Revision::EMPTY_STORE).1,
             status,
@@ -322,8 +324,13 @@ mod tests {
         requests: &Receiver<Request<Callers>>,
         then: impl FnOnce(Request<Callers>),
     ) -> T {
-        // The request is in the queue as soon as the caller waits.
-        let (answer, ()) = tokio::join!(ask, async { then(requests.try_recv().expect("it was asked")) });
+        let take = async {
+            while requests.is_empty() {
+                tokio::task::yield_now().await;
+            }
+            then(requests.recv().unwrap());
+        };
+        let (answer, ()) = tokio::join!(ask, take);
         answer
     }
 

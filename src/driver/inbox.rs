@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use crossbeam_channel::Sender;
 
+use super::core_thread::CoreSender;
 use super::messages::{Completion, FromPeer};
 use crate::raft::{Event, Message};
 use crate::replica::snapshot::{self, Receive};
@@ -48,7 +49,7 @@ impl Drop for Room {
 /// Where the transport puts what arrives.
 #[derive(Clone)]
 pub struct Inbox {
-    messages: Sender<FromPeer>,
+    messages: CoreSender<FromPeer>,
     waiting: InboxBudget,
     done: Sender<Completion>,
     snapshots: Arc<dyn Receive>,
@@ -56,7 +57,7 @@ pub struct Inbox {
 
 impl Inbox {
     pub(super) fn new(
-        messages: Sender<FromPeer>,
+        messages: CoreSender<FromPeer>,
         waiting: InboxBudget,
         done: Sender<Completion>,
         snapshots: Arc<dyn Receive>,
@@ -89,7 +90,7 @@ impl Inbox {
     /// left. False if the queue is full.
     #[must_use]
     pub fn send_dropped(&self, to: NodeId, unsent: Vec<ProposalId>) -> bool {
-        self.messages.try_send(FromPeer(Event::SendDropped { to, unsent }, None)).is_ok()
+        self.messages.queue().try_send(FromPeer(Event::SendDropped { to, unsent }, None)).is_ok()
     }
 }
 
@@ -99,6 +100,7 @@ mod tests {
     use crossbeam_channel::bounded;
 
     use super::*;
+    use crate::driver::core_thread::SharedCore;
     use crate::raft::Signal;
     use crate::replica::snapshot::{Chunk, Header, SnapshotRefused};
 
@@ -123,7 +125,12 @@ mod tests {
     fn messages_wait_up_to_a_number_of_bytes_and_one_of_any_size() {
         let (messages_in, messages) = bounded(100);
         let (done, _done) = bounded(1);
-        let inbox = Inbox::new(messages_in, InboxBudget::new(10_000), done, Arc::new(NoSnapshots));
+        let inbox = Inbox::new(
+            SharedCore::default().sender(messages_in),
+            InboxBudget::new(10_000),
+            done,
+            Arc::new(NoSnapshots),
+        );
         assert!(inbox.deliver(NodeId(2), forward(50_000)), "one always fits");
         assert!(!inbox.deliver(NodeId(2), forward(0)));
         drop(messages.recv().unwrap());
@@ -139,7 +146,12 @@ mod tests {
     fn a_message_that_the_queue_does_not_take_gives_its_room_back() {
         let (messages_in, messages) = bounded(1);
         let (done, _done) = bounded(1);
-        let inbox = Inbox::new(messages_in, InboxBudget::new(10_000), done, Arc::new(NoSnapshots));
+        let inbox = Inbox::new(
+            SharedCore::default().sender(messages_in),
+            InboxBudget::new(10_000),
+            done,
+            Arc::new(NoSnapshots),
+        );
         let taken = (0..10).filter(|_| inbox.deliver(NodeId(2), forward(100))).count();
         assert_eq!(taken, 1);
         drop(messages.recv().unwrap());

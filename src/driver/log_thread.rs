@@ -2,12 +2,14 @@
 
 use std::iter::once;
 use std::sync::Arc;
+use std::sync::mpsc::Receiver;
 use std::time::Instant;
 
-use crossbeam_channel::{Receiver, Sender};
+use crossbeam_channel::Sender;
 
 use super::Send;
 use super::checkpoint::SizeGauge;
+use super::core_thread::CoreSender;
 use super::messages::{Completion, LogJob, SegmentJob};
 use super::shutdown::ReplicaFailure;
 use crate::metrics::{IntGauge, Metrics};
@@ -21,7 +23,7 @@ use crate::supervision::Beat;
 pub(super) fn run<F: Files, S: StateStore>(
     mut log: ReplicaLog<F, S>,
     jobs: &Receiver<LogJob>,
-    done: &Sender<Completion>,
+    done: &CoreSender<Completion>,
     segments: &Sender<SegmentJob<F>>,
     send: &Send,
     metrics: &Metrics,

@@ -9,6 +9,7 @@ use bytes::Bytes;
 use crossbeam_channel::bounded;
 use tokio::sync::{Notify, oneshot, watch};
 
+use super::core_thread::SharedCore;
 use super::handle::ReplicaFeeds;
 use super::messages::{Callers, LogRead, Request};
 use super::samples::Samples;
@@ -66,7 +67,7 @@ impl MemoryReplica {
         let (store, events): (Arc<RwLock<Store>>, _) = (Arc::default(), Events::default());
         let revision = watch::Sender::new(Revision::EMPTY_STORE);
         let handle = Handle::new(
-            requests_in,
+            SharedCore::default().sender(requests_in),
             Arc::clone(&store),
             revision.subscribe(),
             Arc::clone(&status),

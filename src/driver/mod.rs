@@ -20,6 +20,7 @@ mod checkpoint;
 mod clock;
 mod core_thread;
 mod events;
+mod gathering;
 mod handle;
 mod inbox;
 mod log_thread;
@@ -34,6 +35,7 @@ mod segments_thread;
 mod shutdown;
 mod snapshots;
 
+use std::sync::mpsc::sync_channel;
 use std::sync::{Arc, Mutex, RwLock};
 use std::time::Duration;
 
@@ -43,7 +45,7 @@ use tokio::sync::watch;
 use crate::kv;
 use crate::metrics::Metrics;
 use crate::raft::Message;
-use crate::replica::snapshot::{Receive, Receiving, Shelf};
+use crate::replica::snapshot::{Receiving, Shelf};
 use crate::replica::turn::Credits;
 use crate::replica::{Apply, Checkpointer, Core, ReplicaLog};
 use crate::storage::StateStore;
@@ -54,6 +56,7 @@ use crate::time_slice;
 use crate::types::{ClusterId, NodeId};
 
 use apply_thread::ApplyQueues;
+use core_thread::{CoreQueues, CoreTurns, SharedCore};
 use handle::ReplicaFeeds;
 use samples::Samples;
 use snapshots::SnapshotInbox;
@@ -107,7 +110,7 @@ impl Default for DriverSettings {
 /// Hands a message to the transport; false if it was dropped.
 pub type Send = Arc<dyn Fn(NodeId, Message) -> bool + std::marker::Send + Sync>;
 
-/// Told of every configuration that comes into force, from the core's thread.
+/// Told of every configuration that comes into force, within a turn of the core.
 pub type OnConfiguration = Box<dyn FnMut(&Configuration) + std::marker::Send>;
 
 /// A recovered replica.
@@ -160,12 +163,13 @@ pub fn start<F: Files, S: StateStore + 'static>(
     let (messages_in, messages) = bounded(settings.message_queue);
     // One for each job on its way; the log's thread may add one more when it fails, the segments' one now and then.
     let (done_in, done) = bounded(2 * (credits.log + credits.apply));
-    let (log_jobs_in, log_jobs) = bounded(credits.log + 1);
-    let (apply_jobs_in, apply_jobs) = bounded(credits.apply + 1);
+    // A receiver of the standard library sleeps at once. One of crossbeam spins and yields first, after each job.
+    let (log_jobs_in, log_jobs) = sync_channel(credits.log + 1);
+    let (apply_jobs_in, apply_jobs) = sync_channel(credits.apply + 1);
     let (changes_in, changes) = checkpoint::queue(CHECKPOINT_QUEUE);
     let (segments_in, segments) = bounded(2);
 
-    let (events, samples) = (Events::default(), Samples::default());
+    let (shared, events, samples) = (SharedCore::default(), Events::default(), Samples::default());
     let (begin, ids) = (clock::now(), (cluster_id, node_id));
     let status = core_thread::status(ids, core.applied(), core.raft().status(begin), Arc::default(), begin);
     let status = Arc::new(RwLock::new(status));
@@ -180,10 +184,11 @@ pub fn start<F: Files, S: StateStore + 'static>(
         metrics: metrics.clone(),
     });
     let waiting = inbox::InboxBudget::new(settings.message_queue_bytes);
-    let inbox = Inbox::new(messages_in, waiting, done_in.clone(), Arc::clone(&snapshots) as Arc<dyn Receive>);
+    let inbox = Inbox::new(shared.sender(messages_in), waiting, done_in.clone(), snapshots.clone());
     let (revision, revisions) = watch::channel(apply.checkpoint().revision);
     let feeds = ReplicaFeeds { events: events.clone(), samples: samples.clone() };
-    let handle = Handle::new(requests_in.clone(), store, revisions, Arc::clone(&status), feeds, &metrics);
+    let to_core = shared.sender(requests_in.clone());
+    let handle = Handle::new(to_core, store, revisions, Arc::clone(&status), feeds, &metrics);
     let Outlets { send, send_snapshot, on_configuration } = connect(&handle, &inbox);
     let (send, send_snapshot) = (samples.of_messages(send), samples.of_snapshots(send_snapshot));
     let interval = settings.log_scrub_interval;
@@ -204,26 +209,23 @@ pub fn start<F: Files, S: StateStore + 'static>(
         move |_| segments_thread::run(&segments, watch, &done)
     })?;
     threads.spawn("apply", {
-        let metrics = metrics.clone();
-        let queues = ApplyQueues { jobs: apply_jobs, done: done_in.clone(), changes: changes_in, revision };
+        let (metrics, done) = (metrics.clone(), shared.sender(done_in.clone()));
+        let queues = ApplyQueues { jobs: apply_jobs, done, changes: changes_in, revision };
         move |beat| apply_thread::run(apply, queues, &send_snapshot, &metrics, beat)
     })?;
     threads.spawn("log", {
-        let (send, metrics) = (Arc::clone(&send), metrics.clone());
+        let (send, metrics, done) = (Arc::clone(&send), metrics.clone(), shared.sender(done_in));
         move |beat| {
             time_slice::shorten();
             let _ends_scrub = scrub_lives;
-            log_thread::run(log, &log_jobs, &done_in, &segments_in, &send, &metrics, beat)
+            log_thread::run(log, &log_jobs, &done, &segments_in, &send, &metrics, beat)
         }
     })?;
     threads.spawn("core", {
-        let queues =
-            core_thread::CoreQueues { done, messages, requests, log: log_jobs_in, apply: apply_jobs_in };
+        let queues = CoreQueues { done, messages, requests, log: log_jobs_in, apply: apply_jobs_in };
         let observer = observe::Observer::new(node_id, metrics.clone(), on_configuration, events);
         let drop_snapshot = snapshots::dropper(shelf);
-        move |beat| {
-            core_thread::CoreThread::new(core, queues, send, drop_snapshot, observer, status).run(beat)
-        }
+        move |beat| shared.run(CoreTurns::new(core, queues, send, drop_snapshot, observer, status), beat)
     })?;
     Ok((handle, threads.running(requests_in)))
 }
