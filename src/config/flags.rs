@@ -295,9 +295,10 @@ pub struct Flags {
     #[arg(long, value_name = "IP", hide_short_help = true, help_heading = "Kubernetes")]
     pub(super) pod_ip: Option<IpAddr>,
 
-    /// Threads that serve clients, and as many that serve peers; consensus, log and state have their own
-    #[arg(long, value_name = "COUNT", default_value_t = 2, value_parser = clap::value_parser!(u16).range(1..=256), help_heading = "Process")]
-    pub(super) worker_threads: u16,
+    /// Threads that serve clients, and as many that serve peers; consensus, log and state have their own [default: 2; 1 with
+    /// fewer than four cores]
+    #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u16).range(1..=256), help_heading = "Process")]
+    pub(super) worker_threads: Option<u16>,
 
     /// Format of the log on standard error: text, or json with one object a line
     #[arg(

@@ -279,6 +279,11 @@ pub enum ConfigError {
     LogLevel(#[from] crate::logging::FilterError),
 }
 
+/// A second thread without a core of its own only adds wake-ups.
+fn worker_threads() -> usize {
+    std::thread::available_parallelism().map_or(1, |cores| if cores.get() < 4 { 1 } else { 2 })
+}
+
 /// How long another process's lock of the data directory is waited for outside Kubernetes.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(10);
 /// Range of `--log-segment-bytes`.
@@ -364,7 +369,7 @@ impl Config {
             limits,
             clients: flags.clients.settings()?,
             tls: flags.tls.settings()?,
-            worker_threads: flags.worker_threads.into(),
+            worker_threads: flags.worker_threads.map_or_else(worker_threads, usize::from),
             log: LogSettings { format: flags.log_format, level: flags.log_level },
             exit_with_parent: flags.exit_with_parent,
         })
