@@ -84,6 +84,14 @@ pub trait File: Send + Sync + 'static {
     /// As the system says. Any part may have been written.
     fn write_at(&self, data: &[u8], offset: u64) -> io::Result<()>;
 
+    /// Writes so many zeros at `offset`, which small writes will replace.
+    ///
+    /// # Errors
+    /// As [`File::write_at`].
+    fn write_zeros(&self, bytes: usize, offset: u64) -> io::Result<()> {
+        self.write_at(&vec![0; bytes], offset)
+    }
+
     /// Makes the content durable (`fdatasync`).
     ///
     /// # Errors
@@ -149,6 +157,14 @@ impl File for fs::File {
 
     fn write_at(&self, data: &[u8], offset: u64) -> io::Result<()> {
         self.write_all_at(data, offset)
+    }
+
+    fn write_zeros(&self, bytes: usize, offset: u64) -> io::Result<()> {
+        // Linux caches a file in units (folios) as large as the write that made them. Each later write and flush walks all
+        // blocks of its unit, however few it has changed.
+        static ZEROS: [u8; 64 << 10] = [0; _];
+        let write = |at: usize| self.write_all_at(&ZEROS[..ZEROS.len().min(bytes - at)], offset + at as u64);
+        (0..bytes).step_by(ZEROS.len()).try_for_each(write)
     }
 
     fn sync_data(&self) -> io::Result<()> {
