@@ -26,6 +26,7 @@ mod routes;
 mod scenarios;
 mod serve;
 mod settings;
+mod small_frames;
 mod snapshot;
 mod status;
 mod txn;

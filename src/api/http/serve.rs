@@ -1,15 +1,17 @@
 //! Accepts connections, bounds them, and lets them end in order.
 
 use std::convert::Infallible;
-use std::future::Future;
-use std::pin::pin;
+use std::future::{Future, poll_fn};
+use std::pin::{Pin, pin};
 use std::sync::Arc;
+use std::task::Poll;
 use std::time::{Duration, Instant};
 
 use axum::Router;
 use axum::body::Body;
 use axum::http::uri::Scheme;
 use axum::http::{Request, Response, Version};
+use futures_util::TryFutureExt;
 use hyper::body::Incoming;
 use hyper::service::{Service as _, service_fn};
 use hyper_util::rt::{TokioExecutor, TokioIo};
@@ -25,6 +27,7 @@ use super::activity::{Activity, InProgress};
 use super::gate::{Fragments, Gate, RequestLines, is_grpc, seal};
 use super::request_metrics::RequestMetrics;
 use super::routes::{RouteState, operations, router};
+use super::small_frames::JoinedFrames;
 use crate::api::grpc::{Gateway, GrpcRoutes};
 use crate::service::{Caller, Service};
 use crate::tls::{Acceptor, ConnectionSlot, Idle, Slots, Watched, Wire};
@@ -105,7 +108,7 @@ pub async fn serve(
 async fn accept(
     listener: &TcpListener,
     tls: Option<&Acceptor>,
-    checked: &CheckedRoutes,
+    checked: &Arc<CheckedRoutes>,
     settings: &HttpSettings,
     slots: &Slots,
     phase: &watch::Sender<ServePhase>,
@@ -130,7 +133,14 @@ async fn accept(
                     };
                     if let Some(wire) = wire {
                         let caller = Caller::new(from, wire.is_certified());
-                        serve_connection(wire, (caller, &slot), checked, phase, idle).await;
+                        after_other_tasks(pin!(serve_connection(
+                            wire,
+                            (caller, &slot),
+                            checked,
+                            phase,
+                            idle
+                        )))
+                        .await;
                     }
                     drop(slot);
                 });
@@ -146,17 +156,34 @@ async fn accept(
     }
 }
 
+/// Lets the tasks that are ready run first, each time that the connection is woken.
+///
+/// Each request of HTTP/2 is a task, which wakes its connection when it has an answer. The runtime runs a task that was just
+/// woken before all others, so each answer would take a system call of its own. A task that wakes itself goes to the end of
+/// the queue, and then writes all answers at once.
+async fn after_other_tasks(mut connection: Pin<&mut impl Future<Output = ()>>) {
+    let mut has_waited = false;
+    poll_fn(|cx| {
+        if std::mem::take(&mut has_waited) {
+            return connection.as_mut().poll(cx);
+        }
+        has_waited = true;
+        cx.waker().wake_by_ref();
+        Poll::Pending
+    })
+    .await;
+}
+
 /// The routes behind the checks that all requests pass.
-#[derive(Clone)]
 struct CheckedRoutes {
-    gate: Arc<Gate>,
+    gate: Gate,
     router: TowerToHyperService<Router>,
     /// Only clients' ports have it.
     grpc: Option<GrpcRoutes>,
 }
 
 impl CheckedRoutes {
-    fn new(access: &Access, service: &Arc<Service>, settings: &HttpSettings) -> Self {
+    fn new(access: &Access, service: &Arc<Service>, settings: &HttpSettings) -> Arc<Self> {
         let requests = Arc::new(RequestMetrics::new(&service.metrics));
         let scenarios = settings.scenarios.clone();
         let shared = RouteState { service: Arc::clone(service), requests: Arc::clone(&requests), scenarios };
@@ -170,11 +197,11 @@ impl CheckedRoutes {
             Access::Operations => (operations(shared), None, None),
         };
         let gate = Gate::new(settings.allowed_hosts.clone(), tls, requests);
-        Self { gate: Arc::new(gate), router: TowerToHyperService::new(router), grpc }
+        Arc::new(Self { gate, router: TowerToHyperService::new(router), grpc })
     }
 
     async fn answer(
-        self,
+        self: Arc<Self>,
         mut request: Request<Incoming>,
         caller: Caller<'static>,
         has_fragment: bool,
@@ -182,7 +209,8 @@ impl CheckedRoutes {
         request.extensions_mut().insert(caller);
         let mut response = match self.gate.admit(request.map(Body::new), has_fragment) {
             Ok(request) => match &self.grpc {
-                Some(grpc) if is_grpc(&request) => grpc.answer(request).await,
+                // No browser sends it, so its answer needs no headers for browsers.
+                Some(grpc) if is_grpc(&request) => return Ok(grpc.answer(request).await),
                 _ => self.router.call(request).await?,
             },
             Err(response) => *response,
@@ -209,7 +237,7 @@ pub(super) async fn serve_stream(
 async fn serve_connection(
     wire: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
     (caller, slot): (Caller<'static>, &ConnectionSlot),
-    checked: CheckedRoutes,
+    checked: Arc<CheckedRoutes>,
     mut phase: watch::Receiver<ServePhase>,
     idle_timeout: Duration,
 ) {
@@ -223,11 +251,12 @@ async fn serve_connection(
         // HTTP/1 has its requests one after the other, in the order in which their heads came.
         let has_fragment = request.version() != Version::HTTP_2 && fragments.is_in(counted.begun());
         let in_progress = InProgress::begin(&counted);
-        let answer = checked.clone().answer(request, caller, has_fragment);
-        async move { Ok::<_, Infallible>(answer.await?.map(|body| in_progress.answered(body))) }
+        // The HTTP library and the runtime move this future several times, and it is large.
+        let answer = Box::pin(checked.clone().answer(request, caller, has_fragment));
+        answer.map_ok(|response| response.map(|body| in_progress.answered(body)))
     });
     let builder = connection_builder(caller);
-    let mut connection = pin!(builder.serve_connection(TokioIo::new(wire), service));
+    let mut connection = pin!(builder.serve_connection(TokioIo::new(JoinedFrames::new(wire)), service));
     let mut idle_check = interval(idle_timeout.max(Duration::from_millis(1)));
     let mut begun_before = None;
     loop {
