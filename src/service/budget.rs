@@ -35,6 +35,10 @@ impl Budget {
     /// There was nothing left before `deadline`.
     pub async fn take(&self, bytes: usize, deadline: Instant) -> Result<Share, ServiceError> {
         let units = units(bytes).min(self.units_max);
+        // Released permits go to those who wait first, so this overtakes nobody.
+        if let Ok(permit) = Arc::clone(&self.units).try_acquire_many_owned(units) {
+            return Ok(Share(Some(permit)));
+        }
         let turn = Arc::clone(&self.units).acquire_many_owned(units);
         match timeout_at(deadline, turn).await {
             // The semaphore is never closed.

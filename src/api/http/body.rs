@@ -21,8 +21,10 @@ const DISCARD_TIMEOUT: Duration = Duration::from_secs(5);
 /// What a slow body must bring in each [`Time::request_timeout`] to be waited for any longer.
 const PROGRESS_BYTES: usize = 64 << 10;
 
-/// A share of the budget is taken for so many bytes at a time where the length of a body is not announced.
+/// A share of the budget is taken for up to so many bytes at a time where the length of a body is not announced.
 const STEP_BYTES: usize = 64 << 10;
+/// The steps double from this size. gRPC never announces a length, and most of its requests are small.
+const FIRST_STEP_BYTES: usize = 1 << 10;
 
 /// A body that came whole, and its share of the memory for requests: to be kept until the request is answered.
 pub(in crate::api) struct ReceivedBody {
@@ -62,9 +64,9 @@ async fn read_shared(
     budget: &Budget,
 ) -> Result<(Bytes, Share), ServiceError> {
     let exact = body.size_hint().exact().and_then(|exact| usize::try_from(exact).ok());
-    let mut shared = exact.unwrap_or(0);
+    let mut shared = exact.unwrap_or(FIRST_STEP_BYTES);
     let mut share = budget.take(shared, time.deadline()).await?;
-    let mut content = BodyBuffer { expected: shared, ..BodyBuffer::default() };
+    let mut content = BodyBuffer { expected: exact.unwrap_or(0), ..BodyBuffer::default() };
     let mut due = Due::new(time);
     loop {
         let frame = match timeout_at(due.at, body.frame()).await {
@@ -81,7 +83,7 @@ async fn read_shared(
             return Err(ServiceError::too_large("body", bytes_max));
         }
         if content.bytes > shared {
-            let more = (content.bytes - shared).max(STEP_BYTES);
+            let more = (content.bytes - shared).max(shared.min(STEP_BYTES));
             let waited_since = Instant::now();
             share.merge(budget.take(more, waited_since + time.request_timeout).await?);
             // Waiting for memory is no fault of the client's.
