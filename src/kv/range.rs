@@ -108,6 +108,11 @@ impl View {
         let RangeRequest { keys, at, limit, count_only, filter, sort } = request;
         let at = if *at == Revision(0) { self.revision() } else { *at };
         self.check_revision(at)?;
+        if let Keys::One(key) = keys {
+            let row = self.get_at(key, at)?;
+            let rows = row.filter(|row| !count_only && filter.takes(row)).into_iter().cloned().collect();
+            return Ok(RangeResult { rows, count: row.is_some().into(), more: false });
+        }
         let count = self.count_at(keys, at);
         if *count_only {
             return Ok(RangeResult { count, ..RangeResult::default() });

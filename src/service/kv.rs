@@ -7,7 +7,9 @@ use super::leases::check_ttl;
 use super::time::left;
 use super::{ErrorCode, Service, ServiceError};
 use crate::driver::{Handle, Refusal, WriteOutcome};
-use crate::kv::{Action, Command, RangeRequest, RangeResult, Row, ShapeError, Txn, TxnLimits, TxnResult};
+use crate::kv::{
+    Action, Command, Keys, RangeRequest, RangeResult, Row, ShapeError, Txn, TxnLimits, TxnResult,
+};
 use crate::types::{Consistency, Revision};
 
 /// Operations that a transaction may have, as in etcd.
@@ -27,10 +29,10 @@ impl Service {
             }
             _ => return self.propose(command.encode(), deadline).await,
         };
-        self.check_txn(txn)?;
         if txn.is_read_only() {
             return self.read_txn(txn, Consistency::Linearizable, deadline).await;
         }
+        self.check_txn(txn)?;
         let encoded = command.encode();
         // What it was made of takes as much memory, and is not needed while the entry is replicated.
         drop(command);
@@ -60,6 +62,7 @@ impl Service {
         consistency: Consistency,
         deadline: Instant,
     ) -> Result<TxnResult, ServiceError> {
+        self.check_txn(txn)?;
         let view = self.fresh(consistency, deadline).await?.store().view();
         Ok(view.read(txn)?)
     }
@@ -103,8 +106,13 @@ impl Service {
         consistency: Consistency,
         deadline: Instant,
     ) -> Result<(RangeResult, Revision), ServiceError> {
-        // Apply does not wait for the reader of a view.
-        let view = self.fresh(consistency, deadline).await?.store().view();
+        let store = self.fresh(consistency, deadline).await?.store();
+        if matches!(request.keys, Keys::One(_)) && request.at == Revision(0) {
+            return Ok((store.range(request)?, store.revision()));
+        }
+        // Apply does not wait for the reader of a view, but it must copy what it changes meanwhile.
+        let view = store.view();
+        drop(store);
         Ok((view.range(request)?, view.revision()))
     }
 
