@@ -3,8 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use tokio::sync::{Notify, OwnedSemaphorePermit, watch};
+use tokio::time::timeout;
 
 use super::{ErrorCode, Service, ServiceError};
 use crate::driver::Handle;
@@ -21,10 +23,14 @@ const WATCHERS_BYTES_MAX: usize = 128 << 20;
 /// What a watcher takes in addition to its keys.
 const WATCHER_BYTES: usize = 256;
 
+/// Between two checks whether a replica without watchers has stopped.
+const IDLE_INTERVAL: Duration = Duration::from_millis(100);
+
 /// The watchers of a running replica.
 pub(super) struct Watchers {
     state: Mutex<State>,
     count: IntGauge,
+    first_added: Notify,
 }
 
 struct State {
@@ -45,12 +51,13 @@ struct ReadyWatchers {
 pub struct WatchStream {
     watchers: Arc<Watchers>,
     replica: Handle,
-    ids: BTreeSet<WatcherId>,
+    /// Each with the revision that it begins after, which may be in the future.
+    ids: BTreeMap<WatcherId, Revision>,
     ready: Arc<ReadyWatchers>,
     /// The watcher that delivered last.
     last: Option<WatcherId>,
-    /// A watcher begins behind this revision, which may be in the future.
-    begins_after: Revision,
+    /// The same by revision.
+    begins: BTreeSet<(Revision, WatcherId)>,
     draining: watch::Receiver<bool>,
     _turn: OwnedSemaphorePermit,
 }
@@ -74,10 +81,10 @@ impl Service {
         Ok(WatchStream {
             watchers: Arc::clone(&running.watchers),
             replica: running.replica.clone(),
-            ids: BTreeSet::new(),
+            ids: BTreeMap::new(),
             ready: Arc::default(),
             last: None,
-            begins_after: Revision(0),
+            begins: BTreeSet::new(),
             draining: self.draining.subscribe(),
             _turn: turn,
         })
@@ -101,29 +108,21 @@ impl Watchers {
     pub(super) fn follow(replica: &Handle, count: IntGauge) -> Arc<Self> {
         let hub = WatchHub::new(&replica.store());
         let state = State { hub, streams: BTreeMap::new(), bytes: 0 };
-        let watchers = Arc::new(Self { state: Mutex::new(state), count });
+        let watchers = Arc::new(Self { state: Mutex::new(state), count, first_added: Notify::new() });
         let (following, replica, mut revision) = (Arc::clone(&watchers), replica.clone(), replica.revision());
         tokio::spawn(async move {
             loop {
-                following.publish(&replica);
+                following.state().publish(&replica);
+                // Without watchers, apply need not wake a thread for each batch.
+                if following.state().hub.is_empty() {
+                    let _ = timeout(IDLE_INTERVAL, following.first_added.notified()).await;
+                }
                 if revision.changed().await.is_err() {
                     return;
                 }
             }
         });
         watchers
-    }
-
-    fn publish(&self, replica: &Handle) {
-        let mut state = self.state();
-        let State { hub, streams, .. } = &mut *state;
-        // The guard makes apply wait, and ends here.
-        let (changes, revision) = hub.unpublished(&replica.store());
-        hub.publish(changes.as_deref(), revision, |id| {
-            if let Some((ready, _)) = streams.get(&id) {
-                ready.add(id);
-            }
-        });
     }
 
     /// What a watcher has to deliver next.
@@ -136,6 +135,19 @@ impl Watchers {
 
     fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl State {
+    fn publish(&mut self, replica: &Handle) {
+        let Self { hub, streams, .. } = self;
+        // The guard makes apply wait, and ends here.
+        let (changes, revision) = hub.unpublished(&replica.store());
+        hub.publish(changes.as_deref(), revision, |id| {
+            if let Some((ready, _)) = streams.get(&id) {
+                ready.add(id);
+            }
+        });
     }
 }
 
@@ -180,20 +192,24 @@ impl WatchStream {
             let detail = "the memory for watchers is in use by others";
             return Err(ServiceError::new(ErrorCode::Overloaded, detail));
         }
+        if state.hub.is_empty() {
+            state.publish(&self.replica);
+            self.watchers.first_added.notify_one();
+        }
         let id = state.hub.watch(keys, Some(from));
         state.bytes += bytes;
         state.streams.insert(id, (Arc::clone(&self.ready), bytes));
         drop(state);
         self.watchers.count.inc();
-        self.ids.insert(id);
-        self.begins_after = self.begins_after.max(from.prev());
+        self.ids.insert(id, from.prev());
+        self.begins.insert((from.prev(), id));
         self.ready.add(id);
         Ok(id)
     }
 
     /// Ends a watcher. False if there is none with this id.
     pub fn cancel(&mut self, id: WatcherId) -> bool {
-        let is_here = self.ids.remove(&id);
+        let is_here = self.ids.remove(&id).is_some_and(|after| self.begins.remove(&(after, id)));
         if is_here {
             self.ready.ids().remove(&id);
             let mut state = self.watchers.state();
@@ -205,7 +221,8 @@ impl WatchStream {
         is_here
     }
 
-    /// Waits for the next changes of any watcher. `None` when the server stops. A watcher whose history was compacted
+    /// Waits for the next delivery of any watcher. It may have no changes: [`WatchStream::progress`] may be known then.
+    /// `None` when the server stops. A watcher whose history was compacted
     /// before it was delivered ends with an error. Dropping the future loses nothing.
     pub async fn next(&mut self) -> Option<(WatcherId, Result<Delivery, RevisionError>)> {
         loop {
@@ -222,9 +239,6 @@ impl WatchStream {
                     Ok(_) => {}
                     Err(_) => _ = self.cancel(id),
                 }
-                if delivery.as_ref().is_ok_and(|delivery| delivery.changes.is_empty()) {
-                    continue;
-                }
                 return Some((id, delivery));
             }
             tokio::select! {
@@ -239,13 +253,14 @@ impl WatchStream {
     #[must_use]
     pub fn progress(&self) -> Option<Revision> {
         // A client may know a revision that no watcher was offered yet, and ask whether the watch is so far.
-        if self.watchers.state().hub.revision() < self.revision() {
-            self.watchers.publish(&self.replica);
+        let mut state = self.watchers.state();
+        if state.hub.revision() < self.revision() {
+            state.publish(&self.replica);
         }
         // Watchers become ready while the state is locked.
-        let state = self.watchers.state();
         let revision = state.hub.revision();
-        (self.ready.ids().is_empty() && self.begins_after <= revision).then_some(revision)
+        let have_begun = self.begins.last().is_none_or(|(after, _)| *after <= revision);
+        (self.ready.ids().is_empty() && have_begun).then_some(revision)
     }
 
     /// The revision of the store.
@@ -263,7 +278,7 @@ impl WatchStream {
 
 impl Drop for WatchStream {
     fn drop(&mut self) {
-        while let Some(id) = self.ids.first().copied() {
+        while let Some(id) = self.ids.keys().next().copied() {
             self.cancel(id);
         }
     }
@@ -275,10 +290,14 @@ impl Watch {
     /// # Errors
     /// The history that this watch had yet to receive was compacted.
     pub async fn next(&mut self) -> Result<Option<Delivery>, ServiceError> {
-        let Some((_, delivery)) = self.stream.next().await else { return Ok(None) };
-        let delivery = delivery?;
-        self.through = delivery.through;
-        Ok(Some(delivery))
+        while let Some((_, delivery)) = self.stream.next().await {
+            let delivery = delivery?;
+            if !delivery.changes.is_empty() {
+                self.through = delivery.through;
+                return Ok(Some(delivery));
+            }
+        }
+        Ok(None)
     }
 
     /// All matching changes up to this revision were delivered.

@@ -154,7 +154,10 @@ impl WatchHub {
                 if change.row().mod_revision() < watcher.next {
                     continue;
                 }
-                wake(id);
+                // The first change in the queue has woken it, or its last delivery said that there is more.
+                if watcher.queue.as_ref().is_none_or(VecDeque::is_empty) {
+                    wake(id);
+                }
                 if self.queued_bytes + bytes > ALL_QUEUES_BYTES_MAX || !watcher.push(change, bytes) {
                     self.queued_bytes -= watcher.fall_behind();
                 } else if watcher.queue.is_some() {
