@@ -23,6 +23,8 @@ pub struct ServiceSettings {
     pub request_memory_bytes: usize,
     /// The same for answers with large values, until clients have taken them. Default 32 MiB.
     pub answer_memory_bytes: usize,
+    /// Whether members connect to each other under TLS.
+    pub has_peer_tls: bool,
     /// Where requests of administrators are taken from. Default: from loopback.
     pub admin_access: AdminAccess,
     /// Time over which a snapshot's pace is averaged before it counts as slow. Default one minute.
@@ -48,6 +50,7 @@ impl Default for ServiceSettings {
             request_bytes_max: 2 << 20,
             request_memory_bytes: 16 << 20,
             answer_memory_bytes: 32 << 20,
+            has_peer_tls: false,
             admin_access: AdminAccess::Loopback,
             snapshot_pace_time: Duration::from_mins(1),
             watch_progress_interval: Duration::from_mins(10),

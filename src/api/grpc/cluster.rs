@@ -20,16 +20,20 @@ use crate::types::{NodeId, Revision};
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(30);
 
 impl EtcdApi {
-    /// All members. etcd names them by URLs. These have the scheme by which the request came.
+    /// All members. etcd names them by URLs. Those for clients have the scheme by which the request came.
     fn members(&self, Scheme(scheme): Scheme) -> Result<Vec<Member>, Status> {
         let status = self.service.replica()?.status();
         let url = |address: &str| format!("{scheme}://{address}");
+        let peer_scheme = if self.service.settings.has_peer_tls { "https" } else { "http" };
         let members = status.configuration.members().into_iter().map(|(id, member)| {
             let client_addr = self.service.find(&status, id).and_then(|found| found.client_addr);
             Member {
                 id: id.0,
                 name: member.name.clone(),
-                peer_ur_ls: vec![url(member.peer_addr.as_ref().unwrap_or(&member.name))],
+                peer_ur_ls: vec![format!(
+                    "{peer_scheme}://{}",
+                    member.peer_addr.as_ref().unwrap_or(&member.name)
+                )],
                 client_ur_ls: client_addr.as_deref().map(url).into_iter().collect(),
                 is_learner: status.configuration.is_learner(id),
             }

@@ -11,7 +11,7 @@ use tokio::task::spawn_blocking;
 use tokio::time::Instant;
 use tonic::{Request, Response, Status};
 
-use super::status::{NO_AUTH, NO_LEADER, NOT_LEADER, refuse};
+use super::status::{BAD_TRANSFEREE, NO_AUTH, NO_LEADER, NOT_LEADER, refuse};
 use super::{EtcdApi, hash, keys};
 use crate::driver::RoleName;
 use crate::etcd::etcdserverpb::auth_server::Auth;
@@ -132,6 +132,9 @@ impl Maintenance for EtcdApi {
         let (status, to) = (self.service.replica()?.status(), NodeId(request.into_inner().target_id));
         if status.role != RoleName::Leader {
             return Err(refuse(NOT_LEADER));
+        }
+        if status.configuration.member(to).is_none() {
+            return Err(refuse(BAD_TRANSFEREE));
         }
         if to != status.node_id {
             let transfer = AdminRequest::Transfer { to: Some(to) };

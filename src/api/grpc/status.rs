@@ -21,6 +21,8 @@ pub(super) const INVALID_SORT: (Code, &str) = (Code::InvalidArgument, "invalid s
 pub(super) const LONG_LEASE: (Code, &str) = (Code::OutOfRange, "too large lease TTL");
 /// Only the leader does this.
 pub(super) const NOT_LEADER: (Code, &str) = (Code::FailedPrecondition, "not leader");
+/// Leadership is to go to a node that is no voter.
+pub(super) const BAD_TRANSFEREE: (Code, &str) = (Code::FailedPrecondition, "bad leader transferee");
 /// There are no users.
 pub(super) const NO_AUTH: (Code, &str) = (Code::FailedPrecondition, "authentication is not enabled");
 /// A stream that needs a leader has none.
@@ -74,7 +76,7 @@ fn administration(reason: AdminReason) -> (Code, &'static str) {
         AdminReason::NotCaughtUp => {
             (Code::FailedPrecondition, "can only promote a learner member which is in sync with leader")
         }
-        AdminReason::NoTarget => (Code::FailedPrecondition, "bad leader transferee"),
+        AdminReason::NoTarget => BAD_TRANSFEREE,
         AdminReason::TooMany => (Code::FailedPrecondition, "too many learner members in cluster"),
         AdminReason::Invalid => (Code::InvalidArgument, "given member URLs are invalid"),
         AdminReason::NameTaken | AdminReason::NameInUse | AdminReason::NameHeld => {
