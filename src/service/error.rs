@@ -100,6 +100,14 @@ impl ServiceError {
         Self { code, outcome: WriteOutcome::NotApplied, retry_after, detail: detail.into() }
     }
 
+    /// A write was carried out, but no memory for its answer became free in time. Its client must not hear "overloaded",
+    /// which permits it to send the write again.
+    #[must_use]
+    pub fn unanswered() -> Self {
+        let detail = "the request was carried out, but the memory for its answer is in use by others";
+        Self { outcome: WriteOutcome::Unknown, ..Self::new(ErrorCode::Timeout, detail) }
+    }
+
     /// What is longer than `bytes_max`.
     #[must_use]
     pub fn too_large(what: &str, bytes_max: usize) -> Self {

@@ -85,6 +85,8 @@ pub struct Service {
     pub request_memory: Budget,
     /// For large values, until clients have taken them.
     pub answer_memory: Budget,
+    /// As much again for rows that slow clients keep after a compaction.
+    pub compacted_memory: Budget,
     directory: MemberLookup,
     known: RwLock<ProcessState>,
     running: OnceLock<Running>,
@@ -112,6 +114,7 @@ impl Service {
             Budget::new(settings.request_memory_bytes, "the memory for requests is in use by others");
         let answer_memory =
             Budget::new(settings.answer_memory_bytes, "the memory for answers is in use by others");
+        let compacted_memory = Budget::new(settings.answer_memory_bytes, "the client reads too slowly");
         let waiting = Some("the replica does not run yet".into());
         Self {
             node,
@@ -119,6 +122,7 @@ impl Service {
             metrics,
             request_memory,
             answer_memory,
+            compacted_memory,
             directory,
             known: RwLock::new(ProcessState { waiting, ..ProcessState::default() }),
             running: OnceLock::new(),

@@ -3,18 +3,28 @@
 use bytes::Bytes;
 use tonic::Status;
 
+use super::late::LateMessage;
 use super::status::{EMPTY_KEY, INVALID_SORT, KEY_NOT_FOUND, LEASE_PROVIDED, VALUE_PROVIDED, refuse};
 use crate::etcd::etcdserverpb::compare::{CompareResult, CompareTarget as Target, TargetUnion};
 use crate::etcd::etcdserverpb::range_request::{SortOrder, SortTarget};
 use crate::etcd::etcdserverpb::request_op::Request;
-use crate::etcd::etcdserverpb::response_op::Response;
-use crate::etcd::etcdserverpb::{self as pb, ResponseHeader, ResponseOp};
+use crate::etcd::etcdserverpb::{self as pb, ResponseHeader};
 use crate::etcd::mvccpb::KeyValue;
 use crate::kv::{
     Compare, CompareTarget, Filter, Keys, Op, OpResult, Ops, RangeRequest, RangeResult, Relation, Row, Sort,
     SortBy, Txn, TxnResult,
 };
 use crate::types::{LeaseId, Revision};
+
+// Numbers of the fields that hold rows or other answers.
+const RANGE_KVS: u32 = 2;
+const PUT_PREV_KV: u32 = 2;
+const DELETE_PREV_KVS: u32 = 3;
+const TXN_RESPONSES: u32 = 3;
+const OP_RANGE: u32 = 1;
+const OP_PUT: u32 = 2;
+const OP_DELETE: u32 = 3;
+const OP_TXN: u32 = 4;
 
 /// A revision, a version or a count as etcd's messages have it.
 pub(super) fn signed(number: u64) -> i64 {
@@ -173,44 +183,41 @@ pub(super) fn key_value(row: &Row, keys_only: bool) -> KeyValue {
 
 pub(super) fn range_response(
     request: &pb::RangeRequest,
-    found: &RangeResult,
+    found: RangeResult,
     header: Option<ResponseHeader>,
-) -> pb::RangeResponse {
-    pb::RangeResponse {
-        header,
-        kvs: found.rows.iter().map(|row| key_value(row, request.keys_only)).collect(),
-        more: found.more,
-        count: signed(found.count),
-    }
+) -> LateMessage {
+    let response =
+        pb::RangeResponse { header, kvs: Vec::new(), more: found.more, count: signed(found.count) };
+    LateMessage::of(&response).with_rows(RANGE_KVS, found.rows, request.keys_only)
 }
 
 pub(super) fn put_response(
     request: &pb::PutRequest,
-    previous: Option<&Row>,
+    previous: Option<Row>,
     header: Option<ResponseHeader>,
-) -> pb::PutResponse {
-    let previous = previous.filter(|_| request.prev_kv);
-    pb::PutResponse { header, prev_kv: previous.map(|row| key_value(row, false)) }
+) -> LateMessage {
+    let shown = previous.filter(|_| request.prev_kv).into_iter().collect();
+    LateMessage::of(&pb::PutResponse { header, prev_kv: None }).with_rows(PUT_PREV_KV, shown, false)
 }
 
 pub(super) fn delete_response(
     request: &pb::DeleteRangeRequest,
-    (deleted, previous): (u64, &[Row]),
+    (deleted, previous): (u64, Vec<Row>),
     header: Option<ResponseHeader>,
-) -> pb::DeleteRangeResponse {
-    let shown = if request.prev_kv { previous } else { &[] };
-    let prev_kvs = shown.iter().map(|row| key_value(row, false)).collect();
-    pb::DeleteRangeResponse { header, deleted: signed(deleted), prev_kvs }
+) -> LateMessage {
+    let shown = if request.prev_kv { previous } else { Vec::new() };
+    let response = pb::DeleteRangeResponse { header, deleted: signed(deleted), prev_kvs: Vec::new() };
+    LateMessage::of(&response).with_rows(DELETE_PREV_KVS, shown, false)
 }
 
 /// What a transaction did. Answers to its operations have headers with a revision only: that of the store after the
 /// operation.
 pub(super) fn txn_response(
     request: &pb::TxnRequest,
-    result: &TxnResult,
+    result: TxnResult,
     header: Option<ResponseHeader>,
-) -> pb::TxnResponse {
-    let changes = changes(result);
+) -> LateMessage {
+    let changes = changes(&result);
     let before = if changes { result.revision.prev() } else { result.revision };
     ResponseWriter { after: result.revision, now: before }.txn(request, result, header)
 }
@@ -236,35 +243,36 @@ impl ResponseWriter {
     fn txn(
         &mut self,
         request: &pb::TxnRequest,
-        result: &TxnResult,
+        result: TxnResult,
         header: Option<ResponseHeader>,
-    ) -> pb::TxnResponse {
+    ) -> LateMessage {
         let succeeded = result.unmet.is_none();
         let branch = if succeeded { &request.success } else { &request.failure };
-        let responses = branch.iter().zip(&result.results).map(|(op, result)| self.op(op, result)).collect();
-        pb::TxnResponse { header, succeeded, responses }
+        let response = LateMessage::of(&pb::TxnResponse { header, succeeded, responses: Vec::new() });
+        let ops = branch.iter().zip(result.results).map(|(op, result)| self.op(op, result));
+        ops.fold(response, |response, op| response.with_message(TXN_RESPONSES, op))
     }
 
-    fn op(&mut self, op: &pb::RequestOp, result: &OpResult) -> ResponseOp {
+    fn op(&mut self, op: &pb::RequestOp, result: OpResult) -> LateMessage {
         if matches!(result, OpResult::Put { .. } | OpResult::Delete { deleted: 1.., .. }) {
             self.now = self.after;
         }
         let header = Some(ResponseHeader { revision: signed(self.now.0), ..ResponseHeader::default() });
-        let response = match (&op.request, result) {
+        let (field, response) = match (&op.request, result) {
             (Some(Request::RequestRange(request)), OpResult::Range(found)) => {
-                Response::ResponseRange(range_response(request, found, header))
+                (OP_RANGE, range_response(request, found, header))
             }
             (Some(Request::RequestPut(request)), OpResult::Put { previous, .. }) => {
-                Response::ResponsePut(put_response(request, previous.as_ref(), header))
+                (OP_PUT, put_response(request, previous, header))
             }
             (Some(Request::RequestDeleteRange(request)), OpResult::Delete { deleted, previous }) => {
-                Response::ResponseDeleteRange(delete_response(request, (*deleted, previous), header))
+                (OP_DELETE, delete_response(request, (deleted, previous), header))
             }
             (Some(Request::RequestTxn(request)), OpResult::Txn(result)) => {
-                Response::ResponseTxn(self.txn(request, result, Some(ResponseHeader::default())))
+                (OP_TXN, self.txn(request, *result, Some(ResponseHeader::default())))
             }
             (request, result) => unreachable!("{result:?} is no result of {request:?}"),
         };
-        ResponseOp { response: Some(response) }
+        LateMessage::default().with_message(field, response)
     }
 }

@@ -1,136 +1,126 @@
 //! etcd's service `KV`.
+//!
+//! The gRPC library does not serve it. The library encodes each message in one piece, and gives each call two streams with
+//! a buffer of 8 KiB each. These calls are the most frequent ones, and their answers can be as large as the store.
 
-use std::pin::Pin;
 use std::time::Duration;
 
-use futures_util::{Stream, stream};
+use axum::body::Body;
+use axum::http::Response;
+use bytes::Bytes;
+use futures_util::StreamExt;
 use smallvec::smallvec;
 use tokio::time::{Instant, sleep};
-use tonic::{Request, Response, Status};
+use tonic::Status;
 
-use super::late_rows::{self, LateRows};
-use super::memory::HeldAnswer;
-use super::{EtcdApi, SMALL_BYTES, keys};
-use crate::etcd::etcdserverpb::kv_server::Kv;
+use super::late::LateMessage;
+use super::unary::{decode, decode_txn};
+use super::{EtcdApi, SMALL_BYTES, keys, sending};
 use crate::etcd::etcdserverpb::{
-    CompactionRequest, CompactionResponse, DeleteRangeRequest, DeleteRangeResponse, PutRequest, PutResponse,
-    RangeRequest, RangeResponse, RangeStreamResponse, TxnRequest, TxnResponse,
+    CompactionRequest, CompactionResponse, DeleteRangeRequest, PutRequest, RangeRequest, TxnRequest,
 };
 use crate::kv::{Action, Filter, Op, OpResult, RangeResult, Txn, TxnResult};
+use crate::service::ServiceError;
 use crate::types::{Consistency, Revision};
 
-/// Between two looks whether compacted history has left the memory.
+/// What the paths of all calls begin with.
+pub(super) const SERVICE: &str = "/etcdserverpb.KV/";
+/// Between two checks whether compacted history has left the memory.
 const SWEEP_INTERVAL: Duration = Duration::from_millis(5);
-
-/// A response of a stream ends with the key by which it is so large.
-const PIECE_BYTES: usize = 256 << 10;
-/// gRPC gives the length of a message in 32 bits; the other fields of an answer take less than the rest.
-const MESSAGE_BYTES_MAX: usize = u32::MAX as usize - SMALL_BYTES;
+/// A response of a stream ends with the key that makes it this large.
+const RESPONSE_BYTES: usize = 256 << 10;
+/// Number of the field `RangeStreamResponse.range_response`.
+const RANGE_RESPONSE: u32 = 1;
 
 fn consistency(serializable: bool) -> Consistency {
     if serializable { Consistency::Stale } else { Consistency::Linearizable }
 }
 
 impl EtcdApi {
+    /// Answers a call of `method` whose request has come completely.
+    pub(super) async fn kv(
+        &self,
+        method: &str,
+        body: Bytes,
+        deadline: Instant,
+    ) -> Result<Response<Body>, Status> {
+        // Boxed, since the runtime copies the future of each request, which has the size of its largest call.
+        let answer = match method {
+            "Range" => Box::pin(self.range(decode(body)?, deadline)).await,
+            "RangeStream" => Box::pin(self.range_stream(decode(body)?, deadline)).await,
+            "Put" => Box::pin(self.put(decode(body)?, deadline)).await,
+            "DeleteRange" => Box::pin(self.delete_range(decode(body)?, deadline)).await,
+            "Txn" => Box::pin(self.txn(decode_txn(body)?, deadline)).await,
+            "Compact" => Box::pin(self.compact(decode(body)?, deadline)).await,
+            _ => Err(Status::unimplemented("the service KV has no such method")),
+        }?;
+        match self.frames(answer, SMALL_BYTES, deadline).await {
+            Ok(frames) => Ok(sending::response(frames.chain(sending::trailers(None)))),
+            Err(error) if matches!(method, "Range" | "RangeStream") => Err(error.into()),
+            Err(_) => Err(ServiceError::unanswered().into()),
+        }
+    }
+
     /// Carries out a single operation that changes something. Returns the store's revision after that.
     async fn change(&self, op: Op, deadline: Instant) -> Result<(Revision, Option<OpResult>), Status> {
         let txn = Txn { success: smallvec![op], ..Txn::default() };
         let TxnResult { revision, mut results, .. } = self.service.write(txn.into(), deadline).await?;
         Ok((revision, results.pop()))
     }
-}
 
-#[tonic::async_trait]
-impl Kv for EtcdApi {
-    async fn range(&self, request: Request<RangeRequest>) -> Result<Response<RangeResponse>, Status> {
-        let (request, deadline) = (request.into_inner(), self.deadline());
+    async fn range(&self, request: RangeRequest, deadline: Instant) -> Result<LateMessage, Status> {
         let wanted = keys::range(&request)?;
-        let read = self.service.range(&wanted, consistency(request.serializable), deadline);
-        let (mut found, revision) = read.await?;
-        let header = self.header(revision)?;
-        let bytes = late_rows::encoded_bytes(&found.rows, request.keys_only);
-        if bytes <= SMALL_BYTES {
-            return Ok(Response::new(keys::range_response(&request, &found, header)));
-        }
-        if bytes > MESSAGE_BYTES_MAX {
-            return Err(Status::resource_exhausted("the answer is too large: ask for fewer keys at a time"));
-        }
-        // All of it counts, as the rows may be overwritten while a slow client takes them: then only the answer keeps them.
-        let share = self.service.answer_memory.take(bytes, deadline).await?;
-        let late = LateRows::new(std::mem::take(&mut found.rows), request.keys_only, bytes);
-        let mut response = Response::new(keys::range_response(&request, &found, header));
-        response.extensions_mut().insert(HeldAnswer::with_rows(share, late));
-        Ok(response)
+        let (found, revision) =
+            self.service.range(&wanted, consistency(request.serializable), deadline).await?;
+        keys::range_response(&request, found, self.header(revision)?).framed()
     }
 
-    type RangeStreamStream = Pin<Box<dyn Stream<Item = Result<RangeStreamResponse, Status>> + Send>>;
-
-    /// The keys are encoded piece by piece, as the client takes them. Until then they share the store's memory.
-    async fn range_stream(
-        &self,
-        request: Request<RangeRequest>,
-    ) -> Result<Response<Self::RangeStreamStream>, Status> {
-        let request = request.into_inner();
+    async fn range_stream(&self, request: RangeRequest, deadline: Instant) -> Result<LateMessage, Status> {
         let wanted = keys::range(&request)?;
         if wanted.sort.is_some() || wanted.filter != Filter::default() {
             return Err(Status::unimplemented("a stream has the order of the keys, and no filters"));
         }
-        let deadline = self.deadline();
-        let read = self.service.range(&wanted, consistency(request.serializable), deadline);
-        let (mut found, revision) = read.await?;
-        // Until the client has taken all of them, the answer holds a reference to each row, and one piece.
-        let held_bytes = PIECE_BYTES + size_of_val(&found.rows[..]);
-        let share = self.service.answer_memory.take(held_bytes, deadline).await?;
-        let (header, rows) = (self.header(revision)?, std::mem::take(&mut found.rows));
-        let mut rows = Some(rows.into_iter());
-        let pieces = std::iter::from_fn(move || {
-            let left = rows.as_mut()?;
-            let (mut piece, mut bytes) = (Vec::new(), 0);
-            while bytes < PIECE_BYTES
-                && let Some(row) = left.next()
-            {
-                bytes += row.key().len() + row.value().len();
-                piece.push(row);
+        let (found, revision) =
+            self.service.range(&wanted, consistency(request.serializable), deadline).await?;
+        let response = |found, header| {
+            LateMessage::default().with_message(RANGE_RESPONSE, keys::range_response(&request, found, header))
+        };
+        let (mut responses, mut rows, mut bytes) = (LateMessage::default(), Vec::new(), 0);
+        for row in found.rows {
+            if bytes >= RESPONSE_BYTES {
+                responses =
+                    responses.with_frame(response(RangeResult { rows, ..RangeResult::default() }, None))?;
+                (rows, bytes) = (Vec::new(), 0);
             }
-            let is_last = left.as_slice().is_empty();
-            let told = if is_last { found.clone() } else { RangeResult::default() };
-            let piece = RangeResult { rows: piece, ..told };
-            let response = keys::range_response(&request, &piece, header.filter(|_| is_last));
-            if is_last {
-                rows = None;
-            }
-            Some(Ok(RangeStreamResponse { range_response: Some(response) }))
-        });
-        let mut response: Response<Self::RangeStreamStream> = Response::new(Box::pin(stream::iter(pieces)));
-        response.extensions_mut().insert(HeldAnswer::new(share));
-        Ok(response)
+            bytes += row.key().len() + row.value().len();
+            rows.push(row);
+        }
+        // Only the last response has more than keys.
+        responses.with_frame(response(RangeResult { rows, ..found }, self.header(revision)?))
     }
 
-    async fn put(&self, request: Request<PutRequest>) -> Result<Response<PutResponse>, Status> {
-        let (mut request, deadline) = (request.into_inner(), self.deadline());
+    async fn put(&self, mut request: PutRequest, deadline: Instant) -> Result<LateMessage, Status> {
         let put = keys::put(&request)?;
-        // It would stay in memory until the put is applied.
-        request.value.clear();
+        // They would keep the request in memory until the put is applied.
+        (request.key, request.value) = Default::default();
         let (revision, result) = self.change(put, deadline).await?;
         let Some(OpResult::Put { previous, .. }) = result else { unreachable!("a put has this result") };
-        self.large(keys::put_response(&request, previous.as_ref(), self.header(revision)?), deadline).await
+        keys::put_response(&request, previous, self.header(revision)?).framed()
     }
 
     async fn delete_range(
         &self,
-        request: Request<DeleteRangeRequest>,
-    ) -> Result<Response<DeleteRangeResponse>, Status> {
-        let (request, deadline) = (request.into_inner(), self.deadline());
+        request: DeleteRangeRequest,
+        deadline: Instant,
+    ) -> Result<LateMessage, Status> {
         let (revision, result) = self.change(keys::delete(&request)?, deadline).await?;
         let Some(OpResult::Delete { deleted, previous }) = result else {
             unreachable!("a deletion has this result")
         };
-        let header = self.header(revision)?;
-        self.large(keys::delete_response(&request, (deleted, &previous), header), deadline).await
+        keys::delete_response(&request, (deleted, previous), self.header(revision)?).framed()
     }
 
-    async fn txn(&self, request: Request<TxnRequest>) -> Result<Response<TxnResponse>, Status> {
-        let (request, deadline) = (request.into_inner(), self.deadline());
+    async fn txn(&self, request: TxnRequest, deadline: Instant) -> Result<LateMessage, Status> {
         let txn = keys::txn(&request)?;
         let result = if txn.is_read_only() && keys::is_serializable(&request) {
             self.service.read_txn(&txn, Consistency::Stale, deadline).await?
@@ -138,20 +128,16 @@ impl Kv for EtcdApi {
             self.service.write(txn.into(), deadline).await?
         };
         let header = self.header(result.revision)?;
-        self.large(keys::txn_response(&request, &result, header), deadline).await
+        keys::txn_response(&request, result, header).framed()
     }
 
-    async fn compact(
-        &self,
-        request: Request<CompactionRequest>,
-    ) -> Result<Response<CompactionResponse>, Status> {
-        let (CompactionRequest { revision, physical }, deadline) = (request.into_inner(), self.deadline());
+    async fn compact(&self, request: CompactionRequest, deadline: Instant) -> Result<LateMessage, Status> {
         // Everything before revision 1 is compacted from the start.
-        let revision = Revision(u64::try_from(revision).unwrap_or(0));
+        let revision = Revision(u64::try_from(request.revision).unwrap_or(0));
         let result = self.service.write(Action::Compact(revision).into(), deadline).await?;
-        while physical && Instant::now() < deadline && !self.service.replica()?.store().is_swept() {
+        while request.physical && Instant::now() < deadline && !self.service.replica()?.store().is_swept() {
             sleep(SWEEP_INTERVAL).await;
         }
-        Ok(Response::new(CompactionResponse { header: self.header(result.revision)? }))
+        LateMessage::of(&CompactionResponse { header: self.header(result.revision)? }).framed()
     }
 }

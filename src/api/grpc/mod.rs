@@ -9,23 +9,27 @@ mod gateway;
 mod hash;
 mod keys;
 mod kv;
-mod late_rows;
+mod late;
 mod leases;
 mod lock;
 mod maintenance;
 mod memory;
 mod probes;
 mod queue;
+mod sending;
 mod status;
 #[cfg(test)]
 mod tests;
+mod unary;
 mod watch;
 
 use std::sync::Arc;
 
 use axum::Router;
 use axum::body::Body;
+use axum::http::request::Parts;
 use axum::http::{Request, Response};
+use futures_util::future::BoxFuture;
 use prost::Message;
 use tokio::time::Instant;
 use tonic::Status;
@@ -41,10 +45,8 @@ use crate::etcd::DESCRIPTORS;
 use crate::etcd::etcdserverpb::ResponseHeader;
 use crate::etcd::etcdserverpb::auth_server::AuthServer;
 use crate::etcd::etcdserverpb::cluster_server::ClusterServer;
-use crate::etcd::etcdserverpb::kv_server::KvServer;
 use crate::etcd::etcdserverpb::lease_server::LeaseServer;
 use crate::etcd::etcdserverpb::maintenance_server::MaintenanceServer;
-use crate::etcd::etcdserverpb::watch_server::WatchServer;
 use crate::etcd::v3electionpb::election_server::ElectionServer;
 use crate::etcd::v3lockpb::lock_server::LockServer;
 use crate::service::{Service, ServiceError};
@@ -52,8 +54,9 @@ use crate::types::Revision;
 
 /// What gRPC puts in front of a message: whether it is compressed, and its length.
 const PREFIX_BYTES: usize = 5;
-/// Calls with a stream of requests. Each of these is small; the bodies of all other calls are read as a whole.
-const STREAMS: [&str; 3] = ["/etcdserverpb.Watch/Watch", "/etcdserverpb.Lease/LeaseKeepAlive", REFLECTION];
+const WATCH: &str = "/etcdserverpb.Watch/Watch";
+/// The other calls with a stream of requests. Each request is small; the bodies of all other calls are read as a whole.
+const STREAMS: [&str; 2] = ["/etcdserverpb.Lease/LeaseKeepAlive", REFLECTION];
 const REFLECTION: &str = "/grpc.reflection.v1.ServerReflection/ServerReflectionInfo";
 /// Calls that wait for other clients.
 const WAITING: [&str; 2] = ["/v3lockpb.Lock/Lock", "/v3electionpb.Election/Campaign"];
@@ -87,16 +90,13 @@ pub(super) struct GrpcRoutes {
 
 impl GrpcRoutes {
     pub(super) fn new(service: Arc<Service>) -> Self {
-        let bytes_max = service.settings.request_bytes_max;
         let api = EtcdApi { service };
         let reflection = tonic_reflection::server::Builder::configure()
             .register_encoded_file_descriptor_set(DESCRIPTORS)
             .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
             .build_v1()
             .expect("the build has made the descriptors");
-        let routes = Routes::new(KvServer::new(api.clone()).max_decoding_message_size(bytes_max))
-            .add_service(WatchServer::new(api.clone()).max_decoding_message_size(STREAMED_BYTES_MAX))
-            .add_service(LeaseServer::new(api.clone()).max_decoding_message_size(STREAMED_BYTES_MAX))
+        let routes = Routes::new(LeaseServer::new(api.clone()).max_decoding_message_size(STREAMED_BYTES_MAX))
             .add_service(ClusterServer::new(api.clone()))
             .add_service(MaintenanceServer::new(api.clone()))
             .add_service(AuthServer::new(api.clone()))
@@ -109,32 +109,45 @@ impl GrpcRoutes {
 
     /// Answers a request. Its message, and a large answer, take their share of the node's memory for these.
     pub(super) async fn answer(&self, request: Request<Body>) -> Response<Body> {
-        let service = &self.api.service;
-        let is_stream = STREAMS.contains(&request.uri().path());
-        let (mut parts, mut body) = request.into_parts();
+        let (service, (parts, body)) = (&self.api.service, request.into_parts());
+        if parts.uri.path() == WATCH {
+            return self.api.watch(&parts.headers, body).unwrap_or_else(Status::into_http);
+        }
+        if STREAMS.contains(&parts.uri.path()) {
+            return self.route(parts, body).await;
+        }
+        let (started, uri) = (Instant::now(), parts.uri.clone());
+        let (time, bytes_max) =
+            (service.time(started, None), service.settings.request_bytes_max + PREFIX_BYTES);
+        let ReceivedBody { bytes, share: _share, deadline } =
+            match receive(body, bytes_max, time, &service.request_memory).await {
+                Ok(received) => received,
+                Err(error) => return status(&error).into_http(),
+            };
+        let mut response = match uri.path().strip_prefix(kv::SERVICE) {
+            Some(method) => {
+                drop(parts);
+                self.api.kv(method, bytes, deadline).await.unwrap_or_else(Status::into_http)
+            }
+            None => self.route(parts, bytes.into()).await,
+        };
+        if !WAITING.contains(&uri.path()) {
+            let code = response.headers().get(Status::GRPC_STATUS).and_then(|code| code.to_str().ok());
+            service.note_duration(uri.path(), code.unwrap_or("0"), started.elapsed());
+        }
+        match response.extensions_mut().remove::<HeldAnswer>() {
+            Some(held) => response.map(|body| memory::hold(body, held)),
+            None => response,
+        }
+    }
+
+    /// Has the gRPC library answer. Its future is boxed, so that the calls of `KV` do not carry its size.
+    fn route(&self, mut parts: Parts, body: Body) -> BoxFuture<'static, Response<Body>> {
         if parts.uri.scheme_str() == Some("https") {
             parts.extensions.insert(Scheme("https"));
         }
-        let mut _share = None;
-        if !is_stream {
-            let (time, bytes_max) =
-                (service.time(Instant::now(), None), service.settings.request_bytes_max + PREFIX_BYTES);
-            match receive(body, bytes_max, time, &service.request_memory).await {
-                Ok(ReceivedBody { bytes, share, .. }) => (body, _share) = (bytes.into(), Some(share)),
-                Err(error) => return status(&error).into_http(),
-            }
-        }
-        let (started, uri) = (Instant::now(), parts.uri.clone());
-        let answered = self.router.clone().oneshot(Request::from_parts(parts, body)).await;
-        let (mut parts, body) = answered.unwrap_or_else(|never| match never {}).into_parts();
-        if !is_stream && !WAITING.contains(&uri.path()) {
-            let code = parts.headers.get("grpc-status").and_then(|code| code.to_str().ok()).unwrap_or("0");
-            service.note_duration(uri.path(), code, started.elapsed());
-        }
-        match parts.extensions.remove::<HeldAnswer>() {
-            Some(held) => Response::from_parts(parts, memory::hold(body, held)),
-            None => Response::from_parts(parts, body),
-        }
+        let answer = self.router.clone().oneshot(Request::from_parts(parts, body));
+        Box::pin(async { answer.await.unwrap_or_else(|never| match never {}) })
     }
 }
 
@@ -146,12 +159,12 @@ impl EtcdApi {
 
     /// What answers begin with. `revision` is the store's.
     fn header(&self, revision: Revision) -> Result<Option<ResponseHeader>, Status> {
-        let status = self.service.replica()?.status();
+        let (cluster_id, node_id, term) = self.service.replica()?.identity();
         Ok(Some(ResponseHeader {
-            cluster_id: status.cluster_id.0,
-            member_id: status.node_id.0,
+            cluster_id: cluster_id.0,
+            member_id: node_id.0,
             revision: keys::signed(revision.0),
-            raft_term: status.term.0,
+            raft_term: term.0,
         }))
     }
 

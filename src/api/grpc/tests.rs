@@ -19,8 +19,9 @@ use crate::etcd::etcdserverpb::maintenance_client::MaintenanceClient;
 use crate::etcd::etcdserverpb::watch_client::WatchClient;
 use crate::etcd::etcdserverpb::watch_request::RequestUnion;
 use crate::etcd::etcdserverpb::{
-    LeaseGrantRequest, LeaseKeepAliveRequest, MemberAddRequest, MemberListRequest, PutRequest, RangeRequest,
-    StatusRequest, WatchCreateRequest, WatchProgressRequest, WatchRequest, WatchResponse,
+    CompactionRequest, LeaseGrantRequest, LeaseKeepAliveRequest, MemberAddRequest, MemberListRequest,
+    PutRequest, RangeRequest, RequestOp, StatusRequest, TxnRequest, WatchCreateRequest, WatchProgressRequest,
+    WatchRequest, WatchResponse, request_op,
 };
 use crate::etcd::v3electionpb::election_client::ElectionClient;
 use crate::etcd::v3electionpb::{CampaignRequest, LeaderRequest, ProclaimRequest, ResignRequest};
@@ -73,6 +74,33 @@ async fn a_progress_answer_follows_all_changes_up_to_its_revision() {
         let progress = responses.message().await.unwrap().unwrap();
         assert_eq!((progress.watch_id, progress.header.unwrap().revision), (-1, written));
     }
+}
+
+#[tokio::test]
+async fn a_progress_request_is_answered_while_new_watchers_have_nothing_to_deliver() {
+    let (_server, channel) = start().await;
+    let (requests, mut responses) = watch(&channel).await;
+    assert!(responses.message().await.unwrap().unwrap().created);
+    for _ in 0..50 {
+        let create = WatchCreateRequest { key: "quiet".into(), ..WatchCreateRequest::default() };
+        for request in
+            [RequestUnion::CreateRequest(create), RequestUnion::ProgressRequest(WatchProgressRequest {})]
+        {
+            requests.send(WatchRequest { request_union: Some(request) }).await.unwrap();
+        }
+        assert!(responses.message().await.unwrap().unwrap().created);
+        assert_eq!(responses.message().await.unwrap().unwrap().watch_id, -1);
+    }
+}
+
+#[tokio::test]
+async fn a_serializable_transaction_has_the_limits_of_all_others() {
+    let (_server, channel) = start().await;
+    let range = RangeRequest { key: "a".into(), serializable: true, ..RangeRequest::default() };
+    let success = vec![RequestOp { request: Some(request_op::Request::RequestRange(range)) }; 129];
+    let refused =
+        KvClient::new(channel).txn(TxnRequest { success, ..TxnRequest::default() }).await.unwrap_err();
+    assert_eq!(refused.message(), "etcdserver: too many operations in txn request");
 }
 
 #[tokio::test]
@@ -217,4 +245,72 @@ async fn members_status_and_health_are_told() {
     assert_eq!(ask().await, ServingStatus::Serving);
     server.service.set_waiting(Some("it stops".into()));
     assert_eq!(ask().await, ServingStatus::NotServing);
+}
+
+#[tokio::test]
+async fn a_small_request_takes_little_memory() {
+    let (server, channel) = start().await;
+    server.replica.close_gate();
+    let mut kv = KvClient::new(channel);
+    let measure = async {
+        server.replica.waits.notified().await;
+        let taken = server.service.request_memory.taken_bytes();
+        server.replica.open_gate();
+        taken
+    };
+    let (written, taken) = tokio::join!(kv.put(put("a", "1")), measure);
+    assert_eq!((written.is_ok(), taken), (true, 1 << 10));
+}
+
+/// A server with 1 MiB for answers and eight keys of that size, and the request for all of them.
+async fn start_with_large_keys() -> (TestServer, KvClient<Channel>, RangeRequest) {
+    let settings = ServiceSettings { answer_memory_bytes: 1 << 20, ..ServiceSettings::default() };
+    let server = TestServer::start_with(settings).await;
+    let mut kv = KvClient::new(channel(&server).await).max_decoding_message_size(usize::MAX);
+    for key in 0..8 {
+        kv.put(put(&key.to_string(), &"x".repeat(1 << 20))).await.unwrap();
+    }
+    (server, kv, RangeRequest { key: "0".into(), range_end: "9".into(), ..RangeRequest::default() })
+}
+
+#[tokio::test]
+async fn clients_that_do_not_read_harm_nobody_and_cannot_keep_compacted_rows_without_a_bound() {
+    let (server, mut kv, all) = start_with_large_keys().await;
+    let mut stalled = Vec::new();
+    for _ in 0..2 {
+        stalled.push(
+            KvClient::new(channel(&server).await).range_stream(all.clone()).await.unwrap().into_inner(),
+        );
+    }
+    let both_bytes = server.service.answer_memory.taken_bytes();
+    assert_eq!(kv.range(all).await.unwrap().into_inner().kvs.len(), 8);
+    kv.compact(CompactionRequest { revision: 9, physical: false }).await.unwrap();
+    while server.service.answer_memory.taken_bytes() >= both_bytes {
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+    let mut complete = 0;
+    for stream in stalled {
+        complete += usize::from(futures_util::TryStreamExt::try_collect::<Vec<_>>(stream).await.is_ok());
+    }
+    assert_eq!(complete, 1, "there is memory for the rows of one");
+}
+
+#[tokio::test]
+async fn a_write_without_memory_for_its_answer_is_not_reported_as_refused() {
+    let (server, mut kv, _) = start_with_large_keys().await;
+    let _all = server.service.answer_memory.take(1 << 20, tokio::time::Instant::now()).await.unwrap();
+    let txn = br#"{"then": [{"put": {"key": "a", "value": "1"}}, {"get": {"key": "1"}}]}"#;
+    let (grpc, http) = tokio::join!(
+        kv.put(PutRequest { prev_kv: true, ..put("0", "new") }),
+        server.call("POST", "/v1/txn", &["Content-Type: application/json"], txn),
+    );
+    assert_eq!((grpc.unwrap_err().message(), http.status), ("etcdserver: request timed out", 504));
+}
+
+#[tokio::test]
+async fn a_node_that_starts_refuses_a_watch_with_an_error_after_which_clients_try_again() {
+    let server = TestServer::start_without_replica(ServiceSettings::default()).await;
+    let refused = WatchClient::new(channel(&server).await).watch(tokio_stream::pending()).await.unwrap_err();
+    assert_eq!(refused.code(), Code::Unavailable);
+    assert_ne!(refused.message(), "etcdserver: no leader");
 }

@@ -1,23 +1,23 @@
 //! etcd's service `Watch`: one stream of requests that add and cancel watchers, and one of all that they see.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::pin::Pin;
 use std::time::Duration;
 
+use axum::body::Body;
+use axum::http::{HeaderMap, Response};
 use bytes::Bytes;
-use futures_util::{Stream, stream};
-use prost::Message;
+use futures_util::{StreamExt, stream};
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at};
-use tonic::{Request, Response, Status, Streaming};
+use tonic::codec::BufferSettings;
+use tonic::{Status, Streaming};
+use tonic_prost::ProstDecoder;
 
+use super::late::{LateEvent, LateMessage};
 use super::status::{NO_LEADER, STOPPED, refuse, status};
-use super::{EtcdApi, keys};
+use super::{EtcdApi, STREAMED_BYTES_MAX, keys, sending};
 use crate::etcd::etcdserverpb::watch_create_request::FilterType;
 use crate::etcd::etcdserverpb::watch_request::RequestUnion;
-use crate::etcd::etcdserverpb::watch_server::Watch;
 use crate::etcd::etcdserverpb::{WatchCreateRequest, WatchRequest, WatchResponse};
-use crate::etcd::mvccpb::event::EventType;
-use crate::etcd::mvccpb::{Event, KeyValue};
 use crate::kv::{Delivery, Keys, RevisionError, RowChange, WatcherId};
 use crate::service::{ErrorCode, ServiceError, WatchStream};
 use crate::types::Revision;
@@ -28,25 +28,30 @@ const NO_WATCHER: i64 = -1;
 const LEADER_INTERVAL: Duration = Duration::from_secs(1);
 /// A stream that needs a leader ends after so many looks without one.
 const LOOKS_WITHOUT_LEADER: u32 = 3;
+/// Responses up to this size need no share of the memory for answers: a usual delivery, which each stream may keep.
+const FREE_BYTES: usize = 256 << 10;
 
-#[tonic::async_trait]
-impl Watch for EtcdApi {
-    type WatchStream = Pin<Box<dyn Stream<Item = Result<WatchResponse, Status>> + Send>>;
-
-    async fn watch(
-        &self,
-        request: Request<Streaming<WatchRequest>>,
-    ) -> Result<Response<Self::WatchStream>, Status> {
-        let needs_leader = request.metadata().get("hasleader").is_some_and(|value| value == "true");
-        let call = WatchCall::new(self.clone(), request.into_inner(), needs_leader)?;
+impl EtcdApi {
+    /// Begins a call. As with `KV`, the gRPC library does not encode the responses: one revision can be very large.
+    pub(super) fn watch(&self, headers: &HeaderMap, body: Body) -> Result<Response<Body>, Status> {
+        let needs_leader = headers.get("hasleader").is_some_and(|value| value == "true");
+        let decoder = ProstDecoder::new(BufferSettings::default());
+        let requests = Streaming::new_request(decoder, body, None, Some(STREAMED_BYTES_MAX));
+        let call = Box::new(WatchCall::new(self.clone(), requests, needs_leader)?);
         let responses = stream::unfold(Some(call), |call| async move {
             let mut call = call?;
-            match call.next().await {
-                Ok(response) => Some((Ok(response), Some(call))),
-                Err(status) => Some((Err(status), None)),
-            }
+            let frames = async {
+                let response = call.next().await?.framed()?;
+                // After this code, clients resume where they were.
+                let frames = call.api.frames(response, FREE_BYTES, call.api.deadline()).await;
+                frames.map_err(|error| Status::unavailable(error.detail))
+            };
+            Some(match frames.await {
+                Ok(frames) => (frames.left_stream(), Some(call)),
+                Err(status) => (sending::trailers(Some(&status)).right_stream(), None),
+            })
         });
-        Ok(Response::new(Box::pin(responses)))
+        Ok(sending::response(responses.flatten()))
     }
 }
 
@@ -62,7 +67,7 @@ struct WatchCall {
     ids: BTreeMap<WatcherId, i64>,
     next_id: i64,
     /// They are sent before anything else.
-    responses: VecDeque<WatchResponse>,
+    responses: VecDeque<LateMessage>,
     /// The client wants to know how far the stream is.
     progress_wanted: bool,
     progress_due: Interval,
@@ -99,8 +104,15 @@ fn ticks(interval: Duration) -> Interval {
 
 impl WatchCall {
     fn new(api: EtcdApi, requests: Streaming<WatchRequest>, needs_leader: bool) -> Result<Self, Status> {
+        // etcd's Go client ends a watch for good on the text "no leader". It tries again after any other text.
+        let stream = api.service.watch_stream().map_err(|error| match error.code {
+            ErrorCode::NoLeader if !needs_leader => {
+                Status::unavailable("this node does not serve watches yet")
+            }
+            _ => status(&error),
+        })?;
         Ok(Self {
-            stream: api.service.watch_stream()?,
+            stream,
             progress_due: ticks(api.service.settings.watch_progress_interval),
             api,
             requests,
@@ -117,7 +129,7 @@ impl WatchCall {
     }
 
     /// Waits for the next response.
-    async fn next(&mut self) -> Result<WatchResponse, Status> {
+    async fn next(&mut self) -> Result<LateMessage, Status> {
         loop {
             if let Some(response) = self.responses.pop_front() {
                 return Ok(response);
@@ -126,7 +138,7 @@ impl WatchCall {
                 && let Some(revision) = self.stream.progress()
             {
                 self.progress_wanted = false;
-                return self.response(NO_WATCHER, revision);
+                return Ok(LateMessage::of(&self.response(NO_WATCHER, revision)?));
             }
             tokio::select! {
                 request = self.requests.message(), if self.is_open => match request? {
@@ -148,6 +160,10 @@ impl WatchCall {
         Ok(WatchResponse { header: self.api.header(revision)?, watch_id, ..WatchResponse::default() })
     }
 
+    fn send(&mut self, response: &WatchResponse) {
+        self.responses.push_back(LateMessage::of(response));
+    }
+
     fn take(&mut self, request: RequestUnion) -> Result<(), Status> {
         let now = self.stream.revision();
         match request {
@@ -156,13 +172,13 @@ impl WatchCall {
                 let response = WatchResponse { created: true, ..self.response(NO_WATCHER, now)? };
                 match begun {
                     Ok((watch_id, id)) => {
-                        self.responses.push_back(WatchResponse { watch_id, ..response });
+                        self.send(&WatchResponse { watch_id, ..response });
                         if id.is_none() {
                             self.end_compacted(watch_id)?;
                         }
                     }
                     Err(cancel_reason) => {
-                        self.responses.push_back(WatchResponse { canceled: true, cancel_reason, ..response });
+                        self.send(&WatchResponse { canceled: true, cancel_reason, ..response });
                     }
                 }
             }
@@ -172,7 +188,7 @@ impl WatchCall {
                     self.ids.remove(&watcher.id);
                     self.stream.cancel(watcher.id);
                     let response = self.response(request.watch_id, now)?;
-                    self.responses.push_back(WatchResponse { canceled: true, ..response });
+                    self.send(&WatchResponse { canceled: true, ..response });
                 }
             }
             RequestUnion::ProgressRequest(_) => self.progress_wanted = true,
@@ -244,7 +260,7 @@ impl WatchCall {
     fn end_compacted(&mut self, watch_id: i64) -> Result<(), Status> {
         let compact_revision = keys::signed(self.stream.compact_revision().0);
         let response = self.response(watch_id, Revision(0))?;
-        self.responses.push_back(WatchResponse { canceled: true, compact_revision, ..response });
+        self.send(&WatchResponse { canceled: true, compact_revision, ..response });
         Ok(())
     }
 
@@ -257,20 +273,23 @@ impl WatchCall {
         };
         let response = self.response(watch_id, delivery.through)?;
         let Some(watcher) = self.watchers.get_mut(&watch_id) else { return Ok(()) };
-        let events: Vec<Event> = delivery.changes.iter().filter_map(|change| watcher.event(change)).collect();
+        let events: Vec<LateEvent> =
+            delivery.changes.iter().filter_map(|change| watcher.event(change)).collect();
         if events.is_empty() {
             return Ok(());
         }
         watcher.is_quiet = false;
         if !watcher.splits {
-            self.responses.push_back(WatchResponse { events, ..response });
+            self.responses.push_back(LateMessage::of(&response).with_events(events));
             return Ok(());
         }
         let bytes_max = self.api.service.settings.request_bytes_max;
         let mut pieces = split(events, bytes_max).into_iter().peekable();
         while let Some(events) = pieces.next() {
             let fragment = pieces.peek().is_some();
-            self.responses.push_back(WatchResponse { events, fragment, ..response.clone() });
+            self.responses.push_back(
+                LateMessage::of(&WatchResponse { fragment, ..response.clone() }).with_events(events),
+            );
         }
         Ok(())
     }
@@ -286,7 +305,7 @@ impl WatchCall {
         }
         for (watch_id, revision) in quiet.into_iter().zip(progress.into_iter().cycle()) {
             let response = self.response(watch_id, revision)?;
-            self.responses.push_back(response);
+            self.send(&response);
         }
         Ok(())
     }
@@ -300,27 +319,21 @@ impl WatchCall {
 
 impl Watcher {
     /// A change as the client wants to see it, if it does.
-    fn event(&self, change: &RowChange) -> Option<Event> {
+    fn event(&self, change: &RowChange) -> Option<LateEvent> {
         let row = change.row();
-        let (is_shown, kind, kv) = if row.is_deletion() {
-            let (key, mod_revision) = (row.shared_key(), keys::signed(row.mod_revision().0));
-            (self.shows.deletions, EventType::Delete, KeyValue { key, mod_revision, ..KeyValue::default() })
-        } else {
-            (self.shows.puts, EventType::Put, keys::key_value(row, false))
-        };
+        let is_shown = if row.is_deletion() { self.shows.deletions } else { self.shows.puts };
         let shows_previous = self.shows.previous && row.mod_revision() > self.compacted;
         let previous = change.previous().filter(|_| shows_previous);
-        let prev_kv = previous.map(|row| keys::key_value(row, false));
-        is_shown.then_some(Event { r#type: kind.into(), kv: Some(kv), prev_kv })
+        is_shown.then(|| LateEvent { row: row.clone(), previous: previous.cloned() })
     }
 }
 
 /// Splits events into pieces of at most `bytes_max`, if none of them is larger.
-fn split(events: Vec<Event>, bytes_max: usize) -> Vec<Vec<Event>> {
+fn split(events: Vec<LateEvent>, bytes_max: usize) -> Vec<Vec<LateEvent>> {
     let mut pieces = vec![Vec::new()];
     let mut bytes = 0;
     for event in events {
-        let event_bytes = event.encoded_len();
+        let event_bytes = event.size_bytes();
         if bytes > 0 && bytes + event_bytes > bytes_max {
             pieces.push(Vec::new());
             bytes = 0;

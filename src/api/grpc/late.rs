@@ -1,0 +1,334 @@
+//! Messages whose rows are encoded as the client takes them. Until then the rows share the store's memory.
+//!
+//! The fields of a message may come in any order, and the length of each is known without encoding it. So the library
+//! encodes the small fields, and the rows follow them.
+
+use std::collections::VecDeque;
+use std::vec::IntoIter;
+
+use bytes::{Buf, BufMut, Bytes, BytesMut};
+use prost::Message;
+use prost::encoding::{WireType, encode_key, encode_varint, encoded_len_varint, key_len};
+use smallvec::SmallVec;
+use tonic::Status;
+
+use crate::etcd::mvccpb::event::EventType;
+use crate::kv::Row;
+
+/// A piece ends with the row that makes it this long.
+pub(super) const PIECE_BYTES: usize = 64 << 10;
+/// A longer value is a piece of its own, without a copy.
+const COPIED_BYTES_MAX: usize = 16 << 10;
+// Numbers of fields: of `KeyValue`, of `Event`, and of `WatchResponse`.
+const KEY: u32 = 1;
+const VALUE: u32 = 5;
+const EVENT_TYPE: u32 = 1;
+const EVENT_KV: u32 = 2;
+const EVENT_PREV_KV: u32 = 3;
+const EVENTS: u32 = 11;
+
+/// A message, or several behind gRPC's prefixes. Iterating gives its bytes in pieces.
+#[derive(Default)]
+pub(super) struct LateMessage {
+    /// All but the rows.
+    encoded: BytesMut,
+    /// Rows, each list with the number of encoded bytes between the previous list and it.
+    lists: VecDeque<(usize, RowList)>,
+    /// The sum of these numbers.
+    placed_bytes: usize,
+    /// Pieces that come before all this.
+    ready: SmallVec<[Bytes; 1]>,
+    bytes: usize,
+    references: usize,
+}
+
+enum RowList {
+    Keys { field: u32, rows: IntoIter<Row>, keys_only: bool },
+    Events(IntoIter<LateEvent>),
+}
+
+/// A change as a watcher sees it.
+pub(super) struct LateEvent {
+    pub(super) row: Row,
+    pub(super) previous: Option<Row>,
+}
+
+impl LateMessage {
+    pub(super) fn of(message: &impl Message) -> Self {
+        let bytes = message.encoded_len();
+        let mut encoded = BytesMut::with_capacity(bytes);
+        message.encode_raw(&mut encoded);
+        Self { encoded, bytes, ..Self::default() }
+    }
+
+    /// What is left of it, encoded.
+    pub(super) fn size_bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// The memory that it takes as long as the store has its rows, too.
+    pub(super) fn own_bytes(&self) -> usize {
+        self.encoded.len()
+            + self.lists.len() * size_of::<(usize, RowList)>()
+            + self.references * size_of::<Row>()
+    }
+
+    /// Adds a `KeyValue` for each row.
+    pub(super) fn with_rows(mut self, field: u32, rows: Vec<Row>, keys_only: bool) -> Self {
+        if !rows.is_empty() {
+            self.bytes +=
+                rows.iter().map(|row| KeyFields::of(row, keys_only).field_bytes(field)).sum::<usize>();
+            self.references += rows.capacity();
+            self.push_list(RowList::Keys { field, rows: rows.into_iter(), keys_only });
+        }
+        self
+    }
+
+    /// Adds events to a `WatchResponse`.
+    pub(super) fn with_events(mut self, events: Vec<LateEvent>) -> Self {
+        self.bytes += events.iter().map(|event| field_bytes(EVENTS, event.size_bytes())).sum::<usize>();
+        self.references += 2 * events.capacity();
+        self.push_list(RowList::Events(events.into_iter()));
+        self
+    }
+
+    /// Adds a field that is a message.
+    pub(super) fn with_message(mut self, field: u32, inner: Self) -> Self {
+        put_field_head(field, inner.bytes, &mut self.encoded);
+        self.bytes += field_bytes(field, inner.bytes);
+        self.append(inner)
+    }
+
+    /// Adds a message behind gRPC's prefix, which has 32 bits for its length.
+    pub(super) fn with_frame(mut self, message: Self) -> Result<Self, Status> {
+        let too_large =
+            |_| Status::resource_exhausted("the answer is too large: ask for fewer keys at a time");
+        self.encoded.reserve(super::PREFIX_BYTES + message.encoded.len());
+        self.encoded.put_u8(0);
+        self.encoded.put_u32(u32::try_from(message.bytes).map_err(too_large)?);
+        self.bytes += super::PREFIX_BYTES + message.bytes;
+        Ok(self.append(message))
+    }
+
+    /// This message alone, behind gRPC's prefix.
+    pub(super) fn framed(self) -> Result<Self, Status> {
+        Self::default().with_frame(self)
+    }
+
+    fn append(mut self, mut other: Self) -> Self {
+        for (bytes, list) in other.lists {
+            self.encoded.put((&mut other.encoded).take(bytes));
+            self.push_list(list);
+        }
+        self.encoded.extend_from_slice(&other.encoded);
+        self.references += other.references;
+        self
+    }
+
+    fn push_list(&mut self, list: RowList) {
+        self.lists.push_back((self.encoded.len() - self.placed_bytes, list));
+        self.placed_bytes = self.encoded.len();
+    }
+
+    fn encode_more(&mut self) {
+        let piece = BytesMut::with_capacity(self.bytes.min(PIECE_BYTES + COPIED_BYTES_MAX));
+        let mut out = PieceWriter { piece, ready: &mut self.ready };
+        while out.ready.is_empty() && out.piece.len() < PIECE_BYTES {
+            let Some((bytes, list)) = self.lists.front_mut() else {
+                out.piece.put(&mut self.encoded);
+                break;
+            };
+            out.piece.put((&mut self.encoded).take(std::mem::take(bytes)));
+            let written = match list {
+                RowList::Keys { field, rows, keys_only } => {
+                    rows.next().map(|row| out.row(*field, &row, *keys_only))
+                }
+                RowList::Events(events) => events.next().map(|event| out.event(&event)),
+            };
+            if written.is_none() {
+                self.lists.pop_front();
+            }
+        }
+        if !out.piece.is_empty() {
+            out.ready.push(out.piece.freeze());
+        }
+    }
+}
+
+impl Iterator for LateMessage {
+    type Item = Bytes;
+
+    fn next(&mut self) -> Option<Bytes> {
+        if self.bytes == 0 {
+            return None;
+        }
+        if self.ready.is_empty() && !self.lists.is_empty() {
+            self.encode_more();
+        }
+        let piece = if self.ready.is_empty() {
+            std::mem::take(&mut self.encoded).freeze()
+        } else {
+            self.ready.remove(0)
+        };
+        self.bytes -= piece.len();
+        Some(piece)
+    }
+}
+
+struct PieceWriter<'a> {
+    piece: BytesMut,
+    ready: &'a mut SmallVec<[Bytes; 1]>,
+}
+
+impl PieceWriter<'_> {
+    fn row(&mut self, field: u32, row: &Row, keys_only: bool) {
+        let (fields, out) = (KeyFields::of(row, keys_only), &mut self.piece);
+        put_field_head(field, fields.size_bytes(), out);
+        put_field_head(KEY, fields.key.len(), out);
+        out.put_slice(fields.key);
+        for (field, number) in fields.present() {
+            encode_key(field, WireType::Varint, out);
+            encode_varint(number, out);
+        }
+        if !fields.value.is_empty() {
+            put_field_head(VALUE, fields.value.len(), out);
+        }
+        if fields.value.len() > COPIED_BYTES_MAX {
+            self.ready.extend([out.split().freeze(), row.shared_value()]);
+        } else {
+            out.put_slice(fields.value);
+        }
+    }
+
+    fn event(&mut self, event: &LateEvent) {
+        put_field_head(EVENTS, event.size_bytes(), &mut self.piece);
+        if event.row.is_deletion() {
+            encode_key(EVENT_TYPE, WireType::Varint, &mut self.piece);
+            encode_varint(EventType::Delete as u64, &mut self.piece);
+        }
+        self.row(EVENT_KV, &event.row, false);
+        if let Some(previous) = &event.previous {
+            self.row(EVENT_PREV_KV, previous, false);
+        }
+    }
+}
+
+impl LateEvent {
+    /// Encoded.
+    pub(super) fn size_bytes(&self) -> usize {
+        let kind = if self.row.is_deletion() { key_len(EVENT_TYPE) + 1 } else { 0 };
+        let previous =
+            self.previous.as_ref().map_or(0, |row| KeyFields::of(row, false).field_bytes(EVENT_PREV_KV));
+        kind + KeyFields::of(&self.row, false).field_bytes(EVENT_KV) + previous
+    }
+}
+
+/// A key as `mvccpb.KeyValue` has it. The value is the last field, so that it can be sent by itself.
+struct KeyFields<'a> {
+    key: &'a [u8],
+    value: &'a [u8],
+    /// By their fields.
+    numbers: [(u32, u64); 4],
+}
+
+impl<'a> KeyFields<'a> {
+    fn of(row: &'a Row, keys_only: bool) -> Self {
+        Self {
+            key: row.key(),
+            value: if keys_only { &[] } else { row.value() },
+            numbers: [
+                (2, row.create_revision().0),
+                (3, row.mod_revision().0),
+                (4, row.version()),
+                (6, row.lease().0),
+            ],
+        }
+    }
+
+    /// Fields that are 0 or empty are left out.
+    fn present(&self) -> impl Iterator<Item = (u32, u64)> {
+        self.numbers.into_iter().filter(|(_, number)| *number > 0)
+    }
+
+    fn size_bytes(&self) -> usize {
+        let numbers = self.present().map(|(field, number)| key_len(field) + encoded_len_varint(number));
+        let value = if self.value.is_empty() { 0 } else { field_bytes(VALUE, self.value.len()) };
+        field_bytes(KEY, self.key.len()) + value + numbers.sum::<usize>()
+    }
+
+    fn field_bytes(&self, field: u32) -> usize {
+        field_bytes(field, self.size_bytes())
+    }
+}
+
+/// A field's number, its length and its content.
+fn field_bytes(field: u32, content_bytes: usize) -> usize {
+    key_len(field) + encoded_len_varint(content_bytes as u64) + content_bytes
+}
+
+fn put_field_head(field: u32, content_bytes: usize, out: &mut BytesMut) {
+    encode_key(field, WireType::LengthDelimited, out);
+    encode_varint(content_bytes as u64, out);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::api::grpc::keys::key_value;
+    use crate::etcd::etcdserverpb::response_op::Response::ResponseRange;
+    use crate::etcd::etcdserverpb::{RangeResponse, ResponseOp, TxnResponse, WatchResponse};
+    use crate::etcd::mvccpb::{Event, KeyValue};
+    use crate::types::{LeaseId, Revision, RowRevision};
+
+    fn rows() -> Vec<Row> {
+        let row = |main, key: &str, bytes, lease| {
+            let revision = RowRevision { main: Revision(main), sub: 0 };
+            Row::put(revision, key.as_bytes(), &vec![b'x'; bytes], Revision(2), main, LeaseId(lease))
+        };
+        let long = row(1 << 40, &"c".repeat(300), COPIED_BYTES_MAX + 1, u64::MAX);
+        let mut rows = vec![row(2, "a", 0, 0), row(300, "b", 200, 7), long];
+        rows.extend(vec![row(3, "d", COPIED_BYTES_MAX, 1); 9]);
+        rows.push(row(4, "e", 1 << 20, 1));
+        rows
+    }
+
+    fn check<M: Message + Default + PartialEq>(late: LateMessage, expected: &M) {
+        assert_eq!(late.size_bytes(), expected.encoded_len());
+        assert!(late.own_bytes() < 2_000, "the rows are shared");
+        assert!(M::decode(&late.collect::<Vec<_>>().concat()[..]).unwrap() == *expected);
+    }
+
+    #[test]
+    fn the_pieces_of_nested_ranges_join_to_the_message_of_the_protocol() {
+        let mut expected = TxnResponse { succeeded: true, ..TxnResponse::default() };
+        let mut late = LateMessage::of(&expected);
+        for (rows, keys_only) in [(rows(), false), (rows(), true), (rows(), false), (Vec::new(), false)] {
+            let range = RangeResponse { count: 7, ..RangeResponse::default() };
+            let kvs = rows.iter().map(|row| key_value(row, keys_only)).collect();
+            let op =
+                LateMessage::default().with_message(1, LateMessage::of(&range).with_rows(2, rows, keys_only));
+            late = late.with_message(3, op);
+            expected
+                .responses
+                .push(ResponseOp { response: Some(ResponseRange(RangeResponse { kvs, ..range })) });
+        }
+        check(late, &expected);
+    }
+
+    #[test]
+    fn the_pieces_of_events_join_to_the_message_of_the_protocol() {
+        let row = Row::deletion(RowRevision { main: Revision(9), sub: 1 }, b"gone");
+        let kv = Some(KeyValue { key: "gone".into(), mod_revision: 9, ..KeyValue::default() });
+        let mut late = vec![LateEvent { row, previous: None }];
+        let mut events = vec![Event { r#type: EventType::Delete.into(), kv, prev_kv: None }];
+        for row in rows() {
+            let kv = Some(key_value(&row, false));
+            events.push(Event { r#type: EventType::Put.into(), kv: kv.clone(), prev_kv: kv });
+            late.push(LateEvent { previous: Some(row.clone()), row });
+        }
+        check(
+            LateMessage::default().with_events(late),
+            &WatchResponse { events, ..WatchResponse::default() },
+        );
+    }
+}

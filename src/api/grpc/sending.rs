@@ -1,0 +1,118 @@
+//! Sends a [`LateMessage`] as the client takes it, within the node's memory for answers.
+//!
+//! A large message takes a share for its references to rows and for the pieces on their way. The rows cost nothing while
+//! the store has them, so many clients can read much at once. After a compaction, the message may be all that keeps them.
+//! Then it needs a share of its full size, and ends if it gets none.
+
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::body::Body;
+use axum::http::{HeaderMap, HeaderValue, Response, header};
+use bytes::Bytes;
+use futures_util::future::Either;
+use futures_util::{Stream, StreamExt, stream};
+use http_body_util::StreamBody;
+use hyper::body::Frame;
+use tokio::sync::mpsc;
+use tokio::time::{Instant, sleep};
+use tonic::Status;
+
+use super::EtcdApi;
+use super::late::{LateMessage, PIECE_BYTES};
+use crate::service::{Service, ServiceError, Share};
+use crate::types::Revision;
+
+/// Between two checks whether the history was compacted.
+const COMPACTION_INTERVAL: Duration = Duration::from_millis(500);
+
+/// An error resets the stream. That is the only way to end it within a message.
+pub(super) type BodyFrame = Result<Frame<Bytes>, ServiceError>;
+
+impl EtcdApi {
+    /// The frames of a message. One above `free_bytes` waits for memory, until `deadline` at most.
+    pub(super) async fn frames(
+        &self,
+        message: LateMessage,
+        free_bytes: usize,
+        deadline: Instant,
+    ) -> Result<impl Stream<Item = BodyFrame> + Send + use<>, ServiceError> {
+        if message.size_bytes() <= free_bytes {
+            return Ok(Either::Left(stream::iter(message.map(|piece| Ok(Frame::data(piece))))));
+        }
+        let compacted = self.service.replica()?.store().compact_revision();
+        // The connection has one piece, and the next one waits for it.
+        let bytes = message.own_bytes() + message.size_bytes().min(2 * PIECE_BYTES);
+        let share = self.service.answer_memory.take(bytes, deadline).await?;
+        let (frames_in, mut frames) = mpsc::channel(1);
+        // A body is not polled while its client does not read, so only a task can release the rows then.
+        tokio::spawn(feed(Arc::clone(&self.service), (message, compacted), share, frames_in));
+        Ok(Either::Right(stream::poll_fn(move |cx| frames.poll_recv(cx))))
+    }
+}
+
+async fn feed(
+    service: Arc<Service>,
+    message: (LateMessage, Revision),
+    share: Share,
+    frames: mpsc::Sender<BodyFrame>,
+) {
+    if let Err(error) = send_all(&service, message, &frames).await {
+        drop(share);
+        let _ = frames.send(Err(error)).await;
+    }
+}
+
+async fn send_all(
+    service: &Service,
+    (mut message, compacted): (LateMessage, Revision),
+    frames: &mpsc::Sender<BodyFrame>,
+) -> Result<(), ServiceError> {
+    let mut kept = pin!(share_after_compaction(service, compacted, message.size_bytes()));
+    let (mut share, mut piece) = (None, Bytes::new());
+    loop {
+        tokio::select! {
+            biased;
+            room = frames.reserve() => {
+                if piece.is_empty() {
+                    piece = message.next().unwrap_or_default();
+                }
+                // Otherwise the client has left, or the connection has all of it.
+                let Some(room) = room.ok().filter(|_| !piece.is_empty()) else { return Ok(()) };
+                room.send(Ok(Frame::data(piece.split_to(piece.len().min(2 * PIECE_BYTES)))));
+            }
+            taken = &mut kept, if share.is_none() => share = Some(taken?),
+        }
+    }
+}
+
+async fn share_after_compaction(
+    service: &Service,
+    before: Revision,
+    bytes: usize,
+) -> Result<Share, ServiceError> {
+    let replica = service.replica()?;
+    let compacted = || replica.store().compact_revision();
+    while compacted() == before {
+        sleep(COMPACTION_INTERVAL).await;
+    }
+    service.compacted_memory.take(bytes, service.time(Instant::now(), None).deadline()).await
+}
+
+/// The last frame of a call.
+pub(super) fn trailers(error: Option<&Status>) -> impl Stream<Item = BodyFrame> + use<> {
+    let mut trailers = HeaderMap::with_capacity(1);
+    match error {
+        // Fails only for a text that no header can hold. The code is set by then.
+        Some(status) => drop(status.add_header(&mut trailers)),
+        None => drop(trailers.insert(Status::GRPC_STATUS, HeaderValue::from_static("0"))),
+    }
+    stream::iter([Frame::trailers(trailers)]).map(Ok)
+}
+
+pub(super) fn response(frames: impl Stream<Item = BodyFrame> + Send + 'static) -> Response<Body> {
+    let mut response = Response::new(Body::new(StreamBody::new(frames)));
+    response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("application/grpc"));
+    response
+}
