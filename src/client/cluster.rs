@@ -207,6 +207,8 @@ impl ClusterClient {
                 (Ok(response), _) => return Ok(response),
                 // One that the deadline cuts off before anything is sent tells less than the one before.
                 (Err(ClientError::Timeout { sent: false }), Some(before)) => before,
+                // So does a node that is down, if another one has said why it refuses.
+                (Err(ClientError::Connect { .. }), Some(before @ ClientError::Problem(_))) => before,
                 (Err(error), _) => error,
             };
             let may_repeat = may_repeat(kind, &error);

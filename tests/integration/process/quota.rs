@@ -2,7 +2,7 @@
 
 use kuberaft::client::{ClientError, WriteOutcome};
 
-use crate::harness::{Cluster, Node, report, until};
+use crate::harness::{Cluster, Node, Port, fail, report, until};
 
 const QUOTA_MIB: u64 = 128;
 const VALUE_BYTES: usize = 64 << 10;
@@ -32,6 +32,10 @@ fn a_client_that_writes_without_end_is_refused_until_keys_are_deleted() {
     let peaks: Vec<_> = cluster.nodes.iter().map(Node::peak_mib).collect();
     report(format!("the nodes held {peaks:?} MiB at most, with a quota of {QUOTA_MIB} MiB"));
     assert!(peaks.iter().all(|peak| *peak < 4 * QUOTA_MIB), "{peaks:?} MiB");
+    let down = Port::reserve();
+    let endpoints = format!("{},{}", node.client.address(), down.address());
+    let told = fail(node.home(), &["put", "more", "value", "--endpoints", &endpoints], 1);
+    assert!(told.contains("no_space"), "a node that is down does not hide the reason: {told}");
     let status = cluster.command(&["status"]);
     assert!(String::from_utf8_lossy(&status.stdout).contains("--quota-bytes"), "{status:?}");
 
