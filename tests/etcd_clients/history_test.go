@@ -1,6 +1,7 @@
 package clients
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"math"
@@ -146,7 +147,10 @@ func startWatcher(t *testing.T, client *clientv3.Client, interval time.Duration)
 }
 
 func (w *watcher) follow(ctx context.Context, client *clientv3.Client) (bool, error) {
-	answers := client.Watch(ctx, "", clientv3.WithPrefix(), clientv3.WithRev(w.complete+1), clientv3.WithProgressNotify())
+	// A stream of its own: the client may still be closing the previous one.
+	stream := clientv3.NewWatcher(client)
+	defer stream.Close()
+	answers := stream.Watch(ctx, "", clientv3.WithPrefix(), clientv3.WithRev(w.complete+1), clientv3.WithProgressNotify())
 	for answer := range answers {
 		if answer.Err() != nil && ctx.Err() == nil {
 			w.failure = answer.Err()
@@ -170,7 +174,8 @@ func (w *watcher) follow(ctx context.Context, client *clientv3.Client) (bool, er
 			}
 		}
 	}
-	return false, unless(ctx.Err() != nil, "a watch ended without a reason")
+	w.failure = cmp.Or(w.failure, unless(ctx.Err() != nil, "the watch ended without a reason"))
+	return false, nil
 }
 
 // checkWatchers returns the history that all watchers saw.
