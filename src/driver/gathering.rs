@@ -5,7 +5,7 @@
 //! first request lets the runtime's other tasks run for as long as they add more. No timer is involved: a single request
 //! waits for nothing.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use crossbeam_channel::TrySendError;
 
@@ -25,15 +25,6 @@ pub(super) struct Gathering {
     overloaded: IntCounter,
 }
 
-/// Sends what waits when it is dropped: the others must not depend on the client of the first request.
-struct SendOnDrop<'a>(&'a Gathering);
-
-impl Drop for SendOnDrop<'_> {
-    fn drop(&mut self) {
-        self.0.send_waiting();
-    }
-}
-
 impl Gathering {
     pub(super) fn new(core: CoreSender<Request<Callers>>, metrics: &Metrics) -> Self {
         let overloaded = metrics.raft_proposals_failed_total.with_label_values(&["overloaded"]);
@@ -41,8 +32,8 @@ impl Gathering {
     }
 
     /// Adds a write or a read. If the core cannot take it, its reply says so.
-    pub(super) async fn add(&self, request: Request<Callers>) {
-        let mut count = {
+    pub(super) fn add(self: &Arc<Self>, request: Request<Callers>) {
+        let count = {
             let mut waiting = self.waiting();
             waiting.push(request);
             waiting.len()
@@ -50,15 +41,18 @@ impl Gathering {
         if count >= REQUESTS_MAX {
             self.send_waiting();
         } else if count == 1 {
-            let _sends = SendOnDrop(self);
-            loop {
-                tokio::task::yield_now().await;
-                let before = std::mem::replace(&mut count, self.waiting().len());
-                if count <= before {
-                    return;
-                }
-            }
+            // A task of its own: the other requests must not depend on whether anybody polls the first one.
+            tokio::spawn(Arc::clone(self).gather());
         }
+    }
+
+    async fn gather(self: Arc<Self>) {
+        let (mut before, mut count) = (0, 1);
+        while count > before {
+            tokio::task::yield_now().await;
+            (before, count) = (count, self.waiting().len());
+        }
+        self.send_waiting();
     }
 
     fn waiting(&self) -> MutexGuard<'_, Vec<Request<Callers>>> {
@@ -98,24 +92,22 @@ pub(super) fn reason<T>(error: &TrySendError<T>) -> RefusalReason {
 mod tests {
     use std::time::Duration;
 
-    use futures_util::FutureExt;
-
     use super::*;
     use crate::driver::core_thread::SharedCore;
 
     #[tokio::test]
-    async fn requests_leave_together_when_there_are_enough_or_the_first_client_leaves() {
+    async fn requests_leave_together_when_there_are_enough_or_no_more_come() {
         let (requests_in, requests) = crossbeam_channel::unbounded();
-        let gathering = Gathering::new(SharedCore::default().sender(requests_in), &Metrics::new());
-        let add = || {
-            gathering.add(Request::Read { timeout: Duration::ZERO, reply: tokio::sync::oneshot::channel().0 })
-        };
+        let gathering = Arc::new(Gathering::new(SharedCore::default().sender(requests_in), &Metrics::new()));
         for (count, sent_at_once) in [(3, 0), (REQUESTS_MAX, REQUESTS_MAX)] {
-            let mut first = Box::pin(add());
-            assert_eq!(first.as_mut().now_or_never(), None);
-            assert!((1..count).all(|_| add().now_or_never().is_some()));
+            for _ in 0..count {
+                gathering
+                    .add(Request::Read { timeout: Duration::ZERO, reply: tokio::sync::oneshot::channel().0 });
+            }
             assert_eq!(requests.len(), sent_at_once);
-            drop(first);
+            while requests.is_empty() {
+                tokio::task::yield_now().await;
+            }
             assert_eq!(requests.try_iter().count(), count);
         }
     }

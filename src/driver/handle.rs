@@ -143,7 +143,7 @@ impl Handle {
     /// The reason and whether the write may still take effect. Returns within `timeout` and half a second.
     pub async fn propose(&self, command: Bytes, timeout: Duration) -> Result<kv::Answer, Refusal> {
         let (reply, answer) = oneshot::channel();
-        self.gathering.add(Request::Write { command, timeout, reply }).await;
+        self.gathering.add(Request::Write { command, timeout, reply });
         await_answer(answer, timeout).await
     }
 
@@ -153,7 +153,7 @@ impl Handle {
     /// The reason; returns within `timeout` and half a second.
     pub async fn read_barrier(&self, timeout: Duration) -> Result<(), Refusal> {
         let (reply, answer) = oneshot::channel();
-        self.gathering.add(Request::Read { timeout, reply }).await;
+        self.gathering.add(Request::Read { timeout, reply });
         await_answer(answer, timeout).await
     }
 
