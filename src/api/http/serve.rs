@@ -209,8 +209,7 @@ impl CheckedRoutes {
         request.extensions_mut().insert(caller);
         let mut response = match self.gate.admit(request.map(Body::new), has_fragment) {
             Ok(request) => match &self.grpc {
-                // No browser sends it, so its answer needs no headers for browsers.
-                Some(grpc) if is_grpc(&request) => return Ok(grpc.answer(request).await),
+                Some(grpc) if is_grpc(&request) => grpc.answer(request).await,
                 _ => self.router.call(request).await?,
             },
             Err(response) => *response,
