@@ -206,9 +206,9 @@ impl ClusterClient {
             let error = match (self.attempt(kind, deadline, &build).await, before.take()) {
                 (Ok(response), _) => return Ok(response),
                 // One that the deadline cuts off before anything is sent tells less than the one before.
-                (Err(ClientError::Timeout { sent: false }), Some(before)) => before,
                 // So does a node that is down, if another one has said why it refuses.
-                (Err(ClientError::Connect { .. }), Some(before @ ClientError::Problem(_))) => before,
+                (Err(ClientError::Timeout { sent: false }), Some(before))
+                | (Err(ClientError::Connect { .. }), Some(before @ ClientError::Problem(_))) => before,
                 (Err(error), _) => error,
             };
             let may_repeat = may_repeat(kind, &error);

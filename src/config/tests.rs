@@ -225,7 +225,7 @@ fn what_cannot_work_together_is_refused() {
     check("--request-bytes-max 1GiB", "above 3MiB");
     check("--key-bytes-max 20481", "--key-bytes-max 20481 is above 20KiB");
     check("--key-bytes-max 0", "--key-bytes-max must be above zero");
-    check("--log-level kuberaft=loud", "--log-level `kuberaft=loud` is not understood");
+    check("--log-level kuberaft=loud", r#"--log-level: "kuberaft=loud" is no log level"#);
     check("--discovery dns", "possible values: static, kube");
     check("--discovery kube", "--discovery kube needs --name");
     check("--frobnicate", "unexpected argument '--frobnicate'");

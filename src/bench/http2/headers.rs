@@ -57,16 +57,16 @@ impl StatusReader {
             return Ok((block.first() != Some(&(INDEXED | STATUS_200))).then(|| CallError::new("http_error")));
         };
         let (mut code, mut detail) = (None, String::new());
-        let decoded = decoder.decode_with_cb(block, |name, value| match (&*name, &*value) {
+        let read = decoder.decode_with_cb(block, |name, value| match (&*name, &*value) {
             (b":status", b"200") | (b"grpc-status", b"0") => {}
             (b":status", _) => code = Some("http_error".to_owned()),
             (b"grpc-status", status) => code = Some(code_name(tonic::Code::from_bytes(status))),
             (b"grpc-message", text) => {
-                detail = percent_encoding::percent_decode(text).decode_utf8_lossy().into()
+                detail = percent_encoding::percent_decode(text).decode_utf8_lossy().into();
             }
             _ => {}
         });
-        decoded.or(Err("the headers cannot be decoded"))?;
+        read.or(Err("the headers cannot be decoded"))?;
         Ok(code.map(|code| CallError { code, detail }))
     }
 }

@@ -166,7 +166,7 @@ fn exchange(
         match pin!(wire.read_buf(input)).poll(cx)? {
             Poll::Ready(0) => return Poll::Ready(Err(io::ErrorKind::UnexpectedEof.into())),
             Poll::Ready(_) => {
-                session.receive(input).map_err(|why| io::Error::other(format!("no HTTP/2: {why}")))?
+                session.receive(input).map_err(|why| io::Error::other(format!("no HTTP/2: {why}")))?;
             }
             Poll::Pending => {
                 ready!(written)?;

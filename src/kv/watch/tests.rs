@@ -70,6 +70,11 @@ fn only_the_watchers_of_a_key_are_woken() {
         watched.put(key, 1);
         let mut woken = watched.publish();
         woken.sort_unstable();
+        watched.put(key, 1);
+        assert_eq!(watched.publish(), [], "they are awake already");
+        for id in &woken {
+            assert_eq!(watched.take(*id, usize::MAX).unwrap().changes.len(), 2);
+        }
         woken
     };
     assert_eq!(woken("a/1"), [exact, short, long, all, range]);

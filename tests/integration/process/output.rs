@@ -7,7 +7,7 @@ use std::process::Stdio;
 use rustix::fs::OFlags;
 use rustix::process::Signal;
 
-use crate::harness::{Cluster, program, until};
+use crate::harness::{Cluster, program, succeed, until};
 
 fn full() -> File {
     OpenOptions::new().write(true).open("/dev/full").unwrap()
@@ -88,20 +88,21 @@ fn a_node_that_cannot_start_says_so_and_ends_even_if_nobody_reads_that() {
 
 #[test]
 fn the_log_level_changes_while_a_node_runs() {
-    let cluster = Cluster::start(1);
+    let cluster = Cluster::start(2);
     let (node, endpoint) = (&cluster.nodes[0], cluster.nodes[0].client.address());
+    let level = |level: &[&str]| {
+        succeed(node.home(), &[&["log-level", "-o", "text", "--endpoints", &endpoint], level].concat())
+    };
     let debug_lines = || node.log().matches(" DEBUG ").count();
-    assert_eq!(cluster.insist(&["log-level"], &[]), format!("{endpoint}: info\n"));
+    assert_eq!(level(&[]), format!("{endpoint}: info\n"));
     assert_eq!(debug_lines(), 0);
-    assert_eq!(
-        cluster.insist(&["log-level", "kuberaft=debug"], &[]),
-        format!("{endpoint}: kuberaft=debug\n")
-    );
+    assert_eq!(level(&["debug"]), format!("{endpoint}: debug\n"));
     until("there are such lines", || (debug_lines() > 0).then_some(()));
-    let (code, output) = cluster.run(&["log-level", "loud"], &[]);
-    assert_eq!(code, Some(1), "{output}");
+    let refused = cluster.command(&["log-level", "loud"]);
+    let output = String::from_utf8_lossy(&refused.stdout);
+    assert_eq!(refused.status.code(), Some(1), "{output}");
     assert!(output.contains("expected error, warn, info, debug or trace"), "{output}");
-    assert_eq!(cluster.insist(&["log-level"], &[]), format!("{endpoint}: kuberaft=debug\n"));
+    assert_eq!(level(&[]), format!("{endpoint}: debug\n"));
 }
 
 #[test]
