@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use super::clients::Ending;
 use super::cluster::Cluster;
 use super::faults::FaultKind;
 use super::lies::WireCodec;
@@ -144,4 +145,34 @@ fn without_a_majority_replicas_that_differ_report_it_and_continue() {
         }
     }
     assert_eq!(reporters, BTreeSet::from([0, 1]));
+}
+
+/// The table of `docs/scaling.md`: with 50 ms between members, a request takes one round trip at the leader and two at a
+/// follower, whatever the number of members.
+#[test]
+fn a_request_between_regions_takes_one_or_two_round_trips() {
+    for members in [3, 5, 7] {
+        let mut setup = Setup::calm(1, members);
+        setup.network.delay_least = 50_000;
+        let mut cluster = Cluster::new(setup);
+        cluster.run_to(Instant(20_000_000));
+        let leader = cluster.leader().unwrap();
+        for (node, round_trips) in [(leader, 1), ((leader + 1) % members, 2)] {
+            for is_write in [true, false] {
+                let begin = cluster.now().0;
+                let token =
+                    if is_write { cluster.put(node, "key", "value") } else { cluster.get(node, "key") };
+                let took_ms = (1..1_000).find(|ms| {
+                    cluster.run_to(Instant(begin + ms * 1_000));
+                    matches!(cluster.clients.take_ending(token), Some(Ending::Answered(_)))
+                });
+                let expected = 100 * round_trips..100 * round_trips + 10;
+                assert!(
+                    expected.contains(&took_ms.unwrap()),
+                    "{members} members, write {is_write}: {took_ms:?} ms"
+                );
+                cluster.run_to(Instant(begin + 1_000_000));
+            }
+        }
+    }
 }
