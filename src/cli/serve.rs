@@ -52,7 +52,7 @@ const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
 fn init_logging(log: &LogSettings) -> Result<Lines, CliError> {
     // Checked with the other settings, so the fallback is never met.
-    let filter = logging::parse_filter(&log.level).unwrap_or_else(|_| EnvFilter::new("info"));
+    let filter = logging::parse_filter(log.level.text()).unwrap_or_else(|_| EnvFilter::new("info"));
     let lines = Lines::start(io::stderr())
         .map_err(|error| CliError::Failed(format!("cannot start the thread of the log: {error}")))?;
     let subscriber = tracing_subscriber::fmt().with_env_filter(filter).with_writer(lines.clone());
@@ -62,13 +62,13 @@ fn init_logging(log: &LogSettings) -> Result<Lines, CliError> {
         LogFormat::Text => {
             let subscriber = subscriber.with_filter_reloading();
             let handle = subscriber.reload_handle();
-            logging::follow_filter(&log.level, move |filter| handle.reload(filter).is_ok());
+            logging::follow_filter(log.level.text(), move |filter| handle.reload(filter).is_ok());
             subscriber.init();
         }
         LogFormat::Json => {
             let subscriber = subscriber.json().flatten_event(true).with_filter_reloading();
             let handle = subscriber.reload_handle();
-            logging::follow_filter(&log.level, move |filter| handle.reload(filter).is_ok());
+            logging::follow_filter(log.level.text(), move |filter| handle.reload(filter).is_ok());
             subscriber.init();
         }
     }

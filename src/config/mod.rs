@@ -27,6 +27,7 @@ pub use tls::PeerTlsFlags;
 pub use units::{Size, Span, UnitError};
 
 use crate::k8s;
+use crate::logging::FilterSettings;
 use crate::raft;
 use crate::replica::RetentionSettings;
 use crate::tls::TlsSettings;
@@ -111,8 +112,8 @@ pub struct Limits {
 pub struct LogSettings {
     /// Text or JSON.
     pub format: LogFormat,
-    /// A filter that `tracing_subscriber::EnvFilter` accepts.
-    pub level: String,
+    /// Which lines are logged.
+    pub level: FilterSettings,
 }
 
 /// Settings that cannot work; each says what to change. All of them are usage errors, exit code 2.
@@ -276,7 +277,7 @@ pub enum ConfigError {
     Retention(String),
     /// No log filter.
     #[error("--log-level: {0}")]
-    LogLevel(#[from] crate::logging::FilterError),
+    LogLevel(String),
 }
 
 /// A second thread without a core of its own only adds wake-ups.
@@ -333,7 +334,8 @@ impl Config {
         raft.check()?;
         let limits = limits(&flags)?;
         let log_segment_bytes = log_segment_bytes(flags.log_segment_bytes)?;
-        crate::logging::parse_filter(&flags.log_level)?;
+        let level =
+            FilterSettings::new(&flags.log_level).map_err(|why| ConfigError::LogLevel(why.to_string()))?;
         // A pod's previous process ends by itself; a pod that did not wait would be started over and over.
         let lock_timeout = flags.lock_timeout.map(|span| span.0);
         let lock_timeout = lock_timeout.or_else(|| kubernetes.is_none().then_some(LOCK_TIMEOUT));
@@ -370,7 +372,7 @@ impl Config {
             clients: flags.clients.settings()?,
             tls: flags.tls.settings()?,
             worker_threads: flags.worker_threads.map_or_else(worker_threads, usize::from),
-            log: LogSettings { format: flags.log_format, level: flags.log_level },
+            log: LogSettings { format: flags.log_format, level },
             exit_with_parent: flags.exit_with_parent,
         })
     }

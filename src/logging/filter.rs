@@ -26,6 +26,26 @@ pub enum FilterError {
     NoLog,
 }
 
+/// The text of a filter that [`parse_filter`] accepts.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct FilterSettings(String);
+
+impl FilterSettings {
+    /// Checks the text.
+    ///
+    /// # Errors
+    /// As [`parse_filter`].
+    pub fn new(text: &str) -> Result<Self, FilterError> {
+        parse_filter(text).map(|_| Self(text.to_owned()))
+    }
+
+    /// As the administrator wrote it.
+    #[must_use]
+    pub fn text(&self) -> &str {
+        &self.0
+    }
+}
+
 type Reload = Box<dyn Fn(EnvFilter) -> bool + Send + Sync>;
 
 /// The filter of this process.

@@ -17,7 +17,7 @@ use std::time::{Duration, Instant};
 
 use tracing_subscriber::fmt::MakeWriter;
 
-pub use filter::{FilterError, filter, follow_filter, parse_filter, set_filter};
+pub use filter::{FilterError, FilterSettings, filter, follow_filter, parse_filter, set_filter};
 
 use crate::metrics::IntCounter;
 

@@ -14,8 +14,9 @@ use tokio::time::Instant;
 use super::kv::read_refused;
 use super::snapshot_slots::DownloadSlot;
 use super::time::left;
-use super::{Service, ServiceError};
+use super::{ErrorCode, Service, ServiceError};
 use crate::driver::{NextEvent, Save};
+use crate::logging;
 use crate::types::{ClusterId, Revision};
 
 /// Streams of events at one time: each keeps what its client does not take yet.
@@ -36,6 +37,20 @@ pub struct Backup<S> {
 }
 
 impl Service {
+    /// What this process logs; `None` if it writes no log.
+    #[must_use]
+    pub fn log_level() -> Option<String> {
+        logging::filter()
+    }
+
+    /// Changes what this process logs, until it ends.
+    ///
+    /// # Errors
+    /// The level is malformed.
+    pub fn set_log_level(level: &str) -> Result<(), ServiceError> {
+        logging::set_filter(level).map_err(|error| ServiceError::new(ErrorCode::Invalid, error.to_string()))
+    }
+
     /// A linearizable snapshot, streamed while the cluster continues to serve.
     ///
     /// # Errors

@@ -11,7 +11,6 @@ use super::json::{json, parse, read_json};
 use super::query::Parameters;
 use super::{HttpResult, Problem};
 use crate::client::wire::LogLevel;
-use crate::logging;
 use crate::service::Service;
 
 /// Longest body: a level for each of many modules.
@@ -24,8 +23,8 @@ pub(super) async fn log_level(service: Arc<Service>, request: Request, started: 
         let time = service.time(started, parameters.timeout);
         let ReceivedBody { bytes, .. } = read_json(&service, request, BODY_BYTES_MAX, time).await?;
         let LogLevel { level } = parse(&bytes)?;
-        logging::set_filter(&level).map_err(|error| Problem::bad_request(error.to_string()))?;
+        Service::set_log_level(&level)?;
     }
-    let level = logging::filter().ok_or_else(|| Problem::not_found("this process writes no log"))?;
+    let level = Service::log_level().ok_or_else(|| Problem::not_found("this process writes no log"))?;
     Ok(json(&LogLevel { level }))
 }

@@ -41,7 +41,7 @@ const IMPORTS: &[(&str, &[&str])] = &[
     ("tls", &["metrics"]),
     ("client", &["tls", "types"]),
     ("transport", &["replica", "raft", "membership", "tls", "types", "metrics", "supervision"]),
-    ("service", &["driver", "membership", "kv", "types", "metrics", "supervision"]),
+    ("service", &["driver", "membership", "kv", "types", "metrics", "logging", "supervision"]),
     ("api", &["service", "client", "driver", "membership", "kv", "tls", "etcd", "types", "metrics"]),
     ("k8s", &["service", "driver", "membership", "types"]),
     ("bench", &["client", "random", "tls", "etcd", "metrics", "types"]),
