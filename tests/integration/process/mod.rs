@@ -36,6 +36,7 @@ mod proof;
 mod quorum;
 mod quota;
 mod recover;
+mod released;
 mod report;
 mod snapshots;
 mod start;
