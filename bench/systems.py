@@ -1,14 +1,18 @@
 """Three servers on loopback, of kuberaft or of etcd: how they are built, started, asked and counted."""
 
+import argparse
 import contextlib
 import http.client
 import json
 import os
 import re
+import shutil
 import signal
 import socket
+import statistics
 import subprocess
 import sys
+import tempfile
 import time
 import urllib.request
 from pathlib import Path
@@ -16,7 +20,6 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parent.parent
 NODES = 3
 READY_TIMEOUT_S = 30
-STOP_TIMEOUT_S = 15
 TICKS_PER_S = os.sysconf("SC_CLK_TCK")
 
 
@@ -31,23 +34,38 @@ def progress(text):
 class System:
     """Three servers of one kind: how they are started, asked and counted."""
 
-    def __init__(self, binary):
+    def __init__(self, binary, flags=()):
         self.binary = str(binary)
+        self.flags = list(flags)
+        self.folder = None
         self.servers = []
         self.clients = []
         self.peers = []
 
+    @contextlib.contextmanager
+    def running(self, parent):
+        """Within it the servers run, on fresh data below `parent`."""
+        folder = Path(tempfile.mkdtemp(prefix="kuberaft-bench-", dir=parent))
+        try:
+            self.start(folder)
+            yield self
+        finally:
+            with uninterrupted():
+                self.stop()
+                shutil.rmtree(folder, ignore_errors=True)
+
+    def spawn(self, i, *flags):
+        with open(self.folder / f"{i}.log", "ab") as log:
+            command = [*self.command(i, self.peers, self.folder / f"{i}.data"), *self.flags, *flags]
+            # A session of its own, so that Ctrl-C reaches only this script, which then stops the server.
+            return subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, start_new_session=True)
+
     def start(self, folder):
+        self.folder = folder
         self.clients = free_addresses(NODES)
         self.peers = free_addresses(NODES, self.clients)
         for i in range(NODES):
-            with open(folder / f"{i}.log", "wb") as log:
-                command = self.command(i, self.peers, folder / f"{i}.data")
-                # A session of its own, so that Ctrl-C reaches only this script, which then stops them.
-                server = subprocess.Popen(
-                    command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, start_new_session=True
-                )
-            self.servers.append(server)
+            self.servers.append(self.spawn(i))
         deadline = time.monotonic() + READY_TIMEOUT_S
         while not self.is_ready():
             for i, server in enumerate(self.servers):
@@ -59,15 +77,10 @@ class System:
             time.sleep(0.1)
 
     def stop(self):
+        # Nobody needs their data, and the last etcd of three would wait for a next leader.
         for server in self.servers:
-            if server.poll() is None:
-                server.send_signal(signal.SIGTERM)
-        for server in self.servers:
-            try:
-                server.wait(STOP_TIMEOUT_S)
-            except subprocess.TimeoutExpired:
-                server.kill()
-                server.wait()
+            server.kill()
+            server.wait()
         self.servers = []
 
     def is_ready(self):
@@ -75,6 +88,13 @@ class System:
             return all(self.node_is_ready(client) for client in self.clients) and self.leader() is not None
         except (OSError, http.client.HTTPException, ValueError):
             return False
+
+    def reserve_addresses(self):
+        """Addresses for one more server; its number."""
+        client, peer = free_addresses(2)
+        self.clients.append(client)
+        self.peers.append(peer)
+        return len(self.peers) - 1
 
     def cpu_s(self):
         """Seconds of CPU, user and system, that the servers have used so far."""
@@ -88,7 +108,6 @@ class System:
 
 class Kuberaft(System):
     name = "kuberaft"
-    protocol = "http"
 
     def command(self, i, peers, data):
         cluster = ",".join(f"n{n}/{peer}" for n, peer in enumerate(peers))
@@ -107,15 +126,13 @@ class Kuberaft(System):
                     return client
         return None
 
-    def flushes(self):
-        """Flushes of the leader's log so far, and the entries they made durable."""
-        values = metrics(self.leader())
-        return values["kuberaft_storage_flush_entries_count"], values["kuberaft_storage_flush_entries_sum"]
+    def add_member(self):
+        """Starts a fourth server. It joins by itself."""
+        self.servers.append(self.spawn(self.reserve_addresses()))
 
 
 class Etcd(System):
     name = "etcd"
-    protocol = "etcd"
 
     def command(self, i, peers, data):
         cluster = ",".join(f"n{n}=http://{peer}" for n, peer in enumerate(peers))
@@ -137,14 +154,44 @@ class Etcd(System):
                     return client
         return None
 
-    def flushes(self):
-        values = metrics(self.leader())
-        return values["etcd_disk_wal_fsync_duration_seconds_count"], values["etcd_server_proposals_committed_total"]
+    def add_member(self):
+        leader, i = self.leader(), self.reserve_addresses()
+        call(leader, "cluster/member/add", peerURLs=[f"http://{self.peers[i]}"], isLearner=True)
+        self.servers.append(self.spawn(i, "--initial-cluster-state", "existing"))
+
+
+def call(client, path, **request):
+    """A call of the etcd v3 API as JSON, which both systems serve."""
+    with fetch(f"http://{client}/v3/{path}", json.dumps(request).encode()) as answer:
+        return json.load(answer)
+
+
+def load_command(generator, endpoints, seconds, *flags):
+    if None in endpoints:
+        raise Failed("the servers have no leader")
+    return [str(generator), "bench", "--endpoints", ",".join(endpoints), "--duration", f"{seconds}s", "-o", "json",
+            *map(str, flags)]  # fmt: skip
+
+
+def load(generator, endpoints, seconds, *flags):
+    """One run of the load generator; its report. No operation may fail."""
+    command = load_command(generator, endpoints, seconds, *flags)
+    done = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True)
+    if done.returncode != 0:
+        raise Failed(f"the load ended with {done.returncode}: {done.stderr[-2000:]}")
+    return checked_report(done.stdout)
+
+
+def checked_report(text):
+    report = json.loads(text)
+    if report["errors"]:
+        raise Failed(f"the load had errors: {report['errors']}")
+    return report
 
 
 def fetch(url, body=None, content_type="application/x-www-form-urlencoded"):
     request = urllib.request.Request(url, data=body, headers={"content-type": content_type})
-    return urllib.request.urlopen(request, timeout=2)
+    return urllib.request.urlopen(request, timeout=60)
 
 
 def metrics(client):
@@ -214,6 +261,59 @@ def file_system(folder):
         if os.path.commonpath([folder, point]) == point and len(point) >= len(best[0]):
             best = (point, kind)
     return best[1]
+
+
+# --- what the scripts share ---------------------------------------------------------------------
+
+
+def alternating(rounds, sides):
+    """Each side once in each round. The first one meets the machine in another state, so they take turns."""
+    for number in range(rounds):
+        yield from sides if number % 2 == 0 else sides[::-1]
+
+
+def spread(ratios):
+    """The median, with the least and the most."""
+    return f"{statistics.median(ratios):.2f} ({min(ratios):.2f}–{max(ratios):.2f})"
+
+
+def machine(folder):
+    return f"{os.cpu_count()} cores, {cpu_model()}, Linux {os.uname().release.split('-')[0]}, {file_system(folder)}"
+
+
+def write_page(name, lines):
+    page = ROOT / "docs" / "measured" / name
+    page.write_text("\n".join([*lines, ""]))
+    progress(f"written to {page.relative_to(ROOT)}")
+
+
+def positive(text):
+    if not text.isdecimal() or int(text) == 0:
+        raise argparse.ArgumentTypeError(f"'{text}' is not a whole number above zero")
+    return int(text)
+
+
+def argument_parser(description):
+    epilog = "Environment: KUBERAFT names a built kuberaft, ETCD a built etcd. Leave the machine alone meanwhile."
+    parser = argparse.ArgumentParser(description=description, epilog=epilog)
+    parser.add_argument("--rounds", type=positive, default=5, help="alternating rounds (5)")
+    parser.add_argument("--dir", default=os.environ.get("TMPDIR") or "/var/tmp",
+                        help="where fresh data is put; a real disk, not tmpfs (TMPDIR or /var/tmp)")  # fmt: skip
+    return parser
+
+
+def run(parser, measure):
+    """Calls `measure` with the options, and turns its failure into a message."""
+    options = parser.parse_args()
+    signal.signal(signal.SIGTERM, interrupted)
+    try:
+        if file_system(options.dir) in ("tmpfs", "ramfs"):
+            raise Failed(f"{options.dir} is in memory, where a flush costs nothing; name a disk with --dir")
+        measure(options)
+    except Failed as error:
+        sys.exit(f"bench/{parser.prog}: {error}")
+    except KeyboardInterrupt:
+        sys.exit(f"bench/{parser.prog}: interrupted; all servers stopped")
 
 
 def interrupted(_signal, _frame):
