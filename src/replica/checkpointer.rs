@@ -89,6 +89,11 @@ impl Checkpointer {
         }
     }
 
+    #[cfg(test)]
+    pub(crate) fn is_rewriting(&self) -> bool {
+        self.is_rewriting
+    }
+
     /// Whether a checkpoint must come before more is taken. While the disk has no room for one, more is taken all the
     /// same: apply must not wait for room, and a node that is short of space takes no more entries.
     fn is_full(&self) -> bool {

@@ -291,7 +291,7 @@ mod tests {
     impl Cluster {
         fn is_rewriting(&self, node: usize) -> bool {
             let process = self.machines[node].process.as_ref();
-            process.is_some_and(|process| process.checkpointer.next_at() == Instant(0))
+            process.is_some_and(|process| process.checkpointer.is_rewriting())
         }
 
         fn writes(&mut self, node: usize, count: usize) {
