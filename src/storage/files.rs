@@ -172,6 +172,7 @@ impl File for fs::File {
     }
 
     fn forget_cached(&self) {
+        #[cfg(target_os = "linux")]
         let _ = rustix::fs::fadvise(self, 0, None, rustix::fs::Advice::DontNeed);
     }
 }
