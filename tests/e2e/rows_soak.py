@@ -11,6 +11,7 @@ SOAK_S = int(os.environ.get("KUBERAFT_E2E_SOAK", "600"))
 WRITERS = 128
 IDLE_CONNECTIONS = 2000
 MEMORY_SHARE_MAX = 0.8
+MILLION_SHARE_MAX = 0.6
 PAUSE_S = 2
 # The volumes may be folders of one disk: a tail of 10,000 entries of 1 MiB on each of three members would fill that.
 TRAILING_ENTRIES = 200
@@ -148,7 +149,7 @@ def soak(test):
     cluster.purge()
     cluster.install("--set", f"config.KUBERAFT_TRAILING_ENTRIES={TRAILING_ENTRIES}")
     cluster.settle(3)
-    limit = cluster.stateful_set()["spec"]["template"]["spec"]["containers"][0]["resources"]["limits"]["memory"]
+    limit = memory_limit(cluster)
     before = standing(cluster)
     peaks, told = watched(test, load_pods(test))
     after = standing(cluster)
@@ -165,6 +166,31 @@ def soak(test):
     cluster.settle(3)
     cluster.purge()
     return figures
+
+
+@row(is_fresh=True)
+def million_keys(test):
+    """256 clients write a million keys as fast as they can, for ten minutes (KUBERAFT_E2E_SOAK seconds): no restart, memory
+    below 60 % of the chart's limit."""
+    cluster = test.cluster
+    cluster.purge()
+    cluster.install()
+    cluster.settle(3)
+    limit, before = memory_limit(cluster), cluster.starts()
+    # A mixed load writes all keys first.
+    words = ["--protocol=etcd", "--op=mixed", "--read-percent=0", "--clients=256", "--keys=1000000"]
+    peaks, told = watched(test, [bench(cluster, "e2e-million", test.load.node(), *words)])
+    share, report = peaks.resident / bytes_of(limit), told["e2e-million"]
+    figures = (f"{SOAK_S} s: at most {peaks.resident / 2 ** 20:.0f} MiB resident, {100 * share:.0f} % of {limit}; "
+               f"{per_second(report)} writes/s, failed {report['errors'] or 'none'}")
+    expect(cluster.starts() == before, f"a member restarted; {figures}")
+    expect(share < MILLION_SHARE_MAX, f"too much memory: {figures}")
+    cluster.purge()
+    return figures
+
+
+def memory_limit(cluster):
+    return cluster.stateful_set()["spec"]["template"]["spec"]["containers"][0]["resources"]["limits"]["memory"]
 
 
 def per_second(report):
