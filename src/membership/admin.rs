@@ -118,6 +118,8 @@ pub struct AdminError {
     pub reason: AdminReason,
     /// For people.
     pub detail: String,
+    /// The node that asked to join is a member under this id, and must take it. See [`Reservation`](super::Reservation).
+    pub assigned_id: Option<NodeId>,
 }
 
 macro_rules! reasons {
@@ -236,7 +238,14 @@ impl AdminReason {
 impl AdminError {
     /// An error of this reason.
     pub fn new(reason: AdminReason, detail: impl Into<String>) -> Self {
-        Self { reason, detail: detail.into() }
+        Self { reason, detail: detail.into(), assigned_id: None }
+    }
+
+    /// Tells a joining node its id. An earlier version sees only the reason, and later replaces that member.
+    #[must_use]
+    pub fn assigning(id: NodeId) -> Self {
+        let detail = format!("the id {id} was reserved for this node's address");
+        Self { reason: AdminReason::NameHeld, detail, assigned_id: Some(id) }
     }
 
     /// The outcome of a request of which an earlier attempt may have been done, and whose latest one failed for this
@@ -271,19 +280,22 @@ impl From<AdminRefusal> for AdminError {
             AdminRefusal::Invalid(_) => AdminReason::Invalid,
             AdminRefusal::NoTarget => AdminReason::NoTarget,
         };
-        Self { reason, detail: refusal.to_string() }
+        Self::new(reason, refusal.to_string())
     }
 }
 
 /// Whether `configuration` is what `change` asks for: an earlier attempt with an unknown outcome was done.
 #[must_use]
 pub fn is_done(change: &Change, configuration: &Configuration) -> bool {
-    let Change { add, promote, demote, remove, feature_level } = change;
+    let Change { add, promote, demote, remove, addresses, feature_level } = change;
     !configuration.is_joint()
         && add.iter().all(|new| configuration.member(new.id).is_some())
         && promote.iter().all(|id| configuration.voters.contains_key(id))
         && demote.iter().all(|id| configuration.learners.contains_key(id))
         && remove.iter().all(|id| configuration.removed.contains_key(id))
+        && addresses.iter().all(|(id, address)| {
+            configuration.member(*id).is_some_and(|member| member.peer_addr.as_ref() == Some(address))
+        })
         && feature_level.is_none_or(|level| configuration.feature_level >= level)
 }
 

@@ -138,7 +138,7 @@ pub enum BootstrapStep {
     },
     /// This node is a member: start it.
     Done(Formed),
-    /// This node cannot join, and asking again would not help.
+    /// This node cannot join under its id, and asking again would not help.
     Fail(AdminError),
 }
 
@@ -323,7 +323,7 @@ impl Bootstrap {
         let since = is_in_use.then(|| self.name_in_use_since.unwrap_or(now));
         self.name_in_use_since = since;
         let is_permanent = since.is_some_and(|since| now.since(since) > self.entrance.name_in_use_max);
-        if is_permanent || error.reason == AdminReason::FeatureLevel {
+        if is_permanent || error.reason == AdminReason::FeatureLevel || error.assigned_id.is_some() {
             return BootstrapStep::Fail(error);
         }
         let why = format!("waiting to join cluster {cluster_id}: {error}");

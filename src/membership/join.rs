@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::{AdminError, AdminReason, HelloAnswer, RemovedBy};
+use super::{AdminError, AdminReason, HelloAnswer, RemovedBy, Reservation};
 use crate::raft::{Change, Configuration, MEMBERS_MAX, NewMember};
 use crate::types::{ClusterId, LogIndex, NodeId};
 
@@ -35,6 +35,8 @@ pub enum JoinStep {
     Done,
     /// This, then ask again.
     Change(Change),
+    /// This, then tell it to take the id that was reserved for its address.
+    Claim(Reservation, Change),
     /// Nothing, and tell it why.
     Refuse(AdminError),
 }
@@ -90,6 +92,9 @@ pub fn on_join(view: &ClusterView<'_>, new: &NewMember) -> JoinStep {
     if configuration.removed.contains_key(&new.id) {
         let why = format!("node {} was removed permanently: it needs an empty data directory", new.id);
         return refuse(AdminReason::Removed, why);
+    }
+    if let Some((reservation, change)) = Reservation::claim(configuration, new) {
+        return JoinStep::Claim(reservation, change);
     }
     if let Some(error) = &view.not_admitted {
         return JoinStep::Refuse(error.clone());

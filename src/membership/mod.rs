@@ -22,6 +22,7 @@ mod new_member;
 mod reconcile;
 mod refounding;
 mod removal;
+mod reservation;
 pub mod rollout;
 mod senders;
 mod stranded;
@@ -40,10 +41,11 @@ pub use join::{
     Admission, ClusterView, JoinStep, forgotten_by, on_join, on_join_without_leader, removed_by,
     silent_before_replaced,
 };
-pub use new_member::{NewMemberError, check_new_member};
+pub use new_member::{NewMemberError, check_new_member, check_peer_addr};
 pub use reconcile::{Reconciliation, reconcile};
 pub use refounding::{Refounding, RefoundingSource, WasRemoved, refound, revision_after_refounding};
 pub use removal::{Removal, RemovedBy, proven_removal};
+pub use reservation::Reservation;
 pub use senders::{SenderStep, on_sender};
 pub use stranded::stranded;
 pub use workload::{MemberHealth, Pod, Workload, is_majority_on_one_node};

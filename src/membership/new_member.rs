@@ -32,14 +32,16 @@ pub fn check_new_member(new: &NewMember) -> Result<(), NewMemberError> {
     if name.parse::<Name>().is_err() {
         return Err(NewMemberError::Name(name.clone()));
     }
-    match peer_addr.as_ref().filter(|address| !can_be_dialled(address)) {
-        Some(address) => Err(NewMemberError::PeerAddr(address.clone())),
-        None => Ok(()),
-    }
+    peer_addr.as_deref().map_or(Ok(()), check_peer_addr)
 }
 
-fn can_be_dialled(text: &str) -> bool {
-    text.parse::<Address>().is_ok_and(|address| address.port > 0)
+/// Whether peers could dial this address.
+///
+/// # Errors
+/// [`NewMemberError::PeerAddr`].
+pub fn check_peer_addr(text: &str) -> Result<(), NewMemberError> {
+    let is_valid = text.parse::<Address>().is_ok_and(|address| address.port > 0);
+    if is_valid { Ok(()) } else { Err(NewMemberError::PeerAddr(text.into())) }
 }
 
 #[cfg(test)]

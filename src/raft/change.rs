@@ -14,6 +14,8 @@ pub struct Change {
     pub demote: Vec<NodeId>,
     /// Members to remove permanently.
     pub remove: Vec<NodeId>,
+    /// Members that peers reach at another `host:port` from now on.
+    pub addresses: Vec<(NodeId, String)>,
     /// A higher feature level for the cluster; alone in its change.
     pub feature_level: Option<FeatureLevel>,
 }

@@ -11,8 +11,9 @@ const REMOVED_MAX: usize = 1024;
 impl Configuration {
     /// Whether `change` can be made of this configuration, as far as that depends on nothing else.
     pub(super) fn check(&self, change: &Change, rules: Rules) -> Result<(), AdminRefusal> {
-        let Change { add, promote, demote, remove, feature_level } = change;
-        let named = || add.iter().map(|new| &new.id).chain(promote).chain(demote).chain(remove);
+        let Change { add, promote, demote, remove, addresses, feature_level } = change;
+        let members = || promote.iter().chain(demote).chain(remove).chain(addresses.iter().map(|(id, _)| id));
+        let named = || add.iter().map(|new| &new.id).chain(members());
         if let Some(level) = feature_level {
             return if named().next().is_some() {
                 Err(AdminRefusal::Invalid("a feature level is raised alone"))
@@ -40,7 +41,7 @@ impl Configuration {
         if !add.is_empty() && stay + add.len() > MEMBERS_MAX {
             return Err(AdminRefusal::TooMany);
         }
-        if let Some(id) = promote.iter().chain(demote).chain(remove).find(|id| self.member(**id).is_none()) {
+        if let Some(id) = members().find(|id| self.member(**id).is_none()) {
             return Err(AdminRefusal::NotAMember(*id));
         }
         let promoted = promote.iter().find(|id| self.voters.contains_key(id));
@@ -77,6 +78,11 @@ impl Configuration {
                 stays_learner: new.stays_learner,
             };
             next.learners.insert(new.id, member);
+        }
+        for (id, address) in &change.addresses {
+            if let Some(member) = next.voters.get_mut(id).or_else(|| next.learners.get_mut(id)) {
+                member.peer_addr = Some(address.clone());
+            }
         }
         for id in &change.promote {
             if let Some(member) = next.learners.remove(id) {

@@ -40,7 +40,7 @@ impl Draining {
         };
         let mut leaving = pin!(self.leave(ports, index));
         tokio::select! {
-            done = &mut leaving => done.map(|()| NodeExit::Removed(listeners)),
+            done = &mut leaving => done.map(|()| NodeExit::Again(listeners)),
             signal = signals.next() => {
                 tracing::info!(signal, "stopping once the data is set aside");
                 tokio::select! {

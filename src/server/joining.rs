@@ -23,7 +23,7 @@ use crate::service::{Administration, JoinRules};
 use crate::storage::files::OsFiles;
 use crate::storage::state::SledState;
 use crate::transport::{
-    self, Neighbours, PeerService, Peers, PeersContext, ReplicaPort, Surroundings, bootstrap,
+    self, BootstrapError, Neighbours, PeerService, Peers, PeersContext, ReplicaPort, Surroundings, bootstrap,
 };
 use crate::types::{ClusterId, NodeId};
 
@@ -153,15 +153,22 @@ impl Listening {
 }
 
 impl Joining {
-    /// Waits until this node belongs to a cluster, recovers its replica and starts it.
-    pub(super) async fn join(mut self) -> Result<(Serving, RunningReplica), ServerError> {
+    /// Waits until this node belongs to a cluster, recovers its replica and starts it. `None` if the cluster has given the
+    /// node another id, with which it must start again.
+    pub(super) async fn join(mut self) -> Result<Option<(Serving, RunningReplica)>, ServerError> {
         let formed = match &self.kubernetes {
             Some(kubernetes) => tokio::select! {
-                formed = self.belong() => formed?,
+                formed = self.belong() => formed,
                 never = kubernetes.announce_waiting(self.peer_service.reasons()) => match never {},
             },
-            None => self.belong().await?,
+            None => self.belong().await,
         };
+        if let Err(ServerError::Bootstrap(BootstrapError::Refused(refusal))) = &formed
+            && let Some(node_id) = refusal.assigned_id
+        {
+            return self.take_id(node_id).await.map(|()| None);
+        }
+        let formed = formed?;
         let Listening { config, metrics, service, directory, tasks, .. } = &self.listening;
         metrics.cluster_info.with_label_values(&[&formed.cluster_id.to_string()]).set(1);
         service.set_waiting(Some("reading the log".into()));
@@ -177,7 +184,16 @@ impl Joining {
         let announcing = tasks.spawn("announcement", ready::announce(Arc::clone(service)));
         let raising = versions::keep_raising(Arc::clone(service), directory.clone());
         let versions = tasks.spawn("feature level", raising);
-        Ok((Serving { joined: self, lock, handle, versions, announcing }, running))
+        Ok(Some((Serving { joined: self, lock, handle, versions, announcing }, running)))
+    }
+
+    /// Closes the peer port, so that nothing answers under the old id, and stores the new one.
+    async fn take_id(self, node_id: NodeId) -> Result<(), ServerError> {
+        tracing::info!(%node_id, "starting again with the id that the cluster has reserved for this node");
+        self.listening.peers_stop.send_replace(true);
+        self.peer_port.await.map_err(io::Error::other)?;
+        let data = self.records.take().ok_or(ServerError::Ended("the bootstrap"))?;
+        Ok(spawn_blocking(move || data.assign_id(node_id)).await.map_err(io::Error::other)??)
     }
 
     /// Waits until this node belongs to a cluster; says meanwhile what for.

@@ -65,7 +65,7 @@ pub fn run(config: &Config, log: &Lines) -> Result<(), ServerError> {
             let process =
                 ProcessContext { log, connections, threads: &threads, peer_io: peers.handle().clone() };
             match Box::pin(live(config.clone(), listeners, &process, &mut signals)).await {
-                Ok(NodeExit::Removed(again)) => listeners = again,
+                Ok(NodeExit::Again(again)) => listeners = again,
                 Ok(ended) => return Ok(ended),
                 Err(error) => {
                     if let Some(settings) = &config.kubernetes {
@@ -104,8 +104,8 @@ enum NodeExit {
     Stopped,
     /// It was told to twice.
     AtOnce,
-    /// It was removed from its cluster: it starts again, as another node.
-    Removed(Listeners),
+    /// It starts again as another node: its cluster has removed it, or has given it a reserved id.
+    Again(Listeners),
 }
 
 /// One life of a node. Each phase is made of the one before it: [`listening`], [`joining`], [`serving`], [`draining`].
@@ -118,7 +118,7 @@ async fn live(
     let (listening, ports) = Listening::start(config, &listeners, process)?;
     let tasks = listening.tasks.clone();
     let joining = async { listening.open(&listeners).await?.join().await };
-    let (serving, running) = tokio::select! {
+    let joined = tokio::select! {
         signal = signals.next() => {
             tracing::info!(signal, "stopping before this node was part of a cluster");
             drop(listeners);
@@ -127,8 +127,12 @@ async fn live(
                 signal = signals.next() => Ok(at_once(signal)),
             };
         }
-        serving = joining => serving?,
+        joined = joining => joined?,
         ended = tasks.ended() => return Err(ended.into()),
+    };
+    let Some((serving, running)) = joined else {
+        ports.close().await;
+        return Ok(NodeExit::Again(listeners));
     };
     // Large: it holds what is left of the node.
     Box::pin(serving.run(running, signals).await?.finish(ports, listeners, signals)).await

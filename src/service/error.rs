@@ -167,7 +167,7 @@ impl From<TxnError> for ServiceError {
 }
 
 impl From<AdminError> for ServiceError {
-    fn from(AdminError { reason, detail }: AdminError) -> Self {
+    fn from(AdminError { reason, detail, .. }: AdminError) -> Self {
         let outcome = if reason.may_be_done() { WriteOutcome::Unknown } else { WriteOutcome::NotApplied };
         Self { outcome, ..Self::new(ErrorCode::Administration(reason), detail) }
     }

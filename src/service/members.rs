@@ -11,7 +11,7 @@ use super::{ErrorCode, Service, ServiceError};
 use crate::driver::{Configuration, Handle, NewMember};
 use crate::membership::{
     AdminError, AdminFuture, AdminOutcome, AdminReason, AdminRequest, Administrator, Admission, ClusterView,
-    JoinOrigin, JoinStep, PodCheck, RemovedBy, ToLeader, check_new_member, is_done, on_join,
+    JoinOrigin, JoinStep, PodCheck, RemovedBy, ToLeader, check_new_member, check_peer_addr, is_done, on_join,
     on_join_without_leader, removed_by, silent_before_replaced,
 };
 use crate::types::{FeatureLevel, LogIndex, NodeId};
@@ -56,6 +56,7 @@ impl Service {
         if let AdminRequest::Change { change, .. } = &request {
             let invalid = |error| ServiceError::new(ErrorCode::Invalid, format!("{error}"));
             change.add.iter().try_for_each(check_new_member).map_err(invalid)?;
+            change.addresses.iter().try_for_each(|(_, address)| check_peer_addr(address)).map_err(invalid)?;
         }
         let administrator = &self.running()?.administrator;
         Ok(administrator.anywhere(request, left(deadline)?).await?)
@@ -192,10 +193,11 @@ impl Administration {
                 replace_after,
                 not_admitted,
             };
-            let change = match on_join(&view, new) {
+            let (change, claimed) = match on_join(&view, new) {
                 JoinStep::Done => return Ok(status.configuration_index),
                 JoinStep::Refuse(error) => return Err(error),
-                JoinStep::Change(change) => change,
+                JoinStep::Change(change) => (change, None),
+                JoinStep::Claim(reservation, change) => (change, Some(reservation)),
             };
             tracing::info!(
                 name = new.name,
@@ -205,10 +207,11 @@ impl Administration {
             );
             let left = deadline.saturating_duration_since(Instant::now());
             let changed = self.replica.change_members(change, Some(status.configuration_index), left).await;
-            match changed.map_err(AdminError::from) {
-                // The members changed meanwhile: read them again.
-                Err(error) if error.reason != AdminReason::Unexpected => return Err(error),
-                Ok(_) | Err(_) => {}
+            match (changed.map_err(AdminError::from), claimed) {
+                (Ok(_), Some(reservation)) => return Err(AdminError::assigning(reservation.0)),
+                (Err(error), _) if error.reason != AdminReason::Unexpected => return Err(error),
+                // The members have changed: read them again.
+                _ => {}
             }
         }
         Err(AdminError::new(AdminReason::InProgress, "the members change too fast; ask again"))

@@ -14,7 +14,7 @@ use super::service::PeerService;
 use super::settings::TransportSettings;
 use crate::membership::{
     AdminError, AdminFuture, AdminOutcome, AdminReason, AdminRequest, JoinOrigin, Local, ToLeader,
-    check_new_member,
+    check_new_member, check_peer_addr,
 };
 use crate::raft::{Change, NewMember};
 use crate::types::{ClusterId, LogIndex, NodeId};
@@ -107,8 +107,9 @@ impl PeerService {
 pub(super) fn outcome_to_wire(outcome: AdminOutcome) -> proto::AdminResponse {
     let outcome = match outcome {
         Ok(index) => admin_response::Outcome::Index(index.0),
-        Err(AdminError { reason, detail }) => {
-            admin_response::Outcome::Refused(proto::AdminRefusal { reason: reason.code().into(), detail })
+        Err(AdminError { reason, detail, assigned_id }) => {
+            let (reason, assigned_id) = (reason.code().into(), assigned_id.map_or(0, |id| id.0));
+            admin_response::Outcome::Refused(proto::AdminRefusal { reason, detail, assigned_id })
         }
     };
     proto::AdminResponse { outcome: Some(outcome) }
@@ -117,10 +118,10 @@ pub(super) fn outcome_to_wire(outcome: AdminOutcome) -> proto::AdminResponse {
 fn outcome_from_wire(response: proto::AdminResponse) -> AdminOutcome {
     match response.outcome {
         Some(admin_response::Outcome::Index(index)) => Ok(LogIndex(index)),
-        Some(admin_response::Outcome::Refused(proto::AdminRefusal { reason, detail })) => {
+        Some(admin_response::Outcome::Refused(proto::AdminRefusal { reason, detail, assigned_id })) => {
             // A later version's reason: what it means for this one is not known, so it may have been done.
             let reason = AdminReason::from_code(&reason).unwrap_or(AdminReason::Unknown);
-            Err(AdminError { reason, detail })
+            Err(AdminError { reason, detail, assigned_id: (assigned_id != 0).then_some(NodeId(assigned_id)) })
         }
         None => Err(AdminError::new(AdminReason::LeadershipLost, "the answer has no outcome")),
     }
@@ -154,9 +155,17 @@ fn member_from_wire(wire: proto::NewMember) -> Result<NewMember, Status> {
     Ok(new)
 }
 
+fn address_from_wire(wire: proto::MemberAddress) -> Result<(NodeId, String), Status> {
+    check_peer_addr(&wire.peer_addr).map_err(|error| Status::invalid_argument(error.to_string()))?;
+    Ok((NodeId(wire.node_id), wire.peer_addr))
+}
+
 pub(super) fn change_from_wire(wire: proto::ChangeRequest) -> Result<AdminRequest, Status> {
-    let proto::ChangeRequest { call: _, add, promote, demote, remove, expected } = wire;
-    if [add.len(), promote.len(), demote.len(), remove.len()].iter().any(|count| *count > NODES_MAX) {
+    let proto::ChangeRequest { call: _, add, promote, demote, remove, expected, addresses } = wire;
+    if [add.len(), promote.len(), demote.len(), remove.len(), addresses.len()]
+        .iter()
+        .any(|count| *count > NODES_MAX)
+    {
         return Err(Status::invalid_argument("a change of too many members at once"));
     }
     let ids = |ids: Vec<u64>| ids.into_iter().map(NodeId).collect();
@@ -165,6 +174,7 @@ pub(super) fn change_from_wire(wire: proto::ChangeRequest) -> Result<AdminReques
         promote: ids(promote),
         demote: ids(demote),
         remove: ids(remove),
+        addresses: addresses.into_iter().map(address_from_wire).collect::<Result<_, _>>()?,
         // Only a leader raises it, and by itself.
         feature_level: None,
     };
@@ -200,11 +210,14 @@ impl RemoteCall<'_> {
                 }
                 AdminRequest::Change { change, expected } => {
                     let ids = |ids: Vec<NodeId>| ids.into_iter().map(|id| id.0).collect();
-                    let Change { add, promote, demote, remove, feature_level: _ } = change;
+                    let Change { add, promote, demote, remove, addresses, feature_level: _ } = change;
+                    let address = |(NodeId(node_id), peer_addr)| proto::MemberAddress { node_id, peer_addr };
+                    let addresses = addresses.into_iter().map(address).collect();
                     let add = add.into_iter().map(member_to_wire).collect();
                     let (promote, demote, remove) = (ids(promote), ids(demote), ids(remove));
                     let expected = expected.map(|index| index.0);
-                    let change = proto::ChangeRequest { call, add, promote, demote, remove, expected };
+                    let change =
+                        proto::ChangeRequest { call, add, promote, demote, remove, expected, addresses };
                     client.change(change).await
                 }
                 AdminRequest::Transfer { to } => {

@@ -32,6 +32,8 @@ type node struct {
 	*process
 	name, address, url, peerURL string
 	certificates                string // a folder; empty without TLS
+	data                        string
+	program                     []string // with the flags that all nodes have
 }
 
 func startKuberaft(t *testing.T, hasTLS bool) cluster {
@@ -43,29 +45,45 @@ func startEtcd(t *testing.T, hasTLS bool) cluster {
 }
 
 func startCluster(t *testing.T, hasTLS bool, words ...string) (c cluster) {
-	scheme, folder := "http://", ""
+	folder := ""
 	if hasTLS {
-		scheme, folder = "https://", issueCertificates(t)
+		folder = issueCertificates(t)
 		words = append(words, "--client-cert-auth", "--trusted-ca-file="+folder+"/ca.crt",
 			"--cert-file="+folder+"/server.crt", "--key-file="+folder+"/server.key")
 	}
-	var members []string
 	for i := range 3 {
-		n := &node{name: fmt.Sprint("n", i), address: freeAddress(), peerURL: "http://" + freeAddress(), certificates: folder}
-		n.url = scheme + n.address
-		c, members = append(c, n), append(members, n.name+"="+n.peerURL)
+		c = append(c, newNode(t, i, folder, words))
 	}
 	for _, n := range c {
-		n.process = spawn(t, slices.Concat(words, []string{
-			"--name=" + n.name, "--data-dir=" + filepath.Join(t.TempDir(), "data"),
-			"--initial-cluster=" + strings.Join(members, ","), "--heartbeat-interval=100", "--election-timeout=1000",
-			"--listen-client-urls=" + n.url, "--advertise-client-urls=" + n.url,
-			"--listen-peer-urls=" + n.peerURL, "--initial-advertise-peer-urls=" + n.peerURL,
-		})...)
-		t.Cleanup(func() { check(t, unless(!strings.Contains(n.output(), "panicked"), "%s panicked", n.name)) })
+		n.launch(t, c, "new")
 	}
 	c.waitUntilReady(t)
 	return c
+}
+
+func newNode(t *testing.T, number int, certificates string, program []string) *node {
+	n := &node{name: fmt.Sprint("n", number), address: freeAddress(), peerURL: "http://" + freeAddress(),
+		certificates: certificates, data: filepath.Join(t.TempDir(), "data"), program: program}
+	if n.url = "http://" + n.address; certificates != "" {
+		n.url = "https://" + n.address
+	}
+	return n
+}
+
+// launch starts the node in a cluster whose state is "new" or "existing".
+func (n *node) launch(t *testing.T, c cluster, state string) {
+	var members []string
+	for _, member := range c {
+		members = append(members, member.name+"="+member.peerURL)
+	}
+	p := spawn(t, slices.Concat(n.program, []string{
+		"--name=" + n.name, "--data-dir=" + n.data, "--initial-cluster-state=" + state,
+		"--initial-cluster=" + strings.Join(members, ","), "--heartbeat-interval=100", "--election-timeout=1000",
+		"--listen-client-urls=" + n.url, "--advertise-client-urls=" + n.url,
+		"--listen-peer-urls=" + n.peerURL, "--initial-advertise-peer-urls=" + n.peerURL,
+	})...)
+	n.process = p
+	t.Cleanup(func() { check(t, unless(!strings.Contains(p.output(), "panicked"), "%s panicked", n.name)) })
 }
 
 func issueCertificates(t *testing.T) string {

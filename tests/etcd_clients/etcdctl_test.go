@@ -75,7 +75,6 @@ snapshot save FILE`
 
 // Commands that kuberaft refuses, as docs/etcd.md says.
 var refusedCommands = []string{
-	"member add n3 --peer-urls=http://127.0.0.1:1", "member update SELF --peer-urls=http://127.0.0.1:1",
 	"downgrade validate 3.5", "downgrade enable 3.5", "downgrade cancel", "auth enable", "auth disable",
 	"user add u:p", "user get u", "user list", "user delete u", "user passwd u --interactive=false <p;",
 	"user grant-role u r", "user revoke-role u r", "role add r", "role get r", "role list", "role delete r",

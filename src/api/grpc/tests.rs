@@ -182,7 +182,7 @@ async fn what_is_too_large_or_unknown_is_refused_as_etcd_refuses_it() {
     }
     kv.put(put("a", "1")).await.unwrap();
     let add = ClusterClient::new(channel.clone()).member_add(MemberAddRequest::default()).await;
-    assert_eq!(add.unwrap_err().code(), Code::Unimplemented);
+    assert_eq!(add.unwrap_err().message(), "etcdserver: given member URLs are invalid");
     // A service of which the server has never heard.
     let mut grpc = tonic::client::Grpc::new(channel);
     grpc.ready().await.unwrap();

@@ -163,3 +163,22 @@ fn a_node_that_nobody_counts_asks_those_of_its_cluster_to_be_added_again() {
     assert!(asked(&[one.clone(), answer(2, "b", Some(own), true, None)]).is_empty(), "it is a member");
     assert!(asked(&[one, answer(2, "b", Some(own), false, Some(9))]).is_empty(), "it was removed");
 }
+
+#[test]
+fn a_reserved_id_goes_to_the_first_node_with_its_address_and_to_no_other() {
+    let at = |id, address: &str| NewMember { peer_addr: Some(address.into()), ..node(id, "d") };
+    let with = |NewMember { id, name, peer_addr, stays_learner }| Configuration {
+        learners: [(id, Member { name, session: Session(2), peer_addr, stays_learner })].into(),
+        ..voters(&[(1, "a")])
+    };
+    let reservation = Reservation(NodeId(9));
+    let reserved = with(reservation.placeholder("d:1".into(), true));
+    for other in [node(4, "d"), at(4, "d:2")] {
+        assert!(matches!(step(&reserved, &[], &other), JoinStep::Change(_)));
+    }
+    let member = NewMember { stays_learner: true, ..at(9, "d:1") };
+    let (add, remove) = (vec![member.clone()], vec![reservation.placeholder_id()]);
+    let claim = JoinStep::Claim(reservation, Change { add, remove, ..Change::default() });
+    assert_eq!(step(&reserved, &[], &at(4, "d:1")), claim);
+    assert_eq!(reason(step(&with(member), &[(9, 1_000)], &at(4, "d:1"))), AdminReason::NameHeld);
+}

@@ -54,7 +54,7 @@ const INTENT: &str = "bootstrap_intent";
 pub struct Identity {
     /// Layout of the directory.
     format: u32,
-    /// Drawn when the directory was first used.
+    /// Drawn when the directory was first used, or assigned when the node joins.
     pub node_id: NodeId,
     /// The name it was first used with.
     pub name: String,
@@ -210,6 +210,18 @@ impl DataDir {
         Ok(())
     }
 
+    /// Gives a node without a cluster the id that was reserved for it, durably, and closes the directory.
+    ///
+    /// # Errors
+    /// [`StorageError::Identity`] if it belongs to a cluster or has begun to form one; as any write.
+    pub fn assign_id(mut self, node_id: NodeId) -> Result<(), StorageError> {
+        if self.identity.cluster_id.is_some() || self.intent.is_some() {
+            let what = format!("it was used in a cluster, so it cannot become node {node_id}");
+            return Err(StorageError::Identity { path: self.data, what });
+        }
+        self.record_identity(Identity { node_id, ..self.identity.clone() })
+    }
+
     /// Makes the node a member of `cluster_id`, durably and for good: makes its log, with `first` in it if given.
     /// Again with the same id it does nothing.
     ///
@@ -252,7 +264,10 @@ impl DataDir {
     }
 
     fn record_cluster(&mut self, cluster_id: ClusterId) -> Result<(), StorageError> {
-        let identity = Identity { cluster_id: Some(cluster_id), ..self.identity.clone() };
+        self.record_identity(Identity { cluster_id: Some(cluster_id), ..self.identity.clone() })
+    }
+
+    fn record_identity(&mut self, identity: Identity) -> Result<(), StorageError> {
         self.database.put(IDENTITY, &identity)?;
         self.database.flush()?;
         self.identity = identity;

@@ -3,10 +3,11 @@
 //! with the reason there.
 //!
 //! `ETCD` names the server to compare with; `scripts/etcd` builds one. `KUBERAFT_ETCD_OPERATIONS` and `KUBERAFT_ETCD_SEED` ask
-//! for more operations, or for others.
+//! for more operations, or for others. `KUBERAFT_ETCD_AT=leader` or `follower` uses that node of three instead of a single one.
 
 mod corners;
 mod generator;
+mod members;
 mod migration;
 mod side;
 
@@ -16,10 +17,12 @@ use std::process::{Command, Stdio};
 use generator::{Generator, Operation};
 use side::{Answer, Side};
 
-use crate::harness::{Folder, Node, Port, Process, report, runtime};
+use crate::harness::{Cluster, Folder, Port, Process, report, runtime};
 
 /// The stores' hashes and the watchers are compared after so many operations.
 const SYNC_INTERVAL: u64 = 100;
+/// These tests do not repeat a request, so a busy machine must not cause an election.
+const STEADY: &str = "--election-timeout=3s";
 
 fn number(variable: &str) -> Option<u64> {
     let text = env::var(variable).ok()?;
@@ -46,14 +49,16 @@ fn the_same_operations_have_the_same_answers_as_in_etcd() {
     let (operations, seed) =
         (number("KUBERAFT_ETCD_OPERATIONS").unwrap_or(2_000), number("KUBERAFT_ETCD_SEED").unwrap_or(1));
     let folder = Folder::new();
-    let ports: [Port; 4] = std::array::from_fn(|_| Port::reserve());
+    let ports: [Port; 2] = std::array::from_fn(|_| Port::reserve());
     let _etcd = start_etcd(&server, &folder, &ports[0], &ports[1]);
     let etcd_address = ports[0].address();
-    let [_, _, client, peer] = ports;
-    let members = format!("1/{}", peer.address());
-    let mut node = Node::new(&folder, "1", (client, peer), &members, &[]);
-    node.start();
-    node.ready();
+    let at = env::var("KUBERAFT_ETCD_AT").ok();
+    let cluster = Cluster::start_with(if at.is_some() { 3 } else { 1 }, &[STEADY]);
+    let node = &cluster.nodes[match at.as_deref() {
+        None | Some("leader") => cluster.leader(),
+        Some("follower") => cluster.other(cluster.leader()),
+        Some(other) => panic!("KUBERAFT_ETCD_AT is neither leader nor follower: {other}"),
+    }];
     runtime().block_on(async {
         let mut ours = Side::connect(&node.client.address()).await;
         let mut theirs = Side::connect(&etcd_address).await;
