@@ -7,7 +7,7 @@ use smallvec::SmallVec;
 
 use super::digest::digest_action;
 use super::lease::new_lease_id;
-use super::txn::CHANGES_MAX;
+use super::txn::{CHANGES_MAX, ROWS_MAX};
 use super::{
     Action, Answer, Command, Compare, CompareTarget, Keys, LeaseRecord, Op, OpResult, RangeRequest, Record,
     Remembered, RevisionError, Row, RowChange, Store, Txn, TxnError, TxnResult, View,
@@ -152,7 +152,7 @@ impl Store {
         if plan.changes > CHANGES_MAX {
             return Err(TxnError::TooManyChanges);
         }
-        if plan.has_puts && self.is_full() {
+        if plan.puts > 0 && self.is_full() {
             return Err(TxnError::QuotaExceeded);
         }
         let mut next = RowRevision { main: self.revision().next(), sub: 0 };
@@ -193,11 +193,10 @@ impl Store {
                         return Err(TxnError::KeyNotFound);
                     }
                     plan.changes += 1;
-                    plan.has_puts = true;
+                    plan.puts += 1;
                 }
                 Op::Delete(keys) => plan.changes += self.count(keys),
-                Op::Range(request) if request.at == Revision(0) => {}
-                Op::Range(request) => self.check_revision(request.at)?,
+                Op::Range(request) => plan.add_range(self.rows_max(request, plan.puts)?)?,
                 Op::Txn(txn) => self.plan(txn, plan)?,
             }
         }
@@ -320,5 +319,16 @@ struct TxnPlan {
     unmet: SmallVec<[Option<Revision>; 1]>,
     /// Changes of keys, at most.
     changes: u64,
-    has_puts: bool,
+    puts: u64,
+    /// Rows of the largest range, and of all others together, at most.
+    largest_rows: u64,
+    other_rows: u64,
+}
+
+impl TxnPlan {
+    fn add_range(&mut self, rows: u64) -> Result<(), TxnError> {
+        self.other_rows += rows.min(self.largest_rows);
+        self.largest_rows = rows.max(self.largest_rows);
+        if self.other_rows > ROWS_MAX { Err(TxnError::TooManyRows) } else { Ok(()) }
+    }
 }

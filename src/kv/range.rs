@@ -128,7 +128,20 @@ impl View {
         }
         let more = rows.len() > limit;
         rows.truncate(limit);
+        rows.shrink_to_fit();
         Ok(RangeResult { rows, count, more })
+    }
+
+    /// The most rows that a range returns after up to `puts` more keys were added.
+    pub(super) fn rows_max(&self, request: &RangeRequest, puts: u64) -> Result<u64, RevisionError> {
+        let at = if request.at == Revision(0) { self.revision() } else { request.at };
+        self.check_revision(at)?;
+        Ok(match request {
+            RangeRequest { count_only: true, .. } => 0,
+            RangeRequest { keys: Keys::One(_), .. } => 1,
+            RangeRequest { keys, limit: 0, .. } => self.count_at(keys, at) + puts,
+            RangeRequest { keys, limit, .. } => (self.count_at(keys, at) + puts).min(*limit),
+        })
     }
 
     fn rows_at<'a>(&'a self, keys: &'a Keys, at: Revision) -> Box<dyn Iterator<Item = &'a Row> + 'a> {

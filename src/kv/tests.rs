@@ -316,3 +316,23 @@ fn check_against_model(seed: u64) {
         assert_eq!(restored.get(key.as_bytes()), store.get(key.as_bytes()), "seed {seed}");
     }
 }
+
+#[test]
+fn a_transaction_cannot_multiply_the_store_in_memory() {
+    let mut store = Store::default();
+    for key in 0..1_024 {
+        apply(&mut store, put(&key.to_string(), "", Condition::Always));
+    }
+    let reads = |times, request: &RangeRequest| Txn {
+        success: std::iter::repeat_n(Op::Range(request.clone().into()), times).collect(),
+        ..Txn::default()
+    };
+    let all = RangeRequest::new(Keys::prefix(b""));
+    assert!(store.read(&reads(1_025, &all)).is_ok());
+    assert!(store.read(&reads(1_026, &RangeRequest { limit: 1, ..all.clone() })).is_ok());
+    assert_eq!(store.read(&reads(1_026, &all)).err(), Some(TxnError::TooManyRows));
+
+    let earlier = RangeRequest { at: store.revision(), ..all.clone() };
+    apply(&mut store, Txn { success: [Op::Delete(all.keys)].into_iter().collect(), ..Txn::default() });
+    assert_eq!(store.read(&reads(1_026, &earlier)).err(), Some(TxnError::TooManyRows));
+}

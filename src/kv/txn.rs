@@ -10,6 +10,8 @@ use crate::types::{Condition, IdempotencyKey, LeaseId, LogIndex, Revision, Term}
 
 /// Changes that one transaction may make.
 pub(super) const CHANGES_MAX: u64 = 128 << 10;
+/// Rows that one transaction may return in addition to its largest range. Every replica holds a pointer to each.
+pub(super) const ROWS_MAX: u64 = 1 << 20;
 
 /// What a log entry asks of the store.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -224,6 +226,9 @@ pub enum TxnError {
     /// A revision would have too many changes.
     #[error("the transaction changes more than {CHANGES_MAX} keys: delete them in several steps")]
     TooManyChanges,
+    /// Its ranges would take too much memory.
+    #[error("the transaction reads more than {ROWS_MAX} keys in addition to its largest range: set limits")]
+    TooManyRows,
     /// It adds something, and the state is as large as it may be.
     #[error(
         "the store is as large as its quota allows: delete keys, or raise --quota-bytes on all members. Deletions are accepted"

@@ -159,7 +159,7 @@ impl From<TxnError> for ServiceError {
             TxnError::LeaseNotFound => ErrorCode::LeaseNotFound,
             TxnError::LeaseExists => ErrorCode::LeaseExists,
             TxnError::IdempotencyConflict => ErrorCode::IdempotencyConflict,
-            TxnError::TooManyChanges => ErrorCode::Invalid,
+            TxnError::TooManyChanges | TxnError::TooManyRows => ErrorCode::Invalid,
             TxnError::QuotaExceeded => ErrorCode::NoSpace,
         };
         Self::new(code, error.to_string())
