@@ -12,8 +12,8 @@ use std::time::Duration;
 use super::{Action, LeaseRecord, View};
 use crate::types::{Instant, LeaseId, LogIndex, NodeId, Term};
 
-/// Most leases that one entry ends, and most whose time it notes.
-const LEASES_MAX: usize = 400;
+/// Most leases that one count looks at, and so the most that one entry ends. Clients' requests wait for both.
+const LEASES_MAX: usize = 200;
 /// An entry that deletes this many keys ends no further lease.
 const KEYS_MAX: usize = 4_096;
 /// The time that is left is noted of leases that live this long at least.
@@ -81,19 +81,28 @@ struct DueLeases {
 
 impl LeaseTimer {
     /// Counts the time up to `now`. Returns what this node must propose if it leads. To be called regularly on every node,
-    /// and again at once if it returned something.
+    /// and again soon while it [is behind](LeaseTimer::is_behind).
     pub fn count(&mut self, now: Instant, leader: KnownLeader, state: &View) -> Vec<Action> {
         self.move_clock(now, leader);
         self.learn(state);
-        let (mut due, leads) = (DueLeases::default(), matches!(leader, KnownLeader::This(_)));
-        while let Some(Reverse((at, id))) = self.queue.peek().copied()
-            && at <= self.clock
-            && (due.has_room() || !leads)
-        {
-            self.queue.pop();
-            self.look_at(id, at, state, &mut due);
+        let mut due = DueLeases::default();
+        for _ in 0..LEASES_MAX {
+            if due.keys < KEYS_MAX
+                && self.is_behind()
+                && let Some(Reverse((at, id))) = self.queue.pop()
+            {
+                self.look_at(id, at, state, &mut due);
+            } else {
+                break;
+            }
         }
         if let KnownLeader::This(term) = leader { due.into_actions(term) } else { Vec::new() }
+    }
+
+    /// Whether the last count has left leases whose time has come.
+    #[must_use]
+    pub fn is_behind(&self) -> bool {
+        self.queue.peek().is_some_and(|Reverse((at, _))| *at <= self.clock)
     }
 
     /// How long a lease still lives; zero if it is about to end. `None` if there is no such lease.
@@ -176,10 +185,6 @@ impl LeaseTimer {
 }
 
 impl DueLeases {
-    fn has_room(&self) -> bool {
-        self.ended.len().max(self.idle.len()) < LEASES_MAX && self.keys < KEYS_MAX
-    }
-
     fn into_actions(self, term: Term) -> Vec<Action> {
         let ended = (!self.ended.is_empty()).then_some(Action::Expire { term, leases: self.ended });
         let idle = (!self.idle.is_empty()).then_some(Action::NoteRemaining(self.idle));
@@ -254,6 +259,18 @@ mod tests {
         node.apply(end(1, 3).remove(0));
         assert_eq!(node.lead(1, 143), []);
         assert!(node.timer.countdowns.is_empty() && node.timer.queue.is_empty());
+    }
+
+    #[test]
+    fn a_follower_looks_at_many_ended_leases_in_several_steps() {
+        let mut node = Node::new();
+        for id in 0..LEASES_MAX as u64 {
+            node.apply(Action::Grant { lease: LeaseId(100 + id), ttl_seconds: 100 });
+        }
+        for is_behind in [true, false] {
+            node.count(101, KnownLeader::Other(Term(1)));
+            assert_eq!(node.timer.is_behind(), is_behind);
+        }
     }
 
     #[test]

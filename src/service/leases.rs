@@ -16,7 +16,7 @@ pub const LEASE_SECONDS_MAX: u64 = 9_000_000_000;
 
 /// Time between two looks for leases that have ended.
 const COUNT_INTERVAL: Duration = Duration::from_millis(500);
-/// After it has ended leases, the leader rests so many times as long as that took. Clients' writes come first.
+/// After it has checked or ended leases, a node pauses so many times as long as that took. Clients' writes come first.
 const REST: u32 = 4;
 /// Renewals that wait for the next entry. Further ones are refused.
 const RENEWALS_WAITING_MAX: usize = 20_000;
@@ -192,16 +192,18 @@ async fn count(replica: Handle, timer: Arc<Mutex<LeaseTimer>>) {
         loop {
             let (now, status) = (types::Instant(0).after(begin.elapsed()), replica.status());
             let leader = KnownLeader::new(status.node_id, status.term, status.leader, status.has_quorum);
-            let view = replica.store().view();
-            let actions = timer.lock().unwrap_or_else(PoisonError::into_inner).count(now, leader, &view);
-            drop(view);
-            if actions.is_empty() {
-                break;
-            }
             let started = Instant::now();
+            let (actions, is_behind) = {
+                let view = replica.store().view();
+                let mut timer = timer.lock().unwrap_or_else(PoisonError::into_inner);
+                (timer.count(now, leader, &view), timer.is_behind())
+            };
             for action in actions {
                 // If it fails, the timer returns it again.
                 let _ = replica.propose(Command::from(action).encode(), COUNT_INTERVAL).await;
+            }
+            if !is_behind {
+                break;
             }
             sleep(started.elapsed().saturating_mul(REST)).await;
         }
