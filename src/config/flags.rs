@@ -208,7 +208,7 @@ pub struct Flags {
     #[arg(long, value_name = "DURATION", help_heading = "Timing")]
     pub(super) lock_timeout: Option<Span>,
 
-    /// Time between checkpoints of the applied state; a restart replays what came after the latest one
+    /// Longest time between checkpoints of the applied state; a restart replays what came after the latest one
     #[arg(long, value_name = "DURATION", default_value = "5s", help_heading = "Timing")]
     pub(super) checkpoint_interval: Span,
 

@@ -17,7 +17,7 @@ use crate::types::Instant;
 /// The thread is woken before its time once so many batches wait, or so many bytes came; it takes this many at once at
 /// most.
 const WAKE_BATCHES: usize = 256;
-const WAKE_BYTES: usize = 4 << 20;
+const WAKE_BYTES: usize = Checkpointer::DUE_BYTES;
 const TAKEN_MAX: usize = 1024;
 /// Bytes that may wait in the queue; one batch always fits. Apply waits while there are more, which the core sees as
 /// entries that are committed and not applied.

@@ -14,6 +14,8 @@ use crate::raft::Observation;
 
 /// Events that are kept for listeners who come back, and how far a listener may lag.
 const KEPT: usize = 256;
+/// Least time between consecutive events about the log's compaction. Under load they would displace the elections.
+const COMPACTION_INTERVAL_MS: u64 = 60_000;
 
 /// One event.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -83,6 +85,13 @@ impl Events {
             time_ms: unix_ms(),
             observation: observation.clone(),
         });
+        let is_recent_compaction = |event: &Arc<Observed>| {
+            matches!(event.observation, Observation::LogCompacted { .. })
+                && event.time_ms.abs_diff(observed.time_ms) < COMPACTION_INTERVAL_MS
+        };
+        if is_recent_compaction(&observed) && kept.back().is_some_and(is_recent_compaction) {
+            return;
+        }
         if kept.len() == KEPT {
             kept.pop_front();
         }
@@ -147,6 +156,16 @@ mod tests {
         assert_eq!((next_id(&mut stream).await, next_id(&mut stream).await), (2, 3));
         events.publish(&lost(4));
         assert_eq!(next_id(&mut stream).await, 4);
+    }
+
+    #[tokio::test]
+    async fn frequent_compactions_do_not_displace_other_events() {
+        let events = Events::default();
+        events.publish(&lost(1));
+        for index in 0..KEPT as u64 {
+            events.publish(&Observation::LogCompacted { through: LogIndex(index) });
+        }
+        assert_eq!(next_id(&mut events.follow(Some(0))).await, 1);
     }
 
     #[tokio::test]

@@ -12,7 +12,7 @@ use crate::kv::{Record, View};
 use crate::storage::{Checkpoint, StateStore, StorageError};
 use crate::types::{Instant, LogPosition};
 
-/// A checkpoint is due, whatever the time, when this many changes wait.
+/// Most changes of one checkpoint. Further ones stay in the queue.
 const RECORDS_MAX: usize = 65_536;
 /// The same in bytes.
 const RECORDS_BYTES_MAX: usize = 16 << 20;
@@ -72,6 +72,10 @@ pub struct Checkpointer {
 }
 
 impl Checkpointer {
+    /// A checkpoint is due before its time when changes of this size wait. The log shares the disk, so its flushes wait for
+    /// that of a checkpoint: many small checkpoints delay writes less than a large one.
+    pub const DUE_BYTES: usize = 512 << 10;
+
     /// Writes a checkpoint each `interval`, if anything was applied. Sets `view_wanted` when the next changes should come
     /// with a view of the state.
     #[must_use]
@@ -83,7 +87,7 @@ impl Checkpointer {
     #[must_use]
     pub fn next_at(&self) -> Instant {
         match () {
-            () if self.is_full() => Instant(0),
+            () if self.is_due_early() => Instant(0),
             () if self.is_rewriting => self.due_at.min(self.piece_at),
             () => self.due_at,
         }
@@ -99,6 +103,10 @@ impl Checkpointer {
     fn is_full(&self) -> bool {
         let is_much = self.records.len() >= RECORDS_MAX || self.bytes >= RECORDS_BYTES_MAX;
         self.view.is_some() || (is_much && !self.is_short)
+    }
+
+    fn is_due_early(&self) -> bool {
+        self.is_full() || (self.bytes >= Self::DUE_BYTES && !self.is_short)
     }
 
     /// Takes `changes`, in the order of the log, as many as fit before the next checkpoint. Then does one thing, if there
@@ -117,7 +125,7 @@ impl Checkpointer {
         {
             self.take(changes);
         }
-        let is_due = now >= self.due_at || self.is_full();
+        let is_due = now >= self.due_at || self.is_due_early();
         let piece_is_due = if is_due { self.pieces_owed > 0 } else { now >= self.piece_at };
         if self.is_rewriting && piece_is_due {
             self.pieces_owed = self.pieces_owed.saturating_sub(1);

@@ -240,3 +240,14 @@ fn a_checkpoint_waits_for_room_and_holds_all_that_came_meanwhile() {
     let written = checkpointer.work(checkpointer.next_at(), iter::empty(), &mut state).unwrap();
     assert_eq!((written.unwrap().index.0, state.records), (3, 3));
 }
+
+#[test]
+fn a_checkpoint_comes_early_so_that_it_stays_small() {
+    let mut state = RecordingStore { records_max: usize::MAX, ..RecordingStore::default() };
+    let mut writes = Writes { value_bytes: Checkpointer::DUE_BYTES / 2, ..Writes::default() };
+    let mut checkpointer = writes.checkpointer(SECOND);
+    for records in [0, 2, 2, 4] {
+        checkpointer.work(Instant(0), writes.by_ref().take(1), &mut state).unwrap();
+        assert_eq!(state.records, records);
+    }
+}

@@ -7,8 +7,6 @@ use crate::storage::StorageError;
 
 /// What one piece writes: some milliseconds, which is how long writes and checkpoints may be held up.
 const PIECE_BYTES: u64 = 256 << 10;
-/// Records taken from the live ones at once.
-const RECORDS: usize = 512;
 
 /// A rewrite under way.
 pub(super) struct Rewrite {
@@ -29,11 +27,10 @@ impl Rewrite {
     pub(super) fn write_piece(&mut self, current: &Generation, end: u64) -> Result<bool, StorageError> {
         let before = self.staging.bytes();
         while let Some(live) = &mut self.live {
-            let records: Vec<_> = live.take(RECORDS).collect();
-            if records.is_empty() {
-                self.live = None;
+            match live.next() {
+                Some(record) => self.staging.write(&[record])?,
+                None => self.live = None,
             }
-            self.staging.write(&records)?;
             if self.staging.bytes() - before >= PIECE_BYTES {
                 self.staging.flush()?;
                 return Ok(true);

@@ -77,12 +77,20 @@ impl<F: Files> Preparation<F> {
     /// # Errors
     /// [`StorageError::Disk`]. The log is not harmed: when it needs the segment, it tries itself.
     pub fn run(&self) -> Result<(), StorageError> {
+        self.run_paced(&|_| {})
+    }
+
+    /// As [`Preparation::run`]. Calls `pause` between two flushes, with the number of all flushes.
+    ///
+    /// # Errors
+    /// As [`Preparation::run`].
+    pub fn run_paced(&self, pause: &dyn Fn(u32)) -> Result<(), StorageError> {
         let ready = self.directory.join(READY);
         if self.is_there(&ready)? {
             return Ok(());
         }
         let preparing = self.directory.join(format!("{PREPARING}{}", name(self.sequence)));
-        if let Err(error) = zero_filled(&self.files, &preparing, self.bytes) {
+        if let Err(error) = zero_filled(&self.files, &preparing, self.bytes, pause) {
             // A full disk gets its space back; what else went wrong is in the error.
             let _ = self.files.unlink(&preparing);
             return Err(error);
@@ -140,7 +148,7 @@ pub(super) fn start<F: Files>(
     let starting = directory.join(STARTING);
     let file = match take_ready(files, directory, bytes)? {
         Some(file) => file,
-        None => zero_filled(files, &starting, bytes)?,
+        None => zero_filled(files, &starting, bytes, &|_| {})?,
     };
     let (content, salt) = header.encode();
     file.write_at(&content, 0).map_err(StorageError::disk("write", &starting))?;
@@ -183,11 +191,19 @@ fn take_ready<F: Files>(files: &F, directory: &Path, bytes: u64) -> Result<Optio
 /// A new file of zeros, durable. Real zeros: a write into extents that the file system only reserved makes
 /// every `fdatasync` of the log journal metadata, too. Flushed in small steps: the log's own flushes wait behind
 /// what the disk is given here.
-fn zero_filled<F: Files>(files: &F, path: &Path, bytes: u64) -> Result<F::File, StorageError> {
+fn zero_filled<F: Files>(
+    files: &F,
+    path: &Path,
+    bytes: u64,
+    pause: &dyn Fn(u32),
+) -> Result<F::File, StorageError> {
     const ZEROS_BYTES: u64 = 1 << 20;
     let file = files.create(path).map_err(StorageError::disk("create", path))?;
     let mut offset = 0;
     while offset < bytes {
+        if offset > 0 {
+            pause(u32::try_from(bytes.div_ceil(ZEROS_BYTES)).unwrap_or(u32::MAX));
+        }
         let part = usize::try_from(ZEROS_BYTES.min(bytes - offset)).expect("small");
         file.write_zeros(part, offset).map_err(StorageError::disk("write", path))?;
         file.sync_data().map_err(StorageError::disk("fdatasync", path))?;
