@@ -3,7 +3,7 @@
 //! Why packed, measured with 1 M rows of 190 bytes: with one insert for each a row costs 8 µs of processor time,
 //! and reading all back takes 2.1 s; in blocks of 4, 8, 16 and 32 KiB a row costs 1.0, 1.1, 0.8 and 1.5 µs (sled
 //! rewrites up to 16 neighbours with a value), and reading takes 0.4, 0.2, 0.15 and 0.1 s. sled keeps at least 256 pages of
-//! up to 17 blocks in memory: 35 MiB of blocks of 8 KiB.
+//! up to 17 blocks in memory: 35 MiB with blocks of 8 KiB, so they are smaller.
 //!
 //! A record larger than a block is a block of its own, cut into pieces: sled puts values beyond a quarter of its
 //! segment into files that it never flushes.
@@ -18,10 +18,10 @@ use super::Contents;
 use crate::kv::Record;
 use crate::types::{LogIndex, RowRevision};
 
-/// A block is closed before it grows beyond this.
-pub(super) const BLOCK_BYTES: usize = 8 << 10;
+/// A block is closed before it grows beyond this. With its headers, it fits the allocator's size class of 5 KiB.
+pub(super) const BLOCK_BYTES: usize = 5_000;
 /// Largest piece.
-pub(super) const PIECE_BYTES: usize = BLOCK_BYTES;
+pub(super) const PIECE_BYTES: usize = 8 << 10;
 
 const PIECE_HEADER_BYTES: usize = 8;
 const KEY_BYTES: usize = 12;
