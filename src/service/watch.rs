@@ -16,6 +16,8 @@ use crate::types::Revision;
 
 /// About as much is delivered at one time, in bytes of keys and values.
 const DELIVERY_BYTES: usize = 128 << 10;
+/// After this many looks into the history, a stream lets other tasks run.
+const LOOKS_MAX: usize = 64;
 /// Streams of watches at one time. Each keeps one delivery at most that its client does not take yet.
 pub(super) const WATCH_STREAMS_MAX: usize = 100_000;
 /// Memory for all watchers together, in bytes: more than 400,000 with short keys.
@@ -56,6 +58,8 @@ pub struct WatchStream {
     ready: Arc<ReadyWatchers>,
     /// The watcher that delivered last.
     last: Option<WatcherId>,
+    /// Looks into the history since other tasks were last given a turn.
+    looks: usize,
     /// The same by revision.
     begins: BTreeSet<(Revision, WatcherId)>,
     draining: watch::Receiver<bool>,
@@ -84,6 +88,7 @@ impl Service {
             ids: BTreeMap::new(),
             ready: Arc::default(),
             last: None,
+            looks: 0,
             begins: BTreeSet::new(),
             draining: self.draining.subscribe(),
             _turn: turn,
@@ -230,9 +235,13 @@ impl WatchStream {
                 return None;
             }
             // Others have the runtime's thread between two looks into a long history.
-            tokio::task::consume_budget().await;
+            if self.looks == LOOKS_MAX {
+                self.looks = 0;
+                tokio::task::yield_now().await;
+            }
             if let Some(id) = self.ready.take(self.last) {
                 self.last = Some(id);
+                self.looks += 1;
                 let delivery = self.watchers.take(id, &self.replica);
                 match &delivery {
                     Ok(delivery) if delivery.more => self.ready.add(id),

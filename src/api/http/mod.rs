@@ -10,6 +10,7 @@ mod cluster;
 mod compact;
 mod etcd_metrics;
 mod events;
+mod executor;
 mod gate;
 mod json;
 mod kv;

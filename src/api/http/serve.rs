@@ -1,10 +1,9 @@
 //! Accepts connections, bounds them, and lets them end in order.
 
 use std::convert::Infallible;
-use std::future::{Future, poll_fn};
-use std::pin::{Pin, pin};
+use std::future::Future;
+use std::pin::pin;
 use std::sync::Arc;
-use std::task::Poll;
 use std::time::{Duration, Instant};
 
 use axum::Router;
@@ -14,7 +13,7 @@ use axum::http::{Request, Response, Version};
 use futures_util::TryFutureExt;
 use hyper::body::Incoming;
 use hyper::service::{Service as _, service_fn};
-use hyper_util::rt::{TokioExecutor, TokioIo};
+use hyper_util::rt::TokioIo;
 use hyper_util::server::conn::auto;
 use hyper_util::service::TowerToHyperService;
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -24,6 +23,7 @@ use tokio::time::{interval, sleep, timeout};
 
 use super::HttpSettings;
 use super::activity::{Activity, InProgress};
+use super::executor::RequestExecutor;
 use super::gate::{Fragments, Gate, RequestLines, is_grpc, seal};
 use super::request_metrics::RequestMetrics;
 use super::routes::{RouteState, operations, router};
@@ -133,14 +133,7 @@ async fn accept(
                     };
                     if let Some(wire) = wire {
                         let caller = Caller::new(from, wire.is_certified());
-                        after_other_tasks(pin!(serve_connection(
-                            wire,
-                            (caller, &slot),
-                            checked,
-                            phase,
-                            idle
-                        )))
-                        .await;
+                        serve_connection(wire, (caller, &slot), checked, phase, idle).await;
                     }
                     drop(slot);
                 });
@@ -154,24 +147,6 @@ async fn accept(
             }
         }
     }
-}
-
-/// Lets the tasks that are ready run first, each time that the connection is woken.
-///
-/// Each request of HTTP/2 is a task, which wakes its connection when it has an answer. The runtime runs a task that was just
-/// woken before all others, so each answer would take a system call of its own. A task that wakes itself goes to the end of
-/// the queue, and then writes all answers at once.
-async fn after_other_tasks(mut connection: Pin<&mut impl Future<Output = ()>>) {
-    let mut has_waited = false;
-    poll_fn(|cx| {
-        if std::mem::take(&mut has_waited) {
-            return connection.as_mut().poll(cx);
-        }
-        has_waited = true;
-        cx.waker().wake_by_ref();
-        Poll::Pending
-    })
-    .await;
 }
 
 /// The routes behind the checks that all requests pass.
@@ -254,35 +229,39 @@ async fn serve_connection(
         let answer = Box::pin(checked.clone().answer(request, caller, has_fragment));
         answer.map_ok(|response| response.map(|body| in_progress.answered(body)))
     });
-    let builder = connection_builder(caller);
+    let executor = RequestExecutor::default();
+    let builder = connection_builder(caller, executor.clone());
     let mut connection = pin!(builder.serve_connection(TokioIo::new(JoinedFrames::new(wire)), service));
     let mut idle_check = interval(idle_timeout.max(Duration::from_millis(1)));
     let mut begun_before = None;
-    loop {
-        tokio::select! {
-            biased;
-            // Errors are the client's: a reset, a head that does not parse.
-            _ = connection.as_mut() => return,
-            () = &mut must_close => return,
-            changed = phase.changed() => match *phase.borrow_and_update() {
-                ServePhase::Drain if changed.is_ok() => connection.as_mut().graceful_shutdown(),
-                _ => return,
-            },
-            // One coarse timer a connection instead of one a request.
-            _ = idle_check.tick() => {
-                let is_unused = begun_before.is_some_and(|begun| activity.is_unused_since(begun, idle_timeout));
-                if is_unused || activity.is_stuck(idle_timeout) {
-                    return;
+    let serving = async {
+        loop {
+            tokio::select! {
+                biased;
+                // Errors are the client's: a reset, a head that does not parse.
+                _ = connection.as_mut() => return,
+                () = &mut must_close => return,
+                changed = phase.changed() => match *phase.borrow_and_update() {
+                    ServePhase::Drain if changed.is_ok() => connection.as_mut().graceful_shutdown(),
+                    _ => return,
+                },
+                // One coarse timer a connection instead of one a request.
+                _ = idle_check.tick() => {
+                    let is_unused = begun_before.is_some_and(|begun| activity.is_unused_since(begun, idle_timeout));
+                    if is_unused || activity.is_stuck(idle_timeout) {
+                        return;
+                    }
+                    begun_before = Some(activity.begun());
                 }
-                begun_before = Some(activity.begun());
             }
         }
-    }
+    };
+    executor.run(pin!(serving)).await;
 }
 
-fn connection_builder(caller: Caller<'_>) -> auto::Builder<TokioExecutor> {
+fn connection_builder(caller: Caller<'_>, executor: RequestExecutor) -> auto::Builder<RequestExecutor> {
     let streams_max = if caller.is_certified { H2_STREAMS_MAX_CERTIFIED } else { H2_STREAMS_MAX };
-    let mut builder = auto::Builder::new(TokioExecutor::new());
+    let mut builder = auto::Builder::new(executor);
     // A client that has sent all that it will may still read its answers.
     builder.http1().max_buf_size(HEAD_BYTES_MAX).half_close(true);
     builder
