@@ -3,6 +3,7 @@
 import { batch, signal } from '@preact/signals';
 import { type Allows, type Report, type Sent, askJson } from '../api';
 import { EMPTY, type Model, take } from './model';
+import { atTick } from './tick';
 
 export const model = signal<Model>(EMPTY);
 export const isConnected = signal(true);
@@ -48,7 +49,7 @@ function hear(report: Report): void {
     return;
   }
   // A timer and not a frame: pages in the background have none.
-  if (waiting.length === 0) setTimeout(flush, 200);
+  if (waiting.length === 0) atTick(200, flush);
   waiting.push({ report, at: Date.now() });
 }
 

@@ -1,6 +1,8 @@
 // Messages on their way: dots that move along the edges of a ring. All of them take their steps at the same time: the browser draws
 // once for all, and not for each picture that the screen could show.
 
+import { atTick } from './tick';
+
 export type Tone = 'ask' | 'yes' | 'no' | 'beat';
 
 /** In parts of the ring's width and height. */
@@ -26,7 +28,7 @@ export class Flights {
   /** When each link last showed a message of each kind. */
   #shown = new Map<string, number>();
   #flying = new Set<{ dot: HTMLElement; from: Point; to: Point; begun: number }>();
-  #timer: ReturnType<typeof setInterval> | undefined;
+  #timer: ReturnType<typeof setTimeout> | undefined;
 
   /** Where to draw, the ring's size; null once that is gone. */
   attach = (layer: HTMLElement | null): void => {
@@ -43,7 +45,7 @@ export class Flights {
     dot.className = `dot ${tone}`;
     dot.title = label;
     this.#flying.add({ dot, from, to, begun: now });
-    this.#timer ??= setInterval(() => this.#step(), STEP_MS);
+    this.#timer ??= atTick(STEP_MS, () => this.#step());
   }
 
   #step(): void {
@@ -61,10 +63,7 @@ export class Flights {
       if (dot.style.transform !== at) dot.style.transform = at;
       if (!dot.isConnected) this.#layer.append(dot);
     }
-    if (this.#flying.size === 0) {
-      clearInterval(this.#timer);
-      this.#timer = undefined;
-    }
+    this.#timer = this.#flying.size > 0 ? atTick(STEP_MS, () => this.#step()) : undefined;
   }
 }
 

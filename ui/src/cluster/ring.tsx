@@ -3,6 +3,7 @@
 import type { JSX } from 'preact';
 import { useEffect, useRef } from 'preact/hooks';
 import type { Flights, Point } from './flights';
+import { atTick } from './tick';
 
 export interface Disc {
   id: string;
@@ -109,12 +110,14 @@ function Timer({ id, timeoutMs, waitedMs }: { id: string; timeoutMs: number; wai
   useEffect(() => { heard.set(id, performance.now() - waitedMs); });
   useEffect(() => {
     const stands = matchMedia('(prefers-reduced-motion: reduce)').matches;
-    const timer = stands ? undefined : setInterval(() => {
+    const draw = () => {
       const waited = performance.now() - (heard.get(id) ?? 0);
       circle.current?.setAttribute('stroke-dashoffset', Math.min(waited / timeoutMs, 1).toFixed(2));
-    }, TIMER_MS);
+      timer = atTick(TIMER_MS, draw);
+    };
+    let timer = stands ? undefined : atTick(TIMER_MS, draw);
     return () => {
-      clearInterval(timer);
+      clearTimeout(timer);
       heard.delete(id);
     };
   }, [id, timeoutMs]);

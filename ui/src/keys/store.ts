@@ -25,7 +25,7 @@ export const trouble = signal('');
 /** Keys on the page. */
 const SHOWN_MAX = 200;
 /** Changes are shown together: nobody reads 200 a second. */
-const SHOW_MS = 250;
+const SHOW_MS = 500;
 /** How long a key is marked that changed last. */
 const FRESH_MS = 800;
 
