@@ -30,7 +30,7 @@ type operation struct {
 
 type writer struct {
 	name       int
-	client     *clientv3.Client
+	client     calls
 	known      map[string]string
 	operations []operation
 }
@@ -41,28 +41,18 @@ func (w *writer) step(ctx context.Context) {
 	key := fmt.Sprint("register/", rand.IntN(4))
 	op := operation{kind: []string{"get", "put", "swap"}[rand.IntN(3)], key: key, expected: w.known[key],
 		value: fmt.Sprint(w.name, "-", len(w.operations)), called: now()}
+	var err error
 	switch op.kind {
 	case "get":
-		answer, err := w.client.Get(ctx, key)
-		if err != nil {
+		if op.value, err = w.client.get(ctx, key); err != nil {
 			return
 		}
-		op.value = ""
-		for _, found := range answer.Kvs {
-			op.value = string(found.Value)
-		}
 	case "put":
-		answer, err := w.client.Put(ctx, key, op.value)
-		if op.isUnknown = err != nil; err == nil {
-			op.wrote, op.revision = true, answer.Header.Revision
-		}
+		op.revision, err = w.client.put(ctx, key, op.value, 0)
 	case "swap":
-		isExpected := clientv3.Compare(clientv3.Value(key), "=", op.expected)
-		answer, err := w.client.Txn(ctx).If(isExpected).Then(clientv3.OpPut(key, op.value)).Commit()
-		if op.isUnknown = err != nil; err == nil {
-			op.wrote, op.revision = answer.Succeeded, answer.Header.Revision
-		}
+		op.revision, err = w.client.swap(ctx, key, op.expected, op.value)
 	}
+	op.isUnknown, op.wrote = err != nil, op.revision > 0
 	op.returned, w.known[key] = now(), op.value
 	w.operations = append(w.operations, op)
 }

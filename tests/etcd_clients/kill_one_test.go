@@ -3,18 +3,15 @@ package clients
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"time"
 
-	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
-	"go.etcd.io/etcd/client/v3/concurrency"
-	"go.etcd.io/etcd/server/v3/etcdserver/api/v3lock/v3lockpb"
 )
 
 // holders records what the cluster has promised to clients with leases and locks.
@@ -25,24 +22,24 @@ type holders struct {
 }
 
 // holdLease renews a lease a few times and lets it expire. Its time counts from the last request that was acknowledged.
-func (h *holders) holdLease(t *testing.T, ctx context.Context, client *clientv3.Client) {
+func (h *holders) holdLease(t *testing.T, ctx context.Context, client calls) {
 	const ttl = 3
 	until := now() + ttl*time.Second
-	lease, err := client.Grant(ctx, ttl)
+	lease, err := client.grant(ctx, ttl)
 	if err != nil {
 		return
 	}
-	key := fmt.Sprint("lease/", lease.ID)
-	_, err = client.Put(ctx, key, "", clientv3.WithLease(lease.ID))
+	key := fmt.Sprint("lease/", lease)
+	_, err = client.put(ctx, key, "", lease)
 	isStored := err == nil
 	for left := rand.IntN(8); left > 0 && err == nil; left-- {
 		time.Sleep(rand.N(2 * time.Second))
 		asked := now()
-		if _, err = client.KeepAliveOnce(ctx, lease.ID); err == nil {
+		if err = client.renew(ctx, lease); err == nil {
 			until = asked + ttl*time.Second
 		}
 	}
-	if errors.Is(err, rpctypes.ErrLeaseNotFound) && now() < until {
+	if strings.Contains(fmt.Sprint(err), "lease not found") && now() < until {
 		t.Errorf("%s was not found %v before its end", key, until-now())
 	}
 	if isStored {
@@ -52,29 +49,22 @@ func (h *holders) holdLease(t *testing.T, ctx context.Context, client *clientv3.
 	}
 }
 
-// holdLock takes one lock, by the Lock service or by clientv3's own recipe. The two must exclude each other, too.
-func (h *holders) holdLock(ctx context.Context, client *clientv3.Client) {
+func (h *holders) holdLock(ctx context.Context, client calls) {
 	const ttl = 5
 	until := now() + ttl*time.Second
 	ctx, cancel := context.WithTimeout(ctx, ttl*time.Second)
 	defer cancel()
-	session, err := concurrency.NewSession(client, concurrency.WithTTL(ttl), concurrency.WithContext(ctx))
+	lease, err := client.grant(ctx, ttl)
 	if err != nil {
 		return
 	}
-	// Session.Close would use the context above, which may have ended. Then all others would wait for the lease to expire.
+	// The context above may have ended. Then all others would wait for the lease to expire.
 	defer func() {
-		session.Orphan()
 		ctx, cancel := context.WithTimeout(context.Background(), ttl*time.Second)
 		defer cancel()
-		client.Revoke(ctx, session.Lease())
+		client.revoke(ctx, lease)
 	}()
-	if rand.IntN(2) == 0 {
-		err = concurrency.NewMutex(session, "lock").Lock(ctx)
-	} else {
-		request := &v3lockpb.LockRequest{Name: []byte("lock"), Lease: int64(session.Lease())}
-		_, err = v3lockpb.NewLockClient(client.ActiveConnection()).Lock(ctx, request)
-	}
+	err = client.lock(ctx, lease)
 	if acquired := now(); err == nil && acquired < until {
 		time.Sleep(rand.N(100 * time.Millisecond))
 		h.Lock()
@@ -125,16 +115,23 @@ func TestKillOne(t *testing.T) {
 	load, held, never := newWorkers(t), holders{livesUntil: map[string]time.Duration{}}, *duration+time.Hour
 	var writers []*writer
 	var watchers []*watcher
-	// Three clients stay with one node each, and two use all nodes.
-	for i, nodes := range []cluster{c[:1], c[1:2], c[2:], c, c} {
-		client := nodes.client(t)
-		writers = append(writers, &writer{name: i, client: client, known: map[string]string{}})
-		watchers = append(watchers, startWatcher(t, nodes.client(t), never), startWatcher(t, nodes.client(t), 3*time.Second))
-		load.repeat(50*time.Millisecond, writers[i].step)
-		load.repeat(100*time.Millisecond, func(ctx context.Context) { held.holdLock(ctx, client) })
+	use := func(connect func() calls) {
+		w, locker := &writer{name: len(writers), client: connect(), known: map[string]string{}}, connect()
+		writers = append(writers, w)
+		load.repeat(50*time.Millisecond, w.step)
+		load.repeat(100*time.Millisecond, func(ctx context.Context) { held.holdLock(ctx, locker) })
 		for range 3 {
+			client := connect()
 			load.repeat(time.Second, func(ctx context.Context) { held.holdLease(t, ctx, client) })
 		}
+	}
+	checkRustWatcher := c.rustClient(t).watch(t)
+	use(func() calls { return c.rustClient(t) })
+	// Three Go clients stay with one node each, and two use all nodes.
+	for _, nodes := range []cluster{c[:1], c[1:2], c[2:], c, c} {
+		client := goCalls{nodes.client(t)}
+		use(func() calls { return client })
+		watchers = append(watchers, startWatcher(t, nodes.client(t), never), startWatcher(t, nodes.client(t), 3*time.Second))
 	}
 	killInTurn(t, c)
 	load.stop()
@@ -145,8 +142,11 @@ func TestKillOne(t *testing.T) {
 	check(t, err)
 	// This one reads the history as it is stored after all crashes.
 	history := checkWatchers(t, append(watchers, startWatcher(t, client, never)))
+	checkRustWatcher(history)
 	var operations []operation
 	for _, w := range writers {
+		hasWritten := slices.ContainsFunc(w.operations, func(op operation) bool { return op.wrote })
+		check(t, unless(hasWritten, "client %d wrote nothing", w.name))
 		operations = append(operations, w.operations...)
 	}
 	checkLinearizable(t, operations, history)
