@@ -1,45 +1,46 @@
 // Package testserver takes the place of the package of this name in k8s.io/apiserver, whose storage tests start an etcd by it.
-// This one starts kuberaft with etcd's flags. KUBERAFT names the program.
+// This one starts kuberaft with etcd's flags. KUBERAFT names the program. STORE_AT and STORE_CERTIFICATES are the
+// options of `run`.
 package testserver
 
 import (
 	"bytes"
-	"net"
+	"fmt"
 	"net/url"
 	"os"
 	"os/exec"
 	"strconv"
-	"sync"
+	"strings"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
 
+	"go.etcd.io/etcd/client/pkg/v3/transport"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/etcd/client/v3/kubernetes"
 	"go.etcd.io/etcd/server/v3/embed"
 	"go.uber.org/zap/zapcore"
 	"go.uber.org/zap/zaptest"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/backoff"
 	storagetesting "k8s.io/apiserver/pkg/storage/testing"
 )
 
-// The tests choose ports that are free, one after the other.
-var portLock sync.Mutex
+// Each process has a loopback address of its own and uses no port twice, so tests can run in parallel.
+var (
+	host     = fmt.Sprintf("127.%d.%d.%d", 1+os.Getpid()>>16, os.Getpid()>>8&255, os.Getpid()&255)
+	lastPort atomic.Int32
+)
 
-func freeURL(t testing.TB) url.URL {
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer listener.Close()
-	port := listener.Addr().(*net.TCPAddr).Port
-	return url.URL{Scheme: "http", Host: net.JoinHostPort("localhost", strconv.Itoa(port))}
+func freeURL() url.URL {
+	return url.URL{Scheme: "http", Host: fmt.Sprint(host, ":", 10000+lastPort.Add(1))}
 }
 
 // NewTestConfig returns the configuration of a server of one member on free ports.
 func NewTestConfig(t testing.TB) *embed.Config {
 	cfg := embed.NewConfig()
-	client, peer := freeURL(t), freeURL(t)
+	client, peer := freeURL(), freeURL()
 	cfg.ListenClientUrls, cfg.AdvertiseClientUrls = []url.URL{client}, []url.URL{client}
 	cfg.ListenPeerUrls, cfg.AdvertisePeerUrls = []url.URL{peer}, []url.URL{peer}
 	cfg.Dir = t.TempDir()
@@ -50,9 +51,40 @@ func NewTestConfig(t testing.TB) *embed.Config {
 func RunEtcd(t testing.TB, cfg *embed.Config) *kubernetes.Client {
 	t.Helper()
 	if cfg == nil {
-		portLock.Lock()
-		defer portLock.Unlock()
 		cfg = NewTestConfig(t)
+	}
+	members, at := []*embed.Config{cfg}, os.Getenv("STORE_AT")
+	if at != "" {
+		members = append(members, NewTestConfig(t), NewTestConfig(t))
+	}
+	var peers []string
+	for i, member := range members {
+		member.Name, member.WatchProgressNotifyInterval = fmt.Sprint("n", i), cfg.WatchProgressNotifyInterval
+		peers = append(peers, member.Name+"="+member.ListenPeerUrls[0].String())
+	}
+	for _, member := range members {
+		member.InitialCluster = strings.Join(peers, ",")
+		start(t, member)
+	}
+	for _, member := range members {
+		client := connect(t, member)
+		status, err := client.Status(t.Context(), client.Endpoints()[0])
+		if err == nil && (status.Leader != status.Header.MemberId) == (at == "follower") {
+			client.KV = storagetesting.NewKVRecorder(client.KV)
+			client.Kubernetes = storagetesting.NewKubernetesRecorder(client.Kubernetes)
+			return client
+		}
+		client.Close()
+	}
+	t.Fatalf("no member has the role %q", at)
+	return nil
+}
+
+func start(t testing.TB, cfg *embed.Config) {
+	if folder := os.Getenv("STORE_CERTIFICATES"); folder != "" {
+		cfg.ClientTLSInfo = transport.TLSInfo{ServerName: "localhost", TrustedCAFile: folder + "/ca.crt",
+			CertFile: folder + "/both.crt", KeyFile: folder + "/both.key"}
+		cfg.ListenClientUrls[0].Scheme, cfg.AdvertiseClientUrls[0].Scheme = "https", "https"
 	}
 	server := exec.Command(os.Getenv("KUBERAFT"), arguments(cfg)...)
 	var log bytes.Buffer
@@ -68,7 +100,12 @@ func RunEtcd(t testing.TB, cfg *embed.Config) *kubernetes.Client {
 			t.Log(log.String())
 		}
 	})
+}
 
+func connect(t testing.TB, cfg *embed.Config) *kubernetes.Client {
+	// The first attempt comes before the server listens.
+	soon := grpc.ConnectParams{Backoff: backoff.DefaultConfig, MinConnectTimeout: 10 * time.Second}
+	soon.Backoff.BaseDelay = 20 * time.Millisecond
 	tls, err := cfg.ClientTLSInfo.ClientConfig()
 	if err != nil {
 		t.Fatal(err)
@@ -78,21 +115,21 @@ func RunEtcd(t testing.TB, cfg *embed.Config) *kubernetes.Client {
 		TLS:         tls,
 		Endpoints:   []string{cfg.AdvertiseClientUrls[0].String()},
 		DialTimeout: 10 * time.Second,
-		DialOptions: []grpc.DialOption{grpc.WithBlock()},
+		DialOptions: []grpc.DialOption{grpc.WithBlock(), grpc.WithConnectParams(soon)},
 		Logger:      logger,
 	})
 	if err != nil {
-		t.Fatalf("%v\n%s", err, log.String())
+		t.Fatal(err)
 	}
 	waitUntilReady(t, client)
-	client.KV = storagetesting.NewKVRecorder(client.KV)
-	client.Kubernetes = storagetesting.NewKubernetesRecorder(client.Kubernetes)
 	return client
 }
 
 func arguments(cfg *embed.Config) []string {
 	arguments := []string{
 		"etcd",
+		"--name=" + cfg.Name,
+		"--initial-cluster=" + cfg.InitialCluster,
 		"--data-dir=" + cfg.Dir,
 		"--log-level=warn",
 		"--listen-client-urls=" + cfg.ListenClientUrls[0].String(),
