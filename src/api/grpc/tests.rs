@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::{Channel, Endpoint};
@@ -313,4 +314,25 @@ async fn a_node_that_starts_refuses_a_watch_with_an_error_after_which_clients_tr
     let refused = WatchClient::new(channel(&server).await).watch(tokio_stream::pending()).await.unwrap_err();
     assert_eq!(refused.code(), Code::Unavailable);
     assert_ne!(refused.message(), "etcdserver: no leader");
+}
+
+#[tokio::test]
+async fn an_authority_that_is_no_host_ends_only_its_own_stream() {
+    const HEADERS: u8 = 1;
+    const RESET: u8 = 3;
+    let server = TestServer::start().await;
+    let mut socket = tokio::net::TcpStream::connect(server.addr).await.unwrap();
+    socket.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0").await.unwrap();
+    for (stream, authority, expected) in [(1, "#initially=[a:2379]", RESET), (3, "localhost", HEADERS)] {
+        // A complete request for `/`, by the static table of RFC 7541.
+        let bytes = u8::try_from(authority.len()).unwrap();
+        let request = [0, 0, 5 + bytes, HEADERS, 5, 0, 0, 0, stream, 0x82, 0x86, 0x84, 1, bytes];
+        socket.write_all(&[&request, authority.as_bytes()].concat()).await.unwrap();
+        let mut head = [0; 9];
+        while head[8] != stream {
+            socket.read_exact(&mut head).await.unwrap();
+            socket.read_exact(&mut vec![0; u16::from_be_bytes([head[1], head[2]]).into()]).await.unwrap();
+        }
+        assert_eq!(head[3], expected, "{authority}");
+    }
 }
