@@ -111,9 +111,14 @@ impl Node {
         voters.copied().filter(|id| *id != self.id).collect()
     }
 
-    /// Whether more bytes would wait, be uncommitted or be unapplied than may.
-    pub(super) fn is_too_much(&self, bytes: usize) -> bool {
-        !self.settings.rules.may_take_write(bytes, self.settings.uncommitted_bytes_max)
+    /// Whether more `bytes` would wait, be uncommitted or be unapplied than may. They include `command`.
+    ///
+    /// Large commands leave a sixteenth of the limit free. Otherwise they would keep out small ones, such as lease renewals.
+    pub(super) fn is_too_much(&self, bytes: usize, command: &[u8]) -> bool {
+        const SMALL_BYTES: usize = 16 << 10;
+        let limit = self.settings.uncommitted_bytes_max;
+        let reserve = if command.len() > SMALL_BYTES { limit / 16 } else { 0 };
+        !self.settings.rules.may_take_write(bytes, limit - reserve)
     }
 
     /// Tells all other members the newest digests of the state, when it is time.

@@ -154,6 +154,19 @@ async fn a_request_waits_for_memory_until_its_deadline() {
     assert!(memory.take(1, Instant::now()).await.is_ok());
 }
 
+#[tokio::test]
+async fn small_requests_do_not_wait_behind_large_ones() {
+    let settings = ServiceSettings { request_memory_bytes: 1 << 20, ..ServiceSettings::default() };
+    let memory = &Service::sample(settings).request_memory;
+    let _all = memory.take(1 << 20, soon()).await.unwrap();
+    assert!(memory.take(17 << 10, Instant::now()).await.is_err());
+    let mut small = Vec::new();
+    while let Ok(share) = memory.take(16 << 10, Instant::now()).await {
+        small.push(share);
+    }
+    assert_eq!(small.len(), 4);
+}
+
 #[test]
 fn a_node_is_ready_with_a_leader_a_majority_and_few_entries_to_apply() {
     let settings = ServiceSettings { ready_lag_entries_max: 5, ..ServiceSettings::default() };

@@ -23,7 +23,7 @@ use tokio::time::Instant;
 use tonic::{Code, Status};
 
 use super::{GrpcRoutes, PREFIX_BYTES};
-use crate::api::http::receive;
+use crate::api::http::{Framing, receive};
 use crate::etcd::DESCRIPTORS;
 use crate::service::Service;
 
@@ -106,7 +106,8 @@ impl Gateway {
         let (time, settings) = (self.service.time(Instant::now(), None), &self.service.settings);
         // Base64 takes a third more than bytes.
         let received =
-            receive(body, 2 * settings.request_bytes_max, time, &self.service.request_memory).await?;
+            receive(body, Framing::Plain, 2 * settings.request_bytes_max, time, &self.service.request_memory)
+                .await?;
         let messages = requests(&received.bytes, method)?;
         // The call takes its own share.
         drop(received);

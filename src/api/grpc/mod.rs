@@ -40,7 +40,7 @@ use tower::ServiceExt;
 pub(super) use self::gateway::Gateway;
 use self::memory::HeldAnswer;
 use self::status::status;
-use super::http::{ReceivedBody, check_caller, receive};
+use super::http::{Framing, ReceivedBody, check_caller, receive};
 use crate::etcd::DESCRIPTORS;
 use crate::etcd::etcdserverpb::ResponseHeader;
 use crate::etcd::etcdserverpb::auth_server::AuthServer;
@@ -120,7 +120,7 @@ impl GrpcRoutes {
         let (time, bytes_max) =
             (service.time(started, None), service.settings.request_bytes_max + PREFIX_BYTES);
         let ReceivedBody { bytes, share: _share, deadline } =
-            match receive(body, bytes_max, time, &service.request_memory).await {
+            match receive(body, Framing::Grpc, bytes_max, time, &service.request_memory).await {
                 Ok(received) => received,
                 Err(error) => return status(&error).into_http(),
             };

@@ -263,6 +263,15 @@ async fn a_small_request_takes_little_memory() {
     assert_eq!((written.is_ok(), taken), (true, 1 << 10));
 }
 
+#[tokio::test]
+async fn large_requests_that_exceed_the_memory_together_are_served_in_turn() {
+    let settings = ServiceSettings { request_memory_bytes: 1 << 20, ..ServiceSettings::default() };
+    let server = TestServer::start_with(settings).await;
+    let value = "x".repeat(600 << 10);
+    let write = |_| async { KvClient::new(channel(&server).await).put(put("a", &value)).await };
+    futures_util::future::try_join_all((0..12).map(write)).await.unwrap();
+}
+
 /// A server with 1 MiB for answers and eight keys of that size, and the request for all of them.
 async fn start_with_large_keys() -> (TestServer, KvClient<Channel>, RangeRequest) {
     let settings = ServiceSettings { answer_memory_bytes: 1 << 20, ..ServiceSettings::default() };

@@ -23,7 +23,7 @@ const PROGRESS_BYTES: usize = 64 << 10;
 
 /// A share of the budget is taken for up to so many bytes at a time where the length of a body is not announced.
 const STEP_BYTES: usize = 64 << 10;
-/// The steps double from this size. gRPC never announces a length, and most of its requests are small.
+/// The steps double from this size. Most requests are small.
 const FIRST_STEP_BYTES: usize = 1 << 10;
 
 /// A body that came whole, and its share of the memory for requests: to be kept until the request is answered.
@@ -34,11 +34,32 @@ pub(in crate::api) struct ReceivedBody {
     pub(in crate::api) deadline: Instant,
 }
 
+/// What a body's content says of its length.
+#[derive(Clone, Copy)]
+pub(in crate::api) enum Framing {
+    /// Nothing.
+    Plain,
+    /// It is one message of gRPC, behind a flag and the length.
+    Grpc,
+}
+
+impl Framing {
+    fn announced_bytes(self, content: &[u8]) -> usize {
+        match (self, content.first_chunk::<5>()) {
+            (Self::Grpc, Some(prefix @ [_, length @ ..])) => {
+                prefix.len().saturating_add(u32::from_be_bytes(*length) as usize)
+            }
+            _ => 0,
+        }
+    }
+}
+
 /// Reads the whole body; refuses it as soon as its announced or its actual length passes `bytes_max`. Its memory is
 /// taken from `budget` before the first byte is read if its length is announced, else as it grows. A slow body is
 /// waited for while it makes progress, unless the client asked for a time.
 pub(in crate::api) async fn receive(
     mut body: Body,
+    framing: Framing,
     bytes_max: usize,
     time: Time,
     budget: &Budget,
@@ -46,7 +67,7 @@ pub(in crate::api) async fn receive(
     let received = if body.size_hint().lower() > bytes_max as u64 {
         Err(ServiceError::too_large("body", bytes_max))
     } else {
-        read_shared(&mut body, bytes_max, time, budget).await
+        read_shared(&mut body, framing, bytes_max, time, budget).await
     };
     match received {
         Ok((bytes, share)) => Ok(ReceivedBody { bytes, share, deadline: time.deadline_from_now() }),
@@ -59,6 +80,7 @@ pub(in crate::api) async fn receive(
 
 async fn read_shared(
     body: &mut Body,
+    framing: Framing,
     bytes_max: usize,
     time: Time,
     budget: &Budget,
@@ -83,12 +105,15 @@ async fn read_shared(
             return Err(ServiceError::too_large("body", bytes_max));
         }
         if content.bytes > shared {
-            let more = (content.bytes - shared).max(shared.min(STEP_BYTES));
+            // Bodies that grow in steps can use up the budget while none is complete. So take all at once if possible.
+            let announced = framing.announced_bytes(content.so_far()).min(bytes_max);
+            content.expected = content.expected.max(announced);
+            let step = content.bytes.max(shared + shared.min(STEP_BYTES));
+            shared = if announced >= content.bytes { announced } else { step };
             let waited_since = Instant::now();
-            share.merge(budget.take(more, waited_since + time.request_timeout).await?);
+            budget.grow(&mut share, shared, waited_since + time.request_timeout).await?;
             // Waiting for memory is no fault of the client's.
             due.postpone(waited_since.elapsed());
-            shared += more;
         }
     }
 }
@@ -143,6 +168,10 @@ impl BodyBuffer {
             self.more.extend_from_slice(&std::mem::take(&mut self.first));
         }
         self.more.extend_from_slice(&data);
+    }
+
+    fn so_far(&self) -> &[u8] {
+        if self.more.is_empty() { &self.first } else { &self.more }
     }
 
     fn whole(self) -> Bytes {

@@ -7,7 +7,7 @@ use axum::response::IntoResponse;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
-use super::body::{ReceivedBody, body_of, receive};
+use super::body::{Framing, ReceivedBody, body_of, receive};
 use super::{HttpResult, Problem};
 use crate::service::{Service, Time};
 
@@ -38,7 +38,8 @@ pub(super) async fn read_json(
     time: Time,
 ) -> Result<ReceivedBody, Problem> {
     let is_json = is_json(request.headers());
-    let received = receive(request.into_body(), bytes_max, time, &service.request_memory).await?;
+    let received =
+        receive(request.into_body(), Framing::Plain, bytes_max, time, &service.request_memory).await?;
     if !received.bytes.is_empty() && !is_json {
         return Err(Problem::unsupported_media_type());
     }

@@ -8,7 +8,7 @@ use axum::http::{HeaderMap, HeaderName, HeaderValue, Response, header};
 use bytes::Bytes;
 use tokio::time::Instant;
 
-use super::body::{ReceivedBody, body_of, is_empty, receive};
+use super::body::{Framing, ReceivedBody, body_of, is_empty, receive};
 use super::query::{Parameters, decode_key, parse_condition, parse_idempotency_key};
 use super::{HttpResult, Problem, leases};
 use crate::client::wire::{KV_PREFIX, X_CREATE_REVISION, X_REVISION, X_VERSION};
@@ -80,7 +80,7 @@ pub(super) async fn kv_put(service: Arc<Service>, request: Request, started: Ins
     let body_bytes_max = check_target(&service, &request)?.min(service.settings.value_bytes_max);
     // The share is kept until the request is answered.
     let ReceivedBody { bytes: value, share: _share, deadline } =
-        receive(request.into_body(), body_bytes_max, time, &service.request_memory).await?;
+        receive(request.into_body(), Framing::Plain, body_bytes_max, time, &service.request_memory).await?;
     let txn = Txn::put(key, value, condition);
     let action = match (parameters.lease, parameters.ttl_seconds) {
         (Some(_), Some(_)) => return Err(Problem::bad_request("`lease` and `ttl` do not go together")),

@@ -39,7 +39,7 @@ pub(crate) mod fuzzing;
 pub(super) mod tests;
 
 pub(super) use access::check_caller;
-pub(super) use body::{ReceivedBody, receive};
+pub(super) use body::{Framing, ReceivedBody, receive};
 pub use gate::{AllowedHost, AllowedHostError};
 pub use reports::own_reports;
 pub use scenarios::Scenarios;

@@ -31,9 +31,11 @@ async fn a_body_waits_for_memory_and_is_refused_at_its_deadline() {
     let announced = server.call("PUT", "/v1/kv/b?timeout=50ms", &[], &vec![1; 512 << 10]).await;
     assert_eq!(announced.code(429), "overloaded");
     assert_eq!(announced.header("retry-after"), Some("1"));
-    let chunked = b"PUT /v1/kv/c?timeout=50ms HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\
-        Transfer-Encoding: chunked\r\n\r\n1\r\na\r\n0\r\n\r\n";
-    assert_eq!(server.exchange(chunked).await.code(429), "overloaded");
+    let head = b"PUT /v1/kv/c?timeout=50ms HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\
+        Transfer-Encoding: chunked\r\n\r\n8000\r\n";
+    // Too large for the reserve of small requests.
+    let chunked = [&head[..], &vec![1; 0x8000], b"\r\n0\r\n\r\n"].concat();
+    assert_eq!(server.exchange(&chunked).await.code(429), "overloaded");
     let metrics = server.get("/metrics").await;
     for line in [
         "kuberaft_http_memory_bytes{kind=\"requests\"} 1048576",
