@@ -1,7 +1,7 @@
 //! The segments' thread: makes room for the log ahead of need, removes what it no longer needs, and tells the core when there is little left.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use crossbeam_channel::{Receiver, RecvTimeoutError, Sender};
 
@@ -16,8 +16,8 @@ use crate::storage::wal::Preparation;
 
 /// Time between two looks at free space.
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
-/// Longest sum of the pauses within one preparation. A node that stops waits for them.
-const PAUSES_MAX: Duration = Duration::from_secs(1);
+/// Between two flushes of a segment that is prepared in time. The log has the disk to itself meanwhile.
+const PAUSE: Duration = Duration::from_millis(15);
 
 /// Asks the file system for the bytes that are free to the data directory.
 pub type FreeBytes = Arc<dyn Fn() -> Result<u64, StorageError> + Send + Sync>;
@@ -70,7 +70,6 @@ pub(super) fn run<F: Files>(
     mut watch: FreeSpaceWatch,
     done: &Sender<Completion>,
 ) -> Result<(), ReplicaFailure> {
-    let mut prepared_at = Instant::now();
     loop {
         if let Some(event) = watch.look()
             && done.send(Completion::Event(event)).is_err()
@@ -80,11 +79,7 @@ pub(super) fn run<F: Files>(
         let job = jobs.recv_timeout(LOOK_INTERVAL);
         watch.waiting.set(i64::try_from(jobs.len()).unwrap_or(i64::MAX));
         match job {
-            Ok(SegmentJob::Prepare(preparation)) => {
-                // Pauses leave the disk to the log. They take a small part of the time that the previous segment has lasted.
-                prepare(&preparation, PAUSES_MAX.min(prepared_at.elapsed() / 4))?;
-                prepared_at = Instant::now();
-            }
+            Ok(SegmentJob::Prepare(preparation)) => prepare(&preparation)?,
             Ok(SegmentJob::Remove(removal)) => removal.run()?,
             Err(RecvTimeoutError::Timeout) => {}
             Err(RecvTimeoutError::Disconnected) => return Ok(()),
@@ -92,8 +87,8 @@ pub(super) fn run<F: Files>(
     }
 }
 
-fn prepare<F: Files>(preparation: &Preparation<F>, pauses: Duration) -> Result<(), StorageError> {
-    match preparation.run_paced(&|flushes| std::thread::sleep(pauses / flushes)) {
+fn prepare<F: Files>(preparation: &Preparation<F>) -> Result<(), StorageError> {
+    match preparation.run_paced(&|| std::thread::sleep(PAUSE)) {
         // Nothing is lost yet: the log tries itself when it needs the segment, and may find room by then.
         Err(error) if error.is_full() => {
             tracing::warn!("the disk is too full for the log's next segment");

@@ -50,6 +50,7 @@ mod tests;
 use std::fmt;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::{Arc, Weak};
 
 pub use beginning::SegmentRemoval;
 pub use inspect::{Inspected, LogRecord, StoredEntry, inspect};
@@ -169,6 +170,8 @@ pub struct Wal<F: Files> {
     previous: u32,
     buffer: Vec<u8>,
     preparation_taken: bool,
+    /// The preparation may pause until this is dropped.
+    slack: Option<Arc<()>>,
     poisoned: bool,
 }
 
@@ -269,6 +272,7 @@ impl<F: Files> Wal<F> {
             segments: vec![segment],
             buffer: Vec::new(),
             preparation_taken: false,
+            slack: None,
             poisoned: false,
         };
         if let Some(first) = first {
@@ -328,6 +332,7 @@ impl<F: Files> Wal<F> {
             previous: scan.previous,
             buffer: Vec::new(),
             preparation_taken: false,
+            slack: None,
             poisoned: false,
         };
         Ok((wal, recovered))
@@ -394,6 +399,9 @@ impl<F: Files> Wal<F> {
             return Ok(FlushStats::default());
         }
         let result = self.write_pending(true);
+        if !self.has_slack() {
+            self.slack = None;
+        }
         self.poisoned = result.is_err();
         result
     }
@@ -410,7 +418,20 @@ impl<F: Files> Wal<F> {
         let sequence = active.sequence + 1;
         self.preparation_taken = true;
         let bytes = u64::from(self.options.segment_bytes);
-        Some(Preparation::new(self.files.clone(), &self.directory, sequence, bytes))
+        self.slack = self.has_slack().then(Arc::default);
+        let slack = self.slack.as_ref().map_or_else(Weak::new, Arc::downgrade);
+        Some(Preparation::new(self.files.clone(), &self.directory, sequence, bytes, slack))
+    }
+
+    /// Whether so much room is left that the next segment is not urgent.
+    fn has_slack(&self) -> bool {
+        self.active().bytes.saturating_sub(self.end) > u64::from(self.options.segment_bytes) * 5 / 8
+    }
+
+    /// Term and vote as of the latest flush.
+    #[must_use]
+    pub fn durable_hard_state(&self) -> HardState {
+        self.flushed.hard_state
     }
 
     /// The segment that records are added to.
@@ -498,7 +519,7 @@ impl<F: Files> Wal<F> {
         self.previous = segment.salt;
         self.end = segment::RECORDS_BEGIN;
         self.segments.push(segment);
-        self.preparation_taken = false;
+        (self.preparation_taken, self.slack) = (false, None);
     }
 }
 

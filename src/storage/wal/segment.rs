@@ -1,6 +1,7 @@
 //! Segment files: names, making them ready ahead of need, and giving them their header.
 
 use std::path::{Path, PathBuf};
+use std::sync::Weak;
 
 use super::format::{HEADER_BLOCK_BYTES, SegmentHeader};
 use crate::raft::HardState;
@@ -64,11 +65,13 @@ pub struct Preparation<F> {
     directory: PathBuf,
     sequence: u64,
     bytes: u64,
+    /// The log holds this while there is time for pauses.
+    slack: Weak<()>,
 }
 
 impl<F: Files> Preparation<F> {
-    pub(super) fn new(files: F, directory: &Path, sequence: u64, bytes: u64) -> Self {
-        Self { files, directory: directory.to_owned(), sequence, bytes }
+    pub(super) fn new(files: F, directory: &Path, sequence: u64, bytes: u64, slack: Weak<()>) -> Self {
+        Self { files, directory: directory.to_owned(), sequence, bytes, slack }
     }
 
     /// Writes zeros and flushes them. The log takes the segment from then on. One that is ready already, since a
@@ -77,20 +80,25 @@ impl<F: Files> Preparation<F> {
     /// # Errors
     /// [`StorageError::Disk`]. The log is not harmed: when it needs the segment, it tries itself.
     pub fn run(&self) -> Result<(), StorageError> {
-        self.run_paced(&|_| {})
+        self.run_paced(&|| {})
     }
 
-    /// As [`Preparation::run`]. Calls `pause` between two flushes, with the number of all flushes.
+    /// As [`Preparation::run`]. Calls `pause` between two flushes for as long as the log has enough room.
     ///
     /// # Errors
     /// As [`Preparation::run`].
-    pub fn run_paced(&self, pause: &dyn Fn(u32)) -> Result<(), StorageError> {
+    pub fn run_paced(&self, pause: &dyn Fn()) -> Result<(), StorageError> {
         let ready = self.directory.join(READY);
         if self.is_there(&ready)? {
             return Ok(());
         }
         let preparing = self.directory.join(format!("{PREPARING}{}", name(self.sequence)));
-        if let Err(error) = zero_filled(&self.files, &preparing, self.bytes, pause) {
+        let pause = || {
+            if self.slack.strong_count() > 0 {
+                pause();
+            }
+        };
+        if let Err(error) = zero_filled(&self.files, &preparing, self.bytes, &pause) {
             // A full disk gets its space back; what else went wrong is in the error.
             let _ = self.files.unlink(&preparing);
             return Err(error);
@@ -148,7 +156,7 @@ pub(super) fn start<F: Files>(
     let starting = directory.join(STARTING);
     let file = match take_ready(files, directory, bytes)? {
         Some(file) => file,
-        None => zero_filled(files, &starting, bytes, &|_| {})?,
+        None => zero_filled(files, &starting, bytes, &|| {})?,
     };
     let (content, salt) = header.encode();
     file.write_at(&content, 0).map_err(StorageError::disk("write", &starting))?;
@@ -195,14 +203,14 @@ fn zero_filled<F: Files>(
     files: &F,
     path: &Path,
     bytes: u64,
-    pause: &dyn Fn(u32),
+    pause: &dyn Fn(),
 ) -> Result<F::File, StorageError> {
     const ZEROS_BYTES: u64 = 1 << 20;
     let file = files.create(path).map_err(StorageError::disk("create", path))?;
     let mut offset = 0;
     while offset < bytes {
         if offset > 0 {
-            pause(u32::try_from(bytes.div_ceil(ZEROS_BYTES)).unwrap_or(u32::MAX));
+            pause();
         }
         let part = usize::try_from(ZEROS_BYTES.min(bytes - offset)).expect("small");
         file.write_zeros(part, offset).map_err(StorageError::disk("write", path))?;

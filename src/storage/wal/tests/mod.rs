@@ -206,6 +206,23 @@ fn a_prepared_segment_is_taken() {
 }
 
 #[test]
+fn a_preparation_pauses_until_the_log_runs_short_of_room() {
+    let options = Options { segment_bytes: 4 << 20, ..SEGMENT };
+    let first = append(1, None, vec![configuration(1, 1)]);
+    let mut wal = Wal::create(MemoryFiles::default(), &directory(), OWNER, options, Some(&first)).unwrap();
+    wal.take_preparation().unwrap().run_paced(&|| panic!("the first segment is small")).unwrap();
+    flush_each(&mut wal, &[append(1, None, vec![command(1, 2, 1 << 20)])]);
+    let preparation = wal.take_preparation().unwrap();
+    let (wal, pauses) = (std::cell::RefCell::new(wal), std::cell::Cell::new(0));
+    let pause = || {
+        pauses.set(pauses.get() + 1);
+        flush_each(&mut wal.borrow_mut(), &[append(1, None, vec![command(1, 2 + pauses.get(), 1 << 20)])]);
+    };
+    preparation.run_paced(&pause).unwrap();
+    assert_eq!(pauses.get(), 1);
+}
+
+#[test]
 fn a_full_disk_without_room_for_a_segment_gets_a_small_one() {
     let files = MemoryFiles::default();
     let options = Options { segment_bytes: 2 << 20, ..SEGMENT };
