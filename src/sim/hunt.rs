@@ -67,6 +67,7 @@ mod tests {
             Plant::AcknowledgeBeforeFlush,
             Plant::TruncationNotWritten,
             Plant::NoFlush,
+            Plant::ResetDropsVote,
             Plant::UnboundedWrites,
             Plant::JointOneMajority,
             Plant::LeaveJointEarly,

@@ -381,7 +381,8 @@ impl Cluster {
             _ => None,
         });
         let is_flushed = self.machines[node].files.disk().is_flushed(is_segment);
-        let checked = self.invariants.written(node, io, is_flushed);
+        let kept = self.process(node).log.wal().durable_hard_state();
+        let checked = self.invariants.written(node, io, is_flushed, kept);
         self.check(checked);
         let last = self.invariants.durable(node).index;
         self.trace.note(self.now, [6, node as u64, last.0], || Happening::Durable { node, last });

@@ -312,11 +312,12 @@ impl Invariants {
         this.writing = this.queued.len();
     }
 
-    /// What the log was writing is done; `flushed` says whether the disk holds nothing that was not flushed.
+    /// What the log was writing is done; `flushed` says whether the disk holds nothing that was not flushed. `kept` is
+    /// the term and vote that the log has written.
     ///
     /// # Errors
-    /// The log says so although it is not true.
-    pub fn written(&mut self, node: usize, io: Option<IoId>, flushed: bool) -> CheckResult {
+    /// The log says so although it is not true, or it has written another vote than it was given.
+    pub fn written(&mut self, node: usize, io: Option<IoId>, flushed: bool, kept: HardState) -> CheckResult {
         let this = &mut self.nodes[node];
         let writes: Vec<Write> = this.queued.drain(..this.writing).collect();
         this.writing = 0;
@@ -327,6 +328,11 @@ impl Invariants {
                 node + 1,
                 last.io
             );
+            return broken("acknowledged is durable", what);
+        }
+        // The next record would repair it, so only a crash at this very moment would show it otherwise.
+        if kept != last.hard_state {
+            let what = format!("n{} has written {kept:?} instead of {:?}", node + 1, last.hard_state);
             return broken("acknowledged is durable", what);
         }
         for write in &writes {
