@@ -14,6 +14,8 @@ use std::io;
 
 /// Nanoseconds; the least that the kernel takes.
 const SHORTEST: u64 = 100_000;
+/// Several times the default.
+const LONG: u64 = 20_000_000;
 /// The kernel's default.
 const USUAL: u64 = 0;
 
@@ -23,7 +25,12 @@ pub fn shorten() {
     ask(SHORTEST);
 }
 
-/// Takes that back.
+/// Asks for a long time slice, so that threads with the default one interrupt the calling thread. For background work.
+pub fn lengthen() {
+    ask(LONG);
+}
+
+/// Returns to the default.
 pub fn restore() {
     ask(USUAL);
 }
@@ -72,7 +79,7 @@ mod tests {
     #[test]
     fn a_thread_may_ask_without_privileges_and_keeps_its_priority() {
         let before = getpriority_process(None);
-        for slice in [SHORTEST, USUAL] {
+        for slice in [SHORTEST, LONG, USUAL] {
             let asked = std::thread::spawn(move || (set(slice).is_ok(), getpriority_process(None)));
             assert_eq!(asked.join().expect("no panic"), (true, before));
         }

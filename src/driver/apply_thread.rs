@@ -1,7 +1,7 @@
 //! Apply's thread: changes the state, answers clients, passes changes to the checkpoint.
 
 use std::sync::mpsc::{Receiver, RecvError};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use tokio::sync::watch;
 
@@ -17,6 +17,9 @@ use crate::replica::{Apply, ApplyOutput};
 use crate::supervision::Beat;
 use crate::types::Revision;
 
+/// After this time without a job, the node counts as idle.
+const IDLE_AFTER: Duration = Duration::from_millis(5);
+
 pub(super) struct ApplyQueues {
     pub(super) jobs: Receiver<ApplyJob<Callers>>,
     pub(super) done: CoreSender<Completion>,
@@ -25,12 +28,16 @@ pub(super) struct ApplyQueues {
     pub(super) revision: watch::Sender<Revision>,
 }
 
-/// Until a job comes, memory is freed that a compaction left.
+/// An idle node frees what a compaction has left, until a job comes. A busy node frees a little with each batch.
 fn next_job(apply: &mut Apply, jobs: &Receiver<ApplyJob<Callers>>) -> Result<ApplyJob<Callers>, RecvError> {
+    let is_swept = apply.store().is_swept();
+    if !is_swept && let Ok(job) = jobs.recv_timeout(IDLE_AFTER) {
+        return Ok(job);
+    }
     loop {
         match jobs.try_recv() {
             Ok(job) => return Ok(job),
-            Err(_) if apply.sweep() => {}
+            Err(_) if !is_swept && apply.sweep() => {}
             Err(_) => return jobs.recv(),
         }
     }

@@ -12,6 +12,7 @@ use crate::metrics::{IntGauge, Metrics};
 use crate::raft::Event;
 use crate::replica::{Changes, Checkpointer};
 use crate::storage::StateStore;
+use crate::time_slice;
 use crate::types::Instant;
 
 /// The thread is woken before its time once so many batches wait, or so many bytes came; it takes this many at once at
@@ -154,6 +155,7 @@ pub(super) fn run<S: StateStore>(
     every_round: impl Fn(),
     metrics: &Metrics,
 ) -> Result<(), ReplicaFailure> {
+    time_slice::lengthen();
     let mut size = SizeGauge::new(&metrics.storage_bytes);
     size.set(state.lock().unwrap_or_else(PoisonError::into_inner).size_bytes()?);
     let waiting = metrics.queue_length.with_label_values(&["checkpoint"]);

@@ -14,7 +14,7 @@ use crate::types::{LogIndex, LogPosition, LogTime, NodeId, ProposalId, Session, 
 
 /// Between two marks, by the log's clock.
 const MARK_MICROS: u64 = 1_000_000;
-/// How often memory is freed after each batch, at least: less than 200 µs of work.
+/// How often an idle node frees memory under one lock: less than 200 µs of work.
 const SWEEPS: usize = 8;
 /// Each frees the memory of 32 changes. So twice as much is freed as a batch of any size takes.
 const CHANGES_PER_SWEEP: usize = 16;
@@ -202,7 +202,7 @@ impl Apply {
         }
         out.digest = store.digest();
         out.upkeep = self.retention.due(self.applied.term, self.time, &store).map(Box::new);
-        sweep(&mut store, SWEEPS + out.changes.len() / CHANGES_PER_SWEEP);
+        sweep(&mut store, 1 + out.changes.len() / CHANGES_PER_SWEEP);
         // Readers need not wait while a whole state is dropped.
         drop(store);
         Ok(())

@@ -19,7 +19,7 @@ const RECORDS_BYTES_MAX: usize = 16 << 20;
 /// Between two checkpoints a rewrite writes at least one piece, and one more for each so many bytes of the first one:
 /// four times as fast as the state grows, so that it ends while writes come without a pause, and history stays in
 /// proportion to what is alive.
-const BYTES_PER_PIECE: usize = 64 << 10;
+const BYTES_PER_PIECE: usize = 32 << 10;
 /// Between two pieces, at most. A rewrite is not urgent, and every write waits for the disk that it uses: a node that
 /// wrote its pieces without a pause made the p99 of writes ten times as long.
 const PIECE_EVERY: Duration = Duration::from_millis(50);

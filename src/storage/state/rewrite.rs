@@ -6,7 +6,7 @@ use super::{LiveRecords, Staging};
 use crate::storage::StorageError;
 
 /// What one piece writes: some milliseconds, which is how long writes and checkpoints may be held up.
-const PIECE_BYTES: u64 = 256 << 10;
+const PIECE_BYTES: u64 = 128 << 10;
 
 /// A rewrite under way.
 pub(super) struct Rewrite {
