@@ -56,6 +56,8 @@ class Load:
         arguments = ["chaos", "watch", "--pods", SET, "--headless", f"{SET}-peers.{namespace}.svc",
                      "--replicas-max", "9", "--service", f"{SET}.{namespace}.svc:7001", "--listen", f"0.0.0.0:{PORT}"]
         container = {"name": "load", "image": self.cluster.image, "imagePullPolicy": "IfNotPresent", "args": arguments}
+        # Without a request, the client waits for the processor behind each pod that starts, and reports that as a gap.
+        container["resources"] = {"requests": {"cpu": "100m"}}
         pod = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": POD, "labels": {"app": POD, "of": RELEASE}},
                "spec": {"nodeName": self.node(), "restartPolicy": "Never", "terminationGracePeriodSeconds": 60,
                         "automountServiceAccountToken": False, "containers": [container]}}
