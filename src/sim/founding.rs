@@ -270,7 +270,8 @@ impl Cluster {
             return;
         };
         let until = machine.paused_until.max(founder.busy_until);
-        if until > self.now {
+        // The disk does not pause with the process, and nothing may come between a record and its result.
+        if until > self.now && !matches!(step, FounderEvent::Saved) {
             self.add(until, SimEvent::Founding { node, incarnation, step });
             return;
         }
@@ -338,7 +339,7 @@ impl Cluster {
             self.founding.intents.insert(machine.id, intent.clone());
         }
         founder.bootstrap.saved(record);
-        self.go_on_founding(node, BootstrapInput::Tick);
+        self.on_founding(node, self.incarnation(node), FounderEvent::Tick);
     }
 
     fn ask_all(&mut self, node: usize, forming: bool) {

@@ -74,3 +74,15 @@ fn planted_bugs_of_founding_are_caught() {
         assert!((0..1000).any(is_caught), "{} is not caught", plant.name());
     }
 }
+
+#[test]
+fn a_record_is_saved_before_a_paused_node_handles_anything_else() {
+    let mut cluster = founds(1, 3);
+    let is_saving =
+        |cluster: &Cluster| cluster.machines[2].founder.as_ref().is_some_and(|it| it.saving.is_some());
+    assert!(cluster.run_until(Instant(30_000_000), is_saving));
+    cluster.pause(2, 10_000_000);
+    cluster.run_to(Instant(cluster.now().0 + 1_000_000));
+    cluster.resume(2);
+    assert!(!is_saving(&cluster));
+}
