@@ -4,10 +4,11 @@
 ARG RUST_IMAGE=docker.io/library/rust:1-slim-bookworm
 ARG RUNTIME_IMAGE=gcr.io/distroless/cc-debian12:nonroot
 
-FROM ${RUST_IMAGE} AS build
-# The allocator is built with make, which slim images lack.
-RUN command -v make >/dev/null \
-    || { apt-get update && apt-get install --yes --no-install-recommends make && rm -rf /var/lib/apt/lists/*; }
+# The compiler runs on the builder's own processor. For another one, it cross-compiles.
+FROM --platform=${BUILDPLATFORM} ${RUST_IMAGE} AS build
+ARG TARGETARCH
+COPY scripts/build-for /usr/local/bin/
+RUN build-for "${TARGETARCH}" prepare
 WORKDIR /src
 COPY Cargo.toml Cargo.lock build.rs ./
 COPY .cargo .cargo
@@ -19,11 +20,7 @@ ARG REVISION=unknown
 # Seconds since 1970 that every file is dated with, so that the same sources give the same image.
 ARG SOURCE_DATE_EPOCH=0
 ENV KUBERAFT_REVISION=${REVISION}
-# Where the crates' sources lie on the builder is no part of the program.
-# Kernels for 64-bit Arm have pages of 4 to 64 KiB; an allocator built for the largest runs on all.
-RUN if [ "$(uname -m)" = aarch64 ]; then export JEMALLOC_SYS_WITH_LG_PAGE=16; fi; \
-    RUSTFLAGS="--remap-path-prefix=${CARGO_HOME:-$HOME/.cargo}=/cargo" cargo build --locked --release --bin kuberaft \
-    && install -D --strip target/release/kuberaft /out/usr/local/bin/kuberaft \
+RUN build-for "${TARGETARCH}" /out/usr/local/bin/kuberaft \
     && find /out -exec touch --date="@${SOURCE_DATE_EPOCH}" {} +
 
 FROM ${RUNTIME_IMAGE}

@@ -62,7 +62,6 @@ jobs:
       id-token: write
     steps:
       - uses: actions/checkout@v4
-      - uses: docker/setup-qemu-action@v3
       - uses: docker/setup-buildx-action@v3
       - uses: docker/login-action@v3
         with:
@@ -108,12 +107,16 @@ jobs:
           pattern: program-*
           merge-multiple: true
       - uses: sigstore/cosign-installer@v3
+      # The image's own SBOM lists the packages of its base. This one lists the crates.
+      - uses: anchore/sbom-action/download-syft@v0
+        id: syft
+      - run: ${{ steps.syft.outputs.cmd }} scan file:Cargo.lock --source-name kuberaft --output spdx-json=kuberaft.spdx.json
       - name: Publish the programs with their checksums
         env:
           GH_TOKEN: ${{ github.token }}
           VERSION: ${{ needs.version.outputs.version }}
         run: |
-          sha256sum kuberaft-*.tar.gz > SHA256SUMS
+          sha256sum kuberaft-*.tar.gz kuberaft.spdx.json > SHA256SUMS
           cosign sign-blob --yes --bundle SHA256SUMS.sigstore.json SHA256SUMS
           awk -v version="$VERSION" '/^## \[/ { shown = index($0, "[" version "]") } shown' CHANGELOG.md > notes.md
-          gh release create "$GITHUB_REF_NAME" --title "$VERSION" --notes-file notes.md kuberaft-*.tar.gz SHA256SUMS SHA256SUMS.sigstore.json
+          gh release create "$GITHUB_REF_NAME" --title "$VERSION" --notes-file notes.md kuberaft-*.tar.gz kuberaft.spdx.json SHA256SUMS SHA256SUMS.sigstore.json
