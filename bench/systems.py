@@ -293,10 +293,11 @@ def positive(text):
     return int(text)
 
 
-def argument_parser(description):
+def argument_parser(description, has_rounds=True):
     epilog = "Environment: KUBERAFT names a built kuberaft, ETCD a built etcd. Leave the machine alone meanwhile."
     parser = argparse.ArgumentParser(description=description, epilog=epilog)
-    parser.add_argument("--rounds", type=positive, default=5, help="alternating rounds (5)")
+    if has_rounds:
+        parser.add_argument("--rounds", type=positive, default=5, help="alternating rounds (5)")
     parser.add_argument("--dir", default=os.environ.get("TMPDIR") or "/var/tmp",
                         help="where fresh data is put; a real disk, not tmpfs (TMPDIR or /var/tmp)")  # fmt: skip
     return parser
