@@ -122,7 +122,8 @@ pub(super) struct ChangesOut {
 impl ChangesOut {
     /// Waits until `deadline`, or until much has come. True once nothing more will come.
     fn wait(&self, deadline: Instant) -> bool {
-        if self.changes.len() >= WAKE_BATCHES {
+        // The signal may have come while the checkpointer could take nothing. Apply sends no other while it waits for room.
+        if self.changes.len() >= WAKE_BATCHES || self.waiting.load(Ordering::Relaxed) >= WAKE_BYTES {
             return false;
         }
         matches!(self.woken.recv_timeout(deadline.since(now())), Err(RecvTimeoutError::Disconnected))

@@ -104,3 +104,13 @@ fn bytes_that_wait_are_bounded_and_one_batch_always_fits() {
     sent.join().unwrap();
     assert_eq!(changes.waiting.load(Ordering::Relaxed), 0);
 }
+
+#[test]
+fn the_thread_does_not_sleep_while_many_bytes_wait() {
+    let (mut changes_in, changes) = queue(8);
+    assert!(changes_in.send(with_value(change(&mut Store::default()), WAKE_BYTES)));
+    changes.woken.try_recv().unwrap();
+    // A wait for the signal would now report the end of the queue.
+    drop(changes_in);
+    assert!(!changes.wait(Instant(0)));
+}
