@@ -8,12 +8,14 @@
 
 use std::future::poll_fn;
 use std::pin::{Pin, pin};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, Wake, Waker};
 
 use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
+use futures_util::task::AtomicWaker;
 use tokio::task::coop::unconstrained;
 
 /// Holds the requests that a connection has read and that do not run yet.
@@ -34,13 +36,15 @@ impl RequestExecutor {
     /// Runs `connection` and its requests. Requests that are not answered at its end are dropped.
     pub(super) async fn run(&self, mut connection: Pin<&mut impl Future<Output = ()>>) {
         let mut running = FuturesUnordered::new();
+        let woken = Arc::new(Woken::default());
         poll_fn(|cx| {
-            poll_all(&mut running, cx);
+            woken.connection.register(cx.waker());
+            poll_all(&mut running, &woken);
             let ended = connection.as_mut().poll(cx);
             let before = running.len();
             running.extend(self.lock().drain(..));
             if running.len() > before {
-                poll_all(&mut running, cx);
+                poll_all(&mut running, &woken);
             }
             ended
         })
@@ -48,6 +52,56 @@ impl RequestExecutor {
     }
 }
 
-fn poll_all(requests: &mut FuturesUnordered<BoxFuture<'static, ()>>, cx: &mut Context<'_>) {
-    while let Poll::Ready(Some(())) = pin!(unconstrained(requests.next())).poll(cx) {}
+/// Notes that a request can continue, and wakes its connection.
+#[derive(Default)]
+struct Woken {
+    is_set: AtomicBool,
+    connection: AtomicWaker,
+}
+
+impl Wake for Woken {
+    fn wake(self: Arc<Self>) {
+        self.is_set.store(true, Ordering::Relaxed);
+        self.connection.wake();
+    }
+}
+
+/// Polls the requests that can continue. `FuturesUnordered` stops after two that wake themselves, as streams do after each
+/// message. So this repeats it, but not without end.
+fn poll_all(requests: &mut FuturesUnordered<BoxFuture<'static, ()>>, woken: &Arc<Woken>) {
+    let waker = Waker::from(Arc::clone(woken));
+    let cx = &mut Context::from_waker(&waker);
+    for _ in 0..requests.len() {
+        woken.is_set.store(false, Ordering::Relaxed);
+        while let Poll::Ready(Some(())) = pin!(unconstrained(requests.next())).poll(cx) {}
+        if !woken.is_set.load(Ordering::Relaxed) {
+            return;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+    use std::future::pending;
+
+    use futures_util::FutureExt;
+    use hyper::rt::Executor;
+
+    use super::*;
+
+    #[test]
+    fn requests_that_always_wake_themselves_all_run_in_one_turn_and_the_turn_ends() {
+        let (executor, polled) = (RequestExecutor::default(), Arc::new(Mutex::new(BTreeSet::new())));
+        for number in 0..16 {
+            let polled = Arc::clone(&polled);
+            executor.execute(poll_fn(move |cx| {
+                polled.lock().unwrap().insert(number);
+                cx.waker().wake_by_ref();
+                Poll::Pending
+            }));
+        }
+        assert_eq!(executor.run(pin!(pending())).now_or_never(), None);
+        assert_eq!(polled.lock().unwrap().len(), 16);
+    }
 }
