@@ -72,7 +72,8 @@ impl ChangesIn {
     #[must_use]
     pub(super) fn send(&mut self, change: Changes) -> bool {
         let bytes = change.size_bytes();
-        while self.waiting.load(Ordering::Relaxed) > 0
+        // Apply waits only while so much is queued that the checkpoint's thread does not sleep.
+        while self.waiting.load(Ordering::Relaxed) >= WAKE_BYTES
             && self.waiting.load(Ordering::Relaxed) + bytes > QUEUE_BYTES_MAX
         {
             self.wake();
@@ -123,7 +124,8 @@ impl ChangesOut {
     /// Waits until `deadline`, or until much has come. True once nothing more will come.
     fn wait(&self, deadline: Instant) -> bool {
         // The signal may have come while the checkpointer could take nothing. Apply sends no other while it waits for room.
-        if self.changes.len() >= WAKE_BATCHES || self.waiting.load(Ordering::Relaxed) >= WAKE_BYTES {
+        let has_many = self.changes.is_full() || self.changes.len() >= WAKE_BATCHES;
+        if has_many || self.waiting.load(Ordering::Relaxed) >= WAKE_BYTES {
             return false;
         }
         matches!(self.woken.recv_timeout(deadline.since(now())), Err(RecvTimeoutError::Disconnected))

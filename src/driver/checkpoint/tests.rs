@@ -114,3 +114,13 @@ fn the_thread_does_not_sleep_while_many_bytes_wait() {
     drop(changes_in);
     assert!(!changes.wait(Instant(0)));
 }
+
+#[test]
+fn apply_does_not_wait_for_room_while_the_thread_may_sleep() {
+    let (mut changes_in, changes) = queue(8);
+    let mut store = Store::default();
+    // A wait for room would now fail.
+    drop(changes.room);
+    assert!(changes_in.send(change(&mut store)));
+    assert!(changes_in.send(with_value(change(&mut store), QUEUE_BYTES_MAX)));
+}
