@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout_at};
 
-use super::{ErrorCode, Service, ServiceError};
+use super::{ErrorCode, Service, ServiceError, random_id};
 use crate::driver::{Handle, Refusal, RefusalReason};
 use crate::kv::{Action, Command, KnownLeader, Lease, LeaseTimer, OpResult};
 use crate::types::{self, Consistency, LeaseId, Revision};
@@ -49,11 +49,10 @@ impl Service {
         deadline: Instant,
     ) -> Result<LeaseId, ServiceError> {
         check_ttl(ttl_seconds)?;
-        let no_random = |error| ServiceError::new(ErrorCode::Overloaded, format!("no random id: {error}"));
         let lease = match wanted {
             Some(wanted) if wanted != LeaseId::NONE => wanted,
             // Positive also as a signed number, as etcd's clients have it.
-            _ => LeaseId((getrandom::u64().map_err(no_random)? >> 1).max(1)),
+            _ => LeaseId((random_id()? >> 1).max(1)),
         };
         self.write(Action::Grant { lease, ttl_seconds }.into(), deadline).await?;
         Ok(lease)

@@ -13,6 +13,7 @@ mod kv;
 mod leases;
 mod maintenance;
 mod members;
+mod reservations;
 #[cfg(any(test, feature = "fuzzing"))]
 mod sample;
 mod settings;
@@ -177,4 +178,10 @@ impl Service {
             self.metrics.http_memory_max_bytes.with_label_values(&[kind]).set(gauge(budget.bytes_max()));
         }
     }
+}
+
+/// Bits for an id that nobody can guess.
+fn random_id() -> Result<u64, ServiceError> {
+    getrandom::u64()
+        .map_err(|error| ServiceError::new(ErrorCode::Overloaded, format!("no random id: {error}")))
 }

@@ -1,24 +1,17 @@
 //! etcd's service `Cluster`. A [`Reservation`] shows as a member that has not started.
 
-use std::time::Duration;
-
-use tokio::time::Instant;
 use tonic::{Request, Response, Status};
 
 use super::{EtcdApi, Scheme};
-use crate::driver::Change;
 use crate::etcd::etcdserverpb::cluster_server::Cluster;
 use crate::etcd::etcdserverpb::{
     Member, MemberAddRequest, MemberAddResponse, MemberListRequest, MemberListResponse, MemberPromoteRequest,
     MemberPromoteResponse, MemberRemoveRequest, MemberRemoveResponse, MemberUpdateRequest,
     MemberUpdateResponse, ResponseHeader,
 };
-use crate::membership::{AdminError, AdminReason, AdminRequest, Reservation, check_peer_addr};
+use crate::membership::{AdminError, AdminReason, Reservation, check_peer_addr};
 use crate::service::ServiceError;
-use crate::types::{Address, LogIndex, NodeId, Revision};
-
-/// A change of members may take longer than other requests.
-const CHANGE_TIMEOUT: Duration = Duration::from_secs(30);
+use crate::types::{Address, NodeId, Revision};
 
 impl EtcdApi {
     /// All members. etcd names them by URLs. Those for clients have the scheme by which the request came.
@@ -48,50 +41,15 @@ impl EtcdApi {
     fn members_header(&self) -> Result<Option<ResponseHeader>, Status> {
         self.header(Revision(0))
     }
-
-    /// Returns when this node knows of the change, too, unless it has removed this node.
-    async fn change_members(&self, change: Change, expected: Option<LogIndex>) -> Result<(), Status> {
-        let stays = !change.remove.contains(&self.service.replica()?.status().node_id);
-        let request = AdminRequest::Change { change, expected };
-        self.service.administer(request, Instant::now() + CHANGE_TIMEOUT).await?;
-        if stays {
-            // The change is made. A failure only means that the list in the answer may be old.
-            let _ = self.service.catch_up(self.deadline()).await;
-        }
-        Ok(())
-    }
-
-    /// The id that the configuration has for what clients know as member `id`.
-    async fn configured_id(&self, id: u64) -> Result<NodeId, Status> {
-        self.service.catch_up(self.deadline()).await?;
-        let configuration = self.service.replica()?.status().configuration;
-        let placeholder = Reservation(NodeId(id)).placeholder_id();
-        Ok(Reservation::held_by(&configuration, placeholder).map_or(NodeId(id), |_| placeholder))
-    }
-
-    /// The address of the first URL, and the index of a configuration in which no other member than `owner` has it.
-    fn free_address(&self, urls: &[String], owner: Option<NodeId>) -> Result<(String, LogIndex), Status> {
-        let address =
-            urls.first().and_then(|url| peer_addr(url)).ok_or_else(|| refuse(AdminReason::Invalid))?;
-        let status = self.service.replica()?.status();
-        let mut others = status.configuration.members().into_iter().filter(|(id, _)| Some(*id) != owner);
-        if others.any(|(_, member)| member.peer_addr.as_ref() == Some(&address)) {
-            return Err(refuse(AdminReason::NameTaken));
-        }
-        Ok((address, status.configuration_index))
-    }
 }
 
-/// etcd's error for this reason.
-fn refuse(reason: AdminReason) -> Status {
-    ServiceError::from(AdminError::new(reason, reason.code())).into()
-}
-
-/// The `host:port` of a URL, as a node at that URL reports it.
-fn peer_addr(url: &str) -> Option<String> {
-    let address = url.strip_prefix("http://").or_else(|| url.strip_prefix("https://"))?;
-    let address = address.parse::<Address>().ok()?.to_string();
-    check_peer_addr(&address).is_ok().then_some(address)
+/// The `host:port` of the first URL, as a node at that URL reports it.
+fn peer_addr(urls: &[String]) -> Result<String, ServiceError> {
+    urls.first()
+        .and_then(|url| url.strip_prefix("http://").or_else(|| url.strip_prefix("https://")))
+        .and_then(|address| Some(address.parse::<Address>().ok()?.to_string()))
+        .filter(|address| check_peer_addr(address).is_ok())
+        .ok_or_else(|| AdminError::new(AdminReason::Invalid, "this is no URL of a peer").into())
 }
 
 fn scheme<M>(request: &Request<M>) -> Scheme {
@@ -105,13 +63,10 @@ impl Cluster for EtcdApi {
         request: Request<MemberAddRequest>,
     ) -> Result<Response<MemberAddResponse>, Status> {
         self.check_administrator(&request)?;
-        self.service.catch_up(self.deadline()).await?;
-        let (address, index) = self.free_address(&request.get_ref().peer_ur_ls, None)?;
-        let id = getrandom::u64().map_err(|error| Status::internal(format!("no random id: {error}")))?.max(1);
-        let add = vec![Reservation(NodeId(id)).placeholder(address, request.get_ref().is_learner)];
-        self.change_members(Change { add, ..Change::default() }, Some(index)).await?;
+        let (address, is_learner) = (peer_addr(&request.get_ref().peer_ur_ls)?, request.get_ref().is_learner);
+        let NodeId(id) = self.service.reserve_member(address, is_learner, self.deadline()).await?;
         let members = self.members(scheme(&request))?;
-        let MemberAddRequest { peer_ur_ls, is_learner } = request.into_inner();
+        let peer_ur_ls = request.into_inner().peer_ur_ls;
         let member = Some(Member { id, peer_ur_ls, is_learner, ..Member::default() });
         Ok(Response::new(MemberAddResponse { header: self.members_header()?, member, members }))
     }
@@ -121,8 +76,7 @@ impl Cluster for EtcdApi {
         request: Request<MemberRemoveRequest>,
     ) -> Result<Response<MemberRemoveResponse>, Status> {
         self.check_administrator(&request)?;
-        let remove = vec![self.configured_id(request.get_ref().id).await?];
-        self.change_members(Change { remove, ..Change::default() }, None).await?;
+        self.service.remove_member(NodeId(request.get_ref().id), self.deadline()).await?;
         let members = self.members(scheme(&request))?;
         Ok(Response::new(MemberRemoveResponse { header: self.members_header()?, members }))
     }
@@ -132,10 +86,8 @@ impl Cluster for EtcdApi {
         request: Request<MemberUpdateRequest>,
     ) -> Result<Response<MemberUpdateResponse>, Status> {
         self.check_administrator(&request)?;
-        let id = self.configured_id(request.get_ref().id).await?;
-        let (address, index) = self.free_address(&request.get_ref().peer_ur_ls, Some(id))?;
-        self.change_members(Change { addresses: vec![(id, address)], ..Change::default() }, Some(index))
-            .await?;
+        let address = peer_addr(&request.get_ref().peer_ur_ls)?;
+        self.service.move_member(NodeId(request.get_ref().id), address, self.deadline()).await?;
         let members = self.members(scheme(&request))?;
         Ok(Response::new(MemberUpdateResponse { header: self.members_header()?, members }))
     }
@@ -156,12 +108,7 @@ impl Cluster for EtcdApi {
         request: Request<MemberPromoteRequest>,
     ) -> Result<Response<MemberPromoteResponse>, Status> {
         self.check_administrator(&request)?;
-        let promote = vec![NodeId(request.get_ref().id)];
-        if promote != [self.configured_id(request.get_ref().id).await?] {
-            // Its node has not started. Callers repeat the request after this error.
-            return Err(refuse(AdminReason::NotCaughtUp));
-        }
-        self.change_members(Change { promote, ..Change::default() }, None).await?;
+        self.service.promote_member(NodeId(request.get_ref().id), self.deadline()).await?;
         let members = self.members(scheme(&request))?;
         Ok(Response::new(MemberPromoteResponse { header: self.members_header()?, members }))
     }

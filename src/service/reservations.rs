@@ -1,0 +1,107 @@
+//! Changes of one member that may still be a [`Reservation`]: its node has not started.
+//!
+//! Each call first catches up with the leader, until its `deadline`. The change itself has more time.
+
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use super::{Service, ServiceError, random_id};
+use crate::driver::Change;
+use crate::membership::{AdminError, AdminReason, AdminRequest, Reservation};
+use crate::types::{LogIndex, NodeId};
+
+/// A change of members may take longer than other requests.
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long this node then waits to learn of the change.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(5);
+
+impl Service {
+    /// Reserves a new id for the node that will start at `peer_addr`.
+    ///
+    /// # Errors
+    /// A member has this address, or as [`Service::administer`].
+    pub async fn reserve_member(
+        &self,
+        peer_addr: String,
+        stays_learner: bool,
+        deadline: Instant,
+    ) -> Result<NodeId, ServiceError> {
+        self.catch_up(deadline).await?;
+        let index = self.check_address_is_free(&peer_addr, None)?;
+        let id = NodeId(random_id()?.max(1));
+        let add = vec![Reservation(id).placeholder(peer_addr, stays_learner)];
+        self.change_members(Change { add, ..Change::default() }, Some(index)).await?;
+        Ok(id)
+    }
+
+    /// Removes a member or a reservation.
+    ///
+    /// # Errors
+    /// As [`Service::administer`].
+    pub async fn remove_member(&self, id: NodeId, deadline: Instant) -> Result<(), ServiceError> {
+        let remove = vec![self.configured_id(id, deadline).await?];
+        self.change_members(Change { remove, ..Change::default() }, None).await
+    }
+
+    /// Changes the address of a member or a reservation.
+    ///
+    /// # Errors
+    /// Another member has this address, or as [`Service::administer`].
+    pub async fn move_member(
+        &self,
+        id: NodeId,
+        peer_addr: String,
+        deadline: Instant,
+    ) -> Result<(), ServiceError> {
+        let id = self.configured_id(id, deadline).await?;
+        let index = self.check_address_is_free(&peer_addr, Some(id))?;
+        self.change_members(Change { addresses: vec![(id, peer_addr)], ..Change::default() }, Some(index))
+            .await
+    }
+
+    /// Makes a learner a voter.
+    ///
+    /// # Errors
+    /// Its node has not started, or as [`Service::administer`].
+    pub async fn promote_member(&self, id: NodeId, deadline: Instant) -> Result<(), ServiceError> {
+        if self.configured_id(id, deadline).await? != id {
+            // Callers repeat the request after this error.
+            return Err(AdminError::new(AdminReason::NotCaughtUp, "the node has not started").into());
+        }
+        self.change_members(Change { promote: vec![id], ..Change::default() }, None).await
+    }
+
+    /// Returns when this node knows of the change, too, unless the change has removed this node.
+    async fn change_members(&self, change: Change, expected: Option<LogIndex>) -> Result<(), ServiceError> {
+        let stays = !change.remove.contains(&self.replica()?.status().node_id);
+        self.administer(AdminRequest::Change { change, expected }, Instant::now() + CHANGE_TIMEOUT).await?;
+        if stays {
+            // The change is made. A failure only means that this node's list of members may be old.
+            let _ = self.catch_up(Instant::now() + CATCH_UP_TIMEOUT).await;
+        }
+        Ok(())
+    }
+
+    /// The id that the configuration has for what clients know as member `id`.
+    async fn configured_id(&self, id: NodeId, deadline: Instant) -> Result<NodeId, ServiceError> {
+        self.catch_up(deadline).await?;
+        let configuration = self.replica()?.status().configuration;
+        let placeholder = Reservation(id).placeholder_id();
+        Ok(Reservation::held_by(&configuration, placeholder).map_or(id, |_| placeholder))
+    }
+
+    /// Returns the index of a configuration in which no other member than `owner` has the address.
+    fn check_address_is_free(
+        &self,
+        peer_addr: &str,
+        owner: Option<NodeId>,
+    ) -> Result<LogIndex, ServiceError> {
+        let status = self.replica()?.status();
+        let mut others = status.configuration.members().into_iter().filter(|(id, _)| Some(*id) != owner);
+        if others.any(|(_, member)| member.peer_addr.as_deref() == Some(peer_addr)) {
+            return Err(AdminError::new(AdminReason::NameTaken, "another member has this address").into());
+        }
+        Ok(status.configuration_index)
+    }
+}
