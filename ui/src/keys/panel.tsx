@@ -3,6 +3,7 @@
 import { useSignal } from '@preact/signals';
 import { useEffect, useRef } from 'preact/hooks';
 import { Refused, ask, askJson, post } from '../api';
+import { counted } from './counted';
 import { type Text, hexOf, pathOf, textOf, visible } from './bytes';
 import type { Entry } from './store';
 
@@ -70,7 +71,7 @@ function Shown({ value, lease }: { value: Value; lease?: string }) {
   }, [lease, value.revision]);
   return (
     <>
-      <p class="soft">{`revision ${value.revision} · written ${value.version} times · ${value.bytes.length.toLocaleString('en')} bytes`}{left.value && ` · ${left.value}`}</p>
+      <p class="soft">{`revision ${value.revision} · written ${counted(value.version, 'time')} · ${counted(value.bytes.length, 'byte')}`}{left.value && ` · ${left.value}`}</p>
       <fieldset class="chips">
         <legend class="hidden">Show the value as</legend>
         {(['text', 'json', 'hex'] as const).map((one) => (

@@ -3,6 +3,7 @@
 import { useSignal } from '@preact/signals';
 import { useEffect } from 'preact/hooks';
 import { allows } from '../cluster/feed';
+import { counted } from './counted';
 import { KeyPanel } from './panel';
 import { type Text, idOf, visible } from './bytes';
 import { type Entry, browse, count, entries, trouble } from './store';
@@ -26,7 +27,7 @@ export function KeysView() {
         <h2 id="keys">Keys</h2>
         <label>Prefix <input value={prefix.value} spellcheck={false} autocomplete="off" onInput={(event) => { prefix.value = event.currentTarget.value; }} /></label>
         {trouble.value && <p role="alert" class="bad">{trouble.value}</p>}
-        <p class="soft">{`${count.value.toLocaleString('en')} keys${count.value > entries.value.length ? `, the first ${entries.value.length} of them shown` : ''}`}</p>
+        <p class="soft">{`${counted(count.value, 'key')}${count.value > entries.value.length ? `, the first ${entries.value.length} of them shown` : ''}`}</p>
         <ul class="entries">
           {entries.value.map((entry) => <Row key={idOf(entry.key)} entry={entry} isChosen={entry === selected} onChoose={() => { chosen.value = entry.key; }} />)}
         </ul>
