@@ -33,10 +33,12 @@ class Store:
         self.names = sorted(name for name in self.pids if name.startswith("store-"))
         if len(self.names) < 3:
             raise Missing("needs an API server that keeps its objects in three nodes of kuberaft (--help)")
-        self.addresses = {}
-        for name in self.names:
-            with open(f"/proc/{self.pids[name]}/cmdline") as line:
-                self.addresses[name] = re.search(r"--client-addr[=\0]([^\0]+)", line.read()).group(1)
+        # The row reaches the store as the API server does, with its certificate if it has one.
+        server = flags(self.pids["kube-apiserver"])
+        files = {"--cacert": "etcd-cafile", "--cert": "etcd-certfile", "--key": "etcd-keyfile"}
+        self.tls = [word for option, flag in files.items() if flag in server for word in (option, server[flag])]
+        scheme = "https" if self.tls else "http"
+        self.urls = {name: f"{scheme}://{flags(self.pids[name])['client-addr']}" for name in self.names}
         self.done = collections.Counter()
 
     def processes(self):
@@ -47,7 +49,7 @@ class Store:
     def ask(self, name, path, **body):
         """A call of the JSON gateway, repeated until it succeeds."""
         words = ["nsenter", "--net", f"--target={self.pids['kube-apiserver']}", "curl", "--silent", "--fail", "--max-time", "10",
-                 "--noproxy", "*", f"http://{self.addresses[name]}/v3/{path}", "--data", json.dumps(body)]
+                 "--noproxy", "*", *self.tls, f"{self.urls[name]}/v3/{path}", "--data", json.dumps(body)]
         return until(self.cluster, f"{path} at {name}", lambda: json.loads(command(*words, check=False) or "{}"))
 
     def revision(self):
@@ -94,6 +96,12 @@ class Store:
         key, end = (base64.b64encode(f"{prefix}{last}".encode()).decode() for last in "/0")
         rows = self.ask(self.names[0], "kv/range", key=key, range_end=end, keys_only=True).get("kvs", [])
         return {base64.b64decode(found["key"]).decode()[len(prefix) + 1:]: found["mod_revision"] for found in rows}
+
+
+def flags(pid):
+    """The flags of a process that have a value, by name."""
+    with open(f"/proc/{pid}/cmdline") as line:
+        return dict(re.findall(r"--([\w-]+)[=\0](?!--)([^\0]+)", line.read()))
 
 
 def until(cluster, what, attempt):

@@ -200,7 +200,12 @@ func figures(output string) string {
 func TestToolCheck(t *testing.T) {
 	for _, line := range []string{"perf --load=s", "perf --load=m", "datascale --load=s"} {
 		t.Run(line, func(t *testing.T) {
-			output, code := execute(t, "", startTarget(t).etcdctl(strings.Fields("check "+line)...)...)
+			n := startTarget(t)
+			if n.certificates != "" {
+				// `check datascale` ignores --cacert when it reads /metrics.
+				t.Setenv("SSL_CERT_FILE", n.certificates+"/ca.crt")
+			}
+			output, code := execute(t, "", n.etcdctl(strings.Fields("check "+line)...)...)
 			t.Log(figures(output))
 			isComplete := code == 0 || strings.Contains(output, "Throughput")
 			check(t, unless(isComplete && !strings.Contains(output, "too many errors"), "%s", output[max(0, len(output)-1000):]))

@@ -44,7 +44,7 @@ fn a_snapshot_of_etcd_becomes_a_cluster_with_the_same_keys_and_history() {
     let etcd = start_etcd(&server, &folder, &ports[0], &ports[1]);
     let address = ports[0].address();
     let (snapshot, before, revision) = runtime().block_on(async {
-        let (mut side, mut generator) = (Side::connect(&address).await, Generator::new(7));
+        let (mut side, mut generator) = (Side::connect(&address, None).await, Generator::new(7));
         for _ in 0..OPERATIONS {
             let operation = generator.next();
             let is_watch = matches!(operation, Operation::Watch(_) | Operation::Cancel(_));

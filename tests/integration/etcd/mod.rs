@@ -4,6 +4,7 @@
 //!
 //! `ETCD` names the server to compare with; `scripts/etcd` builds one. `KUBERAFT_ETCD_OPERATIONS` and `KUBERAFT_ETCD_SEED` ask
 //! for more operations, or for others. `KUBERAFT_ETCD_AT=leader` or `follower` uses that node of three instead of a single one.
+//! `KUBERAFT_ETCD_TLS=1` reaches kuberaft under TLS, with a client certificate.
 
 mod corners;
 mod generator;
@@ -17,7 +18,7 @@ use std::process::{Command, Stdio};
 use generator::{Generator, Operation};
 use side::{Answer, Side};
 
-use crate::harness::{Cluster, Folder, Port, Process, report, runtime};
+use crate::harness::{Authority, Cluster, Folder, Port, Process, report, runtime};
 
 /// The stores' hashes and the watchers are compared after so many operations.
 const SYNC_INTERVAL: u64 = 100;
@@ -53,15 +54,18 @@ fn the_same_operations_have_the_same_answers_as_in_etcd() {
     let _etcd = start_etcd(&server, &folder, &ports[0], &ports[1]);
     let etcd_address = ports[0].address();
     let at = env::var("KUBERAFT_ETCD_AT").ok();
-    let cluster = Cluster::start_with(if at.is_some() { 3 } else { 1 }, &[STEADY]);
+    let size = if at.is_some() { 3 } else { 1 };
+    let has_tls = number("KUBERAFT_ETCD_TLS") == Some(1);
+    let (_authority, cluster) = has_tls.then(|| Authority::start(size, true, &[STEADY])).unzip();
+    let cluster = cluster.unwrap_or_else(|| Cluster::start_with(size, &[STEADY]));
     let node = &cluster.nodes[match at.as_deref() {
         None | Some("leader") => cluster.leader(),
         Some("follower") => cluster.other(cluster.leader()),
         Some(other) => panic!("KUBERAFT_ETCD_AT is neither leader nor follower: {other}"),
     }];
     runtime().block_on(async {
-        let mut ours = Side::connect(&node.client.address()).await;
-        let mut theirs = Side::connect(&etcd_address).await;
+        let mut ours = Side::connect(&node.client.address(), node.tls.as_ref()).await;
+        let mut theirs = Side::connect(&etcd_address, None).await;
         compare(&mut ours, &mut theirs, operations, seed).await;
     });
     report(format!("{operations} operations of seed {seed} had the same answers as in etcd"));

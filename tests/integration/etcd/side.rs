@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
+use hyper_util::rt::TokioIo;
 use kuberaft::etcd::etcdserverpb::kv_client::KvClient;
 use kuberaft::etcd::etcdserverpb::lease_client::LeaseClient;
 use kuberaft::etcd::etcdserverpb::maintenance_client::MaintenanceClient;
@@ -18,11 +19,13 @@ use kuberaft::etcd::etcdserverpb::{
     WatchResponse,
 };
 use kuberaft::etcd::mvccpb::KeyValue;
+use kuberaft::tls::Connector;
+use tokio::net::TcpStream;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
-use tonic::transport::{Channel, Endpoint};
+use tonic::transport::{Channel, Endpoint, Uri};
 
 use super::generator::Operation;
 use crate::harness::PATIENCE;
@@ -67,13 +70,26 @@ pub(super) struct Side {
     compacted_watchers: BTreeSet<i64>,
 }
 
+async fn open(address: &str, tls: Option<&Connector>) -> Result<Channel, tonic::transport::Error> {
+    let endpoint = Endpoint::from_shared(format!("http://{address}"))?;
+    let Some(tls) = tls.map(Connector::with_http2) else { return endpoint.connect().await };
+    let dial = move |uri: Uri| {
+        let tls = tls.clone();
+        async move {
+            let tcp = TcpStream::connect(uri.authority().unwrap().as_str()).await?;
+            tcp.set_nodelay(true)?;
+            tls.over("localhost", tcp).await.map(TokioIo::new)
+        }
+    };
+    endpoint.connect_with_connector(tower::service_fn(dial)).await
+}
+
 impl Side {
     /// Waits until the server answers.
-    pub(super) async fn connect(address: &str) -> Self {
-        let endpoint = Endpoint::from_shared(format!("http://{address}")).unwrap();
+    pub(super) async fn connect(address: &str, tls: Option<&Connector>) -> Self {
         let channel = timeout(PATIENCE, async {
             loop {
-                if let Ok(channel) = endpoint.connect().await {
+                if let Ok(channel) = open(address, tls).await {
                     return channel;
                 }
                 tokio::time::sleep(Duration::from_millis(10)).await;
