@@ -18,7 +18,7 @@ use super::{
     RefusalReason, RoleName, Settings, SettingsError,
 };
 use crate::random::Random;
-use crate::types::{Instant, LogIndex, NodeId, Term};
+use crate::types::{Instant, LogIndex, NodeId, SMALL_REQUEST_BYTES, Term};
 
 /// Entries handed to apply in one effect, and how many may be handed out but not applied.
 pub(super) const APPLY_ENTRIES_MAX: usize = 4096;
@@ -115,10 +115,16 @@ impl Node {
     ///
     /// Large commands leave a sixteenth of the limit free. Otherwise they would keep out small ones, such as lease renewals.
     pub(super) fn is_too_much(&self, bytes: usize, command: &[u8]) -> bool {
-        const SMALL_BYTES: usize = 16 << 10;
         let limit = self.settings.uncommitted_bytes_max;
-        let reserve = if command.len() > SMALL_BYTES { limit / 16 } else { 0 };
+        let reserve = if command.len() > SMALL_REQUEST_BYTES { limit / 16 } else { 0 };
         !self.settings.rules.may_take_write(bytes, limit - reserve)
+    }
+
+    /// Whether a node that does not lead takes `command` although too much is unfinished. Its backlog comes from the leader
+    /// and has its own bound, so it can fill the whole limit. Only the commands that are kept here count for a small one.
+    pub(super) fn may_pass_backlog(&self, command: &[u8]) -> bool {
+        command.len() <= SMALL_REQUEST_BYTES
+            && !self.is_too_much(self.proposals.kept_bytes() + command.len(), command)
     }
 
     /// Tells all other members the newest digests of the state, when it is time.

@@ -319,7 +319,9 @@ impl Raft {
         let mut bytes = self.node.unfinished_bytes(uncommitted);
         for proposal in proposals {
             bytes += proposal.command.len();
-            if self.node.is_too_much(bytes, &proposal.command) {
+            let passes =
+                !matches!(self.role, Role::Leader(_)) && self.node.may_pass_backlog(&proposal.command);
+            if !passes && self.node.is_too_much(bytes, &proposal.command) {
                 let refusal = Refusal::not_applied(RefusalReason::Overloaded);
                 out.push(Effect::ProposalFailed { id: proposal.id, refusal });
                 bytes -= proposal.command.len();

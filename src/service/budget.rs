@@ -6,12 +6,11 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, sleep_until};
 
 use super::{ErrorCode, ServiceError};
+use crate::types::SMALL_REQUEST_BYTES;
 
 /// What is counted: permits of a semaphore are 32-bit.
 const UNIT_BYTES: usize = 1 << 10;
 
-/// Shares up to this size can come from the reserve.
-const SMALL_BYTES: usize = 16 << 10;
 /// The budget is this many times as large as its reserve.
 const RESERVE_PARTS: u32 = 16;
 
@@ -72,7 +71,7 @@ impl Budget {
             tokio::select! {
                 biased;
                 Ok(permit) = turn(&self.units) => (&mut share.units, permit),
-                Ok(permit) = turn(&self.reserve), if bytes <= SMALL_BYTES => (&mut share.reserved, permit),
+                Ok(permit) = turn(&self.reserve), if bytes <= SMALL_REQUEST_BYTES => (&mut share.reserved, permit),
                 () = sleep_until(deadline) => return Err(ServiceError::new(ErrorCode::Overloaded, self.refusal)),
             }
         };

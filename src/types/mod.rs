@@ -10,6 +10,9 @@ use serde::{Deserialize, Serialize};
 pub use address::{Address, AddressError, Name, NameError};
 pub use write::{Condition, Consistency, IdempotencyKey, IdempotencyKeyError, WriteOutcome};
 
+/// Requests up to this size can use reserves of memory, so that large ones do not keep them out.
+pub const SMALL_REQUEST_BYTES: usize = 16 << 10;
+
 macro_rules! number {
     ($(#[$doc:meta])* $name:ident) => {
         $(#[$doc])*
