@@ -96,6 +96,10 @@ class System:
         self.peers.append(peer)
         return len(self.peers) - 1
 
+    def mib(self):
+        """Resident memory of the largest node."""
+        return max(resident_mib(server.pid) for server in self.servers)
+
     def cpu_s(self):
         """Seconds of CPU, user and system, that the servers have used so far."""
         total = 0
@@ -187,6 +191,13 @@ def checked_report(text):
     if report["errors"]:
         raise Failed(f"the load had errors: {report['errors']}")
     return report
+
+
+def resident_mib(pid):
+    for line in Path(f"/proc/{pid}/status").read_text().splitlines():
+        if line.startswith("VmRSS:"):
+            return int(line.split()[1]) / 1024
+    raise Failed(f"server {pid} has ended")
 
 
 def fetch(url, body=None, content_type="application/x-www-form-urlencoded"):
