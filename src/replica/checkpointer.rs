@@ -98,10 +98,12 @@ impl Checkpointer {
         self.is_rewriting
     }
 
-    /// Whether a checkpoint must come before more is taken. While the disk has no room for one, more is taken all the
+    /// Whether something must be written before more is taken. While the disk has no room, more is taken all the
     /// same: apply must not wait for room, and a node that is short of space takes no more entries.
     fn is_full(&self) -> bool {
-        let is_much = self.records.len() >= RECORDS_MAX || self.bytes >= RECORDS_BYTES_MAX;
+        // Each piece of a rewrite makes room for its share of changes. Otherwise apply would wait for all pieces at once.
+        let owed_bytes = if self.is_rewriting { self.pieces_owed as usize * BYTES_PER_PIECE } else { 0 };
+        let is_much = self.records.len() >= RECORDS_MAX || self.bytes + owed_bytes >= RECORDS_BYTES_MAX;
         self.view.is_some() || (is_much && !self.is_short)
     }
 
