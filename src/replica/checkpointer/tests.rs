@@ -210,6 +210,19 @@ fn a_rewrite_keeps_up_with_writes_that_come_without_a_pause() {
 }
 
 #[test]
+fn a_write_waits_only_for_its_share_of_a_rewrite() {
+    let mut state = RecordingStore { records_max: 1, more_pieces: 1500, ..RecordingStore::default() };
+    let mut writes = Writes { value_bytes: 4 * BYTES_PER_PIECE, ..Writes::default() };
+    let mut checkpointer = writes.checkpointer(Duration::from_hours(1));
+    let mut waited = 0;
+    while state.pieces.len() < 1500 {
+        waited += 1;
+        checkpointer.work(Instant(0), writes.by_ref().inspect(|_| waited = 0), &mut state).unwrap();
+        assert!(waited <= 10, "no write was taken during {waited} steps");
+    }
+}
+
+#[test]
 fn what_changed_before_a_snapshot_took_its_place_is_not_written() {
     let (mut state, mut writes) =
         (RecordingStore { records_max: usize::MAX, ..RecordingStore::default() }, Writes::default());
