@@ -77,7 +77,9 @@ impl Generator {
             45..53 => Operation::Delete(self.delete()),
             53..80 => Operation::Txn(self.txn(3)),
             80..82 => {
-                Operation::Compact(CompactionRequest { revision: self.revision(), physical: self.chance(50) })
+                // etcd accepts 0 as the revision of its first compaction.
+                let revision = self.revision().max((self.compacted == 0).into());
+                Operation::Compact(CompactionRequest { revision, physical: self.chance(50) })
             }
             82..84 => {
                 // etcd answers for the compact revision what the hash was before the compaction.
