@@ -164,8 +164,8 @@ impl Side {
             }
             Operation::Cancel(watch_id) => {
                 self.ask(RequestUnion::CancelRequest(WatchCancelRequest { watch_id })).await;
-                // There may be no such watcher, and then no answer.
-                self.settle().await;
+                // There may be no such watcher, and then no answer. Progress can overtake the answer; a refused watch cannot.
+                self.watch(WatchCreateRequest { start_revision: -1, ..Default::default() }).await;
                 return Ok(Answer::Watch);
             }
         };
@@ -232,7 +232,10 @@ impl Side {
             self.ask(RequestUnion::ProgressRequest(WatchProgressRequest {})).await;
             // Nothing is lost if the time is over: what was received stays in the stream.
             while let Ok(response) = timeout(ASK_AGAIN, self.hear()).await {
-                if is_progress(&response) {
+                // An earlier call may have asked twice, and left an old answer.
+                if is_progress(&response)
+                    && response.header.is_some_and(|header| header.revision >= self.revision)
+                {
                     return;
                 }
             }
