@@ -61,6 +61,7 @@ impl RetentionFlags {
             CompactionMode::Periodic => (kept, u64::MAX),
             CompactionMode::Revision => (u64::MAX, kept),
         };
-        Ok(RetentionSettings { micros, revisions, quota_bytes, ..RetentionSettings::default() })
+        let bytes = if kept == u64::MAX { u64::MAX } else { RetentionSettings::default().bytes };
+        Ok(RetentionSettings { micros, revisions, bytes, quota_bytes })
     }
 }

@@ -74,6 +74,7 @@ fn the_size_of_the_state_and_its_history_can_be_set() {
     assert_eq!(kept(&format!("{by_revision}=1000")), (u64::MAX, 1000, None));
     assert_eq!(kept(&format!("{by_revision}=0")), (u64::MAX, u64::MAX, None));
     assert_eq!(kept("--auto-compaction-retention=0"), (u64::MAX, u64::MAX, None));
+    assert_eq!(load("--auto-compaction-retention=0").unwrap().retention.bytes, u64::MAX);
     assert!(refusal("--quota-bytes=0").contains("--quota-bytes must be above zero"));
     for args in
         ["--auto-compaction-retention=1000", "--auto-compaction-mode=revision", &format!("{by_revision}=-1")]
