@@ -17,7 +17,7 @@ pub struct RetentionSettings {
     pub micros: u64,
     /// How many revisions are kept, and up to a tenth more; `u64::MAX`: any number.
     pub revisions: u64,
-    /// Bytes of history that are kept at least. More is kept only up to the size of the rest.
+    /// Bytes of history that are kept at least. More is kept only up to a third of the rest.
     pub bytes: u64,
     /// See [`QuotaRecord::bytes`](crate::kv::QuotaRecord::bytes). `None`: the cluster's quota stays as it is.
     pub quota_bytes: Option<u64>,
@@ -77,7 +77,8 @@ impl Retention {
         let surplus = Revision(state.revision().0.saturating_sub(revisions));
         let is_due = surplus.0 > compacted.0.saturating_add(revisions / STEPS);
         let middle = Revision(compacted.0.midpoint(state.revision().0));
-        let is_large = state.history_bytes() > bytes.max(state.size_bytes() - state.history_bytes());
+        let rest_bytes = state.size_bytes() - state.history_bytes();
+        let is_large = state.history_bytes() > bytes.max(rest_bytes / 3);
         let revision = old.max(is_due.then_some(surplus)).max(is_large.then_some(middle))?;
         (revision > compacted).then_some(revision)
     }
@@ -117,12 +118,16 @@ mod tests {
             (0..150).filter_map(|seconds| write(&mut store, &mut retention, seconds, 1 << 20)).collect();
         assert_eq!(due.first(), Some(&33));
         assert!(due.len() > 1 && store.view().history_bytes() <= 66 << 20, "{due:?}");
-        // A large state keeps as much history.
-        let mut retention = Retention {
-            settings: RetentionSettings { micros: u64::MAX, bytes: 0, ..retention.settings },
-            ..retention
-        };
-        assert_eq!(write(&mut store, &mut retention, 200, 100 << 20), None);
+    }
+
+    #[test]
+    fn a_large_state_keeps_a_third_of_its_size_as_history() {
+        for (replaced_bytes, due) in [(3_000, None), (4_000, Some(1))] {
+            let (mut store, mut retention) = (Store::default(), Retention::default());
+            retention.settings.bytes = 0;
+            write(&mut store, &mut retention, 0, replaced_bytes);
+            assert_eq!(write(&mut store, &mut retention, 1, 10_000), due);
+        }
     }
 
     #[test]
