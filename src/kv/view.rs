@@ -11,9 +11,6 @@ use super::tree::{Keyed, Put, Tree};
 use super::{Keys, Lease, QuotaRecord, Record, Row, RowChange, StoreRules};
 use crate::types::{LeaseId, LogIndex, Revision, RowRevision};
 
-/// Changes that [`View::records`] takes from the history at once.
-const CHANGES: usize = 256;
-
 /// The state at one moment. Taking one costs the same for any number of keys, and later writes do not change it:
 /// the trees share what is equal.
 ///
@@ -226,31 +223,33 @@ impl View {
 
     /// What makes a new store of this revision equal to this one: compact revision, quota and leases, then what the keys
     /// held before it and all changes since, by rising revision, then the outcomes by rising index. Does not borrow the view, so that a
-    /// checkpoint or a transfer can take its time over it.
+    /// checkpoint or a transfer can take its time over it. It releases each row that it has returned.
     pub fn records(&self) -> impl Iterator<Item = Record> + Send + use<> {
         let compacted = self.compact_revision();
-        let first = RowRevision { main: compacted, sub: 0 };
-        // Keys that did not change since, and what the others held before their first change since.
-        let newest = self.keys.iter().filter(|row| !row.is_deletion());
-        let replaced = self.history.iter_from(first).filter_map(RowChange::previous);
-        let rows = newest.chain(replaced).map(|row| (row.revision(), row));
-        let rows = rows.filter(|(revision, _)| *revision < first);
-        let mut base: Vec<(RowRevision, Row)> = rows.map(|(revision, row)| (revision, row.clone())).collect();
-        base.sort_unstable_by_key(|(revision, _)| *revision);
-        let (history, mut next) = (self.history.clone(), first);
-        let changes = std::iter::from_fn(move || {
-            let rows: Vec<Row> =
-                history.iter_from(next).take(CHANGES).map(|change| change.row().clone()).collect();
-            next = rows.last()?.revision().next();
-            Some(rows)
-        });
         let compaction = (compacted > Revision(0)).then_some(Record::Compaction(compacted));
-        let rows = base.into_iter().map(|(_, row)| row).chain(changes.flatten());
+        let rows = self.rows_by_revision().into_iter();
         let outcomes = self.outcomes.records().map(Record::Outcome);
         let leases: Vec<Record> =
             self.leases.iter().map(|lease| Record::Lease(lease.record().clone())).collect();
         let quota = self.quota.map(Record::Quota);
         compaction.into_iter().chain(quota).chain(leases).chain(rows.map(Record::Row)).chain(outcomes)
+    }
+
+    /// The rows of [`View::records`]. A clone of the history would keep all of its rows in memory until the end.
+    fn rows_by_revision(&self) -> Vec<Row> {
+        let compacted = self.compact_revision();
+        // Keys that did not change since, and what the others held before their first change since.
+        let newest = self.keys.iter().filter(|row| !row.is_deletion());
+        let replaced = self.changes_since(compacted).filter_map(RowChange::previous);
+        let before = newest.chain(replaced).filter(|row| row.mod_revision() < compacted);
+        // With the main revision next to each pointer, the sort reads few rows.
+        let mut base = Vec::with_capacity(self.len());
+        base.extend(before.map(|row| (row.mod_revision(), row.clone())));
+        base.sort_unstable_by(|a, b| a.0.cmp(&b.0).then_with(|| a.1.revision().cmp(&b.1.revision())));
+        let mut rows: Vec<Row> = base.into_iter().map(|(_, row)| row).collect();
+        rows.extend(self.changes_since(compacted).map(|change| change.row().clone()));
+        rows.shrink_to_fit();
+        rows
     }
 
     /// Bytes that [`View::records`] take, encoded. Costs nothing to ask for, as [`View::hash`].

@@ -67,9 +67,8 @@ impl Service {
         let (end_in, end) = oneshot::channel();
         let runtime = Handle::current();
         spawn_blocking(move || {
-            let is_whole = send(&save, &runtime, &pieces_in, &turn);
             // What the snapshot holds is released before its slot is free.
-            drop(save);
+            let is_whole = send(save, &runtime, &pieces_in, &turn);
             drop(turn);
             drop(pieces_in);
             let _ = end_in.send(is_whole);
@@ -103,7 +102,7 @@ impl Service {
 }
 
 /// Hands the file to the connection; false if that did not work out.
-fn send(save: &Save, runtime: &Handle, pieces: &mpsc::Sender<Bytes>, turn: &DownloadSlot) -> bool {
+fn send(save: Save, runtime: &Handle, pieces: &mpsc::Sender<Bytes>, turn: &DownloadSlot) -> bool {
     let mut ended = turn.ended();
     save.write(|piece| {
         let bytes = piece.len();

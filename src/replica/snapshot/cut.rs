@@ -6,7 +6,7 @@ use std::ops::ControlFlow;
 use bytes::Bytes;
 
 use super::{CHUNK_BYTES, Chunk, Header};
-use crate::kv::View;
+use crate::kv::{Record, View};
 use crate::raft::Snapshot;
 use crate::types::{NodeId, Session, Term};
 
@@ -52,32 +52,49 @@ impl Cut {
         bytes_max: usize,
         id: u64,
         first: u64,
-        mut take: impl FnMut(Chunk) -> ControlFlow<()>,
+        take: impl FnMut(Chunk) -> ControlFlow<()>,
     ) {
-        let mut number = 0;
-        let mut total = 0;
-        let mut content = Vec::with_capacity(bytes_max);
-        let mut close = |records: &[u8], total: Option<u64>| {
-            number += 1;
-            if number <= first {
-                return ControlFlow::Continue(());
-            }
-            let (number, records) = (number - 1, Bytes::copy_from_slice(records));
-            take(Chunk { number, crc: Chunk::checksum(id, number, &records), records, total })
-        };
-        for record in self.view.records() {
-            let end = content.len();
-            record.encode(&mut content);
-            total += 1;
-            if end > 0 && content.len() > bytes_max {
-                if close(&content[..end], None).is_break() {
-                    return;
-                }
-                content.drain(..end);
-            }
-        }
-        let _ = close(&content, Some(total));
+        pack(self.view.records(), bytes_max, id, first, take);
     }
+
+    /// All chunks, once. The view is released first: it would keep everything in memory that is overwritten meanwhile.
+    pub(super) fn into_chunks(self, id: u64, take: impl FnMut(Chunk) -> ControlFlow<()>) {
+        let records = self.view.records();
+        drop(self);
+        pack(records, CHUNK_BYTES, id, 0, take);
+    }
+}
+
+fn pack(
+    records: impl Iterator<Item = Record>,
+    bytes_max: usize,
+    id: u64,
+    first: u64,
+    mut take: impl FnMut(Chunk) -> ControlFlow<()>,
+) {
+    let mut number = 0;
+    let mut total = 0;
+    let mut content = Vec::with_capacity(bytes_max);
+    let mut close = |records: &[u8], total: Option<u64>| {
+        number += 1;
+        if number <= first {
+            return ControlFlow::Continue(());
+        }
+        let (number, records) = (number - 1, Bytes::copy_from_slice(records));
+        take(Chunk { number, crc: Chunk::checksum(id, number, &records), records, total })
+    };
+    for record in records {
+        let end = content.len();
+        record.encode(&mut content);
+        total += 1;
+        if end > 0 && content.len() > bytes_max {
+            if close(&content[..end], None).is_break() {
+                return;
+            }
+            content.drain(..end);
+        }
+    }
+    let _ = close(&content, Some(total));
 }
 
 impl fmt::Debug for Cut {

@@ -182,7 +182,7 @@ impl Save {
     ///
     /// # Panics
     /// Never: a description has only string keys.
-    pub fn write(&self, mut take: impl FnMut(Bytes) -> ControlFlow<()>) -> bool {
+    pub fn write(self, mut take: impl FnMut(Bytes) -> ControlFlow<()>) -> bool {
         let about = serde_json::to_vec(&self.about).expect("a description has only string keys");
         let mut head = MAGIC.to_vec();
         head.put_u32_le(FORMAT);
@@ -194,7 +194,7 @@ impl Save {
         }
         let mut totals = Totals::default();
         let mut is_whole = false;
-        self.cut.chunks(self.about.id, 0, |chunk| {
+        self.cut.into_chunks(self.about.id, |chunk| {
             let bytes = encode_chunk(&chunk);
             crc = crc32c_append(crc, &bytes);
             totals.chunks += 1;
