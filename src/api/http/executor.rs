@@ -52,7 +52,7 @@ impl RequestExecutor {
     }
 }
 
-/// Notes that a request can continue, and wakes its connection.
+/// Notes that a request can continue, and schedules its connection.
 #[derive(Default)]
 struct Woken {
     is_set: AtomicBool,
@@ -66,7 +66,7 @@ impl Wake for Woken {
     }
 }
 
-/// Polls the requests that can continue. `FuturesUnordered` stops after two that wake themselves, as streams do after each
+/// Polls the requests that can continue. `FuturesUnordered` stops after two that yield, as streams do after each
 /// message. So this repeats it, but not without end.
 fn poll_all(requests: &mut FuturesUnordered<BoxFuture<'static, ()>>, woken: &Arc<Woken>) {
     let waker = Waker::from(Arc::clone(woken));
@@ -91,7 +91,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn requests_that_always_wake_themselves_all_run_in_one_turn_and_the_turn_ends() {
+    fn requests_that_always_yield_all_run_in_one_turn_and_the_turn_ends() {
         let (executor, polled) = (RequestExecutor::default(), Arc::new(Mutex::new(BTreeSet::new())));
         for number in 0..16 {
             let polled = Arc::clone(&polled);
