@@ -120,13 +120,6 @@ impl Node {
         !self.settings.rules.may_take_write(bytes, limit - reserve)
     }
 
-    /// Whether a node that does not lead takes `command` although too much is unfinished. Its backlog comes from the leader
-    /// and has its own bound, so it can fill the whole limit. Only the commands that are kept here count for a small one.
-    pub(super) fn may_pass_backlog(&self, command: &[u8]) -> bool {
-        command.len() <= SMALL_REQUEST_BYTES
-            && !self.is_too_much(self.proposals.kept_bytes() + command.len(), command)
-    }
-
     /// Tells all other members the newest digests of the state, when it is time.
     pub(super) fn tell_state(&mut self, now: Instant, out: &mut Vec<Effect>) {
         let configuration = self.log.configuration().map(Arc::as_ref);

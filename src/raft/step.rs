@@ -22,7 +22,7 @@ use super::{
     AdminRefusal, Effect, Event, HaltReason, HardState, Message, Observation, Promise, Proposal, Refusal,
     RefusalReason, Settings, SettingsError, Signal, WriteOutcome,
 };
-use crate::types::{Instant, NodeId, ProposalId, ReadId, RequestId, Term};
+use crate::types::{Instant, NodeId, ProposalId, ReadId, RequestId, SMALL_REQUEST_BYTES, Term};
 
 /// The consensus state of one node.
 ///
@@ -319,9 +319,16 @@ impl Raft {
         let mut bytes = self.node.unfinished_bytes(uncommitted);
         for proposal in proposals {
             bytes += proposal.command.len();
-            let passes =
-                !matches!(self.role, Role::Leader(_)) && self.node.may_pass_backlog(&proposal.command);
-            if !passes && self.node.is_too_much(bytes, &proposal.command) {
+            // A follower's backlog comes from the leader and has its own bound, so it can fill the whole limit. It does not
+            // count against a small command.
+            let counts_backlog =
+                matches!(self.role, Role::Leader(_)) || proposal.command.len() > SMALL_REQUEST_BYTES;
+            let counted = if counts_backlog {
+                bytes
+            } else {
+                self.node.proposals.kept_bytes() + proposal.command.len()
+            };
+            if self.node.is_too_much(counted, &proposal.command) {
                 let refusal = Refusal::not_applied(RefusalReason::Overloaded);
                 out.push(Effect::ProposalFailed { id: proposal.id, refusal });
                 bytes -= proposal.command.len();
