@@ -30,6 +30,14 @@ pub fn lengthen() {
     ask(LONG);
 }
 
+/// Runs `work` with a long time slice, and returns to the default. For a pooled thread.
+pub fn in_background<T>(work: impl FnOnce() -> T) -> T {
+    lengthen();
+    let result = work();
+    restore();
+    result
+}
+
 /// Returns to the default.
 pub fn restore() {
     ask(USUAL);

@@ -17,6 +17,7 @@ use super::time::left;
 use super::{ErrorCode, Service, ServiceError};
 use crate::driver::{NextEvent, Save};
 use crate::logging;
+use crate::time_slice::in_background;
 use crate::types::{ClusterId, Revision};
 
 /// Streams of events at one time: each keeps what its client does not take yet.
@@ -68,7 +69,7 @@ impl Service {
         let runtime = Handle::current();
         spawn_blocking(move || {
             // What the snapshot holds is released before its slot is free.
-            let is_whole = send(save, &runtime, &pieces_in, &turn);
+            let is_whole = in_background(|| send(save, &runtime, &pieces_in, &turn));
             drop(turn);
             drop(pieces_in);
             let _ = end_in.send(is_whole);

@@ -14,6 +14,7 @@ use super::peers::PeersContext;
 use super::proto::{self, peer_client::PeerClient};
 use super::snapshot_convert::{chunk_to_wire, header_to_wire};
 use crate::replica::snapshot::{Cut, Header, Sending, SnapshotOutcome};
+use crate::time_slice::in_background;
 use crate::types::Term;
 
 /// Chunks that are ready while one is on its way. HTTP/2's windows hold back the rest.
@@ -114,7 +115,7 @@ impl OutgoingSnapshot {
         let (context, term) = (Arc::clone(&self.context), self.cut.term);
         let sent = context.metrics.raft_snapshot_bytes_total.with_label_values(&["sent"]);
         // Walking through a whole state is no work for the threads that serve peers and clients.
-        let reading = spawn_blocking(move || {
+        let read = move || {
             cut.chunks(id, first, |chunk| {
                 let bytes = chunk.records.len() as u64;
                 let route = (chunk.number == first).then_some(route);
@@ -126,7 +127,8 @@ impl OutgoingSnapshot {
                 sent.inc_by(bytes);
                 ControlFlow::Continue(())
             });
-        });
+        };
+        let reading = spawn_blocking(|| in_background(read));
         let result = client.snapshot(ReceiverStream::new(chunks)).await;
         // Ends at once: what it fed is gone.
         let _ = reading.await;

@@ -13,6 +13,7 @@ use super::service::PeerService;
 use super::snapshot_convert::{chunk_from_wire, header_from_wire};
 use crate::replica::admission;
 use crate::replica::snapshot::SnapshotRefused;
+use crate::time_slice::in_background;
 use crate::types::NodeId;
 
 impl PeerService {
@@ -63,7 +64,8 @@ impl PeerService {
 async fn blocking<T: Send + 'static>(
     take: impl FnOnce() -> Result<T, SnapshotRefused> + Send + 'static,
 ) -> Result<T, Status> {
-    let taken = spawn_blocking(take).await.map_err(|error| Status::internal(error.to_string()))?;
+    let taken = spawn_blocking(|| in_background(take)).await;
+    let taken = taken.map_err(|error| Status::internal(error.to_string()))?;
     taken.map_err(|refused| {
         let code = if refused.is_final() { Code::Aborted } else { Code::Unavailable };
         Status::new(code, refused.to_string())

@@ -17,8 +17,8 @@ const CURRENT: &str = "current";
 const REWRITE_FLOOR_BYTES: u64 = 64 << 20;
 /// What must stay free during a rewrite.
 const FREE_BYTES_MIN: u64 = 256 << 20;
-/// A staged generation is flushed each time this much was written to it, so that no flush is long.
-const FLUSH_BYTES: u64 = 4 << 20;
+/// A staged generation is flushed each time this much was written to it. Every log on the same disk waits for that flush.
+const FLUSH_BYTES: u64 = 512 << 10;
 
 /// What a staged generation takes in addition to its records: two of sled's segments.
 const STAGING_FIXED_BYTES: u64 = 2 * SEGMENT_BYTES as u64;
