@@ -1,9 +1,9 @@
 //! The segments' thread: makes room for the log ahead of need, removes what it no longer needs, and tells the core when there is little left.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use crossbeam_channel::{Receiver, RecvTimeoutError, Sender};
+use crossbeam_channel::{Receiver, RecvTimeoutError, Select, Sender};
 
 use super::messages::{Completion, SegmentJob};
 use super::shutdown::ReplicaFailure;
@@ -12,11 +12,12 @@ use crate::raft::Event;
 use crate::storage::StorageError;
 use crate::storage::files::Files;
 use crate::storage::space::{Space, SpaceChange};
-use crate::storage::wal::Preparation;
+use crate::storage::wal::{Preparation, SegmentRemoval};
 
 /// Time between two looks at free space.
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
-/// Between two flushes of a segment that is prepared in time. The log has the disk to itself meanwhile.
+/// Between two flushes of a segment that is prepared in time, and between two freed parts of an old one.
+/// The log has the disk to itself meanwhile.
 const PAUSE: Duration = Duration::from_millis(15);
 
 /// Asks the file system for the bytes that are free to the data directory.
@@ -80,11 +81,21 @@ pub(super) fn run<F: Files>(
         watch.waiting.set(i64::try_from(jobs.len()).unwrap_or(i64::MAX));
         match job {
             Ok(SegmentJob::Prepare(preparation)) => prepare(&preparation)?,
-            Ok(SegmentJob::Remove(removal)) => removal.run()?,
+            Ok(SegmentJob::Remove(removal)) => remove(&removal, jobs)?,
             Err(RecvTimeoutError::Timeout) => {}
             Err(RecvTimeoutError::Disconnected) => return Ok(()),
         }
     }
+}
+
+/// Pauses only while this thread has nothing else to do: no job waits, the log runs, and no look at free space is due.
+fn remove<F: Files>(removal: &SegmentRemoval<F>, jobs: &Receiver<SegmentJob<F>>) -> Result<(), StorageError> {
+    let next_look = Instant::now() + LOOK_INTERVAL;
+    removal.run_paced(&|| {
+        let mut next_job = Select::new();
+        next_job.recv(jobs);
+        let _ = next_job.ready_deadline(next_look.min(Instant::now() + PAUSE));
+    })
 }
 
 fn prepare<F: Files>(preparation: &Preparation<F>) -> Result<(), StorageError> {

@@ -126,7 +126,7 @@ impl<F: Files, S: StateStore> ReplicaLog<F, S> {
             let entries = self.wal.read(from, through, bytes_max)?;
             out.events.push(Event::Loaded { peer, entries });
         }
-        compact.map_or(Ok(()), |through| self.wal.compact_beside(through))
+        compact.map_or(Ok(()), |through| self.wal.compact_deferred(through))
     }
 
     /// First the state, by one durable record, then the log: a crash in between leaves a state that is ahead of its
@@ -162,6 +162,6 @@ impl<F: Files, S: StateStore> ReplicaLog<F, S> {
             entries: Vec::new(),
         });
         self.wal.flush()?;
-        self.wal.compact_beside(snapshot.position.index)
+        self.wal.compact_deferred(snapshot.position.index)
     }
 }

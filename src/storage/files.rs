@@ -5,10 +5,14 @@
 
 use std::fs;
 use std::io;
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::Path;
 
 use super::descriptors::wait_for;
+
+/// Bytes that a running node frees at one time. All flushes wait while the disk discards them. On ext4 with `discard`,
+/// that took 40 ms for 64 MiB and 2 ms for this.
+pub const FREED_BYTES: u64 = 2 << 20;
 
 /// A directory tree on one disk.
 pub trait Files: Clone + Send + Sync + 'static {
@@ -100,6 +104,13 @@ pub trait File: Send + Sync + 'static {
 
     /// Lets later reads come from the disk and not from memory, as far as the system does that. A hint.
     fn forget_cached(&self) {}
+
+    /// Frees up to [`FREED_BYTES`] at the end of a file whose removal is durable. False if closing it must free the rest.
+    ///
+    /// Other handles of the file see it shrink. A file that still has a name stays as it is.
+    fn free_part(&self) -> bool {
+        false
+    }
 }
 
 /// The operating system's files.
@@ -174,5 +185,11 @@ impl File for fs::File {
     fn forget_cached(&self) {
         #[cfg(target_os = "linux")]
         let _ = rustix::fs::fadvise(self, 0, None, rustix::fs::Advice::DontNeed);
+    }
+
+    fn free_part(&self) -> bool {
+        self.metadata().is_ok_and(|file| {
+            file.nlink() == 0 && file.len() > FREED_BYTES && self.set_len(file.len() - FREED_BYTES).is_ok()
+        })
     }
 }

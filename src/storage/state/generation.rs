@@ -17,6 +17,7 @@ use crate::kv::Record;
 use crate::storage::StorageError;
 use crate::storage::data_dir::sync;
 use crate::storage::descriptors::wait_for;
+use crate::storage::files::FREED_BYTES;
 use crate::types::RowRevision;
 
 const PREFIX: &str = "state-";
@@ -212,9 +213,8 @@ impl Generation {
 /// The directory of a generation that nobody needs any more.
 pub(super) struct Remains(PathBuf);
 
-/// What [`Remains::shrink`] frees. The next flush of any file waits for the file system to free all of it: measured on
-/// ext4, 100 ms for 500 MiB at once and up to 10 ms for this.
-const SHRINK_BYTES: u64 = 16 << 20;
+/// A generation of this size is removed at once. An empty one has a few of sled's segments, mostly unwritten.
+const SMALL_BYTES: u64 = 16 << 20;
 
 impl Remains {
     /// Frees some of its space. False once nothing is left of it.
@@ -223,7 +223,7 @@ impl Remains {
         let shrink = || {
             let file = File::options().write(true).open(&path)?;
             let bytes = file.metadata()?.len();
-            if bytes > SHRINK_BYTES { file.set_len(bytes - SHRINK_BYTES).map(|()| true) } else { Ok(false) }
+            if bytes > SMALL_BYTES { file.set_len(bytes - FREED_BYTES).map(|()| true) } else { Ok(false) }
         };
         match wait_for(&path, shrink) {
             Ok(true) => Ok(true),

@@ -28,7 +28,7 @@ use super::segment::{self, Segment};
 use super::{DurableEnd, Rules, Wal};
 use crate::raft::HardState;
 use crate::storage::StorageError;
-use crate::storage::files::Files;
+use crate::storage::files::{File, Files};
 use crate::types::{LogIndex, LogPosition};
 
 impl<F: Files> Wal<F> {
@@ -38,7 +38,7 @@ impl<F: Files> Wal<F> {
     /// # Errors
     /// [`StorageError::Disk`], after which every call gives [`StorageError::Poisoned`].
     pub fn compact(&mut self, through: LogIndex) -> Result<(), StorageError> {
-        self.compact_beside(through)?;
+        self.compact_deferred(through)?;
         let result = self.take_removal().map_or(Ok(()), |removal| removal.run());
         self.poisoned |= result.is_err();
         result
@@ -48,7 +48,7 @@ impl<F: Files> Wal<F> {
     ///
     /// # Errors
     /// [`StorageError::Poisoned`].
-    pub fn compact_beside(&mut self, through: LogIndex) -> Result<(), StorageError> {
+    pub fn compact_deferred(&mut self, through: LogIndex) -> Result<(), StorageError> {
         self.check_poison()?;
         let first = beginning(&self.segments, self.pending.truncate_from, through, self.options.rules);
         if first == 0 {
@@ -120,7 +120,23 @@ impl<F: Files> SegmentRemoval<F> {
     /// # Errors
     /// [`StorageError::Disk`], after which the process must end.
     pub fn run(&self) -> Result<(), StorageError> {
-        remove(&self.files, &self.directory, &self.paths)
+        self.run_paced(&|| {})
+    }
+
+    /// As [`SegmentRemoval::run`]. Frees their space in parts, and calls `pause` after each part.
+    ///
+    /// # Errors
+    /// As [`SegmentRemoval::run`].
+    pub fn run_paced(&self, pause: &dyn Fn()) -> Result<(), StorageError> {
+        for path in &self.paths {
+            // An open file keeps its space. The name goes first, so that a crash leaves no shortened segment.
+            let file = self.files.open(path).map_err(StorageError::disk("open", path))?;
+            remove(&self.files, &self.directory, std::slice::from_ref(path))?;
+            while file.free_part() {
+                pause();
+            }
+        }
+        Ok(())
     }
 }
 

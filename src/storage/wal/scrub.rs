@@ -73,6 +73,8 @@ impl<F: Files> Scrub<F> {
             match self.check(&path, &file, expected, pace) {
                 Ok(()) => {}
                 Err(ScrubStop::Stopped) => return Ok(None),
+                // A segment shrinks after its removal.
+                Err(ScrubStop::Damaged(_)) if self.open(&path)?.is_none() => {}
                 Err(ScrubStop::Damaged(damage)) => {
                     damaged.push(DamagedSegment { damage, through: next.before.index });
                 }

@@ -486,7 +486,7 @@ fn a_large_generation_is_removed_bit_by_bit() {
         assert!(!state.needs_rewrite(0).unwrap(), "one thing after the other");
         bytes.push(old.metadata().unwrap().len());
     }
-    assert_eq!(bytes, [44 << 20, 28 << 20, 12 << 20]);
+    assert_eq!(bytes, (8..30).rev().map(|parts| parts * (2 << 20)).collect::<Vec<u64>>());
     assert_eq!(generations(directory.path()).unwrap().len(), 1);
     check(state, directory.path(), &installed(400), &live(400));
 }

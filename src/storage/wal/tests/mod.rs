@@ -5,6 +5,7 @@ mod crash;
 mod layout;
 mod memory;
 mod newest;
+mod removal;
 mod scrub;
 
 use std::collections::{BTreeMap, BTreeSet};
