@@ -59,7 +59,7 @@ pub(super) enum DialError {
     Incomplete,
     #[error("the peer ended the stream")]
     Ended,
-    #[error("{0} made contact, and does not answer at the address where it is looked for")]
+    #[error("{0} made contact or has a new address, and does not answer at the address that was tried")]
     Moved(String),
 }
 
@@ -283,15 +283,56 @@ pub(super) struct DialTarget {
     pub(super) seen: Arc<Notify>,
 }
 
+/// Decides which of a peer's addresses an attempt begins with.
+struct DialOrder {
+    /// The addresses at the last look.
+    known: Vec<String>,
+    /// The address that appeared last.
+    newest: Option<String>,
+    /// For [`connect`].
+    attempt: usize,
+}
+
+impl DialOrder {
+    fn new(target: &DialTarget) -> Self {
+        Self { known: (target.context.resolver)(&target.name), newest: None, attempt: 0 }
+    }
+
+    /// Waits until the peer makes contact or gets a new address. Either can come first: Kubernetes often publishes a
+    /// pod's address after its process has started.
+    async fn sign_of_life(&mut self, target: &DialTarget) {
+        let interval = target.context.settings.reconnect_min;
+        loop {
+            let has_contact = timeout(interval, target.seen.notified()).await.is_ok();
+            if self.finds_new_address(target) || has_contact {
+                return;
+            }
+        }
+    }
+
+    fn finds_new_address(&mut self, target: &DialTarget) -> bool {
+        let before = std::mem::replace(&mut self.known, (target.context.resolver)(&target.name));
+        let Some(new) = self.known.iter().find(|address| !before.contains(address)) else { return false };
+        self.newest = Some(new.clone());
+        true
+    }
+
+    /// Begins with the newest address, or else with the first one. A DNS name can lead to the old address for many seconds.
+    fn restart(&mut self) {
+        self.attempt =
+            self.known.iter().position(|address| Some(address) == self.newest.as_ref()).unwrap_or(0);
+    }
+}
+
 /// Keeps a stream to the peer until the task is aborted.
 pub(super) async fn keep_connected(target: DialTarget) {
     let settings = &target.context.settings;
     let mut pause = Duration::ZERO;
-    let mut attempt = 0;
+    let mut order = DialOrder::new(&target);
     let log = LogLimit::default();
     loop {
         let started = Instant::now();
-        let error = stream(&target, &mut attempt).await.explain();
+        let error = stream(&target, &mut order).await.explain();
         if log.allows(&error) {
             tracing::warn!(peer = target.name, node_id = %target.id, "no stream to peer: {error}");
         }
@@ -299,21 +340,25 @@ pub(super) async fn keep_connected(target: DialTarget) {
             pause = Duration::ZERO;
         }
         tokio::select! {
+            biased;
+            () = order.sign_of_life(&target) => {
+                order.restart();
+                pause = settings.reconnect_min;
+            }
             () = tokio::time::sleep(jittered(pause)) => {
                 pause = (pause * 2).clamp(settings.reconnect_min, settings.reconnect_max);
             }
-            () = target.seen.notified() => pause = settings.reconnect_min,
         }
     }
 }
 
 /// One life of the stream. Returns why it could not be opened or ended.
-async fn stream(target: &DialTarget, attempt: &mut usize) -> DialError {
-    let (mut client, first) = match introduce_unless_moved(target, *attempt).await {
+async fn stream(target: &DialTarget, order: &mut DialOrder) -> DialError {
+    let (mut client, first) = match introduce_unless_moved(target, order).await {
         Ok(opened) => opened,
         Err(error) => {
             // Another address may be the right one.
-            *attempt += 1;
+            order.attempt += 1;
             return error;
         }
     };
@@ -337,16 +382,16 @@ impl Drop for Open<'_> {
     }
 }
 
-/// As [`introduce`], but ends soon after the peer has made contact itself. An attempt that hangs then is at an address that
+/// As [`introduce`], but ends soon after a sign of life of the peer. An attempt that hangs then is at an address that
 /// the peer has left: packets to the address of a pod that is gone get lost, and the attempt would take all its time.
 async fn introduce_unless_moved(
     target: &DialTarget,
-    attempt: usize,
+    order: &mut DialOrder,
 ) -> Result<(PeerClient<Channel>, proto::Frame), DialError> {
-    let mut introduced = pin!(introduce(target, attempt));
+    let mut introduced = pin!(introduce(target, order.attempt));
     tokio::select! {
         introduced = &mut introduced => return introduced,
-        () = target.seen.notified() => {}
+        () = order.sign_of_life(target) => {}
     }
     // If this attempt fails, the next one follows at once.
     target.seen.notify_one();

@@ -1,6 +1,7 @@
 //! Real sockets on loopback: forming a cluster, streams between peers, and hostile input.
 
 mod bootstrap;
+mod moved;
 mod reports;
 mod senders;
 mod snapshots;
@@ -32,14 +33,17 @@ use crate::types::{ClusterId, LogIndex, LogPosition, LogTime, NodeId, ProposalId
 const X: ClusterId = ClusterId(0x10);
 const NAMES: [&str; 3] = ["a", "b", "c"];
 
-/// Where each name is now; what every node's resolver reads.
+/// Where each name may be now, with commas between several addresses. Every node's resolver reads this.
 #[derive(Clone, Default)]
 struct Addresses(Arc<Mutex<BTreeMap<String, String>>>);
 
 impl Addresses {
     fn resolver(&self) -> Resolver {
         let addresses = self.0.clone();
-        Arc::new(move |name| addresses.lock().unwrap().get(name).cloned().into_iter().collect())
+        Arc::new(move |name| {
+            let addresses = addresses.lock().unwrap();
+            addresses.get(name).into_iter().flat_map(|list| list.split(',')).map(str::to_owned).collect()
+        })
     }
 }
 
@@ -318,26 +322,6 @@ async fn a_cluster_forms_though_the_likeliest_addresses_are_dead() {
         clusters.push(task.await.unwrap().unwrap().cluster_id);
     }
     assert!(clusters.iter().all(|id| *id == clusters[0]), "{clusters:?}");
-}
-
-#[tokio::test]
-async fn a_peer_that_makes_contact_is_not_waited_for_at_its_old_address() {
-    // As after a pod moved: packets to its old address get lost, and nobody says so.
-    let gone = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let addresses = Addresses::default();
-    let hour = Duration::from_hours(1);
-    let patient = TransportSettings { connect_timeout: hour, keepalive_interval: hour, ..settings() };
-    let members = [(1, "a"), (2, "b")];
-    let a = start_under(&addresses, "a", 1, member_of(X), patient).await;
-    addresses.0.lock().unwrap().insert("b".into(), gone.local_addr().unwrap().to_string());
-    let mut at_a = a.run(X, &members);
-    let _attempt = gone.accept().await.unwrap();
-    let b = start(&addresses, "b", 2, member_of(X)).await;
-    let mut at_b = b.run(X, &members);
-    at_b.send(1, 7).await;
-    assert_eq!(at_a.receive().await, (2, message(7)));
-    at_a.send(2, 8).await;
-    assert_eq!(at_b.receive().await, (1, message(8)));
 }
 
 #[tokio::test]
