@@ -12,8 +12,7 @@ use super::client::{ClientFlags, ReadMode, block_on};
 use super::output::{AnswerFormat, Format};
 use super::{CliError, print};
 use crate::client::GetResult;
-use crate::client::wire::Text;
-use crate::service::LEASE_SECONDS_MAX;
+use crate::client::wire::{TTL_SECONDS_MAX, Text};
 use crate::types::{Condition, IdempotencyKey, LeaseId, Revision};
 
 /// Most that is read from standard input, in bytes: no server takes more.
@@ -50,7 +49,7 @@ pub(super) struct Put {
     lease: Option<LeaseId>,
 
     /// Delete the key after so many seconds, unless it is set again
-    #[arg(long, value_name = "SECONDS", conflicts_with = "lease", value_parser = value_parser!(u64).range(1..=LEASE_SECONDS_MAX))]
+    #[arg(long, value_name = "SECONDS", conflicts_with = "lease", value_parser = value_parser!(u64).range(1..=TTL_SECONDS_MAX))]
     ttl: Option<u64>,
 
     /// Only if the key is not there

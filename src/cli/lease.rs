@@ -5,8 +5,7 @@ use clap::{Args, Subcommand, value_parser};
 use super::client::{ClientFlags, block_on, unless_interrupted};
 use super::output::{AnswerFormat, Format};
 use super::{CliError, print};
-use crate::client::wire::{DeletedReport, LeaseEntry};
-use crate::service::LEASE_SECONDS_MAX;
+use crate::client::wire::{DeletedReport, LeaseEntry, TTL_SECONDS_MAX};
 use crate::types::LeaseId;
 
 #[derive(Clone, Debug, Subcommand)]
@@ -24,7 +23,7 @@ pub(super) enum LeaseCommand {
 #[derive(Clone, Debug, Args)]
 pub(super) struct GrantFlags {
     /// How long it lives without a renewal, in seconds
-    #[arg(value_parser = value_parser!(u64).range(1..=LEASE_SECONDS_MAX))]
+    #[arg(value_parser = value_parser!(u64).range(1..=TTL_SECONDS_MAX))]
     ttl: u64,
 
     #[command(flatten)]

@@ -8,8 +8,7 @@ use tokio::process::Command;
 
 use super::CliError;
 use super::client::{ClientFlags, block_on, unless_interrupted};
-use crate::client::wire::{KeyEntry, Text};
-use crate::service::LEASE_SECONDS_MAX;
+use crate::client::wire::{KeyEntry, TTL_SECONDS_MAX, Text};
 
 const EXAMPLES: &str = "Examples:
   kuberaft lock backup -- ./backup.sh
@@ -34,7 +33,7 @@ pub(super) struct LockFlags {
 #[derive(Clone, Debug, Args)]
 pub(super) struct HoldFlags {
     /// Seconds until the next client takes over if this machine fails
-    #[arg(long, value_name = "SECONDS", default_value_t = 15, value_parser = value_parser!(u64).range(2..=LEASE_SECONDS_MAX))]
+    #[arg(long, value_name = "SECONDS", default_value_t = 15, value_parser = value_parser!(u64).range(2..=TTL_SECONDS_MAX))]
     ttl: u64,
 
     #[command(flatten)]

@@ -350,6 +350,15 @@ mod tests {
     }
 
     #[test]
+    fn a_time_to_live_has_the_range_that_the_server_accepts() {
+        for command in ["lease grant TTL", "put --ttl TTL a b", "lock --ttl TTL a -- true"] {
+            let with = |ttl| parse(&format!("kuberaft {}", command.replace("TTL", ttl)));
+            assert!(with("100000000").is_ok(), "{command}");
+            assert!(with("100000001").is_err_and(|error| error.exit_code() == 2), "{command}");
+        }
+    }
+
+    #[test]
     fn wrong_usage_says_what_is_wrong() {
         let check = |line: &str, part: &str| {
             let error = parse(line).unwrap_err();

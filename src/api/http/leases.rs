@@ -9,12 +9,12 @@ use super::body::ReceivedBody;
 use super::json::{json, json_held, parse, read_json};
 use super::query::Parameters;
 use super::{HttpResult, Problem};
-use crate::client::wire::{DeletedReport, LEASES_PREFIX, LeaseEntry, LeaseRequest, LeasesReport};
+use crate::client::wire::{
+    DeletedReport, LEASES_PREFIX, LeaseEntry, LeaseRequest, LeasesReport, TTL_SECONDS_MAX,
+};
 use crate::service::Service;
 use crate::types::LeaseId;
 
-/// Longest time to live, in seconds: about three years. More is taken for a mistake.
-const TTL_SECONDS_MAX: u64 = 100_000_000;
 /// Longest body: one number.
 const BODY_BYTES_MAX: usize = 1 << 10;
 

@@ -262,7 +262,7 @@ pub enum ChangeEntry {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct LeaseRequest {
-    /// How long it lives without a renewal, in seconds.
+    /// How long it lives without a renewal, in seconds: 1 to [`TTL_SECONDS_MAX`](super::TTL_SECONDS_MAX).
     pub ttl_seconds: u64,
 }
 

@@ -32,6 +32,8 @@ pub const X_CREATE_REVISION: HeaderName = HeaderName::from_static("x-kuberaft-cr
 pub const X_VERSION: HeaderName = HeaderName::from_static("x-kuberaft-version");
 /// Path before a lease.
 pub const LEASES_PREFIX: &str = "/v1/leases/";
+/// Longest time to live of a lease over HTTP, in seconds: about three years. A longer one is most likely a mistake.
+pub const TTL_SECONDS_MAX: u64 = 100_000_000;
 /// Path before a member.
 pub const MEMBERS_PREFIX: &str = "/v1/members/";
 /// Names a request, so that repeating it does nothing more (IETF draft "The Idempotency-Key HTTP Header Field").
