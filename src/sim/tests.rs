@@ -43,6 +43,13 @@ fn a_new_disk_is_ready_before_the_run_is_old_enough() {
     assert_eq!(outcome.failure, None);
 }
 
+/// One of five disks is gone. The leader sends a change to four voters, and crashes before it has written the entry.
+#[test]
+fn no_fault_takes_a_disk_that_a_configuration_in_a_message_needs() {
+    let outcome = run(&RunPlan { nodes: 5, ..plan(54_002_508) }, false);
+    assert_eq!(outcome.failure, None);
+}
+
 #[test]
 fn a_seed_says_it_all() {
     for seed in [3, 4, 5] {

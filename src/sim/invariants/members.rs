@@ -29,6 +29,9 @@ pub(super) struct MembershipHistory {
     committed: Option<(LogIndex, Arc<Configuration>)>,
     /// All committed ones.
     pub(super) history: IndexedConfigurations,
+    /// What leaders appended behind the committed entries. A leader sends an entry before it is durable, so after a crash
+    /// the only copy can be in a message.
+    pub(super) undecided: IndexedConfigurations,
     /// Everybody whose removal was ever committed.
     removed: BTreeSet<NodeId>,
     /// What was durable on disks that are gone, by whose they were.
@@ -55,7 +58,7 @@ impl Invariants {
         gone.or_else(|| place.map(|node| &self.nodes[node].durable))
     }
 
-    /// The newest committed configuration, and those behind it in any log: each may come into force, or is.
+    /// The newest committed configuration, and those behind it in any log or message: each may come into force, or is.
     #[must_use]
     pub fn open_configurations(&self) -> Vec<Arc<Configuration>> {
         let committed = self.members.committed.as_ref().map_or(LogIndex(0), |(index, _)| *index);
@@ -64,6 +67,7 @@ impl Invariants {
         let all = logs
             .flat_map(|log| &log.configurations)
             .chain(writes.flat_map(|write| &write.configurations))
+            .chain(&self.members.undecided)
             .chain(self.members.committed.as_ref());
         let mut open: Vec<_> = all.filter(|(index, _)| *index >= committed).collect();
         open.sort_by_key(|(index, _)| *index);
@@ -106,6 +110,7 @@ impl Invariants {
 
     /// An entry of a node's log was committed for the first time.
     pub(super) fn agreeing(&mut self, node: usize, index: LogIndex) -> CheckResult {
+        self.members.undecided.retain(|(at, _)| *at > index);
         let memory = &self.nodes[node].memory;
         let Some((_, next)) = memory.configurations.iter().find(|(at, _)| *at == index).cloned() else {
             return Ok(());

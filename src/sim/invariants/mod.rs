@@ -250,6 +250,7 @@ impl Invariants {
         if self.winners.get(&term) == Some(&(node, self.ids[node])) {
             let proposed = write.configurations.iter().map(|(index, _)| *index);
             self.nodes[node].proposed.extend(proposed);
+            self.members.undecided.extend_from_slice(&write.configurations);
         }
         let this = &mut self.nodes[node];
         this.memory.take(&write);
