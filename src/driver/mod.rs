@@ -177,6 +177,7 @@ pub fn start<F: Files, S: StateStore + 'static>(
     let snapshots = Arc::new(SnapshotInbox {
         receiving: Mutex::new(Receiving::new(shelf.clone(), settings.disk_reserve_bytes)),
         state: Arc::clone(&state),
+        store: Arc::clone(&store),
         status: Arc::clone(&status),
         done: done_in.clone(),
         failures: threads.reporter(),

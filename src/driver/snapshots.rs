@@ -9,6 +9,7 @@ use super::clock::now;
 use super::messages::Completion;
 use super::segments_thread::FreeBytes;
 use super::shutdown::{ReplicaFailure, Reporter};
+use crate::kv::Store;
 use crate::metrics::Metrics;
 use crate::replica::snapshot::{Chunk, Cut, Header, Receive, Receiving, Shelf, SnapshotRefused};
 use crate::storage::StateStore;
@@ -23,6 +24,7 @@ pub type SendSnapshot = Arc<dyn Fn(Cut) + std::marker::Send + Sync>;
 pub(super) struct SnapshotInbox<S: StateStore> {
     pub(super) receiving: Mutex<Receiving<S::Staging>>,
     pub(super) state: Arc<Mutex<S>>,
+    pub(super) store: Arc<RwLock<Store>>,
     pub(super) status: Arc<RwLock<ReplicaStatus>>,
     pub(super) done: Sender<Completion>,
     pub(super) failures: Reporter,
@@ -74,7 +76,10 @@ impl<S: StateStore> Receive for SnapshotInbox<S> {
 
     fn chunk(&self, from: NodeId, id: u64, chunk: &Chunk) -> Result<bool, SnapshotRefused> {
         let free_bytes = self.free_bytes();
-        let taken = self.receiving().chunk(now(), free_bytes, from, id, chunk);
+        let current = self.store.read().unwrap_or_else(PoisonError::into_inner).view();
+        let taken = self.receiving().chunk(now(), free_bytes, from, id, chunk, &current);
+        // The view must not keep the old state in memory after the install.
+        drop(current);
         let received = taken.map_err(|refused| self.refused(refused))?;
         let bytes = self.metrics.raft_snapshot_bytes_total.with_label_values(&["received"]);
         bytes.inc_by(chunk.records.len() as u64);

@@ -137,6 +137,13 @@ impl View {
         self.history.row_at(newest, at).filter(|row| !row.is_deletion())
     }
 
+    /// The row of this state that is equal to `row`, be it current or in the history.
+    #[must_use]
+    pub fn equal_row(&self, row: &Row) -> Option<&Row> {
+        let at = row.mod_revision().max(self.compact_revision());
+        self.get_at(row.key(), at).ok()?.filter(|own| *own == row)
+    }
+
     /// All changes from a revision on, in order. Those of one revision belong together.
     ///
     /// # Errors

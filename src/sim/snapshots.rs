@@ -205,7 +205,9 @@ impl Cluster {
     ) -> Result<Option<u64>, SnapshotRefused> {
         let (now, free_bytes) = (self.now, self.machines[node].free_bytes);
         let process = self.process(node);
-        let Some(received) = process.snapshots.receiving.chunk(now, free_bytes, from, id, chunk)? else {
+        let current = process.store().view();
+        let taken = process.snapshots.receiving.chunk(now, free_bytes, from, id, chunk, &current)?;
+        let Some(received) = taken else {
             return Ok(Some(chunk.number + 1));
         };
         process.done(Completion::Event(received));

@@ -1,15 +1,15 @@
 //! The receiving side: chunks in order, checked, into the state store's staging and into a store in memory.
 //!
 //! The store is built while the chunks come, and not read back from the staging afterwards: its digest is what proves
-//! that the content is the sender's, and installing is then a matter of moment. It costs the memory of a second state
-//! until the old one is dropped, as reading back would; chunks themselves take no more than one at a time.
+//! that the content is the sender's, and installing then takes no time. The node holds two states until it drops the old
+//! one. They share the rows that are equal.
 
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
 use super::{CHUNK_BYTES_MAX, Chunk, Header, ReceivedSnapshot, SnapshotRefused};
-use crate::kv::{IdempotencyKey, LeaseRecord, Record, Remembered, Row, Store};
+use crate::kv::{IdempotencyKey, LeaseRecord, Record, Remembered, Row, Store, View};
 use crate::storage::Staging;
 use crate::types::{LogIndex, LogTime, NodeId, Revision, RowRevision};
 
@@ -63,6 +63,11 @@ impl<G: Staging> IncomingSnapshot<G> {
     /// # Errors
     /// [`SnapshotRefused::NotNow`] if this chunk should come again. After any other error, what was staged is of no use.
     pub fn take(&mut self, chunk: &Chunk) -> Result<bool, SnapshotRefused> {
+        self.take_sharing(chunk, &Store::default())
+    }
+
+    /// As [`IncomingSnapshot::take`]. Rows that `current` has take no further memory.
+    pub(super) fn take_sharing(&mut self, chunk: &Chunk, current: &View) -> Result<bool, SnapshotRefused> {
         if chunk.number < self.next_chunk {
             return Ok(false);
         }
@@ -84,7 +89,12 @@ impl<G: Staging> IncomingSnapshot<G> {
         }
         self.staging.write(&records)?;
         self.records += records.len() as u64;
-        for record in records {
+        for mut record in records {
+            if let Record::Row(row) = &mut record
+                && let Some(equal) = current.equal_row(row)
+            {
+                *row = equal.clone();
+            }
             self.store.restore(record);
         }
         self.next_chunk += 1;

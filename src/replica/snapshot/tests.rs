@@ -108,6 +108,25 @@ fn a_state_arrives_as_it_was_cut_whatever_is_written_meanwhile() {
 }
 
 #[test]
+fn a_received_state_shares_the_equal_rows_of_the_old_state_and_no_others() {
+    let (mut old, mut new) = (store(40), store(40));
+    // These two rows differ only in their values.
+    for (store, value) in [(&mut old, "damaged"), (&mut new, "right")] {
+        let put = Txn::put("key-9".into(), value.into(), Condition::Always);
+        store.apply(LogIndex(100), LogTime(1_000), put.into(), &mut Vec::new()).unwrap();
+    }
+    let cut = cut(&new);
+    let mut incoming = incoming(&cut);
+    for chunk in chunks(&cut, 0) {
+        incoming.take_sharing(&chunk, &old).unwrap();
+    }
+    let received = incoming.finish().unwrap().store;
+    assert!(received.records().eq(new.records()));
+    let is_shared = |pair: &(Record, Record)| matches!(pair, (Record::Row(a), Record::Row(b)) if std::ptr::eq(a.key(), b.key()));
+    assert_eq!(received.records().zip(old.records()).filter(is_shared).count(), 40);
+}
+
+#[test]
 fn an_empty_state_is_one_chunk() {
     let cut = cut(&Store::default());
     let chunks = chunks(&cut, 0);
