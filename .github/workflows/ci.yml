@@ -17,6 +17,8 @@ jobs:
       - uses: actions/checkout@v4
       - uses: Swatinem/rust-cache@v2
       - run: .ci/run
+        env:
+          CARGO_TARGET_DIR: ${{ github.workspace }}/target
       - uses: actions/upload-artifact@v4
         if: always()
         with:
