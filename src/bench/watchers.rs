@@ -119,9 +119,15 @@ async fn open_one(
     let mut call = GrpcStream::open(link, "/etcdserverpb.Watch/Watch").await?;
     for watcher in 0..settings.watchers {
         call.send(&create(settings.keys, number, watcher));
-        let response: WatchResponse = call.message().await?;
-        if !response.created || response.canceled {
-            return Err(CallError::new("not_created").because(&response.cancel_reason));
+        // Events of the stream's earlier watchers can come before the confirmation.
+        loop {
+            let response: WatchResponse = call.message().await?;
+            if response.canceled {
+                return Err(CallError::new("not_created").because(&response.cancel_reason));
+            }
+            if response.created {
+                break;
+            }
         }
     }
     Ok(call)

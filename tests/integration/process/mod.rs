@@ -3,6 +3,7 @@
 
 mod backup;
 mod backup_targets;
+mod bench;
 mod chaos;
 mod chaos_faults;
 mod damage;
