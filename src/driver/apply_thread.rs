@@ -12,8 +12,9 @@ use super::shutdown::ReplicaFailure;
 use super::snapshots::SendSnapshot;
 use crate::kv::View;
 use crate::metrics::Metrics;
+use crate::raft::ApplyInput;
 use crate::replica::turn::ApplyJob;
-use crate::replica::{Apply, ApplyOutput};
+use crate::replica::{Apply, ApplyError, ApplyOutput};
 use crate::supervision::Beat;
 use crate::types::Revision;
 
@@ -24,7 +25,7 @@ pub(super) struct ApplyQueues {
     pub(super) jobs: Receiver<ApplyJob<Callers>>,
     pub(super) done: CoreSender<Completion>,
     pub(super) changes: ChangesIn,
-    /// Announces each new revision of the store.
+    /// Announces each new revision of the store, and each loaded snapshot.
     pub(super) revision: watch::Sender<Revision>,
 }
 
@@ -77,9 +78,18 @@ pub(super) fn run(
     let waiting = metrics.queue_length.with_label_values(&["checkpoint"]);
     while let Ok(job) = next_job(&mut apply, &jobs) {
         let started = Instant::now();
-        beat.works(started);
+        let loads = job.inputs.iter().any(|input| matches!(input, ApplyInput::Install { .. }));
+        // The disk and the size of a snapshot decide how long it loads. A restart would not help.
+        if loads {
+            beat.waits();
+        } else {
+            beat.works(started);
+        }
         let mut out = ApplyOutput::default();
-        apply.handle(job.inputs, &mut out)?;
+        apply.handle(job.inputs, &mut out).map_err(ApplyError::into_cause::<ReplicaFailure>)?;
+        if loads {
+            tracing::info!(keys = apply.store().len(), took = ?started.elapsed(), "loaded a snapshot");
+        }
         metrics.raft_apply_duration_seconds.observe(started.elapsed().as_secs_f64());
         show(&apply.store(), metrics, &mut is_full);
         for (reply, answer) in out.answer(job.writers) {
@@ -96,7 +106,8 @@ pub(super) fn run(
         }
         out.cuts.into_iter().for_each(|cut| send_snapshot(cut));
         let change = apply.changes(out.changes, out.installed);
-        revision.send_if_modified(|last| std::mem::replace(last, change.checkpoint.revision) != *last);
+        revision
+            .send_if_modified(|last| std::mem::replace(last, change.checkpoint.revision) != *last || loads);
         // The checkpoint may be waiting for the disk.
         beat.waits();
         if !changes.send(change) {

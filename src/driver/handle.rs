@@ -1,6 +1,6 @@
 //! What the rest of the process may ask of a running replica.
 
-use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
+use std::sync::{Arc, PoisonError, RwLock};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
@@ -24,8 +24,9 @@ pub use crate::raft::{
     AdminRefusal, Change, Configuration, Entry, Member, NewMember, Observation, Payload, PeerStatus, Refusal,
     RefusalReason, RoleName, WriteOutcome,
 };
-pub use crate::replica::LogPage;
+use crate::replica::SharedStore;
 pub use crate::replica::snapshot::file::Save;
+pub use crate::replica::{LogPage, StoreGuard, StoreSummary};
 use crate::types::{ClusterId, Instant, LogIndex, NodeId, Revision, Term};
 
 /// Beyond a request's own deadline, which the core keeps: only a stuck process is later than that.
@@ -38,7 +39,7 @@ pub struct Handle {
     gathering: Arc<Gathering>,
     /// For requests that share no round with others.
     requests: Sender<Request<Callers>>,
-    store: Arc<RwLock<kv::Store>>,
+    store: SharedStore,
     revision: watch::Receiver<Revision>,
     status: Arc<RwLock<ReplicaStatus>>,
     feeds: ReplicaFeeds,
@@ -127,7 +128,7 @@ impl ReplicaStatus {
 impl Handle {
     pub(super) fn new(
         requests: CoreSender<Request<Callers>>,
-        store: Arc<RwLock<kv::Store>>,
+        store: SharedStore,
         revision: watch::Receiver<Revision>,
         status: Arc<RwLock<ReplicaStatus>>,
         feeds: ReplicaFeeds,
@@ -237,9 +238,27 @@ impl Handle {
         self.requests.try_send(request).map_err(|error| Refusal::not_applied(reason(&error)))
     }
 
-    /// The applied state. Hold the guard only briefly and never across an await: apply waits for it.
-    pub fn store(&self) -> RwLockReadGuard<'_, kv::Store> {
-        self.store.read().unwrap_or_else(PoisonError::into_inner)
+    /// The applied state, or `None` while a snapshot loads. Hold the guard only briefly and never across an await: apply
+    /// waits for it.
+    #[must_use]
+    pub fn store(&self) -> Option<StoreGuard<'_>> {
+        self.store.read()
+    }
+
+    /// Waits until no snapshot loads. It never returns if the replica stops during a load.
+    pub async fn loaded(&self) {
+        let mut revision = self.revision();
+        while self.store().is_none() {
+            if revision.changed().await.is_err() {
+                std::future::pending::<()>().await;
+            }
+        }
+    }
+
+    /// Describes the applied state. While a snapshot loads, it describes the old state.
+    #[must_use]
+    pub fn summary(&self) -> StoreSummary {
+        self.store.summary()
     }
 
     /// The revision of [`Handle::store`], to wait for a change of it. It closes when the replica stops.
@@ -309,7 +328,7 @@ mod tests {
         let status = Arc::new(RwLock::new(ReplicaStatus::sample()));
         let handle = Handle::new(
             SharedCore::default().sender(requests_in),
-            Arc::default(),
+            SharedStore::default(),
             watch::channel(Revision::EMPTY_STORE).1,
             status,
             ReplicaFeeds::default(),

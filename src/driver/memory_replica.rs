@@ -19,6 +19,7 @@ use super::{
 use crate::kv::{Answer, Command, Store};
 use crate::metrics::Metrics;
 use crate::raft::Snapshot;
+use crate::replica::SharedStore;
 use crate::replica::snapshot::Cut;
 use crate::types::{ClusterId, LogIndex, LogTime, NodeId, Revision, Session, Term};
 
@@ -35,7 +36,7 @@ pub(crate) struct MemoryReplica {
     pub(crate) waits: Notify,
     /// The timeout that the latest request came with.
     pub(crate) timeout: Mutex<Duration>,
-    store: Arc<RwLock<Store>>,
+    store: SharedStore,
     revision: watch::Sender<Revision>,
     applied: AtomicU64,
     /// What proposals and read barriers answer, if not success.
@@ -64,11 +65,11 @@ impl MemoryReplica {
             ..ReplicaStatus::sample()
         }));
         let (requests_in, requests) = bounded(1024);
-        let (store, events): (Arc<RwLock<Store>>, _) = (Arc::default(), Events::default());
+        let (store, events) = (SharedStore::default(), Events::default());
         let revision = watch::Sender::new(Revision::EMPTY_STORE);
         let handle = Handle::new(
             SharedCore::default().sender(requests_in),
-            Arc::clone(&store),
+            store.clone(),
             revision.subscribe(),
             Arc::clone(&status),
             ReplicaFeeds { events: events.clone(), samples: Samples::default() },
@@ -109,6 +110,22 @@ impl MemoryReplica {
     pub(crate) fn open_gate(&self) {
         let held = self.gate.lock().unwrap().take();
         held.into_iter().flatten().for_each(|held| self.apply(held));
+    }
+
+    /// Frees the state, as an install does. The load ends when the caller sends the new state.
+    pub(crate) async fn begin_load(self: &Arc<Self>) -> oneshot::Sender<Store> {
+        let (replica, (begun, has_begun), (new_in, new)) =
+            (Arc::clone(self), oneshot::channel(), oneshot::channel());
+        std::thread::spawn(move || {
+            let load = || {
+                begun.send(()).unwrap();
+                Ok(new.blocking_recv().unwrap_or_default())
+            };
+            replica.store.reload(load).unwrap();
+            replica.revision.send_replace(replica.store.summary().revision);
+        });
+        has_begun.await.unwrap();
+        new_in
     }
 
     fn take(&self, request: Request<Callers>) {
@@ -153,11 +170,8 @@ impl MemoryReplica {
     fn apply(&self, (command, reply): WaitingWrite) {
         let command = Command::decode(&command).unwrap();
         let at = LogIndex(self.applied.fetch_add(1, Ordering::SeqCst) + 1);
-        let mut store = self.store.write().unwrap();
-        let answer = store.apply(at, LogTime(at.0), command, &mut Vec::new());
-        let revision = store.revision();
-        drop(store);
-        self.revision.send_replace(revision);
+        let answer = self.store.change(|store| store.apply(at, LogTime(at.0), command, &mut Vec::new()));
+        self.revision.send_replace(self.store.summary().revision);
         let _ = reply.send(Ok(answer));
     }
 }

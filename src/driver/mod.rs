@@ -42,12 +42,11 @@ use std::time::Duration;
 use crossbeam_channel::bounded;
 use tokio::sync::watch;
 
-use crate::kv;
 use crate::metrics::Metrics;
 use crate::raft::Message;
 use crate::replica::snapshot::{Receiving, Shelf};
 use crate::replica::turn::Credits;
-use crate::replica::{Apply, Checkpointer, Core, ReplicaLog};
+use crate::replica::{Apply, Checkpointer, Core, ReplicaLog, SharedStore};
 use crate::storage::StateStore;
 use crate::storage::files::Files;
 use crate::storage::space::Space;
@@ -67,7 +66,7 @@ pub(crate) use handle::MemoryReplica;
 pub use handle::{
     AdminRefusal, Change, Configuration, Entry, EventStream, Events, Handle, LogPage, Member, NewMember,
     NextEvent, Observation, Observed, Payload, PeerStatus, Refusal, RefusalReason, ReplicaStatus, RoleName,
-    Sample, SampleStream, Save, WriteOutcome, unix_ms,
+    Sample, SampleStream, Save, StoreGuard, StoreSummary, WriteOutcome, unix_ms,
 };
 pub use inbox::Inbox;
 pub use segments_thread::FreeBytes;
@@ -126,7 +125,7 @@ pub struct Replica<F: Files, S: StateStore> {
     /// Part three.
     pub apply: Apply,
     /// The state that apply changes and readers read.
-    pub store: Arc<RwLock<kv::Store>>,
+    pub store: SharedStore,
     /// Where the checkpoint goes.
     pub state: Arc<Mutex<S>>,
     /// Where received snapshots wait.
@@ -151,7 +150,7 @@ pub struct Outlets {
 ///
 /// # Errors
 /// The system gives no more threads.
-pub fn start<F: Files, S: StateStore + 'static>(
+pub fn start<F: Files, S: StateStore>(
     replica: Replica<F, S>,
     settings: &DriverSettings,
     connect: impl FnOnce(&Handle, &Inbox) -> Outlets,
@@ -177,7 +176,6 @@ pub fn start<F: Files, S: StateStore + 'static>(
     let snapshots = Arc::new(SnapshotInbox {
         receiving: Mutex::new(Receiving::new(shelf.clone(), settings.disk_reserve_bytes)),
         state: Arc::clone(&state),
-        store: Arc::clone(&store),
         status: Arc::clone(&status),
         done: done_in.clone(),
         failures: threads.reporter(),

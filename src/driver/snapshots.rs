@@ -9,7 +9,6 @@ use super::clock::now;
 use super::messages::Completion;
 use super::segments_thread::FreeBytes;
 use super::shutdown::{ReplicaFailure, Reporter};
-use crate::kv::Store;
 use crate::metrics::Metrics;
 use crate::replica::snapshot::{Chunk, Cut, Header, Receive, Receiving, Shelf, SnapshotRefused};
 use crate::storage::StateStore;
@@ -24,7 +23,6 @@ pub type SendSnapshot = Arc<dyn Fn(Cut) + std::marker::Send + Sync>;
 pub(super) struct SnapshotInbox<S: StateStore> {
     pub(super) receiving: Mutex<Receiving<S::Staging>>,
     pub(super) state: Arc<Mutex<S>>,
-    pub(super) store: Arc<RwLock<Store>>,
     pub(super) status: Arc<RwLock<ReplicaStatus>>,
     pub(super) done: Sender<Completion>,
     pub(super) failures: Reporter,
@@ -76,10 +74,7 @@ impl<S: StateStore> Receive for SnapshotInbox<S> {
 
     fn chunk(&self, from: NodeId, id: u64, chunk: &Chunk) -> Result<bool, SnapshotRefused> {
         let free_bytes = self.free_bytes();
-        let current = self.store.read().unwrap_or_else(PoisonError::into_inner).view();
-        let taken = self.receiving().chunk(now(), free_bytes, from, id, chunk, &current);
-        // The view must not keep the old state in memory after the install.
-        drop(current);
+        let taken = self.receiving().chunk(now(), free_bytes, from, id, chunk);
         let received = taken.map_err(|refused| self.refused(refused))?;
         let bytes = self.metrics.raft_snapshot_bytes_total.with_label_values(&["received"]);
         bytes.inc_by(chunk.records.len() as u64);
@@ -98,10 +93,10 @@ pub(super) fn dropper<G: std::marker::Send + 'static>(
 ) -> Box<dyn Fn(StagedId) + std::marker::Send> {
     Box::new(move |staged| {
         let shelf = shelf.clone();
-        // A whole state takes a while to drop, and the core does not wait. It is rare.
+        // Its files take a while to remove, and the core does not wait. It is rare.
         let remove = move || shelf.remove(staged);
         if let Err(error) = std::thread::Builder::new().name("drop-snapshot".into()).spawn(remove) {
-            tracing::error!(%error, "no thread to discard a snapshot; it stays in memory");
+            tracing::error!(%error, "no thread to discard a snapshot; it stays on the disk");
         }
     })
 }

@@ -5,10 +5,43 @@ use bytes::BufMut;
 
 use super::codec::{LEASE_BYTES, QUOTA_BYTES, encode_action, encode_lease, encode_outcome, outcome_bytes};
 use super::{Action, LeaseRecord, QuotaRecord, Record, Remembered};
+use crate::types::Revision;
 
 /// Names what is computed here. Another one when a state's digest changes, so that versions side by side do not take
 /// each other's states for different ones.
 pub(super) const DIGEST_SCHEME: u32 = 1;
+
+/// Computes the digest of a state from its records, without keeping them.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct RecordDigest {
+    sum: u64,
+    compact_revision: Revision,
+}
+
+impl RecordDigest {
+    /// Adds a record.
+    pub fn add(&mut self, record: &Record) {
+        let digest = match record {
+            Record::Row(row) => row.digest(),
+            Record::Compaction(revision) => return self.compact_revision = *revision,
+            Record::Quota(quota) => digest_quota(*quota),
+            Record::Lease(lease) => digest_lease(lease),
+            Record::Outcome(outcome) => digest_outcome(outcome),
+        };
+        self.sum = self.sum.wrapping_add(digest);
+    }
+
+    /// The [`hash`](super::View::hash) of the state at `revision` whose [`records`](super::View::records) were added.
+    #[must_use]
+    pub fn hash(&self, revision: Revision) -> u64 {
+        digest_state(self.sum, revision, self.compact_revision)
+    }
+}
+
+/// Digest of a state. `sum` is the sum of the digests of its records.
+pub(super) fn digest_state(sum: u64, revision: Revision, compact_revision: Revision) -> u64 {
+    mix(sum ^ mix(revision.0 ^ mix(compact_revision.0)))
+}
 
 /// The 64-bit finalizer of `SplitMix64` (Steele, Lea, Flood 2014): a bijection in which every input bit
 /// changes every output bit with a probability of about a half.
@@ -72,7 +105,7 @@ mod tests {
 
     use super::*;
     use crate::kv::{Command, Condition, IdempotencyKey, OpResult, Row, Store, Txn, TxnResult};
-    use crate::types::{LeaseId, LogIndex, LogTime, Revision, RowRevision};
+    use crate::types::{LeaseId, LogIndex, LogTime, RowRevision};
 
     // Outcomes on disk hold digests of requests, and members of different versions compare digests of their states. If
     // two builds computed different ones, repeated requests would be refused and healthy members would stop. The

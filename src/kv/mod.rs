@@ -28,6 +28,7 @@ mod watch;
 pub use crate::types::{Condition, IdempotencyKey, IdempotencyKeyError};
 pub use check::{ShapeError, TxnLimits};
 pub use codec::CommandError;
+pub use digest::RecordDigest;
 pub use expiry::{KnownLeader, LeaseTimer};
 pub use history::RowChange;
 pub use keys::Keys;

@@ -3,7 +3,7 @@
 use smallvec::SmallVec;
 
 use super::codec::{COMPACTION_BYTES, LEASE_BYTES, QUOTA_BYTES};
-use super::digest::{digest_bytes, digest_quota, mix};
+use super::digest::{digest_bytes, digest_quota, digest_state};
 use super::history::{History, RowSum};
 use super::lease::Leases;
 use super::outcomes::Outcomes;
@@ -137,13 +137,6 @@ impl View {
         self.history.row_at(newest, at).filter(|row| !row.is_deletion())
     }
 
-    /// The row of this state that is equal to `row`, be it current or in the history.
-    #[must_use]
-    pub fn equal_row(&self, row: &Row) -> Option<&Row> {
-        let at = row.mod_revision().max(self.compact_revision());
-        self.get_at(row.key(), at).ok()?.filter(|own| *own == row)
-    }
-
     /// All changes from a revision on, in order. Those of one revision belong together.
     ///
     /// # Errors
@@ -225,7 +218,7 @@ impl View {
         let quota = self.quota.map_or(0, digest_quota);
         let digests = [self.rows.digest, self.leases.digest(), self.outcomes.digest(), quota];
         let sum = digests.into_iter().fold(0, u64::wrapping_add);
-        mix(sum ^ mix(self.revision.0 ^ mix(self.compact_revision().0)))
+        digest_state(sum, self.revision, self.compact_revision())
     }
 
     /// What makes a new store of this revision equal to this one: compact revision, quota and leases, then what the keys

@@ -372,7 +372,7 @@ fn restore_from(
     let remake = Remake { node_id, name: name.to_owned(), cluster_id, place, audit };
     let new = NewData::begin(root, &lock, remake, Options::default())?;
     let content = reader.restore(new.stage()?).map_err(failed)?;
-    let revision = raised(content.store.revision())?;
+    let revision = raised(content.revision)?;
     new.install(content.staging, checkpoint(content.snapshot, revision, &plan), &plan.record())?;
     let warning = ownership.and_then(|owner| owner.restore());
     Ok(Restored { about, totals: reader.totals(), cluster_id, node_id, revision, warning })

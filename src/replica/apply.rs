@@ -1,15 +1,15 @@
 //! The state machine's part: applies, answers, replaces the state by a snapshot, cuts snapshots for others.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
 
-use super::Changes;
 use super::retention::{Retention, RetentionSettings};
-use super::snapshot::{Cut, StagedStores};
+use super::snapshot::{Cut, PendingLoads};
 use super::turn::Completion;
+use super::{Changes, SharedStore, StoreGuard};
 use crate::kv::{self, Action, Command, CommandError, Record, TxnResult};
 use crate::raft::{ApplyInput, Committed, Configuration, Event, Payload, Snapshot};
-use crate::storage::Checkpoint;
+use crate::storage::{Checkpoint, StorageError};
 use crate::types::{LogIndex, LogPosition, LogTime, NodeId, ProposalId, Session, StagedId, StateDigest};
 
 /// Between two marks, by the log's clock.
@@ -26,9 +26,9 @@ fn sweep(store: &mut kv::Store, times: usize) -> bool {
 
 /// The state machine's part. Readers share the store; apply takes its lock once a batch.
 pub struct Apply {
-    store: Arc<RwLock<kv::Store>>,
+    store: SharedStore,
     /// Received snapshots.
-    staged: StagedStores,
+    loads: PendingLoads,
     applied: LogPosition,
     /// The log's clock at that entry.
     time: LogTime,
@@ -49,6 +49,28 @@ pub struct Unappliable {
     pub position: LogPosition,
     /// What is wrong with its command.
     pub source: CommandError,
+}
+
+/// Why apply cannot continue.
+#[derive(Debug, thiserror::Error)]
+pub enum ApplyError {
+    /// Replicas would diverge if this one continued.
+    #[error(transparent)]
+    Unappliable(#[from] Unappliable),
+    /// An installed snapshot cannot be read from the disk.
+    #[error(transparent)]
+    Load(#[from] StorageError),
+}
+
+impl ApplyError {
+    /// Converts it to an error type that has both causes.
+    #[must_use]
+    pub fn into_cause<E: From<Unappliable> + From<StorageError>>(self) -> E {
+        match self {
+            Self::Unappliable(error) => error.into(),
+            Self::Load(error) => error.into(),
+        }
+    }
 }
 
 /// What the apply part did.
@@ -87,12 +109,12 @@ impl ApplyOutput {
 
 impl Apply {
     /// A state machine whose `store` is the state of the checkpoint `covered`. What it is told to install is in
-    /// `staged`.
+    /// `loads`.
     #[must_use]
-    pub fn new(store: Arc<RwLock<kv::Store>>, staged: StagedStores, covered: &Checkpoint) -> Self {
+    pub fn new(store: SharedStore, loads: PendingLoads, covered: &Checkpoint) -> Self {
         Self {
             store,
-            staged,
+            loads,
             applied: covered.applied,
             time: covered.time,
             configuration: (covered.configuration_index, Arc::clone(&covered.configuration)),
@@ -121,12 +143,16 @@ impl Apply {
 
     /// Frees some memory of what a compaction made the store forget. False if there is no more to do.
     pub fn sweep(&mut self) -> bool {
-        sweep(&mut self.store.write().unwrap_or_else(PoisonError::into_inner), SWEEPS)
+        self.store.change(|store| sweep(store, SWEEPS))
     }
 
     /// The state, to look at for a moment: apply waits meanwhile.
-    pub fn store(&self) -> RwLockReadGuard<'_, kv::Store> {
-        self.store.read().unwrap_or_else(PoisonError::into_inner)
+    ///
+    /// # Panics
+    /// After [`ApplyError::Load`].
+    #[must_use]
+    pub fn store(&self) -> StoreGuard<'_> {
+        self.store.read().expect("only apply unloads the state, and it stops if the load fails")
     }
 
     /// What a checkpoint of the state as it is now covers.
@@ -174,61 +200,68 @@ impl Apply {
     /// Applies a batch.
     ///
     /// # Errors
-    /// A committed command that does not parse. What came before it is applied, and in `out`. Replicas would diverge
-    /// if this one continued, so the process must stop.
+    /// A committed command does not parse, or an installed snapshot cannot be read. What came before it is applied, and in
+    /// `out`. The process must stop.
     ///
     /// # Panics
     /// A gap between entries.
-    pub fn handle(&mut self, inputs: Vec<ApplyInput>, out: &mut ApplyOutput) -> Result<(), Unappliable> {
-        let store = Arc::clone(&self.store);
-        let mut replaced = Vec::new();
-        let mut store = store.write().unwrap_or_else(PoisonError::into_inner);
+    pub fn handle(&mut self, inputs: Vec<ApplyInput>, out: &mut ApplyOutput) -> Result<(), ApplyError> {
+        let (shared, mut inputs) = (self.store.clone(), inputs.into_iter());
+        while let Some((snapshot, staged)) =
+            shared.change(|store| self.until_install(store, &mut inputs, out))?
+        {
+            self.install(snapshot, staged, out)?;
+        }
+        Ok(())
+    }
+
+    /// Takes inputs up to the next snapshot, which it returns. An install must not hold the lock of the store.
+    fn until_install(
+        &mut self,
+        store: &mut kv::Store,
+        inputs: impl Iterator<Item = ApplyInput>,
+        out: &mut ApplyOutput,
+    ) -> Result<Option<(Snapshot, StagedId)>, Unappliable> {
         for input in inputs {
             match input {
                 ApplyInput::Entries(entries) => {
                     for committed in entries {
-                        self.apply(&mut store, committed, out)?;
+                        self.apply(store, committed, out)?;
                     }
                 }
                 // They are answered at the end of the batch.
                 ApplyInput::Reads { .. } => {}
-                ApplyInput::Install { snapshot, staged } => {
-                    replaced.push(self.install(&mut store, snapshot, staged, out));
-                }
+                ApplyInput::Install { snapshot, staged } => return Ok(Some((snapshot, staged))),
                 ApplyInput::SendSnapshot { to, session, term } => {
                     out.cuts.push(Cut { to, session, term, snapshot: self.snapshot(), view: store.view() });
                 }
             }
         }
         out.digest = store.digest();
-        out.upkeep = self.retention.due(self.applied.term, self.time, &store).map(Box::new);
-        sweep(&mut store, 1 + out.changes.len() / CHANGES_PER_SWEEP);
-        // Readers need not wait while a whole state is dropped.
-        drop(store);
-        Ok(())
+        out.upkeep = self.retention.due(self.applied.term, self.time, store).map(Box::new);
+        sweep(store, 1 + out.changes.len() / CHANGES_PER_SWEEP);
+        Ok(None)
     }
 
-    /// Replaces the state, and returns the old one.
+    /// Replaces the state with a snapshot that the log's part has installed on the disk.
     fn install(
         &mut self,
-        store: &mut kv::Store,
         snapshot: Snapshot,
         staged: StagedId,
         out: &mut ApplyOutput,
-    ) -> kv::Store {
+    ) -> Result<(), StorageError> {
         let Snapshot { position, time, configuration, configuration_index } = snapshot;
         assert!(
             position.index > self.applied.index,
             "snapshot {position} is to replace the state of {}",
             self.applied
         );
-        let new = self.staged.take(staged);
-        let new = new.unwrap_or_else(|| panic!("snapshot {position} is to be installed, but is not staged"));
+        out.changes.clear();
+        self.store.reload(|| self.loads.load(staged))?;
         (self.applied, self.time) = (position, time);
         self.configuration = (configuration_index, configuration);
-        out.changes.clear();
         out.installed = true;
-        store.replace(new)
+        Ok(())
     }
 
     /// The state's position in the log.

@@ -176,7 +176,10 @@ impl Checkpointer {
         }
         let Some(checkpoint) = self.checkpoint.take_if(|_| has_room) else { return Ok(None) };
         let at = checkpoint.applied;
-        state.write(&self.records)?;
+        // An installed snapshot covers late changes. Apply has yet to load it, so nothing may be added to it.
+        if at.index > state.checkpoint().applied.index {
+            state.write(&self.records)?;
+        }
         self.records.clear();
         state.commit(checkpoint)?;
         let more = std::mem::take(&mut self.bytes) / BYTES_PER_PIECE;

@@ -2,6 +2,7 @@
 
 use std::sync::{Arc, Mutex, PoisonError};
 
+use super::shared_store::read_store;
 use super::snapshot::Shelf;
 use crate::raft::{AppendEntries, Entry, Event, HardState, LogInput, Message, Snapshot};
 use crate::storage::files::Files;
@@ -151,6 +152,13 @@ impl<F: Files, S: StateStore> ReplicaLog<F, S> {
             installed: true,
         };
         self.state.lock().unwrap_or_else(PoisonError::into_inner).install(staging, checkpoint)?;
+        let (state, position) = (Arc::clone(&self.state), snapshot.position);
+        let load = move || {
+            let state = state.lock().unwrap_or_else(PoisonError::into_inner);
+            assert_eq!(state.checkpoint().applied, position, "the state changed before apply loaded it");
+            read_store(&*state)
+        };
+        self.shelf.set_installed(staged, Box::new(load));
         if !keep_log {
             return self.wal.reset(snapshot.position, hard_state);
         }

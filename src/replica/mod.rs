@@ -12,13 +12,15 @@ mod checkpointer;
 mod log;
 pub mod recovery;
 mod retention;
+mod shared_store;
 pub mod snapshot;
 #[cfg(test)]
 mod tests;
 pub mod turn;
 
-pub use apply::{Apply, ApplyOutput, Unappliable};
+pub use apply::{Apply, ApplyError, ApplyOutput, Unappliable};
 pub use checkpointer::{Changes, Checkpointer};
 pub use log::{LogOutput, LogPage, ReplicaLog};
 pub use retention::RetentionSettings;
+pub use shared_store::{SharedStore, StoreGuard, StoreSummary};
 pub use turn::{Core, CoreOutput};

@@ -332,6 +332,7 @@ fn an_entry_that_cannot_be_applied_ends_apply_behind_the_one_before() {
     let poison = Committed { entry: entry(6, 3, poison), proposal: None };
     let mut out = ApplyOutput::default();
     let error = replica.apply.handle(vec![ApplyInput::Entries(vec![good, poison])], &mut out).unwrap_err();
+    let ApplyError::Unappliable(error) = error else { panic!("{error}") };
     assert_eq!(error.position, LogPosition { index: LogIndex(6), term: Term(3) });
     assert!(error.to_string().contains("--skip 6"), "{error}");
     assert_eq!((replica.apply.applied(), out.changes.len()), (LogIndex(5), 1));
@@ -459,6 +460,8 @@ fn changes_of_a_state_that_a_snapshot_replaces_are_not_for_the_checkpoint() {
     new_member(root.path());
     let mut replica = start(root.path());
     let received = receive(&replica, &cut_at(7));
+    let on_disk = install(&received, 1, HardState { term: TERM, voted_for: None }, true);
+    replica.log.handle(vec![on_disk], &mut LogOutput::default()).unwrap();
     let Event::SnapshotReceived { snapshot, staged, .. } = received else { panic!("{received:?}") };
     let committed = |index| Committed { entry: entry(index, 3, put(index, "old")), proposal: None };
     let mut out = ApplyOutput::default();
@@ -490,4 +493,23 @@ fn the_log_stays_as_it_is_if_the_state_refuses_a_snapshot() {
     assert_eq!((replica.log.wal().last(), out.sends.len(), out.events.len()), (last, 0, 0));
     drop(replica);
     assert_eq!(start(root.path()).log.wal().last(), last);
+}
+
+/// The checkpoint's thread can come with old changes between the install on the disk and the load.
+#[test]
+fn late_changes_do_not_damage_a_snapshot_that_is_not_loaded_yet() {
+    let root = tempfile::tempdir().unwrap();
+    new_member(root.path());
+    let mut replica = start(root.path());
+    let (cut, leader) = leader_cut();
+    let (received, mut out) = (receive(&replica, &cut), CoreOutput::default());
+    replica.core.handle(Instant(0), received, &mut out);
+    settle(&mut replica, &mut out);
+
+    // They fill more than one block, so they would reach the disk without a commit.
+    let late = replica.apply.changes(vec![Record::Compaction(Revision(2)); 10_000], false);
+    let mut checkpointer = Checkpointer::default();
+    checkpointer.work(Instant(0), [late].into_iter(), &mut *replica.state.lock().unwrap()).unwrap();
+    apply(&mut replica, &mut out);
+    assert_eq!(replica.store.summary().hash, leader.hash());
 }

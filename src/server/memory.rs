@@ -10,8 +10,8 @@ const UNKNOWN_BYTES: u64 = 1 << 30;
 /// Largest quota, unless one is given.
 const QUOTA_BYTES_MAX: u64 = 8 << 30;
 
-/// The quota if none is given, in bytes: a quarter of the memory, since a node that receives a snapshot holds two states
-/// for a moment.
+/// The quota if none is given, in bytes: a quarter of the memory. The rest is for the index, the history, and the views
+/// that snapshots and rewrites hold.
 pub(super) fn quota_bytes() -> u64 {
     (limit_bytes() / 4).clamp(1, QUOTA_BYTES_MAX)
 }

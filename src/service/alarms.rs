@@ -1,6 +1,7 @@
 //! Alarms: what keeps clients from writing until there is more space.
 
 use super::Service;
+use crate::driver::StoreSummary;
 
 /// As in etcd.
 const NO_SPACE: &str = "NOSPACE";
@@ -21,10 +22,7 @@ impl Service {
     #[must_use]
     pub fn alarms(&self) -> Vec<Alarm> {
         let Ok(replica) = self.replica() else { return Vec::new() };
-        let (quota, live_bytes) = {
-            let store = replica.store();
-            (store.quota(), store.live_bytes())
-        };
+        let StoreSummary { quota, live_bytes, .. } = replica.summary();
         let quota = quota.filter(|quota| quota.is_exceeded).map(|quota| {
             let detail = format!(
                 "the store holds {} MiB of keys, and --quota-bytes is {} MiB: nothing can be added until a tenth of it is free. \

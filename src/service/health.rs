@@ -8,6 +8,9 @@ use crate::driver::ReplicaStatus;
 use crate::supervision::ThreadMonitor;
 use crate::types::NodeId;
 
+/// Why a node has no state to read.
+pub(super) const LOADING: &str = "this node is loading a snapshot";
+
 /// What the rest of the process has said so far.
 #[derive(Default)]
 pub(super) struct ProcessState {
@@ -106,6 +109,9 @@ impl Service {
         let mut reasons: Vec<_> = known.waiting.iter().cloned().collect();
         let Some(status) = status else { return reasons };
         reasons.extend(known.astray.clone());
+        if self.running.get().is_some_and(|running| running.replica.store().is_none()) {
+            reasons.push(LOADING.into());
+        }
         let lag = status.commit_index.0.saturating_sub(status.applied_index.0);
         if lag > self.settings.ready_lag_entries_max {
             reasons.push(format!("{lag} committed entries are not applied yet"));

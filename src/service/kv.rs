@@ -1,12 +1,13 @@
 //! Reading and writing keys.
 
 use bytes::Bytes;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout_at};
 
+use super::health::LOADING;
 use super::leases::check_ttl;
 use super::time::left;
 use super::{ErrorCode, Service, ServiceError};
-use crate::driver::{Handle, Refusal, WriteOutcome};
+use crate::driver::{Refusal, StoreGuard, WriteOutcome};
 use crate::kv::{
     Action, Command, Keys, RangeRequest, RangeResult, Row, ShapeError, Txn, TxnLimits, TxnResult,
 };
@@ -63,7 +64,7 @@ impl Service {
         deadline: Instant,
     ) -> Result<TxnResult, ServiceError> {
         self.check_txn(txn)?;
-        let view = self.fresh(consistency, deadline).await?.store().view();
+        let view = self.fresh(consistency, deadline).await?.view();
         Ok(view.read(txn)?)
     }
 
@@ -88,7 +89,7 @@ impl Service {
     ) -> Result<(Option<Row>, Revision), ServiceError> {
         self.check_key(key)?;
         // The guard makes apply wait, so nothing happens under it but sharing the row.
-        let store = self.fresh(consistency, deadline).await?.store();
+        let store = self.fresh(consistency, deadline).await?;
         let found = match at {
             Some(at) => store.get_at(key, at)?,
             None => store.get(key),
@@ -106,7 +107,7 @@ impl Service {
         consistency: Consistency,
         deadline: Instant,
     ) -> Result<(RangeResult, Revision), ServiceError> {
-        let store = self.fresh(consistency, deadline).await?.store();
+        let store = self.fresh(consistency, deadline).await?;
         if matches!(request.keys, Keys::One(_)) && request.at == Revision(0) {
             return Ok((store.range(request)?, store.revision()));
         }
@@ -124,17 +125,32 @@ impl Service {
         self.fresh(Consistency::Linearizable, deadline).await.map(drop)
     }
 
-    /// The replica, once its state is as fresh as `consistency` asks.
+    /// The state, once it is as fresh as `consistency` asks.
     pub(super) async fn fresh(
         &self,
         consistency: Consistency,
         deadline: Instant,
-    ) -> Result<&Handle, ServiceError> {
-        let replica = self.replica()?;
+    ) -> Result<StoreGuard<'_>, ServiceError> {
         if consistency == Consistency::Linearizable {
-            replica.read_barrier(left(deadline)?).await.map_err(read_refused)?;
+            self.replica()?.read_barrier(left(deadline)?).await.map_err(read_refused)?;
         }
-        Ok(replica)
+        self.store(deadline).await
+    }
+
+    /// The state of this node, which may be stale. Waits while a snapshot loads. Apply waits for the guard.
+    ///
+    /// # Errors
+    /// No replica runs yet, or the snapshot is not loaded by `deadline`.
+    pub async fn store(&self, deadline: Instant) -> Result<StoreGuard<'_>, ServiceError> {
+        let replica = self.replica()?;
+        loop {
+            if let Some(store) = replica.store() {
+                return Ok(store);
+            }
+            // This is rare. The box keeps the future of each read small.
+            let loaded = Box::pin(timeout_at(deadline, replica.loaded())).await;
+            loaded.map_err(|_| ServiceError::new(ErrorCode::Timeout, LOADING))?;
+        }
     }
 
     /// Refuses a key that is empty or too long.

@@ -66,7 +66,7 @@ impl Service {
         check_id(lease)?;
         self.running()?.leases.renew(lease, deadline).await?;
         // The entry is applied here.
-        let store = self.replica()?.store();
+        let store = self.store(deadline).await?;
         store.lease(lease).map(|lease| lease.record().ttl_seconds).ok_or_else(no_lease)
     }
 
@@ -97,7 +97,7 @@ impl Service {
         lease: LeaseId,
         deadline: Instant,
     ) -> Result<Option<(Lease, Duration)>, ServiceError> {
-        let view = self.fresh(Consistency::Linearizable, deadline).await?.store().view();
+        let view = self.fresh(Consistency::Linearizable, deadline).await?.view();
         let remaining = self.running()?.leases.timer().remaining(lease, &view);
         Ok(view.lease(lease).cloned().zip(remaining))
     }
@@ -107,7 +107,7 @@ impl Service {
     /// # Errors
     /// No leader has confirmed the read.
     pub async fn leases(&self, deadline: Instant) -> Result<Vec<Lease>, ServiceError> {
-        let view = self.fresh(Consistency::Linearizable, deadline).await?.store().view();
+        let view = self.fresh(Consistency::Linearizable, deadline).await?.view();
         Ok(view.leases().cloned().collect())
     }
 }
@@ -193,7 +193,8 @@ async fn count(replica: Handle, timer: Arc<Mutex<LeaseTimer>>) {
             let leader = KnownLeader::new(status.node_id, status.term, status.leader, status.has_quorum);
             let started = Instant::now();
             let (actions, is_behind) = {
-                let view = replica.store().view();
+                // While a snapshot loads, the timer pauses. That can only make a lease end later.
+                let Some(view) = replica.store().map(|store| store.view()) else { break };
                 let mut timer = timer.lock().unwrap_or_else(PoisonError::into_inner);
                 (timer.count(now, leader, &view), timer.is_behind())
             };

@@ -1,21 +1,23 @@
 //! Limits, refusals, deadlines and who may ask for what, whatever the protocol.
 
+use std::pin::pin;
 use std::sync::Mutex;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::FutureExt;
 use tokio::time::Instant;
 
 use super::*;
 use crate::driver::{
     Change, Member, MemoryReplica, NewMember, Refusal, RefusalReason, ReplicaStatus, WriteOutcome,
 };
-use crate::kv::{Command, Condition, OpResult, Txn};
+use crate::kv::{Action, Command, Condition, Keys, OpResult, Store, Txn};
 use crate::membership::{
     AdminError, AdminFuture, AdminOutcome, AdminReason, AdminRequest, JoinOrigin, ToLeader,
 };
-use crate::types::{Consistency, LogIndex};
+use crate::types::{Consistency, LogIndex, LogTime, Revision};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -293,4 +295,75 @@ async fn a_node_joins_unless_its_name_is_in_use() {
     configuration.learners.insert(NodeId(9), Member::default());
     replica.status.write().unwrap().configuration = Arc::new(configuration);
     assert_eq!(join(9, "new").await, Ok(LogIndex(1)));
+}
+
+/// A state in which `key` had each of these values.
+fn state_of(values: &[&'static str]) -> Store {
+    let mut store = Store::default();
+    for (index, value) in (1..).zip(values) {
+        store.apply(LogIndex(index), LogTime(index), put("key", *value), &mut Vec::new()).unwrap();
+    }
+    store
+}
+
+#[tokio::test]
+async fn a_read_waits_while_a_snapshot_loads_and_the_node_is_not_ready() {
+    let (service, replica) = started(ServiceSettings::default());
+    service.write(put("key", "old"), soon()).await.unwrap();
+    let load = replica.begin_load().await;
+    let reasons = || service.reasons(Some(&replica.handle.status()));
+    assert_eq!(reasons(), [health::LOADING]);
+    for consistency in [Consistency::Stale, Consistency::Linearizable] {
+        let deadline = Instant::now() + Duration::from_millis(20);
+        assert_eq!(
+            service.read(b"key", None, consistency, deadline).await.unwrap_err().code,
+            ErrorCode::Timeout
+        );
+    }
+
+    let mut read = pin!(service.read(b"key", None, Consistency::Stale, Instant::now() + 600 * SECOND));
+    assert!(read.as_mut().now_or_never().is_none());
+    load.send(state_of(&["old", "new"])).unwrap();
+    assert_eq!(read.await.unwrap().0.unwrap().value(), b"new");
+    assert!(reasons().is_empty());
+}
+
+#[tokio::test]
+async fn watches_continue_without_a_gap_after_a_snapshot_is_loaded() {
+    let (service, replica) = started(ServiceSettings::default());
+    let watch = |after| service.watch(Keys::prefix(b""), after).unwrap();
+    let before = watch(None);
+    service.write(put("key", "a"), soon()).await.unwrap();
+    let load = replica.begin_load().await;
+    let all: &[&str] = &["a", "b", "c"];
+    let mut watches = [(before, all), (watch(Some(Revision(1))), all), (watch(None), &all[1..])];
+    for (watch, _) in &mut watches {
+        assert!(watch.next().now_or_never().is_none());
+    }
+
+    load.send(state_of(all)).unwrap();
+    for (mut watch, expected) in watches {
+        let mut values = Vec::new();
+        while values.len() < expected.len() {
+            let changes = watch.next().await.unwrap().unwrap().changes;
+            values.extend(changes.iter().map(|change| change.row().shared_value()));
+        }
+        assert_eq!(values, expected);
+    }
+}
+
+#[tokio::test]
+async fn a_watch_ends_if_the_loaded_snapshot_lacks_its_history_or_the_server_stops() {
+    let (service, replica) = started(ServiceSettings::default());
+    let watch = || service.watch(Keys::prefix(b""), None).unwrap();
+    let (mut behind, mut new) = (watch(), state_of(&["a", "b", "c"]));
+    new.apply(LogIndex(4), LogTime(4), Action::Compact(Revision(4)).into(), &mut Vec::new()).unwrap();
+    replica.begin_load().await.send(new).unwrap();
+    assert_eq!(behind.next().await.unwrap_err().code, ErrorCode::Compacted);
+
+    let (mut waiting, _load) = (watch(), replica.begin_load().await);
+    let mut next = pin!(waiting.next());
+    assert!(next.as_mut().now_or_never().is_none());
+    service.drain();
+    assert_eq!(next.await.unwrap(), None);
 }

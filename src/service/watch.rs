@@ -9,8 +9,8 @@ use tokio::sync::{Notify, OwnedSemaphorePermit, watch};
 use tokio::time::timeout;
 
 use super::{ErrorCode, Service, ServiceError};
-use crate::driver::Handle;
-use crate::kv::{Delivery, Keys, RevisionError, WatchHub, WatcherId};
+use crate::driver::{Handle, StoreSummary};
+use crate::kv::{Delivery, Keys, RevisionError, Store, WatchHub, WatcherId};
 use crate::metrics::IntGauge;
 use crate::types::Revision;
 
@@ -111,7 +111,7 @@ impl Service {
 impl Watchers {
     /// Follows a replica until it stops.
     pub(super) fn follow(replica: &Handle, count: IntGauge) -> Arc<Self> {
-        let hub = WatchHub::new(&replica.store());
+        let hub = WatchHub::new(&Store::at(replica.summary().revision));
         let state = State { hub, streams: BTreeMap::new(), bytes: 0 };
         let watchers = Arc::new(Self { state: Mutex::new(state), count, first_added: Notify::new() });
         let (following, replica, mut revision) = (Arc::clone(&watchers), replica.clone(), replica.revision());
@@ -130,12 +130,12 @@ impl Watchers {
         watchers
     }
 
-    /// What a watcher has to deliver next.
-    fn take(&self, id: WatcherId, replica: &Handle) -> Result<Delivery, RevisionError> {
+    /// What a watcher has to deliver next. `None` while a snapshot loads.
+    fn take(&self, id: WatcherId, replica: &Handle) -> Option<Result<Delivery, RevisionError>> {
         let mut state = self.state();
         // The hub is locked already: nothing that this view lacks can be published to it.
-        let view = replica.store().view();
-        state.hub.take(id, &view, DELIVERY_BYTES)
+        let view = replica.store()?.view();
+        Some(state.hub.take(id, &view, DELIVERY_BYTES))
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -146,8 +146,8 @@ impl Watchers {
 impl State {
     fn publish(&mut self, replica: &Handle) {
         let Self { hub, streams, .. } = self;
-        // The guard makes apply wait, and ends here.
-        let (changes, revision) = hub.unpublished(&replica.store());
+        // The guard makes apply wait, and ends here. If a snapshot loads, apply announces the end of the load.
+        let Some((changes, revision)) = replica.store().map(|store| hub.unpublished(&store)) else { return };
         hub.publish(changes.as_deref(), revision, |id| {
             if let Some((ready, _)) = streams.get(&id) {
                 ready.add(id);
@@ -183,10 +183,7 @@ impl WatchStream {
     /// # Errors
     /// The history from there on was compacted, or the node has no memory for more watchers.
     pub fn watch(&mut self, keys: Keys, from: Option<Revision>) -> Result<WatcherId, ServiceError> {
-        let (now, compact_revision) = {
-            let store = self.replica.store();
-            (store.revision(), store.compact_revision())
-        };
+        let StoreSummary { revision: now, compact_revision, .. } = self.replica.summary();
         let from = from.unwrap_or(now.next());
         if from < compact_revision {
             return Err(RevisionError::Compacted.into());
@@ -242,7 +239,13 @@ impl WatchStream {
             if let Some(id) = self.ready.take(self.last) {
                 self.last = Some(id);
                 self.looks += 1;
-                let delivery = self.watchers.take(id, &self.replica);
+                let Some(delivery) = self.watchers.take(id, &self.replica) else {
+                    self.ready.add(id);
+                    tokio::select! {
+                        () = self.replica.loaded() => continue,
+                        _ = self.draining.wait_for(|draining| *draining) => return None,
+                    }
+                };
                 match &delivery {
                     Ok(delivery) if delivery.more => self.ready.add(id),
                     Ok(_) => {}
@@ -275,13 +278,13 @@ impl WatchStream {
     /// The revision of the store.
     #[must_use]
     pub fn revision(&self) -> Revision {
-        self.replica.store().revision()
+        self.replica.summary().revision
     }
 
     /// The first revision whose changes can still be watched.
     #[must_use]
     pub fn compact_revision(&self) -> Revision {
-        self.replica.store().compact_revision()
+        self.replica.summary().compact_revision
     }
 }
 

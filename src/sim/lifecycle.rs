@@ -1,7 +1,6 @@
 //! Starts and ends of processes.
 
 use std::path::Path;
-use std::sync::PoisonError;
 
 use super::agenda::SimEvent;
 use super::clients::Ending;
@@ -110,7 +109,7 @@ impl Cluster {
             last,
             applied,
         });
-        let view = recovered.store.read().unwrap_or_else(PoisonError::into_inner).view();
+        let view = recovered.apply.view();
         let found: Vec<_> = view.records().collect();
         let checked = self.invariants.applied(node, &found);
         let checked = checked.and_then(|()| self.invariants.stands_at(node, applied, view.hash()));

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::convert::Infallible;
-use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -24,7 +24,10 @@ use crate::replica::recovery::RecoveredReplica;
 use crate::replica::snapshot::{Cut, Shelf};
 pub(super) use crate::replica::turn::Completion;
 use crate::replica::turn::{ApplyJob, Dispatcher, Request, Task, Waiters};
-use crate::replica::{Apply, ApplyOutput, Changes, Checkpointer, LogOutput, ReplicaLog, RetentionSettings};
+use crate::replica::{
+    Apply, ApplyOutput, Changes, Checkpointer, LogOutput, ReplicaLog, RetentionSettings, SharedStore,
+    StoreGuard,
+};
 use crate::storage::{Checkpoint, StorageError};
 use crate::types::{Instant, LogIndex, NodeId, ProposalId, RequestId};
 
@@ -111,7 +114,7 @@ pub(super) struct Process {
     pub(super) dispatcher: Dispatcher<Tokens>,
     pub(super) log: ReplicaLog<SimFiles, SimState>,
     apply: Apply,
-    store: Arc<RwLock<kv::Store>>,
+    store: SharedStore,
     pub(super) hub: WatchHub,
     pub(super) leases: LeaseTimer,
     /// When the hub will be told of changes, if there are any.
@@ -156,7 +159,7 @@ impl Process {
         let interval = Duration::from_micros(setup.checkpoint_interval);
         let checkpointer = Checkpointer::new(now, interval, apply.view_wanted());
         let snapshots = Snapshots::new(shelf.clone());
-        let hub = WatchHub::new(&store.read().unwrap_or_else(PoisonError::into_inner));
+        let hub = WatchHub::new(&apply.store());
         Self {
             dispatcher: Dispatcher::new(core, first_id, setup.credits),
             log,
@@ -187,8 +190,8 @@ impl Process {
         }
     }
 
-    pub(super) fn store(&self) -> RwLockReadGuard<'_, kv::Store> {
-        self.store.read().unwrap_or_else(PoisonError::into_inner)
+    pub(super) fn store(&self) -> StoreGuard<'_> {
+        self.apply.store()
     }
 
     /// Reads the state as it is now.
@@ -216,7 +219,7 @@ impl Process {
         id: WatcherId,
         bytes_max: usize,
     ) -> Result<Delivery, RevisionError> {
-        let store = self.store.read().unwrap_or_else(PoisonError::into_inner);
+        let store = self.apply.store();
         self.hub.take(id, &store, bytes_max)
     }
 
@@ -305,7 +308,7 @@ impl Process {
         let result = kv::TxnResult { revision, ..kv::TxnResult::default() };
         let key = Bytes::from_static(b"nobody");
         let outcome = kv::Remembered { index: applied.index, time, key, request_hash: 0, result };
-        self.store.write().unwrap_or_else(PoisonError::into_inner).restore(Record::Outcome(outcome.into()));
+        self.store.change(|store| store.restore(Record::Outcome(outcome.into())));
     }
 
     pub(super) fn done(&mut self, done: Completion) {

@@ -205,8 +205,7 @@ impl Cluster {
     ) -> Result<Option<u64>, SnapshotRefused> {
         let (now, free_bytes) = (self.now, self.machines[node].free_bytes);
         let process = self.process(node);
-        let current = process.store().view();
-        let taken = process.snapshots.receiving.chunk(now, free_bytes, from, id, chunk, &current)?;
+        let taken = process.snapshots.receiving.chunk(now, free_bytes, from, id, chunk)?;
         let Some(received) = taken else {
             return Ok(Some(chunk.number + 1));
         };

@@ -149,7 +149,7 @@ fn check_state(
     if applied > after.commit_index.max(after.checkpoint.index) {
         return Err(format!("entry {applied} is applied, {} is committed", after.commit_index));
     }
-    let hash = replica.store.read().map_err(|error| error.to_string())?.hash();
+    let hash = replica.store.summary().hash;
     // What was committed but not applied by the time the run ended was never hashed.
     match usize::try_from(applied.0).ok().and_then(|at| hashes.get(at)) {
         Some(expected) if *expected != hash => Err(format!("the state at entry {applied} is another")),

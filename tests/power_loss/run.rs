@@ -9,14 +9,14 @@ mod install;
 
 use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, RwLock};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use bytes::Bytes;
-use kuberaft::kv::{Command, Condition, Record, Store, Txn};
+use kuberaft::kv::{Command, Condition, Record, Txn};
 use kuberaft::plant::Planted;
 use kuberaft::raft::{AppendEntries, ApplyInput, Committed, Entry, HardState, LogInput, Payload};
-use kuberaft::replica::snapshot::{Shelf, StagedStores};
-use kuberaft::replica::{Apply, ApplyOutput, LogOutput, ReplicaLog};
+use kuberaft::replica::snapshot::{PendingLoads, Shelf};
+use kuberaft::replica::{Apply, ApplyOutput, LogOutput, ReplicaLog, SharedStore};
 use kuberaft::storage::files::OsFiles;
 use kuberaft::storage::state::{SledStaging, SledState};
 use kuberaft::storage::wal::Options;
@@ -183,7 +183,6 @@ struct Node {
     acknowledged: Vec<(usize, Model)>,
     /// The state machine; the same over restarts, since what it holds is checked on the images.
     apply: Apply,
-    store: Arc<RwLock<Store>>,
     hashes: Vec<u64>,
     /// Changes that no checkpoint covers yet.
     records: Vec<Record>,
@@ -195,8 +194,8 @@ struct Node {
 
 impl Node {
     fn create(root: &Path, seed: u64, planted: Planted) -> Self {
-        let store = Arc::new(RwLock::new(Store::default()));
-        let hashes = vec![store.read().unwrap().hash()];
+        let store = SharedStore::default();
+        let hashes = vec![store.summary().hash];
         let mut node = Self {
             root: root.to_owned(),
             planted,
@@ -205,8 +204,7 @@ impl Node {
             broken: None,
             model: Model::default(),
             acknowledged: vec![(0, Model::default())],
-            apply: Apply::new(Arc::clone(&store), StagedStores::default(), &Checkpoint::default()),
-            store,
+            apply: Apply::new(store, PendingLoads::default(), &Checkpoint::default()),
             hashes,
             records: Vec::new(),
             left: Vec::new(),
@@ -366,7 +364,7 @@ impl Node {
                 .handle(vec![ApplyInput::Entries(committed)], &mut out)
                 .expect("only commands are committed");
             self.records.extend(out.changes);
-            self.hashes.push(self.store.read().unwrap().hash());
+            self.hashes.push(self.apply.store().hash());
         }
     }
 

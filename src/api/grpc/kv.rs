@@ -135,7 +135,11 @@ impl EtcdApi {
         // Everything before revision 1 is compacted from the start.
         let revision = Revision(u64::try_from(request.revision).unwrap_or(0));
         let result = self.service.write(Action::Compact(revision).into(), deadline).await?;
-        while request.physical && Instant::now() < deadline && !self.service.replica()?.store().is_swept() {
+        let replica = self.service.replica()?;
+        while request.physical
+            && Instant::now() < deadline
+            && replica.store().is_some_and(|store| !store.is_swept())
+        {
             sleep(SWEEP_INTERVAL).await;
         }
         LateMessage::of(&CompactionResponse { header: self.header(result.revision)? }).framed()

@@ -45,7 +45,7 @@ impl Maintenance for EtcdApi {
 
     async fn status(&self, _: Request<StatusRequest>) -> Result<Response<StatusResponse>, Status> {
         let replica = self.service.replica()?;
-        let (status, bytes) = (replica.status(), keys::signed(replica.store().size_bytes()));
+        let (status, bytes) = (replica.status(), keys::signed(replica.summary().size_bytes));
         let no_leader = status.leader.is_none().then(|| refuse(NO_LEADER).message().to_owned());
         let alarms = self.service.alarms().into_iter().map(|alarm| format!("alarm:{}", alarm.name));
         Ok(Response::new(StatusResponse {
@@ -74,14 +74,14 @@ impl Maintenance for EtcdApi {
     }
 
     async fn hash(&self, _: Request<HashRequest>) -> Result<Response<HashResponse>, Status> {
-        let hash = self.service.replica()?.store().hash();
+        let hash = self.service.replica()?.summary().hash;
         // The lower half is as good as the whole.
         let hash = u32::try_from(hash & u64::from(u32::MAX)).unwrap_or_default();
         Ok(Response::new(HashResponse { header: self.header_now()?, hash }))
     }
 
     async fn hash_kv(&self, request: Request<HashKvRequest>) -> Result<Response<HashKvResponse>, Status> {
-        let view = self.service.replica()?.store().view();
+        let view = self.service.store(self.deadline()).await?.view();
         let (now, compacted) = (view.revision(), view.compact_revision());
         let at = match u64::try_from(request.into_inner().revision) {
             Ok(0) | Err(_) => now,

@@ -170,7 +170,7 @@ impl EtcdApi {
 
     /// As [`EtcdApi::header`], with the store's revision now.
     fn header_now(&self) -> Result<Option<ResponseHeader>, Status> {
-        let revision = self.service.replica()?.store().revision();
+        let revision = self.service.replica()?.summary().revision;
         self.header(revision)
     }
 

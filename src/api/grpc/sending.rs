@@ -41,7 +41,7 @@ impl EtcdApi {
         if message.size_bytes() <= free_bytes {
             return Ok(Either::Left(stream::iter(message.map(|piece| Ok(Frame::data(piece))))));
         }
-        let compacted = self.service.replica()?.store().compact_revision();
+        let compacted = self.service.replica()?.summary().compact_revision;
         // The connection has one piece, and the next one waits for it.
         let bytes = message.own_bytes() + message.size_bytes().min(2 * PIECE_BYTES);
         let share = self.service.answer_memory.take(bytes, deadline).await?;
@@ -93,7 +93,7 @@ async fn share_after_compaction(
     bytes: usize,
 ) -> Result<Share, ServiceError> {
     let replica = service.replica()?;
-    let compacted = || replica.store().compact_revision();
+    let compacted = || replica.summary().compact_revision;
     while compacted() == before {
         sleep(COMPACTION_INTERVAL).await;
     }

@@ -144,9 +144,9 @@ pub(super) fn report(service: &Service) -> StatusReport {
         report.learners = members(service, &status, &status.configuration.learners);
     }
     if let Some(replica) = replica {
-        let store = replica.store();
-        report.revision = store.revision();
-        report.state_hash = format!("{:016x}", store.hash());
+        let store = replica.summary();
+        report.revision = store.revision;
+        report.state_hash = format!("{:016x}", store.hash);
     }
     report
 }

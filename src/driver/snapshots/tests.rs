@@ -21,7 +21,6 @@ fn the_core_hears_of_a_whole_snapshot_and_metrics_of_all() {
     let mut inbox = SnapshotInbox {
         receiving: Mutex::new(Receiving::new(Shelf::default(), 100)),
         state: Arc::new(Mutex::new(directory.into_parts().unwrap().state)),
-        store: Arc::default(),
         status: Arc::new(RwLock::new(ReplicaStatus { term: Term(5), ..ReplicaStatus::sample() })),
         done: done_in,
         failures: shutdown::Threads::default().reporter(),

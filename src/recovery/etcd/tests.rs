@@ -4,7 +4,7 @@ use std::io::Read as _;
 
 use super::*;
 use crate::kv::{Keys, RangeRequest};
-use crate::replica::snapshot::file::{Nowhere, SnapshotReader};
+use crate::replica::snapshot::file::SnapshotReader;
 
 /// What `etcdctl snapshot save` wrote of an etcd 3.7.3 with leases, deletions and a compaction.
 const SAVED: &[u8] = include_bytes!("saved.db");
@@ -45,7 +45,7 @@ fn a_damaged_file_is_an_error_and_never_more() {
         if let Ok(snapshot) = open(&damaged, true) {
             let mut backup = Vec::new();
             snapshot.into_backup().unwrap().read_to_end(&mut backup).unwrap();
-            let _ = SnapshotReader::open(&backup[..]).unwrap().restore(Nowhere);
+            let _ = SnapshotReader::open(&backup[..]).unwrap().store();
         }
     }
     for end in (0..SAVED.len()).step_by(4096) {

@@ -2,10 +2,10 @@
 
 mod survivor;
 
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
+use std::sync::{Arc, Mutex};
 
 use super::snapshot::Shelf;
-use super::{Apply, ApplyOutput, Core, ReplicaLog, Unappliable};
+use super::{Apply, ApplyError, ApplyOutput, Core, ReplicaLog, SharedStore, Unappliable};
 use crate::kv::{Record, Store};
 use crate::plant::{Plant, Planted};
 use crate::raft::{
@@ -72,7 +72,7 @@ pub struct RecoveredReplica<F: Files, S: StateStore> {
     /// Part three.
     pub apply: Apply,
     /// The state that apply changes.
-    pub store: Arc<RwLock<Store>>,
+    pub store: SharedStore,
     /// Where checkpoints go; the log's part shares it.
     pub state: Arc<Mutex<S>>,
     /// Where received snapshots wait; log and apply take them from there.
@@ -115,9 +115,9 @@ pub fn recover<F: Files, S: StateStore>(
             store.restore(record);
         }
     })?;
-    let store = Arc::new(RwLock::new(store));
+    let store = SharedStore::new(store);
     let shelf = Shelf::default();
-    let mut apply = Apply::new(Arc::clone(&store), shelf.stores(), state.checkpoint());
+    let mut apply = Apply::new(store.clone(), shelf.loads(), state.checkpoint());
     let checkpoint = apply.applied();
     replay(&mut wal, &mut apply, found.commit_index, &mut state)?;
     let applied = apply.applied();
@@ -129,7 +129,7 @@ pub fn recover<F: Files, S: StateStore>(
         runs: found.runs,
         configurations: found.configurations,
         applied,
-        digest: Some(store.read().unwrap_or_else(PoisonError::into_inner).digest()),
+        digest: Some(apply.store().digest()),
         tail: read_all(&mut wal, applied, found.last.index)?,
     };
     let state = Arc::new(Mutex::new(state));
@@ -193,7 +193,9 @@ fn replay<F: Files, S: StateStore>(
         let entries = wal.read(apply.applied().next(), through, PIECE_BYTES)?;
         let committed = entries.into_iter().map(|entry| Committed { entry, proposal: None });
         let mut out = ApplyOutput::default();
-        apply.handle(vec![ApplyInput::Entries(committed.collect())], &mut out)?;
+        apply
+            .handle(vec![ApplyInput::Entries(committed.collect())], &mut out)
+            .map_err(ApplyError::into_cause::<RecoveryError>)?;
         state.write(&out.changes)?;
         state.commit(apply.checkpoint())?;
     }
@@ -219,7 +221,7 @@ impl<F: Files, S: StateStore> RecoveredReplica<F, S> {
     /// Keys that the recovered state holds.
     #[must_use]
     pub fn keys(&self) -> usize {
-        self.store.read().unwrap_or_else(PoisonError::into_inner).len()
+        self.apply.store().len()
     }
 }
 

@@ -1,13 +1,13 @@
 //! All that a node's disk holds, for a cluster that is to be made of it. The disk is only read.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, RwLock};
 
 use super::{PIECE_BYTES, StoredReplica};
-use crate::kv::{Command, Store, View};
+use crate::kv::{Command, View};
 use crate::raft::{ApplyInput, Committed, Entry, HardState, Payload, Snapshot};
-use crate::replica::snapshot::Shelf;
-use crate::replica::{Apply, ApplyOutput, Unappliable};
+use crate::replica::shared_store::read_store;
+use crate::replica::snapshot::PendingLoads;
+use crate::replica::{Apply, ApplyError, ApplyOutput, SharedStore, Unappliable};
 use crate::storage::files::Files;
 use crate::storage::{Fit, StateStore, StorageError, check_fit};
 use crate::types::LogIndex;
@@ -66,10 +66,7 @@ pub fn survivor<F: Files, S: StateStore>(
         Fit::Joined => found.last.index,
         Fit::BeginsAnew => covered.applied.index,
     };
-    let mut store = Store::at(covered.revision);
-    state.restore(&mut |record| store.restore(record))?;
-    let staged: Shelf<S::Staging> = Shelf::default();
-    let mut apply = Apply::new(Arc::new(RwLock::new(store)), staged.stores(), covered);
+    let mut apply = Apply::new(SharedStore::new(read_store(&state)?), PendingLoads::default(), covered);
     let outside = |index: &&LogIndex| **index <= apply.applied() || **index > last;
     if let Some(index) = skip.iter().find(outside) {
         let why = "the log holds no such entry that is not part of the saved state";
@@ -80,7 +77,9 @@ pub fn survivor<F: Files, S: StateStore>(
         let entries = entries.into_iter().map(|entry| without(entry, skip));
         let entries = entries.map(|entry| Ok(Committed { entry: entry?, proposal: None }));
         let entries = entries.collect::<Result<_, SurvivorError>>()?;
-        apply.handle(vec![ApplyInput::Entries(entries)], &mut ApplyOutput::default())?;
+        apply
+            .handle(vec![ApplyInput::Entries(entries)], &mut ApplyOutput::default())
+            .map_err(ApplyError::into_cause::<SurvivorError>)?;
     }
     let cut = apply.cut();
     let mut snapshot = cut.snapshot;

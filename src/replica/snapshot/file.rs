@@ -214,7 +214,7 @@ impl Save {
 impl Save {
     /// For tests: how many keys a whole file holds.
     pub(crate) fn keys_in(file: &[u8]) -> usize {
-        SnapshotReader::open(file).unwrap().restore(Nowhere).unwrap().store.len()
+        SnapshotReader::open(file).unwrap().store().unwrap().staging.len()
     }
 }
 
@@ -305,7 +305,7 @@ impl<R: Read> SnapshotReader<R> {
         }
     }
 
-    /// Reads what is left, and builds the state of it in `staging` and in memory, verified.
+    /// Reads what is left, writes its records to `staging`, and verifies them.
     ///
     /// # Errors
     /// [`FileError`]; [`FileError::Storage`] if the staging failed.
@@ -449,7 +449,7 @@ mod tests {
 
     fn read(bytes: &[u8]) -> Result<(About, Totals, u64), FileError> {
         let mut reader = SnapshotReader::open(bytes)?;
-        let store = reader.restore(Nowhere)?.store;
+        let store = reader.store()?.staging;
         Ok((reader.about().clone(), reader.totals(), store.hash()))
     }
 

@@ -5,19 +5,45 @@ use std::ops::ControlFlow;
 use bytes::Bytes;
 use crc32c::crc32c;
 
-use super::file::{Nowhere, Save, SnapshotReader};
-use super::{Chunk, Cut, Header, IncomingSnapshot};
+use super::file::{FileError, Save, SnapshotReader};
+use super::{Chunk, Cut, Header, IncomingSnapshot, ReceivedSnapshot};
 use crate::fuzzing::Input;
 use crate::kv::{Command, Condition, IdempotencyKey, Record, Store, Txn};
 use crate::raft::Snapshot;
+use crate::storage::{Staging, StorageError};
 use crate::types::{ClusterId, LogIndex, LogPosition, LogTime, NodeId, Session, Term};
+
+/// Builds the state that a node would load from the staging.
+impl Staging for Store {
+    fn disk_bytes_max(_record_bytes: u64) -> u64 {
+        0
+    }
+
+    fn write(&mut self, records: &[Record]) -> Result<(), StorageError> {
+        for record in records {
+            self.restore(record.clone());
+        }
+        Ok(())
+    }
+
+    fn seal(&mut self) -> Result<(), StorageError> {
+        Ok(())
+    }
+}
+
+impl SnapshotReader<&[u8]> {
+    /// Reads the file's state into memory.
+    pub(crate) fn store(&mut self) -> Result<ReceivedSnapshot<Store>, FileError> {
+        self.restore(Store::at(self.about().revision))
+    }
+}
 
 /// Takes the chunks as a receiver does. If they were taken but for the digest, that is put right and they are taken
 /// again: what a hostile sender can make a receiver install must be a state that it can continue with.
 pub(crate) fn take(header: &Header, chunks: &[Chunk]) {
     let mut header = header.clone();
     for _ in 0..2 {
-        let mut incoming = IncomingSnapshot::new(NodeId(9), header.clone(), Nowhere);
+        let mut incoming = IncomingSnapshot::new(NodeId(9), header.clone(), Store::at(header.revision));
         for chunk in chunks {
             let crc = Chunk::checksum(header.id, chunk.number, &chunk.records);
             if incoming.take(&Chunk { crc, ..chunk.clone() }).is_err() {
@@ -25,9 +51,9 @@ pub(crate) fn take(header: &Header, chunks: &[Chunk]) {
             }
         }
         let _ = incoming.disk_bytes_left();
-        (header.keys, header.hash) = incoming.totals();
+        header.hash = incoming.hash();
         if let Ok(content) = incoming.finish() {
-            return go_on(content.store, &content.snapshot);
+            return go_on(content.staging, &content.snapshot);
         }
     }
 }
@@ -65,8 +91,8 @@ pub(crate) fn backup(data: &[u8]) {
         while let Ok(Some(_)) = reader.next_chunk() {}
     }
     let Ok(mut reader) = SnapshotReader::open(&file[..]) else { return };
-    if let Ok(content) = reader.restore(Nowhere) {
-        go_on(content.store, &content.snapshot);
+    if let Ok(content) = reader.store() {
+        go_on(content.staging, &content.snapshot);
     }
 }
 

@@ -1,15 +1,13 @@
-//! The receiving side: chunks in order, checked, into the state store's staging and into a store in memory.
+//! The receiving side: checks the chunks in order, and writes them to the state store's staging.
 //!
-//! The store is built while the chunks come, and not read back from the staging afterwards: its digest is what proves
-//! that the content is the sender's, and installing then takes no time. The node holds two states until it drops the old
-//! one. They share the rows that are equal.
+//! The rows do not stay in memory. The digest of all records proves that the content is the sender's state.
 
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
 use super::{CHUNK_BYTES_MAX, Chunk, Header, ReceivedSnapshot, SnapshotRefused};
-use crate::kv::{IdempotencyKey, LeaseRecord, Record, Remembered, Row, Store, View};
+use crate::kv::{IdempotencyKey, LeaseRecord, Record, RecordDigest, Remembered, Row};
 use crate::storage::Staging;
 use crate::types::{LogIndex, LogTime, NodeId, Revision, RowRevision};
 
@@ -21,7 +19,7 @@ pub struct IncomingSnapshot<G> {
     pub(super) from: NodeId,
     pub(super) header: Header,
     staging: G,
-    store: Store,
+    digest: RecordDigest,
     /// The first one that is lacking.
     pub(super) next_chunk: u64,
     records: u64,
@@ -38,7 +36,7 @@ impl<G: Staging> IncomingSnapshot<G> {
     pub fn new(from: NodeId, header: Header, staging: G) -> Self {
         Self {
             from,
-            store: Store::at(header.revision),
+            digest: RecordDigest::default(),
             header,
             staging,
             next_chunk: 0,
@@ -63,11 +61,6 @@ impl<G: Staging> IncomingSnapshot<G> {
     /// # Errors
     /// [`SnapshotRefused::NotNow`] if this chunk should come again. After any other error, what was staged is of no use.
     pub fn take(&mut self, chunk: &Chunk) -> Result<bool, SnapshotRefused> {
-        self.take_sharing(chunk, &Store::default())
-    }
-
-    /// As [`IncomingSnapshot::take`]. Rows that `current` has take no further memory.
-    pub(super) fn take_sharing(&mut self, chunk: &Chunk, current: &View) -> Result<bool, SnapshotRefused> {
         if chunk.number < self.next_chunk {
             return Ok(false);
         }
@@ -86,17 +79,10 @@ impl<G: Staging> IncomingSnapshot<G> {
         let records = decoded.map_err(|what| SnapshotRefused::Malformed(format!("not a record: {what}")))?;
         for record in &records {
             self.check(record)?;
+            self.digest.add(record);
         }
         self.staging.write(&records)?;
         self.records += records.len() as u64;
-        for mut record in records {
-            if let Record::Row(row) = &mut record
-                && let Some(equal) = current.equal_row(row)
-            {
-                *row = equal.clone();
-            }
-            self.store.restore(record);
-        }
         self.next_chunk += 1;
         match chunk.total {
             Some(total) if total != self.records => {
@@ -106,7 +92,7 @@ impl<G: Staging> IncomingSnapshot<G> {
         }
     }
 
-    /// What [`Store::restore`] and the state store take for granted.
+    /// What [`Store::restore`](crate::kv::Store::restore) and the state store take for granted.
     fn check(&mut self, record: &Record) -> Result<(), SnapshotRefused> {
         let checked = match record {
             Record::Row(row) => self.check_row(row),
@@ -175,25 +161,23 @@ impl<G: Staging> IncomingSnapshot<G> {
         Ok(())
     }
 
-    /// Keys and digest of what was taken so far.
-    #[cfg(any(test, feature = "fuzzing"))]
-    pub(super) fn totals(&self) -> (u64, u64) {
-        (self.store.len() as u64, self.store.hash())
+    /// Digest of what was taken so far.
+    pub(super) fn hash(&self) -> u64 {
+        self.digest.hash(self.header.revision)
     }
 
-    /// After the last chunk: compares the state with what the sender said of its own, and makes the staging durable.
+    /// After the last chunk: compares the digest with the sender's, and makes the staging durable.
     ///
     /// # Errors
     /// It is not the sender's state; the staging failed.
     pub fn finish(mut self) -> Result<ReceivedSnapshot<G>, SnapshotRefused> {
-        let Header { keys, hash, .. } = self.header;
-        let (own_keys, own_hash) = (self.store.len() as u64, self.store.hash());
-        if (own_keys, own_hash) != (keys, hash) {
-            return Err(SnapshotRefused::Malformed(format!(
-                "the state is {own_keys} keys with digest {own_hash:016x}, the sender's {keys} with {hash:016x}"
-            )));
+        let own = self.hash();
+        let Header { snapshot, revision, hash, .. } = self.header;
+        if own != hash {
+            let what = format!("a state with digest {own:016x} instead of the sender's {hash:016x}");
+            return Err(SnapshotRefused::Malformed(what));
         }
         self.staging.seal()?;
-        Ok(ReceivedSnapshot { snapshot: self.header.snapshot, staging: self.staging, store: self.store })
+        Ok(ReceivedSnapshot { snapshot, revision, staging: self.staging })
     }
 }

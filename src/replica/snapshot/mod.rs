@@ -5,7 +5,7 @@
 //! 2. [`Sending`]: which chunk is next, and what follows a break
 //! 3. [`Receiving`]: which snapshot is taken in, and whether there is room for it; [`IncomingSnapshot`]: its chunks, into a
 //!    [`Staging`](crate::storage::Staging)
-//! 4. [`Shelf`]: where what arrived whole waits until the core wants it installed
+//! 4. [`Shelf`]: holds a complete snapshot until it is installed and loaded
 //!
 //! [`mod@file`] is the same as a file, for backups.
 
@@ -30,7 +30,7 @@ pub use cut::Cut;
 pub use incoming::IncomingSnapshot;
 pub use receiving::Receiving;
 pub use sending::Sending;
-pub use shelf::{ReceivedSnapshot, Shelf, StagedStores};
+pub use shelf::{PendingLoads, ReceivedSnapshot, Shelf};
 
 /// A chunk holds at most this many bytes of records; a larger record has a chunk of its own.
 pub const CHUNK_BYTES: usize = 256 << 10;
@@ -52,7 +52,7 @@ pub struct Header {
     pub snapshot: Snapshot,
     /// The store's revision.
     pub revision: Revision,
-    /// Keys in the store.
+    /// Keys in the store. Only messages use it: `hash` verifies the content.
     pub keys: u64,
     /// The store's digest.
     pub hash: u64,

@@ -4,7 +4,6 @@
 use std::time::Duration;
 
 use super::{Chunk, Header, IncomingSnapshot, Shelf, SnapshotRefused};
-use crate::kv::View;
 use crate::raft::Event;
 use crate::storage::space::NoRoom;
 use crate::storage::{Staging, StorageError};
@@ -85,7 +84,7 @@ impl<G: Staging> Receiving<G> {
     }
 
     /// Takes a chunk of the snapshot `id`, which `from` offered. Once the snapshot is there as a whole, verified, durable
-    /// and on the shelf, returns what the core is to be told. `current` is the state of this node.
+    /// and on the shelf, returns what the core is to be told.
     ///
     /// # Errors
     /// It is not of what was offered last, not what it should be, or there is no room for what follows it.
@@ -96,14 +95,13 @@ impl<G: Staging> Receiving<G> {
         from: NodeId,
         id: u64,
         chunk: &Chunk,
-        current: &View,
     ) -> Result<Option<Event>, SnapshotRefused> {
         let is_meant = |incoming: &mut IncomingSnapshot<G>| incoming.header.id == id && incoming.from == from;
         let Some(mut incoming) = self.incoming.take_if(is_meant) else {
             return Err(SnapshotRefused::Outdated("another snapshot took its place"));
         };
         self.touched = now;
-        match incoming.take_sharing(chunk, current) {
+        match incoming.take(chunk) {
             Ok(true) => return self.finish(incoming).map(Some).map_err(|refused| self.refused(refused)),
             Ok(false) => self.check_room(incoming.disk_bytes_left(), free_bytes)?,
             Err(again @ SnapshotRefused::NotNow(_)) => {

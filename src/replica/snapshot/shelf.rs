@@ -1,27 +1,28 @@
-//! Where a snapshot that arrived whole waits until the core decides. Its two halves are taken by two parts: the
-//! staging by the log's, the store by apply's.
+//! Holds a complete snapshot until the core decides. The log's part then installs it on the disk, and apply loads it into
+//! memory.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use crate::kv::Store;
 use crate::raft::Snapshot;
+use crate::storage::StorageError;
 use crate::types::{Revision, StagedId};
 
 /// A snapshot that arrived whole and was verified.
 pub struct ReceivedSnapshot<G> {
     /// Its position in the log.
     pub snapshot: Snapshot,
+    /// The revision of its state.
+    pub revision: Revision,
     /// On disk, sealed.
     pub staging: G,
-    /// In memory.
-    pub store: Store,
 }
 
 /// What waits. Clones share it.
 pub struct Shelf<G> {
     stagings: Arc<Mutex<Stagings<G>>>,
-    stores: StagedStores,
+    loads: PendingLoads,
 }
 
 struct Stagings<G> {
@@ -29,20 +30,23 @@ struct Stagings<G> {
     waiting: BTreeMap<StagedId, (G, Revision)>,
 }
 
-/// The part of a [`Shelf`] that is in memory. Clones share it.
+/// Reads an installed snapshot from the disk.
+type LoadStore = Box<dyn FnOnce() -> Result<Store, StorageError> + Send>;
+
+/// Apply's side of a [`Shelf`]: the snapshots that are not in memory yet. Clones share it.
 #[derive(Clone, Default)]
-pub struct StagedStores(Arc<Mutex<BTreeMap<StagedId, Store>>>);
+pub struct PendingLoads(Arc<Mutex<BTreeMap<StagedId, Option<LoadStore>>>>);
 
 impl<G> Clone for Shelf<G> {
     fn clone(&self) -> Self {
-        Self { stagings: Arc::clone(&self.stagings), stores: self.stores.clone() }
+        Self { stagings: Arc::clone(&self.stagings), loads: self.loads.clone() }
     }
 }
 
 impl<G> Default for Shelf<G> {
     fn default() -> Self {
         let stagings = Stagings { last: StagedId(0), waiting: BTreeMap::new() };
-        Self { stagings: Arc::new(Mutex::new(stagings)), stores: StagedStores::default() }
+        Self { stagings: Arc::new(Mutex::new(stagings)), loads: PendingLoads::default() }
     }
 }
 
@@ -58,39 +62,47 @@ impl<G> Shelf<G> {
         let mut stagings = lock(&self.stagings);
         stagings.last = stagings.last.next();
         let id = stagings.last;
-        stagings.waiting.insert(id, (content.staging, content.store.revision()));
-        lock(&self.stores.0).insert(id, content.store);
+        stagings.waiting.insert(id, (content.staging, content.revision));
+        lock(&self.loads.0).insert(id, None);
         id
     }
 
-    /// Whether nothing waits to be made the state.
+    /// Whether each snapshot was loaded or removed. Until then, no other snapshot may replace the state on the disk.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        lock(&self.stagings).waiting.is_empty() && lock(&self.stores.0).is_empty()
+        lock(&self.loads.0).is_empty()
     }
 
-    /// Lets go of a snapshot that is not wanted.
+    /// Discards a snapshot that is not wanted.
     pub fn remove(&self, id: StagedId) {
-        // Both may be large: they are dropped when the locks are free again.
-        let staging = lock(&self.stagings).waiting.remove(&id);
-        let store = self.stores.take(id);
-        drop((staging, store));
+        // Its files are removed after the lock is released.
+        drop(self.take_staging(id));
+        lock(&self.loads.0).remove(&id);
     }
 
-    /// The halves in memory, for apply's part.
+    /// Apply's side.
     #[must_use]
-    pub fn stores(&self) -> StagedStores {
-        self.stores.clone()
+    pub fn loads(&self) -> PendingLoads {
+        self.loads.clone()
     }
 
-    /// For the log's part: the half on disk, and the revision of its state.
+    /// For the log's part: the staging, and the revision of its state.
     pub(crate) fn take_staging(&self, id: StagedId) -> Option<(G, Revision)> {
         lock(&self.stagings).waiting.remove(&id)
     }
+
+    /// The log's part has installed the snapshot on the disk. `load` reads it from there.
+    pub(crate) fn set_installed(&self, id: StagedId, load: LoadStore) {
+        lock(&self.loads.0).insert(id, Some(load));
+    }
 }
 
-impl StagedStores {
-    pub(crate) fn take(&self, id: StagedId) -> Option<Store> {
-        lock(&self.0).remove(&id)
+impl PendingLoads {
+    /// Reads a snapshot into memory. Panics unless the log's part has installed it.
+    pub(crate) fn load(&self, id: StagedId) -> Result<Store, StorageError> {
+        let load = lock(&self.0).get_mut(&id).and_then(Option::take);
+        let store = load.unwrap_or_else(|| panic!("snapshot {id} is to be loaded, but is not installed"))()?;
+        lock(&self.0).remove(&id);
+        Ok(store)
     }
 }

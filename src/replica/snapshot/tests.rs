@@ -6,7 +6,10 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::*;
-use crate::kv::{Command, Condition, IdempotencyKey, Record, Remembered, Row, Store, Txn};
+use crate::kv::{
+    Action, Command, Condition, IdempotencyKey, QuotaRecord, Record, RecordDigest, Remembered, Row, Store,
+    Txn,
+};
 use crate::raft::Configuration;
 use crate::storage::{Staging, StorageError};
 use crate::types::{LeaseId, LogIndex, LogPosition, LogTime, RowRevision};
@@ -82,6 +85,13 @@ fn incoming(cut: &Cut) -> IncomingSnapshot<MemoryStaging> {
     IncomingSnapshot::new(SENDER, cut.header(ID), MemoryStaging::default())
 }
 
+/// The state that a node would load.
+fn loaded(content: &ReceivedSnapshot<MemoryStaging>) -> Store {
+    let mut store = Store::at(content.revision);
+    store.write(&content.staging.records).unwrap();
+    store
+}
+
 /// Takes all chunks; true for the last one only.
 fn take_all(incoming: &mut IncomingSnapshot<MemoryStaging>, chunks: &[Chunk]) {
     for (number, chunk) in chunks.iter().enumerate() {
@@ -102,28 +112,30 @@ fn a_state_arrives_as_it_was_cut_whatever_is_written_meanwhile() {
     let mut incoming = incoming(&cut);
     take_all(&mut incoming, &chunks);
     let content = incoming.finish().unwrap();
-    assert_eq!((content.store.hash(), content.store.len()), (hash, 34));
+    assert_eq!((loaded(&content).hash(), loaded(&content).len()), (hash, 34));
     assert!(content.staging.sealed);
     assert_eq!(content.staging.records, cut.view.records().collect::<Vec<_>>());
 }
 
 #[test]
-fn a_received_state_shares_the_equal_rows_of_the_old_state_and_no_others() {
-    let (mut old, mut new) = (store(40), store(40));
-    // These two rows differ only in their values.
-    for (store, value) in [(&mut old, "damaged"), (&mut new, "right")] {
-        let put = Txn::put("key-9".into(), value.into(), Condition::Always);
-        store.apply(LogIndex(100), LogTime(1_000), put.into(), &mut Vec::new()).unwrap();
+fn the_digest_covers_history_leases_quota_and_compaction() {
+    let mut store = store(40);
+    let actions = [Action::Grant { lease: LeaseId(5), ttl_seconds: 60 }, Action::Compact(Revision(38))];
+    for (index, action) in (100..).zip(actions) {
+        store.apply(LogIndex(index), LogTime(1_000), action.into(), &mut Vec::new()).unwrap();
     }
-    let cut = cut(&new);
-    let mut incoming = incoming(&cut);
-    for chunk in chunks(&cut, 0) {
-        incoming.take_sharing(&chunk, &old).unwrap();
+    store.restore(Record::Quota(QuotaRecord { index: LogIndex(102), bytes: 1 << 30, is_exceeded: false }));
+    let cut = cut(&store);
+    let mut whole = incoming(&cut);
+    take_all(&mut whole, &chunks(&cut, 0));
+    assert_eq!(loaded(&whole.finish().unwrap()).hash(), store.hash());
+
+    let records: Vec<Record> = store.records().collect();
+    for left_out in 0..records.len() {
+        let mut digest = RecordDigest::default();
+        records[..left_out].iter().chain(&records[left_out + 1..]).for_each(|record| digest.add(record));
+        assert_ne!(digest.hash(store.revision()), store.hash(), "record {left_out}");
     }
-    let received = incoming.finish().unwrap().store;
-    assert!(received.records().eq(new.records()));
-    let is_shared = |pair: &(Record, Record)| matches!(pair, (Record::Row(a), Record::Row(b)) if std::ptr::eq(a.key(), b.key()));
-    assert_eq!(received.records().zip(old.records()).filter(is_shared).count(), 40);
 }
 
 #[test]
@@ -133,7 +145,7 @@ fn an_empty_state_is_one_chunk() {
     assert_eq!(chunks.len(), 1);
     let mut incoming = incoming(&cut);
     take_all(&mut incoming, &chunks);
-    assert!(incoming.finish().unwrap().store.is_empty());
+    assert!(loaded(&incoming.finish().unwrap()).is_empty());
 }
 
 #[test]
@@ -160,7 +172,7 @@ fn a_broken_transfer_continues_behind_the_last_complete_chunk() {
     // One that came before the break, and comes again.
     assert!(!incoming.take(&all[2]).unwrap());
     take_all(&mut incoming, &rest);
-    assert_eq!(incoming.finish().unwrap().store.hash(), store.hash());
+    assert_eq!(loaded(&incoming.finish().unwrap()).hash(), store.hash());
 }
 
 #[test]
@@ -189,7 +201,7 @@ fn a_chunk_that_is_missing_changed_or_of_another_snapshot_is_refused_and_what_ca
         assert_eq!(incoming.next_chunk, 1);
     }
     take_all(&mut incoming, &all[1..]);
-    assert_eq!(incoming.finish().unwrap().store.hash(), store.hash());
+    assert_eq!(loaded(&incoming.finish().unwrap()).hash(), store.hash());
 }
 
 /// A chunk with these records, as a malicious sender would make it.
@@ -248,7 +260,7 @@ fn records_that_no_state_consists_of_are_refused_without_a_panic() {
 }
 
 #[test]
-fn a_shelf_hands_out_each_half_once() {
+fn a_shelf_is_not_empty_until_its_snapshot_is_loaded_or_removed() {
     let store = store(40);
     let cut = cut(&store);
     let content = || {
@@ -261,7 +273,13 @@ fn a_shelf_hands_out_each_half_once() {
     let (staging, revision) = shelf.take_staging(first).unwrap();
     assert!(staging.sealed && revision == store.revision());
     assert!(shelf.take_staging(first).is_none() && !shelf.is_empty());
-    assert_eq!(shelf.stores().take(first).unwrap().hash(), store.hash());
+    let during = shelf.clone();
+    let load = move || {
+        assert!(!during.is_empty(), "another snapshot could replace the state that is read");
+        Ok(Store::at(revision))
+    };
+    shelf.set_installed(first, Box::new(load));
+    assert_eq!(shelf.loads().load(first).unwrap().revision(), revision);
     assert!(shelf.is_empty());
     let second = shelf.put(content());
     assert_ne!(first, second);

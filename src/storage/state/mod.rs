@@ -75,7 +75,7 @@ impl Default for Checkpoint {
 pub type LiveRecords = Box<dyn Iterator<Item = Record> + Send>;
 
 /// Holds the state as of a checkpoint. The simulator has its own.
-pub trait StateStore: Send {
+pub trait StateStore: Send + 'static {
     /// A generation that is written next to the current one.
     type Staging: Staging;
 

@@ -30,12 +30,11 @@ fn count(node: &Node, name: &str) -> u64 {
 const RECEIVED: &str = "kuberaft_raft_snapshots_received_total";
 const BYTES_RECEIVED: &str = "kuberaft_raft_snapshot_bytes_total{direction=\"received\"}";
 
-/// A node that takes a snapshot holds its old state and the new one for a moment, and pieces of it on their way: nothing
-/// that grows with how long it was away.
+/// A node that takes a snapshot holds one state, and chunks on their way. Nothing grows with how long it was away.
 fn memory_is_bounded(cluster: &Cluster, away: usize) {
     let others = (0..cluster.nodes.len()).filter(|node| *node != away);
     let most = others.map(|node| cluster.nodes[node].peak_mib()).max().unwrap();
-    let (peak, bound) = (cluster.nodes[away].peak_mib(), 2 * most + 64);
+    let (peak, bound) = (cluster.nodes[away].peak_mib(), most + 64);
     assert!(peak < bound, "{peak} MiB, while the others held {most} at most");
 }
 

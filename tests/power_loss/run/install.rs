@@ -1,6 +1,6 @@
 //! Snapshots that a node takes over, as its log thread does it, and those that it discards.
 
-use kuberaft::kv::{Record, Store};
+use kuberaft::kv::Record;
 use kuberaft::raft::{Entry, HardState, LogInput, Snapshot};
 use kuberaft::replica::LogOutput;
 use kuberaft::replica::snapshot::ReceivedSnapshot;
@@ -69,7 +69,6 @@ impl Node {
     fn receive(&mut self, late: &Late) -> StagedId {
         let records: Vec<Record> = self.apply.view().records().collect();
         let mut staging = self.parts().state().stage().unwrap();
-        let mut store = Store::at(self.apply.checkpoint().revision);
         let mut rest = &records[..];
         let mut is_asked = false;
         while !rest.is_empty() {
@@ -96,13 +95,11 @@ impl Node {
             }
             self.acknowledge();
         }
-        for record in records {
-            store.restore(record);
-        }
         staging.seal().unwrap();
-        let Checkpoint { applied, time, configuration, configuration_index, .. } = self.apply.checkpoint();
+        let Checkpoint { applied, time, revision, configuration, configuration_index, .. } =
+            self.apply.checkpoint();
         let snapshot = Snapshot { position: applied, time, configuration, configuration_index };
-        self.parts().shelf.put(ReceivedSnapshot { snapshot, staging, store })
+        self.parts().shelf.put(ReceivedSnapshot { snapshot, revision, staging })
     }
 
     fn take_over(&mut self, staged: StagedId, keep_log: bool) {
@@ -130,7 +127,7 @@ impl Node {
         let install = LogInput::Install { io: IoId(1), snapshot, staged, hard_state, keep_log };
         let parts = self.parts();
         parts.log.handle(vec![install], &mut LogOutput::default()).unwrap();
-        // Apply's half; here the state machine is there already.
+        // Apply need not load it: this state machine has that state already.
         parts.shelf.remove(staged);
         let length = recorder::recorded();
         self.model = after.clone();

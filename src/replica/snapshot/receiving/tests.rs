@@ -5,7 +5,6 @@ use std::ops::ControlFlow;
 use tempfile::TempDir;
 
 use super::*;
-use crate::kv::Store;
 use crate::replica::snapshot::Cut;
 use crate::storage::state::{SledStaging, SledState};
 use crate::storage::wal::Options;
@@ -19,7 +18,6 @@ const RESERVE: u64 = 100 << 20;
 struct SnapshotReceiver {
     receiving: Receiving<SledStaging>,
     state: SledState,
-    store: Store,
     shelf: Shelf<SledStaging>,
     now: Instant,
     term: Term,
@@ -39,7 +37,6 @@ fn node() -> SnapshotReceiver {
     SnapshotReceiver {
         receiving,
         state,
-        store: Store::default(),
         shelf,
         now: Instant(1_000_000_000),
         term: Term(5),
@@ -55,7 +52,7 @@ fn cut(term: u64, index: u64) -> Cut {
 
 impl SnapshotReceiver {
     fn chunk(&mut self, id: u64, chunk: &Chunk) -> Result<Option<Event>, SnapshotRefused> {
-        self.receiving.chunk(self.now, self.free_bytes, ONE, id, chunk, &self.store)
+        self.receiving.chunk(self.now, self.free_bytes, ONE, id, chunk)
     }
 
     /// Sends chunks `from..until` of a cut; says what the core is told if the last one was among them.
