@@ -153,6 +153,8 @@ pub struct Bootstrap {
     /// The names that were expected in the latest round.
     listed: BTreeSet<String>,
     awaited: Awaited,
+    /// Another node that may form a cluster, and that has asked this one since the latest round began.
+    rival: Option<NodeId>,
     /// The latch names the intended cluster, so no other one can be formed instead.
     keeps_intent: bool,
     /// Since when another node that answers has had this one's name.
@@ -185,6 +187,7 @@ impl Bootstrap {
             newest_nonce: None,
             listed: BTreeSet::new(),
             awaited: Awaited::Nothing,
+            rival: None,
             keeps_intent: false,
             name_in_use_since: None,
         }
@@ -224,7 +227,7 @@ impl Bootstrap {
             (BootstrapInput::Permitted(permitted), Awaited::Review(cluster, round, new_id)) => {
                 self.decide(&cluster, &round, new_id, permitted.is_ok())
             }
-            (BootstrapInput::Permitted(Ok(())), Awaited::Permission(step)) => step,
+            (BootstrapInput::Permitted(Ok(())), Awaited::Permission(step)) => self.unless_rivalled(step),
             (BootstrapInput::Permitted(Err(why)), Awaited::Permission(step)) => {
                 let is_intent = matches!(step, BootstrapStep::Save(BootstrapRecord::Intent(_)));
                 self.keeps_intent |= is_intent && self.standing != Standing::Empty;
@@ -242,6 +245,7 @@ impl Bootstrap {
         self.listed = cluster.members().iter().map(|member| member.name.clone()).collect();
         // Questions of one that forms, or may have begun to, make void what it has sent before.
         let forming = cluster.founder() == self.local.name || matches!(self.standing, Standing::Intent(_));
+        self.rival = None;
         self.awaited = Awaited::Answers(cluster.clone());
         BootstrapStep::Ask { cluster, forming }
     }
@@ -296,6 +300,16 @@ impl Bootstrap {
         BootstrapStep::Consult(permission)
     }
 
+    /// Two nodes that both take themselves for the founder must not both save an intent. Each could then invite a part of the
+    /// others. Each needs the other's answer that it is empty, so at least one of them is asked during its own round.
+    fn unless_rivalled(&self, step: BootstrapStep) -> BootstrapStep {
+        match (&step, self.rival) {
+            (BootstrapStep::Save(BootstrapRecord::Intent(_)), Some(rival)) => self
+                .wait(format!("node {rival} also tries to form a cluster: do the lists of members differ?")),
+            _ => step,
+        }
+    }
+
     fn wait(&self, why: String) -> BootstrapStep {
         BootstrapStep::Wait { why, pause: self.entrance.interval }
     }
@@ -340,6 +354,9 @@ impl Bootstrap {
     /// whether the asker is a member, if this node runs and knows. The caller adds whether the asker was removed, and what
     /// is known of a third node.
     pub fn on_hello(&mut self, asker: NodeId, nonce: Option<u64>, is_member: Option<bool>) -> HelloAnswer {
+        if nonce.is_some() {
+            self.rival = Some(asker);
+        }
         let nonce = nonce.filter(|_| self.standing == Standing::Empty);
         self.newest_nonce = nonce.or(self.newest_nonce);
         // A node that is not on its own list takes no part in forming a cluster.
@@ -431,6 +448,20 @@ mod tests {
         let BootstrapStep::Save(record) = permit(&mut node) else { panic!("nothing is saved") };
         node.saved(record);
         assert!(matches!(node.handle(Instant(0), BootstrapInput::Tick), BootstrapStep::Done(_)));
+    }
+
+    /// Seed 56004464 on five nodes: two founders saved an intent at the same time, and each got a part of the others.
+    #[test]
+    fn a_founder_saves_no_intent_if_another_founder_asked_it_during_the_round() {
+        let mut node = start(Standing::Empty);
+        hear(&mut node, Instant(0), HelloAnswer::default(), X);
+        assert_eq!(node.on_hello(NodeId(2), Some(7), None).cluster_id, None);
+        assert!(matches!(permit(&mut node), BootstrapStep::Wait { why, .. } if why.contains("also tries")));
+
+        // An earlier question does not count, nor does that of a node that forms no cluster.
+        hear(&mut node, Instant(0), HelloAnswer::default(), X);
+        node.on_hello(NodeId(2), None, None);
+        assert!(matches!(permit(&mut node), BootstrapStep::Save(BootstrapRecord::Intent(_))));
     }
 
     #[test]
