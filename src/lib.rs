@@ -2,7 +2,7 @@
 //!
 //! The map, in reading order; `ARCHITECTURE.md` has the life of a write and the rules of who may import whom.
 //!
-//! 1. [`types`]: identifiers, terms, indexes, revisions
+//! 1. [`types`]: identifiers, terms, indexes, revisions; [`input`]: text encodings, durations and sizes as people type them
 //! 2. [`raft`]: consensus, pure
 //! 3. [`kv`]: the state machine, pure
 //! 4. [`membership`]: which nodes form a cluster and which join it, pure decisions
@@ -36,6 +36,7 @@ pub mod driver;
 pub mod etcd;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzzing;
+pub mod input;
 pub mod k8s;
 pub mod kv;
 pub mod linearizability;

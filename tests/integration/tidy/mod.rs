@@ -19,6 +19,7 @@ const LINES_MAX: usize = 600;
 /// Who may import whom: downward only. A module may always import from itself; `*` is every row above.
 const IMPORTS: &[(&str, &[&str])] = &[
     ("types", &[]),
+    ("input", &[]),
     ("metrics", &[]),
     ("logging", &["metrics"]),
     ("supervision", &[]),
@@ -38,12 +39,12 @@ const IMPORTS: &[(&str, &[&str])] = &[
         "driver",
         &["replica", "storage", "membership", "raft", "kv", "types", "metrics", "supervision", "time_slice"],
     ),
-    ("tls", &["metrics"]),
-    ("client", &["tls", "types"]),
+    ("tls", &["input", "metrics"]),
+    ("client", &["tls", "input", "types"]),
     ("transport", &["replica", "raft", "membership", "tls", "types", "metrics", "supervision", "time_slice"]),
     ("service", &["driver", "membership", "kv", "types", "metrics", "logging", "supervision", "time_slice"]),
-    ("api", &["service", "client", "driver", "membership", "kv", "tls", "etcd", "types", "metrics"]),
-    ("k8s", &["service", "driver", "membership", "types"]),
+    ("api", &["service", "client", "driver", "membership", "kv", "tls", "etcd", "input", "types", "metrics"]),
+    ("k8s", &["service", "driver", "membership", "input", "types"]),
     ("bench", &["client", "random", "tls", "etcd", "metrics", "types"]),
     ("chaos", &["client", "k8s", "linearizability", "random", "tls", "types"]),
     (

@@ -1,0 +1,1 @@
+//! Connections and streams of clients that pause, vanish or send much at once.

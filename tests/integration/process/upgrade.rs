@@ -1,0 +1,1 @@
+//! A running cluster of an earlier release, upgraded member by member.
