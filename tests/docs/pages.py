@@ -8,19 +8,23 @@ import textwrap
 ROOT = os.path.normpath(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", ".."))
 # This section of the README needs a cluster, so tests/e2e runs it.
 ON_KUBERNETES = "Install on Kubernetes"
+HEADING_OR_BLOCK = re.compile(r"^#+ ([^\n]*)|^ *(<!-- needs: [^\n]+ -->\n *)?```(\w*)\n(.*?)^ *```", re.DOTALL | re.MULTILINE)
 
 Block = collections.namedtuple("Block", "section commands")
 
 
 def blocks(page):
-    """Each fenced block of shell commands, with the heading above it. `page` is relative to the repository."""
+    """Each fenced block of shell commands, with the heading above it. `page` is relative to the repository.
+
+    Skips a block that directly follows `<!-- needs: WHAT -->`, which marks commands that no test can run.
+    """
     with open(os.path.join(ROOT, page), encoding="utf-8") as file:
-        parts = re.findall(r"^#+ ([^\n]*)|^ *```(\w*)\n(.*?)^ *```", file.read(), re.DOTALL | re.MULTILINE)
+        parts = HEADING_OR_BLOCK.findall(file.read())
     section = ""
-    for heading, language, text in parts:
+    for heading, needs, language, text in parts:
         if heading:
             section = heading
-        elif language in ("", "sh", "bash"):
+        elif language in ("", "sh", "bash") and not needs:
             yield Block(section, [line for line in textwrap.dedent(text).replace("\\\n", "").splitlines() if line])
 
 
