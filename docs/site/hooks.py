@@ -1,7 +1,7 @@
 """Makes a site of the repository's Markdown files as they are. Pages keep their paths, so the same links work in both places.
 
 Each warning fails the build. MkDocs checks links between pages and their anchors. This file checks links to other files of the
-repository, and that every page is at most three clicks away from the README.
+repository, and that every page is at most three clicks away from the README. It also redirects the addresses of removed pages.
 """
 
 import logging
@@ -10,12 +10,15 @@ import re
 from pathlib import Path
 
 from mkdocs.structure.files import File, Files
+from mkdocs.utils import write_file
 
 ROOT = Path(__file__).resolve().parents[2]
 PUBLISHED = ["*.md", "docs/**/*.md", "docs/**/*.png", "docs/**/*.svg", "docs/site/*.css",
              "charts/kuberaft/README.md", "charts/kuberaft/icon.svg"]
 INDEX = "docs/README.md"
 CLICKS_MAX = 3
+# Removed pages, and the page that replaces each.
+REDIRECTS = {"docs/found-bugs.md": "docs/simulator.md"}
 REPOSITORY = "https://github.com/kuberaft/kuberaft/blob/main/"
 # Code, which stays as it is, or the target of a link with its anchor.
 LINK = re.compile(r"(?s:```.*?```)|`[^`]*`|\]\(([^)#\s]+)(#[^)\s]*)?\)")
@@ -42,11 +45,27 @@ def on_config(config):
         config.nav.append({shelf.splitlines()[0]: [{name: resolve(INDEX, to)} for name, to in links]})
 
 
+def site_file(path, config):
+    return File(path, str(ROOT), config.site_dir, config.use_directory_urls)
+
+
 def on_files(files, config):
     paths = sorted(path.relative_to(ROOT).as_posix() for pattern in PUBLISHED for path in ROOT.glob(pattern))
     check_clicks({path for path in paths if path.endswith(".md")})
     of_theme = [file for file in files if file.src_dir != config.docs_dir]
-    return Files(of_theme + [File(path, str(ROOT), config.site_dir, config.use_directory_urls) for path in paths])
+    return Files(of_theme + [site_file(path, config) for path in paths])
+
+
+def on_post_build(config):
+    """Writes a redirect at the address of each removed page."""
+    for old, new in REDIRECTS.items():
+        if (ROOT / old).exists() or not (ROOT / new).exists():
+            log.warning(f"cannot redirect {old} to {new}: the first must be gone, and the second must exist")
+            continue
+        source = site_file(old, config)
+        url = site_file(new, config).url_relative_to(source)
+        html = f'<!doctype html><meta http-equiv="refresh" content="0; url={url}"><title>Moved</title><a href="{url}">Moved</a>\n'
+        write_file(html.encode(), source.abs_dest_path)
 
 
 def check_clicks(pages):
