@@ -380,7 +380,7 @@ fn part_not_allowed(importer: &str, named: &Named, handle: &BTreeSet<String>) ->
         "api" if target == "client" && item != "wire" && !named.is_test => {
             Some("`api` may use only what `client` says of the wire (`client::wire`)".to_owned())
         }
-        "config" if target != "types" => {
+        "config" if target != "types" && target != "input" => {
             let is_settings = |segment: &String| {
                 segment.ends_with("Settings")
                     || segment == "SettingsError"

@@ -77,7 +77,7 @@ fn the_api_takes_only_the_handle_of_the_driver() {
         "src/api/kv.rs",
         "use crate::raft::Entry;",
         &[
-            "2: `api` may import service, client, driver, membership, kv, tls, etcd, types, metrics; not `raft::Entry`",
+            "2: `api` may import service, client, driver, membership, kv, tls, etcd, input, types, metrics; not `raft::Entry`",
         ],
     );
 }
