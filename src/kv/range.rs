@@ -1,5 +1,8 @@
 //! Reading ranges of keys, now and at earlier revisions.
 
+use std::cmp::Ordering;
+use std::collections::BinaryHeap;
+
 use super::{Keys, RevisionError, Row, View};
 use crate::types::Revision;
 
@@ -85,16 +88,65 @@ impl Filter {
     }
 }
 
+/// A row with its rank in a sorted range. The lowest is returned first.
+struct Ranked<'a> {
+    /// The number or the value that is sorted by.
+    by: (u64, &'a [u8]),
+    descending: bool,
+    /// Its place in the order of the keys.
+    place: u64,
+    row: &'a Row,
+}
+
+impl Ord for Ranked<'_> {
+    fn cmp(&self, other: &Self) -> Ordering {
+        let by = self.by.cmp(&other.by);
+        (if self.descending { by.reverse() } else { by }).then(self.place.cmp(&other.place))
+    }
+}
+
+impl PartialOrd for Ranked<'_> {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+impl PartialEq for Ranked<'_> {
+    fn eq(&self, other: &Self) -> bool {
+        self.cmp(other).is_eq()
+    }
+}
+
+impl Eq for Ranked<'_> {}
+
 impl Sort {
-    fn apply(self, rows: &mut [Row]) {
-        let by = |left: &Row, right: &Row| match self.by {
-            SortBy::Key => left.key().cmp(right.key()),
-            SortBy::Version => left.version().cmp(&right.version()),
-            SortBy::CreateRevision => left.create_revision().cmp(&right.create_revision()),
-            SortBy::ModRevision => left.mod_revision().cmp(&right.mod_revision()),
-            SortBy::Value => left.value().cmp(right.value()),
+    fn rank(self, place: u64, row: &Row) -> Ranked<'_> {
+        let by: (u64, &[u8]) = match self.by {
+            SortBy::Key => (place, &[]),
+            SortBy::Version => (row.version(), &[]),
+            SortBy::CreateRevision => (row.create_revision().0, &[]),
+            SortBy::ModRevision => (row.mod_revision().0, &[]),
+            SortBy::Value => (0, row.value()),
         };
-        rows.sort_by(|left, right| if self.descending { by(right, left) } else { by(left, right) });
+        Ranked { by, descending: self.descending, place, row }
+    }
+
+    /// Selects the first `limit` of `rows`, which come by key, and sorts only those. Also returns whether there were more.
+    fn select<'a>(self, rows: impl Iterator<Item = &'a Row>, limit: usize) -> (Vec<Row>, bool) {
+        let mut rows = (0..).zip(rows).map(|(place, row)| self.rank(place, row)).peekable();
+        let mut selected: Vec<Ranked<'_>> = rows.by_ref().take(limit).collect();
+        let more = rows.peek().is_some();
+        if more {
+            let mut heap = BinaryHeap::from(selected);
+            for row in rows {
+                if let Some(mut last) = heap.peek_mut().filter(|last| row < **last) {
+                    *last = row;
+                }
+            }
+            selected = heap.into_vec();
+        }
+        selected.sort_unstable();
+        (selected.iter().map(|ranked| ranked.row.clone()).collect(), more)
     }
 }
 
@@ -122,13 +174,11 @@ impl View {
             let rows: Vec<Row> = self.rows_at(keys, at).take(limit).cloned().collect();
             return Ok(RangeResult { more: count > rows.len() as u64, rows, count });
         }
-        let mut rows: Vec<Row> = self.rows_at(keys, at).filter(|row| filter.takes(row)).cloned().collect();
-        if let Some(sort) = sort {
-            sort.apply(&mut rows);
-        }
-        let more = rows.len() > limit;
-        rows.truncate(limit);
-        rows.shrink_to_fit();
+        let mut matching = self.rows_at(keys, at).filter(|row| filter.takes(row)).fuse();
+        let (rows, more) = match sort {
+            Some(sort) => sort.select(matching, limit),
+            None => (matching.by_ref().take(limit).cloned().collect(), matching.next().is_some()),
+        };
         Ok(RangeResult { rows, count, more })
     }
 
