@@ -1,6 +1,6 @@
 //! The shape of a transaction: what is wrong with one whatever the state. Checked before it is proposed.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Compare, CompareTarget, Keys, Op, Txn};
 
@@ -35,7 +35,7 @@ pub enum ShapeError {
     #[error("the transaction has too many operations")]
     TooManyOps,
     /// There are more than eight transactions within each other.
-    #[error("the transaction has too many others within each other")]
+    #[error("transactions are nested more than {DEPTH_MAX} levels deep")]
     TooDeep,
     /// A key may be set twice, or set and deleted.
     #[error("the transaction sets a key that it sets or deletes elsewhere")]
@@ -105,30 +105,80 @@ impl TxnLimits {
 }
 
 /// Keys that operations set, and those that they delete.
-type Touched<'a> = (BTreeSet<&'a [u8]>, Vec<&'a Keys>);
+type Touched<'a> = (BTreeSet<&'a [u8]>, KeyUnion<'a>);
+
+/// Where a range ends, ordered so that a key lies before the end if `RangeEnd::At(key, false)` is less than it.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum RangeEnd<'a> {
+    /// At this key, and whether it is included.
+    At(&'a [u8], bool),
+    Open,
+}
+
+/// A union of ranges, by their first keys. None contains another, so their ends rise, too. A lookup takes logarithmic
+/// time: a transaction with others in it can have thousands of puts and deletions.
+#[derive(Default)]
+struct KeyUnion<'a>(BTreeMap<&'a [u8], RangeEnd<'a>>);
+
+impl<'a> KeyUnion<'a> {
+    fn contains(&self, key: &'a [u8]) -> bool {
+        self.end_of_last_through(key).is_some_and(|end| RangeEnd::At(key, false) < end)
+    }
+
+    fn end_of_last_through(&self, key: &'a [u8]) -> Option<RangeEnd<'a>> {
+        self.0.range(..=key).next_back().map(|(_, end)| *end)
+    }
+
+    fn add(&mut self, keys: &'a Keys) {
+        let end = match keys {
+            Keys::One(key) => RangeEnd::At(key, true),
+            Keys::Range { to, .. } => RangeEnd::At(to, false),
+            Keys::From(_) => RangeEnd::Open,
+        };
+        self.insert(keys.first(), end);
+    }
+
+    fn merge(&mut self, other: Self) {
+        other.0.into_iter().for_each(|(first, end)| self.insert(first, end));
+    }
+
+    fn insert(&mut self, first: &'a [u8], end: RangeEnd<'a>) {
+        if self.end_of_last_through(first).is_some_and(|known| known >= end) {
+            return;
+        }
+        while let Some((&covered, _)) = self.0.range(first..).next().filter(|(_, known)| **known <= end) {
+            self.0.remove(covered);
+        }
+        self.0.insert(first, end);
+    }
+}
 
 /// What a branch may change, with the transactions in it. The rules, and the order in which they are applied, are those of
 /// etcd (`checkIntervals`): a key that one inner transaction sets and a later one deletes is let through.
 fn changes(branch: &[Op]) -> Result<Touched<'_>, ShapeError> {
     let mut puts = BTreeSet::new();
-    let mut deletions: Vec<&Keys> = Vec::new();
-    deletions
-        .extend(branch.iter().filter_map(|op| if let Op::Delete(keys) = op { Some(keys) } else { None }));
+    let mut deletions = KeyUnion::default();
+    for op in branch {
+        if let Op::Delete(keys) = op {
+            deletions.add(keys);
+        }
+    }
     for op in branch {
         let Op::Txn(txn) = op else { continue };
         let (success, deleted) = changes(&txn.success)?;
         let (failure, deleted_else) = changes(&txn.failure)?;
         // Only one of the two will be carried out, so both may set the same key.
         let mut set = success.iter().chain(&failure);
-        if set.any(|key| puts.contains(key) || deletions.iter().any(|keys| keys.contains(key))) {
+        if set.any(|key| puts.contains(key) || deletions.contains(key)) {
             return Err(ShapeError::DuplicateKey);
         }
         puts.extend(success.into_iter().chain(failure));
-        deletions.extend(deleted.into_iter().chain(deleted_else));
+        deletions.merge(deleted);
+        deletions.merge(deleted_else);
     }
     for op in branch {
         if let Op::Put { key, .. } = op
-            && (deletions.iter().any(|keys| keys.contains(key)) || !puts.insert(&key[..]))
+            && (deletions.contains(key) || !puts.insert(&key[..]))
         {
             return Err(ShapeError::DuplicateKey);
         }

@@ -79,3 +79,24 @@ fn a_key_is_set_once_and_not_deleted_in_the_same_branch() {
     assert_eq!(check(&[inner(&[delete("a", "b")], &[]), put("a")]), refused);
     assert_eq!(check(&[inner(&[inner(&[put("a"), put("a")], &[])], &[])]), refused);
 }
+
+#[test]
+fn a_union_contains_the_keys_of_any_three_ranges_in_any_order() {
+    let keys = ["a", "b", "c", "d"].map(bytes::Bytes::from);
+    let mut ranges = Vec::new();
+    for from in &keys {
+        ranges.extend([Keys::One(from.clone()), Keys::From(from.clone())]);
+        ranges.extend(keys.iter().map(|to| Keys::Range { from: from.clone(), to: to.clone() }));
+    }
+    let n = ranges.len();
+    for choice in 0..n.pow(3) {
+        let chosen = [choice % n, choice / n % n, choice / n / n].map(|at| &ranges[at]);
+        let mut union = KeyUnion::default();
+        for range in chosen {
+            union.add(range);
+        }
+        for key in ["0", "a", "aa", "b", "bb", "c", "cc", "d", "e"].map(str::as_bytes) {
+            assert_eq!(union.contains(key), chosen.iter().any(|range| range.contains(key)), "{chosen:?}");
+        }
+    }
+}
