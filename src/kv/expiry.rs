@@ -4,6 +4,8 @@
 //! client sent its request, so no lease ends early, whichever node leads. A new leader continues to count and does not give
 //! each lease its whole time again. Only a node that restarts must begin again. For that case, the leader notes in the log
 //! how much time is left of leases that nobody renews.
+//!
+//! The clock runs only while clients could renew: a leader is known, and the log accepts and commits entries.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
@@ -47,6 +49,17 @@ impl KnownLeader {
     }
 }
 
+/// What a node sees of the log when it counts.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct LogProgress {
+    /// Last entry known to be committed.
+    pub commit_index: LogIndex,
+    /// Last entry of the node's log.
+    pub last_index: LogIndex,
+    /// Whether the node accepts no entries, or has refused a renewal since the previous count.
+    pub refuses: bool,
+}
+
 /// The time that leases have left.
 #[derive(Debug, Default)]
 pub struct LeaseTimer {
@@ -55,6 +68,8 @@ pub struct LeaseTimer {
     clock: Instant,
     /// The clock has counted up to here, by the node's time; later than now, it stands still until then.
     counted_to: Instant,
+    /// As of the previous count.
+    progress: LogProgress,
     /// What entries up to this one did to leases is known.
     seen: LogIndex,
     countdowns: BTreeMap<LeaseId, Countdown>,
@@ -69,23 +84,38 @@ struct Countdown {
     ends_at: Instant,
     /// Where the lease is in the queue. Its other places there have no meaning.
     queued_at: Instant,
+    /// The remaining seconds that this node has proposed to note since `set_by`.
+    proposed_seconds: Option<u64>,
 }
 
 /// What a leader has to propose.
 #[derive(Debug, Default)]
 struct DueLeases {
+    /// Whether this node will propose them.
+    leads: bool,
     ended: Vec<(LeaseId, LogIndex)>,
     keys: usize,
     idle: Vec<(LeaseId, LogIndex, u64)>,
 }
 
 impl LeaseTimer {
+    /// Excludes the time since the previous count if renewals were refused meanwhile, or if entries waited and none was
+    /// committed. Call it before each [`LeaseTimer::count`].
+    pub fn observe(&mut self, now: Instant, progress: LogProgress) {
+        let before = std::mem::replace(&mut self.progress, progress);
+        let is_stalled =
+            before.commit_index < before.last_index && progress.commit_index == before.commit_index;
+        if is_stalled || before.refuses || progress.refuses {
+            self.counted_to = self.counted_to.max(now);
+        }
+    }
+
     /// Counts the time up to `now`. Returns what this node must propose if it leads. To be called regularly on every node,
     /// and again soon while it [is behind](LeaseTimer::is_behind).
     pub fn count(&mut self, now: Instant, leader: KnownLeader, state: &View) -> Vec<Action> {
         self.move_clock(now, leader);
         self.learn(state);
-        let mut due = DueLeases::default();
+        let mut due = DueLeases { leads: matches!(leader, KnownLeader::This(_)), ..DueLeases::default() };
         for _ in 0..LEASES_MAX {
             if due.keys < KEYS_MAX
                 && self.is_behind()
@@ -137,7 +167,10 @@ impl LeaseTimer {
             let LeaseRecord { index, id, remaining_seconds, .. } = *lease.record();
             self.seen = index;
             let known = self.countdowns.get(&id);
-            let ends_at = state.rules().ends_at(lease.record(), self.clock, known.map(|known| known.ends_at));
+            // Between two counts, another leader may have applied a renewal and then a note. This node's own count is only
+            // certain if the note is the one that it proposed.
+            let own = known.filter(|known| known.proposed_seconds == Some(remaining_seconds));
+            let ends_at = state.rules().ends_at(lease.record(), self.clock, own.map(|own| own.ends_at));
             let queued_at = match known {
                 Some(known) if known.queued_at <= ends_at => known.queued_at,
                 _ => {
@@ -150,7 +183,8 @@ impl LeaseTimer {
                     at
                 }
             };
-            self.countdowns.insert(id, Countdown { set_by: index, ends_at, queued_at });
+            self.countdowns
+                .insert(id, Countdown { set_by: index, ends_at, queued_at, proposed_seconds: None });
         }
     }
 
@@ -177,7 +211,9 @@ impl LeaseTimer {
             // It was renewed since it was put into the queue.
             self.clock.after(left.saturating_sub(half))
         } else {
-            due.idle.push((id, countdown.set_by, left.as_secs() + 1));
+            let seconds = left.as_secs() + 1;
+            due.idle.push((id, countdown.set_by, seconds));
+            countdown.proposed_seconds = due.leads.then_some(seconds);
             countdown.ends_at
         };
         self.queue.push(Reverse((countdown.queued_at, id)));
@@ -296,6 +332,40 @@ mod tests {
         // Ten seconds were left, and clients have one more to find the leader.
         assert_eq!(node.lead(2, 610), []);
         assert_eq!(node.lead(2, 611), end(2, 1));
+    }
+
+    #[test]
+    fn time_in_which_renewals_cannot_commit_does_not_count() {
+        let idle = LogProgress { commit_index: LogIndex(1), last_index: LogIndex(1), refuses: false };
+        let waiting = LogProgress { last_index: LogIndex(2), ..idle };
+        let left_after_a_minute = |progress: &dyn Fn(u64) -> LogProgress| {
+            let mut node = Node::new();
+            for second in 1..=61 {
+                node.timer.observe(Instant(second * 1_000_000), progress(second));
+                node.lead(1, second);
+            }
+            node.timer.remaining(LEASE, &node.store.view()).unwrap().as_secs()
+        };
+        assert_eq!(left_after_a_minute(&|_| idle), 40);
+        assert_eq!(left_after_a_minute(&|_| LogProgress { refuses: true, ..idle }), 100);
+        assert_eq!(left_after_a_minute(&|_| waiting), 100);
+        let busy = |second| LogProgress { commit_index: LogIndex(second), last_index: LogIndex(99), ..idle };
+        assert_eq!(left_after_a_minute(&busy), 40);
+    }
+
+    #[test]
+    fn a_node_that_sees_a_renewal_and_a_note_at_once_does_not_end_the_lease_early() {
+        let mut node = Node::new();
+        node.count(96, KnownLeader::Other(Term(1)));
+        // It is cut off with five seconds left. Meanwhile the lease is renewed, and half of its time passes.
+        node.count(97, KnownLeader::Nobody);
+        let renewal = Action::Renew(vec![LEASE]).into();
+        node.store.apply(LogIndex(2), LogTime(0), renewal, &mut Vec::new()).unwrap();
+        node.entries = 2;
+        node.apply(note(2, 51).remove(0));
+        assert_eq!(node.lead(2, 150), []);
+        assert_eq!(node.lead(2, 160), []);
+        assert_eq!(node.lead(2, 202), end(2, 3));
     }
 
     #[test]

@@ -29,7 +29,7 @@ pub use crate::types::{Condition, IdempotencyKey, IdempotencyKeyError};
 pub use check::{ShapeError, TxnLimits};
 pub use codec::CommandError;
 pub use digest::RecordDigest;
-pub use expiry::{KnownLeader, LeaseTimer};
+pub use expiry::{KnownLeader, LeaseTimer, LogProgress};
 pub use history::RowChange;
 pub use keys::Keys;
 pub use lease::Lease;

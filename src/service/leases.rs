@@ -1,5 +1,6 @@
 //! Leases: keys that are deleted when nobody renews them.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -8,7 +9,7 @@ use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout_at};
 
 use super::{ErrorCode, Service, ServiceError, random_id};
 use crate::driver::{Handle, Refusal, RefusalReason};
-use crate::kv::{Action, Command, KnownLeader, Lease, LeaseTimer, OpResult};
+use crate::kv::{Action, Command, KnownLeader, Lease, LeaseTimer, LogProgress, OpResult};
 use crate::types::{self, Consistency, LeaseId, Revision};
 
 /// Longest time to live that can be asked for, as in etcd: 285 years.
@@ -29,6 +30,8 @@ const RENEWING_MAX: usize = 4;
 pub(super) struct LeaseKeeper {
     timer: Arc<Mutex<LeaseTimer>>,
     renewals: mpsc::Sender<Renewal>,
+    /// Set when a renewal is refused for overload, and cleared by each count.
+    was_overloaded: Arc<AtomicBool>,
 }
 
 /// A lease to be renewed, and who waits for it.
@@ -64,7 +67,10 @@ impl Service {
     /// The lease has ended, or it was not renewed, or that is not known.
     pub async fn renew_lease(&self, lease: LeaseId, deadline: Instant) -> Result<u64, ServiceError> {
         check_id(lease)?;
-        self.running()?.leases.renew(lease, deadline).await?;
+        let keeper = &self.running()?.leases;
+        keeper.renew(lease, deadline).await.inspect_err(|error| {
+            keeper.was_overloaded.fetch_or(error.code == ErrorCode::Overloaded, Ordering::Relaxed);
+        })?;
         // The entry is applied here.
         let store = self.store(deadline).await?;
         store.lease(lease).map(|lease| lease.record().ttl_seconds).ok_or_else(no_lease)
@@ -133,14 +139,14 @@ fn check_id(lease: LeaseId) -> Result<(), ServiceError> {
 impl LeaseKeeper {
     /// Keeps the leases of a replica until that stops.
     pub(super) fn start(replica: &Handle, renewal_timeout: Duration) -> Self {
-        let timer = Arc::default();
-        tokio::spawn(count(replica.clone(), Arc::clone(&timer)));
+        let (timer, was_overloaded) = (Arc::default(), Arc::default());
+        tokio::spawn(count(replica.clone(), Arc::clone(&timer), Arc::clone(&was_overloaded)));
         let (renewals, waiting) = mpsc::channel(RENEWALS_WAITING_MAX);
         let waiting = Arc::new(tokio::sync::Mutex::new(waiting));
         for _ in 0..RENEWING_MAX {
             tokio::spawn(renew(replica.clone(), Arc::clone(&waiting), renewal_timeout));
         }
-        Self { timer, renewals }
+        Self { timer, renewals, was_overloaded }
     }
 
     fn timer(&self) -> std::sync::MutexGuard<'_, LeaseTimer> {
@@ -182,7 +188,7 @@ async fn renew(
 }
 
 /// Counts the time of leases until the replica stops. Whenever this node leads, it ends those whose time is over.
-async fn count(replica: Handle, timer: Arc<Mutex<LeaseTimer>>) {
+async fn count(replica: Handle, timer: Arc<Mutex<LeaseTimer>>, was_overloaded: Arc<AtomicBool>) {
     let (revision, begin) = (replica.revision(), Instant::now());
     let mut ticks = interval(COUNT_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -196,6 +202,9 @@ async fn count(replica: Handle, timer: Arc<Mutex<LeaseTimer>>) {
                 // While a snapshot loads, the timer pauses. That can only make a lease end later.
                 let Some(view) = replica.store().map(|store| store.view()) else { break };
                 let mut timer = timer.lock().unwrap_or_else(PoisonError::into_inner);
+                let refuses = was_overloaded.swap(false, Ordering::Relaxed) || status.is_space_low;
+                let (commit_index, last_index) = (status.commit_index, status.last_log_index);
+                timer.observe(now, LogProgress { commit_index, last_index, refuses });
                 (timer.count(now, leader, &view), timer.is_behind())
             };
             for action in actions {

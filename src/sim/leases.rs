@@ -8,7 +8,7 @@ use bytes::Bytes;
 use super::agenda::SimEvent;
 use super::clients::Token;
 use super::cluster::Cluster;
-use crate::kv::{Command, KnownLeader};
+use crate::kv::{Command, KnownLeader, LogProgress};
 use crate::replica::turn::Request;
 use crate::types::Instant;
 
@@ -30,6 +30,10 @@ impl Cluster {
         let status = process.raft().status(now);
         let leader = KnownLeader::new(id, status.term, status.leader, status.has_quorum);
         let state = process.store().view();
+        let (commit_index, last_index) = (status.commit_index, status.last_log_index);
+        process
+            .leases
+            .observe(counted, LogProgress { commit_index, last_index, refuses: status.is_space_low });
         let actions = process.leases.count(counted, leader, &state);
         for action in actions {
             let command = Command::from(action).encode();

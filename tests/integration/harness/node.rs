@@ -276,6 +276,18 @@ impl Node {
         (status.unwrap_or_else(|| panic!("no answer to {path}: {answer:?}")), body.to_owned())
     }
 
+    /// Makes a call of etcd's JSON API that is not a stream, and returns the status and the body of the response.
+    pub(crate) fn call_etcd(&self, path: &str, request: &serde_json::Value) -> (u16, String) {
+        let (body, mut response) = (request.to_string(), String::new());
+        let mut stream = TcpStream::connect(self.client.address()).unwrap();
+        stream.set_read_timeout(Some(super::PATIENCE)).unwrap();
+        let head = format!("POST /v3/{path} HTTP/1.0\r\nHost: 127.0.0.1\r\nContent-Length: {}", body.len());
+        stream.write_all(format!("{head}\r\n\r\n{body}").as_bytes()).unwrap();
+        stream.read_to_string(&mut response).unwrap();
+        let (head, body) = response.split_once("\r\n\r\n").unwrap();
+        (head.split(' ').nth(1).unwrap().parse().unwrap(), body.to_owned())
+    }
+
     /// A metric by its name and labels, as its page writes them; none if it is not there.
     pub(crate) fn metric<T: FromStr>(&self, name: &str) -> Option<T> {
         let (status, page) = self.fetch("/metrics");

@@ -1,6 +1,7 @@
 //! Disks that fill up: what is acknowledged stays, reads continue, and everything comes back with the space.
 
 use kuberaft::client::{ClientError, Consistency};
+use serde_json::{Value, json};
 
 use crate::harness::{Cluster, Load, Node, Plan, SmallDisk, report, until};
 
@@ -112,4 +113,27 @@ fn a_leader_below_its_reserve_hands_over_and_takes_part_again_once_there_is_spac
     let applied = cluster.nodes[next].status().unwrap().applied_index;
     until("it has caught up", || node.status().filter(|status| status.applied_index >= applied));
     load.stop().check(&cluster.nodes);
+}
+
+#[test]
+fn a_lease_loses_no_time_while_a_low_disk_refuses_its_renewals() {
+    let Some((cluster, disks)) = on_small_disks(1) else { return };
+    let node = &cluster.nodes[0];
+    let lease = json!({"ID": 7});
+    assert_eq!(node.call_etcd("lease/grant", &json!({"ID": 7, "TTL": 600})).0, 200);
+    let remaining = || {
+        let (_, body) = node.call_etcd("lease/timetolive", &lease);
+        serde_json::from_str::<Value>(&body).unwrap()["TTL"].as_str().unwrap().parse::<u64>().unwrap()
+    };
+    until("its time runs", || (remaining() < 599).then_some(()));
+    disks[0].fill_but(RESERVE_BYTES / 2);
+    refuses_writes(node);
+    assert!(node.call_etcd("lease/keepalive", &lease).1.contains("error"));
+
+    let before = remaining();
+    // However much longer this takes, none of it may count.
+    std::thread::sleep(std::time::Duration::from_secs(3));
+    assert!(remaining() + 1 >= before, "{} of {before} seconds are left", remaining());
+    disks[0].free();
+    until("its time runs again", || (remaining() + 1 < before).then_some(()));
 }
