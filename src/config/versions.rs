@@ -2,14 +2,19 @@
 
 use clap::Args;
 
+use crate::raft::Settings;
 use crate::types::FeatureLevel;
 
 /// What a node may understand.
 #[derive(Clone, Debug, Args)]
 pub(super) struct VersionFlags {
     /// For tests of upgrades: the highest feature level that this node understands. Level 1 is only for them
-    #[arg(long, value_name = "LEVEL", default_value_t = 0, value_parser = clap::value_parser!(u64).range(..=1), hide = true)]
+    #[arg(long, value_name = "LEVEL", default_value_t = own_level(), value_parser = clap::value_parser!(u64).range(..=own_level()), hide = true)]
     feature_level: u64,
+}
+
+fn own_level() -> u64 {
+    Settings::default().feature_level.0
 }
 
 impl VersionFlags {

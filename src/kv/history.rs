@@ -70,6 +70,19 @@ impl RowChange {
     }
 }
 
+/// How many changes there are, and how many of them are deletions.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct ChangeCounts {
+    pub(super) changes: u64,
+    pub(super) deletions: u64,
+}
+
+impl ChangeCounts {
+    fn and(self, change: &RowChange) -> Self {
+        Self { changes: self.changes + 1, deletions: self.deletions + u64::from(change.row.is_deletion()) }
+    }
+}
+
 /// Consecutive changes, so many that it costs little to copy or to skip them.
 #[derive(Clone, Debug, Default)]
 struct Chunk {
@@ -79,6 +92,8 @@ struct Chunk {
     /// Of the changes.
     sum: RowSum,
     has_deletions: bool,
+    /// What [`History::pushed`] was before the first one.
+    pushed_before: ChangeCounts,
 }
 
 const CHANGES_MAX: usize = 32;
@@ -107,6 +122,8 @@ pub(super) struct History {
     full: Tree<Arc<Chunk>>,
     /// Where the next change goes.
     last: Arc<Chunk>,
+    /// All changes since this replica loaded its state. Only differences are equal on all replicas.
+    pushed: ChangeCounts,
     /// The first revision that is remembered.
     compacted: Revision,
     /// Sum of the earlier changes that are still here.
@@ -145,8 +162,10 @@ impl History {
         let last = Arc::make_mut(&mut self.last);
         if last.changes.is_empty() {
             last.first = change.row.revision();
+            last.pushed_before = self.pushed;
             last.changes.reserve_exact(CHANGES_MAX);
         }
+        self.pushed = self.pushed.and(&change);
         last.sum += change.sum();
         last.has_deletions |= change.row.is_deletion();
         last.changes.push(change);
@@ -158,6 +177,15 @@ impl History {
         sum += self.last.sum;
         sum -= self.forgotten;
         sum.bytes
+    }
+
+    /// Counts the remembered changes from a revision on.
+    pub(super) fn count_from(&self, revision: Revision) -> ChangeCounts {
+        let first = first_of(revision.max(self.compacted));
+        let chunk = self.chunk_of(first);
+        let earlier = chunk.changes.iter().take_while(|change| change.row.revision() < first);
+        let ChangeCounts { changes, deletions } = earlier.fold(chunk.pushed_before, ChangeCounts::and);
+        ChangeCounts { changes: self.pushed.changes - changes, deletions: self.pushed.deletions - deletions }
     }
 
     fn sum_before(&self, revision: Revision) -> RowSum {

@@ -7,16 +7,18 @@ use smallvec::SmallVec;
 
 use super::digest::digest_action;
 use super::lease::new_lease_id;
-use super::txn::{CHANGES_MAX, ROWS_MAX};
+use super::txn::{CHANGES_MAX, ROWS_MAX, SCAN_LIMIT_LEVEL, SCANNED_MAX};
 use super::{
-    Action, Answer, Command, Compare, CompareTarget, Keys, LeaseRecord, Op, OpResult, RangeRequest, Record,
-    Remembered, RevisionError, Row, RowChange, Store, Txn, TxnError, TxnResult, View,
+    Action, Answer, Command, Compare, CompareTarget, Keys, LeaseRecord, Op, OpResult, RangeRequest,
+    RangeResult, Record, Remembered, RevisionError, Row, RowChange, Store, Txn, TxnError, TxnResult, View,
 };
-use crate::types::{LeaseId, LogIndex, LogTime, Revision, RowRevision};
+use crate::types::{FeatureLevel, LeaseId, LogIndex, LogTime, Revision, RowRevision};
 
 impl Store {
     /// Applies a command, which came with the entry at `at` and was made at `time`, and says what it did; pushes the
     /// changes, if there were any, to `changes`. They share the state's rows.
+    ///
+    /// The limits are those of feature level 0; see [`Store::apply_at_level`].
     ///
     /// All changes of a transaction have one revision. A transaction that changes nothing takes none.
     ///
@@ -35,20 +37,36 @@ impl Store {
         command: Command,
         changes: &mut Vec<Record>,
     ) -> Answer {
-        let answer = self.apply_once(at, time, command, changes);
+        self.apply_at_level(FeatureLevel(0), at, time, command, changes)
+    }
+
+    /// As [`Store::apply`], with the limits of `level`: the cluster's feature level at this place of the log.
+    ///
+    /// # Errors
+    /// Why nothing was done.
+    pub fn apply_at_level(
+        &mut self,
+        level: FeatureLevel,
+        at: LogIndex,
+        time: LogTime,
+        command: Command,
+        changes: &mut Vec<Record>,
+    ) -> Answer {
+        let answer = self.apply_once(Bounds::of_entry(level), at, time, command, changes);
         self.keep_quota(at, changes);
         answer
     }
 
     fn apply_once(
         &mut self,
+        bounds: Bounds<'_>,
         at: LogIndex,
         time: LogTime,
         command: Command,
         changes: &mut Vec<Record>,
     ) -> Answer {
         let Command { action, idempotency_key } = command;
-        let Some(idempotency_key) = idempotency_key else { return self.act(at, &action, changes) };
+        let Some(idempotency_key) = idempotency_key else { return self.act(bounds, at, &action, changes) };
         let key = idempotency_key.as_bytes();
         // A leader that errs may stamp an entry with an earlier time than the one before it. Every replica has the same
         // entries, so that all correct it in the same way.
@@ -64,7 +82,7 @@ impl Store {
             }
             return Ok(result);
         }
-        let result = self.act(at, &action, changes)?;
+        let result = self.act(bounds, at, &action, changes)?;
         // The key is copied, so that it does not keep the log's memory.
         let (key, remembered) = (Bytes::copy_from_slice(key), result.without_rows());
         let outcome = Arc::new(Remembered { index: at, time, key, request_hash, result: remembered });
@@ -73,12 +91,18 @@ impl Store {
         Ok(result)
     }
 
-    fn act(&mut self, at: LogIndex, action: &Action, changes: &mut Vec<Record>) -> Answer {
+    fn act(
+        &mut self,
+        bounds: Bounds<'_>,
+        at: LogIndex,
+        action: &Action,
+        changes: &mut Vec<Record>,
+    ) -> Answer {
         let mut results = SmallVec::new();
         match *action {
-            Action::Txn(ref txn) => return self.carry_out(txn, changes),
+            Action::Txn(ref txn) => return self.carry_out(bounds, txn, changes),
             Action::TxnWithLease { ttl_seconds, ref txn } => {
-                return self.carry_out_with_lease(at, ttl_seconds, txn, changes);
+                return self.carry_out_with_lease(bounds, at, ttl_seconds, txn, changes);
             }
             Action::Compact(revision) if revision <= self.compact_revision() => {
                 return Err(RevisionError::Compacted.into());
@@ -146,21 +170,22 @@ impl Store {
         result
     }
 
-    fn carry_out(&mut self, txn: &Txn, changes: &mut Vec<Record>) -> Answer {
+    fn carry_out(&mut self, bounds: Bounds<'_>, txn: &Txn, changes: &mut Vec<Record>) -> Answer {
         let mut plan = TxnPlan::default();
-        self.plan(txn, &mut plan)?;
-        if plan.changes > CHANGES_MAX {
+        self.plan(bounds, txn, &mut plan)?;
+        if plan.changes > bounds.changes_max {
             return Err(TxnError::TooManyChanges);
         }
         if plan.puts > 0 && self.is_full() {
             return Err(TxnError::QuotaExceeded);
         }
         let mut next = RowRevision { main: self.revision().next(), sub: 0 };
-        Ok(self.run(txn, &mut plan.unmet.into_iter(), &mut next, changes))
+        Ok(self.run(bounds, txn, &mut plan.unmet.into_iter(), &mut next, changes))
     }
 
     fn carry_out_with_lease(
         &mut self,
+        bounds: Bounds<'_>,
         index: LogIndex,
         ttl_seconds: u64,
         txn: &Txn,
@@ -169,7 +194,7 @@ impl Store {
         let id = new_lease_id(index, |id| self.lease(id).is_some());
         let (place, remaining_seconds) = (changes.len(), ttl_seconds);
         self.change_lease(LeaseRecord { index, id, ttl_seconds, remaining_seconds }, changes);
-        let result = self.carry_out(&txn.clone().with_lease(id), changes);
+        let result = self.carry_out(bounds, &txn.clone().with_lease(id), changes);
         if self.lease(id).is_some_and(|lease| lease.rows().next().is_none()) {
             // Nothing is left of it, neither here nor in the records.
             self.now.leases.change(LeaseRecord { index, id, ttl_seconds: 0, remaining_seconds: 0 });
@@ -180,8 +205,10 @@ impl Store {
 
     /// Evaluates the compares of a transaction and of those in it that will be carried out, and checks their operations: all
     /// on the state before the first change.
-    fn plan(&self, txn: &Txn, plan: &mut TxnPlan) -> Result<(), TxnError> {
-        let unmet = txn.compares.iter().find_map(|compare| self.unmet(compare));
+    fn plan(&self, bounds: Bounds<'_>, txn: &Txn, plan: &mut TxnPlan) -> Result<(), TxnError> {
+        plan.add_scan(txn.compares.iter().map(|compare| self.compare_cost(compare)).sum(), bounds)?;
+        let mut compares = txn.compares.iter().take_while(|_| !(bounds.is_cancelled)());
+        let unmet = compares.find_map(|compare| self.unmet(compare));
         plan.unmet.push(unmet);
         for op in self.rules().checked_first(txn.branch(unmet)) {
             match op {
@@ -196,8 +223,12 @@ impl Store {
                     plan.puts += 1;
                 }
                 Op::Delete(keys) => plan.changes += self.count(keys),
-                Op::Range(request) => plan.add_range(self.rows_max(request, plan.puts)?)?,
-                Op::Txn(txn) => self.plan(txn, plan)?,
+                Op::Range(_) if (bounds.is_cancelled)() => {}
+                Op::Range(request) => {
+                    plan.add_scan(self.range_cost(request, plan.changes), bounds)?;
+                    plan.add_range(self.rows_max(request, plan.puts)?)?;
+                }
+                Op::Txn(txn) => self.plan(bounds, txn, plan)?,
             }
         }
         Ok(())
@@ -232,6 +263,7 @@ impl Store {
     /// Carries out a transaction. `unmet` is the plan's, `next` the revision of the transaction's next change.
     fn run(
         &mut self,
+        bounds: Bounds<'_>,
         txn: &Txn,
         unmet_compares: &mut impl Iterator<Item = Option<Revision>>,
         next: &mut RowRevision,
@@ -259,8 +291,9 @@ impl Store {
                     OpResult::Put { create_revision, version, previous }
                 }
                 Op::Delete(keys) => self.delete(self.rows(keys).cloned().collect(), next, changes),
+                Op::Range(_) if (bounds.is_cancelled)() => OpResult::Range(RangeResult::default()),
                 Op::Range(request) => OpResult::Range(self.range(request).expect("checked by the plan")),
-                Op::Txn(txn) => OpResult::Txn(Box::new(self.run(txn, unmet_compares, next, changes))),
+                Op::Txn(txn) => OpResult::Txn(Box::new(self.run(bounds, txn, unmet_compares, next, changes))),
             });
         }
         TxnResult { revision: self.revision(), unmet, results }
@@ -307,8 +340,36 @@ impl View {
     /// # Panics
     /// A transaction that changes something.
     pub fn read(&self, txn: &Txn) -> Answer {
+        self.read_unless(txn, &|| false).expect("it was not cancelled")
+    }
+
+    /// As [`View::read`], but returns `None` if `is_cancelled`, which is called before each compare and each range. Once
+    /// that has returned true, it must always do so.
+    ///
+    /// # Panics
+    /// A transaction that changes something.
+    pub fn read_unless(&self, txn: &Txn, is_cancelled: &dyn Fn() -> bool) -> Option<Answer> {
         assert!(txn.is_read_only(), "{txn:?} is to change a view");
-        Store::of(self.clone()).carry_out(txn, &mut Vec::new())
+        let bounds = Bounds { changes_max: 0, scanned_max: u64::MAX, is_cancelled };
+        let answer = Store::of(self.clone()).carry_out(bounds, txn, &mut Vec::new());
+        (!is_cancelled()).then_some(answer)
+    }
+}
+
+/// How much work a transaction may take.
+#[derive(Clone, Copy)]
+struct Bounds<'a> {
+    changes_max: u64,
+    scanned_max: u64,
+    /// If true, the remaining scans are skipped and the result is meaningless. Never true for an entry.
+    is_cancelled: &'a dyn Fn() -> bool,
+}
+
+impl Bounds<'_> {
+    fn of_entry(level: FeatureLevel) -> Self {
+        let (changes_max, scanned_max) =
+            if level < SCAN_LIMIT_LEVEL { (CHANGES_MAX, u64::MAX) } else { (u64::MAX, SCANNED_MAX) };
+        Self { changes_max, scanned_max, is_cancelled: &|| false }
     }
 }
 
@@ -323,9 +384,16 @@ struct TxnPlan {
     /// Rows of the largest range, and of all others together, at most.
     largest_rows: u64,
     other_rows: u64,
+    /// Rows that compares and ranges scan, at most.
+    scanned: u64,
 }
 
 impl TxnPlan {
+    fn add_scan(&mut self, rows: u64, bounds: Bounds<'_>) -> Result<(), TxnError> {
+        self.scanned = self.scanned.saturating_add(rows);
+        if self.scanned > bounds.scanned_max { Err(TxnError::TooManyRows) } else { Ok(()) }
+    }
+
     fn add_range(&mut self, rows: u64) -> Result<(), TxnError> {
         self.other_rows += rows.min(self.largest_rows);
         self.largest_rows = rows.max(self.largest_rows);

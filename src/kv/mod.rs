@@ -2,6 +2,7 @@
 
 mod check;
 mod codec;
+mod cost;
 mod digest;
 mod expiry;
 #[cfg(any(test, feature = "fuzzing"))]
@@ -28,6 +29,7 @@ mod watch;
 pub use crate::types::{Condition, IdempotencyKey, IdempotencyKeyError};
 pub use check::{ShapeError, TxnLimits};
 pub use codec::CommandError;
+pub use cost::BriefWork;
 pub use digest::RecordDigest;
 pub use expiry::{KnownLeader, LeaseTimer, LogProgress};
 pub use history::RowChange;

@@ -92,6 +92,12 @@ impl Store {
         self.now.clone()
     }
 
+    /// Returns an equal store that is changed independently. Costs as little as [`Store::view`].
+    #[must_use]
+    pub fn fork(&self) -> Self {
+        Self { now: self.view(), restored: self.restored }
+    }
+
     /// [`View::hash`], to be compared with other replicas'.
     #[must_use]
     pub fn digest(&self) -> StateDigest {

@@ -6,10 +6,14 @@ use bytes::Bytes;
 use smallvec::{SmallVec, smallvec};
 
 use super::{Keys, RangeRequest, RangeResult, RevisionError, Row};
-use crate::types::{Condition, IdempotencyKey, LeaseId, LogIndex, Revision, Term};
+use crate::types::{Condition, FeatureLevel, IdempotencyKey, LeaseId, LogIndex, Revision, Term};
 
+/// From this feature level on, a transaction is bounded by [`SCANNED_MAX`] instead of [`CHANGES_MAX`].
+pub(super) const SCAN_LIMIT_LEVEL: FeatureLevel = FeatureLevel(2);
 /// Changes that one transaction may make.
 pub(super) const CHANGES_MAX: u64 = 128 << 10;
+/// Rows that the compares and ranges of one entry may scan, as `cost.rs` estimates them. All later entries wait meanwhile.
+pub(super) const SCANNED_MAX: u64 = 5_000_000;
 /// Rows that one transaction may return in addition to its largest range. Every replica holds a pointer to each.
 pub(super) const ROWS_MAX: u64 = 1 << 20;
 
@@ -224,10 +228,16 @@ pub enum TxnError {
     #[error("the lease exists already")]
     LeaseExists,
     /// A revision would have too many changes.
-    #[error("the transaction changes more than {CHANGES_MAX} keys: delete them in several steps")]
+    #[error(
+        "the transaction changes more than {CHANGES_MAX} keys, which needs feature level {SCAN_LIMIT_LEVEL}: upgrade all \
+         members, or delete the keys in several steps"
+    )]
     TooManyChanges,
-    /// Its ranges would take too much memory.
-    #[error("the transaction reads more than {ROWS_MAX} keys in addition to its largest range: set limits")]
+    /// Its ranges would take too much memory, or it would hold up later writes for too long.
+    #[error(
+        "the transaction reads too many keys: it may return {ROWS_MAX} in addition to its largest range, and scan \
+         {SCANNED_MAX} if it also writes. Narrow its ranges and compares, or read in a separate request"
+    )]
     TooManyRows,
     /// It adds something, and the state is as large as it may be.
     #[error(

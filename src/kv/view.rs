@@ -4,7 +4,7 @@ use smallvec::SmallVec;
 
 use super::codec::{COMPACTION_BYTES, LEASE_BYTES, QUOTA_BYTES};
 use super::digest::{digest_bytes, digest_quota, digest_state};
-use super::history::{History, RowSum};
+use super::history::{ChangeCounts, History, RowSum};
 use super::lease::Leases;
 use super::outcomes::Outcomes;
 use super::tree::{Keyed, Put, Tree};
@@ -151,6 +151,11 @@ impl View {
     /// As [`View::changes`], for a revision that is not compacted.
     pub(super) fn changes_since(&self, from: Revision) -> impl Iterator<Item = &RowChange> {
         self.history.iter_from(RowRevision { main: from, sub: 0 })
+    }
+
+    /// Counts the changes after a revision, and all that are remembered.
+    pub(super) fn history_counts(&self, after: Revision) -> (ChangeCounts, ChangeCounts) {
+        (self.history.count_from(after.min(self.revision).next()), self.history.count_from(Revision(0)))
     }
 
     /// A lease that has not ended.

@@ -4,10 +4,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use super::retention::{Retention, RetentionSettings};
+use super::shared_store::StoreWriter;
 use super::snapshot::{Cut, PendingLoads};
 use super::turn::Completion;
 use super::{Changes, SharedStore, StoreGuard};
-use crate::kv::{self, Action, Command, CommandError, Record, TxnResult};
+use crate::kv::{self, Action, BriefWork, Command, CommandError, Record, TxnResult};
 use crate::raft::{ApplyInput, Committed, Configuration, Event, Payload, Snapshot};
 use crate::storage::{Checkpoint, StorageError};
 use crate::types::{LogIndex, LogPosition, LogTime, NodeId, ProposalId, Session, StagedId, StateDigest};
@@ -218,15 +219,16 @@ impl Apply {
     /// Takes inputs up to the next snapshot, which it returns. An install must not hold the lock of the store.
     fn until_install(
         &mut self,
-        store: &mut kv::Store,
+        store: &mut StoreWriter<'_>,
         inputs: impl Iterator<Item = ApplyInput>,
         out: &mut ApplyOutput,
     ) -> Result<Option<(Snapshot, StagedId)>, Unappliable> {
+        let mut work = BriefWork::default();
         for input in inputs {
             match input {
                 ApplyInput::Entries(entries) => {
                     for committed in entries {
-                        self.apply(store, committed, out)?;
+                        self.apply(store, &mut work, committed, out)?;
                     }
                 }
                 // They are answered at the end of the batch.
@@ -272,7 +274,8 @@ impl Apply {
 
     fn apply(
         &mut self,
-        store: &mut kv::Store,
+        store: &mut StoreWriter<'_>,
+        work: &mut BriefWork,
         committed: Committed,
         out: &mut ApplyOutput,
     ) -> Result<(), Unappliable> {
@@ -300,7 +303,11 @@ impl Apply {
             let answer = if store.ignores(&command, entry.term) {
                 Ok(TxnResult { revision: store.revision(), ..TxnResult::default() })
             } else {
-                store.apply(entry.index, entry.time, command, &mut out.changes)
+                if !work.add(store, &command.action) {
+                    store.release_readers();
+                }
+                let level = self.configuration.1.feature_level;
+                store.apply_at_level(level, entry.index, entry.time, command, &mut out.changes)
             };
             if let Some(id) = proposal {
                 out.answers.push((id, answer));

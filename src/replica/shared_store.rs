@@ -2,8 +2,11 @@
 //!
 //! A node never holds two states. To install a snapshot, apply frees the old state and then loads the new one from the
 //! disk. Readers find no state during that time, and the lock does not block them.
+//!
+//! Readers run on I/O threads, so apply holds the lock only briefly. Before costly work, it forks the state and changes the
+//! fork. Readers keep the earlier state until the fork replaces it, which is before any client hears of the change.
 
-use std::ops::Deref;
+use std::ops::{Deref, DerefMut};
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use crate::kv::{QuotaRecord, Store, View};
@@ -23,6 +26,46 @@ struct StoreSlot {
 
 /// Read access to the state. Apply waits until the guard is dropped.
 pub struct StoreGuard<'a>(RwLockReadGuard<'a, StoreSlot>);
+
+/// Write access to the state.
+pub(crate) enum StoreWriter<'a> {
+    /// Readers wait.
+    Locked(LockedStore<'a>),
+    /// Readers see the state from which this one was forked.
+    Forked(Box<Store>),
+}
+
+/// The state under its write lock.
+pub(crate) struct LockedStore<'a>(RwLockWriteGuard<'a, StoreSlot>);
+
+impl StoreWriter<'_> {
+    /// Lets readers continue with the present state. They see further changes when [`SharedStore::change`] returns.
+    pub(crate) fn release_readers(&mut self) {
+        if let Self::Locked(_) = self {
+            *self = Self::Forked(Box::new(self.fork()));
+        }
+    }
+}
+
+impl Deref for StoreWriter<'_> {
+    type Target = Store;
+
+    fn deref(&self) -> &Store {
+        match self {
+            Self::Locked(locked) => &locked.0.store,
+            Self::Forked(store) => store,
+        }
+    }
+}
+
+impl DerefMut for StoreWriter<'_> {
+    fn deref_mut(&mut self) -> &mut Store {
+        match self {
+            Self::Locked(locked) => &mut locked.0.store,
+            Self::Forked(store) => store,
+        }
+    }
+}
 
 /// The figures that describe a state. They are also available while a snapshot loads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -62,11 +105,18 @@ impl SharedStore {
         slot.unloaded.unwrap_or_else(|| StoreSummary::of(&slot.store))
     }
 
-    /// Changes the state. Readers wait until `change` returns.
-    pub(crate) fn change<T>(&self, change: impl FnOnce(&mut Store) -> T) -> T {
-        let mut slot = self.slot_mut();
+    /// Changes the state. Readers wait until `change` returns or releases them. Only one thread may call this.
+    pub(crate) fn change<T>(&self, change: impl FnOnce(&mut StoreWriter<'_>) -> T) -> T {
+        let slot = self.slot_mut();
         assert!(slot.unloaded.is_none(), "the state is changed while a snapshot loads");
-        change(&mut slot.store)
+        let mut writer = StoreWriter::Locked(LockedStore(slot));
+        let result = change(&mut writer);
+        if let StoreWriter::Forked(new) = writer {
+            let old = self.slot_mut().store.replace(*new);
+            // Freeing it takes time, so the lock is released first.
+            drop(old);
+        }
+        result
     }
 
     /// Frees the state, and then replaces it with the result of `load`. After an error, there is no state.
@@ -151,6 +201,23 @@ mod tests {
         shared.reload(load).unwrap();
         assert_eq!(shared.read().unwrap().revision(), Revision(9));
         assert_eq!(shared.summary().revision, Revision(9));
+    }
+
+    #[test]
+    fn released_readers_see_the_earlier_state_until_the_change_ends() {
+        let shared = SharedStore::default();
+        let put = |store: &mut Store, key: &'static str| {
+            let command = Txn::put(key.into(), "value".into(), Condition::Always).into();
+            store.apply(LogIndex(1), LogTime(1), command, &mut Vec::new()).unwrap();
+        };
+        shared.change(|store| {
+            put(store, "before");
+            assert!(shared.0.try_read().is_err());
+            store.release_readers();
+            put(store, "after");
+            assert_eq!(shared.0.try_read().unwrap().store.len(), 1);
+        });
+        assert_eq!(shared.read().unwrap().len(), 2);
     }
 
     #[test]

@@ -9,8 +9,10 @@ use crate::service::Service;
 use crate::transport::PeerDirectory;
 use crate::types::{FeatureLevel, NodeId};
 
-/// Pause between two looks.
-const INTERVAL: Duration = Duration::from_secs(1);
+/// Pause between two polls. A new cluster is founded at level 0, and its first clients should not notice.
+const INTERVAL: Duration = Duration::from_millis(25);
+/// Pause once there is nothing to raise.
+const LONG_INTERVAL: Duration = Duration::from_secs(1);
 /// How long raising the level may take.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -21,7 +23,12 @@ pub(super) async fn keep_raising(service: Arc<Service>, directory: PeerDirectory
         let Ok(status) = service.replica().map(Handle::status) else { continue };
         let of_peer = |id| directory.get(id).map(|peer| peer.feature_level);
         let own = service.settings.feature_level;
-        let Some(level) = level_to_raise_to(&status, own, of_peer) else { continue };
+        let Some(level) = level_to_raise_to(&status, own, of_peer) else {
+            if status.configuration.feature_level >= own {
+                tokio::time::sleep(LONG_INTERVAL).await;
+            }
+            continue;
+        };
         let change = Change { feature_level: Some(level), ..Change::default() };
         let request = AdminRequest::Change { change, expected: Some(status.configuration_index) };
         match service.administer_here(request, TIMEOUT).await {

@@ -48,7 +48,12 @@ impl Service {
             ShapeError::LongValue => ServiceError::too_large("value", value_bytes),
             ShapeError::EmptyKey => ServiceError::new(ErrorCode::EmptyKey, error.to_string()),
             ShapeError::DuplicateKey => ServiceError::new(ErrorCode::DuplicateKey, error.to_string()),
-            ShapeError::TooManyOps => ServiceError::new(ErrorCode::TooManyOps, error.to_string()),
+            ShapeError::TooManyOps => ServiceError::new(
+                ErrorCode::TooManyOps,
+                format!(
+                    "{error}: the limit is {TXN_OPS_MAX} compares, and as many operations in each branch"
+                ),
+            ),
             ShapeError::TooDeep => ServiceError::new(ErrorCode::Invalid, error.to_string()),
         })
     }
@@ -65,7 +70,25 @@ impl Service {
     ) -> Result<TxnResult, ServiceError> {
         self.check_txn(txn)?;
         let view = self.fresh(consistency, deadline).await?.view();
-        Ok(view.read(txn)?)
+        if view.is_brief_txn(txn) {
+            return Ok(view.read(txn)?);
+        }
+        let txn = txn.clone();
+        Ok(self.read_long(deadline, move |is_cancelled| view.read_unless(&txn, is_cancelled)).await??)
+    }
+
+    /// Runs a read that scans many rows off the I/O threads. `read` may poll its argument, and return `None` once that is
+    /// true: the deadline has passed, or the client is gone.
+    ///
+    /// # Errors
+    /// It did not finish before `deadline`.
+    pub async fn read_long<T: Send + 'static>(
+        &self,
+        deadline: Instant,
+        read: impl FnOnce(&dyn Fn() -> bool) -> Option<T> + Send + 'static,
+    ) -> Result<T, ServiceError> {
+        // The box keeps the future of each brief read small.
+        Box::pin(self.long_reads.run(deadline, read)).await
     }
 
     /// As [`Service::write`], for a command that is encoded and within the limits.
@@ -107,14 +130,20 @@ impl Service {
         consistency: Consistency,
         deadline: Instant,
     ) -> Result<(RangeResult, Revision), ServiceError> {
-        let store = self.fresh(consistency, deadline).await?;
-        if matches!(request.keys, Keys::One(_)) && request.at == Revision(0) {
-            return Ok((store.range(request)?, store.revision()));
+        let view = {
+            let store = self.fresh(consistency, deadline).await?;
+            if matches!(request.keys, Keys::One(_)) && request.at == Revision(0) {
+                return Ok((store.range(request)?, store.revision()));
+            }
+            // Apply does not wait for the reader of a view, but it must copy what it changes meanwhile.
+            store.view()
+        };
+        let revision = view.revision();
+        if view.is_brief_range(request) {
+            return Ok((view.range(request)?, revision));
         }
-        // Apply does not wait for the reader of a view, but it must copy what it changes meanwhile.
-        let view = store.view();
-        drop(store);
-        Ok((view.range(request)?, view.revision()))
+        let request = request.clone();
+        Ok((self.read_long(deadline, move |_| Some(view.range(&request))).await??, revision))
     }
 
     /// Waits until this node holds all that was acknowledged before.

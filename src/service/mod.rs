@@ -11,6 +11,7 @@ mod error;
 mod health;
 mod kv;
 mod leases;
+mod long_reads;
 mod maintenance;
 mod members;
 mod reservations;
@@ -49,6 +50,7 @@ use crate::metrics::Metrics;
 use crate::types::NodeId;
 use health::ProcessState;
 use leases::LeaseKeeper;
+use long_reads::LongReads;
 use slow::SlowRequests;
 use snapshot_slots::SnapshotSlots;
 use watch::Watchers;
@@ -99,6 +101,7 @@ pub struct Service {
     log_reader: tokio::sync::Mutex<()>,
     /// One for each stream of watches.
     watch_streams: Arc<Semaphore>,
+    long_reads: LongReads,
     slow_requests: Mutex<SlowRequests>,
 }
 
@@ -132,6 +135,7 @@ impl Service {
             event_streams: Arc::new(Semaphore::new(maintenance::EVENT_STREAMS_MAX)),
             log_reader: tokio::sync::Mutex::default(),
             watch_streams: Arc::new(Semaphore::new(watch::WATCH_STREAMS_MAX)),
+            long_reads: LongReads::default(),
             slow_requests: Mutex::default(),
         }
     }

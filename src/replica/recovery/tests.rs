@@ -243,13 +243,13 @@ fn the_logs_clock_continues_from_the_later_of_log_and_checkpoint() {
 
 #[test]
 fn a_start_in_a_cluster_of_a_later_feature_level_is_refused() {
-    let later = Arc::new(Configuration { feature_level: FeatureLevel(1), ..(*configuration()).clone() });
+    let later = Arc::new(Configuration { feature_level: FeatureLevel(99), ..(*configuration()).clone() });
     let needs_later = |root: &Path| match start(open(root).into_parts().unwrap()) {
         Err(RecoveryError::Outdated(outdated)) => outdated,
         Err(other) => panic!("{other}"),
         Ok(_) => panic!("it started"),
     };
-    let outdated = Outdated { needed: FeatureLevel(1), understood: FeatureLevel(0) };
+    let outdated = Outdated { needed: FeatureLevel(99), understood: crate::raft::FEATURE_LEVEL };
     // The level of a configuration in the log, and of one that only the state covers.
     let root = tempfile::tempdir().unwrap();
     let Opened { lock, mut wal, .. } = member(root.path(), 5);

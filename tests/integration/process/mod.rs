@@ -7,6 +7,7 @@ mod bench;
 mod chaos;
 mod chaos_faults;
 mod connections;
+mod costly;
 mod damage;
 mod descriptors;
 mod dev;

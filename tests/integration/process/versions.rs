@@ -29,7 +29,7 @@ fn set_level(node: &mut Node, level: u64) {
 
 #[test]
 fn a_command_above_the_level_of_the_cluster_waits_for_the_upgrade_of_all_members() {
-    let mut cluster = Cluster::start(3);
+    let mut cluster = Cluster::start_with(3, &["--feature-level=0"]);
     let directory = cluster.directory.path().to_owned();
     cluster.nodes[0].put("old", "value").unwrap();
     refused(&cluster);
@@ -70,7 +70,7 @@ fn a_command_above_the_level_of_the_cluster_waits_for_the_upgrade_of_all_members
     set_level(node, 1);
     node.start();
     cluster.ready();
-    let later = cluster.prepare_later(&[0, 1, 2], &["--join=auto"]);
+    let later = cluster.prepare_later(&[0, 1, 2], &["--join=auto", "--feature-level=0"]);
     let node = &mut cluster.nodes[later];
     node.start();
     assert_eq!(node.ended().code(), Some(5));
@@ -79,7 +79,7 @@ fn a_command_above_the_level_of_the_cluster_waits_for_the_upgrade_of_all_members
     // A backup carries the level, and so does what is restored of it.
     let client = cluster.nodes[at].client.address();
     succeed(&directory, &["snapshot", "save", "backup", "--endpoints", &client]);
-    let mut restored = Cluster::prepare(1, &[]);
+    let mut restored = Cluster::prepare(1, &["--feature-level=0"]);
     let node = &mut restored.nodes[0];
     let (file, data) = (directory.join("backup"), node.data());
     let (file, data) = (file.to_str().unwrap(), data.to_str().unwrap());

@@ -1,0 +1,122 @@
+//! Estimates the work of a request before it runs, in scanned rows.
+//!
+//! An estimate is an upper bound and takes logarithmic time. It depends only on the replicated state, never on what a
+//! replica has swept, because apply refuses an entry by it. Changing a weight therefore needs a feature level.
+
+use super::{Action, Compare, CompareTarget, Filter, Keys, Op, RangeRequest, SortBy, Txn, View};
+use crate::types::{LeaseId, Revision};
+
+/// Work that a thread may do while others wait for it: a few hundred microseconds.
+const BRIEF: u64 = 8_192;
+/// Comparing this many bytes costs as much as scanning a row.
+const BYTES_PER_ROW: u64 = 512;
+/// An upper bound for the size of a value.
+const VALUE_BYTES: u64 = 2 << 20;
+/// Finding both ends of a range in the index.
+const SEEK: u64 = 16;
+/// Following a change back to the row that it replaced.
+const UNDO: u64 = 8;
+/// Reading one key at an earlier revision, from the nearest landmark.
+const PAST_KEY: u64 = 128;
+/// Deleting a key.
+const DELETION: u64 = 16;
+
+impl View {
+    /// Whether a range is read too quickly to be worth another thread.
+    #[must_use]
+    pub fn is_brief_range(&self, request: &RangeRequest) -> bool {
+        self.range_cost(request, 0) <= BRIEF
+    }
+
+    /// Whether a transaction runs too quickly to be worth another thread, whichever branches it takes.
+    #[must_use]
+    pub fn is_brief_txn(&self, txn: &Txn) -> bool {
+        self.spend_on_txn(txn, BRIEF).is_some()
+    }
+
+    /// Subtracts the cost of a transaction from `left`. Returns `None` as soon as that is used up.
+    fn spend_on_txn(&self, txn: &Txn, left: u64) -> Option<u64> {
+        let spend = |left: u64, compare| left.checked_sub(self.compare_cost(compare));
+        let left = txn.compares.iter().try_fold(left, spend)?;
+        txn.success.iter().chain(&txn.failure).try_fold(left, |left, op| match op {
+            Op::Put { .. } | Op::Delete(Keys::One(_)) => Some(left),
+            Op::Delete(keys) => left.checked_sub(SEEK + self.count(keys) * DELETION),
+            Op::Range(request) => left.checked_sub(self.range_cost(request, 0)),
+            Op::Txn(txn) => self.spend_on_txn(txn, left),
+        })
+    }
+
+    pub(super) fn compare_cost(&self, Compare { keys, target, .. }: &Compare) -> u64 {
+        if matches!(keys, Keys::One(_)) {
+            return 0;
+        }
+        let operand_bytes = if let CompareTarget::Value(value) = target { value.len() } else { 0 };
+        SEEK + self.count(keys) * per_row(keys.size_bytes() + operand_bytes)
+    }
+
+    /// The cost of a range after its transaction has made up to `own_changes` changes.
+    pub(super) fn range_cost(&self, request: &RangeRequest, own_changes: u64) -> u64 {
+        let RangeRequest { keys, at, limit, count_only, filter, sort } = request;
+        let is_past = *at != Revision(0) && (*at < self.revision() || own_changes > 0);
+        if matches!(keys, Keys::One(_)) {
+            return if is_past { PAST_KEY } else { 1 };
+        }
+        if *count_only && !is_past {
+            return SEEK;
+        }
+        let (mut rows, mut undoing) = (self.count(keys), 0);
+        if is_past {
+            let (since, remembered) = self.history_counts(*at);
+            // The scan passes over tombstones, of which the index has no count by range.
+            rows += remembered.deletions;
+            undoing = (since.changes + own_changes) * UNDO;
+        }
+        let returned = if *limit == 0 { rows } else { rows.min(*limit) };
+        let ends_early = !is_past && sort.is_none() && *filter == Filter::default();
+        let mut scanning = if ends_early { returned } else { rows } * per_row(keys.size_bytes());
+        if let Some(sort) = sort {
+            if sort.by == SortBy::Value {
+                let stored_bytes = if is_past { self.size_bytes() } else { self.live_bytes() };
+                scanning += rows.saturating_mul(VALUE_BYTES).min(stored_bytes) / BYTES_PER_ROW;
+            }
+            // Each row may sink through a heap of the returned ones.
+            scanning *= u64::from(returned.max(1).ilog2() + 1);
+        }
+        SEEK + undoing + scanning
+    }
+}
+
+fn per_row(compared_bytes: usize) -> u64 {
+    1 + compared_bytes as u64 / BYTES_PER_ROW
+}
+
+/// The work that apply may still do before readers should stop waiting for it.
+#[derive(Clone, Copy, Debug)]
+pub struct BriefWork(Option<u64>);
+
+impl Default for BriefWork {
+    fn default() -> Self {
+        Self(Some(BRIEF))
+    }
+}
+
+impl BriefWork {
+    /// Adds the cost of `action` on `state`. Returns whether all the work together is still brief.
+    pub fn add(&mut self, state: &View, action: &Action) -> bool {
+        let ending = |id: LeaseId| state.lease(id).map_or(0, |lease| lease.key_count() as u64 * DELETION);
+        self.0 = self.0.and_then(|left| match action {
+            Action::Txn(txn) | Action::TxnWithLease { txn, .. } => state.spend_on_txn(txn, left),
+            Action::Revoke(lease) => left.checked_sub(ending(*lease)),
+            Action::Expire { leases, .. } => left.checked_sub(leases.iter().map(|(id, _)| ending(*id)).sum()),
+            Action::Compact(_)
+            | Action::SetQuota(_)
+            | Action::Grant { .. }
+            | Action::Renew(_)
+            | Action::NoteRemaining(_) => Some(left),
+        });
+        self.0.is_some()
+    }
+}
+
+#[cfg(test)]
+mod tests;
