@@ -119,14 +119,19 @@ pub(super) fn txn(request: &pb::TxnRequest) -> Result<Txn, Status> {
     };
     request.compare.iter().try_for_each(|compare| check_key(&compare.key))?;
     Ok(Txn {
-        compares: request.compare.iter().map(compare).collect(),
+        compares: request.compare.iter().map(compare).collect::<Result<_, _>>()?,
         success: ops(&request.success)?,
         failure: ops(&request.failure)?,
     })
 }
 
-fn compare(compare: &pb::Compare) -> Compare {
-    let relation = match compare.result() {
+fn compare(compare: &pb::Compare) -> Result<Compare, Status> {
+    // The generated getters would turn an unknown number into the first variant, and test another condition.
+    let unknown =
+        |field, number| Status::invalid_argument(format!("a compare has the unknown {field} {number}"));
+    let result = CompareResult::try_from(compare.result).map_err(|_| unknown("result", compare.result))?;
+    Target::try_from(compare.target).map_err(|_| unknown("target", compare.target))?;
+    let relation = match result {
         CompareResult::Equal => Relation::Equal,
         CompareResult::Greater => Relation::Greater,
         CompareResult::Less => Relation::Less,
@@ -150,14 +155,14 @@ fn compare(compare: &pb::Compare) -> Compare {
     };
     let keys = keys(&compare.key, &compare.range_end);
     if number >= 0 || compare.target() == Target::Lease {
-        return Compare { keys, relation, target };
+        return Ok(Compare { keys, relation, target });
     }
     // Everything is above a number below 0, and no version is the highest of all.
     let relation = match relation {
         Relation::Greater | Relation::NotEqual => Relation::NotEqual,
         Relation::Less | Relation::Equal => Relation::Equal,
     };
-    Compare { keys, relation, target: CompareTarget::Version(u64::MAX) }
+    Ok(Compare { keys, relation, target: CompareTarget::Version(u64::MAX) })
 }
 
 /// Whether all that a transaction reads may be what this member holds.
@@ -274,5 +279,21 @@ impl ResponseWriter {
             (request, result) => unreachable!("{result:?} is no result of {request:?}"),
         };
         LateMessage::default().with_message(field, response)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_compare_with_an_unknown_result_or_target_is_refused() {
+        let error = |result, target| {
+            let request = pb::Compare { key: "key".into(), result, target, ..pb::Compare::default() };
+            compare(&request).err().map(|status| status.message().to_owned())
+        };
+        assert_eq!(error(3, 4), None);
+        assert_eq!(error(4, 0).as_deref(), Some("a compare has the unknown result 4"));
+        assert_eq!(error(0, 5).as_deref(), Some("a compare has the unknown target 5"));
     }
 }

@@ -16,6 +16,7 @@ use tonic::Status;
 use super::late::LateMessage;
 use super::unary::{decode, decode_txn};
 use super::{EtcdApi, SMALL_BYTES, keys, sending};
+use crate::driver::{Refusal, RefusalReason};
 use crate::etcd::etcdserverpb::{
     CompactionRequest, CompactionResponse, DeleteRangeRequest, PutRequest, RangeRequest, TxnRequest,
 };
@@ -136,10 +137,10 @@ impl EtcdApi {
         let revision = Revision(u64::try_from(request.revision).unwrap_or(0));
         let result = self.service.write(Action::Compact(revision).into(), deadline).await?;
         let replica = self.service.replica()?;
-        while request.physical
-            && Instant::now() < deadline
-            && replica.store().is_some_and(|store| !store.is_swept())
-        {
+        while request.physical && replica.store().is_some_and(|store| !store.is_swept()) {
+            if Instant::now() >= deadline {
+                return Err(ServiceError::from(Refusal::unknown(RefusalReason::Timeout)).into());
+            }
             sleep(SWEEP_INTERVAL).await;
         }
         LateMessage::of(&CompactionResponse { header: self.header(result.revision)? }).framed()
