@@ -20,7 +20,7 @@ pub struct FuzzTarget {
 }
 
 /// All fuzz targets.
-pub const TARGETS: [FuzzTarget; 10] = [
+pub const TARGETS: [FuzzTarget; 11] = [
     FuzzTarget {
         name: "peer_frames",
         run: transport::fuzzing::frames,
@@ -47,6 +47,7 @@ pub const TARGETS: [FuzzTarget; 10] = [
     FuzzTarget { name: "http", run: api::http::fuzzing::http, samples: api::http::fuzzing::samples },
     FuzzTarget { name: "settings", run: config::fuzzing::settings, samples: config::fuzzing::samples },
     FuzzTarget { name: "kubernetes", run: k8s::fuzzing::objects, samples: k8s::fuzzing::samples },
+    FuzzTarget { name: "legacy", run: storage::fuzzing::legacy, samples: storage::fuzzing::legacy_samples },
 ];
 
 /// Runs a target on an input.
@@ -170,6 +171,11 @@ mod tests {
     #[test]
     fn kubernetes_objects_of_any_json_are_understood() {
         check("kubernetes", 3000);
+    }
+
+    #[test]
+    fn old_formats_of_any_bytes_are_converted_or_refused() {
+        check("legacy", 3000);
     }
 
     #[test]

@@ -128,7 +128,11 @@ fn command(input: &mut Input<'_>) -> Option<Command> {
     if input.below(8) == 0 {
         let data = Bytes::copy_from_slice(input.bytes());
         let command = Command::decode(&data).ok()?;
-        let again = if Command::feature_level(&data).0 == 0 { command.encode() } else { command.encode_2() };
+        let again = match Command::feature_level(&data).0 {
+            0 => command.encode(),
+            1 => command.encode_2(),
+            _ => command.encode_migrated(),
+        };
         assert_eq!(again, data, "a command has one encoding of each version");
         return Some(command);
     }

@@ -73,7 +73,7 @@ impl Store {
         let time = time.max(self.now.outcomes.last_time());
         let request_hash = digest_action(&action);
         if let Some(earlier) = self.now.outcomes.get(key, time) {
-            if earlier.request_hash != request_hash {
+            if earlier.request_hash != request_hash && !earlier.is_migrated_outcome_of(&action) {
                 return Err(TxnError::IdempotencyConflict);
             }
             let mut result = earlier.result.clone();

@@ -11,6 +11,7 @@ mod history;
 mod keys;
 mod lease;
 mod machine;
+mod migrated;
 mod model;
 mod outcomes;
 mod quota;
@@ -35,6 +36,9 @@ pub use expiry::{KnownLeader, LeaseTimer, LogProgress};
 pub use history::RowChange;
 pub use keys::Keys;
 pub use lease::Lease;
+#[allow(deprecated)]
+pub use migrated::KeyValue;
+pub(crate) use migrated::{MigratedState, legacy_digest};
 pub use model::Model;
 pub use range::{Filter, RangeRequest, RangeResult, Sort, SortBy};
 pub use record::{LeaseRecord, QuotaRecord, Record, Remembered};

@@ -293,6 +293,7 @@ impl Apply {
             }
             Payload::Noop | Payload::Configuration(_) => None,
         };
+        let is_migrated = matches!(&entry.payload, Payload::Command(data) if Command::is_migrated(data));
         let sets_mark = entry.time.0 / MARK_MICROS != self.time.0 / MARK_MICROS;
         (self.applied, self.time) = (position, entry.time);
         match entry.payload {
@@ -302,6 +303,8 @@ impl Apply {
         if let Some(command) = command {
             let answer = if store.ignores(&command, entry.term) {
                 Ok(TxnResult { revision: store.revision(), ..TxnResult::default() })
+            } else if is_migrated {
+                store.apply_migrated(entry.index, entry.time, command, &mut out.changes)
             } else {
                 if !work.add(store, &command.action) {
                     store.release_readers();

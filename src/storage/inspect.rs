@@ -6,12 +6,12 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use super::StorageError;
 use super::data_dir::{AuditRecord, Identity, exists, read_audit, read_identity};
 use super::files::OsFiles;
 use super::lock::Lock;
 use super::state::{Checkpoint, Database, SledState, StateStore, generation_path, generations};
 use super::wal::{Inspected, LogRecord, Owner, inspect};
+use super::{StorageError, legacy};
 use crate::kv::Record;
 
 /// What a data directory holds.
@@ -41,7 +41,20 @@ pub struct DataDirReport {
 /// [`StorageError::Damaged`] where the log is; [`StorageError::Locked`] while a node runs on the directory.
 pub fn log(root: &Path, see: &mut dyn FnMut(&LogRecord)) -> Result<Inspected, StorageError> {
     let _lock = Lock::acquire_to_read(root)?;
-    inspect(&OsFiles, &root.join("data").join("wal"), None, see)
+    inspect_any(&root.join("data").join("wal"), None, see)
+}
+
+/// Inspects a log of the current or of an earlier format.
+fn inspect_any(
+    wal: &Path,
+    owner: Option<Owner>,
+    see: &mut dyn FnMut(&LogRecord),
+) -> Result<Inspected, StorageError> {
+    if legacy::is_legacy_log(wal) {
+        legacy::inspect_log(wal, owner, see)
+    } else {
+        inspect(&OsFiles, wal, owner, see)
+    }
 }
 
 /// Reads everything in the data directory `root` and verifies it.
@@ -64,7 +77,7 @@ pub fn verify(root: &Path) -> Result<DataDirReport, StorageError> {
         None => None,
         Some(cluster_id) => {
             let owner = Owner { node_id: identity.node_id, cluster_id };
-            Some(inspect(&OsFiles, &data.join("wal"), Some(owner), &mut |_| {})?)
+            Some(inspect_any(&data.join("wal"), Some(owner), &mut |_| {})?)
         }
     };
     let generation = SledState::current_generation(&database)?;
@@ -72,7 +85,8 @@ pub fn verify(root: &Path) -> Result<DataDirReport, StorageError> {
     copy.take(&generation_path(&data, generation))?;
     let state = SledState::open(database, &copy.path)?;
     let (mut rows, mut outcomes) = (0, 0);
-    state.restore(&mut |record| match record {
+    let decode = if identity.is_legacy() { legacy::decode_stored } else { Record::decode };
+    state.restore_with(decode, &mut |record| match record {
         Record::Row(_) => rows += 1,
         Record::Compaction(_) | Record::Quota(_) | Record::Lease(_) => {}
         Record::Outcome(_) => outcomes += 1,

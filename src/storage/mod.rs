@@ -5,7 +5,7 @@
 //! the kernel still holds of the file is unknown, so the store is poisoned and the process ends.
 //!
 //! # A start, in order
-//! 1. [`DataDir::open`]: lock, identity; an empty directory gets one.
+//! 1. [`DataDir::open`]: lock, identity; an empty directory gets one, and one of an earlier format is migrated.
 //! 2. Not in a cluster yet: [`DataDir::record_intent`], [`DataDir::join`].
 //! 3. [`DataDir::into_parts`]: the log is read forward and its torn tail cut; the state's newest checkpoint found.
 //!    [`check_fit`] says whether they belong together, and whether the log must restart behind the state first.
@@ -24,6 +24,7 @@ mod fit;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) mod fuzzing;
 pub mod inspect;
+pub(crate) mod legacy;
 mod lock;
 pub mod space;
 pub mod state;
@@ -33,7 +34,7 @@ pub mod wal;
 pub use ballast::Ballast;
 pub use data_dir::{
     AuditRecord, BootstrapIntent, Cause, DataDir, Identity, NewData, Opened, Place, Remake, Tombstone,
-    claim_empty, is_empty, kept_aside, set_aside,
+    claim_empty, is_empty, kept_aside, refuse_foreign, set_aside,
 };
 pub use error::{Damage, PlaceMismatch, StorageError};
 pub use fit::{Fit, check_fit};

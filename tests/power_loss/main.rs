@@ -12,6 +12,7 @@
 mod check;
 mod disk;
 mod hooks;
+mod migration;
 mod random;
 mod recorder;
 mod run;

@@ -21,6 +21,8 @@
 //! Version 2 is version 1 with a byte 0 behind the version's, for flags that no program knows yet. It needs feature
 //! level 1, which only tests use: so the way to a new encoding is walked before it is needed.
 //!
+//! Version 128 is version 1 for a command of a migrated log, which is applied differently (`migrated.rs`). It needs level 2.
+//!
 //! # Records
 //! | part | bytes |
 //! | --- | --- |
@@ -42,6 +44,7 @@ use smallvec::SmallVec;
 
 use self::txn::{decode_txn, encode_txn};
 use super::check::DEPTH_MAX;
+use super::migrated::{MIGRATED, MigratedState};
 use super::{
     Action, Command, LeaseRecord, Op, OpResult, QuotaRecord, RangeResult, Record, Remembered, Row, TxnResult,
 };
@@ -132,7 +135,11 @@ impl Command {
     /// The lowest feature level of a program that understands this encoding of a command.
     #[must_use]
     pub fn feature_level(data: &[u8]) -> FeatureLevel {
-        if data.first() == Some(&VERSION_2) { FeatureLevel(1) } else { FeatureLevel(0) }
+        match data.first() {
+            Some(&VERSION_2) => FeatureLevel(1),
+            Some(&MIGRATED) => MigratedState::FEATURE_LEVEL,
+            _ => FeatureLevel(0),
+        }
     }
 
     /// The reverse of [`Command::encode`] and [`Command::encode_2`]; shares the bytes.
@@ -146,7 +153,7 @@ impl Command {
 
 fn decode_command(mut rest: Bytes) -> Result<Command, &'static str> {
     match take(&mut rest)? {
-        [VERSION] => {}
+        [VERSION | MIGRATED] => {}
         [VERSION_2] => match take(&mut rest)? {
             [0] => {}
             [_] => return Err(UNKNOWN_VERSION),

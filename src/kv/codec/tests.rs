@@ -142,8 +142,8 @@ fn hostile(encoded: &[u8], mut check: impl FnMut(Bytes)) {
 fn whatever_decodes_is_the_encoding_of_what_it_decodes_to() {
     let check_command = |data: Bytes| {
         if let Ok(command) = Command::decode(&data) {
-            let is_first = Command::feature_level(&data).0 == 0;
-            assert_eq!(if is_first { command.encode() } else { command.encode_2() }, data);
+            let by_level = [Command::encode, Command::encode_2, Command::encode_migrated];
+            assert_eq!(by_level[usize::try_from(Command::feature_level(&data).0).unwrap()](&command), data);
         }
     };
     for command in commands() {

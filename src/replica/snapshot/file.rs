@@ -22,14 +22,15 @@ use super::{
     CHUNK_BYTES_MAX, Chunk, Cut, Header, IncomingSnapshot, ReceivedSnapshot, SNAPSHOT_BYTES_MAX,
     SnapshotRefused,
 };
-use crate::kv::Record;
+use crate::kv::{MigratedState, Record};
 use crate::raft::{Configuration, Snapshot};
+use crate::storage::legacy::{BACKUP_FORMAT, LegacyBackup};
 use crate::storage::{Staging, StorageError};
 use crate::types::{ClusterId, LogIndex, LogPosition, LogTime, NodeId, Revision, Session};
 
 /// What a snapshot file begins with.
 const MAGIC: &[u8] = b"kuberaft snapshot\n";
-/// The format that this version writes and reads.
+/// The format that this version writes. It also reads [`BACKUP_FORMAT`], whose framing is the same.
 const FORMAT: u32 = 3;
 /// Largest description, in bytes: a configuration of very many members that were removed.
 const ABOUT_BYTES_MAX: usize = 16 << 20;
@@ -89,10 +90,10 @@ pub enum FileError {
     #[error("cannot be read: {0}")]
     Io(io::Error),
     /// Its first bytes are not those of a snapshot.
-    #[error("is not a snapshot of kuberaft")]
+    #[error("is not a snapshot of kuberaft; for one of etcd, use `kuberaft import-etcd`")]
     NotASnapshot,
     /// Another version wrote it.
-    #[error("has format {0}, this version reads format {FORMAT}")]
+    #[error("has format {0}, this version reads formats {BACKUP_FORMAT} and {FORMAT}")]
     Format(u32),
     /// It ends too early.
     #[error("is damaged: it ends in the middle, at byte {0}")]
@@ -248,6 +249,7 @@ pub struct SnapshotReader<R> {
     about: About,
     totals: Totals,
     is_at_end: bool,
+    is_legacy: bool,
 }
 
 /// Bytes read so far, and what is wrong behind them.
@@ -270,13 +272,18 @@ impl<R: Read> SnapshotReader<R> {
             _ => return Err(FileError::NotASnapshot),
         }
         let format = from.u32()?;
-        if format != FORMAT {
+        let is_legacy = format == BACKUP_FORMAT;
+        if format != FORMAT && !is_legacy {
             return Err(FileError::Format(format));
         }
         let length = from.length(ABOUT_BYTES_MAX, "a description")?;
         let about = from.bytes(length)?;
-        let about = serde_json::from_slice(&about).map_err(|error| from.damaged(error.to_string()))?;
-        Ok(Self { from, about, totals: Totals::default(), is_at_end: false })
+        let mut about: About =
+            serde_json::from_slice(&about).map_err(|error| from.damaged(error.to_string()))?;
+        if is_legacy {
+            about.configuration.feature_level = MigratedState::FEATURE_LEVEL;
+        }
+        Ok(Self { from, about, totals: Totals::default(), is_at_end: false, is_legacy })
     }
 
     /// What the file says of itself.
@@ -311,6 +318,9 @@ impl<R: Read> SnapshotReader<R> {
     /// [`FileError`]; [`FileError::Storage`] if the staging failed.
     pub fn restore<G: Staging>(&mut self, staging: G) -> Result<ReceivedSnapshot<G>, FileError> {
         let header = self.about.header().map_err(|what| self.from.damaged(what))?;
+        if self.is_legacy {
+            return self.restore_legacy(header, staging);
+        }
         let mut incoming = IncomingSnapshot::new(self.about.node_id, header, staging);
         let content = |at: u64| {
             move |refused: SnapshotRefused| match refused {
@@ -322,6 +332,27 @@ impl<R: Read> SnapshotReader<R> {
             incoming.take(&chunk).map_err(content(self.from.at))?;
         }
         incoming.finish().map_err(content(self.from.at))
+    }
+
+    fn restore_legacy<G: Staging>(
+        &mut self,
+        header: Header,
+        mut staging: G,
+    ) -> Result<ReceivedSnapshot<G>, FileError> {
+        let Header { snapshot, revision, hash, .. } = header;
+        let mut backup = LegacyBackup::new(&snapshot, revision);
+        while let Some(chunk) = self.next_chunk()? {
+            backup.add(chunk.records).map_err(|what| self.from.damaged(what))?;
+        }
+        let (store, found) = backup.finish().map_err(|what| self.from.damaged(what))?;
+        if found != hash {
+            return Err(self
+                .from
+                .damaged(format!("a state with digest {found:016x} instead of {hash:016x}")));
+        }
+        let written = store.records().try_for_each(|record| staging.write(&[record]));
+        written.and_then(|()| staging.seal()).map_err(FileError::Storage)?;
+        Ok(ReceivedSnapshot { snapshot, revision, staging })
     }
 
     fn read_chunk(&mut self) -> Result<Chunk, FileError> {
@@ -336,7 +367,12 @@ impl<R: Read> SnapshotReader<R> {
         if crc != Chunk::checksum(self.about.id, number, &records) {
             return Err(self.from.damaged(format!("chunk {number} has a wrong checksum")));
         }
-        let count = Record::decode_all(records.clone()).map_err(|what| self.from.damaged(what))?.len();
+        let count = if self.is_legacy {
+            LegacyBackup::count(records.clone())
+        } else {
+            Record::decode_all(records.clone()).map(|records| records.len())
+        };
+        let count = count.map_err(|what| self.from.damaged(what))?;
         self.totals.chunks += 1;
         self.totals.records += count as u64;
         self.totals.bytes += records.len() as u64;

@@ -133,8 +133,9 @@ impl<G: Staging> IncomingSnapshot<G> {
         if at <= self.last_row || at.main > self.header.revision {
             return Err("a row out of order");
         }
-        let is_possible = (Revision::EMPTY_STORE.next()..=at.main).contains(&created)
-            && (1..VERSION_END).contains(&row.version());
+        // A migrated key may have revision 1.
+        let is_possible =
+            (Revision(1)..=at.main).contains(&created) && (1..VERSION_END).contains(&row.version());
         let is_possible = if row.is_deletion() { at.main >= self.compacted } else { is_possible };
         if row.key().is_empty() || !is_possible {
             return Err("a row that no write makes");

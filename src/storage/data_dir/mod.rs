@@ -9,6 +9,7 @@
 //! <data-dir>/data/wal/    the log; there once the node belongs to a cluster
 //! <data-dir>/data.removed/  the data of the node before, which its cluster removed: see `set_aside.rs`
 //! <data-dir>/data.before-recovery/  the data as it was before `kuberaft recover`: see `remade.rs`
+//! <data-dir>/data.before-migration/ the data in an earlier format: see `migration.rs`
 //! ```
 //!
 //! # Joining a cluster, and a crash in between
@@ -17,6 +18,8 @@
 //! the state, which is damage.) A recorded id without a log is damage.
 
 mod audit;
+mod foreign;
+mod migration;
 mod place;
 mod remade;
 mod set_aside;
@@ -34,12 +37,13 @@ use super::files::OsFiles;
 use super::fit::check_fit;
 use super::state::{Database, SledState, StateStore};
 use super::wal::{Options, Owner, RecoveredLog, Wal};
-use super::{Lock, StorageError};
+use super::{Lock, StorageError, legacy};
 use crate::raft::{AppendEntries, Configuration};
 use crate::types::{ClusterId, NodeId};
 
 pub(super) use audit::read as read_audit;
 pub use audit::{AuditRecord, Cause};
+pub use foreign::refuse_foreign;
 pub use place::Place;
 pub use remade::{NewData, Remake, claim_empty, is_empty};
 pub use set_aside::{Tombstone, kept_aside, set_aside};
@@ -104,20 +108,24 @@ pub struct Opened {
 impl DataDir {
     /// Opens the data directory `root` of the node `name`, and makes it if it is not there. `wait` is called
     /// while another process holds the lock: see [`Lock::acquire`]. Afterwards [`DataDir::identity`] is durable.
+    /// A directory of an earlier format is migrated.
     ///
     /// # Errors
-    /// Any [`StorageError`]; [`StorageError::Identity`] if the directory was first used under another name.
+    /// Any [`StorageError`]; [`StorageError::Identity`] if the directory was first used under another name, or by etcd.
     pub fn open(
         root: &Path,
         name: &str,
         options: Options,
         wait: &mut dyn FnMut(&str) -> ControlFlow<()>,
     ) -> Result<Self, StorageError> {
+        refuse_foreign(root)?;
         fs::create_dir_all(root).map_err(StorageError::disk("create", root))?;
         let lock = Lock::acquire(root, wait)?;
         let data = root.join("data");
+        migration::discard_uncommitted(root)?;
         set_aside::finish(root)?;
         if !exists(&data)? {
+            foreign::warn_of_unknown(root);
             create(root, &data, name)?;
         }
         // Also if it was there: the process that made it may have been killed right before this.
@@ -134,10 +142,12 @@ impl DataDir {
             database = Database::open_existing(&data.join("sled"))?;
             identity = read_identity(&database, &data)?;
         }
-        Self::opened(data, lock, database, identity, options)
+        let opened = Self::opened(root, lock, database, identity, options)?;
+        opened.check_shadowed(root)?;
+        Ok(opened)
     }
 
-    /// Opens the data directory `root` of whatever node, which must not be running.
+    /// Opens the data directory `root` of whatever node, which must not be running. One of an earlier format is migrated.
     ///
     /// # Errors
     /// Any [`StorageError`]; [`StorageError::Locked`] while a node runs on it; [`StorageError::NoData`] if there is none;
@@ -145,17 +155,19 @@ impl DataDir {
     pub fn open_existing(root: &Path, options: Options) -> Result<Self, StorageError> {
         let refused = |what: &str| StorageError::Identity { path: root.to_owned(), what: what.to_owned() };
         let data = root.join("data");
-        if !exists(&data)? && !remade::is_unfinished(root)? {
+        if !exists(&data)? && !remade::is_unfinished(root)? && !exists(&root.join(migration::WHOLE))? {
+            refuse_foreign(root)?;
             return Err(StorageError::NoData(root.to_owned()));
         }
         let lock = Lock::acquire(root, &mut |_| ControlFlow::Break(()))?;
+        migration::discard_uncommitted(root)?;
         set_aside::finish(root)?;
         let database = Database::open_existing(&data.join("sled"))?;
         let identity = read_identity(&database, &data)?;
         if database.get::<Tombstone>(set_aside::TOMBSTONE)?.is_some() {
             return Err(refused("its node was removed from its cluster"));
         }
-        Self::opened(data, lock, database, identity, options)
+        Self::opened(root, lock, database, identity, options)
     }
 
     /// Whether the node whose data directory is `root` has made its log.
@@ -167,12 +179,18 @@ impl DataDir {
     }
 
     fn opened(
-        data: PathBuf,
+        root: &Path,
         lock: Lock,
-        database: Database,
-        identity: Identity,
+        mut database: Database,
+        mut identity: Identity,
         options: Options,
     ) -> Result<Self, StorageError> {
+        let data = root.join("data");
+        if identity.is_legacy() {
+            migration::migrate(root, database, &identity, options)?;
+            database = Database::open_existing(&data.join("sled"))?;
+            identity = read_identity(&database, &data)?;
+        }
         let intent = database.get(INTENT)?;
         let mut opened = Self { data, lock, database, identity, intent, options };
         opened.settle_cluster()?;
@@ -328,6 +346,11 @@ fn device(path: &Path) -> Result<u64, StorageError> {
 }
 
 impl Identity {
+    /// Returns whether the directory has an earlier format, which opening it migrates.
+    pub(super) fn is_legacy(&self) -> bool {
+        self.format == legacy::DIRECTORY_FORMAT
+    }
+
     /// A new node's.
     fn new(root: &Path, name: &str) -> Result<Self, StorageError> {
         let node_id = NodeId(random(root)?);
@@ -377,7 +400,7 @@ pub(super) fn read_identity(database: &Database, data: &Path) -> Result<Identity
     let Some(StoredFormat { format }) = layout else {
         return Err(StorageError::damaged(&data.join("sled"), "the node's identity is missing"));
     };
-    if format != FORMAT {
+    if ![FORMAT, legacy::DIRECTORY_FORMAT].contains(&format) {
         return Err(StorageError::Format { path: data.to_owned(), found: format, supported: FORMAT });
     }
     Ok(database.get(IDENTITY)?.expect("read a moment ago"))

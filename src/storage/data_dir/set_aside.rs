@@ -6,7 +6,7 @@
 //! <data-dir>/data.removed/  the removed node's data
 //! <data-dir>/data.removed.1/, …  what was there before, if it is of another cluster or cannot be read
 //! ```
-//! A recovery ([`super::Remake`]) puts its directory in the place of the old one in the same way, by other names.
+//! A recovery ([`super::Remake`]) or a migration puts its directory in the place of the old one in the same way, by other names.
 //!
 //! First the removal is recorded in the old data, so that whatever happens next, that node never runs again. Then the
 //! new directory, which remembers the cluster, takes its place; an opening finishes what a crash cut short.
@@ -18,7 +18,7 @@ use std::path::{Path, PathBuf};
 use serde::{Deserialize, Serialize};
 
 use super::super::{Lock, StorageError};
-use super::{Database, Identity, exists, prepare, read_identity, remade, sync};
+use super::{Database, Identity, exists, migration, prepare, read_identity, remade, sync};
 use crate::types::{ClusterId, LogIndex, NodeId};
 
 /// Item of sled's tree `meta`.
@@ -58,7 +58,8 @@ pub fn set_aside(root: &Path, _lock: &Lock, removed_by: LogIndex) -> Result<Path
 }
 
 /// What is to become `data`, and where `data` goes then.
-const REPLACEMENTS: [(&str, &str); 2] = [("data.next", "data.removed"), (remade::WHOLE, remade::BEFORE)];
+pub(super) const REPLACEMENTS: [(&str, &str); 3] =
+    [("data.next", "data.removed"), (remade::WHOLE, remade::BEFORE), (migration::WHOLE, migration::BEFORE)];
 
 /// Puts a new node's directory in the place of `data`, whose tombstone is durable.
 pub(super) fn replace(root: &Path, name: &str, tombstone: Tombstone) -> Result<(), StorageError> {

@@ -16,7 +16,7 @@ use crc32c::{crc32c, crc32c_append};
 
 use super::Contents;
 use crate::kv::Record;
-use crate::types::{LogIndex, RowRevision};
+use crate::types::{LogIndex, Revision, RowRevision};
 
 /// A block is closed before it grows beyond this. With its headers, it fits the allocator's size class of 5 KiB.
 pub(super) const BLOCK_BYTES: usize = 5_000;
@@ -34,6 +34,13 @@ pub(super) struct Last {
 }
 
 impl Last {
+    /// What a checkpoint at `revision` and the entry `applied` covers.
+    ///
+    /// The last place of a revision belongs to the next one: a migrated entry has its tombstone there (`kv::migrated`).
+    pub(super) fn of_checkpoint(revision: Revision, applied: LogIndex) -> Self {
+        Self { revision: RowRevision { main: revision, sub: u32::MAX - 1 }, outcome: applied }
+    }
+
     /// Whether `record` may follow; it is the last one then.
     pub(super) fn advance(&mut self, record: &Record) -> bool {
         let rises = !self.covers(record);
@@ -137,9 +144,12 @@ fn mix(mut word: u64) -> u64 {
     word ^ (word >> 31)
 }
 
+/// Takes the first record, in some format, off a block.
+pub(in crate::storage) type DecodeRecord = fn(&mut Bytes) -> Result<Record, &'static str>;
+
 /// Puts blocks together again from pieces in the order of their keys.
-#[derive(Default)]
 pub(super) struct BlockReader {
+    decode: DecodeRecord,
     /// What was read so far; a reader that begins at a later block has counted nothing of the earlier ones.
     pub(super) contents: Contents,
     pub(super) last: Last,
@@ -150,8 +160,9 @@ pub(super) struct BlockReader {
 
 impl BlockReader {
     /// For pieces from block `block` on.
-    pub(super) fn from_block(block: u64) -> Self {
-        Self { contents: Contents { blocks: block, ..Contents::default() }, ..Self::default() }
+    pub(super) fn from_block(block: u64, decode: DecodeRecord) -> Self {
+        let (contents, last) = (Contents { blocks: block, ..Contents::default() }, Last::default());
+        Self { decode, contents, last, expected_pieces: 0, next_piece: 0, content: Vec::new() }
     }
 
     /// Takes the next piece; hands out the records of the block that it completes.
@@ -199,7 +210,7 @@ impl BlockReader {
 
     fn take_records(&mut self, mut rest: Bytes, take: &mut dyn FnMut(Record)) -> Result<(), &'static str> {
         while !rest.is_empty() {
-            let record = Record::decode(&mut rest)?;
+            let record = (self.decode)(&mut rest)?;
             if !self.last.advance(&record) {
                 return Err("records out of order");
             }

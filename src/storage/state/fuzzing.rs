@@ -16,7 +16,7 @@ pub(crate) fn blocks(data: &[u8]) {
     if input.is_set() {
         return records(input.rest());
     }
-    let mut reader = BlockReader::default();
+    let mut reader = BlockReader::from_block(0, Record::decode);
     let mut taken = 0;
     while !input.is_empty() {
         let is_sealed = input.below(8) != 0;

@@ -10,7 +10,7 @@ use std::fs::{self, File, TryLockError};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use super::blocks::{Block, BlockReader, Last, first_key};
+use super::blocks::{Block, BlockReader, DecodeRecord, Last, first_key};
 use super::database::{Database, guarded, trim_cache};
 use super::{Contents, Recorded};
 use crate::kv::Record;
@@ -18,7 +18,6 @@ use crate::storage::StorageError;
 use crate::storage::data_dir::sync;
 use crate::storage::descriptors::wait_for;
 use crate::storage::files::FREED_BYTES;
-use crate::types::RowRevision;
 
 const PREFIX: &str = "state-";
 const BLOCKS: &str = "blocks";
@@ -90,8 +89,7 @@ impl Generation {
 
     /// Records are taken only if they belong behind this checkpoint.
     pub(super) fn begin_behind(&mut self, checkpoint: &Recorded) {
-        let revision = RowRevision { main: checkpoint.revision, sub: u32::MAX };
-        self.last = Last { revision, outcome: checkpoint.applied.index };
+        self.last = Last::of_checkpoint(checkpoint.revision, checkpoint.applied.index);
     }
 
     pub(super) fn path(&self) -> &Path {
@@ -161,9 +159,10 @@ impl Generation {
         &self,
         from: u64,
         bytes_max: u64,
+        decode: DecodeRecord,
         take: &mut dyn FnMut(Record),
     ) -> Result<BlockReader, StorageError> {
-        let mut reader = BlockReader::from_block(from);
+        let mut reader = BlockReader::from_block(from, decode);
         let mut pieces = self.blocks.range(first_key(from)..);
         while let Some((key, value)) = guarded(&self.path, || pieces.next().transpose())? {
             reader.piece(&key, &value, take).map_err(|what| self.damaged(what))?;
@@ -176,12 +175,16 @@ impl Generation {
     }
 
     /// Hands out all records. A thread of its own reads and decodes them while the caller takes them.
-    pub(super) fn read_all(&self, take: &mut dyn FnMut(Record)) -> Result<BlockReader, StorageError> {
+    pub(super) fn read_all(
+        &self,
+        decode: DecodeRecord,
+        take: &mut dyn FnMut(Record),
+    ) -> Result<BlockReader, StorageError> {
         let (batches, read) = std::sync::mpsc::sync_channel(READ_AHEAD_BATCHES);
         std::thread::scope(|scope| {
             let reading = scope.spawn(move || {
                 let mut batch = Vec::with_capacity(BATCH_RECORDS);
-                let read = self.read(0, u64::MAX, &mut |record| {
+                let read = self.read(0, u64::MAX, decode, &mut |record| {
                     batch.push(record);
                     if batch.len() == BATCH_RECORDS {
                         let full = std::mem::replace(&mut batch, Vec::with_capacity(BATCH_RECORDS));

@@ -3,6 +3,7 @@
 use super::generation::Generation;
 use super::sled_state::SledStaging;
 use super::{LiveRecords, Staging};
+use crate::kv::Record;
 use crate::storage::StorageError;
 
 /// What one piece writes: some milliseconds, which is how long writes and checkpoints may be held up.
@@ -38,7 +39,8 @@ impl Rewrite {
         }
         if self.next_block < end {
             let mut records = Vec::new();
-            let reader = current.read(self.next_block, PIECE_BYTES, &mut |record| records.push(record))?;
+            let reader = current
+                .read(self.next_block, PIECE_BYTES, Record::decode, &mut |record| records.push(record))?;
             self.next_block = reader.contents.blocks;
             self.staging.write(&records)?;
             self.staging.flush()?;

@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use super::blocks::{DecodeRecord, Last};
 use super::database::{Database, SEGMENT_BYTES};
 use super::generation::{self, Generation, Remains};
 use super::rewrite::Rewrite;
@@ -110,6 +111,27 @@ impl SledState {
         Ok(())
     }
 
+    /// As [`StateStore::restore`], for records that `decode` reads.
+    pub(in crate::storage) fn restore_with(
+        &self,
+        decode: DecodeRecord,
+        take: &mut dyn FnMut(Record),
+    ) -> Result<(), StorageError> {
+        let reader = self.generation.read_all(decode, take)?;
+        let (last, checkpoint) = (reader.last, &self.checkpoint);
+        if last.revision.main > checkpoint.revision || last.outcome > checkpoint.applied.index {
+            return Err(self.generation.damaged("a record above the checkpoint"));
+        }
+        if reader.contents != self.committed {
+            let what = format!(
+                "{:?} instead of {:?} in the state of revision {}",
+                reader.contents, self.committed, checkpoint.revision
+            );
+            return Err(self.generation.damaged(&what));
+        }
+        Ok(())
+    }
+
     fn covers(&self, position: LogPosition) -> bool {
         position.index <= self.checkpoint.applied.index
     }
@@ -127,19 +149,7 @@ impl StateStore for SledState {
     }
 
     fn restore(&self, take: &mut dyn FnMut(Record)) -> Result<(), StorageError> {
-        let reader = self.generation.read_all(take)?;
-        let (last, checkpoint) = (reader.last, &self.checkpoint);
-        if last.revision.main > checkpoint.revision || last.outcome > checkpoint.applied.index {
-            return Err(self.generation.damaged("a record above the checkpoint"));
-        }
-        if reader.contents != self.committed {
-            let what = format!(
-                "{:?} instead of {:?} in the state of revision {}",
-                reader.contents, self.committed, checkpoint.revision
-            );
-            return Err(self.generation.damaged(&what));
-        }
-        Ok(())
+        self.restore_with(Record::decode, take)
     }
 
     fn make_room(&mut self, records: &[Record]) -> Result<bool, StorageError> {
@@ -151,7 +161,7 @@ impl StateStore for SledState {
         let Checkpoint { revision, applied, .. } = self.checkpoint;
         for record in records {
             let is_late = match record {
-                Record::Row(row) => row.revision().main <= revision,
+                Record::Row(_) => Last::of_checkpoint(revision, applied.index).covers(record),
                 // One that comes again does nothing.
                 Record::Compaction(_) => false,
                 Record::Quota(quota) => quota.index <= applied.index,

@@ -38,30 +38,30 @@ const MARK: u8 = 0xa5;
 
 /// What the first block of a segment says.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct SegmentHeader {
+pub(in crate::storage) struct SegmentHeader {
     /// Whose log this is.
-    pub(super) owner: Owner,
+    pub(in crate::storage) owner: Owner,
     /// The segment's number, as in its name.
-    pub(super) sequence: u64,
+    pub(in crate::storage) sequence: u64,
     /// Number of its first record.
-    pub(super) record: u64,
+    pub(in crate::storage) record: u64,
     /// The log begins with this segment: all before it are void.
-    pub(super) begins_anew: bool,
+    pub(in crate::storage) begins_anew: bool,
     /// Last entry of the log before this segment.
-    pub(super) before: LogPosition,
+    pub(in crate::storage) before: LogPosition,
     /// The highest time stamp of any entry before this segment.
-    pub(super) time: LogTime,
+    pub(in crate::storage) time: LogTime,
     /// Hard state when it was made.
-    pub(super) hard_state: HardState,
+    pub(in crate::storage) hard_state: HardState,
     /// Commit index when it was made; a hint.
-    pub(super) commit_index: LogIndex,
+    pub(in crate::storage) commit_index: LogIndex,
     /// Checksum of the record, or else the segment header, before this.
-    pub(super) previous: u32,
+    pub(in crate::storage) previous: u32,
 }
 
 /// Bytes that are no segment header.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum HeaderError {
+pub(in crate::storage) enum HeaderError {
     /// Not what was written.
     Damaged(&'static str),
     /// Written by another version.
@@ -69,6 +69,9 @@ pub(super) enum HeaderError {
     /// Of a Raft group that this version does not run.
     Group(GroupId),
 }
+
+/// Decodes a segment header of some format, and returns it with its checksum.
+pub(in crate::storage) type DecodeHeader = fn(&[u8]) -> Result<(SegmentHeader, u32), HeaderError>;
 
 impl SegmentHeader {
     /// The header's bytes and its checksum, which begins the chain of the segment's records.
@@ -130,7 +133,7 @@ impl SegmentHeader {
     }
 
     /// Whether one can count on from its numbers.
-    fn is_possible(&self) -> bool {
+    pub(in crate::storage) fn is_possible(&self) -> bool {
         let Self { record, before, time, hard_state, commit_index, .. } = self;
         let numbers = [*record, before.index.0, before.term.0, time.0, hard_state.term.0, commit_index.0];
         numbers.iter().all(|number| *number < NUMBER_MAX)

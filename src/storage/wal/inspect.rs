@@ -4,10 +4,10 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 
-use super::format::WalRecord;
-use super::scan::{ScannedRecord, scan};
+use super::format::{DecodeHeader, SegmentHeader, WalRecord};
+use super::scan::{ScannedRecord, scan_with};
 use super::{Owner, RecoveredLog};
-use crate::raft::HardState;
+use crate::raft::{Entry, HardState};
 use crate::storage::StorageError;
 use crate::storage::files::Files;
 use crate::types::{LogIndex, LogPosition};
@@ -67,10 +67,53 @@ pub fn inspect<F: Files>(
     owner: Option<Owner>,
     see: &mut dyn FnMut(&LogRecord),
 ) -> Result<Inspected, StorageError> {
+    inspect_with(files, directory, owner, SegmentHeader::decode, see)
+}
+
+/// As [`inspect`], for a log whose segment headers `decode` reads.
+pub(in crate::storage) fn inspect_with<F: Files>(
+    files: &F,
+    directory: &Path,
+    owner: Option<Owner>,
+    decode: DecodeHeader,
+    see: &mut dyn FnMut(&LogRecord),
+) -> Result<Inspected, StorageError> {
+    read(files, directory, owner, decode, &mut |seen| see(&LogRecord::from_seen(seen)))
+}
+
+/// As [`inspect_with`]; returns the entries that the log holds behind the index `after`.
+pub(in crate::storage) fn read_entries<F: Files>(
+    files: &F,
+    directory: &Path,
+    owner: Option<Owner>,
+    decode: DecodeHeader,
+    after: LogIndex,
+) -> Result<(Inspected, Vec<Entry>), StorageError> {
+    let mut entries = Vec::new();
+    let inspected = read(files, directory, owner, decode, &mut |seen| {
+        if let Some(from) = seen.record.header.truncate_from {
+            entries.truncate(entries.partition_point(|(index, _)| *index < from));
+        }
+        let views = seen.record.entries().flatten().filter(|view| view.position.index > after);
+        entries.extend(views.map(|view| (view.position.index, view.to_entry())));
+    })?;
+    let checked = entries.into_iter().map(|(index, entry)| {
+        entry.map_err(|error| StorageError::damaged(directory, format!("entry {index}: {error}")))
+    });
+    Ok((inspected, checked.collect::<Result<_, _>>()?))
+}
+
+fn read<F: Files>(
+    files: &F,
+    directory: &Path,
+    owner: Option<Owner>,
+    decode: DecodeHeader,
+    see: &mut dyn FnMut(&ScannedRecord<'_>),
+) -> Result<Inspected, StorageError> {
     let mut records = 0;
-    let scan = scan(files, directory, owner, &mut |seen| {
+    let scan = scan_with(files, directory, owner, decode, &mut |seen| {
         records += 1;
-        see(&LogRecord::from_seen(seen));
+        see(seen);
     })?;
     Ok(Inspected { owner: scan.owner, segments: scan.segments.len(), records, recovered: scan.recovered() })
 }

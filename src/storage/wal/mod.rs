@@ -53,12 +53,14 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
 
 pub use beginning::SegmentRemoval;
+pub(super) use format::{HeaderError, SegmentHeader};
 pub use inspect::{Inspected, LogRecord, StoredEntry, inspect};
+pub(super) use inspect::{inspect_with, read_entries};
 pub use rules::Rules;
 pub use scrub::{DamagedSegment, Pacer, Scrub};
 pub use segment::Preparation;
 
-use self::format::{ALIGNMENT, SegmentHeader};
+use self::format::ALIGNMENT;
 use self::positions::{Positions, RecordPlace};
 use self::scan::Scan;
 use self::segment::Segment;

@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::format::{
-    ALIGNMENT, EntryView, HEADER_BLOCK_BYTES, HeaderError, NUMBER_MAX, ParsedRecord, SegmentHeader,
-    WalRecord, any_record_behind, find_record, used_behind,
+    ALIGNMENT, DecodeHeader, EntryView, HEADER_BLOCK_BYTES, HeaderError, NUMBER_MAX, ParsedRecord,
+    SegmentHeader, WalRecord, any_record_behind, find_record, used_behind,
 };
 use super::positions::{Positions, RecordPlace};
 use super::segment::{self, Segment};
@@ -58,9 +58,20 @@ pub(super) fn scan<F: Files>(
     owner: Option<Owner>,
     see: &mut dyn FnMut(&ScannedRecord<'_>),
 ) -> Result<Scan<F::File>, StorageError> {
+    scan_with(files, directory, owner, SegmentHeader::decode, see)
+}
+
+/// As [`scan`], for a log whose segment headers `decode` reads.
+pub(super) fn scan_with<F: Files>(
+    files: &F,
+    directory: &Path,
+    owner: Option<Owner>,
+    decode: DecodeHeader,
+    see: &mut dyn FnMut(&ScannedRecord<'_>),
+) -> Result<Scan<F::File>, StorageError> {
     let names = files.list(directory).map_err(StorageError::disk("list", directory))?;
     let all = segment::sequences(&names);
-    let (void, sequences) = all.split_at(first_that_counts(files, directory, &all)?);
+    let (void, sequences) = all.split_at(first_that_counts(files, directory, &all, decode)?);
     let Some((first, last)) = sequences.first().zip(sequences.last()) else {
         return Err(StorageError::damaged(directory, "the log has no segments"));
     };
@@ -78,7 +89,7 @@ pub(super) fn scan<F: Files>(
         content.clear();
         content.resize(usize::try_from(bytes).unwrap_or(usize::MAX), 0);
         file.read_at(&mut content, 0).map_err(StorageError::disk("read", &path))?;
-        let (header, salt) = decode_header(&path, &content)?;
+        let (header, salt) = decode_header(&path, &content, decode)?;
         if header.sequence != *sequence || u32::try_from(*sequence).is_err() {
             return Err(damage(&path, 0, None, format!("the header is that of segment {}", header.sequence)));
         }
@@ -102,6 +113,7 @@ fn first_that_counts<F: Files>(
     files: &F,
     directory: &Path,
     sequences: &[u64],
+    decode: DecodeHeader,
 ) -> Result<usize, StorageError> {
     for (at, sequence) in sequences.iter().enumerate().rev() {
         let path = directory.join(segment::name(*sequence));
@@ -112,7 +124,7 @@ fn first_that_counts<F: Files>(
         }
         let mut block = vec![0; HEADER_BLOCK_BYTES];
         file.read_at(&mut block, 0).map_err(StorageError::disk("read", &path))?;
-        if let Ok((header, _)) = SegmentHeader::decode(&block)
+        if let Ok((header, _)) = decode(&block)
             && header.begins_anew
             && header.sequence == *sequence
         {
@@ -122,8 +134,12 @@ fn first_that_counts<F: Files>(
     Ok(0)
 }
 
-fn decode_header(path: &Path, content: &[u8]) -> Result<(SegmentHeader, u32), StorageError> {
-    match SegmentHeader::decode(&content[..content.len().min(HEADER_BLOCK_BYTES)]) {
+fn decode_header(
+    path: &Path,
+    content: &[u8],
+    decode: DecodeHeader,
+) -> Result<(SegmentHeader, u32), StorageError> {
+    match decode(&content[..content.len().min(HEADER_BLOCK_BYTES)]) {
         Ok(_) if content.len() < HEADER_BLOCK_BYTES => {
             Err(StorageError::damaged(path, "the segment is shorter than its header"))
         }
