@@ -63,6 +63,9 @@ use snapshots::SnapshotInbox;
 pub use clock::now;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) use handle::MemoryReplica;
+/// The earlier name of [`WriteOutcome`], for programs that use `api::client`.
+#[doc(hidden)]
+pub use handle::WriteOutcome as Outcome;
 pub use handle::{
     AdminRefusal, Change, Configuration, Entry, EventStream, Events, Handle, LogPage, Member, NewMember,
     NextEvent, Observation, Observed, Payload, PeerStatus, Refusal, RefusalReason, ReplicaStatus, RoleName,

@@ -89,6 +89,9 @@ const ROOMS: &[(&[&str], &[&str])] = &[
     (&["open", "tar", "flate2", "object_store", "reqwest"], &["cli"]),
 ];
 
+/// The deprecated paths of `client`, which may use all of it.
+const CLIENT_ALIASES: [&str; 2] = ["src/api/client.rs", "src/api/cluster.rs"];
+
 /// What settings consist of, and `config` makes of flags.
 const SETTINGS_VALUES: &[&str] = &["AllowedHost", "AdminAccess", "PeerSource", "SecretSource"];
 
@@ -362,7 +365,9 @@ fn check_imports(
                 names => names.join(", "),
             };
             report(named.line, format!("`{importer}` may import {may}; not `{spelled}`"));
-        } else if let Some(rule) = part_not_allowed(importer, named, handle) {
+        } else if let Some(rule) = part_not_allowed(importer, named, handle)
+            && !CLIENT_ALIASES.contains(&&*source.path)
+        {
             report(named.line, format!("{rule}; not `{spelled}`"));
         }
     }
