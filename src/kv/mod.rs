@@ -7,6 +7,7 @@ mod digest;
 mod expiry;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) mod fuzzing;
+mod gaps;
 mod history;
 mod keys;
 mod lease;

@@ -70,6 +70,7 @@ impl Service {
     ) -> Result<TxnResult, ServiceError> {
         self.check_txn(txn)?;
         let view = self.fresh(consistency, deadline).await?.view();
+        view.check_not_skipped(txn)?;
         if view.is_brief_txn(txn) {
             return Ok(view.read(txn)?);
         }
@@ -114,7 +115,7 @@ impl Service {
         // The guard makes apply wait, so nothing happens under it but sharing the row.
         let store = self.fresh(consistency, deadline).await?;
         let found = match at {
-            Some(at) => store.get_at(key, at)?,
+            Some(at) => store.check_available(at).and_then(|()| store.get_at(key, at))?,
             None => store.get(key),
         };
         Ok((found.cloned(), store.revision()))
@@ -138,6 +139,7 @@ impl Service {
             // Apply does not wait for the reader of a view, but it must copy what it changes meanwhile.
             store.view()
         };
+        view.check_available(request.at)?;
         let revision = view.revision();
         if view.is_brief_range(request) {
             return Ok((view.range(request)?, revision));
