@@ -6,12 +6,17 @@ use clap::Args;
 
 use super::CliError;
 use super::snapshot::{RestoreTarget, restore_backup};
+use crate::config::Size;
 use crate::recovery::{BackupReader, EtcdSnapshot};
+use crate::service::ServiceSettings;
 
 const STEPS: &str = "Example:
   etcdctl snapshot save etcd.db
   kuberaft import-etcd etcd.db --name 1 --data-dir ./kuberaft-data/1
   kuberaft serve --name 1";
+
+/// The most that `serve --key-bytes-max` takes.
+const KEY_BYTES_MAX: usize = 20 << 10;
 
 /// The flags of `import-etcd`.
 #[derive(Clone, Debug, Args)]
@@ -25,15 +30,26 @@ pub(super) struct ImportEtcdFlags {
     #[arg(long)]
     skip_hash_check: bool,
 
+    /// The --key-bytes-max that the nodes will run with; a longer key is refused, since no request could name it
+    #[arg(long, env = "KUBERAFT_KEY_BYTES_MAX", value_name = "SIZE", default_value_t = default_key_bytes())]
+    key_bytes_max: Size,
+
     #[command(flatten)]
     target: RestoreTarget,
 }
 
 /// Makes a new cluster of the file.
 pub(super) fn import_etcd(args: &ImportEtcdFlags) -> Result<(), CliError> {
+    if args.key_bytes_max.0 > KEY_BYTES_MAX {
+        return Err(CliError::Failed(format!("--key-bytes-max can be {} at most", Size(KEY_BYTES_MAX))));
+    }
     let file = &args.file;
     let file_bytes = std::fs::metadata(file).map_or(0, |metadata| metadata.len());
     let snapshot = EtcdSnapshot::open(file, args.skip_hash_check)?;
+    check_keys(&snapshot, args)?;
+    if let Some(warning) = &snapshot.history_warning {
+        note!("warning: {warning}");
+    }
     if snapshot.has_users {
         note!(
             "warning: this etcd asks for passwords, and its users are not taken over: see docs/security.md for who may do what"
@@ -42,4 +58,27 @@ pub(super) fn import_etcd(args: &ImportEtcdFlags) -> Result<(), CliError> {
     let failed = |error| CliError::Failed(format!("{} cannot be converted: {error}", file.display()));
     let from = snapshot.into_backup().map_err(failed)?;
     restore_backup(BackupReader { file, from }, &args.target, || file_bytes)
+}
+
+fn default_key_bytes() -> Size {
+    Size(ServiceSettings::default().key_bytes_max)
+}
+
+/// Refuses keys that clients could neither read nor delete.
+fn check_keys(snapshot: &EtcdSnapshot, args: &ImportEtcdFlags) -> Result<(), CliError> {
+    let (file, limit) = (args.file.display(), args.key_bytes_max);
+    if let Some(keys) = snapshot.long_keys(limit.0) {
+        return Err(CliError::Failed(format!(
+            "{file} cannot be imported: a key may have at most {} bytes (--key-bytes-max {limit}), and these have more:{keys}\n\
+             Raise --key-bytes-max, up to {}, here and on every node; or delete the keys in etcd and save another snapshot",
+            limit.0,
+            Size(KEY_BYTES_MAX)
+        )));
+    }
+    if limit > default_key_bytes() && snapshot.long_keys(default_key_bytes().0).is_some() {
+        note!(
+            "warning: start every node with --key-bytes-max {limit}, or clients cannot read or delete the longest keys"
+        );
+    }
+    Ok(())
 }

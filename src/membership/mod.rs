@@ -43,7 +43,10 @@ pub use join::{
 };
 pub use new_member::{NewMemberError, check_new_member, check_peer_addr};
 pub use reconcile::{Reconciliation, reconcile};
-pub use refounding::{Refounding, RefoundingSource, WasRemoved, refound, revision_after_refounding};
+pub use refounding::{
+    LONG_REVISION, Refounding, RefoundingSource, WasRemoved, first_revision, refound,
+    revision_after_refounding,
+};
 pub use removal::{Removal, RemovedBy, proven_removal};
 pub use reservation::Reservation;
 pub use senders::{SenderStep, on_sender};

@@ -77,7 +77,38 @@ pub fn refound(origin: &RefoundingSource) -> Result<Refounding, WasRemoved> {
 /// The least by which the revision rises when a cluster is made out of another one's data.
 const REVISIONS_SKIPPED: u64 = 1_000_000_000;
 
-/// The revision that the new cluster begins with: the present time, in microseconds since 1970. A cluster writes less than
+/// The revision clock ticks every 10 µs, from the start of 2025: it stays below 10^14 until the year 2056.
+const TICK_US: u64 = 10;
+const EPOCH_US: u64 = 1_735_689_600_000_000;
+
+/// Returns the revision that a new cluster begins with, if its data ends at `last` and was saved at `saved_us`, if that is
+/// known. Times are microseconds of Unix time.
+///
+/// It is the reading of a clock that ticks faster than any cluster writes on average. So no cluster overtakes that clock, and
+/// a later restore of any backup begins above all earlier ones. That is also why no margin is added: it would put this cluster
+/// ahead of the clock, and of the next restore.
+///
+/// If the data is ahead of the clock, a clock is or was wrong. The revision then rises by 10^9 and by the ticks since the
+/// backup, or by a `random` amount if its age is unknown.
+///
+/// A cluster with revisions of 10^14 or more got them from [`revision_after_refounding`], and stays on that clock.
+#[must_use]
+pub fn first_revision(last: Revision, saved_us: Option<u64>, now_us: u64, random: u64) -> Revision {
+    let clock = |us: u64| if last < LONG_REVISION { us.saturating_sub(EPOCH_US) / TICK_US } else { us };
+    let (now, saved) = (clock(now_us), saved_us.filter(|saved_us| *saved_us <= now_us).map(clock));
+    let is_before_backup = saved_us.is_some() && saved.is_none();
+    if !is_before_backup && saved.unwrap_or(now) > last.0 {
+        return Revision(now);
+    }
+    // A clock that is not set tells nothing about the age.
+    let since = saved.filter(|saved| *saved > 0).map_or(random % REVISIONS_SKIPPED, |saved| now - saved);
+    Revision(now.max(last.0.saturating_add(REVISIONS_SKIPPED).saturating_add(since)))
+}
+
+/// The first revision that Lua rounds when it prints a number, with 14 digits.
+pub const LONG_REVISION: Revision = Revision(100_000_000_000_000);
+
+/// The revision that earlier releases began a new cluster with; see [`first_revision`]. It is the present time, in microseconds since 1970. A cluster writes less than
 /// a million times a second, so no revision of an earlier one is as high, however often one backup is restored. A clock
 /// that stands far behind cannot lower it: then it rises by one to two thousand million, as `random` says.
 ///
@@ -180,6 +211,47 @@ mod tests {
         assert!(second.0 < 1 << 53);
         // A clock that begins in 1970.
         assert_eq!(revision_after_refounding(first, 5, 7), Revision(first.0 + REVISIONS_SKIPPED + 7));
+    }
+
+    const YEAR_2027_US: u64 = 1_798_761_600_000_000;
+    const SECOND_US: u64 = 1_000_000;
+
+    /// Restores, so many seconds into 2027, a backup that was saved so many seconds into it.
+    fn restore(last: u64, saved: u64, now: u64) -> u64 {
+        let at = |seconds| YEAR_2027_US + seconds * SECOND_US;
+        first_revision(Revision(last), Some(at(saved)), at(now), 7).0
+    }
+
+    #[test]
+    fn each_restore_begins_above_all_that_earlier_ones_issued_and_has_14_digits_at_most() {
+        // The cluster writes 90,000 times a second. It is restored from its own backup, and twice from the first one.
+        let first = restore(100, 0, 10);
+        let second = restore(first + 90_000, 11, 12);
+        let third = restore(100, 0, 13);
+        let fourth = restore(100, 0, 14);
+        assert!(first > REVISIONS_SKIPPED && second > first + 2 * 90_000);
+        assert!(third > second + 90_000 && fourth > third + 90_000);
+        assert!(restore(fourth, 15, 29 * 365 * 86_400) < LONG_REVISION.0);
+    }
+
+    #[test]
+    fn a_cluster_with_long_revisions_stays_above_them() {
+        let old = |seconds| revision_after_refounding(Revision(100), YEAR_2027_US + seconds * SECOND_US, 7).0;
+        assert!(restore(old(0) + 5, 1, 60) > old(59) + 90_000);
+        assert!(first_revision(Revision(old(0)), None, 5, 7).0 > old(0) + REVISIONS_SKIPPED);
+    }
+
+    #[test]
+    fn a_wrong_clock_never_lowers_the_revision() {
+        let last = restore(100, 0, 1_000);
+        // The restoring machine is behind the one that saved, or begins in 1970.
+        assert!(restore(last, 2_000, 1_001) > last + REVISIONS_SKIPPED);
+        assert_eq!(first_revision(Revision(100), None, 5, 7), Revision(100 + REVISIONS_SKIPPED + 7));
+        // The clock of the restore before was ahead. Two restores of one backup still rise.
+        let (one, other) = (restore(last, 10, 20), restore(last, 10, 21));
+        assert!(one > last + REVISIONS_SKIPPED && other > one + 90_000);
+        // The node that saved the backup believed in 1970.
+        assert!(first_revision(Revision(last), Some(5), YEAR_2027_US, 7).0 < last + 2 * REVISIONS_SKIPPED);
     }
 
     #[test]

@@ -14,8 +14,9 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use serde::Serialize;
 
 use crate::k8s;
+use crate::kv::Record;
 use crate::membership::{
-    InitialClusterError, Refounding, RefoundingSource, WasRemoved, refound, revision_after_refounding,
+    InitialClusterError, Refounding, RefoundingSource, WasRemoved, first_revision, refound,
 };
 use crate::raft::Snapshot;
 use crate::replica::Unappliable;
@@ -176,6 +177,12 @@ pub struct RecoveryOutcome {
 /// [`StorageError::Identity`] if it is at home elsewhere, or has another name, and is not to be adopted.
 pub fn survey(root: &Path, target: RecoveryTarget, peers: PeerSources) -> Result<Recovery, RefoundError> {
     let data = DataDir::open_existing(root, Options::default())?;
+    // Opening migrates an earlier format, whether or not the recovery is carried out.
+    if root.join("data.before-migration").exists()
+        && let Some(warning) = Ownership::of(root).and_then(|owner| owner.restore())
+    {
+        tracing::warn!("{warning}");
+    }
     let nothing = |what| RefoundError::Nothing { path: root.to_owned(), what };
     let RecoveryTarget { place, name, adopt, skip } = target;
     if !adopt {
@@ -286,8 +293,12 @@ impl Recovery {
         let ownership = Ownership::of(&root);
         let new = NewData::begin(&root, &lock, remake, Options::default())?;
         let mut staging = new.stage()?;
+        let revision = raised(survivor.view.revision(), None)?;
+        // The old cluster may have replaced uncommitted entries, and shown watchers other changes with the same revisions.
+        // No position in such a history is safe to resume from.
+        let may_have_forked = survivor.uncommitted() > 0 && !plan.dropped.is_empty();
         let mut batch = Vec::with_capacity(RECORDS_AT_ONCE);
-        for record in survivor.view.records() {
+        for record in survivor.view.records().chain(may_have_forked.then_some(Record::Compaction(revision))) {
             batch.push(record);
             if batch.len() == RECORDS_AT_ONCE {
                 staging.write(&batch)?;
@@ -296,7 +307,6 @@ impl Recovery {
         }
         staging.write(&batch)?;
         staging.seal()?;
-        let revision = raised(survivor.view.revision())?;
         let before = new.install(staging, checkpoint(survivor.snapshot, revision, &plan), &plan.record())?;
         Ok(RecoveryOutcome { before, warning: ownership.and_then(|owner| owner.restore()) })
     }
@@ -340,17 +350,33 @@ pub fn restore<E: From<RefoundError>>(
     place: Option<Place>,
     may_replace: impl FnOnce(ClusterId) -> Result<(), E>,
 ) -> Result<Restored, E> {
+    restore_above(Revision(0), backup, root, name, place, may_replace)
+}
+
+/// As [`restore`]; the new cluster also begins above `issued`, a revision that the backup does not know of.
+///
+/// # Errors
+/// As [`restore`].
+pub fn restore_above<E: From<RefoundError>>(
+    issued: Revision,
+    backup: BackupReader<'_, impl Read>,
+    root: &Path,
+    name: &str,
+    place: Option<Place>,
+    may_replace: impl FnOnce(ClusterId) -> Result<(), E>,
+) -> Result<Restored, E> {
     let BackupReader { file, from } = backup;
     let reader =
         SnapshotReader::open(from).map_err(|error| RefoundError::File { path: file.to_owned(), error })?;
     let about = reader.about().clone();
     may_replace(about.cluster_id)?;
-    Ok(restore_from(reader, about, file, root, name, place)?)
+    Ok(restore_from(reader, about, issued, file, root, name, place)?)
 }
 
 fn restore_from(
     mut reader: SnapshotReader<impl Read>,
     about: About,
+    issued: Revision,
     file: &Path,
     root: &Path,
     name: &str,
@@ -372,7 +398,9 @@ fn restore_from(
     let remake = Remake { node_id, name: name.to_owned(), cluster_id, place, audit };
     let new = NewData::begin(root, &lock, remake, Options::default())?;
     let content = reader.restore(new.stage()?).map_err(failed)?;
-    let revision = raised(content.revision)?;
+    // An import has no time.
+    let saved_us = Some(about.taken_unix_ms.saturating_mul(1_000)).filter(|saved_us| *saved_us > 0);
+    let revision = raised(content.revision.max(issued), saved_us)?;
     new.install(content.staging, checkpoint(content.snapshot, revision, &plan), &plan.record())?;
     let warning = ownership.and_then(|owner| owner.restore());
     Ok(Restored { about, totals: reader.totals(), cluster_id, node_id, revision, warning })
@@ -380,10 +408,10 @@ fn restore_from(
 
 /// A revision above every one that clients may have seen before. A revision or an `ETag` from before then never fits a
 /// key that the new cluster writes.
-fn raised(last: Revision) -> Result<Revision, RefoundError> {
+fn raised(last: Revision, saved_us: Option<u64>) -> Result<Revision, RefoundError> {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).map_err(io::Error::other)?;
     let now_us = u64::try_from(now.as_micros()).unwrap_or(u64::MAX);
-    Ok(revision_after_refounding(last, now_us, random()?))
+    Ok(first_revision(last, saved_us, now_us, random()?))
 }
 
 fn checkpoint(snapshot: Snapshot, revision: Revision, plan: &Refounding) -> Checkpoint {

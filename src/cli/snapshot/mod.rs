@@ -21,7 +21,8 @@ use super::client::block_on;
 use super::output::{Layout, Output, utc};
 use super::place::PlaceFlags;
 use super::{CliError, print};
-use crate::recovery::{BackupReader, RefoundError, Restored, restore};
+use crate::membership::LONG_REVISION;
+use crate::recovery::{BackupReader, RefoundError, Restored, restore_above};
 use crate::replica::snapshot::file::{About, FileError, Nowhere, SnapshotReader, Totals};
 use crate::storage::is_empty;
 use crate::types::{ClusterId, Name, Revision};
@@ -92,6 +93,11 @@ pub(super) struct RestoreTarget {
     /// Do it although the latch names another cluster than the snapshot's
     #[arg(long)]
     force: bool,
+
+    /// Begin above this revision, the highest that clients may have seen; needed only if a clock is wrong, or if the old cluster
+    /// had revisions of 16 digits and the file has not
+    #[arg(long, value_name = "REVISION", value_parser = clap::value_parser!(u64).range(..1 << 61))]
+    above_revision: Option<u64>,
 
     #[command(flatten)]
     place: PlaceFlags,
@@ -226,10 +232,18 @@ pub(super) fn restore_backup(
     let latch = args.place.latch();
     let may_replace = |of| latch.as_ref().map_or(Ok(()), |latch| latch.check(of, args.force));
     let (file, place) = (backup.file, args.place.place());
-    let restored = restore::<CliError>(backup, &args.data_dir, args.name.as_str(), place, may_replace)?;
+    let issued = Revision(args.above_revision.unwrap_or_default());
+    let restored =
+        restore_above::<CliError>(issued, backup, &args.data_dir, args.name.as_str(), place, may_replace)?;
     let Restored { about, totals, cluster_id, node_id, revision, warning } = restored;
     if let Some(warning) = warning {
         note!("warning: {warning}");
+    }
+    if revision >= LONG_REVISION {
+        note!(
+            "warning: the new cluster begins at revision {revision}, to stay above the old one or because this machine's clock \
+             is ahead. Lua clients round numbers of more than 14 digits"
+        );
     }
     let new = New {
         cluster_id: cluster_id.to_string(),

@@ -25,12 +25,11 @@ const LEAF: u16 = 2;
 const BUCKET: u32 = 1;
 /// Pages below one another. Even with two items in each, that is far more than a file has.
 const DEPTH_MAX: usize = 64;
-/// Largest page with its further ones, in bytes: etcd refuses far smaller requests.
-const PAGE_BYTES_MAX: u64 = 256 << 20;
 
 /// An open file.
 pub(super) struct Bolt {
     file: File,
+    file_bytes: u64,
     page_bytes: u64,
     /// The first page that is not there.
     end: u64,
@@ -72,7 +71,8 @@ impl Bolt {
         }
         let newest = metas.into_iter().max_by_key(|meta| meta.transaction);
         let Meta { page_bytes, root, end, .. } = newest.ok_or_else(|| damaged(0, "not a file of etcd"))?;
-        Ok(Self { file, page_bytes, end, root: Bucket::Page(root) })
+        let file_bytes = file.metadata().map_err(FileError::Io)?.len();
+        Ok(Self { file, file_bytes, page_bytes, end, root: Bucket::Page(root) })
     }
 
     /// A bucket of the file.
@@ -135,7 +135,7 @@ impl Bolt {
         read(&self.file, &mut head, at)?;
         let further = u64::from(u32_at(&head, 12).unwrap_or_default());
         let bytes = (further + 1).saturating_mul(self.page_bytes);
-        if u64_at(&head, 0) != Some(id) || further >= self.end - id || bytes > PAGE_BYTES_MAX {
+        if u64_at(&head, 0) != Some(id) || further >= self.end - id || bytes > self.file_bytes {
             return Err(damaged(at, "a page that is not the one that was looked for"));
         }
         let mut page = vec![0; usize::try_from(bytes).map_err(|_| damaged(at, "a page that is too large"))?];

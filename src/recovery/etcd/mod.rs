@@ -4,6 +4,7 @@
 //! left out.
 
 mod bolt;
+mod limits;
 
 use std::fs::File;
 use std::io::{self, PipeReader, Read, Write};
@@ -36,20 +37,37 @@ pub struct EtcdSnapshot {
     view: View,
     /// There are users, which are not taken over.
     pub has_users: bool,
+    /// Says which part of the history is left out and why, if any is.
+    pub history_warning: Option<String>,
 }
 
 impl EtcdSnapshot {
     /// Reads a snapshot. A copy of a member's own file has no checksum, and is taken only if `unchecked` is set.
     ///
     /// # Errors
-    /// [`RefoundError::File`]
+    /// [`RefoundError::File`]; [`RefoundError::System`] names the keys whose values are too large.
     pub fn open(path: &Path, unchecked: bool) -> Result<Self, RefoundError> {
         let open = || {
+            if !path.metadata().map_err(FileError::Io)?.is_file() {
+                let why = "it is not a regular file. Name what `etcdctl snapshot save` wrote, or member/snap/db of a stopped etcd";
+                return Err(FileError::Io(io::Error::other(why)));
+            }
             let mut file = File::open(path).map_err(FileError::Io)?;
             verify(&mut file, unchecked)?;
             read(&Bolt::open(file)?)
         };
-        open().map_err(|error| RefoundError::File { path: path.to_owned(), error })
+        let (view, has_users) =
+            open().map_err(|error| RefoundError::File { path: path.to_owned(), error })?;
+        limits::check_values(&view)
+            .map_err(|why| io::Error::other(format!("{} cannot be imported: {why}", path.display())))?;
+        let (view, history_warning) = limits::without_large_history(view);
+        Ok(Self { view, has_users, history_warning })
+    }
+
+    /// Lists the keys that have more than `bytes_max` bytes, each on a new line; `None` if there are none.
+    #[must_use]
+    pub fn long_keys(&self, bytes_max: usize) -> Option<String> {
+        limits::long_keys(&self.view, bytes_max)
     }
 
     /// The same state as a backup of kuberaft.
@@ -83,8 +101,8 @@ fn verify(file: &mut File, unchecked: bool) -> Result<(), FileError> {
     let Some(content_bytes) =
         bytes.checked_sub(SHA256_OUTPUT_LEN as u64).filter(|_| bytes % SECTOR_BYTES > 0)
     else {
-        let what = "it has no checksum; for a copy of a member's file, give --skip-hash-check";
-        return if unchecked { Ok(()) } else { Err(FileError::Damaged { at: bytes, what: what.into() }) };
+        let why = "it has no checksum: it is incomplete, or a copy of a member's file. For the latter, give --skip-hash-check";
+        return if unchecked { Ok(()) } else { Err(FileError::Io(io::Error::other(why))) };
     };
     let (mut digest, mut left, mut buffer) = (Context::new(&SHA256), content_bytes, vec![0; 1 << 20]);
     while left > 0 {
@@ -101,7 +119,8 @@ fn verify(file: &mut File, unchecked: bool) -> Result<(), FileError> {
     Err(FileError::Damaged { at: content_bytes, what: "the checksum of the whole file is wrong".into() })
 }
 
-fn read(bolt: &Bolt) -> Result<EtcdSnapshot, FileError> {
+/// Returns the state, and whether etcd asked for passwords.
+fn read(bolt: &Bolt) -> Result<(View, bool), FileError> {
     let missing = |name: &str| FileError::Damaged { at: 0, what: format!("bucket `{name}` is missing") };
     let keys = bolt.bucket(b"key")?.ok_or_else(|| missing("key"))?;
     let (mut compacted, mut leases, mut has_users) = (Revision(0), Vec::new(), false);
@@ -146,10 +165,13 @@ fn read(bolt: &Bolt) -> Result<EtcdSnapshot, FileError> {
             return Err(format!("a change of revision {at} after {before}"));
         }
         before = at;
-        store.restore(Record::Row(row(at, key.len() > REVISION_BYTES, value)?));
+        // `etcdutl snapshot restore --bump-revision` stores a revision without a change.
+        if !value.is_empty() {
+            store.restore(Record::Row(row(at, key.len() > REVISION_BYTES, value)?));
+        }
         Ok(())
     })?;
-    Ok(EtcdSnapshot { view: store.view(), has_users })
+    Ok((store.view(), has_users))
 }
 
 const NO_REVISION: &str = "a change without a revision";
@@ -173,7 +195,7 @@ fn row(at: RowRevision, is_deletion: bool, value: &[u8]) -> Result<Row, String> 
     }
     let number = |number: i64| u64::try_from(number).map_err(|_| "a number below zero".to_owned());
     let (created, version) = (Revision(number(found.create_revision)?), number(found.version)?);
-    Ok(Row::put(at, &found.key, &found.value, created, version, LeaseId(number(found.lease)?)))
+    Ok(Row::put(at, &found.key, &found.value, created, version, LeaseId(found.lease.cast_unsigned())))
 }
 
 /// A lease; `None` if it has no time left to live.
@@ -181,7 +203,8 @@ fn lease(value: &[u8]) -> Result<Option<LeaseRecord>, String> {
     let leasepb::Lease { id, ttl, remaining_ttl } =
         leasepb::Lease::decode(value).map_err(|error| error.to_string())?;
     let seconds = |seconds: i64| u64::try_from(seconds).ok().filter(|seconds| *seconds > 0);
-    let (Some(id), Some(ttl_seconds)) = (seconds(id), seconds(ttl)) else { return Ok(None) };
+    // A client may choose any id but 0, also a negative one.
+    let (id @ 1.., Some(ttl_seconds)) = (id.cast_unsigned(), seconds(ttl)) else { return Ok(None) };
     let remaining_seconds = seconds(remaining_ttl).unwrap_or(ttl_seconds).min(ttl_seconds);
     Ok(Some(LeaseRecord { index: FIRST.index, id: LeaseId(id), ttl_seconds, remaining_seconds }))
 }

@@ -1,15 +1,22 @@
 //! The way from an etcd to kuberaft, and backups by etcd's own clients.
 
-use std::env;
+use std::path::Path;
+use std::{env, fs};
 
+use kuberaft::etcd::etcdserverpb::kv_client::KvClient;
+use kuberaft::etcd::etcdserverpb::lease_client::LeaseClient;
 use kuberaft::etcd::etcdserverpb::maintenance_client::MaintenanceClient;
-use kuberaft::etcd::etcdserverpb::{HashKvRequest, SnapshotRequest};
+use kuberaft::etcd::etcdserverpb::{
+    DeleteRangeRequest, HashKvRequest, LeaseGrantRequest, LeaseRevokeRequest, PutRequest, SnapshotRequest,
+};
 use tonic::transport::Channel;
 
 use super::generator::{Generator, Operation};
 use super::side::Side;
 use super::start_etcd;
-use crate::harness::{Folder, Node, Port, fail, report, runtime, succeed};
+use crate::harness::{
+    Cluster, Folder, Node, Port, Process, fail, program, report, run, runtime, succeed, until,
+};
 
 /// Asked of the etcd before its snapshot is saved.
 const OPERATIONS: usize = 1_000;
@@ -58,8 +65,8 @@ fn a_snapshot_of_etcd_becomes_a_cluster_with_the_same_keys_and_history() {
     });
     drop(etcd);
     let file = folder.path().join("etcd.db");
-    std::fs::write(&file, &snapshot).unwrap();
-    std::fs::write(folder.path().join("cut.db"), &snapshot[..snapshot.len() - 32]).unwrap();
+    fs::write(&file, &snapshot).unwrap();
+    fs::write(folder.path().join("cut.db"), &snapshot[..snapshot.len() - 32]).unwrap();
 
     let [_, _, client, peer] = ports;
     let members = format!("1/{}", peer.address());
@@ -77,8 +84,149 @@ fn a_snapshot_of_etcd_becomes_a_cluster_with_the_same_keys_and_history() {
 
     // The other way: etcd's clients save a backup that kuberaft restores.
     let backup = runtime().block_on(save(&node.client.address()));
-    std::fs::write(folder.path().join("own.db"), backup).unwrap();
+    fs::write(folder.path().join("own.db"), backup).unwrap();
     let told = succeed(folder.path(), &["snapshot", "inspect", "own.db", "-o", "json"]);
     assert!(told.contains("\"keys\""), "{told}");
     report(format!("imported {} bytes of etcd, with revisions up to {revision}", snapshot.len()));
+}
+
+/// Lays out a data directory of etcd, with a real database and without the checksum that only a snapshot has.
+fn lay_out_etcd(root: &Path) {
+    let saved = fs::read(Path::new(env!("CARGO_MANIFEST_DIR")).join("src/recovery/etcd/saved.db")).unwrap();
+    for (name, content) in
+        [("snap/db", &saved[..saved.len() - 32]), ("wal/0000000000000000-0000000000000000.wal", &[])]
+    {
+        let path = root.join("member").join(name);
+        fs::create_dir_all(path.parent().unwrap()).unwrap();
+        fs::write(path, content).unwrap();
+    }
+}
+
+#[test]
+fn a_data_directory_of_etcd_is_refused_with_the_command_that_imports_it() {
+    let mut cluster = Cluster::prepare(1, &[]);
+    let (directory, node) = (cluster.directory.path().to_owned(), &mut cluster.nodes[0]);
+    let etcd = directory.join("var lib/default.etcd");
+    lay_out_etcd(&etcd);
+    let urls = [&node.client, &node.peer].map(|port| format!("http://{}", port.address()));
+    let as_etcd = ["etcd", "--listen-client-urls", &urls[0], "--listen-peer-urls", &urls[1], "--data-dir"];
+    for inside in ["..", "member", "member/snap", "member/wal"] {
+        let refused = fail(&directory, &[&as_etcd[..], &[etcd.join(inside).to_str().unwrap()]].concat(), 5);
+        assert!(refused.contains("kuberaft import-etcd"), "{inside}: {refused}");
+    }
+    node.flags.push(format!("--data-dir={}", etcd.display()));
+    node.start();
+    assert_eq!(node.ended().code(), Some(5));
+    assert_eq!(fs::read_dir(&etcd).unwrap().count(), 1, "nothing was added");
+
+    let log = node.log();
+    let command = log.lines().find(|line| line.contains("--skip-hash-check")).unwrap().replace("NAME", "1");
+    let shell = ["sh", "-c", &format!("kuberaft() {{ \"$0\" \"$@\"; }}\n{command}")].map(str::to_owned);
+    assert!(program(&shell, &directory).output().unwrap().status.success(), "{command}");
+    node.flags.last_mut().unwrap().push_str("-kuberaft");
+    cluster.start_all();
+    assert_eq!(cluster.nodes[0].fetch("/v1/kv/a"), (200, "3".into()));
+}
+
+#[test]
+fn a_node_that_started_on_top_of_etcd_is_refused_until_it_has_data_of_its_own() {
+    let mut cluster = Cluster::start(1);
+    let node = &mut cluster.nodes[0];
+    node.kill();
+    lay_out_etcd(&node.data());
+    node.start();
+    assert_eq!(node.ended().code(), Some(5));
+
+    fs::remove_dir_all(node.data().join("member")).unwrap();
+    node.start();
+    node.ready();
+    node.put("own", "value").unwrap();
+    node.kill();
+    lay_out_etcd(&node.data());
+    node.start();
+    node.ready();
+    assert_eq!(node.fetch("/v1/kv/own"), (200, "value".into()));
+    until("it warns", || node.log().contains("data that this node does not serve").then_some(()));
+}
+
+/// Starts an etcd that takes requests of 10 MiB, at these URLs.
+fn start_generous_etcd(server: &str, directory: &Path, client: &str, peer: &str) -> Process {
+    let mut command = std::process::Command::new(server);
+    command.current_dir(directory).args([
+        "--max-request-bytes=10485760",
+        "--unsafe-no-fsync",
+        "--log-level=fatal",
+    ]);
+    command.args([
+        "--listen-client-urls",
+        client,
+        "--advertise-client-urls",
+        client,
+        "--listen-peer-urls",
+        peer,
+    ]);
+    Process::start(&mut command)
+}
+
+#[test]
+fn an_import_takes_what_a_sound_etcd_holds_or_names_the_key_and_the_limit() {
+    let Ok(server) = env::var("ETCD") else {
+        return report("ETCD names no etcd server: no large values of one were imported");
+    };
+    let mut cluster = Cluster::prepare(1, &["--key-bytes-max=8KiB"]);
+    let (directory, data) = (cluster.directory.path().to_owned(), cluster.nodes[0].data());
+    let [client, peer] =
+        [Port::reserve(), Port::reserve()].map(|port| (format!("http://{}", port.address()), port));
+    let _etcd = start_generous_etcd(&server, &directory, &client.0, &peer.0);
+    let mut kv = until("etcd listens", || runtime().block_on(KvClient::connect(client.0.clone())).ok());
+    let mut put = |key: &str, bytes: usize, lease| {
+        let request = PutRequest {
+            key: key.to_owned().into(),
+            value: vec![b'x'; bytes].into(),
+            lease,
+            ..Default::default()
+        };
+        runtime().block_on(kv.put(request)).unwrap();
+    };
+    let import = |flags: &[&str]| {
+        fs::write(directory.join("etcd.db"), runtime().block_on(save(&client.1.address()))).unwrap();
+        let arguments = ["import-etcd", "etcd.db", "--name", "1", "--data-dir", data.to_str().unwrap()];
+        let output = run(&directory, &[&arguments[..], flags].concat());
+        let said = String::from_utf8_lossy(&output.stderr).into_owned();
+        assert!(!said.contains("damaged"), "{said}");
+        (output.status.success(), said)
+    };
+
+    put("the-large-one", 4 << 20, 0);
+    let (is_imported, said) = import(&[]);
+    assert!(!is_imported && said.contains("the-large-one") && said.contains("3145728"), "{said}");
+    let long = format!("long/{}", "k".repeat(5_000));
+    let mut leases = runtime().block_on(LeaseClient::connect(client.0.clone())).unwrap();
+    runtime().block_on(leases.lease_grant(LeaseGrantRequest { id: -7, ttl: 9_000_000_000 })).unwrap();
+    put("leased", 1, -7);
+    put("largest", (3 << 20) - "largest".len(), 0);
+    put(&long, 1, 0);
+    put("the-large-one", 1, 0);
+    let (is_imported, said) = import(&[]);
+    assert!(!is_imported && said.contains("long/kkk") && said.contains("--key-bytes-max"), "{said}");
+    let (is_imported, said) = import(&["--key-bytes-max", "8KiB"]);
+    assert!(is_imported && said.contains("history") && said.contains("the-large-one"), "{said}");
+
+    cluster.start_all();
+    let node = &cluster.nodes[0];
+    assert_eq!(
+        (node.fetch("/v1/kv/the-large-one").1, node.fetch("/v1/kv/leased").1),
+        ("x".into(), "x".into())
+    );
+    runtime().block_on(async {
+        let url = format!("http://{}", node.client.address());
+        let mut kv = KvClient::connect(url.clone()).await.unwrap();
+        for key in [long, "largest".into()] {
+            let deleted =
+                kv.delete_range(DeleteRangeRequest { key: key.into(), ..Default::default() }).await.unwrap();
+            assert_eq!(deleted.into_inner().deleted, 1);
+        }
+        LeaseClient::connect(url).await.unwrap().lease_revoke(LeaseRevokeRequest { id: -7 }).await.unwrap();
+    });
+    assert_eq!(node.fetch("/v1/kv/leased").0, 404);
 }

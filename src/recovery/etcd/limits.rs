@@ -1,0 +1,71 @@
+//! What a sound etcd may hold and kuberaft cannot: very large values, and very long keys.
+
+use crate::kv::{Record, Row, RowChange, Store, View};
+use crate::replica::snapshot::CHUNK_BYTES_MAX;
+
+/// Bytes of key and value together. A row of this size fits into one chunk of a snapshot, as it must to reach a new member.
+const ROW_BYTES_MAX: usize = CHUNK_BYTES_MAX - 128;
+/// Keys that a message names, and bytes of each.
+const NAMED_KEYS_MAX: usize = 10;
+const NAMED_BYTES_MAX: usize = 200;
+
+fn row_bytes(row: &Row) -> usize {
+    row.key().len() + row.value().len()
+}
+
+fn is_too_large(row: &Row) -> bool {
+    row_bytes(row) > ROW_BYTES_MAX
+}
+
+/// Refuses a state in which a key now has a value that is too large.
+pub(super) fn check_values(state: &View) -> Result<(), String> {
+    let Some(keys) = name_keys(state, row_bytes, ROW_BYTES_MAX) else { return Ok(()) };
+    Err(format!(
+        "a key and its value may have at most {ROW_BYTES_MAX} bytes together, and these have more:{keys}\n\
+         Delete or shorten them in etcd, and save another snapshot"
+    ))
+}
+
+/// Lists the keys that are longer than `bytes_max`, one on each line; `None` if there are none.
+pub(super) fn long_keys(state: &View, bytes_max: usize) -> Option<String> {
+    name_keys(state, |row| row.key().len(), bytes_max)
+}
+
+fn name_keys(state: &View, bytes: fn(&Row) -> usize, bytes_max: usize) -> Option<String> {
+    let is_live = |row: &Row| state.get(row.key()).is_some_and(|live| live.revision() == row.revision());
+    let mut rows = state.records().filter_map(|record| match record {
+        Record::Row(row) if bytes(&row) > bytes_max && is_live(&row) => Some(row),
+        _ => None,
+    });
+    let line = |row: Row| format!("\n  {} ({} bytes)", name(&row), bytes(&row));
+    let mut lines: Vec<String> = rows.by_ref().take(NAMED_KEYS_MAX).map(line).collect();
+    lines.extend(Some(rows.count()).filter(|more| *more > 0).map(|more| format!("\n  and {more} more")));
+    (!lines.is_empty()).then(|| lines.concat())
+}
+
+fn name(row: &Row) -> String {
+    let (shown, rest) = row.key().split_at(row.key().len().min(NAMED_BYTES_MAX));
+    format!("{}{}", String::from_utf8_lossy(shown).escape_debug(), if rest.is_empty() { "" } else { "…" })
+}
+
+/// Compacts the history past the last change that needs a row that is too large. Returns the state, and a warning if so.
+pub(super) fn without_large_history(state: View) -> (View, Option<String>) {
+    let large = |change: &RowChange| {
+        let row = change.previous().into_iter().chain([change.row()]).find(|row| is_too_large(row))?;
+        Some((change.row().mod_revision().next(), row.clone()))
+    };
+    let changes = state.changes(state.compact_revision()).into_iter().flatten();
+    let Some((first_kept, row)) = changes.filter_map(large).last() else { return (state, None) };
+    let mut store = Store::at(state.revision().max(first_kept));
+    for record in state.records().chain([Record::Compaction(first_kept)]) {
+        store.restore(record);
+    }
+    let warning = format!(
+        "the history before revision {first_kept} is not imported: at revision {}, key {} and its value had {} bytes, and the \
+         limit is {ROW_BYTES_MAX}. All current keys are imported",
+        row.mod_revision(),
+        name(&row),
+        row_bytes(&row)
+    );
+    (store.view(), Some(warning))
+}
