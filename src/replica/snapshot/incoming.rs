@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 
 use super::{CHUNK_BYTES_MAX, Chunk, Header, ReceivedSnapshot, SnapshotRefused};
-use crate::kv::{IdempotencyKey, LeaseRecord, Record, RecordDigest, Remembered, Row};
+use crate::kv::{IdempotencyKey, LeaseRecord, MigratedState, Record, RecordDigest, Remembered, Row};
 use crate::storage::Staging;
 use crate::types::{LogIndex, LogTime, NodeId, Revision, RowRevision};
 
@@ -133,9 +133,11 @@ impl<G: Staging> IncomingSnapshot<G> {
         if at <= self.last_row || at.main > self.header.revision {
             return Err("a row out of order");
         }
-        // A migrated key may have revision 1.
-        let is_possible =
-            (Revision(1)..=at.main).contains(&created) && (1..VERSION_END).contains(&row.version());
+        // Only a migrated key has revision 1.
+        let may_be_migrated =
+            self.header.snapshot.configuration.feature_level >= MigratedState::FEATURE_LEVEL;
+        let first = if may_be_migrated { Revision(1) } else { Revision::EMPTY_STORE.next() };
+        let is_possible = (first..=at.main).contains(&created) && (1..VERSION_END).contains(&row.version());
         let is_possible = if row.is_deletion() { at.main >= self.compacted } else { is_possible };
         if row.key().is_empty() || !is_possible {
             return Err("a row that no write makes");

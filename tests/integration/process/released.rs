@@ -65,7 +65,7 @@ fn fixture(name: &str) -> PathBuf {
 
 /// Prepares nodes on the recorded directories.
 fn unpack(name: &str, size: usize) -> Cluster {
-    let cluster = Cluster::prepare(size, &["--log-segment-bytes=1MiB"]);
+    let cluster = Cluster::prepare(size, &["--log-segment-bytes=1MiB", "--admit=anyone"]);
     for node in &cluster.nodes {
         let archive =
             GzDecoder::new(File::open(fixture(name).join(format!("{}.tar.gz", node.name))).unwrap());
