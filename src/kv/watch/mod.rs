@@ -147,8 +147,10 @@ impl WatchHub {
             }
             return;
         };
+        // A watcher without a queue needs only to be woken once. Taking it out of the index meanwhile pays off for many changes.
+        let (is_large, mut behind) = (changes.len() > QUEUE_CHANGES_MAX, Vec::new());
         for change in changes {
-            let bytes = change_bytes(change);
+            let (bytes, behind_before) = (change_bytes(change), behind.len());
             for id in self.interest.of(change.row().key()) {
                 let Some(watcher) = self.watchers.get_mut(&id) else { continue };
                 if change.row().mod_revision() < watcher.next {
@@ -163,7 +165,16 @@ impl WatchHub {
                 } else if watcher.queue.is_some() {
                     self.queued_bytes += bytes;
                 }
+                if is_large && watcher.queue.is_none() {
+                    behind.push(id);
+                }
             }
+            for id in &behind[behind_before..] {
+                self.interest.remove(*id, &self.watchers[id].keys);
+            }
+        }
+        for id in behind {
+            self.interest.add(id, &self.watchers[&id].keys);
         }
     }
 

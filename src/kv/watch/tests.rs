@@ -218,3 +218,16 @@ fn every_watcher_receives_each_matching_change_once_and_in_order() {
         }
     }
 }
+
+#[test]
+fn a_large_publication_visits_a_watcher_only_until_it_has_fallen_behind() {
+    let mut watched = Watched::default();
+    let id = watched.hub.watch(prefix("a"), None);
+    (0..2 * QUEUE_CHANGES_MAX).for_each(|_| watched.put("a", 1));
+    let ((changes, revision), mut wakes) = (watched.hub.unpublished(&watched.store), 0);
+    watched.hub.publish(changes.as_deref(), revision, |_| wakes += 1);
+    let received = [(); 2].map(|()| watched.take(id, usize::MAX).unwrap().changes.len());
+    assert_eq!((wakes, received.iter().sum()), (1, 2 * QUEUE_CHANGES_MAX));
+    watched.put("a", 1);
+    assert_eq!(watched.publish(), [id]);
+}
