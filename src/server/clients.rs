@@ -4,7 +4,7 @@ use serde_json::json;
 
 use super::descriptors::Connections;
 use super::memory::part;
-use crate::api::http::{AllowedHost, HttpSettings, Scenarios};
+use crate::api::http::{AllowedHost, ConnectionSettings, HttpSettings, Scenarios};
 use crate::config::Config;
 use crate::raft;
 use crate::scenario::{SCENARIOS, Scenario};
@@ -53,6 +53,14 @@ pub(super) fn http_settings(config: &Config, connections: Connections) -> HttpSe
         scenarios: scenarios(),
         ..HttpSettings::default()
     }
+}
+
+/// Completes the limits of streams by the memory that there is.
+pub(super) fn connection_settings(mut settings: ConnectionSettings) -> ConnectionSettings {
+    settings
+        .stream_memory_bytes
+        .get_or_insert_with(|| part(8, ConnectionSettings::STREAM_MEMORY_BYTES, 1 << 30));
+    settings
 }
 
 /// The stories that the page replays.

@@ -16,14 +16,18 @@ use super::{ServerError, clients, data, memory, ready, recovery, told, versions}
 use crate::api::http::own_reports;
 use crate::config::{Admit, Join};
 use crate::driver::{self, Configuration, Handle, Inbox, RunningReplica};
-use crate::membership::{Bootstrap, Entrance, Formed, JoinPolicy, Local, Standing, silent_before_replaced};
+use crate::membership::{
+    Bootstrap, Entrance, Formed, InitialCluster, JoinPolicy, Local, Permission, Standing,
+    silent_before_replaced,
+};
 use crate::replica::RetentionSettings;
 use crate::replica::recovery::RecoveredReplica;
 use crate::service::{Administration, JoinRules};
 use crate::storage::files::OsFiles;
 use crate::storage::state::SledState;
 use crate::transport::{
-    self, BootstrapError, Neighbours, PeerService, Peers, PeersContext, ReplicaPort, Surroundings, bootstrap,
+    self, BootstrapError, Neighbours, PeerService, Peers, PeersContext, ReplicaPort, Surroundings,
+    SurroundingsFuture, bootstrap,
 };
 use crate::types::{ClusterId, NodeId};
 
@@ -46,6 +50,24 @@ pub(super) struct Joining {
     _secret: Option<PodSecret>,
 }
 
+/// A fixed list of members, for a node that joins their cluster and never forms one.
+struct JoinOnly(InitialCluster);
+
+impl Surroundings for JoinOnly {
+    fn expected(&self) -> SurroundingsFuture<'_, InitialCluster> {
+        self.0.expected()
+    }
+
+    fn permits(&self, permission: Permission) -> SurroundingsFuture<'_, ()> {
+        if permission != Permission::Intend {
+            return self.0.permits(permission);
+        }
+        let why = "no listed member has a cluster, and this node was told to join an existing one: check the data \
+                   directories, or start with --initial-cluster-state=new (serve: --form-cluster=true)";
+        Box::pin(std::future::ready(Err(why.to_owned())))
+    }
+}
+
 impl Listening {
     /// Opens the data directory and serves the peer port.
     pub(super) async fn open(self, listeners: &Listeners) -> Result<Joining, ServerError> {
@@ -60,7 +82,8 @@ impl Listening {
         let listed = initial_cluster(&self.config)?;
         let surroundings: Arc<dyn Surroundings> = match &kubernetes {
             Some(kubernetes) => Arc::new(kubernetes.stateful_set()),
-            None => Arc::new(listed.clone()),
+            None if self.may_form_cluster => Arc::new(listed.clone()),
+            None => Arc::new(JoinOnly(listed.clone())),
         };
         let pods = kubernetes.as_ref().map(Kubernetes::addresses);
         let addresses = PeerAddresses::new(listed, self.directory.clone(), pods);

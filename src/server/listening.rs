@@ -22,6 +22,7 @@ use crate::transport::{PeerDirectory, PeerInfo};
 /// What is up as soon as the process is, and stays so in every phase.
 pub(super) struct Listening {
     pub(super) config: Config,
+    pub(super) may_form_cluster: bool,
     /// Where everything between peers runs.
     pub(super) peer_io: runtime::Handle,
     /// What must not end by itself.
@@ -79,11 +80,12 @@ impl Listening {
         let settings = clients::service_settings(&config);
         let service = Arc::new(Service::new(node, settings, metrics.clone(), peer_lookup(directory.clone())));
         let settings = clients::http_settings(&config, connections);
+        let streams = clients::connection_settings(process.options.connections);
         service.watch_threads(process.threads.clone());
         let http_stop = watch::Sender::new(false);
         let serve = |name, listener, access| {
-            let serving =
-                http::serve(listener, access, Arc::clone(&service), settings.clone(), told(&http_stop));
+            let (service, settings) = (Arc::clone(&service), settings.clone());
+            let serving = http::serve_with(listener, access, service, settings, streams, told(&http_stop));
             tokio::spawn(tasks.watched_until(name, http_stop.subscribe(), serving))
         };
         let mut servers = vec![serve("client port", client_listener, Access::Clients(tls.client.clone()))];
@@ -107,6 +109,7 @@ impl Listening {
         let peer_io = process.peer_io.clone();
         let listening = Self {
             config,
+            may_form_cluster: process.options.may_form_cluster,
             peer_io,
             tasks,
             connections,

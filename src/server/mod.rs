@@ -33,6 +33,7 @@ use std::future::Future;
 use tokio::runtime;
 use tokio::sync::watch;
 
+use crate::api::http::ConnectionSettings;
 use crate::config::Config;
 use crate::logging::Lines;
 use crate::supervision::ThreadMonitor;
@@ -45,12 +46,36 @@ use listen::Listeners;
 use listening::Listening;
 use signals::Signals;
 
+/// Settings of a node in addition to its [`Config`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct RunOptions {
+    /// Limits of streams and times of keep-alive.
+    pub connections: ConnectionSettings,
+    /// Whether a node without data may form a new cluster with the listed members. If not, it only joins. Default true.
+    pub may_form_cluster: bool,
+}
+
+impl Default for RunOptions {
+    fn default() -> Self {
+        Self { connections: ConnectionSettings::default(), may_form_cluster: true }
+    }
+}
+
 /// Runs one node until SIGTERM or SIGINT. A second signal ends it at once: like a crash, which loses nothing that was
 /// acknowledged.
 ///
 /// # Errors
 /// Why it could not start or continue.
 pub fn run(config: &Config, log: &Lines) -> Result<(), ServerError> {
+    run_with(config, &RunOptions::default(), log)
+}
+
+/// As [`run`], with other options than the defaults.
+///
+/// # Errors
+/// Why it could not start or continue.
+pub fn run_with(config: &Config, options: &RunOptions, log: &Lines) -> Result<(), ServerError> {
     let connections = descriptors::raise_limit();
     let runtime = io_threads(config, "io").build()?;
     // Peers have threads of their own: no load of clients holds up a heartbeat.
@@ -62,8 +87,13 @@ pub fn run(config: &Config, log: &Lines) -> Result<(), ServerError> {
         let _ticking = threads.ticking("peers", peers.handle());
         let mut listeners = Listeners::bind(config).await?;
         loop {
-            let process =
-                ProcessContext { log, connections, threads: &threads, peer_io: peers.handle().clone() };
+            let process = ProcessContext {
+                options,
+                log,
+                connections,
+                threads: &threads,
+                peer_io: peers.handle().clone(),
+            };
             match Box::pin(live(config.clone(), listeners, &process, &mut signals)).await {
                 Ok(NodeExit::Again(again)) => listeners = again,
                 Ok(ended) => return Ok(ended),
@@ -92,6 +122,7 @@ fn io_threads(config: &Config, name: &'static str) -> runtime::Builder {
 
 /// What all lives of a node in this process share.
 struct ProcessContext<'a> {
+    options: &'a RunOptions,
     log: &'a Lines,
     connections: Connections,
     threads: &'a ThreadMonitor,

@@ -17,6 +17,7 @@ pub(super) async fn announce(service: Arc<Service>) {
     while service.catch_up(Instant::now() + READ_TIMEOUT).await.is_err() {
         sleep(PAUSE).await;
     }
+    service.establish();
     drop(service);
     tracing::info!("ready to serve client requests");
     std::future::pending::<()>().await;

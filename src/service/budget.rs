@@ -1,9 +1,11 @@
 //! Memory that requests and answers may take, in bytes rather than by their number.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep, sleep_until};
 
 use super::{ErrorCode, ServiceError};
 use crate::types::SMALL_REQUEST_BYTES;
@@ -22,6 +24,9 @@ pub struct Budget {
     units_max: u32,
     reserve: Arc<Semaphore>,
     refusal: &'static str,
+    /// How often somebody had to wait, and how often that ended with a share of `units`.
+    waits: AtomicU64,
+    turns: AtomicU64,
 }
 
 /// A part of a [`Budget`], given back when it is dropped.
@@ -41,6 +46,8 @@ impl Budget {
             units_max,
             reserve: semaphore(units_max / RESERVE_PARTS),
             refusal,
+            waits: AtomicU64::new(0),
+            turns: AtomicU64::new(0),
         }
     }
 
@@ -59,6 +66,31 @@ impl Budget {
     /// # Errors
     /// There was nothing left before `deadline`.
     pub async fn grow(&self, share: &mut Share, bytes: usize, deadline: Instant) -> Result<(), ServiceError> {
+        self.grow_until(share, bytes, || sleep_until(deadline)).await
+    }
+
+    /// As [`Budget::take`], but waits for as long as the queue advances at least once in each `patience`.
+    pub(crate) async fn take_in_turn(&self, bytes: usize, patience: Duration) -> Result<Share, ServiceError> {
+        let stands_still = || async move {
+            loop {
+                let before = self.turns.load(Ordering::Relaxed);
+                sleep(patience).await;
+                if self.turns.load(Ordering::Relaxed) == before {
+                    return;
+                }
+            }
+        };
+        let mut share = Share::default();
+        self.grow_until(&mut share, bytes, stands_still).await?;
+        Ok(share)
+    }
+
+    async fn grow_until<F: Future<Output = ()>>(
+        &self,
+        share: &mut Share,
+        bytes: usize,
+        too_late: impl FnOnce() -> F,
+    ) -> Result<(), ServiceError> {
         let held = share.units.iter().chain(&share.reserved).map(OwnedSemaphorePermit::num_permits);
         let held = u32::try_from(held.sum::<usize>()).unwrap_or(u32::MAX);
         let more = units(bytes).min(self.units_max).saturating_sub(held);
@@ -67,12 +99,16 @@ impl Budget {
         let (held, permit) = if let Ok(permit) = Arc::clone(&self.units).try_acquire_many_owned(more) {
             (&mut share.units, permit)
         } else {
+            self.waits.fetch_add(1, Ordering::Relaxed);
             // The semaphores are never closed.
             tokio::select! {
                 biased;
-                Ok(permit) = turn(&self.units) => (&mut share.units, permit),
+                Ok(permit) = turn(&self.units) => {
+                    self.turns.fetch_add(1, Ordering::Relaxed);
+                    (&mut share.units, permit)
+                }
                 Ok(permit) = turn(&self.reserve), if bytes <= SMALL_REQUEST_BYTES => (&mut share.reserved, permit),
-                () = sleep_until(deadline) => return Err(ServiceError::new(ErrorCode::Overloaded, self.refusal)),
+                () = too_late() => return Err(ServiceError::new(ErrorCode::Overloaded, self.refusal)),
             }
         };
         match held {
@@ -80,6 +116,11 @@ impl Budget {
             None => *held = Some(permit),
         }
         Ok(())
+    }
+
+    /// How often somebody had to wait so far.
+    pub(crate) fn waits(&self) -> u64 {
+        self.waits.load(Ordering::Relaxed)
     }
 
     /// Bytes that are taken, without the reserve.
@@ -90,6 +131,18 @@ impl Budget {
     /// Bytes that there are.
     pub(crate) fn bytes_max(&self) -> usize {
         self.units_max as usize * UNIT_BYTES
+    }
+}
+
+impl Share {
+    /// Releases what exceeds `bytes`.
+    pub(crate) fn shrunk(mut self, bytes: usize) -> Self {
+        if let Some(held) = &mut self.units
+            && held.num_permits() > units(bytes) as usize
+        {
+            self.units = held.split(units(bytes) as usize);
+        }
+        self
     }
 }
 

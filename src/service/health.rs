@@ -1,7 +1,8 @@
 //! What the node says of itself: who it is, whether it is alive and ready, and if not, why.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{PoisonError, RwLockReadGuard, RwLockWriteGuard};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use super::{MemberAddress, Service, VerifyToken};
 use crate::driver::ReplicaStatus;
@@ -10,6 +11,11 @@ use crate::types::NodeId;
 
 /// Why a node has no state to read.
 pub(super) const LOADING: &str = "this node is loading a snapshot";
+
+/// Between two checks of a stream that requires a leader.
+const LEADER_INTERVAL: Duration = Duration::from_secs(1);
+/// Such a stream ends after so many checks without one, as in etcd: it outlasts an ordinary election.
+const CHECKS_WITHOUT_LEADER: u32 = 3;
 
 /// What the rest of the process has said so far.
 #[derive(Default)]
@@ -24,6 +30,7 @@ pub(super) struct ProcessState {
     /// Why it finds no leader.
     pub(super) lost: Option<String>,
     pub(super) mentioned: Option<String>,
+    pub(super) had_leader: AtomicBool,
 }
 
 impl Service {
@@ -87,6 +94,41 @@ impl Service {
     #[must_use]
     pub fn find(&self, status: &ReplicaStatus, id: NodeId) -> Option<MemberAddress> {
         if id == status.node_id { Some(self.node.clone()) } else { (self.directory)(id) }
+    }
+
+    /// Whether this node knows a leader now.
+    pub(crate) fn has_leader(&self) -> bool {
+        let has_leader = self.replica().is_ok_and(|replica| replica.status().leader.is_some());
+        if has_leader {
+            self.establish();
+        }
+        has_leader
+    }
+
+    /// Records that the node's start is complete: it has found a leader.
+    pub(crate) fn establish(&self) {
+        self.known().had_leader.store(true, Ordering::Relaxed);
+    }
+
+    /// Whether the node neither starts nor stops, so that a missing leader says something about the cluster.
+    pub(crate) fn is_established(&self) -> bool {
+        let known = self.known();
+        known.waiting.is_none() && known.had_leader.load(Ordering::Relaxed)
+    }
+
+    /// Completes when this node has been without a leader for longer than an election takes.
+    pub(crate) async fn leader_lost(&self) {
+        let mut checks = 0;
+        while checks < CHECKS_WITHOUT_LEADER {
+            tokio::time::sleep(LEADER_INTERVAL).await;
+            checks = if self.has_leader() { 0 } else { checks + 1 };
+        }
+    }
+
+    /// Completes after [`Service::drain`].
+    pub(crate) async fn stopping(&self) {
+        // The sender lives as long as the service.
+        let _ = self.draining.subscribe().wait_for(|draining| *draining).await;
     }
 
     /// Why the process is not alive: the threads that stand still. A restart helps against them.

@@ -2,7 +2,6 @@
 
 use std::io;
 use std::ops::ControlFlow;
-use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::{Stream, stream};
@@ -24,8 +23,6 @@ use crate::types::{ClusterId, Revision};
 pub(super) const EVENT_STREAMS_MAX: usize = 1_000;
 /// Pieces that wait for the client; one has up to 256 KiB, or is one large record.
 const PIECES_AHEAD: usize = 2;
-/// A client that takes no piece for so long has its snapshot ended: memory holds what was overwritten meanwhile.
-const STALLED: Duration = Duration::from_secs(30);
 
 /// The whole state as a file.
 pub struct Backup<S> {
@@ -109,7 +106,7 @@ fn send(save: Save, runtime: &Handle, pieces: &mpsc::Sender<Bytes>, turn: &Downl
         let bytes = piece.len();
         let sent = runtime.block_on(async {
             tokio::select! {
-                sent = pieces.send_timeout(piece, STALLED) => sent.is_ok(),
+                sent = pieces.send(piece) => sent.is_ok(),
                 _ = ended.wait_for(|ended| *ended) => false,
             }
         });

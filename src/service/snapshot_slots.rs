@@ -41,6 +41,8 @@ struct DownloadRate {
     over: Duration,
     since: Instant,
     bytes: u64,
+    /// When the client last took something.
+    moved: Instant,
     /// Whether the latest whole period was slow.
     was_slow: bool,
 }
@@ -79,7 +81,8 @@ impl SnapshotSlots {
         if all.len() >= SLOTS {
             return None;
         }
-        let pace = Mutex::new(DownloadRate { over, since: Instant::now(), bytes: 0, was_slow: false });
+        let now = Instant::now();
+        let pace = Mutex::new(DownloadRate { over, since: now, bytes: 0, moved: now, was_slow: false });
         let taken = Arc::new(ActiveDownload { pace, ended: watch::Sender::new(false) });
         all.push(Arc::clone(&taken));
         Some(DownloadSlot { slots: Arc::clone(self), taken })
@@ -88,9 +91,9 @@ impl SnapshotSlots {
     /// Tells the slow one that has been at it for longest to end; false if none is slow.
     fn end_slow_one(&self) -> bool {
         let all = self.lock();
-        let slow = all.iter().find(|taken| *taken.ended.borrow() || taken.pace().is_slow(Instant::now()));
-        if let Some(slow) = slow {
-            slow.ended.send_replace(true);
+        let slow = all.iter().find(|taken| *taken.ended.borrow() || taken.pace().must_yield(Instant::now()));
+        if slow.is_some_and(|slow| !slow.ended.send_replace(true)) {
+            tracing::warn!("aborted a snapshot: its client reads slowly, and another client needs its slot");
         }
         slow.is_some()
     }
@@ -129,6 +132,12 @@ impl DownloadRate {
     fn took(&mut self, now: Instant, bytes: u64) {
         self.close_period(now);
         self.bytes += bytes;
+        self.moved = now;
+    }
+
+    /// Whether the client is slow, or has taken nothing for half a period.
+    fn must_yield(&mut self, now: Instant) -> bool {
+        self.is_slow(now) || now.saturating_duration_since(self.moved) >= self.over / 2
     }
 
     fn is_slow(&mut self, now: Instant) -> bool {
@@ -180,7 +189,7 @@ mod tests {
     #[test]
     fn the_pace_is_that_of_the_latest_whole_period() {
         let (start, minute) = (Instant::now(), Duration::from_mins(1));
-        let mut pace = DownloadRate { over: minute, since: start, bytes: 0, was_slow: false };
+        let mut pace = DownloadRate { over: minute, since: start, bytes: 0, moved: start, was_slow: false };
         pace.took(start + minute / 2, 1);
         assert!(!pace.is_slow(start + minute / 2), "too early to say");
         assert!(pace.is_slow(start + minute));

@@ -264,15 +264,38 @@ impl WatchStream {
     /// watcher begins later.
     #[must_use]
     pub fn progress(&self) -> Option<Revision> {
+        let state = self.published();
+        let revision = state.hub.revision();
+        let have_begun = self.begins.last().is_none_or(|(after, _)| *after <= revision);
+        (self.ready.ids().is_empty() && have_begun).then_some(revision)
+    }
+
+    /// Returns a revision, and the watchers that have begun and have received all their changes up to it.
+    #[must_use]
+    pub fn synced(&self) -> (Revision, BTreeSet<WatcherId>) {
+        let state = self.published();
+        let (revision, ready) = (state.hub.revision(), self.ready.ids().clone());
+        drop(state);
+        let begun = self.begins.iter().take_while(|(after, _)| *after <= revision);
+        (revision, begun.map(|(_, id)| *id).filter(|id| !ready.contains(id)).collect())
+    }
+
+    /// Whether [`WatchStream::progress`] is unknown only because a watcher begins at a future revision.
+    #[must_use]
+    pub fn waits_only_for_future(&self) -> bool {
+        let state = self.published();
+        self.ready.ids().is_empty()
+            && self.begins.last().is_some_and(|(after, _)| *after > state.hub.revision())
+    }
+
+    /// Locks the state, with all changes of the store offered. No watcher becomes ready while it is locked.
+    fn published(&self) -> MutexGuard<'_, State> {
         // A client may know a revision that no watcher was offered yet, and ask whether the watch is so far.
         let mut state = self.watchers.state();
         if state.hub.revision() < self.revision() {
             state.publish(&self.replica);
         }
-        // Watchers become ready while the state is locked.
-        let revision = state.hub.revision();
-        let have_begun = self.begins.last().is_none_or(|(after, _)| *after <= revision);
-        (self.ready.ids().is_empty() && have_begun).then_some(revision)
+        state
     }
 
     /// The revision of the store.

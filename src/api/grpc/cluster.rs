@@ -37,6 +37,20 @@ impl EtcdApi {
         Ok(members.collect())
     }
 
+    /// The address of a member with these URLs. Refuses those that would not take effect.
+    fn only_peer_addr(&self, urls: &[String]) -> Result<String, Status> {
+        let address = peer_addr(urls)?;
+        if urls.iter().any(|url| *url != urls[0]) {
+            return Err(Status::invalid_argument("a member has exactly one peer URL"));
+        }
+        if urls[0].starts_with("https://") && !self.service.settings.has_peer_tls {
+            return Err(Status::invalid_argument(
+                "the peer URL is https, but this cluster's peers do not use TLS",
+            ));
+        }
+        Ok(address)
+    }
+
     /// Headers of this service name no revision.
     fn members_header(&self) -> Result<Option<ResponseHeader>, Status> {
         self.header(Revision(0))
@@ -63,7 +77,8 @@ impl Cluster for EtcdApi {
         request: Request<MemberAddRequest>,
     ) -> Result<Response<MemberAddResponse>, Status> {
         self.check_administrator(&request)?;
-        let (address, is_learner) = (peer_addr(&request.get_ref().peer_ur_ls)?, request.get_ref().is_learner);
+        let (address, is_learner) =
+            (self.only_peer_addr(&request.get_ref().peer_ur_ls)?, request.get_ref().is_learner);
         let NodeId(id) = self.service.reserve_member(address, is_learner, self.deadline()).await?;
         let members = self.members(scheme(&request))?;
         let peer_ur_ls = request.into_inner().peer_ur_ls;
@@ -86,7 +101,7 @@ impl Cluster for EtcdApi {
         request: Request<MemberUpdateRequest>,
     ) -> Result<Response<MemberUpdateResponse>, Status> {
         self.check_administrator(&request)?;
-        let address = peer_addr(&request.get_ref().peer_ur_ls)?;
+        let address = self.only_peer_addr(&request.get_ref().peer_ur_ls)?;
         self.service.move_member(NodeId(request.get_ref().id), address, self.deadline()).await?;
         let members = self.members(scheme(&request))?;
         Ok(Response::new(MemberUpdateResponse { header: self.members_header()?, members }))

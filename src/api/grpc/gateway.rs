@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::body::Body;
 use axum::http::uri::Scheme;
@@ -16,7 +17,8 @@ use futures_util::stream;
 use http_body_util::BodyExt;
 use prost::Message;
 use prost_reflect::{
-    DescriptorPool, DeserializeOptions, DynamicMessage, MessageDescriptor, MethodDescriptor, SerializeOptions,
+    DescriptorPool, DeserializeOptions, DynamicMessage, Kind, MessageDescriptor, MethodDescriptor,
+    SerializeOptions,
 };
 use serde_json::{Value, json};
 use tokio::time::Instant;
@@ -67,6 +69,9 @@ const CALLS: [(&str, &str, &str); 35] = [
 ];
 /// A message takes several times its size while it becomes JSON.
 const ANSWER_BYTES_MAX: usize = 32 << 20;
+/// A larger message becomes JSON off the I/O threads.
+const INLINE_BYTES_MAX: usize = 256 << 10;
+const TRANSLATION_TIMEOUT: Duration = Duration::from_mins(1);
 /// What gRPC's gateways answer where the client went away.
 const CLIENT_CLOSED_REQUEST: u16 = 499;
 
@@ -120,7 +125,12 @@ impl Gateway {
         request.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("application/grpc"));
         let (parts, body) = self.grpc.answer(request).await.into_parts();
         check(Status::from_header_map(&parts.headers))?;
-        let mut answers = Answers { body, buffer: BytesMut::new(), kind: method.output() };
+        let mut answers = Answers {
+            service: Arc::clone(&self.service),
+            body,
+            buffer: BytesMut::new(),
+            kind: method.output(),
+        };
         if method.is_server_streaming() {
             return Ok(as_json(Body::from_stream(answers.lines())));
         }
@@ -135,21 +145,55 @@ fn as_json(body: impl Into<Body>) -> Response<Body> {
 
 /// The messages of a request, as gRPC sends them. No JSON at all is a message without fields.
 fn requests(json: &[u8], method: &MethodDescriptor) -> Result<Bytes, Status> {
-    // As in etcd, unknown fields are ignored.
-    let options = DeserializeOptions::new().deny_unknown_fields(false);
+    parse_requests(json, method, &DeserializeOptions::new()).or_else(|_| {
+        // As in etcd, unknown fields are ignored. The library then also ignores unknown enum values, by which a misspelt
+        // compare would test another condition.
+        let messages = parse_requests(json, method, &DeserializeOptions::new().deny_unknown_fields(false))?;
+        let mut values = serde_json::Deserializer::from_slice(json).into_iter().map_while(Result::ok);
+        values.try_for_each(|value| check_enums(&value, &Kind::Message(method.input())))?;
+        Ok(messages)
+    })
+}
+
+fn parse_requests(
+    json: &[u8],
+    method: &MethodDescriptor,
+    options: &DeserializeOptions,
+) -> Result<Bytes, Status> {
     let mut reader = serde_json::Deserializer::from_slice(json);
     let mut messages = BytesMut::new();
     if reader.end().is_ok() {
         put(&DynamicMessage::new(method.input()), &mut messages)?;
     }
     while reader.end().is_err() {
-        let message = DynamicMessage::deserialize_with_options(method.input(), &mut reader, &options);
-        put(&message.map_err(|error| Status::invalid_argument(error.to_string()))?, &mut messages)?;
-        if !method.is_client_streaming() {
-            break;
+        if !messages.is_empty() && !method.is_client_streaming() {
+            return Err(Status::invalid_argument(
+                "the body continues after its message: this call takes only one",
+            ));
         }
+        let message = DynamicMessage::deserialize_with_options(method.input(), &mut reader, options);
+        put(&message.map_err(|error| Status::invalid_argument(error.to_string()))?, &mut messages)?;
     }
     Ok(messages.freeze())
+}
+
+fn check_enums(value: &Value, kind: &Kind) -> Result<(), Status> {
+    match (value, kind) {
+        (Value::Array(items), _) => items.iter().try_for_each(|item| check_enums(item, kind)),
+        (Value::Object(fields), Kind::Message(message)) => fields.iter().try_for_each(|(name, value)| {
+            let field = message.get_field_by_json_name(name).or_else(|| message.get_field_by_name(name));
+            field.map_or(Ok(()), |field| check_enums(value, &field.kind()))
+        }),
+        (Value::String(name), Kind::Enum(known)) if known.get_value_by_name(name).is_none() => {
+            let names: Vec<_> = known.values().map(|value| value.name().to_owned()).collect();
+            Err(Status::invalid_argument(format!(
+                "unknown {} {name:?}: expected {}",
+                known.name(),
+                names.join(", ")
+            )))
+        }
+        _ => Ok(()),
+    }
 }
 
 fn put(message: &DynamicMessage, messages: &mut BytesMut) -> Result<(), Status> {
@@ -161,6 +205,7 @@ fn put(message: &DynamicMessage, messages: &mut BytesMut) -> Result<(), Status> 
 
 /// The messages that a call answers with.
 struct Answers {
+    service: Arc<Service>,
     body: Body,
     /// What has come of the next ones.
     buffer: BytesMut,
@@ -172,7 +217,7 @@ impl Answers {
     async fn next(&mut self) -> Result<Option<Vec<u8>>, Status> {
         loop {
             if let Some(message) = self.whole()? {
-                return self.translate(&message).map(Some);
+                return self.translate(message).await.map(Some);
             }
             match self.body.frame().await {
                 None => return Ok(None),
@@ -190,9 +235,10 @@ impl Answers {
         let Some([_, length @ ..]) = self.buffer.first_chunk::<PREFIX_BYTES>() else { return Ok(None) };
         let length = u32::from_be_bytes(*length) as usize;
         if length > ANSWER_BYTES_MAX {
-            return Err(Status::resource_exhausted(
-                "the answer is too large for JSON: ask for fewer keys at a time, or over gRPC",
-            ));
+            let text =
+                "the answer is too large for JSON (32 MiB): ask for fewer keys at a time, or over gRPC";
+            tracing::warn!(bytes = length, "aborted a response: {text}");
+            return Err(Status::resource_exhausted(text));
         }
         if self.buffer.len() < PREFIX_BYTES + length {
             return Ok(None);
@@ -201,15 +247,14 @@ impl Answers {
         Ok(Some(self.buffer.split_to(length).freeze()))
     }
 
-    fn translate(&self, message: &[u8]) -> Result<Vec<u8>, Status> {
-        let options = SerializeOptions::new().use_proto_field_name(true);
-        let message = DynamicMessage::decode(self.kind.clone(), message)
-            .map_err(|error| Status::internal(error.to_string()))?;
-        let mut json = Vec::new();
-        message
-            .serialize_with_options(&mut serde_json::Serializer::new(&mut json), &options)
-            .map_err(|error| Status::internal(error.to_string()))?;
-        Ok(json)
+    async fn translate(&mut self, message: Bytes) -> Result<Vec<u8>, Status> {
+        let kind = self.kind.clone();
+        if message.len() <= INLINE_BYTES_MAX {
+            return to_json(kind, &message);
+        }
+        // It may be the result of a write or the changes of a watch, so it is not given up easily.
+        let deadline = Instant::now() + TRANSLATION_TIMEOUT;
+        self.service.read_long(deadline, move |_| Some(to_json(kind, &message))).await?
     }
 
     /// The messages, a line for each; the last line may be an error.
@@ -225,6 +270,17 @@ impl Answers {
             }
         })
     }
+}
+
+fn to_json(kind: MessageDescriptor, message: &[u8]) -> Result<Vec<u8>, Status> {
+    let options = SerializeOptions::new().use_proto_field_name(true);
+    let message =
+        DynamicMessage::decode(kind, message).map_err(|error| Status::internal(error.to_string()))?;
+    let mut json = Vec::new();
+    message
+        .serialize_with_options(&mut serde_json::Serializer::new(&mut json), &options)
+        .map_err(|error| Status::internal(error.to_string()))?;
+    Ok(json)
 }
 
 fn check(status: Option<Status>) -> Result<(), Status> {

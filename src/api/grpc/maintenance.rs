@@ -7,13 +7,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt, stream};
 use ring::digest::{Context, SHA256};
-use tokio::task::spawn_blocking;
 use tokio::time::Instant;
 use tonic::{Request, Response, Status};
 
 use super::status::{BAD_TRANSFEREE, NO_AUTH, NO_LEADER, NOT_LEADER, refuse};
 use super::{EtcdApi, hash, keys};
 use crate::driver::RoleName;
+use crate::etcd::etcdserverpb::alarm_request::AlarmAction;
 use crate::etcd::etcdserverpb::auth_server::Auth;
 use crate::etcd::etcdserverpb::maintenance_server::Maintenance;
 use crate::etcd::etcdserverpb::{
@@ -29,17 +29,37 @@ use crate::types::{NodeId, Revision};
 
 /// How long another node may take to become the leader.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(10);
+/// Hashing gigabytes takes longer than a request may.
+const HASH_TIMEOUT: Duration = Duration::from_mins(10);
 /// Clients take a snapshot for whole if it is 32 bytes longer than a multiple of this.
 const SEALED_SECTOR_BYTES: usize = 512;
 
 #[tonic::async_trait]
 impl Maintenance for EtcdApi {
     /// Clients cannot raise alarms, nor clear them: each ends by itself once its cause is gone.
-    async fn alarm(&self, _: Request<AlarmRequest>) -> Result<Response<AlarmResponse>, Status> {
+    async fn alarm(&self, request: Request<AlarmRequest>) -> Result<Response<AlarmResponse>, Status> {
+        let AlarmRequest { action, alarm: wanted, .. } = request.into_inner();
+        let (Ok(action), Ok(wanted)) = (AlarmAction::try_from(action), AlarmType::try_from(wanted)) else {
+            return Err(Status::invalid_argument("unknown alarm action or type"));
+        };
         let header = self.header_now()?;
-        let member_id = self.service.replica()?.status().node_id.0;
-        let no_space = AlarmMember { member_id, alarm: AlarmType::Nospace.into() };
-        let alarms = if self.service.alarms().is_empty() { Vec::new() } else { vec![no_space] };
+        let raised = self.service.alarms().into_iter().next().filter(|_| wanted != AlarmType::Corrupt);
+        let alarms = match (action, raised) {
+            (AlarmAction::Activate, _) => {
+                return Err(Status::unimplemented(
+                    "clients cannot raise alarms: the node raises them itself",
+                ));
+            }
+            (AlarmAction::Deactivate, Some(alarm)) => {
+                let text = format!("the alarm clears itself once its cause is gone: {}", alarm.detail);
+                return Err(Status::failed_precondition(text));
+            }
+            (AlarmAction::Get, Some(_)) => {
+                let member_id = self.service.replica()?.status().node_id.0;
+                vec![AlarmMember { member_id, alarm: AlarmType::Nospace.into() }]
+            }
+            (_, None) => Vec::new(),
+        };
         Ok(Response::new(AlarmResponse { header, alarms }))
     }
 
@@ -94,8 +114,9 @@ impl Maintenance for EtcdApi {
             return Err(ServiceError::from(RevisionError::Compacted).into());
         }
         // It visits every key.
-        let hash = spawn_blocking(move || hash::hash(&view, at)).await;
-        let hash = hash.map_err(|error| Status::internal(error.to_string()))?.map_err(ServiceError::from)?;
+        let hash =
+            self.service.read_long(Instant::now() + HASH_TIMEOUT, move |_| Some(hash::hash(&view, at)));
+        let hash = hash.await?.map_err(ServiceError::from)?;
         Ok(Response::new(HashKvResponse {
             header: self.header(now)?,
             hash,
@@ -119,7 +140,10 @@ impl Maintenance for EtcdApi {
         let sealed = sealed(Box::pin(backup.pieces));
         let responses = sealed.map(move |piece| match piece {
             Ok(blob) => Ok(SnapshotResponse { header, blob, version: version.clone(), ..Default::default() }),
-            Err(error) => Err(Status::unavailable(error.to_string())),
+            Err(error) => {
+                tracing::warn!("aborted a response: {error}");
+                Err(Status::unavailable(error.to_string()))
+            }
         });
         Ok(Response::new(Box::pin(responses)))
     }

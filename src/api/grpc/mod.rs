@@ -18,6 +18,7 @@ mod probes;
 mod queue;
 mod sending;
 mod status;
+mod terms;
 #[cfg(test)]
 mod tests;
 mod unary;
@@ -26,7 +27,7 @@ mod watch;
 use std::sync::Arc;
 
 use axum::Router;
-use axum::body::Body;
+use axum::body::{Body, HttpBody};
 use axum::http::request::Parts;
 use axum::http::{Request, Response};
 use futures_util::future::BoxFuture;
@@ -40,7 +41,8 @@ use tower::ServiceExt;
 pub(super) use self::gateway::Gateway;
 use self::memory::HeldAnswer;
 use self::status::status;
-use super::http::{Framing, ReceivedBody, check_caller, receive};
+use self::terms::CallTerms;
+use super::http::{Framing, ReceivedBody, RequestKind, check_caller, discard, receive};
 use crate::etcd::DESCRIPTORS;
 use crate::etcd::etcdserverpb::ResponseHeader;
 use crate::etcd::etcdserverpb::auth_server::AuthServer;
@@ -58,10 +60,10 @@ const WATCH: &str = "/etcdserverpb.Watch/Watch";
 /// The other calls with a stream of requests. Each request is small; the bodies of all other calls are read as a whole.
 const STREAMS: [&str; 2] = ["/etcdserverpb.Lease/LeaseKeepAlive", REFLECTION];
 const REFLECTION: &str = "/grpc.reflection.v1.ServerReflection/ServerReflectionInfo";
-/// Calls that wait for other clients.
-const WAITING: [&str; 2] = ["/v3lockpb.Lock/Lock", "/v3electionpb.Election/Campaign"];
 /// Longest request in a stream: a watcher of two long keys.
 const STREAMED_BYTES_MAX: usize = 64 << 10;
+/// A lock or campaign up to this size holds no share of the memory for requests while it waits.
+const QUEUED_FREE_BYTES: usize = 2 << 10;
 /// Smaller answers need no share of the memory for answers.
 const SMALL_BYTES: usize = 16 << 10;
 
@@ -110,28 +112,37 @@ impl GrpcRoutes {
     /// Answers a request. Its message, and a large answer, take their share of the node's memory for these.
     pub(super) async fn answer(&self, request: Request<Body>) -> Response<Body> {
         let (service, (parts, body)) = (&self.api.service, request.into_parts());
+        let terms = match CallTerms::admit(service, RequestKind::of(parts.uri.path()), &parts.headers) {
+            Ok(terms) => terms,
+            Err(status) => return Self::refuse(body, status),
+        };
         if parts.uri.path() == WATCH {
-            return self.api.watch(&parts.headers, body).unwrap_or_else(Status::into_http);
+            return self.api.watch(terms, body);
         }
         if STREAMS.contains(&parts.uri.path()) {
-            return self.route(parts, body).await;
+            // The gateway has received all requests, so the call ends by itself.
+            let is_complete = body.size_hint().exact().is_some();
+            return self.route(parts, body, if is_complete { terms.bounded() } else { terms }).await;
         }
-        let (started, uri) = (Instant::now(), parts.uri.clone());
+        let (started, uri) = (terms.started, parts.uri.clone());
         let (time, bytes_max) =
-            (service.time(started, None), service.settings.request_bytes_max + PREFIX_BYTES);
-        let ReceivedBody { bytes, share: _share, deadline } =
+            (service.time(started, terms.timeout), service.settings.request_bytes_max + PREFIX_BYTES);
+        let ReceivedBody { bytes, share, deadline } =
             match receive(body, Framing::Grpc, bytes_max, time, &service.request_memory).await {
                 Ok(received) => received,
-                Err(error) => return status(&error).into_http(),
+                Err(error) => return terms.explain(status(&error)).into_http(),
             };
+        // Thousands of calls may wait for a lock, for hours. The memory for streams accounts for small ones.
+        let _share = (terms.kind != RequestKind::Queued || bytes.len() > QUEUED_FREE_BYTES).then_some(share);
         let mut response = match uri.path().strip_prefix(kv::SERVICE) {
             Some(method) => {
                 drop(parts);
-                self.api.kv(method, bytes, deadline).await.unwrap_or_else(Status::into_http)
+                let answer = self.api.kv(method, bytes, deadline).await;
+                answer.unwrap_or_else(|status| terms.explain(status).into_http())
             }
-            None => self.route(parts, bytes.into()).await,
+            None => self.route(parts, bytes.into(), terms).await,
         };
-        if !WAITING.contains(&uri.path()) {
+        if terms.kind != RequestKind::Queued {
             let code = response.headers().get(Status::GRPC_STATUS).and_then(|code| code.to_str().ok());
             service.note_duration(uri.path(), code.unwrap_or("0"), started.elapsed());
         }
@@ -141,13 +152,21 @@ impl GrpcRoutes {
         }
     }
 
+    /// Refuses a call whose body was not read. Frames for a stream that is already closed would count as errors of the
+    /// connection, so the body is discarded.
+    pub(super) fn refuse(body: Body, status: impl Into<Status>) -> Response<Body> {
+        discard(body);
+        status.into().into_http()
+    }
+
     /// Has the gRPC library answer. Its future is boxed, so that the calls of `KV` do not carry its size.
-    fn route(&self, mut parts: Parts, body: Body) -> BoxFuture<'static, Response<Body>> {
+    fn route(&self, mut parts: Parts, body: Body, terms: CallTerms) -> BoxFuture<'static, Response<Body>> {
         if parts.uri.scheme_str() == Some("https") {
             parts.extensions.insert(Scheme("https"));
         }
         let answer = self.router.clone().oneshot(Request::from_parts(parts, body));
-        Box::pin(async { answer.await.unwrap_or_else(|never| match never {}) })
+        let answer = async { answer.await.unwrap_or_else(|never| match never {}) };
+        Box::pin(terms.enforce(Arc::clone(&self.api.service), answer))
     }
 }
 

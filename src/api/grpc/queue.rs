@@ -7,6 +7,7 @@ use tonic::Status;
 
 use super::EtcdApi;
 use super::keys::lease_id;
+use super::status::{STOPPED, refuse};
 use crate::kv::{
     Compare, CompareTarget, Filter, Keys, Op, OpResult, Ops, RangeRequest, Relation, Row, Sort, SortBy, Txn,
     TxnResult,
@@ -109,14 +110,14 @@ impl EtcdApi {
         Ok(found.rows.first().map(|row| (row.shared_key(), revision)))
     }
 
-    async fn wait_for_deletion(&self, key: Bytes, since: Revision) -> Result<(), ServiceError> {
+    async fn wait_for_deletion(&self, key: Bytes, since: Revision) -> Result<(), Status> {
         let mut watch = self.service.watch(Keys::One(key), Some(since))?;
         while let Some(delivery) = watch.next().await? {
             if delivery.changes.iter().any(|change| change.row().is_deletion()) {
                 return Ok(());
             }
         }
-        Err(crate::driver::Refusal::not_applied(crate::driver::RefusalReason::NoLeader).into())
+        Err(refuse(STOPPED))
     }
 
     /// Leaves the queue; the next client has the lock.

@@ -102,13 +102,17 @@ async fn share_after_compaction(
 
 /// The last frame of a call.
 pub(super) fn trailers(error: Option<&Status>) -> impl Stream<Item = BodyFrame> + use<> {
+    stream::iter([last_frame(error)]).map(Ok)
+}
+
+pub(super) fn last_frame(error: Option<&Status>) -> Frame<Bytes> {
     let mut trailers = HeaderMap::with_capacity(1);
     match error {
         // Fails only for a text that no header can hold. The code is set by then.
         Some(status) => drop(status.add_header(&mut trailers)),
         None => drop(trailers.insert(Status::GRPC_STATUS, HeaderValue::from_static("0"))),
     }
-    stream::iter([Frame::trailers(trailers)]).map(Ok)
+    Frame::trailers(trailers)
 }
 
 pub(super) fn response(frames: impl Stream<Item = BodyFrame> + Send + 'static) -> Response<Body> {

@@ -27,6 +27,9 @@ pub(super) const BAD_TRANSFEREE: (Code, &str) = (Code::FailedPrecondition, "bad 
 pub(super) const NO_AUTH: (Code, &str) = (Code::FailedPrecondition, "authentication is not enabled");
 /// A stream that needs a leader has none.
 pub(super) const NO_LEADER: (Code, &str) = (Code::Unavailable, "no leader");
+/// The same at a node that starts or stops. After any other text than [`NO_LEADER`], clients try again.
+pub(super) const NO_LEADER_YET: (Code, &str) =
+    (Code::Unavailable, "no leader while this node starts or stops");
 /// The server stops.
 pub(super) const STOPPED: (Code, &str) = (Code::Unavailable, "server stopped");
 

@@ -21,9 +21,11 @@ pub(super) fn decode<M: Message + Default>(body: Bytes) -> Result<M, Status> {
 
 pub(super) fn decode_txn(body: Bytes) -> Result<TxnRequest, Status> {
     if has_too_many_parts(&only_message(body.clone())?) {
-        return Err(
-            ServiceError::new(ErrorCode::TooManyOps, "the transaction has too many operations").into()
-        );
+        return Err(ServiceError::new(
+            ErrorCode::TooManyOps,
+            format!("the transaction has more than {TXN_PARTS_MAX} parts"),
+        )
+        .into());
     }
     decode(body)
 }

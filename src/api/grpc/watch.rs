@@ -1,11 +1,12 @@
 //! etcd's service `Watch`: one stream of requests that add and cancel watchers, and one of all that they see.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::time::Duration;
+use std::sync::Arc;
 
 use axum::body::Body;
-use axum::http::{HeaderMap, Response};
+use axum::http::Response;
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use futures_util::{StreamExt, stream};
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at};
 use tonic::codec::BufferSettings;
@@ -13,8 +14,9 @@ use tonic::{Status, Streaming};
 use tonic_prost::ProstDecoder;
 
 use super::late::{LateEvent, LateMessage};
-use super::status::{NO_LEADER, STOPPED, refuse, status};
-use super::{EtcdApi, STREAMED_BYTES_MAX, keys, sending};
+use super::status::{STOPPED, refuse, status};
+use super::terms::CallTerms;
+use super::{EtcdApi, GrpcRoutes, STREAMED_BYTES_MAX, keys, sending};
 use crate::etcd::etcdserverpb::watch_create_request::FilterType;
 use crate::etcd::etcdserverpb::watch_request::RequestUnion;
 use crate::etcd::etcdserverpb::{WatchCreateRequest, WatchRequest, WatchResponse};
@@ -24,34 +26,42 @@ use crate::types::Revision;
 
 /// Id of a watcher that was refused, and of an answer that is about all watchers of the stream.
 const NO_WATCHER: i64 = -1;
-/// Between two looks whether there is a leader.
-const LEADER_INTERVAL: Duration = Duration::from_secs(1);
-/// A stream that needs a leader ends after so many looks without one.
-const LOOKS_WITHOUT_LEADER: u32 = 3;
+/// The first size of the buffer for requests, which are mostly short keys. Every stream has one.
+const REQUEST_BUFFER_BYTES: usize = 256;
 /// Responses up to this size need no share of the memory for answers: a usual delivery, which each stream may keep.
 const FREE_BYTES: usize = 256 << 10;
 
 impl EtcdApi {
     /// Begins a call. As with `KV`, the gRPC library does not encode the responses: one revision can be very large.
-    pub(super) fn watch(&self, headers: &HeaderMap, body: Body) -> Result<Response<Body>, Status> {
-        let needs_leader = headers.get("hasleader").is_some_and(|value| value == "true");
-        let decoder = ProstDecoder::new(BufferSettings::default());
+    pub(super) fn watch(&self, terms: CallTerms, body: Body) -> Response<Body> {
+        let stream = match self.service.watch_stream() {
+            Ok(stream) => stream,
+            // etcd's Go client ends a watch for good on the text "no leader". It tries again after any other text.
+            Err(error) if error.code == ErrorCode::NoLeader => {
+                return GrpcRoutes::refuse(body, Status::unavailable("this node does not serve watches yet"));
+            }
+            Err(error) => return GrpcRoutes::refuse(body, error),
+        };
+        let decoder = ProstDecoder::new(BufferSettings::new(REQUEST_BUFFER_BYTES, REQUEST_BUFFER_BYTES));
         let requests = Streaming::new_request(decoder, body, None, Some(STREAMED_BYTES_MAX));
-        let call = Box::new(WatchCall::new(self.clone(), requests, needs_leader)?);
+        let call = Box::new(WatchCall::new(self.clone(), requests, stream, terms));
         let responses = stream::unfold(Some(call), |call| async move {
             let mut call = call?;
             let frames = async {
-                let response = call.next().await?.framed()?;
+                let Some(response) = call.next().await? else { return Ok(None) };
                 // After this code, clients resume where they were.
-                let frames = call.api.frames(response, FREE_BYTES, call.api.deadline()).await;
-                frames.map_err(|error| Status::unavailable(error.detail))
+                let frames = call.api.frames(response.framed()?, FREE_BYTES, call.api.deadline()).await;
+                frames.map(Some).map_err(|error| {
+                    tracing::warn!("aborted a watch stream: {error}");
+                    Status::unavailable(error.detail)
+                })
             };
             Some(match frames.await {
-                Ok(frames) => (frames.left_stream(), Some(call)),
-                Err(status) => (sending::trailers(Some(&status)).right_stream(), None),
+                Ok(Some(frames)) => (frames.left_stream(), Some(call)),
+                ended => (sending::trailers(ended.err().as_ref()).right_stream(), None),
             })
         });
-        Ok(sending::response(responses.flatten()))
+        sending::response(responses.flatten())
     }
 }
 
@@ -68,12 +78,9 @@ struct WatchCall {
     next_id: i64,
     /// They are sent before anything else.
     responses: VecDeque<LateMessage>,
-    /// The client wants to know how far the stream is.
-    progress_wanted: bool,
+    progress_request: ProgressRequest,
     progress_due: Interval,
-    leader_check: Interval,
-    needs_leader: bool,
-    looks_without_leader: u32,
+    interruption: BoxFuture<'static, Status>,
 }
 
 /// What a client wants of its watcher.
@@ -96,24 +103,24 @@ struct Shows {
     previous: bool,
 }
 
-fn ticks(interval: Duration) -> Interval {
-    let mut ticks = interval_at(Instant::now() + interval, interval);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    ticks
+/// A client's request to know how far its watchers are.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum ProgressRequest {
+    None,
+    Open,
+    /// The watchers that have begun were told. The response for the whole stream waits for the others.
+    PartlyServed,
 }
 
 impl WatchCall {
-    fn new(api: EtcdApi, requests: Streaming<WatchRequest>, needs_leader: bool) -> Result<Self, Status> {
-        // etcd's Go client ends a watch for good on the text "no leader". It tries again after any other text.
-        let stream = api.service.watch_stream().map_err(|error| match error.code {
-            ErrorCode::NoLeader if !needs_leader => {
-                Status::unavailable("this node does not serve watches yet")
-            }
-            _ => status(&error),
-        })?;
-        Ok(Self {
+    fn new(api: EtcdApi, requests: Streaming<WatchRequest>, stream: WatchStream, terms: CallTerms) -> Self {
+        let interval = api.service.settings.watch_progress_interval;
+        let mut progress_due = interval_at(Instant::now() + interval, interval);
+        progress_due.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        Self {
             stream,
-            progress_due: ticks(api.service.settings.watch_progress_interval),
+            progress_due,
+            interruption: terms.interruption(Arc::clone(&api.service)),
             api,
             requests,
             is_open: true,
@@ -121,24 +128,21 @@ impl WatchCall {
             ids: BTreeMap::new(),
             next_id: 0,
             responses: VecDeque::new(),
-            progress_wanted: false,
-            leader_check: ticks(LEADER_INTERVAL),
-            needs_leader,
-            looks_without_leader: 0,
-        })
+            progress_request: ProgressRequest::None,
+        }
     }
 
-    /// Waits for the next response.
-    async fn next(&mut self) -> Result<LateMessage, Status> {
+    /// Waits for the next response. `None`: there are no watchers, and the client cannot add any.
+    async fn next(&mut self) -> Result<Option<LateMessage>, Status> {
         loop {
-            if let Some(response) = self.responses.pop_front() {
-                return Ok(response);
+            if self.responses.is_empty() && self.progress_request != ProgressRequest::None {
+                self.serve_progress_request()?;
             }
-            if self.progress_wanted
-                && let Some(revision) = self.stream.progress()
-            {
-                self.progress_wanted = false;
-                return Ok(LateMessage::of(&self.response(NO_WATCHER, revision)?));
+            if let Some(response) = self.responses.pop_front() {
+                return Ok(Some(response));
+            }
+            if !self.is_open && self.watchers.is_empty() {
+                return Ok(None);
             }
             tokio::select! {
                 request = self.requests.message(), if self.is_open => match request? {
@@ -151,9 +155,25 @@ impl WatchCall {
                     None => return Err(refuse(STOPPED)),
                 },
                 _ = self.progress_due.tick() => self.note_progress()?,
-                _ = self.leader_check.tick(), if self.needs_leader => self.check_leader()?,
+                status = &mut self.interruption => return Err(status),
             }
         }
+    }
+
+    fn serve_progress_request(&mut self) -> Result<(), Status> {
+        if let Some(revision) = self.stream.progress() {
+            self.progress_request = ProgressRequest::None;
+            self.send(&self.response(NO_WATCHER, revision)?);
+        } else if self.progress_request == ProgressRequest::Open && self.stream.waits_only_for_future() {
+            // A watcher begins in the future. Clients apply a response for the stream to all watchers, and would resume
+            // that one too early. So each of the others gets its own.
+            let (revision, synced) = self.stream.synced();
+            self.progress_request = ProgressRequest::PartlyServed;
+            for id in synced {
+                self.send(&self.response(self.ids[&id], revision)?);
+            }
+        }
+        Ok(())
     }
 
     fn response(&self, watch_id: i64, revision: Revision) -> Result<WatchResponse, Status> {
@@ -191,7 +211,7 @@ impl WatchCall {
                     self.send(&WatchResponse { canceled: true, ..response });
                 }
             }
-            RequestUnion::ProgressRequest(_) => self.progress_wanted = true,
+            RequestUnion::ProgressRequest(_) => self.progress_request = ProgressRequest::Open,
         }
         Ok(())
     }
@@ -219,6 +239,9 @@ impl WatchCall {
         if self.watchers.contains_key(&request.watch_id) && request.watch_id != 0 {
             return Err("mvcc: duplicate watch ID provided on the WatchStream".into());
         }
+        if let Some(unknown) = request.filters.iter().find(|filter| FilterType::try_from(**filter).is_err()) {
+            return Err(format!("unknown watch filter {unknown}"));
+        }
         let begun = match self.stream.watch(keys, Some(from)) {
             Err(error) if error.code != ErrorCode::Compacted => return Err(reason(error)),
             begun => begun.ok(),
@@ -236,7 +259,7 @@ impl WatchCall {
                 },
                 splits: request.fragment,
                 notes_progress: request.progress_notify,
-                is_quiet: false,
+                is_quiet: true,
             };
             self.watchers.insert(watch_id, watcher);
             self.ids.insert(id, watch_id);
@@ -296,24 +319,17 @@ impl WatchCall {
 
     /// Tells watchers that want to know, and of which nothing was heard for an interval, how far they are.
     fn note_progress(&mut self) -> Result<(), Status> {
-        let progress = self.stream.progress();
+        let (revision, synced) = self.stream.synced();
         let mut quiet = Vec::new();
         for (watch_id, watcher) in self.watchers.iter_mut().filter(|(_, watcher)| watcher.notes_progress) {
-            if std::mem::replace(&mut watcher.is_quiet, true) {
+            if std::mem::replace(&mut watcher.is_quiet, true) && synced.contains(&watcher.id) {
                 quiet.push(*watch_id);
             }
         }
-        for (watch_id, revision) in quiet.into_iter().zip(progress.into_iter().cycle()) {
-            let response = self.response(watch_id, revision)?;
-            self.send(&response);
+        for watch_id in quiet {
+            self.send(&self.response(watch_id, revision)?);
         }
         Ok(())
-    }
-
-    fn check_leader(&mut self) -> Result<(), Status> {
-        let has_leader = self.api.service.replica()?.status().leader.is_some();
-        self.looks_without_leader = if has_leader { 0 } else { self.looks_without_leader + 1 };
-        if self.looks_without_leader < LOOKS_WITHOUT_LEADER { Ok(()) } else { Err(refuse(NO_LEADER)) }
     }
 }
 

@@ -1,31 +1,60 @@
 //! What happens on one connection: a request is in progress until its answer's body has ended or its client is gone,
 //! and a connection is idle when no byte moves on it and the next move is the client's.
 
+use std::fmt;
+use std::net::SocketAddr;
 use std::pin::Pin;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
 use axum::body::{Body, Bytes, HttpBody};
+use axum::http::Version;
 use hyper::body::{Frame, SizeHint};
 
+use super::hangup::HangupProbe;
+use super::kind::RequestKind;
+use super::stream_memory::StreamPermit;
 use crate::tls::{Idle, LastActivity};
 
+/// A client may pause a response for this many idle timeouts, as long as nobody needs what the response holds.
+/// `curl --limit-rate` reads megabytes at once and then sleeps for minutes.
+const PAUSE_IDLE_TIMEOUTS: u32 = 60;
+
 /// Requests on one connection.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct Activity {
+    client: SocketAddr,
     begun: AtomicU64,
     in_progress: AtomicU64,
     /// Requests in progress of which the node has the next move: it works on the answer, or waits for something to send.
     owed: AtomicU64,
+    /// Requests in progress that end only when their client leaves.
+    open_ended: AtomicU64,
+    /// A snapshot is being sent, or was the last response: its end may still be in a buffer.
+    has_snapshot: AtomicBool,
+    /// The socket has not taken all that was written.
+    is_blocked: AtomicBool,
+    probe: Mutex<Option<HangupProbe>>,
     moved: LastActivity,
+}
+
+/// Why an idle connection is closed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum IdleReason {
+    Unused,
+    Paused,
+    HoldsMemory,
 }
 
 /// One request in progress. It also ends when the client takes it back.
 pub(super) struct InProgress {
     activity: Arc<Activity>,
+    kind: RequestKind,
+    version: Version,
     is_owed: bool,
+    _memory: Option<StreamPermit>,
 }
 
 /// The body of an answer, as long as which its request is in progress.
@@ -35,6 +64,20 @@ pub(super) struct ResponseBody {
 }
 
 impl Activity {
+    pub(super) fn new(client: SocketAddr) -> Arc<Self> {
+        Arc::new(Self {
+            client,
+            begun: AtomicU64::new(0),
+            in_progress: AtomicU64::new(0),
+            owed: AtomicU64::new(0),
+            open_ended: AtomicU64::new(0),
+            has_snapshot: AtomicBool::new(false),
+            is_blocked: AtomicBool::new(false),
+            probe: Mutex::new(None),
+            moved: LastActivity::default(),
+        })
+    }
+
     pub(super) fn moved(&self) -> LastActivity {
         self.moved.clone()
     }
@@ -44,17 +87,73 @@ impl Activity {
         self.begun.load(Ordering::Relaxed)
     }
 
-    /// Whether nothing is in progress, nothing has begun since there were `begun` requests, and no byte was written for
-    /// `timeout`: the end of an answer may still be on its way. Bytes may have been read, of a head that does not end.
-    pub(super) fn is_unused_since(&self, begun: u64, timeout: Duration) -> bool {
-        self.begun() == begun
-            && self.in_progress.load(Ordering::Relaxed) == 0
-            && self.moved.wrote_at().elapsed() >= timeout
+    pub(super) fn set_blocked(&self, is_blocked: bool) {
+        self.is_blocked.store(is_blocked, Ordering::Relaxed);
     }
 
-    /// Whether the client has the next move, and no byte moved for `timeout`.
-    pub(super) fn is_stuck(&self, timeout: Duration) -> bool {
-        self.owed.load(Ordering::Relaxed) == 0 && self.moved.at().elapsed() >= timeout
+    /// How to find out whether the client of an open-ended HTTP/1 request is gone; `None` without such a request.
+    pub(super) fn hangup_probe(&self) -> Option<HangupProbe> {
+        (self.open_ended.load(Ordering::Relaxed) > 0).then(|| *self.probe()).flatten()
+    }
+
+    fn probe(&self) -> MutexGuard<'_, Option<HangupProbe>> {
+        self.probe.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Whether the client must respond to HTTP/2 pings. One that pauses a download does not even read them.
+    pub(super) fn needs_pings(&self) -> bool {
+        self.open_ended.load(Ordering::Relaxed) > 0 && !self.has_snapshot.load(Ordering::Relaxed)
+    }
+
+    fn is_responding(&self) -> bool {
+        self.in_progress.load(Ordering::Relaxed) > 0 || self.is_blocked.load(Ordering::Relaxed)
+    }
+
+    /// Decides whether to close the connection. Call it once in each `timeout`, with the count of requests at the
+    /// previous call, and with whether anybody has waited for the memory for answers since then.
+    pub(super) fn idle_reason(
+        &self,
+        begun_before: Option<u64>,
+        timeout: Duration,
+        is_memory_wanted: bool,
+    ) -> Option<IdleReason> {
+        let (silence, has_snapshot) = (self.moved.at().elapsed(), self.has_snapshot.load(Ordering::Relaxed));
+        if !self.is_responding() && !has_snapshot {
+            // Bytes that were read do not count: they may belong to a head that never ends.
+            let is_unused = begun_before == Some(self.begun()) && self.moved.wrote_at().elapsed() >= timeout;
+            return (is_unused || silence >= timeout).then_some(IdleReason::Unused);
+        }
+        if self.owed.load(Ordering::Relaxed) > 0 || silence < timeout {
+            None
+        } else if is_memory_wanted && !has_snapshot {
+            Some(IdleReason::HoldsMemory)
+        } else {
+            (silence >= timeout.saturating_mul(PAUSE_IDLE_TIMEOUTS)).then_some(IdleReason::Paused)
+        }
+    }
+
+    /// Logs that the node closes the connection, if that cuts off a response.
+    pub(super) fn log_close(&self, reason: impl fmt::Display) {
+        if self.is_responding() {
+            self.log_abort(reason);
+        }
+    }
+
+    /// Logs that the node closes the connection.
+    pub(super) fn log_abort(&self, reason: impl fmt::Display) {
+        let responses = self.in_progress.load(Ordering::Relaxed).max(self.is_responding().into());
+        let snapshot = self.has_snapshot.load(Ordering::Relaxed);
+        tracing::warn!(client = %self.client, responses, snapshot, "aborted a connection: {reason}");
+    }
+}
+
+impl fmt::Display for IdleReason {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Unused => "it is not used",
+            Self::Paused => "the client has not read its response for too long",
+            Self::HoldsMemory => "the client does not read its response, and others wait for --answer-memory",
+        })
     }
 }
 
@@ -66,15 +165,34 @@ impl Idle for Activity {
 }
 
 impl InProgress {
-    pub(super) fn begin(activity: &Arc<Activity>) -> Self {
+    /// `memory` is released when the request ends.
+    pub(super) fn begin(
+        activity: &Arc<Activity>,
+        kind: RequestKind,
+        version: Version,
+        memory: Option<StreamPermit>,
+    ) -> Self {
         activity.begun.fetch_add(1, Ordering::Relaxed);
-        activity.in_progress.fetch_add(1, Ordering::Relaxed);
+        if activity.in_progress.fetch_add(1, Ordering::Relaxed) == 0 {
+            activity.has_snapshot.store(false, Ordering::Relaxed);
+        }
         activity.owed.fetch_add(1, Ordering::Relaxed);
-        Self { activity: Arc::clone(activity), is_owed: true }
+        if kind.is_open_ended() {
+            activity.open_ended.fetch_add(1, Ordering::Relaxed);
+            *activity.probe() = HangupProbe::before_head(kind, version);
+        }
+        Self { activity: Arc::clone(activity), kind, version, is_owed: true, _memory: memory }
     }
 
     /// The answer, its head complete.
     pub(super) fn answered(self, body: Body) -> ResponseBody {
+        // An error has a length, and is sent at once.
+        let is_streamed = body.size_hint().exact().is_none();
+        if self.kind.is_open_ended() {
+            *self.activity.probe() = HangupProbe::in_body(self.kind, self.version).filter(|_| is_streamed);
+        } else if self.kind == RequestKind::Snapshot && is_streamed {
+            self.activity.has_snapshot.store(true, Ordering::Relaxed);
+        }
         ResponseBody { body, request: self }
     }
 
@@ -95,6 +213,9 @@ impl Drop for InProgress {
     fn drop(&mut self) {
         self.set_owed(false);
         self.activity.in_progress.fetch_sub(1, Ordering::Relaxed);
+        if self.kind.is_open_ended() {
+            self.activity.open_ended.fetch_sub(1, Ordering::Relaxed);
+        }
     }
 }
 
@@ -109,6 +230,9 @@ impl HttpBody for ResponseBody {
         let polled = Pin::new(&mut self.body).poll_frame(cx);
         // Without a next piece the node owes one; with one, the client must take it.
         self.request.set_owed(polled.is_pending());
+        if let Poll::Ready(Some(Err(error))) = &polled {
+            tracing::warn!(client = %self.request.activity.client, "aborted a response: {error}");
+        }
         polled
     }
 
@@ -118,5 +242,33 @@ impl HttpBody for ResponseBody {
 
     fn size_hint(&self) -> SizeHint {
         self.body.size_hint()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::convert::Infallible;
+    use std::net::Ipv4Addr;
+
+    use futures_util::{FutureExt, stream};
+    use http_body_util::BodyExt;
+
+    use super::*;
+
+    /// What happens to a connection whose client has not taken a piece of its response for more than `timeout`.
+    fn paused(kind: RequestKind, is_memory_wanted: bool) -> Option<IdleReason> {
+        let activity = Activity::new((Ipv4Addr::LOCALHOST, 1).into());
+        let pieces = Body::from_stream(stream::repeat(Ok::<_, Infallible>("piece")));
+        let mut body = InProgress::begin(&activity, kind, Version::HTTP_11, None).answered(pieces);
+        assert_eq!(activity.idle_reason(None, Duration::ZERO, true), None, "the node has the next move");
+        body.frame().now_or_never().unwrap();
+        activity.idle_reason(None, Duration::ZERO, is_memory_wanted)
+    }
+
+    #[test]
+    fn only_a_response_that_may_hold_memory_for_answers_gives_way_to_those_who_wait_for_it() {
+        assert_eq!(paused(RequestKind::Bounded, true), Some(IdleReason::HoldsMemory));
+        assert_eq!(paused(RequestKind::Bounded, false), Some(IdleReason::Paused));
+        assert_eq!(paused(RequestKind::Snapshot, true), Some(IdleReason::Paused));
     }
 }

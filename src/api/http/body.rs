@@ -21,10 +21,10 @@ const DISCARD_TIMEOUT: Duration = Duration::from_secs(5);
 /// What a slow body must bring in each [`Time::request_timeout`] to be waited for any longer.
 const PROGRESS_BYTES: usize = 64 << 10;
 
-/// A share of the budget is taken for up to so many bytes at a time where the length of a body is not announced.
-const STEP_BYTES: usize = 64 << 10;
-/// The steps double from this size. Most requests are small.
-const FIRST_STEP_BYTES: usize = 1 << 10;
+/// So much of a gRPC call is read before it takes a share of the budget. Most requests are smaller.
+pub(super) const FREE_BYTES: usize = 1 << 10;
+/// The same for a body whose length is not announced.
+pub(super) const UNANNOUNCED_BYTES: usize = 64 << 10;
 
 /// A body that came whole, and its share of the memory for requests: to be kept until the request is answered.
 pub(in crate::api) struct ReceivedBody {
@@ -44,18 +44,19 @@ pub(in crate::api) enum Framing {
 }
 
 impl Framing {
-    fn announced_bytes(self, content: &[u8]) -> usize {
+    /// The length of the body that begins with `content`, if that says it.
+    pub(super) fn announced_bytes(self, content: &[u8]) -> Option<usize> {
         match (self, content.first_chunk::<5>()) {
             (Self::Grpc, Some(prefix @ [_, length @ ..])) => {
-                prefix.len().saturating_add(u32::from_be_bytes(*length) as usize)
+                Some(prefix.len().saturating_add(u32::from_be_bytes(*length) as usize))
             }
-            _ => 0,
+            _ => None,
         }
     }
 }
 
 /// Reads the whole body; refuses it as soon as its announced or its actual length passes `bytes_max`. Its memory is
-/// taken from `budget` before the first byte is read if its length is announced, else as it grows. A slow body is
+/// taken from `budget` before the first byte is read if its length is announced, else after its start. A slow body is
 /// waited for while it makes progress, unless the client asked for a time.
 pub(in crate::api) async fn receive(
     mut body: Body,
@@ -86,15 +87,17 @@ async fn read_shared(
     budget: &Budget,
 ) -> Result<(Bytes, Share), ServiceError> {
     let exact = body.size_hint().exact().and_then(|exact| usize::try_from(exact).ok());
-    let mut shared = exact.unwrap_or(FIRST_STEP_BYTES);
-    let mut share = budget.take(shared, time.deadline()).await?;
+    let mut share = match exact {
+        Some(bytes) => Some((budget.take(bytes, time.deadline()).await?, bytes)),
+        None => None,
+    };
     let mut content = BodyBuffer { expected: exact.unwrap_or(0), ..BodyBuffer::default() };
     let mut due = Due::new(time);
     loop {
         let frame = match timeout_at(due.at, body.frame()).await {
-            Ok(None) => return Ok((content.whole(), share)),
+            Ok(None) => break,
             Ok(Some(Ok(frame))) => frame,
-            Ok(Some(Err(error))) => return Err(broken(&error)),
+            Ok(Some(Err(error))) => return Err(broken(error)),
             Err(_elapsed) => return Err(late()),
         };
         // Trailers are of no interest here.
@@ -104,17 +107,41 @@ async fn read_shared(
         if content.bytes > bytes_max {
             return Err(ServiceError::too_large("body", bytes_max));
         }
-        if content.bytes > shared {
-            // Bodies that grow in steps can use up the budget while none is complete. So take all at once if possible.
-            let announced = framing.announced_bytes(content.so_far()).min(bytes_max);
-            content.expected = content.expected.max(announced);
-            let step = content.bytes.max(shared + shared.min(STEP_BYTES));
-            shared = if announced >= content.bytes { announced } else { step };
+        if content.bytes > share.as_ref().map_or(FREE_BYTES, |(_, bytes)| *bytes) {
+            // Bodies that wait for more memory while they hold some can use it up with none complete. So each takes
+            // at once all that it may need.
+            let needed = match framing.announced_bytes(content.so_far()) {
+                Some(announced) if announced >= content.bytes => {
+                    content.expected = announced.min(bytes_max);
+                    content.expected
+                }
+                _ if content.bytes > UNANNOUNCED_BYTES => bytes_max,
+                _ => continue,
+            };
+            drop(share.take());
             let waited_since = Instant::now();
-            budget.grow(&mut share, shared, waited_since + time.request_timeout).await?;
+            share = Some((take_share(budget, needed, framing, time).await?, needed));
             // Waiting for memory is no fault of the client's.
             due.postpone(waited_since.elapsed());
         }
+    }
+    let share = match share {
+        Some((share, _)) => share.shrunk(content.bytes),
+        None => take_share(budget, content.bytes, framing, time).await?,
+    };
+    Ok((content.whole(), share))
+}
+
+async fn take_share(
+    budget: &Budget,
+    bytes: usize,
+    framing: Framing,
+    time: Time,
+) -> Result<Share, ServiceError> {
+    match framing {
+        // gRPC clients send all their calls at once, have their own deadline, and do not repeat a call that is refused.
+        Framing::Grpc if !time.is_asked() => budget.take_in_turn(bytes, time.request_timeout).await,
+        _ => budget.take(bytes, time.deadline_from_now()).await,
     }
 }
 
@@ -179,8 +206,12 @@ impl BodyBuffer {
     }
 }
 
-fn broken(error: &axum::Error) -> ServiceError {
-    ServiceError::new(ErrorCode::Invalid, format!("the body ended early: {error}"))
+fn broken(error: axum::Error) -> ServiceError {
+    match error.into_inner().downcast() {
+        // The connection has no room for this body.
+        Ok(refusal) => *refusal,
+        Err(error) => ServiceError::new(ErrorCode::Invalid, format!("the body ended early: {error}")),
+    }
 }
 
 fn late() -> ServiceError {
@@ -201,7 +232,7 @@ pub(super) async fn is_empty(body: Body, deadline: Instant) -> Result<bool, Serv
                 discard(body);
                 return Ok(false);
             }
-            Ok(Some(Err(error))) => return Err(broken(&error)),
+            Ok(Some(Err(error))) => return Err(broken(error)),
             Err(_elapsed) => return Err(late()),
         }
     }
@@ -262,7 +293,7 @@ impl HttpBody for HeldBody {
 }
 
 /// Takes and forgets a bounded part of what is left, in parallel with the answer.
-pub(super) fn discard(mut body: Body) {
+pub(in crate::api) fn discard(mut body: Body) {
     if body.is_end_stream() {
         return;
     }

@@ -12,8 +12,12 @@ mod etcd_metrics;
 mod events;
 mod executor;
 mod gate;
+mod hangup;
 mod json;
+mod keepalive;
+mod kind;
 mod kv;
+mod leader;
 mod leases;
 mod listing;
 mod log;
@@ -30,6 +34,7 @@ mod settings;
 mod small_frames;
 mod snapshot;
 mod status;
+mod stream_memory;
 mod txn;
 mod watch;
 
@@ -39,12 +44,14 @@ pub(crate) mod fuzzing;
 pub(super) mod tests;
 
 pub(super) use access::check_caller;
-pub(super) use body::{Framing, ReceivedBody, receive};
+pub(super) use body::{Framing, ReceivedBody, discard, receive};
 pub use gate::{AllowedHost, AllowedHostError};
+pub(super) use kind::RequestKind;
+pub(super) use leader::check_leader;
 pub use reports::own_reports;
 pub use scenarios::Scenarios;
-pub use serve::{Access, serve};
-pub use settings::HttpSettings;
+pub use serve::{Access, serve, serve_with};
+pub use settings::{ConnectionSettings, HttpSettings};
 
 use axum::body::Body;
 use axum::http::Response;

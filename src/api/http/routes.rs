@@ -11,11 +11,13 @@ use axum::response::IntoResponse;
 use axum::routing::{MethodFilter, MethodRouter, any, on};
 use tokio::time::Instant;
 
+use super::kind::RequestKind;
+use super::leader::{check_leader, while_led};
 use super::query::Parameters;
 use super::request_metrics::{RequestMetrics, Route};
 use super::{
-    HttpResult, Problem, Scenarios, access, cluster, compact, etcd_metrics, events, kv, leases, listing, log,
-    log_level, members, snapshot, status, txn, watch,
+    HttpResult, Problem, Scenarios, access, cluster, compact, discard, etcd_metrics, events, kv, leases,
+    listing, log, log_level, members, snapshot, status, txn, watch,
 };
 use crate::api::grpc::Gateway;
 use crate::client::wire::KV_PREFIX;
@@ -210,7 +212,27 @@ where
     F: Future<Output = HttpResult>,
 {
     let (started, method) = (Instant::now(), request.method().clone());
-    let answer = handler(Arc::clone(&shared.service), request, started).await;
+    // The gateway checks for itself, and refuses as etcd does.
+    let requires_leader = if matches!(route, Route::Gateway) {
+        Ok(false)
+    } else {
+        check_leader(&shared.service, request.headers())
+    };
+    let answer = match requires_leader {
+        Ok(requires_leader) => {
+            let is_led = requires_leader && RequestKind::of(request.uri().path()) == RequestKind::Events;
+            let answer = handler(Arc::clone(&shared.service), request, started).await;
+            let service = is_led.then(|| Arc::clone(&shared.service));
+            answer.map(|response| match service {
+                Some(service) => response.map(|events| while_led(events, service)),
+                None => response,
+            })
+        }
+        Err(error) => {
+            discard(request.into_body());
+            Err(error.into())
+        }
+    };
     let (response, duration) = (answer.unwrap_or_else(IntoResponse::into_response), started.elapsed());
     shared.requests.observe(route, response.status(), duration);
     shared.service.note_duration(format_args!("{method} {route}"), response.status().as_u16(), duration);

@@ -1,7 +1,9 @@
 //! Accepts connections, bounds them, and lets them end in order.
 
 use std::convert::Infallible;
+use std::error::Error;
 use std::future::Future;
+use std::io;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -21,30 +23,30 @@ use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::time::{interval, sleep, timeout};
 
-use super::HttpSettings;
 use super::activity::{Activity, InProgress};
 use super::executor::RequestExecutor;
 use super::gate::{Fragments, Gate, RequestLines, is_grpc, seal};
+use super::hangup::ClientSocket;
+use super::keepalive::{PingTimer, TcpKeepalive};
+use super::kind::RequestKind;
 use super::request_metrics::RequestMetrics;
 use super::routes::{RouteState, operations, router};
 use super::small_frames::JoinedFrames;
+use super::stream_memory::{CONNECTION_WINDOW_BYTES, STREAM_WINDOW_BYTES, StreamPool};
+use super::{ConnectionSettings, HttpSettings};
 use crate::api::grpc::{Gateway, GrpcRoutes};
-use crate::service::{Caller, Service};
+use crate::service::{Caller, Service, ServiceError};
 use crate::tls::{Acceptor, ConnectionSlot, Idle, Slots, Watched, Wire};
 
 /// Pause after a failed accept (no file descriptors left), so that the loop does not spin.
 const ACCEPT_RETRY: Duration = Duration::from_millis(50);
 /// Shortest time between two warnings that connections cannot be accepted.
 const WARN_INTERVAL: Duration = Duration::from_secs(1);
-/// Flow control windows of HTTP/2: what a client may send before the node has taken it. Bodies of requests wait in them
-/// for their share of the memory, so they are small.
-const H2_STREAM_WINDOW_BYTES: u32 = 128 << 10;
-const H2_CONNECTION_WINDOW_BYTES: u32 = 512 << 10;
 /// A request's target and headers, in either protocol. HTTP/2 counts 32 bytes more for each header.
 pub(super) const HEAD_BYTES_MAX: usize = 128 << 10;
-/// Requests in progress at one time on one HTTP/2 connection, before and after its client has shown a certificate.
-const H2_STREAMS_MAX: u32 = 100;
-const H2_STREAMS_MAX_CERTIFIED: u32 = 1_000;
+/// Streams that a client may reset before the node has seen them. After a pause of the node, all calls that timed out
+/// meanwhile arrive that way. More than this at once is an attack (CVE-2023-44487), and ends the connection.
+const H2_UNSEEN_RESETS_MAX: usize = 1_024;
 /// What HTTP/2 keeps of an answer that its client does not take yet.
 const H2_SEND_BUFFER_BYTES: usize = 64 << 10;
 
@@ -81,7 +83,19 @@ pub async fn serve(
     settings: HttpSettings,
     shutdown: impl Future<Output = ()> + Send,
 ) -> usize {
-    let checked = CheckedRoutes::new(&access, &service, &settings);
+    serve_with(listener, access, service, settings, ConnectionSettings::default(), shutdown).await
+}
+
+/// As [`serve`], with other limits of streams and times of keep-alive than the defaults.
+pub async fn serve_with(
+    listener: TcpListener,
+    access: Access,
+    service: Arc<Service>,
+    settings: HttpSettings,
+    connections: ConnectionSettings,
+    shutdown: impl Future<Output = ()> + Send,
+) -> usize {
+    let checked = CheckedRoutes::new(&access, &service, &settings, connections);
     let (tls, connections_max) = match access {
         Access::Clients(tls) => (tls, settings.connections_max),
         Access::Operations => (None, settings.operations_max),
@@ -123,6 +137,7 @@ async fn accept(
                 tokio::spawn(async move {
                     // An answer is one write; waiting for more of it would only delay it.
                     let _ = tcp.set_nodelay(true);
+                    let keepalive = TcpKeepalive::start(&tcp, &checked.connections);
                     let wire = match tls {
                         None => Some(Wire::Plain(tcp)),
                         Some(tls) => tokio::select! {
@@ -133,7 +148,9 @@ async fn accept(
                     };
                     if let Some(wire) = wire {
                         let caller = Caller::new(from, wire.is_certified());
-                        serve_connection(wire, (caller, &slot), checked, phase, idle).await;
+                        let activity = Activity::new(from);
+                        let socket = ClientSocket::new(wire, Arc::clone(&activity), keepalive);
+                        serve_connection(socket, (caller, &slot, activity), checked, phase, idle).await;
                     }
                     drop(slot);
                 });
@@ -155,10 +172,18 @@ struct CheckedRoutes {
     router: TowerToHyperService<Router>,
     /// Only clients' ports have it.
     grpc: Option<GrpcRoutes>,
+    service: Arc<Service>,
+    connections: ConnectionSettings,
+    stream_pool: StreamPool,
 }
 
 impl CheckedRoutes {
-    fn new(access: &Access, service: &Arc<Service>, settings: &HttpSettings) -> Arc<Self> {
+    fn new(
+        access: &Access,
+        service: &Arc<Service>,
+        settings: &HttpSettings,
+        connections: ConnectionSettings,
+    ) -> Arc<Self> {
         let requests = Arc::new(RequestMetrics::new(&service.metrics));
         let scenarios = settings.scenarios.clone();
         let shared = RouteState { service: Arc::clone(service), requests: Arc::clone(&requests), scenarios };
@@ -172,17 +197,22 @@ impl CheckedRoutes {
             Access::Operations => (operations(shared), None, None),
         };
         let gate = Gate::new(settings.allowed_hosts.clone(), tls, requests);
-        Arc::new(Self { gate, router: TowerToHyperService::new(router), grpc })
+        let stream_pool = StreamPool::new(
+            connections.stream_memory_bytes.unwrap_or(ConnectionSettings::STREAM_MEMORY_BYTES),
+        );
+        let (router, service) = (TowerToHyperService::new(router), Arc::clone(service));
+        Arc::new(Self { gate, router, grpc, service, connections, stream_pool })
     }
 
     async fn answer(
         self: Arc<Self>,
-        mut request: Request<Incoming>,
+        mut request: Request<Body>,
         caller: Caller<'static>,
         has_fragment: bool,
+        refusal: Option<ServiceError>,
     ) -> Result<Response<Body>, Infallible> {
         request.extensions_mut().insert(caller);
-        let mut response = match self.gate.admit(request.map(Body::new), has_fragment) {
+        let mut response = match self.gate.admit(request, has_fragment, refusal) {
             Ok(request) => match &self.grpc {
                 Some(grpc) if is_grpc(&request) => grpc.answer(request).await,
                 _ => self.router.call(request).await?,
@@ -201,57 +231,66 @@ pub(super) async fn serve_stream(
     service: Arc<Service>,
 ) {
     let settings = HttpSettings::default();
-    let checked = CheckedRoutes::new(&Access::Clients(None), &service, &settings);
+    let checked =
+        CheckedRoutes::new(&Access::Clients(None), &service, &settings, ConnectionSettings::default());
     let caller = Caller { is_local: true, is_certified: false, token: None };
     let (_phase, phase) = watch::channel(ServePhase::Serve);
     let slot = Slots::new(1).take().await;
-    serve_connection(stream, (caller, &slot), checked, phase, settings.idle_timeout).await;
+    let activity = Activity::new((std::net::Ipv4Addr::LOCALHOST, 0).into());
+    serve_connection(stream, (caller, &slot, activity), checked, phase, settings.idle_timeout).await;
 }
 
 async fn serve_connection(
     wire: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
-    (caller, slot): (Caller<'static>, &ConnectionSlot),
+    (caller, slot, activity): (Caller<'static>, &ConnectionSlot, Arc<Activity>),
     checked: Arc<CheckedRoutes>,
     mut phase: watch::Receiver<ServePhase>,
     idle_timeout: Duration,
 ) {
-    let activity = Arc::new(Activity::default());
     slot.watch(Arc::clone(&activity) as Arc<dyn Idle>);
     let mut must_close = pin!(slot.must_close());
-    let counted = activity.clone();
+    let (counted, routes, memory) = (activity.clone(), checked.clone(), checked.stream_pool.for_connection());
     let fragments = Fragments::default();
     let wire = Watched::new(wire, activity.moved(), RequestLines::new(fragments.clone()));
     let service = service_fn(move |request: Request<Incoming>| {
+        let (kind, version) = (RequestKind::of(request.uri().path()), request.version());
         // HTTP/1 has its requests one after the other, in the order in which their heads came.
-        let has_fragment = request.version() != Version::HTTP_2 && fragments.is_in(counted.begun());
-        let in_progress = InProgress::begin(&counted);
+        let has_fragment = version != Version::HTTP_2 && fragments.is_in(counted.begun());
+        let (request, permit, refusal) = match version {
+            Version::HTTP_2 => match memory.admit(request, kind) {
+                (request, Ok(permit)) => (request, Some(permit), None),
+                (request, Err(refusal)) => (request, None, Some(refusal)),
+            },
+            _ => (request.map(Body::new), None, None),
+        };
+        let in_progress = InProgress::begin(&counted, kind, version, permit);
         // The HTTP library and the runtime move this future several times, and it is large.
-        let answer = Box::pin(checked.clone().answer(request, caller, has_fragment));
+        let answer = Box::pin(routes.clone().answer(request, caller, has_fragment, refusal));
         answer.map_ok(|response| response.map(|body| in_progress.answered(body)))
     });
     let executor = RequestExecutor::default();
-    let builder = connection_builder(caller, executor.clone());
+    let builder = connection_builder(&checked.connections, &activity, executor.clone());
     let mut connection = pin!(builder.serve_connection(TokioIo::new(JoinedFrames::new(wire)), service));
     let mut idle_check = interval(idle_timeout.max(Duration::from_millis(1)));
-    let mut begun_before = None;
+    let memory_waits = || checked.service.answer_memory.waits() + checked.service.compacted_memory.waits();
+    let (mut begun_before, mut waits_before) = (None, memory_waits());
     let serving = async {
         loop {
             tokio::select! {
                 biased;
-                // Errors are the client's: a reset, a head that does not parse.
-                _ = connection.as_mut() => return,
-                () = &mut must_close => return,
+                ended = connection.as_mut() => return ended.unwrap_or_else(|error| log_failure(&*error, &activity)),
+                () = &mut must_close => return activity.log_close("the port is full, and it was idle longest"),
                 changed = phase.changed() => match *phase.borrow_and_update() {
                     ServePhase::Drain if changed.is_ok() => connection.as_mut().graceful_shutdown(),
-                    _ => return,
+                    _ => return activity.log_close("the node stops, and --shutdown-timeout has passed"),
                 },
                 // One coarse timer a connection instead of one a request.
                 _ = idle_check.tick() => {
-                    let is_unused = begun_before.is_some_and(|begun| activity.is_unused_since(begun, idle_timeout));
-                    if is_unused || activity.is_stuck(idle_timeout) {
-                        return;
+                    let waits = memory_waits();
+                    if let Some(reason) = activity.idle_reason(begun_before, idle_timeout, waits != waits_before) {
+                        return activity.log_close(reason);
                     }
-                    begun_before = Some(activity.begun());
+                    (begun_before, waits_before) = (Some(activity.begun()), waits);
                 }
             }
         }
@@ -259,17 +298,41 @@ async fn serve_connection(
     executor.run(pin!(serving)).await;
 }
 
-fn connection_builder(caller: Caller<'_>, executor: RequestExecutor) -> auto::Builder<RequestExecutor> {
-    let streams_max = if caller.is_certified { H2_STREAMS_MAX_CERTIFIED } else { H2_STREAMS_MAX };
+/// Logs the failures by which the node ends a connection. All others are the client's: a reset, a head that does not parse.
+fn log_failure(error: &(dyn Error + 'static), activity: &Activity) {
+    for cause in std::iter::successors(Some(error), |&error| error.source()) {
+        let h2 = cause.downcast_ref::<h2::Error>();
+        let io = cause.downcast_ref::<io::Error>().or_else(|| h2?.get_io());
+        if let Some(error) = h2.filter(|error| error.is_go_away() && error.is_library()) {
+            return activity.log_abort(error);
+        }
+        if cause.downcast_ref().is_some_and(hyper::Error::is_timeout)
+            || io.is_some_and(|error| error.kind() == io::ErrorKind::TimedOut)
+        {
+            return activity.log_close("the client did not respond within --keepalive-timeout");
+        }
+    }
+}
+
+fn connection_builder(
+    settings: &ConnectionSettings,
+    activity: &Arc<Activity>,
+    executor: RequestExecutor,
+) -> auto::Builder<RequestExecutor> {
     let mut builder = auto::Builder::new(executor);
     // A client that has sent all that it will may still read its answers.
     builder.http1().max_buf_size(HEAD_BYTES_MAX).half_close(true);
     builder
         .http2()
         .max_header_list_size(u32::try_from(HEAD_BYTES_MAX).expect("far below 4 GiB"))
-        .initial_stream_window_size(H2_STREAM_WINDOW_BYTES)
-        .initial_connection_window_size(H2_CONNECTION_WINDOW_BYTES)
+        .initial_stream_window_size(STREAM_WINDOW_BYTES)
+        .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
         .max_send_buf_size(H2_SEND_BUFFER_BYTES)
-        .max_concurrent_streams(streams_max);
+        .max_pending_accept_reset_streams(H2_UNSEEN_RESETS_MAX)
+        .max_concurrent_streams(settings.streams_max);
+    if let Some((interval, timeout)) = settings.keepalive() {
+        let timer = PingTimer { activity: Arc::clone(activity), interval };
+        builder.http2().timer(timer).keep_alive_interval(interval).keep_alive_timeout(timeout);
+    }
     builder
 }

@@ -1,9 +1,8 @@
 //! Joins consecutive DATA frames of one HTTP/2 stream before the HTTP library sees them.
 //!
-//! The library ends a connection on which about a thousand small frames wait, since each one takes memory. etcd's Go client
-//! renews all its leases at once, with a frame for each. The library's limit only rises with the connection's window, which
-//! is small on purpose. Borders between DATA frames have no meaning, and flow control counts only their payload (RFC 9113,
-//! 6.1 and 6.9.1).
+//! Each frame that waits in the library takes about 256 bytes, and too many small ones end the connection. etcd's Go client
+//! renews all its leases at once, with a frame for each. Borders between DATA frames have no meaning, and flow control counts
+//! only their payload (RFC 9113, 6.1 and 6.9.1).
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;

@@ -14,7 +14,7 @@ use super::json::json;
 use super::query::Parameters;
 use crate::client::wire::{AlarmEntry, AlarmsReport, LeaderReport, MemberReport, StatusReport};
 use crate::driver::{Handle, Member, ReplicaStatus};
-use crate::service::{Alarm, Service};
+use crate::service::{Alarm, Service, ServiceError};
 use crate::types::{FeatureLevel, LogIndex, NodeId, Revision, Term};
 
 /// `GET /v1/status`.
@@ -56,21 +56,21 @@ pub(super) fn version(service: &Service) -> Response<Body> {
 }
 
 /// `GET /health`, as etcd has it: whether there is no alarm, and a leader that confirms a read. `?exclude=NOSPACE` looks over
-/// that alarm, and `?serializable=true` leaves out the read. Other parameters of probes are not looked at.
+/// that alarm, and `?serializable=true` leaves out leader and read, as a liveness probe needs it. Other
+/// parameters of probes are not looked at.
 pub(super) async fn health(service: Arc<Service>, request: Request, started: Instant) -> HttpResult {
     let query = request.uri().query().unwrap_or_default();
     let has = |wanted: &str| query.split('&').any(|parameter| parameter == wanted);
     let excluded = |alarm: &Alarm| has(&format!("exclude={}", alarm.name));
     let alarm = service.alarms().into_iter().find(|alarm| !excluded(alarm));
+    let failure = |error: ServiceError| format!("RANGE ERROR:{}", error.detail);
     let reason = match alarm {
         Some(alarm) => format!("ALARM {}", alarm.name),
-        None if !service.replica().is_ok_and(|replica| replica.status().leader.is_some()) => {
-            "RAFT NO LEADER".into()
-        }
-        None if has("serializable=true") => String::new(),
+        None if has("serializable=true") => service.replica().err().map_or_else(String::new, failure),
+        None if !service.has_leader() => "RAFT NO LEADER".into(),
         None => {
             let read = service.catch_up(service.time(started, None).deadline()).await;
-            read.err().map_or_else(String::new, |error| format!("RANGE ERROR:{}", error.detail))
+            read.err().map_or_else(String::new, failure)
         }
     };
     let is_healthy = reason.is_empty();

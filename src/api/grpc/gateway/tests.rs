@@ -94,3 +94,44 @@ async fn a_renewal_is_one_line() {
     let result: Value = serde_json::from_str(result).unwrap();
     assert_eq!((&result["result"]["ID"], &result["result"]["TTL"]), (&json!("7"), &json!("60")));
 }
+
+#[tokio::test]
+async fn what_would_change_the_meaning_of_a_request_is_refused() {
+    let server = TestServer::start().await;
+    let misspelt =
+        r#"{"unknown": 1, "success": [{"requestTxn": {"compare": [{"key": "YQ==", "target": "mod"}]}}]}"#;
+    for (path, body, cause) in [
+        ("/v3/kv/txn", misspelt, "CompareTarget \"mod\""),
+        ("/v3/kv/put", r#"{"key": "YQ=="} {"key": "Yg=="}"#, "only one"),
+    ] {
+        let reply = server.call("POST", path, &[], body.as_bytes()).await;
+        assert_eq!(reply.status, 400);
+        assert!(reply.json()["message"].as_str().unwrap().contains(cause), "{}", reply.text());
+    }
+    let reply = call(&server, "watch", &json!({"create_request": {"key": "YQ==", "filters": [7]}})).await;
+    assert!(reply.text().contains("unknown watch filter 7"), "{}", reply.text());
+}
+
+#[tokio::test]
+async fn a_call_ends_at_the_deadline_of_its_client() {
+    let server = TestServer::start().await;
+    let within = async |timeout: &str, path: &str, message: Value| {
+        let header = format!("Grpc-Timeout: {timeout}");
+        server.call("POST", &format!("/v3/{path}"), &[&header], message.to_string().as_bytes()).await
+    };
+    ask(&server, "lock/lock", &json!({"name": "bA=="})).await;
+    assert_eq!(within("50m", "lock/lock", json!({"name": "bA=="})).await.json()["code"], 4);
+    let watch = within("50m", "watch", json!({"create_request": {"key": "YQ=="}})).await;
+    assert!(watch.text().contains("deadline exceeded"), "{}", watch.text());
+    server.replica.close_gate();
+    assert_eq!(within("50m", "kv/put", json!({"key": "YQ=="})).await.json()["code"], 4);
+    assert_eq!(within("soon", "kv/put", json!({"key": "YQ=="})).await.status, 400);
+}
+
+#[tokio::test]
+async fn a_large_response_is_translated_whole() {
+    let server = TestServer::start().await;
+    let value = "AAAA".repeat(100_000);
+    ask(&server, "kv/put", &json!({"key": "YQ==", "value": value})).await;
+    assert!(ask(&server, "kv/range", &json!({"key": "YQ=="})).await.0["kvs"][0]["value"] == value);
+}

@@ -2,6 +2,7 @@
 //! says to browsers.
 
 mod hosts;
+mod promises;
 mod request_line;
 
 use std::sync::Arc;
@@ -18,6 +19,8 @@ pub(super) use request_line::{Fragments, RequestLines};
 use super::Problem;
 use super::body::discard;
 use super::request_metrics::{RequestMetrics, Route};
+use crate::api::grpc::GrpcRoutes;
+use crate::service::ServiceError;
 use crate::tls::Acceptor;
 
 const NOSNIFF: HeaderValue = HeaderValue::from_static("nosniff");
@@ -39,14 +42,22 @@ impl Gate {
     }
 
     /// The request, if a route may see it; else the answer. `has_fragment`: what came as its target was longer than
-    /// what the HTTP library shows.
+    /// what the HTTP library shows. `refusal`: why the connection has no room for it.
     pub(super) fn admit(
         &self,
         request: Request<Body>,
         has_fragment: bool,
+        refusal: Option<ServiceError>,
     ) -> Result<Request<Body>, Box<Response<Body>>> {
         let checked = if has_fragment { Err(fragment()) } else { self.check(&request) };
-        let Err(problem) = checked else { return Ok(request) };
+        let problem = match checked.map(|()| refusal.or_else(|| promises::check(&request).err())) {
+            Ok(None) => return Ok(request),
+            Ok(Some(error)) if is_grpc(&request) => {
+                return Err(Box::new(GrpcRoutes::refuse(request.into_body(), error)));
+            }
+            Ok(Some(error)) => error.into(),
+            Err(problem) => problem,
+        };
         let mut response = problem.into_response();
         self.requests.observe(Route::Other, response.status(), std::time::Duration::ZERO);
         if has_fragment {
@@ -171,7 +182,7 @@ fn named_host(request: &Request<Body>) -> Result<Option<Authority>, Problem> {
 }
 
 /// Whether a request is a call of a gRPC service.
-pub(super) fn is_grpc(request: &Request<Body>) -> bool {
+pub(super) fn is_grpc<B>(request: &Request<B>) -> bool {
     let kind = request.headers().get(header::CONTENT_TYPE).map_or(&b""[..], HeaderValue::as_bytes);
     request.version() == Version::HTTP_2 && kind.starts_with(b"application/grpc")
 }

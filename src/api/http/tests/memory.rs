@@ -78,6 +78,24 @@ async fn a_body_that_grows_takes_memory_as_it_does() {
 }
 
 #[tokio::test]
+async fn bodies_of_unknown_length_that_exceed_the_memory_together_are_served_in_turn() {
+    let server = TestServer::start_with(small()).await;
+    let head = "PUT /v1/kv/a HTTP/1.1\r\nHost: x\r\nConnection: close\r\nTransfer-Encoding: chunked\r\n\r\n";
+    let chunk = [&b"8000\r\n"[..], &vec![7; 0x8000], b"\r\n"].concat();
+    let put = async |_| {
+        let mut stream = TcpStream::connect(server.addr).await.unwrap();
+        stream.write_all(head.as_bytes()).await.unwrap();
+        for _ in 0..20 {
+            stream.write_all(&chunk).await.unwrap();
+            tokio::task::yield_now().await;
+        }
+        stream.write_all(b"0\r\n\r\n").await.unwrap();
+        read_reply(&mut stream).await.status
+    };
+    assert_eq!(futures_util::future::join_all((0..8).map(put)).await, [200; 8]);
+}
+
+#[tokio::test]
 async fn large_answers_that_are_not_taken_leave_room_for_no_more() {
     let server = TestServer::start_with(small()).await;
     server.call("PUT", "/v1/kv/a", &[], &vec![7; 1 << 20]).await;
@@ -125,12 +143,12 @@ async fn changes_that_a_watcher_does_not_take_count_as_answers() {
 }
 
 #[tokio::test]
-async fn one_http2_connection_has_a_hundred_requests_in_progress() {
+async fn one_http2_connection_has_no_more_requests_in_progress_than_its_limit() {
     use http_body_util::Full;
     use hyper::body::Bytes;
     use hyper_util::rt::{TokioExecutor, TokioIo};
 
-    let server = TestServer::start().await;
+    let server = TestServer::start_with(ConnectionSettings { streams_max: 100, ..Default::default() }).await;
     server.replica.close_gate();
     let stream = TcpStream::connect(server.addr).await.unwrap();
     let (sender, connection) =

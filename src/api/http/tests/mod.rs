@@ -15,6 +15,7 @@ mod memory;
 mod openapi;
 mod operations;
 mod snapshot;
+mod streams;
 mod time;
 mod watch;
 
@@ -27,7 +28,8 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
-use super::{Access, HttpSettings, serve};
+pub(in crate::api) use self::streams::eventually;
+use super::{Access, ConnectionSettings, HttpSettings, serve_with};
 use crate::driver::MemoryReplica;
 use crate::service::{Service, ServiceSettings};
 use crate::types::NodeId;
@@ -37,6 +39,13 @@ use crate::types::NodeId;
 pub(in crate::api) struct TestSettings {
     service: ServiceSettings,
     http: HttpSettings,
+    connections: ConnectionSettings,
+}
+
+impl From<ConnectionSettings> for TestSettings {
+    fn from(connections: ConnectionSettings) -> Self {
+        Self { connections, ..Self::default() }
+    }
 }
 
 impl From<ServiceSettings> for TestSettings {
@@ -86,10 +95,10 @@ impl TestServer {
         access: Access,
     ) -> Self {
         let addr = listener.local_addr().unwrap();
-        let TestSettings { service, http } = settings.into();
+        let TestSettings { service, http, connections } = settings.into();
         let service = Service::sample(service);
         let (stop, stopped) = oneshot::channel();
-        let served = tokio::spawn(serve(listener, access, service.clone(), http, async {
+        let served = tokio::spawn(serve_with(listener, access, service.clone(), http, connections, async {
             let _ = stopped.await;
         }));
         Self { addr, service, replica: MemoryReplica::leader(), stop, served }

@@ -81,16 +81,50 @@ async fn a_backup_over_a_slow_link_arrives_whole() {
 }
 
 #[tokio::test]
-async fn a_client_that_takes_nothing_loses_its_connection() {
+async fn a_client_may_pause_a_backup_or_an_export_for_longer_than_the_idle_timeout() {
     let server = TestServer::start_with(idle()).await;
     fill(&server).await;
-    let _stream = ask_for_snapshot(&server).await;
-    // Its slot becomes free again.
-    let soon = || tokio::time::Instant::now() + Duration::from_secs(1);
-    while server.service.snapshots.is_in_use() {
-        let _ = server.service.snapshots.take(Duration::from_mins(1), soon()).await;
-        idle_times(&server, 1).await;
+    let backup = ask_for_snapshot(&server).await;
+    let mut export = TcpStream::connect(server.addr).await.unwrap();
+    let ask = "GET /v1/kv HTTP/1.1\r\nHost: x\r\nConnection: close\r\nAccept: application/x-ndjson\r\n\r\n";
+    export.write_all(ask.as_bytes()).await.unwrap();
+    idle_times(&server, 3).await;
+    for mut stream in [backup, export] {
+        assert!(read_reply(&mut stream).await.body.ends_with(b"\r\n0\r\n\r\n"), "the last chunk is there");
     }
+}
+
+#[tokio::test]
+async fn a_paused_backup_ends_when_another_client_needs_its_slot() {
+    let settings =
+        ServiceSettings { snapshot_pace_time: Duration::from_millis(20), ..ServiceSettings::default() };
+    let server = TestServer::start_with(settings).await;
+    fill(&server).await;
+    let mut paused = [ask_for_snapshot(&server).await, ask_for_snapshot(&server).await];
+    for stream in &paused {
+        stream.peek(&mut [0]).await.unwrap();
+    }
+    eventually("a third client has a slot", async || server.get("/v1/snapshot").await.status == 200).await;
+    let mut complete = 0;
+    for stream in &mut paused {
+        complete += usize::from(read_reply(stream).await.body.ends_with(b"\r\n0\r\n\r\n"));
+    }
+    assert_eq!(complete, 1);
+}
+
+#[tokio::test]
+async fn a_client_that_takes_nothing_loses_its_connection_in_the_end() {
+    let server = TestServer::start().await;
+    fill(&server).await;
+    // A second port, so that the short timeout cannot end a put.
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let mut stream = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+    stream.write_all(b"GET /v1/snapshot HTTP/1.1\r\nHost: x\r\n\r\n").await.unwrap();
+    let settings = HttpSettings { idle_timeout: Duration::from_millis(50), ..HttpSettings::default() };
+    let (access, service) = (Access::Clients(None), Arc::clone(&server.service));
+    tokio::spawn(crate::api::http::serve(listener, access, service, settings, std::future::pending()));
+    stream.peek(&mut [0]).await.unwrap();
+    eventually("its slot is free again", async || !server.service.snapshots.is_in_use()).await;
 }
 
 #[tokio::test]

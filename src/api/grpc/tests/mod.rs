@@ -1,6 +1,8 @@
 //! What the comparison with a real etcd (`tests/integration/etcd`) does not reach: locks, elections, limits, and what other
 //! programs ask for.
 
+mod streams;
+
 use std::time::Duration;
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};

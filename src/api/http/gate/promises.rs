@@ -1,0 +1,42 @@
+//! Refuses headers that ask for a guarantee which the request cannot give. Ignored, a condition would let a write pass,
+//! and an idempotency key would let it happen twice.
+
+use axum::body::{Body, HttpBody};
+use axum::http::{Method, Request};
+
+use crate::client::wire::KV_PREFIX;
+use crate::service::{ErrorCode, ServiceError};
+
+pub(super) fn check(request: &Request<Body>) -> Result<(), ServiceError> {
+    let (path, is_change) = (request.uri().path(), super::is_change(request));
+    let is_key_write = is_change && path.starts_with(KV_PREFIX);
+    let refuse = |detail: String| Err(ServiceError::new(ErrorCode::Invalid, detail));
+    for name in request.headers().keys() {
+        let hint = match name.as_str() {
+            "if-match" if !is_key_write => "only `PUT` and `DELETE` of one key take it",
+            // A read that ignores it only sends more than it had to.
+            "if-none-match" if is_change && !is_key_write => "only `PUT` and `DELETE` of one key take it",
+            "if-unmodified-since" => "keys have revisions and no dates, so use `If-Match`",
+            "idempotency-key" if is_change && !is_key_write && !can_be_repeated(path) => {
+                "only writes to `/v1/kv`, `/v1/txn` and `/set` take it"
+            }
+            "content-digest" | "repr-digest" | "digest" | "content-md5" if is_change => {
+                "the node does not verify checksums of bodies"
+            }
+            _ => continue,
+        };
+        return refuse(format!("header `{name}` is not supported by this request: {hint}"));
+    }
+    if request.method() == Method::DELETE
+        && path.starts_with("/v1/kv")
+        && request.body().size_hint().lower() > 0
+    {
+        return refuse("`DELETE` takes no body: use `If-Match` or `/v1/txn` for a condition".into());
+    }
+    Ok(())
+}
+
+/// Whether the route honours an idempotency key, or has the same effect however often it is called.
+fn can_be_repeated(path: &str) -> bool {
+    matches!(path, "/set" | "/v1/kv" | "/v1/txn" | "/v1/log-level") || path.starts_with("/v1/leases/")
+}

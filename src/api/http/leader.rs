@@ -1,0 +1,43 @@
+//! `hasleader: true`: the client prefers an error to a member that is cut off from its cluster, and then tries another one.
+
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::http::{HeaderMap, HeaderName};
+use bytes::Bytes;
+use futures_util::{StreamExt, stream};
+
+use crate::service::{ErrorCode, Service, ServiceError};
+
+/// The gRPC metadata, and the header by which etcd's gateway receives it.
+const NAMES: [HeaderName; 2] =
+    [HeaderName::from_static("hasleader"), HeaderName::from_static("grpc-metadata-hasleader")];
+const LAST_EVENT: &[u8] = b"event: no_leader\ndata: no leader is known at this node\n\n";
+
+/// Returns whether the request requires a leader. Fails if it does and there is none, or if the header is malformed.
+pub(in crate::api) fn check_leader(service: &Service, headers: &HeaderMap) -> Result<bool, ServiceError> {
+    let mut is_required = false;
+    for value in NAMES.iter().flat_map(|name| headers.get_all(name)) {
+        if value.as_bytes().eq_ignore_ascii_case(b"true") {
+            is_required = true;
+        } else if !value.as_bytes().eq_ignore_ascii_case(b"false") {
+            return Err(ServiceError::new(ErrorCode::Invalid, "`hasleader` must be `true` or `false`"));
+        }
+    }
+    if is_required && !service.has_leader() {
+        return Err(ServiceError::new(ErrorCode::NoLeader, "no leader is known at this node"));
+    }
+    Ok(is_required)
+}
+
+/// Ends server-sent events with an event of type `no_leader` when the node has lost its leader.
+pub(super) fn while_led(events: Body, service: Arc<Service>) -> Body {
+    let lost = Box::pin(async move { service.leader_lost().await });
+    Body::from_stream(stream::unfold(Some((events.into_data_stream(), lost)), |state| async move {
+        let (mut events, mut lost) = state?;
+        tokio::select! {
+            event = events.next() => Some((event?, Some((events, lost)))),
+            () = &mut lost => Some((Ok(Bytes::from_static(LAST_EVENT)), None)),
+        }
+    }))
+}
