@@ -9,6 +9,7 @@ use bytes::Bytes;
 
 use super::Problem;
 use crate::client::wire::{Consistency, IDEMPOTENCY_KEY};
+use crate::input;
 use crate::kv::{Condition, IdempotencyKey};
 use crate::types::{LeaseId, LogIndex, Revision};
 
@@ -75,11 +76,7 @@ impl Parameters {
                         |error| Problem::bad_request(format!("`lease` is not the id of one: {error}"));
                     parameters.lease = Some(value.parse().map_err(wrong)?);
                 }
-                "ttl" => {
-                    let seconds = value.strip_suffix('s').and_then(parse_number).filter(|number| *number > 0);
-                    let wrong = || Problem::bad_request("`ttl` is not a number of seconds such as `30s`");
-                    parameters.ttl_seconds = Some(seconds.ok_or_else(wrong)?);
-                }
+                "ttl" => parameters.ttl_seconds = Some(parse_ttl(&value)?),
                 "since" => parameters.since = Some(Revision(parse_positive("since", &value)?)),
                 "keys_only" => parameters.keys_only = parse_flag("keys_only", &value)?,
                 "count_only" => parameters.count_only = parse_flag("count_only", &value)?,
@@ -129,16 +126,14 @@ fn parse_encoding(value: &str) -> Result<bool, Problem> {
     }
 }
 
-/// `2s` or `500ms`, more than zero.
 fn parse_timeout(value: &str) -> Result<Duration, Problem> {
-    let (digits, unit): (_, fn(u64) -> Duration) = match value.strip_suffix("ms") {
-        Some(digits) => (digits, Duration::from_millis),
-        None => (value.strip_suffix('s').unwrap_or(""), Duration::from_secs),
-    };
-    parse_number(digits)
-        .filter(|number| *number > 0)
-        .map(unit)
-        .ok_or_else(|| Problem::bad_request("`timeout` is not a duration such as `2s` or `500ms`"))
+    let wrong = || Problem::bad_request("`timeout` is not a duration above zero such as `500ms` or `1.5s`");
+    input::duration(value).filter(|duration| !duration.is_zero()).ok_or_else(wrong)
+}
+
+fn parse_ttl(value: &str) -> Result<u64, Problem> {
+    let wrong = || Problem::bad_request("`ttl` is not a whole number of seconds such as `30`, `30s` or `5m`");
+    input::seconds(value).ok_or_else(wrong)
 }
 
 /// Digits only: `parse` alone would take a sign.
@@ -279,6 +274,8 @@ mod tests {
         assert_eq!(parameters.value.as_deref(), Some(&b""[..]));
         assert_eq!(parameters.consistency, Consistency::Stale);
         assert_eq!(parameters.timeout, Some(Duration::from_secs(2)));
+        let parameters = Parameters::parse(Some("timeout=1m0.5s"), &ALL).unwrap();
+        assert_eq!(parameters.timeout, Some(Duration::from_millis(60_500)));
     }
 
     #[test]
@@ -295,9 +292,9 @@ mod tests {
         }
         let bad = "`consistency` is neither `linearizable` nor `stale`";
         assert_eq!(refused("consistency=strong"), bad);
-        for bad in ["", "2", "s", "ms", "0s", "-1s", "%2B1s", "1.5s", "1m", "99999999999999999999s"] {
+        for bad in ["", "2", "s", "ms", "0s", "-1s", "1,5s", "1y", "99999999999999999999s"] {
             let query = format!("timeout={bad}");
-            assert_eq!(refused(&query), "`timeout` is not a duration such as `2s` or `500ms`", "{bad}");
+            assert!(refused(&query).starts_with("`timeout` is not a duration above zero"), "{bad}");
         }
         let none = detail(Parameters::parse(Some("key=a"), &[]));
         assert_eq!(none, "unknown query parameter `key`; known here: none");

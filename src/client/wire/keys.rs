@@ -1,8 +1,13 @@
 //! Listings and transactions in JSON.
 
-use serde::{Deserialize, Serialize};
+use std::fmt;
+
+use serde::de::value::MapAccessDeserializer;
+use serde::de::{self, MapAccess, Unexpected, Visitor};
+use serde::{Deserialize, Deserializer, Serialize};
 
 use super::Text;
+use crate::input;
 use crate::types::{LeaseId, Revision};
 
 /// A key with what it holds.
@@ -105,13 +110,48 @@ pub enum RelationName {
 }
 
 /// What a key's value or number is compared with.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(untagged)]
 pub enum Operand {
     /// For all targets but `value`.
     Number(u64),
     /// For the target `value`.
     Text(Text),
+}
+
+/// Written by hand, because a derived one cannot say what is wrong with the operand.
+impl<'de> Deserialize<'de> for Operand {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_any(OperandVisitor)
+    }
+}
+
+struct OperandVisitor;
+
+impl<'de> Visitor<'de> for OperandVisitor {
+    type Value = Operand;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a whole number (0 or above, without a decimal point), a string or {\"base64\": \"…\"}")
+    }
+
+    fn visit_u64<E: de::Error>(self, number: u64) -> Result<Operand, E> {
+        Ok(Operand::Number(number))
+    }
+
+    fn visit_i64<E: de::Error>(self, number: i64) -> Result<Operand, E> {
+        u64::try_from(number)
+            .map(Operand::Number)
+            .map_err(|_| E::invalid_value(Unexpected::Signed(number), &self))
+    }
+
+    fn visit_str<E: de::Error>(self, text: &str) -> Result<Operand, E> {
+        Ok(Operand::Text(Text::new(text.as_bytes())))
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, map: A) -> Result<Operand, A::Error> {
+        Text::deserialize(MapAccessDeserializer::new(map)).map(Operand::Text)
+    }
 }
 
 /// An operation of a transaction.
@@ -262,8 +302,19 @@ pub enum ChangeEntry {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct LeaseRequest {
-    /// How long it lives without a renewal, in seconds: 1 to [`TTL_SECONDS_MAX`](super::TTL_SECONDS_MAX).
+    /// How long it lives without a renewal, in seconds: 1 to [`TTL_SECONDS_MAX`](super::TTL_SECONDS_MAX). JSON
+    /// may also have a duration such as `"30s"`.
+    #[serde(deserialize_with = "ttl_seconds")]
     pub ttl_seconds: u64,
+}
+
+fn ttl_seconds<'de, D: Deserializer<'de>>(deserializer: D) -> Result<u64, D::Error> {
+    let seconds = match serde_json::Value::deserialize(deserializer)? {
+        serde_json::Value::String(text) => input::seconds(&text),
+        other => other.as_u64(),
+    };
+    seconds
+        .ok_or_else(|| de::Error::custom("expected a whole number of seconds such as 30, \"30s\" or \"5m\""))
 }
 
 /// A lease: the answer to what grants or renews it.

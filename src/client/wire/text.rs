@@ -66,7 +66,8 @@ impl<'de> Visitor<'de> for TextVisitor {
         if let Some(name) = map.next_key::<String>()? {
             return Err(de::Error::unknown_field(&name, &[]));
         }
-        BASE64_STANDARD.decode(encoded).map(|bytes| Text(bytes.into())).map_err(de::Error::custom)
+        let wrong = |_| de::Error::custom("`base64` is not standard base64 with padding");
+        BASE64_STANDARD.decode(encoded).map(|bytes| Text(bytes.into())).map_err(wrong)
     }
 }
 

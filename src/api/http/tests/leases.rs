@@ -43,7 +43,7 @@ async fn a_put_with_a_time_to_live_has_a_lease_of_its_own() {
     assert_eq!(server.call("PUT", "/v1/kv/a?ttl=30s", &[], b"x").await.status, 200);
     assert_eq!(server.get("/v1/leases").await.json()["leases"][0]["ttl_seconds"], 30);
     for query in
-        ["ttl=30s&lease=0000000000000001", "ttl=30", "ttl=0s", "ttl=30m", "ttl=1000000000s", "lease=1"]
+        ["ttl=30s&lease=0000000000000001", "ttl=1.5s", "ttl=0s", "ttl=0", "ttl=1000000000s", "lease=1"]
     {
         let reply = server.call("PUT", &format!("/v1/kv/a?{query}"), &[], b"x").await;
         assert_eq!(reply.code(400), "bad_request", "{query}");
@@ -64,4 +64,18 @@ async fn a_time_out_of_range_is_refused() {
     for seconds in [0, 1_000_000_000, u64::MAX] {
         assert_eq!(grant(&server, seconds).await.code(400), "bad_request", "{seconds}");
     }
+}
+
+#[tokio::test]
+async fn a_time_to_live_is_taken_with_and_without_a_unit() {
+    let server = TestServer::start().await;
+    for ttl in ["90", "90s", "1m30s"] {
+        assert_eq!(server.call("PUT", &format!("/v1/kv/a?ttl={ttl}"), &[], b"x").await.status, 200, "{ttl}");
+        let body = json!({ "ttl_seconds": ttl }).to_string();
+        assert_eq!(server.call("POST", "/v1/leases", &JSON, body.as_bytes()).await.status, 200, "{ttl}");
+    }
+    let listed = server.get("/v1/leases").await.json();
+    let seconds: Vec<_> =
+        listed["leases"].as_array().unwrap().iter().map(|lease| &lease["ttl_seconds"]).collect();
+    assert_eq!(seconds, [&json!(90); 6]);
 }

@@ -83,3 +83,35 @@ async fn a_client_that_has_said_all_gets_its_answer() {
     // It ends by itself, as no further request can come.
     assert_eq!(read_reply(&mut stream).await.status, 200);
 }
+
+#[tokio::test]
+async fn a_json_body_may_have_a_byte_order_mark_or_be_utf16_and_a_raw_value_stays_as_it_is() {
+    let (server, json) = (TestServer::start().await, ["Content-Type: application/json"]);
+    let txn = "\u{feff}{\"then\":\r\n[{\"put\":{\"key\":\"a\",\"value\":\"M\u{fc}ller\"}}]}\r\n";
+    let utf16: Vec<u8> = txn.encode_utf16().flat_map(u16::to_le_bytes).collect();
+    for body in [txn.as_bytes(), &utf16] {
+        assert_eq!(server.call("POST", "/v1/txn", &json, body).await.status, 200);
+        assert_eq!(server.get("/v1/kv?prefix=a").await.json()["keys"][0]["value"], "M\u{fc}ller");
+        assert_eq!(server.call("PUT", "/v1/kv/a", &json, body).await.status, 200);
+        assert_eq!(server.get("/v1/kv/a").await.body, body);
+    }
+}
+
+#[tokio::test]
+async fn a_wrong_json_body_is_explained_without_the_terms_of_the_parser() {
+    let server = TestServer::start().await;
+    let cases: [(&[u8], _); 4] = [
+        (
+            br#"{"compare":[{"key":"a","target":"version","operand":0.0}]}"#,
+            "`compare[0].operand`: found the number `0.0`, expected a whole number",
+        ),
+        (br#"{"then":[{"put":7}]}"#, "`then[0].put`: found the number `7`, expected an object"),
+        (br#"{"than":[]}"#, "did you mean `then`?"),
+        (b"{\"then\":[{\"get\":{\"key\":\"M\xfcller\"}}]}", "Latin-1"),
+    ];
+    for (body, part) in cases {
+        let reply = server.call("POST", "/v1/txn", &["Content-Type: application/json"], body).await;
+        assert_eq!(reply.code(400), "bad_request");
+        assert!(reply.json()["detail"].as_str().unwrap().contains(part), "{}", reply.json());
+    }
+}

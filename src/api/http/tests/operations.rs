@@ -45,7 +45,7 @@ async fn programs_that_look_for_etcd_find_its_version_and_its_health() {
     assert_eq!(server.get("/version").await.json()["etcdserver"], "3.6.0");
     assert_eq!(server.get("/health").await.status, 200);
     server.replica.status.write().unwrap().leader = None;
-    let reply = server.get("/health?serializable=true").await;
+    let reply = server.get("/health").await;
     assert_eq!((reply.status, &reply.json()["reason"]), (503, &"RAFT NO LEADER".into()));
 }
 
