@@ -16,6 +16,7 @@ use x509_parser::extensions::GeneralName;
 use x509_parser::parse_x509_certificate;
 
 use super::{IdentitySettings, TlsError};
+use crate::input;
 
 /// No chain and no list of authorities is larger, in bytes.
 const FILE_BYTES_MAX: u64 = 4 << 20;
@@ -53,11 +54,23 @@ pub(super) fn read(path: &Path) -> Result<Vec<u8>, TlsError> {
     read.map(|()| bytes).map_err(|error| TlsError::Read { path: path.to_owned(), error })
 }
 
+/// The text of a PEM file without byte order marks. A chain that was joined from several files has one before each
+/// certificate, where it would hide the `BEGIN` line.
+fn pem_text(path: &Path, bytes: &[u8]) -> Result<Vec<u8>, TlsError> {
+    let text = input::to_utf8(bytes).map_err(|error| TlsError::Read {
+        path: path.to_owned(),
+        error: io::Error::new(io::ErrorKind::InvalidData, format!("it {error}")),
+    })?;
+    let lines = text.split_inclusive(|byte| *byte == b'\n');
+    Ok(lines.flat_map(|line| line.strip_prefix(input::BOM).unwrap_or(line)).copied().collect())
+}
+
 /// The certificates of a file, at least one.
 fn chain(path: &Path, pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, TlsError> {
     use tokio_rustls::rustls::pki_types::pem::Error;
     let wrong = |error| TlsError::Pem { path: path.to_owned(), what: "certificate", error };
-    let chain = CertificateDer::pem_slice_iter(pem).collect::<Result<Vec<_>, _>>().map_err(wrong)?;
+    let pem = pem_text(path, pem)?;
+    let chain = CertificateDer::pem_slice_iter(&pem).collect::<Result<Vec<_>, _>>().map_err(wrong)?;
     if chain.is_empty() { Err(wrong(Error::NoItemsFound)) } else { Ok(chain) }
 }
 
@@ -78,10 +91,11 @@ pub(super) fn identity(
     }
     let names = dns_names(&parsed);
     let described = format!("serial {}, valid until {until}", parsed.raw_serial_as_string());
-    if is_encrypted(key) {
+    let key = pem_text(key_path, key)?;
+    if is_encrypted(&key) {
         return Err(TlsError::KeyEncrypted(key_path.clone()));
     }
-    let key = PrivateKeyDer::from_pem_slice(key).map_err(|error| TlsError::Pem {
+    let key = PrivateKeyDer::from_pem_slice(&key).map_err(|error| TlsError::Pem {
         path: key_path.clone(),
         what: "private key",
         error,
@@ -169,4 +183,22 @@ pub(super) fn server_name(host: &str) -> Result<ServerName<'static>, TlsError> {
 fn now_s() -> i64 {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     i64::try_from(now.as_secs()).unwrap_or(i64::MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn pem_files_are_read_as_windows_saves_them() {
+        let made = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
+        let windows = |pem: String| format!("\u{feff}{}", pem.replace('\n', "\r\n"));
+        let (cert, key) = (windows(made.cert.pem()), windows(made.signing_key.serialize_pem()));
+        let utf16 = |text: &str| text.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<u8>>();
+        let files = IdentitySettings { cert: "cert".into(), key: "key".into() };
+        identity(&files, cert.as_bytes(), key.as_bytes()).unwrap();
+        identity(&files, &utf16(&cert), &utf16(&key)).unwrap();
+        let joined = [cert.as_bytes(), b"subject=M\xfcller\n", cert.as_bytes()].concat();
+        assert_eq!(chain(&files.cert, &joined).unwrap().len(), 2);
+    }
 }

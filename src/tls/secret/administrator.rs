@@ -76,7 +76,7 @@ impl PeerSecrets {
     /// # Errors
     /// No key or certificate can be made.
     pub fn administrator(&self) -> Result<AdministratorIdentity, TlsError> {
-        let signing = &self.0[0];
+        let signing = &self.secrets[0];
         let leaf = Leaf {
             dns_name: ADMINISTRATOR,
             common_name: "kuberaft administrator",
@@ -94,7 +94,7 @@ impl PeerSecrets {
     /// No key or certificate can be made.
     pub fn administrators(&self) -> Result<Administrators, TlsError> {
         let mut roots = RootCertStore::empty();
-        for secret in &self.0 {
+        for secret in self.trusted() {
             roots.add(Authority::new("administrators", secret)?.certificate().clone())?;
         }
         let roots = Arc::new(roots);
@@ -102,7 +102,7 @@ impl PeerSecrets {
             WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), certificates::provider())
                 .build()
                 .map_err(|error| TlsError::Derive(error.to_string()))?;
-        let tokens = self.0.iter().map(token).collect::<Result<_, _>>()?;
+        let tokens = self.trusted().map(token).collect::<Result<_, _>>()?;
         let name = certificates::server_name(ADMINISTRATOR)?;
         Ok(Administrators { tokens, roots, verifier, name })
     }
@@ -174,7 +174,7 @@ mod tests {
         let member = secrets.authorities().unwrap()[0].sign(&leaf).unwrap();
         assert!(!secrets.administrators().unwrap().has_certificate(&member.cert[0]));
         let other = Leaf { dns_name: "n1", ..leaf };
-        let other = Authority::new("administrators", &secrets.0[0]).unwrap().sign(&other).unwrap();
+        let other = Authority::new("administrators", &secrets.secrets[0]).unwrap().sign(&other).unwrap();
         assert!(!secrets.administrators().unwrap().has_certificate(&other.cert[0]));
     }
 }

@@ -25,7 +25,10 @@ const ENCODED_ENDING: &str = ".member";
 /// Signs certificates. Every holder of the secret has the same one.
 pub(crate) struct Authority {
     issuer: Issuer<'static, KeyPair>,
+    params: CertificateParams,
     certificate: CertificateDer<'static>,
+    /// Its certificate by another authority, which goes with every certificate that it signs.
+    cross_signed: Option<CertificateDer<'static>>,
 }
 
 /// What a certificate is for.
@@ -57,7 +60,14 @@ impl Authority {
         params.serial_number = Some(1_u64.into());
         let certificate = params.self_signed(&key).map_err(|error| TlsError::Derive(error.to_string()))?;
         let certificate = certificate.der().clone();
-        Ok(Self { issuer: Issuer::new(params, key), certificate })
+        Ok(Self { issuer: Issuer::new(params.clone(), key), params, certificate, cross_signed: None })
+    }
+
+    /// Makes the certificates that it signs valid for those that trust only `other`, too.
+    pub(super) fn cross_sign_by(&mut self, other: &Self) -> Result<(), TlsError> {
+        let signed = self.params.signed_by(self.issuer.key(), &other.issuer);
+        self.cross_signed = Some(signed.map_err(|error| TlsError::Derive(error.to_string()))?.der().clone());
+        Ok(())
     }
 
     /// What others trust.
@@ -82,7 +92,8 @@ impl Authority {
         params.not_after = (leaf.now + leaf.lifetime).into();
         let signed = params.signed_by(&key, &self.issuer).map_err(derive)?;
         let key = PrivateKeyDer::Pkcs8(PrivatePkcs8KeyDer::from(key.serialize_der()));
-        Ok(CertifiedKey::from_der(vec![signed.der().clone()], key, &certificates::provider())?)
+        let chain = [signed.der()].into_iter().chain(&self.cross_signed).cloned().collect();
+        Ok(CertifiedKey::from_der(chain, key, &certificates::provider())?)
     }
 }
 
@@ -150,7 +161,7 @@ mod tests {
     fn the_key_comes_from_the_secret_alone() {
         let secrets = |text: &str| PeerSecrets::parse(text.repeat(4).as_bytes()).unwrap();
         let key = |secrets: &PeerSecrets, purpose| {
-            Authority::new(purpose, &secrets.0[0]).unwrap().issuer.key().public_key_raw().to_vec()
+            Authority::new(purpose, &secrets.secrets[0]).unwrap().issuer.key().public_key_raw().to_vec()
         };
         let (one, other) = (secrets("0123456789abcdef"), secrets("0123456789abcdeg"));
         assert_eq!(key(&one, "peers"), key(&secrets("0123456789abcdef"), "peers"));

@@ -6,6 +6,7 @@
 
 mod administrator;
 mod authority;
+mod file;
 
 use std::path::Path;
 
@@ -14,21 +15,24 @@ use ring::hkdf;
 pub use administrator::{AdministratorIdentity, Administrators};
 pub(super) use authority::{Authority, Leaf, certificate_name};
 
+use file::SecretFile;
+
 use super::{TlsError, certificates};
 
 /// Fewest bytes of a secret that is not text.
 pub const SECRET_BYTES_MIN: usize = 32;
 /// Fewest characters of a secret that is text: as many as 32 bytes have in base64.
 pub const SECRET_TEXT_MIN: usize = 43;
-/// Most secrets in one file: the one in use, and those that are being replaced.
-const SECRETS_MAX: usize = 4;
-/// Fewest different bytes of a secret: 32 random bytes have 25 or more with a probability of 1 − 10⁻⁹.
-const DIFFERENT_BYTES_MIN: usize = 12;
 /// Separates these keys from others that someone derives of the same secret.
 const SALT: &[u8] = b"kuberaft peer secret v1";
 
 /// The secrets of a file: the first one signs, all are trusted. So a secret is replaced in three steps, without a gap.
-pub struct PeerSecrets(Vec<Secret>);
+pub struct PeerSecrets {
+    secrets: Vec<Secret>,
+    /// The whole file as one secret, where members of earlier releases read it so; see [`file`](mod@file).
+    whole_file: Option<Secret>,
+    warning: Option<&'static str>,
+}
 
 /// One of them.
 struct Secret(hkdf::Prk);
@@ -36,7 +40,7 @@ struct Secret(hkdf::Prk);
 /// Never shows a secret.
 impl std::fmt::Debug for PeerSecrets {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "PeerSecrets({})", self.0.len())
+        write!(f, "PeerSecrets({})", self.secrets.len())
     }
 }
 
@@ -44,7 +48,9 @@ impl std::fmt::Debug for PeerSecrets {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SecretError {
     /// Nothing in it.
-    #[error("it is empty: put 32 random bytes into it, for example by `openssl rand -base64 32`")]
+    #[error(
+        "it is empty, or has only comments (lines that begin with `#`): put 32 random bytes into it, for example by `openssl rand -base64 32`"
+    )]
     Empty,
     /// Could be guessed.
     #[error(
@@ -72,38 +78,15 @@ pub enum SecretError {
 
 impl PeerSecrets {
     /// Reads a file's secrets: text has one in each line, at least 43 characters long; anything else is a single secret of
-    /// at least 32 bytes. Blank lines and space around a line do not count.
+    /// at least 32 bytes. Comments, blank lines, space around a line and a byte order mark do not count.
     ///
     /// # Errors
     /// There is none, too many, or one that could be guessed.
     pub fn parse(bytes: &[u8]) -> Result<Self, SecretError> {
-        let is_text = bytes.iter().all(|byte| byte.is_ascii_graphic() || byte.is_ascii_whitespace());
-        let (secrets, needed, unit): (Vec<&[u8]>, _, _) = if is_text {
-            let lines = bytes.split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii);
-            (lines.filter(|line| !line.is_empty()).collect(), SECRET_TEXT_MIN, "characters")
-        } else {
-            (vec![bytes], SECRET_BYTES_MIN, "bytes")
-        };
-        if secrets.is_empty() {
-            return Err(SecretError::Empty);
-        }
-        if secrets.len() > SECRETS_MAX {
-            return Err(SecretError::TooMany(secrets.len()));
-        }
-        for (at, secret) in secrets.iter().enumerate() {
-            let number = at + 1;
-            if secret.len() < needed {
-                return Err(SecretError::Short { number, found: secret.len(), needed, unit });
-            }
-            let mut different = secret.to_vec();
-            different.sort_unstable();
-            different.dedup();
-            if different.len() < DIFFERENT_BYTES_MIN {
-                return Err(SecretError::NotRandom(number));
-            }
-        }
+        let SecretFile { secrets, was_binary, warning } = SecretFile::parse(bytes)?;
         let salt = hkdf::Salt::new(hkdf::HKDF_SHA256, SALT);
-        Ok(Self(secrets.into_iter().map(|secret| Secret(salt.extract(secret))).collect()))
+        let secrets = secrets.iter().map(|secret| Secret(salt.extract(secret))).collect();
+        Ok(Self { secrets, whole_file: was_binary.then(|| Secret(salt.extract(bytes))), warning })
     }
 
     /// Reads the file at `path`; a file that other users of the machine may read is reported in the log.
@@ -117,12 +100,28 @@ impl PeerSecrets {
     }
 
     pub(super) fn of_file(path: &Path, bytes: &[u8]) -> Result<Self, TlsError> {
-        Self::parse(bytes).map_err(|error| TlsError::Secret { path: path.to_owned(), error })
+        let secrets =
+            Self::parse(bytes).map_err(|error| TlsError::Secret { path: path.to_owned(), error })?;
+        if let Some(warning) = secrets.warning {
+            tracing::warn!("{} {warning}", path.display());
+        }
+        Ok(secrets)
+    }
+
+    /// The secrets that are trusted, the signing one first.
+    fn trusted(&self) -> impl Iterator<Item = &Secret> {
+        self.secrets.iter().chain(&self.whole_file)
     }
 
     /// The authorities of the members, the signing one first.
     pub(super) fn authorities(&self) -> Result<Vec<Authority>, TlsError> {
-        self.0.iter().map(|secret| Authority::new("peers", secret)).collect()
+        let authorities = self.trusted().map(|secret| Authority::new("peers", secret));
+        let mut authorities = authorities.collect::<Result<Vec<_>, _>>()?;
+        if let (Some(_), [signing, .., of_whole_file]) = (&self.whole_file, &mut authorities[..]) {
+            // Members of earlier releases trust only the latter.
+            signing.cross_sign_by(of_whole_file)?;
+        }
+        Ok(authorities)
     }
 }
 
@@ -148,11 +147,55 @@ impl Secret {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+    use std::time::{Duration, SystemTime};
+
+    use tokio_rustls::rustls::RootCertStore;
+    use tokio_rustls::rustls::pki_types::UnixTime;
+    use tokio_rustls::rustls::server::WebPkiClientVerifier;
+
     use super::*;
+
+    /// Whether a member with `own` accepts the certificate of one with `other`.
+    fn accepts(own: &PeerSecrets, other: &PeerSecrets) -> bool {
+        let mut roots = RootCertStore::empty();
+        for authority in own.authorities().unwrap() {
+            roots.add(authority.certificate().clone()).unwrap();
+        }
+        let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), certificates::provider());
+        let (now, lifetime) = (SystemTime::now(), Duration::from_hours(1));
+        let leaf = Leaf { dns_name: "n1", common_name: "n1", usages: &[], now, lifetime };
+        let chain = other.authorities().unwrap()[0].sign(&leaf).unwrap().cert;
+        verifier.build().unwrap().verify_client_cert(&chain[0], &chain[1..], UnixTime::now()).is_ok()
+    }
+
+    /// What earlier releases make of these lines, or of this one binary secret.
+    fn released(secrets: &[&str]) -> PeerSecrets {
+        let salt = hkdf::Salt::new(hkdf::HKDF_SHA256, SALT);
+        let secrets = secrets.iter().map(|secret| Secret(salt.extract(secret.as_bytes()))).collect();
+        PeerSecrets { secrets, whole_file: None, warning: None }
+    }
+
+    #[test]
+    fn members_of_both_versions_talk_unless_the_older_one_signs_with_a_comment() {
+        let secret = "MDEyMzQ1Njc4OWFiY2RlZmdoaWprbG1ub3BxcnN0dXY=";
+        let comment = "# made on Monday by the platform team, do not share this file";
+        let parsed = |text: &str| PeerSecrets::parse(text.as_bytes()).unwrap();
+        let talk = |one: &PeerSecrets, other: &PeerSecrets| accepts(one, other) && accepts(other, one);
+        let commented = parsed(&format!("{comment}\n{secret}"));
+        assert!(talk(&commented, &released(&[secret, comment])));
+        assert!(!accepts(&commented, &released(&[comment, secret])));
+        for saved in [format!("\u{feff}{secret}\r\n"), format!("# f\u{fc}r uns\n{secret}\n")] {
+            assert!(talk(&parsed(&saved), &released(&[&saved])), "the whole file was one secret");
+            assert!(talk(&parsed(&saved), &parsed(secret)));
+            let token = released(&[&saved]).administrator().unwrap();
+            assert!(parsed(&saved).administrators().unwrap().has_token(token.token()));
+        }
+    }
 
     #[test]
     fn a_secret_that_could_be_guessed_is_refused() {
-        let parsed = |bytes: &[u8]| PeerSecrets::parse(bytes).map(|secrets| secrets.0.len());
+        let parsed = |bytes: &[u8]| PeerSecrets::parse(bytes).map(|secrets| secrets.secrets.len());
         let good = "MDEyMzQ1Njc4OWFiY2RlZmdoaWprbG1ub3BxcnN0dXY=";
         assert_eq!(parsed(good.as_bytes()), Ok(1));
         assert_eq!(parsed(format!("\n{good}\r\n\n  {good}\n").as_bytes()), Ok(2));

@@ -128,3 +128,17 @@ fn a_backup_from_elsewhere_needs_the_secret_that_members_have_now() {
     // A node's own machine needs nothing.
     save(folder.path(), &cluster.nodes[0].client.address(), &[]).unwrap();
 }
+
+#[test]
+fn a_comment_in_the_file_opens_nothing() {
+    const COMMENT: &str = "# ask the storage team before you replace this secret, please";
+    let folder = Folder::new();
+    let (_, flag) = secret(folder.path(), "secret", &[COMMENT, OLD]);
+    let cluster = Cluster::start_with(1, &[&flag]);
+    let endpoint = proxy(cluster.nodes[0].client.address());
+    let (_, comment) = secret(folder.path(), "comment", &[COMMENT]);
+    let refused = save(folder.path(), &endpoint, &[&comment]).unwrap_err();
+    assert!(refused.contains("only comments"), "{refused}");
+    let (_, windows) = secret(folder.path(), "windows", &[&format!("\u{feff}{OLD}\r"), ""]);
+    save(folder.path(), &endpoint, &[&windows]).unwrap();
+}
