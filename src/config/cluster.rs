@@ -55,7 +55,7 @@ impl FromStr for ListedPeer {
 
     fn from_str(text: &str) -> Result<Self, ClusterError> {
         let (name, address) = text.split_once('/').ok_or_else(|| ClusterError::Peer(text.to_owned()))?;
-        let peer = Self { name: name.parse()?, address: address.parse()? };
+        let peer = Self { name: name.parse()?, address: Address::parse_dial(address)? };
         if peer.address.port == 0 { Err(ClusterError::PortZero(peer.name)) } else { Ok(peer) }
     }
 }

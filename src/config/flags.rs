@@ -18,7 +18,8 @@ use crate::types::{Address, Name};
 
 const LAYERS: &str = "Each flag is also an environment variable (--client-addr is KUBERAFT_CLIENT_ADDR) and a key of \
     the file given by --config. A flag wins over the environment, the environment over the file.\n\
-    Durations have a unit (us, ms, s, m, h); sizes are bytes or have one (KiB, MiB, GiB).";
+    Durations look like 300ms, 1.5s or 1h30m; sizes like 4096, 512Mi, 1.5MiB or 1GB. The address :7001 listens on all \
+    interfaces.";
 
 /// The flags of `serve`, each value well-formed on its own.
 #[derive(Clone, Debug, Args)]
@@ -63,6 +64,7 @@ pub struct Flags {
     #[arg(
         long,
         value_name = "HOST:PORT",
+        value_parser = Address::parse_listen,
         visible_alias = "http_addr",
         default_value = "127.0.0.1:7001",
         help_heading = "Addresses"
@@ -73,6 +75,7 @@ pub struct Flags {
     #[arg(
         long,
         value_name = "HOST:PORT",
+        value_parser = Address::parse_listen,
         visible_alias = "raft_addr",
         default_value = "127.0.0.1:7000",
         help_heading = "Addresses"
@@ -81,21 +84,21 @@ pub struct Flags {
 
     /// Where /livez, /readyz, /metrics, /ui and the status are served besides the client address, never under TLS [default:
     /// nowhere else]
-    #[arg(long, value_name = "HOST:PORT", help_heading = "Addresses")]
+    #[arg(long, value_name = "HOST:PORT", value_parser = Address::parse_listen, help_heading = "Addresses")]
     pub(super) ops_addr: Option<Address>,
 
     /// Where clients connect besides the client address, with all of its APIs: for clients of etcd, which expect port
     /// 2379 [default: nowhere else]
-    #[arg(long, value_name = "HOST:PORT", help_heading = "Addresses")]
+    #[arg(long, value_name = "HOST:PORT", value_parser = Address::parse_listen, help_heading = "Addresses")]
     pub(super) etcd_addr: Option<Address>,
 
     /// Client address that others are told [default: the value of --client-addr; if that is a wildcard such as
     /// 0.0.0.0, the host this node has in --initial-cluster]
-    #[arg(long, value_name = "HOST:PORT", help_heading = "Addresses")]
+    #[arg(long, value_name = "HOST:PORT", value_parser = Address::parse_listen, help_heading = "Addresses")]
     pub(super) advertise_client_addr: Option<Address>,
 
     /// Peer address that others are told [default: this node's in --initial-cluster, else the value of --peer-addr]
-    #[arg(long, value_name = "HOST:PORT", help_heading = "Addresses")]
+    #[arg(long, value_name = "HOST:PORT", value_parser = Address::parse_listen, help_heading = "Addresses")]
     pub(super) advertise_peer_addr: Option<Address>,
 
     /// Tell peers no address: each has its own one for this node in --initial-cluster, as `chaos` gives them.

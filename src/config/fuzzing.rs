@@ -1,11 +1,14 @@
-//! What users and files give as settings: names, addresses, durations, sizes, a TOML file.
+//! What users and files give as settings: names, addresses, durations, sizes, a TOML file, a stream of JSON.
 
 use std::io::Write;
 use std::str::FromStr;
 
+use serde_json::{Map, Value};
+
 use super::Config;
 use super::units::{Size, Span};
 use crate::fuzzing::Input;
+use crate::input::JsonRecords;
 use crate::types::{Address, ClusterId, Name, NodeId};
 
 /// What is taken is shown as something that is taken for the same.
@@ -23,7 +26,9 @@ pub(crate) fn settings(data: &[u8]) {
     if input.below(4) == 0 {
         return file(input.rest());
     }
-    let Ok(text) = std::str::from_utf8(input.rest()) else { return };
+    let bytes = input.rest();
+    json(bytes);
+    let Ok(text) = std::str::from_utf8(bytes) else { return };
     round_trip::<Name>(text);
     round_trip::<Address>(text);
     round_trip::<Span>(text);
@@ -32,6 +37,16 @@ pub(crate) fn settings(data: &[u8]) {
     round_trip::<ClusterId>(text);
     if let Err(error) = Config::load([format!("--initial-cluster={text}")], |_| None) {
         assert!(!error.to_string().is_empty());
+    }
+}
+
+/// Splitting ends, and an array that parses as a whole splits into its objects.
+fn json(bytes: &[u8]) {
+    let Ok(mut records) = JsonRecords::new(bytes, "kvs", usize::MAX) else { return };
+    let objects = std::iter::from_fn(|| records.next().ok()??.parse().ok());
+    let objects: Vec<Map<String, Value>> = objects.collect();
+    if let Ok(whole) = crate::input::json::<Vec<Map<String, Value>>>(bytes) {
+        assert_eq!(objects, whole);
     }
 }
 
@@ -53,6 +68,10 @@ pub(crate) fn samples() -> Vec<Vec<u8>> {
         "[::1]:7000",
         "one/10.0.0.1:7001,two/two.example:7001",
         "1h",
+        "1h30m0.5s",
+        "1.5Mi",
+        "\u{feff}[{\"key\":\"a\\\"}\",\"value\":{\"base64\":\"\"}},\r\n{}]",
+        "{\"header\":{},\"kvs\":[{\"key\":\"YQ==\"}],\"count\":1}",
         "1536KiB",
         "00000000000000ff",
     ];

@@ -4,12 +4,13 @@
 //! under the name that its author gave it.
 
 use std::ffi::OsString;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use clap::error::{ContextKind, ContextValue};
-use clap::{ArgMatches, Args, Command, FromArgMatches};
+use clap::{Arg, ArgMatches, Args, Command, FromArgMatches};
 
 use super::{ConfigError, Flags};
+use crate::input;
 
 /// Flags that only other commands of kuberaft set.
 const HIDDEN: [&str; 3] = ["exit-with-parent", "hide-peer-addr", "peer-certificate-lifetime"];
@@ -30,6 +31,7 @@ pub(super) fn read(
     // The variables are a layer here, of all flags alike, and clap need not look at some of them by itself.
     let command = Flags::augment_args(Command::new("kuberaft serve").no_binary_name(true))
         .mut_args(|argument| argument.env(None));
+    let command = input::expand_home_in_paths(command, env("HOME").as_ref());
     let given = command.clone().try_get_matches_from(&args)?;
 
     let variables = from_environment(&command, env);
@@ -45,9 +47,18 @@ pub(super) fn read(
     Ok(Flags::from_arg_matches(&matches)?)
 }
 
-/// The environment variable of a flag: `client-addr` has `KUBERAFT_CLIENT_ADDR`. Other variables that begin so are
-/// none of ours: Kubernetes sets `KUBERAFT_SERVICE_HOST` and the like for a Service of that name.
-fn variable(flag: &str) -> String {
+/// The environment variables of all flags.
+pub(crate) fn variables() -> Vec<String> {
+    Flags::augment_args(Command::new("serve"))
+        .get_arguments()
+        .filter_map(Arg::get_long)
+        .map(variable)
+        .collect()
+}
+
+/// The environment variable of a flag: `client-addr` has `KUBERAFT_CLIENT_ADDR`. Another variable that begins so is no
+/// error: Kubernetes sets `KUBERAFT_SERVICE_HOST` and the like for a Service of that name.
+pub(crate) fn variable(flag: &str) -> String {
     format!("KUBERAFT_{}", flag.replace('-', "_").to_ascii_uppercase())
 }
 
@@ -77,40 +88,61 @@ fn config_path(
 
 fn from_file(command: &Command, path: Option<PathBuf>) -> Result<Vec<Setting>, ConfigError> {
     let Some(path) = path else { return Ok(Vec::new()) };
-    let text = match std::fs::read_to_string(&path) {
-        Ok(text) => text,
+    let bytes = match std::fs::read(&path) {
+        Ok(bytes) => bytes,
         Err(error) => return Err(ConfigError::FileRead { path, error }),
     };
     let wrong = |message: String| ConfigError::File { path: path.clone(), message };
+    let text = input::text(&bytes).map_err(|error| wrong(format!("it {error}")))?;
     let table: toml::Table = text.parse().map_err(|error: toml::de::Error| wrong(error.to_string()))?;
     let mut settings = Vec::with_capacity(table.len());
     for (key, value) in table {
-        let setting = from_entry(command, &path, &key, &value)?;
+        let Some(setting) = from_entry(command, &key, &value).map_err(wrong)? else { continue };
         parse_alone(command, &setting).map_err(|message| wrong(format!("`{key}`: {message}")))?;
         settings.push(setting);
     }
     Ok(settings)
 }
 
-fn from_entry(
-    command: &Command,
-    path: &Path,
-    key: &str,
-    value: &toml::Value,
-) -> Result<Setting, ConfigError> {
-    let wrong = |message: String| ConfigError::File { path: path.to_owned(), message };
+/// `None`: an empty list, which sets nothing.
+fn from_entry(command: &Command, key: &str, value: &toml::Value) -> Result<Option<Setting>, String> {
     // `config` would be a file that names another; it is a flag and a variable only.
-    let flags = || command.get_arguments().filter_map(|arg| arg.get_long()).filter(|flag| *flag != "config");
-    let Some(flag) = flags().find(|flag| *flag == key) else {
-        let known = flags().filter(|flag| !HIDDEN.contains(flag)).collect::<Vec<_>>().join(", ");
-        return Err(wrong(format!("unknown key `{key}`; the keys are: {known}")));
+    let arguments = || command.get_arguments().filter(|argument| argument.get_long() != Some("config"));
+    let Some(argument) = arguments().find(|argument| argument.get_long() == Some(key)) else {
+        let known: Vec<_> =
+            arguments().filter_map(Arg::get_long).filter(|flag| !HIDDEN.contains(flag)).collect();
+        return Err(unknown_key(key, value, &known));
     };
+    let value_names = argument.get_value_names().unwrap_or_default();
+    let is_list = key == "log-level" || value_names.iter().any(|name| name.ends_with(",…"));
     let text = match value {
+        toml::Value::Array(entries) if is_list && entries.is_empty() => return Ok(None),
+        toml::Value::Array(entries) if is_list => {
+            let entries: Option<Vec<&str>> = entries.iter().map(toml::Value::as_str).collect();
+            entries.ok_or_else(|| format!("`{key}` must be a string or a list of strings"))?.join(",")
+        }
         toml::Value::String(text) => text.clone(),
         toml::Value::Integer(_) | toml::Value::Boolean(_) => value.to_string(),
-        _ => return Err(wrong(format!("`{key}` must be a string, a number or a boolean"))),
+        // Only a size such as 1e9: a name such as 1.10 would lose its spelling.
+        toml::Value::Float(number) if value_names.iter().any(|name| name == "SIZE") => number.to_string(),
+        toml::Value::Float(_) => {
+            return Err(format!("`{key}` must be in quotes, and a duration needs a unit"));
+        }
+        _ if is_list => return Err(format!("`{key}` must be a string or a list of strings")),
+        _ => return Err(format!("`{key}` must be a string, a number or a boolean")),
     };
-    Ok(Setting { origin: key.to_owned(), argument: format!("--{flag}={text}").into() })
+    Ok(Some(Setting { origin: key.to_owned(), argument: format!("--{key}={text}").into() }))
+}
+
+fn unknown_key(key: &str, value: &toml::Value, known: &[&str]) -> String {
+    if value.is_table() {
+        return format!("unknown key `{key}`; the file has no tables: write each key at the top level");
+    }
+    let name = key.strip_prefix("KUBERAFT_").unwrap_or(key);
+    match input::nearest(name, known.iter().copied()) {
+        Some(nearest) => format!("unknown key `{key}`; did you mean `{nearest}`?"),
+        None => format!("unknown key `{key}`; the keys are: {}", known.join(", ")),
+    }
 }
 
 /// Parses one setting as if it stood alone on the command line; on failure says why, without clap's frame.

@@ -12,13 +12,13 @@ fn refusal(args: &str) -> String {
     load(args).unwrap_err().to_string()
 }
 
-fn file(text: &str) -> tempfile::NamedTempFile {
+fn file(text: impl AsRef<[u8]>) -> tempfile::NamedTempFile {
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(file.path(), text).unwrap();
     file
 }
 
-fn load_file(text: &str) -> Result<Config, ConfigError> {
+fn load_file(text: impl AsRef<[u8]>) -> Result<Config, ConfigError> {
     let file = file(text);
     Config::load(["--config".as_ref(), file.path().as_os_str()], |_| None)
 }
@@ -165,19 +165,55 @@ fn a_file_sets_every_kind_of_value() {
 }
 
 #[test]
+fn a_file_is_read_as_people_write_it() {
+    let text = "\u{feff}name = 'a' # f\u{fc}r uns\r\ninitial-cluster = ['a/:7100', 'b/h:2']\r\nallowed-hosts = []\r\n\
+                client-addr = ':7101'\r\nquota-bytes = 1e9\r\nrequest-memory = '1.5Mi'\r\nlock-timeout = '1h30m'\r\n";
+    let config = load_file(text).unwrap();
+    assert_eq!(config.initial_cluster, "a/127.0.0.1:7100,b/h:2".parse().unwrap());
+    assert!(config.client_addr.is_wildcard() && config.client_addr.port == 7101);
+    assert_eq!(config.retention.quota_bytes, Some(1_000_000_000));
+    assert_eq!(config.clients.request_memory_bytes, Some(3 << 19));
+    assert_eq!(config.lock_timeout, Some(Duration::from_mins(90)));
+    let utf16: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
+    assert_eq!(load_file(utf16).unwrap(), config);
+    assert_eq!(load_file("allowed-hosts = ['a.example', '*.b']").unwrap().clients.allowed_hosts.len(), 2);
+    let latin1 = load_file(b"\n# f\xfcr uns").unwrap_err().to_string();
+    assert!(latin1.contains("line 2") && latin1.contains("Latin-1"), "{latin1}");
+}
+
+#[test]
+fn a_tilde_is_the_home_folder_in_every_layer() {
+    let file = file("data-dir = '~/kv'\n");
+    for args in [format!("--config {}", file.path().display()), "--data-dir=~/kv".to_owned()] {
+        assert_eq!(load_env(&args, "HOME", "/home/a").unwrap().data_dir, PathBuf::from("/home/a/kv"));
+    }
+    let environment = |name: &str| match name {
+        "HOME" => Some("/home/a".into()),
+        "KUBERAFT_PEER_SECRET_FILE" => Some("~/secret".into()),
+        _ => None,
+    };
+    let peer = Config::load(["--name=a"], environment).unwrap().tls.peer;
+    let Some(PeerSource::Secret(secret)) = peer else { panic!("{peer:?}") };
+    assert_eq!(secret.source, SecretSource::File("/home/a/secret".into()));
+}
+
+#[test]
 fn wrong_files_are_told_what_is_wrong() {
     let check = |text: &str, part: &str| {
         let message = load_file(text).unwrap_err().to_string();
         assert!(message.starts_with("configuration file /") && message.contains(part), "{text}: {message}");
     };
-    check("nmae = 'a'", "unknown key `nmae`; the keys are: name, initial-cluster");
+    check("nmae = 'a'", "unknown key `nmae`; did you mean `name`?");
+    check("client_addr = 'a:1'", "unknown key `client_addr`; did you mean `client-addr`?");
+    check("KUBERAFT_DATA_DIR = 'a'", "did you mean `data-dir`?");
+    check("zzz = 'a'", "unknown key `zzz`; the keys are: name, initial-cluster");
+    check("initial-cluster = [1]", "`initial-cluster` must be a string or a list of strings");
+    check("name = 1.10", "`name` must be in quotes");
+    check("data-dir = '~/kv'", "HOME is not set");
     check("config = 'other.toml'", "unknown key `config`");
     check("name = 'a", "TOML parse error");
     check("name = 'a'\nname = 'b'", "duplicate key");
-    check(
-        "request-timeout = 5",
-        "`request-timeout`: invalid value `5`: a duration is a whole number and a unit",
-    );
+    check("request-timeout = 5", "`request-timeout`: invalid value `5`: a duration is a number and a unit");
     check("pre-vote = 'maybe'", "`pre-vote`: invalid value `maybe`; use one of true, false");
     check("log-format = 'xml'", "use one of text, json");
     check("worker-threads = 0", "`worker-threads`: invalid value `0`");

@@ -23,7 +23,7 @@ const CERTIFICATE_LIFETIME: Duration = Duration::from_hours(24);
 pub struct PeerTlsFlags {
     /// File with a secret that all members share, of which each makes its own certificate: TLS among members with nothing
     /// else to set up. At least 32 random bytes; `openssl rand -base64 32` makes one. A second line is a second secret, which
-    /// is trusted, too: see docs/tls.md for how to replace one
+    /// is trusted, too; a line that begins with # is a comment. See docs/tls.md for how to replace one
     #[arg(
         long,
         value_name = "FILE",

@@ -1,25 +1,30 @@
-//! Durations and sizes as people write them: `300ms`, `5s`, `1536KiB`.
+//! Durations and sizes as settings: parsed by [`input`], and shown in their largest whole unit.
 
 use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
 
-/// A duration with its unit: `250us`, `300ms`, `5s`, `2m`, `1h`. Whole numbers only.
+use crate::input;
+
+/// A duration with its unit: `250us`, `300ms`, `1.5s`, `1h30m`, `7d`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Span(pub Duration);
 
-/// A number of bytes, with or without a unit: `4096`, `4KiB`, `2MiB`, `1GiB`.
+/// A number of bytes, with or without a unit: `4096`, `512Mi`, `1.5MiB`, `1GB`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Size(pub usize);
 
 /// A text that is no duration or no size; says what would be.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum UnitError {
-    /// Not a whole number followed by a unit of time.
-    #[error("a duration is a whole number and a unit (us, ms, s, m, h, d), for example 300ms")]
+    /// Not numbers with units of time.
+    #[error("a duration is a number and a unit (us, ms, s, m, h, d), for example 300ms, 1.5s or 1h30m")]
     Span,
-    /// Not a whole number, or not followed by a unit of size.
-    #[error("a size is a whole number of bytes, or one with a unit (KiB, MiB, GiB), for example 4KiB")]
+    /// Not a number of bytes, with or without a unit.
+    #[error(
+        "a size is a whole number of bytes, or a number and a unit (Ki, Mi, Gi for powers of 1024; k, M, G for powers of \
+         1000), for example 512Mi, 1.5MiB or 1GB"
+    )]
     Size,
 }
 
@@ -35,30 +40,19 @@ const SPANS: [(&str, u64); 6] = [
 /// Units of size in bytes, largest first.
 const SIZES: [(&str, usize); 3] = [("GiB", 1 << 30), ("MiB", 1 << 20), ("KiB", 1 << 10)];
 
-/// Splits `300ms` into `300` and `ms`; blanks around the unit do not count.
-fn split(text: &str) -> (&str, &str) {
-    let text = text.trim();
-    let unit = text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len());
-    let (number, unit) = text.split_at(unit);
-    (number, unit.trim_start())
-}
-
 impl FromStr for Span {
     type Err = UnitError;
 
     fn from_str(text: &str) -> Result<Self, UnitError> {
-        let (number, unit) = split(text);
-        let number: u64 = number.parse().map_err(|_| UnitError::Span)?;
-        let micros = match unit {
-            "" if number == 0 => 0,
-            unit => SPANS.iter().find(|(name, _)| *name == unit).ok_or(UnitError::Span)?.1,
-        };
-        number.checked_mul(micros).map(|micros| Self(Duration::from_micros(micros))).ok_or(UnitError::Span)
+        input::duration(text).map(Self).ok_or(UnitError::Span)
     }
 }
 
 impl fmt::Display for Span {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if !self.0.subsec_nanos().is_multiple_of(1_000) {
+            return write!(f, "{}.{:09}s", self.0.as_secs(), self.0.subsec_nanos());
+        }
         let micros = self.0.as_micros();
         let fits = |unit: u64| micros > 0 && micros.is_multiple_of(u128::from(unit));
         match SPANS.iter().find(|(_, unit)| fits(*unit)) {
@@ -72,13 +66,7 @@ impl FromStr for Size {
     type Err = UnitError;
 
     fn from_str(text: &str) -> Result<Self, UnitError> {
-        let (number, unit) = split(text);
-        let number: usize = number.parse().map_err(|_| UnitError::Size)?;
-        let bytes = match unit {
-            "" | "B" => 1,
-            unit => SIZES.iter().find(|(name, _)| *name == unit).ok_or(UnitError::Size)?.1,
-        };
-        number.checked_mul(bytes).map(Self).ok_or(UnitError::Size)
+        input::size(text).and_then(|bytes| usize::try_from(bytes).ok()).map(Self).ok_or(UnitError::Size)
     }
 }
 
@@ -109,11 +97,14 @@ mod tests {
         check("1h", 3_600_000_000, "1h");
         check("250us", 250, "250us");
         check("0", 0, "0s");
+        check("1h30m", 5_400_000_000, "90m");
+        check("1.5s", 1_500_000, "1500ms");
+        assert_eq!("1500ns".parse::<Span>().unwrap().to_string(), "0.000001500s");
     }
 
     #[test]
     fn what_is_no_duration_is_refused() {
-        for text in ["", "5", "ms", "-1s", "1.5s", "5 parsecs", "18446744073709551615h"] {
+        for text in ["", "5", "ms", "-1s", "1,5s", "5 parsecs", "18446744073709551615h"] {
             assert_eq!(text.parse::<Span>(), Err(UnitError::Span), "{text}");
         }
     }
@@ -130,11 +121,13 @@ mod tests {
         check("2 MiB", 2 << 20, "2MiB");
         check("100B", 100, "100");
         check("0", 0, "0");
+        check("1.5Mi", 1536 << 10, "1536KiB");
+        check("2MB", 2_000_000, "2000000");
     }
 
     #[test]
     fn what_is_no_size_is_refused() {
-        for text in ["", "KiB", "-1", "1.5MiB", "2MB", "99999999999999999999"] {
+        for text in ["", "KiB", "-1", "1.5", "2m", "99999999999999999999"] {
             assert_eq!(text.parse::<Size>(), Err(UnitError::Size), "{text}");
         }
     }

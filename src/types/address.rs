@@ -64,6 +64,28 @@ impl fmt::Display for Name {
 }
 
 impl Address {
+    /// Parses an address to listen on, as a user types it: `:7001` stands for all interfaces.
+    ///
+    /// # Errors
+    /// The text is neither `host:port` nor `:port`.
+    pub fn parse_listen(text: &str) -> Result<Self, AddressError> {
+        Self::parse_with_default_host(text, "[::]")
+    }
+
+    /// Parses an address to connect to, as a user types it: `:7001` stands for this machine.
+    ///
+    /// # Errors
+    /// The text is neither `host:port` nor `:port`.
+    pub fn parse_dial(text: &str) -> Result<Self, AddressError> {
+        Self::parse_with_default_host(text, "127.0.0.1")
+    }
+
+    fn parse_with_default_host(text: &str, host: &str) -> Result<Self, AddressError> {
+        let trimmed = text.trim();
+        let host = if trimmed.starts_with(':') { host } else { "" };
+        format!("{host}{trimmed}").parse().map_err(|_| AddressError(text.to_owned()))
+    }
+
     /// Whether this stands for all of a machine's addresses, so that nobody can be told to connect to it.
     #[must_use]
     pub fn is_wildcard(&self) -> bool {
@@ -116,6 +138,16 @@ mod tests {
         assert!("0.0.0.0:1".parse::<Address>().unwrap().is_wildcard());
         assert!("[::]:1".parse::<Address>().unwrap().is_wildcard());
         assert!(!"localhost:1".parse::<Address>().unwrap().is_wildcard());
+    }
+
+    #[test]
+    fn a_port_alone_listens_everywhere_and_dials_this_machine() {
+        assert_eq!(Address::parse_listen(":7101").unwrap().to_string(), "[::]:7101");
+        assert_eq!(Address::parse_dial(":7101").unwrap().to_string(), "127.0.0.1:7101");
+        assert_eq!(Address::parse_listen("a:1\r"), "a:1".parse());
+        for text in [":", "::1", ":x", "7101"] {
+            assert_eq!(Address::parse_dial(text), Err(AddressError(text.to_owned())));
+        }
     }
 
     #[test]
