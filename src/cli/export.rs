@@ -6,7 +6,7 @@ use std::os::unix::ffi::OsStringExt;
 use std::path::PathBuf;
 
 use clap::{Args, value_parser};
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use super::CliError;
 use super::client::{ClientFlags, block_on, unless_interrupted};
@@ -44,13 +44,13 @@ pub(super) struct ExportFlags {
 }
 
 /// A line of the file.
-#[derive(Serialize, Deserialize)]
-pub(super) struct KeyLine {
-    pub(super) key: Text,
-    pub(super) value: Text,
+#[derive(Serialize)]
+struct KeyLine {
+    key: Text,
+    value: Text,
     /// The lease that the key is attached to.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) lease: Option<LeaseId>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    lease: Option<LeaseId>,
 }
 
 /// Writes the keys with a prefix, all of one revision, page by page.

@@ -194,6 +194,11 @@ pub(super) fn open(path: &Path) -> io::Result<Box<dyn Read + Send>> {
     Ok(Box::new(stdin()))
 }
 
+/// What messages call the input that [`open`] opens.
+pub(super) fn input_name(path: &Path) -> String {
+    if path.as_os_str() == "-" { "standard input".to_owned() } else { path.display().to_string() }
+}
+
 pub(super) fn failed(what: &str, path: &Path, error: &io::Error) -> CliError {
     CliError::Failed(format!("cannot {what} {}: {error}", path.display()))
 }

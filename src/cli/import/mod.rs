@@ -1,0 +1,182 @@
+//! `kuberaft import`.
+
+mod source;
+
+use std::path::PathBuf;
+
+use clap::Args;
+use serde::Serialize;
+
+use super::client::{ClientFlags, block_on};
+use super::keys::random_idempotency_key;
+use super::output::{AnswerFormat, Format};
+use super::progress::ProgressLine;
+use super::{CliError, print};
+use crate::client::wire::{OpRequest, PutRequest, TxnRequest};
+use crate::client::{ClientError, ClusterClient};
+use crate::service::TXN_OPS_MAX;
+use crate::types::{Condition, Revision};
+use source::{Exporter, KeySource, SourceKey};
+
+/// A transaction has objects of at most this length in total, in bytes, or a single object.
+const TXN_BYTES: usize = 512 << 10;
+/// An error shows at most so much of a key.
+const KEY_SHOWN_CHARS: usize = 80;
+
+const DETAILS: &str = "\
+The file has JSON objects, one after the other or in an array, indented or not. Each has `key` and `value`: a string, \
+or {\"base64\": \"…\"} for bytes that are not UTF-8. Other fields are ignored, so that `list -o json` writes such \
+objects, too.
+
+Keys that had a lease are left out: the client that renews the lease creates them.
+
+Keys are set in transactions of up to 128. If the import fails, the keys before the failure are set. Run it again \
+to set all of them.
+
+Examples:
+  kuberaft import keys.jsonl
+  etcdctl get --prefix '' -w json | kuberaft import --from etcd
+  consul kv export | kuberaft import --from consul";
+
+/// The flags of `import`.
+#[derive(Clone, Debug, Args)]
+#[command(after_help = DETAILS)]
+pub(super) struct ImportFlags {
+    /// The file to read; - is standard input
+    #[arg(default_value = "-")]
+    file: PathBuf,
+
+    /// The program that wrote the file [default: kuberaft, with a warning if it looks like another]
+    #[arg(long, value_enum, value_name = "PROGRAM")]
+    from: Option<Exporter>,
+
+    #[command(flatten)]
+    client: ClientFlags,
+
+    #[command(flatten)]
+    answer: AnswerFormat,
+}
+
+/// What an import did.
+#[derive(Default, Serialize)]
+struct ImportReport {
+    /// Of the last write, if there was one.
+    revision: Option<Revision>,
+    imported: u64,
+    /// Keys that had a lease.
+    left_out: u64,
+}
+
+/// Sets the keys of a file.
+pub(super) fn import(args: &ImportFlags) -> Result<(), CliError> {
+    let mut source = KeySource::open(&args.file, args.from)?;
+    let mut importer = Importer {
+        flags: &args.client,
+        cluster: args.client.cluster()?,
+        pending: Vec::new(),
+        report: ImportReport::default(),
+        progress: ProgressLine::new(),
+    };
+    let ended = block_on(async {
+        loop {
+            match source.next() {
+                Ok(Some(key)) => importer.add(key).await?,
+                // The keys before a bad line are set, too.
+                end => return importer.flush().await.and(end.map(drop)),
+            }
+        }
+    });
+    importer.progress.clear();
+    let ImportReport { revision, imported, left_out } = &importer.report;
+    ended.map_err(|error| CliError::Failed(format!("{error}\nkeys imported before that: {imported}")))?;
+    match args.answer.output {
+        Format::Json => print::json(&importer.report),
+        Format::Text => {
+            let revision = revision.map_or_else(String::new, |revision| format!("revision {revision}, "));
+            let left_out = if *left_out == 0 { String::new() } else { format!(", left out: {left_out}") };
+            print::text(&format!("{revision}keys imported: {imported}{left_out}\n"))
+        }
+    }
+}
+
+/// Collects keys for transactions.
+struct Importer<'a> {
+    flags: &'a ClientFlags,
+    cluster: ClusterClient,
+    /// The next transaction.
+    pending: Vec<SourceKey>,
+    report: ImportReport,
+    progress: ProgressLine,
+}
+
+impl Importer<'_> {
+    /// Adds a key. If there is no room for it in the transaction, that is sent first.
+    async fn add(&mut self, key: SourceKey) -> Result<(), CliError> {
+        if key.has_lease {
+            self.report.left_out += 1;
+            return Ok(());
+        }
+        // A transaction cannot set a key twice.
+        let is_twice = self.pending.iter().any(|other| other.key == key.key);
+        let bytes: usize = self.pending.iter().map(|other| other.bytes).sum();
+        if is_twice || self.pending.len() == TXN_OPS_MAX || bytes + key.bytes > TXN_BYTES {
+            self.flush().await?;
+        }
+        self.pending.push(key);
+        Ok(())
+    }
+
+    /// Sets the pending keys, up to the first that the server refuses.
+    async fn flush(&mut self) -> Result<(), CliError> {
+        let keys = std::mem::take(&mut self.pending);
+        match self.send(&keys).await? {
+            // One empty or oversized key fails the whole transaction. Sending them one by one finds it.
+            Err(ClientError::Problem(problem)) if keys.len() > 1 && matches!(problem.status, 400 | 413) => {
+                for key in keys.chunks(1) {
+                    self.send(key).await?.map_err(|error| self.failure(key, &error))?;
+                }
+                Ok(())
+            }
+            sent => sent.map_err(|error| self.failure(&keys, &error)),
+        }
+    }
+
+    /// Sends one request. Its idempotency key makes it safe to repeat. The inner result is the cluster's.
+    async fn send(&mut self, keys: &[SourceKey]) -> Result<Result<(), ClientError>, CliError> {
+        let name = random_idempotency_key()?;
+        let put = |SourceKey { key, value, .. }: &SourceKey| {
+            OpRequest::Put(PutRequest { key: key.clone(), value: value.clone(), lease: None })
+        };
+        let sent = match keys {
+            [] => return Ok(Ok(())),
+            // As bytes, a long value takes less than in JSON.
+            [SourceKey { key, value, .. }] => {
+                let put = self.cluster.put_once(&key.0, value.0.clone(), Condition::Always, &name);
+                put.await.map(|put| put.revision)
+            }
+            _ => {
+                let txn = TxnRequest { then: keys.iter().map(put).collect(), ..TxnRequest::default() };
+                self.cluster.txn_once(&txn, &name).await.map(|report| report.revision)
+            }
+        };
+        Ok(sent.map(|revision| {
+            self.report.revision = Some(revision);
+            self.report.imported += keys.len() as u64;
+            self.progress.show(&format!("keys imported: {}", self.report.imported));
+        }))
+    }
+
+    fn failure(&self, keys: &[SourceKey], error: &ClientError) -> CliError {
+        let place = match keys {
+            [first, .., last] if first.line < last.line => format!("lines {} to {}", first.line, last.line),
+            // An array may have all keys in one line.
+            [first, ..] => {
+                let start: String =
+                    String::from_utf8_lossy(&first.key.0).chars().take(KEY_SHOWN_CHARS).collect();
+                format!("line {}, at the key {start:?}", first.line)
+            }
+            [] => "the end".to_owned(),
+        };
+        CliError::Failed(format!("{place}: {}", self.flags.explain_write(error)))
+    }
+}

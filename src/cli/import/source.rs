@@ -1,0 +1,204 @@
+//! Reads the keys of an export of kuberaft, etcdctl or Consul.
+
+use std::io::Read;
+use std::path::Path;
+
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+use clap::ValueEnum;
+use serde::Deserialize;
+use serde_json::Value;
+
+use crate::cli::{CliError, file};
+use crate::client::wire::Text;
+use crate::input::{self, JsonRecord, JsonRecordError, JsonRecords};
+use crate::types::LeaseId;
+
+/// Longest object, in bytes: the longest value that a server can be set to take, with each byte written as `\u0000`.
+const OBJECT_BYTES_MAX: usize = 20 << 20;
+
+const LOOKS_LIKE_ETCD: &str = "this looks like an export of etcdctl, whose keys and values are base64, but they are stored as \
+                               they are written. Give --from etcd to decode them, or --from kuberaft if they are text";
+const LOOKS_LIKE_CONSUL: &str = "this looks like an export of Consul, whose values are base64, but they are stored as they \
+                                 are written. Give --from consul to decode them, or --from kuberaft if they are text";
+const FLAGS_DROPPED: &str = "kuberaft has no place for Consul's `flags`, so they are not imported";
+const INCOMPLETE: &str =
+    "the export has only a part of the keys (`more` is true): export them without --limit";
+
+/// The program that wrote an export.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(super) enum Exporter {
+    /// kuberaft export, or list -o json
+    Kuberaft,
+    /// etcdctl get -w json: keys and values are base64
+    Etcd,
+    /// consul kv export: values are base64
+    Consul,
+}
+
+/// A key to import.
+pub(super) struct SourceKey {
+    pub(super) key: Text,
+    pub(super) value: Text,
+    pub(super) has_lease: bool,
+    /// Where its object begins.
+    pub(super) line: u64,
+    /// Length of its object.
+    pub(super) bytes: usize,
+}
+
+/// The fields that matter of any of the formats. `null` counts as absent.
+#[derive(Deserialize)]
+struct ExportedFields {
+    key: Option<Value>,
+    value: Option<Value>,
+    lease: Option<Value>,
+    create_revision: Option<Value>,
+    flags: Option<Value>,
+    /// Of the envelope of etcdctl.
+    header: Option<Value>,
+    kvs: Option<Value>,
+    more: Option<Value>,
+    /// Consul's HTTP API writes the names in upper case.
+    #[serde(rename = "Key")]
+    api_key: Option<Value>,
+    #[serde(rename = "Value")]
+    api_value: Option<Value>,
+    #[serde(rename = "Flags")]
+    api_flags: Option<Value>,
+}
+
+/// The keys of a file.
+pub(super) struct KeySource {
+    name: String,
+    records: JsonRecords<Box<dyn Read + Send>>,
+    from: Option<Exporter>,
+    /// An object with revisions had text that is no base64, so `list -o json` wrote the file.
+    is_listing: bool,
+    warned: Vec<&'static str>,
+}
+
+impl KeySource {
+    pub(super) fn open(path: &Path, from: Option<Exporter>) -> Result<Self, CliError> {
+        let name = file::input_name(path);
+        let reader = file::open(path).map_err(|error| file::failed("open", path, &error))?;
+        let records =
+            JsonRecords::new(reader, "kvs", OBJECT_BYTES_MAX).map_err(|error| failure(&name, error))?;
+        Ok(Self { name, records, from, is_listing: false, warned: Vec::new() })
+    }
+
+    pub(super) fn next(&mut self) -> Result<Option<SourceKey>, CliError> {
+        self.read().map_err(|error| failure(&self.name, error))
+    }
+
+    fn read(&mut self) -> Result<Option<SourceKey>, JsonRecordError> {
+        while let Some(record) = self.records.next()? {
+            let fields: ExportedFields = record.parse()?;
+            if fields.key.is_none() && (fields.header.is_some() || fields.kvs.is_some()) {
+                if fields.more == Some(Value::Bool(true)) {
+                    self.warn(record.line, INCOMPLETE);
+                }
+                continue;
+            }
+            let key = self.key(&record, fields);
+            return key.map(Some).map_err(|what| JsonRecordError::Content { line: record.line, what });
+        }
+        Ok(None)
+    }
+
+    fn key(&mut self, record: &JsonRecord, fields: ExportedFields) -> Result<SourceKey, String> {
+        // Only etcd writes an envelope, so that needs no --from.
+        let (key, value, has_lease) = match self.from.or(record.is_enveloped.then_some(Exporter::Etcd)) {
+            Some(Exporter::Kuberaft) => of_kuberaft(fields)?,
+            Some(Exporter::Etcd) => of_etcd(fields)?,
+            Some(Exporter::Consul) => {
+                if fields.flags.as_ref().or(fields.api_flags.as_ref()).is_some_and(|flags| *flags != 0) {
+                    self.warn(record.line, FLAGS_DROPPED);
+                }
+                of_consul(fields)?
+            }
+            None => match self.guess(&fields) {
+                None => of_kuberaft(fields)?,
+                Some((from, warning)) => {
+                    let key = of_kuberaft(fields).map_err(|what| format!("{what}; try --from {from}"))?;
+                    self.warn(record.line, warning);
+                    key
+                }
+            },
+        };
+        Ok(SourceKey { key, value, has_lease, line: record.line, bytes: record.text.len() })
+    }
+
+    /// Returns the `--from` that an object suggests, and the warning for it. It cannot be sure: `list -o json` writes the
+    /// same fields as etcdctl, and a word such as `test` is valid base64.
+    fn guess(&mut self, fields: &ExportedFields) -> Option<(&'static str, &'static str)> {
+        let is_base64 = |field: &Option<Value>| decode("", field.as_ref()).is_ok();
+        if fields.create_revision.is_some() && !self.is_listing {
+            self.is_listing = !(is_base64(&fields.key) && is_base64(&fields.value));
+            return (!self.is_listing).then_some(("etcd", LOOKS_LIKE_ETCD));
+        }
+        let is_consul = (fields.flags.is_some() && is_base64(&fields.value)) || fields.api_flags.is_some();
+        is_consul.then_some(("consul", LOOKS_LIKE_CONSUL))
+    }
+
+    fn warn(&mut self, line: u64, warning: &'static str) {
+        if !self.warned.contains(&warning) {
+            self.warned.push(warning);
+            note!("warning: line {line} of {}: {warning}", self.name);
+        }
+    }
+}
+
+fn failure(name: &str, error: JsonRecordError) -> CliError {
+    CliError::Failed(match error {
+        JsonRecordError::Read(error) => format!("cannot read {name}: {error}"),
+        JsonRecordError::Encoding(error) => format!("{name} {error}"),
+        JsonRecordError::Content { line, what } => format!("line {line} of {name}: {what}"),
+    })
+}
+
+/// Returns the key, its value, and whether it has a lease.
+fn of_kuberaft(fields: ExportedFields) -> Result<(Text, Text, bool), String> {
+    let (key, value) = (text("key", fields.key)?, text("value", fields.value)?);
+    let lease = fields.lease.map(LeaseId::deserialize).transpose();
+    let lease = lease.map_err(|error| format!("`lease`: {}", input::explain_json(&error)))?;
+    Ok((key, value, lease.is_some()))
+}
+
+/// etcd leaves out an empty value. Its gateway writes the lease as a string.
+fn of_etcd(fields: ExportedFields) -> Result<(Text, Text, bool), String> {
+    let key = fields.key.ok_or_else(|| missing("key"))?;
+    let has_lease = fields.lease.is_some_and(|lease| lease != 0 && lease != "0");
+    Ok((decode("key", Some(&key))?, decode("value", fields.value.as_ref())?, has_lease))
+}
+
+fn of_consul(fields: ExportedFields) -> Result<(Text, Text, bool), String> {
+    let value = fields.value.or(fields.api_value);
+    Ok((text("key", fields.key.or(fields.api_key))?, decode("value", value.as_ref())?, false))
+}
+
+fn text(name: &str, field: Option<Value>) -> Result<Text, String> {
+    match field.ok_or_else(|| missing(name))? {
+        // The parser does not keep the spelling: `1.10` would be stored as `1.1`.
+        Value::Number(number) if number.is_f64() => {
+            Err(format!("`{name}` is a number whose spelling could change: put it in quotes"))
+        }
+        exact @ (Value::Number(_) | Value::Bool(_)) => Ok(Text(exact.to_string().into())),
+        other => {
+            Text::deserialize(other).map_err(|error| format!("`{name}`: {}", input::explain_json(&error)))
+        }
+    }
+}
+
+/// An absent field is empty.
+fn decode(name: &str, field: Option<&Value>) -> Result<Text, String> {
+    let Some(field) = field else { return Ok(Text::default()) };
+    let bytes = field.as_str().and_then(|text| BASE64_STANDARD.decode(text).ok());
+    bytes
+        .map(|bytes| Text(bytes.into()))
+        .ok_or_else(|| format!("`{name}` is not a string of base64: check --from"))
+}
+
+fn missing(name: &str) -> String {
+    format!("missing field `{name}`, or it is null")
+}
