@@ -200,7 +200,7 @@ pub(super) fn parse(text: &str) -> Result<Given, String> {
         (None, Some(address)) => (address, Some(false)),
         (None, None) => (text, None),
     };
-    let address: Address = address.trim_end_matches('/').parse().map_err(|error| format!("{error}"))?;
+    let address = Address::parse_dial(address.trim_end_matches('/')).map_err(|error| format!("{error}"))?;
     if address.port == 0 || address.is_wildcard() {
         return Err(format!("nobody can connect to {address}: give the address of a node"));
     }

@@ -232,7 +232,7 @@ pub(super) fn etcd(flags: &EtcdFlags) -> Result<(), CliError> {
         let version = env!("CARGO_PKG_VERSION");
         return print::text(&format!("etcd Version: 3.6.0\nServed by: kuberaft {version}\n"));
     }
-    serve::run(flags.to_serve()?)
+    serve::run(flags.to_serve()?, serve::Notices::default())
 }
 
 impl EtcdFlags {

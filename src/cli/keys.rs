@@ -9,10 +9,11 @@ use clap::{Args, value_parser};
 use serde::Serialize;
 
 use super::client::{ClientFlags, ReadMode, block_on};
+use super::lease::ttl;
 use super::output::{AnswerFormat, Format};
 use super::{CliError, print};
 use crate::client::GetResult;
-use crate::client::wire::{TTL_SECONDS_MAX, Text};
+use crate::client::wire::Text;
 use crate::types::{Condition, IdempotencyKey, LeaseId, Revision};
 
 /// Most that is read from standard input, in bytes: no server takes more.
@@ -48,8 +49,8 @@ pub(super) struct Put {
     #[arg(long, value_name = "ID")]
     lease: Option<LeaseId>,
 
-    /// Delete the key after so many seconds, unless it is set again
-    #[arg(long, value_name = "SECONDS", conflicts_with = "lease", value_parser = value_parser!(u64).range(1..=TTL_SECONDS_MAX))]
+    /// Delete the key after this time (30, 30s, 5m), unless it is set again
+    #[arg(long, value_name = "TTL", conflicts_with = "lease", value_parser = ttl(1))]
     ttl: Option<u64>,
 
     /// Only if the key is not there

@@ -1,11 +1,12 @@
 //! `kuberaft lease`.
 
-use clap::{Args, Subcommand, value_parser};
+use clap::{Args, Subcommand};
 
 use super::client::{ClientFlags, block_on, unless_interrupted};
 use super::output::{AnswerFormat, Format};
 use super::{CliError, print};
 use crate::client::wire::{DeletedReport, LeaseEntry, TTL_SECONDS_MAX};
+use crate::input;
 use crate::types::LeaseId;
 
 #[derive(Clone, Debug, Subcommand)]
@@ -20,10 +21,21 @@ pub(super) enum LeaseCommand {
     List(LeaseListFlags),
 }
 
+/// Returns the parser of a time to live of at least `seconds_min`.
+pub(super) fn ttl(seconds_min: u64) -> impl Fn(&str) -> Result<u64, String> + Clone {
+    move |text| {
+        let seconds =
+            input::seconds(text).filter(|seconds| (seconds_min..=TTL_SECONDS_MAX).contains(seconds));
+        seconds.ok_or_else(|| {
+            format!("a time to live is {seconds_min} to {TTL_SECONDS_MAX} whole seconds, for example 30, 30s or 5m")
+        })
+    }
+}
+
 #[derive(Clone, Debug, Args)]
 pub(super) struct GrantFlags {
-    /// How long it lives without a renewal, in seconds
-    #[arg(value_parser = value_parser!(u64).range(1..=TTL_SECONDS_MAX))]
+    /// How long it lives without a renewal, in seconds or with a unit: 30, 30s, 5m
+    #[arg(value_parser = ttl(1))]
     ttl: u64,
 
     #[command(flatten)]

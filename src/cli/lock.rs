@@ -3,12 +3,13 @@
 use std::ffi::OsString;
 use std::os::unix::process::ExitStatusExt;
 
-use clap::{Args, value_parser};
+use clap::Args;
 use tokio::process::Command;
 
 use super::CliError;
 use super::client::{ClientFlags, block_on, unless_interrupted};
-use crate::client::wire::{KeyEntry, TTL_SECONDS_MAX, Text};
+use super::lease::ttl;
+use crate::client::wire::{KeyEntry, Text};
 
 const EXAMPLES: &str = "Examples:
   kuberaft lock backup -- ./backup.sh
@@ -32,8 +33,8 @@ pub(super) struct LockFlags {
 /// The flags of commands that hold a lock.
 #[derive(Clone, Debug, Args)]
 pub(super) struct HoldFlags {
-    /// Seconds until the next client takes over if this machine fails
-    #[arg(long, value_name = "SECONDS", default_value_t = 15, value_parser = value_parser!(u64).range(2..=TTL_SECONDS_MAX))]
+    /// Time until the next client takes over if this machine fails: 30, 30s, 5m
+    #[arg(long, value_name = "TTL", default_value_t = 15, value_parser = ttl(2))]
     ttl: u64,
 
     #[command(flatten)]

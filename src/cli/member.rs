@@ -46,7 +46,7 @@ pub(super) struct Add {
     id: NodeId,
 
     /// Where the other members reach it, if they have it in no list
-    #[arg(long, value_name = "HOST:PORT")]
+    #[arg(long, value_name = "HOST:PORT", value_parser = Address::parse_dial)]
     peer_addr: Option<Address>,
 
     /// It stays a learner

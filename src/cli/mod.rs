@@ -39,6 +39,7 @@ mod snapshot;
 mod status;
 mod txn;
 mod ui;
+mod variables;
 mod watch;
 
 use std::ffi::{OsStr, OsString};
@@ -48,6 +49,7 @@ use std::process::ExitCode;
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 
 use crate::config::{ConfigError, Flags};
+use crate::input;
 use crate::recovery::RefoundError;
 use crate::server::ServerError;
 use crate::storage::StorageError;
@@ -92,7 +94,7 @@ enum CliCommand {
     Elect(Box<elect::ElectFlags>),
     /// Write keys and their values to a file, one JSON object on each line
     Export(Box<export::ExportFlags>),
-    /// Set the keys that `export` wrote
+    /// Set the keys that `export`, etcdctl or Consul wrote
     Import(Box<import::ImportFlags>),
     /// Make a new cluster out of a snapshot of etcd
     ImportEtcd(Box<import_etcd::ImportEtcdFlags>),
@@ -185,16 +187,13 @@ impl CliError {
 /// Does what the process's arguments ask for and returns its exit code. Prints errors to standard error.
 #[must_use]
 pub fn run() -> ExitCode {
-    let command = without_empty_variables(ui::optional_name(Cli::command()), &|name| std::env::var_os(name));
-    let arguments = etcd::arguments(std::env::args_os().collect());
-    let parsed = command.try_get_matches_from(arguments).and_then(|matches| Cli::from_arg_matches(&matches));
-    let cli = match parsed {
+    let cli = match parse_arguments() {
         Ok(cli) => cli,
         Err(error) => return report_usage(&error),
     };
     let done = match cli.command {
         // The command line has no flags before the command, so `serve`'s own begin behind it.
-        CliCommand::Serve(_) => serve::run(std::env::args_os().skip(2).collect()),
+        CliCommand::Serve(_) => serve::run(std::env::args_os().skip(2).collect(), serve::Notices::default()),
         CliCommand::Etcd(args) => etcd::etcd(&args),
         CliCommand::Dev(args) => dev::run(&args),
         CliCommand::Put(args) => keys::put(*args),
@@ -236,6 +235,24 @@ pub fn run() -> ExitCode {
             ExitCode::from(error.exit_code())
         }
     }
+}
+
+/// Parses the process's arguments and variables, and warns of misspelt variables.
+fn parse_arguments() -> Result<Cli, clap::Error> {
+    let command = ui::optional_name(Cli::command());
+    let warnings = variables::warnings_for_command(&command, &std::env::vars_os().collect::<Vec<_>>());
+    let command = without_empty_variables(command, &|name| std::env::var_os(name));
+    let command = input::expand_home_in_paths(command, std::env::var_os("HOME").as_ref());
+    let cli = Cli::from_arg_matches(
+        &command.try_get_matches_from(etcd::arguments(std::env::args_os().collect()))?,
+    )?;
+    // A node writes its warnings to its log.
+    if !matches!(cli.command, CliCommand::Serve(_) | CliCommand::Etcd(_)) {
+        for warning in warnings {
+            note!("warning: {warning}");
+        }
+    }
+    Ok(cli)
 }
 
 /// An empty variable of the environment counts as one that is not set, for every flag of every command.
@@ -353,7 +370,13 @@ mod tests {
     fn a_time_to_live_has_the_range_that_the_server_accepts() {
         for command in ["lease grant TTL", "put --ttl TTL a b", "lock --ttl TTL a -- true"] {
             let with = |ttl| parse(&format!("kuberaft {}", command.replace("TTL", ttl)));
-            assert!(with("100000000").is_ok(), "{command}");
+            for ttl in ["30", "30s", "1h30m", "100000000"] {
+                assert!(with(ttl).is_ok(), "{command} with {ttl}");
+            }
+            assert!(
+                with("2.5s").is_err_and(|error| error.to_string().contains("whole seconds")),
+                "{command}"
+            );
             assert!(with("100000001").is_err_and(|error| error.exit_code() == 2), "{command}");
         }
     }
@@ -371,7 +394,7 @@ mod tests {
         check("kuberaft put a b --if-absent --if-revision 1", "cannot be used with");
         check("kuberaft get a --consistency perhaps", "invalid value 'perhaps'");
         check("kuberaft get a --endpoints nowhere", "expected host:port");
-        check("kuberaft get a --timeout 5", "a duration is a whole number and a unit");
+        check("kuberaft get a --timeout 5", "a duration is a number and a unit");
         check("kuberaft status -o xml", "[possible values: table, json]");
         check("kuberaft status --statefulset kv", "--wait");
         check("kuberaft snapshot save", "<FILE>");

@@ -3,6 +3,7 @@
 use std::io::{IsTerminal, stdout};
 
 use clap::{Args, ValueEnum};
+use jiff::Timestamp;
 
 /// For people or for programs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
@@ -66,26 +67,19 @@ impl Output {
     }
 }
 
-/// A moment, as `2026-01-31 12:00:00 UTC` (days to dates: Howard Hinnant, "chrono-Compatible Low-Level Date Algorithms").
+/// A moment, as `2026-01-31 12:00:00 UTC`.
 pub(super) fn utc(unix_ms: u64) -> String {
-    let (days, seconds) = (unix_ms / 86_400_000, unix_ms / 1_000 % 86_400);
-    // Days since 0000-03-01, in eras of 400 years.
-    let (era, day_of_era) = ((days + 719_468) / 146_097, (days + 719_468) % 146_097);
-    let year_of_era = (day_of_era - day_of_era / 1_460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
-    let day_of_year = day_of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
-    let from_march = (5 * day_of_year + 2) / 153;
-    let day = day_of_year - (153 * from_march + 2) / 5 + 1;
-    let month = if from_march < 10 { from_march + 3 } else { from_march - 9 };
-    let year = era * 400 + year_of_era + u64::from(month <= 2);
-    let (hours, minutes, seconds) = (seconds / 3_600, seconds / 60 % 60, seconds % 60);
-    format!("{year:04}-{month:02}-{day:02} {hours:02}:{minutes:02}:{seconds:02} UTC")
+    timestamp(unix_ms).strftime("%Y-%m-%d %H:%M:%S UTC").to_string()
 }
 
 /// The same moment as a part of file names, in the order of time: `20260131T120000Z`.
 pub(super) fn stamp(unix_ms: u64) -> String {
-    let digits: String = utc(unix_ms).chars().filter(char::is_ascii_digit).collect();
-    let (day, time) = digits.split_at(digits.len().saturating_sub(6));
-    format!("{day}T{time}Z")
+    timestamp(unix_ms).strftime("%Y%m%dT%H%M%SZ").to_string()
+}
+
+/// A file may hold any number; the calendar ends with the year 9999.
+fn timestamp(unix_ms: u64) -> Timestamp {
+    i64::try_from(unix_ms).ok().and_then(|ms| Timestamp::from_millisecond(ms).ok()).unwrap_or(Timestamp::MAX)
 }
 
 #[cfg(test)]
@@ -99,5 +93,6 @@ mod tests {
         assert_eq!(utc(951_782_400_000), "2000-02-29 00:00:00 UTC");
         assert_eq!(utc(1_767_225_600_000), "2026-01-01 00:00:00 UTC");
         assert_eq!(stamp(1_767_225_600_000), "20260101T000000Z");
+        assert!(utc(u64::MAX).starts_with("9999-12-"));
     }
 }

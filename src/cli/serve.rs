@@ -4,17 +4,40 @@ use std::ffi::OsString;
 use std::io::{self, IsTerminal};
 use std::time::Duration;
 
+use clap::CommandFactory;
 use rustix::process::{Pid, getppid};
 use tracing_subscriber::EnvFilter;
 
-use super::CliError;
+use super::{Cli, CliError, variables};
 use crate::config::{Config, LogFormat, LogSettings};
 use crate::logging::{self, Lines};
 use crate::server;
 
+/// What a node logs about its settings, once it has a log.
+#[derive(Debug, Default)]
+pub(super) struct Notices {
+    /// Settings that cannot matter here.
+    pub(super) remarks: Vec<String>,
+    /// Settings that are probably mistakes.
+    pub(super) warnings: Vec<String>,
+}
+
 /// Runs a node; `arguments` are the flags of `serve`.
-pub(super) fn run(arguments: Vec<OsString>) -> Result<(), CliError> {
-    let config = Config::load(arguments, |name| std::env::var_os(name))?;
+pub(super) fn run(arguments: Vec<OsString>, mut notices: Notices) -> Result<(), CliError> {
+    let environment: Vec<_> = std::env::vars_os().collect();
+    notices.warnings.extend(variables::warnings_for_node(&Cli::command(), &environment));
+    let config = Config::load(arguments, |name| std::env::var_os(name)).inspect_err(|_| {
+        // A misspelt variable may be the cause.
+        for warning in &notices.warnings {
+            note!("warning: {warning}");
+        }
+    })?;
+    if config.data_dir.starts_with("~") {
+        let path = config.data_dir.display();
+        notices.warnings.push(format!(
+            "./{path} exists, so it is the data directory, and `~` is not the home folder here"
+        ));
+    }
     if cfg!(not(target_os = "linux")) {
         return Err(CliError::Failed(
             "a node runs only on Linux; on this system, use the client commands".to_owned(),
@@ -24,6 +47,12 @@ pub(super) fn run(arguments: Vec<OsString>) -> Result<(), CliError> {
         follow_parent(parent)?;
     }
     let lines = init_logging(&config.log)?;
+    for remark in &notices.remarks {
+        tracing::info!("{remark}");
+    }
+    for warning in &notices.warnings {
+        tracing::warn!("{warning}");
+    }
     let done = server::run(&config, &lines);
     if let Err(error) = &done {
         // Through the queue of the log: a reader of standard error that is gone must not keep the process from ending.

@@ -7,10 +7,12 @@ use std::path::PathBuf;
 use clap::{Args, value_parser};
 
 use super::client::{ClientFlags, block_on};
+use super::file::input_name;
 use super::keys::Once;
 use super::output::{AnswerFormat, Format};
 use super::{CliError, print};
 use crate::client::wire::TxnRequest;
+use crate::input;
 use crate::types::Revision;
 
 /// Most that is read of a transaction, in bytes: no server takes more.
@@ -55,10 +57,9 @@ pub(super) struct Compact {
 
 /// Carries out a transaction and prints its results in JSON.
 pub(super) fn txn(args: Txn) -> Result<(), CliError> {
-    let shown = args.file.display();
+    let shown = input_name(&args.file);
     let text = read(&args.file).map_err(|error| CliError::Failed(format!("cannot read {shown}: {error}")))?;
-    let txn: TxnRequest = serde_json::from_slice(&text)
-        .map_err(|error| CliError::Usage(format!("{shown} is not a transaction: {error}")))?;
+    let txn: TxnRequest = input::json(&text).map_err(|error| CliError::Usage(format!("{shown} {error}")))?;
     let name = args.once.key()?;
     let report = block_on(async {
         let done = args.client.cluster()?.txn_once(&txn, &name).await;

@@ -23,7 +23,7 @@ pub use admission::Admit;
 pub use clients::ClientSettings;
 pub use cluster::{ClusterError, InitialCluster, ListedPeer, MEMBERS_MAX};
 pub use flags::{Discovery, Flags, Join, LogFormat};
-pub(crate) use layers::{variable, variables};
+pub(crate) use layers::variables;
 pub use tls::PeerTlsFlags;
 pub use units::{Size, Span, UnitError};
 

@@ -379,6 +379,6 @@ mod tests {
         check("--kube --heal a=x", "there is no --command of this name");
         check("--kube --command Ab=x", "expected NAME=SHELL");
         check("--rounds 0", "0 is not in 1..");
-        check("--hold 5", "a duration is a whole number and a unit");
+        check("--hold 5", "a duration is a number and a unit");
     }
 }

@@ -61,7 +61,7 @@ pub(super) struct Watch {
     service: Option<Given>,
 
     /// Where rounds are marked over HTTP; port 0 takes a free one and says which
-    #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:7070")]
+    #[arg(long, value_name = "HOST:PORT", value_parser = Address::parse_listen, default_value = "127.0.0.1:7070")]
     listen: Address,
 
     /// Name of the round that begins at once
