@@ -11,7 +11,7 @@ use tracing_subscriber::EnvFilter;
 use super::{Cli, CliError, variables};
 use crate::config::{Config, LogFormat, LogSettings};
 use crate::logging::{self, Lines};
-use crate::server;
+use crate::server::{self, RunOptions};
 
 /// What a node logs about its settings, once it has a log.
 #[derive(Debug, Default)]
@@ -26,7 +26,7 @@ pub(super) struct Notices {
 pub(super) fn run(arguments: Vec<OsString>, mut notices: Notices) -> Result<(), CliError> {
     let environment: Vec<_> = std::env::vars_os().collect();
     notices.warnings.extend(variables::warnings_for_node(&Cli::command(), &environment));
-    let config = Config::load(arguments, |name| std::env::var_os(name)).inspect_err(|_| {
+    let (config, further) = Config::load_all(arguments, |name| std::env::var_os(name)).inspect_err(|_| {
         // A misspelt variable may be the cause.
         for warning in &notices.warnings {
             note!("warning: {warning}");
@@ -53,7 +53,8 @@ pub(super) fn run(arguments: Vec<OsString>, mut notices: Notices) -> Result<(), 
     for warning in &notices.warnings {
         tracing::warn!("{warning}");
     }
-    let done = server::run(&config, &lines);
+    let options = RunOptions { connections: further.connections, may_form_cluster: further.may_form_cluster };
+    let done = server::run_with(&config, &options, &lines);
     if let Err(error) = &done {
         // Through the queue of the log: a reader of standard error that is gone must not keep the process from ending.
         lines.push(format!("error: {error}\n").into_bytes());

@@ -9,6 +9,7 @@ use clap::{ArgAction, Args, ValueEnum};
 use super::admission::AdmissionFlags;
 use super::clients::ClientPortFlags;
 use super::cluster::InitialCluster;
+use super::connections::ConnectionFlags;
 use super::retention::RetentionFlags;
 use super::tls::NodeTlsFlags;
 use super::units::{Size, Span};
@@ -44,6 +45,21 @@ pub struct Flags {
     /// from it; always, also if it was removed; wait, it waits until an administrator adds it [default: auto]
     #[arg(long, value_enum, value_name = "HOW", hide_possible_values = true, help_heading = "Cluster")]
     pub(super) join: Option<Join>,
+
+    /// A node without data may form a new cluster; false: it only joins the cluster of its peers, so that empty volumes
+    /// never look like a healthy, empty store. Not with --discovery kube (true or false)
+    #[arg(
+        long,
+        value_name = "BOOL",
+        default_value_t = true,
+        action = ArgAction::Set,
+        num_args = 0..=1,
+        require_equals = true,
+        default_missing_value = "true",
+        hide_possible_values = true,
+        help_heading = "Cluster"
+    )]
+    pub(super) form_cluster: bool,
 
     /// How the other members are found: static, by --initial-cluster; kube, by the StatefulSet that this pod belongs to
     #[arg(
@@ -264,6 +280,9 @@ pub struct Flags {
 
     #[command(flatten)]
     pub(super) clients: ClientPortFlags,
+
+    #[command(flatten)]
+    pub(super) connections: ConnectionFlags,
 
     #[command(flatten)]
     pub(super) admission: AdmissionFlags,

@@ -5,6 +5,7 @@
 mod admission;
 mod clients;
 mod cluster;
+mod connections;
 mod flags;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) mod fuzzing;
@@ -23,10 +24,11 @@ pub use admission::Admit;
 pub use clients::ClientSettings;
 pub use cluster::{ClusterError, InitialCluster, ListedPeer, MEMBERS_MAX};
 pub use flags::{Discovery, Flags, Join, LogFormat};
-pub(crate) use layers::variables;
+pub(crate) use layers::{variable, variables};
 pub use tls::PeerTlsFlags;
 pub use units::{Size, Span, UnitError};
 
+use crate::api::http::ConnectionSettings;
 use crate::k8s;
 use crate::logging::FilterSettings;
 use crate::raft;
@@ -95,6 +97,13 @@ pub struct Config {
     pub kubernetes: Option<k8s::PodSettings>,
     /// The process that this one must not outlive.
     pub exit_with_parent: Option<u32>,
+}
+
+/// The settings of `serve` that [`Config`] has no field for.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct FurtherSettings {
+    pub(crate) connections: ConnectionSettings,
+    pub(crate) may_form_cluster: bool,
 }
 
 /// Largest sizes that are taken from clients, in bytes.
@@ -308,8 +317,21 @@ impl Config {
         args: impl IntoIterator<Item = impl Into<OsString>>,
         env: impl Fn(&str) -> Option<OsString>,
     ) -> Result<Self, ConfigError> {
-        let args = args.into_iter().map(Into::into).collect();
-        Self::check(layers::read(args, env)?)
+        Self::load_all(args.into_iter().map(Into::into).collect(), env).map(|(config, _)| config)
+    }
+
+    /// As [`Config::load`], with the settings that are no part of the result there.
+    pub(crate) fn load_all(
+        args: Vec<OsString>,
+        env: impl Fn(&str) -> Option<OsString>,
+    ) -> Result<(Self, FurtherSettings), ConfigError> {
+        let flags = layers::read(args, env)?;
+        if !flags.form_cluster && flags.discovery == Discovery::Kube {
+            let what = "--form-cluster=false and --discovery kube exclude each other: the latch decides there\n";
+            return Err(clap::Error::raw(clap::error::ErrorKind::ArgumentConflict, what).into());
+        }
+        let further = FurtherSettings { connections: flags.connections.settings()?, may_form_cluster: flags.form_cluster };
+        Ok((Self::check(flags)?, further))
     }
 
     fn check(flags: Flags) -> Result<Self, ConfigError> {

@@ -1,0 +1,154 @@
+//! The flags of etcd that were given, on the command line or as variables, checked against the table.
+
+use std::collections::BTreeMap;
+use std::ffi::{OsStr, OsString};
+use std::fmt::Display;
+
+use clap::{Arg, ArgAction, ArgMatches, value_parser};
+
+use super::table::{EtcdFlag, FLAGS, Support};
+use crate::cli::CliError;
+use crate::cli::serve::Notices;
+use crate::cli::variables::{self, Environment, UnknownVariable};
+
+/// Images of etcd set these, and they are not flags.
+const OTHER_VARIABLES: [&str; 2] = ["ETCD_VERSION", "ETCD_UNSUPPORTED_ARCH"];
+
+/// The value of a flag.
+pub(super) struct GivenValue {
+    /// The flag or the variable, for messages.
+    pub(super) origin: String,
+    /// Never empty. A boolean is `true` or `false`.
+    pub(super) value: OsString,
+}
+
+impl GivenValue {
+    pub(super) fn text(&self) -> String {
+        self.value.to_string_lossy().trim().to_owned()
+    }
+
+    pub(super) fn invalid(&self, why: impl Display) -> CliError {
+        CliError::Usage(format!("invalid value `{}` for {}: {why}", self.value.display(), self.origin))
+    }
+}
+
+/// The values by the names of their flags.
+pub(super) struct GivenFlags(BTreeMap<&'static str, GivenValue>);
+
+impl EtcdFlag {
+    /// Its definition for clap, which collects the values unparsed: those of variables take the same way afterwards.
+    pub(super) fn argument(&self) -> Arg {
+        let argument = Arg::new(self.name).long(self.name).value_parser(value_parser!(OsString));
+        let argument = match self.support {
+            Support::Applied(value_name, help) => argument.value_name(value_name).help(help),
+            Support::Noticed(why) => argument.help(why).help_heading("Accepted without effect"),
+            Support::Refused(_, why) | Support::RefusedUnless(_, why) => {
+                argument.help(why).help_heading("Refused, unless the value asks for nothing more")
+            }
+        };
+        let is_applied = matches!(self.support, Support::Applied(..));
+        let argument = if is_applied { argument } else { argument.value_name("VALUE").hide_short_help(true) };
+        let argument = argument.action(ArgAction::Append).visible_aliases(self.older_name);
+        if self.is_bool {
+            argument.value_name("BOOL").num_args(0..=1).require_equals(true).default_missing_value("true")
+        } else {
+            argument
+        }
+    }
+
+    fn variables(&self) -> impl Iterator<Item = String> {
+        let names = [self.name].into_iter().chain(self.older_name);
+        names.map(|name| format!("ETCD_{}", name.replace('-', "_").to_ascii_uppercase()))
+    }
+
+    /// The last value on the command line wins, but lists of URLs add up.
+    fn on_command_line(&self, matches: &ArgMatches) -> Option<GivenValue> {
+        let values: Vec<&OsStr> = matches.get_many::<OsString>(self.name)?.map(OsString::as_os_str).collect();
+        let is_list = matches!(self.support, Support::Applied(value_name, _) if value_name.ends_with(",…"));
+        let value = if is_list { values.join(OsStr::new(",")) } else { values.last()?.into() };
+        Some(GivenValue { origin: format!("--{}", self.name), value })
+    }
+}
+
+impl GivenFlags {
+    /// Collects the values; a flag wins over its variable.
+    ///
+    /// # Errors
+    /// Names every flag that is refused, so that one start shows them all.
+    pub(super) fn read(
+        matches: &ArgMatches,
+        environment: &Environment,
+        notices: &mut Notices,
+    ) -> Result<Self, CliError> {
+        let mut given = Self(BTreeMap::new());
+        for flag in FLAGS {
+            let variables = flag.variables().filter_map(|origin| {
+                let (_, value) =
+                    environment.iter().find(|(name, value)| *name == *origin && !value.is_empty())?;
+                Some(GivenValue { origin, value: value.clone() })
+            });
+            let mut values = flag.on_command_line(matches).into_iter().chain(variables);
+            let Some(mut first) = values.next() else { continue };
+            for other in values.filter(|other| other.value != first.value) {
+                notices
+                    .warnings
+                    .push(format!("{} has no effect: {} overrides it", other.origin, first.origin));
+            }
+            if flag.is_bool {
+                let is_on =
+                    parse_bool(&first.text()).ok_or_else(|| first.invalid("expected true or false"))?;
+                first.value = is_on.to_string().into();
+            }
+            if !first.value.is_empty() {
+                given.0.insert(flag.name, first);
+            }
+        }
+        let known = FLAGS.iter().flat_map(EtcdFlag::variables).chain(OTHER_VARIABLES.map(str::to_owned));
+        let unknown = variables::unknown(environment, "ETCD_", &known.collect::<Vec<_>>());
+        notices.warnings.extend(unknown.iter().map(UnknownVariable::warning));
+        given.check(notices).map(|()| given)
+    }
+
+    fn check(&self, notices: &mut Notices) -> Result<(), CliError> {
+        let mut refusals = Vec::new();
+        for flag in FLAGS {
+            let Some(given) = self.get(flag.name) else { continue };
+            let (is_accepted, why) = match flag.support {
+                Support::Applied(..) => continue,
+                Support::Noticed(why) => (true, why),
+                Support::Refused(values, why) => (values.contains(&given.text().as_str()), why),
+                Support::RefusedUnless(is_met, why) => (is_met(&given.text(), self), why),
+            };
+            // Without the value, which may be a token or a password.
+            if is_accepted {
+                notices.remarks.push(format!("{} has no effect: {why}", given.origin));
+            } else {
+                refusals.push(format!("{} is not supported as given: {why}", given.origin));
+            }
+        }
+        if refusals.is_empty() { Ok(()) } else { Err(CliError::Usage(refusals.join("\n       "))) }
+    }
+
+    pub(super) fn get(&self, name: &str) -> Option<&GivenValue> {
+        debug_assert!(FLAGS.iter().any(|flag| flag.name == name), "etcd has no flag --{name}");
+        self.0.get(name)
+    }
+
+    pub(super) fn is(&self, name: &str, value: &str) -> bool {
+        self.get(name).is_some_and(|given| given.text() == value)
+    }
+}
+
+/// Parses a boolean as Go does.
+pub(super) fn parse_bool(text: &str) -> Option<bool> {
+    match text {
+        "1" | "t" | "T" | "true" | "True" | "TRUE" => Some(true),
+        "0" | "f" | "F" | "false" | "False" | "FALSE" => Some(false),
+        _ => None,
+    }
+}
+
+/// Splits a list at its commas.
+pub(super) fn entries(list: &str) -> impl Iterator<Item = &str> {
+    list.split(',').map(str::trim).filter(|entry| !entry.is_empty())
+}

@@ -1,0 +1,309 @@
+//! Every flag of etcd 3.5 to 3.7, and what becomes of it here. The command line, the `ETCD_` variables and `--help` are all
+//! made from this table.
+
+use super::given::{GivenFlags, entries, parse_bool};
+
+/// What becomes of a flag. A flag with an empty value counts as not given.
+#[derive(Clone, Copy)]
+pub(super) enum Support {
+    /// It takes effect; `translate.rs` says how. With the name of its value, and its help.
+    Applied(&'static str, &'static str),
+    /// It cannot matter here, for this reason, which is logged.
+    Noticed(&'static str),
+    /// It is refused for this reason, unless its value is one of these, which ask for nothing more than a node does anyway.
+    Refused(&'static [&'static str], &'static str),
+    /// As [`Support::Refused`], with a function that says whether the value asks for nothing more.
+    RefusedUnless(fn(&str, &GivenFlags) -> bool, &'static str),
+}
+
+/// A flag of etcd.
+#[derive(Clone, Copy)]
+pub(super) struct EtcdFlag {
+    pub(super) name: &'static str,
+    pub(super) support: Support,
+    /// It may stand without a value.
+    pub(super) is_bool: bool,
+    /// Its name in etcd 3.5 or 3.6.
+    pub(super) older_name: Option<&'static str>,
+}
+
+impl EtcdFlag {
+    const fn boolean(self) -> Self {
+        Self { is_bool: true, ..self }
+    }
+
+    const fn formerly(self, name: &'static str) -> Self {
+        Self { older_name: Some(name), ..self }
+    }
+}
+
+const fn flag(name: &'static str, support: Support) -> EtcdFlag {
+    EtcdFlag { name, support, is_bool: false, older_name: None }
+}
+
+const fn applied(name: &'static str, value_name: &'static str, help: &'static str) -> EtcdFlag {
+    flag(name, Support::Applied(value_name, help))
+}
+
+const fn noticed(name: &'static str, why: &'static str) -> EtcdFlag {
+    flag(name, Support::Noticed(why))
+}
+
+const fn refused(name: &'static str, why: &'static str) -> EtcdFlag {
+    refused_except(name, &[], why)
+}
+
+const fn refused_except(name: &'static str, values: &'static [&'static str], why: &'static str) -> EtcdFlag {
+    flag(name, Support::Refused(values, why))
+}
+
+const fn refused_if_true(name: &'static str, why: &'static str) -> EtcdFlag {
+    refused_except(name, &["false"], why).boolean()
+}
+
+const fn refused_unless(
+    name: &'static str,
+    is_met: fn(&str, &GivenFlags) -> bool,
+    why: &'static str,
+) -> EtcdFlag {
+    flag(name, Support::RefusedUnless(is_met, why))
+}
+
+const NO_BBOLT: &str = "there is no bbolt database";
+const NO_DEFRAG: &str = "there is nothing to defragment";
+const NO_USERS: &str = "there are no users, and enabling authentication is refused";
+const NO_DISCOVERY: &str = "there is no discovery service; list the members in --initial-cluster";
+const NO_TRACING: &str = "there is no distributed tracing";
+const NO_PROXY: &str = "there is no proxy mode; every member takes every request";
+const NO_V2: &str = "only the v3 API is served";
+const NO_CRL: &str = "revocation lists are not checked; use short-lived certificates or a new authority";
+const NO_ROTATION: &str = "the log goes to standard error and is not rotated";
+const ONE_PEER_CERT: &str = "a member presents --peer-cert-file in both directions";
+const OWN_GATEWAY: &str = "the JSON gateway does not connect to the client port";
+const ALWAYS_COMPARED: &str = "members always compare digests of their states";
+const LEASES_NOTED: &str = "the remaining time of leases is always recorded";
+const COMPACTION: &str = "compaction has no batches to tune";
+const LOG_TRIMMED: &str = "the Raft log is trimmed behind each checkpoint, and checkpoints come by time";
+const PEER_TIMEOUTS: &str = "connections between members have timeouts of their own";
+const IGNORED_BY_ETCD: &str = "etcd ignores it, too";
+
+/// All flags but `--version`, which has no variable.
+#[rustfmt::skip]
+pub(super) const FLAGS: &[EtcdFlag] = &[
+    // The member and its addresses.
+    applied("name", "NAME", "Name of this member [default: default]"),
+    applied("data-dir", "DIR", "Folder for this member's data [default: <name>.etcd]"),
+    applied("listen-client-urls", "URL,…", "Where clients connect: one or two addresses [default: http://localhost:2379]"),
+    applied("advertise-client-urls", "URL,…", "Where clients are told to connect; the first one counts"),
+    applied("listen-peer-urls", "URL,…", "Where the other members connect: one address [default: http://localhost:2380]"),
+    applied("initial-advertise-peer-urls", "URL,…", "Where the other members are told to connect; the first one counts"),
+    applied("listen-metrics-urls", "URL,…", "Where health and metrics are served besides; the first one counts; http:// only"),
+    refused("config-file", "etcd's YAML file is not read; give its settings as flags or ETCD_ variables"),
+    refused("wal-dir", "the write-ahead log is always in --data-dir"),
+    refused("listen-client-http-urls", "HTTP and gRPC share the addresses of --listen-client-urls"),
+    refused_if_true("socket-reuse-port", "a port cannot be shared with another process"),
+    noticed("socket-reuse-address", "SO_REUSEADDR is always set").boolean(),
+
+    // The cluster.
+    applied("initial-cluster", "NAME=URL,…", "All first members [default: this one alone]"),
+    applied("initial-cluster-state", "STATE", "new, or existing: a member without data joins a cluster and never forms one"),
+    applied("heartbeat-interval", "MS", "Time between a leader's heartbeats, in milliseconds or with a unit"),
+    applied("election-timeout", "MS", "Time without a leader after which a member starts an election, likewise"),
+    applied("pre-vote", "BOOL", "Ask whether an election could be won before starting one").boolean(),
+    applied("snapshot-catchup-entries", "COUNT", "Entries of the Raft log that are kept for a slow member")
+        .formerly("experimental-snapshot-catchup-entries"),
+    noticed("initial-cluster-token", "each new cluster draws a random id, and a member with data refuses every other cluster"),
+    noticed("initial-election-tick-advance", "elections have no ticks").boolean(),
+    noticed("strict-reconfig-check", "a change of members that would lose the quorum is always refused").boolean(),
+    noticed("raft-read-timeout", PEER_TIMEOUTS),
+    noticed("raft-write-timeout", PEER_TIMEOUTS),
+    noticed("downgrade-check-time", "the Downgrade call is not served")
+        .formerly("experimental-downgrade-check-time"),
+    refused_unless("max-learners", allows_learners, "learners cannot be forbidden; every new member starts as one")
+        .formerly("experimental-max-learners"),
+    refused_if_true("force-new-cluster", "run `kuberaft recover` on the data directory instead"),
+    refused("discovery", NO_DISCOVERY),
+    refused("discovery-endpoints", NO_DISCOVERY),
+    refused("discovery-token", NO_DISCOVERY),
+    refused("discovery-srv", NO_DISCOVERY),
+    noticed("discovery-srv-name", NO_DISCOVERY),
+    noticed("discovery-fallback", NO_DISCOVERY),
+    noticed("discovery-proxy", NO_DISCOVERY),
+    noticed("discovery-dial-timeout", NO_DISCOVERY),
+    noticed("discovery-request-timeout", NO_DISCOVERY),
+    noticed("discovery-keepalive-time", NO_DISCOVERY),
+    noticed("discovery-keepalive-timeout", NO_DISCOVERY),
+    noticed("discovery-insecure-transport", NO_DISCOVERY).boolean(),
+    noticed("discovery-insecure-skip-tls-verify", NO_DISCOVERY).boolean(),
+    noticed("discovery-cert", NO_DISCOVERY),
+    noticed("discovery-key", NO_DISCOVERY),
+    noticed("discovery-cacert", NO_DISCOVERY),
+    noticed("discovery-user", NO_DISCOVERY),
+    noticed("discovery-password", NO_DISCOVERY),
+
+    // TLS and access.
+    applied("cert-file", "FILE", "The certificate for clients"),
+    applied("key-file", "FILE", "The key of that certificate"),
+    applied("trusted-ca-file", "FILE", "Clients must present a certificate of these authorities, even without --client-cert-auth"),
+    applied("client-cert-auth", "BOOL", "Clients must present a certificate; needs --trusted-ca-file").boolean(),
+    applied("peer-cert-file", "FILE", "The certificate for the other members"),
+    applied("peer-key-file", "FILE", "The key of that certificate"),
+    applied("peer-trusted-ca-file", "FILE", "Members must present a certificate of these authorities"),
+    applied("peer-client-cert-auth", "BOOL", "Members must present a certificate, as they always do under TLS").boolean(),
+    applied("peer-cert-allowed-hostname", "NAME", "The one name that the certificate of a connecting member must be valid for"),
+    refused_if_true("auto-tls", "no certificate is generated for clients; give --cert-file and --key-file"),
+    refused_if_true("peer-auto-tls", "set KUBERAFT_PEER_SECRET_FILE, and members generate their certificates from that secret"),
+    noticed("self-signed-cert-validity", "--auto-tls and --peer-auto-tls are refused"),
+    refused("client-crl-file", NO_CRL),
+    refused("peer-crl-file", NO_CRL),
+    refused("client-cert-allowed-hostname", "every certificate of --trusted-ca-file is admitted; use a separate authority"),
+    refused("peer-cert-allowed-cn", "common names are not checked; use --peer-cert-allowed-hostname"),
+    refused_unless("peer-client-cert-file", |file, given| given.is("peer-cert-file", file), ONE_PEER_CERT),
+    refused_unless("peer-client-key-file", |file, given| given.is("peer-key-file", file), ONE_PEER_CERT),
+    noticed("client-cert-file", OWN_GATEWAY),
+    noticed("client-key-file", OWN_GATEWAY),
+    noticed("peer-skip-client-san-verification", "a connecting member is not checked by its source address").boolean()
+        .formerly("experimental-peer-skip-client-san-verification"),
+    refused_unless("tls-min-version", allows_our_versions, "the client port always offers TLS1.2 and TLS1.3"),
+    refused_except("tls-max-version", &["TLS1.3"], "TLS1.3 is always offered, and members speak nothing else"),
+    refused_unless("cipher-suites", allows_our_suites, "for TLS1.2, the client port always offers the six suites with ECDHE and AES-GCM or ChaCha20, and the list must have all of them"),
+    refused_except("cors", &["*"], "no CORS headers are sent, so no page of another origin can read a response"),
+    refused_except("host-whitelist", &["*"], "addresses and local names are always allowed; KUBERAFT_ALLOWED_HOSTS adds other names"),
+    refused_except("enable-grpc-gateway", &["true"], "the JSON gateway cannot be turned off").boolean(),
+    noticed("auth-token", NO_USERS),
+    noticed("auth-token-ttl", NO_USERS),
+    noticed("bcrypt-cost", NO_USERS),
+
+    // Clients.
+    applied("max-request-bytes", "BYTES", "Largest request"),
+    applied("max-concurrent-streams", "COUNT", "Most concurrent streams on one connection; 0: no limit"),
+    applied("grpc-keepalive-interval", "DURATION", "Silence after which a client is pinged; 0: never"),
+    applied("grpc-keepalive-timeout", "DURATION", "Time for the client to respond to that; 0: no limit"),
+    applied("watch-progress-notify-interval", "DURATION", "Time between progress notifications; 0: ten minutes")
+        .formerly("experimental-watch-progress-notify-interval"),
+    noticed("grpc-keepalive-min-time", "no client is disconnected for its pings"),
+    refused_except("max-txn-ops", &["128"], "a branch of a transaction always has at most 128 operations"),
+
+    // Storage.
+    applied("quota-backend-bytes", "BYTES", "Size of all keys above which nothing can be added; 0: by the memory that there is"),
+    applied("auto-compaction-mode", "MODE", "periodic: the retention is a duration, or a number of hours; revision: a number of revisions"),
+    applied("auto-compaction-retention", "DURATION|COUNT", "How much history is kept [default: 0, as much as there is room for]"),
+    noticed("snapshot-count", LOG_TRIMMED),
+    noticed("max-snapshots", LOG_TRIMMED),
+    noticed("max-wals", LOG_TRIMMED),
+    noticed("backend-batch-interval", NO_BBOLT),
+    noticed("backend-batch-limit", NO_BBOLT),
+    noticed("backend-bbolt-freelist-type", NO_BBOLT),
+    noticed("experimental-txn-mode-write-with-shared-buffer", NO_BBOLT).boolean(),
+    noticed("bootstrap-defrag-threshold-megabytes", NO_DEFRAG)
+        .formerly("experimental-bootstrap-defrag-threshold-megabytes"),
+    noticed("experimental-stop-grpc-service-on-defrag", NO_DEFRAG).boolean(),
+    noticed("compaction-batch-limit", COMPACTION)
+        .formerly("experimental-compaction-batch-limit"),
+    noticed("compaction-sleep-interval", COMPACTION)
+        .formerly("experimental-compaction-sleep-interval"),
+    noticed("unsafe-no-fsync", "every write is flushed").boolean(),
+    refused_if_true("memory-mlock", "memory is not locked; turn off swap instead")
+        .formerly("experimental-memory-mlock"),
+    noticed("corrupt-check-time", ALWAYS_COMPARED)
+        .formerly("experimental-corrupt-check-time"),
+    noticed("compact-hash-check-time", ALWAYS_COMPARED)
+        .formerly("experimental-compact-hash-check-time"),
+    noticed("experimental-compact-hash-check-enabled", ALWAYS_COMPARED).boolean(),
+    noticed("experimental-initial-corrupt-check", ALWAYS_COMPARED).boolean(),
+    noticed("experimental-enable-lease-checkpoint", LEASES_NOTED).boolean(),
+    noticed("experimental-enable-lease-checkpoint-persist", LEASES_NOTED).boolean(),
+    refused_unless("feature-gates", needs_no_feature, "SetMemberLocalAddr and AllAlpha cannot be turned on, and the other gates of etcd 3.7, as NAME=true or NAME=false, change nothing"),
+
+    // Logs and metrics.
+    applied("log-level", "LEVEL", "What is logged: debug, info, warn, error, panic or fatal"),
+    applied("log-format", "FORMAT", "json or console [default: console]"),
+    applied("warning-unary-request-duration", "DURATION", "Log requests that take this long")
+        .formerly("experimental-warning-unary-request-duration"),
+    refused_unless("log-outputs", names_no_file, "the log always goes to standard error, never to a file"),
+    refused_if_true("enable-log-rotation", NO_ROTATION),
+    noticed("log-rotation-config-json", NO_ROTATION),
+    noticed("logger", "there is one logger"),
+    noticed("warning-apply-duration", "slow requests are logged as a whole; see --warning-unary-request-duration")
+        .formerly("experimental-warning-apply-duration"),
+    noticed("metrics", "all metrics are always exported"),
+    noticed("enable-pprof", "there is no Go runtime to profile").boolean(),
+    refused_if_true("enable-distributed-tracing", NO_TRACING)
+        .formerly("experimental-enable-distributed-tracing"),
+    noticed("distributed-tracing-address", NO_TRACING)
+        .formerly("experimental-distributed-tracing-address"),
+    noticed("distributed-tracing-instance-id", NO_TRACING)
+        .formerly("experimental-distributed-tracing-instance-id"),
+    noticed("distributed-tracing-sampling-rate", NO_TRACING)
+        .formerly("experimental-distributed-tracing-sampling-rate"),
+    noticed("distributed-tracing-service-name", NO_TRACING)
+        .formerly("experimental-distributed-tracing-service-name"),
+
+    // Left over from etcd 2 and before.
+    refused_if_true("enable-v2", NO_V2),
+    refused("experimental-enable-v2v3", NO_V2),
+    noticed("v2-deprecation", NO_V2),
+    refused_except("proxy", &["off"], NO_PROXY),
+    noticed("proxy-dial-timeout", NO_PROXY),
+    noticed("proxy-failure-wait", NO_PROXY),
+    noticed("proxy-read-timeout", NO_PROXY),
+    noticed("proxy-refresh-interval", NO_PROXY),
+    noticed("proxy-write-timeout", NO_PROXY),
+    noticed("cluster-active-size", IGNORED_BY_ETCD),
+    noticed("cluster-remove-delay", IGNORED_BY_ETCD),
+    noticed("cluster-sync-interval", IGNORED_BY_ETCD),
+    noticed("max-result-buffer", IGNORED_BY_ETCD),
+    noticed("max-retry-attempts", IGNORED_BY_ETCD),
+    noticed("peer-heartbeat-interval", IGNORED_BY_ETCD),
+    noticed("peer-election-timeout", IGNORED_BY_ETCD),
+    noticed("retry-interval", IGNORED_BY_ETCD),
+];
+
+fn allows_learners(count: &str, _: &GivenFlags) -> bool {
+    count.parse::<u32>().is_ok_and(|count| count > 0)
+}
+
+/// Members speak only TLS 1.3, so this is about the client port.
+fn allows_our_versions(version: &str, given: &GivenFlags) -> bool {
+    version == "TLS1.2" || (version == "TLS1.3" && given.get("cert-file").is_none())
+}
+
+/// Go applies the list to TLS 1.2 alone, and has two names for each suite with `ChaCha20`.
+fn allows_our_suites(list: &str, given: &GivenFlags) -> bool {
+    let ciphers = ["AES_128_GCM_SHA256", "AES_256_GCM_SHA384", "CHACHA20_POLY1305"];
+    let is_listed = |suite: String| {
+        entries(list)
+            .any(|entry| entry.strip_prefix(&suite).is_some_and(|rest| matches!(rest, "" | "_SHA256")))
+    };
+    let has_all =
+        |key: &&str| ciphers.iter().all(|cipher| is_listed(format!("TLS_ECDHE_{key}_WITH_{cipher}")));
+    given.get("cert-file").is_none() || ["ECDSA", "RSA"].iter().all(has_all)
+}
+
+fn names_no_file(list: &str, _: &GivenFlags) -> bool {
+    entries(list).all(|output| {
+        matches!(output, "default" | "stderr" | "stdout" | "systemd/journal" | "/dev/stderr" | "/dev/stdout")
+    })
+}
+
+fn needs_no_feature(list: &str, _: &GivenFlags) -> bool {
+    /// Each is about what a node always does, or about tuning that it does not need.
+    const HARMLESS: [&str; 9] = [
+        "AllBeta",
+        "CompactHashCheck",
+        "FastLeaseKeepAlive",
+        "InitialCorruptCheck",
+        "LeaseCheckpoint",
+        "LeaseCheckpointPersist",
+        "PriorityRequest",
+        "StopGRPCServiceOnDefrag",
+        "TxnModeWriteWithSharedBuffer",
+    ];
+    entries(list).all(|gate| {
+        let Some((name, value)) = gate.split_once('=') else { return false };
+        match (name.trim(), parse_bool(value.trim())) {
+            ("SetMemberLocalAddr" | "AllAlpha", is_on) => is_on == Some(false),
+            (name, is_on) => HARMLESS.contains(&name) && is_on.is_some(),
+        }
+    })
+}
