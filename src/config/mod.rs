@@ -327,10 +327,14 @@ impl Config {
     ) -> Result<(Self, FurtherSettings), ConfigError> {
         let flags = layers::read(args, env)?;
         if !flags.form_cluster && flags.discovery == Discovery::Kube {
-            let what = "--form-cluster=false and --discovery kube exclude each other: the latch decides there\n";
+            let what =
+                "--form-cluster=false and --discovery kube exclude each other: the latch decides there\n";
             return Err(clap::Error::raw(clap::error::ErrorKind::ArgumentConflict, what).into());
         }
-        let further = FurtherSettings { connections: flags.connections.settings()?, may_form_cluster: flags.form_cluster };
+        let further = FurtherSettings {
+            connections: flags.connections.settings()?,
+            may_form_cluster: flags.form_cluster,
+        };
         Ok((Self::check(flags)?, further))
     }
 

@@ -272,12 +272,20 @@ fn what_cannot_work_together_is_refused() {
 
 #[test]
 fn streams_and_keep_alive_can_be_set() {
-    let further = |args: &str| Config::load_all(args.split_whitespace().map(Into::into).collect(), |_| None).unwrap().1;
+    let further =
+        |args: &str| Config::load_all(args.split_whitespace().map(Into::into).collect(), |_| None).unwrap().1;
     assert!(further("").connections == ConnectionSettings::default() && further("").may_form_cluster);
-    let set = further("--streams-max=7 --stream-memory=1Gi --keepalive-interval=0 --keepalive-timeout=1.5s").connections;
+    let set = further("--streams-max=7 --stream-memory=1Gi --keepalive-interval=0 --keepalive-timeout=1.5s")
+        .connections;
     assert_eq!((set.streams_max, set.stream_memory_bytes), (7, Some(1 << 30)));
-    assert_eq!((set.keepalive_interval, set.keepalive_timeout), (Duration::ZERO, Duration::from_millis(1500)));
-    assert!(refusal("--streams-max=0").contains("--streams-max") && refusal("--stream-memory=0").contains("above zero"));
+    assert_eq!(
+        (set.keepalive_interval, set.keepalive_timeout),
+        (Duration::ZERO, Duration::from_millis(1500))
+    );
+    assert!(
+        refusal("--streams-max=0").contains("--streams-max")
+            && refusal("--stream-memory=0").contains("above zero")
+    );
     assert!(refusal(&format!("{POD} --form-cluster=false")).contains("exclude each other"));
 }
 
