@@ -27,6 +27,7 @@ mod problem;
 mod query;
 mod reports;
 mod request_metrics;
+mod resets;
 mod routes;
 mod scenarios;
 mod serve;

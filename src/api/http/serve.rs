@@ -33,7 +33,7 @@ use super::request_metrics::RequestMetrics;
 use super::routes::{RouteState, operations, router};
 use super::small_frames::JoinedFrames;
 use super::stream_memory::{CONNECTION_WINDOW_BYTES, STREAM_WINDOW_BYTES, StreamPool};
-use super::{ConnectionSettings, HttpSettings};
+use super::{ConnectionSettings, HttpSettings, resets};
 use crate::api::grpc::{Gateway, GrpcRoutes};
 use crate::service::{Caller, Service, ServiceError};
 use crate::tls::{Acceptor, ConnectionSlot, Idle, Slots, Watched, Wire};
@@ -44,9 +44,6 @@ const ACCEPT_RETRY: Duration = Duration::from_millis(50);
 const WARN_INTERVAL: Duration = Duration::from_secs(1);
 /// A request's target and headers, in either protocol. HTTP/2 counts 32 bytes more for each header.
 pub(super) const HEAD_BYTES_MAX: usize = 128 << 10;
-/// Streams that a client may reset before the node has seen them. After a pause of the node, all calls that timed out
-/// meanwhile arrive that way. More than this at once is an attack (CVE-2023-44487), and ends the connection.
-const H2_UNSEEN_RESETS_MAX: usize = 1_024;
 /// What HTTP/2 keeps of an answer that its client does not take yet.
 const H2_SEND_BUFFER_BYTES: usize = 64 << 10;
 
@@ -306,6 +303,9 @@ fn log_failure(error: &(dyn Error + 'static), activity: &Activity) {
         if let Some(error) = h2.filter(|error| error.is_go_away() && error.is_library()) {
             return activity.log_abort(error);
         }
+        if io.is_some_and(|error| error.kind() == io::ErrorKind::QuotaExceeded) {
+            return activity.log_abort("the client resets too many streams");
+        }
         if cause.downcast_ref().is_some_and(hyper::Error::is_timeout)
             || io.is_some_and(|error| error.kind() == io::ErrorKind::TimedOut)
         {
@@ -328,7 +328,7 @@ fn connection_builder(
         .initial_stream_window_size(STREAM_WINDOW_BYTES)
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
         .max_send_buf_size(H2_SEND_BUFFER_BYTES)
-        .max_pending_accept_reset_streams(H2_UNSEEN_RESETS_MAX)
+        .max_pending_accept_reset_streams(resets::BURST_MAX)
         .max_concurrent_streams(settings.streams_max);
     if let Some((interval, timeout)) = settings.keepalive() {
         let timer = PingTimer { activity: Arc::clone(activity), interval };

@@ -6,9 +6,12 @@
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
-use std::task::{Context, Poll, ready};
+use std::task::{Context, Poll};
+use std::time::Instant;
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+
+use super::resets::{CALM_DOWN, ResetMeter};
 
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 /// Three bytes of length, then type, flags and stream.
@@ -20,6 +23,7 @@ const PLAIN_DATA: &[u8] = &[0, 0];
 const PAYLOAD_BYTES_MAX: usize = 16 << 10;
 
 /// A connection whose frames are joined as far as they come with one read. Other protocols pass unchanged.
+/// After a storm of resets, its flush fails with [`io::ErrorKind::QuotaExceeded`].
 pub(super) struct JoinedFrames<S> {
     stream: S,
     /// What is yet to come of the preface; `None` if something else came.
@@ -28,6 +32,7 @@ pub(super) struct JoinedFrames<S> {
     head: Vec<u8>,
     /// Bytes until the next head.
     left_bytes: usize,
+    resets: ResetMeter,
 }
 
 fn payload_bytes(head: &[u8]) -> usize {
@@ -48,7 +53,13 @@ fn extend(previous: &mut [u8], next: &[u8]) -> bool {
 
 impl<S> JoinedFrames<S> {
     pub(super) fn new(stream: S) -> Self {
-        Self { stream, preface: Some(PREFACE), head: Vec::new(), left_bytes: PREFACE.len() }
+        Self {
+            stream,
+            preface: Some(PREFACE),
+            head: Vec::new(),
+            left_bytes: PREFACE.len(),
+            resets: ResetMeter::default(),
+        }
     }
 
     /// Joins frames in place, and returns how many bytes remain. The first byte always does.
@@ -65,7 +76,9 @@ impl<S> JoinedFrames<S> {
             if length == 0 {
                 length = (HEAD_BYTES - self.head.len()).min(rest.len());
                 self.head.extend_from_slice(&rest[..length]);
-                if self.head.len() == HEAD_BYTES {
+                if let [_, _, _, kind, _, a, b, c, d] = self.head[..] {
+                    // The first bit is reserved.
+                    self.resets.on_frame(kind, u32::from_be_bytes([a & 0x7f, b, c, d]), Instant::now);
                     self.left_bytes = payload_bytes(&self.head);
                     self.head.clear();
                 }
@@ -93,7 +106,10 @@ impl<S: AsyncRead + Unpin> AsyncRead for JoinedFrames<S> {
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         let before = buffer.filled().len();
-        ready!(Pin::new(&mut self.stream).poll_read(cx, buffer))?;
+        if Pin::new(&mut self.stream).poll_read(cx, buffer)?.is_pending() {
+            self.resets.end_turn();
+            return Poll::Pending;
+        }
         let kept = self.join(&mut buffer.filled_mut()[before..]);
         buffer.set_filled(before + kept);
         Poll::Ready(Ok(()))
@@ -118,6 +134,12 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for JoinedFrames<S> {
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        if self.resets.is_storm() {
+            // The library flushes between frames. A client that does not read loses its connection without a reason.
+            let _ = Pin::new(&mut self.stream).poll_write(cx, CALM_DOWN);
+            let _ = Pin::new(&mut self.stream).poll_flush(cx);
+            return Poll::Ready(Err(io::ErrorKind::QuotaExceeded.into()));
+        }
         Pin::new(&mut self.stream).poll_flush(cx)
     }
 

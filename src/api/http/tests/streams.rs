@@ -169,6 +169,23 @@ async fn calls_that_timed_out_during_a_pause_leave_the_connection_open_and_a_res
 }
 
 #[tokio::test]
+async fn a_reset_storm_in_small_bursts_is_refused() {
+    let server = TestServer::start().await;
+    let mut stream = TcpStream::connect(server.addr).await.unwrap();
+    stream.write_all(PREFACE).await.unwrap();
+    for burst in 0..1_000 {
+        let reset = |id| [get_frame(id, "/livez"), frame(RST_STREAM, 0, id, &[0, 0, 0, 8])].concat();
+        let mut frames: Vec<u8> = (0..200).flat_map(|number| reset(400 * burst + 2 * number + 1)).collect();
+        frames.extend(frame(PING, 0, 0, &[0; 8]));
+        stream.write_all(&frames).await.unwrap();
+        if let (GOAWAY, payload) = next_frame(&mut stream, &[PING, GOAWAY]).await {
+            return assert_eq!(payload[7], ENHANCE_YOUR_CALM);
+        }
+    }
+    panic!("200,000 resets were served");
+}
+
+#[tokio::test]
 async fn a_watch_ends_when_its_client_does_not_respond_to_pings() {
     let [keepalive_interval, keepalive_timeout] = [20, 500].map(Duration::from_millis);
     let settings =
