@@ -9,7 +9,7 @@ use tokio::sync::{Notify, OwnedSemaphorePermit, watch};
 use tokio::time::timeout;
 
 use super::{ErrorCode, Service, ServiceError};
-use crate::driver::{Handle, StoreSummary};
+use crate::driver::Handle;
 use crate::kv::{Delivery, Keys, RevisionError, Store, WatchHub, WatcherId};
 use crate::metrics::IntGauge;
 use crate::types::Revision;
@@ -183,9 +183,8 @@ impl WatchStream {
     /// # Errors
     /// The history from there on was compacted, or the node has no memory for more watchers.
     pub fn watch(&mut self, keys: Keys, from: Option<Revision>) -> Result<WatcherId, ServiceError> {
-        let StoreSummary { revision: now, compact_revision, .. } = self.replica.summary();
-        let from = from.unwrap_or(now.next());
-        if from < compact_revision {
+        let from = from.unwrap_or_else(|| self.revision().next());
+        if self.first_available(from) > from {
             return Err(RevisionError::Compacted.into());
         }
         let bytes = WATCHER_BYTES + keys.size_bytes();
@@ -302,6 +301,13 @@ impl WatchStream {
     #[must_use]
     pub fn revision(&self) -> Revision {
         self.replica.summary().revision
+    }
+
+    /// The lowest revision from `revision` on that was neither compacted nor skipped by a restore.
+    #[must_use]
+    pub fn first_available(&self, revision: Revision) -> Revision {
+        let available = self.replica.store().map(|store| store.first_available(revision));
+        available.unwrap_or_else(|| revision.max(self.compact_revision()))
     }
 
     /// The first revision whose changes can still be watched.

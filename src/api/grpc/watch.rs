@@ -86,6 +86,8 @@ struct WatchCall {
 /// What a client wants of its watcher.
 struct Watcher {
     id: WatcherId,
+    /// The first revision that it has not received.
+    next: Revision,
     /// What was compacted when it was added. It does not hear what a key held before that revision, as in etcd: by this,
     /// Kubernetes tells its clients that they lack changes.
     compacted: Revision,
@@ -194,7 +196,7 @@ impl WatchCall {
                     Ok((watch_id, id)) => {
                         self.send(&WatchResponse { watch_id, ..response });
                         if id.is_none() {
-                            self.end_compacted(watch_id)?;
+                            self.end_compacted(watch_id, Revision(request.start_revision.unsigned_abs()))?;
                         }
                     }
                     Err(cancel_reason) => {
@@ -251,6 +253,7 @@ impl WatchCall {
             let shows = |kind: FilterType| request.filters().all(|filter| filter != kind);
             let watcher = Watcher {
                 id,
+                next: from,
                 compacted: self.stream.compact_revision(),
                 shows: Shows {
                     puts: shows(FilterType::Noput),
@@ -279,9 +282,9 @@ impl WatchCall {
         self.next_id - 1
     }
 
-    /// The history that a watcher had yet to receive was compacted.
-    fn end_compacted(&mut self, watch_id: i64) -> Result<(), Status> {
-        let compact_revision = keys::signed(self.stream.compact_revision().0);
+    /// The history that a watcher had yet to receive, from `next` on, was compacted or skipped by a restore.
+    fn end_compacted(&mut self, watch_id: i64, next: Revision) -> Result<(), Status> {
+        let compact_revision = keys::signed(self.stream.first_available(next).0);
         let response = self.response(watch_id, Revision(0))?;
         self.send(&WatchResponse { canceled: true, compact_revision, ..response });
         Ok(())
@@ -291,11 +294,12 @@ impl WatchCall {
         let Some(watch_id) = self.ids.get(&id).copied() else { return Ok(()) };
         let Ok(delivery) = delivery else {
             self.ids.remove(&id);
-            self.watchers.remove(&watch_id);
-            return self.end_compacted(watch_id);
+            let next = self.watchers.remove(&watch_id).map_or(Revision(0), |watcher| watcher.next);
+            return self.end_compacted(watch_id, next);
         };
         let response = self.response(watch_id, delivery.through)?;
         let Some(watcher) = self.watchers.get_mut(&watch_id) else { return Ok(()) };
+        watcher.next = delivery.through.next();
         let events: Vec<LateEvent> =
             delivery.changes.iter().filter_map(|change| watcher.event(change)).collect();
         if events.is_empty() {

@@ -182,7 +182,7 @@ impl WatchHub {
     /// one. `now` is the state of the store: not an older one than that of the last [`WatchHub::publish`].
     ///
     /// # Errors
-    /// The history from the watcher's revision on was compacted. The watcher receives nothing more.
+    /// The history from the watcher's revision on was compacted, or skipped by a restore. The watcher receives nothing more.
     ///
     /// # Panics
     /// An unknown watcher.
@@ -244,6 +244,9 @@ impl Watcher {
         revision: Revision,
         bytes_max: usize,
     ) -> Result<Delivery, RevisionError> {
+        if now.first_available(self.next) > self.next {
+            return Err(RevisionError::Compacted);
+        }
         let mut changes: Vec<RowChange> = Vec::new();
         let (mut bytes, mut examined) = (0, 0);
         let mut last = self.next.prev();
@@ -254,8 +257,9 @@ impl Watcher {
             }
             // Only between revisions, as one is delivered in one piece.
             if rules.may_part(last, at) && (bytes >= bytes_max || examined >= EXAMINED_MAX) {
-                self.next = last.next();
-                return Ok(Delivery { changes, through: last, more: true });
+                // A watcher that crosses the revisions which a restore skipped must not stop among them.
+                self.next = at.max(last.next());
+                return Ok(Delivery { changes, through: self.next.prev(), more: true });
             }
             (last, examined) = (at, examined + 1);
             if self.keys.contains(change.row().key()) {

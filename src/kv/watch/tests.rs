@@ -231,3 +231,19 @@ fn a_large_publication_visits_a_watcher_only_until_it_has_fallen_behind() {
     watched.put("a", 1);
     assert_eq!(watched.publish(), [id]);
 }
+
+#[test]
+fn a_watcher_crosses_the_revisions_that_a_restore_skipped_but_cannot_begin_among_them() {
+    let mut old = Watched::default();
+    old.put("a", 1);
+    let mut store = Store::at(Revision(100));
+    old.store.records().for_each(|record| store.restore(record));
+    let mut watched = Watched { hub: WatchHub::new(&store), store, entries: old.entries };
+    watched.put("a", 1);
+    watched.publish();
+    let [early, lost] = [2, 50].map(|from| watched.hub.watch(prefix("a"), Some(Revision(from))));
+    assert_eq!(watched.take(lost, 1), Err(RevisionError::Compacted));
+    for revision in [2, 101] {
+        assert_eq!(shown(&watched.take(early, 1).unwrap()), [(revision, "a".into())]);
+    }
+}
