@@ -27,6 +27,7 @@ use tonic::{Code, Status};
 use super::{GrpcRoutes, PREFIX_BYTES};
 use crate::api::http::{Framing, receive};
 use crate::etcd::DESCRIPTORS;
+use crate::input;
 use crate::service::Service;
 
 /// Paths below `/v3/` and the calls that they stand for, as in etcd.
@@ -145,6 +146,8 @@ fn as_json(body: impl Into<Body>) -> Response<Body> {
 
 /// The messages of a request, as gRPC sends them. No JSON at all is a message without fields.
 fn requests(json: &[u8], method: &MethodDescriptor) -> Result<Bytes, Status> {
+    let text = input::text(json).map_err(|error| Status::invalid_argument(format!("the body {error}")))?;
+    let json = text.as_bytes();
     parse_requests(json, method, &DeserializeOptions::new()).or_else(|_| {
         // As in etcd, unknown fields are ignored. The library then also ignores unknown enum values, by which a misspelt
         // compare would test another condition.
@@ -172,7 +175,7 @@ fn parse_requests(
             ));
         }
         let message = DynamicMessage::deserialize_with_options(method.input(), &mut reader, options);
-        put(&message.map_err(|error| Status::invalid_argument(error.to_string()))?, &mut messages)?;
+        put(&message.map_err(|error| Status::invalid_argument(input::explain_json(&error)))?, &mut messages)?;
     }
     Ok(messages.freeze())
 }

@@ -135,3 +135,12 @@ async fn a_large_response_is_translated_whole() {
     ask(&server, "kv/put", &json!({"key": "YQ==", "value": value})).await;
     assert!(ask(&server, "kv/range", &json!({"key": "YQ=="})).await.0["kvs"][0]["value"] == value);
 }
+
+#[tokio::test]
+async fn a_body_may_have_a_byte_order_mark_and_be_utf_16() {
+    let server = TestServer::start().await;
+    let text = "\u{feff}{\"key\": \"YQ==\"}\r\n";
+    for body in [text.as_bytes().to_vec(), text.encode_utf16().flat_map(u16::to_le_bytes).collect()] {
+        assert_eq!(server.call("POST", "/v3/kv/put", &[], &body).await.status, 200);
+    }
+}
