@@ -119,8 +119,7 @@ pub(super) const FLAGS: &[EtcdFlag] = &[
     noticed("raft-write-timeout", PEER_TIMEOUTS),
     noticed("downgrade-check-time", "the Downgrade call is not served")
         .formerly("experimental-downgrade-check-time"),
-    refused_unless("max-learners", allows_learners, "learners cannot be forbidden; every new member starts as one")
-        .formerly("experimental-max-learners"),
+    refused_unless("max-learners", allows_learners, "learners cannot be forbidden; every new member starts as one"),
     refused_if_true("force-new-cluster", "run `kuberaft recover` on the data directory instead"),
     refused("discovery", NO_DISCOVERY),
     refused("discovery-endpoints", NO_DISCOVERY),

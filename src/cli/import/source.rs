@@ -68,6 +68,14 @@ struct ExportedFields {
     api_flags: Option<Value>,
 }
 
+impl ExportedFields {
+    /// Whether this is what etcdctl writes around the keys. Without keys, it writes only the header.
+    fn is_envelope(&self) -> bool {
+        let has_revision = self.header.as_ref().is_some_and(|header| header.get("revision").is_some());
+        self.key.is_none() && (has_revision || self.kvs.as_ref().is_some_and(Value::is_array))
+    }
+}
+
 /// The keys of a file.
 pub(super) struct KeySource {
     name: String,
@@ -94,7 +102,7 @@ impl KeySource {
     fn read(&mut self) -> Result<Option<SourceKey>, JsonRecordError> {
         while let Some(record) = self.records.next()? {
             let fields: ExportedFields = record.parse()?;
-            if fields.key.is_none() && (fields.header.is_some() || fields.kvs.is_some()) {
+            if fields.is_envelope() {
                 if fields.more == Some(Value::Bool(true)) {
                     self.warn(record.line, INCOMPLETE);
                 }

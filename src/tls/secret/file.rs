@@ -73,7 +73,7 @@ fn warning(first_comment: Option<&[u8]>, secrets: &[&[u8]]) -> Option<&'static s
     if first_comment.is_some_and(|comment| comment.len() >= SECRET_TEXT_MIN) {
         return Some(
             "begins with a comment. A member of an earlier release signs with that line, and this node refuses it. If one still \
-             runs, delete the comment on all members; no restart is needed",
+             runs, move the comment below the secret on all members; no restart is needed",
         );
     }
     secrets.iter().any(|secret| secret.contains(&b' ')).then_some(

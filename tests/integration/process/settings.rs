@@ -157,6 +157,7 @@ fn import_sets_exactly_the_keys_before_a_bad_line() {
     let line = |key: &str| format!("{{\"key\":\"{key}\",\"value\":\"1\"}}\n");
     for bad in [
         "oops\n".to_owned(),
+        "{\"header\":\"c\"}\n".to_owned(),
         "{\"key\":\"c\",\"value\":\"1\"\n".to_owned(),
         line(""),
         line(&"k".repeat(5000)),
