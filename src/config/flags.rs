@@ -25,6 +25,7 @@ const LAYERS: &str = "Each flag is also an environment variable (--client-addr i
 /// The flags of `serve`, each value well-formed on its own.
 #[derive(Clone, Debug, Args)]
 #[command(next_line_help = true, after_help = LAYERS)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a flag of its own")]
 pub struct Flags {
     /// TOML file with the same settings, for example client-addr = "0.0.0.0:7001"
     #[arg(long, value_name = "FILE")]
