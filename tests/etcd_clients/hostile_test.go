@@ -90,7 +90,7 @@ func TestHostileMessages(t *testing.T) {
 		{"field of 4 GiB", put, prefixed(6, []byte{10, 255, 255, 255, 255, 15}), codes.Internal, "failed to decode"},
 		{"value of 3 MiB", put, encoded(&pb.PutRequest{Key: []byte("k"), Value: make([]byte, 3<<20)}),
 			codes.InvalidArgument, "request is too large"},
-		{"20 levels", txn, nested(20), codes.InvalidArgument, "within each other"},
+		{"20 levels", txn, nested(20), codes.InvalidArgument, "nested"},
 		{"1,000 levels", txn, nested(1000), codes.Internal, "recursion limit"},
 		{"100,000 levels", txn, nested(100000), codes.InvalidArgument, "too many operations"},
 		{"129 operations", txn, listsOfPods(129), codes.InvalidArgument, "too many operations"},
