@@ -6,10 +6,14 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
 
 use kuberaft::client::Consistency;
+use kuberaft::etcd::etcdserverpb::watch_client::WatchClient;
+use kuberaft::etcd::etcdserverpb::watch_request::RequestUnion;
+use kuberaft::etcd::etcdserverpb::{WatchCreateRequest, WatchRequest};
 use kuberaft::types::{ClusterId, Condition, Revision};
 use serde_json::Value;
+use tokio_stream::StreamExt;
 
-use crate::harness::{Cluster, Node, fail, report, run, succeed, until};
+use crate::harness::{Cluster, Node, PATIENCE, fail, report, run, runtime, succeed, until};
 
 /// Writes that are acknowledged before a backup is taken under load.
 const WRITES_BEFORE: u64 = 50;
@@ -224,4 +228,97 @@ fn nodes_join_a_restored_cluster_and_the_old_one_stays_away() {
         assert_eq!(node.fetch("/get?key=key"), (200, "saved".into()));
         assert_ne!(node.status().unwrap().cluster_id, Some(old));
     }
+}
+
+#[test]
+fn watches_and_reads_at_a_revision_that_a_restore_lost_get_compacted() {
+    let cluster = Cluster::start(1);
+    let (directory, old) = (cluster.directory.path(), &cluster.nodes[0]);
+    let saved = old.put("config", "old").unwrap().revision;
+    succeed(directory, &["snapshot", "save", "a.snapshot", "--endpoints", &old.client.address()]);
+    let lost = old.put("config", "new").unwrap().revision;
+
+    let mut restored = Cluster::prepare(1, &[]);
+    let data = restored.nodes[0].data();
+    succeed(
+        directory,
+        &["snapshot", "restore", "a.snapshot", "--name", "1", "--data-dir", data.to_str().unwrap()],
+    );
+    restored.start_all();
+    let node = &restored.nodes[0];
+    let base = node.status().unwrap().revision;
+    assert!(base.0 < 10_u64.pow(14), "Lua prints {base} with 14 digits");
+    let written = node.put("config", "restored").unwrap().revision;
+    for revision in [lost, lost.next(), base.prev()] {
+        assert_eq!(watch_from(node, revision, 1), Err(base), "{revision}");
+        assert_eq!(node.fetch(&format!("/v1/kv/config?revision={revision}")).0, 410);
+        assert_eq!(node.fetch(&format!("/v1/kv?prefix=c&revision={revision}")).0, 410);
+    }
+    // The history that the backup has is kept, and leads over the gap.
+    assert_eq!(watch_from(node, saved, 2), Ok(vec![saved, written]));
+    assert_eq!(watch_from(node, base, 1), Ok(vec![written]));
+}
+
+#[test]
+fn a_restore_begins_above_a_revision_that_it_is_told_of() {
+    let cluster = Cluster::start(1);
+    let directory = cluster.directory.path();
+    succeed(
+        directory,
+        &["snapshot", "save", "a.snapshot", "--endpoints", &cluster.nodes[0].client.address()],
+    );
+    let restore = ["snapshot", "restore", "a.snapshot", "--name", "1", "--data-dir", "new"];
+    let output = run(directory, &[&restore[..], &["--above-revision", "9000000000000000"]].concat());
+    let report = json(&String::from_utf8_lossy(&output.stdout));
+    assert!(report["restored"]["revision"].as_u64().unwrap() > 9_000_000_000_000_000, "{report}");
+    assert!(String::from_utf8_lossy(&output.stderr).contains("Lua"));
+}
+
+#[test]
+fn a_watch_that_resumes_after_a_recovery_gets_compacted() {
+    let mut cluster = Cluster::start(3);
+    let leader = cluster.leader();
+    let survivor = cluster.other(leader);
+    cluster.nodes[survivor].put("config", "old").unwrap();
+    cluster.nodes[survivor].kill();
+    let lost = cluster.nodes[leader].put("config", "new").unwrap().revision;
+    cluster.nodes.iter_mut().for_each(Node::kill);
+    let data = cluster.nodes[survivor].data();
+    succeed(cluster.directory.path(), &["recover", "--data-dir", data.to_str().unwrap(), "--yes", "--force"]);
+    cluster.nodes[survivor].start();
+    cluster.ready();
+    let base = cluster.nodes[survivor].status().unwrap().revision;
+    assert!(base.0 < 10_u64.pow(14), "{base}");
+    assert_eq!(watch_from(&cluster.nodes[survivor], lost.next(), 1), Err(base));
+}
+
+/// Watches the key `config` through etcd's API. Returns the revisions of `count` events, or the compact revision.
+fn watch_from(node: &Node, start: Revision, count: usize) -> Result<Vec<Revision>, Revision> {
+    let create = WatchCreateRequest {
+        key: "config".into(),
+        start_revision: start.0.cast_signed(),
+        ..Default::default()
+    };
+    let request = WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) };
+    let watch = async {
+        let mut client = WatchClient::connect(format!("http://{}", node.client.address())).await.unwrap();
+        let requests = tokio_stream::once(request).chain(tokio_stream::pending());
+        let (mut responses, mut seen) = (client.watch(requests).await.unwrap().into_inner(), Vec::new());
+        while seen.len() < count {
+            let response = responses.message().await.unwrap().unwrap();
+            if response.canceled {
+                return Err(Revision(response.compact_revision.cast_unsigned()));
+            }
+            seen.extend(
+                response
+                    .events
+                    .into_iter()
+                    .map(|event| Revision(event.kv.unwrap().mod_revision.cast_unsigned())),
+            );
+        }
+        Ok(seen)
+    };
+    runtime()
+        .block_on(async { tokio::time::timeout(PATIENCE, watch).await })
+        .expect("the watcher hears nothing")
 }
