@@ -184,6 +184,8 @@ fn a_killed_cluster_of_each_format_continues_with_equal_members_and_takes_a_new_
         converge(&cluster);
         let later = cluster.prepare_later(&[0, 1, 2], &["--join=auto"]);
         cluster.nodes[later].start();
+        cluster.settled(&["1", "2", "3", "4"]);
+        converge(&cluster);
         cluster.ready();
         check_recorded(&cluster.nodes[later], name);
         cluster.nodes[later].put("new", "value").unwrap();
