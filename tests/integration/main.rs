@@ -13,4 +13,5 @@ mod events;
 mod harness;
 mod parity;
 mod process;
+mod public_paths;
 mod tidy;
