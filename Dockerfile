@@ -10,11 +10,10 @@ ARG TARGETARCH
 COPY scripts/build-for /usr/local/bin/
 RUN build-for "${TARGETARCH}" prepare
 WORKDIR /src
-COPY Cargo.toml Cargo.lock build.rs ./
-COPY .cargo .cargo
+COPY Cargo.toml Cargo.lock ./
+COPY crates crates
 COPY proto proto
 COPY src src
-COPY tests tests
 # What the build is of, for build_info; empty: unknown.
 ARG REVISION=unknown
 # Seconds since 1970 that every file is dated with, so that the same sources give the same image.

@@ -1,10 +1,10 @@
-// Builds the page into ../src/ui, from where the program embeds it; or into the folder that is named.
+// Builds the page into ../crates/node/src/ui, from where the program embeds it; or into the folder that is named.
 import { build } from 'esbuild';
 import { copyFile, mkdir } from 'node:fs/promises';
 import { fileURLToPath } from 'node:url';
 
 const here = (path) => fileURLToPath(new URL(path, import.meta.url));
-const target = process.argv[2] ?? here('../src/ui');
+const target = process.argv[2] ?? here('../crates/node/src/ui');
 
 await mkdir(target, { recursive: true });
 await build({

@@ -49,7 +49,6 @@ use std::process::ExitCode;
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 
 use crate::config::{ConfigError, Flags};
-use crate::input;
 use crate::recovery::RefoundError;
 use crate::server::ServerError;
 use crate::storage::StorageError;
@@ -242,7 +241,7 @@ fn parse_arguments() -> Result<Cli, clap::Error> {
     let command = ui::optional_name(Cli::command());
     let warnings = variables::warnings_for_command(&command, &std::env::vars_os().collect::<Vec<_>>());
     let command = without_empty_variables(command, &|name| std::env::var_os(name));
-    let command = input::expand_home_in_paths(command, std::env::var_os("HOME").as_ref());
+    let command = crate::config::expand_home_in_paths(command, std::env::var_os("HOME").as_ref());
     let cli = Cli::from_arg_matches(
         &command.try_get_matches_from(etcd::arguments(std::env::args_os().collect()))?,
     )?;

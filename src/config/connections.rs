@@ -48,11 +48,11 @@ impl ConnectionFlags {
         if self.stream_memory == Some(Size(0)) {
             return Err(ConfigError::Zero("stream-memory"));
         }
-        Ok(ConnectionSettings {
-            streams_max: self.streams_max,
-            stream_memory_bytes: self.stream_memory.map(|size| size.0),
-            keepalive_interval: self.keepalive_interval.0,
-            keepalive_timeout: self.keepalive_timeout.0,
-        })
+        let mut settings = ConnectionSettings::default();
+        settings.streams_max = self.streams_max;
+        settings.stream_memory_bytes = self.stream_memory.map(|size| size.0);
+        settings.keepalive_interval = self.keepalive_interval.0;
+        settings.keepalive_timeout = self.keepalive_timeout.0;
+        Ok(settings)
     }
 }

@@ -7,9 +7,9 @@ use serde_json::{Map, Value};
 
 use super::Config;
 use super::units::{Size, Span};
-use crate::fuzzing::Input;
 use crate::input::JsonRecords;
 use crate::types::{Address, ClusterId, Name, NodeId};
+use kuberaft_types::fuzz_input::Input;
 
 /// What is taken is shown as something that is taken for the same.
 fn round_trip<T: FromStr + ToString + PartialEq>(text: &str) {

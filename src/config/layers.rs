@@ -31,7 +31,7 @@ pub(super) fn read(
     // The variables are a layer here, of all flags alike, and clap need not look at some of them by itself.
     let command = Flags::augment_args(Command::new("kuberaft serve").no_binary_name(true))
         .mut_args(|argument| argument.env(None));
-    let command = input::expand_home_in_paths(command, env("HOME").as_ref());
+    let command = super::expand_home_in_paths(command, env("HOME").as_ref());
     let given = command.clone().try_get_matches_from(&args)?;
 
     let variables = from_environment(&command, env);

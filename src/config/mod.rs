@@ -9,6 +9,7 @@ mod connections;
 mod flags;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) mod fuzzing;
+mod home;
 mod kubernetes;
 mod layers;
 mod retention;
@@ -24,6 +25,7 @@ pub use admission::Admit;
 pub use clients::ClientSettings;
 pub use cluster::{ClusterError, InitialCluster, ListedPeer, MEMBERS_MAX};
 pub use flags::{Discovery, Flags, Join, LogFormat};
+pub(crate) use home::expand_home_in_paths;
 pub(crate) use layers::{variable, variables};
 pub use tls::PeerTlsFlags;
 pub use units::{Size, Span, UnitError};

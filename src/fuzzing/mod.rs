@@ -5,10 +5,6 @@
 //! adds the corpora of earlier runs. Without libFuzzer, `KUBERAFT_FUZZ_SEED=7 cargo test --lib fuzzing` tries a hundred
 //! times as many changes, others for each seed.
 
-mod input;
-
-pub(crate) use input::Input;
-
 use crate::{api, config, k8s, kv, membership, replica, storage, transport};
 
 /// One fuzz target.

@@ -5,7 +5,7 @@ use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 
 use super::{addresses, workload};
-use crate::fuzzing::Input;
+use kuberaft_types::fuzz_input::Input;
 
 /// Objects that parse are understood without a panic, whatever numbers and names they hold.
 pub(crate) fn objects(data: &[u8]) {

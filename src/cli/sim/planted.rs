@@ -92,17 +92,17 @@ fn page(args: &Sim, rows: &str, verdict: &str) -> String {
     format!(
         "# Planted bugs\n\n\
          A simulator that finds nothing proves nothing unless it finds what is there. Each of these bugs is a wrong answer \
-         to one question that the code asks. The questions that safety depends on are in `src/raft/rules/sound.rs`, for the \
-         log in `src/storage/wal/rules/sound.rs`, and for the store in `src/kv/rules/sound.rs`. The cargo feature \
+         to one question that the code asks. The questions that safety depends on are in `crates/core/src/raft/rules/sound.rs`, for the \
+         log in `crates/replica/src/storage/wal/rules/sound.rs`, and for the store in `crates/core/src/kv/rules/sound.rs`. The cargo feature \
          `planted-bugs`, which is off in a normal build, replaces each of these files by the `planted.rs` next to it; the code that asks is the one that production \
-         runs. A few bugs are elsewhere (`src/plant.rs`). This page is written by\n\n\
+         runs. A few bugs are elsewhere (`crates/core/src/plant.rs`). This page is written by\n\n\
          ```console\n\
          $ cargo build --release --features planted-bugs\n\
          $ target/release/kuberaft sim --plant all{options} --write docs/planted-bugs.md\n\
          ```\n\n\
          For each bug, seeds are run from {} on until one is caught, at most {SEEDS_MOST} from each start. \"Caught by\" \
          is the first rule that was broken, with how many of the {STARTS} starts ended so; the rules are those of \
-         `src/sim/invariants/`, `linearizable` and `whole transactions` judge what clients were told, `liveness` what must happen once \
+         `crates/sim/src/sim/invariants/`, `linearizable` and `whole transactions` judge what clients were told, `liveness` what must happen once \
          faults stop, and `an impossible state` an assertion in a node. One caught seed is looked at with \
          `kuberaft sim --plant BUG`, which prints the command that replays it.\n\n\
          Not planted: that acknowledgements of an earlier membership count. It does no harm here. A node id is added once, \

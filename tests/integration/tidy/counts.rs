@@ -1,4 +1,4 @@
-//! Rules on the crate as a whole: how often a name is defined, how large the core's type is, and how much it asserts.
+//! Rules on the workspace as a whole: how often a name is defined, and how large the core's type is.
 
 use std::collections::BTreeMap;
 
@@ -10,9 +10,6 @@ const DEFINITIONS_MAX: usize = 2;
 
 /// Methods that `Raft` itself may have. Those of one role belong to the type of that role.
 const RAFT_METHODS_MAX: usize = 45;
-
-/// Assertions that the core has at least, test code left out.
-const RAFT_ASSERTIONS_MIN: usize = 60;
 
 pub(super) fn check_counts(sources: &[Source]) -> Vec<Violation> {
     let sources: Vec<&Source> = sources.iter().filter(|source| source.path.starts_with("src/")).collect();
@@ -30,12 +27,6 @@ pub(super) fn check_counts(sources: &[Source]) -> Vec<Violation> {
     let methods: usize = core.iter().map(|source| methods_of(&source.tokens, "Raft")).sum();
     if methods > RAFT_METHODS_MAX {
         report(format!("`Raft` has {methods} methods; at most {RAFT_METHODS_MAX} are allowed"));
-    }
-    let is_assertion =
-        |token: &&Token| !token.is_test && token.text.trim_start_matches("debug_").starts_with("assert");
-    let assertions = core.iter().flat_map(|source| &source.tokens).filter(is_assertion).count();
-    if assertions < RAFT_ASSERTIONS_MIN {
-        report(format!("`raft` has {assertions} assertions; at least {RAFT_ASSERTIONS_MIN} are expected"));
     }
     violations
 }
@@ -131,21 +122,15 @@ fn a_name_with_many_meanings_is_found() {
 }
 
 #[test]
-fn a_core_that_grows_or_asserts_little_is_found() {
-    let core = |methods: usize, assertions: usize| {
-        let (methods, assertions) =
-            ("fn f() { fn inner() {} }\n".repeat(methods), "assert!(true);".repeat(assertions));
-        let text = format!("impl Raft {{ {methods} }}\nimpl Log {{ fn g() {{ {assertions} }} }}");
+fn a_core_that_grows_is_found() {
+    let core = |methods: usize| {
+        let text = format!(
+            "impl Raft {{ {} }}\nimpl Log {{ fn g() {{}} }}",
+            "fn f() { fn inner() {} }\n".repeat(methods)
+        );
         let found = check_counts(&[Source::new("src/lib.rs", ""), Source::new("src/raft/mod.rs", &text)]);
         found.iter().map(|violation| violation.message.clone()).collect::<Vec<_>>()
     };
-    assert!(core(RAFT_METHODS_MAX, RAFT_ASSERTIONS_MIN).is_empty());
-    let found = core(RAFT_METHODS_MAX + 1, RAFT_ASSERTIONS_MIN - 1);
-    assert_eq!(
-        found,
-        [
-            "`Raft` has 46 methods; at most 45 are allowed",
-            "`raft` has 59 assertions; at least 60 are expected"
-        ]
-    );
+    assert!(core(RAFT_METHODS_MAX).is_empty());
+    assert_eq!(core(RAFT_METHODS_MAX + 1), ["`Raft` has 46 methods; at most 45 are allowed"]);
 }

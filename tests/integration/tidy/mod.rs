@@ -1,4 +1,4 @@
-//! The rules of `ARCHITECTURE.md` that a compiler does not check: who may import whom, which dependency
+//! The rules of `ARCHITECTURE.md` that Cargo does not check: who may import whom within a crate, which dependency
 //! lives in which room, what is pure, and the shape of files. One test reads the whole source tree; the
 //! others feed it bad snippets and see each of them found.
 
@@ -16,9 +16,9 @@ use source::{Named, Source};
 /// Files stay below this many lines, tests included.
 const LINES_MAX: usize = 600;
 
-/// Who may import whom: downward only. A module may always import from itself; `*` is every row above.
+/// The modules that may import less than their crate can. A module may always import from itself; `*` is everything but
+/// the rows below.
 const IMPORTS: &[(&str, &[&str])] = &[
-    ("types", &[]),
     ("input", &[]),
     ("metrics", &[]),
     ("logging", &["metrics"]),
@@ -32,20 +32,16 @@ const IMPORTS: &[(&str, &[&str])] = &[
     ("kv", &["plant", "types"]),
     ("membership", &["raft", "types"]),
     ("storage", &["raft", "kv", "plant", "random", "types"]),
-    ("replica", &["storage", "membership", "raft", "kv", "plant", "types"]),
     ("sim", &["replica", "storage", "membership", "raft", "kv", "plant", "random", "types"]),
-    ("scenario", &["sim", "raft", "kv", "plant", "types"]),
     (
         "driver",
         &["replica", "storage", "membership", "raft", "kv", "types", "metrics", "supervision", "time_slice"],
     ),
     ("tls", &["input", "metrics"]),
-    ("client", &["tls", "input", "types"]),
     ("transport", &["replica", "raft", "membership", "tls", "types", "metrics", "supervision", "time_slice"]),
     ("service", &["driver", "membership", "kv", "types", "metrics", "logging", "supervision", "time_slice"]),
     ("api", &["service", "client", "driver", "membership", "kv", "tls", "etcd", "input", "types", "metrics"]),
     ("k8s", &["service", "driver", "membership", "input", "types"]),
-    ("bench", &["client", "random", "tls", "etcd", "metrics", "types"]),
     ("chaos", &["client", "k8s", "linearizability", "random", "tls", "types"]),
     (
         "recovery",
@@ -117,8 +113,9 @@ const IMPURE: &[&str] = &[
     "std::collections::hash_set",
 ];
 
-/// The files that may hold `unsafe`: one makes sled's flush a true one, one makes a system call that no library offers.
-const UNSAFE_FILES: [&str; 2] = ["src/storage/sync_file_range.rs", "src/time_slice.rs"];
+/// The files that may hold `unsafe`: one makes sled's flush a true one, one makes a system call that no library offers, and one
+/// exports the allocator's settings.
+const UNSAFE_FILES: [&str; 3] = ["src/storage/sync_file_range.rs", "src/time_slice.rs", "src/main.rs"];
 
 /// Rooms that know of planted bugs in their rules only.
 const RULED: &[&str] = &["src/raft/", "src/storage/", "src/kv/"];
@@ -146,11 +143,17 @@ impl fmt::Display for Violation {
 #[test]
 fn the_source_tree_is_tidy() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
+    // Paths are relative to their package. No two packages have a module of the same name.
+    let crates = std::fs::read_dir(root.join("crates")).unwrap().map(|entry| entry.unwrap().path());
     let mut files = Vec::new();
-    for folder in ["src", "tests", "benches"] {
-        read_folder(root, Path::new(folder), &mut files);
+    for package in crates.chain([root.to_owned()]) {
+        for folder in ["src", "tests", "benches"] {
+            read_folder(&package, Path::new(folder), &mut files);
+        }
     }
-    assert!(files.iter().any(|(path, _)| path == "src/lib.rs"), "no source below {}", root.display());
+    for expected in ["src/main.rs", "src/raft/mod.rs"] {
+        assert!(files.iter().any(|(path, _)| path == expected), "no {expected} below {}", root.display());
+    }
     let violations: Vec<String> = check(&files).iter().map(ToString::to_string).collect();
     assert!(
         violations.is_empty(),
@@ -312,7 +315,7 @@ fn check_processes(source: &Source, report: &mut impl FnMut(usize, String)) {
 fn check_unsafe(source: &Source, report: &mut impl FnMut(usize, String)) {
     if !UNSAFE_FILES.contains(&&*source.path) {
         for token in source.tokens.iter().filter(|token| token.text == "unsafe") {
-            report(token.line, format!("`unsafe` is allowed in {} only", UNSAFE_FILES.join(" and ")));
+            report(token.line, format!("`unsafe` is allowed in {} only", UNSAFE_FILES.join(", ")));
         }
     }
 }
@@ -331,10 +334,7 @@ fn check_imports(
         return;
     }
     let row_of = |module: &str| IMPORTS.iter().position(|(name, _)| *name == module);
-    let Some(own_row) = row_of(importer) else {
-        report(1, format!("module `{importer}` has no row in the table of imports"));
-        return;
-    };
+    let Some(own_row) = row_of(importer) else { return };
     let allowed = IMPORTS[own_row].1;
     let whole: BTreeSet<&str> = paths
         .iter()
@@ -354,11 +354,7 @@ fn check_imports(
         if target == importer {
             continue;
         }
-        let Some(row) = row_of(target) else {
-            report(named.line, format!("`{spelled}`: module `{target}` has no row in the table of imports"));
-            continue;
-        };
-        if !(allowed.contains(&target.as_str()) || allowed == ["*"] && row < own_row) {
+        if !(allowed.contains(&target.as_str()) || allowed == ["*"] && row_of(target) < Some(own_row)) {
             let may = match allowed {
                 [] => "nothing".to_owned(),
                 ["*"] => "what is below it".to_owned(),

@@ -47,13 +47,13 @@ fn imports_downward_and_within_pass() {
 }
 
 #[test]
-fn a_table_without_the_module_and_the_whole_root_are_found() {
-    expect("src/extra.rs", "", &["1: module `extra` has no row in the table of imports"]);
+fn a_module_outside_the_row_and_the_whole_root_are_found() {
+    expect("src/extra.rs", "use crate::raft::Entry;", &[]);
     expect("src/raft/log.rs", "use crate::*;", &["2: `raft` imports the crate's root; name the module"]);
     expect(
         "src/raft/log.rs",
         "use crate::extra::X;",
-        &["2: `extra::X`: module `extra` has no row in the table of imports"],
+        &["2: `raft` may import plant, random, types; not `extra::X`"],
     );
     expect(
         "src/server.rs",
@@ -238,7 +238,7 @@ fn unsafe_outside_its_files_is_found() {
     expect(
         "src/storage/wal.rs",
         "fn f() { unsafe { g() } }",
-        &["2: `unsafe` is allowed in src/storage/sync_file_range.rs and src/time_slice.rs only"],
+        &["2: `unsafe` is allowed in src/storage/sync_file_range.rs, src/time_slice.rs, src/main.rs only"],
     );
     expect("src/lib.rs", "#![deny(unsafe_code)]", &[]);
 }

@@ -1,0 +1,17 @@
+//! Input as people save and type it: text encodings, JSON, durations, sizes and misspelt names.
+//!
+//! Every reader of users' flags, variables, files and request bodies goes through this module, so that all of them
+//! accept the same forms and describe a mistake in the same words. Values that are stored as raw bytes never do.
+#![allow(clippy::missing_errors_doc, reason = "public only for the other crates of this workspace")]
+
+mod json;
+mod records;
+mod spelling;
+mod text;
+mod units;
+
+pub use json::{explain_json, json};
+pub use records::{JsonRecord, JsonRecordError, JsonRecords};
+pub use spelling::{is_service_link, nearest};
+pub use text::{BOM, text, to_utf8};
+pub use units::{duration, seconds, size};

@@ -1,0 +1,55 @@
+//! The key-value state machine: pure, deterministic, driven by committed transactions.
+
+mod check;
+mod codec;
+mod cost;
+mod digest;
+mod expiry;
+#[cfg(any(test, feature = "fuzzing"))]
+#[doc(hidden)]
+pub mod fuzzing;
+mod gaps;
+mod history;
+mod keys;
+mod lease;
+mod machine;
+mod migrated;
+mod model;
+mod outcomes;
+mod quota;
+mod range;
+mod record;
+mod row;
+mod rules;
+mod store;
+#[cfg(test)]
+mod tests;
+mod tree;
+mod txn;
+mod view;
+mod watch;
+
+pub use crate::types::{Condition, IdempotencyKey, IdempotencyKeyError};
+pub use check::{ShapeError, TxnLimits};
+pub use codec::CommandError;
+pub use cost::BriefWork;
+pub use digest::RecordDigest;
+pub use expiry::{KnownLeader, LeaseTimer, LogProgress};
+pub use history::RowChange;
+pub use keys::Keys;
+pub use lease::Lease;
+#[allow(deprecated)]
+pub use migrated::KeyValue;
+#[doc(hidden)]
+pub use migrated::{MigratedState, legacy_digest};
+pub use model::Model;
+pub use range::{Filter, RangeRequest, RangeResult, Sort, SortBy};
+pub use record::{LeaseRecord, QuotaRecord, Record, Remembered};
+pub use row::Row;
+pub use rules::StoreRules;
+pub use store::Store;
+pub use txn::{
+    Action, Answer, Command, Compare, CompareTarget, Op, OpResult, Ops, Relation, Txn, TxnError, TxnResult,
+};
+pub use view::{RevisionError, View};
+pub use watch::{Delivery, WatchHub, WatcherId};

@@ -1,0 +1,11 @@
+//! The parts of kuberaft that only decide: consensus ([`raft`]), the state machine ([`kv`]) and who is a member
+//! ([`membership`]). They use no clock, no I/O and no threads.
+
+pub mod kv;
+pub mod membership;
+pub mod plant;
+pub mod raft;
+#[doc(hidden)]
+pub mod random;
+
+use kuberaft_types::types;

@@ -1,0 +1,61 @@
+//! Bodies in JSON.
+
+use axum::body::Body;
+use axum::extract::Request;
+use axum::http::{HeaderMap, HeaderValue, Response, header};
+use axum::response::IntoResponse;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use tokio::time::Instant;
+
+use super::body::{Framing, ReceivedBody, body_of, receive};
+use super::problem::ProblemKinds;
+use super::{HttpResult, Problem};
+use crate::input;
+use crate::service::{Service, Time};
+
+/// An answer.
+pub(super) fn json(body: &impl Serialize) -> Response<Body> {
+    answer(encode(body).into())
+}
+
+/// An answer that may be large.
+pub(super) async fn json_held(service: &Service, body: &impl Serialize, deadline: Instant) -> HttpResult {
+    Ok(answer(body_of(service, encode(body).into(), deadline).await?))
+}
+
+pub(super) fn encode(body: &impl Serialize) -> Vec<u8> {
+    serde_json::to_vec(body).expect("reports have only string keys")
+}
+
+fn answer(body: Body) -> Response<Body> {
+    let headers = [(header::CONTENT_TYPE, "application/json"), (header::CACHE_CONTROL, "no-store")];
+    (headers, body).into_response()
+}
+
+/// Reads a request's body. If it is not empty, its `Content-Type` must be JSON, which no form of a web page has.
+pub(super) async fn read_json(
+    service: &Service,
+    request: Request,
+    bytes_max: usize,
+    time: Time,
+) -> Result<ReceivedBody, Problem> {
+    let is_json = is_json(request.headers());
+    let received =
+        receive(request.into_body(), Framing::Plain, bytes_max, time, &service.request_memory).await?;
+    if !received.bytes.is_empty() && !is_json {
+        return Err(Problem::unsupported_media_type());
+    }
+    Ok(received)
+}
+
+/// Whether the `Content-Type` is `application/json`, whatever its parameters.
+fn is_json(headers: &HeaderMap) -> bool {
+    let mut kinds = headers.get_all(header::CONTENT_TYPE).iter().map(HeaderValue::to_str);
+    let (Some(Ok(kind)), None) = (kinds.next(), kinds.next()) else { return false };
+    kind.split(';').next().is_some_and(|kind| kind.trim().eq_ignore_ascii_case("application/json"))
+}
+
+pub(super) fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, Problem> {
+    input::json(body).map_err(|error| Problem::bad_request(format!("the body {error}")))
+}

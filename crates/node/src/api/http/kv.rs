@@ -1,0 +1,172 @@
+//! Reading and writing keys.
+
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::extract::Request;
+use axum::http::{HeaderMap, HeaderName, HeaderValue, Response, header};
+use bytes::Bytes;
+use tokio::time::Instant;
+
+use super::body::{Framing, ReceivedBody, body_of, is_empty, receive};
+use super::problem::ProblemKinds;
+use super::query::{Parameters, decode_key, parse_condition, parse_idempotency_key};
+use super::{HttpResult, Problem, leases};
+use crate::client::wire::{KV_PREFIX, X_CREATE_REVISION, X_REVISION, X_VERSION};
+use crate::kv::{Action, Command, Condition, OpResult, Txn, TxnResult};
+use crate::service::{Service, ServiceError};
+use crate::types::{LeaseId, Revision};
+
+const TEXT: HeaderValue = HeaderValue::from_static("text/plain; charset=utf-8");
+const BYTES: HeaderValue = HeaderValue::from_static("application/octet-stream");
+const JSON: HeaderValue = HeaderValue::from_static("application/json");
+
+/// `GET|POST /set?key=K&value=V`.
+pub(super) async fn set(service: Arc<Service>, mut request: Request, started: Instant) -> HttpResult {
+    let body = std::mem::take(request.body_mut());
+    let parameters = Parameters::parse(request.uri().query(), &["key", "value", "timeout"])?;
+    let key = parameters.key.ok_or_else(|| missing("key"))?;
+    let value = parameters.value.ok_or_else(|| missing("value"))?;
+    let idempotency_key = parse_idempotency_key(request.headers())?;
+    refuse_conditions(request.headers(), &[header::IF_MATCH, header::IF_NONE_MATCH])?;
+    check_target(&service, &request)?;
+    let deadline = service.time(started, parameters.timeout).deadline();
+    // An empty body may still have been announced.
+    if !is_empty(body, deadline).await? {
+        return Err(Problem::bad_request("`/set` takes key and value from the query and no body"));
+    }
+    let txn = Txn::put(key, value, Condition::Always);
+    took_effect(service.write(Command { action: txn.into(), idempotency_key }, deadline).await?)?;
+    Ok(answer("ok".into(), TEXT))
+}
+
+/// `GET /get?key=K`.
+pub(super) async fn get(service: Arc<Service>, request: Request, started: Instant) -> HttpResult {
+    let parameters = Parameters::parse(request.uri().query(), &["key", "consistency", "timeout"])?;
+    refuse_conditions(request.headers(), &[header::IF_MATCH])?;
+    let key = parameters.key.ok_or_else(|| missing("key"))?;
+    let deadline = service.time(started, parameters.timeout).deadline();
+    let (found, _) = service.read(&key, None, parameters.consistency, deadline).await?;
+    let value = found.ok_or_else(Problem::key_not_found)?.shared_value();
+    let kind = if std::str::from_utf8(&value).is_ok() { TEXT } else { BYTES };
+    Ok(answer(body_of(&service, value, deadline).await?, kind))
+}
+
+/// `GET /v1/kv/{key}`.
+pub(super) async fn kv_get(service: Arc<Service>, request: Request, started: Instant) -> HttpResult {
+    let parameters = Parameters::parse(request.uri().query(), &["revision", "consistency", "timeout"])?;
+    refuse_conditions(request.headers(), &[header::IF_MATCH])?;
+    let key = key_of(&request)?;
+    let deadline = service.time(started, parameters.timeout).deadline();
+    let (found, revision) = service.read(&key, parameters.revision, parameters.consistency, deadline).await?;
+    let row = found.ok_or_else(Problem::key_not_found)?;
+    let mut response = answer(body_of(&service, row.shared_value(), deadline).await?, BYTES);
+    let headers = response.headers_mut();
+    headers.insert(header::ETAG, etag(row.mod_revision()));
+    headers.insert(X_REVISION, revision.0.into());
+    headers.insert(X_CREATE_REVISION, row.create_revision().0.into());
+    headers.insert(X_VERSION, row.version().into());
+    Ok(response)
+}
+
+/// `PUT /v1/kv/{key}`.
+pub(super) async fn kv_put(service: Arc<Service>, request: Request, started: Instant) -> HttpResult {
+    let parameters = Parameters::parse(request.uri().query(), &["timeout", "encoding", "lease", "ttl"])?;
+    let key = key_of(&request)?;
+    // Before the body is read.
+    service.check_key(&key)?;
+    let condition = parse_condition(request.headers())?;
+    let idempotency_key = parse_idempotency_key(request.headers())?;
+    let time = service.time(started, parameters.timeout);
+    let body_bytes_max = check_target(&service, &request)?.min(service.settings.value_bytes_max);
+    // The share is kept until the request is answered.
+    let ReceivedBody { bytes: value, share: _share, deadline } =
+        receive(request.into_body(), Framing::Plain, body_bytes_max, time, &service.request_memory).await?;
+    let txn = Txn::put(key, value, condition);
+    let action = match (parameters.lease, parameters.ttl_seconds) {
+        (Some(_), Some(_)) => return Err(Problem::bad_request("`lease` and `ttl` do not go together")),
+        (None, Some(ttl_seconds)) => {
+            leases::check_ttl(ttl_seconds)?;
+            Action::TxnWithLease { ttl_seconds, txn }
+        }
+        (lease, None) => txn.with_lease(lease.unwrap_or(LeaseId::NONE)).into(),
+    };
+    let command = Command { action, idempotency_key };
+    let written = if parameters.is_encoding_2 {
+        service.propose(command.encode_2(), deadline).await?
+    } else {
+        service.write(command, deadline).await?
+    };
+    let (revision, OpResult::Put { create_revision, version, .. }) = took_effect(written)? else {
+        return Err(Problem::internal("a put had the result of another operation"));
+    };
+    let body =
+        format!("{{\"revision\":{revision},\"create_revision\":{create_revision},\"version\":{version}}}\n");
+    let mut response = answer(body.into(), JSON);
+    response.headers_mut().insert(header::ETAG, etag(revision));
+    response.headers_mut().insert(X_REVISION, revision.0.into());
+    Ok(response)
+}
+
+/// `DELETE /v1/kv/{key}`.
+pub(super) async fn kv_delete(service: Arc<Service>, request: Request, started: Instant) -> HttpResult {
+    let parameters = Parameters::parse(request.uri().query(), &["timeout"])?;
+    let key = key_of(&request)?;
+    let condition = parse_condition(request.headers())?;
+    let idempotency_key = parse_idempotency_key(request.headers())?;
+    let deadline = service.time(started, parameters.timeout).deadline();
+    let command = Command { action: Txn::delete(key, condition).into(), idempotency_key };
+    let (revision, _) = took_effect(service.write(command, deadline).await?)?;
+    let mut response = answer(format!("{{\"revision\":{revision}}}\n").into(), JSON);
+    response.headers_mut().insert(X_REVISION, revision.0.into());
+    Ok(response)
+}
+
+/// Conditions that are not supported here must not be ignored: the client counts on them (RFC 9110, 13.1).
+fn refuse_conditions(headers: &HeaderMap, names: &[HeaderName]) -> Result<(), Problem> {
+    match names.iter().find(|name| headers.contains_key(*name)) {
+        Some(name) => Err(Problem::bad_request(format!("header `{name}` is not supported by this request"))),
+        None => Ok(()),
+    }
+}
+
+fn missing(name: &str) -> Problem {
+    Problem::bad_request(format!("query parameter `{name}` is missing"))
+}
+
+fn key_of(request: &Request) -> Result<Bytes, Problem> {
+    decode_key(request.uri().path().strip_prefix(KV_PREFIX).unwrap_or_default())
+}
+
+/// How many bytes the body may have in addition to the request's target.
+fn check_target(service: &Service, request: &Request) -> Result<usize, Problem> {
+    let target = request.uri().path_and_query().map_or(0, |target| target.as_str().len());
+    let bytes_max = service.settings.request_bytes_max;
+    bytes_max.checked_sub(target).ok_or_else(|| ServiceError::too_large("request", bytes_max).into())
+}
+
+/// The revision and what the operation did, if the transaction of one operation took effect.
+fn took_effect(result: TxnResult) -> Result<(Revision, OpResult), Problem> {
+    let TxnResult { revision, unmet, mut results } = result;
+    match (unmet, results.pop()) {
+        (Some(Revision(0)), _) => Err(Problem::precondition_failed("there is no such key")),
+        (Some(revision), _) => {
+            Err(Problem::precondition_failed(format!("the key is at revision {revision}")))
+        }
+        (None, Some(OpResult::Delete { deleted: 0, .. })) => Err(Problem::key_not_found()),
+        (None, Some(result)) => Ok((revision, result)),
+        (None, None) => Err(Problem::internal("a transaction of one operation had no result")),
+    }
+}
+
+fn answer(body: Body, kind: HeaderValue) -> Response<Body> {
+    let mut response = Response::new(body);
+    let headers = response.headers_mut();
+    headers.reserve(6);
+    headers.insert(header::CONTENT_TYPE, kind);
+    response
+}
+
+fn etag(revision: Revision) -> HeaderValue {
+    HeaderValue::try_from(format!("\"{revision}\"")).expect("digits and quotes are a header value")
+}

@@ -1,0 +1,73 @@
+//! Leases: grant, renew, revoke and list them.
+
+use std::sync::Arc;
+
+use axum::extract::Request;
+use tokio::time::Instant;
+
+use super::body::ReceivedBody;
+use super::json::{json, json_held, parse, read_json};
+use super::problem::ProblemKinds;
+use super::query::Parameters;
+use super::{HttpResult, Problem};
+use crate::client::wire::{
+    DeletedReport, LEASES_PREFIX, LeaseEntry, LeaseRequest, LeasesReport, TTL_SECONDS_MAX,
+};
+use crate::service::Service;
+use crate::types::LeaseId;
+
+/// Longest body: one number.
+const BODY_BYTES_MAX: usize = 1 << 10;
+
+/// `POST /v1/leases`.
+pub(super) async fn grant(service: Arc<Service>, request: Request, started: Instant) -> HttpResult {
+    let parameters = Parameters::parse(request.uri().query(), &["timeout"])?;
+    let time = service.time(started, parameters.timeout);
+    let ReceivedBody { bytes, deadline, .. } = read_json(&service, request, BODY_BYTES_MAX, time).await?;
+    let LeaseRequest { ttl_seconds } = parse(&bytes)?;
+    check_ttl(ttl_seconds)?;
+    let lease = service.grant_lease(None, ttl_seconds, deadline).await?;
+    Ok(json(&LeaseEntry { lease, ttl_seconds }))
+}
+
+/// Whether a lease may live that long.
+pub(super) fn check_ttl(ttl_seconds: u64) -> Result<(), Problem> {
+    if (1..=TTL_SECONDS_MAX).contains(&ttl_seconds) {
+        return Ok(());
+    }
+    Err(Problem::bad_request(format!("a lease lives for 1 to {TTL_SECONDS_MAX} seconds")))
+}
+
+/// `GET /v1/leases`.
+pub(super) async fn list(service: Arc<Service>, request: Request, started: Instant) -> HttpResult {
+    let parameters = Parameters::parse(request.uri().query(), &["timeout"])?;
+    let deadline = service.time(started, parameters.timeout).deadline();
+    let leases = service.leases(deadline).await?;
+    let entry = |lease: &crate::kv::Lease| {
+        let record = lease.record();
+        LeaseEntry { lease: record.id, ttl_seconds: record.ttl_seconds }
+    };
+    json_held(&service, &LeasesReport { leases: leases.iter().map(entry).collect() }, deadline).await
+}
+
+/// `POST /v1/leases/{id}/keepalive`.
+pub(super) async fn renew(service: Arc<Service>, request: Request, started: Instant) -> HttpResult {
+    let parameters = Parameters::parse(request.uri().query(), &["timeout"])?;
+    let deadline = service.time(started, parameters.timeout).deadline();
+    let lease = lease_of(&request)?;
+    Ok(json(&LeaseEntry { lease, ttl_seconds: service.renew_lease(lease, deadline).await? }))
+}
+
+/// `DELETE /v1/leases/{id}`.
+pub(super) async fn revoke(service: Arc<Service>, request: Request, started: Instant) -> HttpResult {
+    let parameters = Parameters::parse(request.uri().query(), &["timeout"])?;
+    let deadline = service.time(started, parameters.timeout).deadline();
+    let (revision, deleted) = service.revoke_lease(lease_of(&request)?, deadline).await?;
+    Ok(json(&DeletedReport { revision, deleted }))
+}
+
+fn lease_of(request: &Request) -> Result<LeaseId, Problem> {
+    let path = request.uri().path().strip_prefix(LEASES_PREFIX).unwrap_or_default();
+    let id = path.split('/').next().unwrap_or_default();
+    id.parse().map_err(|error| Problem::bad_request(format!("`{id}` is not the id of a lease: {error}")))
+}

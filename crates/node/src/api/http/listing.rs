@@ -1,0 +1,231 @@
+//! Keys by prefix: pages or lines of them, and deletion.
+
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::extract::Request;
+use axum::http::{HeaderMap, header};
+use axum::response::IntoResponse;
+use base64::Engine;
+use base64::prelude::BASE64_URL_SAFE_NO_PAD;
+use bytes::Bytes;
+use futures_util::{TryStreamExt, stream};
+use tokio::time::Instant;
+
+use super::body::body_of;
+use super::json::{encode, json, json_held};
+use super::problem::ProblemKinds;
+use super::query::{Parameters, parse_idempotency_key};
+use super::txn::entry;
+use super::{HttpResult, Problem};
+use crate::client::wire::{DeletedReport, KeyPage, X_REVISION};
+use crate::kv::{Command, Keys, Op, OpResult, RangeRequest, RangeResult, Row, Txn};
+use crate::service::{Service, ServiceError, Time};
+use crate::types::{Consistency, Revision};
+
+/// Keys on a page if the client does not say how many.
+const PAGE_KEYS: u64 = 1_000;
+/// Most keys on a page.
+pub(super) const PAGE_KEYS_MAX: u64 = 10_000;
+/// A page ends with the key that makes it this long, in bytes of keys and values.
+const PAGE_BYTES: usize = 1 << 20;
+/// The type of an answer with a JSON object on each line.
+const LINES: &str = "application/x-ndjson";
+
+/// `GET /v1/kv?prefix=P`: a page of keys, or all of them on a line each if the client accepts that.
+pub(super) async fn list(service: Arc<Service>, request: Request, started: Instant) -> HttpResult {
+    let known =
+        ["prefix", "limit", "cursor", "keys_only", "count_only", "revision", "consistency", "timeout"];
+    let parameters = Parameters::parse(request.uri().query(), &known)?;
+    let time = service.time(started, parameters.timeout);
+    let are_lines = accepts_lines(request.headers());
+    let selection = Selection {
+        prefix: parameters.prefix.unwrap_or_default(),
+        keys_only: parameters.keys_only,
+        count_only: parameters.count_only,
+    };
+    let cursor = parameters.cursor.map(|cursor| Cursor::parse(&cursor, &selection.prefix)).transpose()?;
+    let from = match (cursor, parameters.revision) {
+        (Some(_), Some(_)) => {
+            return Err(Problem::bad_request("a cursor has its own revision: leave out `revision`"));
+        }
+        (Some(cursor), None) => cursor,
+        (None, revision) => Cursor { revision: revision.unwrap_or_default(), last_key: Bytes::new() },
+    };
+    if are_lines && selection.count_only {
+        return Err(Problem::bad_request("`count_only` has no lines: ask for `application/json`"));
+    }
+    let limit = parameters.limit.unwrap_or(if are_lines { u64::MAX } else { PAGE_KEYS });
+    let (consistency, deadline) = (parameters.consistency, time.deadline());
+    let first = selection.read(&service, &from, limit, consistency, deadline).await?;
+    if are_lines {
+        let headers = [
+            (header::CONTENT_TYPE, LINES.to_owned()),
+            (header::CACHE_CONTROL, "no-store".to_owned()),
+            (X_REVISION, first.revision.to_string()),
+        ];
+        let lines = Lines { service, selection, time, first: Some(first), next: None, left: limit };
+        let pages = stream::try_unfold(lines, Lines::read).map_err(axum::Error::new);
+        let bytes = pages.map_ok(Body::into_data_stream).try_flatten();
+        return Ok((headers, Body::from_stream(bytes)).into_response());
+    }
+    let page = KeyPage {
+        revision: first.revision,
+        count: first.count,
+        keys: first.rows.iter().map(|row| entry(row, selection.keys_only)).collect(),
+        cursor: first.next.as_ref().map(Cursor::encode),
+    };
+    json_held(&service, &page, deadline).await
+}
+
+/// Whether the client asks for JSON lines.
+fn accepts_lines(headers: &HeaderMap) -> bool {
+    let accepted = headers.get_all(header::ACCEPT).iter().filter_map(|value| value.to_str().ok());
+    let mut kinds = accepted.flat_map(|value| value.split(',')).filter_map(|kind| kind.split(';').next());
+    kinds.any(|kind| kind.trim().eq_ignore_ascii_case(LINES))
+}
+
+/// What a listing shows.
+struct Selection {
+    prefix: Bytes,
+    keys_only: bool,
+    count_only: bool,
+}
+
+/// Some keys of a listing, in order.
+struct FoundPage {
+    revision: Revision,
+    /// Keys of the listing from here on.
+    count: u64,
+    rows: Vec<Row>,
+    /// Where the next page begins, if there are more keys.
+    next: Option<Cursor>,
+}
+
+impl Selection {
+    /// The page that begins at `from`: as many keys as there is room for, and at most `limit`.
+    async fn read(
+        &self,
+        service: &Service,
+        from: &Cursor,
+        limit: u64,
+        consistency: Consistency,
+        deadline: Instant,
+    ) -> Result<FoundPage, ServiceError> {
+        let wanted = RangeRequest {
+            at: from.revision,
+            limit: limit.clamp(1, PAGE_KEYS_MAX),
+            count_only: self.count_only,
+            ..RangeRequest::new(from.keys(&self.prefix))
+        };
+        let (RangeResult { mut rows, count, more }, now) =
+            service.range(&wanted, consistency, deadline).await?;
+        let revision = if from.revision == Revision::default() { now } else { from.revision };
+        let shown = page_len(&rows, self.keys_only, &mut 0);
+        let more = more || shown < rows.len();
+        rows.truncate(shown);
+        let next = rows.last().filter(|_| more).map(|last| Cursor { revision, last_key: last.shared_key() });
+        Ok(FoundPage { revision, count, rows, next })
+    }
+}
+
+/// A listing that is sent line by line. It reads a page only when the client has taken the one before, so a listing of any
+/// length takes the memory of one page.
+struct Lines {
+    service: Arc<Service>,
+    selection: Selection,
+    time: Time,
+    /// The first page, until it is sent.
+    first: Option<FoundPage>,
+    /// Where the page after that begins.
+    next: Option<Cursor>,
+    /// Keys that may still be sent.
+    left: u64,
+}
+
+impl Lines {
+    /// The lines of the next page. An error breaks the connection, so that the client knows that keys are missing.
+    async fn read(mut self) -> Result<Option<(Body, Self)>, ServiceError> {
+        let deadline = Instant::now() + self.time.request_timeout;
+        let page = match (self.first.take(), self.next.take()) {
+            (Some(first), _) => first,
+            // The revision of the first page was reached here.
+            (None, Some(from)) if self.left > 0 => {
+                self.selection.read(&self.service, &from, self.left, Consistency::Stale, deadline).await?
+            }
+            (None, _) => return Ok(None),
+        };
+        let mut text = Vec::new();
+        for row in &page.rows {
+            text.extend(encode(&entry(row, self.selection.keys_only)));
+            text.push(b'\n');
+        }
+        self.left = self.left.saturating_sub(page.rows.len() as u64);
+        self.next = page.next;
+        Ok(Some((body_of(&self.service, text.into(), deadline).await?, self)))
+    }
+}
+
+/// How many of these rows a page has room for that holds `bytes` already.
+pub(super) fn page_len(rows: &[Row], keys_only: bool, bytes: &mut usize) -> usize {
+    let is_full = |row: &Row| {
+        let is_full = *bytes >= PAGE_BYTES;
+        *bytes += row.key().len() + if keys_only { 0 } else { row.value().len() };
+        is_full
+    };
+    rows.iter().position(is_full).unwrap_or(rows.len())
+}
+
+/// Where a page of a listing begins: behind a key, at the revision of the first page. The first page has no key, and
+/// revision 0 for the newest.
+#[derive(Debug, PartialEq, Eq)]
+struct Cursor {
+    revision: Revision,
+    last_key: Bytes,
+}
+
+impl Cursor {
+    fn encode(&self) -> String {
+        BASE64_URL_SAFE_NO_PAD.encode([&self.revision.0.to_be_bytes()[..], &self.last_key].concat())
+    }
+
+    fn parse(text: &str, prefix: &[u8]) -> Result<Self, Problem> {
+        let bytes = Bytes::from(BASE64_URL_SAFE_NO_PAD.decode(text).unwrap_or_default());
+        let cursor = bytes.first_chunk().map(|revision| Self {
+            revision: Revision(u64::from_be_bytes(*revision)),
+            last_key: bytes.slice(size_of::<u64>()..),
+        });
+        cursor
+            .filter(|cursor| cursor.revision > Revision(0) && cursor.last_key.starts_with(prefix))
+            .ok_or_else(|| Problem::bad_request("`cursor` does not belong to a listing of this prefix"))
+    }
+
+    /// The keys with the prefix behind the last one.
+    fn keys(&self, prefix: &[u8]) -> Keys {
+        if self.last_key.is_empty() {
+            return Keys::prefix(prefix);
+        }
+        let from = Bytes::from([&self.last_key[..], &[0]].concat());
+        match Keys::prefix(prefix) {
+            Keys::Range { to, .. } => Keys::Range { from, to },
+            Keys::One(_) | Keys::From(_) => Keys::From(from),
+        }
+    }
+}
+
+/// `DELETE /v1/kv?prefix=P`.
+pub(super) async fn delete(service: Arc<Service>, request: Request, started: Instant) -> HttpResult {
+    let parameters = Parameters::parse(request.uri().query(), &["prefix", "timeout"])?;
+    // An empty prefix deletes all keys, so it must be written.
+    let prefix =
+        parameters.prefix.ok_or_else(|| Problem::bad_request("query parameter `prefix` is missing"))?;
+    let idempotency_key = parse_idempotency_key(request.headers())?;
+    let deadline = service.time(started, parameters.timeout).deadline();
+    let txn = Txn { success: [Op::Delete(Keys::prefix(&prefix))].into_iter().collect(), ..Txn::default() };
+    let result = service.write(Command { action: txn.into(), idempotency_key }, deadline).await?;
+    let deleted = match result.results.first() {
+        Some(OpResult::Delete { deleted, .. }) => *deleted,
+        _ => return Err(Problem::internal("a deletion had the result of another operation")),
+    };
+    Ok(json(&DeletedReport { revision: result.revision, deleted }))
+}

@@ -1,0 +1,31 @@
+//! `GET` and `PUT /v1/log-level`: which lines this node logs.
+
+use std::sync::Arc;
+
+use axum::extract::Request;
+use axum::http::Method;
+use tokio::time::Instant;
+
+use super::body::ReceivedBody;
+use super::json::{json, parse, read_json};
+use super::problem::ProblemKinds;
+use super::query::Parameters;
+use super::{HttpResult, Problem};
+use crate::client::wire::LogLevel;
+use crate::service::Service;
+
+/// Longest body: a level for each of many modules.
+const BODY_BYTES_MAX: usize = 2 << 10;
+
+/// Tells the level or, with a body, changes it until the node's next start.
+pub(super) async fn log_level(service: Arc<Service>, request: Request, started: Instant) -> HttpResult {
+    let parameters = Parameters::parse(request.uri().query(), &["timeout"])?;
+    if request.method() == Method::PUT {
+        let time = service.time(started, parameters.timeout);
+        let ReceivedBody { bytes, .. } = read_json(&service, request, BODY_BYTES_MAX, time).await?;
+        let LogLevel { level } = parse(&bytes)?;
+        Service::set_log_level(&level)?;
+    }
+    let level = Service::log_level().ok_or_else(|| Problem::not_found("this process writes no log"))?;
+    Ok(json(&LogLevel { level }))
+}

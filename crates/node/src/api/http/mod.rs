@@ -1,0 +1,64 @@
+//! Clients over HTTP/1.1 and HTTP/2 (h2c) on one port: key-value requests, status, health, metrics, the page.
+//!
+//! [`serve`] runs it on a listener. It translates between HTTP and the [`Service`](crate::service::Service), which does the
+//! work. The other end of the wire is [`client`](crate::client).
+
+mod access;
+mod activity;
+mod body;
+mod cluster;
+mod compact;
+mod etcd_metrics;
+mod events;
+mod executor;
+mod gate;
+mod hangup;
+mod json;
+mod keepalive;
+mod kind;
+mod kv;
+mod leader;
+mod leases;
+mod listing;
+mod log;
+mod log_level;
+mod members;
+mod problem;
+mod query;
+mod reports;
+mod request_metrics;
+mod resets;
+mod routes;
+mod scenarios;
+mod serve;
+mod settings;
+mod small_frames;
+mod snapshot;
+mod status;
+mod stream_memory;
+mod txn;
+mod watch;
+
+#[cfg(any(test, feature = "fuzzing"))]
+#[doc(hidden)]
+pub mod fuzzing;
+#[cfg(test)]
+pub(super) mod tests;
+
+pub(super) use access::check_caller;
+pub(super) use body::{Framing, ReceivedBody, discard, receive};
+pub use gate::{AllowedHost, AllowedHostError};
+pub(super) use kind::RequestKind;
+pub(super) use leader::check_leader;
+pub use reports::own_reports;
+pub use scenarios::Scenarios;
+pub use serve::{Access, serve, serve_with};
+pub use settings::{ConnectionSettings, HttpSettings};
+
+use axum::body::Body;
+use axum::http::Response;
+
+use crate::client::wire::Problem;
+
+/// How a request ends.
+type HttpResult = Result<Response<Body>, Problem>;

@@ -1,0 +1,143 @@
+//! Errors as clients see them: `application/problem+json` (RFC 9457) with a stable `code`.
+
+use std::borrow::Cow;
+
+use axum::http::StatusCode;
+
+use crate::client::wire::Problem;
+use crate::membership::AdminReason;
+use crate::service::{ErrorCode, ServiceError};
+
+fn problem(status: StatusCode, code: &'static str, detail: impl Into<Cow<'static, str>>) -> Problem {
+    Problem {
+        status: status.as_u16(),
+        code: code.into(),
+        detail: detail.into(),
+        outcome: None,
+        reason: None,
+        retry_after: None,
+    }
+}
+
+impl ProblemKinds for Problem {}
+
+/// Makes the problems that this layer finds by itself. It is a trait because the client crate defines [`Problem`].
+pub(in crate::api) trait ProblemKinds {
+    fn bad_request(detail: impl Into<Cow<'static, str>>) -> Problem {
+        problem(StatusCode::BAD_REQUEST, "bad_request", detail)
+    }
+
+    fn not_found(detail: impl Into<Cow<'static, str>>) -> Problem {
+        problem(StatusCode::NOT_FOUND, "not_found", detail)
+    }
+
+    fn method_not_allowed() -> Problem {
+        let detail = "this path does not take this method; `Allow` lists those that it takes";
+        problem(StatusCode::METHOD_NOT_ALLOWED, "method_not_allowed", detail)
+    }
+
+    /// The request was meant for another host (RFC 9110, 15.5.20), as a web page's is that reaches this node under a
+    /// name of its own.
+    fn misdirected(host: &str) -> Problem {
+        let detail = format!(
+            "this node does not answer for the host `{host}`: use its address, or add the host to --allowed-hosts"
+        );
+        problem(StatusCode::MISDIRECTED_REQUEST, "misdirected", detail)
+    }
+
+    /// A page of another site sent the request.
+    fn cross_site() -> Problem {
+        let detail =
+            "a browser sent this for a page of another site, or does not say for which: nothing was changed";
+        problem(StatusCode::FORBIDDEN, "cross_site", detail)
+    }
+
+    /// The client expects something that this node does not do (RFC 9110, 10.1.1).
+    fn expectation_failed() -> Problem {
+        let detail = "`Expect` asks for more than `100-continue`, which is all that is supported";
+        problem(StatusCode::EXPECTATION_FAILED, "expectation_failed", detail)
+    }
+
+    /// The body is encoded in a way that this node does not undo.
+    fn unsupported_encoding() -> Problem {
+        let detail = "the body has a `Content-Encoding`; it is stored as it comes, so send it as it is";
+        problem(StatusCode::UNSUPPORTED_MEDIA_TYPE, "unsupported_media_type", detail)
+    }
+
+    fn unsupported_media_type() -> Problem {
+        let detail = "the body is JSON, so `Content-Type` must be `application/json`";
+        problem(StatusCode::UNSUPPORTED_MEDIA_TYPE, "unsupported_media_type", detail)
+    }
+
+    fn key_not_found() -> Problem {
+        problem(StatusCode::NOT_FOUND, "key_not_found", "there is no such key")
+    }
+
+    fn precondition_failed(detail: impl Into<Cow<'static, str>>) -> Problem {
+        problem(StatusCode::PRECONDITION_FAILED, "precondition_failed", detail)
+    }
+
+    fn internal(detail: impl Into<Cow<'static, str>>) -> Problem {
+        problem(StatusCode::INTERNAL_SERVER_ERROR, "internal", detail)
+    }
+}
+
+impl From<ServiceError> for Problem {
+    fn from(ServiceError { code, outcome, retry_after, detail }: ServiceError) -> Self {
+        let (status, name) = match code {
+            ErrorCode::Invalid
+            | ErrorCode::EmptyKey
+            | ErrorCode::DuplicateKey
+            | ErrorCode::TooManyOps
+            | ErrorCode::KeyNotFound
+            | ErrorCode::FutureRevision
+            | ErrorCode::LeaseExists => (StatusCode::BAD_REQUEST, "bad_request"),
+            ErrorCode::TooLarge => (StatusCode::PAYLOAD_TOO_LARGE, "too_large"),
+            ErrorCode::Forbidden => (StatusCode::FORBIDDEN, "forbidden"),
+            ErrorCode::Unauthenticated => (StatusCode::UNAUTHORIZED, "unauthenticated"),
+            ErrorCode::Overloaded => (StatusCode::TOO_MANY_REQUESTS, "overloaded"),
+            ErrorCode::Timeout => (StatusCode::GATEWAY_TIMEOUT, "timeout"),
+            ErrorCode::NoLeader => (StatusCode::SERVICE_UNAVAILABLE, "no_leader"),
+            ErrorCode::NoQuorum => (StatusCode::SERVICE_UNAVAILABLE, "no_quorum"),
+            ErrorCode::NoSpace => (StatusCode::SERVICE_UNAVAILABLE, "no_space"),
+            ErrorCode::Compacted => (StatusCode::GONE, "compacted"),
+            ErrorCode::LeaseNotFound => (StatusCode::NOT_FOUND, "lease_not_found"),
+            ErrorCode::IdempotencyConflict => (StatusCode::UNPROCESSABLE_ENTITY, "idempotency_conflict"),
+            ErrorCode::ClusterVersion => (StatusCode::SERVICE_UNAVAILABLE, "cluster_version"),
+            ErrorCode::Administration(reason) => administration(reason),
+        };
+        let reason = match code {
+            ErrorCode::Administration(reason) => Some(reason.code().into()),
+            _ => None,
+        };
+        let outcome = status.is_server_error().then_some(outcome);
+        Self { outcome, reason, retry_after, ..problem(status, name, detail) }
+    }
+}
+
+fn administration(reason: AdminReason) -> (StatusCode, &'static str) {
+    match reason {
+        AdminReason::NoLeader
+        | AdminReason::NotReady
+        | AdminReason::LeadershipLost
+        | AdminReason::Unknown => (StatusCode::SERVICE_UNAVAILABLE, "no_leader"),
+        AdminReason::Timeout => (StatusCode::GATEWAY_TIMEOUT, "timeout"),
+        AdminReason::Unexpected => (StatusCode::PRECONDITION_FAILED, "precondition_failed"),
+        AdminReason::NotAMember => (StatusCode::NOT_FOUND, "member_not_found"),
+        AdminReason::Invalid => (StatusCode::BAD_REQUEST, "bad_request"),
+        AdminReason::InProgress
+        | AdminReason::Already
+        | AdminReason::Removed
+        | AdminReason::NotAdmitted
+        | AdminReason::NameTaken
+        | AdminReason::NameInUse
+        | AdminReason::NameHeld
+        | AdminReason::NeedsRecovery
+        | AdminReason::NoVoters
+        | AdminReason::NoQuorum
+        | AdminReason::NotCaughtUp
+        | AdminReason::TooMany
+        | AdminReason::NoTarget
+        | AdminReason::FeatureLevel => (StatusCode::CONFLICT, "conflict"),
+    }
+}

@@ -1,0 +1,280 @@
+//! Which path and method leads where.
+
+use std::future::{Future, ready};
+use std::sync::Arc;
+
+use axum::Router;
+use axum::body::Body;
+use axum::extract::{Request, State};
+use axum::http::{HeaderValue, Method, Response, header};
+use axum::response::IntoResponse;
+use axum::routing::{MethodFilter, MethodRouter, any, on};
+use tokio::time::Instant;
+
+use super::kind::RequestKind;
+use super::leader::{check_leader, while_led};
+use super::problem::ProblemKinds;
+use super::query::Parameters;
+use super::request_metrics::{RequestMetrics, Route};
+use super::{
+    HttpResult, Problem, Scenarios, access, cluster, compact, discard, etcd_metrics, events, kv, leases,
+    listing, log, log_level, members, snapshot, status, txn, watch,
+};
+use crate::api::grpc::Gateway;
+use crate::client::wire::KV_PREFIX;
+use crate::service::Service;
+
+const PAGE: &str = include_str!("../../ui/index.html");
+const PAGE_STYLE: &str = include_str!("../../ui/page.css");
+const PAGE_SCRIPT: &str = include_str!("../../ui/page.js");
+const OPENAPI: &str = include_str!("../openapi.json");
+/// The page loads its style and script from the node that serves it, and asks no other node.
+const PAGE_POLICY: &str = "default-src 'none'; style-src 'self'; script-src 'self'; connect-src 'self'; \
+     img-src data:; base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
+
+const GET: MethodFilter = MethodFilter::GET;
+const POST: MethodFilter = MethodFilter::POST;
+
+/// What all routes share.
+#[derive(Clone)]
+pub(super) struct RouteState {
+    pub(super) service: Arc<Service>,
+    pub(super) requests: Arc<RequestMetrics>,
+    pub(super) scenarios: Scenarios,
+}
+
+/// All routes.
+pub(super) fn router(shared: RouteState, gateway: &Gateway) -> Router {
+    let keys =
+        || {
+            route(GET, Route::Kv, kv::kv_get)
+                .merge(route(MethodFilter::PUT, Route::Kv, kv::kv_put))
+                .merge(route(MethodFilter::DELETE, Route::Kv, kv::kv_delete))
+        };
+    let router = about(&shared.scenarios, true)
+        .route("/set", any(set))
+        .route("/get", route(GET, Route::Get, kv::get))
+        .route("/v1/kv/{*key}", keys())
+        // The wildcard does not match nothing; the handlers say what is wrong with it.
+        .route(KV_PREFIX, keys())
+        .route(
+            "/v1/kv",
+            route(GET, Route::Listing, listing::list).merge(route(
+                MethodFilter::DELETE,
+                Route::Listing,
+                listing::delete,
+            )),
+        )
+        .route(
+            "/v1/leases",
+            route(GET, Route::Leases, leases::list).merge(route(POST, Route::Leases, leases::grant)),
+        )
+        .route("/v1/leases/{id}", route(MethodFilter::DELETE, Route::Lease, leases::revoke))
+        .route("/v1/leases/{id}/keepalive", route(POST, Route::Lease, leases::renew))
+        .route("/v1/log", route(GET, Route::Log, log::log))
+        .route("/v1/txn", route(POST, Route::Txn, txn::txn))
+        .route(
+            "/v1/watch",
+            route(GET, Route::Watch, |service, request, _| ready(watch::watch(service, &request))),
+        )
+        .route("/v1/compact", admin(POST, Route::Compact, compact::compact))
+        .route("/v1/log-level", admin(GET.or(MethodFilter::PUT), Route::LogLevel, log_level::log_level))
+        .route("/v1/members", admin(POST, Route::Members, members::add))
+        .route("/v1/members/{id}", admin(MethodFilter::DELETE, Route::Member, members::change))
+        .route("/v1/members/{id}/promote", admin(POST, Route::Member, members::change))
+        .route("/v1/members/{id}/demote", admin(POST, Route::Member, members::change))
+        .route("/v1/leader/transfer", admin(POST, Route::Transfer, members::transfer))
+        .route("/v1/snapshot", admin(GET, Route::Snapshot, snapshot::snapshot))
+        .route("/v3/{*call}", etcd_call(gateway, "/v3/"))
+        .route("/v3beta/{*call}", etcd_call(gateway, "/v3beta/"));
+    complete(router, shared)
+}
+
+/// Routes that report on the node and its cluster and on no key; none of them changes anything.
+pub(super) fn operations(shared: RouteState) -> Router {
+    complete(about(&shared.scenarios, false), shared)
+}
+
+/// What reports on the node and its cluster, on a port that serves keys or not.
+fn about(scenarios: &Scenarios, has_keys: bool) -> Router<RouteState> {
+    let (listed, told) = (scenarios.clone(), scenarios.clone());
+    Router::new()
+        .route(
+            "/v1/status",
+            route(GET, Route::Status, |service, request, _| ready(status::status(&service, &request))),
+        )
+        .route(
+            "/v1/alarms",
+            route(GET, Route::Alarms, |service, request, _| ready(status::alarms(&service, &request))),
+        )
+        .route(
+            "/v1/members",
+            route(GET, Route::Members, |service, request, _| ready(members::list(&service, &request))),
+        )
+        .route(
+            "/v1/events",
+            route(GET, Route::Events, |service, request, _| ready(events::events(&service, &request))),
+        )
+        .route(
+            "/v1/cluster",
+            route(GET, Route::Cluster, move |service, request, _| {
+                cluster::cluster(service, request, has_keys)
+            }),
+        )
+        .route(
+            "/v1/cluster/events",
+            route(GET, Route::ClusterEvents, |service, request, _| {
+                ready(cluster::events(&service, &request))
+            }),
+        )
+        .route(
+            "/v1/scenarios",
+            route(GET, Route::Scenarios, move |_, request, _| ready(listed.list(&request))),
+        )
+        .route(
+            "/v1/scenarios/{name}",
+            route(GET, Route::Scenario, move |_, request, _| {
+                let told = told.clone();
+                async move { told.tell(request).await }
+            }),
+        )
+        .route("/v1/openapi.json", route(GET, Route::OpenApi, |_, request, _| ready(openapi(&request))))
+        .route(
+            "/livez",
+            route(GET, Route::Livez, |service, request, _| ready(Ok(status::livez(&service, &request)))),
+        )
+        .route(
+            "/readyz",
+            route(GET, Route::Readyz, |service, request, _| ready(Ok(status::readyz(&service, &request)))),
+        )
+        .route("/version", route(GET, Route::Version, |service, _, _| ready(Ok(status::version(&service)))))
+        .route("/health", route(GET, Route::Health, status::health))
+        .route("/metrics", route(GET, Route::Metrics, |service, _, _| ready(metrics(&service))))
+        .route("/ui", page("text/html; charset=utf-8", PAGE))
+        .route("/ui/page.css", page("text/css; charset=utf-8", PAGE_STYLE))
+        .route("/ui/page.js", page("text/javascript; charset=utf-8", PAGE_SCRIPT))
+}
+
+/// All routes are there: what answers where none fits.
+fn complete(router: Router<RouteState>, shared: RouteState) -> Router {
+    router
+        .fallback(async |State(shared): State<RouteState>, request: Request| {
+            let problem = || Problem::not_found("there is nothing at this path");
+            measure(shared, request, Route::Other, |_, _, _| ready(Err(problem()))).await
+        })
+        .method_not_allowed_fallback(async |State(shared): State<RouteState>, request: Request| {
+            let problem = Problem::method_not_allowed;
+            measure(shared, request, Route::Other, |_, _, _| ready(Err(problem()))).await
+        })
+        .with_state(shared)
+}
+
+/// `/set`, which changes something by GET: so HEAD is not GET without the body there, and is refused.
+async fn set(State(shared): State<RouteState>, request: Request) -> Response<Body> {
+    if matches!(*request.method(), Method::GET | Method::POST) {
+        return measure(shared, request, Route::Set, kv::set).await;
+    }
+    let refuse = |_, _, _| ready(Err(Problem::method_not_allowed()));
+    let mut response = measure(shared, request, Route::Other, refuse).await;
+    response.headers_mut().insert(header::ALLOW, HeaderValue::from_static("GET,POST"));
+    response
+}
+
+/// One path's handler for some methods.
+fn route<H, F>(methods: MethodFilter, route: Route, handler: H) -> MethodRouter<RouteState>
+where
+    H: Fn(Arc<Service>, Request, Instant) -> F + Clone + Send + Sync + 'static,
+    F: Future<Output = HttpResult> + Send,
+{
+    on(methods, async move |State(shared): State<RouteState>, request: Request| {
+        measure(shared, request, route, handler).await
+    })
+}
+
+/// One path's handler for some methods, for administrators.
+fn admin<H, F>(methods: MethodFilter, route: Route, handler: H) -> MethodRouter<RouteState>
+where
+    H: Fn(Arc<Service>, Request, Instant) -> F + Clone + Send + Sync + 'static,
+    F: Future<Output = HttpResult> + Send,
+{
+    on(methods, async move |State(shared): State<RouteState>, request: Request| {
+        match access::check(&shared.service, &request) {
+            Ok(()) => measure(shared, request, route, handler).await,
+            Err(problem) => measure(shared, request, route, |_, _, _| ready(Err(problem.clone()))).await,
+        }
+    })
+}
+
+/// Answers a request, counted and timed. There is no tracing span: at tens of thousands of requests a
+/// second it would cost more than the request.
+async fn measure<H, F>(shared: RouteState, request: Request, route: Route, handler: H) -> Response<Body>
+where
+    H: Fn(Arc<Service>, Request, Instant) -> F,
+    F: Future<Output = HttpResult>,
+{
+    let (started, method) = (Instant::now(), request.method().clone());
+    // The gateway checks for itself, and refuses as etcd does.
+    let requires_leader = if matches!(route, Route::Gateway) {
+        Ok(false)
+    } else {
+        check_leader(&shared.service, request.headers())
+    };
+    let answer = match requires_leader {
+        Ok(requires_leader) => {
+            let is_led = requires_leader && RequestKind::of(request.uri().path()) == RequestKind::Events;
+            let answer = handler(Arc::clone(&shared.service), request, started).await;
+            let service = is_led.then(|| Arc::clone(&shared.service));
+            answer.map(|response| match service {
+                Some(service) => response.map(|events| while_led(events, service)),
+                None => response,
+            })
+        }
+        Err(error) => {
+            discard(request.into_body());
+            Err(error.into())
+        }
+    };
+    let (response, duration) = (answer.unwrap_or_else(IntoResponse::into_response), started.elapsed());
+    shared.requests.observe(route, response.status(), duration);
+    shared.service.note_duration(format_args!("{method} {route}"), response.status().as_u16(), duration);
+    response
+}
+
+/// A call of the etcd v3 API, as JSON.
+fn etcd_call(gateway: &Gateway, below: &'static str) -> MethodRouter<RouteState> {
+    let gateway = gateway.clone();
+    route(POST, Route::Gateway, move |_, request: Request, _| {
+        let gateway = gateway.clone();
+        async move {
+            let call = request.uri().path().strip_prefix(below).unwrap_or_default().to_owned();
+            Ok(gateway.answer(&call, request).await)
+        }
+    })
+}
+
+/// `GET /metrics`.
+fn metrics(service: &Service) -> HttpResult {
+    service.measure_memory();
+    let mut text = service.metrics.render().map_err(|error| Problem::internal(error.to_string()))?;
+    text.extend(etcd_metrics::render(service).into_bytes());
+    let kind = HeaderValue::from_static("text/plain; version=0.0.4; charset=utf-8");
+    Ok(([(header::CONTENT_TYPE, kind)], text).into_response())
+}
+
+/// `GET /v1/openapi.json`: the description of these routes.
+fn openapi(request: &Request) -> HttpResult {
+    Parameters::parse(request.uri().query(), &[])?;
+    Ok(([(header::CONTENT_TYPE, "application/json")], OPENAPI).into_response())
+}
+
+/// A file of the page.
+fn page(kind: &'static str, content: &'static str) -> MethodRouter<RouteState> {
+    route(GET, Route::Ui, move |_, _, _| {
+        let headers = [
+            (header::CONTENT_TYPE, kind),
+            (header::CONTENT_SECURITY_POLICY, PAGE_POLICY),
+            (header::CACHE_CONTROL, "no-cache"),
+        ];
+        ready(Ok((headers, content).into_response()))
+    })
+}

@@ -1,0 +1,137 @@
+//! `POST /v1/txn`: a transaction in JSON.
+
+use std::sync::Arc;
+
+use axum::extract::Request;
+use tokio::time::Instant;
+
+use super::body::ReceivedBody;
+use super::json::{json_held, parse, read_json};
+use super::listing::{PAGE_KEYS_MAX, page_len};
+use super::problem::ProblemKinds;
+use super::query::{Parameters, parse_idempotency_key};
+use super::{HttpResult, Problem};
+use crate::client::wire::{
+    CompareRequest, DeleteRequest, GetRequest, KeyEntry, OpReport, OpRequest, Operand, PutRequest,
+    RelationName, TargetName, Text, TxnReport, TxnRequest,
+};
+use crate::kv::{
+    Command, Compare, CompareTarget, Keys, Op, OpResult, Ops, RangeRequest, Relation, Row, Txn, TxnResult,
+};
+use crate::service::{Service, ServiceError};
+use crate::types::{LeaseId, Revision};
+
+/// `POST /v1/txn`.
+pub(super) async fn txn(service: Arc<Service>, request: Request, started: Instant) -> HttpResult {
+    let parameters = Parameters::parse(request.uri().query(), &["timeout"])?;
+    let idempotency_key = parse_idempotency_key(request.headers())?;
+    let time = service.time(started, parameters.timeout);
+    // The share is kept until the request is answered.
+    let ReceivedBody { bytes, share: _share, deadline } =
+        read_json(&service, request, service.settings.request_bytes_max, time).await?;
+    let wanted: TxnRequest = parse(&bytes)?;
+    let command = Command { action: parse_txn(&wanted)?.into(), idempotency_key };
+    let result = service.write(command, deadline).await?;
+    let answer = json_held(&service, &report(&wanted, &result, &mut 0), deadline).await;
+    answer.map_err(|_| ServiceError::unanswered().into())
+}
+
+fn parse_txn(TxnRequest { compare, then, otherwise }: &TxnRequest) -> Result<Txn, Problem> {
+    let ops = |ops: &[OpRequest]| ops.iter().map(parse_op).collect::<Result<Ops, _>>();
+    Ok(Txn {
+        compares: compare.iter().map(parse_compare).collect::<Result<_, _>>()?,
+        success: ops(then)?,
+        failure: ops(otherwise)?,
+    })
+}
+
+fn parse_op(op: &OpRequest) -> Result<Op, Problem> {
+    Ok(match op {
+        OpRequest::Put(PutRequest { key, value, lease }) => Op::Put {
+            key: key.0.clone(),
+            value: Some(value.0.clone()),
+            lease: Some(lease.unwrap_or(LeaseId::NONE)),
+        },
+        OpRequest::Delete(DeleteRequest { key, prefix }) => {
+            Op::Delete(parse_keys(key.as_ref(), prefix.as_ref())?)
+        }
+        OpRequest::Get(GetRequest { key, prefix, limit, keys_only: _ }) => {
+            let keys = parse_keys(key.as_ref(), prefix.as_ref())?;
+            let limit = limit.unwrap_or(PAGE_KEYS_MAX).clamp(1, PAGE_KEYS_MAX);
+            Op::Range(Box::new(RangeRequest { limit, ..RangeRequest::new(keys) }))
+        }
+        OpRequest::Txn(txn) => Op::Txn(Box::new(parse_txn(txn)?)),
+    })
+}
+
+fn parse_compare(compare: &CompareRequest) -> Result<Compare, Problem> {
+    let CompareRequest { key, prefix, target, relation, operand } = compare;
+    let target = match (target, operand) {
+        (TargetName::Value, Operand::Text(Text(value))) => CompareTarget::Value(value.clone()),
+        (TargetName::Version, Operand::Number(number)) => CompareTarget::Version(*number),
+        (TargetName::CreateRevision, Operand::Number(number)) => {
+            CompareTarget::CreateRevision(Revision(*number))
+        }
+        (TargetName::ModRevision, Operand::Number(number)) => CompareTarget::ModRevision(Revision(*number)),
+        (TargetName::Value, Operand::Number(_)) => {
+            return Err(Problem::bad_request("the operand of a condition on `value` is a text"));
+        }
+        (_, Operand::Text(_)) => {
+            return Err(Problem::bad_request(
+                "the operand of a condition on a revision or version is a number",
+            ));
+        }
+    };
+    let relation = match relation {
+        RelationName::Equal => Relation::Equal,
+        RelationName::NotEqual => Relation::NotEqual,
+        RelationName::Less => Relation::Less,
+        RelationName::Greater => Relation::Greater,
+    };
+    Ok(Compare { keys: parse_keys(key.as_ref(), prefix.as_ref())?, relation, target })
+}
+
+fn parse_keys(key: Option<&Text>, prefix: Option<&Text>) -> Result<Keys, Problem> {
+    match (key, prefix) {
+        (Some(Text(key)), None) => Ok(Keys::One(key.clone())),
+        (None, Some(Text(prefix))) => Ok(Keys::prefix(prefix)),
+        _ => Err(Problem::bad_request("an operation or a condition has either `key` or `prefix`")),
+    }
+}
+
+/// `bytes` are those of the keys and values that the answer holds: all together have room for one page.
+fn report(wanted: &TxnRequest, result: &TxnResult, bytes: &mut usize) -> TxnReport {
+    let succeeded = result.unmet.is_none();
+    let ops = if succeeded { &wanted.then } else { &wanted.otherwise };
+    let results = ops.iter().zip(&result.results).map(|(op, result)| report_op(op, result, bytes)).collect();
+    TxnReport { revision: result.revision, succeeded, results }
+}
+
+fn report_op(op: &OpRequest, result: &OpResult, bytes: &mut usize) -> OpReport {
+    match (op, result) {
+        (_, OpResult::Put { create_revision, version, .. }) => {
+            OpReport::Put { create_revision: *create_revision, version: *version }
+        }
+        (_, OpResult::Delete { deleted, .. }) => OpReport::Delete { deleted: *deleted },
+        (OpRequest::Txn(wanted), OpResult::Txn(result)) => OpReport::Txn(report(wanted, result, bytes)),
+        (op, OpResult::Range(found)) => {
+            let keys_only = matches!(op, OpRequest::Get(GetRequest { keys_only: true, .. }));
+            let shown = page_len(&found.rows, keys_only, bytes);
+            let keys = found.rows[..shown].iter().map(|row| entry(row, keys_only)).collect();
+            OpReport::Get { count: found.count, keys }
+        }
+        (_, OpResult::Txn(result)) => OpReport::Txn(report(&TxnRequest::default(), result, bytes)),
+    }
+}
+
+/// A key as JSON shows it.
+pub(super) fn entry(row: &Row, keys_only: bool) -> KeyEntry {
+    KeyEntry {
+        key: Text(row.shared_key()),
+        value: (!keys_only).then(|| Text(row.shared_value())),
+        create_revision: row.create_revision(),
+        mod_revision: row.mod_revision(),
+        version: row.version(),
+        lease: Some(row.lease()).filter(|lease| *lease != LeaseId::NONE),
+    }
+}

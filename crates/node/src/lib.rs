@@ -1,0 +1,16 @@
+//! A running kuberaft node: threads around a replica ([`driver`]), gRPC between peers ([`transport`]), what clients may ask
+//! ([`service`]), and its translation to HTTP and etcd's API ([`api`]).
+
+pub mod api;
+pub mod driver;
+pub mod etcd;
+pub mod logging;
+pub mod service;
+pub mod supervision;
+pub mod time_slice;
+pub mod transport;
+
+use kuberaft_client::{client, input, metrics, tls};
+use kuberaft_core::{kv, membership, raft};
+use kuberaft_replica::{replica, storage};
+use kuberaft_types::types;

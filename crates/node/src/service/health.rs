@@ -1,0 +1,182 @@
+//! What the node says of itself: who it is, whether it is alive and ready, and if not, why.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{PoisonError, RwLockReadGuard, RwLockWriteGuard};
+use std::time::{Duration, Instant};
+
+use super::{MemberAddress, Service, VerifyToken};
+use crate::driver::ReplicaStatus;
+use crate::supervision::ThreadMonitor;
+use crate::types::NodeId;
+
+/// Why a node has no state to read.
+pub(super) const LOADING: &str = "this node is loading a snapshot";
+
+/// Between two checks of a stream that requires a leader.
+const LEADER_INTERVAL: Duration = Duration::from_secs(1);
+/// Such a stream ends after so many checks without one, as in etcd: it outlasts an ordinary election.
+const CHECKS_WITHOUT_LEADER: u32 = 3;
+
+/// What the rest of the process has said so far.
+#[derive(Default)]
+pub(super) struct ProcessState {
+    pub(super) node_id: Option<NodeId>,
+    pub(super) verify_token: Option<VerifyToken>,
+    pub(super) threads: Vec<ThreadMonitor>,
+    pub(super) waiting: Option<String>,
+    pub(super) advice: Option<String>,
+    /// Why this node must not serve, whether it finds a leader or not.
+    pub(super) astray: Option<String>,
+    /// Why it finds no leader.
+    pub(super) lost: Option<String>,
+    pub(super) mentioned: Option<String>,
+    pub(super) had_leader: AtomicBool,
+}
+
+impl Service {
+    pub(super) fn known(&self) -> RwLockReadGuard<'_, ProcessState> {
+        self.known.read().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn known_mut(&self) -> RwLockWriteGuard<'_, ProcessState> {
+        self.known.write().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Tells this node's identity from now on: the data directory is open.
+    pub fn identify(&self, node_id: NodeId) {
+        self.known_mut().node_id = Some(node_id);
+    }
+
+    /// Has callers be administrators, too, who have a bearer token for which `verify` says yes.
+    pub fn verify_tokens_by(&self, verify: VerifyToken) {
+        self.known_mut().verify_token = Some(verify);
+    }
+
+    /// Has the liveness probe fail when one of these threads, too, stands still.
+    pub fn watch_threads(&self, threads: ThreadMonitor) {
+        self.known_mut().threads.push(threads);
+    }
+
+    /// Says why this node is not ready: what the bootstrap waits for, or that the process shuts down. `None` takes it back.
+    pub fn set_waiting(&self, reason: Option<String>) {
+        self.known_mut().waiting = reason;
+    }
+
+    /// Says what can be done about a leader that is not found; told only while none is. `None` takes it back.
+    pub fn advise(&self, advice: Option<String>) {
+        self.known_mut().advice = advice;
+    }
+
+    /// Says that this node is in the wrong place (`astray`), and why it finds no leader (`lost`); `None` takes it back.
+    pub fn report_trouble(&self, astray: Option<String>, lost: Option<String>) {
+        let mut known = self.known_mut();
+        (known.astray, known.lost) = (astray, lost);
+    }
+
+    /// Says what this node waits for as the leader, though it is ready: only its status tells. `None` takes it back.
+    pub fn mention(&self, waits: Option<String>) {
+        self.known_mut().mentioned = waits;
+    }
+
+    /// This node's identity, once its data directory is open.
+    #[must_use]
+    pub fn node_id(&self) -> Option<NodeId> {
+        self.known().node_id
+    }
+
+    /// What a ready leader waits for.
+    #[must_use]
+    pub fn mentioned(&self) -> Option<String> {
+        self.known().mentioned.clone()
+    }
+
+    /// Another member from the directory, or this node itself.
+    #[must_use]
+    pub fn find(&self, status: &ReplicaStatus, id: NodeId) -> Option<MemberAddress> {
+        if id == status.node_id { Some(self.node.clone()) } else { (self.directory)(id) }
+    }
+
+    /// Whether this node knows a leader now.
+    pub(crate) fn has_leader(&self) -> bool {
+        let has_leader = self.replica().is_ok_and(|replica| replica.status().leader.is_some());
+        if has_leader {
+            self.establish();
+        }
+        has_leader
+    }
+
+    /// Records that the node's start is complete: it has found a leader.
+    #[doc(hidden)]
+    pub fn establish(&self) {
+        self.known().had_leader.store(true, Ordering::Relaxed);
+    }
+
+    /// Whether the node neither starts nor stops, so that a missing leader says something about the cluster.
+    pub(crate) fn is_established(&self) -> bool {
+        let known = self.known();
+        known.waiting.is_none() && known.had_leader.load(Ordering::Relaxed)
+    }
+
+    /// Completes when this node has been without a leader for longer than an election takes.
+    pub(crate) async fn leader_lost(&self) {
+        let mut checks = 0;
+        while checks < CHECKS_WITHOUT_LEADER {
+            tokio::time::sleep(LEADER_INTERVAL).await;
+            checks = if self.has_leader() { 0 } else { checks + 1 };
+        }
+    }
+
+    /// Completes after [`Service::drain`].
+    pub(crate) async fn stopping(&self) {
+        // The sender lives as long as the service.
+        let _ = self.draining.subscribe().wait_for(|draining| *draining).await;
+    }
+
+    /// Why the process is not alive: the threads that stand still. A restart helps against them.
+    #[must_use]
+    pub fn troubles(&self) -> Vec<String> {
+        let now = Instant::now();
+        self.known().threads.iter().flat_map(|threads| threads.troubles(now)).collect()
+    }
+
+    /// Why this node is not ready; empty when it is.
+    #[must_use]
+    pub fn reasons(&self, status: Option<&ReplicaStatus>) -> Vec<String> {
+        [self.own_reasons(status), self.cluster_reasons(status)].concat()
+    }
+
+    /// Those of them that are about this node alone.
+    #[must_use]
+    pub fn own_reasons(&self, status: Option<&ReplicaStatus>) -> Vec<String> {
+        let known = self.known();
+        let mut reasons: Vec<_> = known.waiting.iter().cloned().collect();
+        let Some(status) = status else { return reasons };
+        reasons.extend(known.astray.clone());
+        if self.running.get().is_some_and(|running| running.replica.store().is_none()) {
+            reasons.push(LOADING.into());
+        }
+        let lag = status.commit_index.0.saturating_sub(status.applied_index.0);
+        if lag > self.settings.ready_lag_entries_max {
+            reasons.push(format!("{lag} committed entries are not applied yet"));
+        }
+        reasons
+    }
+
+    /// Those of them by which the cluster, as this node sees it, confirms no read.
+    #[must_use]
+    pub fn cluster_reasons(&self, status: Option<&ReplicaStatus>) -> Vec<String> {
+        let Some(status) = status else { return Vec::new() };
+        let (known, mut reasons) = (self.known(), Vec::new());
+        if status.leader.is_none() {
+            reasons.push("no leader is known".into());
+            reasons.extend(known.advice.iter().chain(&known.lost).cloned());
+        } else if !status.has_quorum {
+            reasons.push("no majority of the voters answers".into());
+        } else if !status.is_heard {
+            reasons.push(
+                "the leader does not hear this node: what it sends to the leader does not arrive".into(),
+            );
+        }
+        reasons
+    }
+}

@@ -1,0 +1,192 @@
+//! What clients may ask of a node, whatever protocol they speak. It owns limits, deadlines, the read barrier, proposing,
+//! changes of members, snapshots, and the question of who asks. `api` only translates.
+//!
+//! A [`Service`] answers from the first moment, and serves keys once [`Service::start`] has given it a replica.
+
+mod access;
+mod alarms;
+mod budget;
+mod cluster;
+mod error;
+mod health;
+mod kv;
+mod leases;
+mod long_reads;
+mod maintenance;
+mod members;
+mod reservations;
+#[cfg(any(test, feature = "fuzzing"))]
+mod sample;
+mod settings;
+mod slow;
+mod snapshot_slots;
+#[cfg(test)]
+mod tests;
+mod time;
+mod watch;
+
+use std::sync::{Arc, Mutex, OnceLock, RwLock};
+
+use tokio::sync::Semaphore;
+
+pub use access::{AdminAccess, Caller, VerifyToken};
+pub use alarms::Alarm;
+pub use budget::{Budget, Share};
+pub use cluster::{ListenTo, MemberReports};
+pub use error::{ErrorCode, ServiceError};
+pub use kv::TXN_OPS_MAX;
+pub use leases::LEASE_SECONDS_MAX;
+pub use maintenance::Backup;
+pub use members::{Administration, JoinRules};
+#[cfg(any(test, feature = "fuzzing"))]
+#[doc(hidden)]
+pub use sample::nobody;
+pub use settings::ServiceSettings;
+pub use time::Time;
+pub use watch::{Watch, WatchStream};
+
+use crate::driver::Handle;
+use crate::membership::Administrator;
+use crate::metrics::Metrics;
+use crate::types::NodeId;
+use health::ProcessState;
+use leases::LeaseKeeper;
+use long_reads::LongReads;
+use slow::SlowRequests;
+use snapshot_slots::SnapshotSlots;
+use watch::Watchers;
+
+/// What clients are told of a member.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct MemberAddress {
+    /// Its name.
+    pub name: String,
+    /// Where clients reach it, `host:port`, if it has told.
+    pub client_addr: Option<String>,
+}
+
+/// Looks up another member; must be quick, it is called while requests are answered.
+pub type MemberLookup = Arc<dyn Fn(NodeId) -> Option<MemberAddress> + Send + Sync>;
+
+/// What exists once the node has a replica.
+struct Running {
+    replica: Handle,
+    administrator: Arc<dyn Administrator>,
+    listen_to: ListenTo,
+    watchers: Arc<Watchers>,
+    leases: LeaseKeeper,
+}
+
+/// What one node does for clients.
+pub struct Service {
+    /// This node.
+    pub node: MemberAddress,
+    /// Limits and times.
+    pub settings: ServiceSettings,
+    /// What to count in.
+    pub metrics: Metrics,
+    /// For bodies of requests, from before they are read until they are answered.
+    pub request_memory: Budget,
+    /// For large values, until clients have taken them.
+    pub answer_memory: Budget,
+    /// As much again for rows that slow clients keep after a compaction.
+    pub compacted_memory: Budget,
+    directory: MemberLookup,
+    known: RwLock<ProcessState>,
+    running: OnceLock<Running>,
+    draining: tokio::sync::watch::Sender<bool>,
+    pub(crate) snapshots: Arc<SnapshotSlots>,
+    /// One for each stream of events that may still be opened.
+    event_streams: Arc<Semaphore>,
+    /// Held by the one who reads the log.
+    log_reader: tokio::sync::Mutex<()>,
+    /// One for each stream of watches.
+    watch_streams: Arc<Semaphore>,
+    long_reads: LongReads,
+    slow_requests: Mutex<SlowRequests>,
+}
+
+impl Service {
+    /// A service without a replica yet.
+    #[must_use]
+    pub fn new(
+        node: MemberAddress,
+        settings: ServiceSettings,
+        metrics: Metrics,
+        directory: MemberLookup,
+    ) -> Self {
+        let request_memory =
+            Budget::new(settings.request_memory_bytes, "the memory for requests is in use by others");
+        let answer_memory =
+            Budget::new(settings.answer_memory_bytes, "the memory for answers is in use by others");
+        let compacted_memory = Budget::new(settings.answer_memory_bytes, "the client reads too slowly");
+        let waiting = Some("the replica does not run yet".into());
+        Self {
+            node,
+            settings,
+            metrics,
+            request_memory,
+            answer_memory,
+            compacted_memory,
+            directory,
+            known: RwLock::new(ProcessState { waiting, ..ProcessState::default() }),
+            running: OnceLock::new(),
+            draining: tokio::sync::watch::Sender::new(false),
+            snapshots: Arc::default(),
+            event_streams: Arc::new(Semaphore::new(maintenance::EVENT_STREAMS_MAX)),
+            log_reader: tokio::sync::Mutex::default(),
+            watch_streams: Arc::new(Semaphore::new(watch::WATCH_STREAMS_MAX)),
+            long_reads: LongReads::default(),
+            slow_requests: Mutex::default(),
+        }
+    }
+
+    /// Serves keys from `replica`, has `administrator` change members, and hears of other members by `listen_to`, from now on.
+    /// The first call counts.
+    ///
+    /// # Panics
+    /// Outside of a tokio runtime.
+    pub fn start(&self, replica: Handle, administrator: Arc<dyn Administrator>, listen_to: ListenTo) {
+        self.running.get_or_init(|| {
+            let watchers = Watchers::follow(&replica, self.metrics.kv_watchers.clone());
+            let leases = LeaseKeeper::start(&replica, self.settings.request_timeout);
+            Running { replica, administrator, listen_to, watchers, leases }
+        });
+        self.set_waiting(None);
+    }
+
+    /// The replica.
+    ///
+    /// # Errors
+    /// What this node waits for before it has one.
+    pub fn replica(&self) -> Result<&Handle, ServiceError> {
+        Ok(&self.running()?.replica)
+    }
+
+    fn running(&self) -> Result<&Running, ServiceError> {
+        self.running.get().ok_or_else(|| {
+            let waiting = self.known().waiting.clone();
+            ServiceError::new(ErrorCode::NoLeader, waiting.unwrap_or_default())
+        })
+    }
+
+    /// Ends what would never end, such as streams of events: the server stops.
+    pub fn drain(&self) {
+        self.draining.send_replace(true);
+    }
+
+    /// Completes the figures that are not kept up to date by themselves.
+    pub fn measure_memory(&self) {
+        for (kind, budget) in [("requests", &self.request_memory), ("answers", &self.answer_memory)] {
+            let gauge = |bytes: usize| i64::try_from(bytes).unwrap_or(i64::MAX);
+            self.metrics.http_memory_bytes.with_label_values(&[kind]).set(gauge(budget.taken_bytes()));
+            self.metrics.http_memory_max_bytes.with_label_values(&[kind]).set(gauge(budget.bytes_max()));
+        }
+    }
+}
+
+/// Bits for an id that nobody can guess.
+fn random_id() -> Result<u64, ServiceError> {
+    getrandom::u64()
+        .map_err(|error| ServiceError::new(ErrorCode::Overloaded, format!("no random id: {error}")))
+}

@@ -1,0 +1,66 @@
+//! A service for tests and fuzz targets.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::StreamExt;
+
+use super::{Administration, JoinRules, ListenTo, MemberAddress, Service, ServiceSettings};
+use crate::driver::MemoryReplica;
+use crate::membership::{AdminError, AdminFuture, AdminReason, AdminRequest, ToLeader};
+use crate::metrics::Metrics;
+use crate::types::NodeId;
+
+/// Nobody else says anything.
+#[must_use]
+pub fn nobody() -> ListenTo {
+    Arc::new(|_| futures_util::stream::empty().boxed())
+}
+
+/// No other node can be reached.
+struct Alone;
+
+impl ToLeader for Alone {
+    fn ask_leader(&self, leader: NodeId, _: AdminRequest, _: bool, _: Duration) -> AdminFuture<'_> {
+        let why = format!("node {leader} cannot be reached");
+        Box::pin(async { Err(AdminError::new(AdminReason::NoLeader, why)) })
+    }
+}
+
+impl Service {
+    /// That of node 1, which knows node 2. No replica runs yet.
+    #[must_use]
+    pub fn sample(settings: ServiceSettings) -> Arc<Self> {
+        let peer = |name: &str, address: &str| MemberAddress {
+            name: name.into(),
+            client_addr: Some(address.into()),
+        };
+        let directory = Arc::new(move |id| (id == NodeId(2)).then(|| peer("kuberaft-1", "two:80")));
+        let service = Self::new(peer("kuberaft-0", "one:80"), settings, Metrics::new(), directory);
+        service.identify(NodeId(1));
+        Arc::new(service)
+    }
+
+    /// Watches threads that a test plays.
+    #[cfg(test)]
+    pub fn watch_sample_threads(&self) -> crate::supervision::ThreadMonitor {
+        let threads = crate::supervision::ThreadMonitor::default();
+        self.watch_threads(threads.clone());
+        threads
+    }
+
+    /// Serves from `replica`, which is to be kept.
+    pub fn start_on(&self, replica: &MemoryReplica) {
+        self.start(replica.handle.clone(), Arc::new(Administration::alone(replica)), nobody());
+    }
+}
+
+impl Administration {
+    /// Any node may join.
+    pub fn alone(replica: &MemoryReplica) -> Self {
+        let second = Duration::from_secs(1);
+        let rules =
+            JoinRules { election_timeout: second, replace_after: 60 * second, admitted: None, pods: None };
+        Self { replica: replica.handle.clone(), to_leader: Arc::new(Alone), rules }
+    }
+}

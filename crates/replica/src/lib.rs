@@ -1,0 +1,10 @@
+//! One kuberaft replica without its threads: the write-ahead log and the state on disk ([`storage`]), and the parts that
+//! connect them to consensus ([`replica`]). A node and the simulator both run this code.
+
+pub mod replica;
+pub mod storage;
+
+#[cfg(test)]
+use kuberaft_core::random;
+use kuberaft_core::{kv, plant, raft};
+use kuberaft_types::types;

@@ -1,0 +1,200 @@
+//! Checkpoints: what was applied goes to the state store, behind the log, so that a start need not replay all of it. When
+//! most of what is stored is history, the live state is written again, in pieces between checkpoints.
+//!
+//! [`Checkpointer::work`] does one thing at a time, so that the state store is free in between for a snapshot to be
+//! installed.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use crate::kv::{Record, View};
+use crate::storage::{Checkpoint, StateStore, StorageError};
+use crate::types::{Instant, LogPosition};
+
+/// Most changes of one checkpoint. Further ones stay in the queue.
+const RECORDS_MAX: usize = 65_536;
+/// The same in bytes.
+const RECORDS_BYTES_MAX: usize = 16 << 20;
+/// Between two checkpoints a rewrite writes at least one piece, and one more for each so many bytes of the first one:
+/// four times as fast as the state grows, so that it ends while writes come without a pause, and history stays in
+/// proportion to what is alive.
+const BYTES_PER_PIECE: usize = 32 << 10;
+/// Between two pieces, at most. A rewrite is not urgent, and every write waits for the disk that it uses: a node that
+/// wrote its pieces without a pause made the p99 of writes ten times as long.
+const PIECE_EVERY: Duration = Duration::from_millis(50);
+
+/// What one batch changed, and what a checkpoint after it covers.
+pub struct Changes {
+    /// In the order of the log.
+    pub records: Vec<Record>,
+    /// The state after the batch.
+    pub checkpoint: Checkpoint,
+    /// The state was replaced by a snapshot, which is stored already: what changed before is of no use.
+    pub installed: bool,
+    /// What the state's records take now, encoded.
+    pub live_bytes: u64,
+    /// The state after the batch, if the checkpointer wanted it.
+    pub view: Option<View>,
+}
+
+impl Changes {
+    /// Of keys, values and the like.
+    #[must_use]
+    pub fn size_bytes(&self) -> usize {
+        self.records.iter().map(Record::size_bytes).sum()
+    }
+}
+
+/// Collects changes and decides when what is written.
+#[derive(Default)]
+pub struct Checkpointer {
+    interval: Duration,
+    due_at: Instant,
+    records: Vec<Record>,
+    /// What `records` hold.
+    bytes: usize,
+    /// What `records` lead to; `None` if nothing came since the newest checkpoint.
+    checkpoint: Option<Checkpoint>,
+    live_bytes: u64,
+    view_wanted: Arc<AtomicBool>,
+    /// A rewrite begins from this. It shows the state after the last one of `records`, so nothing may come in between.
+    view: Option<View>,
+    is_rewriting: bool,
+    /// Pieces of the rewrite that come before the next checkpoint.
+    pieces_owed: u32,
+    /// When the next one is written.
+    piece_at: Instant,
+    /// Between two of them.
+    piece_every: Duration,
+    /// The newest checkpoint found no room.
+    is_short: bool,
+}
+
+impl Checkpointer {
+    /// A checkpoint is due before its time when changes of this size wait. The log shares the disk, so its flushes wait for
+    /// that of a checkpoint: many small checkpoints delay writes less than a large one.
+    pub const DUE_BYTES: usize = 512 << 10;
+
+    /// Writes a checkpoint each `interval`, if anything was applied. Sets `view_wanted` when the next changes should come
+    /// with a view of the state.
+    #[must_use]
+    pub fn new(now: Instant, interval: Duration, view_wanted: Arc<AtomicBool>) -> Self {
+        Self { interval, due_at: now.after(interval), view_wanted, ..Self::default() }
+    }
+
+    /// When [`Checkpointer::work`] has something to do, if nothing changes before.
+    #[must_use]
+    pub fn next_at(&self) -> Instant {
+        match () {
+            () if self.is_due_early() => Instant(0),
+            () if self.is_rewriting => self.due_at.min(self.piece_at),
+            () => self.due_at,
+        }
+    }
+
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_rewriting(&self) -> bool {
+        self.is_rewriting
+    }
+
+    /// Whether something must be written before more is taken. While the disk has no room, more is taken all the
+    /// same: apply must not wait for room, and a node that is short of space takes no more entries.
+    fn is_full(&self) -> bool {
+        // Each piece of a rewrite makes room for its share of changes. Otherwise apply would wait for all pieces at once.
+        let owed_bytes = if self.is_rewriting { self.pieces_owed as usize * BYTES_PER_PIECE } else { 0 };
+        let is_much = self.records.len() >= RECORDS_MAX || self.bytes + owed_bytes >= RECORDS_BYTES_MAX;
+        self.view.is_some() || (is_much && !self.is_short)
+    }
+
+    fn is_due_early(&self) -> bool {
+        self.is_full() || (self.bytes >= Self::DUE_BYTES && !self.is_short)
+    }
+
+    /// Takes `changes`, in the order of the log, as many as fit before the next checkpoint. Then does one thing, if there
+    /// is one to do: writes a piece of a rewrite, or a checkpoint, whose position it returns.
+    ///
+    /// # Errors
+    /// The state could not be written: the process must stop.
+    pub fn work(
+        &mut self,
+        now: Instant,
+        mut changes: impl Iterator<Item = Changes>,
+        state: &mut impl StateStore,
+    ) -> Result<Option<LogPosition>, StorageError> {
+        while !self.is_full()
+            && let Some(changes) = changes.next()
+        {
+            self.take(changes);
+        }
+        let is_due = now >= self.due_at || self.is_due_early();
+        let piece_is_due = if is_due { self.pieces_owed > 0 } else { now >= self.piece_at };
+        if self.is_rewriting && piece_is_due {
+            self.pieces_owed = self.pieces_owed.saturating_sub(1);
+            self.piece_at = now.after(self.piece_every);
+            self.is_rewriting = state.continue_rewrite()?;
+            return Ok(None);
+        }
+        if !is_due {
+            return Ok(None);
+        }
+        self.due_at = now.after(self.interval);
+        self.write(state)
+    }
+
+    fn take(&mut self, mut changes: Changes) {
+        if changes.installed {
+            self.records.clear();
+            self.bytes = 0;
+            // What the snapshot took the place of is still there.
+            self.is_rewriting = true;
+        }
+        self.bytes += changes.size_bytes();
+        self.records.append(&mut changes.records);
+        self.checkpoint = Some(changes.checkpoint);
+        self.live_bytes = changes.live_bytes;
+        // One may be on its way when another one begins a rewrite.
+        self.view = changes.view.filter(|_| !self.is_rewriting);
+    }
+
+    /// Writes a checkpoint of all that was taken, if the disk has room for it. Else it waits: the log has its entries.
+    ///
+    /// # Errors
+    /// As [`Checkpointer::work`].
+    pub fn write(&mut self, state: &mut impl StateStore) -> Result<Option<LogPosition>, StorageError> {
+        let view = self.view.take();
+        if self.checkpoint.is_none() {
+            return Ok(None);
+        }
+        let has_room = state.make_room(&self.records)?;
+        if has_room == std::mem::replace(&mut self.is_short, !has_room) {
+            if has_room {
+                tracing::info!("there is disk space for checkpoints again");
+            } else {
+                tracing::warn!("the disk is too full for a checkpoint; the log keeps what it would hold");
+            }
+        }
+        let Some(checkpoint) = self.checkpoint.take_if(|_| has_room) else { return Ok(None) };
+        let at = checkpoint.applied;
+        // An installed snapshot covers late changes. Apply has yet to load it, so nothing may be added to it.
+        if at.index > state.checkpoint().applied.index {
+            state.write(&self.records)?;
+        }
+        self.records.clear();
+        state.commit(checkpoint)?;
+        let more = std::mem::take(&mut self.bytes) / BYTES_PER_PIECE;
+        self.pieces_owed = u32::try_from(more).unwrap_or(u32::MAX).saturating_add(1);
+        self.piece_every = PIECE_EVERY.min(self.interval / self.pieces_owed);
+        if let Some(view) = view {
+            state.begin_rewrite(at, Box::new(view.records()))?;
+            self.is_rewriting = true;
+        } else if !self.is_rewriting && state.needs_rewrite(self.live_bytes)? {
+            self.view_wanted.store(true, Ordering::Relaxed);
+        }
+        Ok(Some(state.checkpoint().applied))
+    }
+}
+
+#[cfg(test)]
+mod tests;

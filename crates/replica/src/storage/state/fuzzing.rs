@@ -1,0 +1,103 @@
+//! Blocks and records of the state, as a damaged or foreign file may hold them.
+#![allow(clippy::missing_panics_doc, reason = "public only for the tests of other crates")]
+
+use bytes::Bytes;
+use crc32c::{crc32c, crc32c_append};
+
+use super::Contents;
+use super::blocks::{Block, BlockReader};
+use crate::kv::{LeaseRecord, OpResult, QuotaRecord, RangeResult, Record, Remembered, Row, TxnResult};
+use crate::types::{LeaseId, LogIndex, LogTime, Revision, RowRevision};
+use kuberaft_types::fuzz_input::Input;
+
+/// Records are read or refused, and what is read is written in the same bytes. Pieces of blocks are put together or
+/// refused, with checksums that are good and others.
+pub fn blocks(data: &[u8]) {
+    let mut input = Input::new(data);
+    if input.is_set() {
+        return records(input.rest());
+    }
+    let mut reader = BlockReader::from_block(0, Record::decode);
+    let mut taken = 0;
+    while !input.is_empty() {
+        let is_sealed = input.below(8) != 0;
+        let (block, number) = (reader.contents.blocks, u32::from(input.below(3)));
+        let key = [&block.to_be_bytes()[..], &number.to_be_bytes()].concat();
+        let mut value = vec![0; 4];
+        value.extend_from_slice(&u32::from(input.below(4)).to_le_bytes());
+        value.extend_from_slice(input.long_bytes());
+        if is_sealed {
+            let crc = crc32c_append(crc32c(&key), &value[4..]);
+            value[..4].copy_from_slice(&crc.to_le_bytes());
+        }
+        if reader.piece(&key, &value, &mut |_| taken += 1).is_err() {
+            break;
+        }
+    }
+    assert!(taken >= reader.contents.rows + reader.contents.outcomes);
+}
+
+fn records(data: &[u8]) {
+    let whole = Bytes::copy_from_slice(data);
+    let mut rest = whole.clone();
+    while !rest.is_empty() {
+        let from = whole.len() - rest.len();
+        let Ok(record) = Record::decode(&mut rest) else { return };
+        let mut again = Vec::new();
+        record.encode(&mut again);
+        assert_eq!(again, whole[from..whole.len() - rest.len()], "{record:?}");
+        assert_eq!(again.len(), record.size_bytes());
+    }
+}
+
+fn all_kinds() -> Vec<Record> {
+    let (revision, create_revision) = (Revision(4), Revision(2));
+    let at = |main| RowRevision { main: Revision(main), sub: 0 };
+    let put = |main, value| Record::Row(Row::put(at(main), b"key", value, create_revision, 2, LeaseId(7)));
+    let did = |result| TxnResult { revision, unmet: None, results: [result].into_iter().collect() };
+    let inner = did(OpResult::Range(RangeResult::default()));
+    let did_nothing = |found| TxnResult { revision, unmet: Some(found), ..TxnResult::default() };
+    let results = [
+        did(OpResult::Put { create_revision, version: 3, previous: None }),
+        did(OpResult::Delete { deleted: 1, previous: Vec::new() }),
+        did(OpResult::Txn(Box::new(inner))),
+        did_nothing(Revision(0)),
+        did_nothing(revision),
+    ];
+    let outcomes = (1..).zip(results).map(|(index, result)| {
+        let key = Bytes::from(vec![b'a' + u8::try_from(index).unwrap_or(0)]);
+        Record::Outcome(
+            Remembered { index: LogIndex(index), time: LogTime(9), key, request_hash: 7, result }.into(),
+        )
+    });
+    let lease = LeaseRecord { index: LogIndex(1), id: LeaseId(7), ttl_seconds: 60, remaining_seconds: 50 };
+    let rows = [
+        put(3, b"value"),
+        put(4, b""),
+        Record::Row(Row::deletion(at(5), b"key")),
+        Record::Compaction(Revision(4)),
+        Record::Quota(QuotaRecord { index: LogIndex(1), bytes: 1000, is_exceeded: false }),
+        Record::Lease(lease),
+    ];
+    rows.into_iter().chain(outcomes).collect()
+}
+
+/// Inputs to begin with.
+#[must_use]
+pub fn samples() -> Vec<Vec<u8>> {
+    let mut content = Vec::new();
+    let mut block = Block::default();
+    for record in all_kinds() {
+        record.encode(&mut content);
+        block.push(&record);
+    }
+    let pieces = block.take_pieces(&mut Contents::default());
+    let mut sealed = vec![0];
+    for piece in pieces {
+        let part = &piece.value[8..];
+        sealed.extend_from_slice(&[1, 0, 1]);
+        sealed.extend_from_slice(&u16::try_from(part.len()).unwrap_or(0).to_le_bytes());
+        sealed.extend_from_slice(part);
+    }
+    vec![[&[1][..], &content].concat(), sealed]
+}
