@@ -8,6 +8,7 @@ pub mod client;
 pub mod cluster;
 mod grpc;
 pub mod http;
+mod request;
 
 #[doc(hidden)]
 pub use crate::client::wire::{

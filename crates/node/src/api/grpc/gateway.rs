@@ -25,7 +25,7 @@ use tokio::time::Instant;
 use tonic::{Code, Status};
 
 use super::{GrpcRoutes, PREFIX_BYTES};
-use crate::api::http::{Framing, receive};
+use crate::api::request::body::{Framing, receive};
 use crate::etcd::DESCRIPTORS;
 use crate::input;
 use crate::service::Service;

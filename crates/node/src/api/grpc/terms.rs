@@ -14,7 +14,8 @@ use tonic::Status;
 
 use super::sending;
 use super::status::{NO_LEADER, NO_LEADER_YET, STOPPED, refuse};
-use crate::api::http::{RequestKind, check_leader};
+use crate::api::request::kind::RequestKind;
+use crate::api::request::leader::check_leader;
 use crate::service::{ErrorCode, Service};
 
 const GRPC_TIMEOUT: HeaderName = HeaderName::from_static("grpc-timeout");

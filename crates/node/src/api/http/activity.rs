@@ -14,8 +14,8 @@ use axum::http::Version;
 use hyper::body::{Frame, SizeHint};
 
 use super::hangup::HangupProbe;
-use super::kind::RequestKind;
 use super::stream_memory::StreamPermit;
+use crate::api::request::kind::RequestKind;
 use crate::tls::{Idle, LastActivity};
 
 /// A client may pause a response for this many idle timeouts, as long as nobody needs what the response holds.

@@ -6,9 +6,9 @@ use axum::extract::Request;
 use tokio::time::Instant;
 
 use super::HttpResult;
-use super::body::ReceivedBody;
 use super::json::{json, parse, read_json};
 use super::query::Parameters;
+use crate::api::request::body::ReceivedBody;
 use crate::client::wire::{CompactReport, CompactRequest};
 use crate::kv::Action;
 use crate::service::Service;

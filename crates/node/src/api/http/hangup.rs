@@ -17,7 +17,7 @@ use tokio::time::{Sleep, sleep};
 
 use super::activity::Activity;
 use super::keepalive::TcpKeepalive;
-use super::kind::RequestKind;
+use crate::api::request::kind::RequestKind;
 use crate::tls::Wire;
 
 /// Time from the FIN to the first byte, and between two checks of the socket.

@@ -8,9 +8,9 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::time::Instant;
 
-use super::body::{Framing, ReceivedBody, body_of, receive};
 use super::problem::ProblemKinds;
 use super::{HttpResult, Problem};
+use crate::api::request::body::{Framing, ReceivedBody, body_of, receive};
 use crate::input;
 use crate::service::{Service, Time};
 

@@ -8,10 +8,10 @@ use axum::http::{HeaderMap, HeaderName, HeaderValue, Response, header};
 use bytes::Bytes;
 use tokio::time::Instant;
 
-use super::body::{Framing, ReceivedBody, body_of, is_empty, receive};
 use super::problem::ProblemKinds;
 use super::query::{Parameters, decode_key, parse_condition, parse_idempotency_key};
 use super::{HttpResult, Problem, leases};
+use crate::api::request::body::{Framing, ReceivedBody, body_of, is_empty, receive};
 use crate::client::wire::{KV_PREFIX, X_CREATE_REVISION, X_REVISION, X_VERSION};
 use crate::kv::{Action, Command, Condition, OpResult, Txn, TxnResult};
 use crate::service::{Service, ServiceError};

@@ -5,11 +5,11 @@ use std::sync::Arc;
 use axum::extract::Request;
 use tokio::time::Instant;
 
-use super::body::ReceivedBody;
 use super::json::{json, json_held, parse, read_json};
 use super::problem::ProblemKinds;
 use super::query::Parameters;
 use super::{HttpResult, Problem};
+use crate::api::request::body::ReceivedBody;
 use crate::client::wire::{
     DeletedReport, LEASES_PREFIX, LeaseEntry, LeaseRequest, LeasesReport, TTL_SECONDS_MAX,
 };

@@ -12,12 +12,12 @@ use bytes::Bytes;
 use futures_util::{TryStreamExt, stream};
 use tokio::time::Instant;
 
-use super::body::body_of;
 use super::json::{encode, json, json_held};
 use super::problem::ProblemKinds;
 use super::query::{Parameters, parse_idempotency_key};
 use super::txn::entry;
 use super::{HttpResult, Problem};
+use crate::api::request::body::body_of;
 use crate::client::wire::{DeletedReport, KeyPage, X_REVISION};
 use crate::kv::{Command, Keys, Op, OpResult, RangeRequest, RangeResult, Row, Txn};
 use crate::service::{Service, ServiceError, Time};

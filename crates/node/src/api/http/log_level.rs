@@ -6,11 +6,11 @@ use axum::extract::Request;
 use axum::http::Method;
 use tokio::time::Instant;
 
-use super::body::ReceivedBody;
 use super::json::{json, parse, read_json};
 use super::problem::ProblemKinds;
 use super::query::Parameters;
 use super::{HttpResult, Problem};
+use crate::api::request::body::ReceivedBody;
 use crate::client::wire::LogLevel;
 use crate::service::Service;
 

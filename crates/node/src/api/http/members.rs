@@ -6,12 +6,12 @@ use axum::extract::Request;
 use axum::http::Method;
 use tokio::time::Instant;
 
-use super::body::ReceivedBody;
 use super::json::{json, parse, read_json};
 use super::problem::ProblemKinds;
 use super::query::{Parameters, decode_key};
 use super::status::leader_report;
 use super::{HttpResult, Problem};
+use crate::api::request::body::ReceivedBody;
 use crate::client::wire::{
     ChangeResult, MEMBERS_PREFIX, MemberDetail, MemberToAdd, MembersReport, TransferTo,
 };

@@ -5,7 +5,6 @@
 
 mod access;
 mod activity;
-mod body;
 mod cluster;
 mod compact;
 mod etcd_metrics;
@@ -15,9 +14,7 @@ mod gate;
 mod hangup;
 mod json;
 mod keepalive;
-mod kind;
 mod kv;
-mod leader;
 mod leases;
 mod listing;
 mod log;
@@ -45,11 +42,7 @@ pub mod fuzzing;
 #[cfg(test)]
 pub(super) mod tests;
 
-pub(super) use access::check_caller;
-pub(super) use body::{Framing, ReceivedBody, discard, receive};
 pub use gate::{AllowedHost, AllowedHostError};
-pub(super) use kind::RequestKind;
-pub(super) use leader::check_leader;
 pub use reports::own_reports;
 pub use scenarios::Scenarios;
 pub use serve::{Access, serve, serve_with};

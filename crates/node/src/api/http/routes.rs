@@ -11,8 +11,6 @@ use axum::response::IntoResponse;
 use axum::routing::{MethodFilter, MethodRouter, any, on};
 use tokio::time::Instant;
 
-use super::kind::RequestKind;
-use super::leader::{check_leader, while_led};
 use super::problem::ProblemKinds;
 use super::query::Parameters;
 use super::request_metrics::{RequestMetrics, Route};
@@ -21,6 +19,8 @@ use super::{
     listing, log, log_level, members, snapshot, status, txn, watch,
 };
 use crate::api::grpc::Gateway;
+use crate::api::request::kind::RequestKind;
+use crate::api::request::leader::{check_leader, while_led};
 use crate::client::wire::KV_PREFIX;
 use crate::service::Service;
 

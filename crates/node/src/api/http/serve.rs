@@ -28,13 +28,13 @@ use super::executor::RequestExecutor;
 use super::gate::{Fragments, Gate, RequestLines, is_grpc, seal};
 use super::hangup::ClientSocket;
 use super::keepalive::{PingTimer, TcpKeepalive};
-use super::kind::RequestKind;
 use super::request_metrics::RequestMetrics;
 use super::routes::{RouteState, operations, router};
 use super::small_frames::JoinedFrames;
 use super::stream_memory::{CONNECTION_WINDOW_BYTES, STREAM_WINDOW_BYTES, StreamPool};
 use super::{ConnectionSettings, HttpSettings, resets};
 use crate::api::grpc::{Gateway, GrpcRoutes};
+use crate::api::request::kind::RequestKind;
 use crate::service::{Caller, Service, ServiceError};
 use crate::tls::{Acceptor, ConnectionSlot, Idle, Slots, Watched, Wire};
 

@@ -16,9 +16,9 @@ use bytes::Bytes;
 use hyper::body::{Frame, Incoming, SizeHint};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use super::body::{FREE_BYTES, Framing, UNANNOUNCED_BYTES};
 use super::gate::is_grpc;
-use super::kind::RequestKind;
+use crate::api::request::body::{FREE_BYTES, Framing, UNANNOUNCED_BYTES};
+use crate::api::request::kind::RequestKind;
 use crate::service::{ErrorCode, ServiceError};
 
 /// What a client may send on one stream before the node has read it.

@@ -5,12 +5,12 @@ use std::sync::Arc;
 use axum::extract::Request;
 use tokio::time::Instant;
 
-use super::body::ReceivedBody;
 use super::json::{json_held, parse, read_json};
 use super::listing::{PAGE_KEYS_MAX, page_len};
 use super::problem::ProblemKinds;
 use super::query::{Parameters, parse_idempotency_key};
 use super::{HttpResult, Problem};
+use crate::api::request::body::ReceivedBody;
 use crate::client::wire::{
     CompareRequest, DeleteRequest, GetRequest, KeyEntry, OpReport, OpRequest, Operand, PutRequest,
     RelationName, TargetName, Text, TxnReport, TxnRequest,

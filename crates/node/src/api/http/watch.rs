@@ -15,12 +15,12 @@ use axum::response::sse::{Event, Sse};
 use futures_util::{StreamExt, stream};
 use tokio::time::{Instant, timeout};
 
-use super::body::SMALL_BYTES;
 use super::events::last_event_id;
 use super::problem::ProblemKinds;
 use super::query::Parameters;
 use super::txn::entry;
 use super::{HttpResult, Problem};
+use crate::api::request::body::SMALL_BYTES;
 use crate::client::wire::{ChangeEntry, Text, WatchEvent};
 use crate::kv::{Keys, Row, RowChange};
 use crate::service::{Service, Share, Watch};

@@ -17,10 +17,10 @@ pub use hosts::{AllowedHost, AllowedHostError};
 pub(super) use request_line::{Fragments, RequestLines};
 
 use super::Problem;
-use super::body::discard;
 use super::problem::ProblemKinds;
 use super::request_metrics::{RequestMetrics, Route};
 use crate::api::grpc::GrpcRoutes;
+use crate::api::request::body::discard;
 use crate::service::ServiceError;
 use crate::tls::Acceptor;
 

@@ -31,7 +31,7 @@ pub(in crate::api) fn check_leader(service: &Service, headers: &HeaderMap) -> Re
 }
 
 /// Ends server-sent events with an event of type `no_leader` when the node has lost its leader.
-pub(super) fn while_led(events: Body, service: Arc<Service>) -> Body {
+pub(in crate::api) fn while_led(events: Body, service: Arc<Service>) -> Body {
     let lost = Box::pin(async move { service.leader_lost().await });
     Body::from_stream(stream::unfold(Some((events.into_data_stream(), lost)), |state| async move {
         let (mut events, mut lost) = state?;

@@ -22,9 +22,9 @@ const DISCARD_TIMEOUT: Duration = Duration::from_secs(5);
 const PROGRESS_BYTES: usize = 64 << 10;
 
 /// So much of a gRPC call is read before it takes a share of the budget. Most requests are smaller.
-pub(super) const FREE_BYTES: usize = 1 << 10;
+pub(in crate::api) const FREE_BYTES: usize = 1 << 10;
 /// The same for a body whose length is not announced.
-pub(super) const UNANNOUNCED_BYTES: usize = 64 << 10;
+pub(in crate::api) const UNANNOUNCED_BYTES: usize = 64 << 10;
 
 /// A body that came whole, and its share of the memory for requests: to be kept until the request is answered.
 pub(in crate::api) struct ReceivedBody {
@@ -45,7 +45,7 @@ pub(in crate::api) enum Framing {
 
 impl Framing {
     /// The length of the body that begins with `content`, if that says it.
-    pub(super) fn announced_bytes(self, content: &[u8]) -> Option<usize> {
+    pub(in crate::api) fn announced_bytes(self, content: &[u8]) -> Option<usize> {
         match (self, content.first_chunk::<5>()) {
             (Self::Grpc, Some(prefix @ [_, length @ ..])) => {
                 Some(prefix.len().saturating_add(u32::from_be_bytes(*length) as usize))
@@ -219,7 +219,7 @@ fn late() -> ServiceError {
 }
 
 /// Whether the body has nothing in it, announced or not.
-pub(super) async fn is_empty(body: Body, deadline: Instant) -> Result<bool, ServiceError> {
+pub(in crate::api) async fn is_empty(body: Body, deadline: Instant) -> Result<bool, ServiceError> {
     if body.is_end_stream() {
         return Ok(true);
     }
@@ -239,11 +239,11 @@ pub(super) async fn is_empty(body: Body, deadline: Instant) -> Result<bool, Serv
 }
 
 /// Smaller answers are sent at once and need no share of the memory for answers.
-pub(super) const SMALL_BYTES: usize = 16 << 10;
+pub(in crate::api) const SMALL_BYTES: usize = 16 << 10;
 
 /// The body of an answer. It keeps its share of the memory for answers until the client has taken it, which may be
 /// slowly.
-pub(super) async fn body_of(
+pub(in crate::api) async fn body_of(
     service: &Service,
     value: Bytes,
     deadline: Instant,

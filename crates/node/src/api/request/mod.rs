@@ -1,0 +1,7 @@
+//! What the HTTP and gRPC APIs both need to know about a request: its body, its caller, how long it can last, and whether
+//! it requires a leader.
+
+pub(super) mod body;
+pub(super) mod caller;
+pub(super) mod kind;
+pub(super) mod leader;
