@@ -14,6 +14,7 @@ mod leases;
 mod long_reads;
 mod maintenance;
 mod members;
+mod queue;
 mod reservations;
 #[cfg(any(test, feature = "fuzzing"))]
 mod sample;
@@ -38,6 +39,7 @@ pub use kv::TXN_OPS_MAX;
 pub use leases::LEASE_SECONDS_MAX;
 pub use maintenance::Backup;
 pub use members::{Administration, JoinRules};
+pub(crate) use queue::{ElectionObserver, QueueError, QueuePlace};
 #[cfg(any(test, feature = "fuzzing"))]
 #[doc(hidden)]
 pub use sample::nobody;

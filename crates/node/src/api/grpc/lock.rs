@@ -4,6 +4,7 @@ use bytes::Bytes;
 use tonic::{Request, Response, Status};
 
 use super::EtcdApi;
+use super::keys::lease_id;
 use crate::etcd::v3lockpb::lock_server::Lock;
 use crate::etcd::v3lockpb::{LockRequest, LockResponse, UnlockRequest, UnlockResponse};
 use crate::kv::Txn;
@@ -13,7 +14,7 @@ use crate::types::Condition;
 impl Lock for EtcdApi {
     async fn lock(&self, request: Request<LockRequest>) -> Result<Response<LockResponse>, Status> {
         let LockRequest { name, lease } = request.into_inner();
-        let place = self.acquire(&name, lease, Bytes::new()).await?;
+        let place = self.service.acquire(&name, lease_id(lease), Bytes::new()).await?;
         Ok(Response::new(LockResponse { header: self.header_now()?, key: place.key }))
     }
 

@@ -15,7 +15,6 @@ mod lock;
 mod maintenance;
 mod memory;
 mod probes;
-mod queue;
 mod sending;
 mod status;
 mod terms;

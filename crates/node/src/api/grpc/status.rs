@@ -5,7 +5,7 @@ use tonic::{Code, Status};
 
 use crate::driver::WriteOutcome;
 use crate::membership::AdminReason;
-use crate::service::{ErrorCode, ServiceError};
+use crate::service::{ErrorCode, QueueError, ServiceError};
 
 /// The key of a request is empty.
 pub(super) const EMPTY_KEY: (Code, &str) = (Code::InvalidArgument, "key is not provided");
@@ -36,6 +36,17 @@ pub(super) const STOPPED: (Code, &str) = (Code::Unavailable, "server stopped");
 /// One of etcd's errors.
 pub(super) fn refuse((code, text): (Code, &str)) -> Status {
     Status::new(code, format!("etcdserver: {text}"))
+}
+
+impl From<QueueError> for Status {
+    fn from(error: QueueError) -> Self {
+        match error {
+            QueueError::Expired => Self::unknown("mutex: session is expired"),
+            QueueError::NotQueued => Self::unknown("election: not leader"),
+            QueueError::Stopped => refuse(STOPPED),
+            QueueError::Failed(error) => error.into(),
+        }
+    }
 }
 
 /// An error as etcd would name it. What etcd does not know keeps its own words.

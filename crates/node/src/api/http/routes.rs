@@ -15,10 +15,11 @@ use super::problem::ProblemKinds;
 use super::query::Parameters;
 use super::request_metrics::{RequestMetrics, Route};
 use super::{
-    HttpResult, Problem, Scenarios, access, cluster, compact, discard, etcd_metrics, events, kv, leases,
-    listing, log, log_level, members, snapshot, status, txn, watch,
+    HttpResult, Problem, Scenarios, access, cluster, compact, etcd_metrics, events, kv, leases, listing, log,
+    log_level, members, snapshot, status, txn, watch,
 };
 use crate::api::grpc::Gateway;
+use crate::api::request::body::discard;
 use crate::api::request::kind::RequestKind;
 use crate::api::request::leader::{check_leader, while_led};
 use crate::client::wire::KV_PREFIX;

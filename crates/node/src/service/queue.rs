@@ -1,0 +1,246 @@
+//! The queue for a lock or for leadership, as etcd's clients keep it: each waiting client has a key below the name, attached to
+//! its lease, and the oldest key has the lock. So clients that wait here and those that wait by themselves share a queue.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use smallvec::smallvec;
+use tokio::time::Instant;
+
+use super::{Service, ServiceError, Watch};
+use crate::kv::{
+    Compare, CompareTarget, Filter, Keys, Op, OpResult, Ops, RangeRequest, Relation, Row, Sort, SortBy, Txn,
+    TxnResult,
+};
+use crate::types::{Consistency, LeaseId, Revision};
+
+/// A client without a lease gets one that lives this long, in seconds, and is not renewed.
+const TTL_SECONDS: u64 = 60;
+
+/// A client's place.
+#[derive(Clone)]
+pub(crate) struct QueuePlace {
+    pub(crate) key: Bytes,
+    /// Revision at which the key was created: the lowest one has the lock.
+    pub(crate) created: Revision,
+    pub(crate) lease: LeaseId,
+}
+
+/// Why a client did not get, or no longer has, the lock or the leadership.
+pub(crate) enum QueueError {
+    /// Its key was deleted while it waited, for example with its lease.
+    Expired,
+    /// Its key is not in the queue.
+    NotQueued,
+    /// The node stops.
+    Stopped,
+    /// A read or a write failed.
+    Failed(ServiceError),
+}
+
+impl From<ServiceError> for QueueError {
+    fn from(error: ServiceError) -> Self {
+        Self::Failed(error)
+    }
+}
+
+/// All keys of the queue `name`.
+fn queue(name: &[u8]) -> Keys {
+    Keys::prefix(&[name, b"/"].concat())
+}
+
+/// Compares holds as long as the key is the one that was created then.
+fn is_created_at(key: &Bytes, created: Revision) -> Compare {
+    let target = CompareTarget::CreateRevision(created);
+    Compare { keys: Keys::One(key.clone()), relation: Relation::Equal, target }
+}
+
+/// Gives up a place that its client did not wait for.
+struct LeaveOnDrop {
+    service: Arc<Service>,
+    place: Option<QueuePlace>,
+}
+
+impl Drop for LeaveOnDrop {
+    fn drop(&mut self) {
+        if let Some(place) = self.place.take() {
+            let service = Arc::clone(&self.service);
+            // If this fails, the place ends with its lease.
+            tokio::spawn(async move { drop(service.leave(&place).await) });
+        }
+    }
+}
+
+impl Service {
+    /// Waiting has no deadline, but each read or write on the way has one.
+    fn step_deadline(&self) -> Instant {
+        self.time(Instant::now(), None).deadline()
+    }
+
+    /// Waits until a client has the lock, or leads. One that is in the queue already keeps its place, and the value that it has.
+    pub(crate) async fn acquire(
+        self: &Arc<Self>,
+        name: &[u8],
+        lease: LeaseId,
+        value: Bytes,
+    ) -> Result<QueuePlace, QueueError> {
+        let lease = match lease {
+            LeaseId::NONE => self.grant_lease(None, TTL_SECONDS, self.step_deadline()).await?,
+            lease => lease,
+        };
+        let place = self.join(name, lease, value).await?;
+        let mut waiting = LeaveOnDrop { service: Arc::clone(self), place: Some(place) };
+        let place = waiting.place.as_ref().expect("set above");
+        while let Some((before, revision)) = self.before(name, place.created).await? {
+            self.wait_for_deletion(before, revision).await?;
+        }
+        // The lease may have ended meanwhile.
+        let found = self.read(&place.key, None, Consistency::Linearizable, self.step_deadline()).await?.0;
+        if found.is_none_or(|row| row.create_revision() != place.created) {
+            waiting.place = None;
+            return Err(QueueError::Expired);
+        }
+        Ok(waiting.place.take().expect("set above"))
+    }
+
+    async fn join(&self, name: &[u8], lease: LeaseId, value: Bytes) -> Result<QueuePlace, ServiceError> {
+        let key = Bytes::from([name, b"/", format!("{:x}", lease.0).as_bytes()].concat());
+        let put = Op::Put { key: key.clone(), value: Some(value), lease: Some(lease) };
+        let txn = Txn {
+            compares: smallvec![is_created_at(&key, Revision(0))],
+            success: smallvec![put],
+            failure: smallvec![Op::Range(Box::new(RangeRequest::new(Keys::One(key.clone()))))],
+        };
+        let TxnResult { mut results, .. } = self.write(txn.into(), self.step_deadline()).await?;
+        let created = match results.pop() {
+            Some(OpResult::Put { create_revision, .. }) => create_revision,
+            Some(OpResult::Range(found)) => found.rows.first().map_or(Revision(0), Row::create_revision),
+            other => unreachable!("{other:?} is no result of a put or a range"),
+        };
+        Ok(QueuePlace { key, created, lease })
+    }
+
+    /// The key that was created last before `created`, and the revision at which this was seen.
+    async fn before(
+        &self,
+        name: &[u8],
+        created: Revision,
+    ) -> Result<Option<(Bytes, Revision)>, ServiceError> {
+        let request = RangeRequest {
+            limit: 1,
+            filter: Filter { create_max: created.prev(), ..Filter::default() },
+            sort: Some(Sort { by: SortBy::CreateRevision, descending: true }),
+            ..RangeRequest::new(queue(name))
+        };
+        let read = self.range(&request, Consistency::Linearizable, self.step_deadline());
+        let (found, revision) = read.await?;
+        Ok(found.rows.first().map(|row| (row.shared_key(), revision)))
+    }
+
+    async fn wait_for_deletion(&self, key: Bytes, since: Revision) -> Result<(), QueueError> {
+        let mut watch = self.watch(Keys::One(key), Some(since))?;
+        while let Some(delivery) = watch.next().await? {
+            if delivery.changes.iter().any(|change| change.row().is_deletion()) {
+                return Ok(());
+            }
+        }
+        Err(QueueError::Stopped)
+    }
+
+    /// Leaves the queue; the next client has the lock.
+    pub(crate) async fn leave(&self, place: &QueuePlace) -> Result<Revision, ServiceError> {
+        let delete = Op::Delete(Keys::One(place.key.clone()));
+        let compares = smallvec![is_created_at(&place.key, place.created)];
+        let txn = Txn { compares, success: smallvec![delete], failure: Ops::new() };
+        Ok(self.write(txn.into(), self.step_deadline()).await?.revision)
+    }
+
+    /// Waits until a client leads with this value.
+    pub(crate) async fn campaign(
+        self: &Arc<Self>,
+        name: &[u8],
+        lease: LeaseId,
+        value: Bytes,
+    ) -> Result<QueuePlace, QueueError> {
+        let place = self.acquire(name, lease, value.clone()).await?;
+        let (row, _) = self.read(&place.key, None, Consistency::Linearizable, self.step_deadline()).await?;
+        if row.is_some_and(|row| row.value() != &value[..]) {
+            // It was in the queue before, with another value.
+            self.proclaim(&place, value).await?;
+        }
+        Ok(place)
+    }
+
+    /// Changes the value of a client that leads, or of one that waits.
+    pub(crate) async fn proclaim(&self, place: &QueuePlace, value: Bytes) -> Result<Revision, QueueError> {
+        let put = Op::Put { key: place.key.clone(), value: Some(value), lease: Some(place.lease) };
+        let compares = smallvec![is_created_at(&place.key, place.created)];
+        let txn = Txn { compares, success: smallvec![put], failure: Ops::new() };
+        let result = self.write(txn.into(), self.step_deadline()).await?;
+        if result.unmet.is_some() { Err(QueueError::NotQueued) } else { Ok(result.revision) }
+    }
+
+    /// The clients that want to lead, by the time when they began, and the store's revision.
+    pub(crate) async fn candidates(
+        &self,
+        name: &[u8],
+        limit: u64,
+    ) -> Result<(Vec<Row>, Revision), ServiceError> {
+        let sort = Some(Sort { by: SortBy::CreateRevision, descending: false });
+        let request = RangeRequest { limit, sort, ..RangeRequest::new(queue(name)) };
+        let (found, revision) = self.range(&request, Consistency::Linearizable, self.step_deadline()).await?;
+        Ok((found.rows, revision))
+    }
+
+    /// Follows who leads, beginning with the present leader.
+    pub(crate) async fn observe(&self, name: &[u8]) -> Result<ElectionObserver, ServiceError> {
+        let (found, revision) = self.candidates(name, 0).await?;
+        let watch = self.watch(queue(name), Some(revision))?;
+        let candidates = found.into_iter().map(|row| (row.create_revision(), row)).collect();
+        let mut observer =
+            ElectionObserver { watch, candidates, leaders: VecDeque::new(), latest: Revision(0) };
+        observer.note_leader();
+        Ok(observer)
+    }
+}
+
+/// Follows who leads.
+pub(crate) struct ElectionObserver {
+    watch: Watch,
+    candidates: BTreeMap<Revision, Row>,
+    /// Leaders that the client has yet to hear of.
+    leaders: VecDeque<Row>,
+    /// Revision of the last write by the latest of them.
+    latest: Revision,
+}
+
+impl ElectionObserver {
+    fn note_leader(&mut self) {
+        if let Some(leader) = self.candidates.values().next()
+            && leader.mod_revision() != self.latest
+        {
+            self.latest = leader.mod_revision();
+            self.leaders.push_back(leader.clone());
+        }
+    }
+
+    /// Waits for the next leader, or the next value of the present one.
+    pub(crate) async fn next(&mut self) -> Result<Row, QueueError> {
+        loop {
+            if let Some(leader) = self.leaders.pop_front() {
+                return Ok(leader);
+            }
+            let delivery = self.watch.next().await?.ok_or(QueueError::Stopped)?;
+            for change in &delivery.changes {
+                if let Some(previous) = change.previous() {
+                    self.candidates.remove(&previous.create_revision());
+                }
+                if !change.row().is_deletion() {
+                    self.candidates.insert(change.row().create_revision(), change.row().clone());
+                }
+                self.note_leader();
+            }
+        }
+    }
+}
