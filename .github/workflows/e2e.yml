@@ -15,9 +15,9 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
       - uses: Swatinem/rust-cache@v2
-      - uses: azure/setup-helm@v4
+      - uses: azure/setup-helm@v5
       - run: cargo build --locked --release
       # One for the control plane, three for the members.
       - run: scripts/kind --nodes 4 --no-install

@@ -13,12 +13,20 @@ jobs:
     outputs:
       version: ${{ steps.version.outputs.version }}
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
       - id: version
         name: The tag, the package and the chart name one version
         run: |
           version=${GITHUB_REF_NAME#v}
-          grep -qx "version = \"$version\"" Cargo.toml
+          python3 - "$version" <<'PYTHON'
+          import pathlib, sys, tomllib
+          manifest = tomllib.loads(pathlib.Path("Cargo.toml").read_text())
+          version = manifest["package"]["version"]
+          if version == {"workspace": True}:
+              version = manifest["workspace"]["package"]["version"]
+          if version != sys.argv[1]:
+              sys.exit(f"the tag names version {sys.argv[1]}, but Cargo.toml has {version}")
+          PYTHON
           grep -qx "appVersion: \"\?$version\"\?" charts/kuberaft/Chart.yaml
           grep -q "^## \[$version\]" CHANGELOG.md
           echo "version=$version" >> "$GITHUB_OUTPUT"
@@ -32,23 +40,37 @@ jobs:
           - { runner: ubuntu-24.04-arm, arch: arm64 }
     runs-on: ${{ matrix.runner }}
     steps:
-      - uses: actions/checkout@v4
-      - name: Build the program, its manual pages and its completions
+      - uses: actions/checkout@v7
+      # A program needs the glibc that it was linked against. The runner's is too new for Debian 12 and RHEL 9, so the
+      # runner's Rust toolchain runs in a rebuild of RHEL 9, which has glibc 2.34.
+      - name: Build the program
         env:
           KUBERAFT_REVISION: ${{ github.sha }}
-          NAME: kuberaft-${{ needs.version.outputs.version }}-linux-${{ matrix.arch }}
         run: |
           # As in the Dockerfile: kernels for 64-bit Arm have pages of up to 64 KiB.
           if [ "$(uname -m)" = aarch64 ]; then export JEMALLOC_SYS_WITH_LG_PAGE=16; fi
-          cargo build --locked --release
+          docker run --rm --volume "$PWD:/src" --workdir /src --volume "$(rustc --print sysroot):/opt/rust:ro" \
+            --env KUBERAFT_REVISION --env JEMALLOC_SYS_WITH_LG_PAGE almalinux:9 bash -ec '
+              dnf install --assumeyes diffutils findutils gcc make
+              PATH=/opt/rust/bin:$PATH cargo build --locked --profile dist --package kuberaft --bin kuberaft'
+      - name: The program starts on Debian 12 and RHEL 9
+        run: |
+          scripts/check-glibc 2.34 target/dist/kuberaft
+          for image in debian:12-slim almalinux:9; do
+            docker run --rm --volume "$PWD/target/dist/kuberaft:/kuberaft:ro" "$image" /kuberaft --version
+          done
+      - name: Pack the program with its manual pages and its completions
+        env:
+          NAME: kuberaft-${{ needs.version.outputs.version }}-linux-${{ matrix.arch }}
+        run: |
           mkdir -p "$NAME/man" "$NAME/completions"
-          install --strip target/release/kuberaft "$NAME/kuberaft"
+          install --strip target/dist/kuberaft "$NAME/kuberaft"
           ln -s kuberaft "$NAME/kubectl-kuberaft"
           "$NAME/kuberaft" man "$NAME/man"
           for shell in bash zsh fish; do "$NAME/kuberaft" completion "$shell" > "$NAME/completions/kuberaft.$shell"; done
           cp LICENSE README.md "$NAME"
           tar --create --gzip --file "$NAME.tar.gz" --sort=name --owner=0 --group=0 --numeric-owner "$NAME"
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: program-${{ matrix.arch }}
           path: "*.tar.gz"
@@ -61,15 +83,15 @@ jobs:
       packages: write
       id-token: write
     steps:
-      - uses: actions/checkout@v4
-      - uses: docker/setup-buildx-action@v3
-      - uses: docker/login-action@v3
+      - uses: actions/checkout@v7
+      - uses: docker/setup-buildx-action@v4
+      - uses: docker/login-action@v4
         with:
           registry: ghcr.io
           username: ${{ github.actor }}
           password: ${{ secrets.GITHUB_TOKEN }}
       - id: build
-        uses: docker/build-push-action@v6
+        uses: docker/build-push-action@v7
         with:
           platforms: linux/amd64,linux/arm64
           push: true
@@ -79,11 +101,12 @@ jobs:
           build-args: |
             VERSION=${{ needs.version.outputs.version }}
             REVISION=${{ github.sha }}
-      - uses: sigstore/cosign-installer@v3
+      # This action has no tag for its major version.
+      - uses: sigstore/cosign-installer@v4.1.2
       - run: cosign sign --yes "$IMAGE@$DIGEST"
         env:
           DIGEST: ${{ steps.build.outputs.digest }}
-      - uses: azure/setup-helm@v4
+      - uses: azure/setup-helm@v5
       - name: Publish the chart next to the image
         env:
           VERSION: ${{ needs.version.outputs.version }}
@@ -101,12 +124,12 @@ jobs:
       contents: write
       id-token: write
     steps:
-      - uses: actions/checkout@v4
-      - uses: actions/download-artifact@v4
+      - uses: actions/checkout@v7
+      - uses: actions/download-artifact@v8
         with:
           pattern: program-*
           merge-multiple: true
-      - uses: sigstore/cosign-installer@v3
+      - uses: sigstore/cosign-installer@v4.1.2
       # The image's own SBOM lists the packages of its base. This one lists the crates.
       - uses: anchore/sbom-action/download-syft@v0
         id: syft
