@@ -278,7 +278,7 @@ impl Joining {
             log_scrub_interval: config.log_scrub_interval,
             ..driver::DriverSettings::default()
         };
-        driver::start(replica, &limits, |handle, inbox| self.connect(cluster_id, handle, inbox))
+        driver::start_on_disk(replica, &limits, &|handle, inbox| self.connect(cluster_id, handle, inbox))
     }
 
     fn connect(&self, cluster_id: ClusterId, handle: &Handle, inbox: &Inbox) -> driver::Outlets {

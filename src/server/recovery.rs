@@ -23,12 +23,13 @@ pub(super) fn recover(
     let (term, last) = (found.hard_state.term, found.last);
     let seed = getrandom::u64().map_err(|error| io::Error::other(error.to_string()))?;
     let disk = StoredReplica { node_id: identity.node_id, wal, found, state };
-    let replica = recovery::recover(disk, settings, seed, driver::now()).map_err(|error| match error {
-        RecoveryError::Storage(error) => ServerError::Storage(error),
-        RecoveryError::Outdated(error) => ServerError::Outdated(error),
-        RecoveryError::Unappliable(error) => ServerError::Unappliable(error),
-        RecoveryError::Settings(error) => ServerError::System(io::Error::other(error)),
-    })?;
+    let replica =
+        recovery::recover_from_disk(disk, settings, seed, driver::now()).map_err(|error| match error {
+            RecoveryError::Storage(error) => ServerError::Storage(error),
+            RecoveryError::Outdated(error) => ServerError::Outdated(error),
+            RecoveryError::Unappliable(error) => ServerError::Unappliable(error),
+            RecoveryError::Settings(error) => ServerError::System(io::Error::other(error)),
+        })?;
     tracing::info!(
         term = term.0,
         %last,

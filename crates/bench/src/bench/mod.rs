@@ -246,7 +246,16 @@ struct Run {
 ///
 /// # Errors
 /// No node is reached, a node and this client do not understand each other, or the keys cannot be written.
-pub fn run(settings: &BenchSettings, show: impl FnMut(BenchProgress)) -> Result<BenchReport, BenchError> {
+pub fn run(settings: &BenchSettings, mut show: impl FnMut(BenchProgress)) -> Result<BenchReport, BenchError> {
+    run_threads(settings, &mut show)
+}
+
+/// Not generic, so that the load is compiled in this crate, which is optimized.
+#[inline(never)]
+fn run_threads(
+    settings: &BenchSettings,
+    show: &mut dyn FnMut(BenchProgress),
+) -> Result<BenchReport, BenchError> {
     let shared = Arc::new(RunCounters::new());
     let fill = Arc::new(RunCounters::new());
     let times = Arc::new(WriteTimes::new(settings.keys, settings.watch));

@@ -48,8 +48,9 @@ use crate::replica::snapshot::{Receiving, Shelf};
 use crate::replica::turn::Credits;
 use crate::replica::{Apply, Checkpointer, Core, ReplicaLog, SharedStore};
 use crate::storage::StateStore;
-use crate::storage::files::Files;
+use crate::storage::files::{Files, OsFiles};
 use crate::storage::space::Space;
+use crate::storage::state::SledState;
 use crate::storage::wal::Options;
 use crate::time_slice;
 use crate::types::{ClusterId, NodeId};
@@ -148,6 +149,20 @@ pub struct Outlets {
     pub send_snapshot: SendSnapshot,
     /// Told of configurations.
     pub on_configuration: OnConfiguration,
+}
+
+/// As [`start`], for a replica on the real disk. It is not generic, so the threads are compiled in this crate, which is
+/// optimized, and not in the caller's.
+///
+/// # Errors
+/// The system gives no more threads.
+#[inline(never)]
+pub fn start_on_disk(
+    replica: Replica<OsFiles, SledState>,
+    settings: &DriverSettings,
+    connect: &dyn Fn(&Handle, &Inbox) -> Outlets,
+) -> std::io::Result<(Handle, RunningReplica)> {
+    start(replica, settings, connect)
 }
 
 /// Makes the queues, has `connect` give them to clients and peers, and starts the threads.

@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use futures_util::future::BoxFuture;
 use futures_util::stream::BoxStream;
 use tokio::net::TcpListener;
 use tokio::sync::{Mutex, watch};
@@ -454,16 +455,34 @@ pub async fn serve(
     service: PeerService,
     shutdown: impl Future<Output = ()>,
 ) -> Result<(), tonic::transport::Error> {
+    let mut serving = boxed_port(listener, service.clone());
+    tokio::select! {
+        result = &mut serving => return result,
+        () = shutdown => {}
+    }
+    // Ends all streams and refuses new ones.
+    service.0.stopping.send_replace(true);
+    serving.await
+}
+
+/// A future is compiled in the crate that awaits it, unless it is boxed. This one must be compiled here, where it is optimized.
+#[inline(never)]
+fn boxed_port(
+    listener: TcpListener,
+    service: PeerService,
+) -> BoxFuture<'static, Result<(), tonic::transport::Error>> {
+    Box::pin(run_port(listener, service))
+}
+
+async fn run_port(listener: TcpListener, service: PeerService) -> Result<(), tonic::transport::Error> {
     let settings = &service.0.neighbours.settings;
     let peer = peer_server::PeerServer::new(service.clone())
         .max_decoding_message_size(GRPC_BYTES_MAX)
         .max_encoding_message_size(GRPC_BYTES_MAX);
     let incoming = incoming(listener, settings.tls.as_ref(), settings.connections_max);
-    let mut stopping = service.0.stopping.subscribe();
-    let signal = async {
-        shutdown.await;
-        // Ends all streams and refuses new ones.
-        service.0.stopping.send_replace(true);
+    let stopped = async || {
+        // The sender lives as long as the service, which this function holds.
+        let _ = service.0.stopping.subscribe().wait_for(|stopping| *stopping).await;
     };
     let server = tonic::transport::Server::builder()
         .initial_stream_window_size(settings.window_bytes)
@@ -472,10 +491,9 @@ pub async fn serve(
         .max_concurrent_streams(Some(HTTP2_STREAMS_MAX))
         .http2_keepalive_interval(Some(settings.keepalive_interval))
         .http2_keepalive_timeout(Some(settings.keepalive_timeout))
-        .serve_with_incoming_shutdown(peer, incoming, signal);
+        .serve_with_incoming_shutdown(peer, incoming, stopped());
     let overdue = async {
-        // The sender lives as long as the service, which this function holds.
-        let _ = stopping.wait_for(|stopping| *stopping).await;
+        stopped().await;
         tokio::time::sleep(settings.shutdown_timeout).await;
     };
     tokio::select! {

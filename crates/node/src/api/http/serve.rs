@@ -13,6 +13,7 @@ use axum::body::Body;
 use axum::http::uri::Scheme;
 use axum::http::{Request, Response, Version};
 use futures_util::TryFutureExt;
+use futures_util::future::BoxFuture;
 use hyper::body::Incoming;
 use hyper::service::{Service as _, service_fn};
 use hyper_util::rt::TokioIo;
@@ -91,6 +92,30 @@ pub async fn serve_with(
     settings: HttpSettings,
     connections: ConnectionSettings,
     shutdown: impl Future<Output = ()> + Send,
+) -> usize {
+    boxed_port(listener, access, service, settings, connections, Box::pin(shutdown)).await
+}
+
+/// A future is compiled in the crate that awaits it, unless it is boxed. This one must be compiled here, where it is optimized.
+#[inline(never)]
+fn boxed_port(
+    listener: TcpListener,
+    access: Access,
+    service: Arc<Service>,
+    settings: HttpSettings,
+    connections: ConnectionSettings,
+    shutdown: BoxFuture<'_, ()>,
+) -> BoxFuture<'_, usize> {
+    Box::pin(run_port(listener, access, service, settings, connections, shutdown))
+}
+
+async fn run_port(
+    listener: TcpListener,
+    access: Access,
+    service: Arc<Service>,
+    settings: HttpSettings,
+    connections: ConnectionSettings,
+    shutdown: BoxFuture<'_, ()>,
 ) -> usize {
     let checked = CheckedRoutes::new(&access, &service, &settings, connections);
     let (tls, connections_max) = match access {

@@ -11,7 +11,8 @@ use crate::plant::{Plant, Planted};
 use crate::raft::{
     self, ApplyInput, Committed, Entry, HardState, IndexedConfigurations, Raft, SettingsError,
 };
-use crate::storage::files::Files;
+use crate::storage::files::{Files, OsFiles};
+use crate::storage::state::SledState;
 use crate::storage::wal::{self, Wal};
 use crate::storage::{Checkpoint, Fit, StateStore, StorageError, check_fit};
 use crate::types::{FeatureLevel, Instant, LogIndex, LogPosition, NodeId};
@@ -144,6 +145,20 @@ pub fn recover<F: Files, S: StateStore>(
         checkpoint,
         applied,
     })
+}
+
+/// As [`recover`], from the real disk. It is not generic, so it is compiled in this crate, which is optimized.
+///
+/// # Errors
+/// As [`recover`].
+#[inline(never)]
+pub fn recover_from_disk(
+    disk: StoredReplica<OsFiles, SledState>,
+    settings: raft::Settings,
+    seed: u64,
+    now: Instant,
+) -> Result<RecoveredReplica<OsFiles, SledState>, RecoveryError> {
+    recover(disk, settings, seed, now)
 }
 
 /// Finishes the installation of a snapshot that a crash cut short. The term that the installation would have recorded may
