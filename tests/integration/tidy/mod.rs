@@ -71,7 +71,7 @@ const ROOMS: &[(&[&str], &[&str])] = &[
     (&["kube", "k8s_openapi"], &["k8s"]),
     (&["tonic", "tonic_prost", "prost"], &["transport", "api::grpc", "etcd", "bench", "recovery::etcd"]),
     (&["tonic_health", "tonic_reflection", "prost_reflect"], &["api::grpc"]),
-    (&["axum"], &["api"]),
+    (&["axum"], &["api", "client::wire::response"]),
     (&["hyper", "http_body_util"], &["api", "client", "bench", "cli"]),
     // A connection under TLS is handed to tonic in hyper's terms.
     (&["hyper_util"], &["api", "client", "bench", "cli", "transport"]),

@@ -123,7 +123,7 @@ fn a_dependency_outside_its_room_is_found() {
             "tonic",
             "transport, api::grpc, etcd, bench, recovery::etcd",
         ),
-        ("src/driver/mod.rs", "#[axum::debug_handler]\nfn f() {}", "axum", "api"),
+        ("src/driver/mod.rs", "#[axum::debug_handler]\nfn f() {}", "axum", "api, client::wire::response"),
         ("src/transport/peer.rs", "use hyper::Request;", "hyper", "api, client, bench, cli"),
         ("src/storage/wal.rs", "use prometheus::IntGauge;", "prometheus", "metrics"),
         ("src/server.rs", "use crossbeam_channel::bounded;", "crossbeam_channel", "driver"),
