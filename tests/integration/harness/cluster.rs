@@ -30,6 +30,24 @@ impl Cluster {
     pub(crate) fn start_all(&mut self) {
         self.nodes.iter_mut().for_each(Node::start);
         self.ready();
+        self.level_raised();
+    }
+
+    /// Waits for the change by which a new cluster's leader raises the feature level, so that no test races with it.
+    fn level_raised(&self) {
+        let statuses = || self.nodes.iter().map(Node::status).collect::<Option<Vec<_>>>();
+        let raised_by = until("the feature level is raised", || {
+            let statuses = statuses()?;
+            let level = statuses.iter().map(|status| status.feature_level).min()?;
+            // A member that does not run holds the level back.
+            let is_whole = statuses.iter().all(|status| status.voters.len() == statuses.len());
+            let is_raised = statuses.iter().all(|status| status.cluster_feature_level >= level);
+            let last = statuses.iter().map(|status| status.last_log_index).min();
+            (is_raised || !is_whole).then_some(last.filter(|_| is_whole))
+        });
+        until("the feature level is committed", || {
+            statuses()?.iter().all(|status| Some(status.commit_index) >= raised_by).then_some(())
+        });
     }
 
     /// Nodes that are not started yet.
