@@ -43,9 +43,9 @@ pub(crate) use watch::Watch;
 /// How long a condition may take to come true: far beyond what it takes on a busy machine.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
 
-/// Whether only a part of the long tests is wanted.
+/// Whether the long tests run fewer rounds. They do, except in `scripts/test --long`.
 pub(crate) fn is_quick() -> bool {
-    std::env::var_os("KUBERAFT_TEST_QUICK").is_some()
+    std::env::var_os("KUBERAFT_TEST_LONG").is_none()
 }
 
 /// Runs the clients of all tests.
