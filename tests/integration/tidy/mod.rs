@@ -115,7 +115,7 @@ const IMPURE: &[&str] = &[
 
 /// The files that may hold `unsafe`: one makes sled's flush a true one, one makes a system call that no library offers, and one
 /// exports the allocator's settings.
-const UNSAFE_FILES: [&str; 3] = ["src/storage/sync_file_range.rs", "src/time_slice.rs", "src/main.rs"];
+const UNSAFE_FILES: [&str; 3] = ["src/storage/sync_file_range.rs", "src/time_slice.rs", "src/allocator.rs"];
 
 /// Rooms that know of planted bugs in their rules only.
 const RULED: &[&str] = &["src/raft/", "src/storage/", "src/kv/"];

@@ -238,7 +238,9 @@ fn unsafe_outside_its_files_is_found() {
     expect(
         "src/storage/wal.rs",
         "fn f() { unsafe { g() } }",
-        &["2: `unsafe` is allowed in src/storage/sync_file_range.rs, src/time_slice.rs, src/main.rs only"],
+        &[
+            "2: `unsafe` is allowed in src/storage/sync_file_range.rs, src/time_slice.rs, src/allocator.rs only",
+        ],
     );
     expect("src/lib.rs", "#![deny(unsafe_code)]", &[]);
 }
