@@ -8,8 +8,8 @@
 //! use std::time::Duration;
 //!
 //! use bytes::Bytes;
-//! use kuberaft::client::{ClientError, ClusterClient, Consistency, WriteOutcome};
-//! use kuberaft::types::Condition;
+//! use kuberaft_client::client::{ClientError, ClusterClient, Consistency, WriteOutcome};
+//! use kuberaft_client::types::Condition;
 //!
 //! # async fn example() -> Result<(), ClientError> {
 //! // The nodes are asked in this order; each request ends after five seconds at the latest.
