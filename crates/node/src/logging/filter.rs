@@ -5,6 +5,8 @@ use std::sync::{OnceLock, PoisonError, RwLock};
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::filter::LevelFilter;
 
+use super::targets::for_all_crates;
+
 /// Libraries whose errors this program reports itself, unless the filter names them.
 const OWN_ERRORS_ONLY: &str = "kube_client=off";
 /// Longest filter.
@@ -64,7 +66,7 @@ pub fn parse_filter(text: &str) -> Result<EnvFilter, FilterError> {
     if text.len() > BYTES_MAX {
         return Err(FilterError::TooLong);
     }
-    let filter = format!("{OWN_ERRORS_ONLY},{text}");
+    let filter = format!("{OWN_ERRORS_ONLY},{}", for_all_crates(text));
     // The library takes any other word for the name of a module: a misspelled level would turn the log off.
     let has_level =
         |part: &str| part.contains('=') || !part.is_empty() && part.parse::<LevelFilter>().is_ok();

@@ -5,6 +5,7 @@
 //! ever on a full pipe and panics on a closed one, and lines that could not be written are not counted.
 
 mod filter;
+mod targets;
 
 use std::backtrace::{Backtrace, BacktraceStatus};
 use std::io::{self, ErrorKind, Write};
@@ -121,7 +122,7 @@ impl Lines {
 /// One write is one line.
 impl Write for Lines {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-        self.push(line.to_vec());
+        self.push(targets::with_public_path(line));
         Ok(line.len())
     }
 

@@ -135,3 +135,18 @@ fn long_lines_are_bounded_by_their_bytes() {
     assert!(lines.flush(PATIENCE));
     assert_eq!((lines.dropped(), lines.shared.bytes.load(Ordering::Relaxed)), (11, 0));
 }
+
+#[test]
+fn filters_and_lines_name_a_module_by_its_public_path() {
+    let sink = Sink::default();
+    let lines = Lines::start(sink.clone()).unwrap();
+    let filter = parse_filter("warn,kuberaft::logging=debug").unwrap();
+    let subscriber = tracing_subscriber::fmt().with_env_filter(filter).with_writer(lines.clone());
+    tracing::subscriber::with_default(subscriber.with_ansi(false).finish(), || {
+        tracing::debug!("wanted");
+        tracing::debug!(target: "kuberaft_node::driver", "unwanted");
+    });
+    assert!(lines.flush(PATIENCE));
+    let text = sink.text();
+    assert!(text.ends_with(" kuberaft::logging::tests: wanted\n") && text.lines().count() == 1, "{text}");
+}
