@@ -42,7 +42,7 @@ fn a_write_that_scans_too_much_is_refused_a_read_ends_at_its_deadline_and_a_larg
     for costly in [json!({"success": ranges}), json!({"compare": vec![compare; 128], "success": [put("x")]})]
     {
         let (status, response) = node.call_etcd("kv/txn", &costly);
-        assert!(status == 400 && response.contains("scan 5000000"), "{response}");
+        assert!(status == 400 && response.contains("scan 1500000"), "{response}");
     }
     assert_eq!(node.fetch("/get?key=x").0, 404);
 

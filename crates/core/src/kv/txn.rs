@@ -13,7 +13,7 @@ pub(super) const SCAN_LIMIT_LEVEL: FeatureLevel = FeatureLevel(2);
 /// Changes that one transaction may make.
 pub(super) const CHANGES_MAX: u64 = 128 << 10;
 /// Rows that the compares and ranges of one entry may scan, as `cost.rs` estimates them. All later entries wait meanwhile.
-pub(super) const SCANNED_MAX: u64 = 5_000_000;
+pub(super) const SCANNED_MAX: u64 = 1_500_000;
 /// Rows that one transaction may return in addition to its largest range. Every replica holds a pointer to each.
 pub(super) const ROWS_MAX: u64 = 1 << 20;
 
