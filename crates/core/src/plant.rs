@@ -313,11 +313,45 @@ impl Plant {
     }
 }
 
+/// A bug in access control. [`Plant`] is a released enum and cannot gain variants.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum AccessPlant {
+    /// A call has no check.
+    RevokeUnchecked,
+    /// Nested transactions are not checked.
+    NestedUnchecked,
+    /// Only the first key of a watched range is checked.
+    WatchChecksFirstKey,
+    /// A start does not restore users and roles.
+    AccessForgotten,
+    /// An open watch is not checked again.
+    WatchOutlivesPermission,
+}
+
+const ACCESS_BUGS: [(AccessPlant, &str, &str); 5] = [
+    (AccessPlant::RevokeUnchecked, "revoke-unchecked", "Every user may revoke every lease"),
+    (AccessPlant::NestedUnchecked, "nested-unchecked", "Nested transactions need no permission"),
+    (
+        AccessPlant::WatchChecksFirstKey,
+        "watch-checks-first-key",
+        "Permission for one key lets a watch see later keys",
+    ),
+    (AccessPlant::AccessForgotten, "access-forgotten", "A start does not restore users and roles"),
+    (
+        AccessPlant::WatchOutlivesPermission,
+        "watch-outlives-permission",
+        "An open watch continues after a revocation",
+    ),
+];
+
 /// The bug that is planted, if any. Handed down with the settings of each part, so that it is no global switch.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Planted {
     #[cfg(feature = "planted-bugs")]
     plant: Option<Plant>,
+    #[cfg(feature = "planted-bugs")]
+    access: Option<AccessPlant>,
 }
 
 impl Planted {
@@ -325,6 +359,8 @@ impl Planted {
     pub const NONE: Self = Self {
         #[cfg(feature = "planted-bugs")]
         plant: None,
+        #[cfg(feature = "planted-bugs")]
+        access: None,
     };
 
     /// Whether this program can plant bugs.
@@ -338,7 +374,29 @@ impl Planted {
         Self {
             #[cfg(feature = "planted-bugs")]
             plant: Some(plant),
+            #[cfg(feature = "planted-bugs")]
+            access: None,
         }
+    }
+
+    /// The same for a bug in access control.
+    #[must_use]
+    pub fn in_access(plant: AccessPlant) -> Self {
+        #[cfg(not(feature = "planted-bugs"))]
+        let _ = plant;
+        Self {
+            #[cfg(feature = "planted-bugs")]
+            plant: None,
+            #[cfg(feature = "planted-bugs")]
+            access: Some(plant),
+        }
+    }
+
+    /// Every bug of both kinds, with its name and what it does. None, if planting is not [`Planted::POSSIBLE`].
+    pub fn all() -> impl Iterator<Item = (Self, &'static str, &'static str)> {
+        let plants = BUGS.iter().map(|(plant, name, what)| (Self::new(*plant), *name, *what));
+        let access = ACCESS_BUGS.iter().map(|(plant, name, what)| (Self::in_access(*plant), *name, *what));
+        plants.chain(access).filter(|_| Self::POSSIBLE)
     }
 
     /// What is planted.

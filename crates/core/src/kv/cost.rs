@@ -3,7 +3,7 @@
 //! An estimate is an upper bound and takes logarithmic time. It depends only on the replicated state, never on what a
 //! replica has swept, because apply refuses an entry by it. Changing a weight therefore needs a feature level.
 
-use super::{Action, Compare, CompareTarget, Filter, Keys, Op, RangeRequest, SortBy, Txn, View};
+use super::{Action, Compare, CompareTarget, Filter, Keys, Op, RangeRequest, SortBy, Txn, View, Work};
 use crate::types::{LeaseId, Revision};
 
 /// Work that a thread may do while others wait for it: a few hundred microseconds.
@@ -115,6 +115,17 @@ impl BriefWork {
             | Action::NoteRemaining(_) => Some(left),
         });
         self.0.is_some()
+    }
+
+    /// As [`BriefWork::add`]. A change of access is never brief: it encodes all users, and may scan a new quota's keys.
+    pub fn add_work(&mut self, state: &View, work: &Work) -> bool {
+        match work {
+            Work::Command(command) => self.add(state, &command.action),
+            Work::Access(_) => {
+                self.0 = None;
+                false
+            }
+        }
     }
 }
 

@@ -47,7 +47,8 @@ impl Keys {
     }
 
     /// The prefix, if these are all keys that begin so.
-    pub(super) fn as_prefix(&self) -> Option<Bytes> {
+    #[must_use]
+    pub fn as_prefix(&self) -> Option<Bytes> {
         let first = if *self == Self::prefix(&[]) { Bytes::new() } else { self.first().clone() };
         (Self::prefix(&first) == *self).then_some(first)
     }

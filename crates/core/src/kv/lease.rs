@@ -34,6 +34,10 @@ impl Lease {
     pub fn rows(&self) -> impl Iterator<Item = &Row> {
         self.keys.iter()
     }
+
+    pub(super) fn rows_from(&self, key: &[u8]) -> impl Iterator<Item = &Row> {
+        self.keys.iter_from(key)
+    }
 }
 
 /// The id of a lease that the entry at `index` grants. Every replica finds the same one.

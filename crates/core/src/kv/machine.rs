@@ -5,6 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use smallvec::SmallVec;
 
+use super::access::Growth;
 use super::digest::digest_action;
 use super::lease::new_lease_id;
 use super::txn::{CHANGES_MAX, ROWS_MAX, SCAN_LIMIT_LEVEL, SCANNED_MAX};
@@ -40,7 +41,8 @@ impl Store {
         self.apply_at_level(FeatureLevel(0), at, time, command, changes)
     }
 
-    /// As [`Store::apply`], with the limits of `level`: the cluster's feature level at this place of the log.
+    /// As [`Store::apply`], with the limits of `level`: the cluster's feature level at this place of the log. Neither checks
+    /// a permission; [`Store::submit`] does.
     ///
     /// # Errors
     /// Why nothing was done.
@@ -176,7 +178,7 @@ impl Store {
         if plan.changes > bounds.changes_max {
             return Err(TxnError::TooManyChanges);
         }
-        if plan.puts > 0 && self.is_full() {
+        if plan.puts > 0 && (self.is_full() || !self.has_room_for(&plan.growth)) {
             return Err(TxnError::QuotaExceeded);
         }
         let mut next = RowRevision { main: self.revision().next(), sub: 0 };
@@ -221,6 +223,7 @@ impl Store {
                     }
                     plan.changes += 1;
                     plan.puts += 1;
+                    self.plan_growth(key, value.as_deref(), &mut plan.growth);
                 }
                 Op::Delete(keys) => plan.changes += self.count(keys),
                 Op::Range(_) if (bounds.is_cancelled)() => {}
@@ -381,6 +384,7 @@ struct TxnPlan {
     /// Changes of keys, at most.
     changes: u64,
     puts: u64,
+    growth: Growth,
     /// Rows of the largest range, and of all others together, at most.
     largest_rows: u64,
     other_rows: u64,

@@ -1,5 +1,6 @@
 //! The key-value state machine: pure, deterministic, driven by committed transactions.
 
+pub mod access;
 mod check;
 mod codec;
 mod cost;
@@ -22,6 +23,7 @@ mod record;
 mod row;
 mod rules;
 mod store;
+mod submission;
 #[cfg(test)]
 mod tests;
 mod tree;
@@ -48,6 +50,7 @@ pub use record::{LeaseRecord, QuotaRecord, Record, Remembered};
 pub use row::Row;
 pub use rules::StoreRules;
 pub use store::Store;
+pub use submission::{Submission, Work};
 pub use txn::{
     Action, Answer, Command, Compare, CompareTarget, Op, OpResult, Ops, Relation, Txn, TxnError, TxnResult,
 };

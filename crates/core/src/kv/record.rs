@@ -18,7 +18,7 @@ pub enum Record {
     Quota(QuotaRecord),
     /// A lease was granted, changed or ended.
     Lease(LeaseRecord),
-    /// What became of a request with an idempotency key.
+    /// What became of a request with an idempotency key, or the [state of access control](Remembered::is_access).
     Outcome(Arc<Remembered>),
 }
 

@@ -76,6 +76,7 @@ impl Store {
             }
             Record::Quota(quota) => self.now.quota = Some(quota),
             Record::Lease(lease) => self.now.leases.change(lease),
+            Record::Outcome(record) if record.is_access() => self.restore_access(record),
             Record::Outcome(outcome) => self.now.outcomes.add(outcome),
         }
     }

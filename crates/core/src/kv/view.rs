@@ -1,8 +1,11 @@
 //! The state at one moment: to read, to store, to send.
 
+use std::sync::Arc;
+
 use smallvec::SmallVec;
 
-use super::codec::{COMPACTION_BYTES, LEASE_BYTES, QUOTA_BYTES};
+use super::access::InForce;
+use super::codec::{COMPACTION_BYTES, LEASE_BYTES, QUOTA_BYTES, outcome_bytes};
 use super::digest::{digest_bytes, digest_quota, digest_state};
 use super::history::{ChangeCounts, History, RowSum};
 use super::lease::Leases;
@@ -25,6 +28,9 @@ pub struct View {
     pub(super) outcomes: Outcomes,
     pub(super) revision: Revision,
     pub(super) quota: Option<QuotaRecord>,
+    pub(super) in_force: Arc<InForce>,
+    /// What each tenant's keys and values take, in the order of the prefixes.
+    pub(super) tenant_bytes: Arc<[u64]>,
     rows: RowSum,
     rules: StoreRules,
 }
@@ -73,6 +79,8 @@ impl View {
             outcomes: Outcomes::default(),
             revision,
             quota: None,
+            in_force: Arc::default(),
+            tenant_bytes: Arc::default(),
             rows: RowSum::default(),
             rules: StoreRules::default(),
         }
@@ -221,7 +229,8 @@ impl View {
     #[must_use]
     pub fn hash(&self) -> u64 {
         let quota = self.quota.map_or(0, digest_quota);
-        let digests = [self.rows.digest, self.leases.digest(), self.outcomes.digest(), quota];
+        let digests =
+            [self.rows.digest, self.leases.digest(), self.outcomes.digest(), quota, self.in_force.digest];
         let sum = digests.into_iter().fold(0, u64::wrapping_add);
         digest_state(sum, self.revision, self.compact_revision())
     }
@@ -233,7 +242,12 @@ impl View {
         let compacted = self.compact_revision();
         let compaction = (compacted > Revision(0)).then_some(Record::Compaction(compacted));
         let rows = self.rows_by_revision().into_iter();
-        let outcomes = self.outcomes.records().map(Record::Outcome);
+        let mut outcomes: Vec<_> = self.outcomes.records().collect();
+        if let Some(access) = &self.in_force.record {
+            outcomes
+                .insert(outcomes.partition_point(|outcome| outcome.index < access.index), Arc::clone(access));
+        }
+        let outcomes = outcomes.into_iter().map(Record::Outcome);
         let leases: Vec<Record> =
             self.leases.iter().map(|lease| Record::Lease(lease.record().clone())).collect();
         let quota = self.quota.map(Record::Quota);
@@ -262,7 +276,8 @@ impl View {
     pub fn size_bytes(&self) -> u64 {
         let compaction = if self.compact_revision() > Revision(0) { COMPACTION_BYTES as u64 } else { 0 };
         let quota = if self.quota.is_some() { QUOTA_BYTES as u64 } else { 0 };
-        compaction + quota + self.rows.bytes + self.leases.bytes() + self.outcomes.bytes()
+        let access = self.in_force.record.as_deref().map_or(0, outcome_bytes) as u64;
+        compaction + quota + access + self.rows.bytes + self.leases.bytes() + self.outcomes.bytes()
     }
 
     /// What those of keys and leases take, without history.
@@ -283,6 +298,7 @@ impl View {
         let Put { entry: row, replaced } = self.keys.put(key, there);
         let change = RowChange { row, replaced };
         self.leases.follow(&change.row, change.replaced.as_ref());
+        self.count_for_tenant(&change.row, change.replaced.as_ref());
         self.rows += RowSum::of(&change.row);
         change
     }

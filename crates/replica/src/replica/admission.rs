@@ -4,7 +4,7 @@
 use bytes::Bytes;
 
 use super::CoreOutput;
-use crate::kv::{Command, CommandError};
+use crate::kv::{Command, CommandError, Submission};
 use crate::raft::{Entry, Event, Message, Payload, Refusal, RefusalReason, Signal, Snapshot, Unfit};
 use crate::types::{FeatureLevel, LogIndex};
 
@@ -72,7 +72,7 @@ fn check_entry(entry: &Entry, understood: FeatureLevel) -> Result<(), MessageRef
         Payload::Noop => FeatureLevel(0),
         Payload::Configuration(configuration) => configuration.feature_level,
         Payload::Command(data) => {
-            Command::decode(data).map_err(|source| MessageRefused::Entry { index, source })?;
+            Submission::decode(data).map_err(|source| MessageRefused::Entry { index, source })?;
             Command::feature_level(data)
         }
     };
@@ -90,7 +90,7 @@ pub fn check_snapshot(snapshot: &Snapshot, understood: FeatureLevel) -> Result<(
 
 /// A command that only a later version knows passes: the core refuses that one write, and not all that came with it.
 fn check_forwarded(data: &Bytes) -> Result<(), MessageRefused> {
-    match Command::decode(data) {
+    match Submission::decode(data) {
         Err(error) if !error.is_unknown() => Err(MessageRefused::Forwarded(error)),
         Ok(_) | Err(_) => Ok(()),
     }
@@ -100,7 +100,7 @@ fn check_forwarded(data: &Bytes) -> Result<(), MessageRefused> {
 /// committed, each replica halts at it, again after each restart. `level` is the cluster's: a command above it waits for
 /// the upgrade of all members. The core itself does not look into commands.
 pub(super) fn without_unappliable(event: Event, level: FeatureLevel, out: &mut CoreOutput) -> Event {
-    let is_known = |data: &Bytes| Command::feature_level(data) <= level && Command::decode(data).is_ok();
+    let is_known = |data: &Bytes| Command::feature_level(data) <= level && Submission::decode(data).is_ok();
     let refusal = Refusal::not_applied(RefusalReason::ClusterVersion);
     match event {
         Event::Propose { proposals } => {

@@ -8,7 +8,7 @@ use super::shared_store::StoreWriter;
 use super::snapshot::{Cut, PendingLoads};
 use super::turn::Completion;
 use super::{Changes, SharedStore, StoreGuard};
-use crate::kv::{self, Action, BriefWork, Command, CommandError, Record, TxnResult};
+use crate::kv::{self, Action, BriefWork, Command, CommandError, Record, Submission, TxnResult, Work};
 use crate::raft::{ApplyInput, Committed, Configuration, Event, Payload, Snapshot};
 use crate::storage::{Checkpoint, StorageError};
 use crate::types::{LogIndex, LogPosition, LogTime, NodeId, ProposalId, Session, StagedId, StateDigest};
@@ -287,9 +287,9 @@ impl Apply {
             self.applied
         );
         let position = entry.position();
-        let command = match &entry.payload {
+        let submission = match &entry.payload {
             Payload::Command(data) => {
-                Some(Command::decode(data).map_err(|source| Unappliable { position, source })?)
+                Some(Submission::decode(data).map_err(|source| Unappliable { position, source })?)
             }
             Payload::Noop | Payload::Configuration(_) => None,
         };
@@ -300,17 +300,21 @@ impl Apply {
             Payload::Noop | Payload::Command(_) => {}
             Payload::Configuration(configuration) => self.configuration = (entry.index, configuration),
         }
-        if let Some(command) = command {
-            let answer = if store.ignores(&command, entry.term) {
-                Ok(TxnResult { revision: store.revision(), ..TxnResult::default() })
-            } else if is_migrated {
-                store.apply_migrated(entry.index, entry.time, command, &mut out.changes)
-            } else {
-                if !work.add(store, &command.action) {
-                    store.release_readers();
+        if let Some(submission) = submission {
+            let answer = match submission.work {
+                Work::Command(command) if store.ignores(&command, entry.term) => {
+                    Ok(TxnResult { revision: store.revision(), ..TxnResult::default() })
                 }
-                let level = self.configuration.1.feature_level;
-                store.apply_at_level(level, entry.index, entry.time, command, &mut out.changes)
+                Work::Command(command) if is_migrated => {
+                    store.apply_migrated(entry.index, entry.time, command, &mut out.changes)
+                }
+                _ => {
+                    if !work.add_work(store, &submission.work) {
+                        store.release_readers();
+                    }
+                    let level = self.configuration.1.feature_level;
+                    store.submit(level, entry.index, entry.time, submission, &mut out.changes)
+                }
             };
             if let Some(id) = proposal {
                 out.answers.push((id, answer));

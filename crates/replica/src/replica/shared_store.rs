@@ -14,10 +14,19 @@ use crate::storage::{StateStore, StorageError};
 use crate::types::Revision;
 
 /// The applied state. Clones share it.
-#[derive(Clone, Default)]
-pub struct SharedStore(Arc<RwLock<StoreSlot>>);
+#[derive(Clone)]
+pub struct SharedStore {
+    slot: Arc<RwLock<StoreSlot>>,
+    /// See [`SharedStore::access`].
+    access: Arc<RwLock<Arc<View>>>,
+}
 
-#[derive(Default)]
+impl Default for SharedStore {
+    fn default() -> Self {
+        Self::new(Store::default())
+    }
+}
+
 struct StoreSlot {
     store: Store,
     /// Describes the old state while a snapshot loads. `store` is empty then.
@@ -90,7 +99,20 @@ impl SharedStore {
     /// Shares `store`.
     #[must_use]
     pub fn new(store: Store) -> Self {
-        Self(Arc::new(RwLock::new(StoreSlot { store, unloaded: None })))
+        let access = Arc::new(RwLock::new(Arc::new(store.access_only())));
+        Self { slot: Arc::new(RwLock::new(StoreSlot { store, unloaded: None })), access }
+    }
+
+    /// [`View::access_only`] of the state. Every request asks for it, so it does not wait for apply or for a snapshot.
+    #[must_use]
+    pub fn access(&self) -> Arc<View> {
+        Arc::clone(&self.access.read().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    fn publish_access(&self, state: &View) {
+        if state.access_index() != self.access().access_index() {
+            *self.access.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(state.access_only());
+        }
     }
 
     /// The state, or `None` while a snapshot loads.
@@ -114,6 +136,7 @@ impl SharedStore {
         assert!(slot.unloaded.is_none(), "the state is changed while a snapshot loads");
         let mut writer = StoreWriter::Locked(LockedStore(slot));
         let result = change(&mut writer);
+        self.publish_access(&writer);
         if let StoreWriter::Forked(new) = writer {
             let old = self.slot_mut().store.replace(*new);
             // Freeing it takes time, so the lock is released first.
@@ -132,6 +155,7 @@ impl SharedStore {
         drop(slot);
         drop(old);
         let new = load()?;
+        self.publish_access(&new);
         let mut slot = self.slot_mut();
         drop(slot.store.replace(new));
         slot.unloaded = None;
@@ -139,11 +163,11 @@ impl SharedStore {
     }
 
     fn slot(&self) -> RwLockReadGuard<'_, StoreSlot> {
-        self.0.read().unwrap_or_else(PoisonError::into_inner)
+        self.slot.read().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn slot_mut(&self) -> RwLockWriteGuard<'_, StoreSlot> {
-        self.0.write().unwrap_or_else(PoisonError::into_inner)
+        self.slot.write().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -213,10 +237,10 @@ mod tests {
         };
         shared.change(|store| {
             put(store, "before");
-            assert!(shared.0.try_read().is_err());
+            assert!(shared.slot.try_read().is_err());
             store.release_readers();
             put(store, "after");
-            assert_eq!(shared.0.try_read().unwrap().store.len(), 1);
+            assert_eq!(shared.slot.try_read().unwrap().store.len(), 1);
         });
         assert_eq!(shared.read().unwrap().len(), 2);
     }

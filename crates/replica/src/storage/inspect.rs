@@ -89,7 +89,7 @@ pub fn verify(root: &Path) -> Result<DataDirReport, StorageError> {
     state.restore_with(decode, &mut |record| match record {
         Record::Row(_) => rows += 1,
         Record::Compaction(_) | Record::Quota(_) | Record::Lease(_) => {}
-        Record::Outcome(_) => outcomes += 1,
+        Record::Outcome(outcome) => outcomes += u64::from(!outcome.is_access()),
     })?;
     let checkpoint = state.checkpoint().clone();
     if let Some(log) = &log {

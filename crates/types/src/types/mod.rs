@@ -1,6 +1,7 @@
 //! The names everything else is written in: identifiers, terms, indexes, revisions, nodes' names and addresses. No logic.
 
 mod address;
+mod password;
 mod write;
 
 use std::fmt;
@@ -8,6 +9,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 pub use address::{Address, AddressError, Name, NameError};
+pub use password::Password;
 pub use write::{Condition, Consistency, IdempotencyKey, IdempotencyKeyError, WriteOutcome};
 
 /// Requests up to this size can use reserves of memory, so that large ones do not keep them out.

@@ -23,6 +23,8 @@
 //!
 //! Version 128 is version 1 for a command of a migrated log, which is applied differently (`migrated.rs`). It needs level 2.
 //!
+//! Version 3 names a principal, and is in `access.rs`.
+//!
 //! # Records
 //! | part | bytes |
 //! | --- | --- |
@@ -37,12 +39,14 @@
 //!
 //! The value of a row that deletes has length 2^32 - 1, and what the row says of the key is 0.
 
+mod access;
 mod txn;
 
 use bytes::{Buf, BufMut, Bytes};
 use smallvec::SmallVec;
 
 use self::txn::{decode_txn, encode_txn};
+use super::access::{ACCESS_LEVEL, Access};
 use super::check::DEPTH_MAX;
 use super::migrated::{MIGRATED, MigratedState};
 use super::{
@@ -137,6 +141,7 @@ impl Command {
     pub fn feature_level(data: &[u8]) -> FeatureLevel {
         match data.first() {
             Some(&VERSION_2) => FeatureLevel(1),
+            Some(&access::SUBMISSION) => ACCESS_LEVEL,
             Some(&MIGRATED) => MigratedState::FEATURE_LEVEL,
             _ => FeatureLevel(0),
         }
@@ -436,7 +441,11 @@ fn decode_outcome(bytes: &mut Bytes) -> Result<Remembered, &'static str> {
     let (index, time) = (LogIndex(take_u64(bytes)?), LogTime(take_u64(bytes)?));
     let (request_hash, key_bytes) = (take_u64(bytes)?, take_u32(bytes)?);
     let key = Bytes::copy_from_slice(&take_bytes(bytes, key_bytes)?);
-    Ok(Remembered { index, time, key, request_hash, result: decode_result(bytes, DEPTH_MAX)? })
+    let outcome = Remembered { index, time, key, request_hash, result: decode_result(bytes, DEPTH_MAX)? };
+    if outcome.is_access() {
+        Access::from_remembered(&outcome)?;
+    }
+    Ok(outcome)
 }
 
 fn decode_result(bytes: &mut Bytes, depth_max: usize) -> Result<TxnResult, &'static str> {

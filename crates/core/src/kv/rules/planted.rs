@@ -1,12 +1,13 @@
 //! The store's rules with a bug that is chosen when the program runs. Here are the rules that some bug answers wrongly; the
 //! sound ones answer everything else.
 
+use std::borrow::Cow;
 use std::ops::Deref;
 use std::time::Duration;
 
 use super::sound;
-use crate::kv::{LeaseRecord, Op, RowChange};
-use crate::plant::{Plant, Planted};
+use crate::kv::{Action, Keys, LeaseRecord, Op, Ops, RowChange, Txn};
+use crate::plant::{AccessPlant, Plant, Planted};
 use crate::types::{Instant, Revision, RowRevision};
 
 const SOUND: sound::StoreRules = sound::StoreRules {};
@@ -90,5 +91,45 @@ impl StoreRules {
 
     pub(in crate::kv) fn bookmark(self, waits: Option<Revision>, offered: Revision) -> Revision {
         if self.planted.is(Plant::BookmarkBeforeChanges) { offered } else { SOUND.bookmark(waits, offered) }
+    }
+}
+
+/// Access control.
+impl StoreRules {
+    fn has(self, plant: AccessPlant) -> bool {
+        self.planted == Planted::in_access(plant)
+    }
+
+    pub(in crate::kv) fn guards(self, action: &Action) -> bool {
+        SOUND.guards(action)
+            && !(self.has(AccessPlant::RevokeUnchecked) && matches!(action, Action::Revoke(_)))
+    }
+
+    pub(in crate::kv) fn guarded(self, txn: &Txn) -> Cow<'_, Txn> {
+        if !self.has(AccessPlant::NestedUnchecked) {
+            return SOUND.guarded(txn);
+        }
+        let flat = |ops: &Ops| ops.iter().filter(|op| !matches!(op, Op::Txn(_))).cloned().collect();
+        Cow::Owned(Txn {
+            compares: txn.compares.clone(),
+            success: flat(&txn.success),
+            failure: flat(&txn.failure),
+        })
+    }
+
+    pub(in crate::kv) fn watched(self, keys: &Keys) -> Cow<'_, Keys> {
+        if self.has(AccessPlant::WatchChecksFirstKey) {
+            Cow::Owned(Keys::One(keys.first().to_vec().into()))
+        } else {
+            SOUND.watched(keys)
+        }
+    }
+
+    pub(in crate::kv) fn rechecks_watches(self) -> bool {
+        SOUND.rechecks_watches() && !self.has(AccessPlant::WatchOutlivesPermission)
+    }
+
+    pub(in crate::kv) fn restores_access(self) -> bool {
+        SOUND.restores_access() && !self.has(AccessPlant::AccessForgotten)
     }
 }

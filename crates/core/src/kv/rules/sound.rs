@@ -2,9 +2,10 @@
 //! that carries it out.
 #![expect(clippy::unused_self, reason = "the rules that a store carries may be other ones")]
 
+use std::borrow::Cow;
 use std::time::Duration;
 
-use crate::kv::{LeaseRecord, Op, RowChange};
+use crate::kv::{Action, Keys, LeaseRecord, Op, RowChange, Txn};
 use crate::plant::Planted;
 use crate::types::{Instant, Revision, RowRevision};
 
@@ -77,6 +78,34 @@ impl StoreRules {
     /// last one that was `offered`.
     pub(in crate::kv) fn bookmark(self, waits: Option<Revision>, offered: Revision) -> Revision {
         waits.map_or(offered, Revision::prev)
+    }
+}
+
+/// Access control.
+impl StoreRules {
+    /// Whether an action needs permission: each does.
+    pub(in crate::kv) fn guards(self, _action: &Action) -> bool {
+        true
+    }
+
+    /// What of a transaction needs permission: all of it, at every depth.
+    pub(in crate::kv) fn guarded(self, txn: &Txn) -> Cow<'_, Txn> {
+        Cow::Borrowed(txn)
+    }
+
+    /// What a watcher must be allowed to read: the very range that it receives.
+    pub(in crate::kv) fn watched(self, keys: &Keys) -> Cow<'_, Keys> {
+        Cow::Borrowed(keys)
+    }
+
+    /// Whether an open watch is checked before each delivery.
+    pub(in crate::kv) fn rechecks_watches(self) -> bool {
+        true
+    }
+
+    /// Whether a stored record of users and roles comes into force when it is loaded.
+    pub(in crate::kv) fn restores_access(self) -> bool {
+        true
     }
 }
 

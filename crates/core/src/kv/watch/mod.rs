@@ -15,6 +15,7 @@ mod tests;
 
 use std::collections::{BTreeMap, VecDeque};
 
+use super::access::{AccessError, Need, Principal};
 use super::{Keys, RevisionError, Row, RowChange, StoreRules, View};
 use crate::types::Revision;
 use interest::Interest;
@@ -175,6 +176,23 @@ impl WatchHub {
         }
         for id in behind {
             self.interest.add(id, &self.watchers[&id].keys);
+        }
+    }
+
+    /// Checks that `principal` may still read a watcher's keys. Call it before each [`WatchHub::take`], with the same state:
+    /// then nothing is delivered that was written after a revocation.
+    ///
+    /// # Errors
+    /// Why it may not.
+    ///
+    /// # Panics
+    /// An unknown watcher.
+    pub fn authorize(&self, id: WatcherId, now: &View, principal: &Principal) -> Result<(), AccessError> {
+        let watcher = self.watchers.get(&id).expect("only its owner cancels a watcher");
+        if self.rules.rechecks_watches() {
+            now.authorize(principal, Need::Watch(&watcher.keys))
+        } else {
+            Ok(())
         }
     }
 

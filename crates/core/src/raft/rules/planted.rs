@@ -161,6 +161,7 @@ impl Rules {
     }
 
     #[doc(hidden)]
+    #[must_use]
     pub fn may_acknowledge(self, after: IoId, durable: IoId) -> bool {
         SOUND.may_acknowledge(after, durable) || self.has(Plant::AcknowledgeBeforeFlush)
     }

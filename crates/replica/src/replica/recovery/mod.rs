@@ -112,7 +112,7 @@ pub fn recover<F: Files, S: StateStore>(
     let mut store = Store::at(state.checkpoint().revision).with_rules(planted.into());
     let forgets = planted.is(Plant::ForgetOutcomes);
     state.restore(&mut |record| {
-        if !(forgets && matches!(record, Record::Outcome(_))) {
+        if !(forgets && matches!(&record, Record::Outcome(outcome) if !outcome.is_access())) {
             store.restore(record);
         }
     })?;

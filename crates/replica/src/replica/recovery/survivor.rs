@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::{PIECE_BYTES, StoredReplica};
-use crate::kv::{Command, View};
+use crate::kv::{Submission, View};
 use crate::raft::{ApplyInput, Committed, Entry, HardState, Payload, Snapshot};
 use crate::replica::shared_store::read_store;
 use crate::replica::snapshot::PendingLoads;
@@ -96,7 +96,7 @@ fn without(entry: Entry, skip: &BTreeSet<LogIndex>) -> Result<Entry, SurvivorErr
         return Ok(entry);
     }
     match &entry.payload {
-        Payload::Command(data) if Command::decode(data).is_err() => {
+        Payload::Command(data) if Submission::decode(data).is_err() => {
             Ok(Entry { payload: Payload::Noop, ..entry })
         }
         Payload::Command(_) | Payload::Noop | Payload::Configuration(_) => {

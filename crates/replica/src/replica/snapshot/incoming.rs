@@ -126,7 +126,7 @@ impl<G: Staging> IncomingSnapshot<G> {
     }
 
     fn check_row(&mut self, row: &Row) -> Result<(), &'static str> {
-        if !self.outcomes.is_empty() {
+        if self.last_outcome.0 > LogIndex(0) {
             return Err("a row behind the outcomes");
         }
         let (at, created) = (row.revision(), row.create_revision());
@@ -150,6 +150,10 @@ impl<G: Staging> IncomingSnapshot<G> {
         let (index, time) = self.last_outcome;
         if outcome.index <= index || outcome.index > self.header.snapshot.position.index {
             return Err("an outcome out of order");
+        }
+        if outcome.is_access() {
+            self.last_outcome.0 = outcome.index;
+            return Ok(());
         }
         if outcome.time < time || outcome.time > self.header.snapshot.time {
             return Err("an outcome of another time");

@@ -1,0 +1,354 @@
+//! Changes of users, roles and tenant quotas. Where etcd has the same call, the rules and their order are etcd's.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+
+use bytes::Bytes;
+
+use super::{Access, AccessError, Permission, ROOT, Role, SignerKey, TenantQuota, User};
+use crate::kv::Keys;
+
+/// Keys for signing tokens that are trusted at a time. A member registers one at the first login after each start.
+const SIGNERS_MAX: usize = 32;
+
+/// A change of [`Access`]. Each needs the role `root`.
+#[derive(Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum AccessChange {
+    /// Enable authentication.
+    Enable,
+    /// Disable it.
+    Disable,
+    /// Add the user of this name, with the bcrypt hash of its password if it has one.
+    AddUser(String, Option<Bytes>),
+    /// Delete a user.
+    DeleteUser(String),
+    /// Give a user the password with this hash.
+    SetPassword(String, Bytes),
+    /// Grant a user (first) a role (second).
+    GrantRole(String, String),
+    /// Revoke it.
+    RevokeRole(String, String),
+    /// Add a role without permissions.
+    AddRole(String),
+    /// Delete a role, and revoke it from all users.
+    DeleteRole(String),
+    /// Grant a role a permission, in place of one for the same range.
+    GrantPermission(String, Permission),
+    /// Revoke a role's permission for exactly this range.
+    RevokePermission(String, Keys),
+    /// Add or replace the quota of this name.
+    SetQuota(String, TenantQuota),
+    /// Delete a quota.
+    DeleteQuota(String),
+    /// Replace all that is declared.
+    Declare(Box<Declaration>),
+    /// Accept tokens that are signed with this key.
+    TrustSigner(SignerKey),
+}
+
+/// Users, roles and quotas that are managed as one document. They replace others of the same names.
+#[derive(Clone, Default, PartialEq, Eq)]
+pub struct Declaration {
+    /// Whether authentication is enabled; `None` leaves that to the API.
+    pub is_enabled: Option<bool>,
+    /// By name.
+    pub users: BTreeMap<String, DeclaredUser>,
+    /// By name.
+    pub roles: BTreeMap<String, Vec<Permission>>,
+    /// By name.
+    pub quotas: BTreeMap<String, TenantQuota>,
+}
+
+/// A user of a [`Declaration`].
+#[derive(Clone, Default, PartialEq, Eq)]
+pub struct DeclaredUser {
+    /// See [`User::password_hash`].
+    pub password_hash: Option<Bytes>,
+    /// Roles of the same declaration, or [`ROOT`].
+    pub roles: BTreeSet<String>,
+}
+
+impl Access {
+    /// The state after a change. It is equal to this one if the change has no effect.
+    ///
+    /// # Errors
+    /// Why the change is refused.
+    pub fn changed(&self, change: &AccessChange) -> Result<Self, AccessError> {
+        let mut next = self.clone();
+        next.revision += 1;
+        if !next.change(change)? {
+            next.revision = self.revision;
+        }
+        next.check_quotas()?;
+        Ok(next)
+    }
+
+    /// The state of another store at its auth revision. Nothing of it counts as declared.
+    #[must_use]
+    pub fn imported(found: Declaration, revision: u64) -> Self {
+        let user = |DeclaredUser { password_hash, roles }| User {
+            password_hash,
+            roles,
+            password_at: revision,
+            is_declared: false,
+        };
+        Self {
+            is_enabled: found.is_enabled == Some(true),
+            revision,
+            users: found.users.into_iter().map(|(name, found)| (name, user(found))).collect(),
+            roles: found.roles.into_iter().map(|(name, given)| (name, Role::new(given, false))).collect(),
+            ..Self::default()
+        }
+    }
+
+    /// Returns whether the change takes a revision. `self.revision` is that revision meanwhile.
+    fn change(&mut self, change: &AccessChange) -> Result<bool, AccessError> {
+        match change {
+            AccessChange::Enable => return self.switch_by_call(true),
+            AccessChange::Disable => return self.switch_by_call(false),
+            AccessChange::AddUser(name, hash) => self.add_user(name, hash.clone())?,
+            AccessChange::DeleteUser(name) => {
+                self.protect_root(name == ROOT)?;
+                self.user_mut(name)?;
+                self.users.remove(name);
+            }
+            AccessChange::SetPassword(name, hash) => {
+                let revision = self.revision;
+                let user = self.user_mut(name)?;
+                *user.password_hash.as_mut().ok_or(AccessError::Passwordless)? = hash.clone();
+                user.password_at = revision;
+            }
+            AccessChange::GrantRole(name, role) => {
+                let exists = role == ROOT || self.roles.contains_key(role);
+                let user = self.user_mut(name)?;
+                return if exists {
+                    Ok(user.roles.insert(role.clone()))
+                } else {
+                    Err(AccessError::RoleNotFound)
+                };
+            }
+            AccessChange::RevokeRole(name, role) => {
+                self.protect_root(name == ROOT && role == ROOT)?;
+                self.user_mut(name)?.roles.take(role).ok_or(AccessError::RoleNotGranted)?;
+            }
+            AccessChange::AddRole(name) if name.is_empty() => return Err(AccessError::EmptyRoleName),
+            AccessChange::AddRole(name) if self.roles.contains_key(name) => {
+                return Err(AccessError::RoleExists);
+            }
+            AccessChange::AddRole(name) => self.set_role(name, Vec::new()),
+            AccessChange::DeleteRole(name) => {
+                self.protect_root(name == ROOT)?;
+                self.permissions_of(name)?;
+                self.delete_role(name);
+            }
+            AccessChange::GrantPermission(name, permission) => self.grant(name, permission)?,
+            AccessChange::RevokePermission(name, keys) => {
+                let mut permissions = self.permissions_of(name)?;
+                let revoked = permissions.extract_if(.., |given| given.keys == *keys).count();
+                if revoked == 0 {
+                    return Err(AccessError::PermissionNotGranted);
+                }
+                self.set_role(name, permissions);
+            }
+            AccessChange::SetQuota(name, _) | AccessChange::DeleteQuota(name)
+                if self.is_quota_declared(name) =>
+            {
+                return Err(AccessError::Declared);
+            }
+            AccessChange::SetQuota(name, quota) => {
+                self.quotas.insert(name.clone(), quota.clone());
+                return Ok(false);
+            }
+            AccessChange::DeleteQuota(name) => {
+                return self.quotas.remove(name).map(|_| false).ok_or(AccessError::QuotaNotFound);
+            }
+            AccessChange::Declare(declaration) => return self.declare(declaration),
+            AccessChange::TrustSigner(key) => {
+                self.trust(key);
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    fn switch_by_call(&mut self, on: bool) -> Result<bool, AccessError> {
+        if self.is_enabled == on {
+            return Ok(false);
+        }
+        if self.is_switch_declared {
+            return Err(AccessError::Declared);
+        }
+        if on && !self.users.get(ROOT).ok_or(AccessError::NoRootUser)?.is_root() {
+            return Err(AccessError::NoRootRole);
+        }
+        Ok(self.switch(on))
+    }
+
+    /// Returns whether that disables authentication.
+    fn switch(&mut self, on: bool) -> bool {
+        let disables = std::mem::replace(&mut self.is_enabled, on) && !on;
+        if disables {
+            self.disabled_at = self.revision;
+        }
+        disables
+    }
+
+    fn protect_root(&self, is_about_root: bool) -> Result<(), AccessError> {
+        if is_about_root && self.is_enabled { Err(AccessError::RootProtected) } else { Ok(()) }
+    }
+
+    fn add_user(&mut self, name: &str, password_hash: Option<Bytes>) -> Result<(), AccessError> {
+        if name.is_empty() {
+            return Err(AccessError::EmptyUserName);
+        }
+        let user =
+            User { password_hash, roles: BTreeSet::new(), password_at: self.revision, is_declared: false };
+        self.users.insert(name.to_owned(), user).map_or(Ok(()), |_| Err(AccessError::UserExists))
+    }
+
+    /// A user that the API may change.
+    fn user_mut(&mut self, name: &str) -> Result<&mut User, AccessError> {
+        let user = self.users.get_mut(name).ok_or(AccessError::UserNotFound)?;
+        if user.is_declared { Err(AccessError::Declared) } else { Ok(user) }
+    }
+
+    /// The permissions of a role that the API may change.
+    fn permissions_of(&self, name: &str) -> Result<Vec<Permission>, AccessError> {
+        let role = self.roles.get(name).ok_or(AccessError::RoleNotFound)?;
+        if role.is_declared() { Err(AccessError::Declared) } else { Ok(role.permissions().to_vec()) }
+    }
+
+    fn set_role(&mut self, name: &str, permissions: Vec<Permission>) {
+        self.roles.insert(name.to_owned(), Role::new(permissions, false));
+    }
+
+    fn delete_role(&mut self, name: &str) {
+        self.roles.remove(name);
+        for user in self.users.values_mut().filter(|user| !user.is_declared) {
+            user.roles.remove(name);
+        }
+    }
+
+    fn grant(&mut self, name: &str, permission: &Permission) -> Result<(), AccessError> {
+        if !permission.is_valid() {
+            return Err(AccessError::InvalidRange);
+        }
+        let mut permissions = self.permissions_of(name)?;
+        let mut same = permissions.iter_mut().filter(|given| given.keys == permission.keys).peekable();
+        if same.peek().is_some() {
+            // An imported role can have several for one range.
+            same.for_each(|given| given.rights = permission.rights);
+        } else {
+            permissions.push(permission.clone());
+        }
+        self.set_role(name, permissions);
+        Ok(())
+    }
+
+    fn trust(&mut self, key: &SignerKey) {
+        if !self.trusts(key) {
+            self.signers.push(*key);
+            self.signers.drain(..self.signers.len().saturating_sub(SIGNERS_MAX));
+        }
+    }
+
+    fn declare(&mut self, declaration: &Declaration) -> Result<bool, AccessError> {
+        declaration.check()?;
+        let Declaration { is_enabled, users, roles, quotas } = declaration;
+        let (users_before, roles_before) = (self.users.clone(), self.roles.clone());
+        self.users.retain(|_, user| !user.is_declared);
+        for (name, role) in &roles_before {
+            if role.is_declared() && !roles.contains_key(name) {
+                self.delete_role(name);
+            }
+        }
+        self.roles.extend(roles.iter().map(|(name, given)| (name.clone(), Role::new(given.clone(), true))));
+        for (name, DeclaredUser { password_hash, roles }) in users.clone() {
+            let unchanged = users_before.get(&name).filter(|user| user.password_hash == password_hash);
+            let password_at = unchanged.map_or(self.revision, |user| user.password_at);
+            self.users.insert(name, User { password_hash, roles, password_at, is_declared: true });
+        }
+        self.quotas.retain(|name, _| !self.declared_quotas.contains(name));
+        self.quotas.extend(quotas.clone());
+        self.declared_quotas = quotas.keys().cloned().collect();
+        self.is_switch_declared = is_enabled.is_some();
+        let disables = is_enabled.is_some_and(|on| self.switch(on));
+        Ok(disables || self.users != users_before || self.roles != roles_before)
+    }
+
+    fn check_quotas(&self) -> Result<(), AccessError> {
+        let is_whole = |(name, quota): (&String, &TenantQuota)| {
+            !name.is_empty() && !quota.prefix.is_empty() && quota.bytes_max.or(quota.keys_max).is_some()
+        };
+        if !self.quotas.iter().all(is_whole) {
+            return Err(AccessError::InvalidQuota);
+        }
+        let mut prefixes: Vec<_> = self.quotas.values().map(|quota| &quota.prefix).collect();
+        prefixes.sort_unstable();
+        let overlaps = prefixes.windows(2).any(|pair| pair[1].starts_with(pair[0]));
+        if overlaps { Err(AccessError::QuotasOverlap) } else { Ok(()) }
+    }
+}
+
+impl Declaration {
+    fn check(&self) -> Result<(), AccessError> {
+        let is_known = |role: &String| role == ROOT || self.roles.contains_key(role);
+        if self.users.contains_key("") {
+            Err(AccessError::EmptyUserName)
+        } else if self.roles.contains_key("") {
+            Err(AccessError::EmptyRoleName)
+        } else if self.roles.contains_key(ROOT) {
+            Err(AccessError::RoleExists)
+        } else if !self.roles.values().flatten().all(Permission::is_valid) {
+            Err(AccessError::InvalidRange)
+        } else if !self.users.values().flat_map(|user| &user.roles).all(is_known) {
+            Err(AccessError::RoleNotFound)
+        } else {
+            Ok(())
+        }
+    }
+}
+
+/// Says what changes. It never shows the hash of a password.
+impl fmt::Display for AccessChange {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let range = |keys: &Keys| match keys {
+            Keys::One(key) => format!("\"{}\"", key.escape_ascii()),
+            Keys::Range { from, to } => format!("\"{}\"..\"{}\"", from.escape_ascii(), to.escape_ascii()),
+            Keys::From(from) => format!("\"{}\"..", from.escape_ascii()),
+        };
+        match self {
+            Self::Enable => write!(f, "enable authentication"),
+            Self::Disable => write!(f, "disable authentication"),
+            Self::AddUser(name, _) => write!(f, "add user {name}"),
+            Self::DeleteUser(name) => write!(f, "delete user {name}"),
+            Self::SetPassword(name, _) => write!(f, "set the password of user {name}"),
+            Self::GrantRole(name, role) => write!(f, "grant role {role} to user {name}"),
+            Self::RevokeRole(name, role) => write!(f, "revoke role {role} from user {name}"),
+            Self::AddRole(name) => write!(f, "add role {name}"),
+            Self::DeleteRole(name) => write!(f, "delete role {name}"),
+            Self::GrantPermission(name, Permission { rights, keys }) => {
+                write!(f, "grant {rights:?} on {} to role {name}", range(keys))
+            }
+            Self::RevokePermission(name, keys) => write!(f, "revoke {} from role {name}", range(keys)),
+            Self::SetQuota(name, quota) => {
+                write!(f, "set quota {name} for \"{}\"", quota.prefix.escape_ascii())
+            }
+            Self::DeleteQuota(name) => write!(f, "delete quota {name}"),
+            Self::Declare(declaration) => {
+                let Declaration { is_enabled, users, roles, quotas } = &**declaration;
+                let (users, roles, quotas) = (users.keys(), roles.keys(), quotas.keys());
+                write!(f, "declare users {users:?}, roles {roles:?} and quotas {quotas:?}")?;
+                is_enabled.map_or(Ok(()), |on| write!(f, ", enabled: {on}"))
+            }
+            Self::TrustSigner(_) => write!(f, "register a key for tokens"),
+        }
+    }
+}
+
+impl fmt::Debug for AccessChange {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(self, f)
+    }
+}

@@ -1,0 +1,148 @@
+//! Why access control refuses a request.
+
+use crate::kv::{Answer, TxnResult};
+use crate::types::Revision;
+
+/// Why access control refuses a request. Nothing was done.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum AccessError {
+    /// The request has no credentials.
+    #[error("authentication is enabled, and the request has no credentials")]
+    NoCredentials,
+    /// The token is malformed, forged, expired or void.
+    #[error("the token is not valid")]
+    InvalidToken,
+    /// A JWT is older than its user's password.
+    #[error("the token was issued before its user was changed")]
+    OldToken,
+    /// There is no such user, or it has another password.
+    #[error("the user name or the password is wrong")]
+    WrongPassword,
+    /// The user was added without a password.
+    #[error("the user has no password")]
+    NoPassword,
+    /// The user's roles do not allow it.
+    #[error("permission denied")]
+    PermissionDenied,
+    /// The certificate or the token is valid, and names no user.
+    #[error("the caller is not a user of this cluster")]
+    UnknownUser,
+    /// A password cannot be set for a user that was added without one.
+    #[error("the user was added without a password, and cannot get one")]
+    Passwordless,
+    /// Nobody can log in, because authentication is disabled.
+    #[error("authentication is not enabled")]
+    NotEnabled,
+    /// The node is told to serve keys only with authentication.
+    #[error("authentication is required and not enabled yet, so this node serves no keys")]
+    NotEnabledYet,
+    /// The node has no private key for JWTs.
+    #[error("this member only verifies tokens, because its --auth-token has no priv-key")]
+    VerifyOnly,
+    /// Authentication cannot be enabled without the user `root`.
+    #[error("add the user `root` first")]
+    NoRootUser,
+    /// Authentication cannot be enabled unless the user `root` holds the role `root`.
+    #[error("grant the role `root` to the user `root` first")]
+    NoRootRole,
+    /// The user and the role `root` stay while authentication is enabled.
+    #[error("the user `root` keeps the role `root` while authentication is enabled")]
+    RootProtected,
+    /// A user needs a name.
+    #[error("the user name is empty")]
+    EmptyUserName,
+    /// A role needs a name.
+    #[error("the role name is empty")]
+    EmptyRoleName,
+    /// A user of this name exists.
+    #[error("the user exists already")]
+    UserExists,
+    /// A role of this name exists.
+    #[error("the role exists already")]
+    RoleExists,
+    /// No user has this name.
+    #[error("there is no such user")]
+    UserNotFound,
+    /// No role has this name.
+    #[error("there is no such role")]
+    RoleNotFound,
+    /// The user does not hold the role.
+    #[error("the user does not hold this role")]
+    RoleNotGranted,
+    /// The role has no permission for exactly this range.
+    #[error("the role has no permission for exactly this range")]
+    PermissionNotGranted,
+    /// A permission names no key.
+    #[error("a permission needs a key, and its range must end after that key")]
+    InvalidRange,
+    /// Only a declaration can change what a declaration has set.
+    #[error("this is declared: change it in the Helm values, or with `kuberaft auth apply`")]
+    Declared,
+    /// The state of access control has reached its limit.
+    #[error("users, roles and quotas may take 2 MiB together")]
+    TooLarge,
+    /// A quota lacks a part.
+    #[error("a quota needs a name, a prefix, and a limit of bytes or keys")]
+    InvalidQuota,
+    /// A key would count for two quotas.
+    #[error("the prefix of one quota begins with that of another")]
+    QuotasOverlap,
+    /// No quota has this name.
+    #[error("there is no such quota")]
+    QuotaNotFound,
+    /// A write would take a prefix beyond its quota.
+    #[error("the write exceeds the quota of its prefix: delete keys, or ask for a higher quota")]
+    OverQuota,
+}
+
+impl AccessError {
+    /// All of them.
+    pub const ALL: &[Self] = &[
+        Self::NoCredentials,
+        Self::InvalidToken,
+        Self::OldToken,
+        Self::WrongPassword,
+        Self::NoPassword,
+        Self::PermissionDenied,
+        Self::UnknownUser,
+        Self::Passwordless,
+        Self::NotEnabled,
+        Self::NotEnabledYet,
+        Self::VerifyOnly,
+        Self::NoRootUser,
+        Self::NoRootRole,
+        Self::RootProtected,
+        Self::EmptyUserName,
+        Self::EmptyRoleName,
+        Self::UserExists,
+        Self::RoleExists,
+        Self::UserNotFound,
+        Self::RoleNotFound,
+        Self::RoleNotGranted,
+        Self::PermissionNotGranted,
+        Self::InvalidRange,
+        Self::Declared,
+        Self::TooLarge,
+        Self::InvalidQuota,
+        Self::QuotasOverlap,
+        Self::QuotaNotFound,
+        Self::OverQuota,
+    ];
+
+    /// The refusal that an answer of [`Store::submit`](crate::kv::Store::submit) stands for, if it is one.
+    ///
+    /// [`TxnError`](crate::kv::TxnError) is a released enum and cannot gain variants. So a refusal travels as a transaction
+    /// that did nothing, because a compare failed at a revision that no store reaches. It never leaves the process.
+    #[must_use]
+    pub fn of(answer: &Answer) -> Option<Self> {
+        let unmet = answer.as_ref().ok()?.unmet?;
+        Self::ALL.get(usize::try_from(u64::MAX - unmet.0).ok()?).copied()
+    }
+
+    /// The reverse of [`AccessError::of`].
+    #[must_use]
+    pub fn into_result(self, revision: Revision) -> TxnResult {
+        TxnResult { revision, unmet: Some(Revision(u64::MAX - self as u64)), ..TxnResult::default() }
+    }
+}

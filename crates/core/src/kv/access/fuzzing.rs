@@ -1,0 +1,79 @@
+//! What the fuzz target `submissions` runs: entries of any bytes, as a peer could forward them.
+
+use bytes::Bytes;
+
+use super::{
+    ACCESS_LEVEL, AccessChange, Declaration, DeclaredUser, Permission, Principal, ROOT, Rights, TenantQuota,
+};
+use crate::kv::{Command, Condition, Keys, Record, Store, Submission, Txn, Work};
+use crate::types::{LogIndex, LogTime};
+
+/// What decodes has one encoding, applies without a panic, and leaves a state that its records restore.
+///
+/// # Panics
+/// It does not.
+pub fn submissions(data: &[u8]) {
+    let data = Bytes::copy_from_slice(data);
+    let Ok(submission) = Submission::decode(&data) else { return };
+    if submission.principal.is_some() {
+        assert_eq!(submission.encode(), data);
+    }
+    let (mut store, mut written) = (Store::default(), Vec::new());
+    let earlier = examples().into_iter().take(3);
+    for (index, submission) in (1..).zip(earlier.chain([submission])) {
+        let _ = store.submit(ACCESS_LEVEL, LogIndex(index), LogTime(index), submission, &mut written);
+    }
+    for records in [written, store.records().collect()] {
+        let (mut again, mut bytes) = (Store::at(store.revision()), Vec::new());
+        for record in records {
+            record.encode(&mut bytes);
+        }
+        for record in Record::decode_all(bytes.into()).expect("it was just encoded") {
+            again.restore(record);
+        }
+        assert_eq!((again.hash(), again.access()), (store.hash(), store.access()));
+        assert!(again.tenant_usage().eq(store.tenant_usage()));
+    }
+}
+
+/// Inputs to begin with.
+#[must_use]
+pub fn samples() -> Vec<Vec<u8>> {
+    examples().iter().map(|submission| submission.encode().into()).collect()
+}
+
+fn examples() -> Vec<Submission> {
+    let (name, role) = (|| "alice".to_owned(), || "a".to_owned());
+    let permission = Permission { rights: Rights::ReadWrite, keys: Keys::prefix(b"a/") };
+    let quota = TenantQuota { prefix: "a/".into(), bytes_max: Some(20), keys_max: Some(2) };
+    let user = DeclaredUser { password_hash: Some("hash".into()), roles: [role()].into() };
+    let declaration = Declaration {
+        is_enabled: Some(true),
+        users: [(name(), user)].into(),
+        roles: [(role(), vec![permission.clone()])].into(),
+        quotas: [(role(), quota.clone())].into(),
+    };
+    let changes = [
+        AccessChange::AddUser("bob".into(), None),
+        AccessChange::Declare(Box::new(declaration)),
+        AccessChange::SetPassword(name(), "other".into()),
+        AccessChange::GrantRole("bob".into(), ROOT.into()),
+        AccessChange::GrantPermission(role(), permission),
+        AccessChange::RevokePermission(role(), Keys::From("a".into())),
+        AccessChange::SetQuota("b".into(), quota),
+        AccessChange::TrustSigner([7; 32]),
+    ];
+    let by_member = |change| Submission {
+        principal: Some(Principal::Member),
+        shown: Vec::new(),
+        work: Work::Access(change),
+    };
+    let put = Submission {
+        principal: Some(Principal::User { name: name().into(), login: Some(3) }),
+        shown: vec![Keys::One("a/k".into())],
+        work: Work::Command(Command::from(Txn::put("a/k".into(), "v".into(), Condition::Absent))),
+    };
+    let mut all: Vec<_> = changes.into_iter().map(by_member).collect();
+    all.insert(2, put);
+    all
+}

@@ -1,0 +1,175 @@
+//! Users, roles and tenant quotas at one place of the log.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use super::Role;
+use crate::kv::Remembered;
+use crate::kv::digest::digest_outcome;
+use crate::types::{FeatureLevel, LogIndex};
+
+/// The feature level that access control needs.
+pub const ACCESS_LEVEL: FeatureLevel = FeatureLevel(3);
+/// The name of the role that may do everything, and of the user that must hold it before authentication is enabled.
+pub const ROOT: &str = "root";
+
+/// The public half of a key with which a member signs tokens.
+pub type SignerKey = [u8; 32];
+
+/// Users, roles and tenant quotas, and whether requests are checked against them.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Access {
+    pub(in crate::kv) is_enabled: bool,
+    /// A declaration has set `is_enabled`, so only another one can change it.
+    pub(in crate::kv) is_switch_declared: bool,
+    pub(in crate::kv) revision: u64,
+    /// The revision at which authentication was last disabled. Earlier logins are void.
+    pub(in crate::kv) disabled_at: u64,
+    pub(in crate::kv) users: BTreeMap<String, User>,
+    pub(in crate::kv) roles: BTreeMap<String, Role>,
+    pub(in crate::kv) quotas: BTreeMap<String, TenantQuota>,
+    pub(in crate::kv) declared_quotas: BTreeSet<String>,
+    /// Oldest first.
+    pub(in crate::kv) signers: Vec<SignerKey>,
+}
+
+/// Someone who can hold roles.
+#[derive(Clone, PartialEq, Eq)]
+pub struct User {
+    pub(in crate::kv) password_hash: Option<Bytes>,
+    pub(in crate::kv) roles: BTreeSet<String>,
+    /// The revision at which the user was added or its password was set. Earlier logins are void.
+    pub(in crate::kv) password_at: u64,
+    pub(in crate::kv) is_declared: bool,
+}
+
+/// Limits for the keys with one prefix.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TenantQuota {
+    /// Not empty. No prefix of another quota begins with it.
+    pub prefix: Bytes,
+    /// Bytes of keys and values, without history.
+    pub bytes_max: Option<u64>,
+    /// Number of keys.
+    pub keys_max: Option<u64>,
+}
+
+impl Default for Access {
+    fn default() -> Self {
+        Self {
+            is_enabled: false,
+            is_switch_declared: false,
+            revision: 1,
+            disabled_at: 0,
+            users: BTreeMap::new(),
+            roles: BTreeMap::new(),
+            quotas: BTreeMap::new(),
+            declared_quotas: BTreeSet::new(),
+            signers: Vec::new(),
+        }
+    }
+}
+
+impl Access {
+    /// Whether requests need a user with permission.
+    #[must_use]
+    pub fn is_enabled(&self) -> bool {
+        self.is_enabled
+    }
+
+    /// etcd's auth revision. It starts at 1, and rises with each change of a user or role and when authentication is disabled.
+    #[must_use]
+    pub fn revision(&self) -> u64 {
+        self.revision
+    }
+
+    /// The users, by name.
+    #[must_use]
+    pub fn users(&self) -> &BTreeMap<String, User> {
+        &self.users
+    }
+
+    /// The roles, by name. Users can hold [`ROOT`] although it is not among them.
+    #[must_use]
+    pub fn roles(&self) -> &BTreeMap<String, Role> {
+        &self.roles
+    }
+
+    /// The tenant quotas, by name.
+    #[must_use]
+    pub fn quotas(&self) -> &BTreeMap<String, TenantQuota> {
+        &self.quotas
+    }
+
+    /// Whether the quota of this name comes from a [`Declaration`](super::Declaration).
+    #[must_use]
+    pub fn is_quota_declared(&self, name: &str) -> bool {
+        self.declared_quotas.contains(name)
+    }
+
+    /// Whether a member has registered this key for signing tokens.
+    #[must_use]
+    pub fn trusts(&self, signer: &SignerKey) -> bool {
+        self.signers.contains(signer)
+    }
+}
+
+impl User {
+    /// The bcrypt hash of its password; `None` if it logs in by certificate or as a service account.
+    #[must_use]
+    pub fn password_hash(&self) -> Option<&Bytes> {
+        self.password_hash.as_ref()
+    }
+
+    /// The names of its roles.
+    #[must_use]
+    pub fn roles(&self) -> &BTreeSet<String> {
+        &self.roles
+    }
+
+    /// Whether it holds the role [`ROOT`].
+    #[must_use]
+    pub fn is_root(&self) -> bool {
+        self.roles.contains(ROOT)
+    }
+
+    /// Whether it comes from a [`Declaration`](super::Declaration).
+    #[must_use]
+    pub fn is_declared(&self) -> bool {
+        self.is_declared
+    }
+}
+
+/// Leaves out the hash.
+impl fmt::Debug for User {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("User").field("roles", &self.roles).finish_non_exhaustive()
+    }
+}
+
+/// The [`Access`] of a store, with what is derived from it.
+#[derive(Debug, Default)]
+pub(in crate::kv) struct InForce {
+    pub(in crate::kv) access: Access,
+    /// Its record; `None` until it is changed for the first time, so that earlier states keep their digests.
+    pub(in crate::kv) record: Option<Arc<Remembered>>,
+    pub(in crate::kv) digest: u64,
+    /// The quotas with their names, by prefix.
+    pub(super) tenants: Vec<(String, TenantQuota)>,
+}
+
+impl InForce {
+    pub(super) fn new(access: Access, record: Arc<Remembered>) -> Self {
+        let mut tenants: Vec<_> = access.quotas.clone().into_iter().collect();
+        tenants.sort_by(|a, b| a.1.prefix.cmp(&b.1.prefix));
+        Self { digest: digest_outcome(&record), access, record: Some(record), tenants }
+    }
+
+    /// The entry that last changed it; 0 if none has.
+    pub(in crate::kv) fn index(&self) -> LogIndex {
+        self.record.as_ref().map_or(LogIndex(0), |record| record.index)
+    }
+}

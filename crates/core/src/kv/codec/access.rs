@@ -1,0 +1,381 @@
+//! The bytes of access control, which need feature level 3.
+//!
+//! | part | bytes |
+//! | --- | --- |
+//! | submission | 1 version (3), principal, list of the keys that are shown, then a command or: 1 kind (64), change |
+//! | principal | 1 kind: anonymous (0); member (1); user (2): text, optional 8 login |
+//! | change | 1 kind, from 1 in the order of [`AccessChange`], then its fields |
+//! | declaration | optional 1 enabled; lists of text, optional hash and list of roles; of text and list of permissions; of text and quota |
+//! | state | 1 enabled, 1 declared, 8 revision, 8 revision when disabled; lists of users, roles, quotas, names of declared quotas, signers |
+//! | user | text, optional hash, list of roles, 8 revision of the password, 1 declared |
+//! | role | text, list of permissions, 1 declared |
+//! | permission | 1 read (0), write (1) or both (2), keys |
+//! | quota | prefix, optional 8 bytes, optional 8 keys |
+//! | keys | 1 kind: one key (0), all from a key on (1), or those from one key to before another (2); the keys |
+//! | text, hash, key, prefix; list; optional | 4 length, bytes; 4 count, items; 1 absent (0) or present (1), item |
+//!
+//! The state is stored as an outcome whose key is [`STATE_TAG`] and then the state: see [`Remembered::is_access`].
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::{BufMut, Bytes};
+
+use super::{
+    CommandError, UNKNOWN_KIND, VERSION, decode_command, length, take, take_bytes, take_u32, take_u64,
+};
+use crate::kv::access::{
+    Access, AccessChange, AccessError, Declaration, DeclaredUser, Permission, Principal, Rights, Role,
+    SignerKey, TenantQuota, User,
+};
+use crate::kv::{IdempotencyKey, Keys, Record, Remembered, Submission, TxnResult, Work};
+use crate::types::{LogIndex, LogTime};
+
+pub(super) const SUBMISSION: u8 = 3;
+const CHANGE: u8 = 64;
+/// Longer than any idempotency key.
+const STATE_TAG: &[u8; IdempotencyKey::BYTES_MAX + 1] =
+    b"kuberaft access control, version 1: users, roles, tenant quotas.\n";
+/// The state is one record, which must fit into a chunk of a snapshot.
+const STATE_BYTES_MAX: usize = 2 << 20;
+
+type Decoded<T> = Result<T, &'static str>;
+
+impl Submission {
+    /// As carried by log entries. A command without a principal is encoded as by [`Command::encode`](crate::kv::Command::encode).
+    #[must_use]
+    pub fn encode(&self) -> Bytes {
+        let mut out = Vec::with_capacity(64);
+        if self.principal.is_some() || matches!(self.work, Work::Access(_)) {
+            out.put_u8(SUBMISSION);
+            self.principal.as_ref().unwrap_or(&Principal::Anonymous).write(&mut out);
+            self.shown.write(&mut out);
+        }
+        match &self.work {
+            Work::Command(command) => {
+                out.put_u8(VERSION);
+                command.encode_behind(&out)
+            }
+            Work::Access(change) => {
+                out.put_u8(CHANGE);
+                change.write(&mut out);
+                out.into()
+            }
+        }
+    }
+
+    /// Decodes the content of any entry for the state machine; shares the bytes of keys and values.
+    ///
+    /// # Errors
+    /// Bytes that nothing encodes to.
+    pub fn decode(data: &Bytes) -> Result<Self, CommandError> {
+        decode_submission(data.clone()).map_err(CommandError)
+    }
+}
+
+fn decode_submission(mut rest: Bytes) -> Decoded<Submission> {
+    if rest.first() != Some(&SUBMISSION) {
+        return decode_command(rest).map(Submission::from);
+    }
+    take::<1>(&mut rest)?;
+    let (principal, shown) = (Some(Field::read(&mut rest)?), Field::read(&mut rest)?);
+    let work = match rest.first().copied() {
+        Some(VERSION) => Work::Command(decode_command(rest)?),
+        _ if take(&mut rest)? == [CHANGE] => Work::Access(whole(rest)?),
+        _ => return Err(UNKNOWN_KIND),
+    };
+    Ok(Submission { principal, shown, work })
+}
+
+fn whole<T: Field>(mut rest: Bytes) -> Decoded<T> {
+    let value = T::read(&mut rest)?;
+    if rest.is_empty() { Ok(value) } else { Err("something follows the change") }
+}
+
+impl Remembered {
+    /// Whether this is no request's outcome, but the whole state of access control after the entry at `index`.
+    ///
+    /// [`Record`] is a released enum and cannot gain variants. Like an outcome, the state belongs to one entry and is stored
+    /// in the order of the entries, so every state store and snapshot carries it in this form.
+    #[must_use]
+    pub fn is_access(&self) -> bool {
+        self.key.starts_with(STATE_TAG)
+    }
+}
+
+impl Access {
+    /// The record of this state, as set by the entry at `index`.
+    ///
+    /// # Errors
+    /// It is too large.
+    pub fn to_record(&self, index: LogIndex) -> Result<Record, AccessError> {
+        Ok(Record::Outcome(self.to_remembered(index)?.into()))
+    }
+
+    pub(in crate::kv) fn to_remembered(&self, index: LogIndex) -> Result<Remembered, AccessError> {
+        let mut key = STATE_TAG.to_vec();
+        self.write(&mut key);
+        if key.len() > STATE_BYTES_MAX {
+            return Err(AccessError::TooLarge);
+        }
+        Ok(Remembered {
+            index,
+            time: LogTime(0),
+            key: key.into(),
+            request_hash: 0,
+            result: TxnResult::default(),
+        })
+    }
+
+    pub(in crate::kv) fn from_remembered(record: &Remembered) -> Decoded<Self> {
+        whole(record.key.slice(STATE_TAG.len()..))
+    }
+}
+
+/// A value with exactly one encoding.
+trait Field: Sized {
+    fn write(&self, out: &mut Vec<u8>);
+    fn read(rest: &mut Bytes) -> Decoded<Self>;
+}
+
+/// Encodes a struct as its fields, in this order.
+macro_rules! fields {
+    ($name:ident { $($field:ident),+ }) => {
+        impl Field for $name {
+            fn write(&self, out: &mut Vec<u8>) {
+                $(self.$field.write(out);)+
+            }
+
+            fn read(rest: &mut Bytes) -> Decoded<Self> {
+                Ok(Self { $($field: Field::read(rest)?),+ })
+            }
+        }
+    };
+}
+
+/// Encodes an enum as the number of its variant, and then that one's fields.
+macro_rules! variants {
+    ($name:ident { $($number:literal => $variant:ident $(($($item:ident),+))? $({ $($field:ident),+ })?),+ $(,)? }) => {
+        impl Field for $name {
+            fn write(&self, out: &mut Vec<u8>) {
+                match self {
+                    $(Self::$variant $(($($item),+))? $({ $($field),+ })? => {
+                        out.put_u8($number);
+                        $($($item.write(out);)+)?
+                        $($($field.write(out);)+)?
+                    })+
+                }
+            }
+
+            fn read(rest: &mut Bytes) -> Decoded<Self> {
+                match take(rest)? {
+                    $([$number] => {
+                        $($(let $item = Field::read(rest)?;)+)?
+                        $($(let $field = Field::read(rest)?;)+)?
+                        Ok(Self::$variant $(($($item),+))? $({ $($field),+ })?)
+                    })+
+                    [_] => Err(UNKNOWN_KIND),
+                }
+            }
+        }
+    };
+}
+
+fields!(Access {
+    is_enabled,
+    is_switch_declared,
+    revision,
+    disabled_at,
+    users,
+    roles,
+    quotas,
+    declared_quotas,
+    signers
+});
+fields!(User { password_hash, roles, password_at, is_declared });
+fields!(Permission { rights, keys });
+fields!(TenantQuota { prefix, bytes_max, keys_max });
+fields!(Declaration { is_enabled, users, roles, quotas });
+fields!(DeclaredUser { password_hash, roles });
+variants!(Principal { 0 => Anonymous, 1 => Member, 2 => User { name, login } });
+variants!(Rights { 0 => Read, 1 => Write, 2 => ReadWrite });
+variants!(Keys { 0 => One(key), 1 => From(key), 2 => Range { from, to } });
+variants!(AccessChange {
+    1 => Enable,
+    2 => Disable,
+    3 => AddUser(name, hash),
+    4 => DeleteUser(name),
+    5 => SetPassword(name, hash),
+    6 => GrantRole(name, role),
+    7 => RevokeRole(name, role),
+    8 => AddRole(name),
+    9 => DeleteRole(name),
+    10 => GrantPermission(name, permission),
+    11 => RevokePermission(name, keys),
+    12 => SetQuota(name, quota),
+    13 => DeleteQuota(name),
+    14 => Declare(declaration),
+    15 => TrustSigner(key),
+});
+
+impl Field for Role {
+    fn write(&self, out: &mut Vec<u8>) {
+        put_list(self.permissions().iter(), out);
+        self.is_declared().write(out);
+    }
+
+    fn read(rest: &mut Bytes) -> Decoded<Self> {
+        let permissions: Vec<Permission> = Field::read(rest)?;
+        if !permissions.is_sorted_by_key(|permission| permission.keys.first()) {
+            return Err("permissions out of order");
+        }
+        Ok(Self::new(permissions, Field::read(rest)?))
+    }
+}
+
+impl Field for bool {
+    fn write(&self, out: &mut Vec<u8>) {
+        out.put_u8((*self).into());
+    }
+
+    fn read(rest: &mut Bytes) -> Decoded<Self> {
+        match take(rest)? {
+            [flag @ (0 | 1)] => Ok(flag == 1),
+            [_] => Err("a flag that is neither 0 nor 1"),
+        }
+    }
+}
+
+impl Field for u64 {
+    fn write(&self, out: &mut Vec<u8>) {
+        out.put_u64_le(*self);
+    }
+
+    fn read(rest: &mut Bytes) -> Decoded<Self> {
+        take_u64(rest)
+    }
+}
+
+impl Field for SignerKey {
+    fn write(&self, out: &mut Vec<u8>) {
+        out.put_slice(self);
+    }
+
+    fn read(rest: &mut Bytes) -> Decoded<Self> {
+        take(rest)
+    }
+}
+
+fn put_sized(bytes: &[u8], out: &mut Vec<u8>) {
+    out.put_u32_le(length(bytes));
+    out.put_slice(bytes);
+}
+
+fn take_sized(rest: &mut Bytes) -> Decoded<Bytes> {
+    take_u32(rest).and_then(|bytes| take_bytes(rest, bytes))
+}
+
+fn take_text<T: for<'a> From<&'a str>>(rest: &mut Bytes) -> Decoded<T> {
+    std::str::from_utf8(&take_sized(rest)?).map(T::from).map_err(|_| "a name that is not UTF-8")
+}
+
+impl Field for Bytes {
+    fn write(&self, out: &mut Vec<u8>) {
+        put_sized(self, out);
+    }
+
+    /// Copies them, so that the state does not keep the log's memory.
+    fn read(rest: &mut Bytes) -> Decoded<Self> {
+        take_sized(rest).map(|bytes| Self::copy_from_slice(&bytes))
+    }
+}
+
+impl Field for String {
+    fn write(&self, out: &mut Vec<u8>) {
+        put_sized(self.as_bytes(), out);
+    }
+
+    fn read(rest: &mut Bytes) -> Decoded<Self> {
+        take_text(rest)
+    }
+}
+
+impl Field for std::sync::Arc<str> {
+    fn write(&self, out: &mut Vec<u8>) {
+        put_sized(self.as_bytes(), out);
+    }
+
+    fn read(rest: &mut Bytes) -> Decoded<Self> {
+        take_text(rest)
+    }
+}
+
+impl<T: Field> Field for Box<T> {
+    fn write(&self, out: &mut Vec<u8>) {
+        T::write(self, out);
+    }
+
+    fn read(rest: &mut Bytes) -> Decoded<Self> {
+        T::read(rest).map(Self::new)
+    }
+}
+
+impl<T: Field> Field for Option<T> {
+    fn write(&self, out: &mut Vec<u8>) {
+        self.is_some().write(out);
+        if let Some(value) = self {
+            value.write(out);
+        }
+    }
+
+    fn read(rest: &mut Bytes) -> Decoded<Self> {
+        <bool as Field>::read(rest)?.then(|| T::read(rest)).transpose()
+    }
+}
+
+fn put_count(count: usize, out: &mut Vec<u8>) {
+    out.put_u32_le(u32::try_from(count).expect("a request is far below 4 GiB"));
+}
+
+fn put_list<'a, T: Field + 'a>(items: impl ExactSizeIterator<Item = &'a T>, out: &mut Vec<u8>) {
+    put_count(items.len(), out);
+    items.for_each(|item| item.write(out));
+}
+
+impl<T: Field> Field for Vec<T> {
+    fn write(&self, out: &mut Vec<u8>) {
+        put_list(self.iter(), out);
+    }
+
+    fn read(rest: &mut Bytes) -> Decoded<Self> {
+        (0..take_u32(rest)?).map(|_| T::read(rest)).collect()
+    }
+}
+
+const UNSORTED: &str = "names out of order";
+
+impl Field for BTreeSet<String> {
+    fn write(&self, out: &mut Vec<u8>) {
+        put_list(self.iter(), out);
+    }
+
+    fn read(rest: &mut Bytes) -> Decoded<Self> {
+        let names: Vec<String> = Field::read(rest)?;
+        if names.is_sorted_by(|a, b| a < b) { Ok(names.into_iter().collect()) } else { Err(UNSORTED) }
+    }
+}
+
+impl<T: Field> Field for BTreeMap<String, T> {
+    fn write(&self, out: &mut Vec<u8>) {
+        put_count(self.len(), out);
+        for (name, value) in self {
+            name.write(out);
+            value.write(out);
+        }
+    }
+
+    fn read(rest: &mut Bytes) -> Decoded<Self> {
+        let entry = |rest: &mut Bytes| Ok((take_text(rest)?, T::read(rest)?));
+        let entries = (0..take_u32(rest)?).map(|_| entry(rest)).collect::<Decoded<Vec<(String, T)>>>()?;
+        if entries.is_sorted_by(|a, b| a.0 < b.0) { Ok(entries.into_iter().collect()) } else { Err(UNSORTED) }
+    }
+}

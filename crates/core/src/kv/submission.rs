@@ -1,0 +1,138 @@
+//! What a log entry asks of the store, and on whose behalf.
+
+use std::sync::Arc;
+
+use super::access::{Access, AccessChange, AccessError, Need, Principal, Right};
+use super::digest::digest_bytes;
+use super::{Action, Answer, Command, IdempotencyKey, Keys, Record, Store, TxnError, TxnResult, View};
+use crate::types::{FeatureLevel, LogIndex, LogTime};
+
+/// What the key of an outcome begins with if it belongs to one user. No client can send this byte in an idempotency key.
+const SCOPED: u8 = 0;
+
+/// The content of a log entry for the state machine.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Submission {
+    /// Who asks. `None` in the encodings from before access control, which members also use for their own upkeep.
+    pub principal: Option<Principal>,
+    /// Keys whose previous values the client gets back. It must be allowed to read them.
+    pub shown: Vec<Keys>,
+    /// What to do.
+    pub work: Work,
+}
+
+/// What a [`Submission`] changes.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[allow(clippy::large_enum_variant)] // nearly all are commands
+pub enum Work {
+    /// Keys, leases or history.
+    Command(Command),
+    /// Users, roles or tenant quotas.
+    Access(AccessChange),
+}
+
+impl From<Command> for Submission {
+    fn from(command: Command) -> Self {
+        Self { principal: None, shown: Vec::new(), work: Work::Command(command) }
+    }
+}
+
+impl View {
+    /// Checks that a submission's principal may make it.
+    ///
+    /// # Errors
+    /// Why it may not.
+    pub fn authorize_submission(&self, submission: &Submission) -> Result<(), AccessError> {
+        let Submission { principal, shown, work } = submission;
+        let (need, unnamed) = match work {
+            Work::Access(_) => (Need::Root, Principal::Anonymous),
+            Work::Command(Command { action, .. }) => match action {
+                Action::Txn(_) | Action::TxnWithLease { .. } | Action::Grant { .. } | Action::Revoke(_) => {
+                    (Need::Action(action), Principal::Anonymous)
+                }
+                // A batch of renewals is for many clients. The member that made it has checked each.
+                Action::Renew(_)
+                | Action::Compact(_)
+                | Action::SetQuota(_)
+                | Action::Expire { .. }
+                | Action::NoteRemaining(_) => (Need::Action(action), Principal::Member),
+            },
+        };
+        let principal = principal.as_ref().unwrap_or(&unnamed);
+        self.authorize(principal, need)?;
+        shown.iter().try_for_each(|keys| self.authorize(principal, Need::Keys(Right::Read, keys)))
+    }
+}
+
+impl Store {
+    /// Applies a submission if its principal may make it. Otherwise as [`Store::apply_at_level`].
+    ///
+    /// # Errors
+    /// Why nothing was done. [`AccessError::of`] tells whether access control refused it.
+    pub fn submit(
+        &mut self,
+        level: FeatureLevel,
+        at: LogIndex,
+        time: LogTime,
+        submission: Submission,
+        changes: &mut Vec<Record>,
+    ) -> Answer {
+        // Before an outcome is looked up: a repeated request reads its ranges again.
+        if let Err(refusal) = self.authorize_submission(&submission) {
+            return Ok(refusal.into_result(self.revision()));
+        }
+        let refusal = match submission.work {
+            Work::Access(change) => self.change_access(at, &change, changes).err(),
+            Work::Command(mut command) => {
+                if let Some(Principal::User { name, .. }) = &submission.principal {
+                    command.idempotency_key = command.idempotency_key.map(|key| self.scope(name, key, time));
+                }
+                let was_full = self.is_full();
+                match self.apply_at_level(level, at, time, command, changes) {
+                    Err(TxnError::QuotaExceeded) if !was_full => Some(AccessError::OverQuota),
+                    answer => return answer,
+                }
+            }
+        };
+        let revision = self.revision();
+        Ok(refusal
+            .map_or(TxnResult { revision, ..TxnResult::default() }, |refusal| refusal.into_result(revision)))
+    }
+
+    fn change_access(
+        &mut self,
+        at: LogIndex,
+        change: &AccessChange,
+        changes: &mut Vec<Record>,
+    ) -> Result<(), AccessError> {
+        let access = self.access().changed(change)?;
+        if access != *self.access() {
+            let record = Arc::new(access.to_remembered(at)?);
+            changes.push(Record::Outcome(Arc::clone(&record)));
+            self.now.set_access(access, record);
+        }
+        Ok(())
+    }
+
+    /// Takes the record of [`Access`].
+    pub(super) fn restore_access(&mut self, record: Arc<super::Remembered>) {
+        let access = Access::from_remembered(&record).expect("it was checked when the record was decoded");
+        if self.rules().restores_access() {
+            self.now.set_access(access, record);
+        }
+    }
+
+    /// The key under which a user's request is remembered. While authentication is enabled, each user has keys of its own.
+    /// A request that is repeated after authentication was switched still finds its first outcome.
+    fn scope(&self, user: &str, key: IdempotencyKey, time: LogTime) -> IdempotencyKey {
+        let digests =
+            [user.as_bytes(), key.as_bytes()].map(|part| [1, 2].map(|seed| digest_bytes(seed, part)));
+        let scoped: Vec<u8> = std::iter::once(SCOPED)
+            .chain(digests.as_flattened().iter().flat_map(|digest| digest.to_le_bytes()))
+            .collect();
+        let scoped = IdempotencyKey::new(scoped).expect("33 bytes");
+        let is_known = |key: &IdempotencyKey| self.now.outcomes.get(key.as_bytes(), time).is_some();
+        let is_open = !self.access().is_enabled() || is_known(&key) && !key.as_bytes().starts_with(&[SCOPED]);
+        if is_open && !is_known(&scoped) { key } else { scoped }
+    }
+}
