@@ -99,6 +99,14 @@ metrics! {
     kv_compact_revision: IntGauge = "kuberaft_kv_compact_revision", "The first revision that can still be read; 0 before the first compaction";
     kv_leases: IntGauge = "kuberaft_kv_leases", "Leases that have not ended";
     kv_watchers: IntGauge = "kuberaft_kv_watchers", "Watches of clients";
+    auth_enabled: IntGauge = "kuberaft_auth_enabled", "1 while requests need a user with permission";
+    auth_refusals_total: IntCounterVec = "kuberaft_auth_refusals_total", "Requests that access control refused, by reason", ["reason"];
+    auth_declaration_failing: IntGauge = "kuberaft_auth_declaration_failing", "1 while this node leads and cannot apply the declared access";
+    audit_lines_dropped_total: IntCounter = "kuberaft_audit_lines_dropped_total", "Audit log lines dropped because the queue was full or the write failed";
+    tenant_bytes: IntGaugeVec = "kuberaft_tenant_bytes", "Bytes of keys and values under the prefix of a tenant quota", ["quota"];
+    tenant_keys: IntGaugeVec = "kuberaft_tenant_keys", "Keys under the prefix of a tenant quota", ["quota"];
+    tenant_max_bytes: IntGaugeVec = "kuberaft_tenant_max_bytes", "A tenant quota's limit of bytes", ["quota"];
+    tenant_max_keys: IntGaugeVec = "kuberaft_tenant_max_keys", "A tenant quota's limit of keys", ["quota"];
     http_requests_total: IntCounterVec = "kuberaft_http_requests_total", "HTTP requests by route and status code", ["route", "code"];
     http_request_duration_seconds: HistogramVec = "kuberaft_http_request_duration_seconds", "HTTP requests, until the response is ready", ["route"];
     http_memory_bytes: IntGaugeVec = "kuberaft_http_memory_bytes", "Memory taken by bodies of requests or large answers that are in progress", ["kind"];

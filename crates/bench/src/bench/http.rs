@@ -41,19 +41,20 @@ impl Http {
     /// A connection that begins with endpoint `at` (modulo their number).
     pub(super) fn new(
         endpoints: Arc<[Endpoint]>,
-        tls: Option<Connector>,
+        (tls, authorization): (Option<Connector>, Option<&str>),
         at: usize,
         (value, consistency): (&[u8], Consistency),
     ) -> Self {
         let at = at % endpoints.len();
-        let host = &endpoints[at].address;
+        let authorization =
+            authorization.map(|value| format!("authorization: {value}\r\n")).unwrap_or_default();
+        let fields = format!("host: {}\r\n{authorization}", endpoints[at].address);
         let put = RequestTemplate::new("", |target| {
-            let head =
-                format!("PUT {target} HTTP/1.1\r\nhost: {host}\r\ncontent-length: {}\r\n\r\n", value.len());
+            let head = format!("PUT {target} HTTP/1.1\r\n{fields}content-length: {}\r\n\r\n", value.len());
             [head.as_bytes(), value].concat()
         });
         let get = RequestTemplate::new(read_query(consistency), |target| {
-            format!("GET {target} HTTP/1.1\r\nhost: {host}\r\n\r\n").into_bytes()
+            format!("GET {target} HTTP/1.1\r\n{fields}\r\n").into_bytes()
         });
         Self { put, get, endpoints, tls, at, stream: None, received: Vec::with_capacity(4 << 10) }
     }

@@ -247,13 +247,29 @@ struct Run {
 /// # Errors
 /// No node is reached, a node and this client do not understand each other, or the keys cannot be written.
 pub fn run(settings: &BenchSettings, mut show: impl FnMut(BenchProgress)) -> Result<BenchReport, BenchError> {
-    run_threads(settings, &mut show)
+    run_threads(settings, None, &mut show)
+}
+
+/// As [`run`], with this value of the header `Authorization` in each request. [`Protocol::Http2`] cannot send one.
+///
+/// # Errors
+/// As [`run`].
+pub fn run_as(
+    settings: &BenchSettings,
+    authorization: Option<&str>,
+    mut show: impl FnMut(BenchProgress),
+) -> Result<BenchReport, BenchError> {
+    if authorization.is_some() && settings.protocol == Protocol::Http2 {
+        return Err(BenchError("--protocol http2 cannot send credentials: use http or etcd".into()));
+    }
+    run_threads(settings, authorization, &mut show)
 }
 
 /// Not generic, so that the load is compiled in this crate, which is optimized.
 #[inline(never)]
 fn run_threads(
     settings: &BenchSettings,
+    authorization: Option<&str>,
     show: &mut dyn FnMut(BenchProgress),
 ) -> Result<BenchReport, BenchError> {
     let shared = Arc::new(RunCounters::new());
@@ -267,10 +283,18 @@ fn run_threads(
         let (start_tx, start_rx) = tokio::sync::oneshot::channel();
         let (settings, shared, fill, ready_tx) =
             (settings.clone(), Arc::clone(&shared), Arc::clone(&fill), ready_tx.clone());
-        let times = Arc::clone(&times);
+        let (times, authorization) = (Arc::clone(&times), authorization.map(str::to_owned));
         let work = move || {
             let (settings, shared, fill, times) = (&settings, &shared, &fill, &times);
-            let worker = BenchThread { settings, thread, threads, shared, fill, times };
+            let worker = BenchThread {
+                settings,
+                authorization: authorization.as_deref(),
+                thread,
+                threads,
+                shared,
+                fill,
+                times,
+            };
             worker.run(&ready_tx, start_rx)
         };
         handles.push(thread::spawn(work));
@@ -337,6 +361,7 @@ fn watch(
 /// One thread and its share of the clients.
 struct BenchThread<'a> {
     settings: &'a BenchSettings,
+    authorization: Option<&'a str>,
     thread: usize,
     threads: usize,
     shared: &'a Arc<RunCounters>,
@@ -395,7 +420,9 @@ impl BenchThread<'_> {
         let connections = self.fill(self.connect().await?).await?;
         let BenchSettings { endpoints, tls, timeout, watch, .. } = self.settings;
         let watchers = match self.thread {
-            0 => watchers::open(watch, endpoints, tls.as_ref(), *timeout).await.map_err(BenchError)?,
+            0 => watchers::open(watch, endpoints, (tls.as_ref(), self.authorization), *timeout)
+                .await
+                .map_err(BenchError)?,
             _ => Vec::new(),
         };
         Ok((connections, watchers))
@@ -415,8 +442,13 @@ impl BenchThread<'_> {
             let mine = wanted.min(clients).div_ceil(self.threads);
             let dialect =
                 if self.settings.protocol == Protocol::Etcd { Dialect::Grpc } else { Dialect::Http };
-            let connecting =
-                Http2Link::connect(&endpoints, tls.as_ref(), dialect, mine, self.settings.timeout);
+            let connecting = Http2Link::connect(
+                &endpoints,
+                (tls.as_ref(), self.authorization),
+                dialect,
+                mine,
+                self.settings.timeout,
+            );
             let links = connecting.await.map_err(BenchError)?;
             let client = |number| {
                 let (links, at, load) =
@@ -430,7 +462,12 @@ impl BenchThread<'_> {
         }
         let mut connections = Vec::new();
         for number in numbers() {
-            let mut http = Http::new(Arc::clone(&endpoints), tls.clone(), number, (&value, consistency));
+            let mut http = Http::new(
+                Arc::clone(&endpoints),
+                (tls.clone(), self.authorization),
+                number,
+                (&value, consistency),
+            );
             let mut failures = Vec::new();
             while let Err(error) = http.connect().await {
                 failures.push(format!("cannot connect to {}: {error}", http.endpoint()));

@@ -92,7 +92,7 @@ pub(super) struct BenchStream {
 pub(super) async fn open(
     settings: &WatchSettings,
     endpoints: &[Endpoint],
-    tls: Option<&Connector>,
+    identity: (Option<&Connector>, Option<&str>),
     timeout: Duration,
 ) -> Result<Vec<BenchStream>, String> {
     let mut streams = Vec::new();
@@ -100,7 +100,7 @@ pub(super) async fn open(
     for (count, is_stalled) in [(settings.streams, false), (settings.stalled_streams, true)] {
         let count = usize::from(count);
         let connections = count.div_ceil(STREAMS_PER_CONNECTION);
-        let links = Http2Link::connect(endpoints, tls, Dialect::Grpc, connections, timeout).await?;
+        let links = Http2Link::connect(endpoints, identity, Dialect::Grpc, connections, timeout).await?;
         for (number, link) in links.iter().cycle().take(count).enumerate() {
             let opened = tokio::time::timeout(timeout, open_one(settings, link, number)).await;
             let opened = opened.map_err(|_| "a watcher was not there in time".to_owned())?;

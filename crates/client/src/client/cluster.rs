@@ -13,6 +13,7 @@ use bytes::Bytes;
 use hyper::Response;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
+use super::Credentials;
 use super::connection::{
     Client, ClientError, ClientRequest, GetResult, PutResult, delete_request, get_request, host_of, named,
     parse_delete, parse_get, parse_put, parse_status, put_request, status_request,
@@ -33,8 +34,7 @@ const REPEAT_MAX: Duration = Duration::from_mins(5);
 pub struct ClusterClient {
     endpoints: Vec<EndpointAddress>,
     tls: Option<Connector>,
-    /// An administrator's.
-    token: Option<String>,
+    credentials: Option<Credentials>,
     /// The one in use.
     current: usize,
     client: Option<Client>,
@@ -72,7 +72,7 @@ impl ClusterClient {
         if endpoints.is_empty() {
             return Err(ClientError::Endpoint(String::new()));
         }
-        Ok(Self { endpoints, tls: None, token: None, current: 0, client: None, timeout })
+        Ok(Self { endpoints, tls: None, credentials: None, current: 0, client: None, timeout })
     }
 
     /// By what nodes at `https://` are verified.
@@ -81,18 +81,25 @@ impl ClusterClient {
         Self { tls: Some(tls), ..self }
     }
 
-    /// Identifies itself as an administrator by this token, at the endpoints that were given.
+    /// Authenticates with this token, at the endpoints that were given.
     #[must_use]
+    #[allow(clippy::needless_pass_by_value, reason = "the signature is released")]
     pub fn with_token(self, token: String) -> Self {
-        Self { token: Some(token), ..self }
+        Self { credentials: Credentials::token(&token).ok(), ..self }
+    }
+
+    /// Authenticates with a password, a token or a token file, at the endpoints that were given.
+    #[must_use]
+    pub fn with_credentials(self, credentials: Credentials) -> Self {
+        Self { credentials: Some(credentials), ..self }
     }
 
     /// Another client of the same cluster, which makes a connection of its own.
     #[must_use]
     pub fn another(&self) -> Self {
-        let Self { endpoints, tls, token, current, client: _, timeout } = self;
-        let (endpoints, tls, token) = (endpoints.clone(), tls.clone(), token.clone());
-        Self { endpoints, tls, token, current: *current, client: None, timeout: *timeout }
+        let Self { endpoints, tls, credentials, current, client: _, timeout } = self;
+        let (endpoints, tls, credentials) = (endpoints.clone(), tls.clone(), credentials.clone());
+        Self { endpoints, tls, credentials, current: *current, client: None, timeout: *timeout }
     }
 
     /// The endpoint in use, `host:port`.
@@ -252,7 +259,7 @@ impl ClusterClient {
             }
             _ => None,
         };
-        Ok(Client::connect_with(address, tls).await?.with_token(self.token.as_deref()))
+        Ok(Client::connect_with(address, tls).await?.with_credentials(self.credentials.clone()))
     }
 
     /// A connection to another node, at `address`, that the one in use has told of.

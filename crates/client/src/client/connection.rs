@@ -20,6 +20,7 @@ use tokio::net::TcpStream;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
+use super::Credentials;
 use super::wire::{
     Consistency, IDEMPOTENCY_KEY, KV_PREFIX, Problem, StatusReport, WriteOutcome, X_CREATE_REVISION,
     X_REVISION, X_VERSION, quote,
@@ -41,8 +42,7 @@ pub type ClientRequest = Request<Full<Bytes>>;
 pub struct Client {
     sender: SendRequest<Full<Bytes>>,
     host: HeaderValue,
-    /// The value of `Authorization`.
-    token: Option<HeaderValue>,
+    credentials: Option<Credentials>,
     /// Ends with what the node said when it ended the handshake, if it did.
     connection: Option<JoinHandle<Option<io::Error>>>,
 }
@@ -242,18 +242,19 @@ impl Client {
             let ended = connection.await.err().and_then(|error| refusal(&error));
             heard.lock().unwrap_or_else(PoisonError::into_inner).take().or(ended)
         });
-        Ok(Self { sender, host, token: None, connection: Some(connection) })
+        Ok(Self { sender, host, credentials: None, connection: Some(connection) })
     }
 
     /// Sends this token with each request (`Authorization: Bearer …`), if there is one.
     #[must_use]
     pub fn with_token(self, token: Option<&str>) -> Self {
-        let token = token.and_then(|token| HeaderValue::from_str(&format!("Bearer {token}")).ok());
-        let token = token.map(|mut token| {
-            token.set_sensitive(true);
-            token
-        });
-        Self { token, ..self }
+        self.with_credentials(token.and_then(|token| Credentials::token(token).ok()))
+    }
+
+    /// Authenticates each request with these, if there are any.
+    #[must_use]
+    pub fn with_credentials(self, credentials: Option<Credentials>) -> Self {
+        Self { credentials, ..self }
     }
 
     /// Whether the connection has ended; another [`Client`] is needed then.
@@ -269,8 +270,8 @@ impl Client {
     /// [`ClientError::NotSent`], [`ClientError::Broken`].
     pub async fn send(&mut self, mut request: ClientRequest) -> Result<Response<Incoming>, ClientError> {
         request.headers_mut().insert(header::HOST, self.host.clone());
-        if let Some(token) = &self.token {
-            request.headers_mut().insert(header::AUTHORIZATION, token.clone());
+        if let Some(credentials) = &self.credentials {
+            request.headers_mut().insert(header::AUTHORIZATION, credentials.header());
         }
         let error = match self.sender.ready().await {
             Ok(()) => match self.sender.try_send_request(request).await {

@@ -2,7 +2,8 @@
 //!
 //! A [`ClusterClient`] knows several nodes, finds one that answers, and repeats what may be repeated. A [`Client`] is one
 //! connection to one node; it sends each request once. Both speak TLS if they are given a
-//! [`Connector`](crate::tls::Connector). Neither needs any part of the server.
+//! [`Connector`](crate::tls::Connector). They authenticate with [`Credentials`] or a client certificate. Neither needs any
+//! part of the server.
 //!
 //! ```no_run
 //! use std::time::Duration;
@@ -32,9 +33,11 @@
 //! # }
 //! ```
 
+mod access;
 mod admin;
 mod cluster;
 mod connection;
+mod credentials;
 mod endpoint;
 mod keys;
 mod leases;
@@ -49,6 +52,7 @@ pub use connection::{
     get_text_request, named, parse_delete, parse_get, parse_put, put_request, set_text_request,
     status_request,
 };
+pub use credentials::Credentials;
 pub use endpoint::Endpoint;
 pub use keys::Listing;
 pub use lock::{LockObserver, LockTicket};

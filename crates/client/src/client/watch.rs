@@ -47,8 +47,8 @@ impl KeyWatch {
     /// Waits for the next revision that changes one of the keys.
     ///
     /// # Errors
-    /// The problem `compacted` if changes are missing since the history was compacted. Any other error means that no node
-    /// answered for as long as a request may take.
+    /// The problem `compacted` if changes are missing since the history was compacted, and `forbidden` or `unauthenticated` if
+    /// the client may not read the keys. Any other error means that no node answered for as long as a request may take.
     pub async fn next(&mut self) -> Result<WatchEvent, ClientError> {
         loop {
             let events = match &mut self.events {
@@ -63,6 +63,7 @@ impl KeyWatch {
             match &*event.kind {
                 "changes" => return event.changes(),
                 "compacted" => return Err(refusal(StatusCode::GONE, "compacted", event.data).into()),
+                "denied" => return Err(refusal(StatusCode::FORBIDDEN, "forbidden", event.data).into()),
                 _ => {}
             }
         }

@@ -29,6 +29,16 @@ impl std::fmt::Debug for PeerCertificate {
     }
 }
 
+impl PeerCertificate {
+    /// The common name of its subject. Of several, the last counts, as in Go.
+    #[must_use]
+    pub fn common_name(&self) -> Option<String> {
+        let (_, parsed) = x509_parser::parse_x509_certificate(&self.0).ok()?;
+        let name = parsed.subject().iter_common_name().last()?.as_str().ok()?;
+        (!name.is_empty()).then(|| name.to_owned())
+    }
+}
+
 impl Wire {
     /// The certificate that the other side has shown, if it has.
     #[must_use]

@@ -18,14 +18,13 @@ const PATH: u8 = 4;
 const SCHEME_HTTP: u8 = 6;
 const SCHEME_HTTPS: u8 = 7;
 const STATUS_200: u8 = 8;
+const AUTHORIZATION: u8 = 23;
 const CONTENT_TYPE: u8 = 31;
 const INDEXED: u8 = 0x80;
 
 /// The header block of a request. It adds nothing to the compression table, so any connection can send it at any time.
 /// The path comes last of the pseudo-headers.
 pub(super) fn request(dialect: Dialect, endpoint: &Endpoint, method: &str, path: &str) -> Vec<u8> {
-    let string = |text: &str| [&encode_integer(text.len(), 7), text.as_bytes()].concat();
-    let field = |name: u8, value: &str| [encode_integer(name.into(), 4), string(value)].concat();
     let mut block = if method == "POST" { vec![INDEXED | METHOD_POST] } else { field(METHOD, method) };
     block.push(INDEXED | if endpoint.is_tls { SCHEME_HTTPS } else { SCHEME_HTTP });
     block.extend(field(AUTHORITY, &endpoint.address.to_string()));
@@ -35,6 +34,18 @@ pub(super) fn request(dialect: Dialect, endpoint: &Endpoint, method: &str, path:
         block.extend([vec![0], string("te"), string("trailers")].concat());
     }
     block
+}
+
+pub(super) fn authorization(value: &str) -> Vec<u8> {
+    field(AUTHORIZATION, value)
+}
+
+fn string(text: &str) -> Vec<u8> {
+    [&encode_integer(text.len(), 7), text.as_bytes()].concat()
+}
+
+fn field(name: u8, value: &str) -> Vec<u8> {
+    [encode_integer(name.into(), 4), string(value)].concat()
 }
 
 /// Reads the header blocks of one connection, in their order.

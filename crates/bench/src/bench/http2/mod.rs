@@ -44,6 +44,8 @@ pub(super) enum Dialect {
 pub(super) struct Http2Link {
     endpoint: Endpoint,
     tls: Option<Connector>,
+    /// The header field, encoded; empty without credentials.
+    authorization: Vec<u8>,
     dialect: Dialect,
     connection: Mutex<Rc<Multiplexer>>,
 }
@@ -71,7 +73,7 @@ impl Http2Link {
     /// The first endpoint that cannot be reached, or that does not understand this client.
     pub(super) async fn connect(
         endpoints: &[Endpoint],
-        tls: Option<&Connector>,
+        (tls, authorization): (Option<&Connector>, Option<&str>),
         dialect: Dialect,
         count: usize,
         timeout: Duration,
@@ -83,14 +85,21 @@ impl Http2Link {
             let dialled = dialled.unwrap_or_else(|elapsed| Err(elapsed.into()));
             let connection =
                 dialled.map_err(|error| format!("cannot connect to {endpoint}: {error}"))?.into();
-            links.push(Self { endpoint: endpoint.clone(), tls: tls.clone(), dialect, connection });
+            let authorization = authorization.map(headers::authorization).unwrap_or_default();
+            links.push(Self {
+                endpoint: endpoint.clone(),
+                tls: tls.clone(),
+                authorization,
+                dialect,
+                connection,
+            });
         }
         Ok(links.into())
     }
 
     /// The header block of a request. In [`Dialect::Http`] it ends with the path.
     pub(super) fn head(&self, method: &str, path: &str) -> Vec<u8> {
-        headers::request(self.dialect, &self.endpoint, method, path)
+        [headers::request(self.dialect, &self.endpoint, method, path), self.authorization.clone()].concat()
     }
 
     /// Begins a request as soon as the server allows one more.

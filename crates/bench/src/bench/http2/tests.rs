@@ -90,7 +90,7 @@ async fn a_server_under_tls_answers_known_clients_and_others_hear_why_not() {
     };
     let open = async |is_tls, tls: Connector| {
         let endpoints = [Endpoint { address: address.clone(), is_tls }];
-        tasks.run_until(Http2Link::connect(&endpoints, Some(&tls), Dialect::Grpc, 2, TIMEOUT)).await
+        tasks.run_until(Http2Link::connect(&endpoints, (Some(&tls), None), Dialect::Grpc, 2, TIMEOUT)).await
     };
     let links = open(true, connector(&server, Some(&client))).await.unwrap();
     tasks.run_until(check_calls(&links[1])).await;

@@ -1,6 +1,7 @@
 //! What goes over the wire: paths, headers, and the JSON of requests and answers. Both ends use these types; `api` is the
 //! other end.
 
+mod access;
 mod keys;
 #[cfg(feature = "axum")]
 mod response;
@@ -15,6 +16,11 @@ use hyper::http::response::Parts;
 use serde::{Deserialize, Serialize};
 
 pub use crate::types::{Consistency, WriteOutcome};
+pub use access::{
+    AccessChangeReport, AccessDeclaration, AccessKind, AccessRequest, AuthReport, CheckReport, CheckRequest,
+    LoginReport, LoginRequest, PermissionEntry, QuotaEntry, QuotaLimits, RoleDeclaration, RoleEntry,
+    UserDeclaration, UserEntry,
+};
 pub use keys::{
     ChangeEntry, CompactReport, CompactRequest, CompareRequest, DeleteRequest, DeletedReport, GetRequest,
     KeyEntry, KeyPage, LeaseEntry, LeaseRequest, LeasesReport, OpReport, OpRequest, Operand, PutRequest,

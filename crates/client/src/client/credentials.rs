@@ -1,0 +1,125 @@
+//! What a client authenticates with.
+
+use std::fmt;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, Instant};
+
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+use hyper::header::HeaderValue;
+
+use crate::input;
+use crate::types::Password;
+
+/// A token file is read again after this time. Kubernetes replaces a projected token minutes before it expires.
+const REREAD_INTERVAL: Duration = Duration::from_secs(1);
+
+/// A password or a token. It is sent with each request, so use TLS on any network that others can read.
+#[derive(Clone)]
+pub struct Credentials(CredentialSource);
+
+#[derive(Clone)]
+enum CredentialSource {
+    Fixed(HeaderValue),
+    /// With what it held when it was last read.
+    File(Arc<(PathBuf, Mutex<(Instant, HeaderValue)>)>),
+}
+
+fn invalid(what: impl Into<String>) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidInput, what.into())
+}
+
+fn secret_header(value: &str) -> io::Result<HeaderValue> {
+    let mut value = HeaderValue::from_str(value).map_err(|_| invalid("a token is one line of ASCII"))?;
+    value.set_sensitive(true);
+    Ok(value)
+}
+
+fn bearer(token: &str) -> io::Result<HeaderValue> {
+    if token.is_empty() || !token.bytes().all(|byte| byte.is_ascii_graphic()) {
+        return Err(invalid("a token is one word of visible ASCII characters"));
+    }
+    secret_header(&format!("Bearer {token}"))
+}
+
+fn read_token(path: &Path) -> io::Result<HeaderValue> {
+    let bytes = std::fs::read(path)?;
+    bearer(input::text(&bytes).map_err(|error| invalid(format!("it {error}")))?.trim())
+}
+
+impl Credentials {
+    /// A user and its password.
+    ///
+    /// # Errors
+    /// The name has a colon, which HTTP cannot send. Such a user can [log in](super::ClusterClient::login) for a token.
+    pub fn password(name: &str, password: &Password) -> io::Result<Self> {
+        if name.contains(':') {
+            return Err(invalid("a user name with a colon cannot be sent with a password"));
+        }
+        let pair = BASE64_STANDARD.encode(format!("{name}:{}", password.expose()));
+        secret_header(&format!("Basic {pair}")).map(CredentialSource::Fixed).map(Self)
+    }
+
+    /// A token.
+    ///
+    /// # Errors
+    /// It cannot be one.
+    pub fn token(token: &str) -> io::Result<Self> {
+        bearer(token).map(CredentialSource::Fixed).map(Self)
+    }
+
+    /// The token in a file, such as a projected token of a service account. The client follows changes of the file.
+    ///
+    /// # Errors
+    /// The file cannot be read, or holds no token.
+    pub fn token_file(path: impl Into<PathBuf>) -> io::Result<Self> {
+        let path = path.into();
+        let read = Mutex::new((Instant::now(), read_token(&path)?));
+        Ok(Self(CredentialSource::File(Arc::new((path, read)))))
+    }
+
+    /// The value of the header `Authorization` for a request now.
+    #[must_use]
+    pub fn header(&self) -> HeaderValue {
+        let (path, last) = match &self.0 {
+            CredentialSource::Fixed(header) => return header.clone(),
+            CredentialSource::File(file) => &**file,
+        };
+        let mut last = last.lock().unwrap_or_else(PoisonError::into_inner);
+        if last.0.elapsed() >= REREAD_INTERVAL {
+            // If the file is being replaced or was a pipe, the last token may still be valid.
+            let current = Some(path).filter(|path| path.is_file()).and_then(|path| read_token(path).ok());
+            *last = (Instant::now(), current.unwrap_or_else(|| last.1.clone()));
+        }
+        last.1.clone()
+    }
+}
+
+/// Shows neither a password nor a token.
+impl fmt::Debug for Credentials {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Credentials")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_token_file_is_read_as_editors_save_it_and_followed() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, "\u{feff}first\r\n").unwrap();
+        let credentials = Credentials::token_file(file.path()).unwrap();
+        assert_eq!(credentials.header(), "Bearer first");
+        let CredentialSource::File(shared) = &credentials.0 else { panic!("it is a file") };
+        for (content, expected) in [("second", "Bearer second"), ("", "Bearer second")] {
+            std::fs::write(&file, content).unwrap();
+            shared.1.lock().unwrap().0 -= REREAD_INTERVAL;
+            assert_eq!(credentials.header(), expected);
+        }
+        assert!(Credentials::token_file(file.path()).unwrap_err().to_string().contains("one word"));
+    }
+}
