@@ -11,6 +11,23 @@ pub mod mvccpb {
 /// All services but those below.
 pub mod etcdserverpb {
     tonic::include_proto!("etcdserverpb");
+
+    macro_rules! secret {
+        ($($message:ident),+) => {$(
+            impl std::fmt::Debug for $message {
+                fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                    f.debug_struct(stringify!($message)).finish_non_exhaustive()
+                }
+            }
+        )+};
+    }
+
+    secret!(AuthenticateRequest, AuthenticateResponse, AuthUserAddRequest, AuthUserChangePasswordRequest);
+}
+
+/// Users, roles and permissions.
+pub mod authpb {
+    tonic::include_proto!("authpb");
 }
 
 /// How etcd stores leases.

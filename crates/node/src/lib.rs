@@ -2,6 +2,7 @@
 //! ([`service`]), and its translation to HTTP and etcd's API ([`api`]).
 
 pub mod api;
+pub mod credentials;
 pub mod driver;
 pub mod etcd;
 pub mod logging;

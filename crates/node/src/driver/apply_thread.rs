@@ -72,7 +72,7 @@ pub(super) fn run(
     metrics: &Metrics,
     beat: &Beat,
 ) -> Result<(), ReplicaFailure> {
-    let mut is_full = false;
+    let (mut is_full, mut access_index) = (false, apply.store().access_index());
     show(&apply.store(), metrics, &mut is_full);
     let ApplyQueues { jobs, done, mut changes, revision } = queues;
     let waiting = metrics.queue_length.with_label_values(&["checkpoint"]);
@@ -106,8 +106,11 @@ pub(super) fn run(
         }
         out.cuts.into_iter().for_each(|cut| send_snapshot(cut));
         let change = apply.changes(out.changes, out.installed);
+        // Watches are checked again when access changes.
+        let wakes =
+            std::mem::replace(&mut access_index, apply.store().access_index()) != access_index || loads;
         revision
-            .send_if_modified(|last| std::mem::replace(last, change.checkpoint.revision) != *last || loads);
+            .send_if_modified(|last| std::mem::replace(last, change.checkpoint.revision) != *last || wakes);
         // The checkpoint may be waiting for the disk.
         beat.waits();
         if !changes.send(change) {

@@ -28,7 +28,7 @@ pub use crate::raft::{
 use crate::replica::SharedStore;
 pub use crate::replica::snapshot::file::Save;
 pub use crate::replica::{LogPage, StoreGuard, StoreSummary};
-use crate::types::{ClusterId, Instant, LogIndex, NodeId, Revision, Term};
+use crate::types::{ClusterId, FeatureLevel, Instant, LogIndex, NodeId, Revision, Term};
 
 /// Beyond a request's own deadline, which the core keeps: only a stuck process is later than that.
 const GRACE: Duration = Duration::from_millis(500);
@@ -248,6 +248,18 @@ impl Handle {
         self.store.read()
     }
 
+    /// The applied users and roles, without keys and leases. It never waits for apply.
+    #[must_use]
+    pub fn access(&self) -> Arc<kv::View> {
+        self.store.access()
+    }
+
+    /// The cluster's feature level, as of the latest turn.
+    #[must_use]
+    pub fn feature_level(&self) -> FeatureLevel {
+        self.status.read().unwrap_or_else(PoisonError::into_inner).configuration.feature_level
+    }
+
     /// Waits until no snapshot loads. It never returns if the replica stops during a load.
     pub async fn loaded(&self) {
         let mut revision = self.revision();
@@ -264,7 +276,7 @@ impl Handle {
         self.store.summary()
     }
 
-    /// The revision of [`Handle::store`], to wait for a change of it. It closes when the replica stops.
+    /// The revision of [`Handle::store`], to wait for a change of it or of access. It closes when the replica stops.
     #[must_use]
     pub fn revision(&self) -> watch::Receiver<Revision> {
         self.revision.clone()

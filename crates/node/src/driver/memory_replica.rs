@@ -17,7 +17,7 @@ use super::samples::Samples;
 use super::{
     Configuration, Entry, Events, Handle, LogPage, Member, Payload, Refusal, ReplicaStatus, RoleName,
 };
-use crate::kv::{Answer, Command, Store};
+use crate::kv::{Answer, Store, Submission};
 use crate::metrics::Metrics;
 use crate::raft::Snapshot;
 use crate::replica::SharedStore;
@@ -170,9 +170,11 @@ impl MemoryReplica {
     }
 
     fn apply(&self, (command, reply): WaitingWrite) {
-        let command = Command::decode(&command).unwrap();
+        let submission = Submission::decode(&command).unwrap();
+        let level = self.handle.feature_level();
         let at = LogIndex(self.applied.fetch_add(1, Ordering::SeqCst) + 1);
-        let answer = self.store.change(|store| store.apply(at, LogTime(at.0), command, &mut Vec::new()));
+        let answer =
+            self.store.change(|store| store.submit(level, at, LogTime(at.0), submission, &mut Vec::new()));
         self.revision.send_replace(self.store.summary().revision);
         let _ = reply.send(Ok(answer));
     }

@@ -1,4 +1,4 @@
-//! Who may administer a cluster: who comes from this machine, and who shows that it is an administrator.
+//! Who may administer a cluster while authentication is disabled: who comes from this machine, and who shows that it is an administrator.
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;

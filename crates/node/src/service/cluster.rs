@@ -8,8 +8,10 @@ use tokio::time::Instant;
 
 use super::kv::read_refused;
 use super::time::left;
-use super::{ErrorCode, Service, ServiceError};
-use crate::driver::LogPage;
+use super::{ErrorCode, Permit, Service, ServiceError};
+use crate::driver::{Entry, LogPage, Payload};
+use crate::kv::Command;
+use crate::kv::access::{ACCESS_LEVEL, Principal};
 use crate::types::{LogIndex, NodeId};
 
 /// What another member says of itself from now on: JSON objects, then the reason why nothing more comes.
@@ -42,6 +44,32 @@ impl Service {
         let turn = tokio::time::timeout(left(deadline)?, self.log_reader.lock()).await;
         let _turn = turn.map_err(|_| ServiceError::new(ErrorCode::Timeout, "others read the log"))?;
         replica.log(from, entries_max, left(deadline)?).await.map_err(read_refused)
+    }
+
+    /// As [`Service::log`], for root. The entries name keys.
+    pub(crate) async fn log_as(
+        &self,
+        permit: &Permit,
+        from: LogIndex,
+        entries_max: usize,
+        deadline: Instant,
+    ) -> Result<LogPage, ServiceError> {
+        let replica = self.replica()?;
+        let applied = replica.status().applied_index;
+        let mut page = self.log(from, entries_max, deadline).await?;
+        let (is_open, is_member) = (!self.is_auth_enabled(), *permit.principal() == Principal::Member);
+        self.require_root(permit, deadline).await?;
+        if is_open && !is_member && replica.feature_level() >= ACCESS_LEVEL {
+            // An entry that this node has not applied yet may enable authentication. Clients' writes after it name a principal.
+            let is_protected = |entry: &Entry| match &entry.payload {
+                Payload::Command(data) => {
+                    entry.index > applied && Command::feature_level(data) >= ACCESS_LEVEL
+                }
+                Payload::Noop | Payload::Configuration(_) => false,
+            };
+            page.entries.truncate(page.entries.iter().position(is_protected).unwrap_or(usize::MAX));
+        }
+        Ok(page)
     }
 
     /// A place among the event streams, kept as long as the stream.

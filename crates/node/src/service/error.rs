@@ -3,7 +3,9 @@
 use std::borrow::Cow;
 use std::time::Duration;
 
+use crate::credentials::Busy;
 use crate::driver::{Refusal, RefusalReason, WriteOutcome};
+use crate::kv::access::AccessError;
 use crate::kv::{RevisionError, TxnError};
 use crate::membership::{AdminError, AdminReason};
 
@@ -39,9 +41,9 @@ pub enum ErrorCode {
     KeyNotFound,
     /// A key, a value or the request is longer than it may be.
     TooLarge,
-    /// Only administrators may do this.
+    /// The caller may not do this.
     Forbidden,
-    /// The caller says that it is an administrator, and is not.
+    /// The caller has no valid credentials.
     Unauthenticated,
     /// Too many requests are in progress.
     Overloaded,
@@ -108,6 +110,23 @@ impl ServiceError {
         Self { outcome: WriteOutcome::Unknown, ..Self::new(ErrorCode::Timeout, detail) }
     }
 
+    /// A refusal by access control, with what the client should know in addition.
+    pub(crate) fn refused(refusal: AccessError, why: impl std::fmt::Display) -> Self {
+        Self { detail: format!("{refusal}: {why}").into(), ..refusal.into() }
+    }
+
+    /// The refusal by access control that this error was made of. [`ErrorCode`] is released, and has fewer kinds.
+    #[must_use]
+    pub fn refusal(&self) -> Option<AccessError> {
+        AccessError::ALL.iter().copied().find(|refusal| {
+            code_of(*refusal) == self.code
+                && self
+                    .detail
+                    .strip_prefix(&refusal.to_string())
+                    .is_some_and(|rest| rest.is_empty() || rest.starts_with(':'))
+        })
+    }
+
     /// What is longer than `bytes_max`.
     #[must_use]
     pub fn too_large(what: &str, bytes_max: usize) -> Self {
@@ -138,6 +157,34 @@ impl From<Refusal> for ServiceError {
             }
         };
         Self { outcome, ..Self::new(code, detail) }
+    }
+}
+
+fn code_of(refusal: AccessError) -> ErrorCode {
+    match refusal {
+        AccessError::NoCredentials
+        | AccessError::InvalidToken
+        | AccessError::OldToken
+        | AccessError::WrongPassword
+        | AccessError::NoPassword => ErrorCode::Unauthenticated,
+        AccessError::PermissionDenied | AccessError::UnknownUser => ErrorCode::Forbidden,
+        AccessError::NotEnabledYet => ErrorCode::NoQuorum,
+        AccessError::OverQuota => ErrorCode::NoSpace,
+        _ => ErrorCode::Invalid,
+    }
+}
+
+impl From<AccessError> for ServiceError {
+    fn from(refusal: AccessError) -> Self {
+        let error = Self::new(code_of(refusal), refusal.to_string());
+        // Waiting does not lift a tenant's quota.
+        if refusal == AccessError::OverQuota { Self { retry_after: None, ..error } } else { error }
+    }
+}
+
+impl From<Busy> for ServiceError {
+    fn from(Busy: Busy) -> Self {
+        Self::new(ErrorCode::Overloaded, "too many passwords wait to be checked")
     }
 }
 

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use super::{MemberAddress, Service, VerifyToken};
 use crate::driver::ReplicaStatus;
+use crate::kv::access::AccessError;
 use crate::supervision::ThreadMonitor;
 use crate::types::NodeId;
 
@@ -87,7 +88,8 @@ impl Service {
     /// What a ready leader waits for.
     #[must_use]
     pub fn mentioned(&self) -> Option<String> {
-        self.known().mentioned.clone()
+        let is_closed = self.auth.settings.is_required && self.replica().is_ok() && !self.is_auth_enabled();
+        self.known().mentioned.clone().or_else(|| is_closed.then(|| AccessError::NotEnabledYet.to_string()))
     }
 
     /// Another member from the directory, or this node itself.

@@ -3,13 +3,17 @@
 use bytes::Bytes;
 use tokio::time::{Instant, timeout_at};
 
+use super::audit::{AuditLevel, Subject};
 use super::health::LOADING;
 use super::leases::check_ttl;
+use super::permit::Permit;
 use super::time::left;
 use super::{ErrorCode, Service, ServiceError};
 use crate::driver::{Refusal, StoreGuard, WriteOutcome};
+use crate::kv::access::{ACCESS_LEVEL, AccessError, Need, Principal, Right};
 use crate::kv::{
-    Action, Command, Keys, RangeRequest, RangeResult, Row, ShapeError, Txn, TxnLimits, TxnResult,
+    Action, Command, Keys, RangeRequest, RangeResult, Row, ShapeError, Submission, Txn, TxnLimits, TxnResult,
+    Work,
 };
 use crate::types::{Consistency, Revision};
 
@@ -18,26 +22,62 @@ pub const TXN_OPS_MAX: usize = 128;
 
 impl Service {
     /// Has a command replicated and applied, and returns what it did. A transaction that only reads is not replicated.
-    ///
-    /// # Errors
-    /// It is malformed or too large, or it was not applied, or that is not known.
-    pub async fn write(&self, command: Command, deadline: Instant) -> Result<TxnResult, ServiceError> {
-        let txn = match &command.action {
-            Action::Txn(txn) => txn,
-            Action::TxnWithLease { ttl_seconds, txn } => {
-                check_ttl(*ttl_seconds)?;
-                txn
-            }
-            _ => return self.propose(command.encode(), deadline).await,
-        };
-        if txn.is_read_only() {
-            return self.read_txn(txn, Consistency::Linearizable, deadline).await;
+    pub(crate) fn write_as(
+        &self,
+        permit: &Permit,
+        command: Command,
+        deadline: Instant,
+    ) -> impl Future<Output = Result<TxnResult, ServiceError>> {
+        self.write_showing(permit, command, Vec::new(), deadline)
+    }
+
+    /// As [`Service::write_as`], for a client that will be shown what the keys `shown` held before.
+    pub(crate) async fn write_showing(
+        &self,
+        permit: &Permit,
+        command: Command,
+        shown: Vec<Keys>,
+        deadline: Instant,
+    ) -> Result<TxnResult, ServiceError> {
+        if let Action::TxnWithLease { ttl_seconds, .. } = &command.action {
+            check_ttl(*ttl_seconds)?;
         }
-        self.check_txn(txn)?;
-        let encoded = command.encode();
+        if let Action::Txn(txn) | Action::TxnWithLease { txn, .. } = &command.action {
+            if txn.is_read_only() {
+                return Box::pin(self.read_txn_as(permit, txn, Consistency::Linearizable, deadline)).await;
+            }
+            self.check_txn(txn)?;
+        }
+        let level =
+            if matches!(command.action, Action::Compact(_)) { AuditLevel::Admin } else { AuditLevel::Writes };
+        // An entry without a principal counts as anonymous, except for a compaction, which then counts as a member's.
+        let is_named = permit.principal != Principal::Anonymous || level == AuditLevel::Admin;
+        let is_named = is_named && self.replica()?.feature_level() >= ACCESS_LEVEL;
+        let submission = Submission {
+            principal: is_named.then(|| permit.principal.clone()),
+            shown,
+            work: Work::Command(command),
+        };
+        if let Err(refusal) = self.judge_submission(permit, &submission) {
+            let checked = Box::pin(self.catch_up_before(refusal, deadline)).await;
+            let checked = checked.and_then(|()| self.judge_submission(permit, &submission));
+            checked.inspect_err(|error| {
+                self.note(permit, level, Subject::Submission(&submission), Err(error));
+            })?;
+        }
+        let (line, encoded) =
+            (self.begin(permit, level, Subject::Submission(&submission)), submission.encode());
         // What it was made of takes as much memory, and is not needed while the entry is replicated.
-        drop(command);
-        self.propose(encoded, deadline).await
+        drop(submission);
+        let written = self.propose_as(permit, encoded, deadline).await;
+        line.end(written.as_ref().map(|result| Some(result.revision)));
+        written
+    }
+
+    /// Keeps a write out of the log that apply would refuse. Only apply knows the keys of leases.
+    fn judge_submission(&self, permit: &Permit, submission: &Submission) -> Result<(), ServiceError> {
+        let view = self.replica()?.access();
+        permit.judge(&view, self.auth.settings.is_required, |_| view.authorize_submission(submission))
     }
 
     fn check_txn(&self, txn: &Txn) -> Result<(), ServiceError> {
@@ -59,17 +99,23 @@ impl Service {
     }
 
     /// What a transaction reads that changes nothing. It needs no entry of the log.
-    ///
-    /// # Errors
-    /// The transaction is refused, or no leader has confirmed the read.
-    pub async fn read_txn(
+    pub(crate) async fn read_txn_as(
         &self,
+        permit: &Permit,
         txn: &Txn,
         consistency: Consistency,
         deadline: Instant,
     ) -> Result<TxnResult, ServiceError> {
         self.check_txn(txn)?;
-        let view = self.fresh(consistency, deadline).await?.view();
+        let view =
+            self.readable(permit, Need::Txn(txn), consistency, deadline).await.map(|store| store.view());
+        self.note(
+            permit,
+            AuditLevel::All,
+            Subject::Txn(txn),
+            view.as_ref().map(|view| Some(view.revision())),
+        );
+        let view = view?;
         view.check_not_skipped(txn)?;
         if view.is_brief_txn(txn) {
             return Ok(view.read(txn)?);
@@ -92,28 +138,48 @@ impl Service {
         Box::pin(self.long_reads.run(deadline, read)).await
     }
 
-    /// As [`Service::write`], for a command that is encoded and within the limits.
-    ///
-    /// # Errors
-    /// It was not applied, or that is not known.
-    pub async fn propose(&self, command: Bytes, deadline: Instant) -> Result<TxnResult, ServiceError> {
-        Ok(self.replica()?.propose(command, left(deadline)?).await??)
+    /// Proposes what is encoded and within the limits. The entry itself names the principal that apply checks.
+    pub(crate) async fn propose_as(
+        &self,
+        permit: &Permit,
+        encoded: Bytes,
+        deadline: Instant,
+    ) -> Result<TxnResult, ServiceError> {
+        let answer = self.replica()?.propose(encoded, left(deadline)?).await?;
+        AccessError::of(&answer).map_or(Ok(answer?), |refusal| Err(permit.explain(refusal)))
+    }
+
+    /// The state from which `permit` may read `keys`. The guard makes apply wait.
+    async fn reading(
+        &self,
+        permit: &Permit,
+        keys: &Keys,
+        consistency: Consistency,
+        deadline: Instant,
+    ) -> Result<StoreGuard<'_>, ServiceError> {
+        let store = self.readable(permit, Need::Keys(Right::Read, keys), consistency, deadline).await;
+        self.note(
+            permit,
+            AuditLevel::All,
+            Subject::Read(keys),
+            store.as_ref().map(|store| Some(store.revision())),
+        );
+        store
     }
 
     /// What a key holds at a revision, or now, and the revision of the store.
-    ///
-    /// # Errors
-    /// The key is too long, the revision is compacted or in the future, or no leader has confirmed the read.
-    pub async fn read(
+    pub(crate) async fn read_as(
         &self,
-        key: &[u8],
+        permit: &Permit,
+        key: Bytes,
         at: Option<Revision>,
         consistency: Consistency,
         deadline: Instant,
     ) -> Result<(Option<Row>, Revision), ServiceError> {
-        self.check_key(key)?;
+        self.check_key(&key)?;
+        let keys = Keys::One(key);
         // The guard makes apply wait, so nothing happens under it but sharing the row.
-        let store = self.fresh(consistency, deadline).await?;
+        let (store, key) = (self.reading(permit, &keys, consistency, deadline).await?, keys.first());
         let found = match at {
             Some(at) => store.check_available(at).and_then(|()| store.get_at(key, at))?,
             None => store.get(key),
@@ -122,17 +188,15 @@ impl Service {
     }
 
     /// The keys of a range, and the revision of the store.
-    ///
-    /// # Errors
-    /// The revision is compacted or in the future, or no leader has confirmed the read.
-    pub async fn range(
+    pub(crate) async fn range_as(
         &self,
+        permit: &Permit,
         request: &RangeRequest,
         consistency: Consistency,
         deadline: Instant,
     ) -> Result<(RangeResult, Revision), ServiceError> {
         let view = {
-            let store = self.fresh(consistency, deadline).await?;
+            let store = self.reading(permit, &request.keys, consistency, deadline).await?;
             if matches!(request.keys, Keys::One(_)) && request.at == Revision(0) {
                 return Ok((store.range(request)?, store.revision()));
             }

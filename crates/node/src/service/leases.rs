@@ -7,8 +7,11 @@ use std::time::Duration;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout_at};
 
+use super::audit::{AuditLevel, Subject};
+use super::permit::Permit;
 use super::{ErrorCode, Service, ServiceError, random_id};
 use crate::driver::{Handle, Refusal, RefusalReason};
+use crate::kv::access::{Need, Right};
 use crate::kv::{Action, Command, KnownLeader, Lease, LeaseTimer, LogProgress, OpResult};
 use crate::types::{self, Consistency, LeaseId, Revision};
 
@@ -42,11 +45,9 @@ struct Renewal {
 
 impl Service {
     /// Grants a lease for `ttl_seconds`, and returns its id: the `wanted` one, or one that nobody can guess.
-    ///
-    /// # Errors
-    /// The time is out of range, or the lease was not granted, or that is not known.
-    pub async fn grant_lease(
+    pub(crate) async fn grant_lease_as(
         &self,
+        permit: &Permit,
         wanted: Option<LeaseId>,
         ttl_seconds: u64,
         deadline: Instant,
@@ -57,36 +58,46 @@ impl Service {
             // Positive also as a signed number, as etcd's clients have it.
             _ => LeaseId((random_id()? >> 1).max(1)),
         };
-        self.write(Action::Grant { lease, ttl_seconds }.into(), deadline).await?;
+        self.write_as(permit, Action::Grant { lease, ttl_seconds }.into(), deadline).await?;
         Ok(lease)
     }
 
     /// Renews a lease: its time begins again. Returns how many seconds it lives.
-    ///
-    /// # Errors
-    /// The lease has ended, or it was not renewed, or that is not known.
-    pub async fn renew_lease(&self, lease: LeaseId, deadline: Instant) -> Result<u64, ServiceError> {
+    pub(crate) async fn renew_lease_as(
+        &self,
+        permit: &Permit,
+        lease: LeaseId,
+        deadline: Instant,
+    ) -> Result<u64, ServiceError> {
         check_id(lease)?;
-        let keeper = &self.running()?.leases;
-        keeper.renew(lease, deadline).await.inspect_err(|error| {
-            keeper.was_overloaded.fetch_or(error.code == ErrorCode::Overloaded, Ordering::Relaxed);
-        })?;
-        // The entry is applied here.
-        let store = self.store(deadline).await?;
-        store.lease(lease).map(|lease| lease.record().ttl_seconds).ok_or_else(no_lease)
+        let (keeper, need) = (&self.running()?.leases, Need::LeaseKeys(Right::Write, lease));
+        let renewing = async {
+            // The entry is shared with other clients and names none, so apply cannot check it.
+            if self.is_auth_enabled() || self.auth.settings.is_required {
+                drop(self.readable(permit, need, Consistency::Stale, deadline).await?);
+            }
+            keeper.renew(lease, deadline).await.inspect_err(|error| {
+                keeper.was_overloaded.fetch_or(error.code == ErrorCode::Overloaded, Ordering::Relaxed);
+            })?;
+            // The entry is applied here.
+            let store = self.store(deadline).await?;
+            self.judge(&store, permit, need)?;
+            store.lease(lease).map(|lease| lease.record().ttl_seconds).ok_or_else(no_lease)
+        };
+        let renewed = renewing.await;
+        self.note(permit, AuditLevel::All, Subject::Lease(lease), renewed.as_ref().map(|_| None));
+        renewed
     }
 
     /// Ends a lease. Returns the revision of the store after that, and how many keys were deleted.
-    ///
-    /// # Errors
-    /// As [`Service::renew_lease`].
-    pub async fn revoke_lease(
+    pub(crate) async fn revoke_lease_as(
         &self,
+        permit: &Permit,
         lease: LeaseId,
         deadline: Instant,
     ) -> Result<(Revision, u64), ServiceError> {
         check_id(lease)?;
-        let result = self.write(Action::Revoke(lease).into(), deadline).await?;
+        let result = self.write_as(permit, Action::Revoke(lease).into(), deadline).await?;
         let deleted = match result.results.first() {
             Some(OpResult::Delete { deleted, .. }) => *deleted,
             _ => 0,
@@ -94,27 +105,38 @@ impl Service {
         Ok((result.revision, deleted))
     }
 
-    /// A lease, and how long it still lives; `None` if there is none with this id.
-    ///
-    /// # Errors
-    /// No leader has confirmed the read.
-    pub async fn lease(
+    /// A lease, and how long it still lives; `None` if there is none with this id. The caller says whether it `shows_keys`.
+    pub(crate) async fn lease_as(
         &self,
+        permit: &Permit,
         lease: LeaseId,
+        shows_keys: bool,
         deadline: Instant,
     ) -> Result<Option<(Lease, Duration)>, ServiceError> {
+        let need = if shows_keys { Need::LeaseKeys(Right::Read, lease) } else { Need::AnyUser };
         let view = self.fresh(Consistency::Linearizable, deadline).await?.view();
+        let checked = self.judge(&view, permit, need);
+        self.note(
+            permit,
+            AuditLevel::All,
+            Subject::Lease(lease),
+            checked.as_ref().map(|()| Some(view.revision())),
+        );
+        checked?;
         let remaining = self.running()?.leases.timer().remaining(lease, &view);
         Ok(view.lease(lease).cloned().zip(remaining))
     }
 
     /// All leases, by id.
-    ///
-    /// # Errors
-    /// No leader has confirmed the read.
-    pub async fn leases(&self, deadline: Instant) -> Result<Vec<Lease>, ServiceError> {
+    pub(crate) async fn leases_as(
+        &self,
+        permit: &Permit,
+        deadline: Instant,
+    ) -> Result<Vec<Lease>, ServiceError> {
         let view = self.fresh(Consistency::Linearizable, deadline).await?.view();
-        Ok(view.leases().cloned().collect())
+        let checked = self.judge(&view, permit, Need::AllLeases);
+        self.note(permit, AuditLevel::All, Subject::None, checked.as_ref().map(|()| Some(view.revision())));
+        checked.map(|()| view.leases().cloned().collect())
     }
 }
 

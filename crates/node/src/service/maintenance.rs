@@ -13,7 +13,7 @@ use tokio::time::Instant;
 use super::kv::read_refused;
 use super::snapshot_slots::DownloadSlot;
 use super::time::left;
-use super::{ErrorCode, Service, ServiceError};
+use super::{ErrorCode, Permit, Service, ServiceError};
 use crate::driver::{NextEvent, Save};
 use crate::logging;
 use crate::time_slice::in_background;
@@ -81,6 +81,16 @@ impl Service {
                 .then(|| (Err(io::Error::other("the snapshot was not sent to its end")), (pieces, None)))
         });
         Ok(Backup { cluster_id, revision, pieces })
+    }
+
+    /// As [`Service::snapshot`], if `permit` holds the role `root` in a state that is no older than the snapshot.
+    pub(crate) async fn snapshot_as(
+        &self,
+        permit: &Permit,
+        deadline: Instant,
+    ) -> Result<Backup<impl Stream<Item = io::Result<Bytes>> + use<>>, ServiceError> {
+        let backup = self.snapshot(deadline).await?;
+        self.require_root(permit, deadline).await.map(|()| backup)
     }
 
     /// What this node observes, from behind the event of number `after` on, until the replica ends or the server stops.

@@ -5,15 +5,20 @@
 
 mod access;
 mod alarms;
+mod anonymous;
+mod audit;
+mod auth_settings;
 mod budget;
 mod cluster;
 mod error;
 mod health;
 mod kv;
 mod leases;
+mod login;
 mod long_reads;
 mod maintenance;
 mod members;
+mod permit;
 mod queue;
 mod reservations;
 #[cfg(any(test, feature = "fuzzing"))]
@@ -24,6 +29,7 @@ mod snapshot_slots;
 #[cfg(test)]
 mod tests;
 mod time;
+mod users;
 mod watch;
 
 use std::sync::{Arc, Mutex, OnceLock, RwLock};
@@ -32,25 +38,31 @@ use tokio::sync::Semaphore;
 
 pub use access::{AdminAccess, Caller, VerifyToken};
 pub use alarms::Alarm;
+pub use audit::{AuditLevel, AuditLog};
+pub use auth_settings::AuthSettings;
 pub use budget::{Budget, Share};
 pub use cluster::{ListenTo, MemberReports};
 pub use error::{ErrorCode, ServiceError};
 pub use kv::TXN_OPS_MAX;
 pub use leases::LEASE_SECONDS_MAX;
+pub(crate) use login::{Credentials, Presented};
 pub use maintenance::Backup;
 pub use members::{Administration, JoinRules};
+pub(crate) use permit::{Permit, RouteNeed};
 pub(crate) use queue::{ElectionObserver, QueueError, QueuePlace};
 #[cfg(any(test, feature = "fuzzing"))]
 #[doc(hidden)]
 pub use sample::nobody;
 pub use settings::ServiceSettings;
 pub use time::Time;
+pub use users::DesiredAccess;
 pub use watch::{Watch, WatchStream};
 
 use crate::driver::Handle;
 use crate::membership::Administrator;
 use crate::metrics::Metrics;
 use crate::types::NodeId;
+use auth_settings::Authenticator;
 use health::ProcessState;
 use leases::LeaseKeeper;
 use long_reads::LongReads;
@@ -106,6 +118,8 @@ pub struct Service {
     watch_streams: Arc<Semaphore>,
     long_reads: LongReads,
     slow_requests: Mutex<SlowRequests>,
+    auth: Authenticator,
+    audit: AuditLog,
 }
 
 impl Service {
@@ -140,6 +154,8 @@ impl Service {
             watch_streams: Arc::new(Semaphore::new(watch::WATCH_STREAMS_MAX)),
             long_reads: LongReads::default(),
             slow_requests: Mutex::default(),
+            auth: Authenticator::new(AuthSettings::default()),
+            audit: AuditLog::default(),
         }
     }
 

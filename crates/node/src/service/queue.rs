@@ -8,7 +8,7 @@ use bytes::Bytes;
 use smallvec::smallvec;
 use tokio::time::Instant;
 
-use super::{Service, ServiceError, Watch};
+use super::{Permit, Service, ServiceError, Watch};
 use crate::kv::{
     Compare, CompareTarget, Filter, Keys, Op, OpResult, Ops, RangeRequest, Relation, Row, Sort, SortBy, Txn,
     TxnResult,
@@ -59,15 +59,16 @@ fn is_created_at(key: &Bytes, created: Revision) -> Compare {
 /// Gives up a place that its client did not wait for.
 struct LeaveOnDrop {
     service: Arc<Service>,
+    permit: Permit,
     place: Option<QueuePlace>,
 }
 
 impl Drop for LeaveOnDrop {
     fn drop(&mut self) {
         if let Some(place) = self.place.take() {
-            let service = Arc::clone(&self.service);
+            let (service, permit) = (Arc::clone(&self.service), self.permit.clone());
             // If this fails, the place ends with its lease.
-            tokio::spawn(async move { drop(service.leave(&place).await) });
+            tokio::spawn(async move { drop(service.leave(&permit, &place).await) });
         }
     }
 }
@@ -81,22 +82,29 @@ impl Service {
     /// Waits until a client has the lock, or leads. One that is in the queue already keeps its place, and the value that it has.
     pub(crate) async fn acquire(
         self: &Arc<Self>,
+        permit: &Permit,
         name: &[u8],
         lease: LeaseId,
         value: Bytes,
     ) -> Result<QueuePlace, QueueError> {
+        // A client that could join the queue and not wait in it would hold up all others.
+        self.check_watch(permit, &queue(name), self.step_deadline()).await?;
         let lease = match lease {
-            LeaseId::NONE => self.grant_lease(None, TTL_SECONDS, self.step_deadline()).await?,
+            LeaseId::NONE => self.grant_lease_as(permit, None, TTL_SECONDS, self.step_deadline()).await?,
             lease => lease,
         };
-        let place = self.join(name, lease, value).await?;
-        let mut waiting = LeaveOnDrop { service: Arc::clone(self), place: Some(place) };
+        let place = self.join(permit, name, lease, value).await?;
+        let mut waiting =
+            LeaveOnDrop { service: Arc::clone(self), permit: permit.clone(), place: Some(place) };
         let place = waiting.place.as_ref().expect("set above");
-        while let Some((before, revision)) = self.before(name, place.created).await? {
-            self.wait_for_deletion(before, revision).await?;
+        while let Some((before, revision)) = self.before(permit, name, place.created).await? {
+            self.wait_for_deletion(permit, before, revision).await?;
         }
         // The lease may have ended meanwhile.
-        let found = self.read(&place.key, None, Consistency::Linearizable, self.step_deadline()).await?.0;
+        let found = self
+            .read_as(permit, place.key.clone(), None, Consistency::Linearizable, self.step_deadline())
+            .await?
+            .0;
         if found.is_none_or(|row| row.create_revision() != place.created) {
             waiting.place = None;
             return Err(QueueError::Expired);
@@ -104,7 +112,13 @@ impl Service {
         Ok(waiting.place.take().expect("set above"))
     }
 
-    async fn join(&self, name: &[u8], lease: LeaseId, value: Bytes) -> Result<QueuePlace, ServiceError> {
+    async fn join(
+        &self,
+        permit: &Permit,
+        name: &[u8],
+        lease: LeaseId,
+        value: Bytes,
+    ) -> Result<QueuePlace, ServiceError> {
         let key = Bytes::from([name, b"/", format!("{:x}", lease.0).as_bytes()].concat());
         let put = Op::Put { key: key.clone(), value: Some(value), lease: Some(lease) };
         let txn = Txn {
@@ -112,7 +126,7 @@ impl Service {
             success: smallvec![put],
             failure: smallvec![Op::Range(Box::new(RangeRequest::new(Keys::One(key.clone()))))],
         };
-        let TxnResult { mut results, .. } = self.write(txn.into(), self.step_deadline()).await?;
+        let TxnResult { mut results, .. } = self.write_as(permit, txn.into(), self.step_deadline()).await?;
         let created = match results.pop() {
             Some(OpResult::Put { create_revision, .. }) => create_revision,
             Some(OpResult::Range(found)) => found.rows.first().map_or(Revision(0), Row::create_revision),
@@ -124,6 +138,7 @@ impl Service {
     /// The key that was created last before `created`, and the revision at which this was seen.
     async fn before(
         &self,
+        permit: &Permit,
         name: &[u8],
         created: Revision,
     ) -> Result<Option<(Bytes, Revision)>, ServiceError> {
@@ -133,13 +148,18 @@ impl Service {
             sort: Some(Sort { by: SortBy::CreateRevision, descending: true }),
             ..RangeRequest::new(queue(name))
         };
-        let read = self.range(&request, Consistency::Linearizable, self.step_deadline());
+        let read = self.range_as(permit, &request, Consistency::Linearizable, self.step_deadline());
         let (found, revision) = read.await?;
         Ok(found.rows.first().map(|row| (row.shared_key(), revision)))
     }
 
-    async fn wait_for_deletion(&self, key: Bytes, since: Revision) -> Result<(), QueueError> {
-        let mut watch = self.watch(Keys::One(key), Some(since))?;
+    async fn wait_for_deletion(
+        &self,
+        permit: &Permit,
+        key: Bytes,
+        since: Revision,
+    ) -> Result<(), QueueError> {
+        let mut watch = self.watch_as(permit, Keys::One(key), Some(since), self.step_deadline()).await?;
         while let Some(delivery) = watch.next().await? {
             if delivery.changes.iter().any(|change| change.row().is_deletion()) {
                 return Ok(());
@@ -149,54 +169,68 @@ impl Service {
     }
 
     /// Leaves the queue; the next client has the lock.
-    pub(crate) async fn leave(&self, place: &QueuePlace) -> Result<Revision, ServiceError> {
+    pub(crate) async fn leave(&self, permit: &Permit, place: &QueuePlace) -> Result<Revision, ServiceError> {
         let delete = Op::Delete(Keys::One(place.key.clone()));
         let compares = smallvec![is_created_at(&place.key, place.created)];
         let txn = Txn { compares, success: smallvec![delete], failure: Ops::new() };
-        Ok(self.write(txn.into(), self.step_deadline()).await?.revision)
+        Ok(self.write_as(permit, txn.into(), self.step_deadline()).await?.revision)
     }
 
     /// Waits until a client leads with this value.
     pub(crate) async fn campaign(
         self: &Arc<Self>,
+        permit: &Permit,
         name: &[u8],
         lease: LeaseId,
         value: Bytes,
     ) -> Result<QueuePlace, QueueError> {
-        let place = self.acquire(name, lease, value.clone()).await?;
-        let (row, _) = self.read(&place.key, None, Consistency::Linearizable, self.step_deadline()).await?;
+        let place = self.acquire(permit, name, lease, value.clone()).await?;
+        let (row, _) = self
+            .read_as(permit, place.key.clone(), None, Consistency::Linearizable, self.step_deadline())
+            .await?;
         if row.is_some_and(|row| row.value() != &value[..]) {
             // It was in the queue before, with another value.
-            self.proclaim(&place, value).await?;
+            self.proclaim(permit, &place, value).await?;
         }
         Ok(place)
     }
 
     /// Changes the value of a client that leads, or of one that waits.
-    pub(crate) async fn proclaim(&self, place: &QueuePlace, value: Bytes) -> Result<Revision, QueueError> {
+    pub(crate) async fn proclaim(
+        &self,
+        permit: &Permit,
+        place: &QueuePlace,
+        value: Bytes,
+    ) -> Result<Revision, QueueError> {
         let put = Op::Put { key: place.key.clone(), value: Some(value), lease: Some(place.lease) };
         let compares = smallvec![is_created_at(&place.key, place.created)];
         let txn = Txn { compares, success: smallvec![put], failure: Ops::new() };
-        let result = self.write(txn.into(), self.step_deadline()).await?;
+        let result = self.write_as(permit, txn.into(), self.step_deadline()).await?;
         if result.unmet.is_some() { Err(QueueError::NotQueued) } else { Ok(result.revision) }
     }
 
     /// The clients that want to lead, by the time when they began, and the store's revision.
     pub(crate) async fn candidates(
         &self,
+        permit: &Permit,
         name: &[u8],
         limit: u64,
     ) -> Result<(Vec<Row>, Revision), ServiceError> {
         let sort = Some(Sort { by: SortBy::CreateRevision, descending: false });
         let request = RangeRequest { limit, sort, ..RangeRequest::new(queue(name)) };
-        let (found, revision) = self.range(&request, Consistency::Linearizable, self.step_deadline()).await?;
+        let (found, revision) =
+            self.range_as(permit, &request, Consistency::Linearizable, self.step_deadline()).await?;
         Ok((found.rows, revision))
     }
 
     /// Follows who leads, beginning with the present leader.
-    pub(crate) async fn observe(&self, name: &[u8]) -> Result<ElectionObserver, ServiceError> {
-        let (found, revision) = self.candidates(name, 0).await?;
-        let watch = self.watch(queue(name), Some(revision))?;
+    pub(crate) async fn observe(
+        &self,
+        permit: &Permit,
+        name: &[u8],
+    ) -> Result<ElectionObserver, ServiceError> {
+        let (found, revision) = self.candidates(permit, name, 0).await?;
+        let watch = self.watch_as(permit, queue(name), Some(revision), self.step_deadline()).await?;
         let candidates = found.into_iter().map(|row| (row.create_revision(), row)).collect();
         let mut observer =
             ElectionObserver { watch, candidates, leaders: VecDeque::new(), latest: Revision(0) };

@@ -6,13 +6,16 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use tokio::sync::{Notify, OwnedSemaphorePermit, watch};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
+use super::audit::{AuditLevel, Subject};
+use super::permit::Permit;
 use super::{ErrorCode, Service, ServiceError};
 use crate::driver::Handle;
+use crate::kv::access::Need;
 use crate::kv::{Delivery, Keys, RevisionError, Store, WatchHub, WatcherId};
 use crate::metrics::IntGauge;
-use crate::types::Revision;
+use crate::types::{LogIndex, Revision};
 
 /// About as much is delivered at one time, in bytes of keys and values.
 const DELIVERY_BYTES: usize = 128 << 10;
@@ -40,6 +43,8 @@ struct State {
     /// The stream of each watcher, and the memory that the watcher takes.
     streams: BTreeMap<WatcherId, (Arc<ReadyWatchers>, usize)>,
     bytes: usize,
+    /// The change of access against which all watchers were last checked, or woken to be.
+    access_index: LogIndex,
 }
 
 /// The watchers of a stream that have something to take.
@@ -53,6 +58,8 @@ struct ReadyWatchers {
 pub struct WatchStream {
     watchers: Arc<Watchers>,
     replica: Handle,
+    permit: Permit,
+    is_auth_required: bool,
     /// Each with the revision that it begins after, which may be in the future.
     ids: BTreeMap<WatcherId, Revision>,
     ready: Arc<ReadyWatchers>,
@@ -73,11 +80,8 @@ pub struct Watch {
 }
 
 impl Service {
-    /// A stream without watchers yet.
-    ///
-    /// # Errors
-    /// There are too many, or no replica runs yet.
-    pub fn watch_stream(&self) -> Result<WatchStream, ServiceError> {
+    /// A stream without watchers yet. Each delivery checks `permit` again.
+    pub(crate) fn watch_stream_as(&self, permit: Permit) -> Result<WatchStream, ServiceError> {
         let running = self.running()?;
         let turn = Arc::clone(&self.watch_streams).try_acquire_owned().map_err(|_| {
             ServiceError::new(ErrorCode::Overloaded, "this node has as many streams of watches as it may")
@@ -85,6 +89,8 @@ impl Service {
         Ok(WatchStream {
             watchers: Arc::clone(&running.watchers),
             replica: running.replica.clone(),
+            permit,
+            is_auth_required: self.auth.settings.is_required,
             ids: BTreeMap::new(),
             ready: Arc::default(),
             last: None,
@@ -95,16 +101,28 @@ impl Service {
         })
     }
 
+    /// Checks that `permit` may watch `keys`, before a watcher is added.
+    pub(crate) async fn check_watch(
+        &self,
+        permit: &Permit,
+        keys: &Keys,
+        deadline: Instant,
+    ) -> Result<(), ServiceError> {
+        let checked = self.check(permit, Need::Watch(keys), deadline).await;
+        self.note(permit, AuditLevel::All, Subject::Read(keys), checked.as_ref().map(|()| None));
+        checked
+    }
+
     /// Watches keys, from behind the revision `after` on or, without it, from now on.
-    ///
-    /// # Errors
-    /// As [`Service::watch_stream`] and [`WatchStream::watch`].
-    pub fn watch(&self, keys: Keys, after: Option<Revision>) -> Result<Watch, ServiceError> {
-        let mut stream = self.watch_stream()?;
-        // The last revision of all has none behind it.
-        let through = after.unwrap_or_else(|| stream.revision()).min(Revision(u64::MAX - 1));
-        stream.watch(keys, Some(through.next()))?;
-        Ok(Watch { stream, through })
+    pub(crate) async fn watch_as(
+        &self,
+        permit: &Permit,
+        keys: Keys,
+        after: Option<Revision>,
+        deadline: Instant,
+    ) -> Result<Watch, ServiceError> {
+        self.check_watch(permit, &keys, deadline).await?;
+        Watch::new(self.watch_stream_as(permit.clone())?, keys, after)
     }
 }
 
@@ -112,7 +130,7 @@ impl Watchers {
     /// Follows a replica until it stops.
     pub(super) fn follow(replica: &Handle, count: IntGauge) -> Arc<Self> {
         let hub = WatchHub::new(&Store::at(replica.summary().revision));
-        let state = State { hub, streams: BTreeMap::new(), bytes: 0 };
+        let state = State { hub, streams: BTreeMap::new(), bytes: 0, access_index: LogIndex(0) };
         let watchers = Arc::new(Self { state: Mutex::new(state), count, first_added: Notify::new() });
         let (following, replica, mut revision) = (Arc::clone(&watchers), replica.clone(), replica.revision());
         tokio::spawn(async move {
@@ -130,12 +148,14 @@ impl Watchers {
         watchers
     }
 
-    /// What a watcher has to deliver next. `None` while a snapshot loads.
-    fn take(&self, id: WatcherId, replica: &Handle) -> Option<Result<Delivery, RevisionError>> {
+    /// What a watcher of `stream` has to deliver next. `None` while a snapshot loads.
+    fn take(&self, id: WatcherId, stream: &WatchStream) -> Option<Result<Delivery, ServiceError>> {
         let mut state = self.state();
         // The hub is locked already: nothing that this view lacks can be published to it.
-        let view = replica.store()?.view();
-        Some(state.hub.take(id, &view, DELIVERY_BYTES))
+        let view = stream.replica.store()?.view();
+        let checked =
+            stream.permit.judge(&view, stream.is_auth_required, |who| state.hub.authorize(id, &view, who));
+        Some(checked.and_then(|()| Ok(state.hub.take(id, &view, DELIVERY_BYTES)?)))
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -145,7 +165,13 @@ impl Watchers {
 
 impl State {
     fn publish(&mut self, replica: &Handle) {
-        let Self { hub, streams, .. } = self;
+        let Self { hub, streams, access_index, .. } = self;
+        // A watcher that lost its permission ends now, and not with its next change.
+        if std::mem::replace(access_index, replica.access().access_index()) != *access_index {
+            for (id, (ready, _)) in &*streams {
+                ready.add(*id);
+            }
+        }
         // The guard makes apply wait, and ends here. If a snapshot loads, apply announces the end of the load.
         let Some((changes, revision)) = replica.store().map(|store| hub.unpublished(&store)) else { return };
         hub.publish(changes.as_deref(), revision, |id| {
@@ -224,8 +250,13 @@ impl WatchStream {
 
     /// Waits for the next delivery of any watcher. It may have no changes: [`WatchStream::progress`] may be known then.
     /// `None` when the server stops. A watcher whose history was compacted
-    /// before it was delivered ends with an error. Dropping the future loses nothing.
+    /// before it was delivered ends with an error, and so does one that may not read its keys. Dropping the future loses nothing.
     pub async fn next(&mut self) -> Option<(WatcherId, Result<Delivery, RevisionError>)> {
+        self.next_or_why().await.map(|(id, delivery)| (id, delivery.map_err(|_| RevisionError::Compacted)))
+    }
+
+    /// As [`WatchStream::next`], and tells why a watcher ends.
+    pub(crate) async fn next_or_why(&mut self) -> Option<(WatcherId, Result<Delivery, ServiceError>)> {
         loop {
             if *self.draining.borrow() {
                 return None;
@@ -238,7 +269,7 @@ impl WatchStream {
             if let Some(id) = self.ready.take(self.last) {
                 self.last = Some(id);
                 self.looks += 1;
-                let Some(delivery) = self.watchers.take(id, &self.replica) else {
+                let Some(delivery) = self.watchers.take(id, self) else {
                     self.ready.add(id);
                     tokio::select! {
                         () = self.replica.loaded() => continue,
@@ -326,12 +357,23 @@ impl Drop for WatchStream {
 }
 
 impl Watch {
+    pub(super) fn new(
+        mut stream: WatchStream,
+        keys: Keys,
+        after: Option<Revision>,
+    ) -> Result<Self, ServiceError> {
+        // The last revision of all has none behind it.
+        let through = after.unwrap_or_else(|| stream.revision()).min(Revision(u64::MAX - 1));
+        stream.watch(keys, Some(through.next()))?;
+        Ok(Self { stream, through })
+    }
+
     /// Waits for the next changes. `None` when the server stops. Dropping the future loses nothing.
     ///
     /// # Errors
-    /// The history that this watch had yet to receive was compacted.
+    /// The history that this watch had yet to receive was compacted, or it may not read its keys any more.
     pub async fn next(&mut self) -> Result<Option<Delivery>, ServiceError> {
-        while let Some((_, delivery)) = self.stream.next().await {
+        while let Some((_, delivery)) = self.stream.next_or_why().await {
             let delivery = delivery?;
             if !delivery.changes.is_empty() {
                 self.through = delivery.through;

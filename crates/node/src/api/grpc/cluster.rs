@@ -76,7 +76,6 @@ impl Cluster for EtcdApi {
         &self,
         request: Request<MemberAddRequest>,
     ) -> Result<Response<MemberAddResponse>, Status> {
-        self.check_administrator(&request)?;
         let (address, is_learner) =
             (self.only_peer_addr(&request.get_ref().peer_ur_ls)?, request.get_ref().is_learner);
         let NodeId(id) = self.service.reserve_member(address, is_learner, self.deadline()).await?;
@@ -90,7 +89,6 @@ impl Cluster for EtcdApi {
         &self,
         request: Request<MemberRemoveRequest>,
     ) -> Result<Response<MemberRemoveResponse>, Status> {
-        self.check_administrator(&request)?;
         self.service.remove_member(NodeId(request.get_ref().id), self.deadline()).await?;
         let members = self.members(scheme(&request))?;
         Ok(Response::new(MemberRemoveResponse { header: self.members_header()?, members }))
@@ -100,7 +98,6 @@ impl Cluster for EtcdApi {
         &self,
         request: Request<MemberUpdateRequest>,
     ) -> Result<Response<MemberUpdateResponse>, Status> {
-        self.check_administrator(&request)?;
         let address = self.only_peer_addr(&request.get_ref().peer_ur_ls)?;
         self.service.move_member(NodeId(request.get_ref().id), address, self.deadline()).await?;
         let members = self.members(scheme(&request))?;
@@ -122,7 +119,6 @@ impl Cluster for EtcdApi {
         &self,
         request: Request<MemberPromoteRequest>,
     ) -> Result<Response<MemberPromoteResponse>, Status> {
-        self.check_administrator(&request)?;
         self.service.promote_member(NodeId(request.get_ref().id), self.deadline()).await?;
         let members = self.members(scheme(&request))?;
         Ok(Response::new(MemberPromoteResponse { header: self.members_header()?, members }))

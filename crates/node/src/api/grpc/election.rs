@@ -5,8 +5,8 @@ use std::pin::Pin;
 use futures_util::{Stream, stream};
 use tonic::{Request, Response, Status};
 
-use super::EtcdApi;
 use super::keys::{key_value, lease_id, signed};
+use super::{EtcdApi, permitted};
 use crate::etcd::v3electionpb::election_server::Election;
 use crate::etcd::v3electionpb::{
     CampaignRequest, CampaignResponse, LeaderKey, LeaderRequest, LeaderResponse, ProclaimRequest,
@@ -37,8 +37,8 @@ impl Election for EtcdApi {
         &self,
         request: Request<CampaignRequest>,
     ) -> Result<Response<CampaignResponse>, Status> {
-        let CampaignRequest { name, lease, value } = request.into_inner();
-        let place = self.service.campaign(&name, lease_id(lease), value).await?;
+        let (permit, CampaignRequest { name, lease, value }) = permitted(request);
+        let place = self.service.campaign(&permit, &name, lease_id(lease), value).await?;
         let leader = LeaderKey {
             name,
             key: place.key,
@@ -52,13 +52,14 @@ impl Election for EtcdApi {
         &self,
         request: Request<ProclaimRequest>,
     ) -> Result<Response<ProclaimResponse>, Status> {
-        let ProclaimRequest { leader, value } = request.into_inner();
-        let revision = self.service.proclaim(&place(leader)?, value).await?;
+        let (permit, ProclaimRequest { leader, value }) = permitted(request);
+        let revision = self.service.proclaim(&permit, &place(leader)?, value).await?;
         Ok(Response::new(ProclaimResponse { header: self.header(revision)? }))
     }
 
     async fn leader(&self, request: Request<LeaderRequest>) -> Result<Response<LeaderResponse>, Status> {
-        let (found, revision) = self.service.candidates(&request.into_inner().name, 1).await?;
+        let (permit, LeaderRequest { name }) = permitted(request);
+        let (found, revision) = self.service.candidates(&permit, &name, 1).await?;
         let leader = found.first().ok_or_else(|| Status::unknown("election: no leader"))?;
         let (header, kv) = (self.header(revision)?, Some(key_value(leader, false)));
         Ok(Response::new(LeaderResponse { header, kv }))
@@ -70,7 +71,8 @@ impl Election for EtcdApi {
         &self,
         request: Request<LeaderRequest>,
     ) -> Result<Response<Self::ObserveStream>, Status> {
-        let observer = self.service.observe(&request.into_inner().name).await?;
+        let (permit, LeaderRequest { name }) = permitted(request);
+        let observer = self.service.observe(&permit, &name).await?;
         let leaders = stream::unfold(Some((self.clone(), observer)), |state| async move {
             let (api, mut observer) = state?;
             match api.next_leader(&mut observer).await {
@@ -82,7 +84,8 @@ impl Election for EtcdApi {
     }
 
     async fn resign(&self, request: Request<ResignRequest>) -> Result<Response<ResignResponse>, Status> {
-        let revision = self.service.leave(&place(request.into_inner().leader)?).await?;
+        let (permit, ResignRequest { leader }) = permitted(request);
+        let revision = self.service.leave(&permit, &place(leader)?).await?;
         Ok(Response::new(ResignResponse { header: self.header(revision)? }))
     }
 }

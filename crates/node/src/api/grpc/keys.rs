@@ -112,6 +112,28 @@ fn op(request: &Request) -> Result<Op, Status> {
     })
 }
 
+pub(super) fn shown_by_put(request: &pb::PutRequest) -> Option<Keys> {
+    request.prev_kv.then(|| Keys::One(request.key.clone()))
+}
+
+pub(super) fn shown_by_delete(request: &pb::DeleteRangeRequest) -> Option<Keys> {
+    request.prev_kv.then(|| keys(&request.key, &request.range_end))
+}
+
+/// The keys whose previous values the response can hold, at every depth.
+pub(super) fn shown_by_txn(request: &pb::TxnRequest) -> Vec<Keys> {
+    let mut shown = Vec::new();
+    for op in request.success.iter().chain(&request.failure).filter_map(|op| op.request.as_ref()) {
+        match op {
+            Request::RequestRange(_) => {}
+            Request::RequestPut(put) => shown.extend(shown_by_put(put)),
+            Request::RequestDeleteRange(delete) => shown.extend(shown_by_delete(delete)),
+            Request::RequestTxn(txn) => shown.extend(shown_by_txn(txn)),
+        }
+    }
+    shown
+}
+
 pub(super) fn txn(request: &pb::TxnRequest) -> Result<Txn, Status> {
     let ops = |ops: &[pb::RequestOp]| -> Result<Ops, Status> {
         let each = ops.iter().map(|op| op.request.as_ref().ok_or_else(|| refuse(KEY_NOT_FOUND)));

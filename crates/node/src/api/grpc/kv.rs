@@ -20,8 +20,8 @@ use crate::driver::{Refusal, RefusalReason};
 use crate::etcd::etcdserverpb::{
     CompactionRequest, CompactionResponse, DeleteRangeRequest, PutRequest, RangeRequest, TxnRequest,
 };
-use crate::kv::{Action, Filter, Op, OpResult, RangeResult, Txn, TxnResult};
-use crate::service::ServiceError;
+use crate::kv::{Action, Filter, Keys, Op, OpResult, RangeResult, Txn, TxnResult};
+use crate::service::{Permit, ServiceError};
 use crate::types::{Consistency, Revision};
 
 /// What the paths of all calls begin with.
@@ -41,18 +41,19 @@ impl EtcdApi {
     /// Answers a call of `method` whose request has come completely.
     pub(super) async fn kv(
         &self,
+        permit: &Permit,
         method: &str,
         body: Bytes,
         deadline: Instant,
     ) -> Result<Response<Body>, Status> {
         // Boxed, since the runtime copies the future of each request, which has the size of its largest call.
         let answer = match method {
-            "Range" => Box::pin(self.range(decode(body)?, deadline)).await,
-            "RangeStream" => Box::pin(self.range_stream(decode(body)?, deadline)).await,
-            "Put" => Box::pin(self.put(decode(body)?, deadline)).await,
-            "DeleteRange" => Box::pin(self.delete_range(decode(body)?, deadline)).await,
-            "Txn" => Box::pin(self.txn(decode_txn(body)?, deadline)).await,
-            "Compact" => Box::pin(self.compact(decode(body)?, deadline)).await,
+            "Range" => Box::pin(self.range(permit, decode(body)?, deadline)).await,
+            "RangeStream" => Box::pin(self.range_stream(permit, decode(body)?, deadline)).await,
+            "Put" => Box::pin(self.put(permit, decode(body)?, deadline)).await,
+            "DeleteRange" => Box::pin(self.delete_range(permit, decode(body)?, deadline)).await,
+            "Txn" => Box::pin(self.txn(permit, decode_txn(body)?, deadline)).await,
+            "Compact" => Box::pin(self.compact(permit, decode(body)?, deadline)).await,
             _ => Err(Status::unimplemented("the service KV has no such method")),
         }?;
         match self.frames(answer, SMALL_BYTES, deadline).await {
@@ -63,26 +64,43 @@ impl EtcdApi {
     }
 
     /// Carries out a single operation that changes something. Returns the store's revision after that.
-    async fn change(&self, op: Op, deadline: Instant) -> Result<(Revision, Option<OpResult>), Status> {
+    async fn change(
+        &self,
+        permit: &Permit,
+        op: Op,
+        shown: Option<Keys>,
+        deadline: Instant,
+    ) -> Result<(Revision, Option<OpResult>), Status> {
         let txn = Txn { success: smallvec![op], ..Txn::default() };
-        let TxnResult { revision, mut results, .. } = self.service.write(txn.into(), deadline).await?;
+        let TxnResult { revision, mut results, .. } =
+            self.service.write_showing(permit, txn.into(), shown.into_iter().collect(), deadline).await?;
         Ok((revision, results.pop()))
     }
 
-    async fn range(&self, request: RangeRequest, deadline: Instant) -> Result<LateMessage, Status> {
+    async fn range(
+        &self,
+        permit: &Permit,
+        request: RangeRequest,
+        deadline: Instant,
+    ) -> Result<LateMessage, Status> {
         let wanted = keys::range(&request)?;
         let (found, revision) =
-            self.service.range(&wanted, consistency(request.serializable), deadline).await?;
+            self.service.range_as(permit, &wanted, consistency(request.serializable), deadline).await?;
         keys::range_response(&request, found, self.header(revision)?).framed()
     }
 
-    async fn range_stream(&self, request: RangeRequest, deadline: Instant) -> Result<LateMessage, Status> {
+    async fn range_stream(
+        &self,
+        permit: &Permit,
+        request: RangeRequest,
+        deadline: Instant,
+    ) -> Result<LateMessage, Status> {
         let wanted = keys::range(&request)?;
         if wanted.sort.is_some() || wanted.filter != Filter::default() {
             return Err(Status::unimplemented("a stream has the order of the keys, and no filters"));
         }
         let (found, revision) =
-            self.service.range(&wanted, consistency(request.serializable), deadline).await?;
+            self.service.range_as(permit, &wanted, consistency(request.serializable), deadline).await?;
         let response = |found, header| {
             LateMessage::default().with_message(RANGE_RESPONSE, keys::range_response(&request, found, header))
         };
@@ -100,42 +118,59 @@ impl EtcdApi {
         responses.with_frame(response(RangeResult { rows, ..found }, self.header(revision)?))
     }
 
-    async fn put(&self, mut request: PutRequest, deadline: Instant) -> Result<LateMessage, Status> {
-        let put = keys::put(&request)?;
+    async fn put(
+        &self,
+        permit: &Permit,
+        mut request: PutRequest,
+        deadline: Instant,
+    ) -> Result<LateMessage, Status> {
+        let (put, shown) = (keys::put(&request)?, keys::shown_by_put(&request));
         // They would keep the request in memory until the put is applied.
         (request.key, request.value) = Default::default();
-        let (revision, result) = self.change(put, deadline).await?;
+        let (revision, result) = self.change(permit, put, shown, deadline).await?;
         let Some(OpResult::Put { previous, .. }) = result else { unreachable!("a put has this result") };
         keys::put_response(&request, previous, self.header(revision)?).framed()
     }
 
     async fn delete_range(
         &self,
+        permit: &Permit,
         request: DeleteRangeRequest,
         deadline: Instant,
     ) -> Result<LateMessage, Status> {
-        let (revision, result) = self.change(keys::delete(&request)?, deadline).await?;
+        let (revision, result) =
+            self.change(permit, keys::delete(&request)?, keys::shown_by_delete(&request), deadline).await?;
         let Some(OpResult::Delete { deleted, previous }) = result else {
             unreachable!("a deletion has this result")
         };
         keys::delete_response(&request, (deleted, previous), self.header(revision)?).framed()
     }
 
-    async fn txn(&self, request: TxnRequest, deadline: Instant) -> Result<LateMessage, Status> {
+    async fn txn(
+        &self,
+        permit: &Permit,
+        request: TxnRequest,
+        deadline: Instant,
+    ) -> Result<LateMessage, Status> {
         let txn = keys::txn(&request)?;
         let result = if txn.is_read_only() && keys::is_serializable(&request) {
-            self.service.read_txn(&txn, Consistency::Stale, deadline).await?
+            self.service.read_txn_as(permit, &txn, Consistency::Stale, deadline).await?
         } else {
-            self.service.write(txn.into(), deadline).await?
+            self.service.write_showing(permit, txn.into(), keys::shown_by_txn(&request), deadline).await?
         };
         let header = self.header(result.revision)?;
         keys::txn_response(&request, result, header).framed()
     }
 
-    async fn compact(&self, request: CompactionRequest, deadline: Instant) -> Result<LateMessage, Status> {
+    async fn compact(
+        &self,
+        permit: &Permit,
+        request: CompactionRequest,
+        deadline: Instant,
+    ) -> Result<LateMessage, Status> {
         // Everything before revision 1 is compacted from the start.
         let revision = Revision(u64::try_from(request.revision).unwrap_or(0));
-        let result = self.service.write(Action::Compact(revision).into(), deadline).await?;
+        let result = self.service.write_as(permit, Action::Compact(revision).into(), deadline).await?;
         let replica = self.service.replica()?;
         while request.physical && replica.store().is_some_and(|store| !store.is_swept()) {
             if Instant::now() >= deadline {

@@ -6,7 +6,7 @@ use futures_util::{Stream, StreamExt};
 use tonic::{Request, Response, Status, Streaming};
 
 use super::status::{LONG_LEASE, refuse};
-use super::{EtcdApi, keys};
+use super::{EtcdApi, keys, permitted};
 use crate::etcd::etcdserverpb::lease_server::Lease;
 use crate::etcd::etcdserverpb::{
     LeaseGrantRequest, LeaseGrantResponse, LeaseKeepAliveRequest, LeaseKeepAliveResponse, LeaseLeasesRequest,
@@ -14,16 +14,16 @@ use crate::etcd::etcdserverpb::{
     LeaseTimeToLiveResponse,
 };
 use crate::kv::Row;
-use crate::service::{ErrorCode, LEASE_SECONDS_MAX};
+use crate::service::{ErrorCode, LEASE_SECONDS_MAX, Permit};
 
 /// Renewals of one stream that are under way at a time. Each is answered in its turn.
 const RENEWALS_MAX: usize = 256;
 
 impl EtcdApi {
-    async fn renew(&self, id: i64) -> Result<LeaseKeepAliveResponse, Status> {
+    async fn renew(&self, permit: &Permit, id: i64) -> Result<LeaseKeepAliveResponse, Status> {
         // Made first: the lease may end right after its renewal, and then at a later revision than the client hears.
         let header = self.header_now()?;
-        let ttl = match self.service.renew_lease(keys::lease_id(id), self.deadline()).await {
+        let ttl = match self.service.renew_lease_as(permit, keys::lease_id(id), self.deadline()).await {
             Err(error) if error.code == ErrorCode::LeaseNotFound => 0,
             renewed => keys::signed(renewed?),
         };
@@ -37,14 +37,14 @@ impl Lease for EtcdApi {
         &self,
         request: Request<LeaseGrantRequest>,
     ) -> Result<Response<LeaseGrantResponse>, Status> {
-        let LeaseGrantRequest { ttl, id } = request.into_inner();
+        let (permit, LeaseGrantRequest { ttl, id }) = permitted(request);
         // As in etcd, the server raises a time that is too short.
         let ttl = u64::try_from(ttl).unwrap_or(0).max(1);
         if ttl > LEASE_SECONDS_MAX {
             return Err(refuse(LONG_LEASE));
         }
         let wanted = (id != 0).then(|| keys::lease_id(id));
-        let lease = self.service.grant_lease(wanted, ttl, self.deadline()).await?;
+        let lease = self.service.grant_lease_as(&permit, wanted, ttl, self.deadline()).await?;
         Ok(Response::new(LeaseGrantResponse {
             header: self.header_now()?,
             id: lease.0.cast_signed(),
@@ -57,8 +57,9 @@ impl Lease for EtcdApi {
         &self,
         request: Request<LeaseRevokeRequest>,
     ) -> Result<Response<LeaseRevokeResponse>, Status> {
-        let lease = keys::lease_id(request.into_inner().id);
-        let (revision, _) = self.service.revoke_lease(lease, self.deadline()).await?;
+        let (permit, LeaseRevokeRequest { id }) = permitted(request);
+        let (revision, _) =
+            self.service.revoke_lease_as(&permit, keys::lease_id(id), self.deadline()).await?;
         Ok(Response::new(LeaseRevokeResponse { header: self.header(revision)? }))
     }
 
@@ -68,10 +69,10 @@ impl Lease for EtcdApi {
         &self,
         request: Request<Streaming<LeaseKeepAliveRequest>>,
     ) -> Result<Response<Self::LeaseKeepAliveStream>, Status> {
-        let api = self.clone();
-        let renewals = request.into_inner().map(move |request| {
-            let api = api.clone();
-            async move { api.renew(request?.id).await }
+        let (api, (permit, requests)) = (self.clone(), permitted(request));
+        let renewals = requests.map(move |request| {
+            let (api, permit) = (api.clone(), permit.clone());
+            async move { api.renew(&permit, request?.id).await }
         });
         Ok(Response::new(Box::pin(renewals.buffered(RENEWALS_MAX))))
     }
@@ -80,8 +81,8 @@ impl Lease for EtcdApi {
         &self,
         request: Request<LeaseTimeToLiveRequest>,
     ) -> Result<Response<LeaseTimeToLiveResponse>, Status> {
-        let (LeaseTimeToLiveRequest { id, keys }, deadline) = (request.into_inner(), self.deadline());
-        let lease = self.service.lease(self::keys::lease_id(id), deadline).await?;
+        let ((permit, LeaseTimeToLiveRequest { id, keys }), deadline) = (permitted(request), self.deadline());
+        let lease = self.service.lease_as(&permit, self::keys::lease_id(id), keys, deadline).await?;
         let header = self.header_now()?;
         let Some((lease, remaining)) = lease else {
             return Ok(Response::new(LeaseTimeToLiveResponse { header, id, ttl: -1, ..Default::default() }));
@@ -94,10 +95,10 @@ impl Lease for EtcdApi {
 
     async fn lease_leases(
         &self,
-        _: Request<LeaseLeasesRequest>,
+        request: Request<LeaseLeasesRequest>,
     ) -> Result<Response<LeaseLeasesResponse>, Status> {
         let deadline = self.deadline();
-        let leases = self.service.leases(deadline).await?;
+        let leases = self.service.leases_as(&permitted(request).0, deadline).await?;
         let leases = leases.iter().map(|lease| LeaseStatus { id: lease.record().id.0.cast_signed() });
         let response = LeaseLeasesResponse { header: self.header_now()?, leases: leases.collect() };
         self.large(response, deadline).await

@@ -1,4 +1,4 @@
-//! etcd's service `Maintenance`, and what `Auth` says where there are no users.
+//! etcd's service `Maintenance`.
 
 use std::io;
 use std::pin::Pin;
@@ -10,17 +10,15 @@ use ring::digest::{Context, SHA256};
 use tokio::time::Instant;
 use tonic::{Request, Response, Status};
 
-use super::status::{BAD_TRANSFEREE, NO_AUTH, NO_LEADER, NOT_LEADER, refuse};
-use super::{EtcdApi, hash, keys};
+use super::status::{BAD_TRANSFEREE, NO_LEADER, NOT_LEADER, refuse};
+use super::{EtcdApi, hash, keys, permitted};
 use crate::driver::RoleName;
 use crate::etcd::etcdserverpb::alarm_request::AlarmAction;
-use crate::etcd::etcdserverpb::auth_server::Auth;
 use crate::etcd::etcdserverpb::maintenance_server::Maintenance;
 use crate::etcd::etcdserverpb::{
-    AlarmMember, AlarmRequest, AlarmResponse, AlarmType, AuthStatusRequest, AuthStatusResponse,
-    AuthenticateRequest, AuthenticateResponse, DefragmentRequest, DefragmentResponse, HashKvRequest,
-    HashKvResponse, HashRequest, HashResponse, MoveLeaderRequest, MoveLeaderResponse, SnapshotRequest,
-    SnapshotResponse, StatusRequest, StatusResponse,
+    AlarmMember, AlarmRequest, AlarmResponse, AlarmType, DefragmentRequest, DefragmentResponse,
+    HashKvRequest, HashKvResponse, HashRequest, HashResponse, MoveLeaderRequest, MoveLeaderResponse,
+    SnapshotRequest, SnapshotResponse, StatusRequest, StatusResponse,
 };
 use crate::kv::RevisionError;
 use crate::membership::AdminRequest;
@@ -38,7 +36,10 @@ const SEALED_SECTOR_BYTES: usize = 512;
 impl Maintenance for EtcdApi {
     /// Clients cannot raise alarms, nor clear them: each ends by itself once its cause is gone.
     async fn alarm(&self, request: Request<AlarmRequest>) -> Result<Response<AlarmResponse>, Status> {
-        let AlarmRequest { action, alarm: wanted, .. } = request.into_inner();
+        let (permit, AlarmRequest { action, alarm: wanted, .. }) = permitted(request);
+        if action != i32::from(AlarmAction::Get) {
+            self.service.require_root(&permit, self.deadline()).await?;
+        }
         let (Ok(action), Ok(wanted)) = (AlarmAction::try_from(action), AlarmType::try_from(wanted)) else {
             return Err(Status::invalid_argument("unknown alarm action or type"));
         };
@@ -87,9 +88,8 @@ impl Maintenance for EtcdApi {
     /// There is nothing to do: space is given back all the time.
     async fn defragment(
         &self,
-        request: Request<DefragmentRequest>,
+        _: Request<DefragmentRequest>,
     ) -> Result<Response<DefragmentResponse>, Status> {
-        self.check_administrator(&request)?;
         Ok(Response::new(DefragmentResponse { header: None }))
     }
 
@@ -134,8 +134,7 @@ impl Maintenance for EtcdApi {
         &self,
         request: Request<SnapshotRequest>,
     ) -> Result<Response<Self::SnapshotStream>, Status> {
-        self.check_administrator(&request)?;
-        let backup = self.service.snapshot(self.deadline()).await?;
+        let backup = self.service.snapshot_as(&permitted(request).0, self.deadline()).await?;
         let (header, version) = (self.header(backup.revision)?, self.service.settings.etcd_version.clone());
         let sealed = sealed(Box::pin(backup.pieces));
         let responses = sealed.map(move |piece| match piece {
@@ -152,7 +151,6 @@ impl Maintenance for EtcdApi {
         &self,
         request: Request<MoveLeaderRequest>,
     ) -> Result<Response<MoveLeaderResponse>, Status> {
-        self.check_administrator(&request)?;
         let (status, to) = (self.service.replica()?.status(), NodeId(request.into_inner().target_id));
         if status.role != RoleName::Leader {
             return Err(refuse(NOT_LEADER));
@@ -190,21 +188,4 @@ fn sealed(
             }
         }
     })
-}
-
-#[tonic::async_trait]
-impl Auth for EtcdApi {
-    async fn auth_status(
-        &self,
-        _: Request<AuthStatusRequest>,
-    ) -> Result<Response<AuthStatusResponse>, Status> {
-        Ok(Response::new(AuthStatusResponse { header: self.header_now()?, enabled: false, auth_revision: 1 }))
-    }
-
-    async fn authenticate(
-        &self,
-        _: Request<AuthenticateRequest>,
-    ) -> Result<Response<AuthenticateResponse>, Status> {
-        Err(refuse(NO_AUTH))
-    }
 }

@@ -3,6 +3,7 @@
 //! What etcd's clients rely on are the codes and texts of errors ([`status`]), the revisions in the headers, and the order
 //! of what a stream delivers. `docs/etcd.md` says what is served, and what differs from etcd.
 
+mod auth;
 mod cluster;
 mod election;
 mod gateway;
@@ -14,6 +15,7 @@ mod leases;
 mod lock;
 mod maintenance;
 mod memory;
+mod needs;
 mod probes;
 mod sending;
 mod status;
@@ -32,17 +34,18 @@ use axum::http::{Request, Response};
 use futures_util::future::BoxFuture;
 use prost::Message;
 use tokio::time::Instant;
-use tonic::Status;
 use tonic::service::Routes;
+use tonic::{Code, Status};
 use tonic_health::pb::health_server::HealthServer;
 use tower::ServiceExt;
 
 pub(super) use self::gateway::Gateway;
 use self::memory::HeldAnswer;
+use self::needs::need_of;
 use self::status::status;
 use self::terms::CallTerms;
 use super::request::body::{Framing, ReceivedBody, discard, receive};
-use super::request::caller::check_caller;
+use super::request::caller::credentials;
 use super::request::kind::RequestKind;
 use crate::etcd::DESCRIPTORS;
 use crate::etcd::etcdserverpb::ResponseHeader;
@@ -52,7 +55,7 @@ use crate::etcd::etcdserverpb::lease_server::LeaseServer;
 use crate::etcd::etcdserverpb::maintenance_server::MaintenanceServer;
 use crate::etcd::v3electionpb::election_server::ElectionServer;
 use crate::etcd::v3lockpb::lock_server::LockServer;
-use crate::service::{Service, ServiceError};
+use crate::service::{Permit, RouteNeed, Service, ServiceError};
 use crate::types::Revision;
 
 /// What gRPC puts in front of a message: whether it is compressed, and its length.
@@ -61,7 +64,7 @@ const WATCH: &str = "/etcdserverpb.Watch/Watch";
 /// The other calls with a stream of requests. Each request is small; the bodies of all other calls are read as a whole.
 const STREAMS: [&str; 2] = ["/etcdserverpb.Lease/LeaseKeepAlive", REFLECTION];
 const REFLECTION: &str = "/grpc.reflection.v1.ServerReflection/ServerReflectionInfo";
-/// Longest request in a stream: a watcher of two long keys.
+/// Longest request in a stream, which is a watcher of two long keys, and longest one that needs no credentials.
 const STREAMED_BYTES_MAX: usize = 64 << 10;
 /// A lock or campaign up to this size holds no share of the memory for requests while it waits.
 const QUEUED_FREE_BYTES: usize = 2 << 10;
@@ -117,17 +120,45 @@ impl GrpcRoutes {
             Ok(terms) => terms,
             Err(status) => return Self::refuse(body, status),
         };
+        let (need, time) = (need_of(parts.uri.path()), service.time(terms.started, terms.timeout));
+        let credentials = credentials(&parts.headers, parts.extensions.get());
+        let permit = match service.admit(credentials, ("", parts.uri.path()), need, time.deadline()).await {
+            Ok(permit) => permit,
+            Err(error) => return Self::refuse(body, terms.explain(error.into())),
+        };
+        let line = need.audit_level().map(|level| service.begin_route(&permit, level));
+        let response = self.call(parts, body, terms, (need, &permit)).await;
+        if let Some(line) = line {
+            let failure =
+                Status::from_header_map(response.headers()).filter(|status| status.code() != Code::Ok);
+            line.end_with_status(failure.is_none(), failure.as_ref().map_or("", Status::message));
+        }
+        response
+    }
+
+    async fn call(
+        &self,
+        parts: Parts,
+        body: Body,
+        terms: CallTerms,
+        (need, permit): (RouteNeed, &Permit),
+    ) -> Response<Body> {
+        let service = &self.api.service;
         if parts.uri.path() == WATCH {
-            return self.api.watch(terms, body);
+            return self.api.watch(permit.clone(), terms, body);
         }
         if STREAMS.contains(&parts.uri.path()) {
             // The gateway has received all requests, so the call ends by itself.
             let is_complete = body.size_hint().exact().is_some();
-            return self.route(parts, body, if is_complete { terms.bounded() } else { terms }).await;
+            return self.route(parts, permit, body, if is_complete { terms.bounded() } else { terms }).await;
         }
         let (started, uri) = (terms.started, parts.uri.clone());
-        let (time, bytes_max) =
-            (service.time(started, terms.timeout), service.settings.request_bytes_max + PREFIX_BYTES);
+        let time = service.time(started, terms.timeout);
+        let bytes_max = if matches!(need, RouteNeed::Nothing | RouteNeed::Optional) {
+            STREAMED_BYTES_MAX
+        } else {
+            service.settings.request_bytes_max + PREFIX_BYTES
+        };
         let ReceivedBody { bytes, share, deadline } =
             match receive(body, Framing::Grpc, bytes_max, time, &service.request_memory).await {
                 Ok(received) => received,
@@ -138,10 +169,10 @@ impl GrpcRoutes {
         let mut response = match uri.path().strip_prefix(kv::SERVICE) {
             Some(method) => {
                 drop(parts);
-                let answer = self.api.kv(method, bytes, deadline).await;
+                let answer = self.api.kv(permit, method, bytes, deadline).await;
                 answer.unwrap_or_else(|status| terms.explain(status).into_http())
             }
-            None => self.route(parts, bytes.into(), terms).await,
+            None => self.route(parts, permit, bytes.into(), terms).await,
         };
         if terms.kind != RequestKind::Queued {
             let code = response.headers().get(Status::GRPC_STATUS).and_then(|code| code.to_str().ok());
@@ -161,7 +192,14 @@ impl GrpcRoutes {
     }
 
     /// Has the gRPC library answer. Its future is boxed, so that the calls of `KV` do not carry its size.
-    fn route(&self, mut parts: Parts, body: Body, terms: CallTerms) -> BoxFuture<'static, Response<Body>> {
+    fn route(
+        &self,
+        mut parts: Parts,
+        permit: &Permit,
+        body: Body,
+        terms: CallTerms,
+    ) -> BoxFuture<'static, Response<Body>> {
+        parts.extensions.insert(permit.clone());
         if parts.uri.scheme_str() == Some("https") {
             parts.extensions.insert(Scheme("https"));
         }
@@ -204,11 +242,12 @@ impl EtcdApi {
         }
         Ok(response)
     }
+}
 
-    /// Lets only administrators pass.
-    fn check_administrator<M>(&self, request: &tonic::Request<M>) -> Result<(), Status> {
-        Ok(check_caller(&self.service, request.metadata().as_ref(), request.extensions().get())?)
-    }
+/// The permit that a call was admitted with, and its message.
+fn permitted<M>(request: tonic::Request<M>) -> (Permit, M) {
+    let (_, mut extensions, message) = request.into_parts();
+    (extensions.remove().unwrap_or_default(), message)
 }
 
 impl From<ServiceError> for Status {

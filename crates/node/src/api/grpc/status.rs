@@ -4,6 +4,7 @@
 use tonic::{Code, Status};
 
 use crate::driver::WriteOutcome;
+use crate::kv::access::AccessError;
 use crate::membership::AdminReason;
 use crate::service::{ErrorCode, QueueError, ServiceError};
 
@@ -23,8 +24,8 @@ pub(super) const LONG_LEASE: (Code, &str) = (Code::OutOfRange, "too large lease 
 pub(super) const NOT_LEADER: (Code, &str) = (Code::FailedPrecondition, "not leader");
 /// Leadership is to go to a node that is no voter.
 pub(super) const BAD_TRANSFEREE: (Code, &str) = (Code::FailedPrecondition, "bad leader transferee");
-/// There are no users.
-pub(super) const NO_AUTH: (Code, &str) = (Code::FailedPrecondition, "authentication is not enabled");
+/// A grant lacks its permission.
+pub(super) const NO_PERMISSION: (Code, &str) = (Code::InvalidArgument, "permission not given");
 /// A stream that needs a leader has none.
 pub(super) const NO_LEADER: (Code, &str) = (Code::Unavailable, "no leader");
 /// The same at a node that starts or stops. After any other text than [`NO_LEADER`], clients try again.
@@ -32,6 +33,7 @@ pub(super) const NO_LEADER_YET: (Code, &str) =
     (Code::Unavailable, "no leader while this node starts or stops");
 /// The server stops.
 pub(super) const STOPPED: (Code, &str) = (Code::Unavailable, "server stopped");
+const NO_SPACE: (Code, &str) = (Code::ResourceExhausted, "mvcc: database space exceeded");
 
 /// One of etcd's errors.
 pub(super) fn refuse((code, text): (Code, &str)) -> Status {
@@ -51,6 +53,9 @@ impl From<QueueError> for Status {
 
 /// An error as etcd would name it. What etcd does not know keeps its own words.
 pub(super) fn status(error: &ServiceError) -> Status {
+    if let Some(refusal) = error.refusal() {
+        return access(refusal, &error.detail);
+    }
     let is_unknown = error.outcome == WriteOutcome::Unknown;
     refuse(match error.code {
         ErrorCode::EmptyKey => EMPTY_KEY,
@@ -62,7 +67,7 @@ pub(super) fn status(error: &ServiceError) -> Status {
         ErrorCode::FutureRevision => (Code::OutOfRange, "mvcc: required revision is a future revision"),
         ErrorCode::LeaseNotFound => (Code::NotFound, "requested lease not found"),
         ErrorCode::LeaseExists => (Code::FailedPrecondition, "lease already exists"),
-        ErrorCode::NoSpace => (Code::ResourceExhausted, "mvcc: database space exceeded"),
+        ErrorCode::NoSpace => NO_SPACE,
         ErrorCode::Overloaded => (Code::ResourceExhausted, "too many requests"),
         ErrorCode::NoLeader if is_unknown => (Code::Unavailable, "leader changed"),
         ErrorCode::NoLeader => NO_LEADER,
@@ -74,6 +79,40 @@ pub(super) fn status(error: &ServiceError) -> Status {
         ErrorCode::Invalid | ErrorCode::IdempotencyConflict => {
             return refuse((Code::InvalidArgument, &error.detail));
         }
+    })
+}
+
+/// Clients log in again after the first three.
+fn access(refusal: AccessError, detail: &str) -> Status {
+    use Code::{FailedPrecondition, InvalidArgument};
+    refuse(match refusal {
+        AccessError::NoCredentials | AccessError::EmptyUserName => (InvalidArgument, "user name is empty"),
+        AccessError::InvalidToken => (Code::Unauthenticated, "invalid auth token"),
+        AccessError::OldToken => (InvalidArgument, "revision of auth store is old"),
+        AccessError::WrongPassword => (InvalidArgument, "authentication failed, invalid user ID or password"),
+        AccessError::NoPassword => {
+            return Status::unknown("auth: authentication failed, password was given for no password user");
+        }
+        AccessError::VerifyOnly => {
+            return Status::unknown("auth: token signing attempted with verify-only key");
+        }
+        AccessError::PermissionDenied => (Code::PermissionDenied, "permission denied"),
+        AccessError::NotEnabled => (FailedPrecondition, "authentication is not enabled"),
+        AccessError::NotEnabledYet => (Code::Unavailable, detail),
+        AccessError::NoRootUser => (FailedPrecondition, "root user does not exist"),
+        AccessError::NoRootRole => (FailedPrecondition, "root user does not have root role"),
+        AccessError::RootProtected | AccessError::InvalidRange => {
+            (InvalidArgument, "invalid auth management")
+        }
+        AccessError::EmptyRoleName => (InvalidArgument, "role name is empty"),
+        AccessError::UserExists => (FailedPrecondition, "user name already exists"),
+        AccessError::RoleExists => (FailedPrecondition, "role name already exists"),
+        AccessError::UserNotFound | AccessError::UnknownUser => (FailedPrecondition, "user name not found"),
+        AccessError::RoleNotFound => (FailedPrecondition, "role name not found"),
+        AccessError::RoleNotGranted => (FailedPrecondition, "role is not granted to the user"),
+        AccessError::PermissionNotGranted => (FailedPrecondition, "permission is not granted to the role"),
+        AccessError::OverQuota => NO_SPACE,
+        _ => (FailedPrecondition, detail),
     })
 }
 

@@ -21,7 +21,7 @@ use crate::etcd::etcdserverpb::watch_create_request::FilterType;
 use crate::etcd::etcdserverpb::watch_request::RequestUnion;
 use crate::etcd::etcdserverpb::{WatchCreateRequest, WatchRequest, WatchResponse};
 use crate::kv::{Delivery, Keys, RevisionError, RowChange, WatcherId};
-use crate::service::{ErrorCode, ServiceError, WatchStream};
+use crate::service::{ErrorCode, Permit, ServiceError, WatchStream};
 use crate::types::Revision;
 
 /// Id of a watcher that was refused, and of an answer that is about all watchers of the stream.
@@ -33,8 +33,8 @@ const FREE_BYTES: usize = 256 << 10;
 
 impl EtcdApi {
     /// Begins a call. As with `KV`, the gRPC library does not encode the responses: one revision can be very large.
-    pub(super) fn watch(&self, terms: CallTerms, body: Body) -> Response<Body> {
-        let stream = match self.service.watch_stream() {
+    pub(super) fn watch(&self, permit: Permit, terms: CallTerms, body: Body) -> Response<Body> {
+        let stream = match self.service.watch_stream_as(permit.clone()) {
             Ok(stream) => stream,
             // etcd's Go client ends a watch for good on the text "no leader". It tries again after any other text.
             Err(error) if error.code == ErrorCode::NoLeader => {
@@ -44,7 +44,7 @@ impl EtcdApi {
         };
         let decoder = ProstDecoder::new(BufferSettings::new(REQUEST_BUFFER_BYTES, REQUEST_BUFFER_BYTES));
         let requests = Streaming::new_request(decoder, body, None, Some(STREAMED_BYTES_MAX));
-        let call = Box::new(WatchCall::new(self.clone(), requests, stream, terms));
+        let call = Box::new(WatchCall::new(self.clone(), permit, requests, stream, terms));
         let responses = stream::unfold(Some(call), |call| async move {
             let mut call = call?;
             let frames = async {
@@ -68,6 +68,7 @@ impl EtcdApi {
 /// One stream.
 struct WatchCall {
     api: EtcdApi,
+    permit: Permit,
     requests: Streaming<WatchRequest>,
     /// The client may still send requests.
     is_open: bool,
@@ -115,7 +116,13 @@ enum ProgressRequest {
 }
 
 impl WatchCall {
-    fn new(api: EtcdApi, requests: Streaming<WatchRequest>, stream: WatchStream, terms: CallTerms) -> Self {
+    fn new(
+        api: EtcdApi,
+        permit: Permit,
+        requests: Streaming<WatchRequest>,
+        stream: WatchStream,
+        terms: CallTerms,
+    ) -> Self {
         let interval = api.service.settings.watch_progress_interval;
         let mut progress_due = interval_at(Instant::now() + interval, interval);
         progress_due.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -124,6 +131,7 @@ impl WatchCall {
             progress_due,
             interruption: terms.interruption(Arc::clone(&api.service)),
             api,
+            permit,
             requests,
             is_open: true,
             watchers: BTreeMap::new(),
@@ -148,11 +156,11 @@ impl WatchCall {
             }
             tokio::select! {
                 request = self.requests.message(), if self.is_open => match request? {
-                    Some(WatchRequest { request_union: Some(request) }) => self.take(request)?,
+                    Some(WatchRequest { request_union: Some(request) }) => Box::pin(self.take(request)).await?,
                     Some(_) => {}
                     None => self.is_open = false,
                 },
-                delivered = self.stream.next() => match delivered {
+                delivered = self.stream.next_or_why() => match delivered {
                     Some((id, delivery)) => self.deliver(id, delivery)?,
                     None => return Err(refuse(STOPPED)),
                 },
@@ -186,11 +194,16 @@ impl WatchCall {
         self.responses.push_back(LateMessage::of(response));
     }
 
-    fn take(&mut self, request: RequestUnion) -> Result<(), Status> {
-        let now = self.stream.revision();
+    async fn take(&mut self, request: RequestUnion) -> Result<(), Status> {
         match request {
             RequestUnion::CreateRequest(request) => {
-                let begun = self.begin(&request, now);
+                let keys = watched_keys(&request);
+                let checked = self.api.service.check_watch(&self.permit, &keys, self.api.deadline()).await;
+                let now = self.stream.revision();
+                let begun = match checked {
+                    Err(error) if request.start_revision >= 0 => Err(refusal_reason(&error)?),
+                    _ => self.begin(&request, keys, now),
+                };
                 let response = WatchResponse { created: true, ..self.response(NO_WATCHER, now)? };
                 match begun {
                     Ok((watch_id, id)) => {
@@ -209,7 +222,7 @@ impl WatchCall {
                 if let Some(watcher) = self.watchers.remove(&request.watch_id) {
                     self.ids.remove(&watcher.id);
                     self.stream.cancel(watcher.id);
-                    let response = self.response(request.watch_id, now)?;
+                    let response = self.response(request.watch_id, self.stream.revision())?;
                     self.send(&WatchResponse { canceled: true, ..response });
                 }
             }
@@ -223,6 +236,7 @@ impl WatchCall {
     fn begin(
         &mut self,
         request: &WatchCreateRequest,
+        keys: Keys,
         now: Revision,
     ) -> Result<(i64, Option<WatcherId>), String> {
         let reason = |error: ServiceError| status(&error).message().to_owned();
@@ -231,10 +245,6 @@ impl WatchCall {
             Ok(0) => now.next(),
             Ok(from) => Revision(from),
         };
-        // They stay as long as the watcher, so they must not keep the memory of the request.
-        let copy = |bytes: &Bytes| Bytes::copy_from_slice(bytes);
-        let key = if request.key.is_empty() { Bytes::from_static(&[0]) } else { copy(&request.key) };
-        let keys = keys::keys(&key, &copy(&request.range_end));
         if matches!(&keys, Keys::Range { from, to } if from >= to) {
             return Err("mvcc: watcher range is empty".into());
         }
@@ -290,12 +300,23 @@ impl WatchCall {
         Ok(())
     }
 
-    fn deliver(&mut self, id: WatcherId, delivery: Result<Delivery, RevisionError>) -> Result<(), Status> {
-        let Some(watch_id) = self.ids.get(&id).copied() else { return Ok(()) };
-        let Ok(delivery) = delivery else {
-            self.ids.remove(&id);
-            let next = self.watchers.remove(&watch_id).map_or(Revision(0), |watcher| watcher.next);
+    /// A watcher's history was compacted, or it may not read its keys any more.
+    fn end(&mut self, id: WatcherId, watch_id: i64, error: ServiceError) -> Result<(), Status> {
+        self.ids.remove(&id);
+        let next = self.watchers.remove(&watch_id).map_or(Revision(0), |watcher| watcher.next);
+        if error.refusal().is_none() {
             return self.end_compacted(watch_id, next);
+        }
+        let cancel_reason = refusal_reason(&self.api.service.refuse(&self.permit, error))?;
+        self.send(&WatchResponse { canceled: true, cancel_reason, ..self.response(watch_id, next.prev())? });
+        Ok(())
+    }
+
+    fn deliver(&mut self, id: WatcherId, delivery: Result<Delivery, ServiceError>) -> Result<(), Status> {
+        let Some(watch_id) = self.ids.get(&id).copied() else { return Ok(()) };
+        let delivery = match delivery {
+            Ok(delivery) => delivery,
+            Err(error) => return self.end(id, watch_id, error),
         };
         let response = self.response(watch_id, delivery.through)?;
         let Some(watcher) = self.watchers.get_mut(&watch_id) else { return Ok(()) };
@@ -346,6 +367,23 @@ impl Watcher {
         let previous = change.previous().filter(|_| shows_previous);
         is_shown.then(|| LateEvent { row: row.clone(), previous: previous.cloned() })
     }
+}
+
+/// They stay as long as the watcher, so they must not keep the memory of the request.
+fn watched_keys(request: &WatchCreateRequest) -> Keys {
+    let copy = |bytes: &Bytes| Bytes::copy_from_slice(bytes);
+    let key = if request.key.is_empty() { Bytes::from_static(&[0]) } else { copy(&request.key) };
+    keys::keys(&key, &copy(&request.range_end))
+}
+
+/// A refusal as Go prints a status, which is what clients look for. If the check itself failed, the stream ends, and its
+/// client resumes.
+fn refusal_reason(error: &ServiceError) -> Result<String, Status> {
+    if !matches!(error.code, ErrorCode::Forbidden | ErrorCode::Unauthenticated) {
+        return Err(Status::unavailable(format!("the watch cannot be authorized now: {error}")));
+    }
+    let status = status(error);
+    Ok(format!("rpc error: code = {:?} desc = {}", status.code(), status.message()))
 }
 
 /// Splits events into pieces of at most `bytes_max`, if none of them is larger.

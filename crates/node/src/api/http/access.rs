@@ -1,12 +1,33 @@
-//! Restricts a route to administrators.
+//! Has the service check a request, and hands the permit to the route's handler.
 
-use axum::http::Request;
+use axum::extract::Request;
+use axum::http::request::Parts;
+use tokio::time::Instant;
 
-use super::Problem;
-use crate::api::request::caller::check_caller;
-use crate::service::Service;
+use crate::api::request::caller::credentials;
+use crate::service::{Permit, RouteNeed, Service, ServiceError};
 
-/// Whether the request may administer the cluster.
-pub(super) fn check<B>(service: &Service, request: &Request<B>) -> Result<(), Problem> {
-    Ok(check_caller(service, request.headers(), request.extensions().get())?)
+/// Checks a request, and leaves its permit in it.
+pub(super) async fn admit(
+    service: &Service,
+    request: &mut Parts,
+    need: RouteNeed,
+    started: Instant,
+) -> Result<(), ServiceError> {
+    let credentials = credentials(&request.headers, request.extensions.get());
+    let call = (request.method.as_str(), request.uri.path());
+    let permit = service.admit(credentials, call, need, service.time(started, None).deadline()).await?;
+    request.extensions.insert(permit);
+    Ok(())
+}
+
+/// The permit that [`admit`] left in a request.
+pub(super) fn permit(request: &Request) -> Permit {
+    request.extensions().get().cloned().unwrap_or_default()
+}
+
+/// Whether the request's sender may administer the cluster.
+pub(super) fn may_administer(service: &Service, request: &Request) -> bool {
+    service
+        .may_administer(&permit(request), credentials(request.headers(), request.extensions().get()).caller)
 }

@@ -36,7 +36,7 @@ const MEMBERS_INTERVAL: Duration = Duration::from_secs(1);
 /// this port, which has keys or not.
 pub(super) async fn cluster(service: Arc<Service>, request: Request, has_keys: bool) -> HttpResult {
     Parameters::parse(request.uri().query(), &[])?;
-    let may_administer = has_keys && access::check(&service, &request).is_ok();
+    let may_administer = has_keys && access::may_administer(&service, &request);
     let asked = Instant::now();
     let own = async { (service.node_id(), service.node.name.clone(), Ok(status_now(&service)), asked) };
     let others = join_all(others(&service).into_iter().map(|(id, name)| {

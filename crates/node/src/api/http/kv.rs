@@ -8,6 +8,7 @@ use axum::http::{HeaderMap, HeaderName, HeaderValue, Response, header};
 use bytes::Bytes;
 use tokio::time::Instant;
 
+use super::access::permit;
 use super::problem::ProblemKinds;
 use super::query::{Parameters, decode_key, parse_condition, parse_idempotency_key};
 use super::{HttpResult, Problem, leases};
@@ -23,6 +24,7 @@ const JSON: HeaderValue = HeaderValue::from_static("application/json");
 
 /// `GET|POST /set?key=K&value=V`.
 pub(super) async fn set(service: Arc<Service>, mut request: Request, started: Instant) -> HttpResult {
+    let permit = permit(&request);
     let body = std::mem::take(request.body_mut());
     let parameters = Parameters::parse(request.uri().query(), &["key", "value", "timeout"])?;
     let key = parameters.key.ok_or_else(|| missing("key"))?;
@@ -36,17 +38,18 @@ pub(super) async fn set(service: Arc<Service>, mut request: Request, started: In
         return Err(Problem::bad_request("`/set` takes key and value from the query and no body"));
     }
     let txn = Txn::put(key, value, Condition::Always);
-    took_effect(service.write(Command { action: txn.into(), idempotency_key }, deadline).await?)?;
+    took_effect(service.write_as(&permit, Command { action: txn.into(), idempotency_key }, deadline).await?)?;
     Ok(answer("ok".into(), TEXT))
 }
 
 /// `GET /get?key=K`.
 pub(super) async fn get(service: Arc<Service>, request: Request, started: Instant) -> HttpResult {
+    let permit = permit(&request);
     let parameters = Parameters::parse(request.uri().query(), &["key", "consistency", "timeout"])?;
     refuse_conditions(request.headers(), &[header::IF_MATCH])?;
     let key = parameters.key.ok_or_else(|| missing("key"))?;
     let deadline = service.time(started, parameters.timeout).deadline();
-    let (found, _) = service.read(&key, None, parameters.consistency, deadline).await?;
+    let (found, _) = service.read_as(&permit, key, None, parameters.consistency, deadline).await?;
     let value = found.ok_or_else(Problem::key_not_found)?.shared_value();
     let kind = if std::str::from_utf8(&value).is_ok() { TEXT } else { BYTES };
     Ok(answer(body_of(&service, value, deadline).await?, kind))
@@ -54,11 +57,13 @@ pub(super) async fn get(service: Arc<Service>, request: Request, started: Instan
 
 /// `GET /v1/kv/{key}`.
 pub(super) async fn kv_get(service: Arc<Service>, request: Request, started: Instant) -> HttpResult {
+    let permit = permit(&request);
     let parameters = Parameters::parse(request.uri().query(), &["revision", "consistency", "timeout"])?;
     refuse_conditions(request.headers(), &[header::IF_MATCH])?;
     let key = key_of(&request)?;
     let deadline = service.time(started, parameters.timeout).deadline();
-    let (found, revision) = service.read(&key, parameters.revision, parameters.consistency, deadline).await?;
+    let (found, revision) =
+        service.read_as(&permit, key, parameters.revision, parameters.consistency, deadline).await?;
     let row = found.ok_or_else(Problem::key_not_found)?;
     let mut response = answer(body_of(&service, row.shared_value(), deadline).await?, BYTES);
     let headers = response.headers_mut();
@@ -71,6 +76,7 @@ pub(super) async fn kv_get(service: Arc<Service>, request: Request, started: Ins
 
 /// `PUT /v1/kv/{key}`.
 pub(super) async fn kv_put(service: Arc<Service>, request: Request, started: Instant) -> HttpResult {
+    let permit = permit(&request);
     let parameters = Parameters::parse(request.uri().query(), &["timeout", "encoding", "lease", "ttl"])?;
     let key = key_of(&request)?;
     // Before the body is read.
@@ -93,9 +99,9 @@ pub(super) async fn kv_put(service: Arc<Service>, request: Request, started: Ins
     };
     let command = Command { action, idempotency_key };
     let written = if parameters.is_encoding_2 {
-        service.propose(command.encode_2(), deadline).await?
+        service.propose_as(&permit, command.encode_2(), deadline).await?
     } else {
-        service.write(command, deadline).await?
+        service.write_as(&permit, command, deadline).await?
     };
     let (revision, OpResult::Put { create_revision, version, .. }) = took_effect(written)? else {
         return Err(Problem::internal("a put had the result of another operation"));
@@ -110,13 +116,14 @@ pub(super) async fn kv_put(service: Arc<Service>, request: Request, started: Ins
 
 /// `DELETE /v1/kv/{key}`.
 pub(super) async fn kv_delete(service: Arc<Service>, request: Request, started: Instant) -> HttpResult {
+    let permit = permit(&request);
     let parameters = Parameters::parse(request.uri().query(), &["timeout"])?;
     let key = key_of(&request)?;
     let condition = parse_condition(request.headers())?;
     let idempotency_key = parse_idempotency_key(request.headers())?;
     let deadline = service.time(started, parameters.timeout).deadline();
     let command = Command { action: Txn::delete(key, condition).into(), idempotency_key };
-    let (revision, _) = took_effect(service.write(command, deadline).await?)?;
+    let (revision, _) = took_effect(service.write_as(&permit, command, deadline).await?)?;
     let mut response = answer(format!("{{\"revision\":{revision}}}\n").into(), JSON);
     response.headers_mut().insert(X_REVISION, revision.0.into());
     Ok(response)

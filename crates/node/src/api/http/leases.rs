@@ -5,6 +5,7 @@ use std::sync::Arc;
 use axum::extract::Request;
 use tokio::time::Instant;
 
+use super::access::permit;
 use super::json::{json, json_held, parse, read_json};
 use super::problem::ProblemKinds;
 use super::query::Parameters;
@@ -21,12 +22,13 @@ const BODY_BYTES_MAX: usize = 1 << 10;
 
 /// `POST /v1/leases`.
 pub(super) async fn grant(service: Arc<Service>, request: Request, started: Instant) -> HttpResult {
+    let permit = permit(&request);
     let parameters = Parameters::parse(request.uri().query(), &["timeout"])?;
     let time = service.time(started, parameters.timeout);
     let ReceivedBody { bytes, deadline, .. } = read_json(&service, request, BODY_BYTES_MAX, time).await?;
     let LeaseRequest { ttl_seconds } = parse(&bytes)?;
     check_ttl(ttl_seconds)?;
-    let lease = service.grant_lease(None, ttl_seconds, deadline).await?;
+    let lease = service.grant_lease_as(&permit, None, ttl_seconds, deadline).await?;
     Ok(json(&LeaseEntry { lease, ttl_seconds }))
 }
 
@@ -40,9 +42,10 @@ pub(super) fn check_ttl(ttl_seconds: u64) -> Result<(), Problem> {
 
 /// `GET /v1/leases`.
 pub(super) async fn list(service: Arc<Service>, request: Request, started: Instant) -> HttpResult {
+    let permit = permit(&request);
     let parameters = Parameters::parse(request.uri().query(), &["timeout"])?;
     let deadline = service.time(started, parameters.timeout).deadline();
-    let leases = service.leases(deadline).await?;
+    let leases = service.leases_as(&permit, deadline).await?;
     let entry = |lease: &crate::kv::Lease| {
         let record = lease.record();
         LeaseEntry { lease: record.id, ttl_seconds: record.ttl_seconds }
@@ -52,17 +55,19 @@ pub(super) async fn list(service: Arc<Service>, request: Request, started: Insta
 
 /// `POST /v1/leases/{id}/keepalive`.
 pub(super) async fn renew(service: Arc<Service>, request: Request, started: Instant) -> HttpResult {
+    let permit = permit(&request);
     let parameters = Parameters::parse(request.uri().query(), &["timeout"])?;
     let deadline = service.time(started, parameters.timeout).deadline();
     let lease = lease_of(&request)?;
-    Ok(json(&LeaseEntry { lease, ttl_seconds: service.renew_lease(lease, deadline).await? }))
+    Ok(json(&LeaseEntry { lease, ttl_seconds: service.renew_lease_as(&permit, lease, deadline).await? }))
 }
 
 /// `DELETE /v1/leases/{id}`.
 pub(super) async fn revoke(service: Arc<Service>, request: Request, started: Instant) -> HttpResult {
+    let permit = permit(&request);
     let parameters = Parameters::parse(request.uri().query(), &["timeout"])?;
     let deadline = service.time(started, parameters.timeout).deadline();
-    let (revision, deleted) = service.revoke_lease(lease_of(&request)?, deadline).await?;
+    let (revision, deleted) = service.revoke_lease_as(&permit, lease_of(&request)?, deadline).await?;
     Ok(json(&DeletedReport { revision, deleted }))
 }
 

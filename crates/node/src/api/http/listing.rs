@@ -12,6 +12,7 @@ use bytes::Bytes;
 use futures_util::{TryStreamExt, stream};
 use tokio::time::Instant;
 
+use super::access::permit;
 use super::json::{encode, json, json_held};
 use super::problem::ProblemKinds;
 use super::query::{Parameters, parse_idempotency_key};
@@ -20,7 +21,7 @@ use super::{HttpResult, Problem};
 use crate::api::request::body::body_of;
 use crate::client::wire::{DeletedReport, KeyPage, X_REVISION};
 use crate::kv::{Command, Keys, Op, OpResult, RangeRequest, RangeResult, Row, Txn};
-use crate::service::{Service, ServiceError, Time};
+use crate::service::{Permit, Service, ServiceError, Time};
 use crate::types::{Consistency, Revision};
 
 /// Keys on a page if the client does not say how many.
@@ -34,12 +35,14 @@ const LINES: &str = "application/x-ndjson";
 
 /// `GET /v1/kv?prefix=P`: a page of keys, or all of them on a line each if the client accepts that.
 pub(super) async fn list(service: Arc<Service>, request: Request, started: Instant) -> HttpResult {
+    let permit = permit(&request);
     let known =
         ["prefix", "limit", "cursor", "keys_only", "count_only", "revision", "consistency", "timeout"];
     let parameters = Parameters::parse(request.uri().query(), &known)?;
     let time = service.time(started, parameters.timeout);
     let are_lines = accepts_lines(request.headers());
     let selection = Selection {
+        permit,
         prefix: parameters.prefix.unwrap_or_default(),
         keys_only: parameters.keys_only,
         count_only: parameters.count_only,
@@ -87,6 +90,8 @@ fn accepts_lines(headers: &HeaderMap) -> bool {
 
 /// What a listing shows.
 struct Selection {
+    /// Each page is checked again.
+    permit: Permit,
     prefix: Bytes,
     keys_only: bool,
     count_only: bool,
@@ -119,7 +124,7 @@ impl Selection {
             ..RangeRequest::new(from.keys(&self.prefix))
         };
         let (RangeResult { mut rows, count, more }, now) =
-            service.range(&wanted, consistency, deadline).await?;
+            service.range_as(&self.permit, &wanted, consistency, deadline).await?;
         let revision = if from.revision == Revision::default() { now } else { from.revision };
         let shown = page_len(&rows, self.keys_only, &mut 0);
         let more = more || shown < rows.len();
@@ -215,6 +220,7 @@ impl Cursor {
 
 /// `DELETE /v1/kv?prefix=P`.
 pub(super) async fn delete(service: Arc<Service>, request: Request, started: Instant) -> HttpResult {
+    let permit = permit(&request);
     let parameters = Parameters::parse(request.uri().query(), &["prefix", "timeout"])?;
     // An empty prefix deletes all keys, so it must be written.
     let prefix =
@@ -222,7 +228,7 @@ pub(super) async fn delete(service: Arc<Service>, request: Request, started: Ins
     let idempotency_key = parse_idempotency_key(request.headers())?;
     let deadline = service.time(started, parameters.timeout).deadline();
     let txn = Txn { success: [Op::Delete(Keys::prefix(&prefix))].into_iter().collect(), ..Txn::default() };
-    let result = service.write(Command { action: txn.into(), idempotency_key }, deadline).await?;
+    let result = service.write_as(&permit, Command { action: txn.into(), idempotency_key }, deadline).await?;
     let deleted = match result.results.first() {
         Some(OpResult::Delete { deleted, .. }) => *deleted,
         _ => return Err(Problem::internal("a deletion had the result of another operation")),

@@ -8,11 +8,12 @@ use serde::Serialize;
 use tokio::time::Instant;
 
 use super::HttpResult;
+use super::access::permit;
 use super::json::json;
 use super::query::Parameters;
 use crate::client::wire::Text;
 use crate::driver::{Entry, Payload};
-use crate::kv::{Action, Command, Op, Txn};
+use crate::kv::{Action, Op, Submission, Txn, Work};
 use crate::service::Service;
 use crate::types::{LogIndex, Term};
 
@@ -51,12 +52,13 @@ struct EntryReport {
 
 /// Without `from`: the last entries.
 pub(super) async fn log(service: Arc<Service>, request: Request, started: Instant) -> HttpResult {
+    let permit = permit(&request);
     let parameters = Parameters::parse(request.uri().query(), &["from", "limit", "timeout"])?;
     let deadline = service.time(started, parameters.timeout).deadline();
     let limit = parameters.limit.unwrap_or(ENTRIES).min(ENTRIES_MAX);
     let last = service.replica()?.status().last_log_index;
     let from = parameters.from.unwrap_or(LogIndex((last.0 + 1).saturating_sub(limit)));
-    let page = service.log(from, usize::try_from(limit).unwrap_or(usize::MAX), deadline).await?;
+    let page = service.log_as(&permit, from, usize::try_from(limit).unwrap_or(usize::MAX), deadline).await?;
     let status = service.replica()?.status();
     Ok(json(&LogReport {
         first_index: page.first,
@@ -83,7 +85,11 @@ type About = (Option<&'static str>, Option<Vec<u8>>, Option<usize>);
 
 /// What a command does, to which key first, and how many operations it has if it has several.
 fn about(command: &Bytes) -> About {
-    let Ok(command) = Command::decode(command) else { return (Some("unknown"), None, None) };
+    let command = match Submission::decode(command).map(|submission| submission.work) {
+        Ok(Work::Command(command)) => command,
+        Ok(Work::Access(_)) => return (Some("access"), None, None),
+        Err(_) => return (Some("unknown"), None, None),
+    };
     match &command.action {
         Action::Txn(txn) | Action::TxnWithLease { txn, .. } => about_txn(txn),
         Action::Compact(_) => (Some("compact"), None, None),
@@ -113,7 +119,7 @@ fn about_txn(txn: &Txn) -> About {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kv::Condition;
+    use crate::kv::{Command, Condition};
     use crate::types::LogTime;
 
     #[test]

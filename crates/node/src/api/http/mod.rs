@@ -5,8 +5,10 @@
 
 mod access;
 mod activity;
+mod auth;
 mod cluster;
 mod compact;
+mod declaration;
 mod etcd_metrics;
 mod events;
 mod executor;
@@ -42,6 +44,7 @@ pub mod fuzzing;
 #[cfg(test)]
 pub(super) mod tests;
 
+pub use declaration::desired_access;
 pub use gate::{AllowedHost, AllowedHostError};
 pub use reports::own_reports;
 pub use scenarios::Scenarios;

@@ -5,6 +5,7 @@ use std::borrow::Cow;
 use axum::http::StatusCode;
 
 use crate::client::wire::Problem;
+use crate::kv::access::AccessError;
 use crate::membership::AdminReason;
 use crate::service::{ErrorCode, ServiceError};
 
@@ -83,7 +84,9 @@ pub(in crate::api) trait ProblemKinds {
 }
 
 impl From<ServiceError> for Problem {
-    fn from(ServiceError { code, outcome, retry_after, detail }: ServiceError) -> Self {
+    fn from(error: ServiceError) -> Self {
+        let own_kind = error.refusal().and_then(access);
+        let ServiceError { code, outcome, retry_after, detail } = error;
         let (status, name) = match code {
             ErrorCode::Invalid
             | ErrorCode::EmptyKey
@@ -106,6 +109,7 @@ impl From<ServiceError> for Problem {
             ErrorCode::ClusterVersion => (StatusCode::SERVICE_UNAVAILABLE, "cluster_version"),
             ErrorCode::Administration(reason) => administration(reason),
         };
+        let (status, name) = own_kind.unwrap_or((status, name));
         let reason = match code {
             ErrorCode::Administration(reason) => Some(reason.code().into()),
             _ => None,
@@ -113,6 +117,30 @@ impl From<ServiceError> for Problem {
         let outcome = status.is_server_error().then_some(outcome);
         Self { outcome, reason, retry_after, ..problem(status, name, detail) }
     }
+}
+
+/// The refusals of access control that [`ErrorCode`] has no kind for.
+fn access(refusal: AccessError) -> Option<(StatusCode, &'static str)> {
+    Some(match refusal {
+        AccessError::UserNotFound
+        | AccessError::RoleNotFound
+        | AccessError::QuotaNotFound
+        | AccessError::RoleNotGranted
+        | AccessError::PermissionNotGranted => (StatusCode::NOT_FOUND, "not_found"),
+        AccessError::UserExists
+        | AccessError::RoleExists
+        | AccessError::Passwordless
+        | AccessError::NoRootUser
+        | AccessError::NoRootRole
+        | AccessError::RootProtected
+        | AccessError::Declared
+        | AccessError::QuotasOverlap => (StatusCode::CONFLICT, "conflict"),
+        AccessError::NotEnabled => (StatusCode::CONFLICT, "auth_disabled"),
+        AccessError::NotEnabledYet => (StatusCode::SERVICE_UNAVAILABLE, "auth_required"),
+        // Not 503: no other member would accept it, and load balancers must not take this one for ill.
+        AccessError::OverQuota => (StatusCode::FORBIDDEN, "no_space"),
+        _ => return None,
+    })
 }
 
 fn administration(reason: AdminReason) -> (StatusCode, &'static str) {

@@ -16,6 +16,7 @@ use crate::types::{LeaseId, LogIndex, Revision};
 
 /// The query parameters that any request may have.
 #[derive(Debug, Default, PartialEq, Eq)]
+#[allow(clippy::struct_excessive_bools, reason = "each is a parameter")]
 pub(super) struct Parameters {
     pub(super) key: Option<Bytes>,
     pub(super) value: Option<Bytes>,
@@ -33,6 +34,7 @@ pub(super) struct Parameters {
     pub(super) ttl_seconds: Option<u64>,
     pub(super) keys_only: bool,
     pub(super) count_only: bool,
+    pub(super) is_dry_run: bool,
     /// Version 2 of the encoding of commands is asked for, which only tests of upgrades do.
     pub(super) is_encoding_2: bool,
 }
@@ -81,6 +83,7 @@ impl Parameters {
                 "since" => parameters.since = Some(Revision(parse_positive("since", &value)?)),
                 "keys_only" => parameters.keys_only = parse_flag("keys_only", &value)?,
                 "count_only" => parameters.count_only = parse_flag("count_only", &value)?,
+                "dry_run" => parameters.is_dry_run = parse_flag("dry_run", &value)?,
                 "encoding" => parameters.is_encoding_2 = parse_encoding(&value)?,
                 "timeout" => parameters.timeout = Some(parse_timeout(&value)?),
                 _ => return Err(unknown(&name, known)),

@@ -40,11 +40,12 @@ pub(super) enum Route {
     Version,
     Health,
     Gateway,
+    Auth,
     Other,
 }
 
 /// Labels in the order of [`Route`].
-const ROUTES: [&str; 31] = [
+const ROUTES: [&str; 32] = [
     "/set",
     "/get",
     "/v1/kv/{key}",
@@ -75,6 +76,7 @@ const ROUTES: [&str; 31] = [
     "/version",
     "/health",
     "/v3/{call}",
+    "/v1/auth",
     "other",
 ];
 

@@ -15,15 +15,15 @@ use super::problem::ProblemKinds;
 use super::query::Parameters;
 use super::request_metrics::{RequestMetrics, Route};
 use super::{
-    HttpResult, Problem, Scenarios, access, cluster, compact, etcd_metrics, events, kv, leases, listing, log,
-    log_level, members, snapshot, status, txn, watch,
+    HttpResult, Problem, Scenarios, access, auth, cluster, compact, etcd_metrics, events, kv, leases,
+    listing, log, log_level, members, snapshot, status, txn, watch,
 };
 use crate::api::grpc::Gateway;
 use crate::api::request::body::discard;
 use crate::api::request::kind::RequestKind;
 use crate::api::request::leader::{check_leader, while_led};
 use crate::client::wire::KV_PREFIX;
-use crate::service::Service;
+use crate::service::{RouteNeed, Service};
 
 const PAGE: &str = include_str!("../../ui/index.html");
 const PAGE_STYLE: &str = include_str!("../../ui/page.css");
@@ -74,21 +74,46 @@ pub(super) fn router(shared: RouteState, gateway: &Gateway) -> Router {
         .route("/v1/leases/{id}/keepalive", route(POST, Route::Lease, leases::renew))
         .route("/v1/log", route(GET, Route::Log, log::log))
         .route("/v1/txn", route(POST, Route::Txn, txn::txn))
-        .route(
-            "/v1/watch",
-            route(GET, Route::Watch, |service, request, _| ready(watch::watch(service, &request))),
-        )
-        .route("/v1/compact", admin(POST, Route::Compact, compact::compact))
-        .route("/v1/log-level", admin(GET.or(MethodFilter::PUT), Route::LogLevel, log_level::log_level))
-        .route("/v1/members", admin(POST, Route::Members, members::add))
-        .route("/v1/members/{id}", admin(MethodFilter::DELETE, Route::Member, members::change))
-        .route("/v1/members/{id}/promote", admin(POST, Route::Member, members::change))
-        .route("/v1/members/{id}/demote", admin(POST, Route::Member, members::change))
-        .route("/v1/leader/transfer", admin(POST, Route::Transfer, members::transfer))
-        .route("/v1/snapshot", admin(GET, Route::Snapshot, snapshot::snapshot))
+        .route("/v1/watch", route(GET, Route::Watch, watch::watch))
+        .route("/v1/compact", route(POST, Route::Compact, compact::compact))
+        .route("/v1/log-level", route(GET.or(MethodFilter::PUT), Route::LogLevel, log_level::log_level))
+        .route("/v1/members", guarded(RouteNeed::Membership, POST, Route::Members, members::add))
+        .route("/v1/members/{id}", route(MethodFilter::DELETE, Route::Member, members::change))
+        .route("/v1/members/{id}/promote", route(POST, Route::Member, members::change))
+        .route("/v1/members/{id}/demote", route(POST, Route::Member, members::change))
+        .route("/v1/leader/transfer", route(POST, Route::Transfer, members::transfer))
+        .route("/v1/snapshot", route(GET, Route::Snapshot, snapshot::snapshot))
         .route("/v3/{*call}", etcd_call(gateway, "/v3/"))
         .route("/v3beta/{*call}", etcd_call(gateway, "/v3beta/"));
-    complete(router, shared)
+    complete(router.merge(access_control()), shared)
+}
+
+fn access_control() -> Router<RouteState> {
+    Router::new()
+        .route("/v1/auth", guarded(RouteNeed::Optional, GET, Route::Auth, auth::whoami))
+        .route("/v1/auth/login", guarded(RouteNeed::Nothing, POST, Route::Auth, auth::login))
+        .route("/v1/auth/check", route(POST, Route::Auth, auth::check))
+        .route("/v1/auth/users", route(GET, Route::Auth, auth::users))
+        .route("/v1/auth/roles", route(GET, Route::Auth, auth::roles))
+        .route("/v1/auth/quotas", route(GET, Route::Auth, auth::quotas))
+        .route("/v1/auth/changes", guarded(RouteNeed::Change, POST, Route::Auth, auth::change))
+        .route("/v1/auth/declared", guarded(RouteNeed::Change, MethodFilter::PUT, Route::Auth, auth::declare))
+}
+
+/// What a route needs unless it says otherwise. Those that need nothing show no key, and the operations port has them too.
+fn need_of(route: Route) -> RouteNeed {
+    use Route as R;
+    match route {
+        R::Set | R::Get | R::Kv | R::Listing | R::Txn | R::Watch | R::Leases | R::Lease | R::Auth => RouteNeed::User,
+        R::Log => RouteNeed::Root,
+        R::LogLevel | R::Snapshot => RouteNeed::Administrator,
+        R::Member | R::Transfer => RouteNeed::Membership,
+        R::Compact => RouteNeed::Change,
+        R::Status | R::Alarms | R::Members | R::Events | R::Cluster | R::ClusterEvents | R::Scenarios | R::Scenario
+        | R::OpenApi | R::Livez | R::Readyz | R::Metrics | R::Ui | R::Version | R::Health | R::Other
+        // It becomes a gRPC call, which is checked.
+        | R::Gateway => RouteNeed::Nothing,
+    }
 }
 
 /// Routes that report on the node and its cluster and on no key; none of them changes anything.
@@ -99,6 +124,7 @@ pub(super) fn operations(shared: RouteState) -> Router {
 /// What reports on the node and its cluster, on a port that serves keys or not.
 fn about(scenarios: &Scenarios, has_keys: bool) -> Router<RouteState> {
     let (listed, told) = (scenarios.clone(), scenarios.clone());
+    let for_cluster = if has_keys { RouteNeed::Deferred } else { RouteNeed::Nothing };
     Router::new()
         .route(
             "/v1/status",
@@ -118,7 +144,7 @@ fn about(scenarios: &Scenarios, has_keys: bool) -> Router<RouteState> {
         )
         .route(
             "/v1/cluster",
-            route(GET, Route::Cluster, move |service, request, _| {
+            guarded(for_cluster, GET, Route::Cluster, move |service, request, _| {
                 cluster::cluster(service, request, has_keys)
             }),
         )
@@ -161,11 +187,13 @@ fn complete(router: Router<RouteState>, shared: RouteState) -> Router {
     router
         .fallback(async |State(shared): State<RouteState>, request: Request| {
             let problem = || Problem::not_found("there is nothing at this path");
-            measure(shared, request, Route::Other, |_, _, _| ready(Err(problem()))).await
+            measure(shared, request, (Route::Other, RouteNeed::Nothing), |_, _, _| ready(Err(problem())))
+                .await
         })
         .method_not_allowed_fallback(async |State(shared): State<RouteState>, request: Request| {
             let problem = Problem::method_not_allowed;
-            measure(shared, request, Route::Other, |_, _, _| ready(Err(problem()))).await
+            measure(shared, request, (Route::Other, RouteNeed::Nothing), |_, _, _| ready(Err(problem())))
+                .await
         })
         .with_state(shared)
 }
@@ -173,10 +201,10 @@ fn complete(router: Router<RouteState>, shared: RouteState) -> Router {
 /// `/set`, which changes something by GET: so HEAD is not GET without the body there, and is refused.
 async fn set(State(shared): State<RouteState>, request: Request) -> Response<Body> {
     if matches!(*request.method(), Method::GET | Method::POST) {
-        return measure(shared, request, Route::Set, kv::set).await;
+        return measure(shared, request, (Route::Set, need_of(Route::Set)), kv::set).await;
     }
     let refuse = |_, _, _| ready(Err(Problem::method_not_allowed()));
-    let mut response = measure(shared, request, Route::Other, refuse).await;
+    let mut response = measure(shared, request, (Route::Other, RouteNeed::Nothing), refuse).await;
     response.headers_mut().insert(header::ALLOW, HeaderValue::from_static("GET,POST"));
     response
 }
@@ -187,43 +215,54 @@ where
     H: Fn(Arc<Service>, Request, Instant) -> F + Clone + Send + Sync + 'static,
     F: Future<Output = HttpResult> + Send,
 {
-    on(methods, async move |State(shared): State<RouteState>, request: Request| {
-        measure(shared, request, route, handler).await
-    })
+    guarded(need_of(route), methods, route, handler)
 }
 
-/// One path's handler for some methods, for administrators.
-fn admin<H, F>(methods: MethodFilter, route: Route, handler: H) -> MethodRouter<RouteState>
+/// One path's handler for some methods, for those who meet `need`.
+fn guarded<H, F>(need: RouteNeed, methods: MethodFilter, route: Route, handler: H) -> MethodRouter<RouteState>
 where
     H: Fn(Arc<Service>, Request, Instant) -> F + Clone + Send + Sync + 'static,
     F: Future<Output = HttpResult> + Send,
 {
     on(methods, async move |State(shared): State<RouteState>, request: Request| {
-        match access::check(&shared.service, &request) {
-            Ok(()) => measure(shared, request, route, handler).await,
-            Err(problem) => measure(shared, request, route, |_, _, _| ready(Err(problem.clone()))).await,
-        }
+        measure(shared, request, (route, need), handler).await
     })
 }
 
-/// Answers a request, counted and timed. There is no tracing span: at tens of thousands of requests a
+/// Checks and answers a request, counted and timed. There is no tracing span: at tens of thousands of requests a
 /// second it would cost more than the request.
-async fn measure<H, F>(shared: RouteState, request: Request, route: Route, handler: H) -> Response<Body>
+async fn measure<H, F>(
+    shared: RouteState,
+    request: Request,
+    (route, need): (Route, RouteNeed),
+    handler: H,
+) -> Response<Body>
 where
     H: Fn(Arc<Service>, Request, Instant) -> F,
     F: Future<Output = HttpResult>,
 {
-    let (started, method) = (Instant::now(), request.method().clone());
+    let (started, method, (mut parts, body)) =
+        (Instant::now(), request.method().clone(), request.into_parts());
     // The gateway checks for itself, and refuses as etcd does.
-    let requires_leader = if matches!(route, Route::Gateway) {
+    let checked = if matches!(route, Route::Gateway) {
         Ok(false)
     } else {
-        check_leader(&shared.service, request.headers())
+        let admitted = access::admit(&shared.service, &mut parts, need, started).await;
+        admitted.and_then(|()| check_leader(&shared.service, &parts.headers))
     };
-    let answer = match requires_leader {
+    let answer = match checked {
         Ok(requires_leader) => {
+            let request = Request::from_parts(parts, body);
             let is_led = requires_leader && RequestKind::of(request.uri().path()) == RequestKind::Events;
+            let audited = need.audit_level().map(|level| (access::permit(&request), level));
+            let line = audited.as_ref().map(|(permit, level)| shared.service.begin_route(permit, *level));
             let answer = handler(Arc::clone(&shared.service), request, started).await;
+            if let Some(line) = line {
+                line.end_with_status(
+                    answer.is_ok(),
+                    answer.as_ref().err().map_or("", |problem| &problem.detail),
+                );
+            }
             let service = is_led.then(|| Arc::clone(&shared.service));
             answer.map(|response| match service {
                 Some(service) => response.map(|events| while_led(events, service)),
@@ -231,7 +270,7 @@ where
             })
         }
         Err(error) => {
-            discard(request.into_body());
+            discard(body);
             Err(error.into())
         }
     };
@@ -256,6 +295,7 @@ fn etcd_call(gateway: &Gateway, below: &'static str) -> MethodRouter<RouteState>
 /// `GET /metrics`.
 fn metrics(service: &Service) -> HttpResult {
     service.measure_memory();
+    service.measure_access();
     let mut text = service.metrics.render().map_err(|error| Problem::internal(error.to_string()))?;
     text.extend(etcd_metrics::render(service).into_bytes());
     let kind = HeaderValue::from_static("text/plain; version=0.0.4; charset=utf-8");

@@ -35,8 +35,9 @@ use super::small_frames::JoinedFrames;
 use super::stream_memory::{CONNECTION_WINDOW_BYTES, STREAM_WINDOW_BYTES, StreamPool};
 use super::{ConnectionSettings, HttpSettings, resets};
 use crate::api::grpc::{Gateway, GrpcRoutes};
+use crate::api::request::caller::ClientOrigin;
 use crate::api::request::kind::RequestKind;
-use crate::service::{Caller, Service, ServiceError};
+use crate::service::{Service, ServiceError};
 use crate::tls::{Acceptor, ConnectionSlot, Idle, Slots, Watched, Wire};
 
 /// Pause after a failed accept (no file descriptors left), so that the loop does not spin.
@@ -169,10 +170,10 @@ async fn accept(
                         },
                     };
                     if let Some(wire) = wire {
-                        let caller = Caller::new(from, wire.is_certified());
+                        let origin = ClientOrigin::new(from, &wire);
                         let activity = Activity::new(from);
                         let socket = ClientSocket::new(wire, Arc::clone(&activity), keepalive);
-                        serve_connection(socket, (caller, &slot, activity), checked, phase, idle).await;
+                        serve_connection(socket, (origin, &slot, activity), checked, phase, idle).await;
                     }
                     drop(slot);
                 });
@@ -229,11 +230,11 @@ impl CheckedRoutes {
     async fn answer(
         self: Arc<Self>,
         mut request: Request<Body>,
-        caller: Caller<'static>,
+        origin: ClientOrigin,
         has_fragment: bool,
         refusal: Option<ServiceError>,
     ) -> Result<Response<Body>, Infallible> {
-        request.extensions_mut().insert(caller);
+        request.extensions_mut().insert(origin);
         let mut response = match self.gate.admit(request, has_fragment, refusal) {
             Ok(request) => match &self.grpc {
                 Some(grpc) if is_grpc(&request) => grpc.answer(request).await,
@@ -255,16 +256,18 @@ pub(super) async fn serve_stream(
     let settings = HttpSettings::default();
     let checked =
         CheckedRoutes::new(&Access::Clients(None), &service, &settings, ConnectionSettings::default());
-    let caller = Caller { is_local: true, is_certified: false, token: None };
+    let address = (std::net::Ipv4Addr::LOCALHOST, 0).into();
+    let origin =
+        ClientOrigin { caller: crate::service::Caller::new(address, false), address, common_name: None };
     let (_phase, phase) = watch::channel(ServePhase::Serve);
     let slot = Slots::new(1).take().await;
-    let activity = Activity::new((std::net::Ipv4Addr::LOCALHOST, 0).into());
-    serve_connection(stream, (caller, &slot, activity), checked, phase, settings.idle_timeout).await;
+    let activity = Activity::new(address);
+    serve_connection(stream, (origin, &slot, activity), checked, phase, settings.idle_timeout).await;
 }
 
 async fn serve_connection(
     wire: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
-    (caller, slot, activity): (Caller<'static>, &ConnectionSlot, Arc<Activity>),
+    (origin, slot, activity): (ClientOrigin, &ConnectionSlot, Arc<Activity>),
     checked: Arc<CheckedRoutes>,
     mut phase: watch::Receiver<ServePhase>,
     idle_timeout: Duration,
@@ -287,7 +290,7 @@ async fn serve_connection(
         };
         let in_progress = InProgress::begin(&counted, kind, version, permit);
         // The HTTP library and the runtime move this future several times, and it is large.
-        let answer = Box::pin(routes.clone().answer(request, caller, has_fragment, refusal));
+        let answer = Box::pin(routes.clone().answer(request, origin.clone(), has_fragment, refusal));
         answer.map_ok(|response| response.map(|body| in_progress.answered(body)))
     });
     let executor = RequestExecutor::default();

@@ -9,6 +9,7 @@ use axum::response::IntoResponse;
 use tokio::time::Instant;
 
 use super::HttpResult;
+use super::access::permit;
 use super::query::Parameters;
 use crate::client::wire::X_REVISION;
 use crate::service::{Backup, Service};
@@ -18,9 +19,10 @@ pub(super) const X_CLUSTER: HeaderName = HeaderName::from_static("x-kuberaft-clu
 
 /// `GET /v1/snapshot`.
 pub(super) async fn snapshot(service: Arc<Service>, request: Request, started: Instant) -> HttpResult {
+    let permit = permit(&request);
     let parameters = Parameters::parse(request.uri().query(), &["timeout"])?;
     let deadline = service.time(started, parameters.timeout).deadline();
-    let Backup { cluster_id, revision, pieces } = service.snapshot(deadline).await?;
+    let Backup { cluster_id, revision, pieces } = service.snapshot_as(&permit, deadline).await?;
     let file = format!("attachment; filename=\"kuberaft-{cluster_id}-{revision}.snapshot\"");
     let headers = [
         (header::CONTENT_TYPE, "application/octet-stream".to_owned()),

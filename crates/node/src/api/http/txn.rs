@@ -5,6 +5,7 @@ use std::sync::Arc;
 use axum::extract::Request;
 use tokio::time::Instant;
 
+use super::access::permit;
 use super::json::{json_held, parse, read_json};
 use super::listing::{PAGE_KEYS_MAX, page_len};
 use super::problem::ProblemKinds;
@@ -23,6 +24,7 @@ use crate::types::{LeaseId, Revision};
 
 /// `POST /v1/txn`.
 pub(super) async fn txn(service: Arc<Service>, request: Request, started: Instant) -> HttpResult {
+    let permit = permit(&request);
     let parameters = Parameters::parse(request.uri().query(), &["timeout"])?;
     let idempotency_key = parse_idempotency_key(request.headers())?;
     let time = service.time(started, parameters.timeout);
@@ -31,7 +33,7 @@ pub(super) async fn txn(service: Arc<Service>, request: Request, started: Instan
         read_json(&service, request, service.settings.request_bytes_max, time).await?;
     let wanted: TxnRequest = parse(&bytes)?;
     let command = Command { action: parse_txn(&wanted)?.into(), idempotency_key };
-    let result = service.write(command, deadline).await?;
+    let result = service.write_as(&permit, command, deadline).await?;
     let answer = json_held(&service, &report(&wanted, &result, &mut 0), deadline).await;
     answer.map_err(|_| ServiceError::unanswered().into())
 }

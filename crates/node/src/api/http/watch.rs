@@ -1,7 +1,7 @@
 //! `GET /v1/watch`: changes of keys, as server-sent events (WHATWG HTML, 9.2).
 //!
 //! Each revision is one event, whose id is the revision. A client that comes back with `Last-Event-ID` misses nothing,
-//! unless the history was compacted. Without changes, an event of type `progress` moves the id forward. Changes that wait
+//! unless the history was compacted or its permission was revoked. Without changes, an event of type `progress` moves the id forward. Changes that wait
 //! for a slow client have a share of the memory for answers.
 
 use std::convert::Infallible;
@@ -15,6 +15,7 @@ use axum::response::sse::{Event, Sse};
 use futures_util::{StreamExt, stream};
 use tokio::time::{Instant, timeout};
 
+use super::access::permit;
 use super::events::last_event_id;
 use super::problem::ProblemKinds;
 use super::query::Parameters;
@@ -31,7 +32,8 @@ use crate::types::Revision;
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(15);
 
 /// `GET /v1/watch`.
-pub(super) fn watch(service: Arc<Service>, request: &Request) -> HttpResult {
+pub(super) async fn watch(service: Arc<Service>, request: Request, started: Instant) -> HttpResult {
+    let permit = permit(&request);
     let parameters = Parameters::parse(request.uri().query(), &["key", "prefix", "since"])?;
     let keys = match (parameters.key, parameters.prefix) {
         (Some(key), None) => {
@@ -42,7 +44,7 @@ pub(super) fn watch(service: Arc<Service>, request: &Request) -> HttpResult {
         (Some(_), Some(_)) => return Err(Problem::bad_request("a watch has either `key` or `prefix`")),
     };
     let since = last_event_id(request.headers())?.map(Revision).or(parameters.since);
-    let watch = service.watch(keys, since)?;
+    let watch = service.watch_as(&permit, keys, since, service.time(started, None).deadline()).await?;
     // A client whose connection breaks before the first change knows from where to continue, too.
     let begin = stream::once(ready(progress(&watch)));
     let events = stream::unfold((service, Some(watch)), |(service, watch)| async move {
@@ -63,7 +65,8 @@ async fn next(service: &Service, mut watch: Watch) -> Option<(Vec<Event>, Share,
         Err(_elapsed) => return Some((vec![progress(&watch)], Share::default(), Some(watch))),
         Ok(Ok(delivery)) => delivery?.changes,
         Ok(Err(error)) => {
-            let end = Event::default().event("compacted").data(error.to_string());
+            let kind = if error.refusal().is_some() { "denied" } else { "compacted" };
+            let end = Event::default().event(kind).data(error.to_string());
             return Some((vec![end], Share::default(), None));
         }
     };

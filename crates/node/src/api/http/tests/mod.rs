@@ -6,6 +6,7 @@ mod client;
 mod cluster;
 mod connections;
 mod events;
+pub(in crate::api) mod isolation;
 mod keys;
 mod leases;
 mod listing;
@@ -17,6 +18,7 @@ mod operations;
 mod snapshot;
 mod streams;
 mod time;
+mod users;
 mod watch;
 
 use std::net::SocketAddr;
@@ -31,7 +33,7 @@ use tokio::task::JoinHandle;
 pub(in crate::api) use self::streams::eventually;
 use super::{Access, ConnectionSettings, HttpSettings, serve_with};
 use crate::driver::MemoryReplica;
-use crate::service::{Service, ServiceSettings};
+use crate::service::{AuditLog, AuthSettings, Service, ServiceSettings};
 use crate::types::NodeId;
 
 /// The settings of a server; those that a test does not care about are the defaults.
@@ -40,6 +42,8 @@ pub(in crate::api) struct TestSettings {
     service: ServiceSettings,
     http: HttpSettings,
     connections: ConnectionSettings,
+    auth: AuthSettings,
+    audit: AuditLog,
 }
 
 impl From<ConnectionSettings> for TestSettings {
@@ -95,8 +99,8 @@ impl TestServer {
         access: Access,
     ) -> Self {
         let addr = listener.local_addr().unwrap();
-        let TestSettings { service, http, connections } = settings.into();
-        let service = Service::sample(service);
+        let TestSettings { service, http, connections, auth, audit } = settings.into();
+        let service = Arc::new(Arc::into_inner(Service::sample(service)).unwrap().with_auth(auth, audit));
         let (stop, stopped) = oneshot::channel();
         let served = tokio::spawn(serve_with(listener, access, service.clone(), http, connections, async {
             let _ = stopped.await;

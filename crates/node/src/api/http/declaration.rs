@@ -1,0 +1,117 @@
+//! Permissions, quotas and declarations: between their JSON and the store's types.
+
+use std::collections::BTreeMap;
+
+use crate::client::wire::{
+    AccessDeclaration, AccessKind, PermissionEntry, QuotaLimits, Text, UserDeclaration,
+};
+use crate::input;
+use crate::kv::Keys;
+use crate::kv::access::{Declaration, DeclaredUser, Permission, ROOT, Rights, TenantQuota};
+use crate::service::DesiredAccess;
+use crate::types::Password;
+
+pub(super) fn permission(entry: &PermissionEntry) -> Result<Permission, String> {
+    let keys = match (entry.key.clone(), &entry.prefix, entry.from.clone(), entry.to.clone()) {
+        (Some(Text(key)), None, None, None) => Keys::One(key),
+        (None, Some(Text(prefix)), None, None) => Keys::prefix(prefix),
+        (None, None, Some(Text(from)), None) => Keys::From(from),
+        (None, None, Some(Text(from)), Some(Text(to))) => Keys::Range { from, to },
+        _ => return Err("a permission has one of `key`, `prefix` and `from`; `to` goes with `from`".into()),
+    };
+    let rights = match entry.access {
+        AccessKind::Read => Rights::Read,
+        AccessKind::Write => Rights::Write,
+        AccessKind::ReadWrite => Rights::ReadWrite,
+    };
+    let invalid = || "`key` and `from` must not be empty, and `to` must sort after `from`".into();
+    Some(Permission { rights, keys }).filter(Permission::is_valid).ok_or_else(invalid)
+}
+
+pub(super) fn permission_entry(Permission { rights, keys }: &Permission) -> PermissionEntry {
+    let access = match rights {
+        Rights::Read => AccessKind::Read,
+        Rights::Write => AccessKind::Write,
+        Rights::ReadWrite => AccessKind::ReadWrite,
+    };
+    match (keys, keys.as_prefix()) {
+        (_, Some(prefix)) => PermissionEntry::prefix(access, &prefix),
+        (Keys::One(key), None) => PermissionEntry::key(access, key),
+        (Keys::Range { from, to }, None) => PermissionEntry::range(access, from, Some(to)),
+        (Keys::From(from), None) => PermissionEntry::range(access, from, None),
+    }
+}
+
+pub(super) fn quota(limits: &QuotaLimits) -> TenantQuota {
+    TenantQuota { prefix: limits.prefix.0.clone(), bytes_max: limits.max_bytes, keys_max: limits.max_keys }
+}
+
+/// Checks all of a declaration that does not depend on the cluster.
+///
+/// # Errors
+/// What is wrong, and with which role, user or quota.
+pub fn desired_access(given: &AccessDeclaration) -> Result<DesiredAccess, String> {
+    let mut declaration = Declaration { is_enabled: given.enabled, ..Declaration::default() };
+    for role in &given.roles {
+        let permissions = match &*role.name {
+            ROOT => Err("it is built in, and may do everything: grant it without declaring it".into()),
+            _ => role.permissions.iter().map(permission).collect(),
+        };
+        add(&mut declaration.roles, ("role", &role.name), permissions)?;
+    }
+    for user in &given.users {
+        let declared = declared_user(user, &declaration);
+        add(&mut declaration.users, ("user", &user.name), declared)?;
+    }
+    for limits in &given.quotas {
+        let declared = declared_quota(limits, &declaration);
+        add(&mut declaration.quotas, ("quota", &limits.name), declared)?;
+    }
+    let passwords = given.users.iter().filter_map(|user| Some((user.name.clone(), user.password.clone()?)));
+    Ok(DesiredAccess { declaration, passwords: passwords.collect() })
+}
+
+fn add<T>(
+    all: &mut BTreeMap<String, T>,
+    (kind, name): (&str, &str),
+    one: Result<T, String>,
+) -> Result<(), String> {
+    if name.is_empty() {
+        return Err(format!("a {kind} has an empty name"));
+    }
+    if all.contains_key(name) {
+        return Err(format!("{kind} {name:?} is declared twice"));
+    }
+    all.insert(name.to_owned(), one.map_err(|error| format!("{kind} {name:?}: {error}"))?);
+    Ok(())
+}
+
+fn declared_user(user: &UserDeclaration, declaration: &Declaration) -> Result<DeclaredUser, String> {
+    let known = || declaration.roles.keys().map(String::as_str).chain([ROOT]);
+    if let Some(role) = user.roles.iter().find(|role| !known().any(|known| known == *role)) {
+        let hint = input::nearest(role, known()).map(|nearest| format!("; did you mean {nearest:?}?"));
+        return Err(format!("role {role:?} is not declared{}", hint.unwrap_or_default()));
+    }
+    if user
+        .password
+        .as_ref()
+        .is_some_and(|password| !(1..=Password::BYTES_MAX).contains(&password.expose().len()))
+    {
+        return Err(format!("its password must have 1 to {} bytes", Password::BYTES_MAX));
+    }
+    Ok(DeclaredUser { password_hash: None, roles: user.roles.iter().cloned().collect() })
+}
+
+fn declared_quota(limits: &QuotaLimits, declaration: &Declaration) -> Result<TenantQuota, String> {
+    let quota = quota(limits);
+    if quota.prefix.is_empty() || quota.bytes_max.or(quota.keys_max).is_none() {
+        return Err("it needs a prefix, and a limit of bytes or keys".into());
+    }
+    let overlaps = |other: &TenantQuota| {
+        other.prefix.starts_with(&quota.prefix) || quota.prefix.starts_with(&other.prefix)
+    };
+    match declaration.quotas.iter().find(|(_, other)| overlaps(other)) {
+        Some((other, _)) => Err(format!("its prefix overlaps that of quota {other:?}")),
+        None => Ok(quota),
+    }
+}

@@ -1,0 +1,185 @@
+//! etcd's JWTs: `--auth-token jwt,sign-method=RS256,priv-key=FILE,pub-key=FILE,ttl=5m`.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ring::hmac;
+use serde_json::{Value, json};
+use tokio_rustls::rustls::SignatureScheme;
+use tokio_rustls::rustls::crypto::ring::sign::any_supported_type;
+use tokio_rustls::rustls::pki_types::PrivateKeyDer;
+use tokio_rustls::rustls::pki_types::pem::PemObject;
+use tokio_rustls::rustls::sign::Signer;
+
+use super::jws::{Algorithm, Jws, VerifyKey, encode};
+use super::{Login, TokenKind};
+use crate::input;
+
+const DEFAULT_TTL: Duration = Duration::from_mins(5);
+const OPTIONS: [&str; 4] = ["sign-method", "priv-key", "pub-key", "ttl"];
+
+/// How JWTs are signed and verified.
+#[derive(Clone)]
+pub struct JwtSettings {
+    method: String,
+    algorithm: Algorithm,
+    key: VerifyKey,
+    /// `None` for a shared secret, and on a member that only verifies.
+    signer: Option<Arc<dyn Signer>>,
+    ttl: Duration,
+}
+
+/// What is wrong with the value of `--auth-token`.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct JwtError(String);
+
+fn wrong<T>(what: impl Into<String>) -> Result<T, JwtError> {
+    Err(JwtError(what.into()))
+}
+
+impl JwtSettings {
+    /// Parses the value of `--auth-token`, and reads the keys that it names. `simple` gives `None`.
+    ///
+    /// # Errors
+    /// An option or a key cannot be used.
+    pub fn parse(text: &str) -> Result<Option<Self>, JwtError> {
+        let mut parts = text.split(',').map(str::trim);
+        match parts.next() {
+            Some("simple") if parts.next().is_none() => return Ok(None),
+            Some("jwt") => {}
+            _ => return wrong("expected `simple`, or `jwt,sign-method=METHOD,priv-key=FILE`"),
+        }
+        let mut options = BTreeMap::new();
+        for part in parts {
+            let Some((name, value)) = part.split_once('=').filter(|(name, _)| OPTIONS.contains(name)) else {
+                return wrong(format!("unknown option `{part}`: expected {}", OPTIONS.join("=, ") + "="));
+            };
+            if options.insert(name, value).is_some() {
+                return wrong(format!("`{name}` is given twice"));
+            }
+        }
+        let ttl = options.get("ttl").map_or(Some(DEFAULT_TTL), |ttl| input::duration(ttl));
+        let Some(ttl) = ttl.filter(|ttl| ttl.as_secs() > 0) else {
+            return wrong("`ttl` must be a duration of at least a second, such as 5m");
+        };
+        let read = |name| {
+            let path = options.get(name).filter(|path| !path.is_empty());
+            path.map(|path| {
+                std::fs::read(path).or_else(|error| wrong(format!("cannot read {path}: {error}")))
+            })
+        };
+        let (private, public) = (read("priv-key").transpose()?, read("pub-key").transpose()?);
+        Self::new(options.get("sign-method").unwrap_or(&""), private, public.as_deref(), ttl).map(Some)
+    }
+
+    pub(super) fn new(
+        method: &str,
+        private: Option<Vec<u8>>,
+        public: Option<&[u8]>,
+        ttl: Duration,
+    ) -> Result<Self, JwtError> {
+        let Some(algorithm) = Algorithm::named(method) else {
+            return wrong(format!("`sign-method` must be {}", Algorithm::NAMES));
+        };
+        let scheme = match algorithm {
+            Algorithm::Rsa(_, scheme) | Algorithm::Ecdsa(_, scheme, _) => scheme,
+            Algorithm::Ed25519 => SignatureScheme::ED25519,
+            Algorithm::Hmac(_) => {
+                let Some(secret) = private.filter(|secret| !secret.is_empty()) else {
+                    return wrong(format!("{method} needs the shared secret in `priv-key`"));
+                };
+                return Ok(Self {
+                    method: method.into(),
+                    algorithm,
+                    key: VerifyKey::Secret(secret),
+                    signer: None,
+                    ttl,
+                });
+            }
+        };
+        let unsuitable = |option| JwtError(format!("`{option}` holds no unencrypted PEM key for {method}"));
+        let public = public.map(|pem| {
+            let first = VerifyKey::all_of_pem(&input::to_utf8(pem).unwrap_or_default()).into_iter().next();
+            first.filter(|key| key.suits(algorithm)).ok_or_else(|| unsuitable("pub-key"))
+        });
+        let private = private.map(|pem| private_key(&pem, scheme).ok_or_else(|| unsuitable("priv-key")));
+        let (key, signer) = match (private.transpose()?, public.transpose()?) {
+            (Some((own, _)), Some(given)) if own != given => {
+                return wrong("`pub-key` does not belong to `priv-key`");
+            }
+            (Some((key, signer)), _) => (key, Some(signer)),
+            (None, Some(key)) => (key, None),
+            (None, None) => return wrong("give `priv-key`, or `pub-key` to only verify tokens"),
+        };
+        Ok(Self { method: method.into(), algorithm, key, signer, ttl })
+    }
+
+    /// A token for `name`, whose password was verified at the auth revision `revision`. `None` without a private key.
+    pub(crate) fn issue(&self, name: &str, revision: u64, now: u64) -> Option<String> {
+        let claims =
+            json!({"username": name, "revision": revision, "exp": now.saturating_add(self.ttl.as_secs())});
+        self.sign(&claims)
+    }
+
+    pub(super) fn sign(&self, claims: &Value) -> Option<String> {
+        let header = json!({"alg": self.method, "typ": "JWT"});
+        let signed = format!("{}.{}", encode(header.to_string()), encode(claims.to_string()));
+        let signature = match (self.algorithm, &self.key) {
+            (Algorithm::Hmac(how), VerifyKey::Secret(secret)) => {
+                hmac::sign(&hmac::Key::new(how, secret), signed.as_bytes()).as_ref().to_vec()
+            }
+            (Algorithm::Ecdsa(_, _, half), _) => {
+                fixed(&self.signer.as_ref()?.sign(signed.as_bytes()).ok()?, half)?
+            }
+            _ => self.signer.as_ref()?.sign(signed.as_bytes()).ok()?,
+        };
+        Some(format!("{signed}.{}", encode(signature)))
+    }
+
+    pub(crate) fn verify(&self, token: &Jws<'_>, now: u64) -> Result<Login, &'static str> {
+        if token.algorithm_name() != self.method || !token.is_signed_by(self.algorithm, &self.key) {
+            return Err("its signature is wrong");
+        }
+        let expires = token.valid_until(now)?;
+        let name = token.claim("username").and_then(Value::as_str);
+        let (name, revision) =
+            name.zip(token.number("revision")).ok_or("it lacks `username` or `revision`")?;
+        Ok(Login { name: name.into(), kind: TokenKind::Jwt, revision: Some(revision), expires })
+    }
+}
+
+fn private_key(pem: &[u8], scheme: SignatureScheme) -> Option<(VerifyKey, Arc<dyn Signer>)> {
+    let key = any_supported_type(&PrivateKeyDer::from_pem_slice(&input::to_utf8(pem).ok()?).ok()?).ok()?;
+    Some((VerifyKey::of_spki(&key.public_key()?)?, key.choose_scheme(&[scheme])?.into()))
+}
+
+/// An ECDSA signature as two numbers of `half` bytes each. TLS has them as a DER sequence, here of less than 128 bytes.
+fn fixed(der: &[u8], half: usize) -> Option<Vec<u8>> {
+    let (mut rest, mut both) = (der.get(2..)?, Vec::with_capacity(2 * half));
+    while let [_integer, length, tail @ ..] = rest {
+        let number = tail.get(..usize::from(*length))?;
+        let digits = &number[number.len().saturating_sub(half)..];
+        both.extend(std::iter::repeat_n(0, half - digits.len()).chain(digits.iter().copied()));
+        rest = &tail[number.len()..];
+    }
+    Some(both)
+}
+
+/// Never shows a key.
+impl fmt::Debug for JwtSettings {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "JwtSettings({}, {:?})", self.method, self.ttl)
+    }
+}
+
+impl PartialEq for JwtSettings {
+    fn eq(&self, other: &Self) -> bool {
+        (&self.method, &self.key, self.signer.is_some(), self.ttl)
+            == (&other.method, &other.key, other.signer.is_some(), other.ttl)
+    }
+}
+
+impl Eq for JwtSettings {}

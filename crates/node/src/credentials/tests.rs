@@ -1,0 +1,185 @@
+//! Tokens that are forged, expired or meant for others, and the turns of passwords.
+
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use rcgen::{KeyPair, PKCS_ECDSA_P256_SHA256, PKCS_ECDSA_P384_SHA384, PKCS_ED25519};
+use serde_json::{Value, json};
+use tokio::time::Instant;
+
+use super::jws::encode;
+use super::*;
+use crate::types::{ClusterId, Password};
+
+const NOW: u64 = 1_000_000;
+const MINUTE: Duration = Duration::from_mins(1);
+
+fn signer(method: &str, key: &KeyPair) -> JwtSettings {
+    JwtSettings::new(method, Some(key.serialize_pem().into()), Some(key.public_key_pem().as_bytes()), MINUTE)
+        .unwrap()
+}
+
+#[test]
+fn a_members_token_is_for_one_cluster_and_a_limited_time() {
+    let token = TokenSigner::from_seed(&[1; 32]).issue(ClusterId(7), "alice", 3, NOW + 1);
+    let verify = |cluster, now| SignedToken::parse(&token).unwrap().verify(ClusterId(cluster), now);
+    let login = verify(7, NOW).unwrap();
+    assert_eq!((&*login.name, login.revision), ("alice", Some(3)));
+    assert_eq!([verify(8, NOW), verify(7, NOW + 1)], [Err("its signature is wrong"), Err("it has expired")]);
+}
+
+#[test]
+fn only_a_passwords_token_lives_on_while_it_is_used() {
+    let tokens = VerifiedTokens::default();
+    for (token, kind) in [("own", TokenKind::Password), ("jwt", TokenKind::Jwt)] {
+        tokens.add(token, &Login { name: "a".into(), kind, revision: None, expires: NOW + 10 }, NOW);
+    }
+    let is_valid = |token, after| tokens.get(token, NOW + after, 10).is_some();
+    assert_eq!([9, 18, 27, 37].map(|after| is_valid("own", after)), [true, true, true, false]);
+    assert_eq!([9, 10].map(|after| is_valid("jwt", after)), [true, false]);
+}
+
+#[test]
+fn a_jwt_verifies_with_its_own_key_and_method_only() {
+    for (method, kind) in
+        [("ES256", &PKCS_ECDSA_P256_SHA256), ("ES384", &PKCS_ECDSA_P384_SHA384), ("EdDSA", &PKCS_ED25519)]
+    {
+        let (key, other) = (KeyPair::generate_for(kind).unwrap(), KeyPair::generate_for(kind).unwrap());
+        let verifier = JwtSettings::new(method, None, Some(key.public_key_pem().as_bytes()), MINUTE).unwrap();
+        assert_eq!(verifier.issue("alice", 3, NOW), None);
+        let verify = |token: Option<String>, now| verifier.verify(&Jws::parse(&token.unwrap()).unwrap(), now);
+        // Some of so many signatures have a number with a leading zero, and half have one with its highest bit set.
+        for revision in 0..100 {
+            assert_eq!(
+                verify(signer(method, &key).issue("alice", revision, NOW), NOW).unwrap().revision,
+                Some(revision)
+            );
+        }
+        assert_eq!(verify(signer(method, &key).issue("alice", 3, NOW), NOW + 60), Err("it has expired"));
+        let by_public_key =
+            JwtSettings::new("HS256", Some(key.public_key_pem().into()), None, MINUTE).unwrap();
+        let unsigned =
+            format!("{}.{}.", encode(r#"{"alg":"none"}"#), encode(r#"{"username":"root","revision":1}"#));
+        for forged in [
+            signer(method, &other).issue("root", 3, NOW),
+            by_public_key.issue("root", 3, NOW),
+            Some(unsigned),
+        ] {
+            assert_eq!(verify(forged, NOW), Err("its signature is wrong"));
+        }
+        let mixed = JwtSettings::new(
+            method,
+            Some(key.serialize_pem().into()),
+            Some(other.public_key_pem().as_bytes()),
+            MINUTE,
+        );
+        assert_eq!(mixed.unwrap_err().to_string(), "`pub-key` does not belong to `priv-key`");
+    }
+}
+
+#[test]
+fn a_wrong_option_for_tokens_is_named() {
+    assert_eq!(JwtSettings::parse("simple"), Ok(None));
+    for (text, expected) in [
+        ("", "expected `simple`"),
+        ("jwt", "`sign-method` must be"),
+        ("jwt,sign-method=ES512", "`sign-method` must be"),
+        ("jwt,sign-method=RS256", "give `priv-key`"),
+        ("jwt,sign-method=HS256", "needs the shared secret"),
+        ("jwt,sign-method=RS256,pubkey=a", "unknown option `pubkey=a`"),
+        ("jwt,sign-method=RS256,ttl=soon", "`ttl` must be"),
+        ("jwt,sign-method=RS256,pub-key=/nonexistent", "cannot read /nonexistent"),
+        ("jwt,sign-method=RS256,pub-key=/dev/null", "holds no unencrypted PEM key for RS256"),
+    ] {
+        let error = JwtSettings::parse(text).unwrap_err().to_string();
+        assert!(error.contains(expected), "{text}: {error}");
+    }
+}
+
+async fn verify_account(
+    accounts: &ServiceAccounts,
+    key: &KeyPair,
+    change: Value,
+) -> Result<String, AccountRefusal> {
+    let mut claims = json!({"iss": "k8s", "aud": ["kuberaft"], "sub": "system:serviceaccount:a:app", "nbf": NOW, "exp": NOW + 600});
+    claims.as_object_mut().unwrap().extend(change.as_object().unwrap().clone());
+    let token = signer("ES256", key).sign(&claims).unwrap();
+    accounts.verify(&token, &Jws::parse(&token).unwrap(), NOW).await.map(|login| login.name.to_string())
+}
+
+fn keys_of(key: &KeyPair) -> IssuerKeys {
+    let (x, y) = key.public_key_raw()[1..].split_at(32);
+    let set = json!({"keys": [{"kty": "EC", "crv": "P-256", "x": encode(x), "y": encode(y)}]});
+    IssuerKeys::parse("k8s", set.to_string().as_bytes()).unwrap()
+}
+
+#[tokio::test]
+async fn a_service_accounts_token_needs_the_issuer_the_audience_and_its_time() {
+    let (key, accounts) = (KeyPair::generate().unwrap(), ServiceAccounts::new("kuberaft".into(), None));
+    accounts.set_keys(keys_of(&key));
+    assert_eq!(verify_account(&accounts, &key, json!({})).await.unwrap(), "system:serviceaccount:a:app");
+    for (change, expected) in [
+        (json!({"aud": "https://kubernetes.default.svc"}), "not for the audience `kuberaft`"),
+        (json!({"iss": "another cluster"}), "its issuer is not k8s"),
+        (json!({"exp": NOW}), "expired"),
+        (json!({"exp": "never"}), "not a number"),
+        (json!({"nbf": NOW + 61}), "not valid yet"),
+        (json!({"sub": "root"}), "not a service account"),
+    ] {
+        let refusal = verify_account(&accounts, &key, change).await.unwrap_err();
+        assert!(matches!(&refusal, AccountRefusal::Invalid(why) if why.contains(expected)), "{refusal:?}");
+    }
+}
+
+#[tokio::test]
+async fn a_token_of_an_unknown_key_asks_for_the_issuers_keys_once() {
+    let ([old, new], accounts) =
+        ([(); 2].map(|()| KeyPair::generate().unwrap()), ServiceAccounts::new("kuberaft".into(), None));
+    let rotate = async || {
+        accounts.keys_wanted().await;
+        accounts.set_keys(IssuerKeys::parse("k8s", new.public_key_pem().as_bytes()).unwrap());
+    };
+    accounts.set_keys(keys_of(&old));
+    assert!(tokio::join!(verify_account(&accounts, &new, json!({})), rotate()).0.is_ok());
+    let (withdrawn, ()) = tokio::join!(verify_account(&accounts, &old, json!({})), rotate());
+    assert!(matches!(withdrawn, Err(AccountRefusal::Invalid(_))), "{withdrawn:?}");
+}
+
+#[tokio::test]
+async fn a_review_that_fails_is_no_verdict() {
+    let (key, verdicts) =
+        (KeyPair::generate().unwrap(), Mutex::new(vec![Err("away".to_owned()), Ok(false), Ok(true)]));
+    let review: ReviewToken =
+        Arc::new(move |_| Box::pin(std::future::ready(verdicts.lock().unwrap().pop().unwrap())));
+    let accounts = ServiceAccounts::new("kuberaft".into(), Some(review));
+    accounts.set_keys(keys_of(&key));
+    assert!(verify_account(&accounts, &key, json!({})).await.is_ok());
+    assert!(matches!(verify_account(&accounts, &key, json!({})).await, Err(AccountRefusal::Invalid(_))));
+    assert_eq!(
+        verify_account(&accounts, &key, json!({})).await,
+        Err(AccountRefusal::Unavailable("away".into()))
+    );
+}
+
+#[tokio::test]
+async fn one_address_with_many_wrong_passwords_does_not_keep_another_waiting() {
+    let (passwords, right) = (Passwords::new(4, b"seed"), Password::new("right"));
+    let deadline = Instant::now() + Duration::from_hours(1);
+    let hash = Passwords::new(4, b"another process").hash(&right, deadline).await.unwrap();
+    assert!(hash.starts_with(b"$2a$04$") && is_bcrypt(&hash));
+    let order = Mutex::new(Vec::new());
+    let attempt = async |last: u8, password: Password| {
+        let verified =
+            passwords.verify(Some([10, 0, 0, last].into()), &password, Some(&hash), deadline).await;
+        order.lock().unwrap().push(verified.unwrap());
+    };
+    let flood = futures_util::future::join_all((0..10).map(|_| attempt(1, Password::new("wrong"))));
+    tokio::join!(biased; flood, attempt(2, right.clone()));
+    assert_eq!(order.into_inner().unwrap().iter().position(|verified| *verified), Some(1));
+    assert_eq!(
+        passwords.verify(None, &right, Some(&hash), Instant::now()).await,
+        Ok(true),
+        "it is remembered"
+    );
+    assert_eq!(passwords.verify(None, &right, None, deadline).await, Ok(false));
+}

@@ -1,0 +1,71 @@
+//! How a node authenticates clients, and the state that it keeps for that.
+
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use super::{AuditLog, Service};
+use crate::credentials::{JwtSettings, Passwords, ServiceAccounts, TokenSigner, VerifiedTokens};
+
+/// How a node authenticates clients.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct AuthSettings {
+    /// Serve no key while authentication is disabled. Default false.
+    pub is_required: bool,
+    /// This node's own configuration holds the declaration, so the API takes none. Default false.
+    pub has_own_declaration: bool,
+    /// How long a password's token is valid after its last use. Default five minutes.
+    pub token_ttl: Duration,
+    /// Issue and accept JWTs. Default: the members' own tokens.
+    pub jwt: Option<JwtSettings>,
+    /// The cost of new password hashes. Default 10.
+    pub bcrypt_cost: u32,
+}
+
+impl Default for AuthSettings {
+    fn default() -> Self {
+        let token_ttl = Duration::from_mins(5);
+        Self { is_required: false, has_own_declaration: false, token_ttl, jwt: None, bcrypt_cost: 10 }
+    }
+}
+
+pub(super) struct Authenticator {
+    pub(super) settings: AuthSettings,
+    pub(super) passwords: Passwords,
+    pub(super) signer: TokenSigner,
+    /// Held while the signer's key is proposed.
+    pub(super) registering: tokio::sync::Mutex<()>,
+    pub(super) tokens: VerifiedTokens,
+    pub(super) service_accounts: OnceLock<Arc<ServiceAccounts>>,
+}
+
+impl Authenticator {
+    pub(super) fn new(settings: AuthSettings) -> Self {
+        let [for_passwords, for_tokens] = [(); 2].map(|()| {
+            let mut seed = [0; 32];
+            getrandom::fill(&mut seed).expect("the system has random numbers");
+            seed
+        });
+        Self {
+            passwords: Passwords::new(settings.bcrypt_cost, &for_passwords),
+            signer: TokenSigner::from_seed(&for_tokens),
+            registering: tokio::sync::Mutex::default(),
+            tokens: VerifiedTokens::default(),
+            service_accounts: OnceLock::new(),
+            settings,
+        }
+    }
+}
+
+impl Service {
+    /// The same service with other settings than the defaults, and with an audit log.
+    #[must_use]
+    pub fn with_auth(self, settings: AuthSettings, audit: AuditLog) -> Self {
+        Self { auth: Authenticator::new(settings), audit, ..self }
+    }
+
+    /// Accepts the tokens of service accounts from now on. The first call counts.
+    pub fn trust_service_accounts(&self, accounts: Arc<ServiceAccounts>) {
+        self.auth.service_accounts.get_or_init(|| accounts);
+    }
+}

@@ -1,0 +1,304 @@
+//! The check that every request passes, and the permit that it yields.
+//!
+//! [`Service::admit`] authenticates a request and checks what its route needs. The methods that touch keys take the
+//! [`Permit`], and check it against the very state that they read. Apply checks each write once more.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep};
+
+use super::audit::{AuditLevel, Subject};
+use super::login::Credentials;
+use super::{Caller, Service, ServiceError};
+use crate::driver::{RoleName, StoreGuard};
+use crate::kv::View;
+use crate::kv::access::{AccessError, Need, Principal};
+use crate::membership::{AdminError, AdminReason};
+use crate::types::Consistency;
+
+/// Characters of a path that the audit log shows.
+const CALL_CHARS_MAX: usize = 256;
+/// Pause before a leader is looked for again.
+const RETRY_PAUSE: Duration = Duration::from_millis(50);
+
+/// Who may use a route or a gRPC method.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum RouteNeed {
+    /// Everyone. Credentials are not looked at.
+    Nothing,
+    /// Everyone, but credentials that come must be valid while authentication is enabled.
+    Optional,
+    /// Everyone reaches the handler, which refuses each part of the request in its own way.
+    Deferred,
+    /// A user. What it may do with keys is checked by the method that it calls.
+    User,
+    /// The role `root`; everyone while authentication is disabled.
+    Root,
+    /// The role `root`; an [administrator](Service::check_administrator) while authentication is disabled. This node serves
+    /// it by itself, also without a quorum.
+    Administrator,
+    /// The same, for a change of members or leaders. The leader trusts this node's check, which must see the latest state.
+    Membership,
+    /// The same, for a change that apply checks again and that writes its own line to the audit log.
+    Change,
+}
+
+impl RouteNeed {
+    /// The level at which the route itself is audited.
+    pub(crate) fn audit_level(self) -> Option<AuditLevel> {
+        match self {
+            Self::Administrator | Self::Membership => Some(AuditLevel::Admin),
+            Self::Root => Some(AuditLevel::All),
+            Self::Nothing | Self::Optional | Self::Deferred | Self::User | Self::Change => None,
+        }
+    }
+}
+
+/// How a request was authenticated.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum AuthMethod {
+    #[default]
+    None,
+    Password,
+    Token,
+    Jwt,
+    ServiceAccount,
+    Certificate,
+    MembersSecret,
+    /// The node acts by itself.
+    Node,
+}
+
+impl AuthMethod {
+    pub(crate) fn as_str(self) -> &'static str {
+        match self {
+            Self::None => "none",
+            Self::Password => "password",
+            Self::Token => "token",
+            Self::Jwt => "jwt",
+            Self::ServiceAccount => "service_account",
+            Self::Certificate => "certificate",
+            Self::MembersSecret => "members_secret",
+            Self::Node => "node",
+        }
+    }
+}
+
+/// Proof that a request passed [`Service::admit`]. The default is that of a request without credentials, so code that loses
+/// its permit is refused.
+#[derive(Clone, Default)]
+pub(crate) struct Permit {
+    pub(super) principal: Principal,
+    pub(super) method: AuthMethod,
+    /// Why the credentials are not valid. It counts only once a check needs a user.
+    failure: Option<Arc<ServiceError>>,
+    address: Option<SocketAddr>,
+    /// The method and path, if there is an audit log.
+    pub(super) call: Option<Arc<str>>,
+}
+
+impl Permit {
+    /// For what the node does by itself.
+    pub(super) fn member() -> Self {
+        Self { principal: Principal::Member, method: AuthMethod::Node, ..Self::default() }
+    }
+
+    pub(crate) fn principal(&self) -> &Principal {
+        &self.principal
+    }
+
+    pub(crate) fn method(&self) -> AuthMethod {
+        self.method
+    }
+
+    pub(super) fn address(&self) -> Option<SocketAddr> {
+        self.address
+    }
+
+    /// Why the credentials that came are not valid.
+    pub(crate) fn failure(&self) -> Option<&ServiceError> {
+        self.failure.as_deref()
+    }
+
+    /// Puts a refusal of this permit into the words that help its client most.
+    pub(crate) fn explain(&self, refusal: AccessError) -> ServiceError {
+        match (refusal, &self.principal, self.failure()) {
+            (AccessError::NoCredentials, _, Some(failure)) => failure.clone(),
+            (AccessError::InvalidToken, ..) if self.method == AuthMethod::Jwt => AccessError::OldToken.into(),
+            (AccessError::InvalidToken, ..) => {
+                ServiceError::refused(refusal, "its user has changed since the login: log in again")
+            }
+            (AccessError::PermissionDenied, Principal::User { name, .. }, _) => {
+                ServiceError::refused(refusal, format_args!("the roles of user {name:?} do not allow this"))
+            }
+            _ => refusal.into(),
+        }
+    }
+
+    /// Runs `check` on `view` for this principal. With `is_required`, a state without authentication serves only members.
+    pub(super) fn judge(
+        &self,
+        view: &View,
+        is_required: bool,
+        check: impl FnOnce(&Principal) -> Result<(), AccessError>,
+    ) -> Result<(), ServiceError> {
+        if is_required && !view.access().is_enabled() && self.principal != Principal::Member {
+            return Err(AccessError::NotEnabledYet.into());
+        }
+        check(&self.principal).map_err(|refusal| self.explain(refusal))
+    }
+}
+
+impl Service {
+    /// Authenticates a request for `call`, which is its method and path, and checks what the route needs.
+    pub(crate) async fn admit(
+        &self,
+        credentials: Credentials<'_>,
+        call: (&str, &str),
+        route: RouteNeed,
+        deadline: Instant,
+    ) -> Result<Permit, ServiceError> {
+        let named = || format!("{} {:.CALL_CHARS_MAX$}", call.0, call.1).trim_start().into();
+        let mut permit = Permit {
+            address: credentials.address,
+            call: self.audit.is_on().then(named),
+            ..Permit::default()
+        };
+        if route == RouteNeed::Nothing {
+            return Ok(permit);
+        }
+        match self.authenticate(&credentials, deadline).await {
+            Ok(identified) => (permit.principal, permit.method) = identified,
+            Err(failure) => permit.failure = Some(Arc::new(failure)),
+        }
+        let checked = match route {
+            RouteNeed::Nothing | RouteNeed::Deferred => Ok(()),
+            RouteNeed::Optional => Box::pin(self.check_credentials(&permit, deadline)).await,
+            RouteNeed::User => self.check(&permit, Need::AnyUser, deadline).await,
+            _ => Box::pin(self.check_root(&permit, credentials.caller, route, deadline)).await,
+        };
+        checked.map_err(|refusal| self.refuse(&permit, refusal)).map(|()| permit)
+    }
+
+    /// Records a refusal, and returns it.
+    pub(crate) fn refuse(&self, permit: &Permit, refusal: ServiceError) -> ServiceError {
+        self.note(permit, AuditLevel::All, Subject::None, Err(&refusal));
+        refusal
+    }
+
+    /// A certificate or a service account that names no user passes, so that it can learn who it is taken for.
+    async fn check_credentials(&self, permit: &Permit, deadline: Instant) -> Result<(), ServiceError> {
+        if permit.failure.is_none() && !matches!(permit.principal, Principal::User { login: Some(_), .. }) {
+            return Ok(());
+        }
+        let view = self.latest_access(deadline).await?;
+        view.authorize(&permit.principal, Need::AnyUser).map_err(|refusal| permit.explain(refusal))
+    }
+
+    async fn check_root(
+        &self,
+        permit: &Permit,
+        caller: Caller<'_>,
+        route: RouteNeed,
+        deadline: Instant,
+    ) -> Result<(), ServiceError> {
+        let is_member = permit.principal == Principal::Member;
+        if self.is_auth_enabled() {
+            if !is_member && self.has_quorum() && route != RouteNeed::Change {
+                self.catch_up(deadline).await?;
+            }
+        } else if route != RouteNeed::Root
+            && let Err(refusal) = self.check_administrator(caller)
+        {
+            // A user's credentials may be ahead of this member's state.
+            let may_be_ahead = matches!(permit.principal, Principal::User { .. }) && self.has_quorum();
+            if !may_be_ahead || self.catch_up(deadline).await.is_err() || !self.is_auth_enabled() {
+                return Err(refusal);
+            }
+        }
+        if route == RouteNeed::Membership && !is_member {
+            self.catch_up_as_follower(deadline).await?;
+        }
+        self.check(permit, Need::Root, deadline).await
+    }
+
+    /// A member that has just joined has an empty state, in which authentication is disabled. Waits through an election.
+    async fn catch_up_as_follower(&self, deadline: Instant) -> Result<(), ServiceError> {
+        let replica = self.replica()?;
+        while replica.status().role != RoleName::Leader {
+            match self.catch_up(deadline).await {
+                Ok(()) => break,
+                Err(_) if Instant::now() + RETRY_PAUSE < deadline => sleep(RETRY_PAUSE).await,
+                Err(error) => return Err(AdminError::new(AdminReason::NoLeader, error.detail).into()),
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn has_quorum(&self) -> bool {
+        self.replica().is_ok_and(|replica| replica.status().has_quorum)
+    }
+
+    /// Whether requests need a user, as far as this node has applied.
+    pub(crate) fn is_auth_enabled(&self) -> bool {
+        self.replica().is_ok_and(|replica| replica.access().access().is_enabled())
+    }
+
+    /// Whether the sender of a request may change members and leaders, as far as this node knows.
+    pub(crate) fn may_administer(&self, permit: &Permit, caller: Caller<'_>) -> bool {
+        let is_root = |view: Arc<View>| self.judge(&view, permit, Need::Root).is_ok();
+        (self.is_auth_enabled() || self.check_administrator(caller).is_ok())
+            && self.replica().ok().is_none_or(|replica| is_root(replica.access()))
+    }
+
+    /// Checks a permit against `view`.
+    pub(super) fn judge(&self, view: &View, permit: &Permit, need: Need<'_>) -> Result<(), ServiceError> {
+        permit.judge(view, self.auth.settings.is_required, |principal| view.authorize(principal, need))
+    }
+
+    /// Checks a need that is not about leases, without waiting for apply.
+    pub(super) async fn check(
+        &self,
+        permit: &Permit,
+        need: Need<'_>,
+        deadline: Instant,
+    ) -> Result<(), ServiceError> {
+        // Without a replica, there is only the log level to protect. Whatever else has passed is checked again.
+        let Some(running) = self.running.get() else { return Ok(()) };
+        match self.judge(&running.replica.access(), permit, need) {
+            Ok(()) => Ok(()),
+            Err(refusal) => {
+                Box::pin(self.catch_up_before(refusal, deadline)).await?;
+                self.judge(&running.replica.access(), permit, need)
+            }
+        }
+    }
+
+    /// This node may not have applied a grant yet that its client already knows of. Without a quorum, its own state decides.
+    pub(super) async fn catch_up_before(
+        &self,
+        refusal: ServiceError,
+        deadline: Instant,
+    ) -> Result<(), ServiceError> {
+        if self.has_quorum() { self.catch_up(deadline).await } else { Err(refusal) }
+    }
+
+    /// The state, once it is as fresh as `consistency` asks, if the permit meets `need` in that very state.
+    pub(super) async fn readable(
+        &self,
+        permit: &Permit,
+        need: Need<'_>,
+        consistency: Consistency,
+        deadline: Instant,
+    ) -> Result<StoreGuard<'_>, ServiceError> {
+        let checked = |store| self.judge(&store as &StoreGuard<'_>, permit, need).map(|()| store);
+        let refusal = match checked(self.fresh(consistency, deadline).await?) {
+            Err(refusal) if consistency == Consistency::Stale => refusal,
+            decided => return decided,
+        };
+        Box::pin(self.catch_up_before(refusal, deadline)).await?;
+        checked(self.store(deadline).await?)
+    }
+}

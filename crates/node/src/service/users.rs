@@ -1,0 +1,291 @@
+//! Managing users, roles and tenant quotas.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use tokio::time::Instant;
+
+use super::audit::{AuditLevel, Subject};
+use super::permit::Permit;
+use super::{ErrorCode, Service, ServiceError};
+use crate::credentials::is_bcrypt;
+use crate::driver::Handle;
+use crate::kv::access::{
+    ACCESS_LEVEL, Access, AccessChange, AccessError, Declaration, Need, Principal, Right, Role, TenantUsage,
+    User,
+};
+use crate::kv::{Keys, Submission, View, Work};
+use crate::types::{Consistency, Password, Revision};
+
+/// What a declaration may take for each password, in addition to the request timeout.
+const TIME_PER_PASSWORD: Duration = Duration::from_secs(1);
+
+/// A declaration whose passwords are not hashed yet.
+#[derive(Clone, Default, PartialEq, Eq)]
+pub struct DesiredAccess {
+    pub(crate) declaration: Declaration,
+    /// By user.
+    pub(crate) passwords: BTreeMap<String, Password>,
+}
+
+/// Root sees all users, roles and quotas. Any other user sees itself, its roles, and the quotas of the prefixes it may use.
+pub(crate) struct VisibleAccess {
+    pub(crate) view: View,
+    principal: Principal,
+}
+
+impl VisibleAccess {
+    /// The caller, unless it sees everything.
+    fn only(&self) -> Option<&str> {
+        match &self.principal {
+            Principal::User { name, .. } if self.view.authorize(&self.principal, Need::Root).is_err() => {
+                Some(name)
+            }
+            _ => None,
+        }
+    }
+
+    pub(crate) fn shows_user(&self, name: &str) -> bool {
+        self.only().is_none_or(|own| own == name)
+    }
+
+    pub(crate) fn shows_role(&self, name: &str) -> bool {
+        let holds = |own| self.view.access().users().get(own).is_some_and(|user| user.roles().contains(name));
+        self.only().is_none_or(holds)
+    }
+
+    pub(crate) fn users(&self) -> impl Iterator<Item = (&String, &User)> {
+        self.view.access().users().iter().filter(|(name, _)| self.shows_user(name))
+    }
+
+    pub(crate) fn roles(&self) -> impl Iterator<Item = (&String, &Role)> {
+        self.view.access().roles().iter().filter(|(name, _)| self.shows_role(name))
+    }
+
+    pub(crate) fn quotas(&self) -> impl Iterator<Item = TenantUsage<'_>> {
+        self.view.tenant_usage().filter(|usage| {
+            let keys = Keys::prefix(&usage.quota.prefix);
+            let has = |right| self.view.authorize(&self.principal, Need::Keys(right, &keys)).is_ok();
+            has(Right::Read) || has(Right::Write)
+        })
+    }
+}
+
+impl Service {
+    /// The hash to store for a new password.
+    pub(crate) async fn hash_password(
+        &self,
+        password: &Password,
+        deadline: Instant,
+    ) -> Result<Bytes, ServiceError> {
+        if password.expose().len() > Password::BYTES_MAX {
+            let detail = format!("a password may have at most {} bytes", Password::BYTES_MAX);
+            return Err(ServiceError::new(ErrorCode::Invalid, detail));
+        }
+        Ok(self.auth.passwords.hash(password, deadline).await?)
+    }
+
+    /// Checks a hash that a client has made by itself.
+    pub(crate) fn given_hash(hash: Option<Vec<u8>>) -> Result<Bytes, ServiceError> {
+        let invalid =
+            || ServiceError::new(ErrorCode::Invalid, "the hashed password is not a bcrypt hash in base64");
+        hash.filter(|hash| is_bcrypt(hash)).map(Bytes::from).ok_or_else(invalid)
+    }
+
+    /// Has a change replicated and applied. Returns the store's revision, which it does not change.
+    pub(crate) async fn change_access(
+        &self,
+        permit: &Permit,
+        change: AccessChange,
+        deadline: Instant,
+    ) -> Result<Revision, ServiceError> {
+        let line = self.begin(permit, AuditLevel::Admin, Subject::Change(&change.to_string()));
+        let changed = self.propose_change(permit, change, deadline).await;
+        line.end(changed.as_ref().map(|revision| Some(*revision)));
+        changed
+    }
+
+    pub(super) async fn propose_change(
+        &self,
+        permit: &Permit,
+        change: AccessChange,
+        deadline: Instant,
+    ) -> Result<Revision, ServiceError> {
+        let submission = Submission {
+            principal: Some(permit.principal.clone()),
+            shown: Vec::new(),
+            work: Work::Access(change),
+        };
+        self.await_access_level(deadline).await;
+        Ok(self.propose_as(permit, submission.encode(), deadline).await?.revision)
+    }
+
+    /// A new cluster raises its feature level just after its first election, and set-up scripts are quicker than that.
+    async fn await_access_level(&self, deadline: Instant) {
+        let Ok(replica) = self.replica() else { return };
+        let until = Instant::now() + deadline.saturating_duration_since(Instant::now()) / 2;
+        while replica.feature_level() < ACCESS_LEVEL && Instant::now() < until {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    }
+
+    /// Users and roles as of now or, without a quorum, as this node has them. Clients must be able to log in and see a
+    /// node's status during an outage.
+    pub(crate) async fn latest_access(&self, deadline: Instant) -> Result<Arc<View>, ServiceError> {
+        if self.has_quorum() {
+            self.catch_up(deadline).await?;
+        }
+        Ok(self.replica()?.access())
+    }
+
+    /// What `permit` may see of users, roles and quotas as of now.
+    pub(crate) async fn visible_access(
+        &self,
+        permit: &Permit,
+        deadline: Instant,
+    ) -> Result<VisibleAccess, ServiceError> {
+        let view = self.readable(permit, Need::AnyUser, Consistency::Linearizable, deadline).await?.view();
+        Ok(VisibleAccess { view, principal: permit.principal.clone() })
+    }
+
+    /// Refuses a request that its handler found to be outside of what `permit` may see.
+    pub(crate) fn deny(&self, permit: &Permit) -> ServiceError {
+        self.refuse(permit, permit.explain(AccessError::PermissionDenied))
+    }
+
+    /// Refuses `permit` unless it holds the role `root`.
+    pub(crate) async fn require_root(&self, permit: &Permit, deadline: Instant) -> Result<(), ServiceError> {
+        self.check(permit, Need::Root, deadline).await.map_err(|refusal| self.refuse(permit, refusal))
+    }
+
+    /// Whether `user`, or else the caller, has these rights on `keys`.
+    pub(crate) async fn would_allow(
+        &self,
+        permit: &Permit,
+        user: Option<&str>,
+        (rights, keys): (&[Right], &Keys),
+        deadline: Instant,
+    ) -> Result<bool, ServiceError> {
+        let visible = self.visible_access(permit, deadline).await?;
+        let view = &visible.view;
+        let principal = match user {
+            None => permit.principal.clone(),
+            Some(name) if !visible.shows_user(name) => return Err(self.deny(permit)),
+            Some(name) if !view.access().users().contains_key(name) => {
+                return Err(AccessError::UserNotFound.into());
+            }
+            Some(name) => Principal::User { name: name.into(), login: None },
+        };
+        Ok(rights.iter().all(|right| view.authorize(&principal, Need::Keys(*right, keys)).is_ok()))
+    }
+
+    /// Makes `desired` the declared access, with one entry if it differs. Returns what changed, for people.
+    ///
+    /// # Errors
+    /// The declaration is refused or was not applied, or that is not known.
+    pub async fn declare(&self, desired: &DesiredAccess) -> Result<Vec<String>, ServiceError> {
+        self.reconcile(&Permit::member(), desired, false).await
+    }
+
+    /// As [`Service::declare`], for a client. A dry run only says what would change.
+    pub(crate) async fn declare_as(
+        &self,
+        permit: &Permit,
+        desired: &DesiredAccess,
+        is_dry_run: bool,
+    ) -> Result<Vec<String>, ServiceError> {
+        if self.auth.settings.has_own_declaration {
+            let detail = "this cluster's access is declared in its Helm values, which would undo the change";
+            return Err(ServiceError::new(ErrorCode::Invalid, detail));
+        }
+        self.reconcile(permit, desired, is_dry_run).await
+    }
+
+    async fn reconcile(
+        &self,
+        permit: &Permit,
+        DesiredAccess { declaration, passwords }: &DesiredAccess,
+        is_dry_run: bool,
+    ) -> Result<Vec<String>, ServiceError> {
+        let hashing = TIME_PER_PASSWORD.saturating_mul(u32::try_from(passwords.len()).unwrap_or(u32::MAX));
+        let deadline = Instant::now() + self.settings.request_timeout + hashing;
+        self.catch_up(deadline).await?;
+        let (view, mut declaration) = (self.replica()?.access(), declaration.clone());
+        self.judge(&view, permit, Need::Root)?;
+        for (name, user) in &mut declaration.users {
+            let Some(password) = passwords.get(name) else { continue };
+            // A new salt would void the user's tokens.
+            let known = view.access().users().get(name).and_then(User::password_hash);
+            let is_same =
+                known.is_some() && self.auth.passwords.verify(None, password, known, deadline).await?;
+            user.password_hash =
+                if is_same { known.cloned() } else { Some(self.hash_password(password, deadline).await?) };
+        }
+        let change = AccessChange::Declare(Box::new(declaration));
+        let next = view.access().changed(&change)?;
+        if next.is_enabled()
+            && !next.users().values().any(User::is_root)
+            && self.known().verify_token.is_none()
+        {
+            let detail = "nobody could administer the cluster: declare a user with the role `root`, or give the members \
+                          a secret with --peer-secret-file";
+            return Err(ServiceError::new(ErrorCode::Invalid, detail));
+        }
+        if next != *view.access() && !is_dry_run {
+            self.change_access(permit, change, deadline).await?;
+        }
+        Ok(differences(view.access(), &next))
+    }
+
+    /// Sets the gauges of authentication and of each tenant quota.
+    pub fn measure_access(&self) {
+        let Some(view) = self.replica().ok().and_then(Handle::store).map(|store| store.view()) else {
+            return;
+        };
+        let metrics = &self.metrics;
+        metrics.auth_enabled.set(view.access().is_enabled().into());
+        let gauges = [
+            &metrics.tenant_bytes,
+            &metrics.tenant_keys,
+            &metrics.tenant_max_bytes,
+            &metrics.tenant_max_keys,
+        ];
+        for gauge in gauges {
+            gauge.reset();
+        }
+        for usage in view.tenant_usage() {
+            let values = [Some(usage.bytes), Some(usage.keys), usage.quota.bytes_max, usage.quota.keys_max];
+            for (gauge, value) in gauges.iter().zip(values).filter_map(|(gauge, value)| Some((gauge, value?)))
+            {
+                gauge.with_label_values(&[usage.name]).set(i64::try_from(value).unwrap_or(i64::MAX));
+            }
+        }
+    }
+}
+
+fn differences(before: &Access, after: &Access) -> Vec<String> {
+    fn compare<T: PartialEq>(
+        kind: &str,
+        before: &BTreeMap<String, T>,
+        after: &BTreeMap<String, T>,
+    ) -> Vec<String> {
+        let names: BTreeSet<_> = before.keys().chain(after.keys()).collect();
+        let verb = |name: &String| match (before.get(name), after.get(name)) {
+            (None, _) => Some("added"),
+            (_, None) => Some("removed"),
+            (old, new) => (old != new).then_some("changed"),
+        };
+        names.into_iter().filter_map(|name| Some(format!("{kind} {name} {}", verb(name)?))).collect()
+    }
+    let switched = (before.is_enabled() != after.is_enabled())
+        .then(|| format!("authentication {}", if after.is_enabled() { "enabled" } else { "disabled" }));
+    [
+        compare("role", before.roles(), after.roles()),
+        compare("user", before.users(), after.users()),
+        compare("quota", before.quotas(), after.quotas()),
+        switched.into_iter().collect(),
+    ]
+    .concat()
+}
