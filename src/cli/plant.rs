@@ -14,6 +14,18 @@ pub(super) fn parse_plant(text: &str) -> Result<Plant, String> {
     })
 }
 
+/// The same, with the bugs in access control.
+pub(super) fn parse_planted(text: &str) -> Result<Planted, String> {
+    match Planted::all().find(|(_, name, _)| *name == text) {
+        Some((planted, ..)) => Ok(planted),
+        None if Planted::POSSIBLE => {
+            let names: Vec<&str> = Planted::all().map(|(_, name, _)| name).collect();
+            Err(format!("the bugs are {}", names.join(", ")))
+        }
+        None => parse_plant(text).map(Planted::new),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -13,7 +13,7 @@ use clap::Args;
 use super::list::{CommaSeparated, list};
 use super::{CliError, file, plant, print};
 use crate::config::Span;
-use crate::plant::{Plant, Planted};
+use crate::plant::Planted;
 use crate::sim::faults::FaultKind;
 use crate::sim::lies::WireCodec;
 use crate::sim::mix::Mix;
@@ -45,6 +45,9 @@ pub(super) struct Sim {
     /// that lies: liar [default: as each seed says]
     #[arg(long, value_name = "MIX", value_parser = parse_mix)]
     mix: Option<Mix>,
+    /// Skip the seeds without tenants, whose users' permissions keep changing; about a third remain
+    #[arg(long, conflicts_with = "replay")]
+    tenants: bool,
     /// Kinds of faults that do not happen
     #[arg(long, value_name = "KIND,…", value_parser = list(parse_fault))]
     without: Vec<CommaSeparated<FaultKind>>,
@@ -90,7 +93,7 @@ fn parse_mix(text: &str) -> Result<Mix, String> {
 /// What `--plant` asks for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Planting {
-    One(Plant),
+    One(Planted),
     All,
 }
 
@@ -98,7 +101,7 @@ fn parse_planting(text: &str) -> Result<Planting, String> {
     if Planted::POSSIBLE && text == "all" {
         return Ok(Planting::All);
     }
-    plant::parse_plant(text)
+    plant::parse_planted(text)
         .map(Planting::One)
         .map_err(|error| error + if Planted::POSSIBLE { ", or all" } else { "" })
 }
@@ -108,6 +111,9 @@ pub(super) fn sim(args: &Sim) -> Result<(), CliError> {
     if args.plant == Some(Planting::All) {
         if args.replay.is_some() {
             return Err(CliError::Failed("--replay needs one bug, not all".to_owned()));
+        }
+        if args.tenants {
+            return Err(CliError::Failed("--tenants needs one bug, not all".to_owned()));
         }
         return planted::hunt_all(args);
     }
@@ -128,7 +134,7 @@ impl Sim {
             wire: WireCodec(transport::carried),
             without: self.without.iter().flat_map(|list| &list.0).copied().collect(),
             planted: match self.plant {
-                Some(Planting::One(plant)) => Planted::new(plant),
+                Some(Planting::One(planted)) => planted,
                 Some(Planting::All) | None => Planted::NONE,
             },
         }
@@ -222,6 +228,9 @@ fn run_seeds(args: &Sim) -> Result<(), CliError> {
                         if seed >= end {
                             return;
                         }
+                        if args.tenants && !RunPlan::has_tenants(seed) {
+                            continue;
+                        }
                         let plan = args.plan(seed);
                         let outcome = run(&plan, false);
                         tally.add(&outcome);
@@ -278,8 +287,8 @@ fn explain(plan: RunPlan, failure: RunFailure) -> String {
 fn command(plan: &RunPlan) -> String {
     let RunPlan { seed, nodes, planted, .. } = plan;
     let mut command = format!("kuberaft sim --replay {seed} --nodes {nodes}{}", command_options(plan));
-    if let Some(plant) = planted.get() {
-        let _ = write!(command, " --plant {}", plant.name());
+    if let Some((_, name, _)) = Planted::all().find(|(bug, ..)| bug == planted) {
+        let _ = write!(command, " --plant {name}");
     }
     command
 }
@@ -306,6 +315,7 @@ mod tests {
     use std::collections::BTreeSet;
 
     use super::*;
+    use crate::plant::Plant;
 
     #[test]
     fn seeds_are_a_range() {
@@ -318,7 +328,7 @@ mod tests {
     #[test]
     fn one_bug_is_planted_or_all() {
         if Planted::POSSIBLE {
-            assert_eq!(parse_planting("no-flush"), Ok(Planting::One(Plant::NoFlush)));
+            assert_eq!(parse_planting("no-flush"), Ok(Planting::One(Planted::new(Plant::NoFlush))));
             assert_eq!(parse_planting("all"), Ok(Planting::All));
         }
         assert!(parse_planting("no-such-bug").is_err());

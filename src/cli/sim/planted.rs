@@ -5,7 +5,6 @@ use std::fmt::Write;
 use std::time::Instant;
 
 use super::{CliError, Planted, Sim, command_options, file, print};
-use crate::plant::Plant;
 use crate::sim::hunt::{Hunt, hunt};
 use crate::sim::run::{RunFailure, RunPlan};
 
@@ -22,13 +21,13 @@ pub(super) fn hunt_all(args: &Sim) -> Result<(), CliError> {
     let started = Instant::now();
     let mut rows = String::new();
     let mut missed = Vec::new();
-    for plant in Plant::all() {
-        let plan = |seed| RunPlan { planted: Planted::new(plant), ..args.plan(seed) };
+    for (planted, name, what) in Planted::all() {
+        let plan = |seed| RunPlan { planted, ..args.plan(seed) };
         let hunts: Vec<Hunt> = starts(args).map(|start| hunt(start, SEEDS_MOST, args.jobs(), plan)).collect();
         if hunts.iter().any(|hunt| hunt.failure.is_none()) {
-            missed.push(plant.name());
+            missed.push(name);
         }
-        let row = row(plant, &hunts);
+        let row = row(name, what, &hunts);
         print::text(&format!("{:>6.0} s  {row}\n", started.elapsed().as_secs_f64()))?;
         let _ = writeln!(rows, "{row}");
     }
@@ -54,7 +53,7 @@ fn starts(args: &Sim) -> impl Iterator<Item = u64> {
     (0..STARTS).map(move |start| first + start * STEP)
 }
 
-fn row(plant: Plant, hunts: &[Hunt]) -> String {
+fn row(name: &str, what: &str, hunts: &[Hunt]) -> String {
     let mut rules = BTreeMap::<&str, usize>::new();
     for failure in hunts.iter().filter_map(|hunt| hunt.failure.as_ref()) {
         *rules.entry(&failure.rule).or_default() += 1;
@@ -68,7 +67,7 @@ fn row(plant: Plant, hunts: &[Hunt]) -> String {
     let told = |seeds: u64| if seeds == u64::MAX { "not caught".to_owned() } else { seeds.to_string() };
     let (median, most) = (told(seeds[seeds.len() / 2]), told(seeds[seeds.len() - 1]));
     let checks = if rules.is_empty() { "none".to_owned() } else { rules.join(", ") };
-    format!("| `{}` | {} | {checks} | {median} | {most} |", plant.name(), plant.describe())
+    format!("| `{name}` | {what} | {checks} | {median} | {most} |")
 }
 
 fn none_planted(args: &Sim, sound: &[Hunt]) -> String {

@@ -133,6 +133,7 @@ pub(super) enum SimEvent {
         step: u64,
     },
     Administer,
+    ChangeAccess,
     AdminRequest {
         node: usize,
         request: RequestId,

@@ -6,6 +6,7 @@ use std::fmt;
 use bytes::Bytes;
 
 use super::workload::{ClientWorkload, Drawing, Seen};
+use crate::kv::access::AccessError;
 use crate::kv::{self, Action, Command, Keys, Op, OpResult, RangeRequest, TxnResult};
 use crate::raft::{Refusal, WriteOutcome};
 use crate::random::Random;
@@ -291,6 +292,7 @@ impl fmt::Display for Ending {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Answered(answer) => match &answer.answer {
+                refused if let Some(refusal) = AccessError::of(refused) => write!(f, "{refusal}"),
                 Ok(TxnResult { unmet: Some(_), results, .. }) if results.is_empty() => {
                     f.write_str("condition not met")
                 }

@@ -59,6 +59,8 @@ pub struct Cluster {
     /// What happened.
     pub trace: Trace,
     pub(super) random: Random,
+    /// Draws the changes of users and roles.
+    pub(super) access_random: Random,
     violation: Option<InvariantViolation>,
     pub(super) founding: Founding,
     pub(super) churn: Churn,
@@ -97,6 +99,7 @@ impl Cluster {
             invariants: Invariants::new(ids, first.as_ref()),
             trace: Trace::default(),
             random: Random::new(seed, 4),
+            access_random: Random::new(seed, 71),
             violation: None,
             founding: Founding::new(setup.nodes),
             churn,
@@ -119,6 +122,7 @@ impl Cluster {
         }
         cluster.begin_watches();
         cluster.plan_administration();
+        cluster.plan_access_change();
         cluster
     }
 
@@ -196,6 +200,7 @@ impl Cluster {
             SimEvent::Think { client } => self.on_think(client),
             SimEvent::Watch { watcher, step } => self.on_watch(watcher, step),
             SimEvent::Administer => self.administer(),
+            SimEvent::ChangeAccess => self.change_access(),
             SimEvent::AdminRequest { node, request, ask } => self.on_admin_request(node, request, *ask),
             SimEvent::ComeBack { node, id } => self.come_back(node, id),
             SimEvent::DiskSpace { node, free_bytes } => self.on_disk_space(node, free_bytes),

@@ -51,13 +51,13 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::plant::{Plant, Planted};
+    use crate::plant::{AccessPlant, Plant, Planted};
     use crate::sim::lies::WireCodec;
 
     /// Those that few seeds catch; `kuberaft sim --plant all` hunts for all.
     #[test]
     fn planted_bugs_are_caught() {
-        for plant in [
+        let plants = [
             Plant::VoteNotPersisted,
             Plant::TwoVotesATerm,
             Plant::CommitWithoutQuorum,
@@ -88,7 +88,15 @@ mod tests {
             Plant::BookmarkBeforeChanges,
             Plant::DeposedLeaderEndsLeases,
             Plant::LeaseBeginsAgain,
-        ] {
+        ];
+        let in_access = [
+            AccessPlant::RevokeUnchecked,
+            AccessPlant::NestedUnchecked,
+            AccessPlant::WatchChecksFirstKey,
+            AccessPlant::AccessForgotten,
+            AccessPlant::WatchOutlivesPermission,
+        ];
+        for planted in plants.map(Planted::new).into_iter().chain(in_access.map(Planted::in_access)) {
             let plan = |seed| RunPlan {
                 seed,
                 nodes: 3,
@@ -97,11 +105,11 @@ mod tests {
                 mix: None,
                 wire: WireCodec::default(),
                 without: BTreeSet::new(),
-                planted: Planted::new(plant),
+                planted,
             };
             // The rarest takes 70 seeds on average: with 1,000, a change of the random choices hides none of them.
             let caught = hunt(0, 1_000, 2, plan);
-            assert!(caught.failure.is_some(), "{} is not caught", plant.name());
+            assert!(caught.failure.is_some(), "{planted:?} is not caught");
         }
     }
 }

@@ -3,7 +3,7 @@
 //!
 //! 1. [`cluster`]: the events, the nodes and what can be done to them
 //! 2. [`disk`], [`network`], `clock`: what the nodes stand on
-//! 3. [`clients`], [`workload`], `watchers`: who asks what, and what they were told
+//! 3. [`clients`], [`workload`], `watchers`, `tenants`: who asks what, with which permissions, and what they were told
 //! 4. [`invariants`]: what must hold at every step, and what clients may be told
 //! 5. [`trace`]: what happened
 //! 6. `founding`: from empty directories to a cluster
@@ -35,6 +35,7 @@ pub mod run;
 pub mod setup;
 mod snapshots;
 mod state;
+mod tenants;
 pub mod trace;
 mod watchers;
 pub mod workload;

@@ -15,6 +15,7 @@ use super::founding::{Founder, SimDirectory};
 use super::setup::Setup;
 use super::snapshots::Snapshots;
 use super::state::{SharedStateDisk, SimStaging, SimState};
+use crate::kv::access::{Need, Principal, Right};
 use crate::kv::{
     self, Delivery, LeaseTimer, OpResult, RangeRequest, Record, RevisionError, TxnResult, WatchHub, WatcherId,
 };
@@ -195,8 +196,11 @@ impl Process {
     }
 
     /// Reads the state as it is now.
-    pub(super) fn read(&self, request: &RangeRequest) -> ClientAnswer {
+    pub(super) fn read(&self, who: &Principal, request: &RangeRequest) -> ClientAnswer {
         let store = self.store();
+        if let Err(refusal) = store.authorize(who, Need::Keys(Right::Read, &request.keys)) {
+            return ClientAnswer { place: self.applied(), answer: Ok(refusal.into_result(store.revision())) };
+        }
         let result = |found| {
             let results = [OpResult::Range(found)].into_iter().collect();
             TxnResult { revision: store.revision(), unmet: None, results }

@@ -58,7 +58,7 @@ impl Cluster {
         let Some(Asking { question, .. }) = self.clients.asking(token) else { return };
         let timeout = self.clients.workload.timeout;
         let is_stale = matches!(question, ClientCall::Read { is_stale: true, .. });
-        let command = question.command();
+        let command = self.entry_for(token.client, question);
         let limit = self.setup.request_queue;
         let Some(process) = self.machines[node].process.as_mut().filter(|process| process.runs) else {
             // The connection is refused, or nobody answers.
@@ -88,7 +88,9 @@ impl Cluster {
         let asking = self.clients.asking(token);
         let Some(Asking { question: ClientCall::Read { request, .. }, .. }) = asking else { return };
         let process = self.machines[node].process.as_ref();
-        let answer = process.expect("only a running process is asked").read(request);
+        let answer = process
+            .expect("only a running process is asked")
+            .read(&self.client_principal(token.client), request);
         self.answer(node, token, Ending::Answered(Box::new(answer)));
     }
 
@@ -108,9 +110,9 @@ impl Cluster {
     }
 
     pub(super) fn on_reply(&mut self, token: Token, ending: Ending) {
-        let client = token.client;
+        let (client, who) = (token.client, self.client_principal(token.client));
         if let Some(asking) = self.clients.asking(token) {
-            let checked = self.invariants.told(&asking.question, asking.known, &ending);
+            let checked = self.invariants.told_to(&who, &asking.question, asking.known, &ending);
             self.check(checked);
         }
         let told = self.clients.end(token, &ending);

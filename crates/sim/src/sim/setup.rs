@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use super::disk::DiskTraits;
 use super::network::NetworkTraits;
+use super::tenants::has_tenants;
 use super::workload::ClientWorkload;
 use crate::plant::Planted;
 use crate::raft;
@@ -59,6 +60,8 @@ pub struct Setup {
     pub founds: bool,
     /// What keys and leases may take, in bytes; a little more at some nodes. `None`: any number.
     pub quota_bytes: Option<u64>,
+    /// Clients and watchers are users whose permissions keep changing.
+    pub(super) has_tenants: bool,
 }
 
 impl Setup {
@@ -104,6 +107,7 @@ impl Setup {
             restart_micros: None,
             founds: false,
             quota_bytes: None,
+            has_tenants: false,
         }
     }
 
@@ -176,6 +180,7 @@ impl Setup {
             wake_micros: random.pick(&[5, 30, 300]),
             restart_micros: Some(random.pick(&[100_000, 1_000_000, 5_000_000])),
             founds,
+            has_tenants: has_tenants(seed),
             // Somewhat more than the largest keys take, so that history does not fit in, and no put is refused.
             quota_bytes: Random::new(seed, 16).chance(300).then_some(keys_bytes_max(&workload)),
             voters: members.voters,

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use super::agenda::SimEvent;
 use super::cluster::Cluster;
 use super::trace::Happening;
+use crate::kv::access::Need;
 use crate::kv::{Keys, WatcherId};
 use crate::random::Random;
 use crate::types::{Instant, Revision};
@@ -97,11 +98,31 @@ impl Cluster {
         if machine.paused_until > self.now || machine.process.as_ref().is_none_or(|process| !process.runs) {
             let wait = self.watchers.random.around(100_000);
             self.plan_watch(watcher, wait);
-        } else if let Some(stream) = this.stream {
-            self.take_changes(watcher, stream);
-        } else {
-            self.open_watch(watcher, node);
+            return;
         }
+        match (this.stream, self.may_watch(watcher, node)) {
+            (Some(stream), true) => self.take_changes(watcher, stream),
+            (None, true) => self.open_watch(watcher, node),
+            (_, false) => {
+                self.close_watch(watcher);
+                let wait = self.watchers.random.around(200_000);
+                self.plan_watch(watcher, wait);
+            }
+        }
+    }
+
+    /// The node's check before it opens a watch, and before each delivery.
+    fn may_watch(&mut self, watcher: usize, node: usize) -> bool {
+        let (who, SimWatcher { keys, stream, .. }) =
+            (self.watcher_principal(watcher), &self.watchers.all[watcher]);
+        let process = self.machines[node].process.as_ref().expect("it was checked");
+        let refusal = match stream {
+            Some(stream) => process.hub.authorize(stream.id, &process.store(), &who).err(),
+            None => process.store().authorize(&who, Need::Watch(keys)).err(),
+        };
+        let checked = self.invariants.judged_watch(process.applied(), (&who, keys), refusal);
+        self.check(checked);
+        refusal.is_none()
     }
 
     /// As `Service::watch` does it.

@@ -8,8 +8,10 @@
 
 use std::collections::BTreeMap;
 
+use super::permissions::{self, PermissionHistory};
 use super::{CheckResult, Invariants, broken};
-use crate::kv::{self, Action, Command, Model, OpResult, TxnResult};
+use crate::kv::access::{AccessError, Principal};
+use crate::kv::{self, Action, Command, Model, OpResult, Submission, TxnResult, Work};
 use crate::raft::{Entry, Payload};
 use crate::sim::clients::{ClientAnswer, ClientCall, Ending};
 use crate::sim::marks::{command_digest, place};
@@ -19,6 +21,7 @@ use crate::types::{Instant, LeaseId, LogIndex, Revision};
 #[derive(Default)]
 pub(super) struct Replay {
     pub(super) model: Model,
+    pub(super) permissions: PermissionHistory,
     /// The store's revision and its compact revision after each entry.
     revisions: Vec<(Revision, Revision)>,
     /// The model's answer to each command that no client was answered, with the command's digest.
@@ -76,8 +79,19 @@ impl Invariants {
     /// # Errors
     /// It is not what was done, or not what the store held, or a state that is too old.
     pub fn told(&mut self, call: &ClientCall, known: LogIndex, ending: &Ending) -> CheckResult {
+        self.told_to(&Principal::Member, call, known, ending)
+    }
+
+    /// The same for a client that may lack permission.
+    pub(in crate::sim) fn told_to(
+        &mut self,
+        who: &Principal,
+        call: &ClientCall,
+        known: LogIndex,
+        ending: &Ending,
+    ) -> CheckResult {
         match (call, ending) {
-            (_, Ending::Answered(answer)) => self.replay.answered(call, known, answer),
+            (_, Ending::Answered(answer)) => self.replay.answered(who, call, known, answer),
             (ClientCall::Write(command), Ending::NotApplied) => {
                 if self.replay.expects(command) {
                     return Ok(());
@@ -101,9 +115,18 @@ impl Replay {
         now: Option<Instant>,
     ) -> CheckResult {
         // A node that meets what it cannot apply stops.
-        let Ok(command) = Command::decode(data) else { return Ok(()) };
+        let Ok(submission) = Submission::decode(data) else { return Ok(()) };
+        let refusal = self.permissions.take(entry.index, &submission, &self.model);
+        let Work::Command(command) = submission.work else { return Ok(()) };
+        let digest = if submission.principal.is_some() {
+            command_digest(&command.encode())
+        } else {
+            command_digest(data)
+        };
         let answer = if command.is_void(entry.term) {
             Ok(TxnResult { revision: self.model.revision(), ..TxnResult::default() })
+        } else if let Some(refusal) = refusal {
+            Ok(refusal.into_result(self.model.revision()))
         } else {
             now.map_or(Ok(()), |now| self.check_leases(&command.action, now))?;
             let answer = self.model.apply(entry.index, entry.time, &command);
@@ -112,7 +135,7 @@ impl Replay {
             }
             answer
         };
-        self.answers.insert(entry.index, (command_digest(data), answer));
+        self.answers.insert(entry.index, (digest, answer));
         if self.expects(&command) {
             return Ok(());
         }
@@ -139,7 +162,13 @@ impl Replay {
         }
     }
 
-    fn answered(&mut self, call: &ClientCall, known: LogIndex, told: &ClientAnswer) -> CheckResult {
+    fn answered(
+        &mut self,
+        who: &Principal,
+        call: &ClientCall,
+        known: LogIndex,
+        told: &ClientAnswer,
+    ) -> CheckResult {
         let ClientAnswer { place: at, answer } = told;
         let (expected, earliest) = match call {
             ClientCall::Read { request, is_stale } => {
@@ -150,7 +179,12 @@ impl Replay {
                 let found = self.model.range(request, now, compacted);
                 let results = |found| [OpResult::Range(found)].into_iter().collect();
                 let result = |found| TxnResult { revision: now, unmet: None, results: results(found) };
-                (found.map(result).map_err(Into::into), if *is_stale { LogIndex(0) } else { known })
+                let refused = self.permissions.refusal_to_read(*at, who, &request.keys);
+                let allowed = || found.map(result).map_err(Into::into);
+                (
+                    refused.map_or_else(allowed, |refusal| Ok(refusal.into_result(now))),
+                    if *is_stale { LogIndex(0) } else { known },
+                )
             }
             ClientCall::Write(command) => match self.answers.remove(at) {
                 Some((digest, answer)) if digest == command_digest(&command.encode()) => {
@@ -165,6 +199,12 @@ impl Replay {
         if *at < earliest {
             let what = format!("clients knew of entry {known}, and one is told of entry {at}: {call}");
             return broken("linearizable", what);
+        }
+        let refusals = [answer, &expected].map(AccessError::of);
+        if refusals[0] != refusals[1] {
+            let what =
+                format!("after entry {at}, {who:?} meets {:?}, not {:?}: {call}", refusals[0], refusals[1]);
+            return broken(permissions::RULE, what);
         }
         if *answer != expected {
             let [told, expected] = [answer, &expected].map(|answer| format!("{answer:?}"));

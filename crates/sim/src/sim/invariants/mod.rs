@@ -18,6 +18,7 @@
 //! | one state | rows by revision are the model's; remembered outcomes by index, and digests of the whole state by applied index are equal on all nodes |
 //! | linearizable, whole transactions | see `answers` |
 //! | a watch keeps its promises | see `watches` |
+//! | permissions hold | see `permissions` |
 //! | a lease ends before its leader's reign | who has a lease by its own clock leads the newest term that anybody won |
 //! | no lease ends early, and each ends | see `leases` |
 //! | members | see `members` |
@@ -26,6 +27,7 @@ mod answers;
 mod leases;
 mod members;
 mod pace;
+mod permissions;
 mod snapshots;
 mod state;
 mod watches;

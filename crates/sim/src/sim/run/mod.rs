@@ -382,6 +382,12 @@ impl RunPlan {
         self.mix.unwrap_or_else(|| Mix::of(self.seed))
     }
 
+    /// Whether the clients of a seed are users whose permissions keep changing: of every third, on average.
+    #[must_use]
+    pub fn has_tenants(seed: u64) -> bool {
+        super::tenants::has_tenants(seed)
+    }
+
     /// How many nodes a seed has unless told otherwise: mostly three, so that most seeds are quick.
     #[must_use]
     pub fn nodes_of(seed: u64) -> usize {
