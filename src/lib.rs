@@ -12,6 +12,7 @@ pub mod chaos;
 pub mod cli;
 #[doc(hidden)]
 pub mod config;
+mod declared;
 #[cfg(any(test, feature = "fuzzing"))]
 #[doc(hidden)]
 pub mod fuzzing;
@@ -33,7 +34,9 @@ use kuberaft_core::random;
 #[doc(hidden)]
 pub use kuberaft_core::{kv, membership, plant, raft};
 #[doc(hidden)]
-pub use kuberaft_node::{api, driver, etcd, logging, service, supervision, time_slice, transport};
+pub use kuberaft_node::{
+    api, credentials, driver, etcd, logging, service, supervision, time_slice, transport,
+};
 #[doc(hidden)]
 pub use kuberaft_replica::{replica, storage};
 #[doc(hidden)]

@@ -164,7 +164,9 @@ pub(super) fn run(args: &Args) -> Result<(), CliError> {
             note_part!("\r{seconds:>4} s  {done:>8} {name}/s  {failed} errors ");
         }
     };
-    let report = bench::run(&args.settings()?, show);
+    let authorization = args.endpoints.credentials()?.map(|credentials| credentials.header());
+    let authorization = authorization.as_ref().and_then(|header| header.to_str().ok());
+    let report = bench::run_as(&args.settings()?, authorization, show);
     if is_shown {
         note_part!("\r{:60}\r", "");
     }

@@ -10,6 +10,7 @@ use super::CliError;
 use super::endpoints::Endpoints;
 use crate::client::{self, ClientError, ClusterClient, WriteOutcome};
 use crate::config::Span;
+use crate::kv::access::AccessError;
 
 /// The flags that client commands share.
 #[derive(Clone, Debug, Args)]
@@ -54,8 +55,8 @@ impl ClientFlags {
         let endpoints = self.endpoints.all()?;
         let cluster = ClusterClient::new(endpoints.iter().map(ToString::to_string), self.timeout.0)
             .map_err(|error| CliError::Usage(error.to_string()))?;
-        let cluster = match self.endpoints.token()? {
-            Some(token) => cluster.with_token(token),
+        let cluster = match self.endpoints.credentials()? {
+            Some(credentials) => cluster.with_credentials(credentials),
             None => cluster,
         };
         Ok(match self.endpoints.connector()? {
@@ -72,6 +73,9 @@ impl ClientFlags {
                      `kuberaft dev`",
                 self.endpoints.names()
             )),
+            ClientError::Problem(problem) if problem.detail == AccessError::NoCredentials.to_string() => {
+                CliError::Failed(format!("{error}; give --user, --token-file or --peer-secret-file"))
+            }
             _ => CliError::Failed(error.to_string()),
         }
     }

@@ -7,9 +7,10 @@ use std::sync::OnceLock;
 use clap::Args;
 
 use super::CliError;
+use super::credentials::CredentialFlags;
 use super::forwarding::{ForwardedPorts, Ports, forward};
 use super::list::{CommaSeparated, list};
-use crate::client::Endpoint;
+use crate::client::{Credentials, Endpoint};
 use crate::tls::{Connector, ConnectorSettings, IdentitySettings, PeerSecrets};
 use crate::types::Address;
 
@@ -38,6 +39,9 @@ pub(super) struct Endpoints {
     /// The ports that lead there, once they are open.
     #[arg(skip)]
     forwarded: OnceLock<ForwardedPorts>,
+
+    #[command(flatten)]
+    pub(super) auth: CredentialFlags,
 
     #[command(flatten)]
     tls: TlsFlags,
@@ -183,12 +187,13 @@ impl Endpoints {
         is_needed.then(|| self.tls.connector()).transpose()
     }
 
-    /// What an administrator shows; `None` if no secret is given. A node with TLS may not ask for a certificate.
-    pub(super) fn token(&self) -> Result<Option<String>, CliError> {
-        let Some(path) = &self.tls.secret else { return Ok(None) };
+    /// A user's credentials, or else the token of the members' secret: a node with TLS may not ask for a certificate.
+    pub(super) fn credentials(&self) -> Result<Option<Credentials>, CliError> {
+        let own = self.auth.credentials()?;
+        let (None, Some(path)) = (&own, &self.tls.secret) else { return Ok(own) };
         let identity = PeerSecrets::read(path).and_then(|secrets| secrets.administrator());
         let identity = identity.map_err(|error| CliError::Failed(error.to_string()))?;
-        Ok(Some(identity.token().to_owned()))
+        Ok(Credentials::token(identity.token()).ok())
     }
 }
 

@@ -51,9 +51,7 @@ pub(super) fn import_etcd(args: &ImportEtcdFlags) -> Result<(), CliError> {
         note!("warning: {warning}");
     }
     if snapshot.has_users {
-        note!(
-            "warning: this etcd asks for passwords, and its users are not taken over: see docs/security.md for who may do what"
-        );
+        note!("authentication is enabled: the new cluster has etcd's users, passwords and roles");
     }
     let failed = |error| CliError::Failed(format!("{} cannot be converted: {error}", file.display()));
     let from = snapshot.into_backup().map_err(failed)?;

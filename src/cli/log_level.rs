@@ -65,11 +65,11 @@ pub(super) fn run(args: &LogLevelFlags) -> Result<(), CliError> {
 }
 
 async fn ask(args: &LogLevelFlags, endpoint: &Endpoint) -> Result<Result<String, ClientError>, CliError> {
-    let (tls, token) = (args.client.endpoints.connector()?, args.client.endpoints.token()?);
+    let (tls, credentials) = (args.client.endpoints.connector()?, args.client.endpoints.credentials()?);
     let tls = tls.as_ref().filter(|_| endpoint.is_tls);
     let client = match Client::connect_with(&endpoint.address.to_string(), tls).await {
         Ok(client) => client,
         Err(error) => return Ok(Err(error)),
     };
-    Ok(client.with_token(token.as_deref()).log_level(args.level.as_deref()).await)
+    Ok(client.with_credentials(credentials).log_level(args.level.as_deref()).await)
 }

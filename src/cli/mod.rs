@@ -3,10 +3,12 @@
 #[macro_use]
 mod print;
 
+mod access;
 mod bench;
 mod browser;
 mod chaos;
 mod client;
+mod credentials;
 mod debug;
 mod dev;
 mod elect;
@@ -110,6 +112,20 @@ enum CliCommand {
     /// Show and change the members of the cluster
     #[command(subcommand)]
     Member(Box<member::MemberCommand>),
+    /// Add users, set their passwords and grant them roles
+    #[command(subcommand)]
+    User(Box<access::user::UserCommand>),
+    /// Add roles and allow them to read or write keys
+    #[command(subcommand)]
+    Role(Box<access::role::RoleCommand>),
+    /// Enable authentication, apply declared access, check a permission
+    #[command(subcommand)]
+    Auth(Box<access::auth::AuthCommand>),
+    /// Print who the cluster takes this client for, and what it may do
+    Whoami(Box<access::AccessFlags>),
+    /// Limit the bytes and keys of a tenant's prefix, and show its usage
+    #[command(subcommand)]
+    Quota(Box<access::quota::QuotaCommand>),
     /// Have another member lead
     TransferLeader(Box<member::TransferLeader>),
     /// Save the state to a file, look at such a file, make a new cluster of it
@@ -161,7 +177,7 @@ enum CliError {
     /// A node ended with an error.
     #[error(transparent)]
     Server(#[from] ServerError),
-    /// A node ended with this exit code, and its log says why.
+    /// The command ends with this exit code, and its output or its log says why.
     #[error("a node ended with exit code {0}")]
     Reported(u8),
     /// The result could not be printed.
@@ -213,6 +229,11 @@ pub fn run() -> ExitCode {
         CliCommand::Status(args) => status::run(&args),
         CliCommand::Report(args) => report::run(&args),
         CliCommand::Member(args) => member::run(*args),
+        CliCommand::User(command) => access::user::run(*command),
+        CliCommand::Role(command) => access::role::run(*command),
+        CliCommand::Auth(command) => access::auth::run(*command),
+        CliCommand::Whoami(args) => access::auth::whoami(&args),
+        CliCommand::Quota(command) => access::quota::run(*command),
         CliCommand::TransferLeader(args) => member::transfer(&args),
         CliCommand::Snapshot(args) => snapshot::run(&args),
         CliCommand::Recover(args) => recover::run(&args),

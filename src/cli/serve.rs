@@ -53,7 +53,11 @@ pub(super) fn run(arguments: Vec<OsString>, mut notices: Notices) -> Result<(), 
     for warning in &notices.warnings {
         tracing::warn!("{warning}");
     }
-    let options = RunOptions { connections: further.connections, may_form_cluster: further.may_form_cluster };
+    let options = RunOptions {
+        connections: further.connections,
+        may_form_cluster: further.may_form_cluster,
+        access: further.access,
+    };
     let done = server::run_with(&config, &options, &lines);
     if let Err(error) = &done {
         // Through the queue of the log: a reader of standard error that is gone must not keep the process from ending.

@@ -6,6 +6,7 @@ use std::path::PathBuf;
 
 use clap::{ArgAction, Args, ValueEnum};
 
+use super::access::AccessControlFlags;
 use super::admission::AdmissionFlags;
 use super::clients::ClientPortFlags;
 use super::cluster::InitialCluster;
@@ -287,6 +288,9 @@ pub struct Flags {
 
     #[command(flatten)]
     pub(super) admission: AdmissionFlags,
+
+    #[command(flatten)]
+    pub(super) access: AccessControlFlags,
 
     #[command(flatten)]
     pub(super) tls: NodeTlsFlags,

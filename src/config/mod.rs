@@ -2,6 +2,7 @@
 //!
 //! A flag wins over the environment, the environment over the file, the file over the default.
 
+mod access;
 mod admission;
 mod clients;
 mod cluster;
@@ -21,6 +22,7 @@ use std::ffi::OsString;
 use std::path::PathBuf;
 use std::time::Duration;
 
+pub use access::AccessSettings;
 pub use admission::Admit;
 pub use clients::ClientSettings;
 pub use cluster::{ClusterError, InitialCluster, ListedPeer, MEMBERS_MAX};
@@ -102,10 +104,11 @@ pub struct Config {
 }
 
 /// The settings of `serve` that [`Config`] has no field for.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct FurtherSettings {
     pub(crate) connections: ConnectionSettings,
     pub(crate) may_form_cluster: bool,
+    pub(crate) access: AccessSettings,
 }
 
 /// Largest sizes that are taken from clients, in bytes.
@@ -336,6 +339,7 @@ impl Config {
         let further = FurtherSettings {
             connections: flags.connections.settings()?,
             may_form_cluster: flags.form_cluster,
+            access: flags.access.settings(flags.discovery == Discovery::Kube)?,
         };
         Ok((Self::check(flags)?, further))
     }

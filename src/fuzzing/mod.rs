@@ -5,7 +5,7 @@
 //! adds the corpora of earlier runs. Without libFuzzer, `KUBERAFT_FUZZ_SEED=7 cargo test --lib fuzzing` tries a hundred
 //! times as many changes, others for each seed.
 
-use crate::{api, config, k8s, kv, membership, replica, storage, transport};
+use crate::{api, config, credentials, declared, k8s, kv, membership, replica, storage, transport};
 
 /// One fuzz target.
 pub struct FuzzTarget {
@@ -15,7 +15,7 @@ pub struct FuzzTarget {
     samples: fn() -> Vec<Vec<u8>>,
 }
 
-/// All fuzz targets.
+/// The fuzz targets of the store.
 pub const TARGETS: [FuzzTarget; 11] = [
     FuzzTarget {
         name: "peer_frames",
@@ -46,6 +46,22 @@ pub const TARGETS: [FuzzTarget; 11] = [
     FuzzTarget { name: "legacy", run: storage::fuzzing::legacy, samples: storage::fuzzing::legacy_samples },
 ];
 
+/// Those of access control.
+const ACCESS_TARGETS: &[FuzzTarget] = &[
+    FuzzTarget { name: "tokens", run: credentials::fuzzing::tokens, samples: credentials::fuzzing::samples },
+    FuzzTarget { name: "declaration", run: declared::fuzzing::document, samples: declared::fuzzing::samples },
+    FuzzTarget {
+        name: "submissions",
+        run: kv::access::fuzzing::submissions,
+        samples: kv::access::fuzzing::samples,
+    },
+];
+
+/// All fuzz targets.
+pub fn targets() -> impl Iterator<Item = &'static FuzzTarget> {
+    TARGETS.iter().chain(ACCESS_TARGETS)
+}
+
 /// Runs a target on an input.
 ///
 /// # Panics
@@ -61,7 +77,7 @@ pub fn samples(name: &str) -> Vec<Vec<u8>> {
 }
 
 fn target(name: &str) -> Option<&'static FuzzTarget> {
-    TARGETS.iter().find(|target| target.name == name)
+    targets().find(|target| target.name == name)
 }
 
 #[cfg(test)]
@@ -175,13 +191,28 @@ mod tests {
     }
 
     #[test]
+    fn no_changed_token_is_accepted() {
+        check("tokens", 3000);
+    }
+
+    #[test]
+    fn declarations_of_any_text_are_taken_or_refused() {
+        check("declaration", 1000);
+    }
+
+    #[test]
+    fn changes_of_access_of_any_bytes_are_applied_or_refused() {
+        check("submissions", 3000);
+    }
+
+    #[test]
     fn the_fuzz_package_has_these_targets() {
         let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("fuzz/Cargo.toml");
         // No part of a published package.
         let Ok(package) = fs::read_to_string(path) else { return };
         let named: Vec<_> =
             package.lines().filter_map(|line| line.strip_prefix("name = \"")).skip(1).collect();
-        let expected: Vec<_> = TARGETS.iter().map(|target| format!("{}\"", target.name)).collect();
+        let expected: Vec<_> = targets().map(|target| format!("{}\"", target.name)).collect();
         assert_eq!(named, expected);
     }
 }

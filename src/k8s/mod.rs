@@ -4,6 +4,7 @@
 //! continues to serve with what was known. Decisions are made in [`membership`](crate::membership); this module reads,
 //! writes and tries again.
 
+mod access;
 mod addresses;
 mod admin;
 mod controller;

@@ -12,7 +12,7 @@ use super::kubernetes::{Kubernetes, PodSecret};
 use super::listen::Listeners;
 use super::listening::Listening;
 use super::serving::Serving;
-use super::{ServerError, clients, data, memory, ready, recovery, told, versions};
+use super::{ServerError, access, clients, data, memory, ready, recovery, told, versions};
 use crate::api::http::own_reports;
 use crate::config::{Admit, Join};
 use crate::driver::{self, Configuration, Handle, Inbox, RunningReplica};
@@ -25,6 +25,7 @@ use crate::replica::recovery::RecoveredReplica;
 use crate::service::{Administration, JoinRules};
 use crate::storage::files::OsFiles;
 use crate::storage::state::SledState;
+use crate::supervision::Spawned;
 use crate::transport::{
     self, BootstrapError, Neighbours, PeerService, Peers, PeersContext, ReplicaPort, Surroundings,
     SurroundingsFuture, bootstrap,
@@ -48,6 +49,7 @@ pub(super) struct Joining {
     records: BootstrapRecords,
     /// Keeps the peer port's certificates up to date.
     _secret: Option<PodSecret>,
+    _service_account_keys: Option<Spawned>,
 }
 
 /// A fixed list of members, for a node that joins their cluster and never forms one.
@@ -78,7 +80,8 @@ impl Listening {
         let waits = |why| self.service.set_waiting(Some(why));
         let (metrics, tasks) = (&self.metrics, &self.tasks);
         let secret = PodSecret::wait(&self.config, kubernetes.as_ref(), metrics, tasks, waits).await?;
-        let settings = self.peer_settings(secret.as_ref());
+        let (settings, keys) =
+            (self.peer_settings(secret.as_ref()), self.trust_service_accounts(kubernetes.as_ref()));
         let listed = initial_cluster(&self.config)?;
         let surroundings: Arc<dyn Surroundings> = match &kubernetes {
             Some(kubernetes) => Arc::new(kubernetes.stateful_set()),
@@ -103,6 +106,7 @@ impl Listening {
             peer_service,
             records,
             _secret: secret,
+            _service_account_keys: keys,
         })
     }
 
@@ -114,6 +118,14 @@ impl Listening {
             kubernetes.stateful_set().may_wake(formed.cluster_id).await?;
         }
         Ok(Some(kubernetes))
+    }
+
+    fn trust_service_accounts(&self, kubernetes: Option<&Kubernetes>) -> Option<Spawned> {
+        let (kube, copy) =
+            (kubernetes.map(Kubernetes::clone_kube), self.config.data_dir.with_file_name(access::KEYS_COPY));
+        let (accounts, following) = access::service_accounts(&self.access, kube, copy)?;
+        self.service.trust_service_accounts(accounts);
+        Some(self.tasks.spawn("keys of service accounts", following))
     }
 
     fn local(&self, node_id: NodeId) -> Local {
@@ -202,7 +214,7 @@ impl Joining {
         let (handle, running) = self.run_replica(recovered, formed.cluster_id)?;
         service.watch_threads(running.pulse());
         if let Some(kubernetes) = &mut self.kubernetes {
-            kubernetes.control(&handle, service);
+            kubernetes.control(&handle, service, self.listening.access.config_map.clone());
         }
         let announcing = tasks.spawn("announcement", ready::announce(Arc::clone(service)));
         let raising = versions::keep_raising(Arc::clone(service), directory.clone());

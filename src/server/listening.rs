@@ -2,27 +2,32 @@
 
 use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 
 use tokio::runtime;
 use tokio::sync::watch;
-use tokio::task::JoinHandle;
+use tokio::task::{JoinHandle, spawn_blocking};
 
 use super::descriptors::Connections;
 use super::listen::Listeners;
 use super::tls::Tls;
-use super::{ProcessContext, ServerError, clients, told};
+use super::{ProcessContext, ServerError, access, clients, told};
 use crate::api::http::{self, Access};
-use crate::config::Config;
+use crate::config::{AccessSettings, Config};
 use crate::logging::Lines;
 use crate::metrics::Metrics;
 use crate::service::{MemberAddress, MemberLookup, Service};
 use crate::supervision::Tasks;
 use crate::transport::{PeerDirectory, PeerInfo};
 
+/// Longest wait for the audit log's file when the node stops.
+const AUDIT_FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
+
 /// What is up as soon as the process is, and stays so in every phase.
 pub(super) struct Listening {
     pub(super) config: Config,
     pub(super) may_form_cluster: bool,
+    pub(super) access: AccessSettings,
     /// Where everything between peers runs.
     pub(super) peer_io: runtime::Handle,
     /// What must not end by itself.
@@ -57,6 +62,7 @@ impl ClientPorts {
                 Err(error) => tracing::error!(%error, "the HTTP server failed"),
             }
         }
+        let _ = spawn_blocking(move || self.service.audit_log().flush(AUDIT_FLUSH_TIMEOUT)).await;
     }
 }
 
@@ -78,7 +84,11 @@ impl Listening {
         let directory = PeerDirectory::default();
         let node = MemberAddress { name: config.name.to_string(), client_addr: Some(client_addr.clone()) };
         let settings = clients::service_settings(&config);
-        let service = Arc::new(Service::new(node, settings, metrics.clone(), peer_lookup(directory.clone())));
+        let (access, service) = (
+            process.options.access.clone(),
+            Service::new(node, settings, metrics.clone(), peer_lookup(directory.clone())),
+        );
+        let service = Arc::new(service.with_auth(access.auth.clone(), access::audit_log(&access, &metrics)?));
         let settings = clients::http_settings(&config, connections);
         let streams = clients::connection_settings(process.options.connections);
         service.watch_threads(process.threads.clone());
@@ -110,6 +120,7 @@ impl Listening {
         let listening = Self {
             config,
             may_form_cluster: process.options.may_form_cluster,
+            access,
             peer_io,
             tasks,
             connections,

@@ -7,6 +7,7 @@
 //! A node that learns that it was removed from its cluster stops, sets its data aside and starts again in the same
 //! process, as another node.
 
+mod access;
 mod addresses;
 mod bootstrap_store;
 mod clients;
@@ -34,7 +35,7 @@ use tokio::runtime;
 use tokio::sync::watch;
 
 use crate::api::http::ConnectionSettings;
-use crate::config::Config;
+use crate::config::{AccessSettings, Config};
 use crate::logging::Lines;
 use crate::supervision::ThreadMonitor;
 use crate::time_slice;
@@ -54,11 +55,17 @@ pub struct RunOptions {
     pub connections: ConnectionSettings,
     /// Whether a node without data may form a new cluster with the listed members. If not, it only joins. Default true.
     pub may_form_cluster: bool,
+    /// Authentication and the audit log.
+    pub access: AccessSettings,
 }
 
 impl Default for RunOptions {
     fn default() -> Self {
-        Self { connections: ConnectionSettings::default(), may_form_cluster: true }
+        Self {
+            connections: ConnectionSettings::default(),
+            may_form_cluster: true,
+            access: AccessSettings::default(),
+        }
     }
 }
 
@@ -166,7 +173,7 @@ async fn live(
         return Ok(NodeExit::Again(listeners));
     };
     // Large: it holds what is left of the node.
-    Box::pin(serving.run(running, signals).await?.finish(ports, listeners, signals)).await
+    Box::pin(Box::pin(serving.run(running, signals)).await?.finish(ports, listeners, signals)).await
 }
 
 /// Completes when `stop` says true, or is gone.

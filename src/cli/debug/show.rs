@@ -7,7 +7,8 @@ use serde_json::{Value, json};
 
 use crate::cli::output::utc;
 use crate::client::wire::Text;
-use crate::kv::{Action, Command, Compare, CompareTarget, Keys, Op, Relation, Txn};
+use crate::kv::access::Principal;
+use crate::kv::{Action, Command, Compare, CompareTarget, Keys, Op, Relation, Submission, Txn, Work};
 use crate::raft::{Configuration, EntryKind, HardState, Payload};
 use crate::storage::inspect::DataDirReport;
 use crate::storage::wal::{Inspected, LogRecord, StoredEntry};
@@ -87,6 +88,8 @@ struct CommandJson {
     failure: Vec<Value>,
     #[serde(skip_serializing_if = "Option::is_none")]
     idempotency_key: Option<Text>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    user: Option<String>,
     /// For people.
     #[serde(skip)]
     text: String,
@@ -96,9 +99,9 @@ impl EntryJson {
     pub(super) fn new(stored: &StoredEntry) -> Self {
         let content = match Payload::from_parts(stored.kind, stored.data.clone()) {
             Ok(Payload::Noop) => PayloadJson::Noop,
-            Ok(Payload::Command(command)) => match Command::decode(&command) {
-                Ok(command) => {
-                    PayloadJson::Command { command: Some(CommandJson::new(&command)), error: None }
+            Ok(Payload::Command(command)) => match Submission::decode(&command) {
+                Ok(submission) => {
+                    PayloadJson::Command { command: Some(CommandJson::of(&submission)), error: None }
                 }
                 Err(error) => PayloadJson::Command { command: None, error: Some(error.to_string()) },
             },
@@ -139,6 +142,19 @@ impl EntryJson {
 }
 
 impl CommandJson {
+    fn of(Submission { principal, work, .. }: &Submission) -> Self {
+        let mut shown = match work {
+            Work::Command(command) => Self::new(command),
+            Work::Access(change) => {
+                Self { action: Some(change.to_string()), text: change.to_string(), ..Self::default() }
+            }
+        };
+        if let Some(Principal::User { name, .. }) = principal {
+            (shown.text, shown.user) = (format!("{}, by {name}", shown.text), Some(name.to_string()));
+        }
+        shown
+    }
+
     fn new(Command { action, idempotency_key }: &Command) -> Self {
         let mut shown = match action {
             Action::Txn(txn) => Self::txn(txn),

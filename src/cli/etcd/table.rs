@@ -71,7 +71,6 @@ const fn refused_unless(
 
 const NO_BBOLT: &str = "there is no bbolt database";
 const NO_DEFRAG: &str = "there is nothing to defragment";
-const NO_USERS: &str = "there are no users, and enabling authentication is refused";
 const NO_DISCOVERY: &str = "there is no discovery service; list the members in --initial-cluster";
 const NO_TRACING: &str = "there is no distributed tracing";
 const NO_PROXY: &str = "there is no proxy mode; every member takes every request";
@@ -169,9 +168,9 @@ pub(super) const FLAGS: &[EtcdFlag] = &[
     refused_except("cors", &["*"], "no CORS headers are sent, so no page of another origin can read a response"),
     refused_except("host-whitelist", &["*"], "addresses and local names are always allowed; KUBERAFT_ALLOWED_HOSTS adds other names"),
     refused_except("enable-grpc-gateway", &["true"], "the JSON gateway cannot be turned off").boolean(),
-    noticed("auth-token", NO_USERS),
-    noticed("auth-token-ttl", NO_USERS),
-    noticed("bcrypt-cost", NO_USERS),
+    applied("auth-token", "KIND", "simple, or jwt with its options"),
+    applied("auth-token-ttl", "SECONDS", "How long a simple token stays valid after its last use"),
+    applied("bcrypt-cost", "COST", "Cost of new password hashes, 4 to 31"),
 
     // Clients.
     applied("max-request-bytes", "BYTES", "Largest request"),

@@ -75,6 +75,9 @@ fn every_applied_flag_and_its_variable_reach_the_settings() {
         ("peer-trusted-ca-file", "a", "--peer-cert-file=c --peer-key-file=k", "--peer-tls-ca=a"),
         ("peer-client-cert-auth", "1", peers, "--peer-tls-ca=a"),
         ("peer-cert-allowed-hostname", "n", peers, "--peer-tls-allowed-name=n"),
+        ("auth-token", "simple", "", "--auth-token=simple"),
+        ("auth-token-ttl", "60", "", "--auth-token-ttl=60s"),
+        ("bcrypt-cost", "5", "", "--bcrypt-cost=5"),
         ("max-request-bytes", "1048576", "", "--value-bytes-max=1MiB --request-bytes-max=1536KiB"),
         ("max-concurrent-streams", "0", "", "--streams-max=4294967295"),
         ("grpc-keepalive-interval", "2h0m0s", "", "--keepalive-interval=2h"),
@@ -172,6 +175,6 @@ fn a_setting_that_does_not_count_gets_a_warning() {
         assert!(matches!(&warnings[..], [only] if only.contains(warning)), "{line}: {warnings:?}");
     }
     let (_, notices) =
-        start("ETCD_VERSION=3.6.0 ETCD_SERVICE_HOST=10.0.0.1 ETCD_AUTH_TOKEN=hush etcd").unwrap();
+        start("ETCD_VERSION=3.6.0 ETCD_SERVICE_HOST=10.0.0.1 ETCD_DISCOVERY_PASSWORD=hush etcd").unwrap();
     assert!(notices.warnings.is_empty() && !notices.remarks.concat().contains("hush"), "{notices:?}");
 }

@@ -12,7 +12,7 @@ use crate::types::{Address, Name};
 const AROUND_REQUEST_BYTES: usize = 512 << 10;
 
 /// Flags whose values `serve` takes as they are, with their names there.
-const RENAMED: [(&str, &str); 8] = [
+const RENAMED: [(&str, &str); 10] = [
     ("cert-file", "client-tls-cert"),
     ("key-file", "client-tls-key"),
     // As in etcd, an authority is enough to demand certificates.
@@ -22,6 +22,8 @@ const RENAMED: [(&str, &str); 8] = [
     ("peer-trusted-ca-file", "peer-tls-ca"),
     ("peer-cert-allowed-hostname", "peer-tls-allowed-name"),
     ("pre-vote", "pre-vote"),
+    ("auth-token", "auth-token"),
+    ("bcrypt-cost", "bcrypt-cost"),
 ];
 
 /// Flags that cannot take effect without another one.
@@ -249,6 +251,9 @@ impl<'a> Translation<'a> {
         }
         if let Some(count) = self.parsed::<u32>("max-concurrent-streams")? {
             self.set("streams-max", if count == 0 { u32::MAX } else { count }.to_string());
+        }
+        if let Some(seconds) = self.parsed::<u64>("auth-token-ttl")?.filter(|seconds| *seconds > 0) {
+            self.set("auth-token-ttl", format!("{seconds}s"));
         }
         if let Some(count) = self.parsed::<u64>("snapshot-catchup-entries")? {
             self.set("trailing-entries", count.to_string());

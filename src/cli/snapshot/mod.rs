@@ -32,7 +32,7 @@ use crate::types::{ClusterId, Name, Revision};
 pub(super) enum SnapshotCommand {
     /// Save the whole state, with every write acknowledged before, to a file or an object store; the cluster continues to serve
     /// meanwhile
-    Save(SaveSnapshot),
+    Save(Box<SaveSnapshot>),
     /// Show the backups in a folder or an object store, the newest first
     List(ListSnapshots),
     /// Verify every byte of a file and show what it holds

@@ -16,7 +16,7 @@ use super::names::{Backup, Retention};
 use super::shelf::Shelf;
 use super::sink::SnapshotSink;
 use super::{SnapshotReport, folder, read, report, table};
-use crate::client::{Client, ClientError, Endpoint};
+use crate::client::{Client, ClientError, Credentials, Endpoint};
 use crate::replica::snapshot::file::{About, FileError, Totals};
 use crate::tls::Connector;
 
@@ -146,9 +146,9 @@ async fn prune(
 /// The first endpoint that hands out a snapshot is the one.
 async fn download(flags: &ClientFlags, sink: &mut SnapshotSink) -> Result<(), CliError> {
     let mut refusals = Vec::new();
-    let (tls, token) = (flags.endpoints.connector()?, flags.endpoints.token()?);
+    let (tls, credentials) = (flags.endpoints.connector()?, flags.endpoints.credentials()?);
     for endpoint in flags.endpoints.all()? {
-        match tokio::time::timeout(flags.timeout.0, ask(&endpoint, tls.as_ref(), token.as_deref())).await {
+        match tokio::time::timeout(flags.timeout.0, ask(&endpoint, tls.as_ref(), credentials.clone())).await {
             Ok(Ok(body)) => return receive(body, sink, flags.timeout.0.max(PIECE_TIMEOUT_MIN)).await,
             Ok(Err(error)) => refusals.push(format!("{endpoint}: {error}")),
             Err(_) => refusals.push(format!("{endpoint}: no answer in {:?}", flags.timeout.0)),
@@ -163,11 +163,11 @@ async fn download(flags: &ClientFlags, sink: &mut SnapshotSink) -> Result<(), Cl
 async fn ask(
     endpoint: &Endpoint,
     tls: Option<&Connector>,
-    token: Option<&str>,
+    credentials: Option<Credentials>,
 ) -> Result<hyper::body::Incoming, ClientError> {
     let tls = tls.filter(|_| endpoint.is_tls);
     let client = Client::connect_with(&endpoint.address.to_string(), tls).await?;
-    Ok(client.with_token(token).snapshot().await?.into_body())
+    Ok(client.with_credentials(credentials).snapshot().await?.into_body())
 }
 
 async fn receive(

@@ -1,10 +1,10 @@
 //! The state of an etcd, from the file that `etcdctl snapshot save` writes.
 //!
-//! It becomes a backup of kuberaft, so that from there on it is verified and restored as any other one. Users and alarms are
-//! left out.
+//! It becomes a backup of kuberaft, so that from there on it is verified and restored as any other one. Alarms are left out.
 
 mod bolt;
 mod limits;
+mod users;
 
 use std::fs::File;
 use std::io::{self, PipeReader, Read, Write};
@@ -19,12 +19,14 @@ use self::bolt::Bolt;
 use super::RefoundError;
 use crate::etcd::leasepb;
 use crate::etcd::mvccpb::KeyValue;
+use crate::kv::access::{ACCESS_LEVEL, Access};
 use crate::kv::{LeaseRecord, Record, Row, Store, View};
 use crate::raft::{Configuration, Snapshot};
 use crate::replica::snapshot::Cut;
 use crate::replica::snapshot::file::{FileError, Save};
 use crate::types::{
-    ClusterId, LeaseId, LogIndex, LogPosition, LogTime, NodeId, Revision, RowRevision, Session, Term,
+    ClusterId, FeatureLevel, LeaseId, LogIndex, LogPosition, LogTime, NodeId, Revision, RowRevision, Session,
+    Term,
 };
 
 /// The whole state counts as the effect of one entry.
@@ -35,7 +37,7 @@ const SECTOR_BYTES: u64 = 512;
 /// What was found in a snapshot of etcd.
 pub struct EtcdSnapshot {
     view: View,
-    /// There are users, which are not taken over.
+    /// Authentication is enabled.
     pub has_users: bool,
     /// Says which part of the history is left out and why, if any is.
     pub history_warning: Option<String>,
@@ -56,12 +58,11 @@ impl EtcdSnapshot {
             verify(&mut file, unchecked)?;
             read(&Bolt::open(file)?)
         };
-        let (view, has_users) =
-            open().map_err(|error| RefoundError::File { path: path.to_owned(), error })?;
+        let view = open().map_err(|error| RefoundError::File { path: path.to_owned(), error })?;
         limits::check_values(&view)
             .map_err(|why| io::Error::other(format!("{} cannot be imported: {why}", path.display())))?;
         let (view, history_warning) = limits::without_large_history(view);
-        Ok(Self { view, has_users, history_warning })
+        Ok(Self { has_users: view.access().is_enabled(), view, history_warning })
     }
 
     /// Lists the keys that have more than `bytes_max` bytes, each on a new line; `None` if there are none.
@@ -76,10 +77,12 @@ impl EtcdSnapshot {
     /// The system has no pipe or thread left.
     pub fn into_backup(self) -> io::Result<PipeReader> {
         let (backup, mut backup_in) = io::pipe()?;
+        let feature_level =
+            if self.view.access_index() > LogIndex(0) { ACCESS_LEVEL } else { FeatureLevel(0) };
         let snapshot = Snapshot {
             position: FIRST,
             time: LogTime(0),
-            configuration: Configuration::default().into(),
+            configuration: Configuration { feature_level, ..Configuration::default() }.into(),
             configuration_index: LogIndex(0),
         };
         let cut = Cut { to: NodeId(0), session: Session(0), term: FIRST.term, snapshot, view: self.view };
@@ -119,11 +122,10 @@ fn verify(file: &mut File, unchecked: bool) -> Result<(), FileError> {
     Err(FileError::Damaged { at: content_bytes, what: "the checksum of the whole file is wrong".into() })
 }
 
-/// Returns the state, and whether etcd asked for passwords.
-fn read(bolt: &Bolt) -> Result<(View, bool), FileError> {
+fn read(bolt: &Bolt) -> Result<View, FileError> {
     let missing = |name: &str| FileError::Damaged { at: 0, what: format!("bucket `{name}` is missing") };
     let keys = bolt.bucket(b"key")?.ok_or_else(|| missing("key"))?;
-    let (mut compacted, mut leases, mut has_users) = (Revision(0), Vec::new(), false);
+    let (mut compacted, mut leases) = (Revision(0), Vec::new());
     if let Some(meta) = bolt.bucket(b"meta")? {
         bolt.each(&meta, &mut |key, value| {
             // A compaction that was only scheduled has hidden the earlier revisions, too.
@@ -136,12 +138,6 @@ fn read(bolt: &Bolt) -> Result<(View, bool), FileError> {
     if let Some(bucket) = bolt.bucket(b"lease")? {
         bolt.each(&bucket, &mut |_, value| {
             leases.extend(lease(value)?);
-            Ok(())
-        })?;
-    }
-    if let Some(auth) = bolt.bucket(b"auth")? {
-        bolt.each(&auth, &mut |key, value| {
-            has_users |= key == b"authEnabled" && value == [1];
             Ok(())
         })?;
     }
@@ -171,7 +167,11 @@ fn read(bolt: &Bolt) -> Result<(View, bool), FileError> {
         }
         Ok(())
     })?;
-    Ok((store.view(), has_users))
+    let access = users::read(bolt)?;
+    if access != Access::default() {
+        store.restore(access.to_record(FIRST.index).map_err(|error| FileError::Io(io::Error::other(error)))?);
+    }
+    Ok(store.view())
 }
 
 const NO_REVISION: &str = "a change without a revision";

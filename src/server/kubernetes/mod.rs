@@ -1,6 +1,7 @@
 //! A node as a pod: whom it expects, what the latch says, and the leader's work next to its replica.
 
 mod announcements;
+mod declaration;
 mod peer_secret;
 mod stranded;
 
@@ -25,8 +26,8 @@ use crate::transport::{Surroundings, SurroundingsFuture};
 use crate::types::ClusterId;
 
 use announcements::{follow, waits};
-pub(super) use peer_secret::PodSecret;
 pub use peer_secret::kept_secret;
+pub(super) use peer_secret::{PodSecret, write as write_private};
 use stranded::advise;
 
 /// The Kubernetes that this node runs in.
@@ -77,9 +78,15 @@ impl Kubernetes {
     }
 
     /// Begins the leader's work, which continues until this is dropped.
-    pub(super) fn control(&mut self, handle: &Handle, service: &Arc<Service>) {
+    pub(super) fn control(&mut self, handle: &Handle, service: &Arc<Service>, declared_in: Option<String>) {
         let wake = Arc::new(Notify::new());
         let announcer = self.announcer.clone();
+        if let Some(name) = declared_in {
+            let (kube, service) = (self.kube.clone(), Arc::clone(service));
+            let declaring =
+                declaration::keep_declared(kube, name, handle.clone(), service, announcer.clone());
+            self.tasks.push(self.watched.spawn("declared access", declaring));
+        }
         let controller = Controller::new(self.kube.clone(), Arc::clone(service), announcer.clone());
         let following = follow(handle.clone(), Arc::clone(&wake), announcer.clone());
         let advising = advise(self.kube.clone(), handle.clone(), Arc::clone(service), announcer);

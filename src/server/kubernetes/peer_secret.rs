@@ -111,7 +111,7 @@ fn keep(path: &Path, text: &[u8]) {
 }
 
 /// Whole or not at all, for its owner alone.
-fn write(path: &Path, text: &[u8]) -> io::Result<()> {
+pub(in crate::server) fn write(path: &Path, text: &[u8]) -> io::Result<()> {
     if fs::read(path).is_ok_and(|before| before == text) {
         return Ok(());
     }

@@ -1,0 +1,133 @@
+//! `kuberaft auth` and `kuberaft whoami`.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use clap::{Args, Subcommand};
+use serde_json::json;
+
+use super::{AccessArgument, AccessFlags, RangeFlags, access_name, keys_name};
+use crate::cli::CliError;
+use crate::client::wire::{AccessRequest, AuthReport};
+use crate::declared::AccessDocument;
+
+const DOCUMENT: &str = "Example of a document:
+  enabled: true
+  roles:
+    - name: team-a
+      permissions:
+        - {prefix: /team-a/, access: readwrite}
+  users:
+    - {name: root, roles: [root], passwordFile: root.txt}
+    - {name: alice, roles: [team-a], passwordFile: alice.txt}
+  serviceAccounts:
+    - {namespace: team-a, name: app, roles: [team-a]}
+  quotas:
+    - {name: team-a, prefix: /team-a/, maxBytes: 100MiB, maxKeys: 50000}";
+
+#[derive(Clone, Debug, Subcommand)]
+pub(in crate::cli) enum AuthCommand {
+    /// Require a user with permission for every request. The user `root` must hold the role `root`
+    Enable(AccessFlags),
+    /// Let every client read and write every key. Users and roles stay
+    Disable(AccessFlags),
+    /// Print whether authentication is enabled
+    Status(AccessFlags),
+    /// Make the declared users, roles and quotas those of a document, in one step
+    #[command(after_help = DOCUMENT)]
+    Apply(ApplyFlags),
+    /// Print whether a request would be allowed; the exit code is 1 if not
+    CanI(CanIFlags),
+    /// Print a token for the password of --user
+    Login(AccessFlags),
+}
+
+#[derive(Clone, Debug, Args)]
+pub(in crate::cli) struct ApplyFlags {
+    /// The document, in YAML or JSON
+    file: PathBuf,
+    /// Only print what would change
+    #[arg(long)]
+    dry_run: bool,
+    #[command(flatten)]
+    common: AccessFlags,
+}
+
+#[derive(Clone, Debug, Args)]
+pub(in crate::cli) struct CanIFlags {
+    /// What the request would do
+    #[arg(value_enum)]
+    access: AccessArgument,
+    #[command(flatten)]
+    keys: RangeFlags,
+    /// Ask for another user; only root may
+    #[arg(long = "as", value_name = "USER")]
+    other: Option<String>,
+    #[command(flatten)]
+    common: AccessFlags,
+}
+
+pub(in crate::cli) fn run(command: AuthCommand) -> Result<(), CliError> {
+    match command {
+        AuthCommand::Enable(common) => {
+            common.change(&AccessRequest::SetEnabled(true), "authentication enabled")
+        }
+        AuthCommand::Disable(common) => {
+            common.change(&AccessRequest::SetEnabled(false), "authentication disabled")
+        }
+        AuthCommand::Status(common) => {
+            let AuthReport { enabled, auth_revision, .. } =
+                common.ask(async |cluster| cluster.whoami().await)?;
+            let text = format!("authentication is {}\n", if enabled { "enabled" } else { "disabled" });
+            common.show(&json!({ "enabled": enabled, "auth_revision": auth_revision }), &text)
+        }
+        AuthCommand::Apply(flags) => apply(flags),
+        AuthCommand::CanI(CanIFlags { access, keys, other, common }) => {
+            let allowed =
+                common.ask(async |cluster| cluster.is_allowed(keys.with(access), other.as_deref()).await)?;
+            common.show(&json!({ "allowed": allowed }), if allowed { "yes\n" } else { "no\n" })?;
+            if allowed { Ok(()) } else { Err(CliError::Reported(1)) }
+        }
+        AuthCommand::Login(common) => {
+            let missing = || CliError::Usage("name the user with --user".into());
+            let (name, password) = common.client.endpoints.auth.user()?.ok_or_else(missing)?;
+            let token = common.ask(async |cluster| cluster.login(name, &password).await)?;
+            common.show(&json!({ "token": token }), &format!("{token}\n"))
+        }
+    }
+}
+
+fn apply(ApplyFlags { file, dry_run, mut common }: ApplyFlags) -> Result<(), CliError> {
+    let wrong = |error: String| CliError::Failed(format!("{}: {error}; nothing was changed", file.display()));
+    let bytes = std::fs::read(&file).map_err(|error| wrong(error.to_string()))?;
+    let document = AccessDocument::parse(&bytes).map_err(wrong)?;
+    let declaration = document.with_files(file.parent().unwrap_or(Path::new(""))).map_err(wrong)?;
+    // The node hashes one password at a time.
+    common.client.timeout.0 += Duration::from_secs(declaration.users.len() as u64);
+    let changes = common.ask(async |cluster| cluster.declare_access(&declaration, dry_run).await)?;
+    let end = if dry_run { " (dry run)\n" } else { "\n" };
+    let text = if changes.is_empty() { "no changes".to_owned() } else { changes.join(end) } + end;
+    common.show(&json!({ "changes": changes, "dry_run": dry_run }), &text)
+}
+
+pub(in crate::cli) fn whoami(common: &AccessFlags) -> Result<(), CliError> {
+    let report = common.ask(async |cluster| cluster.whoami().await)?;
+    let mut lines = vec![match &report.user {
+        Some(name) => format!("user {name}, by {}", report.method.replace('_', " ")),
+        None if report.root => "a holder of the members' secret".into(),
+        None => "anonymous".into(),
+    }];
+    lines.extend((!report.roles.is_empty()).then(|| format!("roles: {}", report.roles.join(", "))));
+    if !report.enabled {
+        lines.push("authentication is disabled, so every client may read and write every key".into());
+    } else if report.root {
+        lines.push("may do everything".into());
+    } else if report.permissions.is_empty() {
+        lines.push("has no permissions".into());
+    } else {
+        lines.extend(
+            report.permissions.iter().map(|given| format!("{} on {}", access_name(given), keys_name(given))),
+        );
+    }
+    common.show(&report, &(lines.join("\n") + "\n"))
+}

@@ -1,0 +1,143 @@
+//! The commands of access control, and what they share.
+
+pub(super) mod auth;
+pub(super) mod quota;
+pub(super) mod role;
+pub(super) mod user;
+
+use std::ffi::OsString;
+use std::os::unix::ffi::OsStrExt;
+
+use clap::{Args, ValueEnum};
+use serde::Serialize;
+
+use super::client::{ClientFlags, block_on};
+use super::output::{AnswerFormat, Format};
+use super::{CliError, print};
+use crate::client::wire::{AccessKind, AccessRequest, PermissionEntry, Text};
+use crate::client::{ClientError, ClusterClient};
+
+/// The flags that all of these commands have.
+#[derive(Clone, Debug, Args)]
+pub(super) struct AccessFlags {
+    #[command(flatten)]
+    client: ClientFlags,
+    #[command(flatten)]
+    answer: AnswerFormat,
+}
+
+/// A user, role or quota, by name.
+#[derive(Clone, Debug, Args)]
+pub(super) struct NamedFlags {
+    /// Its name
+    name: String,
+    #[command(flatten)]
+    common: AccessFlags,
+}
+
+#[derive(Clone, Copy, Debug, ValueEnum)]
+enum AccessArgument {
+    /// Get, list, watch and compare keys
+    Read,
+    /// Put and delete keys, without reading them
+    Write,
+    /// Both
+    Readwrite,
+}
+
+/// Some keys.
+#[derive(Clone, Debug, Args)]
+struct RangeFlags {
+    /// A key; with --prefix, --to or --from-key, the start of a range
+    key: OsString,
+    /// All keys that begin with KEY
+    #[arg(long, conflicts_with_all = ["to", "from_key"])]
+    prefix: bool,
+    /// The keys from KEY to before this one
+    #[arg(long, value_name = "END", conflicts_with = "from_key")]
+    to: Option<OsString>,
+    /// All keys from KEY on
+    #[arg(long)]
+    from_key: bool,
+}
+
+impl RangeFlags {
+    fn with(&self, access: AccessArgument) -> PermissionEntry {
+        let access = match access {
+            AccessArgument::Read => AccessKind::Read,
+            AccessArgument::Write => AccessKind::Write,
+            AccessArgument::Readwrite => AccessKind::ReadWrite,
+        };
+        let (key, to) = (self.key.as_bytes(), self.to.as_ref().map(|to| to.as_bytes()));
+        if self.prefix {
+            PermissionEntry::prefix(access, key)
+        } else if self.from_key || to.is_some() {
+            PermissionEntry::range(access, key, to)
+        } else {
+            PermissionEntry::key(access, key)
+        }
+    }
+}
+
+impl AccessFlags {
+    fn ask<T>(
+        &self,
+        ask: impl AsyncFnOnce(&mut ClusterClient) -> Result<T, ClientError>,
+    ) -> Result<T, CliError> {
+        let mut cluster = self.client.cluster()?;
+        block_on(async { ask(&mut cluster).await.map_err(|error| self.client.explain(&error)) })
+    }
+
+    /// Makes a change, and says that it is `done`.
+    fn change(&self, change: &AccessRequest, done: &str) -> Result<(), CliError> {
+        self.ask(async |cluster| cluster.change_access(change).await)?;
+        self.show(&serde_json::json!({ "changes": [done] }), &format!("{done}\n"))
+    }
+
+    fn show(&self, json: &impl Serialize, text: &str) -> Result<(), CliError> {
+        match self.answer.output {
+            Format::Json => print::json(json),
+            Format::Text => print::text(text),
+        }
+    }
+}
+
+/// Bytes as people can read them.
+fn shown(Text(bytes): &Text) -> String {
+    std::str::from_utf8(bytes)
+        .map_or_else(|_| bytes.escape_ascii().to_string(), |text| text.escape_debug().to_string())
+}
+
+fn access_name(permission: &PermissionEntry) -> &'static str {
+    match permission.access {
+        AccessKind::Read => "read",
+        AccessKind::Write => "write",
+        AccessKind::ReadWrite => "readwrite",
+    }
+}
+
+fn keys_name(PermissionEntry { key, prefix, from, to, .. }: &PermissionEntry) -> String {
+    match (key, prefix, from, to) {
+        (Some(key), ..) => format!("key {}", shown(key)),
+        (_, Some(prefix), ..) if !prefix.0.is_empty() => format!("prefix {}", shown(prefix)),
+        (_, _, Some(from), Some(to)) => format!("keys from {} to before {}", shown(from), shown(to)),
+        (_, _, Some(from), None) => format!("keys from {} on", shown(from)),
+        _ => "all keys".into(),
+    }
+}
+
+fn source(is_declared: bool) -> String {
+    if is_declared { "declared" } else { "api" }.into()
+}
+
+/// Aligns rows below their headings.
+fn table<const N: usize>(headings: [&str; N], rows: impl Iterator<Item = [String; N]>) -> String {
+    let rows: Vec<_> = std::iter::once(headings.map(str::to_owned)).chain(rows).collect();
+    let widths: [usize; N] =
+        std::array::from_fn(|column| rows.iter().map(|row| row[column].chars().count()).max().unwrap_or(0));
+    let line = |row: &[String; N]| {
+        let cells: Vec<_> = row.iter().zip(widths).map(|(cell, width)| format!("{cell:width$}")).collect();
+        cells.join("  ").trim_end().to_owned() + "\n"
+    };
+    rows.iter().map(line).collect()
+}

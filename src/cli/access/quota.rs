@@ -1,0 +1,82 @@
+//! `kuberaft quota`.
+
+use std::ffi::OsString;
+use std::os::unix::ffi::OsStrExt;
+
+use clap::{ArgGroup, Args, Subcommand};
+
+use super::{AccessFlags, NamedFlags, shown, source, table};
+use crate::cli::CliError;
+use crate::client::wire::{AccessRequest, QuotaEntry, QuotaLimits};
+use crate::config::Size;
+
+#[derive(Clone, Debug, Subcommand)]
+pub(in crate::cli) enum QuotaCommand {
+    /// Limit the keys with a prefix, or replace the quota of this name
+    #[command(
+        after_help = "Example: kuberaft quota set team-a --prefix /team-a/ --max-bytes 100MiB --max-keys 50000"
+    )]
+    Set(SetQuotaFlags),
+    /// Delete a quota. Its keys stay
+    Delete(NamedFlags),
+    /// Print the quotas and their usage
+    List(AccessFlags),
+}
+
+#[derive(Clone, Debug, Args)]
+#[command(group = ArgGroup::new("limits").required(true).multiple(true))]
+pub(in crate::cli) struct SetQuotaFlags {
+    /// The keys that begin so count for the quota
+    #[arg(long)]
+    prefix: OsString,
+    /// Most bytes of keys and values, without history
+    #[arg(long, value_name = "SIZE", group = "limits")]
+    max_bytes: Option<Size>,
+    /// Most keys
+    #[arg(long, value_name = "COUNT", group = "limits")]
+    max_keys: Option<u64>,
+    #[command(flatten)]
+    named: NamedFlags,
+}
+
+pub(in crate::cli) fn run(command: QuotaCommand) -> Result<(), CliError> {
+    match command {
+        QuotaCommand::Set(SetQuotaFlags {
+            prefix,
+            max_bytes,
+            max_keys,
+            named: NamedFlags { name, common },
+        }) => {
+            let limits =
+                QuotaLimits::new(&name, prefix.as_bytes(), max_bytes.map(|size| size.0 as u64), max_keys);
+            common.change(&AccessRequest::SetQuota(limits), &format!("quota {name} set"))
+        }
+        QuotaCommand::Delete(NamedFlags { name, common }) => common
+            .change(&AccessRequest::DeleteQuota { name: name.clone() }, &format!("quota {name} deleted")),
+        QuotaCommand::List(common) => {
+            let quotas = common.ask(async |cluster| cluster.quotas().await)?;
+            let rows = quotas.iter().map(|QuotaEntry { quota, bytes, keys, declared, .. }| {
+                let (bytes, keys) = (
+                    usage(*bytes, quota.max_bytes, size),
+                    usage(*keys, quota.max_keys, |keys| keys.to_string()),
+                );
+                [quota.name.clone(), shown(&quota.prefix), bytes, keys, source(*declared)]
+            });
+            common.show(&quotas, &table(["QUOTA", "PREFIX", "BYTES", "KEYS", "SOURCE"], rows))
+        }
+    }
+}
+
+fn usage(used: u64, limit: Option<u64>, unit: fn(u64) -> String) -> String {
+    limit.map_or_else(|| unit(used), |limit| format!("{} of {}", unit(used), unit(limit)))
+}
+
+/// In the largest binary unit that leaves a whole part, with one decimal unless that is 0.
+fn size(bytes: u64) -> String {
+    const UNITS: [&str; 5] = ["B", "KiB", "MiB", "GiB", "TiB"];
+    let power = (bytes.max(1).ilog2() as usize / 10).min(UNITS.len() - 1);
+    match (u128::from(bytes) * 10) >> (10 * power) {
+        tenths if tenths % 10 == 0 => format!("{} {}", tenths / 10, UNITS[power]),
+        tenths => format!("{}.{} {}", tenths / 10, tenths % 10, UNITS[power]),
+    }
+}

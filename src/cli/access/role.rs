@@ -1,0 +1,81 @@
+//! `kuberaft role`.
+
+use clap::{Args, Subcommand};
+
+use super::{AccessArgument, AccessFlags, NamedFlags, RangeFlags, access_name, keys_name, source, table};
+use crate::cli::CliError;
+use crate::client::wire::{AccessRequest, RoleEntry};
+use crate::kv::access::ROOT;
+
+#[derive(Clone, Debug, Subcommand)]
+pub(in crate::cli) enum RoleCommand {
+    /// Add a role without permissions
+    Add(NamedFlags),
+    /// Delete a role, and revoke it from all users
+    Delete(NamedFlags),
+    /// Allow a role to read or write some keys
+    #[command(after_help = "Example: kuberaft role grant team-a readwrite /team-a/ --prefix")]
+    Grant(GrantPermissionFlags),
+    /// Take away a role's permission for exactly these keys
+    Revoke(RevokePermissionFlags),
+    /// Print the roles and their permissions
+    List(AccessFlags),
+}
+
+#[derive(Clone, Debug, Args)]
+pub(in crate::cli) struct GrantPermissionFlags {
+    /// The role
+    role: String,
+    /// What it may do
+    #[arg(value_enum)]
+    access: AccessArgument,
+    #[command(flatten)]
+    keys: RangeFlags,
+    #[command(flatten)]
+    common: AccessFlags,
+}
+
+#[derive(Clone, Debug, Args)]
+pub(in crate::cli) struct RevokePermissionFlags {
+    /// The role
+    role: String,
+    #[command(flatten)]
+    keys: RangeFlags,
+    #[command(flatten)]
+    common: AccessFlags,
+}
+
+pub(in crate::cli) fn run(command: RoleCommand) -> Result<(), CliError> {
+    match command {
+        RoleCommand::Add(NamedFlags { name, common }) => {
+            common.change(&AccessRequest::AddRole { name: name.clone() }, &format!("role {name} added"))
+        }
+        RoleCommand::Delete(NamedFlags { name, common }) => {
+            common.change(&AccessRequest::DeleteRole { name: name.clone() }, &format!("role {name} deleted"))
+        }
+        RoleCommand::Grant(GrantPermissionFlags { role, access, keys, common }) => {
+            let permission = keys.with(access);
+            let done =
+                format!("{} on {} granted to role {role}", access_name(&permission), keys_name(&permission));
+            common.change(&AccessRequest::GrantPermission { role, permission }, &done)
+        }
+        RoleCommand::Revoke(RevokePermissionFlags { role, keys, common }) => {
+            let permission = keys.with(AccessArgument::Readwrite);
+            let done = format!("{} revoked from role {role}", keys_name(&permission));
+            common.change(&AccessRequest::RevokePermission { role, permission }, &done)
+        }
+        RoleCommand::List(common) => {
+            let roles = common.ask(async |cluster| cluster.roles().await)?;
+            common.show(&roles, &table(["ROLE", "ACCESS", "KEYS", "SOURCE"], roles.iter().flat_map(rows)))
+        }
+    }
+}
+
+fn rows(role: &RoleEntry) -> Vec<[String; 4]> {
+    let row = |access: &str, keys: String| [role.name.clone(), access.into(), keys, source(role.declared)];
+    match &role.permissions[..] {
+        _ if role.name == ROOT => vec![row("everything", "all keys".into())],
+        [] => vec![row("-", "-".into())],
+        permissions => permissions.iter().map(|given| row(access_name(given), keys_name(given))).collect(),
+    }
+}

@@ -1,0 +1,94 @@
+//! `kuberaft user`.
+
+use std::path::PathBuf;
+
+use clap::{Args, Subcommand};
+
+use super::{AccessFlags, NamedFlags, source, table};
+use crate::cli::CliError;
+use crate::cli::credentials::new_password;
+use crate::client::wire::AccessRequest;
+
+#[derive(Clone, Debug, Subcommand)]
+pub(in crate::cli) enum UserCommand {
+    /// Add a user. The password is asked for, or read from standard input
+    Add(AddUserFlags),
+    /// Delete a user
+    Delete(NamedFlags),
+    /// Give a user another password, which ends its tokens and watches
+    Passwd(PasswordFlags),
+    /// Grant a user a role
+    Grant(HolderFlags),
+    /// Revoke a role from a user
+    Revoke(HolderFlags),
+    /// Print the users and their roles
+    List(AccessFlags),
+}
+
+#[derive(Clone, Debug, Args)]
+pub(in crate::cli) struct AddUserFlags {
+    /// The user authenticates by a certificate with this common name, or as the service account
+    /// system:serviceaccount:NAMESPACE:NAME
+    #[arg(long, conflicts_with = "new_password_file")]
+    no_password: bool,
+    #[command(flatten)]
+    with: PasswordFlags,
+}
+
+#[derive(Clone, Debug, Args)]
+pub(in crate::cli) struct PasswordFlags {
+    /// Read the new password from this file
+    #[arg(long, value_name = "FILE")]
+    new_password_file: Option<PathBuf>,
+    #[command(flatten)]
+    named: NamedFlags,
+}
+
+#[derive(Clone, Debug, Args)]
+pub(in crate::cli) struct HolderFlags {
+    /// The user
+    name: String,
+    /// The role; `root` may do everything
+    role: String,
+    #[command(flatten)]
+    common: AccessFlags,
+}
+
+pub(in crate::cli) fn run(command: UserCommand) -> Result<(), CliError> {
+    match command {
+        UserCommand::Add(AddUserFlags { no_password, with: PasswordFlags { new_password_file, named } }) => {
+            let NamedFlags { name, common } = named;
+            let password =
+                (!no_password).then(|| new_password(&name, new_password_file.as_deref())).transpose()?;
+            common.change(
+                &AccessRequest::AddUser { name: name.clone(), password },
+                &format!("user {name} added"),
+            )
+        }
+        UserCommand::Delete(NamedFlags { name, common }) => {
+            common.change(&AccessRequest::DeleteUser { name: name.clone() }, &format!("user {name} deleted"))
+        }
+        UserCommand::Passwd(PasswordFlags { new_password_file, named: NamedFlags { name, common } }) => {
+            let (password, done) =
+                (new_password(&name, new_password_file.as_deref())?, format!("password of {name} changed"));
+            common.change(&AccessRequest::SetPassword { name, password }, &done)
+        }
+        UserCommand::Grant(HolderFlags { name, role, common }) => {
+            let done = format!("role {role} granted to user {name}");
+            common.change(&AccessRequest::GrantRole { user: name, role }, &done)
+        }
+        UserCommand::Revoke(HolderFlags { name, role, common }) => {
+            let done = format!("role {role} revoked from user {name}");
+            common.change(&AccessRequest::RevokeRole { user: name, role }, &done)
+        }
+        UserCommand::List(common) => {
+            let users = common.ask(async |cluster| cluster.users().await)?;
+            let rows = users.iter().map(|user| {
+                let roles = if user.roles.is_empty() { "-".into() } else { user.roles.join(", ") };
+                let password = if user.has_password { "yes" } else { "no" };
+                [user.name.clone(), roles, password.into(), source(user.declared)]
+            });
+            common.show(&users, &table(["USER", "ROLES", "PASSWORD", "SOURCE"], rows))
+        }
+    }
+}

@@ -1,0 +1,126 @@
+//! The flags by which a client command authenticates, and the prompts for passwords.
+
+use std::io::{self, IsTerminal, Read};
+use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
+
+use clap::Args;
+
+use super::CliError;
+use crate::client::Credentials;
+use crate::declared;
+use crate::types::Password;
+
+/// The flags of commands that talk to nodes which may ask for a user.
+#[derive(Clone, Debug, Args)]
+pub(super) struct CredentialFlags {
+    /// Authenticate as this user. Without a password, the command asks for it
+    #[arg(
+        long,
+        value_name = "NAME[:PASSWORD]",
+        env = "KUBERAFT_USER",
+        hide_env_values = true,
+        help_heading = "Authentication"
+    )]
+    user: Option<Hidden>,
+
+    /// The user's password. Other processes can see a flag, so prefer the variable
+    #[arg(
+        long,
+        value_name = "PASSWORD",
+        env = "KUBERAFT_PASSWORD",
+        hide_env_values = true,
+        requires = "user",
+        help_heading = "Authentication"
+    )]
+    password: Option<Hidden>,
+
+    /// File with a token, such as a service account's. It is read again when it changes
+    #[arg(
+        long,
+        value_name = "FILE",
+        env = "KUBERAFT_TOKEN_FILE",
+        hide_env_values = true,
+        conflicts_with = "user",
+        help_heading = "Authentication"
+    )]
+    token_file: Option<PathBuf>,
+
+    /// What was typed at the prompt, which comes only once.
+    #[arg(skip)]
+    typed: OnceLock<Hidden>,
+}
+
+/// Text that may hold a password.
+#[derive(Clone)]
+struct Hidden(String);
+
+impl From<String> for Hidden {
+    fn from(text: String) -> Self {
+        Self(text)
+    }
+}
+
+impl std::fmt::Debug for Hidden {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("Hidden")
+    }
+}
+
+impl CredentialFlags {
+    /// The user and its password, if `--user` is given.
+    pub(super) fn user(&self) -> Result<Option<(&str, Password)>, CliError> {
+        let Some(Hidden(user)) = &self.user else { return Ok(None) };
+        if let Some((name, password)) = user.split_once(':') {
+            if self.password.is_some() {
+                return Err(CliError::Usage(
+                    "give the password either after --user NAME: or by --password".into(),
+                ));
+            }
+            return Ok(Some((name, Password::new(password))));
+        }
+        let Hidden(password) = if let Some(known) = self.password.as_ref().or_else(|| self.typed.get()) {
+            known
+        } else {
+            let typed = prompt(&format!("Password of {user}: "), "set KUBERAFT_PASSWORD")?;
+            self.typed.get_or_init(|| Hidden(typed))
+        };
+        Ok(Some((user, Password::new(password))))
+    }
+
+    pub(super) fn credentials(&self) -> Result<Option<Credentials>, CliError> {
+        if let Some(path) = &self.token_file {
+            let failed =
+                |error| CliError::Failed(format!("cannot use the token in {}: {error}", path.display()));
+            return Credentials::token_file(path).map(Some).map_err(failed);
+        }
+        let credentials = self.user()?.map(|(name, password)| Credentials::password(name, &password));
+        credentials.transpose().map_err(|error| CliError::Usage(error.to_string()))
+    }
+}
+
+/// Asks at the terminal, without echo. `otherwise` is the advice for a process that has none.
+fn prompt(question: &str, otherwise: &str) -> Result<String, CliError> {
+    rpassword::prompt_password(question)
+        .map_err(|error| CliError::Usage(format!("cannot ask for a password ({error}): {otherwise}")))
+}
+
+/// The password to set for `name`: from `file`, from standard input if that is no terminal, or else typed twice.
+pub(super) fn new_password(name: &str, file: Option<&Path>) -> Result<Password, CliError> {
+    if let Some(path) = file {
+        return declared::password_file(path).map_err(CliError::Failed);
+    }
+    if !io::stdin().is_terminal() {
+        let mut bytes = Vec::new();
+        let read = io::stdin().take(4 << 10).read_to_end(&mut bytes).map_err(|error| error.to_string());
+        let password = read.and_then(|_| declared::password(&bytes));
+        return password
+            .map_err(|error| CliError::Usage(format!("standard input holds no password: {error}")));
+    }
+    let advice = "give --new-password-file";
+    let typed = prompt(&format!("New password of {name}: "), advice)?;
+    if typed != prompt("The same again: ", advice)? {
+        return Err(CliError::Failed("the two passwords differ; nothing was changed".into()));
+    }
+    Ok(Password::new(typed))
+}

@@ -1,0 +1,102 @@
+//! Starts the audit log, and keeps the keys of the service accounts' issuer current.
+
+use std::fs::{self, OpenOptions};
+use std::io::{self, Write};
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use serde_json::Value;
+use tokio::time::{sleep, timeout};
+
+use super::kubernetes::write_private;
+use crate::config::AccessSettings;
+use crate::credentials::{IssuerKeys, IssuerSettings, ReviewToken, ServiceAccounts};
+use crate::k8s::Kube;
+use crate::metrics::Metrics;
+use crate::service::AuditLog;
+
+/// The keys are read again after this time, so that a withdrawn key stops counting.
+const REFRESH_INTERVAL: Duration = Duration::from_mins(1);
+/// Shortest time between two reads, however many unknown tokens come.
+const REFRESH_PAUSE: Duration = Duration::from_secs(1);
+/// The name of the copy next to the data directory, with which a member starts while the API server is away.
+pub(super) const KEYS_COPY: &str = "service-account-keys";
+
+pub(super) fn audit_log(settings: &AccessSettings, metrics: &Metrics) -> io::Result<AuditLog> {
+    let Some(path) = settings.audit_log.clone() else { return Ok(AuditLog::default()) };
+    let failed = format!("cannot open the audit log {}", path.display());
+    let open = move || -> io::Result<Box<dyn Write>> {
+        if path.as_os_str() == "-" {
+            return Ok(Box::new(io::stdout()));
+        }
+        Ok(Box::new(OpenOptions::new().create(true).append(true).mode(0o600).open(&path)?))
+    };
+    AuditLog::start(settings.audit_level, open, metrics.audit_lines_dropped_total.clone())
+        .map_err(|error| io::Error::new(error.kind(), format!("{failed}: {error}")))
+}
+
+/// What verifies service accounts, and the task that gives it keys. `None` if this node accepts none.
+pub(super) fn service_accounts(
+    settings: &AccessSettings,
+    kube: Option<Kube>,
+    copy: PathBuf,
+) -> Option<(Arc<ServiceAccounts>, impl Future<Output = ()> + use<>)> {
+    let audience = settings.audience.clone()?;
+    let review =
+        kube.clone().filter(|_| settings.reviews_tokens).map(|kube| reviewer(kube, audience.clone()));
+    let accounts = Arc::new(ServiceAccounts::new(audience, review));
+    let kept = || parse_set(&serde_json::from_slice(&fs::read(&copy).ok()?).ok()?).ok();
+    if let Some(keys) = settings.issuer.as_ref().map(IssuerSettings::read).map_or_else(kept, Result::ok) {
+        accounts.set_keys(keys);
+    }
+    Some((Arc::clone(&accounts), follow_keys(accounts, settings.clone(), kube, copy)))
+}
+
+fn reviewer(kube: Kube, audience: String) -> ReviewToken {
+    Arc::new(move |token| {
+        let (kube, audience) = (kube.clone(), audience.clone());
+        Box::pin(async move {
+            kube.review_token(token, audience)
+                .await
+                .map_err(|error| format!("the token cannot be reviewed: {error}"))
+        })
+    })
+}
+
+fn parse_set(set: &Value) -> Result<IssuerKeys, String> {
+    let issuer = set["issuer"].as_str().ok_or("the API server names no issuer")?;
+    IssuerKeys::parse(issuer, set.to_string().as_bytes())
+}
+
+async fn follow_keys(
+    accounts: Arc<ServiceAccounts>,
+    settings: AccessSettings,
+    kube: Option<Kube>,
+    copy: PathBuf,
+) {
+    let mut last_error = None;
+    loop {
+        let keys = match (settings.issuer.as_ref().map(IssuerSettings::read), &kube) {
+            (Some(keys), _) => keys,
+            (None, Some(kube)) => kube.issuer_keys().await.map_err(|error| error.to_string()).and_then(|set| {
+                let keys = parse_set(&set)?;
+                if let Err(error) = write_private(&copy, set.to_string().as_bytes()) {
+                    tracing::warn!(%error, "cannot keep a copy of the service accounts' keys in {}", copy.display());
+                }
+                Ok(keys)
+            }),
+            (None, None) => Err("there is neither a file nor an API server".into()),
+        };
+        let error = keys.map(|keys| accounts.set_keys(keys)).err();
+        if let Some(error) = error.as_ref().filter(|_| last_error.is_none()) {
+            tracing::warn!(
+                "cannot read the keys of service accounts, so the known ones stay in use: {error}"
+            );
+        }
+        last_error = error;
+        sleep(REFRESH_PAUSE).await;
+        let _ = timeout(REFRESH_INTERVAL, accounts.keys_wanted()).await;
+    }
+}

@@ -1,0 +1,82 @@
+//! The leader applies the users, roles and quotas that a ConfigMap declares.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep};
+
+use crate::api::http::desired_access;
+use crate::client::wire::UserDeclaration;
+use crate::declared::AccessDocument;
+use crate::driver::{Handle, RoleName};
+use crate::k8s::{Announcement, Announcer, Kube};
+use crate::kv::access::{ACCESS_LEVEL, ROOT};
+use crate::service::Service;
+
+/// Between two checks whether this node leads.
+const LEADER_INTERVAL: Duration = Duration::from_millis(250);
+/// Between two reads of the ConfigMap and its Secrets.
+const READ_INTERVAL: Duration = Duration::from_secs(5);
+
+/// Runs until it is dropped. A declaration with an error changes nothing, so the last good one stays in force.
+pub(super) async fn keep_declared(
+    kube: Kube,
+    name: String,
+    replica: Handle,
+    service: Arc<Service>,
+    announcer: Announcer,
+) {
+    let (mut due, mut last_error) = (Instant::now(), None);
+    loop {
+        sleep(LEADER_INTERVAL).await;
+        // During an upgrade, it waits until all members know access control.
+        if replica.status().role != RoleName::Leader || replica.feature_level() < ACCESS_LEVEL {
+            service.metrics.auth_declaration_failing.set(0);
+            continue;
+        }
+        if Instant::now() < due {
+            continue;
+        }
+        let applied = apply(&kube, &name, &replica, &service).await;
+        due = Instant::now() + READ_INTERVAL;
+        service.metrics.auth_declaration_failing.set(applied.is_err().into());
+        match &applied {
+            Ok(changes) if changes.is_empty() => {}
+            Ok(changes) => {
+                let note = format!("applied the declared access: {}", changes.join(", "));
+                tracing::info!("{note}");
+                announcer.announce(Announcement { reason: "AccessApplied", note, is_warning: false });
+            }
+            Err(error) if last_error.as_ref() == Some(error) => {}
+            Err(error) => {
+                let note = format!("the declared access is not applied: {error}");
+                tracing::warn!("{note}");
+                announcer.announce(Announcement { reason: "AccessNotApplied", note, is_warning: true });
+            }
+        }
+        last_error = applied.err();
+    }
+}
+
+async fn apply(kube: &Kube, name: &str, replica: &Handle, service: &Service) -> Result<Vec<String>, String> {
+    let document = AccessDocument::parse(kube.access_document(name).await?.as_bytes())?;
+    let mut secrets = BTreeMap::new();
+    for name in document.secrets().map(|secret| secret.name.clone()).collect::<BTreeSet<_>>() {
+        let data = kube.secret_data(&name).await?;
+        secrets.insert(name, data);
+    }
+    let mut declaration =
+        document.with_secrets(|secret| Some(&secrets.get(&secret.name)?.get(&secret.key)?[..]))?;
+    // Authentication needs a root. The members' secret administers a release, so its values need not declare one.
+    let has_root = declaration.users.iter().any(|user| user.name == ROOT)
+        || replica.access().access().users().get(ROOT).is_some_and(|root| !root.is_declared());
+    if declaration.enabled == Some(true) && !has_root {
+        declaration.users.push(UserDeclaration {
+            name: ROOT.into(),
+            password: None,
+            roles: vec![ROOT.into()],
+        });
+    }
+    service.declare(&desired_access(&declaration)?).await.map_err(|error| error.to_string())
+}
