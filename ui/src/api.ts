@@ -1,5 +1,7 @@
 // What the node that served the page answers. The page talks to no other node.
 
+import { signal } from '@preact/signals';
+
 export interface MemberName {
   node_id: string;
   name: string;
@@ -93,17 +95,31 @@ export class Refused extends Error {
 
 const TIMEOUT_MS = 10_000;
 
+/** From the login. It lasts as long as the tab, and is no cookie, so no other site can make the browser send it. */
+export const token = signal(sessionStorage.getItem('token'));
+/** Why the node stopped accepting it. */
+export const tokenRefusal = signal('');
+
+export function setToken(next: string | null, refusal = ''): void {
+  if (next === null) sessionStorage.removeItem('token');
+  else sessionStorage.setItem('token', next);
+  [tokenRefusal.value, token.value] = [refusal, next];
+}
+
 /** Asks this node; throws `Refused` with what it says if it refuses. */
 export async function ask(path: string, options: RequestInit = {}): Promise<Response> {
   let response: Response;
+  const [sent, headers] = [token.peek(), new Headers(options.headers)];
+  if (sent !== null) headers.set('Authorization', `Bearer ${sent}`);
   try {
-    response = await fetch(path, { cache: 'no-store', signal: AbortSignal.timeout(TIMEOUT_MS), ...options });
+    response = await fetch(path, { cache: 'no-store', signal: AbortSignal.timeout(TIMEOUT_MS), ...options, headers });
   } catch (error) {
     const may = options.method ? ' It may have been done.' : '';
     throw new Refused(`The node does not answer: ${(error as Error).message}.${may}`, 0, 'no_answer');
   }
   if (response.ok) return response;
   const problem = (await response.json().catch(() => ({}))) as { detail?: string; code?: string; outcome?: string };
+  if (response.status === 401 && sent !== null && sent === token.peek()) setToken(null, 'Your login has expired.');
   const may = problem.outcome === 'unknown' ? ' It may have been done.' : '';
   throw new Refused(`${problem.detail ?? response.statusText}${may}`, response.status, problem.code ?? '');
 }
@@ -116,4 +132,18 @@ export async function askJson<T>(path: string, options?: RequestInit): Promise<T
 export function post(path: string, body?: unknown, method = 'POST'): Promise<Response> {
   const json = body === undefined ? {} : { headers: { 'Content-Type': 'application/json' }, body: JSON.stringify(body) };
   return ask(path, { method, ...json });
+}
+
+/** Reads server-sent events until the stream ends. `EventSource` cannot send a token. */
+export async function listen(path: string, stop: AbortSignal, onEvent: (type: string, data: string) => void): Promise<void> {
+  const reader = (await ask(path, { signal: stop })).body!.pipeThrough(new TextDecoderStream()).getReader();
+  let rest = '';
+  for (let read = await reader.read(); !read.done; read = await reader.read()) {
+    const events = (rest + read.value).split('\n\n');
+    rest = events.pop()!;
+    for (const lines of events.map((event) => event.split('\n'))) {
+      const field = (name: string) => lines.filter((line) => line.startsWith(`${name}:`)).map((line) => line.slice(name.length + 1).trimStart());
+      onEvent(field('event')[0] ?? 'message', field('data').join('\n'));
+    }
+  }
 }

@@ -1,13 +1,16 @@
 // The page: five views of one cluster, through the node that serves it.
 
-import { signal } from '@preact/signals';
+import { effect, signal } from '@preact/signals';
 import { render } from 'preact';
 import { useEffect } from 'preact/hooks';
+import { token } from './api';
 import { follow, isConnected, model } from './cluster/feed';
 import { ClusterView } from './cluster/view';
 import { describe } from './cluster/words';
 import { KeysView } from './keys/view';
 import { LearnView } from './learn/view';
+import { forgetUser, learnWhatIsAllowed } from './login/session';
+import { Account } from './login/view';
 import { MembersView } from './members/view';
 import { TimelineView } from './timeline/view';
 
@@ -68,6 +71,7 @@ function Page() {
             {SCHEMES.map((one) => <option key={one} value={one}>{one}</option>)}
           </select>
         </label>
+        <Account />
       </header>
       <main>
         <State />
@@ -77,5 +81,9 @@ function Page() {
   );
 }
 
+effect(() => {
+  if (token.value === null) forgetUser();
+  void learnWhatIsAllowed();
+});
 follow();
 render(<Page />, document.getElementById('page')!);

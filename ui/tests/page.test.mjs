@@ -284,3 +284,87 @@ test('under TLS, and on the port for operations, which has no keys', async () =>
     remove();
   }
 });
+
+describe('a cluster with tenants', () => {
+  let cluster;
+  let url;
+  const asRoot = async (method, path, body) => {
+    const headers = { Authorization: `Basic ${btoa('root:root-secret')}`, 'Content-Type': 'application/json' };
+    const response = await fetch(url + path, { method, headers, body: JSON.stringify(body) });
+    assert.ok(response.ok, await response.text());
+    return true;
+  };
+  const declare = (permissions, password = 'alice-secret') => asRoot('PUT', '/v1/auth/declared', {
+    enabled: true,
+    roles: [{ name: 'a', permissions }],
+    users: [{ name: 'root', password: 'root-secret', roles: ['root'] }, { name: 'alice', password, roles: ['a'] }],
+  });
+  const own = [{ prefix: 'a/', access: 'readwrite' }, { key: 'shared', access: 'read' }];
+  const logIn = async (page, name, password) => {
+    await page.getByLabel('User name').fill(name);
+    await page.getByLabel('Password').fill(password);
+    await button(page, 'Log in').click();
+  };
+  const passesAxe = async (page, name) => {
+    await page.evaluate(AXE);
+    assert.deepEqual((await page.evaluate(() => globalThis.axe.run())).violations.map(({ id }) => id), []);
+    await take(page, name);
+  };
+  before(async () => {
+    cluster = await Cluster.start(1, ['--bcrypt-cost=4']);
+    ({ url } = cluster.nodes[0]);
+    await until('access is declared', () => declare(own));
+    for (const key of ['a/one', 'b/private', 'shared']) await asRoot('PUT', `/v1/kv/${key}`, key.length);
+  });
+  after(() => cluster?.stop());
+
+  test('a tenant logs in, sees its own keys live, and nothing of the others', async () => {
+    const page = await open(url, 'keys');
+    await logIn(page, 'alice', 'wrong');
+    await page.getByText('Wrong user name or password.').waitFor();
+    await passesAxe(page, 'login');
+    await logIn(page, 'alice', 'alice-secret');
+    await page.getByText('a/one').waitFor();
+    await asRoot('PUT', '/v1/kv/a/two', 2);
+    await page.getByText('a/two').waitFor();
+    await button(page, 'shared').click();
+    await page.getByText('written 1 time').waitFor();
+    await passesAxe(page, 'tenant');
+    await page.getByLabel('Prefix').fill('');
+    await page.getByRole('alert').filter({ hasText: 'alice' }).waitFor();
+    for (const view of ['Keys', 'Cluster', 'Members']) {
+      await page.getByRole('link', { name: view, exact: true }).click();
+      assert.doesNotMatch(await page.locator('body').innerText(), /private/);
+    }
+    await page.getByText('Only users with the role').waitFor();
+    await close(page);
+  });
+
+  test('root sees the log and the members’ controls until it logs out', async () => {
+    const page = await open(url, 'keys');
+    await logIn(page, 'root', 'root-secret');
+    await page.getByText('b/private').waitFor();
+    await page.getByRole('link', { name: 'Members' }).click();
+    await page.getByText('Add a member').waitFor();
+    await page.getByRole('link', { name: 'Cluster' }).click();
+    await page.reload();
+    await page.locator('.log-entries').getByText('b/private').waitFor();
+    await button(page, 'Log out').click();
+    await page.getByRole('link', { name: 'Log in' }).waitFor();
+    assert.doesNotMatch(await page.locator('body').innerText(), /private/);
+    await close(page);
+  });
+
+  test('a revocation takes the keys off the page, and a new password ends the login', async () => {
+    const page = await open(url, 'keys');
+    await logIn(page, 'alice', 'alice-secret');
+    await page.getByText('a/one').waitFor();
+    await declare([]);
+    await page.getByText('Your roles do not allow reading any key.').waitFor();
+    assert.equal(await page.getByText('a/one').count(), 0);
+    await declare(own, 'another-secret');
+    await page.getByLabel('Prefix').fill('a/o');
+    await page.getByText('Your login has expired.').waitFor();
+    await close(page);
+  });
+});

@@ -1,13 +1,13 @@
 // The stream of what all members say, from the node that served the page.
 
 import { batch, signal } from '@preact/signals';
-import { type Allows, type Report, type Sent, askJson } from '../api';
+import type { Report, Sent } from '../api';
+import { learnWhatIsAllowed } from '../login/session';
 import { EMPTY, type Model, take } from './model';
 import { atTick } from './tick';
 
 export const model = signal<Model>(EMPTY);
 export const isConnected = signal(true);
-export const allows = signal<Allows>({ keys: false, administration: false });
 
 type OnSent = (from: string, sent: Sent) => void;
 const watchers = new Set<OnSent>();
@@ -68,12 +68,4 @@ export function follow(): void {
     // The browser does not try again after an answer that is no stream.
     if (stream.readyState === EventSource.CLOSED) setTimeout(follow, 1_000);
   };
-}
-
-async function learnWhatIsAllowed(): Promise<void> {
-  try {
-    allows.value = (await askJson<{ allows: Allows }>('/v1/cluster')).allows;
-  } catch {
-    // It is asked again with the next connection; meanwhile nothing can be changed.
-  }
 }

@@ -3,8 +3,9 @@
 import { useSignal } from '@preact/signals';
 import { useEffect, useMemo } from 'preact/hooks';
 import type { Sent } from '../api';
+import { seesEverything } from '../login/session';
 import { Entries } from './entries';
-import { allows, isConnected, model, onSent } from './feed';
+import { isConnected, model, onSent } from './feed';
 import { Flights, toneOf } from './flights';
 import { type Member, type Model, isHeardByLeader, leaderOf, listed, nameOf } from './model';
 import { type Disc, type Edge, Ring, restartTimer, way } from './ring';
@@ -42,7 +43,7 @@ export function ClusterView() {
         <section aria-labelledby="logs">
           <h2 id="logs">Logs</h2>
           {logs.length > 0 ? <Strips logs={logs} /> : <p class="soft">No member reports its log.</p>}
-          {allows.value.keys && <Entries last={known.members.get(known.here ?? '')?.status?.last_log_index ?? 0} />}
+          {seesEverything.value && <Entries last={known.members.get(known.here ?? '')?.status?.last_log_index ?? 0} />}
         </section>
         <Messages />
         {wrong.length > 0 && (

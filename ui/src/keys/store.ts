@@ -1,7 +1,8 @@
 // The keys below a prefix, kept up to date by a watch.
 
 import { signal } from '@preact/signals';
-import { Refused, askJson } from '../api';
+import { Refused, askJson, listen } from '../api';
+import { learnWhatIsAllowed } from '../login/session';
 import { type Text, idOf } from './bytes';
 
 export interface Entry {
@@ -32,7 +33,7 @@ const FRESH_MS = 800;
 /** Shows the keys below `prefix` until the returned function is called. */
 export function browse(prefix: string): () => void {
   const query = `prefix=${encodeURIComponent(prefix)}`;
-  let stream: EventSource | null = null;
+  const stop = new AbortController();
   let timer: ReturnType<typeof setTimeout> | undefined;
   let waiting: Change[] = [];
   let isOver = false;
@@ -51,30 +52,36 @@ export function browse(prefix: string): () => void {
       const page = await askJson<{ revision: number; count: number; keys: Entry[] }>(`/v1/kv?${query}&limit=${SHOWN_MAX}&keys_only`);
       if (isOver) return;
       [entries.value, count.value, trouble.value] = [page.keys, page.count, ''];
-      stream = new EventSource(`/v1/watch?${query}&since=${page.revision}`);
-      stream.addEventListener('changes', (event: MessageEvent<string>) => {
+      await listen(`/v1/watch?${query}&since=${page.revision}`, stop.signal, (type, data) => {
+        if (type !== 'changes') return;
         if (waiting.length === 0) {
           clearTimeout(timer);
           timer = setTimeout(show, SHOW_MS);
         }
-        waiting.push(...(JSON.parse(event.data) as { changes: Change[] }).changes);
+        waiting.push(...(JSON.parse(data) as { changes: Change[] }).changes);
       });
-      // The history may not reach back to where it broke: begin with a new list.
-      stream.onerror = () => again();
     } catch (error) {
-      trouble.value = (error as Refused).message;
-      again();
+      if (isOver) return;
+      if (error instanceof Refused) trouble.value = error.message;
+      if (error instanceof Refused && [401, 403].includes(error.status)) {
+        [waiting, entries.value, count.value] = [[], [], 0];
+        void learnWhatIsAllowed();
+        // Each refusal is a line in the audit log.
+        return again(10_000);
+      }
     }
+    // The history may not reach back to where the stream ended: begin with a new list.
+    again(1_000);
   };
-  const again = () => {
-    stream?.close();
-    if (!isOver) setTimeout(() => void (isOver || begin()), 1_000);
+  const again = (waitMs: number) => {
+    if (!isOver) setTimeout(() => void (isOver || begin()), waitMs);
   };
   void begin();
   return () => {
     isOver = true;
-    stream?.close();
+    stop.abort();
     clearTimeout(timer);
+    [entries.value, count.value, trouble.value] = [[], 0, ''];
   };
 }
 

@@ -3,7 +3,8 @@
 import { useSignal } from '@preact/signals';
 import { useEffect } from 'preact/hooks';
 import { type Refused, askJson, post } from '../api';
-import { allows, model } from '../cluster/feed';
+import { model } from '../cluster/feed';
+import { allows } from '../login/session';
 import { leaderOf, nameOf } from '../cluster/model';
 import { Player } from './player';
 import { SENTENCES, type ScenarioName, type Story, fromScenario } from './story';

@@ -3,8 +3,9 @@
 import { useSignal } from '@preact/signals';
 import { useRef } from 'preact/hooks';
 import { type Refused, post } from '../api';
-import { allows, model } from '../cluster/feed';
+import { model } from '../cluster/feed';
 import { type Member, called, isHeardByLeader, leaderOf, listed } from '../cluster/model';
+import { allows, identity } from '../login/session';
 
 interface Action {
   /** What the button says. */
@@ -50,7 +51,8 @@ export function MembersView() {
         </table>
       </div>
       <output aria-live="polite">{told.value}</output>
-      {!mayChange && <p class="soft">Members are changed from the node's own machine (port-forward, <code>kubectl exec</code>) or by an administrator, on the client port.</p>}
+      {!mayChange && identity.value.enabled && <p class="soft">Only users with the role <code>root</code> can change members.</p>}
+      {!mayChange && !identity.value.enabled && <p class="soft">Members are changed from the node's own machine (port-forward, <code>kubectl exec</code>) or by an administrator, on the client port.</p>}
       {mayChange && <AddMember onAsk={(action) => { asked.value = action; }} />}
       {asked.value && <Confirm key={asked.value.question} action={asked.value} onDone={(text) => { [asked.value, told.value] = [null, text]; }} />}
     </section>

@@ -1,0 +1,55 @@
+// Who the visitor is, and what this port lets that user do.
+
+import { computed, signal } from '@preact/signals';
+import { type Allows, askJson, post, setToken } from '../api';
+import type { Text } from '../keys/bytes';
+
+export interface Permission {
+  access: 'read' | 'write' | 'readwrite';
+  key?: Text;
+  prefix?: Text;
+  from?: Text;
+  to?: Text;
+}
+
+/** As `GET /v1/auth` has it. */
+interface Identity {
+  enabled: boolean;
+  user: string | null;
+  root: boolean;
+  permissions: Permission[];
+}
+
+const OPEN: Identity = { enabled: false, user: null, root: false, permissions: [] };
+
+export const allows = signal<Allows>({ keys: false, administration: false });
+export const identity = signal(OPEN);
+export const needsLogin = computed(() => identity.value.enabled && identity.value.user === null);
+/** The log names everybody's keys. */
+export const seesEverything = computed(() => allows.value.keys && (!identity.value.enabled || identity.value.root));
+
+let latest = 0;
+
+export async function learnWhatIsAllowed(): Promise<void> {
+  const turn = ++latest;
+  try {
+    const allowed = (await askJson<{ allows: Allows }>('/v1/cluster')).allows;
+    const found = allowed.keys ? await askJson<Identity>('/v1/auth').catch(() => identity.peek()) : OPEN;
+    if (turn !== latest) return;
+    if (JSON.stringify(found) !== JSON.stringify(identity.peek())) identity.value = found;
+    allows.value = allowed;
+  } catch {
+    // It is asked again with the next connection; meanwhile nothing can be changed.
+  }
+}
+
+export async function logIn(name: string, password: string): Promise<void> {
+  const response = await post('/v1/auth/login', { name, password });
+  setToken(((await response.json()) as { token: string }).token);
+}
+
+/** Takes what the user could see off the page at once. */
+export function forgetUser(): void {
+  identity.value = { ...OPEN, enabled: identity.peek().enabled };
+  allows.value = { ...allows.peek(), administration: false };
+}
