@@ -63,8 +63,30 @@ ports:
 # release's Services, IP addresses and names of the certificate need no entry (docs/security.md)
 allowedHosts: []
 # Who may change members, hand leadership over, take backups and compact: loopback, commands in the pods, `--kube` and
-# this release's jobs; network, everyone who reaches the client port
+# this release's jobs; network, everyone who reaches the client port. With authentication enabled, only root may
 adminAccess: loopback
+
+auth:
+  # true: every request needs a user with permission (docs/access.md). false: none does. null: `kuberaft auth enable` and
+  # `kuberaft auth disable` decide
+  enabled: null
+  # Each has a name and permissions, for example {name: app, permissions: [{prefix: /app/, access: readwrite}]}
+  roles: []
+  # Each has a name, roles and, unless it uses a client certificate, passwordSecret: {name: SECRET, key: password}
+  users: []
+  # Each has a name, roles, and a namespace unless it is the release's
+  serviceAccounts: []
+  # Each has a name, a prefix, and maxBytes, maxKeys or both
+  quotas: []
+  # Audience of the service accounts' projected tokens; empty: <full name>.<namespace>
+  audience: ""
+  # Members also ask the API server about each token. That notices deleted pods, and fails while the API server is away
+  tokenReview: false
+  # Audit log on standard output: admin, writes or all; empty: none
+  audit: ""
+  # Secret with the username and password of a user with the role root, for backups and `helm test`. Needed only if members
+  # have certificates in place of a shared secret (tls.peer.mode)
+  adminSecretName: ""
 
 tls:
   # TLS for clients (docs/tls.md). Members have it among each other whatever this is: tls.peer.mode

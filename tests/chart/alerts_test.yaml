@@ -64,6 +64,22 @@ tests:
       - { eval_time: 20m, alertname: KuberaftCertificateExpiry }
       - { eval_time: 5m30s, alertname: KuberaftNoLeader }
 
+  - name: declared access that the leader cannot apply, briefly and then for long
+    interval: 1m
+    input_series:
+      - { series: 'kuberaft_auth_declaration_failing{namespace="n",release="r",pod="kv-a"}', values: '1x3 0x3 1x10' }
+      - { series: 'kuberaft_auth_declaration_failing{namespace="n",release="r",pod="kv-b"}', values: '0x18' }
+    alert_rule_test:
+      - { eval_time: 6m, alertname: KuberaftAccessNotApplied }
+      - eval_time: 15m
+        alertname: KuberaftAccessNotApplied
+        exp_alerts:
+          - exp_labels: { severity: warning, namespace: n, release: r }
+            exp_annotations:
+              summary: The declared access of n/r is not applied
+              description: The previous users and roles stay in force, so a revocation may not have taken effect.
+              runbook_url: RUNBOOKS/access-not-applied.md
+
   - name: no leader
     interval: 15s
     input_series:

@@ -410,13 +410,19 @@ def check_network_policy(name, documents):
 def check_rights(name, documents):
     """No rights beyond names, none to write what only people or Helm write."""
     full_name = documents["StatefulSet *"]["metadata"]["name"]
+    declared = yaml.safe_load(documents.get("ConfigMap *-access", {}).get("data", {}).get("access.yaml", "{}"))
+    passwords = sorted({user["passwordSecret"]["name"] for user in declared.get("users", []) if "passwordSecret" in user})
+    variables = documents["StatefulSet *"]["spec"]["template"]["spec"]["containers"][0]["env"]
+    reviews_tokens = {"name": "KUBERAFT_TOKEN_REVIEW", "value": "true"} in variables
     for key, document in documents.items():
-        if document["kind"] in ("ClusterRole", "ClusterRoleBinding"):
+        is_for_reviews = reviews_tokens and document.get("roleRef", {}).get("name") == "system:auth-delegator"
+        if document["kind"] in ("ClusterRole", "ClusterRoleBinding") and not is_for_reviews:
             problem(f"{name}: {key} reaches beyond the namespace")
         for rule in document.get("rules", []) if document["kind"] == "Role" else []:
             resources, verbs = set(rule["resources"]), set(rule["verbs"])
             secret = [f"{full_name}-peer"]
-            if "secrets" in resources and (verbs != {"get", "patch"} or rule.get("resourceNames") != secret):
+            reads_passwords = passwords and verbs == {"get"} and sorted(rule.get("resourceNames", [])) == passwords
+            if "secrets" in resources and not reads_passwords and (verbs != {"get", "patch"} or rule.get("resourceNames") != secret):
                 problem(f"{name}: {key} reaches other Secrets than {secret}, or may more than read and fill it")
             if "*" in resources | verbs or {"pods/status", "pods/exec"} & resources:
                 problem(f"{name}: {key} may too much: {rule}")

@@ -141,6 +141,14 @@ groups:
           summary: The keys of {{ $labels.namespace }}/{{ $labels.release }} take {{ $value | humanizePercentage }} of their quota
           description: At 100% puts are refused with no_space until a tenth of the quota is free again.
           runbook_url: RUNBOOKS/near-quota.md
+      - alert: KuberaftAccessNotApplied
+        expr: max by (namespace, release) (kuberaft_auth_declaration_failing) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: The declared access of {{ $labels.namespace }}/{{ $labels.release }} is not applied
+          description: The previous users and roles stay in force, so a revocation may not have taken effect.
+          runbook_url: RUNBOOKS/access-not-applied.md
       - alert: KuberaftStateDiffers
         expr: max by (namespace, release, pod) (kuberaft_raft_differing_members) > 0
         for: 15s

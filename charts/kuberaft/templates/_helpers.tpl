@@ -163,6 +163,9 @@
 {{- end }}
 - name: KUBERAFT_LOG_FORMAT
   value: json
+{{- with include "kuberaft.auth.memberEnv" . | trim }}
+{{- . | nindent 0 }}
+{{- end }}
 {{- with include "kuberaft.tls.memberEnv" . | trim }}
 {{- . | nindent 0 }}
 {{- end }}

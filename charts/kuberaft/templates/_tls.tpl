@@ -154,6 +154,7 @@ tls.peer.mode is auto, certificates that the other values name for this port are
 - name: KUBERAFT_PEER_SECRET_FILE
   value: /etc/kuberaft/peer/secret
 {{- end }}
+{{- include "kuberaft.auth.adminEnv" . }}
 {{- end }}
 
 {{- define "kuberaft.admin.mounts" -}}

@@ -1,5 +1,9 @@
 {{- if .Values.backup.enabled }}
-{{- if not (or (eq (include "kuberaft.tls.peerMode" .) "auto") (eq .Values.adminAccess "network") (and (include "kuberaft.tls.client" .) .Values.tls.client.requireCertificate)) }}
+{{- $hasCredentials := include "kuberaft.admin.env" . | trim }}
+{{- if and (include "kuberaft.auth.isEnabled" .) (not $hasCredentials) }}
+{{- fail "with auth.enabled, backup.enabled needs tls.peer.mode=auto or auth.adminSecretName" }}
+{{- end }}
+{{- if not (or $hasCredentials (eq .Values.adminAccess "network") (and (include "kuberaft.tls.client" .) .Values.tls.client.requireCertificate)) }}
 {{- fail "members give backups to administrators only: backup.enabled needs tls.peer.mode=auto, tls.client.requireCertificate=true with tls.enabled=true, or adminAccess=network" }}
 {{- end }}
 {{- $backup := .Values.backup }}

@@ -49,6 +49,24 @@ rules:
     resourceNames: [{{ include "kuberaft.peerSecret" . }}]
     verbs: [get, patch]
   {{- end }}
+  {{- with include "kuberaft.auth.document" . | fromYaml }}
+  - apiGroups: [""]
+    resources: [configmaps]
+    resourceNames: [{{ include "kuberaft.auth.configMap" $ }}]
+    verbs: [get]
+  {{- $secrets := list }}
+  {{- range .users }}
+  {{- with .passwordSecret }}
+  {{- $secrets = append $secrets .name }}
+  {{- end }}
+  {{- end }}
+  {{- with $secrets }}
+  - apiGroups: [""]
+    resources: [secrets]
+    resourceNames: {{ uniq . | toJson }}
+    verbs: [get]
+  {{- end }}
+  {{- end }}
   - apiGroups: [discovery.k8s.io]
     resources: [endpointslices]
     verbs: [list, watch]

@@ -171,6 +171,15 @@ added:
           for: 5m
           labels:
             severity: warning
+        - alert: KuberaftAccessNotApplied
+          annotations:
+            description: The previous users and roles stay in force, so a revocation may not have taken effect.
+            runbook_url: https://github.com/kuberaft/kuberaft/blob/main/docs/runbooks/access-not-applied.md
+            summary: The declared access of {{ $labels.namespace }}/{{ $labels.release }} is not applied
+          expr: max by (namespace, release) (kuberaft_auth_declaration_failing) > 0
+          for: 5m
+          labels:
+            severity: warning
         - alert: KuberaftStateDiffers
           annotations:
             description: After the same log entry two members hold different data. A member that differs from a majority stops

@@ -29,7 +29,7 @@ changed:
     spec.groups[kuberaft].rules[14].expr:
       was: max by (namespace, release) (kuberaft_kv_bytes / kuberaft_kv_quota_bytes) > 0.8
       is: max by (namespace, release) (kuberaft_kv_bytes / kuberaft_kv_quota_bytes) > 0.7
-    spec.groups[kuberaft].rules[20].expr:
+    spec.groups[kuberaft].rules[21].expr:
       was: "min by (namespace, release, pod, use) (kuberaft_tls_certificate_expiry_seconds{use!=\"peer_secret\"}) - time()\
         \ < 86400 * 7 # certificateDays\n  or min by (namespace, release, pod, use) (kuberaft_tls_certificate_expiry_seconds{use=\"\
         peer_secret\"}) - time() < 6 * 3600\n"

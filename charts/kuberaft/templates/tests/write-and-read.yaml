@@ -6,6 +6,16 @@
 {{- /* Members are asked at their pods' addresses. */}}
 {{- $members = concat $members (list "--tls-server-name" (include "kuberaft.fullname" .)) }}
 {{- end }}
+{{- $hasAuth := or (include "kuberaft.auth.document" .) (include "kuberaft.auth.adminEnv" .) }}
+{{- $env := include "kuberaft.tls.clientEnv" . }}
+{{- $mounts := include "kuberaft.tls.clientMounts" . }}
+{{- $volumes := include "kuberaft.tls.clientVolumes" . }}
+{{- if $hasAuth }}
+{{- $env = printf "%s%s" (include "kuberaft.admin.env" .) $env }}
+{{- $mounts = printf "%s%s" (include "kuberaft.admin.mounts" .) $mounts }}
+{{- $volumes = printf "%s%s" (include "kuberaft.admin.volumes" .) $volumes }}
+{{- end }}
+{{- $container := dict "root" . "env" $env "mounts" $mounts }}
 apiVersion: v1
 kind: Pod
 metadata:
@@ -26,7 +36,7 @@ spec:
     {{- toYaml . | nindent 4 }}
   {{- end }}
   securityContext:
-    {{- include "kuberaft.podSecurityWithoutVolumes" . | nindent 4 }}
+    {{- include (ternary "kuberaft.podSecurity" "kuberaft.podSecurityWithoutVolumes" (not (not $hasAuth))) . | nindent 4 }}
   {{- with .Values.nodeSelector }}
   nodeSelector:
     {{- toYaml . | nindent 4 }}
@@ -41,11 +51,11 @@ spec:
     {{- $steps := list (dict "name" "put" "args" (list "put" "--endpoints" $client "helm-test" $value)) }}
     {{- $steps = append $steps (dict "name" "get" "args" (list "get" "--endpoints" $client "--expect" $value "helm-test")) }}
     {{- range $steps }}
-    {{- include "kuberaft.testContainer" (dict "root" $ "name" .name "args" .args) | nindent 4 }}
+    {{- include "kuberaft.testContainer" (merge . $container) | nindent 4 }}
     {{- end }}
   containers:
-    {{- include "kuberaft.testContainer" (dict "root" . "name" "members" "args" $members) | nindent 4 }}
-  {{- with include "kuberaft.tls.clientVolumes" . | trim }}
+    {{- include "kuberaft.testContainer" (merge (dict "name" "members" "args" $members) $container) | nindent 4 }}
+  {{- with trim $volumes }}
   volumes:
     {{- . | nindent 4 }}
   {{- end }}
@@ -61,10 +71,10 @@ spec:
       valueFrom:
         fieldRef:
           fieldPath: metadata.uid
-  {{- with include "kuberaft.tls.clientEnv" .root | trim }}
+  {{- with trim .env }}
     {{- . | nindent 4 }}
   {{- end }}
-  {{- with include "kuberaft.tls.clientMounts" .root | trim }}
+  {{- with trim .mounts }}
   volumeMounts:
     {{- . | nindent 4 }}
   {{- end }}

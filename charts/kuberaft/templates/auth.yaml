@@ -1,0 +1,51 @@
+{{- $auth := default dict .Values.auth }}
+{{- $roles := list "root" }}
+{{- range $auth.roles }}
+{{- if has .name $roles }}
+{{- fail (printf "auth.roles: the role %q exists already" .name) }}
+{{- end }}
+{{- $roles = append $roles .name }}
+{{- end }}
+{{- range $holder := concat (default list $auth.users) (default list $auth.serviceAccounts) }}
+{{- range .roles }}
+{{- if not (has . $roles) }}
+{{- fail (printf "auth: %q has the role %q, which is not in auth.roles" $holder.name .) }}
+{{- end }}
+{{- end }}
+{{- end }}
+{{- if and $auth.adminSecretName (eq (include "kuberaft.tls.peerMode" .) "auto") }}
+{{- fail "auth.adminSecretName has no use here: this release's jobs authenticate with the members' secret" }}
+{{- end }}
+{{- if and $auth.enabled (eq .Values.adminAccess "network") }}
+{{- fail "adminAccess=network has no effect with auth.enabled: grant administrators the role root" }}
+{{- end }}
+{{- with include "kuberaft.auth.document" . }}
+# The leader applies it within seconds of a change; no pod restarts.
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: {{ include "kuberaft.auth.configMap" $ }}
+  namespace: {{ $.Release.Namespace }}
+  labels:
+    {{- include "kuberaft.labels" $ | nindent 4 }}
+data:
+  access.yaml: |
+    {{- . | nindent 4 }}
+{{- end }}
+{{- if $auth.tokenReview }}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata:
+  name: {{ .Release.Namespace }}:{{ include "kuberaft.fullname" . }}:token-review
+  labels:
+    {{- include "kuberaft.labels" . | nindent 4 }}
+roleRef:
+  apiGroup: rbac.authorization.k8s.io
+  kind: ClusterRole
+  name: system:auth-delegator
+subjects:
+  - kind: ServiceAccount
+    name: {{ include "kuberaft.serviceAccountName" . }}
+    namespace: {{ .Release.Namespace }}
+{{- end }}

@@ -1,0 +1,276 @@
+added:
+  ClusterRoleBinding default:kv-kuberaft:token-review:
+    apiVersion: rbac.authorization.k8s.io/v1
+    kind: ClusterRoleBinding
+    metadata:
+      name: default:kv-kuberaft:token-review
+      labels:
+        app.kubernetes.io/name: kuberaft
+        app.kubernetes.io/instance: kv
+        app.kubernetes.io/version: VERSION
+        app.kubernetes.io/managed-by: Helm
+        helm.sh/chart: kuberaft-VERSION
+    roleRef:
+      apiGroup: rbac.authorization.k8s.io
+      kind: ClusterRole
+      name: system:auth-delegator
+    subjects:
+    - kind: ServiceAccount
+      name: kv-kuberaft
+      namespace: default
+  ConfigMap *-access:
+    apiVersion: v1
+    kind: ConfigMap
+    metadata:
+      name: kv-kuberaft-access
+      namespace: default
+      labels:
+        app.kubernetes.io/name: kuberaft
+        app.kubernetes.io/instance: kv
+        app.kubernetes.io/version: VERSION
+        app.kubernetes.io/managed-by: Helm
+        helm.sh/chart: kuberaft-VERSION
+    data:
+      access.yaml: "enabled: true\nquotas:\n- maxBytes: 100MiB\n  maxKeys: 2000000\n  name: app\n  prefix: /app/\nroles:\n\
+        - name: app\n  permissions:\n  - access: readwrite\n    prefix: /app/\n  - access: read\n    from: a\n    to: b\n\
+        serviceAccounts:\n- name: app\n  namespace: default\n  roles:\n  - app\n- name: app\n  namespace: other\n  roles:\n\
+        \  - app\nusers:\n- name: root\n  passwordSecret:\n    key: root\n    name: passwords\n  roles:\n  - root\n- name:\
+        \ ann\n  passwordSecret:\n    name: passwords\n  roles:\n  - app\n- name: by-certificate\n  roles:\n  - app\n"
+changed:
+  Pod *-test:
+    spec.securityContext.fsGroup:
+      is: 65532
+    spec.securityContext.fsGroupChangePolicy:
+      is: OnRootMismatch
+    spec.initContainers[put].env[KUBERAFT_PEER_SECRET_FILE]:
+      is:
+        name: KUBERAFT_PEER_SECRET_FILE
+        value: /etc/kuberaft/peer/secret
+    spec.initContainers[put].volumeMounts:
+      is:
+      - name: peer-secret
+        mountPath: /etc/kuberaft/peer
+        readOnly: true
+    spec.initContainers[get].env[KUBERAFT_PEER_SECRET_FILE]:
+      is:
+        name: KUBERAFT_PEER_SECRET_FILE
+        value: /etc/kuberaft/peer/secret
+    spec.initContainers[get].volumeMounts:
+      is:
+      - name: peer-secret
+        mountPath: /etc/kuberaft/peer
+        readOnly: true
+    spec.containers[members].env[KUBERAFT_PEER_SECRET_FILE]:
+      is:
+        name: KUBERAFT_PEER_SECRET_FILE
+        value: /etc/kuberaft/peer/secret
+    spec.containers[members].volumeMounts:
+      is:
+      - name: peer-secret
+        mountPath: /etc/kuberaft/peer
+        readOnly: true
+    spec.volumes:
+      is:
+      - name: peer-secret
+        secret:
+          secretName: kv-kuberaft-peer
+          defaultMode: 288
+  Role *:
+    rules:
+      was:
+      - apiGroups:
+        - apps
+        resources:
+        - statefulsets
+        resourceNames:
+        - kv-kuberaft
+        verbs:
+        - get
+        - list
+        - watch
+      - apiGroups:
+        - ''
+        resources:
+        - pods
+        resourceNames:
+        - kv-kuberaft-0
+        - kv-kuberaft-1
+        - kv-kuberaft-2
+        - kv-kuberaft-3
+        - kv-kuberaft-4
+        - kv-kuberaft-5
+        - kv-kuberaft-6
+        - kv-kuberaft-7
+        - kv-kuberaft-8
+        verbs:
+        - get
+        - list
+        - watch
+        - patch
+      - apiGroups:
+        - ''
+        resources:
+        - pods/eviction
+        resourceNames:
+        - kv-kuberaft-0
+        - kv-kuberaft-1
+        - kv-kuberaft-2
+        - kv-kuberaft-3
+        - kv-kuberaft-4
+        - kv-kuberaft-5
+        - kv-kuberaft-6
+        - kv-kuberaft-7
+        - kv-kuberaft-8
+        verbs:
+        - create
+      - apiGroups:
+        - ''
+        resources:
+        - configmaps
+        resourceNames:
+        - kv-kuberaft-cluster
+        verbs:
+        - get
+        - patch
+      - apiGroups:
+        - ''
+        resources:
+        - secrets
+        resourceNames:
+        - kv-kuberaft-peer
+        verbs:
+        - get
+        - patch
+      - apiGroups:
+        - discovery.k8s.io
+        resources:
+        - endpointslices
+        verbs:
+        - list
+        - watch
+      - apiGroups:
+        - events.k8s.io
+        resources:
+        - events
+        verbs:
+        - create
+        - patch
+      is:
+      - apiGroups:
+        - apps
+        resources:
+        - statefulsets
+        resourceNames:
+        - kv-kuberaft
+        verbs:
+        - get
+        - list
+        - watch
+      - apiGroups:
+        - ''
+        resources:
+        - pods
+        resourceNames:
+        - kv-kuberaft-0
+        - kv-kuberaft-1
+        - kv-kuberaft-2
+        - kv-kuberaft-3
+        - kv-kuberaft-4
+        - kv-kuberaft-5
+        - kv-kuberaft-6
+        - kv-kuberaft-7
+        - kv-kuberaft-8
+        verbs:
+        - get
+        - list
+        - watch
+        - patch
+      - apiGroups:
+        - ''
+        resources:
+        - pods/eviction
+        resourceNames:
+        - kv-kuberaft-0
+        - kv-kuberaft-1
+        - kv-kuberaft-2
+        - kv-kuberaft-3
+        - kv-kuberaft-4
+        - kv-kuberaft-5
+        - kv-kuberaft-6
+        - kv-kuberaft-7
+        - kv-kuberaft-8
+        verbs:
+        - create
+      - apiGroups:
+        - ''
+        resources:
+        - configmaps
+        resourceNames:
+        - kv-kuberaft-cluster
+        verbs:
+        - get
+        - patch
+      - apiGroups:
+        - ''
+        resources:
+        - secrets
+        resourceNames:
+        - kv-kuberaft-peer
+        verbs:
+        - get
+        - patch
+      - apiGroups:
+        - ''
+        resources:
+        - configmaps
+        resourceNames:
+        - kv-kuberaft-access
+        verbs:
+        - get
+      - apiGroups:
+        - ''
+        resources:
+        - secrets
+        resourceNames:
+        - passwords
+        verbs:
+        - get
+      - apiGroups:
+        - discovery.k8s.io
+        resources:
+        - endpointslices
+        verbs:
+        - list
+        - watch
+      - apiGroups:
+        - events.k8s.io
+        resources:
+        - events
+        verbs:
+        - create
+        - patch
+  StatefulSet *:
+    spec.template.spec.containers[kuberaft].env[KUBERAFT_AUTH_CONFIGMAP]:
+      is:
+        name: KUBERAFT_AUTH_CONFIGMAP
+        value: kv-kuberaft-access
+    spec.template.spec.containers[kuberaft].env[KUBERAFT_AUTH_REQUIRED]:
+      is:
+        name: KUBERAFT_AUTH_REQUIRED
+        value: 'true'
+    spec.template.spec.containers[kuberaft].env[KUBERAFT_SERVICE_ACCOUNT_AUDIENCE]:
+      is:
+        name: KUBERAFT_SERVICE_ACCOUNT_AUDIENCE
+        value: kv.example.org
+    spec.template.spec.containers[kuberaft].env[KUBERAFT_TOKEN_REVIEW]:
+      is:
+        name: KUBERAFT_TOKEN_REVIEW
+        value: 'true'
+    spec.template.spec.containers[kuberaft].env[KUBERAFT_AUDIT_LOG]:
+      is:
+        name: KUBERAFT_AUDIT_LOG
+        value: '-'
+    spec.template.spec.containers[kuberaft].env[KUBERAFT_AUDIT_LEVEL]:
+      is:
+        name: KUBERAFT_AUDIT_LEVEL
+        value: writes

@@ -1,0 +1,4 @@
+# On top of: backup, tls-secret
+auth:
+  enabled: true
+  adminSecretName: admin
