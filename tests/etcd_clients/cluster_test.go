@@ -88,17 +88,22 @@ func (n *node) launch(t *testing.T, c cluster, state string) {
 
 func issueCertificates(t *testing.T) string {
 	folder := t.TempDir()
-	issue := func(name string, more ...string) {
-		words := strings.Fields("openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=" + name)
-		path := filepath.Join(folder, name)
-		succeed(t, slices.Concat(words, []string{"-keyout", path + ".key", "-out", path + ".crt"}, more)...)
-	}
-	issue("ca")
-	for _, name := range []string{"server", "client"} {
-		issue(name, "-CA", folder+"/ca.crt", "-CAkey", folder+"/ca.key",
-			"-addext", "basicConstraints=CA:FALSE", "-addext", "subjectAltName=IP:127.0.0.1")
+	for _, name := range []string{"ca", "server", "client"} {
+		issue(t, folder, name)
 	}
 	return folder
+}
+
+// issue makes a certificate with this common name. The one named "ca" signs the others.
+func issue(t *testing.T, folder, name string) {
+	path := filepath.Join(folder, name)
+	words := strings.Fields("openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=" + name)
+	words = append(words, "-keyout", path+".key", "-out", path+".crt")
+	if name != "ca" {
+		words = append(words, "-CA", folder+"/ca.crt", "-CAkey", folder+"/ca.key",
+			"-addext", "basicConstraints=CA:FALSE", "-addext", "subjectAltName=IP:127.0.0.1")
+	}
+	succeed(t, words...)
 }
 
 func (n *node) tlsConfig() *tls.Config {

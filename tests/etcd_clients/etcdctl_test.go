@@ -71,15 +71,40 @@ member promote SELF
 member remove 1234
 move-leader 1234
 auth status
+auth enable
+user add root:p
+user grant-role root root
+user add u:p
+user add u:p
+user add certified --no-password
+user passwd u --interactive=false <q;
+role add r
+role grant-permission r readwrite u/ --prefix
+role grant-permission r read k
+role revoke-permission r k
+user grant-role u r
+auth enable
+get u/a
+get u/a --user=u:p
+put u/a 1 --user=u:q
+get u/ --prefix --user=u:q
+get a --user=u:q
+watch a --user=u:q
+user get u --detail --user=u:q
+user list --user=u:q
+user list --user=root:p
+role get root --user=root:p
+role list --user=root:p
+user revoke-role u r --user=root:p
+role delete r --user=root:p
+user delete root --user=root:p
+user delete u --user=root:p
+auth status --user=root:p
+auth disable --user=root:p
 snapshot save FILE`
 
 // Commands that kuberaft refuses, as docs/etcd.md says.
-var refusedCommands = []string{
-	"downgrade validate 3.5", "downgrade enable 3.5", "downgrade cancel", "auth enable", "auth disable",
-	"user add u:p", "user get u", "user list", "user delete u", "user passwd u --interactive=false <p;",
-	"user grant-role u r", "user revoke-role u r", "role add r", "role get r", "role list", "role delete r",
-	"role grant-permission r read k", "role revoke-permission r k",
-}
+var refusedCommands = []string{"downgrade validate 3.5", "downgrade enable 3.5", "downgrade cancel"}
 
 // What must differ between two clusters: the client's log, ids, terms, times, versions and sizes on disk.
 var masks = [][2]string{

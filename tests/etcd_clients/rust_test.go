@@ -109,8 +109,7 @@ func TestRustSuite(t *testing.T) {
 	t.Setenv("ENDPOINT", n.url)
 	t.Setenv("CERTIFICATES", n.certificates)
 	for _, program := range programs {
-		output := succeed(t, program, "--include-ignored", "--test-threads=1", "--skip=test_auth", "--skip=test_role",
-			"--skip=test_user", "--skip=test_cluster", "--skip=test_move_leader")
+		output := succeed(t, program, "--include-ignored", "--test-threads=1", "--skip=test_cluster", "--skip=test_move_leader")
 		t.Log(regexp.MustCompile(`test result.*`).FindString(output))
 	}
 }

@@ -12,15 +12,19 @@ pub fn endpoint() -> String {
 }
 
 pub async fn get_client() -> Result<Client> {
-    let (mut options, folder) = (ConnectOptions::new().with_require_leader(true), env::var("CERTIFICATES").unwrap());
+    connect(ConnectOptions::new().with_require_leader(true)).await
+}
+
+pub async fn get_auth_client(options: Option<ConnectOptions>) -> Result<Client> {
+    connect(options.unwrap_or_default()).await
+}
+
+async fn connect(mut options: ConnectOptions) -> Result<Client> {
+    let folder = env::var("CERTIFICATES").unwrap();
     if !folder.is_empty() {
         let read = |name| fs::read(format!("{folder}/{name}"));
         let tls = TlsOptions::new().ca_certificate(Certificate::from_pem(read("ca.crt")?));
         options = options.with_tls(tls.identity(Identity::from_pem(read("client.crt")?, read("client.key")?)));
     }
     Client::connect([endpoint()], Some(options)).await
-}
-
-pub async fn get_auth_client(_: Option<ConnectOptions>) -> Result<Client> {
-    unreachable!("the tests of users are skipped")
 }

@@ -11,6 +11,7 @@ mod generator;
 mod members;
 mod migration;
 mod side;
+mod users;
 
 use std::env;
 use std::process::{Command, Stdio};
@@ -32,13 +33,17 @@ fn number(variable: &str) -> Option<u64> {
 
 /// An etcd of one member that keeps nothing when power fails.
 fn start_etcd(server: &str, folder: &Folder, client: &Port, peer: &Port) -> Process {
+    start_etcd_with(server, folder, (client, peer), &[])
+}
+
+fn start_etcd_with(server: &str, folder: &Folder, (client, peer): (&Port, &Port), flags: &[&str]) -> Process {
     let [client, peer] = [client, peer].map(|port| format!("http://{}", port.address()));
     let mut command = Command::new(server);
     command.current_dir(folder.path()).args(["--data-dir=etcd", "--unsafe-no-fsync", "--log-level=error"]);
     command.args(["--listen-client-urls", "--advertise-client-urls"].map(|flag| format!("{flag}={client}")));
     command
         .args(["--listen-peer-urls", "--initial-advertise-peer-urls"].map(|flag| format!("{flag}={peer}")));
-    command.arg(format!("--initial-cluster=default={peer}"));
+    command.arg(format!("--initial-cluster=default={peer}")).args(flags);
     Process::start(command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()))
 }
 

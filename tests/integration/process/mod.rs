@@ -1,6 +1,7 @@
 //! The real program as real processes: killed, paused, stopped, fed with damage and nonsense, under load, and
 //! what its clients saw judged by the linearizability checker.
 
+mod access;
 mod backup;
 mod backup_targets;
 mod bench;

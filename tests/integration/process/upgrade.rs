@@ -4,6 +4,7 @@ use std::env;
 
 use kuberaft::raft::FEATURE_LEVEL;
 
+use super::access::{check_tenants, declare_tenants};
 use super::released::{converge, request};
 use crate::harness::{Cluster, Load, Plan, report, until};
 
@@ -62,4 +63,6 @@ fn a_cluster_of_the_last_release_is_upgraded_member_by_member_under_load() {
         assert_eq!(node.fetch(&format!("/v1/kv/large?revision={before}")).1.len(), 1 << 20);
     }
     converge(&cluster);
+    declare_tenants(&cluster);
+    check_tenants(&cluster);
 }

@@ -39,7 +39,22 @@ const IMPORTS: &[(&str, &[&str])] = &[
     ),
     ("tls", &["input", "metrics"]),
     ("transport", &["replica", "raft", "membership", "tls", "types", "metrics", "supervision", "time_slice"]),
-    ("service", &["driver", "membership", "kv", "types", "metrics", "logging", "supervision", "time_slice"]),
+    ("credentials", &["input", "kv", "types", "time_slice"]),
+    ("declared", &["api", "client", "input", "types"]),
+    (
+        "service",
+        &[
+            "credentials",
+            "driver",
+            "membership",
+            "kv",
+            "types",
+            "metrics",
+            "logging",
+            "supervision",
+            "time_slice",
+        ],
+    ),
     ("api", &["service", "client", "driver", "membership", "kv", "tls", "etcd", "input", "types", "metrics"]),
     ("k8s", &["service", "driver", "membership", "input", "types"]),
     ("chaos", &["client", "k8s", "linearizability", "random", "tls", "types"]),
@@ -75,21 +90,23 @@ const ROOMS: &[(&[&str], &[&str])] = &[
     (&["hyper", "http_body_util"], &["api", "client", "bench", "cli"]),
     // A connection under TLS is handed to tonic in hyper's terms.
     (&["hyper_util"], &["api", "client", "bench", "cli", "transport"]),
-    (&["rustls", "tokio_rustls", "rustls_native_certs", "x509_parser"], &["tls"]),
+    (&["rustls", "tokio_rustls", "rustls_native_certs", "x509_parser"], &["tls", "credentials"]),
+    (&["bcrypt"], &["credentials"]),
     (&["p256", "rcgen", "subtle"], &["tls"]),
-    (&["ring"], &["tls", "api::grpc", "recovery::etcd"]),
+    (&["ring"], &["tls", "credentials", "api::grpc", "recovery::etcd"]),
     (&["prometheus"], &["metrics"]),
     (&["crossbeam_channel"], &["driver"]),
     (&["rustix"], &["storage", "driver", "recovery", "cli", "server", "time_slice"]),
     (&["libc"], &["time_slice"]),
-    (&["open", "tar", "flate2", "object_store", "reqwest"], &["cli"]),
+    (&["open", "tar", "flate2", "object_store", "reqwest", "rpassword"], &["cli"]),
+    (&["serde_saphyr"], &["declared"]),
 ];
 
 /// The deprecated paths of `client`, which may use all of it.
 const CLIENT_ALIASES: [&str; 2] = ["src/api/client.rs", "src/api/cluster.rs"];
 
 /// What settings consist of, and `config` makes of flags.
-const SETTINGS_VALUES: &[&str] = &["AllowedHost", "AdminAccess", "PeerSource", "SecretSource"];
+const SETTINGS_VALUES: &[&str] = &["AllowedHost", "AdminAccess", "AuditLevel", "PeerSource", "SecretSource"];
 
 /// Modules whose outcome depends on their input alone.
 const PURE: &[&str] = &["raft", "kv", "membership", "random"];
