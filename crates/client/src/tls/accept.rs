@@ -51,6 +51,10 @@ enum HandshakeError {
     Closed,
     #[error("the handshake took longer than {0:?}")]
     Slow(Duration),
+    #[error(
+        "its certificate is of X.509 version 1, and only version 3 is accepted: sign it again with an extension, such as `openssl x509 -req -extfile <(echo extendedKeyUsage=clientAuth)`"
+    )]
+    OldCertificate,
     #[error("{0}")]
     Handshake(io::Error),
 }
@@ -110,7 +114,14 @@ impl Acceptor {
             _ => {}
         }
         let acceptor = TlsAcceptor::from(Arc::clone(&self.0.port.material().server));
-        let tls = acceptor.accept(tcp).await.map_err(HandshakeError::Handshake)?;
+        let tls = acceptor.accept(tcp).await.map_err(|error| {
+            // rustls passes this cause on without a type of its own.
+            if error.to_string().contains("UnsupportedCertVersion") {
+                HandshakeError::OldCertificate
+            } else {
+                HandshakeError::Handshake(error)
+            }
+        })?;
         Ok(Wire::Tls(Box::new(TlsStream::Server(tls))))
     }
 

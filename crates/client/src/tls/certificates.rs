@@ -56,7 +56,7 @@ pub(super) fn read(path: &Path) -> Result<Vec<u8>, TlsError> {
 
 /// The text of a PEM file without byte order marks. A chain that was joined from several files has one before each
 /// certificate, where it would hide the `BEGIN` line.
-fn pem_text(path: &Path, bytes: &[u8]) -> Result<Vec<u8>, TlsError> {
+pub(super) fn pem_text(path: &Path, bytes: &[u8]) -> Result<Vec<u8>, TlsError> {
     let text = input::to_utf8(bytes).map_err(|error| TlsError::Read {
         path: path.to_owned(),
         error: io::Error::new(io::ErrorKind::InvalidData, format!("it {error}")),

@@ -12,8 +12,10 @@ mod error;
 mod explain;
 mod last_activity;
 mod peer;
+mod policy;
 mod port;
 mod secret;
+mod self_signed;
 mod settings;
 mod slots;
 mod wire;
@@ -25,6 +27,7 @@ pub use error::TlsError;
 pub use explain::explain;
 pub use last_activity::{LastActivity, Observe, Watched};
 pub use peer::{HostOf, PeerTls, Proof};
+pub use policy::{PortSettings, TlsVersion};
 pub use port::{HeldSecret, Port, watch};
 pub use secret::{
     AdministratorIdentity, Administrators, PeerSecrets, SECRET_BYTES_MIN, SECRET_TEXT_MIN, SecretError,

@@ -9,22 +9,18 @@ use rcgen::ExtendedKeyUsagePurpose;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::task::spawn_blocking;
 use tokio_rustls::rustls::client::Resumption;
-use tokio_rustls::rustls::client::danger::HandshakeSignatureValid;
-use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use tokio_rustls::rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
-use tokio_rustls::rustls::server::{ParsedCertificate, WebPkiClientVerifier};
+use tokio_rustls::rustls::server::WebPkiClientVerifier;
+use tokio_rustls::rustls::server::danger::ClientCertVerifier;
 use tokio_rustls::rustls::sign::SingleCertAndKey;
 use tokio_rustls::rustls::version::TLS13;
-use tokio_rustls::rustls::{
-    self, ClientConfig, DigitallySignedStruct, DistinguishedName, RootCertStore, ServerConfig,
-    SignatureScheme,
-};
+use tokio_rustls::rustls::{ClientConfig, RootCertStore, ServerConfig};
 
 use super::certificates::{self, CertificateAndKey, provider};
 use super::secret::{Leaf, certificate_name, warn_if_open};
+use super::self_signed::{self, AnyServer};
 use super::{
-    Administrators, ClientPortSettings, PeerSecrets, PeerSettings, PeerSource, SecretSettings, SecretSource,
-    TlsError,
+    Administrators, ClientPortSettings, PeerSecrets, PeerSettings, PeerSource, PortSettings, SecretSettings,
+    SecretSource, TlsError, TlsVersion,
 };
 use crate::metrics::{IntGauge, Metrics};
 
@@ -50,8 +46,10 @@ pub(super) struct Material {
 
 #[derive(Clone, Debug)]
 enum CertificateSource {
-    Peer(PeerSettings),
-    Client(ClientPortSettings),
+    Peer(PeerSettings, PortSettings),
+    Client(ClientPortSettings, PortSettings),
+    SelfSignedPeer,
+    SelfSignedClient(Vec<String>, PortSettings),
     Secret { source: SecretText, member: String, lifetime: Duration },
 }
 
@@ -110,7 +108,7 @@ impl Port {
     /// A file that cannot be used, or a secret that is in no file: see [`Port::peer_by_secret`].
     pub fn peer(source: PeerSource, member: &str, metrics: &Metrics) -> Result<Self, TlsError> {
         match source {
-            PeerSource::Files(settings) => Self::load(CertificateSource::Peer(settings), metrics),
+            PeerSource::Files(settings) => Self::restricted_peer(settings, PortSettings::default(), metrics),
             PeerSource::Secret(SecretSettings { source: SecretSource::File(path), lifetime }) => {
                 warn_if_open(&path);
                 let (source, member) = (SecretText::File(path), member.to_owned());
@@ -142,7 +140,52 @@ impl Port {
     /// # Errors
     /// A file that cannot be used.
     pub fn client(settings: ClientPortSettings, metrics: &Metrics) -> Result<Self, TlsError> {
-        Self::load(CertificateSource::Client(settings), metrics)
+        Self::restricted_client(settings, PortSettings::default(), metrics)
+    }
+
+    /// The client port's, with restrictions.
+    ///
+    /// # Errors
+    /// A file that cannot be used.
+    pub fn restricted_client(
+        settings: ClientPortSettings,
+        restrictions: PortSettings,
+        metrics: &Metrics,
+    ) -> Result<Self, TlsError> {
+        Self::load(CertificateSource::Client(settings, restrictions), metrics)
+    }
+
+    /// The peer port's, by certificates in files, with restrictions.
+    ///
+    /// # Errors
+    /// A file that cannot be used.
+    pub fn restricted_peer(
+        settings: PeerSettings,
+        mut restrictions: PortSettings,
+        metrics: &Metrics,
+    ) -> Result<Self, TlsError> {
+        restrictions.allowed_names.extend(settings.allowed_name.clone());
+        Self::load(CertificateSource::Peer(settings, restrictions), metrics)
+    }
+
+    /// The client port's, with a certificate for `hosts` that no client can verify.
+    ///
+    /// # Errors
+    /// A host that no certificate can name.
+    pub fn self_signed_client(
+        hosts: Vec<String>,
+        restrictions: PortSettings,
+        metrics: &Metrics,
+    ) -> Result<Self, TlsError> {
+        Self::load(CertificateSource::SelfSignedClient(hosts, restrictions), metrics)
+    }
+
+    /// A peer port's that encrypts, and neither verifies others nor can be verified.
+    ///
+    /// # Errors
+    /// No key can be made.
+    pub fn self_signed_peer(metrics: &Metrics) -> Result<Self, TlsError> {
+        Self::load(CertificateSource::SelfSignedPeer, metrics)
     }
 
     fn load(files: CertificateSource, metrics: &Metrics) -> Result<Self, TlsError> {
@@ -239,8 +282,8 @@ impl Material {
 impl CertificateSource {
     fn port(&self) -> &'static str {
         match self {
-            Self::Peer(_) | Self::Secret { .. } => "peer",
-            Self::Client(_) => "client",
+            Self::Peer(..) | Self::SelfSignedPeer | Self::Secret { .. } => "peer",
+            Self::Client(..) | Self::SelfSignedClient(..) => "client",
         }
     }
 
@@ -249,18 +292,23 @@ impl CertificateSource {
     fn expiry_use(&self) -> &'static str {
         match self {
             Self::Secret { .. } => "peer_secret",
-            Self::Peer(_) | Self::Client(_) => self.port(),
+            _ => self.port(),
         }
     }
 
     fn paths(&self) -> Vec<&PathBuf> {
-        let (identity, authorities) = match self {
-            Self::Peer(PeerSettings { identity, ca, .. }) => (identity, Some(ca)),
-            Self::Client(ClientPortSettings { identity, client_ca }) => (identity, client_ca.as_ref()),
+        let (identity, authorities, restrictions) = match self {
+            Self::Peer(PeerSettings { identity, ca, .. }, restrictions) => (identity, Some(ca), restrictions),
+            Self::Client(ClientPortSettings { identity, client_ca }, restrictions) => {
+                (identity, client_ca.as_ref(), restrictions)
+            }
             Self::Secret { source: SecretText::File(path), .. } => return vec![path],
-            Self::Secret { source: SecretText::Held(_), .. } => return Vec::new(),
+            Self::Secret { source: SecretText::Held(_), .. }
+            | Self::SelfSignedPeer
+            | Self::SelfSignedClient(..) => return Vec::new(),
         };
-        [&identity.cert, &identity.key].into_iter().chain(authorities).collect()
+        let crl = authorities.and(restrictions.crl.as_ref());
+        [&identity.cert, &identity.key].into_iter().chain(authorities).chain(crl).collect()
     }
 
     fn read(&self) -> Result<Vec<Vec<u8>>, TlsError> {
@@ -273,18 +321,13 @@ impl CertificateSource {
     /// `contents`: of [`CertificateSource::paths`], in that order.
     fn make(&self, contents: &[Vec<u8>]) -> Result<Material, TlsError> {
         match (self, contents) {
-            (Self::Peer(settings), [cert, key, ca]) => {
+            (Self::Peer(settings, restrictions), [cert, key, ca, crl @ ..]) => {
                 let identity = certificates::identity(&settings.identity, cert, key)?;
                 certificates::check_peer(&settings.identity, &identity)?;
                 let authorities = certificates::authorities(&settings.ca, ca)?;
-                let mut verifier = verifier(&settings.ca, Arc::clone(&authorities))?;
-                if let Some(name) = &settings.allowed_name {
-                    verifier = Arc::new(NamedClientVerifier {
-                        name: certificates::server_name(name)?,
-                        inner: verifier,
-                    });
-                }
-                peer_material(identity, verifier, authorities)
+                let verifier = verifier(&settings.ca, Arc::clone(&authorities))?;
+                let verifier = restrictions.restrict(verifier, crl.first().map(Vec::as_slice))?;
+                peer_material(identity, Some((verifier, authorities)))
             }
             (Self::Secret { source, member, lifetime }, [text]) => {
                 let nowhere = Path::new("the Secret");
@@ -294,24 +337,26 @@ impl CertificateSource {
                 };
                 secret_material(&PeerSecrets::of_file(path, text)?, path, member, *lifetime)
             }
-            (Self::Client(settings), [cert, key, authorities @ ..]) => {
+            (Self::Client(settings, restrictions), [cert, key, authorities @ ..]) => {
                 let identity = certificates::identity(&settings.identity, cert, key)?;
                 let verifier = match (&settings.client_ca, authorities) {
-                    (Some(path), [pem]) => Some(verifier(path, certificates::authorities(path, pem)?)?),
+                    (Some(path), [pem, crl @ ..]) => {
+                        let verifier = verifier(path, certificates::authorities(path, pem)?)?;
+                        Some(restrictions.restrict(verifier, crl.first().map(Vec::as_slice))?)
+                    }
                     _ => None,
                 };
-                let server = server_config(&identity, verifier, rustls::DEFAULT_VERSIONS, ALPN_CLIENT)?;
-                let CertificateAndKey { not_after, names, described, .. } = identity;
-                let server = Arc::new(server);
-                Ok(Material {
-                    server,
-                    client: None,
-                    names,
-                    not_after,
-                    described,
-                    administrators: None,
-                    renewal: None,
-                })
+                client_material(identity, verifier, restrictions)
+            }
+            (Self::SelfSignedPeer | Self::SelfSignedClient(..), []) => {
+                let now = SystemTime::now();
+                let material = match self {
+                    Self::SelfSignedClient(hosts, restrictions) => {
+                        client_material(self_signed::identity(hosts, now)?, None, restrictions)
+                    }
+                    _ => peer_material(self_signed::identity(&[], now)?, None),
+                };
+                Ok(Material { renewal: Some((now, self_signed::LIFETIME / 2)), ..material? })
             }
             _ => unreachable!("as many contents as paths"),
         }
@@ -340,25 +385,40 @@ fn secret_material(
         lifetime,
     };
     let identity = certificates::made(authorities[0].sign(&leaf)?)?;
-    let mut material = peer_material(identity, verifier(path, Arc::clone(&roots))?, roots)?;
+    let mut material = peer_material(identity, Some((verifier(path, Arc::clone(&roots))?, roots)))?;
     material.administrators = Some(Arc::new(secrets.administrators()?));
     material.renewal = Some((made, lifetime / 2));
     Ok(material)
 }
 
+fn client_material(
+    identity: CertificateAndKey,
+    verifier: Option<Arc<dyn ClientCertVerifier>>,
+    restrictions: &PortSettings,
+) -> Result<Material, TlsError> {
+    let server = Arc::new(server_config(&identity, verifier, restrictions, ALPN_CLIENT)?);
+    let CertificateAndKey { not_after, names, described, .. } = identity;
+    Ok(Material { server, client: None, names, not_after, described, administrators: None, renewal: None })
+}
+
+/// `trust` verifies those that connect, and has the authorities of those that are dialled. Without it, nobody is verified.
 fn peer_material(
     identity: CertificateAndKey,
-    verifier: Arc<dyn ClientCertVerifier>,
-    authorities: Arc<RootCertStore>,
+    trust: Option<(Arc<dyn ClientCertVerifier>, Arc<RootCertStore>)>,
 ) -> Result<Material, TlsError> {
+    let (verifier, authorities) = trust.unzip();
     // Both ends are this program, so nothing older need be understood; and connections last, so that nothing is gained
     // by resuming earlier ones, past a change of the certificates at that.
-    let mut server = server_config(&identity, Some(verifier), &[&TLS13], ALPN_PEER)?;
+    let newest = PortSettings { version_min: Some(TlsVersion::Tls13), ..PortSettings::default() };
+    let mut server = server_config(&identity, verifier, &newest, ALPN_PEER)?;
     server.send_tls13_tickets = 0;
-    let mut client = ClientConfig::builder_with_provider(provider())
-        .with_protocol_versions(&[&TLS13])?
-        .with_root_certificates(authorities)
-        .with_client_cert_resolver(Arc::new(SingleCertAndKey::from(Arc::clone(&identity.key))));
+    let builder = ClientConfig::builder_with_provider(provider()).with_protocol_versions(&[&TLS13])?;
+    let builder = match authorities {
+        Some(authorities) => builder.with_root_certificates(authorities),
+        None => builder.dangerous().with_custom_certificate_verifier(Arc::new(AnyServer::new())),
+    };
+    let mut client =
+        builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(Arc::clone(&identity.key))));
     client.alpn_protocols = owned(ALPN_PEER);
     client.resumption = Resumption::disabled();
     let CertificateAndKey { not_after, names, described, .. } = identity;
@@ -369,10 +429,11 @@ fn peer_material(
 fn server_config(
     identity: &CertificateAndKey,
     verifier: Option<Arc<dyn ClientCertVerifier>>,
-    versions: &[&'static rustls::SupportedProtocolVersion],
+    restrictions: &PortSettings,
     alpn: &[&[u8]],
 ) -> Result<ServerConfig, TlsError> {
-    let builder = ServerConfig::builder_with_provider(provider()).with_protocol_versions(versions)?;
+    let (provider, versions) = restrictions.protocol();
+    let builder = ServerConfig::builder_with_provider(provider).with_protocol_versions(&versions)?;
     let builder = match verifier {
         Some(verifier) => builder.with_client_cert_verifier(verifier),
         None => builder.with_no_client_auth(),
@@ -392,50 +453,4 @@ fn verifier(path: &Path, authorities: Arc<RootCertStore>) -> Result<Arc<dyn Clie
 
 pub(super) fn owned(alpn: &[&[u8]]) -> Vec<Vec<u8>> {
     alpn.iter().map(|protocol| protocol.to_vec()).collect()
-}
-
-/// Demands besides that the certificate is valid for a name: an authority may have signed for others, too.
-#[derive(Debug)]
-struct NamedClientVerifier {
-    name: ServerName<'static>,
-    inner: Arc<dyn ClientCertVerifier>,
-}
-
-impl ClientCertVerifier for NamedClientVerifier {
-    fn root_hint_subjects(&self) -> &[DistinguishedName] {
-        self.inner.root_hint_subjects()
-    }
-
-    fn verify_client_cert(
-        &self,
-        end_entity: &CertificateDer<'_>,
-        intermediates: &[CertificateDer<'_>],
-        now: UnixTime,
-    ) -> Result<ClientCertVerified, rustls::Error> {
-        let verified = self.inner.verify_client_cert(end_entity, intermediates, now)?;
-        rustls::client::verify_server_name(&ParsedCertificate::try_from(end_entity)?, &self.name)?;
-        Ok(verified)
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        cert: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        self.inner.verify_tls12_signature(message, cert, signed)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        cert: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        self.inner.verify_tls13_signature(message, cert, signed)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.inner.supported_verify_schemes()
-    }
 }

@@ -1,5 +1,6 @@
 //! Handshakes over loopback with certificates made here, and files that are wrong in every way.
 
+mod policy;
 mod secrets;
 
 use std::fs;
@@ -46,6 +47,8 @@ impl TestAuthority {
         let names: Vec<String> = names.iter().map(|name| (*name).to_owned()).collect();
         let mut params = CertificateParams::new(names).unwrap();
         params.not_after = date_time_ymd(until_year, 1, 1);
+        params.serial_number = Some(file.as_bytes().to_vec().into());
+        params.distinguished_name.push(DnType::CommonName, file);
         params.extended_key_usages =
             vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
         let cert = params.signed_by(&key, &self.issuer).unwrap();
