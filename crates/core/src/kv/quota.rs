@@ -4,14 +4,18 @@ use super::{QuotaRecord, Record, Store};
 use crate::types::{LogIndex, Revision};
 
 impl Store {
-    /// Whether nothing can be added until keys are deleted.
+    /// Whether nothing can be added until keys are deleted, or until an administrator clears an alarm.
     pub(super) fn is_full(&self) -> bool {
+        self.is_over_quota() || !self.access().alarms().is_empty()
+    }
+
+    fn is_over_quota(&self) -> bool {
         self.quota().is_some_and(|quota| quota.is_exceeded)
     }
 
     /// Sets the quota. [`Store::keep_quota`] must follow.
     pub(super) fn set_quota(&mut self, index: LogIndex, bytes: u64, changes: &mut Vec<Record>) {
-        self.change_quota(QuotaRecord { index, bytes, is_exceeded: self.is_full() }, changes);
+        self.change_quota(QuotaRecord { index, bytes, is_exceeded: self.is_over_quota() }, changes);
     }
 
     /// After each entry: forgets history early if it takes too much, and raises or clears the alarm.

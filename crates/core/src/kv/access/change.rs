@@ -45,6 +45,10 @@ pub enum AccessChange {
     Declare(Box<Declaration>),
     /// Accept tokens that are signed with this key.
     TrustSigner(SignerKey),
+    /// Refuse puts and new leases, as if the store were full. The number is a member ID, which only names the alarm.
+    RaiseAlarm(u64),
+    /// Clear that alarm, if it is raised.
+    ClearAlarm(u64),
 }
 
 /// Users, roles and quotas that are managed as one document. They replace others of the same names.
@@ -168,8 +172,17 @@ impl Access {
                 self.trust(key);
                 return Ok(false);
             }
+            AccessChange::RaiseAlarm(member) | AccessChange::ClearAlarm(member) => {
+                self.set_alarm(*member, matches!(change, AccessChange::RaiseAlarm(_)));
+                return Ok(false);
+            }
         }
         Ok(true)
+    }
+
+    fn set_alarm(&mut self, member: u64, is_raised: bool) {
+        self.alarms.0.remove(&member);
+        self.alarms.0.extend(is_raised.then_some(member));
     }
 
     fn switch_by_call(&mut self, on: bool) -> Result<bool, AccessError> {
@@ -343,6 +356,8 @@ impl fmt::Display for AccessChange {
                 is_enabled.map_or(Ok(()), |on| write!(f, ", enabled: {on}"))
             }
             Self::TrustSigner(_) => write!(f, "register a key for tokens"),
+            Self::RaiseAlarm(member) => write!(f, "raise the alarm NOSPACE of member {member:x}"),
+            Self::ClearAlarm(member) => write!(f, "clear the alarm NOSPACE of member {member:x}"),
         }
     }
 }

@@ -62,6 +62,8 @@ fn examples() -> Vec<Submission> {
         AccessChange::RevokePermission(role(), Keys::From("a".into())),
         AccessChange::SetQuota("b".into(), quota),
         AccessChange::TrustSigner([7; 32]),
+        AccessChange::RaiseAlarm(7),
+        AccessChange::ClearAlarm(7),
     ];
     let by_member = |change| Submission {
         principal: Some(Principal::Member),

@@ -19,7 +19,7 @@ pub use change::{AccessChange, Declaration, DeclaredUser};
 pub use check::{Need, Principal, Requirement, requirements};
 pub use error::AccessError;
 pub use permission::{Permission, Right, Rights, Role};
-pub(super) use state::InForce;
 pub use state::{ACCESS_LEVEL, Access, ROOT, SignerKey, TenantQuota, User};
+pub(super) use state::{InForce, RaisedAlarms};
 pub(super) use tenants::Growth;
 pub use tenants::TenantUsage;

@@ -34,7 +34,12 @@ pub struct Access {
     pub(in crate::kv) declared_quotas: BTreeSet<String>,
     /// Oldest first.
     pub(in crate::kv) signers: Vec<SignerKey>,
+    pub(in crate::kv) alarms: RaisedAlarms,
 }
+
+/// The member IDs for which an administrator has raised the alarm `NOSPACE`.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(in crate::kv) struct RaisedAlarms(pub(in crate::kv) BTreeSet<u64>);
 
 /// Someone who can hold roles.
 #[derive(Clone, PartialEq, Eq)]
@@ -69,6 +74,7 @@ impl Default for Access {
             quotas: BTreeMap::new(),
             declared_quotas: BTreeSet::new(),
             signers: Vec::new(),
+            alarms: RaisedAlarms::default(),
         }
     }
 }
@@ -108,6 +114,13 @@ impl Access {
     #[must_use]
     pub fn is_quota_declared(&self, name: &str) -> bool {
         self.declared_quotas.contains(name)
+    }
+
+    /// The member IDs given in [`AccessChange::RaiseAlarm`](super::AccessChange::RaiseAlarm). While there is one, nothing
+    /// can be added to the store.
+    #[must_use]
+    pub fn alarms(&self) -> &BTreeSet<u64> {
+        &self.alarms.0
     }
 
     /// Whether a member has registered this key for signing tokens.

@@ -315,6 +315,16 @@ fn the_digest_of_access_is_the_same_in_every_build() {
     assert_eq!(format!("{:016x}", tenants.store.hash()), "f08684f6d2d2da1d");
 }
 
+#[test]
+fn a_raised_alarm_is_stored_and_takes_no_auth_revision() {
+    let before = Guarded::tenants().store.access().clone();
+    let raised = before.changed(&Change::RaiseAlarm(7)).unwrap();
+    assert_eq!((raised.alarms(), raised.revision()), (&BTreeSet::from([7]), before.revision()));
+    assert_eq!(Access::decode(raised.encode().into()).unwrap(), raised);
+    assert_eq!(raised.changed(&Change::ClearAlarm(8)).unwrap(), raised);
+    assert_eq!(raised.changed(&Change::ClearAlarm(7)).unwrap().encode(), before.encode());
+}
+
 fn any_keys() -> impl Strategy<Value = Keys> {
     let key = || prop::collection::vec(0..3_u8, 1..3).prop_map(Bytes::from);
     let range = (key(), key()).prop_filter("not empty", |(from, to)| from < to);

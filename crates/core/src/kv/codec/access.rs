@@ -6,7 +6,7 @@
 //! | principal | 1 kind: anonymous (0); member (1); user (2): text, optional 8 login |
 //! | change | 1 kind, from 1 in the order of [`AccessChange`], then its fields |
 //! | declaration | optional 1 enabled; lists of text, optional hash and list of roles; of text and list of permissions; of text and quota |
-//! | state | 1 enabled, 1 declared, 8 revision, 8 revision when disabled; lists of users, roles, quotas, names of declared quotas, signers |
+//! | state | 1 enabled, 1 declared, 8 revision, 8 revision when disabled; lists of users, roles, quotas, names of declared quotas, signers; a list of 8 alarm if it is not empty |
 //! | user | text, optional hash, list of roles, 8 revision of the password, 1 declared |
 //! | role | text, list of permissions, 1 declared |
 //! | permission | 1 read (0), write (1) or both (2), keys |
@@ -24,8 +24,8 @@ use super::{
     CommandError, UNKNOWN_KIND, VERSION, decode_command, length, take, take_bytes, take_u32, take_u64,
 };
 use crate::kv::access::{
-    Access, AccessChange, AccessError, Declaration, DeclaredUser, Permission, Principal, Rights, Role,
-    SignerKey, TenantQuota, User,
+    Access, AccessChange, AccessError, Declaration, DeclaredUser, Permission, Principal, RaisedAlarms,
+    Rights, Role, SignerKey, TenantQuota, User,
 };
 use crate::kv::{IdempotencyKey, Keys, Record, Remembered, Submission, TxnResult, Work};
 use crate::types::{LogIndex, LogTime};
@@ -111,6 +111,22 @@ impl Access {
         Ok(Record::Outcome(self.to_remembered(index)?.into()))
     }
 
+    /// All of it as bytes, for a file that is not made of records.
+    #[must_use]
+    pub fn encode(&self) -> Vec<u8> {
+        let mut bytes = Vec::new();
+        self.write(&mut bytes);
+        bytes
+    }
+
+    /// The reverse of [`Access::encode`].
+    ///
+    /// # Errors
+    /// Bytes that nothing encodes to.
+    pub fn decode(bytes: Bytes) -> Result<Self, &'static str> {
+        whole(bytes)
+    }
+
     pub(in crate::kv) fn to_remembered(&self, index: LogIndex) -> Result<Remembered, AccessError> {
         let mut key = STATE_TAG.to_vec();
         self.write(&mut key);
@@ -189,7 +205,8 @@ fields!(Access {
     roles,
     quotas,
     declared_quotas,
-    signers
+    signers,
+    alarms
 });
 fields!(User { password_hash, roles, password_at, is_declared });
 fields!(Permission { rights, keys });
@@ -215,7 +232,27 @@ variants!(AccessChange {
     13 => DeleteQuota(name),
     14 => Declare(declaration),
     15 => TrustSigner(key),
+    16 => RaiseAlarm(member),
+    17 => ClearAlarm(member),
 });
+
+/// The last field of the state. It takes no bytes while it is empty.
+impl Field for RaisedAlarms {
+    fn write(&self, out: &mut Vec<u8>) {
+        if !self.0.is_empty() {
+            put_list(self.0.iter(), out);
+        }
+    }
+
+    fn read(rest: &mut Bytes) -> Decoded<Self> {
+        if rest.is_empty() {
+            return Ok(Self::default());
+        }
+        let members: Vec<u64> = Field::read(rest)?;
+        let is_canonical = !members.is_empty() && members.is_sorted_by(|a, b| a < b);
+        if is_canonical { Ok(Self(members.into_iter().collect())) } else { Err("alarms out of order") }
+    }
+}
 
 impl Field for Role {
     fn write(&self, out: &mut Vec<u8>) {
