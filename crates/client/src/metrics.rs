@@ -115,6 +115,14 @@ metrics! {
     tls_handshakes_failed_total: IntCounterVec = "kuberaft_tls_handshakes_failed_total", "Connections refused for want of TLS or of a certificate, by port", ["use"];
     log_lines_dropped_total: IntCounter = "kuberaft_log_lines_dropped_total", "Log lines dropped because their reader was slow or gone";
     cluster_info: IntGaugeVec = "kuberaft_cluster_info", "Always 1; the cluster that this node belongs to", ["cluster_id"];
+    grpc_server_started_total: IntCounterVec = "grpc_server_started_total", "gRPC calls that began", ["grpc_type", "grpc_service", "grpc_method"];
+    grpc_server_handled_total: IntCounterVec = "grpc_server_handled_total", "gRPC calls that ended, by status", ["grpc_type", "grpc_service", "grpc_method", "grpc_code"];
+    etcd_network_client_grpc_received_bytes_total: IntCounter = "etcd_network_client_grpc_received_bytes_total", "Bytes of gRPC requests";
+    etcd_network_client_grpc_sent_bytes_total: IntCounter = "etcd_network_client_grpc_sent_bytes_total", "Bytes of gRPC responses";
+    etcd_network_peer_received_bytes_total: IntCounterVec = "etcd_network_peer_received_bytes_total", "Bytes of Raft messages from a member, without snapshots", ["From"];
+    etcd_network_peer_sent_bytes_total: IntCounterVec = "etcd_network_peer_sent_bytes_total", "Bytes of Raft messages to a member, without snapshots", ["To"];
+    etcd_network_peer_round_trip_time_seconds: HistogramVec = "etcd_network_peer_round_trip_time_seconds", "Heartbeat round trips, measured by the leader", ["To"];
+    etcd_disk_backend_commit_duration_seconds: Histogram = "etcd_disk_backend_commit_duration_seconds", "Writing one checkpoint of the applied state";
     build_info: IntGaugeVec = "kuberaft_build_info", "Always 1; what runs", ["version", "revision"];
 }
 
@@ -133,6 +141,45 @@ impl Metrics {
         let mut text = Vec::new();
         TextEncoder::new().encode(&self.registry.gather(), &mut text)?;
         Ok(text)
+    }
+
+    /// The text exposition of some metrics under other names. Each of `aliases` is a metric, its other name, and what its
+    /// label `peer` is called there.
+    ///
+    /// # Errors
+    /// A metric that cannot be encoded.
+    pub fn render_as(&self, aliases: &[(&str, &str, &str)]) -> Result<Vec<u8>, prometheus::Error> {
+        let mut families = self.registry.gather();
+        families.retain_mut(|family| {
+            let Some((_, alias, peer)) = aliases.iter().find(|(name, ..)| *name == family.name()) else {
+                return false;
+            };
+            family.set_name((*alias).to_owned());
+            for metric in family.mut_metric() {
+                let mut labels = metric.take_label();
+                labels
+                    .iter_mut()
+                    .filter(|label| label.name() == "peer")
+                    .for_each(|label| label.set_name((*peer).to_owned()));
+                metric.set_label(labels);
+            }
+            true
+        });
+        let mut text = Vec::new();
+        TextEncoder::new().encode(&families, &mut text)?;
+        Ok(text)
+    }
+
+    /// The sum of a counter over all values of its labels.
+    #[must_use]
+    pub fn total(counters: &IntCounterVec) -> f64 {
+        let families = prometheus::core::Collector::collect(counters);
+        families
+            .iter()
+            .flat_map(prometheus::proto::MetricFamily::get_metric)
+            .map(|metric| metric.get_counter().get_value())
+            .sum::<f64>()
+            + 0.0
     }
 
     /// Adds the metrics of this operating system process; once for each process, not for each node in it. Only
@@ -210,8 +257,11 @@ mod tests {
     #[test]
     fn the_reference_lists_every_metric_and_no_other() {
         let page = include_str!("../../../docs/metrics.md");
-        let listed: BTreeSet<_> =
-            page.lines().filter(|line| line.starts_with("| `kuberaft_")).map(str::to_owned).collect();
+        let is_own = |line: &&str| {
+            line.starts_with("| `kuberaft_")
+                || DESCRIPTIONS.iter().any(|(name, ..)| line.starts_with(&format!("| `{name}`")))
+        };
+        let listed: BTreeSet<_> = page.lines().filter(is_own).map(str::to_owned).collect();
         let wanted: BTreeSet<_> = DESCRIPTIONS.iter().map(row).collect();
         let join =
             |one: &BTreeSet<String>, other| one.difference(other).cloned().collect::<Vec<_>>().join("\n");

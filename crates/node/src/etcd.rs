@@ -30,6 +30,16 @@ pub mod authpb {
     tonic::include_proto!("authpb");
 }
 
+/// The bucket of a snapshot in etcd's format that holds what etcd has no place for.
+pub mod extras {
+    /// Its name.
+    pub const BUCKET: &[u8] = b"kuberaft";
+    /// The key of the backup's description, as JSON.
+    pub const ABOUT: &[u8] = b"about";
+    /// The key of the users, roles and tenant quotas, as the state machine encodes them.
+    pub const ACCESS: &[u8] = b"access";
+}
+
 /// How etcd stores leases.
 pub mod leasepb {
     /// A lease.

@@ -168,6 +168,7 @@ pub(super) fn run<S: StateStore>(
         let written = {
             let state = &mut *state.lock().unwrap_or_else(PoisonError::into_inner);
             let written = if is_last {
+                let _timer = metrics.etcd_disk_backend_commit_duration_seconds.start_timer();
                 checkpointer.write(state)?
             } else {
                 checkpointer.work(now(), changes.take(), state)?

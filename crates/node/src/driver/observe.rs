@@ -132,6 +132,7 @@ impl Observer {
             self.configuration.clone_from(&status.configuration);
             self.metrics.raft_peer_lag_entries.reset();
             self.metrics.raft_peer_rtt_seconds.reset();
+            self.metrics.etcd_network_peer_round_trip_time_seconds.reset();
             if let Some(configuration) = &self.configuration {
                 self.metrics.raft_voters.set(i64::try_from(configuration.voters.len()).unwrap_or(i64::MAX));
                 self.metrics
@@ -180,6 +181,10 @@ impl Observer {
             Observation::PeerRoundTrip { peer, micros } => {
                 let rtt = Duration::from_micros(micros).as_secs_f64();
                 metrics.raft_peer_rtt_seconds.with_label_values(&[self.name(peer).as_str()]).set(rtt);
+                metrics
+                    .etcd_network_peer_round_trip_time_seconds
+                    .with_label_values(&[self.name(peer)])
+                    .observe(rtt);
             }
             Observation::Committed { micros, .. } => {
                 metrics.raft_commit_duration_seconds.observe(Duration::from_micros(micros).as_secs_f64());

@@ -1,12 +1,17 @@
 //! Alarms: what keeps clients from writing until there is more space.
 
+use std::collections::BTreeSet;
+
 use super::Service;
 use crate::driver::StoreSummary;
 
 /// As in etcd.
 const NO_SPACE: &str = "NOSPACE";
 
-/// An alarm that stands. It clears by itself once its cause is gone.
+/// Why writes are refused while an alarm that a client raised stands.
+pub(super) const RAISED: &str = "an administrator has raised the alarm NOSPACE: nothing can be added until `etcdctl alarm disarm` clears it";
+
+/// An active alarm. Unless a client raised it, it clears by itself once its cause is gone.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Alarm {
     /// For programs.
@@ -21,6 +26,18 @@ impl Service {
     /// The alarms of the cluster and of this node.
     #[must_use]
     pub fn alarms(&self) -> Vec<Alarm> {
+        let is_raised = !self.raised_alarms().is_empty();
+        let raised = is_raised.then(|| Alarm { name: NO_SPACE, member: None, detail: RAISED.into() });
+        self.space_alarms().into_iter().chain(raised).collect()
+    }
+
+    /// The member IDs for which a client has raised the alarm.
+    pub(crate) fn raised_alarms(&self) -> BTreeSet<u64> {
+        self.replica().map(|replica| replica.access().access().alarms().clone()).unwrap_or_default()
+    }
+
+    /// The alarms that follow from the quota and the disk.
+    pub(crate) fn space_alarms(&self) -> Vec<Alarm> {
         let Ok(replica) = self.replica() else { return Vec::new() };
         let StoreSummary { quota, live_bytes, .. } = replica.summary();
         let quota = quota.filter(|quota| quota.is_exceeded).map(|quota| {

@@ -1,7 +1,9 @@
 //! Reading and writing keys.
 
+use std::time::Duration;
+
 use bytes::Bytes;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, sleep, timeout_at};
 
 use super::audit::{AuditLevel, Subject};
 use super::health::LOADING;
@@ -9,7 +11,7 @@ use super::leases::check_ttl;
 use super::permit::Permit;
 use super::time::left;
 use super::{ErrorCode, Service, ServiceError};
-use crate::driver::{Refusal, StoreGuard, WriteOutcome};
+use crate::driver::{Refusal, RefusalReason, StoreGuard, WriteOutcome};
 use crate::kv::access::{ACCESS_LEVEL, AccessError, Need, Principal, Right};
 use crate::kv::{
     Action, Command, Keys, RangeRequest, RangeResult, Row, ShapeError, Submission, Txn, TxnLimits, TxnResult,
@@ -19,6 +21,10 @@ use crate::types::{Consistency, Revision};
 
 /// Operations that a transaction may have, as in etcd.
 pub const TXN_OPS_MAX: usize = 128;
+/// The largest entry that members from before feature level 3 accept.
+const EARLIER_ENTRY_BYTES_MAX: usize = 3 << 20;
+/// Pause before a write is proposed again whose feature level is not committed yet.
+const LEVEL_PAUSE: Duration = Duration::from_millis(5);
 
 impl Service {
     /// Has a command replicated and applied, and returns what it did. A transaction that only reads is not replicated.
@@ -82,7 +88,8 @@ impl Service {
 
     fn check_txn(&self, txn: &Txn) -> Result<(), ServiceError> {
         let (key_bytes, value_bytes) = (self.settings.key_bytes_max, self.settings.value_bytes_max);
-        let limits = TxnLimits { ops: TXN_OPS_MAX, key_bytes, value_bytes };
+        let ops = self.rules.txn_ops_max;
+        let limits = TxnLimits { ops, key_bytes, value_bytes };
         txn.check(&limits).map_err(|error| match error {
             ShapeError::LongKey => ServiceError::too_large("key", key_bytes),
             ShapeError::LongValue => ServiceError::too_large("value", value_bytes),
@@ -90,9 +97,7 @@ impl Service {
             ShapeError::DuplicateKey => ServiceError::new(ErrorCode::DuplicateKey, error.to_string()),
             ShapeError::TooManyOps => ServiceError::new(
                 ErrorCode::TooManyOps,
-                format!(
-                    "{error}: the limit is {TXN_OPS_MAX} compares, and as many operations in each branch"
-                ),
+                format!("{error}: the limit is {ops} compares, and as many operations in each branch"),
             ),
             ShapeError::TooDeep => ServiceError::new(ErrorCode::Invalid, error.to_string()),
         })
@@ -145,7 +150,28 @@ impl Service {
         encoded: Bytes,
         deadline: Instant,
     ) -> Result<TxnResult, ServiceError> {
-        let answer = self.replica()?.propose(encoded, left(deadline)?).await?;
+        if encoded.len() > EARLIER_ENTRY_BYTES_MAX && self.replica()?.feature_level() < ACCESS_LEVEL {
+            let detail =
+                "a member runs a version that takes at most 3 MiB in one request: upgrade all members first";
+            return Err(ServiceError::new(ErrorCode::ClusterVersion, detail));
+        }
+        let (replica, needed) = (self.replica()?, Command::feature_level(&encoded));
+        let answer = loop {
+            match replica.propose(encoded.clone(), left(deadline)?).await {
+                // The entry that raises the level is in this node's log, and is about to be committed.
+                Err(Refusal {
+                    reason: RefusalReason::ClusterVersion,
+                    outcome: WriteOutcome::NotApplied,
+                    ..
+                }) if needed == ACCESS_LEVEL && replica.feature_level() >= needed => {
+                    Box::pin(sleep(LEVEL_PAUSE)).await;
+                }
+                answer => break answer?,
+            }
+        };
+        if matches!(answer, Err(crate::kv::TxnError::QuotaExceeded)) && !self.raised_alarms().is_empty() {
+            return Err(ServiceError::new(ErrorCode::NoSpace, super::alarms::RAISED));
+        }
         AccessError::of(&answer).map_or(Ok(answer?), |refusal| Err(permit.explain(refusal)))
     }
 

@@ -24,6 +24,11 @@ pub(super) const EVENT_STREAMS_MAX: usize = 1_000;
 /// Pieces that wait for the client; one has up to 256 KiB, or is one large record.
 const PIECES_AHEAD: usize = 2;
 
+/// Writes a state in some format, piece by piece, until the end or until the receiver breaks. True if it was the end.
+pub(crate) type WriteBackup = fn(Save, &mut dyn FnMut(Bytes) -> ControlFlow<()>) -> bool;
+/// kuberaft's own format.
+pub(crate) const NATIVE_FORMAT: WriteBackup = |save, take| save.write(take);
+
 /// The whole state as a file.
 pub struct Backup<S> {
     /// The cluster that it is of.
@@ -57,6 +62,14 @@ impl Service {
         &self,
         deadline: Instant,
     ) -> Result<Backup<impl Stream<Item = io::Result<Bytes>> + use<>>, ServiceError> {
+        self.snapshot_by(NATIVE_FORMAT, deadline).await
+    }
+
+    async fn snapshot_by(
+        &self,
+        format: WriteBackup,
+        deadline: Instant,
+    ) -> Result<Backup<impl Stream<Item = io::Result<Bytes>> + use<>>, ServiceError> {
         let replica = self.replica()?;
         let turn = self.snapshots.take(self.settings.snapshot_pace_time, deadline).await?;
         let save = replica.snapshot(left(deadline)?).await.map_err(read_refused)?;
@@ -66,7 +79,7 @@ impl Service {
         let runtime = Handle::current();
         spawn_blocking(move || {
             // What the snapshot holds is released before its slot is free.
-            let is_whole = in_background(|| send(save, &runtime, &pieces_in, &turn));
+            let is_whole = in_background(|| send(format, save, &runtime, &pieces_in, &turn));
             drop(turn);
             drop(pieces_in);
             let _ = end_in.send(is_whole);
@@ -87,9 +100,10 @@ impl Service {
     pub(crate) async fn snapshot_as(
         &self,
         permit: &Permit,
+        format: WriteBackup,
         deadline: Instant,
     ) -> Result<Backup<impl Stream<Item = io::Result<Bytes>> + use<>>, ServiceError> {
-        let backup = self.snapshot(deadline).await?;
+        let backup = self.snapshot_by(format, deadline).await?;
         self.require_root(permit, deadline).await.map(|()| backup)
     }
 
@@ -110,9 +124,15 @@ impl Service {
 }
 
 /// Hands the file to the connection; false if that did not work out.
-fn send(save: Save, runtime: &Handle, pieces: &mpsc::Sender<Bytes>, turn: &DownloadSlot) -> bool {
+fn send(
+    format: WriteBackup,
+    save: Save,
+    runtime: &Handle,
+    pieces: &mpsc::Sender<Bytes>,
+    turn: &DownloadSlot,
+) -> bool {
     let mut ended = turn.ended();
-    save.write(|piece| {
+    format(save, &mut |piece| {
         let bytes = piece.len();
         let sent = runtime.block_on(async {
             tokio::select! {

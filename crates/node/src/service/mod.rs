@@ -21,6 +21,7 @@ mod members;
 mod permit;
 mod queue;
 mod reservations;
+mod rule_settings;
 #[cfg(any(test, feature = "fuzzing"))]
 mod sample;
 mod settings;
@@ -47,9 +48,11 @@ pub use kv::TXN_OPS_MAX;
 pub use leases::LEASE_SECONDS_MAX;
 pub(crate) use login::{Credentials, Presented};
 pub use maintenance::Backup;
+pub(crate) use maintenance::NATIVE_FORMAT;
 pub use members::{Administration, JoinRules};
 pub(crate) use permit::{Permit, RouteNeed};
 pub(crate) use queue::{ElectionObserver, QueueError, QueuePlace};
+pub use rule_settings::{ConnectedFor, RuleSettings};
 #[cfg(any(test, feature = "fuzzing"))]
 #[doc(hidden)]
 pub use sample::nobody;
@@ -120,6 +123,8 @@ pub struct Service {
     slow_requests: Mutex<SlowRequests>,
     auth: Authenticator,
     audit: AuditLog,
+    rules: RuleSettings,
+    connected_for: Option<ConnectedFor>,
 }
 
 impl Service {
@@ -156,6 +161,8 @@ impl Service {
             slow_requests: Mutex::default(),
             auth: Authenticator::new(AuthSettings::default()),
             audit: AuditLog::default(),
+            rules: RuleSettings::default(),
+            connected_for: None,
         }
     }
 

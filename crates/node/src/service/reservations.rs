@@ -27,6 +27,7 @@ impl Service {
         stays_learner: bool,
         deadline: Instant,
     ) -> Result<NodeId, ServiceError> {
+        self.check_health(None)?;
         self.catch_up(deadline).await?;
         let index = self.check_address_is_free(&peer_addr, None)?;
         let id = NodeId(random_id()?.max(1));
@@ -40,6 +41,7 @@ impl Service {
     /// # Errors
     /// As [`Service::administer`].
     pub async fn remove_member(&self, id: NodeId, deadline: Instant) -> Result<(), ServiceError> {
+        self.check_health(Some(id))?;
         let remove = vec![self.configured_id(id, deadline).await?];
         self.change_members(Change { remove, ..Change::default() }, None).await
     }
@@ -70,6 +72,32 @@ impl Service {
             return Err(AdminError::new(AdminReason::NotCaughtUp, "the node has not started").into());
         }
         self.change_members(Change { promote: vec![id], ..Change::default() }, None).await
+    }
+
+    /// Refuses at once to add a member, or to remove `leaving`, if too few voters are connected for that.
+    fn check_health(&self, leaving: Option<NodeId>) -> Result<(), ServiceError> {
+        let (Some(connected_for), status) = (&self.connected_for, self.replica()?.status()) else {
+            return Ok(());
+        };
+        let voters = &status.configuration.voters;
+        let connected = |time: Duration| {
+            let is_connected =
+                |id: &&NodeId| **id == status.node_id || connected_for(**id).is_some_and(|open| open >= time);
+            voters.keys().filter(is_connected).count()
+        };
+        let is_up = |id| voters.contains_key(&id) && (id == status.node_id || connected_for(id).is_some());
+        let is_majority = |count: usize, of: usize| count > of / 2;
+        let is_healthy = match (leaving, self.rules.settle_time) {
+            _ if voters.len() == 1 => true,
+            (None, Some(time)) => is_majority(connected(time), voters.len() + 1),
+            (Some(id), time) if is_up(id) => {
+                is_majority(connected(time.unwrap_or_default()).saturating_sub(1), voters.len() - 1)
+            }
+            _ => is_majority(connected(Duration::ZERO), voters.len()),
+        };
+        let unhealthy =
+            || AdminError::new(AdminReason::NotReady, "too few voters are connected for this change").into();
+        is_healthy.then_some(()).ok_or_else(unhealthy)
     }
 
     /// Returns when this node knows of the change, too, unless the change has removed this node.

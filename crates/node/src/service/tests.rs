@@ -92,6 +92,22 @@ async fn a_refusal_says_what_is_wrong_whether_it_may_be_done_and_when_to_come_ag
 }
 
 #[tokio::test]
+async fn a_named_write_waits_until_the_level_that_it_needs_is_committed() {
+    let (service, replica) = started(ServiceSettings::default());
+    Arc::make_mut(&mut replica.status.write().unwrap().configuration).feature_level =
+        crate::kv::access::ACCESS_LEVEL;
+    replica.refuse(Some(Refusal::not_applied(RefusalReason::ClusterVersion)));
+    let commit = async {
+        while replica.proposals.load(Ordering::SeqCst) == 0 {
+            tokio::task::yield_now().await;
+        }
+        replica.refuse(None);
+    };
+    let permit = Permit::member();
+    tokio::join!(service.write_as(&permit, put("a", "1"), soon()), commit).0.unwrap();
+}
+
+#[tokio::test]
 async fn a_client_can_only_shorten_its_time_and_what_is_late_is_not_proposed() {
     let (service, replica) = started(ServiceSettings::default());
     let now = Instant::now();

@@ -14,10 +14,10 @@ use crate::types::{
 };
 
 /// Largest gRPC message, in bytes, either way.
-pub const GRPC_BYTES_MAX: usize = 4 << 20;
+pub const GRPC_BYTES_MAX: usize = 12 << 20;
 /// Largest content of one log entry or one forwarded command, in bytes: the most that `--request-bytes-max` may let in,
 /// or a member would send what no other takes.
-pub const ENTRY_BYTES_MAX: usize = 3 << 20;
+pub const ENTRY_BYTES_MAX: usize = 11 << 20;
 /// Entries of one append, and items of one forwarded batch. Small items reach it before any limit in bytes.
 pub const ITEMS_MAX: usize = 1 << 16;
 

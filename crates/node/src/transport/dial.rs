@@ -281,6 +281,7 @@ pub(super) struct DialTarget {
     pub(super) outbox: Arc<Outbox>,
     /// The peer has just made contact: it is there, so dial at once.
     pub(super) seen: Arc<Notify>,
+    pub(super) sent_bytes: crate::metrics::IntCounter,
 }
 
 /// Decides which of a peer's addresses an attempt begins with.
@@ -364,7 +365,10 @@ async fn stream(target: &DialTarget, order: &mut DialOrder) -> DialError {
     };
     tracing::info!(peer = target.name, node_id = %target.id, "stream to peer opened");
     let open = Open(target);
-    let ended = client.stream(target.outbox.open(first)).await;
+    target.context.directory.set_connected(target.id, true);
+    let sent = target.sent_bytes.clone();
+    let count = move |frame: &proto::Frame| sent.inc_by(prost::Message::encoded_len(frame) as u64);
+    let ended = client.stream(futures_util::StreamExt::inspect(target.outbox.open(first), count)).await;
     drop(open);
     match ended {
         Ok(_) => DialError::Ended,
@@ -377,6 +381,7 @@ struct Open<'a>(&'a DialTarget);
 
 impl Drop for Open<'_> {
     fn drop(&mut self) {
+        self.0.context.directory.set_connected(self.0.id, false);
         let unsent = self.0.outbox.close();
         (self.0.context.on_lost)(self.0.id, unsent);
     }

@@ -1,7 +1,8 @@
-//! What peers have said of themselves.
+//! What peers have said of themselves, and since when this node is connected to them.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, PoisonError, RwLock};
+use std::time::{Duration, Instant};
 
 use super::proto;
 use crate::types::{FeatureLevel, NodeId};
@@ -27,7 +28,7 @@ pub struct PeerInfo {
 
 /// The latest introduction of each peer. Clones share it.
 #[derive(Clone, Default)]
-pub struct PeerDirectory(Arc<RwLock<BTreeMap<NodeId, PeerInfo>>>);
+pub struct PeerDirectory(Arc<RwLock<BTreeMap<NodeId, PeerInfo>>>, Arc<Mutex<BTreeMap<NodeId, Instant>>>);
 
 impl PeerDirectory {
     /// What `id` said of itself last; none if it was not heard of since this process started.
@@ -41,6 +42,21 @@ impl PeerDirectory {
     pub fn peer_addrs(&self, name: &str) -> Vec<String> {
         let peers = self.0.read().unwrap_or_else(PoisonError::into_inner);
         peers.values().filter(|peer| peer.name == name).filter_map(|peer| peer.peer_addr.clone()).collect()
+    }
+
+    /// For how long the stream to `id` has been open, if it is.
+    #[must_use]
+    pub fn connected_for(&self, id: NodeId) -> Option<Duration> {
+        self.1.lock().unwrap_or_else(PoisonError::into_inner).get(&id).map(Instant::elapsed)
+    }
+
+    pub(super) fn set_connected(&self, id: NodeId, is_connected: bool) {
+        let mut since = self.1.lock().unwrap_or_else(PoisonError::into_inner);
+        if is_connected {
+            since.insert(id, Instant::now())
+        } else {
+            since.remove(&id)
+        };
     }
 
     /// Remembers an introduction; of hostile size or number, it is dropped.

@@ -214,7 +214,8 @@ impl Peers {
         let drops = self.0.context.metrics.raft_peer_receive_drops_total.with_label_values(&[&link.label]);
         let metrics = &self.0.context.metrics;
         let refusals = metrics.raft_messages_refused_total.with_label_values(&[&link.label]);
-        Contact { peers: self.clone(), id, drops, refusals, link_gone }
+        let bytes = metrics.etcd_network_peer_received_bytes_total.with_label_values(&[&link.label]);
+        Contact { peers: self.clone(), id, drops, refusals, bytes, link_gone }
     }
 }
 
@@ -231,6 +232,7 @@ impl PeerLinks {
             name: name.to_owned(),
             outbox: Arc::clone(&outbox),
             seen: Arc::clone(&seen),
+            sent_bytes: metrics.etcd_network_peer_sent_bytes_total.with_label_values(&[&label]),
         };
         let dialling = self.context.tasks.watched("stream to a peer", dial::keep_connected(target));
         let task = self.runtime.spawn(dialling).abort_handle();
@@ -247,6 +249,8 @@ impl PeerLinks {
         // Each fails only if there is no such series.
         let _ = metrics.raft_peer_send_failures_total.remove_label_values(&[name]);
         let _ = metrics.raft_peer_receive_drops_total.remove_label_values(&[name]);
+        let _ = metrics.etcd_network_peer_sent_bytes_total.remove_label_values(&[name]);
+        let _ = metrics.etcd_network_peer_received_bytes_total.remove_label_values(&[name]);
         let _ = metrics.raft_messages_refused_total.remove_label_values(&[name]);
         let _ = metrics.queue_length.remove_label_values(&[format!("peer {name}").as_str()]);
     }
@@ -281,6 +285,7 @@ pub(super) struct Contact {
     id: NodeId,
     drops: IntCounter,
     refusals: IntCounter,
+    bytes: IntCounter,
     /// Taken only when dropped.
     link_gone: Option<watch::Receiver<()>>,
 }
@@ -289,6 +294,10 @@ impl Contact {
     /// Counts a message that there was no room for.
     pub(super) fn count_drop(&self) {
         self.drops.inc();
+    }
+
+    pub(super) fn count_bytes(&self, bytes: usize) {
+        self.bytes.inc_by(bytes as u64);
     }
 
     /// Counts a stream that a malformed message ended.

@@ -266,6 +266,7 @@ impl PeerService {
         let from = NodeId(route.from);
         loop {
             let is_gone = !self.is_member(from) && self.is_removed(from);
+            contact.count_bytes(prost::Message::encoded_len(&frame));
             deliver(frame, route, is_gone, sink, (contact, self.understood()))?;
             match frames.message().await? {
                 Some(next) => frame = next,

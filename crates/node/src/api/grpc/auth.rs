@@ -51,7 +51,7 @@ fn permission(given: Option<authpb::Permission>) -> Result<Permission, Status> {
     Ok(Permission { rights, keys: keys::keys(&given.key, &given.range_end) })
 }
 
-fn permission_message(Permission { rights, keys }: &Permission) -> authpb::Permission {
+pub(super) fn permission_message(Permission { rights, keys }: &Permission) -> authpb::Permission {
     let perm_type = match rights {
         Rights::Read => Type::Read,
         Rights::Write => Type::Write,

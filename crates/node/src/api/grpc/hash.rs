@@ -2,10 +2,8 @@
 //! migration can be checked.
 
 use crc32c::crc32c_append;
-use prost::Message;
 
-use super::keys::key_value;
-use crate::etcd::mvccpb::KeyValue;
+use super::snapshot::stored;
 use crate::kv::{Keys, RangeRequest, RevisionError, Row, RowChange, View};
 use crate::types::Revision;
 
@@ -36,12 +34,6 @@ pub(super) fn hash(view: &View, at: Revision) -> Result<u32, RevisionError> {
 }
 
 fn append(hash: u32, row: &Row) -> u32 {
-    let revision = row.revision();
-    let mut name = [revision.main.0.to_be_bytes(), u64::from(revision.sub).to_be_bytes()].join(&b'_');
-    let mut content = key_value(row, false);
-    if row.is_deletion() {
-        name.push(b't');
-        content = KeyValue { key: content.key, ..KeyValue::default() };
-    }
-    crc32c_append(crc32c_append(hash, &name), &content.encode_to_vec())
+    let (name, content) = stored(row);
+    crc32c_append(crc32c_append(hash, &name), &content)
 }

@@ -96,8 +96,12 @@ impl EtcdApi {
         deadline: Instant,
     ) -> Result<LateMessage, Status> {
         let wanted = keys::range(&request)?;
-        if wanted.sort.is_some() || wanted.filter != Filter::default() {
-            return Err(Status::unimplemented("a stream has the order of the keys, and no filters"));
+        // As in etcd, a sort target without an order passes, and sorts as in `Range`.
+        if wanted.sort.is_some() && request.sort_order != 0 {
+            return Err(Status::unimplemented("RangeStream does not support custom sort orders"));
+        }
+        if wanted.filter != Filter::default() {
+            return Err(Status::unimplemented("RangeStream does not support revision filters"));
         }
         let (found, revision) =
             self.service.range_as(permit, &wanted, consistency(request.serializable), deadline).await?;

@@ -1,17 +1,15 @@
 //! etcd's service `Maintenance`.
 
-use std::io;
+use std::collections::BTreeSet;
 use std::pin::Pin;
 use std::time::Duration;
 
-use bytes::Bytes;
-use futures_util::{Stream, StreamExt, stream};
-use ring::digest::{Context, SHA256};
+use futures_util::{Stream, StreamExt};
 use tokio::time::Instant;
 use tonic::{Request, Response, Status};
 
 use super::status::{BAD_TRANSFEREE, NO_LEADER, NOT_LEADER, refuse};
-use super::{EtcdApi, hash, keys, permitted};
+use super::{EtcdApi, hash, keys, permitted, snapshot};
 use crate::driver::RoleName;
 use crate::etcd::etcdserverpb::alarm_request::AlarmAction;
 use crate::etcd::etcdserverpb::maintenance_server::Maintenance;
@@ -21,6 +19,7 @@ use crate::etcd::etcdserverpb::{
     SnapshotRequest, SnapshotResponse, StatusRequest, StatusResponse,
 };
 use crate::kv::RevisionError;
+use crate::kv::access::AccessChange;
 use crate::membership::AdminRequest;
 use crate::service::ServiceError;
 use crate::types::{NodeId, Revision};
@@ -29,39 +28,52 @@ use crate::types::{NodeId, Revision};
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(10);
 /// Hashing gigabytes takes longer than a request may.
 const HASH_TIMEOUT: Duration = Duration::from_mins(10);
-/// Clients take a snapshot for whole if it is 32 bytes longer than a multiple of this.
-const SEALED_SECTOR_BYTES: usize = 512;
 
 #[tonic::async_trait]
 impl Maintenance for EtcdApi {
-    /// Clients cannot raise alarms, nor clear them: each ends by itself once its cause is gone.
+    /// An alarm that the node raised cannot be cleared: it ends by itself once its cause is gone.
     async fn alarm(&self, request: Request<AlarmRequest>) -> Result<Response<AlarmResponse>, Status> {
-        let (permit, AlarmRequest { action, alarm: wanted, .. }) = permitted(request);
+        let (permit, AlarmRequest { action, alarm: wanted, member_id }) = permitted(request);
         if action != i32::from(AlarmAction::Get) {
             self.service.require_root(&permit, self.deadline()).await?;
         }
         let (Ok(action), Ok(wanted)) = (AlarmAction::try_from(action), AlarmType::try_from(wanted)) else {
             return Err(Status::invalid_argument("unknown alarm action or type"));
         };
-        let header = self.header_now()?;
-        let raised = self.service.alarms().into_iter().next().filter(|_| wanted != AlarmType::Corrupt);
-        let alarms = match (action, raised) {
-            (AlarmAction::Activate, _) => {
-                return Err(Status::unimplemented(
-                    "clients cannot raise alarms: the node raises them itself",
-                ));
-            }
-            (AlarmAction::Deactivate, Some(alarm)) => {
-                let text = format!("the alarm clears itself once its cause is gone: {}", alarm.detail);
-                return Err(Status::failed_precondition(text));
-            }
-            (AlarmAction::Get, Some(_)) => {
-                let member_id = self.service.replica()?.status().node_id.0;
-                vec![AlarmMember { member_id, alarm: AlarmType::Nospace.into() }]
-            }
-            (_, None) => Vec::new(),
+        let mut members = self.service.latest_access(self.deadline()).await?.access().alarms().clone();
+        let own = self.service.space_alarms().into_iter().next();
+        let change = async |change| {
+            let changed = self.service.change_access(&permit, change, self.deadline()).await;
+            changed.map(|_| BTreeSet::from([member_id]))
         };
-        Ok(Response::new(AlarmResponse { header, alarms }))
+        let members = match (action, wanted) {
+            (AlarmAction::Activate, AlarmType::Corrupt) => {
+                return Err(Status::unimplemented("only the alarm NOSPACE can be raised"));
+            }
+            (_, AlarmType::Corrupt) | (AlarmAction::Activate, AlarmType::None) => BTreeSet::new(),
+            (AlarmAction::Get, _) => {
+                members.extend(own.and(Some(self.service.replica()?.status().node_id.0)));
+                members
+            }
+            (AlarmAction::Activate, AlarmType::Nospace) => {
+                change(AccessChange::RaiseAlarm(member_id)).await?
+            }
+            (AlarmAction::Deactivate, AlarmType::Nospace) if members.contains(&member_id) => {
+                change(AccessChange::ClearAlarm(member_id)).await?
+            }
+            (AlarmAction::Deactivate, _) => match own {
+                Some(alarm) => {
+                    let text = format!("the alarm clears itself once its cause is gone: {}", alarm.detail);
+                    return Err(Status::failed_precondition(text));
+                }
+                None => BTreeSet::new(),
+            },
+        };
+        let named = |member_id| AlarmMember { member_id, alarm: AlarmType::Nospace.into() };
+        Ok(Response::new(AlarmResponse {
+            header: self.header_now()?,
+            alarms: members.into_iter().map(named).collect(),
+        }))
     }
 
     async fn status(&self, _: Request<StatusRequest>) -> Result<Response<StatusResponse>, Status> {
@@ -79,6 +91,7 @@ impl Maintenance for EtcdApi {
             raft_applied_index: status.applied_index.0,
             errors: no_leader.into_iter().chain(alarms).collect(),
             db_size_in_use: bytes,
+            db_size_quota: replica.summary().quota.map_or(0, |quota| keys::signed(quota.bytes)),
             is_learner: status.configuration.is_learner(status.node_id),
             storage_version: self.service.settings.etcd_version.clone(),
             ..StatusResponse::default()
@@ -128,16 +141,15 @@ impl Maintenance for EtcdApi {
 
     type SnapshotStream = Pin<Box<dyn Stream<Item = Result<SnapshotResponse, Status>> + Send>>;
 
-    /// A backup in kuberaft's own format. Clients want whole sectors and a checksum behind them, which `kuberaft snapshot
-    /// restore` passes over.
+    /// A backup in etcd's format.
     async fn snapshot(
         &self,
         request: Request<SnapshotRequest>,
     ) -> Result<Response<Self::SnapshotStream>, Status> {
-        let backup = self.service.snapshot_as(&permitted(request).0, self.deadline()).await?;
+        let backup =
+            self.service.snapshot_as(&permitted(request).0, snapshot::write, self.deadline()).await?;
         let (header, version) = (self.header(backup.revision)?, self.service.settings.etcd_version.clone());
-        let sealed = sealed(Box::pin(backup.pieces));
-        let responses = sealed.map(move |piece| match piece {
+        let responses = backup.pieces.map(move |piece| match piece {
             Ok(blob) => Ok(SnapshotResponse { header, blob, version: version.clone(), ..Default::default() }),
             Err(error) => {
                 tracing::warn!("aborted a response: {error}");
@@ -164,28 +176,4 @@ impl Maintenance for EtcdApi {
         }
         Ok(Response::new(MoveLeaderResponse { header: None }))
     }
-}
-
-/// Fills the last sector of a file with zeros, and adds the SHA-256 of all.
-fn sealed(
-    pieces: impl Stream<Item = io::Result<Bytes>> + Unpin + Send,
-) -> impl Stream<Item = io::Result<Bytes>> + Send {
-    let begun = Some((pieces, Context::new(&SHA256), 0));
-    stream::unfold(begun, |state| async move {
-        let (mut pieces, mut digest, bytes) = state?;
-        match pieces.next().await {
-            Some(Ok(piece)) => {
-                digest.update(&piece);
-                let bytes = bytes + piece.len();
-                Some((Ok(piece), Some((pieces, digest, bytes))))
-            }
-            Some(Err(error)) => Some((Err(error), None)),
-            None => {
-                let mut end = vec![0; bytes.next_multiple_of(SEALED_SECTOR_BYTES) - bytes];
-                digest.update(&end);
-                end.extend_from_slice(digest.finish().as_ref());
-                Some((Ok(end.into()), None))
-            }
-        }
-    })
 }

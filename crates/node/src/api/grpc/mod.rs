@@ -5,6 +5,7 @@
 
 mod auth;
 mod cluster;
+mod counters;
 mod election;
 mod gateway;
 mod hash;
@@ -18,6 +19,7 @@ mod memory;
 mod needs;
 mod probes;
 mod sending;
+mod snapshot;
 mod status;
 mod terms;
 #[cfg(test)]
@@ -30,7 +32,7 @@ use std::sync::Arc;
 use axum::Router;
 use axum::body::{Body, HttpBody};
 use axum::http::request::Parts;
-use axum::http::{Request, Response};
+use axum::http::{HeaderValue, Request, Response};
 use futures_util::future::BoxFuture;
 use prost::Message;
 use tokio::time::Instant;
@@ -39,6 +41,7 @@ use tonic::{Code, Status};
 use tonic_health::pb::health_server::HealthServer;
 use tower::ServiceExt;
 
+use self::counters::CallCounters;
 pub(super) use self::gateway::Gateway;
 use self::memory::HeldAnswer;
 use self::needs::need_of;
@@ -92,10 +95,12 @@ impl Default for Scheme {
 pub(super) struct GrpcRoutes {
     api: EtcdApi,
     router: Router,
+    counters: Arc<CallCounters>,
 }
 
 impl GrpcRoutes {
     pub(super) fn new(service: Arc<Service>) -> Self {
+        let counters = Arc::new(CallCounters::new(&service.metrics));
         let api = EtcdApi { service };
         let reflection = tonic_reflection::server::Builder::configure()
             .register_encoded_file_descriptor_set(DESCRIPTORS)
@@ -110,11 +115,27 @@ impl GrpcRoutes {
             .add_service(ElectionServer::new(api.clone()))
             .add_service(HealthServer::new(api.clone()))
             .add_service(reflection);
-        Self { api, router: routes.prepare().into_axum_router() }
+        Self { api, router: routes.prepare().into_axum_router(), counters }
     }
 
     /// Answers a request. Its message, and a large answer, take their share of the node's memory for these.
     pub(super) async fn answer(&self, request: Request<Body>) -> Response<Body> {
+        let call = self.counters.begin(request.uri().path());
+        let mut response = self.admit(request).await;
+        let headers = response.headers_mut();
+        if headers.get(Status::GRPC_STATUS).is_some_and(|code| code == "12") {
+            // The library gives no text for a method that it lacks.
+            headers
+                .entry(Status::GRPC_MESSAGE)
+                .or_insert(HeaderValue::from_static("this method is not served"));
+        }
+        match call {
+            Some(call) => call.respond(response),
+            None => response,
+        }
+    }
+
+    async fn admit(&self, request: Request<Body>) -> Response<Body> {
         let (service, (parts, body)) = (&self.api.service, request.into_parts());
         let terms = match CallTerms::admit(service, RequestKind::of(parts.uri.path()), &parts.headers) {
             Ok(terms) => terms,
@@ -145,11 +166,12 @@ impl GrpcRoutes {
     ) -> Response<Body> {
         let service = &self.api.service;
         if parts.uri.path() == WATCH {
-            return self.api.watch(permit.clone(), terms, body);
+            return self.api.watch(permit.clone(), terms, self.counters.count_requests(body));
         }
         if STREAMS.contains(&parts.uri.path()) {
             // The gateway has received all requests, so the call ends by itself.
             let is_complete = body.size_hint().exact().is_some();
+            let body = self.counters.count_requests(body);
             return self.route(parts, permit, body, if is_complete { terms.bounded() } else { terms }).await;
         }
         let (started, uri) = (terms.started, parts.uri.clone());
@@ -164,6 +186,7 @@ impl GrpcRoutes {
                 Ok(received) => received,
                 Err(error) => return terms.explain(status(&error)).into_http(),
             };
+        self.counters.count_request(bytes.len());
         // Thousands of calls may wait for a lock, for hours. The memory for streams accounts for small ones.
         let _share = (terms.kind != RequestKind::Queued || bytes.len() > QUEUED_FREE_BYTES).then_some(share);
         let mut response = match uri.path().strip_prefix(kv::SERVICE) {

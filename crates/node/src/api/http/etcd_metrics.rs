@@ -1,26 +1,46 @@
-//! A few metrics once more, under the names by which tools for etcd look for them.
+//! Metrics once more, under the names by which etcd's dashboards and alerts look for them.
 
 use std::fmt::Write as _;
 
+use crate::metrics::Metrics;
 use crate::service::Service;
 
+/// A metric, etcd's name for it, and etcd's name for the label `peer`.
+const ALIASES: &[(&str, &str, &str)] = &[
+    ("kuberaft_raft_has_leader", "etcd_server_has_leader", ""),
+    ("kuberaft_raft_is_leader", "etcd_server_is_leader", ""),
+    ("kuberaft_raft_leader_changes_total", "etcd_server_leader_changes_seen_total", ""),
+    ("kuberaft_raft_commit_index", "etcd_server_proposals_committed_total", ""),
+    ("kuberaft_raft_applied_index", "etcd_server_proposals_applied_total", ""),
+    ("kuberaft_raft_proposals_pending", "etcd_server_proposals_pending", ""),
+    ("kuberaft_raft_peer_send_failures_total", "etcd_network_peer_sent_failures_total", "To"),
+    ("kuberaft_storage_flush_duration_seconds", "etcd_disk_wal_fsync_duration_seconds", ""),
+    ("kuberaft_kv_keys", "etcd_debugging_mvcc_keys_total", ""),
+    ("kuberaft_kv_watchers", "etcd_debugging_mvcc_watcher_total", ""),
+];
+
 /// In Prometheus' text format.
-pub(super) fn render(service: &Service) -> String {
+pub(super) fn render(service: &Service) -> Result<Vec<u8>, String> {
     let metrics = &service.metrics;
-    let (keys, history) = (metrics.kv_bytes.get(), metrics.kv_history_bytes.get());
-    let version = format!("{{server_version=\"{}\"}}", service.settings.etcd_version);
-    let changes = i64::try_from(metrics.raft_leader_changes_total.get()).unwrap_or(i64::MAX);
-    let values = [
-        ("etcd_server_has_leader", "gauge", "", metrics.raft_has_leader.get()),
-        ("etcd_server_is_leader", "gauge", "", metrics.raft_is_leader.get()),
-        ("etcd_server_leader_changes_seen_total", "counter", "", changes),
-        ("etcd_server_version", "gauge", &version, 1),
-        ("etcd_mvcc_db_total_size_in_bytes", "gauge", "", keys + history),
-        ("etcd_mvcc_db_total_size_in_use_in_bytes", "gauge", "", keys + history),
-    ];
     let mut text = String::new();
-    for (name, kind, labels, value) in values {
+    let mut add = |name: &str, labels: &str, kind: &str, value: &dyn std::fmt::Display| {
         let _ = writeln!(text, "# TYPE {name} {kind}\n{name}{labels} {value}");
+    };
+    let version = format!("{{server_version=\"{}\"}}", service.settings.etcd_version);
+    add("etcd_server_version", &version, "gauge", &1);
+    let size = metrics.kv_bytes.get() + metrics.kv_history_bytes.get();
+    add("etcd_mvcc_db_total_size_in_bytes", "", "gauge", &size);
+    add("etcd_mvcc_db_total_size_in_use_in_bytes", "", "gauge", &size);
+    add(
+        "etcd_server_proposals_failed_total",
+        "",
+        "counter",
+        &Metrics::total(&metrics.raft_proposals_failed_total),
+    );
+    // Before a leader has set the quota, alerts would divide by zero.
+    if let quota @ 1.. = metrics.kv_quota_bytes.get() {
+        add("etcd_server_quota_backend_bytes", "", "gauge", &quota);
     }
-    text
+    let aliases = metrics.render_as(ALIASES).map_err(|error| error.to_string())?;
+    Ok([aliases, text.into_bytes()].concat())
 }

@@ -46,7 +46,7 @@ impl TcpKeepalive {
     /// Applies the keep-alive times to data that is not acknowledged, too: TCP sends no probes while it retransmits, which
     /// it does for a quarter of an hour. The limit also ends a client that only pauses, so it is for streams that can resume.
     pub(super) fn limit_retransmissions(&mut self, tcp: &TcpStream, is_limited: bool) {
-        if std::mem::replace(&mut self.is_limited, is_limited) != is_limited {
+        if self.silence_max.is_some() && std::mem::replace(&mut self.is_limited, is_limited) != is_limited {
             set_user_timeout(tcp, self.silence_max.filter(|_| is_limited));
         }
     }

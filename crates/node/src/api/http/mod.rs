@@ -48,7 +48,7 @@ pub use declaration::desired_access;
 pub use gate::{AllowedHost, AllowedHostError};
 pub use reports::own_reports;
 pub use scenarios::Scenarios;
-pub use serve::{Access, serve, serve_with};
+pub use serve::{Access, serve, serve_unix, serve_with};
 pub use settings::{ConnectionSettings, HttpSettings};
 
 use axum::body::Body;

@@ -174,6 +174,14 @@ fn about(scenarios: &Scenarios, has_keys: bool) -> Router<RouteState> {
             "/readyz",
             route(GET, Route::Readyz, |service, request, _| ready(Ok(status::readyz(&service, &request)))),
         )
+        .route(
+            "/livez/{name}",
+            route(GET, Route::Livez, |service, request, _| ready(status::check(&service, &request))),
+        )
+        .route(
+            "/readyz/{name}",
+            route(GET, Route::Readyz, |service, request, _| ready(status::check(&service, &request))),
+        )
         .route("/version", route(GET, Route::Version, |service, _, _| ready(Ok(status::version(&service)))))
         .route("/health", route(GET, Route::Health, status::health))
         .route("/metrics", route(GET, Route::Metrics, |service, _, _| ready(metrics(&service))))
@@ -283,11 +291,14 @@ where
 /// A call of the etcd v3 API, as JSON.
 fn etcd_call(gateway: &Gateway, below: &'static str) -> MethodRouter<RouteState> {
     let gateway = gateway.clone();
-    route(POST, Route::Gateway, move |_, request: Request, _| {
+    route(POST.or(MethodFilter::GET), Route::Gateway, move |_, request: Request, _| {
         let gateway = gateway.clone();
         async move {
             let call = request.uri().path().strip_prefix(below).unwrap_or_default().to_owned();
-            Ok(gateway.answer(&call, request).await)
+            if request.method() == Method::POST || request.headers().contains_key(header::SEC_WEBSOCKET_KEY) {
+                return Ok(gateway.answer(&call, request).await);
+            }
+            Ok(([(header::ALLOW, "POST")], Problem::method_not_allowed()).into_response())
         }
     })
 }
@@ -297,7 +308,7 @@ fn metrics(service: &Service) -> HttpResult {
     service.measure_memory();
     service.measure_access();
     let mut text = service.metrics.render().map_err(|error| Problem::internal(error.to_string()))?;
-    text.extend(etcd_metrics::render(service).into_bytes());
+    text.extend(etcd_metrics::render(service).map_err(Problem::internal)?);
     let kind = HeaderValue::from_static("text/plain; version=0.0.4; charset=utf-8");
     Ok(([(header::CONTENT_TYPE, kind)], text).into_response())
 }

@@ -4,6 +4,8 @@ use std::convert::Infallible;
 use std::error::Error;
 use std::future::Future;
 use std::io;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::os::fd::OwnedFd;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -20,7 +22,7 @@ use hyper_util::rt::TokioIo;
 use hyper_util::server::conn::auto;
 use hyper_util::service::TowerToHyperService;
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, TcpStream, UnixListener};
 use tokio::sync::watch;
 use tokio::time::{interval, sleep, timeout};
 
@@ -94,13 +96,45 @@ pub async fn serve_with(
     connections: ConnectionSettings,
     shutdown: impl Future<Output = ()> + Send,
 ) -> usize {
-    boxed_port(listener, access, service, settings, connections, Box::pin(shutdown)).await
+    boxed_port(PortListener::Tcp(listener), access, service, settings, connections, Box::pin(shutdown)).await
+}
+
+/// As [`serve_with`], on a Unix socket. Its clients count as those of loopback.
+pub async fn serve_unix(
+    listener: UnixListener,
+    access: Access,
+    service: Arc<Service>,
+    settings: HttpSettings,
+    mut connections: ConnectionSettings,
+    shutdown: impl Future<Output = ()> + Send,
+) -> usize {
+    // The kernel closes the connection of a process that is gone.
+    connections.keepalive_interval = Duration::ZERO;
+    boxed_port(PortListener::Unix(listener), access, service, settings, connections, Box::pin(shutdown)).await
+}
+
+enum PortListener {
+    Tcp(TcpListener),
+    Unix(UnixListener),
+}
+
+impl PortListener {
+    /// Reading, writing and peeking are the same calls on both kinds of sockets, so one type of stream serves for both.
+    async fn accept(&self) -> io::Result<(TcpStream, SocketAddr)> {
+        match self {
+            Self::Tcp(listener) => listener.accept().await,
+            Self::Unix(listener) => {
+                let socket = OwnedFd::from(listener.accept().await?.0.into_std()?);
+                Ok((TcpStream::from_std(socket.into())?, (Ipv4Addr::LOCALHOST, 0).into()))
+            }
+        }
+    }
 }
 
 /// A future is compiled in the crate that awaits it, unless it is boxed. This one must be compiled here, where it is optimized.
 #[inline(never)]
 fn boxed_port(
-    listener: TcpListener,
+    listener: PortListener,
     access: Access,
     service: Arc<Service>,
     settings: HttpSettings,
@@ -111,7 +145,7 @@ fn boxed_port(
 }
 
 async fn run_port(
-    listener: TcpListener,
+    listener: PortListener,
     access: Access,
     service: Arc<Service>,
     settings: HttpSettings,
@@ -143,7 +177,7 @@ async fn run_port(
 
 /// Accepts until it is dropped.
 async fn accept(
-    listener: &TcpListener,
+    listener: &PortListener,
     tls: Option<&Acceptor>,
     checked: &Arc<CheckedRoutes>,
     settings: &HttpSettings,
@@ -256,7 +290,7 @@ pub(super) async fn serve_stream(
     let settings = HttpSettings::default();
     let checked =
         CheckedRoutes::new(&Access::Clients(None), &service, &settings, ConnectionSettings::default());
-    let address = (std::net::Ipv4Addr::LOCALHOST, 0).into();
+    let address = (Ipv4Addr::LOCALHOST, 0).into();
     let origin =
         ClientOrigin { caller: crate::service::Caller::new(address, false), address, common_name: None };
     let (_phase, phase) = watch::channel(ServePhase::Serve);
@@ -295,7 +329,8 @@ async fn serve_connection(
     });
     let executor = RequestExecutor::default();
     let builder = connection_builder(&checked.connections, &activity, executor.clone());
-    let mut connection = pin!(builder.serve_connection(TokioIo::new(JoinedFrames::new(wire)), service));
+    let mut connection =
+        pin!(builder.serve_connection_with_upgrades(TokioIo::new(JoinedFrames::new(wire)), service));
     let mut idle_check = interval(idle_timeout.max(Duration::from_millis(1)));
     let memory_waits = || checked.service.answer_memory.waits() + checked.service.compacted_memory.waits();
     let (mut begun_before, mut waits_before) = (None, memory_waits());

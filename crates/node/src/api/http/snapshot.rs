@@ -22,7 +22,8 @@ pub(super) async fn snapshot(service: Arc<Service>, request: Request, started: I
     let permit = permit(&request);
     let parameters = Parameters::parse(request.uri().query(), &["timeout"])?;
     let deadline = service.time(started, parameters.timeout).deadline();
-    let Backup { cluster_id, revision, pieces } = service.snapshot_as(&permit, deadline).await?;
+    let Backup { cluster_id, revision, pieces } =
+        service.snapshot_as(&permit, crate::service::NATIVE_FORMAT, deadline).await?;
     let file = format!("attachment; filename=\"kuberaft-{cluster_id}-{revision}.snapshot\"");
     let headers = [
         (header::CONTENT_TYPE, "application/octet-stream".to_owned()),

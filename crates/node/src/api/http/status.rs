@@ -9,9 +9,10 @@ use axum::http::{Response, StatusCode};
 use axum::response::IntoResponse;
 use tokio::time::Instant;
 
-use super::HttpResult;
 use super::json::json;
+use super::problem::ProblemKinds;
 use super::query::Parameters;
+use super::{HttpResult, Problem};
 use crate::client::wire::{AlarmEntry, AlarmsReport, LeaderReport, MemberReport, StatusReport};
 use crate::driver::{Handle, Member, ReplicaStatus};
 use crate::service::{Alarm, Service, ServiceError};
@@ -43,6 +44,28 @@ pub(super) fn readyz(service: &Service, request: &Request) -> Response<Body> {
 /// `GET /livez`: whether every thread of the process turns. A restart helps against what it names.
 pub(super) fn livez(service: &Service, request: &Request) -> Response<Body> {
     probe(request, &[(SERIALIZABLE_READ, service.troubles())])
+}
+
+/// `GET /readyz/NAME` and `GET /livez/NAME`: one of etcd's checks.
+pub(super) fn check(service: &Service, request: &Request) -> HttpResult {
+    let status = service.replica().ok().map(Handle::status);
+    let reason = |is_so: bool, why: &str| Vec::from_iter(is_so.then(|| why.to_owned()));
+    let (kind, name) = request.uri().path().rsplit_once('/').unwrap_or_default();
+    let reasons = match (kind, name) {
+        ("/livez", SERIALIZABLE_READ) => service.troubles(),
+        ("/readyz", SERIALIZABLE_READ) => service.own_reasons(status.as_ref()),
+        ("/readyz", LINEARIZABLE_READ) => service.reasons(status.as_ref()),
+        ("/readyz", "data_corruption") => reason(
+            service.metrics.raft_differing_members.get() > 0,
+            "the state differs from another member's",
+        ),
+        ("/readyz", "non_learner") => {
+            let is_voter = status.is_some_and(|status| status.configuration.is_voter(status.node_id));
+            reason(!is_voter, "this node is not a voter")
+        }
+        _ => return Err(Problem::not_found("there is no such check")),
+    };
+    Ok(probe(request, &[(name, reasons)]))
 }
 
 /// Checks have the names of etcd's.

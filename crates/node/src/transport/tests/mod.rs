@@ -371,12 +371,12 @@ async fn nothing_is_shown_of_a_member_that_is_gone() {
         let labels = [format!("=\"{name}\""), format!("=\"peer {name}\"")];
         text.lines().filter(|line| labels.iter().any(|label| line.contains(label))).count()
     };
-    assert_eq!((series("b"), series("c")), (2, 2), "messages that were not sent, and those that wait");
+    assert_eq!((series("b"), series("c")), (3, 3), "bytes sent, messages not sent, and those that wait");
     // The name continues under another id; then it goes.
     traffic.peers.set_peers(&names(&[(1, "a"), (9, "b"), (3, "c")]));
-    assert_eq!((series("b"), series("c")), (2, 2));
+    assert_eq!((series("b"), series("c")), (3, 3));
     traffic.peers.set_peers(&names(&[(1, "a"), (3, "c")]));
-    assert_eq!((series("b"), series("c")), (0, 2));
+    assert_eq!((series("b"), series("c")), (0, 3));
 }
 
 #[tokio::test]

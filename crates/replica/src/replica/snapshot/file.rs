@@ -22,7 +22,7 @@ use super::{
     CHUNK_BYTES_MAX, Chunk, Cut, Header, IncomingSnapshot, ReceivedSnapshot, SNAPSHOT_BYTES_MAX,
     SnapshotRefused,
 };
-use crate::kv::{MigratedState, Record};
+use crate::kv::{MigratedState, Record, View};
 use crate::raft::{Configuration, Snapshot};
 use crate::storage::legacy::{BACKUP_FORMAT, LegacyBackup};
 use crate::storage::{Staging, StorageError};
@@ -90,7 +90,7 @@ pub enum FileError {
     #[error("cannot be read: {0}")]
     Io(io::Error),
     /// Its first bytes are not those of a snapshot.
-    #[error("is not a snapshot of kuberaft; for one of etcd, use `kuberaft import-etcd`")]
+    #[error("is not a snapshot of kuberaft or of etcd")]
     NotASnapshot,
     /// Another version wrote it.
     #[error("has format {0}, this version reads formats {BACKUP_FORMAT} and {FORMAT}")]
@@ -176,6 +176,12 @@ impl Save {
     #[must_use]
     pub fn about(&self) -> &About {
         &self.about
+    }
+
+    /// The state, for a file of another format.
+    #[must_use]
+    pub fn into_parts(self) -> (About, View) {
+        (self.about, self.cut.view)
     }
 
     /// Hands out the file's bytes piece by piece, one in memory at a time, until the end or until `take` breaks.

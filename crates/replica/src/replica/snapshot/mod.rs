@@ -38,7 +38,7 @@ pub const CHUNK_BYTES: usize = 256 << 10;
 /// Largest content of a whole snapshot, in bytes: far above what fits into memory.
 pub const SNAPSHOT_BYTES_MAX: u64 = 1 << 42;
 /// Largest content of a chunk, in bytes: one record of the largest request that can be configured.
-pub const CHUNK_BYTES_MAX: usize = (3 << 20) + 128;
+pub const CHUNK_BYTES_MAX: usize = (11 << 20) + 128;
 
 /// What is known of a snapshot before its content.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -117,9 +117,9 @@ impl Foreign {
         match self {
             Self::EtcdMember(member) => format!(
                 "{} holds etcd's data, which must be imported first. {save}\nOr, if etcd was shut down cleanly, import its \
-                 database:{}\n{start}",
+                 data directory:{}\n{start}",
                 member.display(),
-                import(&format!("{} --skip-hash-check", quoted(&member.join("snap/db"))))
+                import(&quoted(member))
             ),
             Self::EtcdWal(wal) => format!("{} holds etcd's write-ahead log. {save}\n{start}", wal.display()),
             Self::EtcdFile(file) => {

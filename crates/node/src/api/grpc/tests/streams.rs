@@ -193,14 +193,21 @@ async fn renewals_and_health_streams_end_when_the_server_stops() {
 }
 
 #[tokio::test]
-async fn an_alarm_or_a_peer_url_that_would_not_take_effect_is_refused() {
+async fn an_alarm_or_a_peer_url_takes_effect_or_is_refused() {
     let (server, channel) = start().await;
     let alarm = async |action: AlarmAction, alarm: AlarmType| {
         let request = AlarmRequest { action: action.into(), member_id: 0, alarm: alarm.into() };
         let response = MaintenanceClient::new(channel.clone()).alarm(request).await;
         response.map(|response| response.get_ref().alarms.len()).map_err(|status| status.code())
     };
-    assert_eq!(alarm(AlarmAction::Activate, AlarmType::Nospace).await, Err(Code::Unimplemented));
+    assert_eq!(alarm(AlarmAction::Activate, AlarmType::Corrupt).await, Err(Code::Unimplemented));
+    assert_eq!(alarm(AlarmAction::Activate, AlarmType::Nospace).await, Ok(1));
+    assert_eq!(alarm(AlarmAction::Get, AlarmType::None).await, Ok(1));
+    let put = || PutRequest { key: "a".into(), ..PutRequest::default() };
+    let refusal = KvClient::new(channel.clone()).put(put()).await.unwrap_err();
+    assert_eq!(refusal.message(), "etcdserver: mvcc: database space exceeded");
+    assert_eq!(alarm(AlarmAction::Deactivate, AlarmType::Nospace).await, Ok(1));
+    KvClient::new(channel.clone()).put(put()).await.unwrap();
     assert_eq!(alarm(AlarmAction::Deactivate, AlarmType::Nospace).await, Ok(0));
     server.replica.status.write().unwrap().is_space_low = true;
     assert_eq!(alarm(AlarmAction::Get, AlarmType::None).await, Ok(1));

@@ -192,6 +192,8 @@ pub(super) fn is_grpc<B>(request: &Request<B>) -> bool {
 fn is_change(request: &Request<Body>) -> bool {
     !matches!(*request.method(), Method::GET | Method::HEAD | Method::OPTIONS)
         || request.uri().path() == "/set"
+        // Browsers open a WebSocket to any site.
+        || request.headers().contains_key(header::SEC_WEBSOCKET_KEY)
 }
 
 /// Whether a page of another site or origin sent it. Programs send neither header.

@@ -3,14 +3,17 @@
 //! A request becomes the gRPC call of its path, and the answer of that becomes JSON. The translation is that of Protocol
 //! Buffers ("`ProtoJSON` Format"), with fields named as in `proto/etcd`: numbers of 64 bits are strings, bytes are base64.
 
+mod websocket;
+
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Body;
+use axum::http::request::Parts;
 use axum::http::uri::Scheme;
-use axum::http::{HeaderValue, Request, Response, StatusCode, Uri, header};
+use axum::http::{HeaderValue, Method, Request, Response, StatusCode, Uri, header};
 use axum::response::IntoResponse;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use futures_util::stream;
@@ -124,6 +127,9 @@ impl Gateway {
     async fn call(&self, call: &str, request: Request<Body>) -> Result<Response<Body>, Status> {
         let method = self.calls.get(call).ok_or_else(|| Status::not_found("Not Found"))?;
         let (parts, body) = request.into_parts();
+        if parts.method != Method::POST {
+            return self.upgrade(method, parts);
+        }
         let (time, settings) = (self.service.time(Instant::now(), None), &self.service.settings);
         // Base64 takes a third more than bytes.
         let received =
@@ -132,26 +138,39 @@ impl Gateway {
         let messages = requests(&received.bytes, method)?;
         // The call takes its own share.
         drop(received);
+        let mut answers = self.begin(method, parts, Body::from(messages)).await?;
+        if method.is_server_streaming() {
+            return Ok(as_json(Body::from_stream(answers.lines())));
+        }
+        let answer = answers.next().await?.ok_or_else(|| Status::internal("the call has no answer"))?;
+        // The status follows. Without it, the call would count as cancelled.
+        answers.next().await?;
+        Ok(as_json(answer))
+    }
+
+    /// Makes the gRPC call, with these messages as gRPC sends them.
+    async fn begin(
+        &self,
+        method: &MethodDescriptor,
+        parts: Parts,
+        messages: Body,
+    ) -> Result<Answers, Status> {
         let path = format!("/{}/{}", method.parent_service().full_name(), method.name());
         let target = Uri::builder().scheme(self.scheme.clone()).authority("localhost").path_and_query(path);
-        let mut request = Request::from_parts(parts, Body::from(messages));
+        let mut request = Request::from_parts(parts, messages);
+        *request.method_mut() = Method::POST;
         *request.uri_mut() = target.build().map_err(|error| Status::internal(error.to_string()))?;
         // All others stay: they say who asks.
         request.headers_mut().remove(header::CONTENT_LENGTH);
         request.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("application/grpc"));
         let (parts, body) = self.grpc.answer(request).await.into_parts();
         check(Status::from_header_map(&parts.headers))?;
-        let mut answers = Answers {
+        Ok(Answers {
             service: Arc::clone(&self.service),
             body,
             buffer: BytesMut::new(),
             kind: method.output(),
-        };
-        if method.is_server_streaming() {
-            return Ok(as_json(Body::from_stream(answers.lines())));
-        }
-        let answer = answers.next().await?.ok_or_else(|| Status::internal("the call has no answer"))?;
-        Ok(as_json(answer))
+        })
     }
 }
 

@@ -1,0 +1,161 @@
+//! Counts gRPC calls and their bytes, as etcd's interceptors do.
+
+use std::collections::HashMap;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+
+use axum::body::{Body, HttpBody};
+use axum::http::{HeaderMap, Response};
+use bytes::Bytes;
+use http_body_util::BodyExt;
+use hyper::body::{Frame, SizeHint};
+use prost_reflect::{DescriptorPool, MethodDescriptor};
+use tonic::{Code, Status};
+
+use crate::etcd::DESCRIPTORS;
+use crate::metrics::{IntCounter, IntCounterVec, Metrics};
+
+/// The counters of each method, by its path.
+pub(super) struct CallCounters {
+    methods: HashMap<String, Arc<MethodCounters>>,
+    received_bytes: IntCounter,
+}
+
+struct MethodCounters {
+    /// Type, service and method.
+    labels: [String; 3],
+    started: IntCounter,
+    succeeded: IntCounter,
+    handled: IntCounterVec,
+    sent_bytes: IntCounter,
+}
+
+/// A call in progress. It counts as cancelled unless its response ends with a status.
+pub(super) struct CountedCall {
+    method: Arc<MethodCounters>,
+    code: Code,
+}
+
+impl MethodCounters {
+    fn new(method: &MethodDescriptor, metrics: &Metrics) -> Self {
+        let kind = match (method.is_client_streaming(), method.is_server_streaming()) {
+            (false, false) => "unary",
+            (false, true) => "server_stream",
+            (true, false) => "client_stream",
+            (true, true) => "bidi_stream",
+        };
+        let (service, name) = (method.parent_service().full_name(), method.name());
+        let handled = metrics.grpc_server_handled_total.clone();
+        // A rate of failures has data before the first failure.
+        handled.with_label_values(&[kind, service, name, "Unavailable"]);
+        Self {
+            labels: [kind, service, name].map(str::to_owned),
+            started: metrics.grpc_server_started_total.with_label_values(&[kind, service, name]),
+            succeeded: handled.with_label_values(&[kind, service, name, "OK"]),
+            handled,
+            sent_bytes: metrics.etcd_network_client_grpc_sent_bytes_total.clone(),
+        }
+    }
+}
+
+impl CallCounters {
+    pub(super) fn new(metrics: &Metrics) -> Self {
+        let pool = DescriptorPool::decode(DESCRIPTORS).expect("the build has made the descriptors");
+        let mut methods = HashMap::new();
+        for service in pool.services() {
+            let path = |method: &MethodDescriptor| format!("/{}/{}", service.full_name(), method.name());
+            methods.extend(
+                service
+                    .methods()
+                    .map(|method| (path(&method), Arc::new(MethodCounters::new(&method, metrics)))),
+            );
+        }
+        Self { methods, received_bytes: metrics.etcd_network_client_grpc_received_bytes_total.clone() }
+    }
+
+    /// `None` for a path that is not one of etcd's methods.
+    pub(super) fn begin(&self, path: &str) -> Option<CountedCall> {
+        let method = Arc::clone(self.methods.get(path)?);
+        method.started.inc();
+        Some(CountedCall { method, code: Code::Cancelled })
+    }
+
+    pub(super) fn count_request(&self, bytes: usize) {
+        self.received_bytes.inc_by(bytes as u64);
+    }
+
+    /// Counts a stream of requests as it is read.
+    pub(super) fn count_requests(&self, body: Body) -> Body {
+        let received = self.received_bytes.clone();
+        Body::new(body.map_frame(move |frame| {
+            received.inc_by(frame.data_ref().map_or(0, Bytes::len) as u64);
+            frame
+        }))
+    }
+}
+
+impl CountedCall {
+    /// The call lasts as long as the body of its response.
+    pub(super) fn respond(mut self, response: Response<Body>) -> Response<Body> {
+        if self.note(response.headers()) {
+            return response;
+        }
+        response.map(|body| Body::new(CountedBody { body, call: self }))
+    }
+
+    /// Returns whether there is a status.
+    fn note(&mut self, headers: &HeaderMap) -> bool {
+        let status = headers.get(Status::GRPC_STATUS);
+        self.code = status.map_or(self.code, |status| Code::from_bytes(status.as_bytes()));
+        status.is_some()
+    }
+}
+
+impl Drop for CountedCall {
+    fn drop(&mut self) {
+        let code = match self.code {
+            Code::Ok => return self.method.succeeded.inc(),
+            Code::Cancelled => "Canceled".to_owned(),
+            other => format!("{other:?}"),
+        };
+        let [kind, service, name] = &self.method.labels;
+        self.method.handled.with_label_values(&[kind, service, name, &code]).inc();
+    }
+}
+
+struct CountedBody {
+    body: Body,
+    call: CountedCall,
+}
+
+impl HttpBody for CountedBody {
+    type Data = Bytes;
+    type Error = axum::Error;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, Self::Error>>> {
+        let polled = ready!(Pin::new(&mut self.body).poll_frame(cx));
+        match &polled {
+            Some(Ok(frame)) => match frame.trailers_ref() {
+                Some(trailers) => {
+                    self.call.note(trailers);
+                }
+                None => self.call.method.sent_bytes.inc_by(frame.data_ref().map_or(0, Bytes::len) as u64),
+            },
+            Some(Err(_)) => self.call.code = Code::Internal,
+            None => {}
+        }
+        Poll::Ready(polled)
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.body.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.body.size_hint()
+    }
+}

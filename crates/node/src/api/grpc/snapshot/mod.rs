@@ -1,0 +1,148 @@
+//! The state as the file that etcd's `Snapshot` call sends: a bbolt database in etcd's schema, and its SHA-256.
+
+mod bolt;
+
+use std::ops::ControlFlow;
+
+use bytes::Bytes;
+use prost::Message;
+use ring::digest::{Context, SHA256};
+
+use self::bolt::{BoltWriter, Item};
+use super::auth::permission_message;
+use super::keys::{key_value, signed};
+use crate::driver::Save;
+use crate::etcd::mvccpb::KeyValue;
+use crate::etcd::{authpb, extras, leasepb};
+use crate::kv::access::{Access, Role, User};
+use crate::kv::{LeaseRecord, Record, Row, View};
+use crate::types::Revision;
+
+/// Bytes that are handed out at a time.
+const PIECE_BYTES: usize = 256 << 10;
+const KEY_BUCKET: &[u8] = b"key";
+
+/// All buckets but that of the keys, which is too large to be encoded at once. Each has its items by key.
+type SmallBuckets = Vec<(&'static [u8], Vec<Item>)>;
+
+/// Hands out the file, until its end or until `take` breaks. True if it was the end.
+pub(super) fn write(save: Save, take: &mut dyn FnMut(Bytes) -> ControlFlow<()>) -> bool {
+    let (about, view) = save.into_parts();
+    let mut buckets = small_buckets(&view, (about.position.index.0, about.position.term.0));
+    let about = serde_json::to_vec(&about).expect("a description has only string keys");
+    let own = vec![(extras::ABOUT.into(), about), (extras::ACCESS.into(), view.access().encode())];
+    buckets.push((extras::BUCKET, own));
+    let rows =
+        view.records().filter_map(|record| if let Record::Row(row) = record { Some(row) } else { None });
+    let rows: Vec<Row> = rows.collect();
+    // Each row is released as it is sent, so a slow client holds less and less of a state that has moved on.
+    drop(view);
+
+    // The file begins with the place of its last page, so a first pass lays it out.
+    let mut discard = |_: &[u8]| ControlFlow::Continue(());
+    let layout = write_buckets(BoltWriter::new(&mut discard), rows.iter().map(stored), &buckets);
+    let ControlFlow::Continue(layout) = layout else { unreachable!("nothing breaks this pass") };
+
+    let (mut digest, mut piece) = (Context::new(&SHA256), Vec::new());
+    let mut send = |bytes: &[u8]| {
+        digest.update(bytes);
+        for part in bytes.chunks(PIECE_BYTES) {
+            if piece.len() + part.len() > PIECE_BYTES {
+                take(std::mem::replace(&mut piece, Vec::with_capacity(PIECE_BYTES)).into())?;
+            }
+            piece.extend_from_slice(part);
+        }
+        ControlFlow::Continue(())
+    };
+    let is_sent = send(&layout.first_pages()).is_continue()
+        && write_buckets(BoltWriter::new(&mut send), rows.into_iter().map(|row| stored(&row)), &buckets)
+            .is_continue();
+    piece.extend_from_slice(digest.finish().as_ref());
+    is_sent && take(piece.into()).is_continue()
+}
+
+fn write_buckets(
+    mut file: BoltWriter<'_>,
+    rows: impl Iterator<Item = Item>,
+    buckets: &SmallBuckets,
+) -> ControlFlow<(), bolt::BoltLayout> {
+    file.bucket(KEY_BUCKET, rows)?;
+    for (name, items) in buckets {
+        file.bucket(name, items.iter().cloned())?;
+    }
+    file.finish()
+}
+
+/// 8 main revision, `_`, 8 sub revision, big-endian.
+fn revision_key(Revision(main): Revision, sub: u32) -> Vec<u8> {
+    [main.to_be_bytes(), u64::from(sub).to_be_bytes()].join(&b'_')
+}
+
+/// A row as etcd stores it.
+pub(super) fn stored(row: &Row) -> Item {
+    let mut name = revision_key(row.revision().main, row.revision().sub);
+    let mut content = key_value(row, false);
+    if row.is_deletion() {
+        name.push(b't');
+        content = KeyValue { key: content.key, ..KeyValue::default() };
+    }
+    (name, content.encode_to_vec())
+}
+
+fn small_buckets(view: &View, (index, term): (u64, u64)) -> SmallBuckets {
+    let number = |number: u64| number.to_be_bytes().to_vec();
+    // With these three and no `storageVersion`, it is the schema of etcd 3.5, which later versions read, too.
+    let mut meta: Vec<Item> = vec![
+        (b"confState".into(), br#"{"voters":[1],"auto_leave":false}"#.into()),
+        (b"consistent_index".into(), number(index)),
+        (b"term".into(), number(term)),
+    ];
+    if view.compact_revision() > Revision(0) {
+        let names = [&b"finishedCompactRev"[..], b"scheduledCompactRev"];
+        meta.extend(names.map(|name| (name.into(), revision_key(view.compact_revision(), 0))));
+    }
+    let access: &Access = view.access();
+    let auth = vec![
+        (b"authEnabled".into(), vec![access.is_enabled().into()]),
+        (b"authRevision".into(), number(access.revision())),
+    ];
+    let mut buckets: SmallBuckets = vec![
+        (b"meta", meta),
+        (b"lease", view.leases().map(|found| lease(found.record())).collect()),
+        (b"auth", auth),
+        (b"authUsers", access.users().iter().map(user).collect()),
+        (b"authRoles", access.roles().iter().map(role).collect()),
+        // `etcdutl snapshot restore` fills in the members.
+        (b"members", Vec::new()),
+        (b"members_removed", Vec::new()),
+        (b"cluster", Vec::new()),
+        (b"alarm", Vec::new()),
+    ];
+    for (_, items) in &mut buckets {
+        items.sort_unstable();
+    }
+    buckets
+}
+
+fn lease(&LeaseRecord { id, ttl_seconds, remaining_seconds, .. }: &LeaseRecord) -> Item {
+    let remaining_ttl = if remaining_seconds < ttl_seconds { signed(remaining_seconds) } else { 0 };
+    let lease = leasepb::Lease { id: id.0.cast_signed(), ttl: signed(ttl_seconds), remaining_ttl };
+    (id.0.to_be_bytes().into(), lease.encode_to_vec())
+}
+
+fn user((name, user): (&String, &User)) -> Item {
+    let stored = authpb::User {
+        name: name.clone().into(),
+        password: user.password_hash().cloned().unwrap_or_default(),
+        roles: user.roles().iter().cloned().collect(),
+        options: Some(authpb::UserAddOptions { no_password: user.password_hash().is_none() }),
+    };
+    (name.clone().into(), stored.encode_to_vec())
+}
+
+fn role((name, role): (&String, &Role)) -> Item {
+    let mut key_permission: Vec<_> = role.permissions().iter().map(permission_message).collect();
+    // etcd searches them by bisection.
+    key_permission.sort_by(|a, b| a.key.cmp(&b.key));
+    (name.clone().into(), authpb::Role { name: name.clone().into(), key_permission }.encode_to_vec())
+}

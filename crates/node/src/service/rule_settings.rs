@@ -1,0 +1,35 @@
+//! Limits that etcd's operators can set, and [`ServiceSettings`](super::ServiceSettings) has no field for.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::{Service, TXN_OPS_MAX};
+use crate::types::NodeId;
+
+/// For how long this node has been connected to a member, if it is.
+pub type ConnectedFor = Arc<dyn Fn(NodeId) -> Option<Duration> + Send + Sync>;
+
+/// Limits of transactions and of changes of members.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct RuleSettings {
+    /// Compares of a transaction, and operations in each of its branches. Default [`TXN_OPS_MAX`].
+    pub txn_ops_max: usize,
+    /// etcd's API adds or removes a voter only if the voters that have been connected for this long would be a majority
+    /// afterwards. Default `None`: the present voters need a majority.
+    pub settle_time: Option<Duration>,
+}
+
+impl Default for RuleSettings {
+    fn default() -> Self {
+        Self { txn_ops_max: TXN_OPS_MAX, settle_time: None }
+    }
+}
+
+impl Service {
+    /// The same service with other limits than the defaults.
+    #[must_use]
+    pub fn with_rules(self, rules: RuleSettings, connected_for: ConnectedFor) -> Self {
+        Self { rules, connected_for: Some(connected_for), ..self }
+    }
+}
