@@ -22,8 +22,8 @@ const KEY_BYTES_MAX: usize = 20 << 10;
 #[derive(Clone, Debug, Args)]
 #[command(after_help = STEPS)]
 pub(super) struct ImportEtcdFlags {
-    /// A file that `etcdctl snapshot save` wrote
-    #[arg(value_name = "FILE")]
+    /// A file that `etcdctl snapshot save` wrote, or the data directory of a stopped etcd, which is left as it is
+    #[arg(value_name = "FILE|DIR")]
     file: PathBuf,
 
     /// Take a file without a right checksum at its end, such as a copy of member/snap/db of a stopped etcd
@@ -44,7 +44,9 @@ pub(super) fn import_etcd(args: &ImportEtcdFlags) -> Result<(), CliError> {
         return Err(CliError::Failed(format!("--key-bytes-max can be {} at most", Size(KEY_BYTES_MAX))));
     }
     let file = &args.file;
-    let file_bytes = std::fs::metadata(file).map_or(0, |metadata| metadata.len());
+    let databases = ["member/snap/db", "snap/db"].map(|database| file.join(database));
+    let file_bytes = std::fs::metadata(databases.iter().find(|database| database.is_file()).unwrap_or(file))
+        .map_or(0, |metadata| metadata.len());
     let snapshot = EtcdSnapshot::open(file, args.skip_hash_check)?;
     check_keys(&snapshot, args)?;
     if let Some(warning) = &snapshot.history_warning {

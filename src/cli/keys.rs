@@ -17,7 +17,7 @@ use crate::client::wire::Text;
 use crate::types::{Condition, IdempotencyKey, LeaseId, Revision};
 
 /// Most that is read from standard input, in bytes: no server takes more.
-const VALUE_BYTES_MAX: u64 = 4 << 20;
+const VALUE_BYTES_MAX: u64 = 12 << 20;
 
 const PUT_EXAMPLES: &str = "Examples:
   kuberaft put color blue

@@ -23,7 +23,17 @@ pub(super) struct Notices {
 }
 
 /// Runs a node; `arguments` are the flags of `serve`.
-pub(super) fn run(arguments: Vec<OsString>, mut notices: Notices) -> Result<(), CliError> {
+pub(super) fn run(arguments: Vec<OsString>, notices: Notices) -> Result<(), CliError> {
+    run_with(arguments, notices, RunOptions::default(), str::to_owned)
+}
+
+/// As [`run`], with the options that have no flag. `reword` puts a failure of the node into the words of the user's command.
+pub(super) fn run_with(
+    arguments: Vec<OsString>,
+    mut notices: Notices,
+    options: RunOptions,
+    reword: fn(&str) -> String,
+) -> Result<(), CliError> {
     let environment: Vec<_> = std::env::vars_os().collect();
     notices.warnings.extend(variables::warnings_for_node(&Cli::command(), &environment));
     let (config, further) = Config::load_all(arguments, |name| std::env::var_os(name)).inspect_err(|_| {
@@ -57,11 +67,12 @@ pub(super) fn run(arguments: Vec<OsString>, mut notices: Notices) -> Result<(), 
         connections: further.connections,
         may_form_cluster: further.may_form_cluster,
         access: further.access,
+        ..options
     };
     let done = server::run_with(&config, &options, &lines);
     if let Err(error) = &done {
         // Through the queue of the log: a reader of standard error that is gone must not keep the process from ending.
-        lines.push(format!("error: {error}\n").into_bytes());
+        lines.push(format!("error: {}\n", reword(&error.to_string())).into_bytes());
     }
     let _ = lines.flush(FLUSH_TIMEOUT);
     done.map_err(|error| CliError::Reported(error.exit_code()))

@@ -16,7 +16,7 @@ use crate::input;
 use crate::types::Revision;
 
 /// Most that is read of a transaction, in bytes: no server takes more.
-const TXN_BYTES_MAX: u64 = 4 << 20;
+const TXN_BYTES_MAX: u64 = 16 << 20;
 
 const EXAMPLE: &str = r#"Example: create both keys if the first does not exist, otherwise read it
 

@@ -309,8 +309,8 @@ const REQUEST_OVERHEAD_BYTES: usize = 1024;
 /// Largest value of `--key-bytes-max`: each byte may take three in a request's target, of which hyper takes 65,534, and
 /// parameters come behind it.
 const KEY_BYTES_MAX: usize = 20 << 10;
-/// Largest value of `--request-bytes-max`: below the 4 MiB of a gRPC message, with room for what is around entries.
-const REQUEST_BYTES_MAX: usize = 3 << 20;
+/// Largest value of `--request-bytes-max`: below the 12 MiB of a gRPC message, with room for what is around entries.
+const REQUEST_BYTES_MAX: usize = 11 << 20;
 
 impl Config {
     /// Reads and checks all settings. `args` is what follows `serve` on the command line; `env` looks up an

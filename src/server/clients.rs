@@ -4,6 +4,7 @@ use serde_json::json;
 
 use super::descriptors::Connections;
 use super::memory::part;
+use super::{PortOptions, RunOptions};
 use crate::api::http::{AllowedHost, ConnectionSettings, HttpSettings, Scenarios};
 use crate::config::Config;
 use crate::raft;
@@ -14,15 +15,19 @@ use crate::service::ServiceSettings;
 const RESOLV_CONF: &str = "/etc/resolv.conf";
 
 /// Limits of requests.
-pub(super) fn service_settings(config: &Config) -> ServiceSettings {
+pub(super) fn service_settings(config: &Config, options: &RunOptions) -> ServiceSettings {
     let clients = &config.clients;
     ServiceSettings {
         request_timeout: config.request_timeout,
-        key_bytes_max: config.limits.key_bytes_max,
+        key_bytes_max: config.limits.key_bytes_max.max(if options.has_long_keys {
+            config.limits.value_bytes_max
+        } else {
+            0
+        }),
         value_bytes_max: config.limits.value_bytes_max,
         request_bytes_max: config.limits.request_bytes_max,
         feature_level: config.raft.feature_level,
-        has_peer_tls: config.tls.peer.is_some(),
+        has_peer_tls: config.tls.peer.is_some() || options.ports.self_signs_for_peers,
         admin_access: clients.admin_access,
         // A leader's own clients and what two members forward ahead of its answers (4 MiB each) are below what it takes
         // that is not committed and applied yet (`raft_settings`).
@@ -42,9 +47,12 @@ pub(super) fn raft_settings(config: &Config) -> raft::Settings {
 }
 
 /// Limits of connections.
-pub(super) fn http_settings(config: &Config, connections: Connections) -> HttpSettings {
+pub(super) fn http_settings(config: &Config, ports: &PortOptions, connections: Connections) -> HttpSettings {
     // Each of them counts its own connections.
-    let client_ports = if config.etcd_addr.is_some() { 2 } else { 1 };
+    let client_ports = usize::from(!ports.skips_client_addr)
+        + usize::from(config.etcd_addr.is_some())
+        + ports.listeners.len();
+    let client_ports = u32::try_from(client_ports.max(1)).unwrap_or(u32::MAX);
     HttpSettings {
         connections_max: connections.clients / client_ports,
         operations_max: connections.operations,

@@ -86,7 +86,7 @@ impl Draining {
         let lock = self.serving.stop(self.running).await?;
         let aside =
             spawn_blocking(move || set_aside(&root, &lock, index)).await.map_err(io::Error::other)??;
-        tracing::warn!(path = %aside.display(), "this node's data was set aside; it starts again as another node");
+        tracing::warn!(path = %aside.display(), "this node's data was set aside; its next start is as another node");
         Ok(())
     }
 }

@@ -216,7 +216,8 @@ impl Joining {
         if let Some(kubernetes) = &mut self.kubernetes {
             kubernetes.control(&handle, service, self.listening.access.config_map.clone());
         }
-        let announcing = tasks.spawn("announcement", ready::announce(Arc::clone(service)));
+        let announcing = tasks
+            .spawn("announcement", ready::announce(Arc::clone(service), config.advertise_peer_addr.clone()));
         let raising = versions::keep_raising(Arc::clone(service), directory.clone());
         let versions = tasks.spawn("feature level", raising);
         Ok(Some((Serving { joined: self, lock, handle, versions, announcing }, running)))

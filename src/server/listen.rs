@@ -2,33 +2,60 @@
 
 use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr, TcpListener as StdListener};
+use std::os::unix::fs::FileTypeExt;
+use std::os::unix::net::{UnixListener as StdUnixListener, UnixStream};
+use std::path::Path;
 
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, UnixListener};
 
-use super::ServerError;
+use super::{ClientListener, ListenPlace, PortOptions, ServerError};
 use crate::config::Config;
 use crate::types::Address;
 
 /// Bound once. What listens are duplicates, so that connections made between two lives of a node wait.
 pub(super) struct Listeners {
-    client: StdListener,
+    client: Option<StdListener>,
     peer: StdListener,
     ops: Option<StdListener>,
     etcd: Option<StdListener>,
+    /// Each with whether it has TLS.
+    further: Vec<(Socket<StdListener, StdUnixListener>, bool)>,
+}
+
+/// A listener of either kind.
+pub(super) enum Socket<Tcp = TcpListener, Unix = UnixListener> {
+    Tcp(Tcp),
+    Unix(Unix),
 }
 
 impl Listeners {
     /// Binds all, so that an address in use is known at once.
-    pub(super) async fn bind(config: &Config) -> Result<Self, ServerError> {
-        let client = listen("--client-addr", &config.client_addr).await?;
+    pub(super) async fn bind(config: &Config, options: &PortOptions) -> Result<Self, ServerError> {
+        let client =
+            listen_if("--client-addr", (!options.skips_client_addr).then_some(&config.client_addr)).await?;
         let peer = listen("--peer-addr", &config.peer_addr).await?;
         let ops = listen_if("--ops-addr", config.ops_addr.as_ref()).await?;
         let etcd = listen_if("--etcd-addr", config.etcd_addr.as_ref()).await?;
-        Ok(Self { client, peer, ops, etcd })
+        let mut further = Vec::new();
+        for ClientListener { place, is_tls } in &options.listeners {
+            let socket = match place {
+                ListenPlace::Tcp(address) => Socket::Tcp(listen("--client-addr", address).await?),
+                ListenPlace::Unix(path) => Socket::Unix(listen_unix(path)?),
+            };
+            further.push((socket, *is_tls));
+        }
+        Ok(Self { client, peer, ops, etcd, further })
     }
 
-    pub(super) fn client(&self) -> io::Result<TcpListener> {
-        TcpListener::from_std(self.client.try_clone()?)
+    pub(super) fn client(&self) -> io::Result<Option<TcpListener>> {
+        again(self.client.as_ref())
+    }
+
+    pub(super) fn further(&self) -> impl Iterator<Item = io::Result<(Socket, bool)>> {
+        self.further.iter().map(|(socket, is_tls)| match socket {
+            Socket::Tcp(tcp) => Ok((Socket::Tcp(TcpListener::from_std(tcp.try_clone()?)?), *is_tls)),
+            Socket::Unix(unix) => Ok((Socket::Unix(UnixListener::from_std(unix.try_clone()?)?), *is_tls)),
+        })
     }
 
     pub(super) fn peer(&self) -> io::Result<TcpListener> {
@@ -74,6 +101,21 @@ async fn listen(flag: &'static str, address: &Address) -> Result<StdListener, Se
             _ => "",
         };
         ServerError::Listen { flag, address: address.clone(), error, hint }
+    })
+}
+
+/// Replaces a socket that an earlier process has left, and no other file.
+fn listen_unix(path: &Path) -> io::Result<StdUnixListener> {
+    let bind = || {
+        if path.symlink_metadata().is_ok_and(|found| found.file_type().is_socket())
+            && UnixStream::connect(path).is_err()
+        {
+            std::fs::remove_file(path)?;
+        }
+        UnixListener::bind(path)?.into_std()
+    };
+    bind().map_err(|error| {
+        io::Error::new(error.kind(), format!("cannot listen on the socket {}: {error}", path.display()))
     })
 }
 

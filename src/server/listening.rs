@@ -9,7 +9,7 @@ use tokio::sync::watch;
 use tokio::task::{JoinHandle, spawn_blocking};
 
 use super::descriptors::Connections;
-use super::listen::Listeners;
+use super::listen::{Listeners, Socket};
 use super::tls::Tls;
 use super::{ProcessContext, ServerError, access, clients, told};
 use crate::api::http::{self, Access};
@@ -73,38 +73,51 @@ impl Listening {
         listeners: &Listeners,
         process: &ProcessContext<'_>,
     ) -> Result<(Self, ClientPorts), ServerError> {
-        let client_listener = listeners.client()?;
-        let client_addr = match &config.advertise_client_addr {
-            Some(address) => address.to_string(),
-            None => client_listener.local_addr()?.to_string(),
+        let (client_listener, options) = (listeners.client()?, process.options);
+        let client_addr = match (&config.advertise_client_addr, &client_listener) {
+            (Some(address), _) => address.to_string(),
+            (None, Some(listener)) => listener.local_addr()?.to_string(),
+            (None, None) => config.client_addr.to_string(),
         };
         let (metrics, connections) = (new_metrics(process.log)?, process.connections);
         let tasks = Tasks::default();
-        let tls = Tls::load(&config, &metrics, &tasks)?;
+        let tls = Tls::load(&config, &options.ports, &metrics, &tasks)?;
         let directory = PeerDirectory::default();
         let node = MemberAddress { name: config.name.to_string(), client_addr: Some(client_addr.clone()) };
-        let settings = clients::service_settings(&config);
-        let (access, service) = (
-            process.options.access.clone(),
-            Service::new(node, settings, metrics.clone(), peer_lookup(directory.clone())),
-        );
-        let service = Arc::new(service.with_auth(access.auth.clone(), access::audit_log(&access, &metrics)?));
-        let settings = clients::http_settings(&config, connections);
+        let (settings, access, peers) =
+            (clients::service_settings(&config, options), options.access.clone(), directory.clone());
+        let service = Service::new(node, settings, metrics.clone(), peer_lookup(directory.clone()))
+            .with_rules(options.rules, Arc::new(move |id| peers.connected_for(id)))
+            .with_auth(access.auth.clone(), access::audit_log(&access, &metrics)?);
+        let (service, settings) =
+            (Arc::new(service), clients::http_settings(&config, &options.ports, connections));
         let streams = clients::connection_settings(process.options.connections);
         service.watch_threads(process.threads.clone());
         let http_stop = watch::Sender::new(false);
-        let serve = |name, listener, access| {
-            let (service, settings) = (Arc::clone(&service), settings.clone());
-            let serving = http::serve_with(listener, access, service, settings, streams, told(&http_stop));
+        let serve = |name, socket, access| {
+            let (service, settings, stop) = (Arc::clone(&service), settings.clone(), told(&http_stop));
+            let serving = async move {
+                match socket {
+                    Socket::Tcp(tcp) => http::serve_with(tcp, access, service, settings, streams, stop).await,
+                    Socket::Unix(unix) => {
+                        http::serve_unix(unix, access, service, settings, streams, stop).await
+                    }
+                }
+            };
             tokio::spawn(tasks.watched_until(name, http_stop.subscribe(), serving))
         };
-        let mut servers = vec![serve("client port", client_listener, Access::Clients(tls.client.clone()))];
-        let ops = listeners.ops()?;
+        let clients = |is_tls| Access::Clients(tls.client.clone().filter(|_| is_tls));
+        let mut servers =
+            Vec::from_iter(client_listener.map(|tcp| serve("client port", Socket::Tcp(tcp), clients(true))));
+        let (ops, etcd) = (listeners.ops()?, listeners.etcd()?);
         let ops_addr = ops.as_ref().map(tokio::net::TcpListener::local_addr).transpose()?;
-        servers.extend(ops.map(|ops| serve("operations port", ops, Access::Operations)));
-        let etcd = listeners.etcd()?;
         let etcd_addr = etcd.as_ref().map(tokio::net::TcpListener::local_addr).transpose()?;
-        servers.extend(etcd.map(|etcd| serve("etcd port", etcd, Access::Clients(tls.client.clone()))));
+        servers.extend(ops.map(|tcp| serve("operations port", Socket::Tcp(tcp), Access::Operations)));
+        servers.extend(etcd.map(|tcp| serve("etcd port", Socket::Tcp(tcp), clients(true))));
+        for further in listeners.further() {
+            servers
+                .push(further.map(|(socket, is_tls)| serve("further client port", socket, clients(is_tls)))?);
+        }
         tracing::info!(
             name = %config.name,
             clients = client_addr,
@@ -114,14 +127,12 @@ impl Listening {
             version = env!("CARGO_PKG_VERSION"),
             "started"
         );
-        let peers_stop = watch::Sender::new(false);
         let ports = ClientPorts { service: Arc::clone(&service), servers, stop: http_stop };
-        let peer_io = process.peer_io.clone();
         let listening = Self {
             config,
             may_form_cluster: process.options.may_form_cluster,
             access,
-            peer_io,
+            peer_io: process.peer_io.clone(),
             tasks,
             connections,
             metrics,
@@ -129,7 +140,7 @@ impl Listening {
             directory,
             client_addr,
             tls,
-            peers_stop,
+            peers_stop: watch::Sender::new(false),
         };
         Ok((listening, ports))
     }

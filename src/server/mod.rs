@@ -22,6 +22,7 @@ mod kubernetes;
 mod listen;
 mod listening;
 mod memory;
+mod options;
 mod ready;
 mod recovery;
 mod serving;
@@ -34,8 +35,7 @@ use std::future::Future;
 use tokio::runtime;
 use tokio::sync::watch;
 
-use crate::api::http::ConnectionSettings;
-use crate::config::{AccessSettings, Config};
+use crate::config::Config;
 use crate::logging::Lines;
 use crate::supervision::ThreadMonitor;
 use crate::time_slice;
@@ -45,29 +45,8 @@ pub use error::ServerError;
 pub use kubernetes::kept_secret;
 use listen::Listeners;
 use listening::Listening;
+pub use options::{ClientListener, ListenPlace, PortOptions, RunOptions};
 use signals::Signals;
-
-/// Settings of a node in addition to its [`Config`].
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct RunOptions {
-    /// Limits of streams and times of keep-alive.
-    pub connections: ConnectionSettings,
-    /// Whether a node without data may form a new cluster with the listed members. If not, it only joins. Default true.
-    pub may_form_cluster: bool,
-    /// Authentication and the audit log.
-    pub access: AccessSettings,
-}
-
-impl Default for RunOptions {
-    fn default() -> Self {
-        Self {
-            connections: ConnectionSettings::default(),
-            may_form_cluster: true,
-            access: AccessSettings::default(),
-        }
-    }
-}
 
 /// Runs one node until SIGTERM or SIGINT. A second signal ends it at once: like a crash, which loses nothing that was
 /// acknowledged.
@@ -92,7 +71,7 @@ pub fn run_with(config: &Config, options: &RunOptions, log: &Lines) -> Result<()
         let threads = ThreadMonitor::default();
         let _ticking = threads.ticking("io", &runtime::Handle::current());
         let _ticking = threads.ticking("peers", peers.handle());
-        let mut listeners = Listeners::bind(config).await?;
+        let mut listeners = Listeners::bind(config, &options.ports).await?;
         loop {
             let process = ProcessContext {
                 options,
@@ -173,7 +152,10 @@ async fn live(
         return Ok(NodeExit::Again(listeners));
     };
     // Large: it holds what is left of the node.
-    Box::pin(Box::pin(serving.run(running, signals)).await?.finish(ports, listeners, signals)).await
+    match Box::pin(Box::pin(serving.run(running, signals)).await?.finish(ports, listeners, signals)).await? {
+        NodeExit::Again(_) if process.options.exits_when_removed => Ok(NodeExit::Stopped),
+        ended => Ok(ended),
+    }
 }
 
 /// Completes when `stop` says true, or is gone.

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::PortOptions;
 use crate::config::Config;
 use crate::metrics::Metrics;
 use crate::supervision::{Spawned, Tasks};
@@ -20,24 +21,48 @@ pub(super) struct Tls {
 
 impl Tls {
     /// Reads the files, and looks at them from now on.
-    pub(super) fn load(config: &Config, metrics: &Metrics, tasks: &Tasks) -> Result<Self, TlsError> {
+    pub(super) fn load(
+        config: &Config,
+        options: &PortOptions,
+        metrics: &Metrics,
+        tasks: &Tasks,
+    ) -> Result<Self, TlsError> {
         let settings = &config.tls;
         let mut tls = Self::default();
         let mut ports = Vec::new();
         let mut interval = settings.reload_interval;
-        if let Some(peer) = settings.peer.as_ref().filter(|peer| !is_elsewhere(peer)) {
-            let port = Arc::new(Port::peer(peer.clone(), config.name.as_str(), metrics)?);
-            if let PeerSource::Secret(SecretSettings { lifetime, .. }) = peer {
-                interval = interval.min(look_interval(*lifetime));
+        let peer = match &settings.peer {
+            Some(peer) if is_elsewhere(peer) => None,
+            Some(PeerSource::Files(files)) => {
+                Some(Port::restricted_peer(files.clone(), options.peer_tls.clone(), metrics)?)
             }
+            Some(peer @ PeerSource::Secret(SecretSettings { lifetime, .. })) => {
+                interval = interval.min(look_interval(*lifetime));
+                Some(Port::peer(peer.clone(), config.name.as_str(), metrics)?)
+            }
+            None => options.self_signs_for_peers.then(|| Port::self_signed_peer(metrics)).transpose()?,
+        };
+        if let Some(port) = peer.map(Arc::new) {
             // Pods are dialled by their addresses, which no certificate has.
             let host_of =
                 config.kubernetes.clone().map(|pods| -> HostOf { Arc::new(move |pod| pods.host(pod)) });
             tls.peer = Some(PeerTls::new(Arc::clone(&port), host_of, metrics));
             ports.push(port);
         }
-        if let Some(client) = &settings.client {
-            let port = Arc::new(Port::client(client.clone(), metrics)?);
+        let restrictions = options.client_tls.clone();
+        let client = match &settings.client {
+            Some(files) => Some(Port::restricted_client(files.clone(), restrictions, metrics)?),
+            None if options.self_signs_for_clients => {
+                let told = config.advertise_client_addr.iter().map(|address| address.host.clone());
+                Some(Port::self_signed_client(
+                    told.chain(["localhost".into()]).collect(),
+                    restrictions,
+                    metrics,
+                )?)
+            }
+            None => None,
+        };
+        if let Some(port) = client.map(Arc::new) {
             tls.client = Some(Acceptor::new(Arc::clone(&port), metrics));
             ports.push(port);
         }

@@ -1,15 +1,18 @@
-//! The flags of etcd that were given, on the command line or as variables, checked against the table.
+//! The flags of etcd that were given, on the command line, as variables or in a file, checked against the table.
 
 use std::collections::BTreeMap;
 use std::ffi::{OsStr, OsString};
 use std::fmt::Display;
+use std::path::Path;
 
 use clap::{Arg, ArgAction, ArgMatches, value_parser};
 
+use super::config_file;
 use super::table::{EtcdFlag, FLAGS, Support};
 use crate::cli::CliError;
 use crate::cli::serve::Notices;
 use crate::cli::variables::{self, Environment, UnknownVariable};
+use crate::input;
 
 /// Images of etcd set these, and they are not flags.
 const OTHER_VARIABLES: [&str; 2] = ["ETCD_VERSION", "ETCD_UNSUPPORTED_ARCH"];
@@ -88,25 +91,67 @@ impl GivenFlags {
                 Some(GivenValue { origin, value: value.clone() })
             });
             let mut values = flag.on_command_line(matches).into_iter().chain(variables);
-            let Some(mut first) = values.next() else { continue };
+            let Some(first) = values.next() else { continue };
             for other in values.filter(|other| other.value != first.value) {
                 notices
                     .warnings
                     .push(format!("{} has no effect: {} overrides it", other.origin, first.origin));
             }
-            if flag.is_bool {
-                let is_on =
-                    parse_bool(&first.text()).ok_or_else(|| first.invalid("expected true or false"))?;
-                first.value = is_on.to_string().into();
-            }
-            if !first.value.is_empty() {
-                given.0.insert(flag.name, first);
-            }
+            given.insert(flag, first)?;
+        }
+        if let Some(file) = given.0.remove("config-file") {
+            // As in etcd, the file takes the place of all flags and variables.
+            let overridden = std::mem::take(&mut given.0).into_values();
+            notices.warnings.extend(
+                overridden
+                    .map(|value| format!("{} has no effect: {} overrides it", value.origin, file.origin)),
+            );
+            given.read_file(file.value.as_ref(), notices)?;
         }
         let known = FLAGS.iter().flat_map(EtcdFlag::variables).chain(OTHER_VARIABLES.map(str::to_owned));
         let unknown = variables::unknown(environment, "ETCD_", &known.collect::<Vec<_>>());
         notices.warnings.extend(unknown.iter().map(UnknownVariable::warning));
         given.check(notices).map(|()| given)
+    }
+
+    fn insert(&mut self, flag: &EtcdFlag, mut given: GivenValue) -> Result<(), CliError> {
+        if flag.is_bool {
+            let is_on = parse_bool(&given.text()).ok_or_else(|| given.invalid("expected true or false"))?;
+            given.value = is_on.to_string().into();
+        }
+        if !given.value.is_empty() {
+            self.0.insert(flag.name, given);
+        }
+        Ok(())
+    }
+
+    fn read_file(&mut self, path: &Path, notices: &mut Notices) -> Result<(), CliError> {
+        for (name, mut given) in
+            config_file::read(path)?.into_iter().filter(|(_, given)| !given.value.is_empty())
+        {
+            let is_named = |flag: &&EtcdFlag| flag.name == name || flag.older_name == Some(&name);
+            let Some(flag) = FLAGS.iter().find(is_named).filter(|flag| flag.name != "config-file") else {
+                // etcd enforces this one, which has no flag.
+                if name == "client-cert-allowed-cn" {
+                    return Err(CliError::Usage(format!(
+                        "{} is not supported: use `allowed-hostname`",
+                        given.origin
+                    )));
+                }
+                let nearest = input::nearest(&name, FLAGS.iter().map(|flag| flag.name));
+                let hint = nearest.map(|nearest| format!("; did you mean `{nearest}`?")).unwrap_or_default();
+                notices.warnings.push(format!("{} is unknown and has no effect{hint}", given.origin));
+                continue;
+            };
+            // The booleans of YAML 1.1.
+            match given.text().to_ascii_lowercase().as_str() {
+                "yes" | "on" if flag.is_bool => given.value = "true".into(),
+                "no" | "off" if flag.is_bool => given.value = "false".into(),
+                _ => {}
+            }
+            self.insert(flag, given)?;
+        }
+        Ok(())
     }
 
     fn check(&self, notices: &mut Notices) -> Result<(), CliError> {
@@ -132,6 +177,11 @@ impl GivenFlags {
     pub(super) fn get(&self, name: &str) -> Option<&GivenValue> {
         debug_assert!(FLAGS.iter().any(|flag| flag.name == name), "etcd has no flag --{name}");
         self.0.get(name)
+    }
+
+    /// The entries of a flag whose value is a list.
+    pub(super) fn list(&self, name: &str) -> Vec<String> {
+        self.get(name).map_or_else(Vec::new, |given| entries(&given.text()).map(str::to_owned).collect())
     }
 
     pub(super) fn is(&self, name: &str, value: &str) -> bool {

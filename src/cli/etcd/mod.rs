@@ -1,7 +1,10 @@
 //! `kuberaft etcd`, and this program under the name `etcd`: a node for scripts, manifests and test suites that start an etcd. Its
 //! flags become those of `serve`.
 
+mod config_file;
 mod given;
+mod ports;
+mod reword;
 mod table;
 mod translate;
 
@@ -14,7 +17,11 @@ use super::serve::{self, Notices};
 use super::variables::Environment;
 use super::{CliError, print};
 use crate::config::{self, Config};
+use crate::recovery::{PeerSources, Presence, RecoveryTarget, survey};
+use crate::server::RunOptions;
+use crate::storage::DataDir;
 use given::GivenFlags;
+use reword::reword;
 use table::{EtcdFlag, FLAGS};
 use translate::Translation;
 
@@ -70,26 +77,85 @@ pub(super) fn arguments(mut arguments: Vec<OsString>) -> Vec<OsString> {
 /// Runs the node.
 pub(super) fn etcd(flags: &EtcdFlags) -> Result<(), CliError> {
     if flags.0.get_flag("version") {
-        let version = env!("CARGO_PKG_VERSION");
-        return print::text(&format!("etcd Version: 3.6.0\nServed by: kuberaft {version}\n"));
+        return print::text(&version());
     }
     let mut notices = Notices::default();
-    let arguments = flags.to_serve(&std::env::vars_os().collect::<Vec<_>>(), &mut notices)?;
-    serve::run(arguments, notices)
+    let Start { arguments, options, config, forces_new_cluster } =
+        flags.to_serve(&std::env::vars_os().collect::<Vec<_>>(), &mut notices)?;
+    if forces_new_cluster {
+        force_new_cluster(&config, &mut notices)?;
+    }
+    serve::run_with(arguments, notices, options, reword)
+}
+
+/// Programs read the first line, and some expect all four of etcd's.
+fn version() -> String {
+    let processor = match std::env::consts::ARCH {
+        "x86_64" => "amd64",
+        "aarch64" => "arm64",
+        other => other,
+    };
+    format!(
+        "etcd Version: 3.6.0\nGit SHA: {}\nGo Version: none\nGo OS/Arch: {}/{processor}\nServed by: kuberaft {}\n",
+        option_env!("KUBERAFT_REVISION").unwrap_or("unknown"),
+        std::env::consts::OS,
+        env!("CARGO_PKG_VERSION")
+    )
+}
+
+/// `kuberaft recover`, unless this member is alone already: the flag is often left on for further starts.
+fn force_new_cluster(config: &Config, notices: &mut Notices) -> Result<(), CliError> {
+    let peers = PeerSources { tls: config.tls.peer.clone(), ..PeerSources::default() };
+    let target = RecoveryTarget { name: Some(config.name.to_string()), ..RecoveryTarget::default() };
+    let found =
+        DataDir::has_log(&config.data_dir)?.then(|| survey(&config.data_dir, target, peers)).transpose()?;
+    let Some(recovery) = found.filter(|recovery| !recovery.others.is_empty()) else {
+        notices.remarks.push("--force-new-cluster has no effect: the data has no other members".into());
+        return Ok(());
+    };
+    // A member whose port is open counts as running, also if the handshake fails.
+    let presences = [Presence::Running, Presence::Unknown].map(|presence| recovery.others_that_are(presence));
+    let running: Vec<_> = presences.into_iter().flatten().map(|(_, name)| name).collect();
+    if !running.is_empty() {
+        return Err(CliError::Refused(format!(
+            "--force-new-cluster would split the cluster, because other members may be running: {}. Stop them first",
+            running.join(", ")
+        )));
+    }
+    let dropped = recovery.others.values().map(|other| other.name.clone()).collect::<Vec<_>>().join(", ");
+    notices.warnings.extend(recovery.carry_out()?.warning);
+    notices.warnings.push(format!("--force-new-cluster: this member is now alone, without {dropped}"));
+    Ok(())
+}
+
+/// What etcd's flags come to.
+struct Start {
+    /// The flags of `serve`, and what they mean.
+    arguments: Vec<OsString>,
+    config: Config,
+    options: RunOptions,
+    forces_new_cluster: bool,
 }
 
 impl EtcdFlags {
-    /// Returns the flags of `serve` that mean the same as these flags and the `ETCD_` variables.
-    fn to_serve(&self, environment: &Environment, notices: &mut Notices) -> Result<Vec<OsString>, CliError> {
+    /// Translates these flags, the `ETCD_` variables and the configuration file.
+    fn to_serve(&self, environment: &Environment, notices: &mut Notices) -> Result<Start, CliError> {
         let given = GivenFlags::read(&self.0, environment, notices)?;
-        let Translation { flags, wants_peer_tls, warnings, .. } = Translation::new(&given)?;
+        let Translation { flags, defaults, options, wants_peer_tls, warnings, .. } =
+            Translation::new(&given)?;
         notices.warnings.extend(warnings);
         let variable = |wanted: &str| {
             let found = environment.iter().find(|(name, value)| name == wanted && !value.is_empty());
             found.map(|(_, value)| value.clone())
         };
+        let is_set = |flag: &str| {
+            flags.iter().any(|(set, _)| *set == flag) || variable(&config::variable(flag)).is_some()
+        };
+        let defaults: Vec<_> = defaults.into_iter().filter(|(flag, _)| !is_set(flag)).collect();
         let mut arguments = Vec::new();
-        for (flag, value) in flags {
+        for (flag, value) in
+            flags.into_iter().chain(defaults.into_iter().map(|(flag, value)| (flag, value.into())))
+        {
             let name = config::variable(flag);
             if variable(&name).is_some_and(|other| other != value) {
                 let why = "etcd's flag for this setting, or its default, overrides it";
@@ -97,16 +163,25 @@ impl EtcdFlags {
             }
             arguments.push([OsStr::new(&format!("--{flag}")), &value].join(OsStr::new("=")));
         }
+        let reworded = |error: config::ConfigError| {
+            CliError::Usage(reword(error.to_string().trim_start_matches("error: ").trim_end()))
+        };
+        let config = Config::load(&arguments, variable).map_err(reworded)?;
         // The variables of `serve` can turn on TLS among members, too.
-        if let Some(wanted_by) = wants_peer_tls
-            && Config::load(&arguments, variable)?.tls.peer.is_none()
-        {
+        if let (Some(wanted_by), None) = (wants_peer_tls, &config.tls.peer) {
             return Err(CliError::Usage(format!(
                 "{wanted_by} needs TLS among members: give --peer-cert-file, --peer-key-file and \
                  --peer-trusted-ca-file, or set KUBERAFT_PEER_SECRET_FILE"
             )));
         }
-        Ok(arguments)
+        let is_loopback = matches!(config.peer_addr.host.as_str(), "localhost" | "127.0.0.1" | "::1");
+        if config.tls.peer.is_none() && !is_loopback {
+            notices.warnings.push(format!(
+                "members do not authenticate each other: whoever can connect to {} can change or delete all data",
+                config.peer_addr
+            ));
+        }
+        Ok(Start { arguments, config, options, forces_new_cluster: given.is("force-new-cluster", "true") })
     }
 }
 

@@ -6,7 +6,7 @@ use super::given::{GivenFlags, entries, parse_bool};
 /// What becomes of a flag. A flag with an empty value counts as not given.
 #[derive(Clone, Copy)]
 pub(super) enum Support {
-    /// It takes effect; `translate.rs` says how. With the name of its value, and its help.
+    /// It takes effect; `translate.rs` and `ports.rs` say how. With the name of its value, and its help.
     Applied(&'static str, &'static str),
     /// It cannot matter here, for this reason, which is logged.
     Noticed(&'static str),
@@ -75,7 +75,6 @@ const NO_DISCOVERY: &str = "there is no discovery service; list the members in -
 const NO_TRACING: &str = "there is no distributed tracing";
 const NO_PROXY: &str = "there is no proxy mode; every member takes every request";
 const NO_V2: &str = "only the v3 API is served";
-const NO_CRL: &str = "revocation lists are not checked; use short-lived certificates or a new authority";
 const NO_ROTATION: &str = "the log goes to standard error and is not rotated";
 const ONE_PEER_CERT: &str = "a member presents --peer-cert-file in both directions";
 const OWN_GATEWAY: &str = "the JSON gateway does not connect to the client port";
@@ -92,34 +91,34 @@ pub(super) const FLAGS: &[EtcdFlag] = &[
     // The member and its addresses.
     applied("name", "NAME", "Name of this member [default: default]"),
     applied("data-dir", "DIR", "Folder for this member's data [default: <name>.etcd]"),
-    applied("listen-client-urls", "URL,…", "Where clients connect: one or two addresses [default: http://localhost:2379]"),
+    applied("listen-client-urls", "URL,…", "Where clients connect: http://, https://, unix:// or unixs:// [default: http://localhost:2379]"),
     applied("advertise-client-urls", "URL,…", "Where clients are told to connect; the first one counts"),
     applied("listen-peer-urls", "URL,…", "Where the other members connect: one address [default: http://localhost:2380]"),
     applied("initial-advertise-peer-urls", "URL,…", "Where the other members are told to connect; the first one counts"),
     applied("listen-metrics-urls", "URL,…", "Where health and metrics are served besides; the first one counts; http:// only"),
-    refused("config-file", "etcd's YAML file is not read; give its settings as flags or ETCD_ variables"),
+    applied("config-file", "FILE", "A YAML file with these settings, which takes the place of all flags and ETCD_ variables"),
     refused("wal-dir", "the write-ahead log is always in --data-dir"),
-    refused("listen-client-http-urls", "HTTP and gRPC share the addresses of --listen-client-urls"),
+    applied("listen-client-http-urls", "URL,…", "Further addresses for clients; every address serves both HTTP and gRPC"),
     refused_if_true("socket-reuse-port", "a port cannot be shared with another process"),
     noticed("socket-reuse-address", "SO_REUSEADDR is always set").boolean(),
 
     // The cluster.
     applied("initial-cluster", "NAME=URL,…", "All first members [default: this one alone]"),
     applied("initial-cluster-state", "STATE", "new, or existing: a member without data joins a cluster and never forms one"),
-    applied("heartbeat-interval", "MS", "Time between a leader's heartbeats, in milliseconds or with a unit"),
-    applied("election-timeout", "MS", "Time without a leader after which a member starts an election, likewise"),
+    applied("heartbeat-interval", "MS", "Time between a leader's heartbeats, in milliseconds or with a unit [default: 100]"),
+    applied("election-timeout", "MS", "Time without a leader after which a member starts an election [default: 1000]"),
     applied("pre-vote", "BOOL", "Ask whether an election could be won before starting one").boolean(),
     applied("snapshot-catchup-entries", "COUNT", "Entries of the Raft log that are kept for a slow member")
         .formerly("experimental-snapshot-catchup-entries"),
     noticed("initial-cluster-token", "each new cluster draws a random id, and a member with data refuses every other cluster"),
     noticed("initial-election-tick-advance", "elections have no ticks").boolean(),
-    noticed("strict-reconfig-check", "a change of members that would lose the quorum is always refused").boolean(),
+    applied("strict-reconfig-check", "BOOL", "Change members only if a majority has been connected for five seconds [default: true]. A change that would lose the quorum is always refused").boolean(),
     noticed("raft-read-timeout", PEER_TIMEOUTS),
     noticed("raft-write-timeout", PEER_TIMEOUTS),
     noticed("downgrade-check-time", "the Downgrade call is not served")
         .formerly("experimental-downgrade-check-time"),
     refused_unless("max-learners", allows_learners, "learners cannot be forbidden; every new member starts as one"),
-    refused_if_true("force-new-cluster", "run `kuberaft recover` on the data directory instead"),
+    applied("force-new-cluster", "BOOL", "Drop all other members, as `kuberaft recover` does; refused while one of them is running").boolean(),
     refused("discovery", NO_DISCOVERY),
     refused("discovery-endpoints", NO_DISCOVERY),
     refused("discovery-token", NO_DISCOVERY),
@@ -148,39 +147,39 @@ pub(super) const FLAGS: &[EtcdFlag] = &[
     applied("peer-key-file", "FILE", "The key of that certificate"),
     applied("peer-trusted-ca-file", "FILE", "Members must present a certificate of these authorities"),
     applied("peer-client-cert-auth", "BOOL", "Members must present a certificate, as they always do under TLS").boolean(),
-    applied("peer-cert-allowed-hostname", "NAME", "The one name that the certificate of a connecting member must be valid for"),
-    refused_if_true("auto-tls", "no certificate is generated for clients; give --cert-file and --key-file"),
-    refused_if_true("peer-auto-tls", "set KUBERAFT_PEER_SECRET_FILE, and members generate their certificates from that secret"),
-    noticed("self-signed-cert-validity", "--auto-tls and --peer-auto-tls are refused"),
-    refused("client-crl-file", NO_CRL),
-    refused("peer-crl-file", NO_CRL),
-    refused("client-cert-allowed-hostname", "every certificate of --trusted-ca-file is admitted; use a separate authority"),
-    refused("peer-cert-allowed-cn", "common names are not checked; use --peer-cert-allowed-hostname"),
+    applied("peer-cert-allowed-hostname", "NAME,…", "The certificate of a connecting member must be valid for one of these names"),
+    applied("auto-tls", "BOOL", "Serve https:// with a self-signed certificate, which is new at each start").boolean(),
+    applied("peer-auto-tls", "BOOL", "Encrypt between members without authenticating them; KUBERAFT_PEER_SECRET_FILE does both").boolean(),
+    noticed("self-signed-cert-validity", "self-signed certificates renew themselves"),
+    applied("client-crl-file", "FILE", "Revoked certificates of clients, in PEM or DER"),
+    applied("peer-crl-file", "FILE", "Revoked certificates of connecting members, in PEM or DER"),
+    applied("client-cert-allowed-hostname", "NAME,…", "A client's certificate must be valid for one of these names"),
+    applied("peer-cert-allowed-cn", "NAME,…", "The certificate of a connecting member must have one of these common names"),
     refused_unless("peer-client-cert-file", |file, given| given.is("peer-cert-file", file), ONE_PEER_CERT),
     refused_unless("peer-client-key-file", |file, given| given.is("peer-key-file", file), ONE_PEER_CERT),
     noticed("client-cert-file", OWN_GATEWAY),
     noticed("client-key-file", OWN_GATEWAY),
     noticed("peer-skip-client-san-verification", "a connecting member is not checked by its source address").boolean()
         .formerly("experimental-peer-skip-client-san-verification"),
-    refused_unless("tls-min-version", allows_our_versions, "the client port always offers TLS1.2 and TLS1.3"),
-    refused_except("tls-max-version", &["TLS1.3"], "TLS1.3 is always offered, and members speak nothing else"),
-    refused_unless("cipher-suites", allows_our_suites, "for TLS1.2, the client port always offers the six suites with ECDHE and AES-GCM or ChaCha20, and the list must have all of them"),
+    applied("tls-min-version", "VERSION", "TLS1.2 or TLS1.3: the oldest version for clients [default: TLS1.2]"),
+    applied("tls-max-version", "VERSION", "The newest version for clients; members always use TLS1.3 with each other"),
+    applied("cipher-suites", "SUITE,…", "The suites for TLS1.2; only those with ECDHE, and AES-GCM or ChaCha20, are offered"),
     refused_except("cors", &["*"], "no CORS headers are sent, so no page of another origin can read a response"),
-    refused_except("host-whitelist", &["*"], "addresses and local names are always allowed; KUBERAFT_ALLOWED_HOSTS adds other names"),
+    applied("host-whitelist", "HOST,…", "Hosts that HTTP requests may name, besides addresses and local names [default: *]"),
     refused_except("enable-grpc-gateway", &["true"], "the JSON gateway cannot be turned off").boolean(),
     applied("auth-token", "KIND", "simple, or jwt with its options"),
     applied("auth-token-ttl", "SECONDS", "How long a simple token stays valid after its last use"),
     applied("bcrypt-cost", "COST", "Cost of new password hashes, 4 to 31"),
 
     // Clients.
-    applied("max-request-bytes", "BYTES", "Largest request"),
+    applied("max-request-bytes", "BYTES", "Largest request, up to 10 MiB [default: 1572864]"),
     applied("max-concurrent-streams", "COUNT", "Most concurrent streams on one connection; 0: no limit"),
     applied("grpc-keepalive-interval", "DURATION", "Silence after which a client is pinged; 0: never"),
     applied("grpc-keepalive-timeout", "DURATION", "Time for the client to respond to that; 0: no limit"),
     applied("watch-progress-notify-interval", "DURATION", "Time between progress notifications; 0: ten minutes")
         .formerly("experimental-watch-progress-notify-interval"),
     noticed("grpc-keepalive-min-time", "no client is disconnected for its pings"),
-    refused_except("max-txn-ops", &["128"], "a branch of a transaction always has at most 128 operations"),
+    applied("max-txn-ops", "COUNT", "Most operations in a branch of a transaction, up to 16384 [default: 128]"),
 
     // Storage.
     applied("quota-backend-bytes", "BYTES", "Size of all keys above which nothing can be added; 0: by the memory that there is"),
@@ -215,7 +214,7 @@ pub(super) const FLAGS: &[EtcdFlag] = &[
 
     // Logs and metrics.
     applied("log-level", "LEVEL", "What is logged: debug, info, warn, error, panic or fatal"),
-    applied("log-format", "FORMAT", "json or console [default: console]"),
+    applied("log-format", "FORMAT", "json or console [default: json]"),
     applied("warning-unary-request-duration", "DURATION", "Log requests that take this long")
         .formerly("experimental-warning-unary-request-duration"),
     refused_unless("log-outputs", names_no_file, "the log always goes to standard error, never to a file"),
@@ -259,23 +258,6 @@ pub(super) const FLAGS: &[EtcdFlag] = &[
 
 fn allows_learners(count: &str, _: &GivenFlags) -> bool {
     count.parse::<u32>().is_ok_and(|count| count > 0)
-}
-
-/// Members speak only TLS 1.3, so this is about the client port.
-fn allows_our_versions(version: &str, given: &GivenFlags) -> bool {
-    version == "TLS1.2" || (version == "TLS1.3" && given.get("cert-file").is_none())
-}
-
-/// Go applies the list to TLS 1.2 alone, and has two names for each suite with `ChaCha20`.
-fn allows_our_suites(list: &str, given: &GivenFlags) -> bool {
-    let ciphers = ["AES_128_GCM_SHA256", "AES_256_GCM_SHA384", "CHACHA20_POLY1305"];
-    let is_listed = |suite: String| {
-        entries(list)
-            .any(|entry| entry.strip_prefix(&suite).is_some_and(|rest| matches!(rest, "" | "_SHA256")))
-    };
-    let has_all =
-        |key: &&str| ciphers.iter().all(|cipher| is_listed(format!("TLS_ECDHE_{key}_WITH_{cipher}")));
-    given.get("cert-file").is_none() || ["ECDSA", "RSA"].iter().all(has_all)
 }
 
 fn names_no_file(list: &str, _: &GivenFlags) -> bool {

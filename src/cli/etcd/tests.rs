@@ -1,5 +1,7 @@
 //! What becomes of etcd's flags and variables.
 
+use std::collections::BTreeSet;
+
 use clap::Parser;
 
 use super::super::{Cli, CliCommand};
@@ -15,22 +17,31 @@ fn start(line: &str) -> Result<(String, Notices), String> {
     let cli = Cli::try_parse_from(arguments(command.iter().map(OsString::from).collect()));
     let CliCommand::Etcd(flags) = cli.map_err(|error| error.to_string())?.command else { panic!("{line}") };
     let mut notices = Notices::default();
-    let flags = flags.to_serve(&environment, &mut notices).map_err(|error| error.to_string())?;
-    Ok((flags.join(OsStr::new(" ")).into_string().unwrap(), notices))
+    let Start { arguments, options, forces_new_cluster, .. } =
+        flags.to_serve(&environment, &mut notices).map_err(|error| error.to_string())?;
+    let flags = arguments.join(OsStr::new(" ")).into_string().unwrap();
+    Ok((format!("{flags}\n{options:?} forced: {forces_new_cluster}"), notices))
+}
+
+/// The flags, and on a second line the options that have no flag.
+fn settings(line: &str) -> Result<String, String> {
+    start(line).map(|(settings, _)| settings)
 }
 
 fn serve(line: &str) -> Result<String, String> {
-    start(line).map(|(flags, _)| flags)
+    settings(line).map(|settings| settings.lines().next().unwrap().to_owned())
 }
 
+const DEFAULTS: &str = " --heartbeat-interval=100ms --election-timeout=1s --log-format=json --insecure-peers=true \
+                        --admin-access=network --allowed-hosts=*";
 const TLS: &str = "--cert-file=s.crt --key-file=s.key --listen-client-urls=https://a:1";
 
 #[test]
 fn the_flags_of_etcd_become_those_of_serve() {
     let alone = "--name=default --data-dir=default.etcd --log-level=info --client-addr=localhost:2379 \
                  --peer-addr=localhost:2380 --auto-compaction-mode=periodic --auto-compaction-retention=0h";
-    assert_eq!(serve("/usr/bin/etcd").unwrap(), alone);
-    assert_eq!(serve("kuberaft etcd -name default").unwrap(), alone);
+    assert_eq!(serve("/usr/bin/etcd").unwrap(), [alone, DEFAULTS].concat());
+    assert_eq!(serve("kuberaft etcd -name default").unwrap(), [alone, DEFAULTS].concat());
     let kubeadm = "etcd --advertise-client-urls=https://10.0.0.1:2379 --cert-file=s.crt --client-cert-auth=true \
                    --data-dir=/var/lib/etcd --feature-gates=InitialCorruptCheck=true \
                    --experimental-initial-corrupt-check=true \
@@ -46,59 +57,137 @@ fn the_flags_of_etcd_become_those_of_serve() {
                     --initial-cluster=n1/10.0.0.1:2380 --client-tls-cert=s.crt --client-tls-key=s.key \
                     --client-tls-client-ca=ca.crt --peer-tls-cert=p.crt --peer-tls-key=p.key --peer-tls-ca=ca.crt \
                     --auto-compaction-mode=periodic --auto-compaction-retention=0h --watch-progress-interval=5s";
-    assert_eq!(serve(kubeadm).unwrap(), expected);
+    assert_eq!(serve(kubeadm).unwrap(), [expected, DEFAULTS].concat());
+    assert!(!serve("KUBERAFT_ADMIN_ACCESS=loopback etcd").unwrap().contains("--admin-access"));
+    let everywhere = "etcd --advertise-client-urls=http://0.0.0.0:1 --listen-peer-urls=http://0.0.0.0:2 \
+                      --initial-advertise-peer-urls=http://0.0.0.0:2 --initial-cluster=default=http://0.0.0.0:2";
+    assert!(serve(everywhere).unwrap().contains("--advertise-client-addr=127.0.0.1:1"));
 }
+
+const PEERS: &str = "--peer-cert-file=c --peer-key-file=k --peer-trusted-ca-file=a";
+const MUTUAL: &str =
+    "--cert-file=s.crt --key-file=s.key --listen-client-urls=https://a:1 --trusted-ca-file=a";
+
+/// A flag, a value, the flags that it needs, and a part of the settings that they come to.
+const APPLIED: &[(&str, &str, &str, &str)] = &[
+    ("name", "n", "", "--name=n"),
+    ("data-dir", "d", "", "--data-dir=d"),
+    ("listen-client-urls", "http://:1", "", "--client-addr=[::]:1"),
+    ("advertise-client-urls", "http://a:1", "", "--advertise-client-addr=a:1"),
+    ("listen-peer-urls", "http://localhost:1", "", "--peer-addr=localhost:1"),
+    ("initial-advertise-peer-urls", "http://a:1", "", "--advertise-peer-addr=a:1"),
+    ("listen-metrics-urls", "http://a:1", "", "--ops-addr=a:1"),
+    ("initial-cluster", "default=http://a:1,b=http://b:1", "", "--initial-cluster=default/a:1,b/b:1"),
+    ("initial-cluster-state", "existing", "", "--form-cluster=false"),
+    ("heartbeat-interval", "100", "", "--heartbeat-interval=100ms"),
+    ("election-timeout", "1.5s", "", "--election-timeout=1500ms"),
+    ("pre-vote", "False", "", "--pre-vote=false"),
+    ("snapshot-catchup-entries", "7", "", "--trailing-entries=7"),
+    ("cert-file", "c", "--key-file=k --listen-client-urls=https://a:1", "--client-tls-cert=c"),
+    ("key-file", "k", "--cert-file=c --listen-client-urls=https://a:1", "--client-tls-key=k"),
+    ("trusted-ca-file", "a", TLS, "--client-tls-client-ca=a"),
+    ("client-cert-auth", "0", MUTUAL, "--client-tls-client-ca=a"),
+    ("peer-cert-file", "c", "--peer-key-file=k --peer-trusted-ca-file=a", "--peer-tls-cert=c"),
+    ("peer-key-file", "k", "--peer-cert-file=c --peer-trusted-ca-file=a", "--peer-tls-key=k"),
+    ("peer-trusted-ca-file", "a", "--peer-cert-file=c --peer-key-file=k", "--peer-tls-ca=a"),
+    ("peer-client-cert-auth", "1", PEERS, "--peer-tls-ca=a"),
+    ("peer-cert-allowed-hostname", "n", PEERS, r#"allowed_names: ["n"]"#),
+    ("auth-token", "simple", "", "--auth-token=simple"),
+    ("auth-token-ttl", "60", "", "--auth-token-ttl=60s"),
+    ("bcrypt-cost", "5", "", "--bcrypt-cost=5"),
+    ("max-request-bytes", "1048576", "", "--value-bytes-max=1MiB --request-bytes-max=1536KiB"),
+    ("max-concurrent-streams", "0", "", "--streams-max=4294967295"),
+    ("grpc-keepalive-interval", "2h0m0s", "", "--keepalive-interval=2h"),
+    ("grpc-keepalive-timeout", "0", "", "--keepalive-timeout=0s"),
+    ("watch-progress-notify-interval", "0.5s", "", "--watch-progress-interval=500ms"),
+    ("quota-backend-bytes", "8Gi", "", "--quota-bytes=8GiB"),
+    ("auto-compaction-mode", "revision", "", "=revision --auto-compaction-retention=0"),
+    ("auto-compaction-retention", "1h0m0s", "", "--auto-compaction-retention=1h0m0s"),
+    ("log-level", "fatal", "", "--log-level=error"),
+    ("log-format", "json", "", "--log-format=json"),
+    ("warning-unary-request-duration", "300ms", "", "--slow-request=300ms"),
+    ("listen-client-http-urls", "http://a:2", "", "--etcd-addr=a:2"),
+    ("strict-reconfig-check", "false", "", "settle_time: None"),
+    ("force-new-cluster", "True", "", "forced: true"),
+    ("auto-tls", "true", "--listen-client-urls=https://a:1", "self_signs_for_clients: true"),
+    ("peer-auto-tls", "true", "--listen-peer-urls=https://a:1", "self_signs_for_peers: true"),
+    ("client-crl-file", "r", MUTUAL, r#"client_tls: PortSettings { crl: Some("r")"#),
+    ("peer-crl-file", "r", PEERS, r#"peer_tls: PortSettings { crl: Some("r")"#),
+    ("client-cert-allowed-hostname", "m,n", MUTUAL, r#"allowed_names: ["m", "n"]"#),
+    ("peer-cert-allowed-cn", "n", PEERS, r#"allowed_common_names: ["n"]"#),
+    ("tls-min-version", "TLS1.3", TLS, "version_min: Some(Tls13)"),
+    ("tls-max-version", "TLS1.2", TLS, "version_max: Some(Tls12)"),
+    ("cipher-suites", "TLS_AES_128_GCM_SHA256", TLS, r#"cipher_suites: ["TLS_AES_128_GCM_SHA256"]"#),
+    ("host-whitelist", "a.example", "", "--allowed-hosts=a.example"),
+    ("max-txn-ops", "1024", "", "txn_ops_max: 1024"),
+];
 
 #[test]
 fn every_applied_flag_and_its_variable_reach_the_settings() {
-    let peers = "--peer-cert-file=c --peer-key-file=k --peer-trusted-ca-file=a";
-    let rows = [
-        ("name", "n", "", "--name=n"),
-        ("data-dir", "d", "", "--data-dir=d"),
-        ("listen-client-urls", "http://:1", "", "--client-addr=[::]:1"),
-        ("advertise-client-urls", "http://a:1", "", "--advertise-client-addr=a:1"),
-        ("listen-peer-urls", "http://localhost:1", "", "--peer-addr=localhost:1"),
-        ("initial-advertise-peer-urls", "http://a:1", "", "--advertise-peer-addr=a:1"),
-        ("listen-metrics-urls", "http://a:1", "", "--ops-addr=a:1"),
-        ("initial-cluster", "default=http://a:1,b=http://b:1", "", "--initial-cluster=default/a:1,b/b:1"),
-        ("initial-cluster-state", "existing", "", "--form-cluster=false"),
-        ("heartbeat-interval", "100", "", "--heartbeat-interval=100ms"),
-        ("election-timeout", "1.5s", "", "--election-timeout=1500ms"),
-        ("pre-vote", "False", "", "--pre-vote=false"),
-        ("snapshot-catchup-entries", "7", "", "--trailing-entries=7"),
-        ("cert-file", "c", "--key-file=k --listen-client-urls=https://a:1", "--client-tls-cert=c"),
-        ("key-file", "k", "--cert-file=c --listen-client-urls=https://a:1", "--client-tls-key=k"),
-        ("trusted-ca-file", "a", TLS, "--client-tls-client-ca=a"),
-        ("client-cert-auth", "0", &format!("{TLS} --trusted-ca-file=a"), "--client-tls-client-ca=a"),
-        ("peer-cert-file", "c", "--peer-key-file=k --peer-trusted-ca-file=a", "--peer-tls-cert=c"),
-        ("peer-key-file", "k", "--peer-cert-file=c --peer-trusted-ca-file=a", "--peer-tls-key=k"),
-        ("peer-trusted-ca-file", "a", "--peer-cert-file=c --peer-key-file=k", "--peer-tls-ca=a"),
-        ("peer-client-cert-auth", "1", peers, "--peer-tls-ca=a"),
-        ("peer-cert-allowed-hostname", "n", peers, "--peer-tls-allowed-name=n"),
-        ("auth-token", "simple", "", "--auth-token=simple"),
-        ("auth-token-ttl", "60", "", "--auth-token-ttl=60s"),
-        ("bcrypt-cost", "5", "", "--bcrypt-cost=5"),
-        ("max-request-bytes", "1048576", "", "--value-bytes-max=1MiB --request-bytes-max=1536KiB"),
-        ("max-concurrent-streams", "0", "", "--streams-max=4294967295"),
-        ("grpc-keepalive-interval", "2h0m0s", "", "--keepalive-interval=2h"),
-        ("grpc-keepalive-timeout", "0", "", "--keepalive-timeout=0s"),
-        ("watch-progress-notify-interval", "0.5s", "", "--watch-progress-interval=500ms"),
-        ("quota-backend-bytes", "8Gi", "", "--quota-bytes=8GiB"),
-        ("auto-compaction-mode", "revision", "", "=revision --auto-compaction-retention=0"),
-        ("auto-compaction-retention", "1h0m0s", "", "--auto-compaction-retention=1h0m0s"),
-        ("log-level", "fatal", "", "--log-level=error"),
-        ("log-format", "json", "", "--log-format=json"),
-        ("warning-unary-request-duration", "300ms", "", "--slow-request=300ms"),
-    ];
     let applied = FLAGS.iter().filter(|flag| matches!(flag.support, Support::Applied(..)));
-    assert_eq!(applied.map(|flag| flag.name).collect::<Vec<_>>(), rows.map(|row| row.0));
-    for (name, value, others, expected) in rows {
-        let flags = serve(&format!("etcd --{name}={value} {others}")).unwrap();
-        assert!(flags.contains(expected), "{name}: {flags}");
+    let tested = APPLIED.iter().map(|row| row.0).chain(["config-file"]);
+    assert_eq!(applied.map(|flag| flag.name).collect::<BTreeSet<_>>(), tested.collect());
+    for (name, value, others, expected) in APPLIED {
+        let found = settings(&format!("etcd --{name}={value} {others}"))
+            .unwrap_or_else(|error| panic!("{name}: {error}"));
+        assert!(found.contains(expected), "{name}: {found}");
         let variable = name.replace('-', "_").to_uppercase();
-        assert_eq!(serve(&format!("ETCD_{variable}={value} etcd {others}")).unwrap(), flags);
-        Config::load(flags.split(' '), |_| None).unwrap_or_else(|error| panic!("{name}: {error}"));
+        assert_eq!(settings(&format!("ETCD_{variable}={value} etcd {others}")).unwrap(), found);
     }
+}
+
+fn from_file(content: &str) -> Result<String, String> {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(file.path(), content).unwrap();
+    settings(&format!("ETCD_DATA_DIR=ignored etcd --config-file={}", file.path().display()))
+}
+
+#[test]
+fn a_configuration_file_means_what_the_flags_mean() {
+    let file = "\u{feff}name: 7\r\npre-vote: no\r\nwatch-progress-notify-interval: 5000000000\r\ncors:\r\n\
+                listen-client-urls: https://a:1,http://b:1\r\nclient-transport-security: {cert-file: c, key-file: k}\r\n\
+                peer-transport-security: {cert-file: c, key-file: k, trusted-ca-file: a, allowed-cn: [x, y]}";
+    let flags = format!(
+        "etcd --name=7 --pre-vote=false --watch-progress-notify-interval=5s --listen-client-urls=https://a:1,http://b:1 \
+         --cert-file=c --key-file=k {PEERS} --peer-cert-allowed-cn=x,y"
+    );
+    assert_eq!(from_file(file).unwrap(), settings(&flags).unwrap());
+    for (content, part) in [
+        ("", "it is empty"),
+        ("ETCD_NAME=a", "`key: value`"),
+        ("name: [", "line 1"),
+        ("wal-dir: w", "`wal-dir` in"),
+        ("client-transport-security: {allowed-cn: [x]}", "not supported"),
+    ] {
+        assert!(from_file(content).unwrap_err().contains(part), "{content}: {:?}", from_file(content));
+    }
+}
+
+/// `KUBERAFT_UPDATE=1` writes the table again.
+#[test]
+fn the_manual_has_the_table_of_flags() {
+    let row = |flag: &EtcdFlag| {
+        let (treatment, text) = match flag.support {
+            Support::Applied(_, help) => ("applied", help),
+            Support::Noticed(why) => ("no effect", why),
+            Support::Refused(_, why) | Support::RefusedUnless(_, why) => ("refused", why),
+        };
+        let older = flag.older_name.map(|name| format!(", `--{name}`")).unwrap_or_default();
+        format!(
+            "| `--{}`{older} | {treatment} | {} |\n",
+            flag.name,
+            text.replace('<', "&lt;").replace('*', "\\*")
+        )
+    };
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/etcd-flags.md");
+    let (page, rule) = (std::fs::read_to_string(&path).unwrap(), "| --- | --- | --- |\n");
+    let wanted =
+        [page.split_once(rule).unwrap().0.to_owned(), rule.into()].into_iter().chain(FLAGS.iter().map(row));
+    let wanted: String = wanted.collect();
+    if std::env::var_os("KUBERAFT_UPDATE").is_some() {
+        return std::fs::write(path, wanted).unwrap();
+    }
+    assert!(page == wanted, "run this test with KUBERAFT_UPDATE=1");
 }
 
 #[test]
@@ -120,9 +209,13 @@ fn no_other_flag_or_variable_passes_in_silence() {
 fn what_would_be_weakened_is_refused_with_the_reason() {
     for (line, part) in [
         ("etcd --no-such-flag", "--no-such-flag"),
-        ("etcd --listen-client-urls unix://a", "http://host:port"),
+        ("etcd --listen-client-urls tcp://a:1", "http://host:port"),
+        ("etcd --listen-peer-urls unix://a", "only clients"),
         ("etcd --listen-client-urls https://localhost:2379", "--cert-file"),
-        ("etcd --listen-client-urls http://a:1,http://a:2,http://a:3", "at most two"),
+        (
+            "etcd --listen-client-urls http://a:1 --listen-peer-urls http://a:1",
+            "--listen-client-urls and --listen-peer-urls",
+        ),
         ("etcd --initial-cluster a", "name=http://host:port"),
         ("etcd --client-cert-auth --cert-file a --listen-client-urls https://a:1", "--trusted-ca-file"),
         ("etcd --trusted-ca-file a", "--trusted-ca-file needs --cert-file"),
@@ -132,13 +225,13 @@ fn what_would_be_weakened_is_refused_with_the_reason() {
         ("etcd --log-outputs stderr,/var/log/etcd.log", "never to a file"),
         ("etcd --feature-gates SetMemberLocalAddr=true", "SetMemberLocalAddr"),
         ("etcd --feature-gates Misspelt=true", "--feature-gates"),
-        ("ETCD_CLIENT_CRL_FILE=crl etcd", "ETCD_CLIENT_CRL_FILE is not supported as given: revocation lists"),
-        ("ETCD_CONFIG_FILE=etcd.yml ETCD_WAL_DIR=wal etcd", "ETCD_WAL_DIR"),
-        ("ETCD_FORCE_NEW_CLUSTER=True etcd", "kuberaft recover"),
-        ("ETCD_MAX_TXN_OPS=1024 etcd", "at most 128"),
+        ("ETCD_CLIENT_CRL_FILE=crl etcd", "ETCD_CLIENT_CRL_FILE needs --trusted-ca-file"),
+        ("ETCD_MEMORY_MLOCK=true ETCD_WAL_DIR=wal etcd", "ETCD_WAL_DIR"),
+        ("etcd --max-request-bytes=10485761", "the limit is 10485760"),
+        ("ETCD_MAX_TXN_OPS=20000 etcd", "the limit is 16384"),
         ("ETCD_AUTO_TLS=maybe etcd", "invalid value `maybe` for ETCD_AUTO_TLS"),
-        (&format!("ETCD_TLS_MIN_VERSION=TLS1.3 etcd {TLS}"), "ETCD_TLS_MIN_VERSION"),
-        (&format!("etcd --cipher-suites=TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384 {TLS}"), "--cipher-suites"),
+        (&format!("ETCD_TLS_MIN_VERSION=TLS1.1 etcd {TLS}"), "ETCD_TLS_MIN_VERSION"),
+        (&format!("etcd --cipher-suites=TLS_MISSPELT {TLS}"), "--cipher-suites"),
     ] {
         let error = serve(line).unwrap_err();
         assert!(error.contains(part), "{line}: {error}");
@@ -165,6 +258,8 @@ fn a_setting_that_does_not_count_gets_a_warning() {
     for (line, warning) in [
         ("ETCD_DATADIR=d etcd", "ETCD_DATADIR is unknown and has no effect; did you mean ETCD_DATA_DIR?"),
         ("ETCD_NAME=a etcd --name=b", "ETCD_NAME has no effect: --name overrides it"),
+        ("etcd --listen-peer-urls=http://0.0.0.0:1", "members do not authenticate each other"),
+        ("etcd --cipher-suites=TLS_RSA_WITH_AES_128_CBC_SHA", "not offered"),
         ("KUBERAFT_DATA_DIR=d etcd", "KUBERAFT_DATA_DIR has no effect"),
         (
             "etcd --advertise-client-urls=http://a:1,http://b:1",

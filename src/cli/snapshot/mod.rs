@@ -55,7 +55,7 @@ pub(super) struct ListSnapshots {
 /// The flags of `snapshot inspect`.
 #[derive(Clone, Debug, Args)]
 pub(super) struct Inspect {
-    /// A file or an object that `snapshot save` wrote, `-` for standard input, or what `--to` was given: its newest backup
+    /// A file or an object that `snapshot save` or etcdctl wrote, `-` for standard input, or what `--to` was given: its newest backup
     #[arg(value_name = "FILE|URL")]
     file: PathBuf,
 
@@ -66,7 +66,7 @@ pub(super) struct Inspect {
 /// The flags of `snapshot restore`.
 #[derive(Clone, Debug, Args)]
 pub(super) struct Restore {
-    /// A file or an object that `snapshot save` wrote, `-` for standard input, or what `--to` was given: its newest backup
+    /// A file or an object that `snapshot save` or etcdctl wrote, `-` for standard input, or what `--to` was given: its newest backup
     #[arg(value_name = "FILE|URL")]
     file: PathBuf,
 
@@ -185,7 +185,7 @@ fn list(args: &ListSnapshots) -> Result<(), CliError> {
 
 fn inspect(args: &Inspect) -> Result<(), CliError> {
     let file = resolve(&args.file)?;
-    let (from, bytes) = source::open(&file)?;
+    let (from, bytes) = source::open_either(&file, None)?;
     let read = read(from, |reader| reader.restore(Nowhere).map(drop));
     let (about, totals) = read.map_err(|error| RefoundError::File { path: file.clone(), error })?;
     report(&SnapshotReport::new(&file, bytes.so_far(), &about, totals), args.output)
@@ -210,7 +210,7 @@ fn restore_file(args: &Restore) -> Result<(), CliError> {
         return Ok(());
     }
     let file = resolve(&args.file)?;
-    let (from, bytes) = source::open(&file)?;
+    let (from, bytes) = source::open_either(&file, args.target.data_dir.parent())?;
     restore_backup(BackupReader { file: &file, from }, &args.target, || bytes.so_far())
 }
 

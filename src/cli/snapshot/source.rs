@@ -1,15 +1,18 @@
 //! What `snapshot inspect` and `snapshot restore` read: a file, an object, or standard input, of which the size is known at the
 //! end.
 
-use std::io::{self, BufReader, Read};
+use std::io::{self, BufReader, Cursor, Read};
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use tempfile::NamedTempFile;
+
 use super::super::{CliError, file};
 use super::bucket::Bucket;
-use crate::recovery::RefoundError;
+use crate::recovery::{EtcdSnapshot, RefoundError};
 use crate::replica::snapshot::file::FileError;
+use crate::service::ServiceSettings;
 
 /// Bytes that were read.
 #[derive(Clone, Default)]
@@ -44,4 +47,39 @@ pub(super) fn open(path: &Path) -> Result<(BufReader<Counted>, Bytes), CliError>
     };
     let bytes = Bytes::default();
     Ok((BufReader::with_capacity(1 << 20, Counted { from, bytes: bytes.clone() }), bytes))
+}
+
+/// As [`open`], but converts a snapshot in etcd's format. That needs random access, so one that is not a regular file is copied
+/// to `spare` first, or else to the folder for temporary files.
+pub(super) fn open_either(path: &Path, spare: Option<&Path>) -> Result<(Box<dyn Read>, Bytes), CliError> {
+    let failed = |error| RefoundError::File { path: path.to_owned(), error: FileError::Io(error) };
+    let ((mut from, bytes), mut head) = (open(path)?, Vec::new());
+    from.by_ref().take(20).read_to_end(&mut head).map_err(failed)?;
+    let is_etcd = EtcdSnapshot::begins_with(&head);
+    let mut from = Cursor::new(head).chain(from);
+    if !is_etcd {
+        return Ok((Box::new(from), bytes));
+    }
+    let snapshot = if path.is_file() {
+        bytes.0.store(path.metadata().map_err(failed)?.len(), Ordering::Relaxed);
+        EtcdSnapshot::open(path, false)?
+    } else {
+        let copy =
+            spare.and_then(|spare| NamedTempFile::new_in(spare).ok()).map_or_else(NamedTempFile::new, Ok);
+        let mut copy = copy.map_err(|error| {
+            CliError::Failed(format!("cannot make a temporary copy of the snapshot: {error}"))
+        })?;
+        io::copy(&mut from, &mut copy).map_err(failed)?;
+        EtcdSnapshot::open(copy.path(), false).map_err(|error| match error {
+            RefoundError::File { error, .. } => RefoundError::File { path: path.to_owned(), error },
+            other => other,
+        })?
+    };
+    if let Some(warning) = &snapshot.history_warning {
+        note!("warning: {warning}");
+    }
+    if let Some(keys) = snapshot.long_keys(ServiceSettings::default().key_bytes_max) {
+        note!("warning: these keys are longer than the default --key-bytes-max of `kuberaft serve`:{keys}");
+    }
+    Ok((Box::new(snapshot.into_backup().map_err(failed)?), bytes))
 }

@@ -16,7 +16,7 @@ use std::os::unix::fs::FileExt;
 
 use crate::replica::snapshot::file::FileError;
 
-const MAGIC: u32 = 0xed0c_daed;
+pub(super) const MAGIC: u32 = 0xed0c_daed;
 const VERSION: u32 = 2;
 const HEADER_BYTES: usize = 16;
 const META_BYTES: usize = 64;
@@ -83,6 +83,18 @@ impl Bolt {
                 let root = u64_at(value, 0).ok_or("a bucket without a root")?;
                 let inline = || Bucket::Inline(value.get(16..).unwrap_or_default().to_vec());
                 found = Some(if root == 0 { inline() } else { Bucket::Page(root) });
+            }
+            Ok(())
+        })?;
+        Ok(found)
+    }
+
+    /// One value of a small bucket.
+    pub(super) fn value(&self, bucket: &[u8], wanted: &[u8]) -> Result<Option<Vec<u8>>, FileError> {
+        let (Some(bucket), mut found) = (self.bucket(bucket)?, None) else { return Ok(None) };
+        self.each(&bucket, &mut |key, value| {
+            if key == wanted {
+                found = Some(value.to_vec());
             }
             Ok(())
         })?;

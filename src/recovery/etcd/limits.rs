@@ -17,6 +17,11 @@ fn is_too_large(row: &Row) -> bool {
     row_bytes(row) > ROW_BYTES_MAX
 }
 
+/// Whether there is a row that members from before feature level 3 could not receive.
+pub(super) fn has_large_rows(state: &View) -> bool {
+    state.records().any(|record| matches!(record, Record::Row(row) if row_bytes(&row) > 3 << 20))
+}
+
 /// Refuses a state in which a key now has a value that is too large.
 pub(super) fn check_values(state: &View) -> Result<(), String> {
     let Some(keys) = name_keys(state, row_bytes, ROW_BYTES_MAX) else { return Ok(()) };

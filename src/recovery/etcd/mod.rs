@@ -1,9 +1,10 @@
-//! The state of an etcd, from the file that `etcdctl snapshot save` writes.
+//! The state of an etcd, from the file that `etcdctl snapshot save` writes or from the data directory of a stopped member.
 //!
 //! It becomes a backup of kuberaft, so that from there on it is verified and restored as any other one. Alarms are left out.
 
 mod bolt;
 mod limits;
+mod member;
 mod users;
 
 use std::fs::File;
@@ -17,13 +18,13 @@ use ring::digest::{Context, SHA256, SHA256_OUTPUT_LEN};
 
 use self::bolt::Bolt;
 use super::RefoundError;
-use crate::etcd::leasepb;
 use crate::etcd::mvccpb::KeyValue;
+use crate::etcd::{extras, leasepb};
 use crate::kv::access::{ACCESS_LEVEL, Access};
 use crate::kv::{LeaseRecord, Record, Row, Store, View};
 use crate::raft::{Configuration, Snapshot};
 use crate::replica::snapshot::Cut;
-use crate::replica::snapshot::file::{FileError, Save};
+use crate::replica::snapshot::file::{About, FileError, Save};
 use crate::types::{
     ClusterId, FeatureLevel, LeaseId, LogIndex, LogPosition, LogTime, NodeId, Revision, RowRevision, Session,
     Term,
@@ -37,6 +38,8 @@ const SECTOR_BYTES: u64 = 512;
 /// What was found in a snapshot of etcd.
 pub struct EtcdSnapshot {
     view: View,
+    /// If kuberaft wrote it.
+    origin: Option<About>,
     /// Authentication is enabled.
     pub has_users: bool,
     /// Says which part of the history is left out and why, if any is.
@@ -44,25 +47,42 @@ pub struct EtcdSnapshot {
 }
 
 impl EtcdSnapshot {
-    /// Reads a snapshot. A copy of a member's own file has no checksum, and is taken only if `unchecked` is set.
+    /// Whether a file that begins with these 20 bytes is a database of etcd.
+    #[must_use]
+    pub fn begins_with(head: &[u8]) -> bool {
+        head.get(16..20) == Some(&bolt::MAGIC.to_le_bytes())
+    }
+
+    /// Reads a snapshot, or a stopped member's data directory. A copy of a member's database has no checksum, and is taken only
+    /// if `unchecked` is set.
     ///
     /// # Errors
     /// [`RefoundError::File`]; [`RefoundError::System`] names the keys whose values are too large.
     pub fn open(path: &Path, unchecked: bool) -> Result<Self, RefoundError> {
+        let (member, is_folder) = (member::folder_of(path), path.is_dir());
         let open = || {
-            if !path.metadata().map_err(FileError::Io)?.is_file() {
-                let why = "it is not a regular file. Name what `etcdctl snapshot save` wrote, or member/snap/db of a stopped etcd";
-                return Err(FileError::Io(io::Error::other(why)));
+            let database = match &member {
+                Some(member) => member.join("snap/db"),
+                None if path.metadata().map_err(FileError::Io)?.is_file() => path.to_owned(),
+                None => {
+                    let why = "it is neither what `etcdctl snapshot save` wrote, nor a data directory with member/snap/db";
+                    return Err(FileError::Io(io::Error::other(why)));
+                }
+            };
+            let mut file = File::open(database).map_err(FileError::Io)?;
+            member::lock(&file)?;
+            verify(&mut file, unchecked || is_folder)?;
+            let bolt = Bolt::open(file)?;
+            if let Some(member) = member.as_ref().filter(|member| is_folder || member.join("wal").exists()) {
+                member::check_log(member, &bolt)?;
             }
-            let mut file = File::open(path).map_err(FileError::Io)?;
-            verify(&mut file, unchecked)?;
-            read(&Bolt::open(file)?)
+            read(&bolt)
         };
-        let view = open().map_err(|error| RefoundError::File { path: path.to_owned(), error })?;
+        let (view, origin) = open().map_err(|error| RefoundError::File { path: path.to_owned(), error })?;
         limits::check_values(&view)
             .map_err(|why| io::Error::other(format!("{} cannot be imported: {why}", path.display())))?;
         let (view, history_warning) = limits::without_large_history(view);
-        Ok(Self { has_users: view.access().is_enabled(), view, history_warning })
+        Ok(Self { has_users: view.access().is_enabled(), view, origin, history_warning })
     }
 
     /// Lists the keys that have more than `bytes_max` bytes, each on a new line; `None` if there are none.
@@ -77,16 +97,28 @@ impl EtcdSnapshot {
     /// The system has no pipe or thread left.
     pub fn into_backup(self) -> io::Result<PipeReader> {
         let (backup, mut backup_in) = io::pipe()?;
-        let feature_level =
-            if self.view.access_index() > LogIndex(0) { ACCESS_LEVEL } else { FeatureLevel(0) };
-        let snapshot = Snapshot {
+        let is_recent = self.view.access_index() > LogIndex(0) || limits::has_large_rows(&self.view);
+        let feature_level = if is_recent { ACCESS_LEVEL } else { FeatureLevel(0) };
+        let mut snapshot = Snapshot {
             position: FIRST,
             time: LogTime(0),
             configuration: Configuration { feature_level, ..Configuration::default() }.into(),
             configuration_index: LogIndex(0),
         };
-        let cut = Cut { to: NodeId(0), session: Session(0), term: FIRST.term, snapshot, view: self.view };
-        let save = Save::new(cut, ClusterId(0), NodeId(0), 1, 0);
+        let (mut cluster_id, mut node_id, mut taken_unix_ms) = (ClusterId(0), NodeId(0), 0);
+        if let Some(about) = self.origin {
+            (cluster_id, node_id, taken_unix_ms) = (about.cluster_id, about.node_id, about.taken_unix_ms);
+            let About { position, time, configuration, configuration_index, .. } = about;
+            snapshot = Snapshot { position, time, configuration: configuration.into(), configuration_index };
+        }
+        let cut = Cut {
+            to: NodeId(0),
+            session: Session(0),
+            term: snapshot.position.term,
+            snapshot,
+            view: self.view,
+        };
+        let save = Save::new(cut, cluster_id, node_id, 1, taken_unix_ms);
         thread::Builder::new().name("etcd-backup".into()).spawn(move || {
             // Whoever reads it notices if it is not whole.
             save.write(|piece| match backup_in.write_all(&piece) {
@@ -122,7 +154,31 @@ fn verify(file: &mut File, unchecked: bool) -> Result<(), FileError> {
     Err(FileError::Damaged { at: content_bytes, what: "the checksum of the whole file is wrong".into() })
 }
 
-fn read(bolt: &Bolt) -> Result<View, FileError> {
+/// What kuberaft has added to a snapshot of its own. etcd keeps that bucket without updating it, so it counts only in a file
+/// that has never had a member of etcd.
+fn read_extras(bolt: &Bolt) -> Result<Option<(About, Access)>, FileError> {
+    let (Some(about), Some(access)) =
+        (bolt.value(extras::BUCKET, extras::ABOUT)?, bolt.value(extras::BUCKET, extras::ACCESS)?)
+    else {
+        return Ok(None);
+    };
+    let mut has_members = false;
+    if let Some(members) = bolt.bucket(b"members")? {
+        bolt.each(&members, &mut |_, _| {
+            has_members = true;
+            Ok(())
+        })?;
+    }
+    if has_members {
+        return Ok(None);
+    }
+    let damaged = |why: String| FileError::Damaged { at: 0, what: format!("bucket `kuberaft`: {why}") };
+    let about = serde_json::from_slice(&about).map_err(|error| damaged(error.to_string()))?;
+    Ok(Some((about, Access::decode(access.into()).map_err(|why| damaged(why.into()))?)))
+}
+
+fn read(bolt: &Bolt) -> Result<(View, Option<About>), FileError> {
+    let (origin, access) = read_extras(bolt)?.unzip();
     let missing = |name: &str| FileError::Damaged { at: 0, what: format!("bucket `{name}` is missing") };
     let keys = bolt.bucket(b"key")?.ok_or_else(|| missing("key"))?;
     let (mut compacted, mut leases) = (Revision(0), Vec::new());
@@ -142,7 +198,7 @@ fn read(bolt: &Bolt) -> Result<View, FileError> {
         })?;
     }
     // The revision that the store is at must be known before the first row.
-    let mut last = compacted.max(Revision::EMPTY_STORE);
+    let mut last = compacted.max(origin.as_ref().map_or(Revision::EMPTY_STORE, |about| about.revision));
     bolt.each(&keys, &mut |key, _| {
         last = last.max(revision(key).ok_or(NO_REVISION)?.main);
         Ok(())
@@ -167,11 +223,11 @@ fn read(bolt: &Bolt) -> Result<View, FileError> {
         }
         Ok(())
     })?;
-    let access = users::read(bolt)?;
+    let access = access.map_or_else(|| users::read(bolt), Ok)?;
     if access != Access::default() {
         store.restore(access.to_record(FIRST.index).map_err(|error| FileError::Io(io::Error::other(error)))?);
     }
-    Ok(store.view())
+    Ok((store.view(), origin))
 }
 
 const NO_REVISION: &str = "a change without a revision";

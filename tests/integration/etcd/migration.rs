@@ -9,11 +9,12 @@ use kuberaft::etcd::etcdserverpb::maintenance_client::MaintenanceClient;
 use kuberaft::etcd::etcdserverpb::{
     DeleteRangeRequest, HashKvRequest, LeaseGrantRequest, LeaseRevokeRequest, PutRequest, SnapshotRequest,
 };
+use serde_json::{Value, json};
 use tonic::transport::Channel;
 
 use super::generator::{Generator, Operation};
 use super::side::Side;
-use super::start_etcd;
+use super::{start_etcd, start_etcd_with};
 use crate::harness::{
     Cluster, Folder, Node, Port, Process, fail, program, report, run, runtime, succeed, until,
 };
@@ -82,12 +83,83 @@ fn a_snapshot_of_etcd_becomes_a_cluster_with_the_same_keys_and_history() {
     assert_eq!(after, before, "the stores have the same hash at revision {revision}");
     assert!(now > revision + 1_000_000_000, "no revision that clients of the etcd saw comes again");
 
-    // The other way: etcd's clients save a backup that kuberaft restores.
-    let backup = runtime().block_on(save(&node.client.address()));
-    fs::write(folder.path().join("own.db"), backup).unwrap();
-    let told = succeed(folder.path(), &["snapshot", "inspect", "own.db", "-o", "json"]);
-    assert!(told.contains("\"keys\""), "{told}");
+    until("the member has its peer URL", || {
+        node.call_etcd("cluster/member/list", &json!({})).1.contains(&node.peer.address()).then_some(())
+    });
     report(format!("imported {} bytes of etcd, with revisions up to {revision}", snapshot.len()));
+}
+
+#[test]
+fn a_snapshot_in_etcds_format_restores_what_etcd_has_no_place_for() {
+    let (cluster, mut restored) = (Cluster::start(1), Cluster::prepare(1, &[]));
+    let (folder, node) = (cluster.directory.path(), &cluster.nodes[0]);
+    // Enough for two levels of branches, and for leaves of one large item.
+    for number in 0..300 {
+        node.put(&format!("t/{}", number % 200), vec![b'x'; 10_000 + number * 100]).unwrap();
+    }
+    for line in ["del t/7", "compact 100", "lease grant 600", "quota set t --prefix t/ --max-keys 500"] {
+        cluster.insist(&line.split(' ').collect::<Vec<_>>(), &[]);
+    }
+    let (before, revision) = runtime().block_on(hash(&node.client.address(), 0));
+    let saved = runtime().block_on(save(&node.client.address()));
+    fs::write(folder.join("etcd.db"), &saved).unwrap();
+    let told: Value =
+        serde_json::from_str(&succeed(folder, &["snapshot", "inspect", "etcd.db", "-o", "json"])).unwrap();
+    assert_eq!((&told["keys"], &told["revision"]), (&json!(199), &json!(revision)));
+    assert_eq!(told["cluster_id"], node.status().unwrap().cluster_id.unwrap().to_string());
+
+    let data = restored.nodes[0].data();
+    let restore = ["snapshot", "restore", "-", "--name=1", "--data-dir", data.to_str().unwrap()];
+    fs::write(folder.join("cut.db"), &saved[..saved.len() - 4096]).unwrap();
+    for (file, is_whole) in [("cut.db", false), ("etcd.db", true)] {
+        let output = program(&[], folder)
+            .args(restore)
+            .stdin(fs::File::open(folder.join(file)).unwrap())
+            .output()
+            .unwrap();
+        assert_eq!((output.status.success(), data.exists()), (is_whole, is_whole), "{output:?}");
+    }
+    restored.start_all();
+    assert_eq!(runtime().block_on(hash(&restored.nodes[0].client.address(), revision)).0, before);
+    assert!(String::from_utf8_lossy(&restored.command(&["quota", "list"]).stdout).contains("500"));
+    assert!(restored.nodes[0].call_etcd("lease/leases", &json!({})).1.contains("\"ID\""));
+}
+
+#[test]
+fn a_data_directory_is_imported_only_if_its_database_has_all_that_its_log_has() {
+    let Ok(server) = env::var("ETCD") else {
+        return report("ETCD names no etcd server: no data directory of one was imported");
+    };
+    let mut cluster = Cluster::prepare(1, &[]);
+    let (folder, client, peer, data) =
+        (Folder::new(), Port::reserve(), Port::reserve(), cluster.nodes[0].data());
+    let import = ["import-etcd", "etcd", "--name=1", "--data-dir", data.to_str().unwrap()];
+    let run_and_put = |key: &str| {
+        // Its database gets a write only when etcd stops in order.
+        let flags = ["--unsafe-no-fsync=false", "--backend-batch-interval=1h"];
+        let etcd = start_etcd_with(&server, &folder, (&client, &peer), &flags);
+        let mut kv = until("etcd listens", || {
+            runtime().block_on(KvClient::connect(format!("http://{}", client.address()))).ok()
+        });
+        let put = PutRequest { key: key.to_owned().into(), value: "v".into(), ..Default::default() };
+        until("etcd writes", || runtime().block_on(kv.put(put.clone())).ok());
+        etcd
+    };
+    let mut etcd = run_and_put("only-in-the-log");
+    assert!(fail(folder.path(), &import, 1).contains("etcd is running"));
+    etcd.kill();
+    assert!(fail(folder.path(), &import, 1).contains("not shut down cleanly"));
+    let database = [&["import-etcd", "etcd/member/snap/db", "--skip-hash-check"], &import[2..]].concat();
+    assert!(fail(folder.path(), &database, 1).contains("not shut down cleanly") && !data.exists());
+
+    run_and_put("later").terminate();
+    let before = fs::read(folder.path().join("etcd/member/snap/db")).unwrap();
+    succeed(folder.path(), &import);
+    assert!(fs::read(folder.path().join("etcd/member/snap/db")).unwrap() == before);
+    cluster.start_all();
+    for key in ["only-in-the-log", "later"] {
+        assert_eq!(cluster.nodes[0].fetch(&format!("/v1/kv/{key}")), (200, "v".into()));
+    }
 }
 
 /// Lays out a data directory of etcd, with a real database and without the checksum that only a snapshot has.
@@ -120,7 +192,8 @@ fn a_data_directory_of_etcd_is_refused_with_the_command_that_imports_it() {
     assert_eq!(fs::read_dir(&etcd).unwrap().count(), 1, "nothing was added");
 
     let log = node.log();
-    let command = log.lines().find(|line| line.contains("--skip-hash-check")).unwrap().replace("NAME", "1");
+    let command =
+        log.lines().rfind(|line| line.contains("kuberaft import-etcd")).unwrap().replace("NAME", "1");
     let shell = ["sh", "-c", &format!("kuberaft() {{ \"$0\" \"$@\"; }}\n{command}")].map(str::to_owned);
     assert!(program(&shell, &directory).output().unwrap().status.success(), "{command}");
     node.flags.last_mut().unwrap().push_str("-kuberaft");
@@ -149,11 +222,11 @@ fn a_node_that_started_on_top_of_etcd_is_refused_until_it_has_data_of_its_own() 
     until("it warns", || node.log().contains("data that this node does not serve").then_some(()));
 }
 
-/// Starts an etcd that takes requests of 10 MiB, at these URLs.
+/// Starts an etcd that takes requests of 16 MiB, at these URLs.
 fn start_generous_etcd(server: &str, directory: &Path, client: &str, peer: &str) -> Process {
     let mut command = std::process::Command::new(server);
     command.current_dir(directory).args([
-        "--max-request-bytes=10485760",
+        "--max-request-bytes=16777216",
         "--unsafe-no-fsync",
         "--log-level=fatal",
     ]);
@@ -197,14 +270,14 @@ fn an_import_takes_what_a_sound_etcd_holds_or_names_the_key_and_the_limit() {
         (output.status.success(), said)
     };
 
-    put("the-large-one", 4 << 20, 0);
+    put("the-large-one", 12 << 20, 0);
     let (is_imported, said) = import(&[]);
-    assert!(!is_imported && said.contains("the-large-one") && said.contains("3145728"), "{said}");
+    assert!(!is_imported && said.contains("the-large-one") && said.contains("11534336"), "{said}");
     let long = format!("long/{}", "k".repeat(5_000));
     let mut leases = runtime().block_on(LeaseClient::connect(client.0.clone())).unwrap();
     runtime().block_on(leases.lease_grant(LeaseGrantRequest { id: -7, ttl: 9_000_000_000 })).unwrap();
     put("leased", 1, -7);
-    put("largest", (3 << 20) - "largest".len(), 0);
+    put("largest", (11 << 20) - "largest".len(), 0);
     put(&long, 1, 0);
     put("the-large-one", 1, 0);
     let (is_imported, said) = import(&[]);

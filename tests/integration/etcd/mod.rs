@@ -6,6 +6,7 @@
 //! for more operations, or for others. `KUBERAFT_ETCD_AT=leader` or `follower` uses that node of three instead of a single one.
 //! `KUBERAFT_ETCD_TLS=1` reaches kuberaft under TLS, with a client certificate.
 
+mod command;
 mod corners;
 mod generator;
 mod members;

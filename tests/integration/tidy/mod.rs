@@ -99,7 +99,8 @@ const ROOMS: &[(&[&str], &[&str])] = &[
     (&["rustix"], &["storage", "driver", "recovery", "cli", "server", "time_slice"]),
     (&["libc"], &["time_slice"]),
     (&["open", "tar", "flate2", "object_store", "reqwest", "rpassword"], &["cli"]),
-    (&["serde_saphyr"], &["declared"]),
+    (&["serde_saphyr"], &["declared", "cli::etcd"]),
+    (&["tokio_tungstenite"], &["api::grpc"]),
 ];
 
 /// The deprecated paths of `client`, which may use all of it.

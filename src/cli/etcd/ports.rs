@@ -1,0 +1,256 @@
+//! Translates etcd's URLs and its flags for TLS.
+
+use std::str::FromStr;
+
+use super::given::entries;
+use super::translate::{RENAMED, Translation};
+use crate::cli::CliError;
+use crate::server::{ClientListener, ListenPlace};
+use crate::tls::{PortSettings, TlsVersion};
+use crate::types::{Address, Name};
+
+/// Flags that cannot take effect without another one.
+const NEEDS: [(&str, &str); 12] = [
+    ("cert-file", "key-file"),
+    ("key-file", "cert-file"),
+    ("trusted-ca-file", "cert-file"),
+    ("client-crl-file", "trusted-ca-file"),
+    ("client-cert-allowed-hostname", "trusted-ca-file"),
+    ("peer-cert-file", "peer-key-file"),
+    ("peer-cert-file", "peer-trusted-ca-file"),
+    ("peer-key-file", "peer-cert-file"),
+    ("peer-trusted-ca-file", "peer-cert-file"),
+    ("peer-crl-file", "peer-cert-file"),
+    ("peer-cert-allowed-hostname", "peer-cert-file"),
+    ("peer-cert-allowed-cn", "peer-cert-file"),
+];
+
+/// An address as etcd's flags have it.
+struct Url(ClientListener);
+
+impl FromStr for Url {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let (scheme, rest) = text.split_once(':').unwrap_or_default();
+        let place = match (scheme, rest.strip_prefix("//")) {
+            ("http" | "https", Some(address)) => ListenPlace::Tcp(
+                Address::parse_listen(address.trim_end_matches('/')).map_err(|error| error.to_string())?,
+            ),
+            ("unix" | "unixs", path) if !path.unwrap_or(rest).is_empty() => {
+                ListenPlace::Unix(path.unwrap_or(rest).into())
+            }
+            _ => {
+                return Err(
+                    "expected http://host:port, https://host:port, unix://path or unixs://path".into()
+                );
+            }
+        };
+        Ok(Self(ClientListener { place, is_tls: scheme.ends_with('s') }))
+    }
+}
+
+impl Url {
+    fn tcp(&self) -> Option<&Address> {
+        if let ListenPlace::Tcp(address) = &self.0.place { Some(address) } else { None }
+    }
+
+    /// Where a connection to it arrives: one to a wildcard goes to loopback.
+    fn dialled(&self) -> Option<Address> {
+        let address = self.tcp()?;
+        Some(if address.is_wildcard() {
+            Address { host: "127.0.0.1".into(), ..*address }
+        } else {
+            address.clone()
+        })
+    }
+}
+
+fn usage(what: &str) -> CliError {
+    CliError::Usage(what.into())
+}
+
+impl Translation<'_> {
+    fn urls(&self, name: &str) -> Result<Vec<Url>, CliError> {
+        let Some(given) = self.given.get(name) else { return Ok(Vec::new()) };
+        entries(&given.text()).map(|url| url.parse().map_err(|error| given.invalid(error))).collect()
+    }
+
+    /// The URLs of a flag that takes no Unix socket.
+    fn tcp_urls(&self, name: &str) -> Result<Vec<Url>, CliError> {
+        let urls = self.urls(name)?;
+        match self.given.get(name).filter(|_| urls.iter().any(|url| url.tcp().is_none())) {
+            Some(given) => Err(given.invalid("only clients can use a Unix socket")),
+            None => Ok(urls),
+        }
+    }
+
+    /// Sets `flag` to the first of the addresses in etcd's flag `name`, which has `urls` of them.
+    fn set_first(&mut self, (flag, name): (&'static str, &str), first: Option<Address>, urls: usize) {
+        match &first {
+            Some(first) if urls > 1 => {
+                self.warnings.push(format!("only the first URL of --{name} is used: {first}"));
+            }
+            None if urls > 0 => {
+                self.warnings.push(format!("--{name} has no effect: a Unix socket is not advertised"));
+            }
+            _ => {}
+        }
+        if let Some(first) = first {
+            self.set(flag, first.to_string());
+        }
+    }
+
+    pub(super) fn client_addresses(&mut self) -> Result<(), CliError> {
+        let mut urls = self.urls("listen-client-urls")?;
+        if urls.is_empty() {
+            urls.push("http://localhost:2379".parse().map_err(CliError::Usage)?);
+        }
+        urls.extend(self.urls("listen-client-http-urls")?);
+        let (has_tls, has_files) =
+            (urls.iter().any(|url| url.0.is_tls), self.given.get("cert-file").is_some());
+        let self_signs = self.given.is("auto-tls", "true");
+        if has_tls != has_files && (has_files || !self_signs) {
+            return Err(usage(
+                "--listen-client-urls need https:// with --cert-file, and https:// needs --cert-file or --auto-tls",
+            ));
+        }
+        self.options.ports.self_signs_for_clients = has_tls && !has_files;
+        if self_signs && !self.options.ports.self_signs_for_clients {
+            self.warnings.push("--auto-tls has no effect: there is --cert-file, or no https:// URL".into());
+        }
+        let mut flags = ["client-addr", "etcd-addr"].into_iter();
+        for url in urls {
+            match url
+                .tcp()
+                .filter(|_| url.0.is_tls == has_tls)
+                .and_then(|address| Some((flags.next()?, address)))
+            {
+                Some((flag, address)) => self.set(flag, address.to_string()),
+                None => self.options.ports.listeners.push(url.0),
+            }
+        }
+        if flags.next() == Some("client-addr") {
+            self.options.ports.skips_client_addr = true;
+            self.set("client-addr", "localhost:0");
+        }
+        let told = self.urls("advertise-client-urls")?;
+        self.set_first(
+            ("advertise-client-addr", "advertise-client-urls"),
+            told.iter().find_map(Url::dialled),
+            told.len(),
+        );
+        let metrics = self.tcp_urls("listen-metrics-urls")?;
+        if metrics.first().is_some_and(|url| url.0.is_tls) {
+            return Err(usage(
+                "--listen-metrics-urls never speaks TLS: give http://, or read /metrics at the client port",
+            ));
+        }
+        self.set_first(
+            ("ops-addr", "listen-metrics-urls"),
+            metrics.iter().find_map(Url::tcp).cloned(),
+            metrics.len(),
+        );
+        Ok(())
+    }
+
+    pub(super) fn peer_addresses(&mut self) -> Result<(), CliError> {
+        let (listening, told) =
+            (self.tcp_urls("listen-peer-urls")?, self.tcp_urls("initial-advertise-peer-urls")?);
+        if listening.len() > 1 {
+            return Err(usage(
+                "only one of --listen-peer-urls is possible; use a wildcard such as 0.0.0.0 to listen on all addresses",
+            ));
+        }
+        self.set(
+            "peer-addr",
+            listening.iter().find_map(Url::tcp).map_or("localhost:2380".into(), Address::to_string),
+        );
+        self.set_first(
+            ("advertise-peer-addr", "initial-advertise-peer-urls"),
+            told.iter().find_map(Url::dialled),
+            told.len(),
+        );
+        let mut is_tls = listening.iter().chain(&told).any(|url| url.0.is_tls);
+        if let Some(given) = self.given.get("initial-cluster") {
+            let (mut members, malformed) = (Vec::new(), || given.invalid("expected name=http://host:port"));
+            for member in entries(&given.text()) {
+                let (name, url) = member.split_once('=').ok_or_else(malformed)?;
+                let name: Name = name.parse().map_err(|error| given.invalid(error))?;
+                let url: Url = url.parse().map_err(|error| given.invalid(error))?;
+                is_tls |= url.0.is_tls;
+                members.push(format!("{name}/{}", url.dialled().ok_or_else(malformed)?));
+            }
+            self.set("initial-cluster", members.join(","));
+        }
+        let self_signs = self.given.is("peer-auto-tls", "true");
+        self.options.ports.self_signs_for_peers = is_tls && self_signs;
+        if self_signs && (!is_tls || self.given.get("peer-cert-file").is_some()) {
+            self.warnings
+                .push("--peer-auto-tls has no effect: there is --peer-cert-file, or no https:// URL".into());
+        }
+        self.wants_peer_tls = (is_tls && !self_signs).then(|| "a peer URL with https://".to_owned());
+        if let Some(may_form) =
+            self.choice("initial-cluster-state", &[("new", "true"), ("existing", "false")])?
+        {
+            self.set("form-cluster", may_form);
+        }
+        Ok(())
+    }
+
+    pub(super) fn tls(&mut self) -> Result<(), CliError> {
+        let given = self.given;
+        let demand = |name| given.get(name).filter(|given| given.value == "true");
+        let needs = NEEDS.map(|(name, needed)| (given.get(name), needed));
+        for (flag, needed) in [(demand("client-cert-auth"), "trusted-ca-file")].into_iter().chain(needs) {
+            if let (Some(flag), None) = (flag, given.get(needed)) {
+                return Err(CliError::Usage(format!("{} needs --{needed}", flag.origin)));
+            }
+        }
+        if let Some(flag) = demand("peer-client-cert-auth") {
+            self.wants_peer_tls = Some(flag.origin.clone());
+        }
+        for (name, flag) in RENAMED {
+            if let Some(given) = given.get(name) {
+                self.set(flag, &given.value);
+            }
+        }
+        let file = |name| given.get(name).map(|given| given.value.clone().into());
+        let peer = &mut self.options.ports.peer_tls;
+        (peer.crl, peer.allowed_names) = (file("peer-crl-file"), given.list("peer-cert-allowed-hostname"));
+        peer.allowed_common_names = given.list("peer-cert-allowed-cn");
+        let mut client = self.protocol()?;
+        (client.crl, client.allowed_names) =
+            (file("client-crl-file"), given.list("client-cert-allowed-hostname"));
+        self.options.ports.client_tls = client;
+        Ok(())
+    }
+
+    /// Versions and cipher suites of the client port.
+    fn protocol(&mut self) -> Result<PortSettings, CliError> {
+        let mut port = PortSettings::default();
+        (port.version_min, port.version_max) =
+            (self.parsed("tls-min-version")?, self.parsed("tls-max-version")?);
+        if port.version_max.is_some_and(|newest| Some(newest) < port.version_min) {
+            return Err(usage("--tls-min-version is above --tls-max-version"));
+        }
+        let Some(given) = self.given.get("cipher-suites") else { return Ok(port) };
+        port.cipher_suites = self.given.list("cipher-suites");
+        let (known, lacking): (Vec<&str>, Vec<&str>) =
+            port.cipher_suites.iter().map(String::as_str).partition(|name| PortSettings::has_suite(name));
+        // Go has these, too: suites with CBC, RC4 or without forward secrecy.
+        let is_outdated = |name: &&str| {
+            name.starts_with("TLS_RSA_WITH_") || name.contains("_CBC_") || name.contains("_RC4_")
+        };
+        if let Some(unknown) = lacking.iter().find(|name| !is_outdated(name)) {
+            return Err(given.invalid(format!("{unknown} is not a cipher suite")));
+        }
+        if port.version_max == Some(TlsVersion::Tls12) && !known.iter().any(|name| name.contains("_WITH_")) {
+            return Err(given.invalid("TLS 1.2 needs a suite with ECDHE, and AES-GCM or ChaCha20"));
+        }
+        if !lacking.is_empty() {
+            self.warnings.push(format!("of {}, these are not offered: {}", given.origin, lacking.join(", ")));
+        }
+        Ok(port)
+    }
+}
