@@ -20,7 +20,7 @@ ARG REVISION=unknown
 ARG SOURCE_DATE_EPOCH=0
 ENV KUBERAFT_REVISION=${REVISION}
 RUN build-for "${TARGETARCH}" /out/usr/local/bin/kuberaft \
-    && find /out -exec touch --date="@${SOURCE_DATE_EPOCH}" {} +
+    && find /out -exec touch --no-dereference --date="@${SOURCE_DATE_EPOCH}" {} +
 
 FROM ${RUNTIME_IMAGE}
 COPY --from=build /out/ /
