@@ -145,7 +145,10 @@ func (s *side) run(t *testing.T, line string) string {
 		})]
 		line = strings.ReplaceAll(line, "OTHER", id(other))
 	}
-	line = strings.NewReplacer("LEASE", s.lease, "FILE", s.file, "SELF", id(s.at)).Replace(line)
+	if strings.Contains(line, "SELF") {
+		line = strings.ReplaceAll(line, "SELF", id(s.at))
+	}
+	line = strings.NewReplacer("LEASE", s.lease, "FILE", s.file).Replace(line)
 	words := s.at.etcdctl(strings.Fields("--dial-timeout=30s --command-timeout=30s " + line)...)
 	output, code := execute(t, strings.ReplaceAll(input, ";", "\n"), words...)
 	if granted := regexp.MustCompile(`lease (\w+) granted`).FindStringSubmatch(output); granted != nil {

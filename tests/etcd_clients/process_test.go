@@ -199,6 +199,7 @@ func builtBy(words ...string) func() string {
 var (
 	etcdPath      = builtBy("../../scripts/etcd")
 	etcdctlPath   = builtBy("go", "tool", "-n", "etcdctl")
+	etcdutlPath   = builtBy("go", "tool", "-n", "etcdutl")
 	benchmarkPath = builtBy("go", "tool", "-n", "benchmark")
 )
 

@@ -30,6 +30,7 @@ func addTenant(t *testing.T, root *clientv3.Client, name string) {
 
 // apiServer is a kube-apiserver that authenticates to the store with the certificate of its tenant.
 type apiServer struct {
+	*process
 	url    string
 	client *http.Client
 }
@@ -38,15 +39,15 @@ func startAPIServer(t *testing.T, c cluster, tenant string) apiServer {
 	at, address := c[0].certificates, freeAddress()
 	_, port, _ := net.SplitHostPort(address)
 	check(t, os.WriteFile(at+"/tokens", []byte("sesame,admin,1,system:masters\n"), 0o600))
-	spawn(t, "kube-apiserver", "--etcd-servers="+c[0].url+","+c[1].url+","+c[2].url, "--etcd-prefix=/"+tenant,
+	p := spawn(t, "kube-apiserver", "--etcd-servers=https://"+strings.Join(c.addresses(), ",https://"), "--etcd-prefix=/"+tenant,
 		"--etcd-cafile="+at+"/ca.crt", "--etcd-certfile="+at+"/"+tenant+".crt", "--etcd-keyfile="+at+"/"+tenant+".key",
 		"--etcd-compaction-interval=0", "--bind-address=127.0.0.1", "--secure-port="+port,
 		"--advertise-address=192.0.2.1", "--endpoint-reconciler-type=none", "--service-cluster-ip-range=10.0.0.0/24",
 		"--tls-cert-file="+at+"/server.crt", "--tls-private-key-file="+at+"/server.key", "--token-auth-file="+at+"/tokens",
-		"--service-account-issuer=https://example.test", "--service-account-key-file="+at+"/server.key",
+		"--service-account-issuer=https://example.test", "--service-account-key-file="+at+"/server.crt",
 		"--service-account-signing-key-file="+at+"/server.key")
 	trusted := must(transport.TLSInfo{TrustedCAFile: at + "/ca.crt"}.ClientConfig())
-	return apiServer{"https://" + address, &http.Client{Transport: &http.Transport{TLSClientConfig: trusted}}}
+	return apiServer{p, "https://" + address, &http.Client{Transport: &http.Transport{TLSClientConfig: trusted}}}
 }
 
 func (s apiServer) ask(ctx context.Context, method, path, body string) (int, string) {
