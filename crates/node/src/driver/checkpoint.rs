@@ -167,8 +167,8 @@ pub(super) fn run<S: StateStore>(
         let is_last = changes.wait(checkpointer.next_at()) && changes.len() == 0;
         let written = {
             let state = &mut *state.lock().unwrap_or_else(PoisonError::into_inner);
+            let started = std::time::Instant::now();
             let written = if is_last {
-                let _timer = metrics.etcd_disk_backend_commit_duration_seconds.start_timer();
                 checkpointer.write(state)?
             } else {
                 checkpointer.work(now(), changes.take(), state)?
@@ -176,6 +176,7 @@ pub(super) fn run<S: StateStore>(
             let index = state.checkpoint().applied.index;
             metrics.raft_snapshot_index.set(i64::try_from(index.0).unwrap_or(i64::MAX));
             if written.is_some() {
+                metrics.etcd_disk_backend_commit_duration_seconds.observe(started.elapsed().as_secs_f64());
                 size.set(state.size_bytes()?);
             }
             written
