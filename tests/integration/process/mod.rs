@@ -48,4 +48,5 @@ mod start;
 mod stop;
 mod tls;
 mod upgrade;
+mod values;
 mod versions;

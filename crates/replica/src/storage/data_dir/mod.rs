@@ -49,7 +49,9 @@ pub use remade::{NewData, Remake, claim_empty, is_empty};
 pub use set_aside::{Tombstone, kept_aside, set_aside};
 
 /// The layout of the directory that this version reads and writes.
-const FORMAT: u32 = 5;
+const FORMAT: u32 = 6;
+/// The same without value files. Such a directory is used as it is, until [`allow_value_files`].
+const INLINE_FORMAT: u32 = 5;
 const IDENTITY: &str = "identity";
 const INTENT: &str = "bootstrap_intent";
 
@@ -391,16 +393,33 @@ fn random(path: &Path) -> Result<u64, StorageError> {
     getrandom::u64().map_err(|error| StorageError::disk("draw a node id for", path)(io::Error::other(error)))
 }
 
-pub(super) fn read_identity(database: &Database, data: &Path) -> Result<Identity, StorageError> {
-    #[derive(Deserialize)]
-    struct StoredFormat {
-        format: u32,
+#[derive(Deserialize)]
+struct StoredFormat {
+    format: u32,
+}
+
+/// Whether the directory's format has value files.
+pub(super) fn allows_value_files(database: &Database) -> Result<bool, StorageError> {
+    Ok(database.get::<StoredFormat>(IDENTITY)?.is_some_and(|stored| stored.format == FORMAT))
+}
+
+/// Raises the directory to the format with value files, durably, so that earlier programs refuse it. Returns whether it has that
+/// format now. No [`DataDir`] may be open: it would write its own identity again.
+pub(super) fn allow_value_files(database: &Database) -> Result<bool, StorageError> {
+    let identity = database.get::<Identity>(IDENTITY)?;
+    if let Some(identity) = identity.filter(|identity| identity.format == INLINE_FORMAT) {
+        database.put(IDENTITY, &Identity { format: FORMAT, ..identity })?;
+        database.flush()?;
     }
+    allows_value_files(database)
+}
+
+pub(super) fn read_identity(database: &Database, data: &Path) -> Result<Identity, StorageError> {
     let layout: Option<StoredFormat> = database.get(IDENTITY)?;
     let Some(StoredFormat { format }) = layout else {
         return Err(StorageError::damaged(&data.join("sled"), "the node's identity is missing"));
     };
-    if ![FORMAT, legacy::DIRECTORY_FORMAT].contains(&format) {
+    if ![FORMAT, INLINE_FORMAT, legacy::DIRECTORY_FORMAT].contains(&format) {
         return Err(StorageError::Format { path: data.to_owned(), found: format, supported: FORMAT });
     }
     Ok(database.get(IDENTITY)?.expect("read a moment ago"))

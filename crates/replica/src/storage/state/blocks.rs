@@ -9,17 +9,20 @@
 //! segment into files that it never flushes.
 //!
 //! Key: the block's number, from 0 without a gap, then the piece's, big-endian. Value: CRC32C over key and rest,
-//! number of pieces, then the piece; little-endian. Block: one [record](Record::encode) after the other.
+//! number of pieces, then the piece; little-endian. Block: one [record](Record::encode) or [`Stub`] after the other.
 
 use bytes::Bytes;
 use crc32c::{crc32c, crc32c_append};
 
 use super::Contents;
+use super::values::{STUB, Stored, Stub, large_row};
 use crate::kv::Record;
 use crate::types::{LogIndex, Revision, RowRevision};
 
 /// A block is closed before it grows beyond this. With its headers, it fits the allocator's size class of 5 KiB.
 pub(super) const BLOCK_BYTES: usize = 5_000;
+/// It is also closed once its stubs stand for this much, because a rewrite copies whole blocks.
+const BLOCK_VALUE_BYTES: u64 = 256 << 10;
 /// Largest piece.
 pub(super) const PIECE_BYTES: usize = 8 << 10;
 
@@ -68,6 +71,7 @@ impl Last {
 pub(super) struct Block {
     rows: u64,
     outcomes: u64,
+    value_bytes: u64,
     content: Vec<u8>,
 }
 
@@ -78,9 +82,16 @@ pub(super) struct Piece {
 }
 
 impl Block {
-    /// Whether `record` belongs into the next block.
-    pub(super) fn is_full_for(&self, record: &Record) -> bool {
-        !self.content.is_empty() && self.content.len() + record.size_bytes() > BLOCK_BYTES
+    /// Whether a record or stub of so many bytes belongs into the next block.
+    pub(super) fn is_full_for(&self, bytes: usize) -> bool {
+        !self.content.is_empty()
+            && (self.content.len() + bytes > BLOCK_BYTES || self.value_bytes >= BLOCK_VALUE_BYTES)
+    }
+
+    pub(super) fn push_stub(&mut self, stub: &Stub) {
+        self.rows += 1;
+        self.value_bytes += u64::from(stub.length);
+        stub.encode(&mut self.content);
     }
 
     pub(super) fn push(&mut self, record: &Record) {
@@ -112,6 +123,7 @@ impl Block {
         contents.blocks += u64::from(!pieces.is_empty());
         contents.rows += block.rows;
         contents.outcomes += block.outcomes;
+        contents.value_bytes += block.value_bytes;
         pieces
     }
 }
@@ -153,6 +165,8 @@ pub(super) struct BlockReader {
     /// What was read so far; a reader that begins at a later block has counted nothing of the earlier ones.
     pub(super) contents: Contents,
     pub(super) last: Last,
+    /// Of the large values that were in blocks and not in the value file.
+    pub(super) inline_value_bytes: u64,
     expected_pieces: u32,
     next_piece: u32,
     content: Vec<u8>,
@@ -162,7 +176,15 @@ impl BlockReader {
     /// For pieces from block `block` on.
     pub(super) fn from_block(block: u64, decode: DecodeRecord) -> Self {
         let (contents, last) = (Contents { blocks: block, ..Contents::default() }, Last::default());
-        Self { decode, contents, last, expected_pieces: 0, next_piece: 0, content: Vec::new() }
+        Self {
+            decode,
+            contents,
+            last,
+            inline_value_bytes: 0,
+            expected_pieces: 0,
+            next_piece: 0,
+            content: Vec::new(),
+        }
     }
 
     /// Takes the next piece; hands out the records of the block that it completes.
@@ -173,7 +195,7 @@ impl BlockReader {
         &mut self,
         key: &[u8],
         value: &[u8],
-        take: &mut dyn FnMut(Record),
+        take: &mut dyn FnMut(Stored),
     ) -> Result<(), &'static str> {
         let (head, part) = value.split_at_checked(PIECE_HEADER_BYTES).ok_or("a value that is too short")?;
         let (crc, count) = (read_u32(&head[..4]), read_u32(&head[4..]));
@@ -208,18 +230,24 @@ impl BlockReader {
         self.next_piece == 0
     }
 
-    fn take_records(&mut self, mut rest: Bytes, take: &mut dyn FnMut(Record)) -> Result<(), &'static str> {
+    fn take_records(&mut self, mut rest: Bytes, take: &mut dyn FnMut(Stored)) -> Result<(), &'static str> {
         while !rest.is_empty() {
-            let record = (self.decode)(&mut rest)?;
-            if !self.last.advance(&record) {
+            let stored = match rest[0] {
+                STUB => Stored::Stub(Stub::decode(&mut rest)?),
+                _ => Stored::Whole((self.decode)(&mut rest)?),
+            };
+            let record = stored.record();
+            self.contents.value_bytes += stored.value_bytes();
+            self.inline_value_bytes += large_row(record).map_or(0, |row| row.value().len() as u64);
+            if !self.last.advance(record) {
                 return Err("records out of order");
             }
-            match &record {
+            match record {
                 Record::Row(_) => self.contents.rows += 1,
                 Record::Compaction(_) | Record::Quota(_) | Record::Lease(_) => {}
                 Record::Outcome(_) => self.contents.outcomes += 1,
             }
-            take(record);
+            take(stored);
         }
         Ok(())
     }

@@ -1,5 +1,6 @@
 //! sled, set up so that its flush holds what it says, and so that damage is an error.
 
+use std::fs::File;
 use std::io::{self, ErrorKind};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
@@ -77,14 +78,9 @@ impl Database {
     /// system cannot take space ahead.
     pub(super) fn make_room(&self, bytes: u64) -> Result<bool, StorageError> {
         let path = self.path.join("db");
-        match allocate_behind(&path, bytes) {
-            Ok(()) => Ok(true),
-            Err(error) if error.kind() == ErrorKind::Unsupported => Ok(true),
-            Err(error) => {
-                let error = StorageError::disk("allocate", &path)(error);
-                if error.is_full() { Ok(false) } else { Err(error) }
-            }
-        }
+        let file = wait_for(&path, || File::options().write(true).open(&path));
+        let file = file.map_err(StorageError::disk("allocate", &path))?;
+        reserve(&path, file.metadata().map(|found| (&file, found.len())), bytes)
     }
 
     pub(super) fn path(&self) -> &Path {
@@ -139,20 +135,29 @@ pub(super) fn trim_cache(tree: &sled::Tree, key: &[u8]) -> sled::Result<()> {
     (0..READS_PER_VALUE).try_for_each(|_| tree.contains_key(key).map(drop))
 }
 
-/// Gives the file `path` blocks for the next `bytes` behind its end, which stays where it is.
+/// As [`Database::make_room`], for the file `path` from an offset on. Its length stays as it is.
+pub(super) fn reserve(path: &Path, at: io::Result<(&File, u64)>, bytes: u64) -> Result<bool, StorageError> {
+    match at.and_then(|(file, offset)| allocate(file, offset, bytes)) {
+        Ok(()) => Ok(true),
+        Err(error) if error.kind() == ErrorKind::Unsupported => Ok(true),
+        Err(error) => {
+            let error = StorageError::disk("allocate", path)(error);
+            if error.is_full() { Ok(false) } else { Err(error) }
+        }
+    }
+}
+
 #[cfg(target_os = "linux")]
-fn allocate_behind(path: &Path, bytes: u64) -> io::Result<()> {
+fn allocate(file: &File, offset: u64, bytes: u64) -> io::Result<()> {
     use rustix::fs::{FallocateFlags, fallocate};
     use rustix::io::retry_on_intr;
 
-    let file = wait_for(path, || std::fs::File::options().write(true).open(path))?;
-    let end = file.metadata()?.len();
-    Ok(retry_on_intr(|| fallocate(&file, FallocateFlags::KEEP_SIZE, end, bytes))?)
+    Ok(retry_on_intr(|| fallocate(file, FallocateFlags::KEEP_SIZE, offset, bytes))?)
 }
 
 /// Only Linux can do that.
 #[cfg(not(target_os = "linux"))]
-fn allocate_behind(_: &Path, _: u64) -> io::Result<()> {
+fn allocate(_: &File, _: u64, _: u64) -> io::Result<()> {
     Err(ErrorKind::Unsupported.into())
 }
 

@@ -6,6 +6,7 @@ use crc32c::{crc32c, crc32c_append};
 
 use super::Contents;
 use super::blocks::{Block, BlockReader};
+use super::values::Stub;
 use crate::kv::{LeaseRecord, OpResult, QuotaRecord, RangeResult, Record, Remembered, Row, TxnResult};
 use crate::types::{LeaseId, LogIndex, LogTime, Revision, RowRevision};
 use kuberaft_types::fuzz_input::Input;
@@ -91,6 +92,8 @@ pub fn samples() -> Vec<Vec<u8>> {
         record.encode(&mut content);
         block.push(&record);
     }
+    let at = RowRevision { main: Revision(9), sub: 0 };
+    block.push_stub(&Stub::new(&Row::put(at, b"key", b"value", Revision(9), 1, LeaseId(0)), 0));
     let pieces = block.take_pieces(&mut Contents::default());
     let mut sealed = vec![0];
     for piece in pieces {

@@ -1,4 +1,4 @@
-//! One generation of the state: a sled directory of its own, `state-<generation>`.
+//! One generation of the state: a sled directory of its own, `state-<generation>`, with its [value file](super::values).
 //!
 //! # Why a directory and not a tree
 //! Measured: 1 M rows of 190 bytes written and then rewritten to the 10,000 live ones (2 MB), eight times over. With
@@ -8,10 +8,12 @@
 
 use std::fs::{self, File, TryLockError};
 use std::path::{Path, PathBuf};
+use std::sync::mpsc::sync_channel;
 use std::time::Duration;
 
 use super::blocks::{Block, BlockReader, DecodeRecord, Last, first_key};
 use super::database::{Database, guarded, trim_cache};
+use super::values::{Stored, Stub, VALUES, ValueFile, large_row};
 use super::{Contents, Recorded};
 use crate::kv::Record;
 use crate::storage::StorageError;
@@ -25,9 +27,12 @@ const BLOCKS: &str = "blocks";
 /// current with.
 const CHECKPOINT: &str = "checkpoint";
 
-/// Records are read ahead at a start in so many batches of so many.
-const READ_AHEAD_BATCHES: usize = 16;
+/// At a start, at most this many threads read values and make rows of them.
+const LOADERS_MAX: usize = 8;
+/// Each is this many batches ahead. A batch ends at either of the next two limits.
+const READ_AHEAD_BATCHES: usize = 4;
 const BATCH_RECORDS: usize = 1024;
+const BATCH_VALUE_BYTES: u64 = 512 << 10;
 
 /// An open generation.
 pub(super) struct Generation {
@@ -36,6 +41,9 @@ pub(super) struct Generation {
     database: Database,
     blocks: sled::Tree,
     block: Block,
+    values: ValueFile,
+    /// Whether large values go to `values`, which needs the directory's format 6.
+    pub(super) separates_values: bool,
     /// Of what was written, including what is not committed.
     pub(super) written: Contents,
     pub(super) last: Last,
@@ -65,6 +73,7 @@ impl Generation {
             let what = format!("it covers {}, and {} when it became current", newest.applied, since.applied);
             return Err(StorageError::damaged(&generation.path, what));
         }
+        generation.values = ValueFile::open(&generation.path, newest.contents.value_bytes)?;
         generation.written = newest.contents;
         generation.begin_behind(&newest);
         generation.remove_uncommitted()?;
@@ -74,7 +83,8 @@ impl Generation {
     fn new(number: u64, path: PathBuf, database: Database) -> Result<Self, StorageError> {
         let blocks = database.tree(BLOCKS)?;
         let (block, written, last) = (Block::default(), Contents::default(), Last::default());
-        Ok(Self { number, path, database, blocks, block, written, last })
+        let values = ValueFile::empty(&path);
+        Ok(Self { number, path, database, blocks, block, values, separates_values: false, written, last })
     }
 
     /// Blocks above the newest checkpoint are of one that a crash cut short; the log has their entries.
@@ -97,12 +107,20 @@ impl Generation {
     }
 
     pub(super) fn size_bytes(&self) -> Result<u64, StorageError> {
-        self.database.size_bytes()
+        Ok(self.database.size_bytes()? + self.values.size_bytes())
     }
 
-    /// As [`Database::make_room`].
-    pub(super) fn make_room(&self, bytes: u64) -> Result<bool, StorageError> {
-        self.database.make_room(bytes)
+    /// What `record` adds to the blocks, and to the value file.
+    pub(super) fn sizes(&self, record: &Record) -> (usize, usize) {
+        match large_row(record).filter(|_| self.separates_values) {
+            Some(row) => (Stub::size_for(record, row.value().len()), row.value().len()),
+            None => (record.size_bytes(), 0),
+        }
+    }
+
+    /// As [`Database::make_room`], in sled's file and in the value file.
+    pub(super) fn make_room(&mut self, sled_bytes: u64, value_bytes: u64) -> Result<bool, StorageError> {
+        Ok(self.database.make_room(sled_bytes)? && self.values.make_room(value_bytes)?)
     }
 
     /// Adds a record, in rising order; says whether it was in order.
@@ -110,10 +128,13 @@ impl Generation {
         if !self.last.advance(record) {
             return Ok(false);
         }
-        if self.block.is_full_for(record) {
+        if self.block.is_full_for(self.sizes(record).0) {
             self.write_block()?;
         }
-        self.block.push(record);
+        match large_row(record).filter(|_| self.separates_values) {
+            Some(row) => self.block.push_stub(&self.values.push(row)?),
+            None => self.block.push(record),
+        }
         Ok(true)
     }
 
@@ -130,6 +151,7 @@ impl Generation {
     /// Makes what was written durable.
     pub(super) fn flush(&mut self) -> Result<(), StorageError> {
         self.write_block()?;
+        self.values.flush()?;
         self.database.flush()
     }
 
@@ -144,59 +166,87 @@ impl Generation {
         sync(parent(&self.path))
     }
 
-    /// Makes what was written durable as the checkpoint `recorded`, whose contents are filled in: one flush.
+    /// Makes what was written durable as the checkpoint `recorded`, whose contents are filled in.
     pub(super) fn commit(&mut self, mut recorded: Recorded) -> Result<Recorded, StorageError> {
         self.write_block()?;
+        // Before sled gets the record: it may write it at any time.
+        self.values.flush()?;
         recorded.contents = self.written;
         self.database.put(CHECKPOINT, &recorded)?;
         self.database.flush()?;
         Ok(recorded)
     }
 
-    /// Hands out the records from block `from` on, until at least `bytes_max` were read; returns the reader, which
-    /// knows what was read.
-    pub(super) fn read(
+    /// Returns the records from block `from` on, until they have at least `effort_max` of [`Contents::effort`], and the number
+    /// of the next block.
+    pub(super) fn read(&self, from: u64, effort_max: u64) -> Result<(Vec<Record>, u64), StorageError> {
+        let mut items = Vec::new();
+        let reader = self.read_blocks(from, effort_max, Record::decode, &mut |item| items.push(item))?;
+        Ok((self.values.resolve(items, &mut Vec::new())?, reader.contents.blocks))
+    }
+
+    /// Returns the reader, which knows what was read.
+    fn read_blocks(
         &self,
         from: u64,
-        bytes_max: u64,
+        effort_max: u64,
         decode: DecodeRecord,
-        take: &mut dyn FnMut(Record),
+        take: &mut dyn FnMut(Stored),
     ) -> Result<BlockReader, StorageError> {
         let mut reader = BlockReader::from_block(from, decode);
         let mut pieces = self.blocks.range(first_key(from)..);
         while let Some((key, value)) = guarded(&self.path, || pieces.next().transpose())? {
             reader.piece(&key, &value, take).map_err(|what| self.damaged(what))?;
             guarded(&self.path, || trim_cache(&self.blocks, &key))?;
-            if reader.is_at_end() && reader.contents.bytes >= bytes_max {
+            if reader.is_at_end() && reader.contents.effort() >= effort_max {
                 break;
             }
         }
         if reader.is_at_end() { Ok(reader) } else { Err(self.damaged("the last block is cut short")) }
     }
 
-    /// Hands out all records. A thread of its own reads and decodes them while the caller takes them.
+    /// Hands out all records. One thread reads the blocks and deals out batches to loaders, which add the values. The caller takes
+    /// the batches from the loaders in the same turn.
     pub(super) fn read_all(
         &self,
         decode: DecodeRecord,
         take: &mut dyn FnMut(Record),
     ) -> Result<BlockReader, StorageError> {
-        let (batches, read) = std::sync::mpsc::sync_channel(READ_AHEAD_BATCHES);
+        let cores = std::thread::available_parallelism().map_or(1, usize::from);
+        let count = if self.values.size_bytes() == 0 { 1 } else { cores.min(LOADERS_MAX) };
         std::thread::scope(|scope| {
+            let loader = |_| {
+                let (batches_in, batches) = sync_channel::<Vec<Stored>>(READ_AHEAD_BATCHES);
+                let (loaded_in, loaded) = sync_channel(READ_AHEAD_BATCHES);
+                scope.spawn(move || {
+                    let mut buffer = Vec::new();
+                    let mut load = |batch| loaded_in.send(self.values.resolve(batch, &mut buffer)).is_ok();
+                    batches.into_iter().all(&mut load)
+                });
+                (batches_in, loaded)
+            };
+            let (loaders, loaded): (Vec<_>, Vec<_>) = (0..count).map(loader).unzip();
             let reading = scope.spawn(move || {
-                let mut batch = Vec::with_capacity(BATCH_RECORDS);
-                let read = self.read(0, u64::MAX, decode, &mut |record| {
-                    batch.push(record);
-                    if batch.len() == BATCH_RECORDS {
-                        let full = std::mem::replace(&mut batch, Vec::with_capacity(BATCH_RECORDS));
-                        // Fails only if the caller panics.
-                        let _ = batches.send(full);
+                let (mut batch, mut value_bytes, mut turns) = (Vec::new(), 0, loaders.iter().cycle());
+                // Fails only if the caller has given up.
+                let mut deal = |batch| drop(turns.next().map(|loader| loader.send(batch)));
+                let read = self.read_blocks(0, u64::MAX, decode, &mut |item| {
+                    value_bytes += item.value_bytes();
+                    batch.push(item);
+                    if batch.len() == BATCH_RECORDS || value_bytes >= BATCH_VALUE_BYTES {
+                        value_bytes = 0;
+                        deal(std::mem::take(&mut batch));
                     }
                 });
-                let _ = batches.send(batch);
+                deal(batch);
                 read
             });
-            read.into_iter().flatten().for_each(take);
-            reading.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+            let mut batches = loaded.iter().cycle().map_while(|loader| loader.recv().ok());
+            let taken =
+                batches.try_for_each(|batch| batch.map(|batch| batch.into_iter().for_each(&mut *take)));
+            drop(loaded);
+            let read = reading.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))?;
+            taken.map(|()| read)
         })
     }
 
@@ -206,8 +256,8 @@ impl Generation {
 
     /// Closes it; its directory is still there.
     pub(super) fn close(self) -> Remains {
-        let Self { path, database, blocks, .. } = self;
-        drop((database, blocks));
+        let Self { path, database, blocks, values, .. } = self;
+        drop((database, blocks, values));
         wait_until_closed(&path);
         Remains(path)
     }
@@ -222,17 +272,17 @@ const SMALL_BYTES: u64 = 16 << 20;
 impl Remains {
     /// Frees some of its space. False once nothing is left of it.
     pub(super) fn shrink(&mut self) -> Result<bool, StorageError> {
-        let path = self.0.join("db");
-        let shrink = || {
-            let file = File::options().write(true).open(&path)?;
-            let bytes = file.metadata()?.len();
-            if bytes > SMALL_BYTES { file.set_len(bytes - FREED_BYTES).map(|()| true) } else { Ok(false) }
-        };
-        match wait_for(&path, shrink) {
-            Ok(true) => Ok(true),
+        let has_shrunk = |name| {
+            let path = self.0.join(name);
+            let shrink = || {
+                let file = File::options().write(true).open(&path)?;
+                let bytes = file.metadata()?.len();
+                if bytes > SMALL_BYTES { file.set_len(bytes - FREED_BYTES).map(|()| true) } else { Ok(false) }
+            };
             // Whatever keeps the file from being shrunk, it is to be removed.
-            Ok(false) | Err(_) => remove(&self.0).map(|()| false),
-        }
+            wait_for(&path, shrink).unwrap_or(false)
+        };
+        if has_shrunk(VALUES) || has_shrunk("db") { Ok(true) } else { remove(&self.0).map(|()| false) }
     }
 
     /// Frees all of it at once.

@@ -9,6 +9,7 @@
 //! ```text
 //! <data>/sled/              `current`: which generation counts, and the checkpoint it was made current with
 //! <data>/state-<number>/    blocks of records, and the newest checkpoint since
+//! <data>/state-<number>/values   the large values of those records
 //! ```
 //! A generation grows by what was applied: rows, the history of the keys, and outcomes that are remembered for
 //! idempotency keys, in the order of the log. Another one takes its place when a snapshot was received, or when it
@@ -26,6 +27,7 @@ mod rewrite;
 mod sled_state;
 #[cfg(test)]
 mod tests;
+mod values;
 
 use std::sync::Arc;
 
@@ -228,4 +230,14 @@ struct Contents {
     bytes: u64,
     /// Sum of the pieces' digests.
     digest: u64,
+    /// Of the value file.
+    #[serde(default)]
+    value_bytes: u64,
+}
+
+impl Contents {
+    /// The work of writing this, in bytes of blocks. A byte in the value file takes a fraction of the time.
+    fn effort(&self) -> u64 {
+        self.bytes + self.value_bytes / 4
+    }
 }

@@ -3,7 +3,6 @@
 use super::generation::Generation;
 use super::sled_state::SledStaging;
 use super::{LiveRecords, Staging};
-use crate::kv::Record;
 use crate::storage::StorageError;
 
 /// What one piece writes: some milliseconds, which is how long writes and checkpoints may be held up.
@@ -26,22 +25,20 @@ impl Rewrite {
     /// Writes the next piece. False if the new generation durably holds all that `current` has committed, which are the
     /// blocks below `end`.
     pub(super) fn write_piece(&mut self, current: &Generation, end: u64) -> Result<bool, StorageError> {
-        let before = self.staging.bytes();
+        let before = self.staging.effort();
         while let Some(live) = &mut self.live {
             match live.next() {
                 Some(record) => self.staging.write(&[record])?,
                 None => self.live = None,
             }
-            if self.staging.bytes() - before >= PIECE_BYTES {
+            if self.staging.effort() - before >= PIECE_BYTES {
                 self.staging.flush()?;
                 return Ok(true);
             }
         }
         if self.next_block < end {
-            let mut records = Vec::new();
-            let reader = current
-                .read(self.next_block, PIECE_BYTES, Record::decode, &mut |record| records.push(record))?;
-            self.next_block = reader.contents.blocks;
+            let records;
+            (records, self.next_block) = current.read(self.next_block, PIECE_BYTES)?;
             self.staging.write(&records)?;
             self.staging.flush()?;
         }

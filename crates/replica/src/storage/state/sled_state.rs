@@ -10,12 +10,15 @@ use super::rewrite::Rewrite;
 use super::{Checkpoint, Contents, CurrentGeneration, LiveRecords, Recorded, Staging, StateStore};
 use crate::kv::Record;
 use crate::storage::StorageError;
+use crate::storage::data_dir::{allow_value_files, allows_value_files};
 use crate::storage::space::free_bytes;
-use crate::types::LogPosition;
+use crate::types::{FeatureLevel, LogPosition};
 
 const CURRENT: &str = "current";
 /// A generation is rewritten when it holds this much more than the state, in bytes of records, and twice as much.
 const REWRITE_FLOOR_BYTES: u64 = 64 << 20;
+/// Every program of this feature level reads value files. Below it, a member can still go back to one that does not.
+const VALUE_FILES_LEVEL: FeatureLevel = FeatureLevel(3);
 /// What must stay free during a rewrite.
 const FREE_BYTES_MIN: u64 = 256 << 20;
 /// A staged generation is flushed each time this much was written to it. Every log on the same disk waits for that flush.
@@ -39,6 +42,8 @@ pub struct SledState {
     /// The generation before this one.
     remains: Option<Remains>,
     pub(super) rewrite_floor_bytes: u64,
+    /// Of the large values that the start found in the current generation's blocks.
+    inline_value_bytes: AtomicU64,
     /// Number of the next generation.
     next: AtomicU64,
 }
@@ -47,7 +52,7 @@ pub struct SledState {
 pub struct SledStaging {
     /// `None` once it is on its way to be current.
     generation: Option<Generation>,
-    flushed_bytes: u64,
+    flushed_effort: u64,
 }
 
 impl SledState {
@@ -63,7 +68,8 @@ impl SledState {
     /// Reads the newest checkpoint and removes what was written above it.
     pub(in crate::storage) fn open(meta: Database, data: &Path) -> Result<Self, StorageError> {
         let current = Self::current(&meta)?;
-        let (generation, newest) = Generation::open(data, current.generation, &current.since)?;
+        let (mut generation, newest) = Generation::open(data, current.generation, &current.since)?;
+        generation.separates_values = allows_value_files(&meta)?;
         let last = generation::list(data)?.last().copied().unwrap_or_default();
         Ok(Self {
             data: data.to_owned(),
@@ -74,6 +80,7 @@ impl SledState {
             rewrite: None,
             remains: None,
             rewrite_floor_bytes: REWRITE_FLOOR_BYTES,
+            inline_value_bytes: AtomicU64::new(0),
             next: AtomicU64::new(last + 1),
         })
     }
@@ -103,6 +110,8 @@ impl SledState {
         self.meta.put(CURRENT, &CurrentGeneration { generation: generation.number, since })?;
         self.meta.flush()?;
         self.checkpoint = checkpoint;
+        generation.separates_values = self.generation.separates_values;
+        *self.inline_value_bytes.get_mut() = 0;
         if let Some(remains) = self.remains.take() {
             remains.remove()?;
         }
@@ -129,6 +138,7 @@ impl SledState {
             );
             return Err(self.generation.damaged(&what));
         }
+        self.inline_value_bytes.store(reader.inline_value_bytes, Ordering::Relaxed);
         Ok(())
     }
 
@@ -153,8 +163,9 @@ impl StateStore for SledState {
     }
 
     fn make_room(&mut self, records: &[Record]) -> Result<bool, StorageError> {
-        let bytes = records.iter().map(|record| record.size_bytes() as u64).sum();
-        self.generation.make_room(sled_bytes_max(bytes) + CHECKPOINT_FIXED_BYTES)
+        let sizes = records.iter().map(|record| self.generation.sizes(record));
+        let (bytes, values) = sizes.fold((0, 0), |sum, size| (sum.0 + size.0 as u64, sum.1 + size.1 as u64));
+        self.generation.make_room(sled_bytes_max(bytes) + CHECKPOINT_FIXED_BYTES, values)
     }
 
     fn write(&mut self, records: &[Record]) -> Result<(), StorageError> {
@@ -183,14 +194,18 @@ impl StateStore for SledState {
         assert!(last.revision.main <= checkpoint.revision, "{last:?} is beyond {checkpoint:?}");
         let recorded = self.generation.commit(Recorded::new(&checkpoint, self.committed))?;
         self.committed = recorded.contents;
+        if !self.generation.separates_values && checkpoint.configuration.feature_level >= VALUE_FILES_LEVEL {
+            self.generation.separates_values = allow_value_files(&self.meta)?;
+        }
         self.checkpoint = checkpoint;
         Ok(())
     }
 
     fn stage(&self) -> Result<SledStaging, StorageError> {
         let number = self.next.fetch_add(1, Ordering::Relaxed);
-        let generation = Generation::create(&self.data, number)?;
-        Ok(SledStaging { generation: Some(generation), flushed_bytes: 0 })
+        let mut generation = Generation::create(&self.data, number)?;
+        generation.separates_values = self.generation.separates_values;
+        Ok(SledStaging { generation: Some(generation), flushed_effort: 0 })
     }
 
     fn install(&mut self, staging: SledStaging, checkpoint: Checkpoint) -> Result<(), StorageError> {
@@ -206,13 +221,16 @@ impl StateStore for SledState {
     }
 
     fn needs_rewrite(&self, live_bytes: u64) -> Result<bool, StorageError> {
-        let bytes = self.committed.bytes;
+        let (Contents { bytes, value_bytes, .. }, floor) = (self.committed, self.rewrite_floor_bytes);
         let is_at_work = self.rewrite.is_some() || self.remains.is_some();
-        if is_at_work || bytes <= live_bytes + live_bytes.max(self.rewrite_floor_bytes) {
+        let has_garbage = bytes + value_bytes > live_bytes + live_bytes.max(floor);
+        let is_unconverted =
+            self.generation.separates_values && self.inline_value_bytes.load(Ordering::Relaxed) > floor;
+        if is_at_work || !(has_garbage || is_unconverted) {
             return Ok(false);
         }
         // At most as much again is written, and sled takes up to twice that.
-        Ok(free_bytes(&self.data)? > 2 * bytes + FREE_BYTES_MIN)
+        Ok(free_bytes(&self.data)? > 2 * bytes + value_bytes + FREE_BYTES_MIN)
     }
 
     fn begin_rewrite(&mut self, at: LogPosition, live: LiveRecords) -> Result<(), StorageError> {
@@ -277,14 +295,14 @@ impl SledStaging {
         self.generation.take().expect("it is there until it is taken out")
     }
 
-    /// Bytes of records written so far, whole blocks only.
-    pub(super) fn bytes(&self) -> u64 {
-        self.generation().written.bytes
+    /// [`Contents::effort`] of what was written so far, whole blocks only.
+    pub(super) fn effort(&self) -> u64 {
+        self.generation().written.effort()
     }
 
     /// Makes what was written durable, without the directory.
     pub(super) fn flush(&mut self) -> Result<(), StorageError> {
-        self.flushed_bytes = self.bytes();
+        self.flushed_effort = self.effort();
         self.generation_mut().flush()
     }
 }
@@ -302,7 +320,7 @@ impl Staging for SledStaging {
                 return Err(StorageError::Disorder { path: self.generation().path().to_owned(), what });
             }
         }
-        if self.bytes() - self.flushed_bytes >= FLUSH_BYTES { self.flush() } else { Ok(()) }
+        if self.effort() - self.flushed_effort >= FLUSH_BYTES { self.flush() } else { Ok(()) }
     }
 
     fn seal(&mut self) -> Result<(), StorageError> {

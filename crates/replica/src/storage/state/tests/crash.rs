@@ -19,7 +19,7 @@ pub(super) fn copy(from: &Path, to: &Path) {
 }
 
 /// What a start would find if the process ended now. Nothing is written meanwhile, so that a copy is what a crash leaves.
-fn after_a_crash(data: &Path) -> (Checkpoint, Vec<Record>) {
+pub(super) fn after_a_crash(data: &Path) -> (Checkpoint, Vec<Record>) {
     let place = temporary();
     let copied = place.path().join("data");
     copy(data, &copied);

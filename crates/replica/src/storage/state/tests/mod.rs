@@ -1,6 +1,7 @@
 //! A checkpoint comes back whole, and only a whole one does; of several generations exactly one counts.
 
 mod crash;
+mod values;
 
 use std::fs::File;
 use std::path::Path;

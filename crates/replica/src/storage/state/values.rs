@@ -1,0 +1,243 @@
+//! A generation's value file: large values, one after the other, without any framing.
+//!
+//! sled writes each byte up to 2.3 times, and reads its whole log at a start. So it keeps only a [`Stub`] of a large row: key,
+//! metadata, and the place and checksum of the value. The file is flushed before the checkpoint that records its length. What lies
+//! beyond that length was never committed, and is overwritten.
+//!
+//! Stub: 1 byte [`STUB`], 8 offset, 4 length, 4 CRC32C of the value, all little-endian; then the row's record with an empty value.
+
+use std::fs;
+use std::io::{self, ErrorKind};
+use std::path::{Path, PathBuf};
+
+use bytes::{Buf, BufMut, Bytes};
+use crc32c::crc32c;
+
+use super::database::reserve;
+use crate::kv::{Record, Row};
+use crate::storage::StorageError;
+use crate::storage::files::{File, Files, OsFiles};
+
+/// The file's name in its generation.
+pub(super) const VALUES: &str = "values";
+/// Values of at least this size go to the file. Readers do not depend on it.
+const VALUE_BYTES_MIN: usize = 512;
+/// The first byte of a stub, which no record has.
+pub(super) const STUB: u8 = 0xff;
+const STUB_HEAD_BYTES: usize = 17;
+/// Values are written once this much has gathered.
+const BUFFER_BYTES: usize = 256 << 10;
+
+/// The row of `record`, if its value belongs into the file.
+pub(super) fn large_row(record: &Record) -> Option<&Row> {
+    match record {
+        Record::Row(row) if row.value().len() >= VALUE_BYTES_MIN => Some(row),
+        _ => None,
+    }
+}
+
+fn with_value(row: &Row, value: &[u8]) -> Row {
+    Row::put(row.revision(), row.key(), value, row.create_revision(), row.version(), row.lease())
+}
+
+/// A row whose value is in the file.
+#[derive(Debug)]
+pub(super) struct Stub {
+    /// A row with an empty value.
+    pub(super) record: Record,
+    offset: u64,
+    pub(super) length: u32,
+    crc: u32,
+}
+
+impl Stub {
+    /// The stub of `row`, whose value is at `offset`.
+    pub(super) fn new(row: &Row, offset: u64) -> Self {
+        let length = u32::try_from(row.value().len()).expect("a row's value is below 4 GiB");
+        Self { record: Record::Row(with_value(row, &[])), offset, length, crc: crc32c(row.value()) }
+    }
+
+    /// What the stub of `record` takes, if `value_bytes` of that record are in the file.
+    pub(super) fn size_for(record: &Record, value_bytes: usize) -> usize {
+        STUB_HEAD_BYTES + record.size_bytes() - value_bytes
+    }
+
+    pub(super) fn encode(&self, out: &mut Vec<u8>) {
+        out.put_u8(STUB);
+        out.put_u64_le(self.offset);
+        out.put_u32_le(self.length);
+        out.put_u32_le(self.crc);
+        self.record.encode(out);
+    }
+
+    /// Takes one off `rest`, which begins with [`STUB`].
+    pub(super) fn decode(rest: &mut Bytes) -> Result<Self, &'static str> {
+        if rest.len() < STUB_HEAD_BYTES {
+            return Err("a stub that is cut short");
+        }
+        rest.advance(1);
+        let (offset, length, crc) = (rest.get_u64_le(), rest.get_u32_le(), rest.get_u32_le());
+        let record = Record::decode(rest)?;
+        match &record {
+            Record::Row(row) if !row.is_deletion() && row.value().is_empty() => {
+                Ok(Self { record, offset, length, crc })
+            }
+            _ => Err("a stub of something that has no value"),
+        }
+    }
+}
+
+/// What a block holds.
+#[derive(Debug)]
+pub(super) enum Stored {
+    Whole(Record),
+    Stub(Stub),
+}
+
+impl Stored {
+    /// The record, without a value that is in the file.
+    pub(super) fn record(&self) -> &Record {
+        match self {
+            Self::Whole(record) | Self::Stub(Stub { record, .. }) => record,
+        }
+    }
+
+    /// Its bytes in the file.
+    pub(super) fn value_bytes(&self) -> u64 {
+        match self {
+            Self::Whole(_) => 0,
+            Self::Stub(stub) => stub.length.into(),
+        }
+    }
+}
+
+/// The value file of one generation. It is created for the first value.
+pub(super) struct ValueFile {
+    path: PathBuf,
+    file: Option<fs::File>,
+    /// Where `buffer` goes.
+    end: u64,
+    buffer: Vec<u8>,
+    is_flushed: bool,
+    is_name_durable: bool,
+}
+
+impl ValueFile {
+    /// The one of the generation `directory`, which has no values yet.
+    pub(super) fn empty(directory: &Path) -> Self {
+        let path = directory.join(VALUES);
+        Self { path, file: None, end: 0, buffer: Vec::new(), is_flushed: true, is_name_durable: false }
+    }
+
+    /// The one of the generation `directory`, whose newest checkpoint covers `bytes` of it.
+    pub(super) fn open(directory: &Path, bytes: u64) -> Result<Self, StorageError> {
+        let empty = Self::empty(directory);
+        if bytes == 0 {
+            return Ok(empty);
+        }
+        let path = &empty.path;
+        let file = OsFiles.open(path).map_err(|error| match error.kind() {
+            ErrorKind::NotFound => StorageError::damaged(path, "the file is missing"),
+            _ => StorageError::disk("open", path)(error),
+        })?;
+        let found = file.size_bytes().map_err(StorageError::disk("stat", path))?;
+        if found < bytes {
+            return Err(StorageError::damaged(path, format!("it has {found} bytes instead of {bytes}")));
+        }
+        Ok(Self { file: Some(file), end: bytes, is_name_durable: true, ..empty })
+    }
+
+    /// Bytes of values, including those that are not written yet.
+    pub(super) fn size_bytes(&self) -> u64 {
+        self.end + self.buffer.len() as u64
+    }
+
+    fn created(&mut self) -> io::Result<&fs::File> {
+        let file = self.file.take().map_or_else(|| OsFiles.create(&self.path), Ok)?;
+        Ok(self.file.insert(file))
+    }
+
+    /// Takes the disk space of the next `bytes`. Returns whether there is so much.
+    pub(super) fn make_room(&mut self, bytes: u64) -> Result<bool, StorageError> {
+        if bytes == 0 {
+            return Ok(true);
+        }
+        let (offset, path) = (self.size_bytes(), self.path.clone());
+        reserve(&path, self.created().map(|file| (file, offset)), bytes)
+    }
+
+    /// Appends the value of `row`. Durable after [`ValueFile::flush`].
+    pub(super) fn push(&mut self, row: &Row) -> Result<Stub, StorageError> {
+        let stub = Stub::new(row, self.size_bytes());
+        self.buffer.extend_from_slice(row.value());
+        self.is_flushed = false;
+        if self.buffer.len() >= BUFFER_BYTES {
+            self.write_buffer()?;
+        }
+        Ok(stub)
+    }
+
+    fn write_buffer(&mut self) -> Result<(), StorageError> {
+        let (mut buffer, end) = (std::mem::take(&mut self.buffer), self.end);
+        let written = self.created().and_then(|file| file.write_at(&buffer, end));
+        written.map_err(StorageError::disk("write", &self.path))?;
+        self.end += buffer.len() as u64;
+        buffer.clear();
+        buffer.shrink_to(2 * BUFFER_BYTES);
+        self.buffer = buffer;
+        Ok(())
+    }
+
+    /// Makes all values durable, and the file's name.
+    pub(super) fn flush(&mut self) -> Result<(), StorageError> {
+        if self.is_flushed {
+            return Ok(());
+        }
+        self.write_buffer()?;
+        let flushed = self.created().and_then(fs::File::sync_data);
+        flushed.map_err(StorageError::disk("fdatasync", &self.path))?;
+        if !self.is_name_durable {
+            let directory = self.path.parent().expect("it is in a generation");
+            OsFiles.sync_directory(directory).map_err(StorageError::disk("fsync", directory))?;
+        }
+        (self.is_flushed, self.is_name_durable) = (true, true);
+        Ok(())
+    }
+
+    /// The whole records of consecutive items, whose values it reads at once into `buffer` and verifies.
+    pub(super) fn resolve(
+        &self,
+        items: Vec<Stored>,
+        buffer: &mut Vec<u8>,
+    ) -> Result<Vec<Record>, StorageError> {
+        let damaged = |what: String| StorageError::damaged(&self.path, what);
+        let first = items.iter().find_map(|item| match item {
+            Stored::Stub(stub) => Some(stub.offset),
+            Stored::Whole(_) => None,
+        });
+        let (mut offset, bytes) = (first.unwrap_or(0), items.iter().map(Stored::value_bytes).sum::<u64>());
+        let is_within = offset.checked_add(bytes).is_some_and(|end| end <= self.end);
+        let length = usize::try_from(bytes).ok().filter(|_| is_within);
+        buffer.resize(length.ok_or_else(|| damaged(format!("no {bytes} bytes at {offset}")))?, 0);
+        if let Some(file) = &self.file {
+            file.read_at(buffer, offset).map_err(StorageError::disk("read", &self.path))?;
+        }
+        let mut rest = &buffer[..];
+        let whole = |item| match item {
+            Stored::Stub(Stub { record: Record::Row(row), offset: at, length, crc }) => {
+                let value;
+                (value, rest) = rest.split_at(length as usize);
+                if at != offset || crc32c(value) != crc {
+                    return Err(damaged(format!(
+                        "a bad checksum in the value of revision {}",
+                        row.revision()
+                    )));
+                }
+                offset += u64::from(length);
+                Ok(Record::Row(with_value(&row, value)))
+            }
+            Stored::Whole(record) | Stored::Stub(Stub { record, .. }) => Ok(record),
+        };
+        items.into_iter().map(whole).collect()
+    }
+}

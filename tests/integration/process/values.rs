@@ -1,0 +1,34 @@
+//! Large values on the disk of a real node.
+
+use std::fs::{self, File};
+use std::path::Path;
+
+use flate2::read::GzDecoder;
+use kuberaft::client::Consistency;
+
+use crate::harness::Cluster;
+
+/// `tests/fixtures/record-values` makes it.
+#[test]
+fn the_recorded_directory_of_format_6_has_its_values_and_a_flipped_bit_in_them_stops_the_start() {
+    let fixture = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/0.1.0/values.tar.gz");
+    let mut cluster = Cluster::prepare(1, &[]);
+    tar::Archive::new(GzDecoder::new(File::open(fixture).unwrap())).unpack(cluster.nodes[0].data()).unwrap();
+    cluster.start_all();
+    let node = &mut cluster.nodes[0];
+    for bytes in [10, 511, 512, 4096, 100_000] {
+        let key = bytes.to_string();
+        let found = node.get(&key, Consistency::Linearizable).unwrap().unwrap();
+        assert!(found.value == "0".repeat(bytes - key.len()) + &key, "{key}");
+    }
+    node.stop();
+
+    let path = node.data().join("data/state-1/values");
+    let mut values = fs::read(&path).unwrap();
+    assert_eq!(values.len(), 512 + 4096 + 100_000);
+    values[600] ^= 1;
+    fs::write(&path, values).unwrap();
+    node.start();
+    assert_eq!(node.ended().code(), Some(3));
+    assert!(node.log().contains("a bad checksum in the value of revision 5"), "{}", node.log());
+}
