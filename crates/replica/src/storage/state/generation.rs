@@ -215,7 +215,7 @@ impl Generation {
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         let count = if self.values.size_bytes() == 0 { 1 } else { cores.min(LOADERS_MAX) };
         std::thread::scope(|scope| {
-            let loader = |_| {
+            let start = |_| {
                 let (batches_in, batches) = sync_channel::<Vec<Stored>>(READ_AHEAD_BATCHES);
                 let (loaded_in, loaded) = sync_channel(READ_AHEAD_BATCHES);
                 scope.spawn(move || {
@@ -225,9 +225,9 @@ impl Generation {
                 });
                 (batches_in, loaded)
             };
-            let (loaders, loaded): (Vec<_>, Vec<_>) = (0..count).map(loader).unzip();
+            let (inputs, loaded): (Vec<_>, Vec<_>) = (0..count).map(start).unzip();
             let reading = scope.spawn(move || {
-                let (mut batch, mut value_bytes, mut turns) = (Vec::new(), 0, loaders.iter().cycle());
+                let (mut batch, mut value_bytes, mut turns) = (Vec::new(), 0, inputs.iter().cycle());
                 // Fails only if the caller has given up.
                 let mut deal = |batch| drop(turns.next().map(|loader| loader.send(batch)));
                 let read = self.read_blocks(0, u64::MAX, decode, &mut |item| {
