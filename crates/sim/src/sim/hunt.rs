@@ -96,7 +96,7 @@ mod tests {
             AccessPlant::AccessForgotten,
             AccessPlant::WatchOutlivesPermission,
         ];
-        for planted in plants.map(Planted::new).into_iter().chain(in_access.map(Planted::in_access)) {
+        for planted in in_access.map(Planted::in_access).into_iter().chain(plants.map(Planted::new)) {
             let plan = |seed| RunPlan {
                 seed,
                 nodes: 3,

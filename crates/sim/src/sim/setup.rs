@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::disk::DiskTraits;
 use super::network::NetworkTraits;
 use super::tenants::has_tenants;
-use super::workload::ClientWorkload;
+use super::workload::{CROWDED_LEASES, ClientWorkload};
 use crate::plant::Planted;
 use crate::raft;
 use crate::random::Random;
@@ -131,7 +131,11 @@ impl Setup {
             ranges: more.pick(&[0, 300, 800]),
             txns: more.pick(&[0, 300, 800]),
             compactions: more.pick(&[0, 10, 50]),
-            leases: Random::new(seed, 62).pick(&[0, 100, 300]),
+            leases: Random::new(seed, 62).pick(&[
+                0,
+                if has_tenants(seed) { CROWDED_LEASES } else { 100 },
+                300,
+            ]),
             conditional: random.pick(&[0, 200, 500]),
             deletes: random.pick(&[0, 100, 300]),
             named: random.pick(&[0, 200, 1000]),

@@ -17,6 +17,8 @@ use crate::types::{LeaseId, Revision};
 const LIMITS: TxnLimits = TxnLimits { ops: 128, key_bytes: 4 << 10, value_bytes: 3 << 19 };
 /// Transactions within each other.
 const DEPTH: u32 = 3;
+/// With this share of [`ClientWorkload::leases`], there are only a few leases, so that one that is revoked often has keys.
+pub(super) const CROWDED_LEASES: u32 = 500;
 
 /// What clients do.
 #[derive(Clone, Copy, Debug)]
@@ -118,7 +120,7 @@ impl Drawing<'_> {
 
     /// One of the leases that all clients share: so many that some end because nobody renews them.
     fn lease(&mut self) -> LeaseId {
-        LeaseId(self.random.between(1, 24))
+        LeaseId(self.random.between(1, if self.workload.leases == CROWDED_LEASES { 3 } else { 24 }))
     }
 
     fn lease_action(&mut self) -> Action {
