@@ -23,11 +23,12 @@ use super::state::SharedStateDisk;
 use super::trace::{Happening, Trace};
 use super::watchers::SimWatchers;
 use crate::kv::Row;
+use crate::kv::access::ACCESS_LEVEL;
 use crate::membership::founding_record;
 use crate::raft::{AppendEntries, Configuration, Member, RoleName, Status};
 use crate::random::Random;
 use crate::storage::wal::{Options, Owner, Wal};
-use crate::types::{ClusterId, Instant, LogIndex, NodeId, Session};
+use crate::types::{ClusterId, FeatureLevel, Instant, LogIndex, NodeId, Session};
 
 /// Where a node keeps its log.
 pub(super) const DIRECTORY: &str = "/wal";
@@ -86,7 +87,9 @@ impl Cluster {
     pub fn new(setup: Setup) -> Self {
         let seed = setup.seed;
         let ids: Vec<NodeId> = (1..=setup.nodes as u64).map(NodeId).collect();
-        let first = (!setup.founds).then(|| founding_record(&founders(&ids[..setup.voters])));
+        let feature_level = if setup.has_tenants { ACCESS_LEVEL } else { FeatureLevel(0) };
+        let first = (!setup.founds)
+            .then(|| founding_record(&Configuration { feature_level, ..founders(&ids[..setup.voters]) }));
         let machines = ids.iter().map(|id| new_machine(*id, &setup, first.as_ref())).collect();
         let churn = Churn::new(Random::new(seed, 9), setup.churn);
         let mut cluster = Self {

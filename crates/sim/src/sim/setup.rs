@@ -64,6 +64,11 @@ pub struct Setup {
     pub(super) has_tenants: bool,
 }
 
+/// [`ClientWorkload::leases`] of a seed.
+fn lease_share(seed: u64) -> u32 {
+    Random::new(seed, 62).pick(&[0, if has_tenants(seed) { CROWDED_LEASES } else { 100 }, 300])
+}
+
 impl Setup {
     /// A calm cluster for scripts: nothing is lost, no client asks by itself, nothing is restarted.
     #[must_use]
@@ -131,11 +136,7 @@ impl Setup {
             ranges: more.pick(&[0, 300, 800]),
             txns: more.pick(&[0, 300, 800]),
             compactions: more.pick(&[0, 10, 50]),
-            leases: Random::new(seed, 62).pick(&[
-                0,
-                if has_tenants(seed) { CROWDED_LEASES } else { 100 },
-                300,
-            ]),
+            leases: lease_share(seed),
             conditional: random.pick(&[0, 200, 500]),
             deletes: random.pick(&[0, 100, 300]),
             named: random.pick(&[0, 200, 1000]),
@@ -158,7 +159,7 @@ impl Setup {
             told: random.pick(&[0, 500, 1000]),
         };
         // From streams of their own, so that the rest of a seed stays as it was.
-        let founds = nodes > 1 && Random::new(seed, 7).chance(300);
+        let founds = nodes > 1 && Random::new(seed, 7).chance(300) && !has_tenants(seed);
         let members = draw_members(&mut Random::new(seed, 8), nodes, founds);
         let clients = random.index(6) + 1;
         let mut raft = draw_raft(random);
