@@ -125,7 +125,7 @@ fn a_rewrite_that_fills_the_disk_is_cancelled() {
     let Some(at) = small_disk("a_rewrite_that_fills_the_disk_is_cancelled") else { return };
     let mut state = state(&at);
     let committed = state.checkpoint().clone();
-    for free in [0, 600 << 10, 9 << 20] {
+    for free in [0, 600 << 10, 3 << 20] {
         let filler = fill_but(&at, free);
         state.begin_rewrite(committed.applied, Box::new((1..=400).map(row))).unwrap();
         while state.continue_rewrite().unwrap() {}
@@ -145,7 +145,7 @@ fn a_staging_that_fills_the_disk_fails_as_such_leaves_nothing_and_the_next_one_d
     drop(too_much);
     assert_eq!(generations(&at), 1);
     // However far it gets.
-    for free in [0, 20 << 10, 600 << 10, 8 << 20, 9 << 20] {
+    for free in [0, 20 << 10, 600 << 10, 2 << 20, 3 << 20] {
         let filler = fill_but(&at, free);
         let error = state.stage().and_then(|mut staging| fill(&mut staging, 400)).unwrap_err();
         assert!(error.is_full(), "with {free} bytes free: {error}");
