@@ -149,7 +149,17 @@ fn a_request_of_ten_mebibytes_with_a_long_key_reaches_every_member_and_survives_
 }
 
 #[test]
-fn an_unsafe_change_is_refused_at_once_a_removed_member_exits_and_a_survivor_can_be_forced_on() {
+fn a_member_is_not_added_while_another_one_is_down() {
+    let mut nodes = start(["a", "b", "c"], &[]);
+    nodes[2].process.kill();
+    until("the change is refused", || {
+        let refusal = nodes[1].call("cluster/member/add", &json!({"peerURLs": ["https://127.0.0.1:1"]}));
+        (refusal["message"] == "etcdserver: unhealthy cluster").then_some(())
+    });
+}
+
+#[test]
+fn a_removed_member_exits_and_a_survivor_can_be_forced_on() {
     let flags = ["--strict-reconfig-check=false"];
     let mut nodes = start(["a", "b", "c"], &flags);
     nodes[0].insist("kv/put", &json!({"key": "YQ=="}));
@@ -161,10 +171,6 @@ fn an_unsafe_change_is_refused_at_once_a_removed_member_exits_and_a_survivor_can
     nodes[0].start(&members, &["--force-new-cluster"]);
     assert_eq!(until("it is refused", || nodes[0].process.has_ended()).code(), Some(5));
     assert!(nodes[0].log().contains("other members may be running: b"), "{}", nodes[0].log());
-    until("the change is refused", || {
-        let refusal = nodes[1].call("cluster/member/add", &json!({"peerURLs": ["https://127.0.0.1:1"]}));
-        (refusal["message"] == "etcdserver: unhealthy cluster").then_some(())
-    });
     nodes[1].process.kill();
     let mut clusters = Vec::new();
     for _ in 0..2 {
