@@ -197,6 +197,18 @@ class Cluster:
         for request in (urllib.request.Request(url, data=b"x", method="PUT"), url):
             get(request, timeout=30)
 
+    def exceed_quota(self):
+        """The metrics of tenants and of refusals appear with the first quota and the first refusal."""
+        lines = ["quota set tenant --prefix tenant/ --max-bytes 1MiB --max-keys 1", "put tenant/a 1", "put tenant/b 1"]
+
+        def shown():
+            for line in lines:
+                subprocess.run([self.binary, *line.split(), "--endpoints", self.endpoints()], capture_output=True, check=False)
+            text = "".join(self.metrics())
+            return "kuberaft_tenant_keys{" in text and 'reason="over_quota"' in text
+
+        wait("a tenant exceeds its quota", shown)
+
     def metrics(self):
         """What each node shows."""
         return [self.ops(pod, "/metrics")[1] for pod in PODS]
