@@ -9,6 +9,8 @@ from cluster import PODS
 
 ROUTES = {"/v1/kv/{key}"}
 LABEL_VALUES = metrics_page.label_values()
+# Access control has reasons of its own, for which no proposal fails.
+LABEL_VALUES["reason"] -= {"denied", "unauthenticated", "over_quota"}
 
 
 class Unexpected(Exception):

@@ -84,9 +84,18 @@ def leader_seen(prometheus, start):
     return pods.pop(), max(terms)
 
 
+def lag(cluster, prometheus, pod):
+    """Stops a follower until its lag is scraped. At this load, a scrape catches a running one behind only by luck."""
+    cluster.kill(pod)
+    wait(f"Prometheus sees that {pod} lags", lambda: prometheus.instant(f'kuberaft_raft_peer_lag_entries{{peer="{pod}"}} > 10'))
+    cluster.start_node(pod)
+    cluster.wait_ready()
+
+
 def elections(cluster, prometheus, start):
     first, term = wait("Prometheus sees one leader", lambda: leader_seen(prometheus, start))
     to = next(pod for pod in PODS if pod != first)
+    lag(cluster, prometheus, next(pod for pod in PODS if pod not in (first, to)))
     cluster.transfer(to)
 
     def follows():
@@ -95,6 +104,7 @@ def elections(cluster, prometheus, start):
 
     _, term = wait(f"Prometheus sees that {to} leads", follows)
     print(f"election 1: leadership handed from {first} to {to}, term {term:.0f}")
+    lag(cluster, prometheus, first)
     cluster.kill(to)
 
     def elected():
