@@ -70,6 +70,8 @@ pub struct LeaseTimer {
     counted_to: Instant,
     /// As of the previous count.
     progress: LogProgress,
+    /// The previous count found no lease, so no client needs time to find a new leader.
+    had_no_leases: bool,
     /// What entries up to this one did to leases is known.
     seen: LogIndex,
     countdowns: BTreeMap<LeaseId, Countdown>,
@@ -114,6 +116,9 @@ impl LeaseTimer {
     /// and again soon while it [is behind](LeaseTimer::is_behind).
     pub fn count(&mut self, now: Instant, leader: KnownLeader, state: &View) -> Vec<Action> {
         self.move_clock(now, leader);
+        if std::mem::replace(&mut self.had_no_leases, state.lease_count() == 0) {
+            self.counted_to = now;
+        }
         self.learn(state);
         let mut due = DueLeases { leads: matches!(leader, KnownLeader::This(_)), ..DueLeases::default() };
         for _ in 0..LEASES_MAX {
@@ -332,6 +337,16 @@ mod tests {
         // Ten seconds were left, and clients have one more to find the leader.
         assert_eq!(node.lead(2, 610), []);
         assert_eq!(node.lead(2, 611), end(2, 1));
+    }
+
+    #[test]
+    fn the_first_lease_after_an_election_gets_no_extra_time() {
+        let mut node = Node { store: Store::default(), timer: LeaseTimer::default(), entries: 0 };
+        node.count(0, KnownLeader::Nobody);
+        node.apply(Action::Grant { lease: LEASE, ttl_seconds: 2 });
+        assert_eq!(node.lead(1, 1), []);
+        assert_eq!(node.lead(1, 2), []);
+        assert_eq!(node.lead(1, 3), end(1, 1));
     }
 
     #[test]

@@ -13,7 +13,9 @@ use crate::replica::turn::Request;
 use crate::types::Instant;
 
 /// Between two looks at the leases.
-const COUNT_INTERVAL: Duration = Duration::from_millis(500);
+const COUNT_INTERVAL: Duration = Duration::from_millis(250);
+/// How long the entry that ends leases may take.
+const EXPIRY_TIMEOUT: Duration = Duration::from_millis(500);
 /// Longest time that the task that counts may be held up.
 const HELD_UP_MAX: Duration = Duration::from_secs(5);
 /// Between two looks whether it still is.
@@ -55,7 +57,7 @@ impl Cluster {
         }
         // No client has asked, and so none waits for the answer.
         let reply = Token { client: self.clients.automatic(), number: 0 };
-        let request = Request::Write { command, timeout: COUNT_INTERVAL, reply };
+        let request = Request::Write { command, timeout: EXPIRY_TIMEOUT, reply };
         self.process(node).requests.push_back(request);
         self.wake(node);
     }
