@@ -96,6 +96,15 @@ pub trait File: Send + Sync + 'static {
         self.write_at(&vec![0; bytes], offset)
     }
 
+    /// Reserves the space of `bytes` for an empty file and makes it that long, without writing: it reads as zeros. Returns
+    /// false, and does nothing, if the file system cannot do that.
+    ///
+    /// # Errors
+    /// As the system says.
+    fn allocate(&self, _bytes: u64) -> io::Result<bool> {
+        Ok(false)
+    }
+
     /// Makes the content durable (`fdatasync`).
     ///
     /// # Errors
@@ -176,6 +185,16 @@ impl File for fs::File {
         static ZEROS: [u8; 64 << 10] = [0; _];
         let write = |at: usize| self.write_all_at(&ZEROS[..ZEROS.len().min(bytes - at)], offset + at as u64);
         (0..bytes).step_by(ZEROS.len()).try_for_each(write)
+    }
+
+    #[cfg(target_os = "linux")]
+    fn allocate(&self, bytes: u64) -> io::Result<bool> {
+        use rustix::fs::{FallocateFlags, fallocate};
+
+        match rustix::io::retry_on_intr(|| fallocate(self, FallocateFlags::KEEP_SIZE, 0, bytes)) {
+            Err(rustix::io::Errno::OPNOTSUPP) => Ok(false),
+            reserved => reserved.map_err(io::Error::from).and_then(|()| self.set_len(bytes)).map(|()| true),
+        }
     }
 
     fn sync_data(&self) -> io::Result<()> {

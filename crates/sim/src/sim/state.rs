@@ -1,13 +1,17 @@
 //! A node's applied state on disk: what a checkpoint made durable, and a prefix of what was on its way.
+//!
+//! A list of records stands in for sled. Values go to the real value file, on a simulated disk that loses power at each crash.
 
 use std::io;
 use std::mem;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use super::disk::{Crash, DiskTraits, SimDisk};
+use super::files::SimFiles;
 use crate::kv::Record;
 use crate::random::Random;
-use crate::storage::state::LiveRecords;
+use crate::storage::state::{LiveRecords, Stored, ValueFile};
 use crate::storage::{Checkpoint, Staging, StateStore, StorageError};
 use crate::types::{Instant, LogPosition};
 
@@ -16,15 +20,59 @@ const REWRITE_FLOOR_BYTES: u64 = 1_000;
 /// Records in a piece of a rewrite: few, so that it has several.
 const PIECE_RECORDS: usize = 8;
 
+/// Values of this size go to the value file: little, so that many do.
+const VALUE_BYTES_MIN: usize = 32;
+
 /// What is kept of a node's state when its process ends.
-#[derive(Default)]
 pub(super) struct StateDisk {
-    records: Vec<Record>,
+    files: SimFiles,
+    /// The number of the current generation, and the highest one so far.
+    generation: u64,
+    generations: u64,
+    records: Vec<Stored>,
     current: Checkpoint,
     /// A checkpoint under way: its records are behind those of `current`.
     pending: Option<PendingCheckpoint>,
     /// Nothing more can be staged.
     is_full: bool,
+}
+
+impl Default for StateDisk {
+    fn default() -> Self {
+        Self {
+            files: SimFiles::new(SimDisk::new(Random::from_seed(0), DiskTraits::default())),
+            generation: 0,
+            generations: 0,
+            records: Vec::new(),
+            current: Checkpoint::default(),
+            pending: None,
+            is_full: false,
+        }
+    }
+}
+
+/// A generation next to the current one.
+struct NextGeneration {
+    number: u64,
+    records: Vec<Stored>,
+    values: ValueFile<SimFiles>,
+}
+
+impl NextGeneration {
+    fn push(&mut self, record: &Record) -> Result<(), StorageError> {
+        store(&mut self.values, record).map(|stored| self.records.push(stored))
+    }
+}
+
+fn directory(generation: u64) -> PathBuf {
+    format!("state-{generation}").into()
+}
+
+fn store(values: &mut ValueFile<SimFiles>, record: &Record) -> Result<Stored, StorageError> {
+    match record {
+        Record::Row(row) if row.value().len() >= VALUE_BYTES_MIN => values.push(row).map(Stored::Stub),
+        _ => Ok(Stored::Whole(record.clone())),
+    }
 }
 
 /// What is there again if the checkpoint under way is lost.
@@ -39,7 +87,7 @@ enum Before {
     /// The first ones of the records that are there now.
     First(usize),
     /// Those of another generation.
-    Generation(Vec<Record>),
+    Generation(u64, Vec<Stored>),
 }
 
 /// The state store of one process.
@@ -47,14 +95,14 @@ pub(super) struct SimState {
     disk: Arc<Mutex<StateDisk>>,
     /// The newest checkpoint, as the process sees it.
     checkpoint: Checkpoint,
+    values: ValueFile<SimFiles>,
     rewrite: Option<SimRewrite>,
 }
 
 /// A rewrite under way.
 struct SimRewrite {
     live: LiveRecords,
-    /// The other generation.
-    written: Vec<Record>,
+    written: NextGeneration,
     /// The first of the current generation's records that was committed since and is not written yet.
     next: usize,
 }
@@ -62,7 +110,7 @@ struct SimRewrite {
 /// A generation next to the current one; a crash leaves nothing of it.
 pub(super) struct SimStaging {
     disk: Arc<Mutex<StateDisk>>,
-    records: Vec<Record>,
+    written: NextGeneration,
 }
 
 /// Shared by a machine and the process on it.
@@ -77,8 +125,11 @@ impl SharedStateDisk {
     /// Opens it for a process.
     #[must_use]
     pub(super) fn open(&self) -> SimState {
-        let checkpoint = self.disk().current.clone();
-        SimState { disk: Arc::clone(&self.0), checkpoint, rewrite: None }
+        let disk = self.disk();
+        let bytes = disk.records.iter().map(Stored::value_bytes).sum();
+        let values = ValueFile::open(disk.files.clone(), &directory(disk.generation), bytes);
+        let values = values.expect("the values of a durable checkpoint are durable");
+        SimState { disk: Arc::clone(&self.0), checkpoint: disk.current.clone(), values, rewrite: None }
     }
 
     /// Whether there is room for nothing more.
@@ -89,6 +140,8 @@ impl SharedStateDisk {
     /// What the process is about to write is on its way from `begun` on, and durable only at `done_at`.
     pub(super) fn begin(&self, begun: Instant, done_at: Instant) {
         let mut disk = self.disk();
+        let end = disk.files.disk().end();
+        disk.files.disk().begin(end);
         let (records, checkpoint) = (Before::First(disk.records.len()), disk.current.clone());
         disk.pending = Some(PendingCheckpoint { records, checkpoint, begun, done_at });
     }
@@ -96,6 +149,8 @@ impl SharedStateDisk {
     /// The process ended at `now`: a checkpoint that was not done may be there or not; one not begun is not.
     pub(super) fn crash(&self, now: Instant, random: &mut Random) {
         let mut disk = self.disk();
+        let end = disk.files.disk().end();
+        disk.files.disk().crash(end, Crash::PowerLost);
         let is_lost = |pending: &PendingCheckpoint| {
             pending.begun > now || (pending.done_at > now && random.chance(500))
         };
@@ -103,7 +158,7 @@ impl SharedStateDisk {
         if let Some(PendingCheckpoint { records, checkpoint, .. }) = lost {
             match records {
                 Before::First(count) => disk.records.truncate(count),
-                Before::Generation(records) => disk.records = records,
+                Before::Generation(number, records) => (disk.generation, disk.records) = (number, records),
             }
             disk.current = checkpoint;
         }
@@ -111,14 +166,23 @@ impl SharedStateDisk {
 }
 
 impl StateDisk {
-    /// Another generation takes the place of the current one.
-    fn switch(&mut self, records: Vec<Record>) {
-        let old = mem::replace(&mut self.records, records);
+    fn next_generation(&mut self) -> NextGeneration {
+        self.generations += 1;
+        let values = ValueFile::empty(self.files.clone(), &directory(self.generations));
+        NextGeneration { number: self.generations, records: Vec::new(), values }
+    }
+
+    /// Another generation takes the place of the current one. Returns its value file.
+    fn switch(&mut self, mut next: NextGeneration) -> Result<ValueFile<SimFiles>, StorageError> {
+        next.values.flush()?;
+        let (number, old) =
+            (mem::replace(&mut self.generation, next.number), mem::replace(&mut self.records, next.records));
         if let Some(pending) = &mut self.pending
             && let Before::First(count) = pending.records
         {
-            pending.records = Before::Generation(old[..count].to_vec());
+            pending.records = Before::Generation(number, old[..count].to_vec());
         }
+        Ok(next.values)
     }
 }
 
@@ -140,11 +204,13 @@ impl StateStore for SimState {
     }
 
     fn size_bytes(&self) -> Result<u64, StorageError> {
-        Ok(self.disk().records.iter().map(Record::size_bytes).sum::<usize>() as u64)
+        let bytes = |stored: &Stored| stored.record().size_bytes() as u64 + stored.value_bytes();
+        Ok(self.disk().records.iter().map(bytes).sum())
     }
 
     fn restore(&self, take: &mut dyn FnMut(Record)) -> Result<(), StorageError> {
-        self.disk().records.iter().cloned().for_each(take);
+        let stored = self.disk().records.clone();
+        self.values.resolve(stored, &mut Vec::new())?.into_iter().for_each(take);
         Ok(())
     }
 
@@ -161,13 +227,16 @@ impl StateStore for SimState {
             Record::Lease(lease) => lease.index <= applied.index,
             Record::Outcome(outcome) => outcome.index <= applied.index,
         };
-        let records = records.iter().filter(|record| !is_late(record)).cloned();
-        self.disk().records.extend(records);
+        for record in records.iter().filter(|record| !is_late(record)) {
+            let stored = store(&mut self.values, record)?;
+            self.disk().records.push(stored);
+        }
         Ok(())
     }
 
     fn commit(&mut self, checkpoint: Checkpoint) -> Result<(), StorageError> {
         if !self.covers(checkpoint.applied) {
+            self.values.flush()?;
             self.disk().current = checkpoint.clone();
             self.checkpoint = checkpoint;
         }
@@ -175,7 +244,7 @@ impl StateStore for SimState {
     }
 
     fn stage(&self) -> Result<SimStaging, StorageError> {
-        Ok(SimStaging { disk: Arc::clone(&self.disk), records: Vec::new() })
+        Ok(SimStaging { disk: Arc::clone(&self.disk), written: self.disk().next_generation() })
     }
 
     /// Durable at once, with any checkpoint that was under way: nothing may be lost that an acknowledgement depends on.
@@ -185,9 +254,10 @@ impl StateStore for SimState {
         self.rewrite = None;
         let mut disk = self.disk();
         disk.pending = None;
-        disk.records = staging.records;
+        let values = disk.switch(staging.written)?;
         disk.current = checkpoint.clone();
         drop(disk);
+        self.values = values;
         self.checkpoint = checkpoint;
         Ok(())
     }
@@ -199,26 +269,28 @@ impl StateStore for SimState {
     fn begin_rewrite(&mut self, at: LogPosition, live: LiveRecords) -> Result<(), StorageError> {
         if at == self.checkpoint.applied {
             let next = self.disk().records.len();
-            self.rewrite = Some(SimRewrite { live, written: Vec::new(), next });
+            let written = self.disk().next_generation();
+            self.rewrite = Some(SimRewrite { live, written, next });
         }
         Ok(())
     }
 
     fn continue_rewrite(&mut self) -> Result<bool, StorageError> {
         let Some(mut rewrite) = self.rewrite.take() else { return Ok(false) };
-        let mut disk = self.disk();
-        let before = rewrite.written.len();
-        rewrite.written.extend(rewrite.live.by_ref().take(PIECE_RECORDS));
-        if rewrite.written.len() == before {
+        let mut piece: Vec<_> = rewrite.live.by_ref().take(PIECE_RECORDS).collect();
+        let mut is_last = false;
+        if piece.is_empty() {
+            let disk = self.disk();
             let end = disk.records.len().min(rewrite.next + PIECE_RECORDS);
-            rewrite.written.extend_from_slice(&disk.records[rewrite.next..end]);
-            rewrite.next = end;
-            if end == disk.records.len() {
-                disk.switch(rewrite.written);
-                return Ok(false);
-            }
+            piece = self.values.resolve(disk.records[rewrite.next..end].to_vec(), &mut Vec::new())?;
+            (rewrite.next, is_last) = (end, end == disk.records.len());
         }
-        drop(disk);
+        piece.iter().try_for_each(|record| rewrite.written.push(record))?;
+        if is_last {
+            let values = self.disk().switch(rewrite.written)?;
+            self.values = values;
+            return Ok(false);
+        }
         self.rewrite = Some(rewrite);
         Ok(true)
     }
@@ -230,7 +302,7 @@ impl Staging for SimStaging {
     }
 
     fn write(&mut self, records: &[Record]) -> Result<(), StorageError> {
-        self.records.extend_from_slice(records);
+        records.iter().try_for_each(|record| self.written.push(record))?;
         self.seal()
     }
 
@@ -249,7 +321,7 @@ mod tests {
 
     fn row(revision: u64) -> Record {
         let at = RowRevision { main: Revision(revision + 1), sub: 0 };
-        Record::Row(Row::put(at, b"key", b"value", Revision(1), revision, LeaseId(0)))
+        Record::Row(Row::put(at, b"key", &[7; VALUE_BYTES_MIN], Revision(1), revision, LeaseId(0)))
     }
 
     fn checkpoint(index: u64) -> Checkpoint {

@@ -19,7 +19,7 @@ use crate::kv::Record;
 use crate::storage::StorageError;
 use crate::storage::data_dir::sync;
 use crate::storage::descriptors::wait_for;
-use crate::storage::files::FREED_BYTES;
+use crate::storage::files::{FREED_BYTES, OsFiles};
 
 const PREFIX: &str = "state-";
 const BLOCKS: &str = "blocks";
@@ -41,7 +41,7 @@ pub(super) struct Generation {
     database: Database,
     blocks: sled::Tree,
     block: Block,
-    values: ValueFile,
+    values: ValueFile<OsFiles>,
     /// Whether large values go to `values`, which needs the directory's format 6.
     pub(super) separates_values: bool,
     /// Of what was written, including what is not committed.
@@ -73,7 +73,7 @@ impl Generation {
             let what = format!("it covers {}, and {} when it became current", newest.applied, since.applied);
             return Err(StorageError::damaged(&generation.path, what));
         }
-        generation.values = ValueFile::open(&generation.path, newest.contents.value_bytes)?;
+        generation.values = ValueFile::open(OsFiles, &generation.path, newest.contents.value_bytes)?;
         generation.written = newest.contents;
         generation.begin_behind(&newest);
         generation.remove_uncommitted()?;
@@ -83,7 +83,7 @@ impl Generation {
     fn new(number: u64, path: PathBuf, database: Database) -> Result<Self, StorageError> {
         let blocks = database.tree(BLOCKS)?;
         let (block, written, last) = (Block::default(), Contents::default(), Last::default());
-        let values = ValueFile::empty(&path);
+        let values = ValueFile::empty(OsFiles, &path);
         Ok(Self { number, path, database, blocks, block, values, separates_values: false, written, last })
     }
 

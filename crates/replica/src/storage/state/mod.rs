@@ -36,6 +36,8 @@ use serde::{Deserialize, Serialize};
 pub(super) use database::Database;
 pub(super) use generation::{list as generations, path as generation_path};
 pub use sled_state::{SledStaging, SledState};
+#[doc(hidden)]
+pub use values::{Stored, Stub, ValueFile};
 
 use super::StorageError;
 use crate::kv::Record;
@@ -154,6 +156,11 @@ pub trait StateStore: Send + 'static {
     /// # Errors
     /// As [`StateStore::write`].
     fn continue_rewrite(&mut self) -> Result<bool, StorageError>;
+
+    /// Returns the bytes that the last piece of a rewrite wrote or freed, if that is known. A large value makes a large piece.
+    fn piece_bytes(&self) -> u64 {
+        0
+    }
 }
 
 /// A generation that is not current.

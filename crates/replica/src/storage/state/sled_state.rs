@@ -11,6 +11,7 @@ use super::{Checkpoint, Contents, CurrentGeneration, LiveRecords, Recorded, Stag
 use crate::kv::Record;
 use crate::storage::StorageError;
 use crate::storage::data_dir::{allow_value_files, allows_value_files};
+use crate::storage::files::FREED_BYTES;
 use crate::storage::space::free_bytes;
 use crate::types::{FeatureLevel, LogPosition};
 
@@ -41,6 +42,7 @@ pub struct SledState {
     rewrite: Option<Rewrite>,
     /// The generation before this one.
     remains: Option<Remains>,
+    piece_bytes: u64,
     pub(super) rewrite_floor_bytes: u64,
     /// Of the large values that the start found in the current generation's blocks.
     inline_value_bytes: AtomicU64,
@@ -79,6 +81,7 @@ impl SledState {
             committed: newest.contents,
             rewrite: None,
             remains: None,
+            piece_bytes: 0,
             rewrite_floor_bytes: REWRITE_FLOOR_BYTES,
             inline_value_bytes: AtomicU64::new(0),
             next: AtomicU64::new(last + 1),
@@ -243,19 +246,26 @@ impl StateStore for SledState {
 
     fn continue_rewrite(&mut self) -> Result<bool, StorageError> {
         if let Some(remains) = &mut self.remains {
+            self.piece_bytes = FREED_BYTES;
             if !remains.shrink()? {
                 self.remains = None;
             }
             return Ok(self.remains.is_some() || self.rewrite.is_some());
         }
         let Some(mut rewrite) = self.rewrite.take() else { return Ok(false) };
+        let before = rewrite.staging.size_bytes();
         let written = rewrite.write_piece(&self.generation, self.committed.blocks);
+        self.piece_bytes = rewrite.staging.size_bytes() - before;
         match written.map(Some).or_else(unless_full)? {
             Some(true) => self.rewrite = Some(rewrite),
             Some(false) => self.switch(rewrite.staging.into_generation(), self.checkpoint.clone())?,
             None => {}
         }
         Ok(self.rewrite.is_some() || self.remains.is_some())
+    }
+
+    fn piece_bytes(&self) -> u64 {
+        self.piece_bytes
     }
 }
 
@@ -298,6 +308,10 @@ impl SledStaging {
     /// [`Contents::effort`] of what was written so far, whole blocks only.
     pub(super) fn effort(&self) -> u64 {
         self.generation().written.effort()
+    }
+
+    fn size_bytes(&self) -> u64 {
+        self.generation().written.bytes + self.generation().written.value_bytes
     }
 
     /// Makes what was written durable, without the directory.

@@ -6,7 +6,6 @@
 //!
 //! Stub: 1 byte [`STUB`], 8 offset, 4 length, 4 CRC32C of the value, all little-endian; then the row's record with an empty value.
 
-use std::fs;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
@@ -41,8 +40,8 @@ fn with_value(row: &Row, value: &[u8]) -> Row {
 }
 
 /// A row whose value is in the file.
-#[derive(Debug)]
-pub(super) struct Stub {
+#[derive(Clone, Debug)]
+pub struct Stub {
     /// A row with an empty value.
     pub(super) record: Record,
     offset: u64,
@@ -88,22 +87,26 @@ impl Stub {
 }
 
 /// What a block holds.
-#[derive(Debug)]
-pub(super) enum Stored {
+#[derive(Clone, Debug)]
+pub enum Stored {
+    /// A record with all of its content.
     Whole(Record),
+    /// A row whose value is in the file.
     Stub(Stub),
 }
 
 impl Stored {
     /// The record, without a value that is in the file.
-    pub(super) fn record(&self) -> &Record {
+    #[must_use]
+    pub fn record(&self) -> &Record {
         match self {
             Self::Whole(record) | Self::Stub(Stub { record, .. }) => record,
         }
     }
 
     /// Its bytes in the file.
-    pub(super) fn value_bytes(&self) -> u64 {
+    #[must_use]
+    pub fn value_bytes(&self) -> u64 {
         match self {
             Self::Whole(_) => 0,
             Self::Stub(stub) => stub.length.into(),
@@ -112,9 +115,10 @@ impl Stored {
 }
 
 /// The value file of one generation. It is created for the first value.
-pub(super) struct ValueFile {
+pub struct ValueFile<F: Files> {
+    files: F,
     path: PathBuf,
-    file: Option<fs::File>,
+    file: Option<F::File>,
     /// Where `buffer` goes.
     end: u64,
     buffer: Vec<u8>,
@@ -122,21 +126,35 @@ pub(super) struct ValueFile {
     is_name_durable: bool,
 }
 
-impl ValueFile {
+impl ValueFile<OsFiles> {
+    /// Takes the disk space of the next `bytes`. Returns whether there is so much.
+    pub(super) fn make_room(&mut self, bytes: u64) -> Result<bool, StorageError> {
+        if bytes == 0 {
+            return Ok(true);
+        }
+        let (offset, path) = (self.size_bytes(), self.path.clone());
+        reserve(&path, self.created().map(|file| (file, offset)), bytes)
+    }
+}
+
+impl<F: Files> ValueFile<F> {
     /// The one of the generation `directory`, which has no values yet.
-    pub(super) fn empty(directory: &Path) -> Self {
+    pub fn empty(files: F, directory: &Path) -> Self {
         let path = directory.join(VALUES);
-        Self { path, file: None, end: 0, buffer: Vec::new(), is_flushed: true, is_name_durable: false }
+        Self { files, path, file: None, end: 0, buffer: Vec::new(), is_flushed: true, is_name_durable: false }
     }
 
     /// The one of the generation `directory`, whose newest checkpoint covers `bytes` of it.
-    pub(super) fn open(directory: &Path, bytes: u64) -> Result<Self, StorageError> {
-        let empty = Self::empty(directory);
+    ///
+    /// # Errors
+    /// The file is missing, too short, or cannot be opened.
+    pub fn open(files: F, directory: &Path, bytes: u64) -> Result<Self, StorageError> {
+        let empty = Self::empty(files, directory);
         if bytes == 0 {
             return Ok(empty);
         }
         let path = &empty.path;
-        let file = OsFiles.open(path).map_err(|error| match error.kind() {
+        let file = empty.files.open(path).map_err(|error| match error.kind() {
             ErrorKind::NotFound => StorageError::damaged(path, "the file is missing"),
             _ => StorageError::disk("open", path)(error),
         })?;
@@ -148,26 +166,20 @@ impl ValueFile {
     }
 
     /// Bytes of values, including those that are not written yet.
-    pub(super) fn size_bytes(&self) -> u64 {
+    pub fn size_bytes(&self) -> u64 {
         self.end + self.buffer.len() as u64
     }
 
-    fn created(&mut self) -> io::Result<&fs::File> {
-        let file = self.file.take().map_or_else(|| OsFiles.create(&self.path), Ok)?;
+    fn created(&mut self) -> io::Result<&F::File> {
+        let file = self.file.take().map_or_else(|| self.files.create(&self.path), Ok)?;
         Ok(self.file.insert(file))
     }
 
-    /// Takes the disk space of the next `bytes`. Returns whether there is so much.
-    pub(super) fn make_room(&mut self, bytes: u64) -> Result<bool, StorageError> {
-        if bytes == 0 {
-            return Ok(true);
-        }
-        let (offset, path) = (self.size_bytes(), self.path.clone());
-        reserve(&path, self.created().map(|file| (file, offset)), bytes)
-    }
-
     /// Appends the value of `row`. Durable after [`ValueFile::flush`].
-    pub(super) fn push(&mut self, row: &Row) -> Result<Stub, StorageError> {
+    ///
+    /// # Errors
+    /// The write failed.
+    pub fn push(&mut self, row: &Row) -> Result<Stub, StorageError> {
         let stub = Stub::new(row, self.size_bytes());
         self.buffer.extend_from_slice(row.value());
         self.is_flushed = false;
@@ -189,27 +201,29 @@ impl ValueFile {
     }
 
     /// Makes all values durable, and the file's name.
-    pub(super) fn flush(&mut self) -> Result<(), StorageError> {
+    ///
+    /// # Errors
+    /// The write or the flush failed.
+    pub fn flush(&mut self) -> Result<(), StorageError> {
         if self.is_flushed {
             return Ok(());
         }
         self.write_buffer()?;
-        let flushed = self.created().and_then(fs::File::sync_data);
+        let flushed = self.created().and_then(File::sync_data);
         flushed.map_err(StorageError::disk("fdatasync", &self.path))?;
         if !self.is_name_durable {
-            let directory = self.path.parent().expect("it is in a generation");
-            OsFiles.sync_directory(directory).map_err(StorageError::disk("fsync", directory))?;
+            let directory = self.path.parent().unwrap_or(&self.path);
+            self.files.sync_directory(directory).map_err(StorageError::disk("fsync", directory))?;
         }
         (self.is_flushed, self.is_name_durable) = (true, true);
         Ok(())
     }
 
     /// The whole records of consecutive items, whose values it reads at once into `buffer` and verifies.
-    pub(super) fn resolve(
-        &self,
-        items: Vec<Stored>,
-        buffer: &mut Vec<u8>,
-    ) -> Result<Vec<Record>, StorageError> {
+    ///
+    /// # Errors
+    /// The file is damaged, or cannot be read.
+    pub fn resolve(&self, items: Vec<Stored>, buffer: &mut Vec<u8>) -> Result<Vec<Record>, StorageError> {
         let damaged = |what: String| StorageError::damaged(&self.path, what);
         let first = items.iter().find_map(|item| match item {
             Stored::Stub(stub) => Some(stub.offset),

@@ -72,6 +72,8 @@ use crate::types::{ClusterId, LogIndex, LogPosition, LogTime, NodeId};
 /// Size of a segment for which a full disk has no room otherwise, unless what waits needs more.
 const SMALL_SEGMENT_BYTES: u64 = 256 << 10;
 
+/// From this mean size of records on, the next segment is reserved and not filled with zeros.
+const LARGE_RECORD_BYTES: usize = 32 << 10;
 /// Size of a log's first segment, unless the first record needs more: filling a whole one with zeros takes longer than all
 /// else that a new node does. The next segment is made ready at once.
 const FIRST_SEGMENT_BYTES: u64 = 1 << 20;
@@ -174,6 +176,8 @@ pub struct Wal<F: Files> {
     preparation_taken: bool,
     /// The preparation may pause until this is dropped.
     slack: Option<Arc<()>>,
+    /// A moving average.
+    mean_record_bytes: usize,
     poisoned: bool,
 }
 
@@ -275,6 +279,7 @@ impl<F: Files> Wal<F> {
             buffer: Vec::new(),
             preparation_taken: false,
             slack: None,
+            mean_record_bytes: 0,
             poisoned: false,
         };
         if let Some(first) = first {
@@ -335,6 +340,7 @@ impl<F: Files> Wal<F> {
             buffer: Vec::new(),
             preparation_taken: false,
             slack: None,
+            mean_record_bytes: 0,
             poisoned: false,
         };
         Ok((wal, recovered))
@@ -422,7 +428,9 @@ impl<F: Files> Wal<F> {
         let bytes = u64::from(self.options.segment_bytes);
         self.slack = self.has_slack().then(Arc::default);
         let slack = self.slack.as_ref().map_or_else(Weak::new, Arc::downgrade);
-        Some(Preparation::new(self.files.clone(), &self.directory, sequence, bytes, slack))
+        let mut preparation = Preparation::new(self.files.clone(), &self.directory, sequence, bytes, slack);
+        preparation.skips_zeros = self.mean_record_bytes >= LARGE_RECORD_BYTES;
+        Some(preparation)
     }
 
     /// Whether so much room is left that the next segment is not urgent.
@@ -461,6 +469,7 @@ impl<F: Files> Wal<F> {
         active.file.write_at(&self.buffer, self.end).map_err(StorageError::disk("write", &active.path))?;
         rules.flush(&active.file).map_err(StorageError::disk("fdatasync", &active.path))?;
         active.note(self.hard_state, self.pending.truncate_from);
+        self.mean_record_bytes = (15 * self.mean_record_bytes + self.buffer.len()) / 16;
         let stats = FlushStats { entries: self.pending.entries.len(), bytes: self.buffer.len() };
         if let Some(first) = self.pending.entries.first() {
             let segment = u32::try_from(active.sequence).expect("fewer segments than that");

@@ -67,11 +67,13 @@ pub struct Preparation<F> {
     bytes: u64,
     /// The log holds this while there is time for pauses.
     slack: Weak<()>,
+    /// Records are so large that the space is only reserved.
+    pub(super) skips_zeros: bool,
 }
 
 impl<F: Files> Preparation<F> {
     pub(super) fn new(files: F, directory: &Path, sequence: u64, bytes: u64, slack: Weak<()>) -> Self {
-        Self { files, directory: directory.to_owned(), sequence, bytes, slack }
+        Self { files, directory: directory.to_owned(), sequence, bytes, slack, skips_zeros: false }
     }
 
     /// Writes zeros and flushes them. The log takes the segment from then on. One that is ready already, since a
@@ -98,7 +100,7 @@ impl<F: Files> Preparation<F> {
                 pause();
             }
         };
-        if let Err(error) = zero_filled(&self.files, &preparing, self.bytes, &pause) {
+        if let Err(error) = zero_filled(&self.files, &preparing, self.bytes, self.skips_zeros, &pause) {
             // A full disk gets its space back; what else went wrong is in the error.
             let _ = self.files.unlink(&preparing);
             return Err(error);
@@ -156,7 +158,7 @@ pub(super) fn start<F: Files>(
     let starting = directory.join(STARTING);
     let file = match take_ready(files, directory, bytes)? {
         Some(file) => file,
-        None => zero_filled(files, &starting, bytes, &|| {})?,
+        None => zero_filled(files, &starting, bytes, false, &|| {})?,
     };
     let (content, salt) = header.encode();
     file.write_at(&content, 0).map_err(StorageError::disk("write", &starting))?;
@@ -199,14 +201,20 @@ fn take_ready<F: Files>(files: &F, directory: &Path, bytes: u64) -> Result<Optio
 /// A new file of zeros, durable. Real zeros: a write into extents that the file system only reserved makes
 /// every `fdatasync` of the log journal metadata, too. Flushed in small steps: the log's own flushes wait behind
 /// what the disk is given here.
+///
+/// For large records, that metadata costs less than writing every byte twice. With `may_reserve`, the space is only reserved.
 fn zero_filled<F: Files>(
     files: &F,
     path: &Path,
     bytes: u64,
+    may_reserve: bool,
     pause: &dyn Fn(),
 ) -> Result<F::File, StorageError> {
     const ZEROS_BYTES: u64 = 1 << 20;
     let file = files.create(path).map_err(StorageError::disk("create", path))?;
+    if may_reserve && file.allocate(bytes).map_err(StorageError::disk("allocate", path))? {
+        return file.sync_data().map(|()| file).map_err(StorageError::disk("fdatasync", path));
+    }
     let mut offset = 0;
     while offset < bytes {
         if offset > 0 {

@@ -550,3 +550,21 @@ fn works_on_the_operating_systems_files() {
     assert_eq!(recovered.torn_tail, None);
     assert_eq!(all(&wal), entries);
 }
+
+#[test]
+fn a_log_of_large_records_continues_in_a_segment_that_was_only_reserved() {
+    let (folder, files) = (tempfile::tempdir().unwrap(), crate::storage::files::OsFiles);
+    let (path, options) = (folder.path().join("wal"), Options { segment_bytes: 4 << 20, ..SEGMENT });
+    let first = append(1, None, vec![configuration(1, 1)]);
+    let (mut wal, mut reserved) = (Wal::create(files, &path, OWNER, options, Some(&first)).unwrap(), 0);
+    for index in 2..50 {
+        wal.append(&append(1, None, vec![command(1, index, 250_000)]));
+        wal.flush().unwrap();
+        if let Some(preparation) = wal.take_preparation() {
+            reserved += usize::from(preparation.skips_zeros);
+            preparation.run().unwrap();
+        }
+    }
+    assert!(reserved >= 2, "{reserved}");
+    assert_eq!(all(&Wal::open(files, &path, OWNER, options).unwrap().0), all(&wal));
+}
