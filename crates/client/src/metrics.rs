@@ -1,8 +1,12 @@
 //! Every metric, in one struct that is handed to all that count. Simulated nodes must not share counters,
 //! so nothing here is static.
 
+use std::ops::{Deref, DerefMut};
+use std::time::Instant;
+
 use prometheus::{
-    Encoder, Gauge, GaugeVec, HistogramOpts, HistogramVec, IntGaugeVec, Opts, Registry, TextEncoder,
+    Counter, CounterVec, Encoder, Gauge, GaugeVec, HistogramOpts, HistogramVec, IntGaugeVec, Opts, Registry,
+    TextEncoder,
 };
 /// Handles that other modules resolve once and keep; prometheus itself is used only here.
 pub use prometheus::{Histogram, IntCounter, IntCounterVec, IntGauge};
@@ -92,6 +96,9 @@ metrics! {
     raft_differing_members: IntGauge = "kuberaft_raft_differing_members", "Members whose state differs from this node's after the same entry";
     kube_majority_on_one_node: IntGauge = "kuberaft_kube_majority_on_one_node", "1 at a leader with a majority of its voters on one Kubernetes node";
     queue_length: IntGaugeVec = "kuberaft_queue_length", "Items waiting in a queue between threads", ["queue"];
+    write_stage_duration_seconds: HistogramVec = "kuberaft_write_stage_duration_seconds", "Time that this node's writes spent in each stage; `memory` counts only requests that had to wait", ["stage"];
+    mutex_acquisitions_total: IntCounterVec = "kuberaft_mutex_acquisitions_total", "Acquisitions of a lock that all requests share", ["mutex"];
+    mutex_held_seconds_total: CounterVec = "kuberaft_mutex_held_seconds_total", "Time for which that lock was held, estimated from samples", ["mutex"];
     kv_keys: IntGauge = "kuberaft_kv_keys", "Keys in the store";
     kv_bytes: IntGauge = "kuberaft_kv_bytes", "Bytes of keys and leases in memory, as the quota counts them";
     kv_quota_bytes: IntGauge = "kuberaft_kv_quota_bytes", "Bytes that keys and leases may take; 0 until a leader has set it";
@@ -194,6 +201,62 @@ impl Metrics {
     }
 }
 
+/// Counts the acquisitions of a lock, and estimates for how long it is held.
+#[derive(Clone, Debug)]
+pub struct MutexMeter {
+    acquisitions: IntCounter,
+    held_seconds: Counter,
+}
+
+/// A lock's guard, whose lifetime a [`MutexMeter`] may be measuring.
+pub struct Metered<'a, G> {
+    guard: G,
+    sample: Option<(&'a Counter, Instant)>,
+}
+
+impl MutexMeter {
+    /// One acquisition in this many is timed. A prime does not fall into step with batches.
+    const SAMPLE_EVERY: u32 = 61;
+
+    /// Creates the meter of the lock with this label.
+    #[must_use]
+    pub fn new(metrics: &Metrics, mutex: &str) -> Self {
+        Self {
+            acquisitions: metrics.mutex_acquisitions_total.with_label_values(&[mutex]),
+            held_seconds: metrics.mutex_held_seconds_total.with_label_values(&[mutex]),
+        }
+    }
+
+    /// Counts an acquisition that lasts as long as the returned guard.
+    pub fn hold<G>(&self, guard: G) -> Metered<'_, G> {
+        self.acquisitions.inc();
+        let is_sampled = self.acquisitions.get().is_multiple_of(Self::SAMPLE_EVERY.into());
+        Metered { guard, sample: is_sampled.then(|| (&self.held_seconds, Instant::now())) }
+    }
+}
+
+impl<G: Deref> Deref for Metered<'_, G> {
+    type Target = G::Target;
+
+    fn deref(&self) -> &G::Target {
+        &self.guard
+    }
+}
+
+impl<G: DerefMut> DerefMut for Metered<'_, G> {
+    fn deref_mut(&mut self) -> &mut G::Target {
+        &mut self.guard
+    }
+}
+
+impl<G> Drop for Metered<'_, G> {
+    fn drop(&mut self) {
+        if let Some((held_seconds, since)) = self.sample {
+            held_seconds.inc_by(since.elapsed().as_secs_f64() * f64::from(MutexMeter::SAMPLE_EVERY));
+        }
+    }
+}
+
 /// Builds one kind of metric.
 trait Make {
     fn make(name: &str, help: &str, labels: &[&str]) -> Self;
@@ -215,6 +278,7 @@ make!(IntCounter, |name, help, _labels| IntCounter::new(name, help));
 make!(IntGaugeVec, |name, help, labels| IntGaugeVec::new(Opts::new(name, help), labels));
 make!(GaugeVec, |name, help, labels| GaugeVec::new(Opts::new(name, help), labels));
 make!(IntCounterVec, |name, help, labels| IntCounterVec::new(Opts::new(name, help), labels));
+make!(CounterVec, |name, help, labels| CounterVec::new(Opts::new(name, help), labels));
 make!(Histogram, |name, help, _labels| Histogram::with_opts(
     HistogramOpts::new(name, help).buckets(buckets(name))
 ));

@@ -158,6 +158,7 @@ impl<'a> Translation<'a> {
         if let Some((count, error)) = self.parsed::<usize>("max-txn-ops")?.zip(too_many) {
             self.options.rules.txn_ops_max = (count <= TXN_OPS_MAX).then_some(count).ok_or(error)?;
         }
+        self.options.rules.hashes_compactions = true;
         self.options.rules.settle_time =
             (!self.given.is("strict-reconfig-check", "false")).then_some(SETTLE_TIME);
         if let Some((size, error)) = self.parsed::<Size>("max-request-bytes")?.zip(too_large) {

@@ -205,7 +205,7 @@ impl Leading<'_> {
         let mut answers = Vec::new();
         for (id, command) in proposals {
             bytes += command.len();
-            if self.node.is_too_much(bytes, &command) {
+            if self.node.is_too_much(bytes) {
                 bytes -= command.len();
                 answers.push((id, Err(Refusal::not_applied(RefusalReason::Overloaded))));
             } else {

@@ -18,7 +18,7 @@ use super::{
     RefusalReason, RoleName, Settings, SettingsError,
 };
 use crate::random::Random;
-use crate::types::{Instant, LogIndex, NodeId, SMALL_REQUEST_BYTES, Term};
+use crate::types::{Instant, LogIndex, NodeId, Term};
 
 /// Entries handed to apply in one effect, and how many may be handed out but not applied.
 pub(super) const APPLY_ENTRIES_MAX: usize = 4096;
@@ -111,13 +111,9 @@ impl Node {
         voters.copied().filter(|id| *id != self.id).collect()
     }
 
-    /// Whether more `bytes` would wait, be uncommitted or be unapplied than may. They include `command`.
-    ///
-    /// Large commands leave a sixteenth of the limit free. Otherwise they would keep out small ones, such as lease renewals.
-    pub(super) fn is_too_much(&self, bytes: usize, command: &[u8]) -> bool {
-        let limit = self.settings.uncommitted_bytes_max;
-        let reserve = if command.len() > SMALL_REQUEST_BYTES { limit / 16 } else { 0 };
-        !self.settings.rules.may_take_write(bytes, limit - reserve)
+    /// Whether more `bytes` would wait, be uncommitted or be unapplied than may.
+    pub(super) fn is_too_much(&self, bytes: usize) -> bool {
+        !self.settings.rules.may_take_write(bytes, self.settings.uncommitted_bytes_max)
     }
 
     /// Tells all other members the newest digests of the state, when it is time.

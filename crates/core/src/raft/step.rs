@@ -22,7 +22,7 @@ use super::{
     AdminRefusal, Effect, Event, HaltReason, HardState, Message, Observation, Promise, Proposal, Refusal,
     RefusalReason, Settings, SettingsError, Signal, WriteOutcome,
 };
-use crate::types::{Instant, NodeId, ProposalId, ReadId, RequestId, SMALL_REQUEST_BYTES, Term};
+use crate::types::{Instant, NodeId, ProposalId, ReadId, RequestId, Term};
 
 /// The consensus state of one node.
 ///
@@ -311,24 +311,16 @@ impl Raft {
     }
 
     fn on_propose(&mut self, now: Instant, proposals: Vec<Proposal>, out: &mut Vec<Effect>) {
-        let uncommitted = match &self.role {
-            Role::Leader(leader) => leader.uncommitted_bytes(),
-            // Nothing that this node appends is its clients'.
-            Role::Follower(_) | Role::PreCandidate(_) | Role::Candidate(_) => 0,
+        let mut bytes = match &self.role {
+            Role::Leader(leader) => self.node.unfinished_bytes(leader.uncommitted_bytes()),
+            // A follower's backlog comes from the leader and has its own bound, so it does not count against its clients.
+            Role::Follower(_) | Role::PreCandidate(_) | Role::Candidate(_) => {
+                self.node.proposals.kept_bytes()
+            }
         };
-        let mut bytes = self.node.unfinished_bytes(uncommitted);
         for proposal in proposals {
             bytes += proposal.command.len();
-            // A follower's backlog comes from the leader and has its own bound, so it can fill the whole limit. It does not
-            // count against a small command.
-            let counts_backlog =
-                matches!(self.role, Role::Leader(_)) || proposal.command.len() > SMALL_REQUEST_BYTES;
-            let counted = if counts_backlog {
-                bytes
-            } else {
-                self.node.proposals.kept_bytes() + proposal.command.len()
-            };
-            if self.node.is_too_much(counted, &proposal.command) {
+            if self.node.is_too_much(bytes) {
                 let refusal = Refusal::not_applied(RefusalReason::Overloaded);
                 out.push(Effect::ProposalFailed { id: proposal.id, refusal });
                 bytes -= proposal.command.len();

@@ -11,7 +11,7 @@ use super::messages::{Callers, Completion};
 use super::shutdown::ReplicaFailure;
 use super::snapshots::SendSnapshot;
 use crate::kv::View;
-use crate::metrics::Metrics;
+use crate::metrics::{Metrics, MutexMeter};
 use crate::raft::ApplyInput;
 use crate::replica::turn::ApplyJob;
 use crate::replica::{Apply, ApplyError, ApplyOutput};
@@ -76,6 +76,7 @@ pub(super) fn run(
     show(&apply.store(), metrics, &mut is_full);
     let ApplyQueues { jobs, done, mut changes, revision } = queues;
     let waiting = metrics.queue_length.with_label_values(&["checkpoint"]);
+    let meter = MutexMeter::new(metrics, "store");
     while let Ok(job) = next_job(&mut apply, &jobs) {
         let started = Instant::now();
         let loads = job.inputs.iter().any(|input| matches!(input, ApplyInput::Install { .. }));
@@ -86,14 +87,16 @@ pub(super) fn run(
             beat.works(started);
         }
         let mut out = ApplyOutput::default();
+        let held = (!loads).then(|| meter.hold(()));
         apply.handle(job.inputs, &mut out).map_err(ApplyError::into_cause::<ReplicaFailure>)?;
+        drop(held);
         if loads {
             tracing::info!(keys = apply.store().len(), took = ?started.elapsed(), "loaded a snapshot");
         }
         metrics.raft_apply_duration_seconds.observe(started.elapsed().as_secs_f64());
         show(&apply.store(), metrics, &mut is_full);
         for (reply, answer) in out.answer(job.writers) {
-            let _ = reply.send(Ok(answer));
+            reply.respond(Ok(answer));
         }
         for reply in job.readers {
             let _ = reply.send(Ok(()));

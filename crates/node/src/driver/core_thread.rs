@@ -5,16 +5,18 @@
 //! that one ever waits for the lock, and nothing stays in a queue unnoticed.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::atomic::Ordering;
 use std::sync::mpsc::SyncSender;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 use std::time::Duration;
 
 use crossbeam_channel::{Receiver, Select, SendError, Sender, TrySendError, bounded};
 
-use super::messages::{Callers, Completion, FromPeer, LogJob, Request};
+use super::messages::{Callers, Completion, Deliveries, FromPeer, LogJob, Receipt, Request};
 use super::observe::Observer;
 use super::shutdown::ReplicaFailure;
 use super::{ReplicaStatus, Send, clock};
+use crate::metrics::MutexMeter;
 use crate::raft::{self, HaltReason, PeerStatus, RoleName};
 use crate::replica::Core;
 use crate::replica::turn::{ApplyJob, Credits, Dispatcher, End, Task};
@@ -31,6 +33,7 @@ pub(super) struct SharedCore(Arc<Mutex<Option<RunningCore>>>);
 
 struct RunningCore {
     turns: CoreTurns,
+    meter: MutexMeter,
     /// What the core's thread waits for.
     awaited: Awaited,
     /// Makes the core's thread check again.
@@ -49,6 +52,7 @@ struct Awaited {
 impl RunningCore {
     fn turn(&mut self, offered: Offered) -> Awaited {
         if self.end.is_none() {
+            let _held = self.meter.hold(());
             // A panic must end the replica on whichever thread it happens. No turn follows it.
             let turn = catch_unwind(AssertUnwindSafe(|| self.turns.turn(offered)));
             self.end = turn.unwrap_or(Some(Err(ReplicaFailure::Panicked("core"))));
@@ -63,9 +67,10 @@ impl SharedCore {
     pub(super) fn run(&self, turns: CoreTurns, beat: &Beat) -> Result<(), ReplicaFailure> {
         let CoreQueues { done, messages, requests, .. } = &turns.queues;
         let (done, messages, requests) = (done.clone(), messages.clone(), requests.clone());
-        let (wake, woken) = bounded(1);
+        let (wake, woken) = (turns.deliveries.wake.clone(), turns.woken.clone());
         let awaited = Awaited { deadline: Instant(0), has_credit: true };
-        *self.lock() = Some(RunningCore { turns, awaited, wake, end: None });
+        let meter = turns.observer.meter("core");
+        *self.lock() = Some(RunningCore { turns, meter, awaited, wake, end: None });
         let mut has_short_slice = false;
         loop {
             // Waiting for the lock counts as work, so a turn that hangs on another thread shows here.
@@ -202,6 +207,8 @@ pub(super) struct CoreQueues {
 pub(super) struct CoreTurns {
     dispatcher: Dispatcher<Callers>,
     queues: CoreQueues,
+    deliveries: Arc<Deliveries>,
+    woken: Receiver<()>,
     send: Send,
     drop_snapshot: Box<dyn Fn(StagedId) + std::marker::Send>,
     observer: Observer,
@@ -260,10 +267,14 @@ impl CoreTurns {
         status: Arc<RwLock<ReplicaStatus>>,
     ) -> Self {
         let usual_timeout = core.raft().status(clock::now()).election_timeout;
+        let (wake, woken) = bounded(1);
         Self {
+            deliveries: Arc::new(Deliveries { count: 0.into(), wake }),
+            woken,
             usual_timeout,
             election_timeout: usual_timeout,
-            dispatcher: Dispatcher::new(core, getrandom::u64().unwrap_or(clock::now().0), Credits::default()),
+            dispatcher: Dispatcher::new(core, getrandom::u64().unwrap_or(clock::now().0), Credits::default())
+                .with_observer(observer.of_writes()),
             queues,
             send,
             drop_snapshot,
@@ -276,6 +287,7 @@ impl CoreTurns {
     /// Runs one turn. If it was the last one, returns how the core has ended.
     fn turn(&mut self, offered: Offered) -> Option<Result<(), ReplicaFailure>> {
         let CoreQueues { done, messages, requests, .. } = &self.queues;
+        self.dispatcher.on_delivered(self.deliveries.count.swap(0, Ordering::Acquire));
         self.dispatcher.take(
             clock::now,
             offered.done.into_iter().chain(done.try_iter()),
@@ -318,12 +330,19 @@ impl CoreTurns {
                     self.dispatcher.on_send_dropped(to, forwarded);
                 }
             }
-            Task::Apply(job) => drop(self.queues.apply.try_send(job)),
+            Task::Apply(mut job) => {
+                if let Some((_, last)) = job.writers.last_mut()
+                    && self.dispatcher.hold_until_delivered()
+                {
+                    last.receipt = Some(Receipt(Arc::clone(&self.deliveries)));
+                }
+                let _ = self.queues.apply.try_send(job);
+            }
             Task::DropSnapshot(staged) => (self.drop_snapshot)(staged),
             Task::AnswerRead(reply, result) => drop(reply.send(result)),
             Task::RefuseWrite(reply, refusal) => {
                 self.observer.count_failed_write(refusal);
-                let _ = reply.send(Err(refusal));
+                reply.respond(Err(refusal));
             }
         }
     }
@@ -336,7 +355,8 @@ impl CoreTurns {
         self.observer.observe(now, self.dispatcher.core(), &raft, observations);
         let CoreQueues { done, messages, requests, .. } = &self.queues;
         let (log, apply) = self.dispatcher.jobs();
-        self.observer.queues(messages.len(), requests.len(), log, apply, done.len());
+        let admission = self.dispatcher.queued_writes();
+        self.observer.queues([messages.len(), requests.len(), admission, log, apply, done.len()]);
         let peers = self.show_peers(now, &raft);
         let mut status = self.status.write().unwrap_or_else(PoisonError::into_inner);
         let peers = peers.unwrap_or_else(|| Arc::clone(&status.peers));

@@ -11,7 +11,7 @@ use crossbeam_channel::TrySendError;
 
 use super::core_thread::CoreSender;
 use super::messages::{Callers, Request};
-use crate::metrics::{IntCounter, Metrics};
+use crate::metrics::{IntCounter, Metered, Metrics, MutexMeter};
 use crate::raft::{Refusal, RefusalReason};
 
 /// With this many, the core begins while the runtime reads further requests.
@@ -21,6 +21,7 @@ const REQUESTS_MAX: usize = 128;
 pub(super) struct Gathering {
     core: CoreSender<Request<Callers>>,
     waiting: Mutex<Vec<Request<Callers>>>,
+    meter: MutexMeter,
     /// Counts the writes for which the core's queue had no room.
     overloaded: IntCounter,
 }
@@ -28,7 +29,7 @@ pub(super) struct Gathering {
 impl Gathering {
     pub(super) fn new(core: CoreSender<Request<Callers>>, metrics: &Metrics) -> Self {
         let overloaded = metrics.raft_proposals_failed_total.with_label_values(&["overloaded"]);
-        Self { core, waiting: Mutex::default(), overloaded }
+        Self { core, waiting: Mutex::default(), meter: MutexMeter::new(metrics, "batcher"), overloaded }
     }
 
     /// Adds a write or a read. If the core cannot take it, its reply says so.
@@ -55,8 +56,8 @@ impl Gathering {
         self.send_waiting();
     }
 
-    fn waiting(&self) -> MutexGuard<'_, Vec<Request<Callers>>> {
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
+    fn waiting(&self) -> Metered<'_, MutexGuard<'_, Vec<Request<Callers>>>> {
+        self.meter.hold(self.waiting.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
     fn send_waiting(&self) {
@@ -70,7 +71,7 @@ impl Gathering {
             match error.into_inner() {
                 Request::Write { reply, .. } => {
                     self.overloaded.inc_by((refusal.reason == RefusalReason::Overloaded).into());
-                    let _ = reply.send(Err(refusal));
+                    reply.respond(Err(refusal));
                 }
                 Request::Read { reply, .. } => drop(reply.send(Err(refusal))),
                 _ => {}

@@ -14,7 +14,7 @@ use super::gathering::{Gathering, reason};
 #[cfg(any(test, feature = "fuzzing"))]
 #[doc(hidden)]
 pub use super::memory_replica::MemoryReplica;
-use super::messages::{Callers, LogRead, Request};
+use super::messages::{Callers, LogRead, Request, WriteReply};
 use super::samples::Samples;
 pub use super::samples::{Sample, SampleStream};
 use crate::kv;
@@ -27,6 +27,7 @@ pub use crate::raft::{
 };
 use crate::replica::SharedStore;
 pub use crate::replica::snapshot::file::Save;
+pub use crate::replica::turn::WriteSource;
 pub use crate::replica::{LogPage, StoreGuard, StoreSummary};
 use crate::types::{ClusterId, FeatureLevel, Instant, LogIndex, NodeId, Revision, Term};
 
@@ -146,9 +147,22 @@ impl Handle {
     /// # Errors
     /// The reason and whether the write may still take effect. Returns within `timeout` and half a second.
     pub async fn propose(&self, command: Bytes, timeout: Duration) -> Result<kv::Answer, Refusal> {
-        let (reply, answer) = oneshot::channel();
-        self.gathering.add(Request::Write { command, timeout, reply });
-        await_answer(answer, timeout).await
+        self.propose_from(WriteSource::default(), command, timeout).await
+    }
+
+    /// As [`Handle::propose`], within the fair share of `source`.
+    ///
+    /// # Errors
+    /// As [`Handle::propose`].
+    pub async fn propose_from(
+        &self,
+        source: WriteSource,
+        command: Bytes,
+        timeout: Duration,
+    ) -> Result<kv::Answer, Refusal> {
+        let (sender, answer) = oneshot::channel();
+        self.gathering.add(Request::Write { command, timeout, reply: WriteReply::new(source, sender) });
+        await_answer(answer, timeout).await.map(|(answer, _receipt)| answer)
     }
 
     /// Waits until a read of [`Handle::store`] is linearizable (thesis, 6.4).
@@ -252,6 +266,11 @@ impl Handle {
     #[must_use]
     pub fn access(&self) -> Arc<kv::View> {
         self.store.access()
+    }
+
+    /// Has apply call `observe` for each compaction, with the state before it and its revision. Only the first call counts.
+    pub(crate) fn on_compaction(&self, observe: impl Fn(kv::View, Revision) + Send + Sync + 'static) {
+        self.store.on_compaction(Box::new(observe));
     }
 
     /// The cluster's feature level, as of the latest turn.
@@ -450,7 +469,7 @@ mod tests {
         {
             let write = handle.propose(Bytes::new(), SECOND);
             let refuse = |request: Request<Callers>| match request {
-                Request::Write { reply, .. } => reply.send(Err(refusal)).unwrap(),
+                Request::Write { reply, .. } => reply.respond(Err(refusal)),
                 _ => panic!("a write was asked for"),
             };
             assert_eq!(answer_to(write, &requests, refuse).await.unwrap_err(), refusal);

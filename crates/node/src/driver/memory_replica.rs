@@ -12,12 +12,12 @@ use tokio::sync::{Notify, oneshot, watch};
 
 use super::core_thread::SharedCore;
 use super::handle::ReplicaFeeds;
-use super::messages::{Callers, LogRead, Request};
+use super::messages::{Callers, LogRead, Request, WriteReply};
 use super::samples::Samples;
 use super::{
     Configuration, Entry, Events, Handle, LogPage, Member, Payload, Refusal, ReplicaStatus, RoleName,
 };
-use crate::kv::{Answer, Store, Submission};
+use crate::kv::{Store, Submission};
 use crate::metrics::Metrics;
 use crate::raft::Snapshot;
 use crate::replica::SharedStore;
@@ -25,7 +25,7 @@ use crate::replica::snapshot::Cut;
 use crate::types::{ClusterId, LogIndex, LogTime, NodeId, Revision, Session, Term};
 
 /// A write that waits at the closed gate.
-type WaitingWrite = (Bytes, oneshot::Sender<Result<Answer, Refusal>>);
+type WaitingWrite = (Bytes, WriteReply);
 
 pub struct MemoryReplica {
     pub handle: Handle,
@@ -138,7 +138,7 @@ impl MemoryReplica {
                 *self.timeout.lock().unwrap() = timeout;
                 self.proposals.fetch_add(1, Ordering::SeqCst);
                 if let Some(refusal) = refusal {
-                    return drop(reply.send(Err(refusal)));
+                    return reply.respond(Err(refusal));
                 }
                 if let Some(held) = &mut *self.gate.lock().unwrap() {
                     held.push((command, reply));
@@ -176,6 +176,6 @@ impl MemoryReplica {
         let answer =
             self.store.change(|store| store.submit(level, at, LogTime(at.0), submission, &mut Vec::new()));
         self.revision.send_replace(self.store.summary().revision);
-        let _ = reply.send(Ok(answer));
+        reply.respond(Ok(answer));
     }
 }

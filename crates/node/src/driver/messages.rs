@@ -1,5 +1,9 @@
 //! What the handle, the transport and the threads send each other.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use crossbeam_channel::Sender;
 use tokio::sync::oneshot;
 
 use super::inbox::Room;
@@ -7,8 +11,8 @@ use crate::kv;
 use crate::raft::{AdminRefusal, Event, LogInput, Refusal};
 use crate::replica::LogPage;
 use crate::replica::snapshot::Cut;
-use crate::replica::turn::Waiters;
 pub(super) use crate::replica::turn::{Completion, Request};
+use crate::replica::turn::{Waiters, WriteSource};
 use crate::storage::wal::{Preparation, SegmentRemoval};
 use crate::types::LogIndex;
 
@@ -16,11 +20,52 @@ use crate::types::LogIndex;
 pub(super) enum Callers {}
 
 impl Waiters for Callers {
-    type Write = oneshot::Sender<Result<kv::Answer, Refusal>>;
+    type Write = WriteReply;
     type Read = oneshot::Sender<Result<(), Refusal>>;
     type Cut = oneshot::Sender<Result<Cut, Refusal>>;
     type Admin = oneshot::Sender<Result<LogIndex, AdminRefusal>>;
     type Look = LogRead;
+
+    fn source(write: &WriteReply) -> WriteSource {
+        write.source
+    }
+}
+
+/// Who waits for a write.
+pub(super) struct WriteReply {
+    source: WriteSource,
+    sender: oneshot::Sender<WriteResponse>,
+    /// Travels with the response.
+    pub(super) receipt: Option<Receipt>,
+}
+
+pub(super) type WriteResponse = Result<(kv::Answer, Option<Receipt>), Refusal>;
+
+impl WriteReply {
+    pub(super) fn new(source: WriteSource, sender: oneshot::Sender<WriteResponse>) -> Self {
+        Self { source, sender, receipt: None }
+    }
+
+    /// Responds, unless the caller has gone.
+    pub(super) fn respond(self, outcome: Result<kv::Answer, Refusal>) {
+        let _ = self.sender.send(outcome.map(|answer| (answer, self.receipt)));
+    }
+}
+
+/// Counts the receipts that were dropped, and wakes the core's thread.
+pub(super) struct Deliveries {
+    pub(super) count: AtomicUsize,
+    pub(super) wake: Sender<()>,
+}
+
+/// Tells the core, when it is dropped, that a response was picked up or that its caller has gone.
+pub(super) struct Receipt(pub(super) Arc<Deliveries>);
+
+impl Drop for Receipt {
+    fn drop(&mut self) {
+        self.0.count.fetch_add(1, Ordering::Release);
+        let _ = self.0.wake.try_send(());
+    }
 }
 
 /// For the log's thread.

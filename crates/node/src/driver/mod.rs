@@ -71,7 +71,7 @@ pub use handle::WriteOutcome as Outcome;
 pub use handle::{
     AdminRefusal, Change, Configuration, Entry, EventStream, Events, Handle, LogPage, Member, NewMember,
     NextEvent, Observation, Observed, Payload, PeerStatus, Refusal, RefusalReason, ReplicaStatus, RoleName,
-    Sample, SampleStream, Save, StoreGuard, StoreSummary, WriteOutcome, unix_ms,
+    Sample, SampleStream, Save, StoreGuard, StoreSummary, WriteOutcome, WriteSource, unix_ms,
 };
 pub use inbox::Inbox;
 pub use segments_thread::FreeBytes;

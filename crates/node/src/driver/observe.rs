@@ -6,9 +6,10 @@ use std::time::Duration;
 
 use super::events::Events;
 use super::{OnConfiguration, clock};
-use crate::metrics::{IntGauge, Metrics};
+use crate::metrics::{IntGauge, Metrics, MutexMeter};
 use crate::raft::{Configuration, Observation, Refusal, RefusalReason, RoleName, Status, VoteAnswer};
 use crate::replica::Core;
+use crate::replica::turn::WriteStages;
 use crate::types::{Instant, LogIndex, NodeId};
 
 /// Time between updates of what is shown of each peer.
@@ -40,7 +41,7 @@ pub(super) struct Observer {
     node_id: NodeId,
     metrics: Metrics,
     /// What waits in the core's queues; set after every turn.
-    queues: [IntGauge; 5],
+    queues: [IntGauge; 6],
     on_configuration: OnConfiguration,
     events: Events,
     configuration: Option<Arc<Configuration>>,
@@ -59,7 +60,7 @@ impl Observer {
         events: Events,
     ) -> Self {
         show_counters_at_zero(&metrics);
-        let queues = ["messages", "requests", "log", "apply", "done"]
+        let queues = ["messages", "requests", "admission", "log", "apply", "done"]
             .map(|queue| metrics.queue_length.with_label_values(&[queue]));
         Self {
             node_id,
@@ -110,9 +111,24 @@ impl Observer {
         now.since(self.leader_heard)
     }
 
-    /// What waits for the core (`messages`, `requests`, `done`) and for what it hands on.
-    pub(super) fn queues(&self, messages: usize, requests: usize, log: usize, apply: usize, done: usize) {
-        for (gauge, length) in self.queues.iter().zip([messages, requests, log, apply, done]) {
+    /// Returns what records the stages of each applied write.
+    pub(super) fn of_writes(&self) -> Box<dyn Fn(WriteStages) + Send> {
+        let [admission, commit, apply] = ["admission", "commit", "apply"]
+            .map(|stage| self.metrics.write_stage_duration_seconds.with_label_values(&[stage]));
+        Box::new(move |took| {
+            admission.observe(took.admission.as_secs_f64());
+            commit.observe(took.commit.as_secs_f64());
+            apply.observe(took.apply.as_secs_f64());
+        })
+    }
+
+    pub(super) fn meter(&self, mutex: &str) -> MutexMeter {
+        MutexMeter::new(&self.metrics, mutex)
+    }
+
+    /// Sets the lengths of the queues, in the order of their labels in [`Observer::new`].
+    pub(super) fn queues(&self, lengths: [usize; 6]) {
+        for (gauge, length) in self.queues.iter().zip(lengths) {
             gauge.set(i64::try_from(length).unwrap_or(i64::MAX));
         }
     }
@@ -334,6 +350,9 @@ fn on_disk_trouble(observation: &Observation) {
 fn show_counters_at_zero(metrics: &Metrics) {
     for reason in REFUSAL_REASONS {
         metrics.raft_proposals_failed_total.with_label_values(&[refusal_reason(reason)]);
+    }
+    for reason in ["denied", "unauthenticated", "over_quota"] {
+        metrics.auth_refusals_total.with_label_values(&[reason]);
     }
     for answer in VOTE_ANSWERS {
         metrics.raft_votes_total.with_label_values(&[vote_outcome(answer)]);

@@ -8,6 +8,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::{ErrorCode, ServiceError};
+use crate::metrics::{Histogram, Metrics, MutexMeter};
 use crate::types::SMALL_REQUEST_BYTES;
 
 /// What is counted: permits of a semaphore are 32-bit.
@@ -27,6 +28,8 @@ pub struct Budget {
     /// How often somebody had to wait, and how often that ended with a share of `units`.
     waits: AtomicU64,
     turns: AtomicU64,
+    /// Measures acquisitions, and the time that requests wait.
+    meters: Option<(MutexMeter, Histogram)>,
 }
 
 /// A part of a [`Budget`], given back when it is dropped.
@@ -48,7 +51,14 @@ impl Budget {
             refusal,
             waits: AtomicU64::new(0),
             turns: AtomicU64::new(0),
+            meters: None,
         }
+    }
+
+    /// Reports to `metrics` as the budget of requests.
+    pub(super) fn metered(self, metrics: &Metrics) -> Self {
+        let waited = metrics.write_stage_duration_seconds.with_label_values(&["memory"]);
+        Self { meters: Some((MutexMeter::new(metrics, "budget"), waited)), ..self }
     }
 
     /// Waits its turn for `bytes`, at most until `deadline`. What is larger than the budget gets all of it.
@@ -96,10 +106,15 @@ impl Budget {
         let more = units(bytes).min(self.units_max).saturating_sub(held);
         let turn = |semaphore: &Arc<Semaphore>| Arc::clone(semaphore).acquire_many_owned(more);
         // Released permits go to those who wait first, so this overtakes nobody.
-        let (held, permit) = if let Ok(permit) = Arc::clone(&self.units).try_acquire_many_owned(more) {
+        let at_once = {
+            let _held = self.meters.as_ref().map(|(meter, _)| meter.hold(()));
+            Arc::clone(&self.units).try_acquire_many_owned(more)
+        };
+        let (held, permit) = if let Ok(permit) = at_once {
             (&mut share.units, permit)
         } else {
             self.waits.fetch_add(1, Ordering::Relaxed);
+            let _timer = self.meters.as_ref().map(|(_, waited)| waited.start_timer());
             // The semaphores are never closed.
             tokio::select! {
                 biased;

@@ -157,7 +157,7 @@ impl Service {
         }
         let (replica, needed) = (self.replica()?, Command::feature_level(&encoded));
         let answer = loop {
-            match replica.propose(encoded.clone(), left(deadline)?).await {
+            match replica.propose_from(permit.source(), encoded.clone(), left(deadline)?).await {
                 // The entry that raises the level is in this node's log, and is about to be committed.
                 Err(Refusal {
                     reason: RefusalReason::ClusterVersion,

@@ -10,7 +10,7 @@ use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout_at};
 use super::audit::{AuditLevel, Subject};
 use super::permit::Permit;
 use super::{ErrorCode, Service, ServiceError, random_id};
-use crate::driver::{Handle, Refusal, RefusalReason};
+use crate::driver::{Handle, Refusal, RefusalReason, WriteSource};
 use crate::kv::access::{Need, Right};
 use crate::kv::{Action, Command, KnownLeader, Lease, LeaseTimer, LogProgress, OpResult};
 use crate::types::{self, Consistency, LeaseId, Revision};
@@ -19,12 +19,14 @@ use crate::types::{self, Consistency, LeaseId, Revision};
 pub const LEASE_SECONDS_MAX: u64 = 9_000_000_000;
 
 /// Time between two looks for leases that have ended.
-const COUNT_INTERVAL: Duration = Duration::from_millis(500);
+const COUNT_INTERVAL: Duration = Duration::from_millis(250);
+/// How long the entry that ends leases may take. If it fails, it is proposed again.
+const EXPIRY_TIMEOUT: Duration = Duration::from_millis(500);
 /// After it has checked or ended leases, a node pauses so many times as long as that took. Clients' writes come first.
 const REST: u32 = 4;
-/// Renewals that wait for the next entry. Further ones are refused.
+/// Batches of renewals that wait for the next entry. Further ones are refused.
 const RENEWALS_WAITING_MAX: usize = 20_000;
-/// Renewals that one entry carries at most.
+/// An entry takes no further batch once it carries this many renewals.
 const RENEWALS_MAX: usize = 4_096;
 /// Entries with renewals that are under way at a time. While they are, further renewals wait and share the next one.
 const RENEWING_MAX: usize = 4;
@@ -37,9 +39,9 @@ pub(super) struct LeaseKeeper {
     was_overloaded: Arc<AtomicBool>,
 }
 
-/// A lease to be renewed, and who waits for it.
+/// Leases to be renewed, and who waits for them.
 struct Renewal {
-    lease: LeaseId,
+    leases: Vec<LeaseId>,
     done: oneshot::Sender<Result<(), ServiceError>>,
 }
 
@@ -69,24 +71,45 @@ impl Service {
         lease: LeaseId,
         deadline: Instant,
     ) -> Result<u64, ServiceError> {
-        check_id(lease)?;
-        let (keeper, need) = (&self.running()?.leases, Need::LeaseKeys(Right::Write, lease));
-        let renewing = async {
-            // The entry is shared with other clients and names none, so apply cannot check it.
-            if self.is_auth_enabled() || self.auth.settings.is_required {
-                drop(self.readable(permit, need, Consistency::Stale, deadline).await?);
+        self.renew_leases_as(permit, &[lease], deadline).await.swap_remove(0)
+    }
+
+    /// Renews several leases with one entry. Returns, for each of them, how many seconds it lives.
+    pub(crate) async fn renew_leases_as(
+        &self,
+        permit: &Permit,
+        leases: &[LeaseId],
+        deadline: Instant,
+    ) -> Vec<Result<u64, ServiceError>> {
+        let need = |lease| Need::LeaseKeys(Right::Write, lease);
+        let mut results: Vec<_> = leases.iter().map(|lease| check_id(*lease).map(|()| 0)).collect();
+        // The entry is shared with other clients and names none, so apply cannot check it.
+        if self.is_auth_enabled() || self.auth.settings.is_required {
+            for (lease, result) in leases.iter().zip(&mut results).filter(|(_, result)| result.is_ok()) {
+                let checking = self.readable(permit, need(*lease), Consistency::Stale, deadline);
+                *result = Box::pin(checking).await.map(|_| 0);
             }
-            keeper.renew(lease, deadline).await.inspect_err(|error| {
-                keeper.was_overloaded.fetch_or(error.code == ErrorCode::Overloaded, Ordering::Relaxed);
-            })?;
-            // The entry is applied here.
-            let store = self.store(deadline).await?;
-            self.judge(&store, permit, need)?;
-            store.lease(lease).map(|lease| lease.record().ttl_seconds).ok_or_else(no_lease)
-        };
-        let renewed = renewing.await;
-        self.note(permit, AuditLevel::All, Subject::Lease(lease), renewed.as_ref().map(|_| None));
-        renewed
+        }
+        let allowed = leases.iter().zip(&results).filter(|(_, result)| result.is_ok());
+        let allowed: Vec<_> = allowed.map(|(lease, _)| *lease).collect();
+        if !allowed.is_empty() {
+            let renewing = async {
+                self.running()?.leases.renew(allowed, deadline).await?;
+                // The entry is applied here.
+                self.store(deadline).await
+            };
+            let store = renewing.await;
+            for (lease, result) in leases.iter().zip(&mut results).filter(|(_, result)| result.is_ok()) {
+                *result = store.as_ref().map_err(Clone::clone).and_then(|store| {
+                    self.judge(store, permit, need(*lease))?;
+                    store.lease(*lease).map(|lease| lease.record().ttl_seconds).ok_or_else(no_lease)
+                });
+            }
+        }
+        for (lease, result) in leases.iter().zip(&results) {
+            self.note(permit, AuditLevel::All, Subject::Lease(*lease), result.as_ref().map(|_| None));
+        }
+        results
     }
 
     /// Ends a lease. Returns the revision of the store after that, and how many keys were deleted.
@@ -175,17 +198,21 @@ impl LeaseKeeper {
         self.timer.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Renews a lease, together with others for which this is asked at the same time.
-    async fn renew(&self, lease: LeaseId, deadline: Instant) -> Result<(), ServiceError> {
+    /// Renews leases, together with others for which this is asked at the same time.
+    async fn renew(&self, leases: Vec<LeaseId>, deadline: Instant) -> Result<(), ServiceError> {
         let (done, is_done) = oneshot::channel();
-        let overloaded =
-            |_| ServiceError::new(ErrorCode::Overloaded, "too many leases wait for their renewal");
-        self.renewals.try_send(Renewal { lease, done }).map_err(overloaded)?;
-        match timeout_at(deadline, is_done).await {
-            Ok(Ok(outcome)) => outcome,
-            Ok(Err(_stopped)) => Err(Refusal::unknown(RefusalReason::NoLeader).into()),
-            Err(_elapsed) => Err(Refusal::unknown(RefusalReason::Timeout).into()),
+        let outcome = match self.renewals.try_send(Renewal { leases, done }) {
+            Err(_) => Err(ServiceError::new(ErrorCode::Overloaded, "too many leases wait for their renewal")),
+            Ok(()) => match timeout_at(deadline, is_done).await {
+                Ok(Ok(outcome)) => outcome,
+                Ok(Err(_stopped)) => Err(Refusal::unknown(RefusalReason::NoLeader).into()),
+                Err(_elapsed) => Err(Refusal::unknown(RefusalReason::Timeout).into()),
+            },
+        };
+        if outcome.as_ref().is_err_and(|error| error.code == ErrorCode::Overloaded) {
+            self.was_overloaded.store(true, Ordering::Relaxed);
         }
+        outcome
     }
 }
 
@@ -195,16 +222,30 @@ async fn renew(
     waiting: Arc<tokio::sync::Mutex<mpsc::Receiver<Renewal>>>,
     timeout: Duration,
 ) {
-    let mut renewals = Vec::new();
-    while waiting.lock().await.recv_many(&mut renewals, RENEWALS_MAX).await > 0 {
-        let leases = renewals.iter().map(|renewal| renewal.lease).collect();
+    let mut waiters = Vec::new();
+    loop {
+        let mut queue = waiting.lock().await;
+        let Some(Renewal { mut leases, done }) = queue.recv().await else { return };
+        waiters.push(done);
+        // The other connections may have renewals, too.
+        tokio::task::yield_now().await;
+        while leases.len() < RENEWALS_MAX
+            && let Ok(renewal) = queue.try_recv()
+        {
+            leases.extend(renewal.leases);
+            waiters.push(renewal.done);
+        }
+        drop(queue);
+        // Apply then visits each lease once, in the order of its tree.
+        leases.sort_unstable();
+        leases.dedup();
         let command = Command::from(Action::Renew(leases)).encode();
-        let outcome = match replica.propose(command, timeout).await {
+        let outcome = match replica.propose_from(WriteSource::System, command, timeout).await {
             Ok(answer) => answer.map(drop).map_err(ServiceError::from),
             Err(refusal) => Err(refusal.into()),
         };
-        for renewal in renewals.drain(..) {
-            let _ = renewal.done.send(outcome.clone());
+        for done in waiters.drain(..) {
+            let _ = done.send(outcome.clone());
         }
     }
 }
@@ -231,7 +272,9 @@ async fn count(replica: Handle, timer: Arc<Mutex<LeaseTimer>>, was_overloaded: A
             };
             for action in actions {
                 // If it fails, the timer returns it again.
-                let _ = replica.propose(Command::from(action).encode(), COUNT_INTERVAL).await;
+                let _ = replica
+                    .propose_from(WriteSource::System, Command::from(action).encode(), EXPIRY_TIMEOUT)
+                    .await;
             }
             if !is_behind {
                 break;

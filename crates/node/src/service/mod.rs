@@ -10,6 +10,7 @@ mod audit;
 mod auth_settings;
 mod budget;
 mod cluster;
+mod compaction_hashes;
 mod error;
 mod health;
 mod kv;
@@ -66,6 +67,7 @@ use crate::membership::Administrator;
 use crate::metrics::Metrics;
 use crate::types::NodeId;
 use auth_settings::Authenticator;
+use compaction_hashes::{CompactionHashes, HashState};
 use health::ProcessState;
 use leases::LeaseKeeper;
 use long_reads::LongReads;
@@ -125,6 +127,8 @@ pub struct Service {
     audit: AuditLog,
     rules: RuleSettings,
     connected_for: Option<ConnectedFor>,
+    hash_state: OnceLock<HashState>,
+    compaction_hashes: CompactionHashes,
 }
 
 impl Service {
@@ -137,7 +141,8 @@ impl Service {
         directory: MemberLookup,
     ) -> Self {
         let request_memory =
-            Budget::new(settings.request_memory_bytes, "the memory for requests is in use by others");
+            Budget::new(settings.request_memory_bytes, "the memory for requests is in use by others")
+                .metered(&metrics);
         let answer_memory =
             Budget::new(settings.answer_memory_bytes, "the memory for answers is in use by others");
         let compacted_memory = Budget::new(settings.answer_memory_bytes, "the client reads too slowly");
@@ -163,6 +168,8 @@ impl Service {
             audit: AuditLog::default(),
             rules: RuleSettings::default(),
             connected_for: None,
+            hash_state: OnceLock::new(),
+            compaction_hashes: CompactionHashes::default(),
         }
     }
 
@@ -173,10 +180,11 @@ impl Service {
     /// Outside of a tokio runtime.
     pub fn start(&self, replica: Handle, administrator: Arc<dyn Administrator>, listen_to: ListenTo) {
         self.running.get_or_init(|| {
-            let watchers = Watchers::follow(&replica, self.metrics.kv_watchers.clone());
+            let watchers = Watchers::follow(&replica, &self.metrics);
             let leases = LeaseKeeper::start(&replica, self.settings.request_timeout);
             Running { replica, administrator, listen_to, watchers, leases }
         });
+        self.follow_compactions();
         self.set_waiting(None);
     }
 

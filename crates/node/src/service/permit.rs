@@ -3,6 +3,7 @@
 //! [`Service::admit`] authenticates a request and checks what its route needs. The methods that touch keys take the
 //! [`Permit`], and check it against the very state that they read. Apply checks each write once more.
 
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,7 +13,7 @@ use tokio::time::{Instant, sleep};
 use super::audit::{AuditLevel, Subject};
 use super::login::Credentials;
 use super::{Caller, Service, ServiceError};
-use crate::driver::{RoleName, StoreGuard};
+use crate::driver::{RoleName, StoreGuard, WriteSource};
 use crate::kv::View;
 use crate::kv::access::{AccessError, Need, Principal};
 use crate::membership::{AdminError, AdminReason};
@@ -115,6 +116,16 @@ impl Permit {
 
     pub(super) fn address(&self) -> Option<SocketAddr> {
         self.address
+    }
+
+    /// Whose share its writes count against: the user's or, without one, the connection's.
+    pub(super) fn source(&self) -> WriteSource {
+        let hasher = BuildHasherDefault::<DefaultHasher>::new();
+        match &self.principal {
+            _ if self.method == AuthMethod::Node => WriteSource::System,
+            Principal::User { name, .. } => WriteSource::Client(hasher.hash_one(name)),
+            Principal::Anonymous | Principal::Member => WriteSource::Client(hasher.hash_one(self.address)),
+        }
     }
 
     /// Why the credentials that came are not valid.

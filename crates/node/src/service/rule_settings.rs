@@ -18,11 +18,13 @@ pub struct RuleSettings {
     /// etcd's API adds or removes a voter only if the voters that have been connected for this long would be a majority
     /// afterwards. Default `None`: the present voters need a majority.
     pub settle_time: Option<Duration>,
+    /// Hash the store at each compaction, as etcd does, and return that from `HashKV`. It reads every key. Default false.
+    pub hashes_compactions: bool,
 }
 
 impl Default for RuleSettings {
     fn default() -> Self {
-        Self { txn_ops_max: TXN_OPS_MAX, settle_time: None }
+        Self { txn_ops_max: TXN_OPS_MAX, settle_time: None, hashes_compactions: false }
     }
 }
 

@@ -14,7 +14,7 @@ use super::{ErrorCode, Service, ServiceError};
 use crate::driver::Handle;
 use crate::kv::access::Need;
 use crate::kv::{Delivery, Keys, RevisionError, Store, WatchHub, WatcherId};
-use crate::metrics::IntGauge;
+use crate::metrics::{IntGauge, Metered, Metrics, MutexMeter};
 use crate::types::{LogIndex, Revision};
 
 /// About as much is delivered at one time, in bytes of keys and values.
@@ -34,6 +34,7 @@ const IDLE_INTERVAL: Duration = Duration::from_millis(100);
 /// The watchers of a running replica.
 pub(super) struct Watchers {
     state: Mutex<State>,
+    meter: MutexMeter,
     count: IntGauge,
     first_added: Notify,
 }
@@ -128,10 +129,11 @@ impl Service {
 
 impl Watchers {
     /// Follows a replica until it stops.
-    pub(super) fn follow(replica: &Handle, count: IntGauge) -> Arc<Self> {
+    pub(super) fn follow(replica: &Handle, metrics: &Metrics) -> Arc<Self> {
+        let (meter, count) = (MutexMeter::new(metrics, "watch_hub"), metrics.kv_watchers.clone());
         let hub = WatchHub::new(&Store::at(replica.summary().revision));
         let state = State { hub, streams: BTreeMap::new(), bytes: 0, access_index: LogIndex(0) };
-        let watchers = Arc::new(Self { state: Mutex::new(state), count, first_added: Notify::new() });
+        let watchers = Arc::new(Self { state: Mutex::new(state), meter, count, first_added: Notify::new() });
         let (following, replica, mut revision) = (Arc::clone(&watchers), replica.clone(), replica.revision());
         tokio::spawn(async move {
             loop {
@@ -158,8 +160,8 @@ impl Watchers {
         Some(checked.and_then(|()| Ok(state.hub.take(id, &view, DELIVERY_BYTES)?)))
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    fn state(&self) -> Metered<'_, MutexGuard<'_, State>> {
+        self.meter.hold(self.state.lock().unwrap_or_else(PoisonError::into_inner))
     }
 }
 
@@ -319,7 +321,7 @@ impl WatchStream {
     }
 
     /// Locks the state, with all changes of the store offered. No watcher becomes ready while it is locked.
-    fn published(&self) -> MutexGuard<'_, State> {
+    fn published(&self) -> Metered<'_, MutexGuard<'_, State>> {
         // A client may know a revision that no watcher was offered yet, and ask whether the watch is so far.
         let mut state = self.watchers.state();
         if state.hub.revision() < self.revision() {

@@ -313,7 +313,20 @@ impl Apply {
                         store.release_readers();
                     }
                     let level = self.configuration.1.feature_level;
-                    store.submit(level, entry.index, entry.time, submission, &mut out.changes)
+                    let compacts =
+                        matches!(&submission.work, Work::Command(Command { action: Action::Compact(_), .. }));
+                    let observed = self
+                        .store
+                        .compaction_observer()
+                        .filter(|_| compacts)
+                        .map(|observe| (observe, store.view()));
+                    let answer = store.submit(level, entry.index, entry.time, submission, &mut out.changes);
+                    if let Some((observe, before)) = observed
+                        && before.compact_revision() < store.compact_revision()
+                    {
+                        observe(before, store.compact_revision());
+                    }
+                    answer
                 }
             };
             if let Some(id) = proposal {

@@ -4,13 +4,15 @@
 //! [`Checkpointer::work`] does one thing at a time, so that the state store is free in between for a snapshot to be
 //! installed.
 
+use std::collections::HashMap;
+use std::collections::hash_map::Entry;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use crate::kv::{Record, View};
 use crate::storage::{Checkpoint, StateStore, StorageError};
-use crate::types::{Instant, LogPosition};
+use crate::types::{Instant, LeaseId, LogPosition};
 
 /// Most changes of one checkpoint. Further ones stay in the queue.
 const RECORDS_MAX: usize = 65_536;
@@ -20,6 +22,8 @@ const RECORDS_BYTES_MAX: usize = 16 << 20;
 /// four times as fast as the state grows, so that it ends while writes come without a pause, and history stays in
 /// proportion to what is alive.
 const BYTES_PER_PIECE: usize = 32 << 10;
+/// What a usual piece writes.
+const PIECE_BYTES: u64 = 4 * BYTES_PER_PIECE as u64;
 /// Between two pieces, at most. A rewrite is not urgent, and every write waits for the disk that it uses: a node that
 /// wrote its pieces without a pause made the p99 of writes ten times as long.
 const PIECE_EVERY: Duration = Duration::from_millis(50);
@@ -52,6 +56,8 @@ pub struct Checkpointer {
     interval: Duration,
     due_at: Instant,
     records: Vec<Record>,
+    /// The place in `records` of each lease that has not ended since.
+    lease_places: HashMap<LeaseId, usize>,
     /// What `records` hold.
     bytes: usize,
     /// What `records` lead to; `None` if nothing came since the newest checkpoint.
@@ -131,9 +137,11 @@ impl Checkpointer {
         let is_due = now >= self.due_at || self.is_due_early();
         let piece_is_due = if is_due { self.pieces_owed > 0 } else { now >= self.piece_at };
         if self.is_rewriting && piece_is_due {
-            self.pieces_owed = self.pieces_owed.saturating_sub(1);
-            self.piece_at = now.after(self.piece_every);
             self.is_rewriting = state.continue_rewrite()?;
+            // A large piece counts as several. Otherwise apply would stand still during a rewrite of large values.
+            let pieces = u32::try_from(state.piece_bytes() / PIECE_BYTES).unwrap_or(u32::MAX).max(1);
+            self.pieces_owed = self.pieces_owed.saturating_sub(pieces);
+            self.piece_at = now.after(self.piece_every.saturating_mul(pieces).min(PIECE_EVERY));
             return Ok(None);
         }
         if !is_due {
@@ -143,19 +151,33 @@ impl Checkpointer {
         self.write(state)
     }
 
-    fn take(&mut self, mut changes: Changes) {
+    fn take(&mut self, changes: Changes) {
         if changes.installed {
             self.records.clear();
+            self.lease_places.clear();
             self.bytes = 0;
             // What the snapshot took the place of is still there.
             self.is_rewriting = true;
         }
-        self.bytes += changes.size_bytes();
-        self.records.append(&mut changes.records);
+        changes.records.into_iter().for_each(|record| self.push(record));
         self.checkpoint = Some(changes.checkpoint);
         self.live_bytes = changes.live_bytes;
         // One may be on its way when another one begins a rewrite.
         self.view = changes.view.filter(|_| !self.is_rewriting);
+    }
+
+    /// A renewal replaces its lease's earlier record. That place lies before the rows of the lease's keys, as a restore needs it.
+    fn push(&mut self, record: Record) {
+        match &record {
+            Record::Lease(lease) if lease.ttl_seconds == 0 => drop(self.lease_places.remove(&lease.id)),
+            Record::Lease(lease) => match self.lease_places.entry(lease.id) {
+                Entry::Occupied(place) => return self.records[*place.get()] = record,
+                Entry::Vacant(place) => drop(place.insert(self.records.len())),
+            },
+            _ => {}
+        }
+        self.bytes += record.size_bytes();
+        self.records.push(record);
     }
 
     /// Writes a checkpoint of all that was taken, if the disk has room for it. Else it waits: the log has its entries.
@@ -182,6 +204,7 @@ impl Checkpointer {
             state.write(&self.records)?;
         }
         self.records.clear();
+        self.lease_places.clear();
         state.commit(checkpoint)?;
         let more = std::mem::take(&mut self.bytes) / BYTES_PER_PIECE;
         self.pieces_owed = u32::try_from(more).unwrap_or(u32::MAX).saturating_add(1);

@@ -9,9 +9,11 @@
 pub mod admission;
 mod apply;
 mod checkpointer;
+mod lanes;
 mod log;
 pub mod recovery;
 mod retention;
+mod routing;
 mod shared_store;
 pub mod snapshot;
 #[cfg(test)]

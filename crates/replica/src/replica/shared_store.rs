@@ -7,11 +7,14 @@
 //! fork. Readers keep the earlier state until the fork replaces it, which is before any client hears of the change.
 
 use std::ops::{Deref, DerefMut};
-use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::{Arc, OnceLock, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use crate::kv::{QuotaRecord, Store, View};
 use crate::storage::{StateStore, StorageError};
 use crate::types::Revision;
+
+/// Receives the state before a compaction, and the revision of that compaction.
+pub(super) type OnCompaction = Box<dyn Fn(View, Revision) + Send + Sync>;
 
 /// The applied state. Clones share it.
 #[derive(Clone)]
@@ -19,6 +22,7 @@ pub struct SharedStore {
     slot: Arc<RwLock<StoreSlot>>,
     /// See [`SharedStore::access`].
     access: Arc<RwLock<Arc<View>>>,
+    on_compaction: Arc<OnceLock<OnCompaction>>,
 }
 
 impl Default for SharedStore {
@@ -100,7 +104,21 @@ impl SharedStore {
     #[must_use]
     pub fn new(store: Store) -> Self {
         let access = Arc::new(RwLock::new(Arc::new(store.access_only())));
-        Self { slot: Arc::new(RwLock::new(StoreSlot { store, unloaded: None })), access }
+        Self {
+            slot: Arc::new(RwLock::new(StoreSlot { store, unloaded: None })),
+            access,
+            on_compaction: Arc::default(),
+        }
+    }
+
+    /// Has apply call `observe` for each compaction entry that takes effect. It must not block. Only the first call counts.
+    #[doc(hidden)]
+    pub fn on_compaction(&self, observe: OnCompaction) {
+        let _ = self.on_compaction.set(observe);
+    }
+
+    pub(super) fn compaction_observer(&self) -> Option<&OnCompaction> {
+        self.on_compaction.get()
     }
 
     /// [`View::access_only`] of the state. Every request asks for it, so it does not wait for apply or for a snapshot.

@@ -24,7 +24,7 @@ use crate::random::Random;
 use crate::replica::recovery::RecoveredReplica;
 use crate::replica::snapshot::{Cut, Shelf};
 pub(super) use crate::replica::turn::Completion;
-use crate::replica::turn::{ApplyJob, Dispatcher, Request, Task, Waiters};
+use crate::replica::turn::{ApplyJob, Dispatcher, LaneLimits, Request, Task, Waiters, WriteSource};
 use crate::replica::{
     Apply, ApplyOutput, Changes, Checkpointer, LogOutput, ReplicaLog, RetentionSettings, SharedStore,
     StoreGuard,
@@ -93,6 +93,21 @@ impl Waiters for Tokens {
     type Cut = Infallible;
     type Admin = RequestId;
     type Look = Infallible;
+
+    /// Clients share sources, so that these have several writes in flight.
+    fn source(token: &Token) -> WriteSource {
+        WriteSource::Client(token.client as u64 % 3)
+    }
+}
+
+/// Runs with a short queue of requests also have narrow lanes, so that writes wait for admission, overtake and expire there.
+fn lane_limits(setup: &Setup) -> LaneLimits {
+    let mut limits = LaneLimits::default();
+    if setup.request_queue == 64 {
+        (limits.small_bytes_max, limits.overhead_bytes) = (100, 10);
+        (limits.allowance_bytes, limits.bulk_window_bytes_min) = (50, 200);
+    }
+    limits
 }
 
 /// What applying a job led to.
@@ -162,7 +177,7 @@ impl Process {
         let snapshots = Snapshots::new(shelf.clone());
         let hub = WatchHub::new(&apply.store());
         Self {
-            dispatcher: Dispatcher::new(core, first_id, setup.credits),
+            dispatcher: Dispatcher::new(core, first_id, setup.credits).with_lanes(lane_limits(setup)),
             log,
             apply,
             store,
@@ -246,7 +261,14 @@ impl Process {
         if may_time_out {
             self.dispatcher.check_time(clock);
         }
-        let tasks = std::iter::from_fn(|| self.dispatcher.next_task()).collect();
+        let mut tasks = Vec::new();
+        while let Some(task) = self.dispatcher.next_task() {
+            // There are no I/O threads here, so a response is picked up as soon as it is made.
+            if matches!(task, Task::Apply(_)) && self.dispatcher.hold_until_delivered() {
+                self.dispatcher.on_delivered(1);
+            }
+            tasks.push(task);
+        }
         (tasks, 2 + (before - self.waits_for_core()) as u64)
     }
 

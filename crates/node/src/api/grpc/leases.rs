@@ -2,7 +2,7 @@
 
 use std::pin::Pin;
 
-use futures_util::{Stream, StreamExt};
+use futures_util::Stream;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::status::{LONG_LEASE, refuse};
@@ -14,22 +14,7 @@ use crate::etcd::etcdserverpb::{
     LeaseTimeToLiveResponse,
 };
 use crate::kv::Row;
-use crate::service::{ErrorCode, LEASE_SECONDS_MAX, Permit};
-
-/// Renewals of one stream that are under way at a time. Each is answered in its turn.
-const RENEWALS_MAX: usize = 256;
-
-impl EtcdApi {
-    async fn renew(&self, permit: &Permit, id: i64) -> Result<LeaseKeepAliveResponse, Status> {
-        // Made first: the lease may end right after its renewal, and then at a later revision than the client hears.
-        let header = self.header_now()?;
-        let ttl = match self.service.renew_lease_as(permit, keys::lease_id(id), self.deadline()).await {
-            Err(error) if error.code == ErrorCode::LeaseNotFound => 0,
-            renewed => keys::signed(renewed?),
-        };
-        Ok(LeaseKeepAliveResponse { header, id, ttl })
-    }
-}
+use crate::service::LEASE_SECONDS_MAX;
 
 #[tonic::async_trait]
 impl Lease for EtcdApi {
@@ -65,16 +50,12 @@ impl Lease for EtcdApi {
 
     type LeaseKeepAliveStream = Pin<Box<dyn Stream<Item = Result<LeaseKeepAliveResponse, Status>> + Send>>;
 
+    /// The router passes this method to [`EtcdApi::keep_alive`] instead.
     async fn lease_keep_alive(
         &self,
-        request: Request<Streaming<LeaseKeepAliveRequest>>,
+        _: Request<Streaming<LeaseKeepAliveRequest>>,
     ) -> Result<Response<Self::LeaseKeepAliveStream>, Status> {
-        let (api, (permit, requests)) = (self.clone(), permitted(request));
-        let renewals = requests.map(move |request| {
-            let (api, permit) = (api.clone(), permit.clone());
-            async move { api.renew(&permit, request?.id).await }
-        });
-        Ok(Response::new(Box::pin(renewals.buffered(RENEWALS_MAX))))
+        Err(Status::internal("renewals do not pass the gRPC library"))
     }
 
     async fn lease_time_to_live(

@@ -116,20 +116,23 @@ impl Maintenance for EtcdApi {
     async fn hash_kv(&self, request: Request<HashKvRequest>) -> Result<Response<HashKvResponse>, Status> {
         let view = self.service.store(self.deadline()).await?.view();
         let (now, compacted) = (view.revision(), view.compact_revision());
-        let at = match u64::try_from(request.into_inner().revision) {
-            Ok(0) | Err(_) => now,
-            Ok(at) => Revision(at),
+        let (at, named) = match u64::try_from(request.into_inner().revision) {
+            Ok(0) | Err(_) => (now, false),
+            Ok(at) => (Revision(at), true),
         };
         if at > now {
             return Err(ServiceError::from(RevisionError::Future).into());
         }
-        if at < compacted {
-            return Err(ServiceError::from(RevisionError::Compacted).into());
-        }
-        // It visits every key.
-        let hash =
-            self.service.read_long(Instant::now() + HASH_TIMEOUT, move |_| Some(hash::hash(&view, at)));
-        let hash = hash.await?.map_err(ServiceError::from)?;
+        let (hash, compacted) = match self.service.compaction_hash(at).await {
+            Some(cached) if named => cached,
+            _ if at < compacted => return Err(ServiceError::from(RevisionError::Compacted).into()),
+            _ => {
+                // It visits every key.
+                let hashing = move |_: &dyn Fn() -> bool| Some(hash::hash(&view, at));
+                let hash = self.service.read_long(Instant::now() + HASH_TIMEOUT, hashing).await?;
+                (hash.map_err(ServiceError::from)?, compacted)
+            }
+        };
         Ok(Response::new(HashKvResponse {
             header: self.header(now)?,
             hash,

@@ -9,6 +9,7 @@ mod counters;
 mod election;
 mod gateway;
 mod hash;
+mod keep_alive;
 mod keys;
 mod kv;
 mod late;
@@ -65,7 +66,8 @@ use crate::types::Revision;
 const PREFIX_BYTES: usize = 5;
 const WATCH: &str = "/etcdserverpb.Watch/Watch";
 /// The other calls with a stream of requests. Each request is small; the bodies of all other calls are read as a whole.
-const STREAMS: [&str; 2] = ["/etcdserverpb.Lease/LeaseKeepAlive", REFLECTION];
+const STREAMS: [&str; 2] = [KEEP_ALIVE, REFLECTION];
+const KEEP_ALIVE: &str = "/etcdserverpb.Lease/LeaseKeepAlive";
 const REFLECTION: &str = "/grpc.reflection.v1.ServerReflection/ServerReflectionInfo";
 /// Longest request in a stream, which is a watcher of two long keys, and longest one that needs no credentials.
 const STREAMED_BYTES_MAX: usize = 64 << 10;
@@ -101,6 +103,7 @@ pub(super) struct GrpcRoutes {
 impl GrpcRoutes {
     pub(super) fn new(service: Arc<Service>) -> Self {
         let counters = Arc::new(CallCounters::new(&service.metrics));
+        service.hash_compactions_with(|view, at| hash::hash(view, at).ok());
         let api = EtcdApi { service };
         let reflection = tonic_reflection::server::Builder::configure()
             .register_encoded_file_descriptor_set(DESCRIPTORS)
@@ -172,7 +175,11 @@ impl GrpcRoutes {
             // The gateway has received all requests, so the call ends by itself.
             let is_complete = body.size_hint().exact().is_some();
             let body = self.counters.count_requests(body);
-            return self.route(parts, permit, body, if is_complete { terms.bounded() } else { terms }).await;
+            let terms = if is_complete { terms.bounded() } else { terms };
+            if parts.uri.path() == KEEP_ALIVE {
+                return self.api.keep_alive(permit.clone(), terms, body);
+            }
+            return self.route(parts, permit, body, terms).await;
         }
         let (started, uri) = (terms.started, parts.uri.clone());
         let time = service.time(started, terms.timeout);

@@ -264,3 +264,28 @@ fn a_checkpoint_comes_early_so_that_it_stays_small() {
         assert_eq!(state.records, records);
     }
 }
+
+#[test]
+fn renewals_of_a_lease_take_one_record_and_restore_to_the_same_state() {
+    use crate::kv::Action;
+
+    let (lease, mut store, mut records) = (LeaseId(7), Store::default(), Vec::new());
+    let put =
+        |key: &'static str| Txn::put(key.into(), Bytes::new(), Condition::Always).with_lease(lease).into();
+    let renew = || Action::Renew(vec![lease]);
+    let grant = |ttl_seconds| Action::Grant { lease, ttl_seconds };
+    let actions =
+        [grant(5), put("a"), renew(), renew(), Action::Revoke(lease), grant(9), renew(), put("b"), renew()];
+    for (index, action) in (1..).zip(actions) {
+        store.apply(LogIndex(index), LogTime(index), action.into(), &mut records).unwrap();
+    }
+    let mut checkpointer = Checkpointer::default();
+    for record in records {
+        checkpointer.push(record);
+    }
+    let leases = checkpointer.records.iter().filter(|record| matches!(record, Record::Lease(_)));
+    assert_eq!(leases.count(), 3, "two grants, and the end between them");
+    let mut restored = Store::at(store.revision());
+    checkpointer.records.into_iter().for_each(|record| restored.restore(record));
+    assert_eq!((restored.hash(), restored.lease(lease).unwrap().key_count()), (store.hash(), 1));
+}

@@ -6,7 +6,8 @@ use std::sync::Arc;
 use super::*;
 use crate::kv::{Command, Condition, Txn};
 use crate::raft::{
-    Append, Configuration, Entry, HardState, Member, Payload, Raft, RecoveredState, Settings, Signal,
+    Append, Configuration, Entry, HardState, Member, Payload, Raft, RecoveredState, RefusalReason, Settings,
+    Signal,
 };
 use crate::types::{LogPosition, LogTime, Session, Term};
 
@@ -19,6 +20,10 @@ impl Waiters for Numbers {
     type Cut = u32;
     type Admin = u32;
     type Look = u32;
+
+    fn source(reply: &u32) -> WriteSource {
+        WriteSource::Client((reply / 1_000).into())
+    }
 }
 
 const CREDITS: Credits = Credits { log: 4, apply: 1 };
@@ -208,4 +213,65 @@ fn a_message_that_was_dropped_at_once_leads_to_another_turn() {
     assert!(node.is_due());
     ask(&mut node, Instant(2), Vec::new());
     assert!(!node.is_due());
+}
+
+fn bulk(reply: u32, timeout: Duration) -> Request<Numbers> {
+    let command = Command::from(Txn::put("key".into(), vec![0; 1 << 20].into(), Condition::Always)).encode();
+    Request::Write { command, timeout, reply }
+}
+
+#[test]
+fn a_small_write_overtakes_bulk_writes_that_wait_for_admission() {
+    let mut node = leader();
+    let requests = (1..=5).map(|reply| bulk(reply, SECOND)).chain([write(6)]);
+    let (mut tasks, mut order) = (VecDeque::from(ask(&mut node, Instant(2), requests.collect())), Vec::new());
+    assert_eq!(node.queued_writes(), 3);
+    while let Some(task) = tasks.pop_front() {
+        match task {
+            Task::Log(inputs) => tasks.extend(report(&mut node, Instant(3), flushed(&inputs))),
+            Task::Apply(job) => {
+                order.extend(job.writers.iter().map(|(_, reply)| *reply));
+                tasks.extend(report(&mut node, Instant(3), applied(&job)));
+            }
+            _ => panic!("nothing is refused"),
+        }
+    }
+    assert_eq!(order, [1, 2, 6, 3, 4, 5]);
+}
+
+#[test]
+fn a_write_that_expires_before_its_admission_is_certainly_not_applied() {
+    let mut node = leader();
+    ask(&mut node, Instant(2), vec![bulk(1, SECOND), bulk(2, SECOND), bulk(3, Duration::from_micros(5))]);
+    assert_eq!(node.next_deadline(), Instant(7));
+    let tasks = ask(&mut node, Instant(7), Vec::new());
+    let [Task::RefuseWrite(3, refusal)] = &tasks[..] else { panic!("{} tasks", tasks.len()) };
+    assert_eq!(*refusal, Refusal::not_applied(RefusalReason::Timeout));
+}
+
+#[test]
+fn a_failed_write_makes_room_for_the_next_one() {
+    let (mut node, soon) = (node(3), Duration::from_micros(5));
+    ask(&mut node, Instant(2), vec![bulk(1, soon), bulk(2, soon), bulk(3, SECOND)]);
+    assert_eq!(ask(&mut node, Instant(7), Vec::new()).len(), 2);
+    assert!(node.is_due());
+    ask(&mut node, Instant(7), Vec::new());
+    assert_eq!((node.queued_writes(), node.is_due()), (0, false));
+}
+
+#[test]
+fn a_heavy_source_gets_no_room_back_before_its_responses_are_picked_up() {
+    let mut node = leader();
+    let tasks = ask(&mut node, Instant(2), (999..1_200).map(write).collect());
+    let ([Task::Log(inputs)], queued) = (&tasks[..], node.queued_writes()) else {
+        panic!("{} tasks", tasks.len())
+    };
+    let tasks = report(&mut node, Instant(3), flushed(inputs));
+    let [Task::Apply(job)] = &tasks[..] else { panic!("{} tasks", tasks.len()) };
+    assert!(queued > 100 && node.hold_until_delivered());
+    report(&mut node, Instant(4), applied(job));
+    assert_eq!(node.queued_writes(), queued);
+    node.on_delivered(1);
+    ask(&mut node, Instant(5), Vec::new());
+    assert!(node.queued_writes() < queued);
 }

@@ -4,6 +4,7 @@
 //! One turn is [`Dispatcher::take`], [`Dispatcher::check_time`], and [`Dispatcher::next_task`] until there is none. Then
 //! come the observations and the administrators' answers, and [`Dispatcher::end`] says whether there is another turn.
 
+mod admitting;
 #[cfg(test)]
 mod tests;
 
@@ -12,13 +13,15 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::admission;
+pub use super::lanes::{LaneLimits, WriteSource};
+use super::lanes::{Lanes, Ticket};
+pub use super::routing::{Core, CoreOutput};
 use crate::kv::{Action, Command};
 use crate::raft::{
-    AdminRefusal, ApplyInput, Change, Effect, Event, HaltReason, LogInput, Message, Observation, Proposal,
-    Raft, Refusal, RefusalReason, RoleName,
+    AdminRefusal, ApplyInput, Change, Event, HaltReason, LogInput, Message, Observation, Proposal, Refusal,
+    RoleName,
 };
-use crate::types::{Instant, IoId, LogIndex, NodeId, ProposalId, ReadId, RequestId, StagedId};
+use crate::types::{Instant, LogIndex, NodeId, ProposalId, ReadId, RequestId, StagedId};
 
 /// Taken from one queue in one turn, so that no queue starves the others.
 const MESSAGES_PER_TURN: usize = 256;
@@ -59,6 +62,23 @@ pub trait Waiters {
     type Admin;
     /// Who wants to see entries of the log.
     type Look;
+
+    /// Returns whose share a write counts against. By default, all writes have the same source.
+    fn source(_write: &Self::Write) -> WriteSource {
+        WriteSource::default()
+    }
+}
+
+/// How long an applied write spent in each stage.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub struct WriteStages {
+    /// In the queue of its lane.
+    pub admission: Duration,
+    /// From its admission until this node knew that it was committed.
+    pub commit: Duration,
+    /// From then until it was applied.
+    pub apply: Duration,
 }
 
 /// What the core is asked for. A `timeout` counts from when the core takes the request.
@@ -171,11 +191,29 @@ pub enum End {
     Stopped,
 }
 
+struct ApplyingWrites {
+    committed_at: Instant,
+    tickets: Vec<Ticket>,
+    awaits_delivery: bool,
+}
+
 /// A core, those who wait for its answers, and the credits for the queues that it fills.
 pub struct Dispatcher<W: Waiters> {
     core: Core,
     out: CoreOutput,
-    writers: HashMap<ProposalId, W::Write>,
+    lanes: Lanes,
+    /// Those without a ticket wait in `lanes`.
+    writers: HashMap<ProposalId, (W::Write, Option<Ticket>)>,
+    /// The writes of each job of apply.
+    applying: VecDeque<ApplyingWrites>,
+    /// Applied writes that keep their room until their job is delivered, and the deliveries that match no such job yet.
+    undelivered: VecDeque<Vec<Ticket>>,
+    deliveries: usize,
+    /// A failed write has made room in a lane since the last admission.
+    has_new_room: bool,
+    on_applied: Option<Box<dyn Fn(WriteStages) + Send>>,
+    /// The time of the current turn.
+    now: Instant,
     readers: HashMap<ReadId, W::Read>,
     cuts: Vec<W::Cut>,
     looks: Vec<W::Look>,
@@ -195,9 +233,16 @@ impl<W: Waiters> Dispatcher<W> {
     #[must_use]
     pub fn new(core: Core, first_id: u64, credits: Credits) -> Self {
         Self {
+            lanes: Lanes::new(LaneLimits::default(), core.raft().settings().uncommitted_bytes_max),
             core,
             out: CoreOutput::default(),
             writers: HashMap::new(),
+            applying: VecDeque::new(),
+            undelivered: VecDeque::new(),
+            deliveries: 0,
+            has_new_room: false,
+            on_applied: None,
+            now: Instant(0),
             readers: HashMap::new(),
             cuts: Vec::new(),
             looks: Vec::new(),
@@ -209,6 +254,24 @@ impl<W: Waiters> Dispatcher<W> {
             dropped: Vec::new(),
             stopping: None,
         }
+    }
+
+    /// Replaces the default limits of admission control. Call it before the first turn.
+    #[must_use]
+    pub fn with_lanes(self, limits: LaneLimits) -> Self {
+        Self { lanes: Lanes::new(limits, self.core.raft().settings().uncommitted_bytes_max), ..self }
+    }
+
+    /// Calls `observe` for each write of this node that is applied.
+    #[must_use]
+    pub fn with_observer(self, observe: Box<dyn Fn(WriteStages) + Send>) -> Self {
+        Self { on_applied: Some(observe), ..self }
+    }
+
+    /// Returns how many writes wait for admission.
+    #[must_use]
+    pub fn queued_writes(&self) -> usize {
+        self.lanes.len()
     }
 
     /// The core, to look at.
@@ -238,13 +301,14 @@ impl<W: Waiters> Dispatcher<W> {
     /// Whether the next turn is due at once, whatever waits.
     #[must_use]
     pub fn is_due(&self) -> bool {
-        !self.dropped.is_empty()
+        !self.dropped.is_empty() || (self.has_new_room && self.has_credit())
     }
 
     /// When the next turn is due at the latest.
     #[must_use]
     pub fn next_deadline(&self) -> Instant {
         let deadline = self.core.raft().next_deadline();
+        let deadline = self.lanes.next_deadline().map_or(deadline, |expiry| expiry.min(deadline));
         self.stopping.map_or(deadline, |since| deadline.min(since.after(DRAIN_TIMEOUT)))
     }
 
@@ -268,6 +332,7 @@ impl<W: Waiters> Dispatcher<W> {
                 }
                 Completion::Apply { event, upkeep } => {
                     self.apply_jobs -= 1;
+                    self.finish_applied(clock());
                     if let Some(action) = upkeep {
                         self.propose_upkeep(&clock, *action);
                     }
@@ -280,9 +345,21 @@ impl<W: Waiters> Dispatcher<W> {
         for (to, unsent) in std::mem::take(&mut self.dropped) {
             self.step(&clock, Event::SendDropped { to, unsent });
         }
+        self.now = clock();
+        while self.deliveries > 0
+            && let Some(tickets) = self.undelivered.pop_front()
+        {
+            self.deliveries -= 1;
+            self.lanes.finish(self.now, &tickets, true);
+        }
+        self.expire_queued();
         if self.has_credit() {
             messages.take(MESSAGES_PER_TURN).for_each(|event| self.step(&clock, event));
             self.take_requests(clock, requests.take(REQUESTS_PER_TURN));
+        }
+        let checks = cfg!(debug_assertions) || self.core.raft().settings().self_checks;
+        if checks && self.writers.is_empty() && self.applying.is_empty() && self.undelivered.is_empty() {
+            self.lanes.assert_idle();
         }
     }
 
@@ -307,13 +384,8 @@ impl<W: Waiters> Dispatcher<W> {
             self.last_id = self.last_id.wrapping_add(1);
             match request {
                 Request::Write { command, timeout, reply } => {
-                    let id = ProposalId(self.last_id);
-                    self.writers.insert(id, reply);
-                    if self.stopping.is_some() {
-                        self.out.failed_writes.push_back((id, Refusal::not_applied(RefusalReason::NoLeader)));
-                    } else {
-                        proposals.push(Proposal { id, command, deadline: now.after(timeout) });
-                    }
+                    let (id, deadline) = (ProposalId(self.last_id), now.after(timeout));
+                    proposals.extend(self.offer(now, Proposal { id, command, deadline }, reply));
                 }
                 Request::Read { timeout, reply } => {
                     let id = ReadId(self.last_id);
@@ -333,6 +405,11 @@ impl<W: Waiters> Dispatcher<W> {
                 Request::Stop => self.stopping = self.stopping.or(Some(now)),
             }
         }
+        self.has_new_room = false;
+        self.lanes.admit(now, |proposal, ticket| {
+            self.writers.get_mut(&proposal.id).expect("a queued write has a writer").1 = Some(ticket);
+            proposals.push(proposal);
+        });
         if !proposals.is_empty() {
             self.step(&clock, Event::Propose { proposals });
         }
@@ -390,7 +467,9 @@ impl<W: Waiters> Dispatcher<W> {
             }
         }
         while let Some((id, refusal)) = self.out.failed_writes.pop_front() {
-            if let Some(reply) = self.writers.remove(&id) {
+            if let Some((reply, ticket)) = self.writers.remove(&id) {
+                self.lanes.finish(self.now, ticket.as_slice(), false);
+                self.has_new_room = self.lanes.len() > 0;
                 return Some(Task::RefuseWrite(reply, refusal));
             }
         }
@@ -399,12 +478,14 @@ impl<W: Waiters> Dispatcher<W> {
 
     fn apply_job(&mut self) -> ApplyJob<W> {
         let inputs = std::mem::take(&mut self.out.apply);
-        let (mut writers, mut readers) = (Vec::new(), Vec::new());
+        let (mut writers, mut tickets, mut readers) = (Vec::new(), Vec::new(), Vec::new());
         for input in &inputs {
             match input {
                 ApplyInput::Entries(entries) => {
                     for id in entries.iter().filter_map(|committed| committed.proposal) {
-                        writers.extend(self.writers.remove(&id).map(|reply| (id, reply)));
+                        let Some((reply, ticket)) = self.writers.remove(&id) else { continue };
+                        writers.push((id, reply));
+                        tickets.extend(ticket);
                     }
                 }
                 ApplyInput::Reads { ids, .. } => {
@@ -413,6 +494,7 @@ impl<W: Waiters> Dispatcher<W> {
                 ApplyInput::Install { .. } | ApplyInput::SendSnapshot { .. } => {}
             }
         }
+        self.applying.push_back(ApplyingWrites { committed_at: self.now, tickets, awaits_delivery: false });
         ApplyJob { inputs, writers, readers, cuts: std::mem::take(&mut self.cuts) }
     }
 
@@ -447,125 +529,5 @@ impl<W: Waiters> Dispatcher<W> {
         let is_drained = self.log_jobs == 0 && self.apply_jobs == 0 && self.writers.is_empty();
         let is_over = |since: Instant| is_drained || clock().since(since) >= DRAIN_TIMEOUT;
         self.stopping.is_some_and(is_over).then_some(End::Stopped)
-    }
-}
-
-/// The consensus core and the routing of its effects.
-pub struct Core {
-    raft: Raft,
-    durable: IoId,
-    applied: LogIndex,
-    held: Option<DeferredApply>,
-}
-
-/// What apply is to do once a snapshot is durably the state: no change of the state may reach the state store while
-/// that still holds the old one.
-#[derive(Default)]
-struct DeferredApply {
-    until: IoId,
-    inputs: Vec<ApplyInput>,
-}
-
-/// What the core wants done, sorted by who does it. Drained by the caller after every turn.
-#[derive(Debug, Default)]
-pub struct CoreOutput {
-    /// For the log, in order.
-    pub log: Vec<LogInput>,
-    /// For apply, in order.
-    pub apply: Vec<ApplyInput>,
-    /// To send at once.
-    pub sends: VecDeque<(NodeId, Message)>,
-    /// Reads that are linearizable now, and those that failed.
-    pub reads: VecDeque<(ReadId, Result<(), Refusal>)>,
-    /// Writes that ended other than by being applied here.
-    pub failed_writes: VecDeque<(ProposalId, Refusal)>,
-    /// Administrators' requests that ended.
-    pub replies: VecDeque<(RequestId, Result<LogIndex, AdminRefusal>)>,
-    /// Received snapshots that are of no use.
-    pub dropped_snapshots: VecDeque<StagedId>,
-    /// The entry that removed this node from its cluster.
-    pub removed: Option<LogIndex>,
-    /// To count and log.
-    pub observations: Vec<Observation>,
-    /// Stop the process.
-    pub halt: Option<HaltReason>,
-}
-
-impl Core {
-    /// Wraps a core whose entries up to `applied` have been applied.
-    #[must_use]
-    pub fn new(raft: Raft, applied: LogIndex) -> Self {
-        Self { raft, durable: IoId(0), applied, held: None }
-    }
-
-    /// The consensus state, to look at.
-    #[must_use]
-    pub fn raft(&self) -> &Raft {
-        &self.raft
-    }
-
-    /// The last applied index that the core was told of.
-    #[must_use]
-    pub fn applied(&self) -> LogIndex {
-        self.applied
-    }
-
-    /// Takes one event.
-    pub fn handle(&mut self, now: Instant, event: Event, out: &mut CoreOutput) {
-        match &event {
-            Event::Appended { io } => {
-                self.durable = self.durable.max(*io);
-                self.release(out);
-            }
-            Event::Applied { index, .. } => self.applied = self.applied.max(*index),
-            _ => {}
-        }
-        let event = admission::without_unappliable(event, self.raft.feature_level(), out);
-        let mut effects = Vec::new();
-        self.raft.step(now, event, &mut effects);
-        for effect in effects {
-            self.route(effect, out);
-        }
-    }
-
-    /// Passes on what waited for a snapshot to be durable.
-    fn release(&mut self, out: &mut CoreOutput) {
-        if let Some(held) = self.held.take_if(|held| held.until <= self.durable) {
-            out.apply.extend(held.inputs);
-        }
-    }
-
-    fn route(&mut self, effect: Effect, out: &mut CoreOutput) {
-        match effect {
-            Effect::Log(LogInput::Acknowledge { to, promise, after })
-                if self.raft.settings().rules.may_acknowledge(after, self.durable) =>
-            {
-                out.sends.push_back((to, promise.into()));
-            }
-            Effect::Log(input) => {
-                if let LogInput::Install { io, .. } = &input {
-                    // What was held for an earlier one stays before it.
-                    self.held.get_or_insert_default().until = *io;
-                }
-                out.log.push(input);
-            }
-            Effect::Apply(ApplyInput::Reads { ids, index }) if index <= self.applied => {
-                out.reads.extend(ids.into_iter().map(|id| (id, Ok(()))));
-            }
-            Effect::Apply(input) => match &mut self.held {
-                Some(held) => held.inputs.push(input),
-                None => out.apply.push(input),
-            },
-            Effect::Send { to, signal } => out.sends.push_back((to, signal.into())),
-            Effect::ReadFailed { ids, refusal } => {
-                out.reads.extend(ids.into_iter().map(|id| (id, Err(refusal))));
-            }
-            Effect::ProposalFailed { id, refusal } => out.failed_writes.push_back((id, refusal)),
-            Effect::Reply { request, result } => out.replies.push_back((request, result)),
-            Effect::DropSnapshot { staged } => out.dropped_snapshots.push_back(staged),
-            Effect::Removed { index } => out.removed = Some(index),
-            Effect::Observe(observation) => out.observations.push(observation),
-            Effect::Halt(reason) => out.halt = Some(reason),
-        }
     }
 }

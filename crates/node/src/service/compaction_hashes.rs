@@ -1,0 +1,83 @@
+//! The hashes that etcd computes during its compactions. `HashKV` returns them for those revisions afterwards.
+
+use std::collections::VecDeque;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use tokio::runtime::Handle as Runtime;
+use tokio::sync::watch;
+
+use super::Service;
+use crate::driver::Handle;
+use crate::kv::View;
+use crate::time_slice::in_background;
+use crate::types::Revision;
+
+/// Compactions whose hashes are kept, as in etcd.
+const HASHES_MAX: usize = 10;
+
+/// Hashes a state up to a revision.
+pub(crate) type HashState = fn(&View, Revision) -> Option<u32>;
+
+struct CompactionHash {
+    revision: Revision,
+    /// The compact revision before this compaction.
+    previous: Revision,
+    hash: watch::Receiver<Option<u32>>,
+}
+
+/// The hashes of the latest compactions since this process started.
+#[derive(Clone, Default)]
+pub(super) struct CompactionHashes(Arc<Mutex<VecDeque<CompactionHash>>>);
+
+impl CompactionHashes {
+    /// Hashes the state before each compaction of `replica`, in the background.
+    pub(super) fn follow(&self, replica: &Handle, hash_state: HashState) {
+        let (hashes, runtime) = (self.clone(), Runtime::current());
+        replica.on_compaction(move |view, revision| {
+            let mut hashes = hashes.lock();
+            // A view keeps the compacted rows in memory, so only one is hashed at a time.
+            if hashes
+                .back()
+                .is_some_and(|last| last.hash.has_changed().is_ok() && last.hash.borrow().is_none())
+            {
+                return;
+            }
+            if hashes.len() == HASHES_MAX {
+                hashes.pop_front();
+            }
+            let (done, hash) = watch::channel(None);
+            hashes.push_back(CompactionHash { revision, previous: view.compact_revision(), hash });
+            runtime.spawn_blocking(move || done.send_replace(in_background(|| hash_state(&view, revision))));
+        });
+    }
+
+    fn lock(&self) -> MutexGuard<'_, VecDeque<CompactionHash>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Service {
+    /// Sets how compactions are hashed if [`RuleSettings::hashes_compactions`](super::RuleSettings) asks for it.
+    pub(crate) fn hash_compactions_with(&self, hash_state: HashState) {
+        let _ = self.hash_state.set(hash_state);
+        self.follow_compactions();
+    }
+
+    /// Does nothing until both the hash function and the replica are there.
+    pub(super) fn follow_compactions(&self) {
+        if let (true, Some(hash_state), Ok(replica)) =
+            (self.rules.hashes_compactions, self.hash_state.get(), self.replica())
+        {
+            self.compaction_hashes.follow(replica, *hash_state);
+        }
+    }
+
+    /// Returns the hash of the compaction to `revision`, if it is known, and the compact revision before it.
+    pub(crate) async fn compaction_hash(&self, revision: Revision) -> Option<(u32, Revision)> {
+        let known =
+            |each: &CompactionHash| (each.revision == revision).then(|| (each.hash.clone(), each.previous));
+        let (mut hash, previous) = self.compaction_hashes.lock().iter().find_map(known)?;
+        let hash = *hash.wait_for(Option::is_some).await.ok()?;
+        Some((hash?, previous))
+    }
+}

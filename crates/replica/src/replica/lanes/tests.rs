@@ -1,0 +1,141 @@
+//! Lanes in front of a model of the log: first in, first out, with a fixed delay and a limited rate.
+
+use super::*;
+use crate::random::Random;
+
+const MIB: usize = 1 << 20;
+
+/// Clients of one source. Each sends its next write when the previous one is applied.
+#[derive(Clone, Copy)]
+struct Clients {
+    count: usize,
+    bytes: usize,
+}
+
+#[derive(Clone, Copy, Default, Debug)]
+struct Served {
+    bytes: usize,
+    longest_micros: u64,
+}
+
+fn write(id: u64, bytes: usize, deadline: u64) -> Proposal {
+    static ZEROS: [u8; MIB] = [0; MIB];
+    Proposal { id: ProposalId(id), command: ZEROS[..bytes].into(), deadline: Instant(deadline) }
+}
+
+/// Runs four seconds against a log that applies 40 bytes of cost per microsecond. Returns what each source got in the last two.
+fn run(delay_micros: u64, sources: &[Clients]) -> Vec<Served> {
+    let mut lanes = Lanes::new(LaneLimits::default(), usize::MAX);
+    let (mut log, mut free_at, mut now) = (VecDeque::new(), 0, Instant(1));
+    let mut served = vec![Served::default(); sources.len()];
+    let mut ready: Vec<usize> = (0..sources.len()).flat_map(|at| vec![at; sources[at].count]).collect();
+    while now.0 < 4_000_000 {
+        let mut append = |proposal: Proposal, ticket: Ticket| {
+            free_at = free_at.max(now.0) + ticket.cost as u64 / 40;
+            log.push_back((Instant(free_at + delay_micros), proposal, ticket));
+        };
+        for at in ready.drain(..) {
+            let proposal = write(at as u64, sources[at].bytes, u64::MAX);
+            if let Arrival::Admitted(proposal, ticket) =
+                lanes.arrive(now, WriteSource::Client(at as u64), proposal)
+            {
+                append(proposal, ticket);
+            }
+        }
+        lanes.admit(now, append);
+        let (done_at, proposal, ticket) = log.pop_front().unwrap();
+        let at = usize::try_from(proposal.id.0).unwrap();
+        now = done_at;
+        if now.0 > 2_000_000 {
+            served[at].bytes += proposal.command.len();
+            served[at].longest_micros = served[at].longest_micros.max(now.0 - ticket.arrived_at.0);
+        }
+        let tickets = [ticket];
+        lanes.measure(now, &tickets);
+        lanes.finish(now, &tickets, true);
+        ready.push(at);
+    }
+    served
+}
+
+#[test]
+fn a_small_write_waits_for_the_slack_and_not_for_all_bulk_writes() {
+    let served = run(1_000, &[Clients { count: 64, bytes: MIB }, Clients { count: 4, bytes: 128 }]);
+    assert!(served[0].longest_micros > 1_500_000, "{served:?}");
+    assert!(served[1].longest_micros < 200_000, "{served:?}");
+    assert!(served[0].bytes > 75_000_000, "the log stays busy: {served:?}");
+}
+
+#[test]
+fn a_light_source_does_not_queue_behind_a_thousand_busy_clients() {
+    let light = Clients { count: 8, bytes: 128 };
+    let (alone, shared) = (run(1_000, &[light]), run(1_000, &[light, Clients { count: 1_000, bytes: 128 }]));
+    assert!(shared[0].longest_micros < 3 * alone[0].longest_micros, "{alone:?} {shared:?}");
+    assert!(shared[0].bytes + shared[1].bytes > 8_500_000, "the log stays busy: {shared:?}");
+}
+
+#[test]
+fn sources_get_equal_bytes_whatever_their_numbers_of_clients_and_their_sizes() {
+    let served = run(1_000, &[Clients { count: 200, bytes: MIB }, Clients { count: 100, bytes: MIB / 16 }]);
+    assert!(served[0].bytes.abs_diff(served[1].bytes) < served[0].bytes / 8, "{served:?}");
+}
+
+#[test]
+fn windows_grow_to_fill_a_link_between_regions() {
+    let small = run(100_000, &[Clients { count: 4_000, bytes: 128 }; 2]);
+    assert!(small[0].bytes + small[1].bytes > 8_000_000, "{small:?}");
+    let bulk = run(200_000, &[Clients { count: 64, bytes: MIB }]);
+    assert!(bulk[0].bytes > 70_000_000, "{bulk:?}");
+}
+
+#[test]
+fn a_full_lane_refuses_the_source_that_filled_it_and_no_other_lane() {
+    let mut lanes = Lanes::new(LaneLimits::default(), 4 * MIB);
+    let mut arrive = |source, bytes| match lanes.arrive(Instant(1), source, write(1, bytes, 9)) {
+        Arrival::Admitted(..) => 'a',
+        Arrival::Queued => 'q',
+        Arrival::Refused => 'r',
+    };
+    assert_eq!((0..5).map(|_| arrive(WriteSource::Client(1), MIB)).collect::<String>(), "aaqqr");
+    assert_eq!((2..5).map(|source| arrive(WriteSource::Client(source), MIB)).collect::<String>(), "qqr");
+    assert_eq!([arrive(WriteSource::Client(1), 100), arrive(WriteSource::System, MIB)], ['a', 'a']);
+}
+
+#[test]
+fn every_write_is_admitted_or_expires_exactly_once_and_no_room_is_lost() {
+    for seed in 0..100 {
+        let mut random = Random::from_seed(seed);
+        let limits = LaneLimits {
+            small_bytes_max: 50,
+            overhead_bytes: 5,
+            allowance_bytes: 60,
+            bulk_window_bytes_min: 200,
+        };
+        let (mut lanes, mut tickets, mut open) = (Lanes::new(limits, 2_000), Vec::new(), BTreeSet::new());
+        let mut now = Instant(0);
+        for id in 0..1_000 {
+            now.0 += random.below(2_000);
+            let proposal = write(id, random.index(150), now.0 + random.below(100_000));
+            match lanes.arrive(now, WriteSource::Client(random.below(4)), proposal) {
+                Arrival::Admitted(_, ticket) => tickets.push(ticket),
+                Arrival::Queued => assert!(open.insert(id)),
+                Arrival::Refused => {}
+            }
+            if random.chance(600) && !tickets.is_empty() {
+                lanes.finish(now, &[tickets.swap_remove(random.index(tickets.len()))], random.chance(900));
+            }
+            while let Some(id) = lanes.take_expired(now) {
+                assert!(open.remove(&id.0), "seed {seed}");
+            }
+            lanes.admit(now, |proposal, ticket| {
+                assert!(open.remove(&proposal.id.0) && proposal.deadline > now, "seed {seed}");
+                tickets.push(ticket);
+            });
+            assert_eq!(lanes.len(), open.len());
+            assert!(open.is_empty() || !tickets.is_empty(), "writes wait for nothing, seed {seed}");
+        }
+        while lanes.take_expired(Instant(u64::MAX)).is_some() {}
+        lanes.finish(now, &tickets, true);
+        lanes.assert_idle();
+    }
+}

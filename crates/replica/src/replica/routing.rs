@@ -1,0 +1,129 @@
+//! The consensus core, with its effects sorted by the part that carries them out.
+
+use std::collections::VecDeque;
+
+use super::admission;
+use crate::raft::{
+    AdminRefusal, ApplyInput, Effect, Event, HaltReason, LogInput, Message, Observation, Raft, Refusal,
+};
+use crate::types::{Instant, IoId, LogIndex, NodeId, ProposalId, ReadId, RequestId, StagedId};
+
+/// The consensus core and the routing of its effects.
+pub struct Core {
+    raft: Raft,
+    durable: IoId,
+    applied: LogIndex,
+    held: Option<DeferredApply>,
+}
+
+/// What apply is to do once a snapshot is durably the state: no change of the state may reach the state store while
+/// that still holds the old one.
+#[derive(Default)]
+struct DeferredApply {
+    until: IoId,
+    inputs: Vec<ApplyInput>,
+}
+
+/// What the core wants done, sorted by who does it. Drained by the caller after every turn.
+#[derive(Debug, Default)]
+pub struct CoreOutput {
+    /// For the log, in order.
+    pub log: Vec<LogInput>,
+    /// For apply, in order.
+    pub apply: Vec<ApplyInput>,
+    /// To send at once.
+    pub sends: VecDeque<(NodeId, Message)>,
+    /// Reads that are linearizable now, and those that failed.
+    pub reads: VecDeque<(ReadId, Result<(), Refusal>)>,
+    /// Writes that ended other than by being applied here.
+    pub failed_writes: VecDeque<(ProposalId, Refusal)>,
+    /// Administrators' requests that ended.
+    pub replies: VecDeque<(RequestId, Result<LogIndex, AdminRefusal>)>,
+    /// Received snapshots that are of no use.
+    pub dropped_snapshots: VecDeque<StagedId>,
+    /// The entry that removed this node from its cluster.
+    pub removed: Option<LogIndex>,
+    /// To count and log.
+    pub observations: Vec<Observation>,
+    /// Stop the process.
+    pub halt: Option<HaltReason>,
+}
+
+impl Core {
+    /// Wraps a core whose entries up to `applied` have been applied.
+    #[must_use]
+    pub fn new(raft: Raft, applied: LogIndex) -> Self {
+        Self { raft, durable: IoId(0), applied, held: None }
+    }
+
+    /// The consensus state, to look at.
+    #[must_use]
+    pub fn raft(&self) -> &Raft {
+        &self.raft
+    }
+
+    /// The last applied index that the core was told of.
+    #[must_use]
+    pub fn applied(&self) -> LogIndex {
+        self.applied
+    }
+
+    /// Takes one event.
+    pub fn handle(&mut self, now: Instant, event: Event, out: &mut CoreOutput) {
+        match &event {
+            Event::Appended { io } => {
+                self.durable = self.durable.max(*io);
+                self.release(out);
+            }
+            Event::Applied { index, .. } => self.applied = self.applied.max(*index),
+            _ => {}
+        }
+        let event = admission::without_unappliable(event, self.raft.feature_level(), out);
+        let mut effects = Vec::new();
+        self.raft.step(now, event, &mut effects);
+        for effect in effects {
+            self.route(effect, out);
+        }
+    }
+
+    /// Passes on what waited for a snapshot to be durable.
+    fn release(&mut self, out: &mut CoreOutput) {
+        if let Some(held) = self.held.take_if(|held| held.until <= self.durable) {
+            out.apply.extend(held.inputs);
+        }
+    }
+
+    fn route(&mut self, effect: Effect, out: &mut CoreOutput) {
+        match effect {
+            Effect::Log(LogInput::Acknowledge { to, promise, after })
+                if self.raft.settings().rules.may_acknowledge(after, self.durable) =>
+            {
+                out.sends.push_back((to, promise.into()));
+            }
+            Effect::Log(input) => {
+                if let LogInput::Install { io, .. } = &input {
+                    // What was held for an earlier one stays before it.
+                    self.held.get_or_insert_default().until = *io;
+                }
+                out.log.push(input);
+            }
+            Effect::Apply(ApplyInput::Reads { ids, index }) if index <= self.applied => {
+                out.reads.extend(ids.into_iter().map(|id| (id, Ok(()))));
+            }
+            Effect::Apply(input) => match &mut self.held {
+                Some(held) => held.inputs.push(input),
+                None => out.apply.push(input),
+            },
+            Effect::Send { to, signal } => out.sends.push_back((to, signal.into())),
+            Effect::ReadFailed { ids, refusal } => {
+                out.reads.extend(ids.into_iter().map(|id| (id, Err(refusal))));
+            }
+            Effect::ProposalFailed { id, refusal } => out.failed_writes.push_back((id, refusal)),
+            Effect::Reply { request, result } => out.replies.push_back((request, result)),
+            Effect::DropSnapshot { staged } => out.dropped_snapshots.push_back(staged),
+            Effect::Removed { index } => out.removed = Some(index),
+            Effect::Observe(observation) => out.observations.push(observation),
+            Effect::Halt(reason) => out.halt = Some(reason),
+        }
+    }
+}
