@@ -2,8 +2,7 @@
 
 use std::process::ExitCode;
 
-use kuberaft_allocator as _;
-
 fn main() -> ExitCode {
+    let _ = kuberaft::server::OWN_ARENA.set(kuberaft_allocator::use_io_arena);
     kuberaft::cli::run()
 }

@@ -322,8 +322,12 @@ pub struct Flags {
     #[arg(long, value_name = "IP", hide_short_help = true, help_heading = "Kubernetes")]
     pub(super) pod_ip: Option<IpAddr>,
 
-    /// Threads that serve clients, and as many that serve peers; consensus, log and state have their own [default: 2; 1 with
-    /// fewer than four cores]
+    /// Cores that this node is meant to use, if fewer than it can; sets the default of --worker-threads
+    #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u16).range(1..), hide_short_help = true, help_heading = "Process")]
+    pub(super) cpus: Option<u16>,
+
+    /// Threads that serve clients; as many, up to four, serve peers [default: half of the cores, from 2 to 16; 1 with fewer than
+    /// four cores]
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u16).range(1..=256), help_heading = "Process")]
     pub(super) worker_threads: Option<u16>,
 

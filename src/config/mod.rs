@@ -295,9 +295,14 @@ pub enum ConfigError {
     LogLevel(String),
 }
 
-/// A second thread without a core of its own only adds wake-ups.
-fn worker_threads() -> usize {
-    std::thread::available_parallelism().map_or(1, |cores| if cores.get() < 4 { 1 } else { 2 })
+fn cores() -> usize {
+    std::thread::available_parallelism().map_or(1, usize::from)
+}
+
+/// The default number of I/O threads on `cores`, of which the node is meant to use `cpus`. A second thread without a core of its
+/// own only adds wake-ups. Half of the cores are left to peers, log and apply, and beyond 16 threads apply is the limit.
+fn worker_threads(cores: usize, cpus: Option<u16>) -> usize {
+    if cores < 4 { 1 } else { (cpus.map_or(cores, usize::from).min(cores) / 2).clamp(2, 16) }
 }
 
 /// How long another process's lock of the data directory is waited for outside Kubernetes.
@@ -404,7 +409,9 @@ impl Config {
             limits,
             clients: flags.clients.settings()?,
             tls: flags.tls.settings()?,
-            worker_threads: flags.worker_threads.map_or_else(worker_threads, usize::from),
+            worker_threads: flags
+                .worker_threads
+                .map_or_else(|| worker_threads(cores(), flags.cpus), usize::from),
             log: LogSettings { format: flags.log_format, level },
             exit_with_parent: flags.exit_with_parent,
         })

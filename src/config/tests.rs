@@ -402,3 +402,9 @@ fn members_identify_themselves_in_one_way() {
     let Some(PeerSource::Secret(secret)) = config.tls.peer else { panic!("{:?}", config.tls.peer) };
     assert_eq!((secret.source, secret.lifetime), (SecretSource::File("s".into()), Duration::from_secs(2)));
 }
+
+#[test]
+fn io_threads_grow_with_the_cores_that_a_node_is_meant_to_use() {
+    assert_eq!([2, 4, 8, 16, 128].map(|cores| super::worker_threads(cores, None)), [1, 2, 4, 8, 16]);
+    assert_eq!([1, 8, 200].map(|cpus| super::worker_threads(24, Some(cpus))), [2, 4, 12]);
+}

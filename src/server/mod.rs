@@ -63,9 +63,16 @@ pub fn run(config: &Config, log: &Lines) -> Result<(), ServerError> {
 /// Why it could not start or continue.
 pub fn run_with(config: &Config, options: &RunOptions, log: &Lines) -> Result<(), ServerError> {
     let connections = descriptors::raise_limit();
-    let runtime = io_threads(config, "io").build()?;
+    // With few threads, one arena has little contention and wastes the least memory.
+    let own_arena = OWN_ARENA.get().copied().filter(|_| config.worker_threads > 2).unwrap_or(|| {});
+    let runtime = io_threads(config.worker_threads, "io").on_thread_start(own_arena).build()?;
     // Peers have threads of their own: no load of clients holds up a heartbeat.
-    let peers = io_threads(config, "peers").on_thread_start(time_slice::shorten).build()?;
+    let peers = io_threads(config.worker_threads.min(PEER_THREADS_MAX), "peers")
+        .on_thread_start(move || {
+            own_arena();
+            time_slice::shorten();
+        })
+        .build()?;
     let ended = runtime.block_on(async {
         let mut signals = Signals::listen()?;
         let threads = ThreadMonitor::default();
@@ -100,9 +107,16 @@ pub fn run_with(config: &Config, options: &RunOptions, log: &Lines) -> Result<()
     ended.map(|_| ())
 }
 
-fn io_threads(config: &Config, name: &'static str) -> runtime::Builder {
+/// Each peer has one stream in each direction, so more threads would find no work.
+const PEER_THREADS_MAX: usize = 4;
+
+/// Moves the calling thread to another arena of the allocator. Only the program knows which allocator it links.
+#[doc(hidden)]
+pub static OWN_ARENA: std::sync::OnceLock<fn()> = std::sync::OnceLock::new();
+
+fn io_threads(threads: usize, name: &'static str) -> runtime::Builder {
     let mut builder = runtime::Builder::new_multi_thread();
-    builder.worker_threads(config.worker_threads).thread_name(name).enable_all();
+    builder.worker_threads(threads).thread_name(name).enable_all();
     builder
 }
 

@@ -1,5 +1,9 @@
 //! jemalloc and its settings.
 
+use std::ffi::{CStr, c_uint};
+use std::sync::OnceLock;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
 use tikv_jemallocator::Jemalloc;
 
 /// The choice is explained in `docs/performance.md`, section "The allocator".
@@ -19,3 +23,51 @@ static ALLOCATOR: Jemalloc = Jemalloc;
 static ALLOCATOR_SETTINGS: &u8 =
     &c"narenas:1,dirty_decay_ms:1000,muzzy_decay_ms:0,tcache_max:131072,tcache_nslots_large:4"
         .to_bytes_with_nul()[0];
+
+/// Moves the calling thread to one of the arenas for I/O threads, so that it does not contend with apply for the first arena's
+/// locks. If jemalloc cannot create the arena, the thread stays where it is.
+pub fn use_io_arena() {
+    // An arena is never destroyed, and a runtime's threads come and go. So they take turns at a fixed number.
+    static ARENAS: [OnceLock<Option<c_uint>>; 16] = [const { OnceLock::new() }; _];
+    static NEXT: AtomicUsize = AtomicUsize::new(0);
+    let slot = &ARENAS[NEXT.fetch_add(1, Ordering::Relaxed) % ARENAS.len()];
+    if let Some(arena) = *slot.get_or_init(|| control(c"arenas.create", None)) {
+        control(c"thread.arena", Some(arena));
+    }
+}
+
+/// Reads a control of jemalloc whose type is `unsigned`, and sets it to `new`.
+#[expect(unsafe_code, reason = "jemalloc's controls have only a C interface")]
+fn control(name: &CStr, mut new: Option<c_uint>) -> Option<c_uint> {
+    let (mut old, mut bytes): (c_uint, usize) = (0, size_of::<c_uint>());
+    let (new, new_bytes) = new.as_mut().map_or((std::ptr::null_mut(), 0), |new| (&raw mut *new, bytes));
+    // SAFETY: the name ends with a zero. Each pointer is null or valid for the length that comes with it.
+    let failure = unsafe {
+        tikv_jemalloc_sys::mallctl(
+            name.as_ptr(),
+            (&raw mut old).cast(),
+            &raw mut bytes,
+            new.cast(),
+            new_bytes,
+        )
+    };
+    (failure == 0).then_some(old)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn io_threads_leave_the_first_arena_and_do_not_share_one() {
+        let arena_after = |start: fn()| {
+            let thread = std::thread::spawn(move || {
+                start();
+                control(c"thread.arena", None).unwrap()
+            });
+            thread.join().unwrap()
+        };
+        let (first, one, other) = (arena_after(|| {}), arena_after(use_io_arena), arena_after(use_io_arena));
+        assert!(first == 0 && one != 0 && other != 0 && one != other, "{first} {one} {other}");
+    }
+}

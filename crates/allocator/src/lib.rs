@@ -4,3 +4,5 @@
 //! the root package.
 
 mod allocator;
+
+pub use allocator::use_io_arena;
