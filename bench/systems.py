@@ -100,6 +100,11 @@ class System:
         """Resident memory of the largest node."""
         return max(resident_mib(server.pid) for server in self.servers)
 
+    def written_bytes(self):
+        """Bytes that the servers have sent to the disk so far."""
+        counts = (Path(f"/proc/{server.pid}/io").read_text() for server in self.servers)
+        return sum(int(re.search(r"^write_bytes: (\d+)", text, re.MULTILINE)[1]) for text in counts)
+
     def cpu_s(self):
         """Seconds of CPU, user and system, that the servers have used so far."""
         total = 0

@@ -26,6 +26,11 @@ pub(super) struct Args {
     #[arg(long, value_enum, default_value_t, value_name = "NAME", hide_possible_values = true)]
     op: BenchOperation,
 
+    /// Imitate a Kubernetes API server over the etcd v3 API: compare-and-swap on leases, pods and nodes, with watches and paged
+    /// lists. This compacts the whole store's history every two seconds
+    #[arg(long, conflicts_with_all = ["protocol", "op", "read_percent", "consistency", "value_bytes", "watch_streams", "stalled_streams", "watchers", "watch"])]
+    kubernetes: bool,
+
     /// Share of reads in a mixed load, in percent
     #[arg(long, value_name = "PERCENT", default_value_t = 50, value_parser = clap::value_parser!(u8).range(0..=100))]
     read_percent: u8,
@@ -166,7 +171,12 @@ pub(super) fn run(args: &Args) -> Result<(), CliError> {
     };
     let authorization = args.endpoints.credentials()?.map(|credentials| credentials.header());
     let authorization = authorization.as_ref().and_then(|header| header.to_str().ok());
-    let report = bench::run_as(&args.settings()?, authorization, show);
+    let settings = args.settings()?;
+    let report = if args.kubernetes {
+        bench::run_kubernetes(&settings, authorization, show)
+    } else {
+        bench::run_as(&settings, authorization, show)
+    };
     if is_shown {
         note_part!("\r{:60}\r", "");
     }

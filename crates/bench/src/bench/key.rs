@@ -20,7 +20,8 @@ pub(super) fn of(mut number: u64) -> [u8; FIRST.len()] {
 
 /// The number of a key of the load.
 pub(super) fn number_of(key: &[u8]) -> Option<u64> {
-    std::str::from_utf8(key.strip_prefix(PREFIX.as_bytes())?).ok()?.parse().ok()
+    let name = key.strip_prefix(PREFIX.as_bytes())?.rsplit(|byte| *byte == b'/').next()?;
+    std::str::from_utf8(name).ok()?.parse().ok()
 }
 
 /// An encoded request with a place for a key.

@@ -1,42 +1,40 @@
 //! The load generator: puts load on a cluster and measures it. Each thread runs a share of the clients on a runtime of
 //! its own and keeps its own results; what they share are a few atomics.
 
+mod clients;
 mod etcd;
 mod grpc;
 mod http;
 mod http2;
 mod key;
+mod kubernetes;
 mod multiplexed;
 mod report;
 mod schedule;
 mod tally;
 mod watchers;
 
-use std::cell::RefCell;
-use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use bytes::Bytes;
 use clap::ValueEnum;
 use tokio::net::TcpStream;
 use tokio::runtime;
-use tokio::task::{JoinSet, LocalSet};
 
+use self::clients::BenchThread;
 use self::etcd::Etcd;
 use self::http::Http;
-use self::http2::{Dialect, Http2Link};
+use self::kubernetes::ObjectWriter;
 use self::multiplexed::Multiplexed;
 pub use self::report::BenchReport;
-use self::schedule::{Schedule, Turn};
+use self::schedule::Schedule;
 use self::tally::{OperationKind, RunCounters, Tally};
-use self::watchers::{BenchStream, WriteTimes};
+use self::watchers::WriteTimes;
 pub use self::watchers::{WatchSettings, WatchedKeys};
 use crate::client::{Consistency, Endpoint};
-use crate::random::Random;
-use crate::tls::{Connector, Wire, is_misunderstanding};
+use crate::tls::{Connector, Wire};
 
 /// How long a client rests after a failure, so that a cluster without a leader is not flooded.
 const REST: Duration = Duration::from_millis(5);
@@ -214,6 +212,7 @@ enum Connection {
     Http(Box<Http>),
     Http2(Box<Multiplexed>),
     Etcd(Box<Etcd>),
+    Kubernetes(Box<ObjectWriter>),
 }
 
 impl Connection {
@@ -223,12 +222,14 @@ impl Connection {
             Self::Http(http) => tokio::time::timeout(timeout, http.call(op, key)).await,
             Self::Http2(http) => tokio::time::timeout(timeout, http.call(op, key)).await,
             Self::Etcd(etcd) => tokio::time::timeout(timeout, etcd.call(op, key)).await,
+            Self::Kubernetes(writer) => tokio::time::timeout(timeout, writer.update(key)).await,
         };
         done.unwrap_or_else(|_| {
             match self {
                 Self::Http(http) => http.fail_over(),
                 Self::Http2(http) => http.fail_over(),
                 Self::Etcd(etcd) => etcd.fail_over(),
+                Self::Kubernetes(writer) => writer.fail_over(),
             }
             Err(CallError::new("client_timeout"))
         })
@@ -247,7 +248,7 @@ struct Run {
 /// # Errors
 /// No node is reached, a node and this client do not understand each other, or the keys cannot be written.
 pub fn run(settings: &BenchSettings, mut show: impl FnMut(BenchProgress)) -> Result<BenchReport, BenchError> {
-    run_threads(settings, None, &mut show)
+    run_threads(settings, false, None, &mut show)
 }
 
 /// As [`run`], with this value of the header `Authorization` in each request. [`Protocol::Http2`] cannot send one.
@@ -262,19 +263,44 @@ pub fn run_as(
     if authorization.is_some() && settings.protocol == Protocol::Http2 {
         return Err(BenchError("--protocol http2 cannot send credentials: use http or etcd".into()));
     }
-    run_threads(settings, authorization, &mut show)
+    run_threads(settings, false, authorization, &mut show)
+}
+
+/// As [`run_as`], with a load like that of a Kubernetes API server. It compacts the store's history.
+///
+/// The load has its own operations, sizes and watchers, and speaks etcd's API. Those fields of `settings` do not apply.
+///
+/// # Errors
+/// As [`run`].
+pub fn run_kubernetes(
+    settings: &BenchSettings,
+    authorization: Option<&str>,
+    mut show: impl FnMut(BenchProgress),
+) -> Result<BenchReport, BenchError> {
+    let settings = BenchSettings {
+        protocol: Protocol::Etcd,
+        op: BenchOperation::Txn,
+        consistency: Consistency::Linearizable,
+        value_bytes: kubernetes::MEAN_OBJECT_BYTES,
+        watch: WatchSettings::default(),
+        ..settings.clone()
+    };
+    run_threads(&settings, true, authorization, &mut show).map(|report| report.named("kubernetes"))
 }
 
 /// Not generic, so that the load is compiled in this crate, which is optimized.
 #[inline(never)]
 fn run_threads(
     settings: &BenchSettings,
+    is_kubernetes: bool,
     authorization: Option<&str>,
     show: &mut dyn FnMut(BenchProgress),
 ) -> Result<BenchReport, BenchError> {
     let shared = Arc::new(RunCounters::new());
     let fill = Arc::new(RunCounters::new());
-    let times = Arc::new(WriteTimes::new(settings.keys, settings.watch));
+    let watched =
+        WatchSettings { streams: settings.watch.streams.max(is_kubernetes.into()), ..settings.watch };
+    let times = Arc::new(WriteTimes::new(settings.keys, watched));
     let (ready_tx, ready_rx) = std::sync::mpsc::channel();
     let threads = usize::from(settings.threads.min(settings.clients));
     let mut handles = Vec::with_capacity(threads);
@@ -288,6 +314,7 @@ fn run_threads(
             let (settings, shared, fill, times) = (&settings, &shared, &fill, &times);
             let worker = BenchThread {
                 settings,
+                is_kubernetes,
                 authorization: authorization.as_deref(),
                 thread,
                 threads,
@@ -356,233 +383,4 @@ fn watch(
             }
         }
     });
-}
-
-/// One thread and its share of the clients.
-struct BenchThread<'a> {
-    settings: &'a BenchSettings,
-    authorization: Option<&'a str>,
-    thread: usize,
-    threads: usize,
-    shared: &'a Arc<RunCounters>,
-    fill: &'a Arc<RunCounters>,
-    times: &'a Arc<WriteTimes>,
-}
-
-impl BenchThread<'_> {
-    /// Returns the results and when the last client was done.
-    fn run(
-        &self,
-        ready: &std::sync::mpsc::Sender<Result<(), BenchError>>,
-        start: tokio::sync::oneshot::Receiver<Run>,
-    ) -> (Tally, Instant) {
-        let tally = Rc::new(RefCell::new(Tally::new()));
-        let runtime = match runtime::Builder::new_current_thread().enable_all().build() {
-            Ok(runtime) => runtime,
-            Err(error) => {
-                let _ = ready.send(Err(BenchError(format!("cannot start a runtime: {error}"))));
-                return (Tally::new(), Instant::now());
-            }
-        };
-        LocalSet::new().block_on(&runtime, async {
-            let (connections, watchers) = match self.prepare().await {
-                Ok(prepared) => prepared,
-                Err(error) => return drop(ready.send(Err(error))),
-            };
-            let _ = ready.send(Ok(()));
-            // The sender is dropped if another thread failed.
-            let Ok(run) = start.await else { return };
-            for stream in watchers {
-                stream.follow(Arc::clone(self.times), Rc::clone(&tally), run.measured_from);
-            }
-            let mut clients = JoinSet::new();
-            for (number, connection) in connections.into_iter().enumerate() {
-                let seed = (number * self.threads + self.thread + 1) as u64;
-                let client = BenchClient {
-                    connection,
-                    settings: self.settings.clone(),
-                    run,
-                    shared: Arc::clone(self.shared),
-                    times: Arc::clone(self.times),
-                    tally: Rc::clone(&tally),
-                    random: Random::from_seed(seed),
-                };
-                clients.spawn_local(client.drive());
-            }
-            clients.join_all().await;
-        });
-        (tally.replace(Tally::new()), Instant::now())
-    }
-
-    /// Connects this thread's clients, writes the keys that are to be read, and opens the watchers, if they are this
-    /// thread's.
-    async fn prepare(&self) -> Result<(Vec<Connection>, Vec<BenchStream>), BenchError> {
-        let connections = self.fill(self.connect().await?).await?;
-        let BenchSettings { endpoints, tls, timeout, watch, .. } = self.settings;
-        let watchers = match self.thread {
-            0 => watchers::open(watch, endpoints, (tls.as_ref(), self.authorization), *timeout)
-                .await
-                .map_err(BenchError)?,
-            _ => Vec::new(),
-        };
-        Ok((connections, watchers))
-    }
-
-    /// Connects this thread's clients.
-    async fn connect(&self) -> Result<Vec<Connection>, BenchError> {
-        let numbers = || (self.thread..usize::from(self.settings.clients)).step_by(self.threads);
-        let endpoints: Arc<[_]> = self.settings.endpoints.clone().into();
-        let value = value(self.settings.value_bytes);
-        let consistency = self.settings.consistency;
-        let tls = self.settings.tls.clone();
-        if self.settings.protocol != Protocol::Http {
-            let clients = usize::from(self.settings.clients);
-            let wanted =
-                self.settings.connections.map_or(clients.div_ceil(10).max(endpoints.len()), usize::from);
-            let mine = wanted.min(clients).div_ceil(self.threads);
-            let dialect =
-                if self.settings.protocol == Protocol::Etcd { Dialect::Grpc } else { Dialect::Http };
-            let connecting = Http2Link::connect(
-                &endpoints,
-                (tls.as_ref(), self.authorization),
-                dialect,
-                mine,
-                self.settings.timeout,
-            );
-            let links = connecting.await.map_err(BenchError)?;
-            let client = |number| {
-                let (links, at, load) =
-                    (Rc::clone(&links), number / self.threads, (value.clone(), consistency));
-                match dialect {
-                    Dialect::Grpc => Connection::Etcd(Box::new(Etcd::new(links, at, self.settings.op, load))),
-                    Dialect::Http => Connection::Http2(Box::new(Multiplexed::new(links, at, load))),
-                }
-            };
-            return Ok(numbers().map(client).collect());
-        }
-        let mut connections = Vec::new();
-        for number in numbers() {
-            let mut http = Http::new(
-                Arc::clone(&endpoints),
-                (tls.clone(), self.authorization),
-                number,
-                (&value, consistency),
-            );
-            let mut failures = Vec::new();
-            while let Err(error) = http.connect().await {
-                failures.push(format!("cannot connect to {}: {error}", http.endpoint()));
-                if failures.len() == endpoints.len() {
-                    return Err(BenchError(failures.join("; ")));
-                }
-                http.fail_over();
-            }
-            // One tells for all of them.
-            if connections.is_empty() {
-                self.greet(&mut http).await?;
-            }
-            connections.push(Connection::Http(Box::new(http)));
-        }
-        Ok(connections)
-    }
-
-    /// Finds out whether the node and this client understand each other. Any other trouble is the load's own to see.
-    async fn greet(&self, http: &mut Http) -> Result<(), BenchError> {
-        let endpoint = http.endpoint().clone();
-        match tokio::time::timeout(self.settings.timeout, http.greet()).await {
-            Ok(Ok(())) => {}
-            Ok(Err(error)) if is_misunderstanding(&error) => {
-                return Err(BenchError(format!("{endpoint}: {error}")));
-            }
-            Ok(Err(_)) | Err(_) => http.fail_over(),
-        }
-        Ok(())
-    }
-
-    /// Writes all keys, if the load reads, together with the other threads.
-    async fn fill(&self, connections: Vec<Connection>) -> Result<Vec<Connection>, BenchError> {
-        if !self.settings.op.reads() || self.settings.no_fill {
-            return Ok(connections);
-        }
-        let mut clients = JoinSet::new();
-        for mut connection in connections {
-            let (fill, keys, timeout) = (Arc::clone(self.fill), self.settings.keys, self.settings.timeout);
-            clients.spawn_local(async move {
-                loop {
-                    let key = fill.next.fetch_add(1, Ordering::Relaxed);
-                    if key >= keys {
-                        return Ok(connection);
-                    }
-                    connection.call(OperationKind::Put, key, timeout).await?;
-                }
-            });
-        }
-        let done: Result<Vec<_>, CallError> = clients.join_all().await.into_iter().collect();
-        done.map_err(|error| BenchError(format!("writing the keys failed: {error}")))
-    }
-}
-
-/// One client.
-struct BenchClient {
-    connection: Connection,
-    settings: BenchSettings,
-    run: Run,
-    shared: Arc<RunCounters>,
-    times: Arc<WriteTimes>,
-    tally: Rc<RefCell<Tally>>,
-    random: Random,
-}
-
-impl BenchClient {
-    /// Draws operations until there are no more.
-    async fn drive(mut self) {
-        while !self.shared.stop.load(Ordering::Relaxed) {
-            let number = self.shared.next.fetch_add(1, Ordering::Relaxed);
-            let begin = match self.run.schedule.turn(number, Instant::now()) {
-                Turn::Begin(begin) => begin,
-                Turn::Wait(until) => {
-                    tokio::time::sleep_until(until.into()).await;
-                    Instant::now()
-                }
-                Turn::Over => return,
-            };
-            let (op, key) = (self.draw_operation(), self.random.below(self.settings.keys));
-            if op == OperationKind::Put {
-                self.times.note(key, begin);
-            }
-            let done = self.connection.call(op, key, self.settings.timeout).await;
-            let is_measured = begin >= self.run.measured_from;
-            match done {
-                Ok(()) => {
-                    self.shared.done.fetch_add(1, Ordering::Relaxed);
-                    if is_measured {
-                        let (end, from) = (Instant::now(), self.run.measured_from);
-                        self.tally.borrow_mut().on_done(&self.shared, op, begin, end, from);
-                    }
-                }
-                Err(error) => {
-                    self.shared.failed.fetch_add(1, Ordering::Relaxed);
-                    if is_measured {
-                        self.tally.borrow_mut().on_failed(&error.code);
-                    }
-                    tokio::time::sleep(REST).await;
-                }
-            }
-        }
-    }
-
-    fn draw_operation(&mut self) -> OperationKind {
-        match self.settings.op {
-            BenchOperation::Get => OperationKind::Get,
-            BenchOperation::Mixed if self.random.below(100) < u64::from(self.settings.read_percent) => {
-                OperationKind::Get
-            }
-            _ => OperationKind::Put,
-        }
-    }
-}
-
-/// Printable bytes that do not repeat within a block, so that no layer can save work on them.
-fn value(bytes: usize) -> Bytes {
-    let mut random = Random::from_seed(1);
-    (0..bytes).map(|_| b'!' + u8::try_from(random.below(94)).expect("94 fits a byte")).collect()
 }

@@ -81,6 +81,10 @@ impl BenchReport {
         }
     }
 
+    pub(super) fn named(self, op: &'static str) -> Self {
+        Self { op, ..self }
+    }
+
     /// Whether anything succeeded.
     #[must_use]
     pub fn any_done(&self) -> bool {

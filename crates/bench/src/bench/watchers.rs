@@ -144,6 +144,18 @@ fn create(keys: WatchedKeys, stream: usize, watcher: u16) -> WatchRequest {
 }
 
 impl BenchStream {
+    /// Opens a stream with one watcher.
+    pub(super) async fn of(link: &Http2Link, create: WatchCreateRequest) -> Result<Self, CallError> {
+        let mut call = GrpcStream::open(link, "/etcdserverpb.Watch/Watch").await?;
+        call.send(&WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) });
+        match call.message::<WatchResponse>().await? {
+            response if response.canceled => {
+                Err(CallError::new("not_created").because(&response.cancel_reason))
+            }
+            _ => Ok(Self { call, is_stalled: false }),
+        }
+    }
+
     /// Counts what comes until the run is over. A stalled stream only stays open.
     pub(super) fn follow(self, times: Arc<WriteTimes>, tally: Rc<RefCell<Tally>>, measured_from: Instant) {
         spawn_local(async move {
