@@ -1,39 +1,40 @@
 # promtool unit tests: each alert fires when it should and is silent on a healthy cluster.
+# releases.py repeats them with several releases, and takes the first case for the healthy ones.
 rule_files: [../../charts/kuberaft/alerts/kuberaft.yaml, ../../charts/kuberaft/alerts/backup.yaml]
 evaluation_interval: 15s
 tests:
   - name: a healthy cluster through two elections
     interval: 15s
     input_series:
-      - { series: 'kuberaft_raft_has_leader{namespace="n",release="r",instance="10.0.0.a",pod="kv-a"}', values: '1x20 0 1x60' }
-      - { series: 'kuberaft_raft_has_leader{namespace="n",release="r",instance="10.0.0.b",pod="kv-b"}', values: '1x20 0 1x60' }
-      - { series: 'kuberaft_raft_has_leader{namespace="n",release="r",instance="10.0.0.c",pod="kv-c"}', values: '1x81' }
-      - { series: 'kuberaft_raft_is_leader{namespace="n",release="r",instance="10.0.0.a",pod="kv-a"}', values: '1x81' }
-      - { series: 'kuberaft_raft_is_leader{namespace="n",release="r",instance="10.0.0.b",pod="kv-b"}', values: '0x81' }
-      - { series: 'kuberaft_raft_voters{namespace="n",release="r",instance="10.0.0.a",pod="kv-a"}', values: '3x81' }
-      - { series: 'kuberaft_raft_learners{namespace="n",release="r",instance="10.0.0.a",pod="kv-a"}', values: '1x20 0x61' }
-      - { series: 'kuberaft_raft_failure_tolerance{namespace="n",release="r",instance="10.0.0.a",pod="kv-a"}', values: '1x81' }
-      - { series: 'kuberaft_raft_failure_tolerance{namespace="n",release="r",instance="10.0.0.b",pod="kv-b"}', values: '0x81' }
-      - { series: 'kuberaft_raft_leader_changes_total{namespace="n",release="r",instance="10.0.0.a",pod="kv-a"}', values: '1x20 2x20 3x41' }
-      - { series: 'kuberaft_raft_commit_index{namespace="n",release="r",instance="10.0.0.a",pod="kv-a"}', values: '0+1000x81' }
-      - { series: 'kuberaft_raft_applied_index{namespace="n",release="r",instance="10.0.0.a",pod="kv-a"}', values: '0+1000x81' }
-      - { series: 'kuberaft_raft_proposals_failed_total{namespace="n",release="r",instance="10.0.0.a",pod="kv-a",reason="overloaded"}', values: '0+1x81' }
-      - { series: 'kuberaft_raft_peer_rtt_seconds{namespace="n",release="r",instance="10.0.0.a",pod="kv-a",peer="kv-1"}', values: '0.001x81' }
-      - { series: 'kuberaft_cluster_info{namespace="n",release="r",instance="10.0.0.a",pod="kv-a",cluster_id="1"}', values: '1x81' }
-      - { series: 'kuberaft_cluster_info{namespace="n",release="r",instance="10.0.0.b",pod="kv-b",cluster_id="1"}', values: '1x81' }
-      - { series: 'kuberaft_storage_flush_duration_seconds_bucket{namespace="n",release="r",instance="10.0.0.a",pod="kv-a",le="0.01"}', values: '0+100x81' }
-      - { series: 'kuberaft_storage_flush_duration_seconds_bucket{namespace="n",release="r",instance="10.0.0.a",pod="kv-a",le="+Inf"}', values: '0+100x81' }
-      - { series: 'kuberaft_raft_differing_members{namespace="n",release="r",instance="10.0.0.a",pod="kv-a"}', values: '0x81' }
+      - { series: 'kuberaft_raft_has_leader{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",instance="10.0.0.a",pod="kv-a"}', values: '1x20 0 1x60' }
+      - { series: 'kuberaft_raft_has_leader{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",instance="10.0.0.b",pod="kv-b"}', values: '1x20 0 1x60' }
+      - { series: 'kuberaft_raft_has_leader{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",instance="10.0.0.c",pod="kv-c"}', values: '1x81' }
+      - { series: 'kuberaft_raft_is_leader{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",instance="10.0.0.a",pod="kv-a"}', values: '1x81' }
+      - { series: 'kuberaft_raft_is_leader{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",instance="10.0.0.b",pod="kv-b"}', values: '0x81' }
+      - { series: 'kuberaft_raft_voters{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",instance="10.0.0.a",pod="kv-a"}', values: '3x81' }
+      - { series: 'kuberaft_raft_learners{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",instance="10.0.0.a",pod="kv-a"}', values: '1x20 0x61' }
+      - { series: 'kuberaft_raft_failure_tolerance{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",instance="10.0.0.a",pod="kv-a"}', values: '1x81' }
+      - { series: 'kuberaft_raft_failure_tolerance{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",instance="10.0.0.b",pod="kv-b"}', values: '0x81' }
+      - { series: 'kuberaft_raft_leader_changes_total{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",instance="10.0.0.a",pod="kv-a"}', values: '1x20 2x20 3x41' }
+      - { series: 'kuberaft_raft_commit_index{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",instance="10.0.0.a",pod="kv-a"}', values: '0+1000x81' }
+      - { series: 'kuberaft_raft_applied_index{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",instance="10.0.0.a",pod="kv-a"}', values: '0+1000x81' }
+      - { series: 'kuberaft_raft_proposals_failed_total{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",instance="10.0.0.a",pod="kv-a",reason="overloaded"}', values: '0+1x81' }
+      - { series: 'kuberaft_raft_peer_rtt_seconds{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",instance="10.0.0.a",pod="kv-a",peer="kv-1"}', values: '0.001x81' }
+      - { series: 'kuberaft_cluster_info{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",instance="10.0.0.a",pod="kv-a",cluster_id="1"}', values: '1x81' }
+      - { series: 'kuberaft_cluster_info{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",instance="10.0.0.b",pod="kv-b",cluster_id="1"}', values: '1x81' }
+      - { series: 'kuberaft_storage_flush_duration_seconds_bucket{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",instance="10.0.0.a",pod="kv-a",le="0.01"}', values: '0+100x81' }
+      - { series: 'kuberaft_storage_flush_duration_seconds_bucket{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",instance="10.0.0.a",pod="kv-a",le="+Inf"}', values: '0+100x81' }
+      - { series: 'kuberaft_raft_differing_members{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",instance="10.0.0.a",pod="kv-a"}', values: '0x81' }
       # The quota is not set yet, then half of it is in use.
-      - { series: 'kuberaft_kv_bytes{namespace="n",release="r",instance="10.0.0.a",pod="kv-a"}', values: '0x3 50000000x77' }
-      - { series: 'kuberaft_kv_quota_bytes{namespace="n",release="r",instance="10.0.0.a",pod="kv-a"}', values: '0x3 100000000x77' }
-      - { series: 'kuberaft_storage_damaged_segments{namespace="n",release="r",instance="10.0.0.a",pod="kv-a"}', values: '0x81' }
+      - { series: 'kuberaft_kv_bytes{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",instance="10.0.0.a",pod="kv-a"}', values: '0x3 50000000x77' }
+      - { series: 'kuberaft_kv_quota_bytes{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",instance="10.0.0.a",pod="kv-a"}', values: '0x3 100000000x77' }
+      - { series: 'kuberaft_storage_damaged_segments{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",instance="10.0.0.a",pod="kv-a"}', values: '0x81' }
       # Somebody else's volume that fills; a majority on one node that passes; a certificate for eight days.
       - { series: 'kubelet_volume_stats_available_bytes{namespace="NAMESPACE",persistentvolumeclaim="data-postgres-0"}', values: '8000000000-100000000x81' }
       - { series: 'kubelet_volume_stats_capacity_bytes{namespace="NAMESPACE",persistentvolumeclaim="data-postgres-0"}', values: '100000000000x81' }
-      - { series: 'kuberaft_kube_majority_on_one_node{namespace="n",release="r",instance="10.0.0.a",pod="kv-a"}', values: '1x20 0x61' }
-      - { series: 'kuberaft_tls_certificate_expiry_seconds{namespace="n",release="r",instance="10.0.0.a",pod="kv-a",use="client"}', values: '691200x81' }
-      - { series: 'kuberaft_tls_certificate_expiry_seconds{namespace="n",release="r",instance="10.0.0.a",pod="kv-a",use="peer_secret"}', values: '43200x81' }
+      - { series: 'kuberaft_kube_majority_on_one_node{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",instance="10.0.0.a",pod="kv-a"}', values: '1x20 0x61' }
+      - { series: 'kuberaft_tls_certificate_expiry_seconds{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",instance="10.0.0.a",pod="kv-a",use="client"}', values: '691200x81' }
+      - { series: 'kuberaft_tls_certificate_expiry_seconds{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",instance="10.0.0.a",pod="kv-a",use="peer_secret"}', values: '43200x81' }
       # Refused once, and repaired; somebody else's pod that ends with the same code.
       - { series: 'kube_pod_container_status_last_terminated_exitcode{namespace="NAMESPACE",pod="FULLNAME-0",container="kuberaft"}', values: '5x81' }
       - { series: 'kube_pod_status_ready{namespace="NAMESPACE",pod="FULLNAME-0",condition="true"}', values: '1x81' }
@@ -67,78 +68,78 @@ tests:
   - name: declared access that the leader cannot apply, briefly and then for long
     interval: 1m
     input_series:
-      - { series: 'kuberaft_auth_declaration_failing{namespace="n",release="r",pod="kv-a"}', values: '1x3 0x3 1x10' }
-      - { series: 'kuberaft_auth_declaration_failing{namespace="n",release="r",pod="kv-b"}', values: '0x18' }
+      - { series: 'kuberaft_auth_declaration_failing{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",pod="kv-a"}', values: '1x3 0x3 1x10' }
+      - { series: 'kuberaft_auth_declaration_failing{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",pod="kv-b"}', values: '0x18' }
     alert_rule_test:
       - { eval_time: 6m, alertname: KuberaftAccessNotApplied }
       - eval_time: 15m
         alertname: KuberaftAccessNotApplied
         exp_alerts:
-          - exp_labels: { severity: warning, namespace: n, release: r }
+          - exp_labels: { severity: warning, namespace: NAMESPACE, release: RELEASE }
             exp_annotations:
-              summary: The declared access of n/r is not applied
+              summary: The declared access of NAMESPACE/RELEASE is not applied
               description: The previous users and roles stay in force, so a revocation may not have taken effect.
               runbook_url: RUNBOOKS/access-not-applied.md
 
   - name: no leader
     interval: 15s
     input_series:
-      - { series: 'kuberaft_raft_has_leader{namespace="n",release="r",instance="10.0.0.a",pod="kv-a"}', values: '1x4 0x20' }
-      - { series: 'kuberaft_raft_has_leader{namespace="n",release="r",instance="10.0.0.b",pod="kv-b"}', values: '1x4 0x20' }
+      - { series: 'kuberaft_raft_has_leader{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",instance="10.0.0.a",pod="kv-a"}', values: '1x4 0x20' }
+      - { series: 'kuberaft_raft_has_leader{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",instance="10.0.0.b",pod="kv-b"}', values: '1x4 0x20' }
     alert_rule_test:
       - eval_time: 3m
         alertname: KuberaftNoLeader
         exp_alerts:
-          - exp_labels: { severity: critical, namespace: n, release: r }
+          - exp_labels: { severity: critical, namespace: NAMESPACE, release: RELEASE }
             exp_annotations:
-              summary: No member of n/r knows a leader
+              summary: No member of NAMESPACE/RELEASE knows a leader
               description: Writes and consistent reads are refused until a majority of the voters can reach each other.
               runbook_url: RUNBOOKS/no-leader.md
 
   - name: a voter is gone, its pod with it
     interval: 15s
     input_series:
-      - { series: 'kuberaft_raft_learners{namespace="n",release="r",instance="10.0.0.a",pod="kv-a"}', values: '0x40' }
-      - { series: 'kuberaft_raft_has_leader{namespace="n",release="r",instance="10.0.0.a",pod="kv-a"}', values: '1x40' }
-      - { series: 'kuberaft_raft_has_leader{namespace="n",release="r",instance="10.0.0.b",pod="kv-b"}', values: '1x40' }
-      - { series: 'kuberaft_raft_is_leader{namespace="n",release="r",instance="10.0.0.a",pod="kv-a"}', values: '1x40' }
-      - { series: 'kuberaft_raft_voters{namespace="n",release="r",instance="10.0.0.a",pod="kv-a"}', values: '3x40' }
-      - { series: 'kuberaft_raft_failure_tolerance{namespace="n",release="r",instance="10.0.0.a",pod="kv-a"}', values: '0x40' }
+      - { series: 'kuberaft_raft_learners{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",instance="10.0.0.a",pod="kv-a"}', values: '0x40' }
+      - { series: 'kuberaft_raft_has_leader{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",instance="10.0.0.a",pod="kv-a"}', values: '1x40' }
+      - { series: 'kuberaft_raft_has_leader{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",instance="10.0.0.b",pod="kv-b"}', values: '1x40' }
+      - { series: 'kuberaft_raft_is_leader{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",instance="10.0.0.a",pod="kv-a"}', values: '1x40' }
+      - { series: 'kuberaft_raft_voters{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",instance="10.0.0.a",pod="kv-a"}', values: '3x40' }
+      - { series: 'kuberaft_raft_failure_tolerance{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",instance="10.0.0.a",pod="kv-a"}', values: '0x40' }
     alert_rule_test:
       - eval_time: 8m
         alertname: KuberaftMemberDown
         exp_alerts:
-          - exp_labels: { severity: warning, namespace: n, release: r }
+          - exp_labels: { severity: warning, namespace: NAMESPACE, release: RELEASE }
             exp_annotations:
-              summary: 1 member(s) of n/r do not follow a leader
+              summary: 1 member(s) of NAMESPACE/RELEASE do not follow a leader
               description: Counted against the cluster's own configuration, so a pod that is gone counts, too.
               runbook_url: RUNBOOKS/member-down.md
       - eval_time: 8m
         alertname: KuberaftFailureToleranceZero
         exp_alerts:
-          - exp_labels: { severity: warning, namespace: n, release: r }
+          - exp_labels: { severity: warning, namespace: NAMESPACE, release: RELEASE }
             exp_annotations:
-              summary: One more lost member stops n/r
+              summary: One more lost member stops NAMESPACE/RELEASE
               description: As many voters are away as may be. The next loss leaves no majority.
               runbook_url: RUNBOOKS/failure-tolerance-zero.md
 
   - name: everything is slow, stuck or refused
     interval: 15s
     input_series:
-      - { series: 'kuberaft_raft_is_leader{namespace="n",release="r",instance="10.0.0.a",pod="kv-a"}', values: '1x120' }
-      - { series: 'kuberaft_raft_leader_changes_total{namespace="n",release="r",instance="10.0.0.a",pod="kv-a"}', values: '0+1x120' }
-      - { series: 'kuberaft_storage_flush_duration_seconds_bucket{namespace="n",release="r",instance="10.0.0.a",pod="kv-a",le="0.1"}', values: '0x120' }
-      - { series: 'kuberaft_storage_flush_duration_seconds_bucket{namespace="n",release="r",instance="10.0.0.a",pod="kv-a",le="0.5"}', values: '0+10x120' }
-      - { series: 'kuberaft_storage_flush_duration_seconds_bucket{namespace="n",release="r",instance="10.0.0.a",pod="kv-a",le="+Inf"}', values: '0+10x120' }
-      - { series: 'kuberaft_raft_peer_rtt_seconds{namespace="n",release="r",instance="10.0.0.a",pod="kv-a",peer="kv-1"}', values: '0.25x120' }
-      - { series: 'kuberaft_raft_commit_index{namespace="n",release="r",instance="10.0.0.a",pod="kv-a"}', values: '0+1000x120' }
-      - { series: 'kuberaft_raft_applied_index{namespace="n",release="r",instance="10.0.0.a",pod="kv-a"}', values: '5x120' }
-      - { series: 'kuberaft_raft_learners{namespace="n",release="r",instance="10.0.0.a",pod="kv-a"}', values: '1x120' }
-      - { series: 'kuberaft_raft_proposals_failed_total{namespace="n",release="r",instance="10.0.0.a",pod="kv-a",reason="overloaded"}', values: '0+150x120' }
-      - { series: 'kuberaft_cluster_info{namespace="n",release="r",instance="10.0.0.a",pod="kv-a",cluster_id="1"}', values: '1x120' }
-      - { series: 'kuberaft_cluster_info{namespace="n",release="r",instance="10.0.0.b",pod="kv-b",cluster_id="2"}', values: '1x120' }
-      - { series: 'kuberaft_kv_bytes{namespace="n",release="r",instance="10.0.0.a",pod="kv-a"}', values: '90000000x120' }
-      - { series: 'kuberaft_kv_quota_bytes{namespace="n",release="r",instance="10.0.0.a",pod="kv-a"}', values: '100000000x120' }
+      - { series: 'kuberaft_raft_is_leader{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",instance="10.0.0.a",pod="kv-a"}', values: '1x120' }
+      - { series: 'kuberaft_raft_leader_changes_total{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",instance="10.0.0.a",pod="kv-a"}', values: '0+1x120' }
+      - { series: 'kuberaft_storage_flush_duration_seconds_bucket{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",instance="10.0.0.a",pod="kv-a",le="0.1"}', values: '0x120' }
+      - { series: 'kuberaft_storage_flush_duration_seconds_bucket{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",instance="10.0.0.a",pod="kv-a",le="0.5"}', values: '0+10x120' }
+      - { series: 'kuberaft_storage_flush_duration_seconds_bucket{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",instance="10.0.0.a",pod="kv-a",le="+Inf"}', values: '0+10x120' }
+      - { series: 'kuberaft_raft_peer_rtt_seconds{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",instance="10.0.0.a",pod="kv-a",peer="kv-1"}', values: '0.25x120' }
+      - { series: 'kuberaft_raft_commit_index{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",instance="10.0.0.a",pod="kv-a"}', values: '0+1000x120' }
+      - { series: 'kuberaft_raft_applied_index{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",instance="10.0.0.a",pod="kv-a"}', values: '5x120' }
+      - { series: 'kuberaft_raft_learners{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",instance="10.0.0.a",pod="kv-a"}', values: '1x120' }
+      - { series: 'kuberaft_raft_proposals_failed_total{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",instance="10.0.0.a",pod="kv-a",reason="overloaded"}', values: '0+150x120' }
+      - { series: 'kuberaft_cluster_info{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",instance="10.0.0.a",pod="kv-a",cluster_id="1"}', values: '1x120' }
+      - { series: 'kuberaft_cluster_info{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",instance="10.0.0.b",pod="kv-b",cluster_id="2"}', values: '1x120' }
+      - { series: 'kuberaft_kv_bytes{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",instance="10.0.0.a",pod="kv-a"}', values: '90000000x120' }
+      - { series: 'kuberaft_kv_quota_bytes{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",instance="10.0.0.a",pod="kv-a"}', values: '100000000x120' }
       - { series: 'kubelet_volume_stats_available_bytes{namespace="NAMESPACE",persistentvolumeclaim="data-FULLNAME-0"}', values: '30000000000-100000000x120' }
       - { series: 'kubelet_volume_stats_capacity_bytes{namespace="NAMESPACE",persistentvolumeclaim="data-FULLNAME-0"}', values: '100000000000x120' }
     promql_expr_test: []
@@ -146,63 +147,63 @@ tests:
       - eval_time: 29m
         alertname: KuberaftLeaderChangesOften
         exp_alerts:
-          - exp_labels: { severity: warning, namespace: n, release: r }
+          - exp_labels: { severity: warning, namespace: NAMESPACE, release: RELEASE }
             exp_annotations:
-              summary: The leader of n/r changed 60 times in 15 minutes
+              summary: The leader of NAMESPACE/RELEASE changed 60 times in 15 minutes
               description: Each change costs a moment without writes. Disks or the network are too slow for the election timeout, or members restart.
               runbook_url: RUNBOOKS/leader-changes-often.md
       - eval_time: 29m
         alertname: KuberaftSlowFlush
         exp_alerts:
-          - exp_labels: { severity: warning, namespace: n, release: r, pod: kv-a }
+          - exp_labels: { severity: warning, namespace: NAMESPACE, release: RELEASE, pod: kv-a }
             exp_annotations:
-              summary: Flushes of n/kv-a take 496ms (p99)
+              summary: Flushes of NAMESPACE/kv-a take 496ms (p99)
               description: Every write waits for a majority's flush. A disk this slow delays writes, and elections when it gets worse.
               runbook_url: RUNBOOKS/slow-flush.md
       - eval_time: 29m
         alertname: KuberaftSlowPeer
         exp_alerts:
-          - exp_labels: { severity: warning, namespace: n, release: r, peer: kv-1 }
+          - exp_labels: { severity: warning, namespace: NAMESPACE, release: RELEASE, peer: kv-1 }
             exp_annotations:
-              summary: The leader of n/r waits 250ms for kv-1
+              summary: The leader of NAMESPACE/RELEASE waits 250ms for kv-1
               description: A heartbeat takes a third of the election timeout or more to be answered.
               runbook_url: RUNBOOKS/slow-peer.md
       - eval_time: 29m
         alertname: KuberaftApplyStalled
         exp_alerts:
-          - exp_labels: { severity: critical, namespace: n, release: r, pod: kv-a }
+          - exp_labels: { severity: critical, namespace: NAMESPACE, release: RELEASE, pod: kv-a }
             exp_annotations:
-              summary: n/kv-a no longer applies what is committed
+              summary: NAMESPACE/kv-a no longer applies what is committed
               description: 115995 committed entries wait and none was applied for two minutes. Reads there are old or refused.
               runbook_url: RUNBOOKS/apply-stalled.md
       - eval_time: 29m
         alertname: KuberaftLearnerStuck
         exp_alerts:
-          - exp_labels: { severity: warning, namespace: n, release: r }
+          - exp_labels: { severity: warning, namespace: NAMESPACE, release: RELEASE }
             exp_annotations:
-              summary: A learner of n/r has not become a voter for 15 minutes
+              summary: A learner of NAMESPACE/RELEASE has not become a voter for 15 minutes
               description: It is not caught up or not steady, so it does not count for majorities.
               runbook_url: RUNBOOKS/learner-stuck.md
       - eval_time: 29m
         alertname: KuberaftProposalsFailing
         exp_alerts:
-          - exp_labels: { severity: warning, namespace: n, release: r, reason: overloaded }
+          - exp_labels: { severity: warning, namespace: NAMESPACE, release: RELEASE, reason: overloaded }
             exp_annotations:
-              summary: '10 writes/s of n/r fail: overloaded'
+              summary: '10 writes/s of NAMESPACE/RELEASE fail: overloaded'
               description: Clients get 429, 503 or 504. The reason says whether load, a missing majority or leader changes are behind it.
               runbook_url: RUNBOOKS/proposals-failing.md
       - eval_time: 29m
         alertname: KuberaftClusterIdMismatch
         exp_alerts:
-          - exp_labels: { severity: critical, namespace: n, release: r }
+          - exp_labels: { severity: critical, namespace: NAMESPACE, release: RELEASE }
             exp_annotations:
-              summary: Members of n/r belong to 2 clusters
+              summary: Members of NAMESPACE/RELEASE belong to 2 clusters
               description: A volume of another cluster is mounted somewhere. Nothing is shared between the two, but one of them lacks members.
               runbook_url: RUNBOOKS/cluster-id-mismatch.md
       - eval_time: 29m
         alertname: KuberaftDiskFilling
         exp_alerts:
-          - exp_labels: { severity: warning, namespace: NAMESPACE, persistentvolumeclaim: data-FULLNAME-0 }
+          - exp_labels: { severity: warning, namespace: NAMESPACE, release: RELEASE, persistentvolumeclaim: data-FULLNAME-0 }
             exp_annotations:
               summary: Volume NAMESPACE/data-FULLNAME-0 is full in less than six hours
               description: Below its reserve a member takes no more entries; with a majority of members there, writes stop.
@@ -210,16 +211,16 @@ tests:
       - eval_time: 29m
         alertname: KuberaftNearQuota
         exp_alerts:
-          - exp_labels: { severity: warning, namespace: n, release: r }
+          - exp_labels: { severity: warning, namespace: NAMESPACE, release: RELEASE }
             exp_annotations:
-              summary: The keys of n/r take 90% of their quota
+              summary: The keys of NAMESPACE/RELEASE take 90% of their quota
               description: At 100% puts are refused with no_space until a tenth of the quota is free again.
               runbook_url: RUNBOOKS/near-quota.md
 
   - name: a pod with another cluster's volume, which ends before it shows anything
     interval: 15s
     input_series:
-      - { series: 'kuberaft_cluster_info{namespace="n",release="r",instance="10.0.0.a",pod="kv-a",cluster_id="1"}', values: '1x40' }
+      - { series: 'kuberaft_cluster_info{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",instance="10.0.0.a",pod="kv-a",cluster_id="1"}', values: '1x40' }
       - { series: 'kube_pod_container_status_last_terminated_exitcode{namespace="NAMESPACE",pod="FULLNAME-2",container="kuberaft"}', values: '_x4 5x40' }
       - { series: 'kube_pod_status_ready{namespace="NAMESPACE",pod="FULLNAME-2",condition="true"}', values: '0x44' }
       - { series: 'kube_pod_container_status_last_terminated_exitcode{namespace="NAMESPACE",pod="FULLNAME-1",container="kuberaft"}', values: '1x44' }
@@ -228,7 +229,7 @@ tests:
       - eval_time: 4m
         alertname: KuberaftClusterIdMismatch
         exp_alerts:
-          - exp_labels: { severity: critical, namespace: NAMESPACE, pod: FULLNAME-2 }
+          - exp_labels: { severity: critical, namespace: NAMESPACE, release: RELEASE, pod: FULLNAME-2 }
             exp_annotations:
               summary: 'NAMESPACE/FULLNAME-2 is refused: its volume is not of this cluster and pod'
               description: It ends with exit code 5 each time it starts. Its log and an Event say what its volume is of. The others continue without it.
@@ -237,87 +238,87 @@ tests:
   - name: a voter is gone while a learner is there
     interval: 15s
     input_series:
-      - { series: 'kuberaft_raft_has_leader{namespace="n",release="r",instance="10.0.0.a",pod="kv-a"}', values: '1x40' }
-      - { series: 'kuberaft_raft_has_leader{namespace="n",release="r",instance="10.0.0.b",pod="kv-b"}', values: '1x40' }
-      - { series: 'kuberaft_raft_has_leader{namespace="n",release="r",instance="10.0.0.d",pod="kv-d"}', values: '1x40' }
-      - { series: 'kuberaft_raft_voters{namespace="n",release="r",instance="10.0.0.a",pod="kv-a"}', values: '3x40' }
-      - { series: 'kuberaft_raft_learners{namespace="n",release="r",instance="10.0.0.a",pod="kv-a"}', values: '1x40' }
+      - { series: 'kuberaft_raft_has_leader{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",instance="10.0.0.a",pod="kv-a"}', values: '1x40' }
+      - { series: 'kuberaft_raft_has_leader{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",instance="10.0.0.b",pod="kv-b"}', values: '1x40' }
+      - { series: 'kuberaft_raft_has_leader{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",instance="10.0.0.d",pod="kv-d"}', values: '1x40' }
+      - { series: 'kuberaft_raft_voters{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",instance="10.0.0.a",pod="kv-a"}', values: '3x40' }
+      - { series: 'kuberaft_raft_learners{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",instance="10.0.0.a",pod="kv-a"}', values: '1x40' }
     alert_rule_test:
       - eval_time: 8m
         alertname: KuberaftMemberDown
         exp_alerts:
-          - exp_labels: { severity: warning, namespace: n, release: r }
+          - exp_labels: { severity: warning, namespace: NAMESPACE, release: RELEASE }
             exp_annotations:
-              summary: 1 member(s) of n/r do not follow a leader
+              summary: 1 member(s) of NAMESPACE/RELEASE do not follow a leader
               description: Counted against the cluster's own configuration, so a pod that is gone counts, too.
               runbook_url: RUNBOOKS/member-down.md
 
   - name: four voters, three of them on one node, with a certificate that nobody renews
     interval: 1m
     input_series:
-      - { series: 'kuberaft_raft_voters{namespace="n",release="r",instance="10.0.0.a",pod="kv-a"}', values: '4x120' }
-      - { series: 'kuberaft_kube_majority_on_one_node{namespace="n",release="r",instance="10.0.0.a",pod="kv-a"}', values: '1x120' }
-      - { series: 'kuberaft_kube_majority_on_one_node{namespace="n",release="r",instance="10.0.0.b",pod="kv-b"}', values: '0x120' }
+      - { series: 'kuberaft_raft_voters{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",instance="10.0.0.a",pod="kv-a"}', values: '4x120' }
+      - { series: 'kuberaft_kube_majority_on_one_node{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",instance="10.0.0.a",pod="kv-a"}', values: '1x120' }
+      - { series: 'kuberaft_kube_majority_on_one_node{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",instance="10.0.0.b",pod="kv-b"}', values: '0x120' }
       # Three days from 1970 on: at 90 minutes 70.5 hours are left.
-      - { series: 'kuberaft_tls_certificate_expiry_seconds{namespace="n",release="r",instance="10.0.0.a",pod="kv-a",use="peer"}', values: '259200x120' }
-      - { series: 'kuberaft_tls_certificate_expiry_seconds{namespace="n",release="r",instance="10.0.0.a",pod="kv-a",use="client"}', values: '7776000x120' }
+      - { series: 'kuberaft_tls_certificate_expiry_seconds{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",instance="10.0.0.a",pod="kv-a",use="peer"}', values: '259200x120' }
+      - { series: 'kuberaft_tls_certificate_expiry_seconds{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",instance="10.0.0.a",pod="kv-a",use="client"}', values: '7776000x120' }
       # Made of the secret: one that was replaced in time, one that was not.
-      - { series: 'kuberaft_tls_certificate_expiry_seconds{namespace="n",release="r",instance="10.0.0.b",pod="kv-b",use="peer_secret"}', values: '43200x120' }
-      - { series: 'kuberaft_tls_certificate_expiry_seconds{namespace="n",release="r",instance="10.0.0.c",pod="kv-c",use="peer_secret"}', values: '14400x120' }
+      - { series: 'kuberaft_tls_certificate_expiry_seconds{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",instance="10.0.0.b",pod="kv-b",use="peer_secret"}', values: '43200x120' }
+      - { series: 'kuberaft_tls_certificate_expiry_seconds{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",instance="10.0.0.c",pod="kv-c",use="peer_secret"}', values: '14400x120' }
     alert_rule_test:
       - { eval_time: 10m, alertname: KuberaftMajorityOnOneNode }
       - eval_time: 90m
         alertname: KuberaftMajorityOnOneNode
         exp_alerts:
-          - exp_labels: { severity: warning, namespace: n, release: r }
+          - exp_labels: { severity: warning, namespace: NAMESPACE, release: RELEASE }
             exp_annotations:
-              summary: A majority of n/r runs on one Kubernetes node
+              summary: A majority of NAMESPACE/RELEASE runs on one Kubernetes node
               description: The loss of that node stops writes until it is back, whatever the number of members.
               runbook_url: RUNBOOKS/majority-on-one-node.md
       - eval_time: 90m
         alertname: KuberaftEvenVoters
         exp_alerts:
-          - exp_labels: { severity: info, namespace: n, release: r }
+          - exp_labels: { severity: info, namespace: NAMESPACE, release: RELEASE }
             exp_annotations:
-              summary: n/r has 4 voters, an even number
+              summary: NAMESPACE/RELEASE has 4 voters, an even number
               description: It survives no more failures than with one voter less, and each write waits for more of them.
               runbook_url: RUNBOOKS/even-voters.md
       - eval_time: 90m
         alertname: KuberaftCertificateExpiry
         exp_alerts:
-          - exp_labels: { severity: warning, namespace: n, release: r, pod: kv-a, use: peer }
+          - exp_labels: { severity: warning, namespace: NAMESPACE, release: RELEASE, pod: kv-a, use: peer }
             exp_annotations:
-              summary: The peer certificate of n/kv-a ends in 2d 22h 30m 0s
+              summary: The peer certificate of NAMESPACE/kv-a ends in 2d 22h 30m 0s
               description: Once it has ended, no new connection to or from that member is accepted.
               runbook_url: RUNBOOKS/certificate-expiry.md
-          - exp_labels: { severity: warning, namespace: n, release: r, pod: kv-c, use: peer_secret }
+          - exp_labels: { severity: warning, namespace: NAMESPACE, release: RELEASE, pod: kv-c, use: peer_secret }
             exp_annotations:
-              summary: The peer_secret certificate of n/kv-c ends in 2h 30m 0s
+              summary: The peer_secret certificate of NAMESPACE/kv-c ends in 2h 30m 0s
               description: Once it has ended, no new connection to or from that member is accepted.
               runbook_url: RUNBOOKS/certificate-expiry.md
 
   - name: a member with another state, and one whose disk changed its log
     interval: 15s
     input_series:
-      - { series: 'kuberaft_raft_differing_members{namespace="n",release="r",instance="10.0.0.a",pod="kv-a"}', values: '0x10 1x40' }
-      - { series: 'kuberaft_storage_damaged_segments{namespace="n",release="r",instance="10.0.0.b",pod="kv-b"}', values: '0x10 2x40' }
+      - { series: 'kuberaft_raft_differing_members{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",instance="10.0.0.a",pod="kv-a"}', values: '0x10 1x40' }
+      - { series: 'kuberaft_storage_damaged_segments{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",instance="10.0.0.b",pod="kv-b"}', values: '0x10 2x40' }
     alert_rule_test:
       - { eval_time: 2m, alertname: KuberaftStateDiffers }
       - { eval_time: 2m, alertname: KuberaftLogDamaged }
       - eval_time: 8m
         alertname: KuberaftStateDiffers
         exp_alerts:
-          - exp_labels: { severity: critical, namespace: n, release: r, pod: kv-a }
+          - exp_labels: { severity: critical, namespace: NAMESPACE, release: RELEASE, pod: kv-a }
             exp_annotations:
-              summary: The state of n/kv-a differs from that of 1 member(s)
+              summary: The state of NAMESPACE/kv-a differs from that of 1 member(s)
               description: After the same log entry two members hold different data. A member that differs from a majority stops itself; without one, all continue.
               runbook_url: RUNBOOKS/state-differs.md
       - eval_time: 8m
         alertname: KuberaftLogDamaged
         exp_alerts:
-          - exp_labels: { severity: critical, namespace: n, release: r, pod: kv-b }
+          - exp_labels: { severity: critical, namespace: NAMESPACE, release: RELEASE, pod: kv-b }
             exp_annotations:
-              summary: The disk of n/kv-b changed 2 file(s) of its log
+              summary: The disk of NAMESPACE/kv-b changed 2 file(s) of its log
               description: The member runs without them, but it cannot start again with this data. Replace it while the others are ready.
               runbook_url: RUNBOOKS/log-damaged.md
 
@@ -345,7 +346,7 @@ tests:
       - eval_time: 10h30m
         alertname: KuberaftBackupStale
         exp_alerts: &stale
-          - exp_labels: { severity: warning, namespace: NAMESPACE, cronjob: BACKUP }
+          - exp_labels: { severity: warning, namespace: NAMESPACE, release: RELEASE, cronjob: BACKUP }
             exp_annotations:
               summary: The latest backup that NAMESPACE/BACKUP should have made is not there
               description: For two hours the latest run has not succeeded, was not started, or the schedule is suspended.
@@ -385,7 +386,7 @@ tests:
       - eval_time: 4m
         alertname: KuberaftAllMembersDown
         exp_alerts: &all-down
-          - exp_labels: { severity: critical }
+          - exp_labels: { severity: critical, namespace: NAMESPACE, release: RELEASE }
             exp_annotations:
               summary: No member of NAMESPACE/FULLNAME answers Prometheus
               description: Either all members are down, or Prometheus reaches none of them. It stays silent while the StatefulSet is scaled to 0.
@@ -407,7 +408,7 @@ tests:
       - eval_time: 15m
         alertname: KuberaftNotScraped
         exp_alerts:
-          - exp_labels: { severity: warning }
+          - exp_labels: { severity: warning, namespace: NAMESPACE, release: RELEASE }
             exp_annotations:
               summary: Prometheus reaches fewer members of NAMESPACE/FULLNAME than are ready
               description: The other alerts see nothing of the members that are not scraped.
@@ -416,24 +417,24 @@ tests:
   - name: a disk that is nearly full and stays so, without statistics of the kubelet
     interval: 1m
     input_series:
-      - { series: 'kuberaft_storage_free_bytes{namespace="n",release="r",pod="kv-a"}', values: '209715200x10' }
+      - { series: 'kuberaft_storage_free_bytes{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",pod="kv-a"}', values: '209715200x10' }
       # A member that starts shows 0 until it has measured.
-      - { series: 'kuberaft_storage_free_bytes{namespace="n",release="r",pod="kv-b"}', values: '0 600000000x9' }
+      - { series: 'kuberaft_storage_free_bytes{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",pod="kv-b"}', values: '0 600000000x9' }
     alert_rule_test:
       - { eval_time: 4m, alertname: KuberaftDiskLow }
       - eval_time: 6m
         alertname: KuberaftDiskLow
         exp_alerts:
-          - exp_labels: { severity: critical, namespace: n, release: r, pod: kv-a }
+          - exp_labels: { severity: critical, namespace: NAMESPACE, release: RELEASE, pod: kv-a }
             exp_annotations:
-              summary: The disk of n/kv-a has 200MiB left
+              summary: The disk of NAMESPACE/kv-a has 200MiB left
               description: Below its reserve a member takes no more entries; with a majority of members there, writes stop.
               runbook_url: RUNBOOKS/disk-low.md
 
   - name: a member close to its memory limit, next to a larger program
     interval: 1m
     input_series:
-      - series: 'process_resident_memory_bytes{namespace="NAMESPACE",service="FULLNAME-peers",release="r",pod="kv-a"}'
+      - series: 'process_resident_memory_bytes{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",pod="kv-a"}'
         values: '900000000x9 966367642x10'
       - { series: 'process_resident_memory_bytes{namespace="NAMESPACE",service="shop",pod="shop"}', values: '4000000000x20' }
     alert_rule_test:
@@ -441,7 +442,7 @@ tests:
       - eval_time: 16m
         alertname: KuberaftMemoryHigh
         exp_alerts:
-          - exp_labels: { severity: warning, namespace: NAMESPACE, release: r, pod: kv-a }
+          - exp_labels: { severity: warning, namespace: NAMESPACE, release: RELEASE, pod: kv-a }
             exp_annotations:
               summary: NAMESPACE/kv-a uses 90% of its memory limit
               description: At the limit the kernel kills the member. All members hold the same data, so they may reach it together.

@@ -143,7 +143,8 @@ def alerts_or(groups):
     pages = [rule["annotations"]["runbook_url"] for group in groups for rule in group["rules"]]
     base = os.path.dirname(pages[0])
     # What the template fills in, with the default names.
-    words = {"RUNBOOKS": base, "NAMESPACE": "default", "FULLNAME": "kv-kuberaft", "BACKUP": "kv-kuberaft-backup"}
+    words = {"RUNBOOKS": base, "NAMESPACE": "default", "RELEASE": "kv", "FULLNAME": "kv-kuberaft",
+             "BACKUP": "kv-kuberaft-backup"}
     written = {}
     for name in os.listdir(os.path.join(CHART, "alerts")):
         text = functools.reduce(lambda text, word: text.replace(*word), words.items(),

@@ -24,6 +24,7 @@ CHART = os.path.join(file.ROOT, "charts", "kuberaft")
 PLACEHOLDERS = {
     "RUNBOOKS": "https://example.org",
     "NAMESPACE": NAMESPACE,
+    "RELEASE": RELEASE,
     "FULLNAME": f"{RELEASE}-kuberaft",
     "BACKUP": f"{RELEASE}-kuberaft-backup",
 }

@@ -13,7 +13,7 @@ groups:
           or max by (namespace, cronjob) (kube_cronjob_next_schedule_time{namespace="NAMESPACE", cronjob="BACKUP"}) < time()
           or max by (namespace, cronjob) (kube_cronjob_spec_suspend{namespace="NAMESPACE", cronjob="BACKUP"}) == 1
         for: 2h
-        labels: { severity: warning }
+        labels: { severity: warning, namespace: "NAMESPACE", release: "RELEASE" }
         annotations:
           summary: The latest backup that {{ $labels.namespace }}/{{ $labels.cronjob }} should have made is not there
           description: For two hours the latest run has not succeeded, was not started, or the schedule is suspended.

@@ -1,5 +1,7 @@
 # Alerts on a cluster. Words in capitals are filled in by the template. It also replaces each number that has a name in a
 # comment behind it: with that value of metrics.prometheusRule.thresholds, or with the memory limit.
+# Releases may share a Prometheus, so every selector names this release's objects, and every alert has its labels. Members
+# are selected by `service`, which any ServiceMonitor sets; only the chart's own sets `release`.
 groups:
   - name: kuberaft
     rules:
@@ -9,7 +11,7 @@ groups:
           absent(up{namespace="NAMESPACE", service="FULLNAME-peers"} == 1)
             unless on () kube_statefulset_replicas{namespace="NAMESPACE", statefulset="FULLNAME"} == 0
         for: 1m
-        labels: { severity: critical }
+        labels: { severity: critical, namespace: "NAMESPACE", release: "RELEASE" }
         annotations:
           summary: No member of NAMESPACE/FULLNAME answers Prometheus
           description: Either all members are down, or Prometheus reaches none of them. It stays silent while the StatefulSet is scaled to 0.
@@ -19,86 +21,92 @@ groups:
           sum(kube_statefulset_status_replicas_ready{namespace="NAMESPACE", statefulset="FULLNAME"})
             > (count(up{namespace="NAMESPACE", service="FULLNAME-peers"} == 1) or vector(0))
         for: 10m
-        labels: { severity: warning }
+        labels: { severity: warning, namespace: "NAMESPACE", release: "RELEASE" }
         annotations:
           summary: Prometheus reaches fewer members of NAMESPACE/FULLNAME than are ready
           description: The other alerts see nothing of the members that are not scraped.
           runbook_url: RUNBOOKS/not-scraped.md
       - alert: KuberaftNoLeader
-        expr: max by (namespace, release) (kuberaft_raft_has_leader) == 0
+        expr: max by (namespace, release) (kuberaft_raft_has_leader{namespace="NAMESPACE", service="FULLNAME-peers"}) == 0
         for: 30s
-        labels: { severity: critical }
+        labels: { severity: critical, namespace: "NAMESPACE", release: "RELEASE" }
         annotations:
           summary: No member of {{ $labels.namespace }}/{{ $labels.release }} knows a leader
           description: Writes and consistent reads are refused until a majority of the voters can reach each other.
           runbook_url: RUNBOOKS/no-leader.md
       - alert: KuberaftFailureToleranceZero
         expr: |
-          max by (namespace, release) (kuberaft_raft_failure_tolerance and on (namespace, release, instance) kuberaft_raft_is_leader == 1) == 0
-            and max by (namespace, release) (kuberaft_raft_voters) > 1
+          max by (namespace, release) (kuberaft_raft_failure_tolerance{namespace="NAMESPACE", service="FULLNAME-peers"}
+              and on (namespace, release, instance) kuberaft_raft_is_leader{namespace="NAMESPACE", service="FULLNAME-peers"} == 1) == 0
+            and max by (namespace, release) (kuberaft_raft_voters{namespace="NAMESPACE", service="FULLNAME-peers"}) > 1
         for: 2m
-        labels: { severity: warning }
+        labels: { severity: warning, namespace: "NAMESPACE", release: "RELEASE" }
         annotations:
           summary: One more lost member stops {{ $labels.namespace }}/{{ $labels.release }}
           description: As many voters are away as may be. The next loss leaves no majority.
           runbook_url: RUNBOOKS/failure-tolerance-zero.md
       - alert: KuberaftLeaderChangesOften
-        expr: max by (namespace, release) (increase(kuberaft_raft_leader_changes_total[15m])) > 4 # leaderChanges
+        expr: max by (namespace, release) (increase(kuberaft_raft_leader_changes_total{namespace="NAMESPACE", service="FULLNAME-peers"}[15m])) > 4 # leaderChanges
         for: 5m
-        labels: { severity: warning }
+        labels: { severity: warning, namespace: "NAMESPACE", release: "RELEASE" }
         annotations:
           summary: The leader of {{ $labels.namespace }}/{{ $labels.release }} changed {{ $value | printf "%.0f" }} times in 15 minutes
           description: Each change costs a moment without writes. Disks or the network are too slow for the election timeout, or members restart.
           runbook_url: RUNBOOKS/leader-changes-often.md
       - alert: KuberaftMemberDown
         expr: |
-          max by (namespace, release) (kuberaft_raft_voters) + max by (namespace, release) (kuberaft_raft_learners)
-            - count by (namespace, release) (kuberaft_raft_has_leader == 1) > 0
+          max by (namespace, release) (kuberaft_raft_voters{namespace="NAMESPACE", service="FULLNAME-peers"})
+            + max by (namespace, release) (kuberaft_raft_learners{namespace="NAMESPACE", service="FULLNAME-peers"})
+            - count by (namespace, release) (kuberaft_raft_has_leader{namespace="NAMESPACE", service="FULLNAME-peers"} == 1) > 0
         for: 3m
-        labels: { severity: warning }
+        labels: { severity: warning, namespace: "NAMESPACE", release: "RELEASE" }
         annotations:
           summary: '{{ $value }} member(s) of {{ $labels.namespace }}/{{ $labels.release }} do not follow a leader'
           description: Counted against the cluster's own configuration, so a pod that is gone counts, too.
           runbook_url: RUNBOOKS/member-down.md
       - alert: KuberaftSlowFlush
         expr: |
-          histogram_quantile(0.99, sum by (namespace, release, pod, le) (rate(kuberaft_storage_flush_duration_seconds_bucket[5m]))) > 0.1 # flushSeconds
+          histogram_quantile(0.99, sum by (namespace, release, pod, le) (
+            rate(kuberaft_storage_flush_duration_seconds_bucket{namespace="NAMESPACE", service="FULLNAME-peers"}[5m]))) > 0.1 # flushSeconds
         for: 10m
-        labels: { severity: warning }
+        labels: { severity: warning, namespace: "NAMESPACE", release: "RELEASE" }
         annotations:
           summary: Flushes of {{ $labels.namespace }}/{{ $labels.pod }} take {{ $value | humanizeDuration }} (p99)
           description: Every write waits for a majority's flush. A disk this slow delays writes, and elections when it gets worse.
           runbook_url: RUNBOOKS/slow-flush.md
       - alert: KuberaftSlowPeer
-        expr: max by (namespace, release, peer) (kuberaft_raft_peer_rtt_seconds) > 0.1 # peerSeconds
+        expr: max by (namespace, release, peer) (kuberaft_raft_peer_rtt_seconds{namespace="NAMESPACE", service="FULLNAME-peers"}) > 0.1 # peerSeconds
         for: 10m
-        labels: { severity: warning }
+        labels: { severity: warning, namespace: "NAMESPACE", release: "RELEASE" }
         annotations:
           summary: The leader of {{ $labels.namespace }}/{{ $labels.release }} waits {{ $value | humanizeDuration }} for {{ $labels.peer }}
           description: A heartbeat takes a third of the election timeout or more to be answered.
           runbook_url: RUNBOOKS/slow-peer.md
       - alert: KuberaftApplyStalled
         expr: |
-          max by (namespace, release, pod) (kuberaft_raft_commit_index - kuberaft_raft_applied_index) > 1000
-            and max by (namespace, release, pod) (delta(kuberaft_raft_applied_index[2m])) == 0
+          max by (namespace, release, pod) (kuberaft_raft_commit_index{namespace="NAMESPACE", service="FULLNAME-peers"}
+              - kuberaft_raft_applied_index{namespace="NAMESPACE", service="FULLNAME-peers"}) > 1000
+            and max by (namespace, release, pod) (delta(kuberaft_raft_applied_index{namespace="NAMESPACE", service="FULLNAME-peers"}[2m])) == 0
         for: 2m
-        labels: { severity: critical }
+        labels: { severity: critical, namespace: "NAMESPACE", release: "RELEASE" }
         annotations:
           summary: '{{ $labels.namespace }}/{{ $labels.pod }} no longer applies what is committed'
           description: '{{ $value }} committed entries wait and none was applied for two minutes. Reads there are old or refused.'
           runbook_url: RUNBOOKS/apply-stalled.md
       - alert: KuberaftLearnerStuck
-        expr: max by (namespace, release) (kuberaft_raft_learners and on (namespace, release, instance) kuberaft_raft_is_leader == 1) > 0
+        expr: |
+          max by (namespace, release) (kuberaft_raft_learners{namespace="NAMESPACE", service="FULLNAME-peers"}
+            and on (namespace, release, instance) kuberaft_raft_is_leader{namespace="NAMESPACE", service="FULLNAME-peers"} == 1) > 0
         for: 15m
-        labels: { severity: warning }
+        labels: { severity: warning, namespace: "NAMESPACE", release: "RELEASE" }
         annotations:
           summary: A learner of {{ $labels.namespace }}/{{ $labels.release }} has not become a voter for 15 minutes
           description: It is not caught up or not steady, so it does not count for majorities.
           runbook_url: RUNBOOKS/learner-stuck.md
       - alert: KuberaftProposalsFailing
-        expr: sum by (namespace, release, reason) (rate(kuberaft_raft_proposals_failed_total[5m])) > 1 # failuresPerSecond
+        expr: sum by (namespace, release, reason) (rate(kuberaft_raft_proposals_failed_total{namespace="NAMESPACE", service="FULLNAME-peers"}[5m])) > 1 # failuresPerSecond
         for: 5m
-        labels: { severity: warning }
+        labels: { severity: warning, namespace: "NAMESPACE", release: "RELEASE" }
         annotations:
           summary: '{{ $value | humanize }} writes/s of {{ $labels.namespace }}/{{ $labels.release }} fail: {{ $labels.reason }}'
           description: Clients get 429, 503 or 504. The reason says whether load, a missing majority or leader changes are behind it.
@@ -106,18 +114,19 @@ groups:
       - alert: KuberaftDiskFilling
         expr: |
           predict_linear(kubelet_volume_stats_available_bytes{namespace="NAMESPACE", persistentvolumeclaim=~"data-FULLNAME-[0-9]+"}[1h], 6 * 3600) < 0
-            and on (namespace, persistentvolumeclaim) kubelet_volume_stats_available_bytes / kubelet_volume_stats_capacity_bytes < 0.4
+            and on (namespace, persistentvolumeclaim) kubelet_volume_stats_available_bytes{namespace="NAMESPACE", persistentvolumeclaim=~"data-FULLNAME-[0-9]+"}
+              / kubelet_volume_stats_capacity_bytes{namespace="NAMESPACE", persistentvolumeclaim=~"data-FULLNAME-[0-9]+"} < 0.4
         for: 15m
-        labels: { severity: warning }
+        labels: { severity: warning, namespace: "NAMESPACE", release: "RELEASE" }
         annotations:
           summary: Volume {{ $labels.namespace }}/{{ $labels.persistentvolumeclaim }} is full in less than six hours
           description: Below its reserve a member takes no more entries; with a majority of members there, writes stop.
           runbook_url: RUNBOOKS/disk-filling.md
       # Local volumes have no statistics at the kubelet, and a disk that is full already shows no trend.
       - alert: KuberaftDiskLow
-        expr: min by (namespace, release, pod) (kuberaft_storage_free_bytes) < 1024 * 1024 * 512 # diskFreeMiB
+        expr: min by (namespace, release, pod) (kuberaft_storage_free_bytes{namespace="NAMESPACE", service="FULLNAME-peers"}) < 1024 * 1024 * 512 # diskFreeMiB
         for: 5m
-        labels: { severity: critical }
+        labels: { severity: critical, namespace: "NAMESPACE", release: "RELEASE" }
         annotations:
           summary: The disk of {{ $labels.namespace }}/{{ $labels.pod }} has {{ $value | humanize1024 }}B left
           description: Below its reserve a member takes no more entries; with a majority of members there, writes stop.
@@ -128,47 +137,49 @@ groups:
             / 1073741824 # memoryLimitBytes
             > 0.85 # memoryRatio
         for: 5m
-        labels: { severity: warning }
+        labels: { severity: warning, namespace: "NAMESPACE", release: "RELEASE" }
         annotations:
           summary: '{{ $labels.namespace }}/{{ $labels.pod }} uses {{ $value | humanizePercentage }} of its memory limit'
           description: At the limit the kernel kills the member. All members hold the same data, so they may reach it together.
           runbook_url: RUNBOOKS/memory-high.md
       - alert: KuberaftNearQuota
-        expr: max by (namespace, release) (kuberaft_kv_bytes / kuberaft_kv_quota_bytes) > 0.8 # quotaRatio
+        expr: |
+          max by (namespace, release) (kuberaft_kv_bytes{namespace="NAMESPACE", service="FULLNAME-peers"}
+            / kuberaft_kv_quota_bytes{namespace="NAMESPACE", service="FULLNAME-peers"}) > 0.8 # quotaRatio
         for: 5m
-        labels: { severity: warning }
+        labels: { severity: warning, namespace: "NAMESPACE", release: "RELEASE" }
         annotations:
           summary: The keys of {{ $labels.namespace }}/{{ $labels.release }} take {{ $value | humanizePercentage }} of their quota
           description: At 100% puts are refused with no_space until a tenth of the quota is free again.
           runbook_url: RUNBOOKS/near-quota.md
       - alert: KuberaftAccessNotApplied
-        expr: max by (namespace, release) (kuberaft_auth_declaration_failing) > 0
+        expr: max by (namespace, release) (kuberaft_auth_declaration_failing{namespace="NAMESPACE", service="FULLNAME-peers"}) > 0
         for: 5m
-        labels: { severity: warning }
+        labels: { severity: warning, namespace: "NAMESPACE", release: "RELEASE" }
         annotations:
           summary: The declared access of {{ $labels.namespace }}/{{ $labels.release }} is not applied
           description: The previous users and roles stay in force, so a revocation may not have taken effect.
           runbook_url: RUNBOOKS/access-not-applied.md
       - alert: KuberaftStateDiffers
-        expr: max by (namespace, release, pod) (kuberaft_raft_differing_members) > 0
+        expr: max by (namespace, release, pod) (kuberaft_raft_differing_members{namespace="NAMESPACE", service="FULLNAME-peers"}) > 0
         for: 15s
-        labels: { severity: critical }
+        labels: { severity: critical, namespace: "NAMESPACE", release: "RELEASE" }
         annotations:
           summary: The state of {{ $labels.namespace }}/{{ $labels.pod }} differs from that of {{ $value }} member(s)
           description: After the same log entry two members hold different data. A member that differs from a majority stops itself; without one, all continue.
           runbook_url: RUNBOOKS/state-differs.md
       - alert: KuberaftLogDamaged
-        expr: max by (namespace, release, pod) (kuberaft_storage_damaged_segments) > 0
+        expr: max by (namespace, release, pod) (kuberaft_storage_damaged_segments{namespace="NAMESPACE", service="FULLNAME-peers"}) > 0
         for: 1m
-        labels: { severity: critical }
+        labels: { severity: critical, namespace: "NAMESPACE", release: "RELEASE" }
         annotations:
           summary: The disk of {{ $labels.namespace }}/{{ $labels.pod }} changed {{ $value }} file(s) of its log
           description: The member runs without them, but it cannot start again with this data. Replace it while the others are ready.
           runbook_url: RUNBOOKS/log-damaged.md
       - alert: KuberaftClusterIdMismatch
-        expr: count by (namespace, release) (count by (namespace, release, cluster_id) (kuberaft_cluster_info)) > 1
+        expr: count by (namespace, release) (count by (namespace, release, cluster_id) (kuberaft_cluster_info{namespace="NAMESPACE", service="FULLNAME-peers"})) > 1
         for: 1m
-        labels: { severity: critical }
+        labels: { severity: critical, namespace: "NAMESPACE", release: "RELEASE" }
         annotations:
           summary: Members of {{ $labels.namespace }}/{{ $labels.release }} belong to {{ $value }} clusters
           description: A volume of another cluster is mounted somewhere. Nothing is shared between the two, but one of them lacks members.
@@ -177,25 +188,27 @@ groups:
       - alert: KuberaftClusterIdMismatch
         expr: |
           max by (namespace, pod) (kube_pod_container_status_last_terminated_exitcode{namespace="NAMESPACE", pod=~"FULLNAME-[0-9]+", container="kuberaft"}) == 5
-            unless on (namespace, pod) kube_pod_status_ready{condition="true"} == 1
+            unless on (namespace, pod) kube_pod_status_ready{namespace="NAMESPACE", pod=~"FULLNAME-[0-9]+", condition="true"} == 1
         for: 1m
-        labels: { severity: critical }
+        labels: { severity: critical, namespace: "NAMESPACE", release: "RELEASE" }
         annotations:
           summary: '{{ $labels.namespace }}/{{ $labels.pod }} is refused: its volume is not of this cluster and pod'
           description: It ends with exit code 5 each time it starts. Its log and an Event say what its volume is of. The others continue without it.
           runbook_url: RUNBOOKS/cluster-id-mismatch.md
       - alert: KuberaftMajorityOnOneNode
-        expr: max by (namespace, release) (kuberaft_kube_majority_on_one_node) == 1
+        expr: max by (namespace, release) (kuberaft_kube_majority_on_one_node{namespace="NAMESPACE", service="FULLNAME-peers"}) == 1
         for: 15m
-        labels: { severity: warning }
+        labels: { severity: warning, namespace: "NAMESPACE", release: "RELEASE" }
         annotations:
           summary: A majority of {{ $labels.namespace }}/{{ $labels.release }} runs on one Kubernetes node
           description: The loss of that node stops writes until it is back, whatever the number of members.
           runbook_url: RUNBOOKS/majority-on-one-node.md
       - alert: KuberaftEvenVoters
-        expr: max by (namespace, release) (kuberaft_raft_voters) > 0 and max by (namespace, release) (kuberaft_raft_voters) % 2 == 0
+        expr: |
+          max by (namespace, release) (kuberaft_raft_voters{namespace="NAMESPACE", service="FULLNAME-peers"}) > 0
+            and max by (namespace, release) (kuberaft_raft_voters{namespace="NAMESPACE", service="FULLNAME-peers"}) % 2 == 0
         for: 1h
-        labels: { severity: info }
+        labels: { severity: info, namespace: "NAMESPACE", release: "RELEASE" }
         annotations:
           summary: '{{ $labels.namespace }}/{{ $labels.release }} has {{ $value }} voters, an even number'
           description: It survives no more failures than with one voter less, and each write waits for more of them.
@@ -203,10 +216,12 @@ groups:
       - alert: KuberaftCertificateExpiry
         # Certificates that members make of their secret last for 24 hours, and are replaced after 12.
         expr: |
-          min by (namespace, release, pod, use) (kuberaft_tls_certificate_expiry_seconds{use!="peer_secret"}) - time() < 86400 * 7 # certificateDays
-            or min by (namespace, release, pod, use) (kuberaft_tls_certificate_expiry_seconds{use="peer_secret"}) - time() < 6 * 3600
+          min by (namespace, release, pod, use) (kuberaft_tls_certificate_expiry_seconds{namespace="NAMESPACE", service="FULLNAME-peers", use!="peer_secret"})
+              - time() < 86400 * 7 # certificateDays
+            or min by (namespace, release, pod, use) (kuberaft_tls_certificate_expiry_seconds{namespace="NAMESPACE", service="FULLNAME-peers", use="peer_secret"})
+              - time() < 6 * 3600
         for: 1h
-        labels: { severity: warning }
+        labels: { severity: warning, namespace: "NAMESPACE", release: "RELEASE" }
         annotations:
           summary: The {{ $labels.use }} certificate of {{ $labels.namespace }}/{{ $labels.pod }} ends in {{ $value | humanizeDuration }}
           description: Once it has ended, no new connection to or from that member is accepted.

@@ -47,8 +47,8 @@ spec:
   {{- if (.Values.backup).enabled }}
   {{- $rules = printf "%s%s" $rules (.Files.Get "alerts/backup.yaml" | splitList "groups:\n" | last | replace "BACKUP" (include "kuberaft.backup" .)) }}
   {{- end }}
-  {{- $rules = $rules | replace "RUNBOOKS" .Values.metrics.prometheusRule.runbookUrl | replace "NAMESPACE" .Release.Namespace }}
-  {{- $rules = $rules | replace "FULLNAME" (include "kuberaft.fullname" .) }}
+  {{- $rules = $rules | replace "NAMESPACE" .Release.Namespace | replace "RELEASE" .Release.Name }}
+  {{- $rules = $rules | replace "FULLNAME" (include "kuberaft.fullname" .) | replace "RUNBOOKS" .Values.metrics.prometheusRule.runbookUrl }}
   {{- $numbers := deepCopy (default dict .Values.metrics.prometheusRule.thresholds) }}
   {{- $excluded := default list .Values.metrics.prometheusRule.excludeRules }}
   {{- with ((.Values.resources).limits).memory }}
