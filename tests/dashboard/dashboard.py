@@ -78,6 +78,9 @@ def problems(dashboard):
     for link in dashboard["links"]:
         if not os.path.isfile(os.path.join(ROOT, link["url"].partition("/blob/main/")[2])):
             found.append(f"the link {link['url']} leads to no file")
+    for annotation in dashboard["annotations"]["list"]:
+        if annotation.get("expr") != annotation["target"]["expr"]:
+            found.append(f"annotation {annotation['name']!r}: expr, which older Grafana reads, differs from target.expr")
     for panel in graphs(dashboard):
         found += [f"panel {panel.get('title')!r}: {what}" for what in panel_problems(panel, known)]
     for at, one in enumerate(panels):
@@ -164,6 +167,8 @@ def broken(dashboard):
         "a panel beyond the edge": lambda d, p: p["Storage/timeseries"]["gridPos"].update(w=9),
         "an unknown variable": lambda d, p: p["Storage/timeseries"]["targets"][0].update(expr="rate(x[$interval])"),
         "a query over all releases": lambda d, p: p["Storage/timeseries"]["targets"][0].update(expr="kuberaft_raft_term"),
+        "an annotation with only target.expr": lambda d, p: d["annotations"]["list"][0].pop("expr"),
+        "an annotation with two queries": lambda d, p: d["annotations"]["list"][0].update(expr="up"),
         "a panel left out": lambda d, p: d["panels"].remove(p["Follower lag/timeseries"]),
     }.items():
         yield what, edit(change), False

@@ -55,7 +55,7 @@ type AnyPanel =
   | PanelOf<'timeseries', TimeSeriesOptions, TimeSeriesFieldConfig>;
 
 /** What Prometheus' data source adds to an annotation and to a variable. */
-type Annotation = AnnotationQuery<DataQuery & { expr: string }> & { titleFormat: string };
+type Annotation = AnnotationQuery<DataQuery & { expr: string }> & { expr: string; titleFormat: string };
 type Variable = VariableModel & { definition?: string };
 
 /** The dashboard of one cluster. */
