@@ -434,6 +434,22 @@ def check_rights(name, documents):
                 problem(f"{name}: {key} reaches all {sorted(resources)}")
 
 
+def check_verbs(default):
+    """The members' Role has exactly the verbs that src/k8s uses. A watcher lists before it watches."""
+    used = {
+        "statefulsets": {"get", "list", "watch"},
+        "pods": {"get", "patch"},
+        "pods/eviction": {"create"},
+        "configmaps": {"get", "patch"},
+        "secrets": {"get", "patch"},
+        "endpointslices": {"list", "watch"},
+        "events": {"create", "patch"},
+    }
+    granted = {(resource, verb) for rule in default["Role *"]["rules"] for resource in rule["resources"] for verb in rule["verbs"]}
+    for resource, verb in sorted(granted ^ {(resource, verb) for resource, verbs in used.items() for verb in verbs}):
+        problem(f"the Role {'grants the unused' if (resource, verb) in granted else 'lacks the'} verb {verb} on {resource}")
+
+
 def check_names_fit():
     """The longest names of the longest releases are still names."""
     for arguments in (["--set", f"fullnameOverride={'a' * 52}"], ["--set", f"nameOverride={'a' * 52}"]):
@@ -538,6 +554,7 @@ def main():
         check_rights(name, documents)
     for name in ("default", "network-policy-from", "every option"):
         check_network_policy(name, renderings[name])
+    check_verbs(default)
     check_names_fit()
     check_about(default)
     check_notes(versions)

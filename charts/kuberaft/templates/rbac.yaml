@@ -31,7 +31,7 @@ rules:
       {{- range $i := until (int .Values.maxMembers) }}
       - {{ $name }}-{{ $i }}
       {{- end }}
-    verbs: [get, list, watch, patch]
+    verbs: [get, patch]
   - apiGroups: [""]
     resources: [pods/eviction]
     resourceNames:
