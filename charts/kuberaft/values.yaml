@@ -378,3 +378,12 @@ waitJob:
       memory: 32Mi
     limits:
       memory: 128Mi
+
+testPod:
+  # Of each container of the pod that `helm test` runs
+  resources:
+    requests:
+      cpu: 10m
+      memory: 32Mi
+    limits:
+      memory: 128Mi

@@ -379,6 +379,15 @@ def check_pods(name, documents):
             problem(f"{name}: {key} is not restricted")
 
 
+def check_resources(name, documents):
+    """A namespace with a ResourceQuota refuses a pod unless each of its containers has resources."""
+    for key, _, spec in pod_templates(documents):
+        for container in spec.get("initContainers", []) + spec["containers"]:
+            resources = container.get("resources", {})
+            if set(resources.get("requests", {})) != {"cpu", "memory"} or "memory" not in resources.get("limits", {}):
+                problem(f"{name}: container {container['name']} of {key} lacks requests or a memory limit")
+
+
 def check_network_policy(name, documents):
     """Pods of jobs and tests reach the client port, all of them; only members and `recover` the peer port."""
     policy = documents["NetworkPolicy *"]["spec"]
@@ -554,6 +563,7 @@ def main():
         check_rights(name, documents)
     for name in ("default", "network-policy-from", "every option"):
         check_network_policy(name, renderings[name])
+    check_resources("every option", renderings["every option"])
     check_verbs(default)
     check_names_fit()
     check_about(default)

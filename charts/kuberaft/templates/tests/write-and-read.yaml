@@ -78,6 +78,10 @@ spec:
   volumeMounts:
     {{- . | nindent 4 }}
   {{- end }}
+  {{- with (.root.Values.testPod).resources }}
+  resources:
+    {{- toYaml . | nindent 4 }}
+  {{- end }}
   securityContext:
     {{- toYaml .root.Values.securityContext | nindent 4 }}
 {{- end }}

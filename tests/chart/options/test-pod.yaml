@@ -1,0 +1,1 @@
+testPod: { resources: { limits: { cpu: 100m, memory: 64Mi } } }
