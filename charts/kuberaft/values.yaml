@@ -264,6 +264,11 @@ networkPolicy:
   clientFrom: []
   # Who may reach the ops port, such as Prometheus; the kubelet's probes always may. Empty: everyone
   opsFrom: []
+  # Who may reach the ports that extraContainers and sidecars in initContainers declare; empty: as clientFrom
+  sidecarFrom: []
+  # Opens port 15008, through which Istio's ambient mode tunnels all ports, to those who may reach the client port
+  # (docs/gitops.md)
+  istioAmbient: true
 
 metrics:
   serviceMonitor:

@@ -417,6 +417,26 @@ def check_network_policy(name, documents):
             problem(f"{name}: the NetworkPolicy is wrong for {key}")
 
 
+def check_added_ports(renderings):
+    """Istio's tunnel and the sidecars' ports are open, and neither is a way around the rule of another port."""
+    def sources(name, port):
+        rules = renderings[name]["NetworkPolicy *"]["spec"]["ingress"]
+        return [rule.get("from", "everyone") for rule in rules if port in [one["port"] for one in rule["ports"]]]
+
+    listed, sidecars = "network-policy-from", "network-policy-from, sidecar-ports"
+    for name, port, like in (
+        ("default", 15008, "client"), (listed, 15008, "client"), ("tls-peers-off", 15008, "peer"),
+        (sidecars, 8443, "client"), (sidecars, 8125, "client"), (sidecars, 9100, "client"),
+    ):
+        if sources(name, port) != sources(name, like):
+            problem(f"{name}: port {port} admits {sources(name, port) or 'nobody'}, unlike the {like} port")
+    for name, port in ((f"{listed}, istio-ambient-off", 15008), (sidecars, 7000), (sidecars, 9200)):
+        if sources(name, port):
+            problem(f"{name}: the NetworkPolicy opens port {port}")
+    if {"ipBlock": {"cidr": "169.254.7.127/32"}} not in sources(listed, "ops")[0]:
+        problem(f"{listed}: the NetworkPolicy blocks the kubelet's probes in Istio's ambient mode")
+
+
 def check_rights(name, documents):
     """No rights beyond names, none to write what only people or Helm write."""
     full_name = documents["StatefulSet *"]["metadata"]["name"]
@@ -564,6 +584,7 @@ def main():
     for name in ("default", "network-policy-from", "every option"):
         check_network_policy(name, renderings[name])
     check_resources("every option", renderings["every option"])
+    check_added_ports(renderings)
     check_verbs(default)
     check_names_fit()
     check_about(default)

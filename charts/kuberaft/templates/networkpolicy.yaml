@@ -12,23 +12,81 @@ spec:
       {{- include "kuberaft.selectorLabels" . | nindent 6 }}
   policyTypes: [Ingress]
   ingress:
+    {{- $policy := .Values.networkPolicy }}
+    {{- /* Absent after `helm upgrade --reuse-values` from a chart without this value. */}}
+    {{- $allowsAmbient := ne (toString $policy.istioAmbient) "false" }}
     # Members, and the pod of `kuberaft recover`, which asks whether they run. A rule without `from` would admit everyone.
     - ports: [{ port: peer }]
       from:
-        - podSelector:
-            matchLabels:
-              {{- include "kuberaft.selectorLabels" . | nindent 14 }}
-        - podSelector:
-            matchLabels:
-              {{- include "kuberaft.jobLabels" . | nindent 14 }}
-              app.kubernetes.io/component: recover
+        {{- include "kuberaft.networkPolicy.peers" . | nindent 8 }}
     {{- $own := dict "podSelector" (dict "matchLabels" (dict "app.kubernetes.io/instance" .Release.Name)) }}
-    {{- range $port, $from := dict "client" .Values.networkPolicy.clientFrom "etcd" .Values.networkPolicy.clientFrom "ops" .Values.networkPolicy.opsFrom }}
+    {{- range $port, $from := dict "client" $policy.clientFrom "etcd" $policy.clientFrom "ops" $policy.opsFrom }}
     - ports: [{ port: {{ $port }} }]
       {{- if $from }}
       # This release's own jobs and tests, and those that the values name.
       from:
         {{- toYaml (prepend $from $own) | nindent 8 }}
+        {{- if and $allowsAmbient (eq $port "ops") }}
+        # In Istio's ambient mode, the kubelet's probes come from these addresses.
+        - ipBlock: { cidr: 169.254.7.127/32 }
+        - ipBlock: { cidr: "fd16:9254:7127:1337:ffff:ffff:ffff:ffff/128" }
+        {{- end }}
       {{- end }}
     {{- end }}
+    {{- if $allowsAmbient }}
+    # Istio's ambient mode tunnels every port through this one. So it admits no more sources than the client port does, or
+    # than the peer port if that has no TLS.
+    - ports: [{ port: 15008 }]
+      {{- if eq (include "kuberaft.tls.peerMode" .) "off" }}
+      from:
+        {{- include "kuberaft.networkPolicy.peers" . | nindent 8 }}
+      {{- else if $policy.clientFrom }}
+      from:
+        {{- toYaml (prepend $policy.clientFrom $own) | nindent 8 }}
+      {{- end }}
+    {{- end }}
+    {{- with include "kuberaft.networkPolicy.sidecarPorts" . | trim }}
+    # The ports that sidecars declare.
+    - ports:
+        {{- . | nindent 8 }}
+      {{- with default $policy.clientFrom $policy.sidecarFrom }}
+      from:
+        {{- toYaml (prepend . $own) | nindent 8 }}
+      {{- end }}
+    {{- else }}
+    {{- if $policy.sidecarFrom }}
+    {{- fail "networkPolicy.sidecarFrom has no effect: no container of extraContainers declares a port of its own" }}
+    {{- end }}
+    {{- end }}
+{{- end }}
+
+{{- define "kuberaft.networkPolicy.peers" -}}
+- podSelector:
+    matchLabels:
+      {{- include "kuberaft.selectorLabels" . | nindent 6 }}
+- podSelector:
+    matchLabels:
+      {{- include "kuberaft.jobLabels" . | nindent 6 }}
+      app.kubernetes.io/component: recover
+{{- end }}
+
+{{- define "kuberaft.networkPolicy.sidecarPorts" -}}
+{{- $sidecars := default list .Values.extraContainers }}
+{{- range .Values.initContainers }}
+{{- if eq (toString .restartPolicy) "Always" }}
+{{- $sidecars = append $sidecars . }}
+{{- end }}
+{{- end }}
+{{- $reserved := values .Values.ports | toStrings }}
+{{- range $sidecar := $sidecars }}
+{{- range .ports }}
+{{- /* A rule without a port number would open all ports. */}}
+{{- $port := required (printf "a port of the container %s has no containerPort" $sidecar.name) .containerPort | toString }}
+{{- $protocol := default "TCP" .protocol }}
+{{- /* The members' own ports keep their rules, even if a sidecar declares one of them. */}}
+{{- if not (and (eq $protocol "TCP") (has $port $reserved)) }}
+- { port: {{ $port }}, protocol: {{ $protocol }} }
+{{- end }}
+{{- end }}
+{{- end }}
 {{- end }}

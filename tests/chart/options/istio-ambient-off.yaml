@@ -1,0 +1,2 @@
+# On top of: network-policy-from
+networkPolicy: { istioAmbient: false }
