@@ -340,6 +340,11 @@ backup:
         memory: 64Mi
       limits:
         memory: 1Gi
+  # More environment variables of the backup and check pods, as a container's `env` has them
+  extraEnv: []
+  # More volumes of these pods, for example with a private CA or a key file
+  extraVolumes: []
+  extraVolumeMounts: []
   # Service account of these pods, for clouds that tie identities to it; empty: the namespace's default
   serviceAccountName: ""
   # How often a failed backup is tried again
@@ -371,6 +376,12 @@ restore:
   # As in backup.objectStore
   secretName: ""
   env: {}
+  # More environment variables of the init container that restores, as a container's `env` has them
+  extraEnv: []
+  # More volumes of the members' pods, for example with a private CA or a key file. They must exist while they are listed here
+  extraVolumes: []
+  # Mounts of that init container alone
+  extraVolumeMounts: []
 
 waitJob:
   # A hook that lets `helm install` and `helm upgrade` end only when all pods are updated and ready, or fail

@@ -241,6 +241,19 @@ does not undo `kubectl scale`; else the value.
 {{- end }}
 {{- end }}
 
+{{/* Refuses a mount of a volume that the pod lacks, which Kubernetes may notice only when it creates the pod. */}}
+{{- define "kuberaft.checkMounts" -}}
+{{- $names := list }}
+{{- range .volumes }}
+{{- $names = append $names .name }}
+{{- end }}
+{{- range .mounts }}
+{{- if not (has .name $names) }}
+{{- fail (printf "%s.extraVolumeMounts: the pod has no volume %s; add it to %s.extraVolumes" $.value .name $.value) }}
+{{- end }}
+{{- end }}
+{{- end }}
+
 {{/* A quantity of Kubernetes, such as 1.5Gi, in bytes. */}}
 {{- define "kuberaft.bytes" -}}
 {{- $units := dict "" 1 "m" 0.001 "k" 1e3 "M" 1e6 "G" 1e9 "T" 1e12 "Ki" 1024 "Mi" 1048576 "Gi" 1073741824 "Ti" 1099511627776 }}

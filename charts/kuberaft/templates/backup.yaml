@@ -29,6 +29,16 @@
 {{- $mounts = printf "- name: backups\n  mountPath: /backups\n%s" (trim $mounts) }}
 {{- $volumes = printf "- name: backups\n  persistentVolumeClaim:\n    claimName: %s\n%s" $claim (trim $volumes) }}
 {{- end }}
+{{- with $backup.extraEnv }}
+{{- $env = printf "%s\n%s" (trim $env) (toYaml .) }}
+{{- end }}
+{{- with $backup.extraVolumeMounts }}
+{{- $mounts = printf "%s\n%s" (trim $mounts) (toYaml .) }}
+{{- end }}
+{{- with $backup.extraVolumes }}
+{{- $volumes = printf "%s\n%s" (trim $volumes) (toYaml .) }}
+{{- end }}
+{{- include "kuberaft.checkMounts" (dict "value" "backup" "mounts" $backup.extraVolumeMounts "volumes" (fromYamlArray $volumes)) }}
 ---
 {{- if $isSave }}
 # Saves the whole state through the client Service. A backup gets its name only once it is verified, and only then the

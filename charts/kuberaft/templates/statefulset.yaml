@@ -1,3 +1,8 @@
+{{- range $value := list "extraEnv" "extraVolumes" "extraVolumeMounts" }}
+{{- if and (get $.Values.restore $value) (not $.Values.restore.url) }}
+{{- fail (printf "restore.%s has no effect without restore.url: remove it" $value) }}
+{{- end }}
+{{- end -}}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -83,6 +88,9 @@ spec:
             {{- with include "kuberaft.objectStore.env" $.Values.restore | trim }}
             {{- . | nindent 12 }}
             {{- end }}
+            {{- with $.Values.restore.extraEnv }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
           {{- with $.Values.restore.secretName }}
           envFrom:
             - secretRef:
@@ -95,6 +103,9 @@ spec:
           volumeMounts:
             - name: data
               mountPath: /var/lib/kuberaft
+            {{- with $.Values.restore.extraVolumeMounts }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
       {{- end }}
       containers:
         - name: kuberaft
@@ -182,7 +193,7 @@ spec:
               {{- include "kuberaft.selectorLabels" $ | nindent 14 }}
         {{- end }}
         {{- end }}
-      {{- if or (not .Values.persistence.enabled) (include "kuberaft.tls.peer" .) (include "kuberaft.tls.client" .) .Values.extraVolumes }}
+      {{- if or (not .Values.persistence.enabled) (include "kuberaft.tls.peer" .) (include "kuberaft.tls.client" .) .Values.extraVolumes .Values.restore.extraVolumes }}
       volumes:
         {{- if not .Values.persistence.enabled }}
         - name: data
@@ -197,6 +208,9 @@ spec:
         {{- . | nindent 8 }}
         {{- end }}
         {{- with .Values.extraVolumes }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
+        {{- with .Values.restore.extraVolumes }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
       {{- end }}

@@ -30,4 +30,6 @@ and Helm 4 fails half way through. So the chart refuses such values before anyth
 {{- end }}
 {{- end }}
 {{- /* The StatefulSet controller adds this volume to each pod. */}}
-{{- include "kuberaft.unique" (dict "what" "volumes" "key" "name" "list" (append (default list .Values.extraVolumes) (dict "name" "data"))) }}
+{{- $data := list (dict "name" "data") }}
+{{- include "kuberaft.unique" (dict "what" "volumes" "key" "name" "list" (concat (default list .Values.extraVolumes) (default list .Values.restore.extraVolumes) $data)) }}
+{{- include "kuberaft.checkMounts" (dict "value" "restore" "mounts" .Values.restore.extraVolumeMounts "volumes" (concat (default list (first $pods).volumes) $data)) }}
