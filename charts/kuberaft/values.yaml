@@ -152,6 +152,7 @@ persistentVolumeClaimRetentionPolicy:
   whenDeleted: Retain
   whenScaled: Retain
 
+# Of each member. The CPU limit, or else the CPU request, also sets the default number of I/O threads
 resources:
   requests:
     cpu: 100m

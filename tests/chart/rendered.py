@@ -479,6 +479,30 @@ def check_verbs(default):
         problem(f"the Role {'grants the unused' if (resource, verb) in granted else 'lacks the'} verb {verb} on {resource}")
 
 
+def check_cpus(all_helms):
+    """Only the members' container gets KUBERAFT_CPUS: from the limit, else from the request, unless the values set it."""
+    def of(resource):
+        return [{"valueFrom": {"resourceFieldRef": {"resource": resource, "divisor": "1"}}}]
+
+    for settings, wanted in (
+        ([], of("requests.cpu")),
+        (["--set", "resources.limits.cpu=4"], of("limits.cpu")),
+        (["--set-json", 'resources={"requests": null, "limits": {"cpu": 0.5}}'], of("limits.cpu")),
+        (["--set", "resources.limits.cpu=0"], of("requests.cpu")),
+        (["--set", "resources.requests.cpu=0"], []),
+        (["--set", "resources.requests.cpu=0.0m"], []),
+        (["--set", "resources.requests.cpu=null"], []),
+        (["--set", "resources=null"], []),
+        (["--set", "config.KUBERAFT_CPUS=6"], [{"value": "6"}]),
+    ):
+        documents = render(all_helms, "--set", "backup.enabled=true,waitJob.enabled=true,restore.url=s3://a/b", *settings)
+        found = [(container["name"], variable) for _, _, spec in pod_templates(documents)
+                 for container in spec.get("initContainers", []) + spec["containers"]
+                 for variable in container.get("env", []) if variable["name"] == "KUBERAFT_CPUS"]
+        if found != [("kuberaft", {"name": "KUBERAFT_CPUS", **source}) for source in wanted]:
+            problem(f"with {' '.join(settings) or 'the default resources'}, KUBERAFT_CPUS is {found or 'not set'}")
+
+
 def check_names_fit():
     """The longest names of the longest releases are still names."""
     for arguments in (["--set", f"fullnameOverride={'a' * 52}"], ["--set", f"nameOverride={'a' * 52}"]):
@@ -586,6 +610,7 @@ def main():
     check_resources("every option", renderings["every option"])
     check_added_ports(renderings)
     check_verbs(default)
+    check_cpus(versions)
     check_names_fit()
     check_about(default)
     check_notes(versions)

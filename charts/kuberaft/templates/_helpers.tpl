@@ -161,6 +161,14 @@
 - name: KUBERAFT_QUOTA_BYTES
   value: {{ . }}
 {{- end }}
+{{- with include "kuberaft.cpuResource" . }}
+# Rounded up to whole cores. The divisor is explicit because GitOps tools see the API server's default as drift.
+- name: KUBERAFT_CPUS
+  valueFrom:
+    resourceFieldRef:
+      resource: {{ . }}
+      divisor: "1"
+{{- end }}
 - name: KUBERAFT_LOG_FORMAT
   value: json
 {{- with include "kuberaft.auth.memberEnv" . | trim }}
@@ -169,6 +177,18 @@
 {{- with include "kuberaft.tls.memberEnv" . | trim }}
 {{- . | nindent 0 }}
 {{- end }}
+{{- end }}
+
+{{/* The resource that sizes a member's threads: the CPU limit, else the request. Zero counts as unset, as in Kubernetes. */}}
+{{- define "kuberaft.cpuResource" -}}
+{{- $resource := "" }}
+{{- range $kind := list "requests" "limits" }}
+{{- $cpu := (get (default dict $.Values.resources) $kind | default dict).cpu }}
+{{- if regexMatch "^[+0.]*[1-9]" (toString $cpu) }}
+{{- $resource = printf "%s.cpu" $kind }}
+{{- end }}
+{{- end }}
+{{- $resource }}
 {{- end }}
 
 {{/* What a mesh or a load balancer is told of the ports for clients. */}}
