@@ -37,6 +37,9 @@ spec:
     - ports: [{ port: client }]
     - ports: [{ port: etcd }]
     - ports: [{ port: ops }]
+    # Istio's ambient mode tunnels every port through this one. So it admits no more sources than the client port does, or
+    # than the peer port if that has no TLS.
+    - ports: [{ port: 15008 }]
 ---
 # Source: kuberaft/templates/pdb.yaml
 apiVersion: policy/v1
@@ -135,7 +138,7 @@ rules:
       - kv-kuberaft-6
       - kv-kuberaft-7
       - kv-kuberaft-8
-    verbs: [get, list, watch, patch]
+    verbs: [get, patch]
   - apiGroups: [""]
     resources: [pods/eviction]
     resourceNames:
@@ -355,6 +358,11 @@ spec:
               value: 5s
             - name: KUBERAFT_ALLOWED_HOSTS
               value: kv-kuberaft.default,kv-kuberaft-peers.default,kv-kuberaft-leader.default,*.kv-kuberaft-peers,*.kv-kuberaft-peers.default
+            - name: KUBERAFT_CPUS
+              valueFrom:
+                resourceFieldRef:
+                  divisor: "1"
+                  resource: requests.cpu
             - name: KUBERAFT_LOG_FORMAT
               value: json
             - name: KUBERAFT_KUBE_PEER_SECRET

@@ -107,8 +107,6 @@ changed:
         - kv-kuberaft-8
         verbs:
         - get
-        - list
-        - watch
         - patch
       - apiGroups:
         - ''
@@ -176,8 +174,6 @@ changed:
         - kv-kuberaft-8
         verbs:
         - get
-        - list
-        - watch
         - patch
       - apiGroups:
         - ''

@@ -104,8 +104,6 @@ changed:
         - kv-kuberaft-8
         verbs:
         - get
-        - list
-        - watch
         - patch
       - apiGroups:
         - ''
@@ -182,8 +180,6 @@ changed:
         - kv-kuberaft-8
         verbs:
         - get
-        - list
-        - watch
         - patch
       - apiGroups:
         - ''

@@ -40,6 +40,12 @@ added:
           valueFrom:
             fieldRef:
               fieldPath: metadata.uid
+        resources:
+          limits:
+            memory: 128Mi
+          requests:
+            cpu: 10m
+            memory: 32Mi
         securityContext:
           allowPrivilegeEscalation: false
           capabilities:
@@ -61,6 +67,12 @@ added:
           valueFrom:
             fieldRef:
               fieldPath: metadata.uid
+        resources:
+          limits:
+            memory: 128Mi
+          requests:
+            cpu: 10m
+            memory: 32Mi
         securityContext:
           allowPrivilegeEscalation: false
           capabilities:
@@ -83,6 +95,12 @@ added:
           valueFrom:
             fieldRef:
               fieldPath: metadata.uid
+        resources:
+          limits:
+            memory: 128Mi
+          requests:
+            cpu: 10m
+            memory: 32Mi
         securityContext:
           allowPrivilegeEscalation: false
           capabilities:

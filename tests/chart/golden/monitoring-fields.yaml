@@ -25,6 +25,8 @@ added:
             default\", statefulset=\"kv-kuberaft\"} == 0\n"
           for: 1m
           labels:
+            namespace: default
+            release: kv
             severity: critical
         - alert: KuberaftNotScraped
           annotations:
@@ -35,25 +37,34 @@ added:
             default\", service=\"kv-kuberaft-peers\"} == 1) or vector(0))\n"
           for: 10m
           labels:
+            namespace: default
+            release: kv
             severity: warning
         - alert: KuberaftNoLeader
           annotations:
             description: Writes and consistent reads are refused until a majority of the voters can reach each other.
             runbook_url: https://github.com/kuberaft/kuberaft/blob/main/docs/runbooks/no-leader.md
             summary: No member of {{ $labels.namespace }}/{{ $labels.release }} knows a leader
-          expr: max by (namespace, release) (kuberaft_raft_has_leader) == 0
+          expr: max by (namespace, release) (kuberaft_raft_has_leader{namespace="default", service="kv-kuberaft-peers"}) ==
+            0
           for: 30s
           labels:
+            namespace: default
+            release: kv
             severity: critical
         - alert: KuberaftFailureToleranceZero
           annotations:
             description: As many voters are away as may be. The next loss leaves no majority.
             runbook_url: https://github.com/kuberaft/kuberaft/blob/main/docs/runbooks/failure-tolerance-zero.md
             summary: One more lost member stops {{ $labels.namespace }}/{{ $labels.release }}
-          expr: "max by (namespace, release) (kuberaft_raft_failure_tolerance and on (namespace, release, instance) kuberaft_raft_is_leader\
-            \ == 1) == 0\n  and max by (namespace, release) (kuberaft_raft_voters) > 1\n"
+          expr: "max by (namespace, release) (kuberaft_raft_failure_tolerance{namespace=\"default\", service=\"kv-kuberaft-peers\"\
+            }\n    and on (namespace, release, instance) kuberaft_raft_is_leader{namespace=\"default\", service=\"kv-kuberaft-peers\"\
+            } == 1) == 0\n  and max by (namespace, release) (kuberaft_raft_voters{namespace=\"default\", service=\"kv-kuberaft-peers\"\
+            }) > 1\n"
           for: 2m
           labels:
+            namespace: default
+            release: kv
             severity: warning
         - alert: KuberaftLeaderChangesOften
           annotations:
@@ -62,19 +73,26 @@ added:
             runbook_url: https://github.com/kuberaft/kuberaft/blob/main/docs/runbooks/leader-changes-often.md
             summary: The leader of {{ $labels.namespace }}/{{ $labels.release }} changed {{ $value | printf "%.0f" }} times
               in 15 minutes
-          expr: max by (namespace, release) (increase(kuberaft_raft_leader_changes_total[15m])) > 4
+          expr: max by (namespace, release) (increase(kuberaft_raft_leader_changes_total{namespace="default", service="kv-kuberaft-peers"}[15m]))
+            > 4
           for: 5m
           labels:
+            namespace: default
+            release: kv
             severity: warning
         - alert: KuberaftMemberDown
           annotations:
             description: Counted against the cluster's own configuration, so a pod that is gone counts, too.
             runbook_url: https://github.com/kuberaft/kuberaft/blob/main/docs/runbooks/member-down.md
             summary: '{{ $value }} member(s) of {{ $labels.namespace }}/{{ $labels.release }} do not follow a leader'
-          expr: "max by (namespace, release) (kuberaft_raft_voters) + max by (namespace, release) (kuberaft_raft_learners)\n\
-            \  - count by (namespace, release) (kuberaft_raft_has_leader == 1) > 0\n"
+          expr: "max by (namespace, release) (kuberaft_raft_voters{namespace=\"default\", service=\"kv-kuberaft-peers\"})\n\
+            \  + max by (namespace, release) (kuberaft_raft_learners{namespace=\"default\", service=\"kv-kuberaft-peers\"\
+            })\n  - count by (namespace, release) (kuberaft_raft_has_leader{namespace=\"default\", service=\"kv-kuberaft-peers\"\
+            } == 1) > 0\n"
           for: 3m
           labels:
+            namespace: default
+            release: kv
             severity: warning
         - alert: KuberaftSlowFlush
           annotations:
@@ -82,12 +100,12 @@ added:
               worse.
             runbook_url: https://github.com/kuberaft/kuberaft/blob/main/docs/runbooks/slow-flush.md
             summary: Flushes of {{ $labels.namespace }}/{{ $labels.pod }} take {{ $value | humanizeDuration }} (p99)
-          expr: 'histogram_quantile(0.99, sum by (namespace, release, pod, le) (rate(kuberaft_storage_flush_duration_seconds_bucket[5m])))
-            > 0.1 # flushSeconds
-
-            '
+          expr: "histogram_quantile(0.99, sum by (namespace, release, pod, le) (\n  rate(kuberaft_storage_flush_duration_seconds_bucket{namespace=\"\
+            default\", service=\"kv-kuberaft-peers\"}[5m]))) > 0.1 # flushSeconds\n"
           for: 10m
           labels:
+            namespace: default
+            release: kv
             severity: warning
         - alert: KuberaftSlowPeer
           annotations:
@@ -95,9 +113,12 @@ added:
             runbook_url: https://github.com/kuberaft/kuberaft/blob/main/docs/runbooks/slow-peer.md
             summary: The leader of {{ $labels.namespace }}/{{ $labels.release }} waits {{ $value | humanizeDuration }} for
               {{ $labels.peer }}
-          expr: max by (namespace, release, peer) (kuberaft_raft_peer_rtt_seconds) > 0.1
+          expr: max by (namespace, release, peer) (kuberaft_raft_peer_rtt_seconds{namespace="default", service="kv-kuberaft-peers"})
+            > 0.1
           for: 10m
           labels:
+            namespace: default
+            release: kv
             severity: warning
         - alert: KuberaftApplyStalled
           annotations:
@@ -105,20 +126,27 @@ added:
               refused.'
             runbook_url: https://github.com/kuberaft/kuberaft/blob/main/docs/runbooks/apply-stalled.md
             summary: '{{ $labels.namespace }}/{{ $labels.pod }} no longer applies what is committed'
-          expr: "max by (namespace, release, pod) (kuberaft_raft_commit_index - kuberaft_raft_applied_index) > 1000\n  and\
-            \ max by (namespace, release, pod) (delta(kuberaft_raft_applied_index[2m])) == 0\n"
+          expr: "max by (namespace, release, pod) (kuberaft_raft_commit_index{namespace=\"default\", service=\"kv-kuberaft-peers\"\
+            }\n    - kuberaft_raft_applied_index{namespace=\"default\", service=\"kv-kuberaft-peers\"}) > 1000\n  and max\
+            \ by (namespace, release, pod) (delta(kuberaft_raft_applied_index{namespace=\"default\", service=\"kv-kuberaft-peers\"\
+            }[2m])) == 0\n"
           for: 2m
           labels:
+            namespace: default
+            release: kv
             severity: critical
         - alert: KuberaftLearnerStuck
           annotations:
             description: It is not caught up or not steady, so it does not count for majorities.
             runbook_url: https://github.com/kuberaft/kuberaft/blob/main/docs/runbooks/learner-stuck.md
             summary: A learner of {{ $labels.namespace }}/{{ $labels.release }} has not become a voter for 15 minutes
-          expr: max by (namespace, release) (kuberaft_raft_learners and on (namespace, release, instance) kuberaft_raft_is_leader
-            == 1) > 0
+          expr: "max by (namespace, release) (kuberaft_raft_learners{namespace=\"default\", service=\"kv-kuberaft-peers\"\
+            }\n  and on (namespace, release, instance) kuberaft_raft_is_leader{namespace=\"default\", service=\"kv-kuberaft-peers\"\
+            } == 1) > 0\n"
           for: 15m
           labels:
+            namespace: default
+            release: kv
             severity: warning
         - alert: KuberaftProposalsFailing
           annotations:
@@ -127,9 +155,12 @@ added:
             runbook_url: https://github.com/kuberaft/kuberaft/blob/main/docs/runbooks/proposals-failing.md
             summary: '{{ $value | humanize }} writes/s of {{ $labels.namespace }}/{{ $labels.release }} fail: {{ $labels.reason
               }}'
-          expr: sum by (namespace, release, reason) (rate(kuberaft_raft_proposals_failed_total[5m])) > 1
+          expr: sum by (namespace, release, reason) (rate(kuberaft_raft_proposals_failed_total{namespace="default", service="kv-kuberaft-peers"}[5m]))
+            > 1
           for: 5m
           labels:
+            namespace: default
+            release: kv
             severity: warning
         - alert: KuberaftDiskFilling
           annotations:
@@ -137,19 +168,25 @@ added:
             runbook_url: https://github.com/kuberaft/kuberaft/blob/main/docs/runbooks/disk-filling.md
             summary: Volume {{ $labels.namespace }}/{{ $labels.persistentvolumeclaim }} is full in less than six hours
           expr: "predict_linear(kubelet_volume_stats_available_bytes{namespace=\"default\", persistentvolumeclaim=~\"data-kv-kuberaft-[0-9]+\"\
-            }[1h], 6 * 3600) < 0\n  and on (namespace, persistentvolumeclaim) kubelet_volume_stats_available_bytes / kubelet_volume_stats_capacity_bytes\
-            \ < 0.4\n"
+            }[1h], 6 * 3600) < 0\n  and on (namespace, persistentvolumeclaim) kubelet_volume_stats_available_bytes{namespace=\"\
+            default\", persistentvolumeclaim=~\"data-kv-kuberaft-[0-9]+\"}\n    / kubelet_volume_stats_capacity_bytes{namespace=\"\
+            default\", persistentvolumeclaim=~\"data-kv-kuberaft-[0-9]+\"} < 0.4\n"
           for: 15m
           labels:
+            namespace: default
+            release: kv
             severity: warning
         - alert: KuberaftDiskLow
           annotations:
             description: Below its reserve a member takes no more entries; with a majority of members there, writes stop.
             runbook_url: https://github.com/kuberaft/kuberaft/blob/main/docs/runbooks/disk-low.md
             summary: The disk of {{ $labels.namespace }}/{{ $labels.pod }} has {{ $value | humanize1024 }}B left
-          expr: min by (namespace, release, pod) (kuberaft_storage_free_bytes) < 1024 * 1024 * 512
+          expr: min by (namespace, release, pod) (kuberaft_storage_free_bytes{namespace="default", service="kv-kuberaft-peers"})
+            < 1024 * 1024 * 512
           for: 5m
           labels:
+            namespace: default
+            release: kv
             severity: critical
         - alert: KuberaftMemoryHigh
           annotations:
@@ -160,6 +197,8 @@ added:
             })\n  / 1073741824 # memoryLimitBytes\n  > 0.85 # memoryRatio\n"
           for: 5m
           labels:
+            namespace: default
+            release: kv
             severity: warning
         - alert: KuberaftNearQuota
           annotations:
@@ -167,18 +206,24 @@ added:
             runbook_url: https://github.com/kuberaft/kuberaft/blob/main/docs/runbooks/near-quota.md
             summary: The keys of {{ $labels.namespace }}/{{ $labels.release }} take {{ $value | humanizePercentage }} of their
               quota
-          expr: max by (namespace, release) (kuberaft_kv_bytes / kuberaft_kv_quota_bytes) > 0.8
+          expr: "max by (namespace, release) (kuberaft_kv_bytes{namespace=\"default\", service=\"kv-kuberaft-peers\"}\n  /\
+            \ kuberaft_kv_quota_bytes{namespace=\"default\", service=\"kv-kuberaft-peers\"}) > 0.8 # quotaRatio\n"
           for: 5m
           labels:
+            namespace: default
+            release: kv
             severity: warning
         - alert: KuberaftAccessNotApplied
           annotations:
             description: The previous users and roles stay in force, so a revocation may not have taken effect.
             runbook_url: https://github.com/kuberaft/kuberaft/blob/main/docs/runbooks/access-not-applied.md
             summary: The declared access of {{ $labels.namespace }}/{{ $labels.release }} is not applied
-          expr: max by (namespace, release) (kuberaft_auth_declaration_failing) > 0
+          expr: max by (namespace, release) (kuberaft_auth_declaration_failing{namespace="default", service="kv-kuberaft-peers"})
+            > 0
           for: 5m
           labels:
+            namespace: default
+            release: kv
             severity: warning
         - alert: KuberaftStateDiffers
           annotations:
@@ -186,9 +231,12 @@ added:
               itself; without one, all continue.
             runbook_url: https://github.com/kuberaft/kuberaft/blob/main/docs/runbooks/state-differs.md
             summary: The state of {{ $labels.namespace }}/{{ $labels.pod }} differs from that of {{ $value }} member(s)
-          expr: max by (namespace, release, pod) (kuberaft_raft_differing_members) > 0
+          expr: max by (namespace, release, pod) (kuberaft_raft_differing_members{namespace="default", service="kv-kuberaft-peers"})
+            > 0
           for: 15s
           labels:
+            namespace: default
+            release: kv
             severity: critical
         - alert: KuberaftLogDamaged
           annotations:
@@ -196,9 +244,12 @@ added:
               are ready.
             runbook_url: https://github.com/kuberaft/kuberaft/blob/main/docs/runbooks/log-damaged.md
             summary: The disk of {{ $labels.namespace }}/{{ $labels.pod }} changed {{ $value }} file(s) of its log
-          expr: max by (namespace, release, pod) (kuberaft_storage_damaged_segments) > 0
+          expr: max by (namespace, release, pod) (kuberaft_storage_damaged_segments{namespace="default", service="kv-kuberaft-peers"})
+            > 0
           for: 1m
           labels:
+            namespace: default
+            release: kv
             severity: critical
         - alert: KuberaftClusterIdMismatch
           annotations:
@@ -206,9 +257,12 @@ added:
               lacks members.
             runbook_url: https://github.com/kuberaft/kuberaft/blob/main/docs/runbooks/cluster-id-mismatch.md
             summary: Members of {{ $labels.namespace }}/{{ $labels.release }} belong to {{ $value }} clusters
-          expr: count by (namespace, release) (count by (namespace, release, cluster_id) (kuberaft_cluster_info)) > 1
+          expr: count by (namespace, release) (count by (namespace, release, cluster_id) (kuberaft_cluster_info{namespace="default",
+            service="kv-kuberaft-peers"})) > 1
           for: 1m
           labels:
+            namespace: default
+            release: kv
             severity: critical
         - alert: KuberaftClusterIdMismatch
           annotations:
@@ -217,19 +271,24 @@ added:
             runbook_url: https://github.com/kuberaft/kuberaft/blob/main/docs/runbooks/cluster-id-mismatch.md
             summary: '{{ $labels.namespace }}/{{ $labels.pod }} is refused: its volume is not of this cluster and pod'
           expr: "max by (namespace, pod) (kube_pod_container_status_last_terminated_exitcode{namespace=\"default\", pod=~\"\
-            kv-kuberaft-[0-9]+\", container=\"kuberaft\"}) == 5\n  unless on (namespace, pod) kube_pod_status_ready{condition=\"\
-            true\"} == 1\n"
+            kv-kuberaft-[0-9]+\", container=\"kuberaft\"}) == 5\n  unless on (namespace, pod) kube_pod_status_ready{namespace=\"\
+            default\", pod=~\"kv-kuberaft-[0-9]+\", condition=\"true\"} == 1\n"
           for: 1m
           labels:
+            namespace: default
+            release: kv
             severity: critical
         - alert: KuberaftMajorityOnOneNode
           annotations:
             description: The loss of that node stops writes until it is back, whatever the number of members.
             runbook_url: https://github.com/kuberaft/kuberaft/blob/main/docs/runbooks/majority-on-one-node.md
             summary: A majority of {{ $labels.namespace }}/{{ $labels.release }} runs on one Kubernetes node
-          expr: max by (namespace, release) (kuberaft_kube_majority_on_one_node) == 1
+          expr: max by (namespace, release) (kuberaft_kube_majority_on_one_node{namespace="default", service="kv-kuberaft-peers"})
+            == 1
           for: 15m
           labels:
+            namespace: default
+            release: kv
             severity: warning
         - alert: KuberaftCertificateExpiry
           annotations:
@@ -237,11 +296,14 @@ added:
             runbook_url: https://github.com/kuberaft/kuberaft/blob/main/docs/runbooks/certificate-expiry.md
             summary: The {{ $labels.use }} certificate of {{ $labels.namespace }}/{{ $labels.pod }} ends in {{ $value | humanizeDuration
               }}
-          expr: "min by (namespace, release, pod, use) (kuberaft_tls_certificate_expiry_seconds{use!=\"peer_secret\"}) - time()\
-            \ < 86400 * 7 # certificateDays\n  or min by (namespace, release, pod, use) (kuberaft_tls_certificate_expiry_seconds{use=\"\
-            peer_secret\"}) - time() < 6 * 3600\n"
+          expr: "min by (namespace, release, pod, use) (kuberaft_tls_certificate_expiry_seconds{namespace=\"default\", service=\"\
+            kv-kuberaft-peers\", use!=\"peer_secret\"})\n    - time() < 86400 * 7 # certificateDays\n  or min by (namespace,\
+            \ release, pod, use) (kuberaft_tls_certificate_expiry_seconds{namespace=\"default\", service=\"kv-kuberaft-peers\"\
+            , use=\"peer_secret\"})\n    - time() < 6 * 3600\n"
           for: 1h
           labels:
+            namespace: default
+            release: kv
             severity: warning
   ServiceMonitor *:
     apiVersion: monitoring.coreos.com/v1

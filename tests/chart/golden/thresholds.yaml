@@ -1,41 +1,49 @@
 changed:
   PrometheusRule *:
     spec.groups[kuberaft].rules[4].expr:
-      was: max by (namespace, release) (increase(kuberaft_raft_leader_changes_total[15m])) > 4
-      is: max by (namespace, release) (increase(kuberaft_raft_leader_changes_total[15m])) > 9
+      was: max by (namespace, release) (increase(kuberaft_raft_leader_changes_total{namespace="default", service="kv-kuberaft-peers"}[15m]))
+        > 4
+      is: max by (namespace, release) (increase(kuberaft_raft_leader_changes_total{namespace="default", service="kv-kuberaft-peers"}[15m]))
+        > 9
     spec.groups[kuberaft].rules[6].expr:
-      was: 'histogram_quantile(0.99, sum by (namespace, release, pod, le) (rate(kuberaft_storage_flush_duration_seconds_bucket[5m])))
-        > 0.1 # flushSeconds
-
-        '
-      is: 'histogram_quantile(0.99, sum by (namespace, release, pod, le) (rate(kuberaft_storage_flush_duration_seconds_bucket[5m])))
-        > 0.25 # flushSeconds
-
-        '
+      was: "histogram_quantile(0.99, sum by (namespace, release, pod, le) (\n  rate(kuberaft_storage_flush_duration_seconds_bucket{namespace=\"\
+        default\", service=\"kv-kuberaft-peers\"}[5m]))) > 0.1 # flushSeconds\n"
+      is: "histogram_quantile(0.99, sum by (namespace, release, pod, le) (\n  rate(kuberaft_storage_flush_duration_seconds_bucket{namespace=\"\
+        default\", service=\"kv-kuberaft-peers\"}[5m]))) > 0.25 # flushSeconds\n"
     spec.groups[kuberaft].rules[7].expr:
-      was: max by (namespace, release, peer) (kuberaft_raft_peer_rtt_seconds) > 0.1
-      is: max by (namespace, release, peer) (kuberaft_raft_peer_rtt_seconds) > 0.05
+      was: max by (namespace, release, peer) (kuberaft_raft_peer_rtt_seconds{namespace="default", service="kv-kuberaft-peers"})
+        > 0.1
+      is: max by (namespace, release, peer) (kuberaft_raft_peer_rtt_seconds{namespace="default", service="kv-kuberaft-peers"})
+        > 0.05
     spec.groups[kuberaft].rules[10].expr:
-      was: sum by (namespace, release, reason) (rate(kuberaft_raft_proposals_failed_total[5m])) > 1
-      is: sum by (namespace, release, reason) (rate(kuberaft_raft_proposals_failed_total[5m])) > 0
+      was: sum by (namespace, release, reason) (rate(kuberaft_raft_proposals_failed_total{namespace="default", service="kv-kuberaft-peers"}[5m]))
+        > 1
+      is: sum by (namespace, release, reason) (rate(kuberaft_raft_proposals_failed_total{namespace="default", service="kv-kuberaft-peers"}[5m]))
+        > 0
     spec.groups[kuberaft].rules[12].expr:
-      was: min by (namespace, release, pod) (kuberaft_storage_free_bytes) < 1024 * 1024 * 512
-      is: min by (namespace, release, pod) (kuberaft_storage_free_bytes) < 1024 * 1024 * 2048
+      was: min by (namespace, release, pod) (kuberaft_storage_free_bytes{namespace="default", service="kv-kuberaft-peers"})
+        < 1024 * 1024 * 512
+      is: min by (namespace, release, pod) (kuberaft_storage_free_bytes{namespace="default", service="kv-kuberaft-peers"})
+        < 1024 * 1024 * 2048
     spec.groups[kuberaft].rules[13].expr:
       was: "max by (namespace, release, pod) (process_resident_memory_bytes{namespace=\"default\", service=\"kv-kuberaft-peers\"\
         })\n  / 1073741824 # memoryLimitBytes\n  > 0.85 # memoryRatio\n"
       is: "max by (namespace, release, pod) (process_resident_memory_bytes{namespace=\"default\", service=\"kv-kuberaft-peers\"\
         })\n  / 1610612736 # memoryLimitBytes\n  > 0.9 # memoryRatio\n"
     spec.groups[kuberaft].rules[14].expr:
-      was: max by (namespace, release) (kuberaft_kv_bytes / kuberaft_kv_quota_bytes) > 0.8
-      is: max by (namespace, release) (kuberaft_kv_bytes / kuberaft_kv_quota_bytes) > 0.7
+      was: "max by (namespace, release) (kuberaft_kv_bytes{namespace=\"default\", service=\"kv-kuberaft-peers\"}\n  / kuberaft_kv_quota_bytes{namespace=\"\
+        default\", service=\"kv-kuberaft-peers\"}) > 0.8 # quotaRatio\n"
+      is: "max by (namespace, release) (kuberaft_kv_bytes{namespace=\"default\", service=\"kv-kuberaft-peers\"}\n  / kuberaft_kv_quota_bytes{namespace=\"\
+        default\", service=\"kv-kuberaft-peers\"}) > 0.7 # quotaRatio\n"
     spec.groups[kuberaft].rules[21].expr:
-      was: "min by (namespace, release, pod, use) (kuberaft_tls_certificate_expiry_seconds{use!=\"peer_secret\"}) - time()\
-        \ < 86400 * 7 # certificateDays\n  or min by (namespace, release, pod, use) (kuberaft_tls_certificate_expiry_seconds{use=\"\
-        peer_secret\"}) - time() < 6 * 3600\n"
-      is: "min by (namespace, release, pod, use) (kuberaft_tls_certificate_expiry_seconds{use!=\"peer_secret\"}) - time()\
-        \ < 86400 * 21 # certificateDays\n  or min by (namespace, release, pod, use) (kuberaft_tls_certificate_expiry_seconds{use=\"\
-        peer_secret\"}) - time() < 6 * 3600\n"
+      was: "min by (namespace, release, pod, use) (kuberaft_tls_certificate_expiry_seconds{namespace=\"default\", service=\"\
+        kv-kuberaft-peers\", use!=\"peer_secret\"})\n    - time() < 86400 * 7 # certificateDays\n  or min by (namespace, release,\
+        \ pod, use) (kuberaft_tls_certificate_expiry_seconds{namespace=\"default\", service=\"kv-kuberaft-peers\", use=\"\
+        peer_secret\"})\n    - time() < 6 * 3600\n"
+      is: "min by (namespace, release, pod, use) (kuberaft_tls_certificate_expiry_seconds{namespace=\"default\", service=\"\
+        kv-kuberaft-peers\", use!=\"peer_secret\"})\n    - time() < 86400 * 21 # certificateDays\n  or min by (namespace,\
+        \ release, pod, use) (kuberaft_tls_certificate_expiry_seconds{namespace=\"default\", service=\"kv-kuberaft-peers\"\
+        , use=\"peer_secret\"})\n    - time() < 6 * 3600\n"
   StatefulSet *:
     spec.template.spec.containers[kuberaft].resources.limits.memory:
       was: 1Gi

@@ -166,8 +166,6 @@ changed:
         - kv-kuberaft-8
         verbs:
         - get
-        - list
-        - watch
         - patch
       - apiGroups:
         - ''
@@ -244,8 +242,6 @@ changed:
         - kv-kuberaft-8
         verbs:
         - get
-        - list
-        - watch
         - patch
       - apiGroups:
         - ''

@@ -30,8 +30,6 @@ changed:
         - kv-kuberaft-8
         verbs:
         - get
-        - list
-        - watch
         - patch
       - apiGroups:
         - ''
@@ -108,8 +106,6 @@ changed:
         - kv-kuberaft-8
         verbs:
         - get
-        - list
-        - watch
         - patch
       - apiGroups:
         - ''

@@ -1,6 +1,19 @@
 removed:
 - Secret *-peer
 changed:
+  NetworkPolicy *:
+    spec.ingress[4].from:
+      is:
+      - podSelector:
+          matchLabels:
+            app.kubernetes.io/name: kuberaft
+            app.kubernetes.io/instance: kv
+            app.kubernetes.io/component: member
+      - podSelector:
+          matchLabels:
+            app.kubernetes.io/name: kuberaft
+            app.kubernetes.io/instance: kv
+            app.kubernetes.io/component: recover
   Role *:
     rules:
       was:
@@ -30,8 +43,6 @@ changed:
         - kv-kuberaft-8
         verbs:
         - get
-        - list
-        - watch
         - patch
       - apiGroups:
         - ''
@@ -108,8 +119,6 @@ changed:
         - kv-kuberaft-8
         verbs:
         - get
-        - list
-        - watch
         - patch
       - apiGroups:
         - ''
