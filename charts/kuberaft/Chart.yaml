@@ -37,4 +37,6 @@ annotations:
     - kind: added
       description: Backups by a CronJob
     - kind: added
+      description: A continuous archive, point-in-time restore, and encrypted backups
+    - kind: added
       description: A hook that waits until an installation or upgrade is done

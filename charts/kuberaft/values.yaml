@@ -302,6 +302,8 @@ metrics:
       diskFreeMiB: 512
       # KuberaftCertificateExpiry: remaining lifetime
       certificateDays: 7
+      # KuberaftArchiveStale: time since the archive was last up to date; at least twice archive.interval
+      archiveSeconds: 120
     # Base address of the runbook pages
     runbookUrl: https://github.com/kuberaft/kuberaft/blob/main/docs/runbooks
   dashboards:
@@ -370,10 +372,68 @@ backup:
   tolerations: []
   affinity: {}
 
+archive:
+  # A Deployment that continuously copies the log and base backups to an object store or a volume, for point-in-time restores
+  enabled: false
+  # Longest time between two uploads, in ms, s or m; a disaster loses about this much
+  interval: 5s
+  # Longest time between two base backups
+  baseInterval: 24h
+  # How far back the archive stays restorable; empty: nothing is removed
+  keepFor: 168h
+  # Log that each member keeps so that the archiver can catch up after an interruption; at most half of persistence.size
+  logRetentionBytes: 256MiB
+  objectStore:
+    # Where the archive goes instead of a volume: s3://BUCKET/PATH, gs://BUCKET/PATH or az://CONTAINER/PATH. It must differ
+    # from backup.objectStore.url
+    url: ""
+    # As in backup.objectStore
+    secretName: ""
+    env: {}
+  # More environment variables of the archiver, as a container's `env` has them
+  extraEnv: []
+  # More volumes of its pod, for example with a private CA or a key file
+  extraVolumes: []
+  extraVolumeMounts: []
+  # Service account of its pod, for clouds that tie identities to it; empty: the namespace's default
+  serviceAccountName: ""
+  persistence:
+    # Name of a volume claim to use; empty: one is made, and kept when the release is uninstalled
+    existingClaim: ""
+    size: 10Gi
+    # Storage class; empty: the cluster's default
+    storageClassName: ""
+    accessModes: [ReadWriteOnce]
+    annotations: {}
+  resources:
+    requests:
+      cpu: 50m
+      memory: 128Mi
+    limits:
+      memory: 512Mi
+  podAnnotations: {}
+  podLabels: {}
+  nodeSelector: {}
+  tolerations: []
+  affinity: {}
+
+backupEncryption:
+  # Secret with a key file from `kuberaft snapshot keygen`. Backups and the archive are encrypted with it, and the check and
+  # the restore decrypt with it; empty: no encryption
+  secretName: ""
+  # Name of that file in the Secret
+  key: key
+
 restore:
-  # A backup that a new cluster begins with: its URL in an object store, or that of a path, for the newest one there. Nothing is
-  # restored where a cluster was formed already
+  # A backup that a new cluster begins with: its URL in an object store, or that of a path, for the newest one there and the
+  # archived log after it. Nothing is restored where a cluster was formed already
   url: ""
+  # Revision at which the replay of an archive stops; empty: its end. Quote a number of more than 15 digits
+  toRevision: ""
+  # Time at which it stops instead, for example "2026-01-31T12:00:00Z"
+  toTime: ""
+  # ID of the cluster to restore, in quotes, if the path holds backups of several
+  cluster: ""
   # As in backup.objectStore
   secretName: ""
   env: {}

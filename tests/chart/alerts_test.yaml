@@ -1,6 +1,6 @@
 # promtool unit tests: each alert fires when it should and is silent on a healthy cluster.
 # releases.py repeats them with several releases, and takes the first case for the healthy ones.
-rule_files: [../../charts/kuberaft/alerts/kuberaft.yaml, ../../charts/kuberaft/alerts/backup.yaml]
+rule_files: [../../charts/kuberaft/alerts/*.yaml]
 evaluation_interval: 15s
 tests:
   - name: a healthy cluster through two elections
@@ -43,7 +43,14 @@ tests:
       - { series: 'up{namespace="NAMESPACE",service="FULLNAME-peers",pod="FULLNAME-0"}', values: '1x20 0x8 1x53' }
       - { series: 'up{namespace="NAMESPACE",service="FULLNAME-peers",pod="FULLNAME-1"}', values: '1x81' }
       - { series: 'kube_statefulset_status_replicas_ready{namespace="NAMESPACE",statefulset="FULLNAME"}', values: '2x20 1x8 2x53' }
+      - { series: 'kuberaft_archive_success_timestamp_seconds{namespace="NAMESPACE",service="FULLNAME-archive",release="RELEASE",pod="archive-a"}', values: '0+15x81' }
+      - { series: 'kuberaft_archive_base_timestamp_seconds{namespace="NAMESPACE",service="FULLNAME-archive",release="RELEASE",pod="archive-a"}', values: '0x3 60x77' }
+      - { series: 'kuberaft_archive_gaps_total{namespace="NAMESPACE",service="FULLNAME-archive",release="RELEASE",pod="archive-a"}', values: '0x81' }
+      - { series: 'kuberaft_archive_log_bytes_total{namespace="NAMESPACE",service="FULLNAME-archive",release="RELEASE",pod="archive-a"}', values: '0+1000x40 0+1000x40' }
     alert_rule_test:
+      - { eval_time: 20m, alertname: KuberaftArchiveStale }
+      - { eval_time: 20m, alertname: KuberaftArchiveGap }
+      - { eval_time: 20m, alertname: KuberaftArchiveWithoutBase }
       - { eval_time: 20m, alertname: KuberaftAllMembersDown }
       - { eval_time: 20m, alertname: KuberaftNotScraped }
       - { eval_time: 20m, alertname: KuberaftNoLeader }
@@ -381,6 +388,8 @@ tests:
       - { series: 'up{namespace="NAMESPACE",service="FULLNAME-peers",pod="FULLNAME-0"}', values: '1x8 0x8 stale' }
       - { series: 'up{namespace="NAMESPACE",service="FULLNAME-peers",pod="FULLNAME-1"}', values: '1x8 0x8 stale' }
       - { series: 'kube_statefulset_replicas{namespace="NAMESPACE",statefulset="FULLNAME"}', values: '2x60' }
+      # The archiver is no member.
+      - { series: 'up{namespace="NAMESPACE",service="FULLNAME-archive",release="RELEASE",pod="archive-a"}', values: '1x60' }
     alert_rule_test:
       - { eval_time: 2m, alertname: KuberaftAllMembersDown }
       - eval_time: 4m
@@ -399,6 +408,7 @@ tests:
       - { series: 'kube_statefulset_replicas{namespace="NAMESPACE",statefulset="FULLNAME"}', values: '0x60' }
     alert_rule_test:
       - { eval_time: 10m, alertname: KuberaftAllMembersDown }
+      - { eval_time: 10m, alertname: KuberaftArchiveStale }
 
   - name: pods are ready, and Prometheus knows nothing of them
     interval: 15s
@@ -447,3 +457,85 @@ tests:
               summary: NAMESPACE/kv-a uses 90% of its memory limit
               description: At the limit the kernel kills the member. All members hold the same data, so they may reach it together.
               runbook_url: RUNBOOKS/memory-high.md
+
+  - name: the archiver stalls for ten minutes
+    interval: 15s
+    input_series:
+      - { series: 'kuberaft_archive_success_timestamp_seconds{namespace="NAMESPACE",service="FULLNAME-archive",release="RELEASE",pod="archive-a"}', values: '0+15x20 300x39 915+15x20' }
+    alert_rule_test:
+      - { eval_time: 9m, alertname: KuberaftArchiveStale }
+      - eval_time: 11m
+        alertname: KuberaftArchiveStale
+        exp_alerts: &archive-stale
+          - exp_labels: { severity: warning, namespace: NAMESPACE, release: RELEASE }
+            exp_annotations:
+              summary: The archive of NAMESPACE/FULLNAME is not up to date
+              description: The archiver is failing, is not running, or is not scraped. Recent writes may not be restorable.
+              runbook_url: RUNBOOKS/archive.md
+      - { eval_time: 16m, alertname: KuberaftArchiveStale }
+
+  - name: the archiver never succeeds
+    interval: 15s
+    input_series:
+      - { series: 'kuberaft_archive_success_timestamp_seconds{namespace="NAMESPACE",service="FULLNAME-archive",release="RELEASE",pod="archive-a"}', values: '0x60' }
+    alert_rule_test:
+      - { eval_time: 6m, alertname: KuberaftArchiveStale, exp_alerts: *archive-stale }
+
+  - name: the archiver is replaced, and later gone
+    interval: 15s
+    input_series:
+      - { series: 'kuberaft_archive_success_timestamp_seconds{namespace="NAMESPACE",service="FULLNAME-archive",release="RELEASE",pod="archive-a"}', values: '0+15x8 stale' }
+      - { series: 'kuberaft_archive_success_timestamp_seconds{namespace="NAMESPACE",service="FULLNAME-archive",release="RELEASE",pod="archive-b"}', values: '_x12 180+15x20 stale' }
+    alert_rule_test:
+      - { eval_time: 7m, alertname: KuberaftArchiveStale }
+      - { eval_time: 12m, alertname: KuberaftArchiveStale, exp_alerts: *archive-stale }
+
+  - name: a gap while the archiver runs
+    interval: 1m
+    input_series:
+      - { series: 'kuberaft_archive_gaps_total{namespace="NAMESPACE",service="FULLNAME-archive",release="RELEASE",pod="archive-a"}', values: '0x70 1x70' }
+    alert_rule_test:
+      - { eval_time: 69m, alertname: KuberaftArchiveGap }
+      - eval_time: 72m
+        alertname: KuberaftArchiveGap
+        exp_alerts: &archive-gap
+          - exp_labels: { severity: warning, namespace: NAMESPACE, release: RELEASE }
+            exp_annotations:
+              summary: The archive of NAMESPACE/FULLNAME has a new gap
+              description: Members dropped log entries before they were archived. No point between the gap and the next base backup can be restored.
+              runbook_url: RUNBOOKS/archive.md
+      - { eval_time: 135m, alertname: KuberaftArchiveGap }
+
+  - name: a new pod finds a gap before its first scrape
+    interval: 1m
+    input_series:
+      - { series: 'kuberaft_archive_gaps_total{namespace="NAMESPACE",service="FULLNAME-archive",release="RELEASE",pod="archive-a"}', values: '_x10 1x70' }
+    alert_rule_test:
+      - { eval_time: 11m, alertname: KuberaftArchiveGap, exp_alerts: *archive-gap }
+      - { eval_time: 75m, alertname: KuberaftArchiveGap }
+
+  - name: a restarted container finds as many gaps as before
+    interval: 1m
+    input_series:
+      - { series: 'kuberaft_archive_gaps_total{namespace="NAMESPACE",service="FULLNAME-archive",release="RELEASE",pod="archive-a"}', values: '1x80' }
+      - { series: 'kuberaft_archive_log_bytes_total{namespace="NAMESPACE",service="FULLNAME-archive",release="RELEASE",pod="archive-a"}', values: '0+1000x70 0+1000x9' }
+    alert_rule_test:
+      - { eval_time: 69m, alertname: KuberaftArchiveGap }
+      - { eval_time: 72m, alertname: KuberaftArchiveGap, exp_alerts: *archive-gap }
+
+  - name: base backups fail for 40 minutes
+    interval: 1m
+    input_series:
+      - { series: 'kuberaft_archive_success_timestamp_seconds{namespace="NAMESPACE",service="FULLNAME-archive",release="RELEASE",pod="archive-a"}', values: '60+60x50' }
+      - { series: 'kuberaft_archive_base_timestamp_seconds{namespace="NAMESPACE",service="FULLNAME-archive",release="RELEASE",pod="archive-a"}', values: '0x40 2400x10' }
+    alert_rule_test:
+      - { eval_time: 29m, alertname: KuberaftArchiveWithoutBase }
+      - eval_time: 31m
+        alertname: KuberaftArchiveWithoutBase
+        exp_alerts:
+          - exp_labels: { severity: warning, namespace: NAMESPACE, release: RELEASE }
+            exp_annotations:
+              summary: The archive of NAMESPACE/FULLNAME has no usable base backup
+              description: The log is being archived, but it cannot be restored without a base backup to start from.
+              runbook_url: RUNBOOKS/archive.md
+      - { eval_time: 42m, alertname: KuberaftArchiveWithoutBase }

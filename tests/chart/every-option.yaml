@@ -66,4 +66,13 @@ backup:
   nodeSelector: { disk: hdd }
   tolerations: [{ key: a, operator: Exists }]
   affinity: { nodeAffinity: {} }
+archive:
+  enabled: true
+  interval: 2s
+  baseInterval: 12h
+  keepFor: 30d
+  logRetentionBytes: 512MiB
+  persistence: { size: 1Gi, storageClassName: slow, accessModes: [ReadWriteMany], annotations: { a: b } }
+  podLabels: { a: b }
+backupEncryption: { secretName: backup-key, key: keys.txt }
 waitJob: { enabled: true, timeoutSeconds: 60, resources: { limits: { memory: 64Mi } } }

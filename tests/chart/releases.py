@@ -24,7 +24,8 @@ RELEASES = [("shop", "on"), ("shop", "on-call"), ("1", "on")]
 
 
 def rules(namespace, name):
-    settings = f"backup.enabled=true,metrics.prometheusRule.enabled=true,metrics.prometheusRule.runbookUrl={RUNBOOKS}"
+    settings = "backup.enabled=true,archive.enabled=true,"
+    settings += f"metrics.prometheusRule.enabled=true,metrics.prometheusRule.runbookUrl={RUNBOOKS}"
     command = ["helm", "template", name, CHART, "--namespace", namespace, "--kube-version", KUBE_RENDERED, "--set", settings]
     command += ["--show-only", "templates/monitoring.yaml"]
     spec = yaml.safe_load(subprocess.run(command, stdout=subprocess.PIPE, check=True).stdout)["spec"]

@@ -437,6 +437,34 @@ def check_added_ports(renderings):
         problem(f"{listed}: the NetworkPolicy blocks the kubelet's probes in Istio's ambient mode")
 
 
+def check_archiver(name, documents):
+    """Only the archiver's own objects select its pod, and its port admits what the members' ops port admits."""
+    labels = {key: labels for key, labels, _ in pod_templates(documents)}["Deployment *-archive"]
+    for key, document in documents.items():
+        spec = document.get("spec", {})
+        selector = spec.get("podSelector") or spec.get("selector")
+        if selector:
+            # A ServiceMonitor selects Services.
+            target = documents["Service *-archive"]["metadata"]["labels"] if document["kind"] == "ServiceMonitor" else labels
+            selects = selector.get("matchLabels", selector).items() <= target.items()
+            if selects != key.endswith("-archive"):
+                problem(f"{name}: {key} {'selects' if selects else 'does not select'} the archiver")
+    (own,) = documents["NetworkPolicy *-archive"]["spec"]["ingress"]
+    (members,) = [rule for rule in documents["NetworkPolicy *"]["spec"]["ingress"] if {"port": "ops"} in rule["ports"]]
+    if {"port": "ops"} not in own["ports"] or own.get("from") != members.get("from"):
+        problem(f"{name}: the archiver's metrics admit other sources than those of the members")
+
+
+def check_revisions(all_helms):
+    """A revision reaches the restore with all its digits, whether Helm reads it as an integer, a float or a string."""
+    for flag, revision in (("--set", "17982845350001"), ("--set-json", "17982845350001"), ("--set-json", "999999999999999"),
+                           ("--set-string", "1152921504606846977")):
+        documents = render(all_helms, "--set", "restore.url=s3://a/b", flag, f"restore.toRevision={revision}")
+        arguments = documents["StatefulSet *"]["spec"]["template"]["spec"]["initContainers"][0]["args"]
+        if f"--to-revision={revision}" not in arguments:
+            problem(f"{flag} restore.toRevision={revision} renders {arguments}")
+
+
 def check_rights(name, documents):
     """No rights beyond names, none to write what only people or Helm write."""
     full_name = documents["StatefulSet *"]["metadata"]["name"]
@@ -495,7 +523,8 @@ def check_cpus(all_helms):
         (["--set", "resources=null"], []),
         (["--set", "config.KUBERAFT_CPUS=6"], [{"value": "6"}]),
     ):
-        documents = render(all_helms, "--set", "backup.enabled=true,waitJob.enabled=true,restore.url=s3://a/b", *settings)
+        documents = render(all_helms, "--set", "backup.enabled=true,waitJob.enabled=true,restore.url=s3://a/b",
+                           "--set", "archive.enabled=true", *settings)
         found = [(container["name"], variable) for _, _, spec in pod_templates(documents)
                  for container in spec.get("initContainers", []) + spec["containers"]
                  for variable in container.get("env", []) if variable["name"] == "KUBERAFT_CPUS"]
@@ -607,6 +636,10 @@ def main():
         check_rights(name, documents)
     for name in ("default", "network-policy-from", "every option"):
         check_network_policy(name, renderings[name])
+    for name in ("archive", "network-policy-from, archive, archive-monitoring", "every option"):
+        check_network_policy(name, renderings[name])
+        check_archiver(name, renderings[name])
+    check_revisions(versions)
     check_resources("every option", renderings["every option"])
     check_added_ports(renderings)
     check_verbs(default)

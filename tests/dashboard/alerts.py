@@ -32,10 +32,11 @@ def problems():
     """In words: alerts without a page or a test, pages without an alert."""
     alerts, tests, pages = names(), read(TESTS), set(os.listdir(RUNBOOKS))
     for alert, page in alerts.items():
+        title = ", ".join(name for name in alerts if alerts[name] == page)
         if page not in pages:
             yield f"{alert}: no page docs/runbooks/{page}"
-        elif not read(os.path.join(RUNBOOKS, page)).startswith(f"# {alert}\n"):
-            yield f"docs/runbooks/{page} is not called {alert}"
+        elif not read(os.path.join(RUNBOOKS, page)).startswith(f"# {title}\n"):
+            yield f"docs/runbooks/{page} is not called {title}"
         if f"[{alert}](runbooks/{page})" not in read(os.path.join(ROOT, "docs", "alerts.md")):
             yield f"{alert}: docs/alerts.md does not list it"
         cases = [case.split("eval_time")[0] for case in re.split(rf"alertname: {alert}\b", tests)[1:]]

@@ -33,6 +33,8 @@ LOOK_BACK = {"KuberaftLeaderChangesOften", "KuberaftProposalsFailing", "Kuberaft
 # Alerts whose condition holds while one and while two of three members are down.
 WITHOUT_ONE = {"KuberaftMemberDown", "KuberaftFailureToleranceZero"}
 WITHOUT_MAJORITY = {"KuberaftNoLeader"}
+# No archiver runs here, which this alert must notice.
+WITHOUT_ARCHIVER = {"KuberaftArchiveStale"}
 
 
 def main():
@@ -231,11 +233,16 @@ def alerts(prometheus):
     bad = [f"{rule['name']}: {rule.get('lastError')}" for rule in evaluated if rule["health"] != "ok"]
     if bad:
         raise Failed("alerts that cannot be evaluated: " + "; ".join(bad))
-    wait("no alert's condition holds", lambda: holding(prometheus) <= LOOK_BACK, lambda: holding(prometheus))
-    firing = [rule["name"] for rule in prometheus.rules() if rule["state"] == "firing"]
+    wait(
+        "no alert's condition holds, except that the archiver is absent",
+        lambda: holding(prometheus) - LOOK_BACK == WITHOUT_ARCHIVER,
+        lambda: holding(prometheus),
+    )
+    firing = {rule["name"] for rule in prometheus.rules() if rule["state"] == "firing"} - WITHOUT_ARCHIVER
     if firing:
         raise Failed(f"alerts fire on a healthy cluster: {firing}")
-    print(f"ok: {len(evaluated)} alerts are evaluated, and none fires; still looking back: {sorted(holding(prometheus)) or 'none'}")
+    looking_back = sorted(holding(prometheus) & LOOK_BACK)
+    print(f"ok: {len(evaluated)} alerts are evaluated, and none fires for the members; still looking back: {looking_back or 'none'}")
 
 
 def names(cluster, dashboard, prometheus):

@@ -6,6 +6,7 @@ import re
 from dashboard import ROOT
 
 PAGE = os.path.join(ROOT, "docs", "metrics.md")
+ARCHIVER = os.path.join(ROOT, "src", "cli", "snapshot", "archive_metrics.rs")
 # What the text format adds to a histogram's name, and to its labels.
 HISTOGRAM_PARTS = ("_bucket", "_sum", "_count")
 
@@ -55,10 +56,16 @@ def differences(texts):
             yield f'{label}="{value}" is shown and not on the page'
 
 
+def of_archiver():
+    """The names of the metrics that `kuberaft archive` serves; nodes do not show them."""
+    with open(ARCHIVER, encoding="utf-8") as file:
+        return {f"kuberaft_archive_{name}" for name in re.findall(r'\(\s*"(\w+)",\s*&self\.', file.read())}
+
+
 def unknown(queries):
-    """Metrics of kuberaft that queries ask for and the page does not have."""
-    page = listed()
+    """Metrics of kuberaft that queries ask for and that neither the page nor the archiver has."""
+    known = listed().keys() | of_archiver()
     for name in sorted(set(re.findall(r"kuberaft_[a-z_]+", queries))):
         bases = {name, *(name.removesuffix(part) for part in HISTOGRAM_PARTS)}
-        if not bases & page.keys():
+        if not bases & known:
             yield f"{name} is asked for and not on the page"

@@ -161,6 +161,10 @@
 - name: KUBERAFT_QUOTA_BYTES
   value: {{ . }}
 {{- end }}
+{{- if (.Values.archive).enabled }}
+- name: KUBERAFT_LOG_RETENTION_BYTES
+  value: {{ .Values.archive.logRetentionBytes }}
+{{- end }}
 {{- with include "kuberaft.cpuResource" . }}
 # Rounded up to whole cores. The divisor is explicit because GitOps tools see the API server's default as drift.
 - name: KUBERAFT_CPUS

@@ -1,11 +1,5 @@
 {{- if .Values.backup.enabled }}
-{{- $hasCredentials := include "kuberaft.admin.env" . | trim }}
-{{- if and (include "kuberaft.auth.isEnabled" .) (not $hasCredentials) }}
-{{- fail "with auth.enabled, backup.enabled needs tls.peer.mode=auto or auth.adminSecretName" }}
-{{- end }}
-{{- if not (or $hasCredentials (eq .Values.adminAccess "network") (and (include "kuberaft.tls.client" .) .Values.tls.client.requireCertificate)) }}
-{{- fail "members give backups to administrators only: backup.enabled needs tls.peer.mode=auto, tls.client.requireCertificate=true with tls.enabled=true, or adminAccess=network" }}
-{{- end }}
+{{- include "kuberaft.admin.check" (dict "root" . "value" "backup") }}
 {{- $backup := .Values.backup }}
 {{- $name := include "kuberaft.backup" . }}
 {{- $claim := default $name $backup.persistence.existingClaim }}
@@ -25,6 +19,8 @@
 {{- $mounts = printf "%s%s" (include "kuberaft.admin.mounts" .) (include "kuberaft.tls.clientMounts" .) }}
 {{- $volumes = printf "%s%s" (include "kuberaft.admin.volumes" .) (include "kuberaft.tls.clientVolumes" .) }}
 {{- end }}
+{{- $mounts = print $mounts (include "kuberaft.encryption.mounts" .) }}
+{{- $volumes = print $volumes (include "kuberaft.encryption.volumes" .) }}
 {{- if not $url }}
 {{- $mounts = printf "- name: backups\n  mountPath: /backups\n%s" (trim $mounts) }}
 {{- $volumes = printf "- name: backups\n  persistentVolumeClaim:\n    claimName: %s\n%s" $claim (trim $volumes) }}
@@ -112,6 +108,9 @@ spec:
                 - inspect
                 - {{ default "/backups" $url }}
                 {{- end }}
+                {{- with include "kuberaft.encryption.flag" . }}
+                - {{ . }}
+                {{- end }}
               {{- with trim $env }}
               env:
                 {{- . | nindent 16 }}
@@ -149,28 +148,6 @@ spec:
 {{- end }}
 {{- if not (or $url $backup.persistence.existingClaim) }}
 ---
-# Kept when the release is uninstalled: that is what backups are for.
-apiVersion: v1
-kind: PersistentVolumeClaim
-metadata:
-  name: {{ $name }}
-  namespace: {{ .Release.Namespace }}
-  labels:
-    {{- include "kuberaft.labels" . | nindent 4 }}
-    app.kubernetes.io/component: backup
-  annotations:
-    helm.sh/resource-policy: keep
-    {{- with $backup.persistence.annotations }}
-    {{- toYaml . | nindent 4 }}
-    {{- end }}
-spec:
-  accessModes:
-    {{- toYaml $backup.persistence.accessModes | nindent 4 }}
-  {{- with $backup.persistence.storageClassName }}
-  storageClassName: {{ . }}
-  {{- end }}
-  resources:
-    requests:
-      storage: {{ $backup.persistence.size }}
+{{ include "kuberaft.keptClaim" (dict "root" . "name" $name "component" "backup" "persistence" $backup.persistence) }}
 {{- end }}
 {{- end }}

@@ -1,8 +1,15 @@
 {{- if .Values.metrics.serviceMonitor.enabled }}
+{{- $monitors := dict "peers" (include "kuberaft.fullname" .) }}
+{{- if (.Values.archive).enabled }}
+{{- $_ := set $monitors "archive" (include "kuberaft.archive" .) }}
+{{- end }}
+{{- range $component, $name := $monitors }}
+{{- with $ }}
+---
 apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
 metadata:
-  name: {{ include "kuberaft.fullname" . }}
+  name: {{ $name }}
   namespace: {{ .Release.Namespace }}
   labels:
     {{- include "kuberaft.labels" . | nindent 4 }}
@@ -10,11 +17,14 @@ metadata:
     {{- toYaml . | nindent 4 }}
     {{- end }}
 spec:
+  {{- /* The archiver's job is the name of its Service, so that queries on the members' job do not count it. */}}
+  {{- if eq $component "peers" }}
   jobLabel: app.kubernetes.io/name
+  {{- end }}
   selector:
     matchLabels:
       app.kubernetes.io/instance: {{ .Release.Name }}
-      app.kubernetes.io/component: peers
+      app.kubernetes.io/component: {{ $component }}
   endpoints:
     - port: ops
       path: /metrics
@@ -29,6 +39,8 @@ spec:
       metricRelabelings:
         {{- toYaml . | nindent 8 }}
       {{- end }}
+{{- end }}
+{{- end }}
 {{- end }}
 {{- if .Values.metrics.prometheusRule.enabled }}
 ---
@@ -47,10 +59,20 @@ spec:
   {{- if (.Values.backup).enabled }}
   {{- $rules = printf "%s%s" $rules (.Files.Get "alerts/backup.yaml" | splitList "groups:\n" | last | replace "BACKUP" (include "kuberaft.backup" .)) }}
   {{- end }}
+  {{- if (.Values.archive).enabled }}
+  {{- $rules = printf "%s%s" $rules (.Files.Get "alerts/archive.yaml" | splitList "groups:\n" | last) }}
+  {{- end }}
   {{- $rules = $rules | replace "NAMESPACE" .Release.Namespace | replace "RELEASE" .Release.Name }}
   {{- $rules = $rules | replace "FULLNAME" (include "kuberaft.fullname" .) | replace "RUNBOOKS" .Values.metrics.prometheusRule.runbookUrl }}
   {{- $numbers := deepCopy (default dict .Values.metrics.prometheusRule.thresholds) }}
   {{- $excluded := default list .Values.metrics.prometheusRule.excludeRules }}
+  {{- if and (.Values.archive).enabled .Values.archive.interval $numbers.archiveSeconds (not (has "KuberaftArchiveStale" $excluded)) }}
+  {{- $interval := .Values.archive.interval }}
+  {{- $seconds := mulf (regexFind "^[0-9]+" $interval) (get (dict "ms" 0.001 "s" 1 "m" 60) (regexFind "[a-z]+$" $interval)) }}
+  {{- if gt (mulf 2 $seconds) (float64 $numbers.archiveSeconds) }}
+  {{- fail (printf "metrics.prometheusRule.thresholds.archiveSeconds must be at least twice archive.interval (%s)" $interval) }}
+  {{- end }}
+  {{- end }}
   {{- with ((.Values.resources).limits).memory }}
   {{- $_ := set $numbers "memoryLimitBytes" (include "kuberaft.bytes" . | int64) }}
   {{- else }}

@@ -27,9 +27,7 @@ spec:
       from:
         {{- toYaml (prepend $from $own) | nindent 8 }}
         {{- if and $allowsAmbient (eq $port "ops") }}
-        # In Istio's ambient mode, the kubelet's probes come from these addresses.
-        - ipBlock: { cidr: 169.254.7.127/32 }
-        - ipBlock: { cidr: "fd16:9254:7127:1337:ffff:ffff:ffff:ffff/128" }
+        {{- include "kuberaft.networkPolicy.ambientProbes" $ | nindent 8 }}
         {{- end }}
       {{- end }}
     {{- end }}
@@ -58,6 +56,38 @@ spec:
     {{- fail "networkPolicy.sidecarFrom has no effect: no container of extraContainers declares a port of its own" }}
     {{- end }}
     {{- end }}
+{{- if (.Values.archive).enabled }}
+---
+# The archiver serves only metrics. The members' policy admits it to the client port, like every pod of the release.
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: {{ include "kuberaft.archive" . }}
+  namespace: {{ .Release.Namespace }}
+  labels:
+    {{- include "kuberaft.labels" . | nindent 4 }}
+    app.kubernetes.io/component: archive
+spec:
+  podSelector:
+    matchLabels:
+      {{- include "kuberaft.archive.selectorLabels" . | nindent 6 }}
+  policyTypes: [Ingress]
+  ingress:
+    - ports: [{ port: ops }{{ if $allowsAmbient }}, { port: 15008 }{{ end }}]
+      {{- with $policy.opsFrom }}
+      from:
+        {{- toYaml (prepend . $own) | nindent 8 }}
+        {{- if $allowsAmbient }}
+        {{- include "kuberaft.networkPolicy.ambientProbes" $ | nindent 8 }}
+        {{- end }}
+      {{- end }}
+{{- end }}
+{{- end }}
+
+{{- define "kuberaft.networkPolicy.ambientProbes" -}}
+# In Istio's ambient mode, the kubelet's probes come from these addresses.
+- ipBlock: { cidr: 169.254.7.127/32 }
+- ipBlock: { cidr: "fd16:9254:7127:1337:ffff:ffff:ffff:ffff/128" }
 {{- end }}
 
 {{- define "kuberaft.networkPolicy.peers" -}}

@@ -1,8 +1,20 @@
-{{- range $value := list "extraEnv" "extraVolumes" "extraVolumeMounts" }}
+{{- range $value := list "toRevision" "toTime" "cluster" "extraEnv" "extraVolumes" "extraVolumeMounts" }}
 {{- if and (get $.Values.restore $value) (not $.Values.restore.url) }}
 {{- fail (printf "restore.%s has no effect without restore.url: remove it" $value) }}
 {{- end }}
-{{- end -}}
+{{- end }}
+{{- with .Values.restore }}
+{{- if and .toRevision .toTime }}
+{{- fail "restore.toRevision and restore.toTime exclude each other" }}
+{{- end }}
+{{- if and (or .toRevision .toTime .cluster) (hasSuffix ".snapshot" .url) }}
+{{- fail "restore.toRevision, toTime and cluster need the URL of an archive, but restore.url names a single backup" }}
+{{- end }}
+{{- end }}
+{{- if and (.Values.backupEncryption).secretName (not (or .Values.backup.enabled (.Values.archive).enabled .Values.restore.url)) }}
+{{- fail "backupEncryption.secretName has no effect without backup.enabled, archive.enabled or restore.url" }}
+{{- end }}
+{{- $restoresWithKey := and .Values.restore.url (.Values.backupEncryption).secretName -}}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -71,7 +83,7 @@ spec:
         - name: restore
           image: {{ include "kuberaft.image" $ }}
           imagePullPolicy: {{ $.Values.image.pullPolicy }}
-          args: [snapshot, restore, {{ . | quote }}, --if-new, --data-dir=/var/lib/kuberaft/data, --name=$(POD)]
+          args: [snapshot, restore, {{ . | quote }}, --if-new, --data-dir=/var/lib/kuberaft/data, --name=$(POD){{ include "kuberaft.restore.flags" $ }}]
           env:
             - name: POD
               valueFrom:
@@ -103,6 +115,9 @@ spec:
           volumeMounts:
             - name: data
               mountPath: /var/lib/kuberaft
+            {{- with include "kuberaft.encryption.mounts" $ | trim }}
+            {{- . | nindent 12 }}
+            {{- end }}
             {{- with $.Values.restore.extraVolumeMounts }}
             {{- toYaml . | nindent 12 }}
             {{- end }}
@@ -193,7 +208,7 @@ spec:
               {{- include "kuberaft.selectorLabels" $ | nindent 14 }}
         {{- end }}
         {{- end }}
-      {{- if or (not .Values.persistence.enabled) (include "kuberaft.tls.peer" .) (include "kuberaft.tls.client" .) .Values.extraVolumes .Values.restore.extraVolumes }}
+      {{- if or (not .Values.persistence.enabled) (include "kuberaft.tls.peer" .) (include "kuberaft.tls.client" .) $restoresWithKey .Values.extraVolumes .Values.restore.extraVolumes }}
       volumes:
         {{- if not .Values.persistence.enabled }}
         - name: data
@@ -206,6 +221,11 @@ spec:
         {{- end }}
         {{- with include "kuberaft.tls.clientVolumes" . | trim }}
         {{- . | nindent 8 }}
+        {{- end }}
+        {{- if $restoresWithKey }}
+        {{- include "kuberaft.encryption.volumes" . | trim | nindent 8 }}
+            # Only a restore reads it, so members start without the Secret.
+            optional: true
         {{- end }}
         {{- with .Values.extraVolumes }}
         {{- toYaml . | nindent 8 }}

@@ -19,6 +19,11 @@ and Helm 4 fails half way through. So the chart refuses such values before anyth
 {{- $pods = append $pods .spec.template.spec }}
 {{- end }}
 {{- end }}
+{{- range include (print .Template.BasePath "/archive.yaml") . | splitList "\n---\n" }}
+{{- with ((fromYaml .).spec).template }}
+{{- $pods = append $pods .spec }}
+{{- end }}
+{{- end }}
 {{- range $pods }}
 {{- $containers := concat .containers (default list .initContainers) }}
 {{- include "kuberaft.unique" (dict "what" "containers" "key" "name" "list" $containers) }}
@@ -27,6 +32,13 @@ and Helm 4 fails half way through. So the chart refuses such values before anyth
 {{- include "kuberaft.unique" (dict "what" "variables" "key" "name" "list" .env) }}
 {{- include "kuberaft.unique" (dict "what" "ports" "key" "containerPort" "list" .ports) }}
 {{- include "kuberaft.unique" (dict "what" "mounts" "key" "mountPath" "list" .volumeMounts) }}
+{{- if has (include "kuberaft.encryption.flag" $) (compact (default list .args)) }}
+{{- range .env }}
+{{- if hasSuffix "_ENCRYPTION_KEY_FILE" .name }}
+{{- fail (printf "%s has no effect with backupEncryption.secretName: remove one of them" .name) }}
+{{- end }}
+{{- end }}
+{{- end }}
 {{- end }}
 {{- end }}
 {{- /* The StatefulSet controller adds this volume to each pod. */}}

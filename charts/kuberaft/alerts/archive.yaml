@@ -1,0 +1,41 @@
+# Alerts on the archiver; only with `archive.enabled`. The template fills them in as it does those of kuberaft.yaml.
+groups:
+  - name: kuberaft-archive
+    rules:
+      # The archiver is behind, has never succeeded, is gone, or is not scraped.
+      - alert: KuberaftArchiveStale
+        expr: |
+          absent(
+            time() - kuberaft_archive_success_timestamp_seconds{namespace="NAMESPACE", service="FULLNAME-archive"} < 120 # archiveSeconds
+          ) unless on () kube_statefulset_replicas{namespace="NAMESPACE", statefulset="FULLNAME"} == 0
+        for: 3m
+        labels: { severity: warning, namespace: "NAMESPACE", release: "RELEASE" }
+        annotations:
+          summary: The archive of NAMESPACE/FULLNAME is not up to date
+          description: The archiver is failing, is not running, or is not scraped. Recent writes may not be restorable.
+          runbook_url: RUNBOOKS/archive.md
+      # Fires for an hour. Most gaps are found right after a start, before the first scrape, where increase() sees no change.
+      # So a new series counts from zero, and a container that has restarted counts all its gaps as new.
+      - alert: KuberaftArchiveGap
+        expr: |
+          max by (namespace, release) (
+            max_over_time(kuberaft_archive_gaps_total{namespace="NAMESPACE", service="FULLNAME-archive"}[1h])
+              > (last_over_time(kuberaft_archive_gaps_total{namespace="NAMESPACE", service="FULLNAME-archive"}[1d] offset 1h)
+                or 0 * max_over_time(kuberaft_archive_gaps_total{namespace="NAMESPACE", service="FULLNAME-archive"}[1h]))
+            or kuberaft_archive_gaps_total{namespace="NAMESPACE", service="FULLNAME-archive"} > 0
+              and resets(kuberaft_archive_log_bytes_total{namespace="NAMESPACE", service="FULLNAME-archive"}[1h]) > 0)
+        labels: { severity: warning, namespace: "NAMESPACE", release: "RELEASE" }
+        annotations:
+          summary: The archive of NAMESPACE/FULLNAME has a new gap
+          description: Members dropped log entries before they were archived. No point between the gap and the next base backup can be restored.
+          runbook_url: RUNBOOKS/archive.md
+      - alert: KuberaftArchiveWithoutBase
+        expr: |
+          max by (namespace, release) (kuberaft_archive_base_timestamp_seconds{namespace="NAMESPACE", service="FULLNAME-archive"}) == 0
+            and max by (namespace, release) (kuberaft_archive_success_timestamp_seconds{namespace="NAMESPACE", service="FULLNAME-archive"}) > 0
+        for: 30m
+        labels: { severity: warning, namespace: "NAMESPACE", release: "RELEASE" }
+        annotations:
+          summary: The archive of NAMESPACE/FULLNAME has no usable base backup
+          description: The log is being archived, but it cannot be restored without a base backup to start from.
+          runbook_url: RUNBOOKS/archive.md

@@ -1,0 +1,90 @@
+{{/*
+What backups, the archive and the restore share. After `helm upgrade --reuse-values` from an earlier chart, `archive` and
+`backupEncryption` are absent.
+*/}}
+
+{{- define "kuberaft.archive" -}}
+{{- printf "%s-archive" (include "kuberaft.fullname" .) }}
+{{- end }}
+
+{{/* The component keeps the archiver out of everything that selects members. */}}
+{{- define "kuberaft.archive.selectorLabels" -}}
+{{ include "kuberaft.jobLabels" . }}
+app.kubernetes.io/component: archive
+{{- end }}
+
+{{/* Refuses a pod that members would not accept as an administrator. `value` names the section that runs it. */}}
+{{- define "kuberaft.admin.check" -}}
+{{- $value := .value }}
+{{- with .root }}
+{{- $hasCredentials := include "kuberaft.admin.env" . | trim }}
+{{- if and (include "kuberaft.auth.isEnabled" .) (not $hasCredentials) }}
+{{- fail (printf "with auth.enabled, %s.enabled needs tls.peer.mode=auto or auth.adminSecretName" $value) }}
+{{- end }}
+{{- if not (or $hasCredentials (eq .Values.adminAccess "network") (and (include "kuberaft.tls.client" .) .Values.tls.client.requireCertificate)) }}
+{{- fail (printf "members give backups to administrators only: %s.enabled needs tls.peer.mode=auto, tls.client.requireCertificate=true with tls.enabled=true, or adminAccess=network" $value) }}
+{{- end }}
+{{- end }}
+{{- end }}
+
+{{/* The encryption key's flag, mount and volume. Empty without encryption. */}}
+{{- define "kuberaft.encryption.flag" -}}
+{{- if (.Values.backupEncryption).secretName }}--encryption-key-file=/etc/kuberaft/encryption/key{{ end }}
+{{- end }}
+
+{{- define "kuberaft.encryption.mounts" -}}
+{{- if (.Values.backupEncryption).secretName }}
+- name: encryption-key
+  mountPath: /etc/kuberaft/encryption
+  readOnly: true
+{{- end }}
+{{- end }}
+
+{{- define "kuberaft.encryption.volumes" -}}
+{{- with (.Values.backupEncryption).secretName }}
+- name: encryption-key
+  secret:
+    secretName: {{ quote . }}
+    items: [{ key: {{ default "key" $.Values.backupEncryption.key | quote }}, path: key }]
+    defaultMode: 0440
+{{- end }}
+{{- end }}
+
+{{/* The optional flags of `snapshot restore`, each after a comma. */}}
+{{- define "kuberaft.restore.flags" -}}
+{{- $restore := .Values.restore }}
+{{- with $restore.toRevision }}
+{{- /* A number from a values file is a float, which prints with an exponent. */}}
+{{- printf ", --to-revision=%v" (ternary . (int64 .) (kindIs "string" .)) }}
+{{- end }}
+{{- with $restore.toTime }}, {{ printf "--to-time=%s" . | quote }}{{ end }}
+{{- with $restore.cluster }}, --cluster={{ . }}{{ end }}
+{{- with include "kuberaft.encryption.flag" . }}, {{ . }}{{ end }}
+{{- end }}
+
+{{/* The claim of the backups or of the archive. */}}
+{{- define "kuberaft.keptClaim" -}}
+# Kept when the release is uninstalled: that is what backups are for.
+apiVersion: v1
+kind: PersistentVolumeClaim
+metadata:
+  name: {{ .name }}
+  namespace: {{ .root.Release.Namespace }}
+  labels:
+    {{- include "kuberaft.labels" .root | nindent 4 }}
+    app.kubernetes.io/component: {{ .component }}
+  annotations:
+    helm.sh/resource-policy: keep
+    {{- with .persistence.annotations }}
+    {{- toYaml . | nindent 4 }}
+    {{- end }}
+spec:
+  accessModes:
+    {{- toYaml .persistence.accessModes | nindent 4 }}
+  {{- with .persistence.storageClassName }}
+  storageClassName: {{ . }}
+  {{- end }}
+  resources:
+    requests:
+      storage: {{ .persistence.size }}
+{{- end }}

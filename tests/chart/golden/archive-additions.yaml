@@ -1,0 +1,23 @@
+changed:
+  Deployment *-archive:
+    spec.template.spec.containers[archive].env[SSL_CERT_FILE]:
+      is:
+        name: SSL_CERT_FILE
+        value: /etc/store/ca.crt
+    spec.template.spec.containers[archive].env[AWS_SESSION_TOKEN]:
+      is:
+        name: AWS_SESSION_TOKEN
+        valueFrom:
+          secretKeyRef:
+            key: token
+            name: session
+    spec.template.spec.containers[archive].volumeMounts[store-ca]:
+      is:
+        mountPath: /etc/store
+        name: store-ca
+        readOnly: true
+    spec.template.spec.volumes[store-ca]:
+      is:
+        configMap:
+          name: store-ca
+        name: store-ca

@@ -1,0 +1,23 @@
+removed:
+- PersistentVolumeClaim *-archive
+changed:
+  Deployment *-archive:
+    spec.template.spec.containers[archive].args:
+      was:
+      - archive
+      - --to=/archive
+      - --interval=5s
+      - --base-interval=24h
+      - --keep-for=168h
+      - --metrics-addr=[::]:7002
+      - --endpoints=http://kv-kuberaft:7001
+      is:
+      - archive
+      - --to=/archive
+      - --interval=5s
+      - --base-interval=24h
+      - --metrics-addr=[::]:7002
+      - --endpoints=http://kv-kuberaft:7001
+    spec.template.spec.volumes[archive].persistentVolumeClaim.claimName:
+      was: kv-kuberaft-archive
+      is: nfs

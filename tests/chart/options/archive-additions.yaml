@@ -1,0 +1,7 @@
+# On top of: archive, archive-object-store
+archive:
+  extraEnv:
+    - { name: SSL_CERT_FILE, value: /etc/store/ca.crt }
+    - { name: AWS_SESSION_TOKEN, valueFrom: { secretKeyRef: { name: session, key: token } } }
+  extraVolumes: [{ name: store-ca, configMap: { name: store-ca } }]
+  extraVolumeMounts: [{ name: store-ca, mountPath: /etc/store, readOnly: true }]

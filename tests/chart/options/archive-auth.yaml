@@ -1,0 +1,2 @@
+# On top of: backup, tls-secret, auth-jobs
+archive: { enabled: true }

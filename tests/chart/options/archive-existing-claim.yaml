@@ -1,0 +1,2 @@
+# On top of: archive
+archive: { keepFor: "", persistence: { existingClaim: nfs } }

@@ -1,0 +1,2 @@
+# On top of: network-policy-from, archive
+metrics: { serviceMonitor: { enabled: true }, prometheusRule: { enabled: true } }

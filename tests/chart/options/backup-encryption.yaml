@@ -1,0 +1,2 @@
+# On top of: backup, backup-object-store, archive, restore
+backupEncryption: { secretName: backup-key, key: keys.txt }
