@@ -124,7 +124,9 @@ impl Permit {
         match &self.principal {
             _ if self.method == AuthMethod::Node => WriteSource::System,
             Principal::User { name, .. } => WriteSource::Client(hasher.hash_one(name)),
-            Principal::Anonymous | Principal::Member => WriteSource::Client(hasher.hash_one(self.address)),
+            Principal::Anonymous | Principal::Member => {
+                WriteSource::Connection(hasher.hash_one(self.address))
+            }
         }
     }
 

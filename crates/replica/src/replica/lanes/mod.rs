@@ -10,9 +10,9 @@
 //! ```
 //!
 //! - A window is what its lane applied within the last round trip plus some slack. By Little's law, writes then queue in the
-//!   log for no longer than that slack, whatever the speed of disks and links. The round trip is measured only on writes that
-//!   met an almost empty lane, so the lane's own queueing does not inflate it.
-//! - The slack of the bulk lane is 100 ms. That of the small lane is half a round trip, and a source that has the small
+//!   log for no longer than that slack, whatever the speed of disks and links. The estimate of the round trip rises only while
+//!   the lane is almost empty, so the lane's own queueing does not inflate it.
+//! - The slack of the bulk lane is 50 ms. That of the small lane is half a round trip, and a source that has the small
 //!   lane to itself is not limited at all.
 //! - Sources share a window by deficit round robin. In the small lane, each source also has an allowance outside the window,
 //!   so a light source never waits for a heavy one.
@@ -32,9 +32,11 @@ use crate::raft::Proposal;
 use crate::types::{Instant, ProposalId, SMALL_REQUEST_BYTES};
 
 /// How long small writes may queue behind bulk writes in the log.
-const BULK_SLACK: Duration = Duration::from_millis(100);
+const BULK_SLACK: Duration = Duration::from_millis(50);
 /// A lane counts as shared for this long after it has seen two sources.
-const SHARED_FOR: Duration = Duration::from_secs(10);
+const SHARED_FOR: Duration = Duration::from_secs(2);
+/// A connection has this many allowances.
+const CONNECTION_ALLOWANCES: usize = 6;
 /// This many writes fit into any window, so that one is replicated while the other is applied.
 const ALWAYS_IN_FLIGHT: usize = 2;
 const SMALL: usize = 0;
@@ -46,8 +48,10 @@ const BULK: usize = 1;
 pub enum WriteSource {
     /// The node's own upkeep, such as lease renewals and expiries. It never waits, so its sender must bound it.
     System,
-    /// A user or a connection, identified by any number.
+    /// A user, identified by any number.
     Client(u64),
+    /// A connection without a user. Its allowance is larger, because it may carry a whole application.
+    Connection(u64),
 }
 
 impl Default for WriteSource {
@@ -75,7 +79,7 @@ impl Default for LaneLimits {
         Self {
             small_bytes_max: SMALL_REQUEST_BYTES,
             overhead_bytes: 1 << 10,
-            allowance_bytes: 32 << 10,
+            allowance_bytes: 48 << 10,
             bulk_window_bytes_min: 2 << 20,
         }
     }
@@ -90,8 +94,6 @@ pub(super) struct Ticket {
     cost: usize,
     pub(super) arrived_at: Instant,
     pub(super) admitted_at: Instant,
-    /// The lane was almost empty, so this write's latency is a round trip.
-    is_probe: bool,
 }
 
 /// What becomes of a write that arrives.
@@ -113,6 +115,7 @@ struct Waiting {
 /// A source with writes in flight or in the queue.
 #[derive(Debug, Default)]
 struct SourceQueue {
+    allowance: usize,
     in_flight: usize,
     /// By order of arrival.
     waiting: BTreeMap<u64, Waiting>,
@@ -159,10 +162,13 @@ impl Lanes {
 
     /// Admits a write, queues it or refuses it.
     pub(super) fn arrive(&mut self, now: Instant, source: WriteSource, proposal: Proposal) -> Arrival {
-        let WriteSource::Client(source) = source else {
-            let ticket =
-                Ticket { lane: None, source: 0, cost: 0, arrived_at: now, admitted_at: now, is_probe: false };
-            return Arrival::Admitted(proposal, ticket);
+        let (source, allowances) = match source {
+            WriteSource::Client(source) => (source, 1),
+            WriteSource::Connection(source) => (source, CONNECTION_ALLOWANCES),
+            WriteSource::System => {
+                let ticket = Ticket { lane: None, source: 0, cost: 0, arrived_at: now, admitted_at: now };
+                return Arrival::Admitted(proposal, ticket);
+            }
         };
         let number = if proposal.command.len() > self.limits.small_bytes_max { BULK } else { SMALL };
         let cost = proposal.command.len() + self.limits.overhead_bytes;
@@ -170,18 +176,17 @@ impl Lanes {
         if lane.last_source.replace(source).is_some_and(|last| last != source) {
             lane.shared_until = now.after(SHARED_FOR);
         }
-        let (in_flight, waits) = lane
-            .sources
-            .get(&source)
-            .map_or((0, false), |queue| (queue.in_flight, !queue.waiting.is_empty()));
-        if !waits
-            && (in_flight < lane.allowance || (lane.round.is_empty() && lane.has_room(number, now, cost)))
-        {
+        let allowance = lane.allowance * allowances;
+        let queue =
+            lane.sources.entry(source).or_insert_with(|| SourceQueue { allowance, ..SourceQueue::default() });
+        let (in_flight, waits) = (queue.in_flight, !queue.waiting.is_empty());
+        if !waits && (in_flight < allowance || (lane.round.is_empty() && lane.has_room(number, now, cost))) {
             let (proposal, ticket) = lane.launch(number, now, source, write);
             return Arrival::Admitted(proposal, ticket);
         }
         // Half of the queue is kept for sources that have nothing in it.
         if lane.waiting_cost >= if waits { self.waiting_max / 2 } else { self.waiting_max } {
+            lane.drop_if_idle(source);
             return Arrival::Refused;
         }
         if !waits {
@@ -210,7 +215,7 @@ impl Lanes {
         let lane = &self.by_size[SMALL];
         let is_heavy = |ticket: &Ticket| {
             let queue = lane.sources.get(&ticket.source).filter(|_| ticket.lane == Some(SMALL));
-            queue.is_some_and(|queue| queue.in_flight > lane.allowance || !queue.waiting.is_empty())
+            queue.is_some_and(|queue| queue.in_flight > queue.allowance || !queue.waiting.is_empty())
         };
         // A heavy source has most writes of a batch, so a sample finds it.
         now < lane.shared_until && tickets.iter().step_by(8).any(is_heavy)
@@ -219,12 +224,14 @@ impl Lanes {
     /// Measures the round trip on writes that were applied just now.
     pub(super) fn measure(&mut self, now: Instant, tickets: &[Ticket]) {
         for (number, lane) in self.by_size.iter_mut().enumerate() {
-            if let Some(probe) = tickets.iter().find(|ticket| ticket.is_probe && ticket.lane == Some(number))
-            {
-                // It rises slowly, so that one slow flush does not widen the window for good.
-                let risen = lane.round_trip.map_or(Duration::MAX, |known| known + known / 8);
-                lane.round_trip = Some(now.since(probe.admitted_at).min(risen));
-            }
+            let Some(newest) = tickets.iter().rfind(|ticket| ticket.lane == Some(number)) else { continue };
+            let is_light = lane.in_flight <= lane.window_min + lane.allowance
+                || lane.writes_in_flight <= ALWAYS_IN_FLIGHT;
+            // It rises slowly, so that one slow flush does not widen the window for good.
+            let bound = lane
+                .round_trip
+                .map(|known| if is_light { known + known / 8 + Duration::from_micros(10) } else { known });
+            lane.round_trip = Some(now.since(newest.admitted_at).min(bound.unwrap_or(Duration::MAX)));
         }
     }
 
@@ -296,7 +303,7 @@ impl Lane {
     /// A waiting source that may send regardless of the window.
     fn below_allowance(&self) -> Option<u64> {
         let mut round = self.round.iter().copied().take_while(|_| self.allowance > 0);
-        round.find(|source| self.sources[source].in_flight < self.allowance)
+        round.find(|source| self.sources[source].in_flight < self.sources[source].allowance)
     }
 
     /// The source whose first write is next by deficit round robin, if the window has room for it. That write is charged.
@@ -338,11 +345,10 @@ impl Lane {
 
     fn launch(&mut self, number: usize, now: Instant, source: u64, write: Waiting) -> (Proposal, Ticket) {
         let Waiting { proposal, cost, arrived_at } = write;
-        let is_probe = self.in_flight < self.window_min;
         self.sources.entry(source).or_default().in_flight += cost;
         self.in_flight += cost;
         self.writes_in_flight += 1;
-        (proposal, Ticket { lane: Some(number), source, cost, arrived_at, admitted_at: now, is_probe })
+        (proposal, Ticket { lane: Some(number), source, cost, arrived_at, admitted_at: now })
     }
 
     fn release(&mut self, ticket: &Ticket) {
