@@ -67,6 +67,7 @@ pub(super) fn run_with(
         connections: further.connections,
         may_form_cluster: further.may_form_cluster,
         access: further.access,
+        log_retention_bytes: further.log_retention_bytes,
         ..options
     };
     let done = server::run_with(&config, &options, &lines);

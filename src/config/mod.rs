@@ -109,6 +109,7 @@ pub(crate) struct FurtherSettings {
     pub(crate) connections: ConnectionSettings,
     pub(crate) may_form_cluster: bool,
     pub(crate) access: AccessSettings,
+    pub(crate) log_retention_bytes: u64,
 }
 
 /// Largest sizes that are taken from clients, in bytes.
@@ -344,6 +345,7 @@ impl Config {
         let further = FurtherSettings {
             connections: flags.connections.settings()?,
             may_form_cluster: flags.form_cluster,
+            log_retention_bytes: flags.retention.log_retention_bytes.0 as u64,
             access: flags.access.settings(flags.discovery == Discovery::Kube)?,
         };
         Ok((Self::check(flags)?, further))

@@ -24,6 +24,10 @@ pub(super) struct RetentionFlags {
     #[arg(long, value_name = "SIZE", help_heading = "Storage")]
     quota_bytes: Option<Size>,
 
+    /// Keep at least this much of the log while the disk has room, so that `kuberaft archive` can catch up after an interruption
+    #[arg(long, value_name = "SIZE", default_value = "0", hide_short_help = true, help_heading = "Storage")]
+    pub(super) log_retention_bytes: Size,
+
     /// What --auto-compaction-retention is: periodic, a duration; revision, a number of revisions
     #[arg(
         long,

@@ -85,7 +85,7 @@ impl Listening {
         let listed = initial_cluster(&self.config)?;
         let surroundings: Arc<dyn Surroundings> = match &kubernetes {
             Some(kubernetes) => Arc::new(kubernetes.stateful_set()),
-            None if self.may_form_cluster => Arc::new(listed.clone()),
+            None if self.options.may_form_cluster => Arc::new(listed.clone()),
             None => Arc::new(JoinOnly(listed.clone())),
         };
         let pods = kubernetes.as_ref().map(Kubernetes::addresses);
@@ -271,13 +271,14 @@ impl Joining {
     ) -> io::Result<(Handle, RunningReplica)> {
         let config = &self.listening.config;
         let quota_bytes = config.retention.quota_bytes.or_else(|| Some(memory::quota_bytes()));
-        let mut apply = recovered.apply;
+        let (mut apply, mut log) = (recovered.apply, recovered.log);
+        log.retain(self.listening.options.log_retention_bytes);
         apply.retain(RetentionSettings { quota_bytes, ..config.retention });
         let replica = driver::Replica {
             cluster_id,
             node_id: self.local.node_id,
             core: recovered.core,
-            log: recovered.log,
+            log,
             apply,
             store: recovered.store,
             state: recovered.state,

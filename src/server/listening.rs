@@ -26,7 +26,7 @@ const AUDIT_FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 /// What is up as soon as the process is, and stays so in every phase.
 pub(super) struct Listening {
     pub(super) config: Config,
-    pub(super) may_form_cluster: bool,
+    pub(super) options: super::RunOptions,
     pub(super) access: AccessSettings,
     /// Where everything between peers runs.
     pub(super) peer_io: runtime::Handle,
@@ -130,7 +130,7 @@ impl Listening {
         let ports = ClientPorts { service: Arc::clone(&service), servers, stop: http_stop };
         let listening = Self {
             config,
-            may_form_cluster: process.options.may_form_cluster,
+            options: options.clone(),
             access,
             peer_io: process.peer_io.clone(),
             tasks,

@@ -26,6 +26,8 @@ pub struct RunOptions {
     pub exits_when_removed: bool,
     /// Only the limit of a value applies to a key. The HTTP API cannot name a key above 20 KiB.
     pub has_long_keys: bool,
+    /// Bytes of the log that are kept for an archiver, while the disk has room.
+    pub log_retention_bytes: u64,
 }
 
 /// Further listeners, and restrictions of TLS.
@@ -75,6 +77,7 @@ impl Default for RunOptions {
             ports: PortOptions::default(),
             exits_when_removed: false,
             has_long_keys: false,
+            log_retention_bytes: 0,
         }
     }
 }

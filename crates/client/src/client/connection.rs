@@ -318,6 +318,16 @@ impl Client {
         if response.status() == StatusCode::OK { Ok(response) } else { Err(refused_by(response).await) }
     }
 
+    /// Streams the pages of applied entries from an index on, or from now on.
+    ///
+    /// # Errors
+    /// As [`Client::request`].
+    pub async fn archive(&mut self, from: Option<u64>) -> Result<Response<Incoming>, ClientError> {
+        let target = from.map_or_else(|| "/v1/archive".into(), |from| format!("/v1/archive?from={from}"));
+        let response = self.send(request(Method::GET, target, Bytes::new())?).await?;
+        if response.status() == StatusCode::OK { Ok(response) } else { Err(refused_by(response).await) }
+    }
+
     /// Reads a key; `None` if it is not there.
     ///
     /// # Errors

@@ -10,9 +10,12 @@ use super::core_thread::CoreSender;
 use super::messages::{Callers, Completion};
 use super::shutdown::ReplicaFailure;
 use super::snapshots::SendSnapshot;
+use super::stamps::Stamps;
+use super::unix_ms;
 use crate::kv::View;
 use crate::metrics::{Metrics, MutexMeter};
 use crate::raft::ApplyInput;
+use crate::replica::archive::StateStamp;
 use crate::replica::turn::ApplyJob;
 use crate::replica::{Apply, ApplyError, ApplyOutput};
 use crate::supervision::Beat;
@@ -27,6 +30,7 @@ pub(super) struct ApplyQueues {
     pub(super) changes: ChangesIn,
     /// Announces each new revision of the store, and each loaded snapshot.
     pub(super) revision: watch::Sender<Revision>,
+    pub(super) stamps: Stamps,
 }
 
 /// An idle node frees what a compaction has left, until a job comes. A busy node frees a little with each batch.
@@ -64,6 +68,16 @@ fn show(state: &View, metrics: &Metrics, is_full: &mut bool) {
     }
 }
 
+fn stamp(apply: &Apply) -> StateStamp {
+    let store = apply.store();
+    StateStamp {
+        index: apply.applied(),
+        unix_ms: unix_ms(),
+        revision: store.revision(),
+        digest: store.digest(),
+    }
+}
+
 /// Runs until the core drops the queue, or until an entry cannot be applied.
 pub(super) fn run(
     mut apply: Apply,
@@ -74,7 +88,8 @@ pub(super) fn run(
 ) -> Result<(), ReplicaFailure> {
     let (mut is_full, mut access_index) = (false, apply.store().access_index());
     show(&apply.store(), metrics, &mut is_full);
-    let ApplyQueues { jobs, done, mut changes, revision } = queues;
+    let ApplyQueues { jobs, done, mut changes, revision, stamps } = queues;
+    stamps.note(stamp(&apply));
     let waiting = metrics.queue_length.with_label_values(&["checkpoint"]);
     let meter = MutexMeter::new(metrics, "store");
     while let Ok(job) = next_job(&mut apply, &jobs) {
@@ -95,6 +110,7 @@ pub(super) fn run(
         }
         metrics.raft_apply_duration_seconds.observe(started.elapsed().as_secs_f64());
         show(&apply.store(), metrics, &mut is_full);
+        stamps.note(stamp(&apply));
         for (reply, answer) in out.answer(job.writers) {
             reply.respond(Ok(answer));
         }

@@ -17,6 +17,7 @@ pub use super::memory_replica::MemoryReplica;
 use super::messages::{Callers, LogRead, Request, WriteReply};
 use super::samples::Samples;
 pub use super::samples::{Sample, SampleStream};
+use super::stamps::Stamps;
 use crate::kv;
 use crate::metrics::Metrics;
 use crate::raft::LatestTerms;
@@ -26,6 +27,7 @@ pub use crate::raft::{
     RefusalReason, RoleName, WriteOutcome,
 };
 use crate::replica::SharedStore;
+use crate::replica::archive::ArchivePage;
 pub use crate::replica::snapshot::file::Save;
 pub use crate::replica::turn::WriteSource;
 pub use crate::replica::{LogPage, StoreGuard, StoreSummary};
@@ -52,6 +54,7 @@ pub struct Handle {
 pub(super) struct ReplicaFeeds {
     pub(super) events: Events,
     pub(super) samples: Samples,
+    pub(super) stamps: Stamps,
 }
 
 /// A replica's state as of its latest turn.
@@ -249,6 +252,35 @@ impl Handle {
         let (reply, answer) = oneshot::channel();
         self.ask(Request::Look(LogRead { from, entries_max, reply }))?;
         await_answer(answer, timeout).await
+    }
+
+    /// Returns the next encoded page of applied entries, from `from` on or from the first one that the log still has, and the
+    /// index after it. Without `from`, the page is empty and names the next entry. The flag is set if more entries are ready.
+    pub(crate) async fn archive_page(
+        &self,
+        from: Option<LogIndex>,
+        timeout: Duration,
+    ) -> Result<(Bytes, LogIndex, bool), Refusal> {
+        // Taken before the log is read: an entry that is applied by now cannot be replaced in it.
+        let (mut stamps, applied) = self.feeds.stamps.since(from.unwrap_or(LogIndex(u64::MAX)));
+        let (mut first, mut entries) = (from.unwrap_or(applied.next()), Vec::new());
+        if first <= applied {
+            let count = usize::try_from(applied.0 - first.0 + 1).unwrap_or(usize::MAX);
+            let page = self.log(first, count, timeout).await?;
+            (first, entries) = (first.max(page.first), page.entries);
+            entries.retain(|entry| entry.index <= applied);
+        }
+        let next = LogIndex(first.0 + entries.len() as u64);
+        stamps.retain(|stamp| (first..next).contains(&stamp.index));
+        let has_more = !entries.is_empty() && next <= applied;
+        let page = ArchivePage {
+            cluster_id: self.identity().0,
+            level: self.feature_level(),
+            first,
+            entries,
+            stamps,
+        };
+        Ok((page.encode(), next, has_more))
     }
 
     fn ask(&self, request: Request<Callers>) -> Result<(), Refusal> {

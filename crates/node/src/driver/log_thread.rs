@@ -21,7 +21,7 @@ use crate::supervision::Beat;
 
 /// Runs until the core drops the queue, or until the disk fails.
 pub(super) fn run<F: Files, S: StateStore>(
-    mut log: ReplicaLog<F, S>,
+    (mut log, reserve_bytes): (ReplicaLog<F, S>, u64),
     jobs: &Receiver<LogJob>,
     done: &CoreSender<Completion>,
     segments: &Sender<SegmentJob<F>>,
@@ -44,6 +44,9 @@ pub(super) fn run<F: Files, S: StateStore>(
                 LogJob::Read(read) => reads.push(read),
             }
         }
+        // What is retained goes well before the node would have to refuse writes. Zero means that it is not known.
+        let free_bytes = metrics.storage_free_bytes.get().unsigned_abs();
+        log.set_short_of_space((1..reserve_bytes.saturating_mul(2)).contains(&free_bytes));
         let started = Instant::now();
         let mut out = LogOutput::default();
         // A disk that does not answer is found out by the core, and no restart helps against it.

@@ -13,7 +13,6 @@ use tokio::sync::{Notify, oneshot, watch};
 use super::core_thread::SharedCore;
 use super::handle::ReplicaFeeds;
 use super::messages::{Callers, LogRead, Request, WriteReply};
-use super::samples::Samples;
 use super::{
     Configuration, Entry, Events, Handle, LogPage, Member, Payload, Refusal, ReplicaStatus, RoleName,
 };
@@ -74,7 +73,7 @@ impl MemoryReplica {
             store.clone(),
             revision.subscribe(),
             Arc::clone(&status),
-            ReplicaFeeds { events: events.clone(), samples: Samples::default() },
+            ReplicaFeeds { events: events.clone(), ..ReplicaFeeds::default() },
             &Metrics::new(),
         );
         let replica = Arc::new(Self {

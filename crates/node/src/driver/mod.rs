@@ -34,6 +34,7 @@ mod scrub_thread;
 mod segments_thread;
 mod shutdown;
 mod snapshots;
+mod stamps;
 
 use std::sync::mpsc::sync_channel;
 use std::sync::{Arc, Mutex, RwLock};
@@ -176,8 +177,7 @@ pub fn start<F: Files, S: StateStore>(
 ) -> std::io::Result<(Handle, RunningReplica)> {
     let Replica { cluster_id, node_id, core, mut log, apply, store, state, shelf, free_bytes, metrics } =
         replica;
-    let credits = Credits::default();
-    let (requests_in, requests) = bounded(settings.request_queue);
+    let (credits, (requests_in, requests)) = (Credits::default(), bounded(settings.request_queue));
     let (messages_in, messages) = bounded(settings.message_queue);
     // One for each job on its way; the log's thread may add one more when it fails, the segments' one now and then.
     let (done_in, done) = bounded(2 * (credits.log + credits.apply));
@@ -204,7 +204,8 @@ pub fn start<F: Files, S: StateStore>(
     let waiting = inbox::InboxBudget::new(settings.message_queue_bytes);
     let inbox = Inbox::new(shared.sender(messages_in), waiting, done_in.clone(), snapshots.clone());
     let (revision, revisions) = watch::channel(apply.checkpoint().revision);
-    let feeds = ReplicaFeeds { events: events.clone(), samples: samples.clone() };
+    let feeds = ReplicaFeeds { events: events.clone(), samples: samples.clone(), ..ReplicaFeeds::default() };
+    let (stamps, reserve_bytes) = (feeds.stamps.clone(), settings.disk_reserve_bytes);
     let to_core = shared.sender(requests_in.clone());
     let handle = Handle::new(to_core, store, revisions, Arc::clone(&status), feeds, &metrics);
     let Outlets { send, send_snapshot, on_configuration } = connect(&handle, &inbox);
@@ -228,7 +229,7 @@ pub fn start<F: Files, S: StateStore>(
     })?;
     threads.spawn("apply", {
         let (metrics, done) = (metrics.clone(), shared.sender(done_in.clone()));
-        let queues = ApplyQueues { jobs: apply_jobs, done, changes: changes_in, revision };
+        let queues = ApplyQueues { jobs: apply_jobs, done, changes: changes_in, revision, stamps };
         move |beat| apply_thread::run(apply, queues, &send_snapshot, &metrics, beat)
     })?;
     threads.spawn("log", {
@@ -236,7 +237,7 @@ pub fn start<F: Files, S: StateStore>(
         move |beat| {
             time_slice::shorten();
             let _ends_scrub = scrub_lives;
-            log_thread::run(log, &log_jobs, &done, &segments_in, &send, &metrics, beat)
+            log_thread::run((log, reserve_bytes), &log_jobs, &done, &segments_in, &send, &metrics, beat)
         }
     })?;
     threads.spawn("core", {

@@ -6,6 +6,7 @@
 mod access;
 mod alarms;
 mod anonymous;
+mod archive;
 mod audit;
 mod auth_settings;
 mod budget;

@@ -15,6 +15,11 @@ pub struct ReplicaLog<F: Files, S: StateStore> {
     wal: Wal<F>,
     state: Arc<Mutex<S>>,
     shelf: Shelf<S::Staging>,
+    /// Bytes of closed segments that are kept although the core does not need them.
+    retained_bytes: u64,
+    is_short_of_space: bool,
+    /// The core needs no entry up to here, but some of them are retained.
+    unneeded: Option<LogIndex>,
 }
 
 /// What the log part did.
@@ -59,7 +64,17 @@ impl<F: Files, S: StateStore> ReplicaLog<F, S> {
     /// The part that writes to `wal`, and makes what is on `shelf` the state.
     #[must_use]
     pub fn new(wal: Wal<F>, state: Arc<Mutex<S>>, shelf: Shelf<S::Staging>) -> Self {
-        Self { wal, state, shelf }
+        Self { wal, state, shelf, retained_bytes: 0, is_short_of_space: false, unneeded: None }
+    }
+
+    /// Keeps at least this many bytes of the log, so that an archiver can catch up after an interruption.
+    pub fn retain(&mut self, bytes: u64) {
+        self.retained_bytes = bytes;
+    }
+
+    /// While space is short, nothing is retained.
+    pub fn set_short_of_space(&mut self, is_short: bool) {
+        self.is_short_of_space = is_short;
     }
 
     /// The log itself. Whoever runs this part also runs [`Wal::take_preparation`] and [`Wal::take_removal`].
@@ -127,7 +142,13 @@ impl<F: Files, S: StateStore> ReplicaLog<F, S> {
             let entries = self.wal.read(from, through, bytes_max)?;
             out.events.push(Event::Loaded { peer, entries });
         }
-        compact.map_or(Ok(()), |through| self.wal.compact_deferred(through))
+        let Some(through) = compact.or_else(|| self.unneeded.filter(|_| self.is_short_of_space)) else {
+            return Ok(());
+        };
+        let retained = if self.is_short_of_space { 0 } else { self.retained_bytes };
+        let dropped = if retained == 0 { through } else { through.min(self.wal.before_newest(retained)) };
+        self.unneeded = (dropped < through).then_some(through);
+        self.wal.compact_deferred(dropped)
     }
 
     /// First the state, by one durable record, then the log: a crash in between leaves a state that is ahead of its

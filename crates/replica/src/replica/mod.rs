@@ -8,6 +8,7 @@
 
 pub mod admission;
 mod apply;
+pub mod archive;
 mod checkpointer;
 mod lanes;
 mod log;

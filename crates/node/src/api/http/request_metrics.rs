@@ -32,6 +32,7 @@ pub(super) enum Route {
     Member,
     Transfer,
     Snapshot,
+    Archive,
     OpenApi,
     Livez,
     Readyz,
@@ -45,7 +46,7 @@ pub(super) enum Route {
 }
 
 /// Labels in the order of [`Route`].
-const ROUTES: [&str; 32] = [
+const ROUTES: [&str; 33] = [
     "/set",
     "/get",
     "/v1/kv/{key}",
@@ -68,6 +69,7 @@ const ROUTES: [&str; 32] = [
     "/v1/members/{id}",
     "/v1/leader/transfer",
     "/v1/snapshot",
+    "/v1/archive",
     "/v1/openapi.json",
     "/livez",
     "/readyz",
@@ -103,7 +105,7 @@ impl RequestMetrics {
     pub(super) fn new(metrics: &Metrics) -> Self {
         Self {
             total: metrics.http_requests_total.clone(),
-            counters: Default::default(),
+            counters: std::array::from_fn(|_| Default::default()),
             durations: ROUTES.map(|route| metrics.http_request_duration_seconds.with_label_values(&[route])),
         }
     }

@@ -83,6 +83,7 @@ pub(super) fn router(shared: RouteState, gateway: &Gateway) -> Router {
         .route("/v1/members/{id}/demote", route(POST, Route::Member, members::change))
         .route("/v1/leader/transfer", route(POST, Route::Transfer, members::transfer))
         .route("/v1/snapshot", route(GET, Route::Snapshot, snapshot::snapshot))
+        .route("/v1/archive", route(GET, Route::Archive, snapshot::archive))
         .route("/v3/{*call}", etcd_call(gateway, "/v3/"))
         .route("/v3beta/{*call}", etcd_call(gateway, "/v3beta/"));
     complete(router.merge(access_control()), shared)
@@ -106,7 +107,7 @@ fn need_of(route: Route) -> RouteNeed {
     match route {
         R::Set | R::Get | R::Kv | R::Listing | R::Txn | R::Watch | R::Leases | R::Lease | R::Auth => RouteNeed::User,
         R::Log => RouteNeed::Root,
-        R::LogLevel | R::Snapshot => RouteNeed::Administrator,
+        R::LogLevel | R::Snapshot | R::Archive => RouteNeed::Administrator,
         R::Member | R::Transfer => RouteNeed::Membership,
         R::Compact => RouteNeed::Change,
         R::Status | R::Alarms | R::Members | R::Events | R::Cluster | R::ClusterEvents | R::Scenarios | R::Scenario

@@ -1,11 +1,13 @@
-//! `GET /v1/snapshot`: the whole state as a file, streamed while the cluster continues to serve.
+//! `GET /v1/snapshot` and `GET /v1/archive`: the whole state as a file, and the entries that follow.
 
+use std::convert::Infallible;
 use std::sync::Arc;
 
 use axum::body::Body;
 use axum::extract::Request;
 use axum::http::{HeaderName, header};
 use axum::response::IntoResponse;
+use futures_util::StreamExt;
 use tokio::time::Instant;
 
 use super::HttpResult;
@@ -32,4 +34,14 @@ pub(super) async fn snapshot(service: Arc<Service>, request: Request, started: I
         (X_CLUSTER, cluster_id.to_string()),
     ];
     Ok((headers, Body::from_stream(pieces)).into_response())
+}
+
+/// `GET /v1/archive`.
+pub(super) async fn archive(service: Arc<Service>, request: Request, started: Instant) -> HttpResult {
+    let permit = permit(&request);
+    let parameters = Parameters::parse(request.uri().query(), &["from", "timeout"])?;
+    let deadline = service.time(started, parameters.timeout).deadline();
+    let pages = service.archive_as(permit, parameters.from, deadline).await?;
+    let body = Body::from_stream(pages.map(Ok::<_, Infallible>));
+    Ok(([(header::CONTENT_TYPE, "application/octet-stream")], body).into_response())
 }

@@ -24,7 +24,8 @@ impl RequestKind {
             Some(_) => Self::Bounded,
             None => match path {
                 "/v3lockpb.Lock/Lock" | "/v3electionpb.Election/Campaign" => Self::Queued,
-                "/etcdserverpb.Watch/Watch"
+                "/v1/archive"
+                | "/etcdserverpb.Watch/Watch"
                 | "/etcdserverpb.Lease/LeaseKeepAlive"
                 | "/v3electionpb.Election/Observe"
                 | "/grpc.health.v1.Health/Watch"

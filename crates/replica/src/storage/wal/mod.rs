@@ -370,6 +370,16 @@ impl<F: Files> Wal<F> {
         self.segments.iter().map(|segment| segment.bytes).sum()
     }
 
+    /// The last entry before the newest closed segments that together have `bytes`. Zero if there are fewer.
+    pub(crate) fn before_newest(&self, bytes: u64) -> LogIndex {
+        let mut sum = 0;
+        let oldest = self.segments.iter().rev().skip(1).find(|segment| {
+            sum += segment.bytes;
+            sum >= bytes
+        });
+        oldest.map_or(LogIndex(0), |segment| segment.before.index)
+    }
+
     /// Adds to what the next flush writes. Payloads are shared, not copied. An append that changes nothing but
     /// the commit index causes no write.
     ///

@@ -28,6 +28,7 @@ async fn only_this_machine_administers_by_default() {
         let here = server.call(method, target, &[], &[]).await;
         assert!(here.status != 403, "{method} {target}: {}", here.status);
     }
+    assert_eq!(server.call("GET", "/v1/archive", &[ELSEWHERE], &[]).await.problem(403).0, "forbidden");
     // Keys and what only tells are for everybody.
     for target in ["/v1/members", "/v1/status", "/get?key=a&consistency=stale"] {
         assert!(server.call("GET", target, &[ELSEWHERE], &[]).await.status != 403, "{target}");

@@ -1,0 +1,183 @@
+//! Applies archived entries to a backup, in memory, up to a revision or a time.
+
+use std::io::Read;
+
+use bytes::Bytes;
+
+use super::{ArchiveError, ArchivePage, StateStamp};
+use crate::kv::{Record, Store};
+use crate::raft::{ApplyInput, Committed, Entry, FEATURE_LEVEL};
+use crate::replica::snapshot::file::{FileError, SnapshotReader};
+use crate::replica::snapshot::{Cut, PendingLoads};
+use crate::replica::{Apply, ApplyError, ApplyOutput, SharedStore};
+use crate::storage::{Checkpoint, Staging, StorageError};
+use crate::types::{ClusterId, LogIndex, Revision};
+
+/// Where a replay stops.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum ReplayGoal {
+    /// After the last entry.
+    End,
+    /// At the last state whose revision is not above this one.
+    Revision(Revision),
+    /// At the last state that is known to have been applied by this Unix time, in milliseconds.
+    Time(u64),
+}
+
+/// The state at which a replay has stopped.
+#[non_exhaustive]
+pub struct Replayed {
+    /// The state and its position.
+    pub cut: Cut,
+    /// The time of the last stamp, or of the backup, that is not after this state.
+    pub unix_ms: u64,
+}
+
+/// A replay in progress.
+pub struct Replay {
+    cluster_id: ClusterId,
+    apply: Apply,
+    goal: ReplayGoal,
+    /// The time of the last stamp that was passed.
+    unix_ms: u64,
+    /// For a time, the result so far. For a revision, the result once the replay has gone beyond it.
+    kept: Option<Replayed>,
+    is_done: bool,
+}
+
+struct InMemory(Store);
+
+impl Staging for InMemory {
+    fn disk_bytes_max(_: u64) -> u64 {
+        0
+    }
+
+    fn write(&mut self, records: &[Record]) -> Result<(), StorageError> {
+        for record in records {
+            self.0.restore(record.clone());
+        }
+        Ok(())
+    }
+
+    fn seal(&mut self) -> Result<(), StorageError> {
+        Ok(())
+    }
+}
+
+impl Replay {
+    /// Loads a backup, which must not be beyond `goal`.
+    ///
+    /// # Errors
+    /// The backup cannot be read, or is damaged.
+    pub fn begin(backup: &mut dyn Read, goal: ReplayGoal) -> Result<Self, FileError> {
+        let mut reader = SnapshotReader::open(backup)?;
+        let (cluster_id, unix_ms) = (reader.about().cluster_id, reader.about().taken_unix_ms);
+        let loaded = reader.restore(InMemory(Store::at(reader.about().revision)))?;
+        let covered = Checkpoint {
+            applied: loaded.snapshot.position,
+            time: loaded.snapshot.time,
+            revision: loaded.revision,
+            configuration: loaded.snapshot.configuration,
+            configuration_index: loaded.snapshot.configuration_index,
+            installed: false,
+        };
+        let apply = Apply::new(SharedStore::new(loaded.staging.0), PendingLoads::default(), &covered);
+        let kept = matches!(goal, ReplayGoal::Time(_)).then(|| Replayed { cut: apply.cut(), unix_ms });
+        Ok(Self { cluster_id, apply, goal, unix_ms, kept, is_done: false })
+    }
+
+    /// Returns the last entry that was applied, and the revision after it.
+    #[must_use]
+    pub fn reached(&self) -> (LogIndex, Revision) {
+        (self.apply.applied(), self.apply.store().revision())
+    }
+
+    /// Whether no further entry can change the result.
+    #[must_use]
+    pub fn is_done(&self) -> bool {
+        self.is_done
+    }
+
+    /// Applies the pages of an object. Entries that are applied already are skipped.
+    ///
+    /// # Errors
+    /// The object cannot be used, and neither can this replay.
+    pub fn take(&mut self, mut object: Bytes) -> Result<(), ArchiveError> {
+        while !object.is_empty() && !self.is_done {
+            let ArchivePage { cluster_id, level, first, entries, stamps } = ArchivePage::decode(&mut object)?;
+            let next = self.apply.applied().next();
+            if cluster_id != self.cluster_id {
+                return Err(ArchiveError::Foreign(cluster_id));
+            } else if level > FEATURE_LEVEL {
+                return Err(ArchiveError::Level(level));
+            } else if first > next {
+                return Err(ArchiveError::Gap(next, first.prev()));
+            }
+            let mut entries = entries.into_iter().filter(|entry| entry.index >= next).peekable();
+            for stamp in stamps.into_iter().filter(|stamp| stamp.index >= next) {
+                self.apply_all(
+                    std::iter::from_fn(|| entries.next_if(|entry| entry.index <= stamp.index)).collect(),
+                )?;
+                self.pass(stamp)?;
+                if self.is_done {
+                    return Ok(());
+                }
+            }
+            self.apply_all(entries.collect())?;
+        }
+        Ok(())
+    }
+
+    /// Returns the state at the goal, or the last one before it that the objects have given.
+    #[must_use]
+    pub fn finish(self) -> Replayed {
+        self.kept.unwrap_or_else(|| Replayed { cut: self.apply.cut(), unix_ms: self.unix_ms })
+    }
+
+    fn pass(&mut self, stamp: StateStamp) -> Result<(), ArchiveError> {
+        let (digest, revision) = (self.apply.store().digest(), self.reached().1);
+        if digest.differs(stamp.digest) || revision != stamp.revision {
+            return Err(ArchiveError::Diverged(stamp.index));
+        }
+        self.unix_ms = stamp.unix_ms;
+        match self.goal {
+            ReplayGoal::Time(goal) if stamp.unix_ms <= goal => {
+                self.kept = Some(Replayed { cut: self.apply.cut(), unix_ms: stamp.unix_ms });
+            }
+            // A replay to a revision continues to the next stamp, which verifies it.
+            ReplayGoal::Time(_) | ReplayGoal::Revision(_) => self.is_done = self.kept.is_some(),
+            ReplayGoal::End => {}
+        }
+        Ok(())
+    }
+
+    fn apply_all(&mut self, entries: Vec<Entry>) -> Result<(), ArchiveError> {
+        let (ReplayGoal::Revision(goal), None) = (self.goal, &self.kept) else {
+            return apply_batch(&mut self.apply, entries);
+        };
+        let (store, covered) = (self.apply.store().fork(), self.apply.checkpoint());
+        apply_batch(&mut self.apply, entries.clone())?;
+        if self.reached().1 > goal {
+            // The goal is within this batch, so a fork repeats it entry by entry.
+            let mut fork = Apply::new(SharedStore::new(store), PendingLoads::default(), &covered);
+            for entry in entries {
+                self.kept = Some(Replayed { cut: fork.cut(), unix_ms: self.unix_ms });
+                apply_batch(&mut fork, vec![entry])?;
+                if fork.store().revision() > goal {
+                    break;
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+fn apply_batch(apply: &mut Apply, entries: Vec<Entry>) -> Result<(), ArchiveError> {
+    let entries = entries.into_iter().map(|entry| Committed { entry, proposal: None }).collect();
+    apply.handle(vec![ApplyInput::Entries(entries)], &mut ApplyOutput::default()).map_err(|error| match error
+    {
+        ApplyError::Unappliable(entry) => ArchiveError::Unappliable(entry),
+        ApplyError::Load(error) => unreachable!("a replay installs no snapshot, but: {error}"),
+    })
+}
