@@ -74,7 +74,7 @@ impl Admin {
     /// # Errors
     /// There is neither, or it cannot be used. Whether the server answers is not looked at.
     pub async fn connect(namespace: Option<&str>) -> Result<Self, KubeError> {
-        let mut config = kube::Config::infer().await.map_err(|error| KubeError::Config(error.to_string()))?;
+        let mut config = super::proxy::infer_config().await?;
         // What is to be sent again is decided here.
         config.default_retry = false;
         let namespace = namespace.unwrap_or(&config.default_namespace).to_owned();

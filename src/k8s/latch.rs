@@ -57,7 +57,7 @@ impl LatchMap {
     /// # Errors
     /// There is neither, or it cannot be used.
     pub async fn connect(namespace: &str, name: &str) -> Result<Self, KubeError> {
-        let mut config = kube::Config::infer().await.map_err(|error| KubeError::Config(error.to_string()))?;
+        let mut config = super::proxy::infer_config().await?;
         config.default_retry = false;
         let maps = Api::namespaced(Client::try_from(config)?, namespace);
         Ok(Self { maps, name: name.to_owned() })

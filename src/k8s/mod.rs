@@ -14,6 +14,7 @@ mod findings;
 pub(crate) mod fuzzing;
 mod latch;
 mod peer_secret;
+mod proxy;
 mod role_label;
 mod rollout;
 mod settings;
@@ -93,7 +94,7 @@ impl Kube {
     /// # Errors
     /// There is neither, or it cannot be used. Whether the server answers is not looked at.
     pub async fn connect(settings: PodSettings) -> Result<Self, KubeError> {
-        let config = kube::Config::infer().await.map_err(|error| KubeError::Config(error.to_string()))?;
+        let config = proxy::infer_config().await?;
         Self::with(config, settings)
     }
 

@@ -28,7 +28,7 @@ impl StatefulSetRollout {
     /// # Errors
     /// There is no configuration to reach an API server with.
     pub async fn connect(name: &str) -> Result<Self, KubeError> {
-        let config = kube::Config::infer().await.map_err(|error| KubeError::Config(error.to_string()))?;
+        let config = super::proxy::infer_config().await?;
         let client = Client::try_from(config)?;
         Ok(Self { stateful_sets: Api::default_namespaced(client), name: name.to_owned() })
     }

@@ -89,7 +89,7 @@ const ROOMS: &[(&[&str], &[&str])] = &[
     (&["axum"], &["api", "client::wire::response"]),
     (&["hyper", "http_body_util"], &["api", "client", "bench", "cli"]),
     // A connection under TLS is handed to tonic in hyper's terms.
-    (&["hyper_util"], &["api", "client", "bench", "cli", "transport"]),
+    (&["hyper_util"], &["api", "client", "bench", "cli", "transport", "k8s::proxy"]),
     (&["rustls", "tokio_rustls", "rustls_native_certs", "x509_parser"], &["tls", "credentials"]),
     (&["bcrypt"], &["credentials"]),
     (&["p256", "rcgen", "subtle"], &["tls"]),
@@ -98,7 +98,7 @@ const ROOMS: &[(&[&str], &[&str])] = &[
     (&["crossbeam_channel"], &["driver"]),
     (&["rustix"], &["storage", "driver", "recovery", "cli", "server", "time_slice"]),
     (&["libc"], &["time_slice"]),
-    (&["open", "tar", "flate2", "object_store", "reqwest", "rpassword"], &["cli"]),
+    (&["age", "open", "tar", "flate2", "object_store", "reqwest", "rpassword"], &["cli"]),
     (&["serde_saphyr"], &["declared", "cli::etcd"]),
     (&["tokio_tungstenite"], &["api::grpc"]),
 ];
