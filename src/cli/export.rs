@@ -12,8 +12,10 @@ use super::CliError;
 use super::client::{ClientFlags, block_on, unless_interrupted};
 use super::file::{Destination, FileWriter};
 use super::progress::ProgressLine;
+use super::snapshot::PointFlags;
 use crate::client::Listing;
 use crate::client::wire::{KeyEntry, Text};
+use crate::kv::{Keys, RangeRequest, Row, View};
 use crate::types::{LeaseId, Revision};
 
 /// Most keys that are asked for at a time. The server ends a page earlier if it gets long.
@@ -21,7 +23,8 @@ const PAGE_KEYS: u64 = 10_000;
 
 const EXAMPLES: &str = "Examples:
   kuberaft export -o keys.jsonl
-  kuberaft export app/ | gzip > app.jsonl.gz";
+  kuberaft export app/ | gzip > app.jsonl.gz
+  kuberaft export app/ --from s3://backups/kv --to-revision 4711 -o app.jsonl";
 
 /// The flags of `export`.
 #[derive(Clone, Debug, Args)]
@@ -39,8 +42,15 @@ pub(super) struct ExportFlags {
     #[arg(long, value_name = "REVISION", value_parser = value_parser!(u64).range(1..))]
     revision: Option<u64>,
 
+    /// Read a backup or an archive instead of a running cluster
+    #[arg(long, value_name = "FILE|URL", conflicts_with = "revision", help_heading = "Archive")]
+    from: Option<PathBuf>,
+
     #[command(flatten)]
     client: ClientFlags,
+
+    #[command(flatten)]
+    point: PointFlags,
 }
 
 /// A line of the file.
@@ -58,7 +68,15 @@ pub(super) fn export(args: ExportFlags) -> Result<(), CliError> {
     let is_output = args.output.as_os_str() == "-";
     // Unlike a snapshot, lines of text may go to a terminal.
     let target = if is_output { Destination::Output } else { Destination::of(&args.output)? };
+    if args.from.is_none() && args.point.is_given() {
+        return Err(CliError::Usage(
+            "--to-revision, --to-time and --cluster need --from; a running cluster takes --revision".into(),
+        ));
+    }
     let mut file = FileWriter::open(target)?;
+    if let Some(from) = &args.from {
+        return export_view(&args.point.view(from)?, &args.prefix.into_vec(), file);
+    }
     let progress = (!is_output || !stdout().is_terminal()).then(ProgressLine::new);
     let (prefix, revision) = (args.prefix.into_vec().into(), args.revision.map(Revision));
     let listing = Listing { prefix, revision, limit: Some(PAGE_KEYS), ..Listing::default() };
@@ -71,7 +89,9 @@ pub(super) fn export(args: ExportFlags) -> Result<(), CliError> {
                 progress.show(&format!("{keys} of {} keys", keys + page.count));
             }
             keys += page.keys.len() as u64;
-            file.write(&lines(page.keys))?;
+            let line =
+                |KeyEntry { key, value, lease, .. }| KeyLine { key, value: value.unwrap_or_default(), lease };
+            file.write(&lines(page.keys.into_iter().map(line)))?;
             cursor = page.cursor;
             if cursor.is_none() {
                 return Ok((keys, page.revision));
@@ -86,10 +106,25 @@ pub(super) fn export(args: ExportFlags) -> Result<(), CliError> {
     Ok(())
 }
 
-fn lines(keys: Vec<KeyEntry>) -> Vec<u8> {
+fn export_view(view: &View, prefix: &[u8], mut file: FileWriter) -> Result<(), CliError> {
+    let rows = view.range(&RangeRequest::new(Keys::prefix(prefix))).expect("the present can be read").rows;
+    for rows in rows.chunks(1_000) {
+        let lease = |row: &Row| Some(row.lease()).filter(|lease| *lease != LeaseId::NONE);
+        let line = |row: &Row| KeyLine {
+            key: Text::new(row.key()),
+            value: Text::new(row.value()),
+            lease: lease(row),
+        };
+        file.write(&lines(rows.iter().map(line)))?;
+    }
+    file.finish()?;
+    note!("revision {}, keys exported: {}", view.revision(), rows.len());
+    Ok(())
+}
+
+fn lines(keys: impl Iterator<Item = KeyLine>) -> Vec<u8> {
     let mut lines = Vec::new();
-    for KeyEntry { key, value, lease, .. } in keys {
-        let line = KeyLine { key, value: value.unwrap_or_default(), lease };
+    for line in keys {
         serde_json::to_writer(&mut lines, &line).expect("a line has only string keys");
         lines.push(b'\n');
     }

@@ -130,9 +130,11 @@ enum CliCommand {
     TransferLeader(Box<member::TransferLeader>),
     /// Save the state to a file, look at such a file, make a new cluster of it
     #[command(subcommand)]
-    Snapshot(snapshot::SnapshotCommand),
+    Snapshot(Box<snapshot::SnapshotCommand>),
+    /// Copy the log to a folder or an object store continuously, for a restore to any revision or time
+    Archive(Box<snapshot::ArchiveFlags>),
     /// Make a new cluster of the one node that is left after a majority was lost
-    Recover(recover::Recover),
+    Recover(Box<recover::Recover>),
     /// Put load on a cluster and measure it
     Bench(Box<bench::Args>),
     /// Put load on a cluster while faults are injected, and judge what its clients saw
@@ -236,6 +238,7 @@ pub fn run() -> ExitCode {
         CliCommand::Quota(command) => access::quota::run(*command),
         CliCommand::TransferLeader(args) => member::transfer(&args),
         CliCommand::Snapshot(args) => snapshot::run(&args),
+        CliCommand::Archive(args) => snapshot::archive(&args),
         CliCommand::Recover(args) => recover::run(&args),
         CliCommand::Bench(args) => bench::run(&args),
         CliCommand::Chaos(args) => chaos::run(&args),

@@ -4,6 +4,7 @@
 //! pod. An object appears under its name when it is complete, never before.
 
 use std::error::Error;
+use std::ffi::OsString;
 use std::io::{self, Read};
 use std::iter;
 use std::path::{Path, PathBuf};
@@ -17,7 +18,9 @@ use object_store::aws::AmazonS3Builder;
 use object_store::azure::MicrosoftAzureBuilder;
 use object_store::gcp::GoogleCloudStorageBuilder;
 use object_store::path::Path as ObjectPath;
-use object_store::{ClientOptions, ObjectStore, ObjectStoreExt, ObjectStoreScheme, WriteMultipart};
+use object_store::{
+    ClientConfigKey, ClientOptions, ObjectStore, ObjectStoreExt, ObjectStoreScheme, WriteMultipart,
+};
 use reqwest::Url;
 
 use super::super::CliError;
@@ -76,10 +79,12 @@ impl Bucket {
         use_ring();
         let (scheme, path) = ObjectStoreScheme::parse(&self.url)
             .map_err(|error| CliError::Usage(format!("{}: {error}", self.url)))?;
-        // Time limits are for silence: a large object takes as long as it takes. Only an endpoint that the user names is without
-        // TLS.
-        let client =
-            ClientOptions::new().with_timeout_disabled().with_read_timeout(SILENCE).with_allow_http(true);
+        let prefix = match scheme {
+            ObjectStoreScheme::GoogleCloudStorage => "GOOGLE_",
+            ObjectStoreScheme::MicrosoftAzure => "AZURE_",
+            _ => "AWS_",
+        };
+        let client = client_options(prefix, std::env::vars_os());
         let url = self.url.as_str();
         let store: object_store::Result<Box<dyn ObjectStore>> = match scheme {
             ObjectStoreScheme::GoogleCloudStorage => {
@@ -96,6 +101,12 @@ impl Bucket {
             }
         };
         Ok((store.map_err(|error| self.failed("open", &error))?, path))
+    }
+
+    /// Opens the objects in a folder below this one.
+    pub(super) fn below(&self, folder: &str) -> Result<OpenBucket, CliError> {
+        let (store, path) = self.open()?;
+        Ok(OpenBucket { bucket: self.clone(), store, path: folder.split('/').fold(path, ObjectPath::join) })
     }
 
     fn failed(&self, what: &str, error: &object_store::Error) -> CliError {
@@ -148,6 +159,52 @@ impl Bucket {
             }
         });
         ObjectReader { pieces: received, piece: Bytes::new() }
+    }
+}
+
+/// The options of the HTTP client. They replace what the library has read from the environment, so that is read again here.
+fn client_options(prefix: &str, environment: impl Iterator<Item = (OsString, OsString)>) -> ClientOptions {
+    // Time limits are for silence: a large object takes as long as it takes. Only an endpoint that the user names is without TLS.
+    let defaults =
+        ClientOptions::new().with_timeout_disabled().with_read_timeout(SILENCE).with_allow_http(true);
+    let given = environment.filter_map(|(name, value)| {
+        let key: ClientConfigKey = name.to_str()?.strip_prefix(prefix)?.to_ascii_lowercase().parse().ok()?;
+        Some((key, value.into_string().ok()?))
+    });
+    given.fold(defaults, |options, (key, value)| options.with_config(key, value))
+}
+
+/// A folder of small objects, with connections that stay open.
+pub(super) struct OpenBucket {
+    bucket: Bucket,
+    store: Box<dyn ObjectStore>,
+    path: ObjectPath,
+}
+
+impl OpenBucket {
+    /// Names and sizes, in any order.
+    pub(super) async fn list(&self) -> Result<Vec<(String, u64)>, CliError> {
+        let found = self.store.list_with_delimiter(Some(&self.path)).await;
+        let objects = found.map_err(|error| self.bucket.failed("list", &error))?.objects;
+        Ok(objects
+            .iter()
+            .filter_map(|object| Some((object.location.filename()?.to_owned(), object.size)))
+            .collect())
+    }
+
+    pub(super) async fn put(&self, name: &str, bytes: Vec<u8>) -> Result<(), CliError> {
+        let put = self.store.put(&self.path.clone().join(name), bytes.into()).await;
+        put.map(drop).map_err(|error| self.bucket.failed("write to", &error))
+    }
+
+    pub(super) async fn get(&self, name: &str) -> Result<Bytes, CliError> {
+        let got = async { self.store.get(&self.path.clone().join(name)).await?.bytes().await };
+        got.await.map_err(|error| self.bucket.failed(&format!("read {name} in"), &error))
+    }
+
+    pub(super) async fn remove(&self, name: &str) -> Result<(), CliError> {
+        let removed = self.store.delete(&self.path.clone().join(name)).await;
+        removed.map_err(|error| self.bucket.failed(&format!("remove {name} in"), &error))
     }
 }
 
@@ -233,6 +290,18 @@ mod tests {
         for url in ["ftp://host/a", "http://host/a", "s3://"] {
             assert_eq!(Bucket::at(Path::new(url)).unwrap_err().exit_code(), 2, "{url}");
         }
+    }
+
+    #[test]
+    fn the_client_takes_its_options_from_the_variables_of_its_store() {
+        let environment = [("AWS_PROXY_URL", "http://127.0.0.1:3128"), ("AZURE_PROXY_EXCLUDES", "other")];
+        let options =
+            client_options("AWS_", environment.into_iter().map(|(name, value)| (name.into(), value.into())));
+        assert_eq!(
+            options.get_config_value(&ClientConfigKey::ProxyUrl).as_deref(),
+            Some("http://127.0.0.1:3128")
+        );
+        assert_eq!(options.get_config_value(&ClientConfigKey::ProxyExcludes), None);
     }
 
     #[test]

@@ -1,13 +1,21 @@
 //! `kuberaft snapshot`: backups. `save` asks a running cluster, `inspect` and `restore` need none.
 
+mod archive_metrics;
+mod archiver;
+mod bases;
 mod bucket;
 mod folder;
+mod keyring;
+mod log_objects;
 mod names;
+mod point;
 mod save;
 mod shelf;
 mod sink;
 mod source;
 
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::fmt::Write as _;
 use std::io::Read;
 use std::path::{Path, PathBuf};
@@ -15,6 +23,11 @@ use std::path::{Path, PathBuf};
 use clap::{Args, Subcommand};
 use serde::Serialize;
 
+pub(super) use self::archiver::{ArchiveFlags, archive};
+use self::keyring::{KeyFlags, Keyring};
+use self::log_objects::LogShelf;
+pub(super) use self::point::PointFlags;
+use self::point::Restorable;
 use self::save::SaveSnapshot;
 use self::shelf::{Shelf, resolve};
 use super::client::block_on;
@@ -33,12 +46,17 @@ pub(super) enum SnapshotCommand {
     /// Save the whole state, with every write acknowledged before, to a file or an object store; the cluster continues to serve
     /// meanwhile
     Save(Box<SaveSnapshot>),
-    /// Show the backups in a folder or an object store, the newest first
+    /// Show the backups in a folder or an object store, the newest first, and how far an archived log continues each
     List(ListSnapshots),
     /// Verify every byte of a file and show what it holds
     Inspect(Inspect),
-    /// Make a new cluster of one node out of a file; further nodes join it
-    Restore(Restore),
+    /// Restore a backup, or an archive to a revision or time, as a new cluster of one node; further nodes join it
+    Restore(Box<Restore>),
+    /// Write a new key for --encryption-key-file
+    Keygen {
+        /// The file to create. Keep a copy outside the cluster: without it, encrypted backups cannot be read
+        file: PathBuf,
+    },
 }
 
 /// The flags of `snapshot list`.
@@ -47,6 +65,9 @@ pub(super) struct ListSnapshots {
     /// The folder or URL that `snapshot save --to` writes to
     #[arg(value_name = "DIR|URL")]
     place: PathBuf,
+
+    #[command(flatten)]
+    keys: KeyFlags,
 
     #[command(flatten)]
     output: Output,
@@ -60,13 +81,17 @@ pub(super) struct Inspect {
     file: PathBuf,
 
     #[command(flatten)]
+    keys: KeyFlags,
+
+    #[command(flatten)]
     output: Output,
 }
 
 /// The flags of `snapshot restore`.
 #[derive(Clone, Debug, Args)]
 pub(super) struct Restore {
-    /// A file or an object that `snapshot save` or etcdctl wrote, `-` for standard input, or what `--to` was given: its newest backup
+    /// A file or an object that `snapshot save` or etcdctl wrote, `-` for standard input, or what `--to` was given: its newest backup, and
+    /// the archived log after it
     #[arg(value_name = "FILE|URL")]
     file: PathBuf,
 
@@ -77,6 +102,9 @@ pub(super) struct Restore {
 
     #[command(flatten)]
     target: RestoreTarget,
+
+    #[command(flatten)]
+    point: PointFlags,
 }
 
 /// What is made of a state.
@@ -131,6 +159,15 @@ struct Listed {
     about: Option<About>,
     #[serde(skip_serializing_if = "Option::is_none")]
     error: Option<String>,
+    /// How far the archived log continues it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    restorable_to: Option<RestorableTo>,
+}
+
+#[derive(Clone, Copy, Debug, Serialize)]
+struct RestorableTo {
+    revision: Revision,
+    unix_ms: u64,
 }
 
 /// What was made of a file.
@@ -154,26 +191,53 @@ pub(super) fn run(args: &SnapshotCommand) -> Result<(), CliError> {
         SnapshotCommand::List(args) => list(args),
         SnapshotCommand::Inspect(args) => inspect(args),
         SnapshotCommand::Restore(args) => restore_file(args),
+        SnapshotCommand::Keygen { file } => keyring::generate(file),
     }
 }
 
-fn list(args: &ListSnapshots) -> Result<(), CliError> {
-    let shelf = Shelf::at(&args.place)?;
-    let look = |backup: names::Backup| {
+/// Reads the head of each backup, and the last object of the log that continues it.
+async fn listed(shelf: &Shelf, keyring: &Keyring) -> Result<Vec<Listed>, CliError> {
+    let (mut listed, mut logs) = (Vec::new(), BTreeMap::new());
+    for backup in shelf.backups().await? {
         let file = shelf.join(&backup.name);
-        let begun = source::open(&file).map_err(|error| error.to_string());
-        let looked = begun.and_then(|(from, _)| read(from, |_| Ok(())).map_err(|error| error.to_string()));
-        let (about, error) = match looked {
-            Ok((about, _)) => (Some(about), None),
-            Err(error) => (None, Some(error)),
-        };
-        Listed { file, file_bytes: backup.bytes, about, error }
-    };
-    let listed: Vec<Listed> = block_on(shelf.backups())?.into_iter().map(look).collect();
-    let lines = listed.iter().map(|Listed { file, file_bytes, about, error }| match about {
+        let mut one =
+            Listed { file, file_bytes: backup.bytes, about: None, error: None, restorable_to: None };
+        let begun = source::open(&one.file, keyring).map_err(|error| error.to_string());
+        match begun.and_then(|(from, _)| read(from, |_| Ok(())).map_err(|error| error.to_string())) {
+            Err(error) => one.error = Some(error),
+            Ok((about, _)) => {
+                if let Entry::Vacant(vacant) = logs.entry(about.cluster_id) {
+                    let log = LogShelf::open(shelf, about.cluster_id, keyring)?;
+                    vacant.insert((log.list().await?, log));
+                }
+                let (objects, log) = &logs[&about.cluster_id];
+                match point::reach(log, objects, &about).await {
+                    Ok(end) => {
+                        one.restorable_to =
+                            end.map(|end| RestorableTo { revision: end.revision, unix_ms: end.unix_ms });
+                    }
+                    Err(error) => one.error = Some(error.to_string()),
+                }
+                one.about = Some(about);
+            }
+        }
+        listed.push(one);
+    }
+    Ok(listed)
+}
+
+fn list(args: &ListSnapshots) -> Result<(), CliError> {
+    let listed = block_on(listed(&Shelf::at(&args.place)?, &args.keys.read()?))?;
+    let lines = listed.iter().map(|Listed { file, file_bytes, about, error, restorable_to }| match about {
         Some(about) => {
             let (taken, revision, keys) = (utc(about.taken_unix_ms), about.revision, about.keys);
-            format!("{}  {taken}  {file_bytes} bytes  revision {revision}  {keys} keys\n", file.display())
+            let log = restorable_to
+                .map(|end| format!("restorable up to revision {} at {}", end.revision, utc(end.unix_ms)));
+            let log = log.or_else(|| error.clone()).map(|line| format!("  {line}\n")).unwrap_or_default();
+            format!(
+                "{}  {taken}  {file_bytes} bytes  revision {revision}  {keys} keys\n{log}",
+                file.display()
+            )
         }
         None => format!("{}  {}\n", file.display(), error.as_deref().unwrap_or_default()),
     });
@@ -185,7 +249,7 @@ fn list(args: &ListSnapshots) -> Result<(), CliError> {
 
 fn inspect(args: &Inspect) -> Result<(), CliError> {
     let file = resolve(&args.file)?;
-    let (from, bytes) = source::open_either(&file, None)?;
+    let (from, bytes) = source::open_either(&file, None, &args.keys.read()?)?;
     let read = read(from, |reader| reader.restore(Nowhere).map(drop));
     let (about, totals) = read.map_err(|error| RefoundError::File { path: file.clone(), error })?;
     report(&SnapshotReport::new(&file, bytes.so_far(), &about, totals), args.output)
@@ -209,9 +273,19 @@ fn restore_file(args: &Restore) -> Result<(), CliError> {
         note!("nothing is restored: {why}");
         return Ok(());
     }
-    let file = resolve(&args.file)?;
-    let (from, bytes) = source::open_either(&file, args.target.data_dir.parent())?;
-    restore_backup(BackupReader { file: &file, from }, &args.target, || bytes.so_far())
+    let keyring = args.point.keys.read()?;
+    match args.point.find(&args.file, &keyring)? {
+        Restorable::File(file) => {
+            let (from, bytes) = source::open_either(&file, args.target.data_dir.parent(), &keyring)?;
+            restore_backup(BackupReader { file: &file, from }, &args.target, || bytes.so_far())
+        }
+        Restorable::Replayed(file, replayed) => {
+            let (base, replayed) = *replayed;
+            let bytes = replayed.cut.view.size_bytes();
+            let from = point::as_backup(&base, replayed).map_err(RefoundError::System)?;
+            restore_backup(BackupReader { file: &file, from }, &args.target, || bytes)
+        }
+    }
 }
 
 /// Why no cluster begins in the folder.

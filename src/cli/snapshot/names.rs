@@ -9,6 +9,7 @@ use super::super::CliError;
 use super::super::output::stamp;
 use crate::config::Span;
 use crate::replica::snapshot::file::About;
+use crate::types::ClusterId;
 
 const PREFIX: &str = "kuberaft-";
 const SUFFIX: &str = ".snapshot";
@@ -29,6 +30,15 @@ impl Backup {
     /// The name for a new one.
     pub(super) fn name_of(about: &About) -> String {
         format!("{PREFIX}{}-{}{SUFFIX}", about.cluster_id, stamp(about.taken_unix_ms))
+    }
+
+    pub(super) fn is_of(&self, cluster_id: ClusterId) -> bool {
+        self.cluster == cluster_id.to_string()
+    }
+
+    /// Whether it was taken before the second of this time.
+    pub(super) fn is_before(&self, unix_ms: u64) -> bool {
+        self.stamp < stamp(unix_ms)
     }
 
     /// `None` for a file that is called differently.
@@ -56,7 +66,7 @@ pub(super) fn newest<'a>(backups: &'a [Backup], place: &Path) -> Result<&'a Back
     };
     if let Some(other) = backups.iter().find(|backup| backup.cluster != newest.cluster) {
         return Err(CliError::Usage(format!(
-            "{place} holds backups of several clusters; name a file, for example {} or {}",
+            "{place} holds backups of several clusters; name a file, for example {} or {}, or restore with --cluster ID",
             newest.name, other.name
         )));
     }

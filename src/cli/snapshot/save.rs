@@ -12,6 +12,7 @@ use super::super::CliError;
 use super::super::client::{ClientFlags, block_on, unless_interrupted};
 use super::super::file::{Destination, failed};
 use super::super::output::Output;
+use super::keyring::{KeyFlags, Keyring, Sealer};
 use super::names::{Backup, Retention};
 use super::shelf::Shelf;
 use super::sink::SnapshotSink;
@@ -25,7 +26,7 @@ const PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
 /// A node may pause its snapshot for so long, whatever the time limit of its first word is.
 const PIECE_TIMEOUT_MIN: Duration = Duration::from_secs(30);
 
-const OBJECT_STORES: &str =
+pub(super) const OBJECT_STORES: &str =
     "Object stores: s3://BUCKET/PATH (Amazon S3 and its like), gs://BUCKET/PATH (Google Cloud Storage),
 az://CONTAINER/PATH (Azure). Credentials are read from the variables of their own tools (AWS_…, GOOGLE_…,
 AZURE_…), or are those of this machine or pod.";
@@ -47,6 +48,9 @@ pub(in crate::cli) struct SaveSnapshot {
     retention: Retention,
 
     #[command(flatten)]
+    keys: KeyFlags,
+
+    #[command(flatten)]
     client: ClientFlags,
 
     #[command(flatten)]
@@ -54,30 +58,30 @@ pub(in crate::cli) struct SaveSnapshot {
 }
 
 /// A snapshot that is where it was to go.
-struct Saved {
+pub(super) struct Saved {
     /// Path or URL.
-    path: PathBuf,
-    about: About,
+    pub(super) path: PathBuf,
+    pub(super) about: About,
     totals: Totals,
-    bytes: u64,
+    pub(super) bytes: u64,
 }
 
 /// Saves a snapshot, then removes older ones, if that is asked for.
 pub(super) fn save(args: &SaveSnapshot) -> Result<(), CliError> {
     block_on(async {
-        let shelf = args.to.as_deref().map(Shelf::at).transpose()?;
+        let (shelf, keyring) = (args.to.as_deref().map(Shelf::at).transpose()?, args.keys.read()?);
         let mut sink = match (&args.file, &shelf) {
-            (_, Some(Shelf::Folder(folder))) => SnapshotSink::Replaces(folder::begin(folder)?),
-            (_, Some(Shelf::Bucket(bucket))) => SnapshotSink::upload(bucket.clone())?,
+            (_, Some(shelf)) => sink_in(shelf)?,
             (Some(file), None) => SnapshotSink::open(Destination::of(file)?)?,
             (None, None) => return Err(CliError::Usage("give a file, or a folder with --to".to_owned())),
         };
-        if let Err(error) = unless_interrupted(download(&args.client, &mut sink)).await {
+        if let Err(error) = unless_interrupted(download(&args.client, &mut sink, &keyring)).await {
             sink.abort().await;
             return Err(error);
         }
         let is_output = matches!(&sink, SnapshotSink::Streams(stream) if stream.is_output);
-        let Saved { path, about, totals, bytes } = finish(args, shelf.as_ref(), sink).await?;
+        let Saved { path, about, totals, bytes } =
+            finish(args.file.as_deref(), shelf.as_ref(), sink, &keyring).await?;
         let removed = match &shelf {
             Some(shelf) => prune(shelf, &args.retention, &path, &about).await?,
             None => Vec::new(),
@@ -92,17 +96,44 @@ pub(super) fn save(args: &SaveSnapshot) -> Result<(), CliError> {
     })
 }
 
+/// Saves a snapshot under its own name.
+pub(super) async fn save_to(
+    client: &ClientFlags,
+    shelf: &Shelf,
+    keyring: &Keyring,
+) -> Result<Saved, CliError> {
+    let mut sink = sink_in(shelf)?;
+    if let Err(error) = download(client, &mut sink, keyring).await {
+        sink.abort().await;
+        return Err(error);
+    }
+    finish(None, Some(shelf), sink, keyring).await
+}
+
+fn sink_in(shelf: &Shelf) -> Result<SnapshotSink, CliError> {
+    shelf.create()?;
+    match shelf {
+        Shelf::Folder(folder) => folder::begin(folder).map(SnapshotSink::Replaces),
+        Shelf::Bucket(bucket) => SnapshotSink::upload(bucket.clone()),
+    }
+}
+
 /// Checks what came, and gives it its name.
-async fn finish(args: &SaveSnapshot, shelf: Option<&Shelf>, sink: SnapshotSink) -> Result<Saved, CliError> {
-    let named = |about: &About| match (&args.file, shelf) {
-        (_, Some(shelf)) => shelf.join(&Backup::name_of(about)),
-        (file, None) => file.clone().unwrap_or_else(|| "-".into()),
+async fn finish(
+    file: Option<&Path>,
+    shelf: Option<&Shelf>,
+    sink: SnapshotSink,
+    keyring: &Keyring,
+) -> Result<Saved, CliError> {
+    let named = |about: &About| match shelf {
+        Some(shelf) => shelf.join(&Backup::name_of(about)),
+        None => file.unwrap_or(Path::new("-")).to_owned(),
     };
     let (about, totals, bytes) = match sink {
         SnapshotSink::Streams(stream) => stream.finish()?,
         SnapshotSink::Uploads(upload) => upload.finish().await?,
         SnapshotSink::Replaces(partial) => {
-            let (about, totals) = verify(&partial.path)
+            let (about, totals) = verify(&partial.path, keyring)
                 .map_err(|error| CliError::Failed(format!("the snapshot {error}; nothing was saved")))?;
             let target = named(&about);
             let Destination::Regular(place) = Destination::of(&target)? else {
@@ -144,12 +175,14 @@ async fn prune(
 }
 
 /// The first endpoint that hands out a snapshot is the one.
-async fn download(flags: &ClientFlags, sink: &mut SnapshotSink) -> Result<(), CliError> {
+async fn download(flags: &ClientFlags, sink: &mut SnapshotSink, keyring: &Keyring) -> Result<(), CliError> {
     let mut refusals = Vec::new();
     let (tls, credentials) = (flags.endpoints.connector()?, flags.endpoints.credentials()?);
     for endpoint in flags.endpoints.all()? {
         match tokio::time::timeout(flags.timeout.0, ask(&endpoint, tls.as_ref(), credentials.clone())).await {
-            Ok(Ok(body)) => return receive(body, sink, flags.timeout.0.max(PIECE_TIMEOUT_MIN)).await,
+            Ok(Ok(body)) => {
+                return receive(body, sink, keyring.sealer(), flags.timeout.0.max(PIECE_TIMEOUT_MIN)).await;
+            }
             Ok(Err(error)) => refusals.push(format!("{endpoint}: {error}")),
             Err(_) => refusals.push(format!("{endpoint}: no answer in {:?}", flags.timeout.0)),
         }
@@ -158,6 +191,15 @@ async fn download(flags: &ClientFlags, sink: &mut SnapshotSink) -> Result<(), Cl
         "no node gives a snapshot; give others with --endpoints\n  {}",
         refusals.join("\n  ")
     )))
+}
+
+/// Connects with the credentials that the files of `flags` hold now.
+pub(super) async fn connect(flags: &ClientFlags, endpoint: &Endpoint) -> Result<Client, CliError> {
+    let tls = flags.endpoints.connector()?.filter(|_| endpoint.is_tls);
+    let client = Client::connect_with(&endpoint.address.to_string(), tls.as_ref()).await;
+    Ok(client
+        .map_err(|error| CliError::Failed(error.to_string()))?
+        .with_credentials(flags.endpoints.credentials()?))
 }
 
 async fn ask(
@@ -173,6 +215,7 @@ async fn ask(
 async fn receive(
     mut body: hyper::body::Incoming,
     sink: &mut SnapshotSink,
+    mut sealer: Sealer,
     timeout: Duration,
 ) -> Result<(), CliError> {
     let broken = |why: String| CliError::Failed(format!("the snapshot broke off: {why}; nothing was saved"));
@@ -183,12 +226,12 @@ async fn receive(
         let Some(piece) = piece else { break };
         let piece = piece.map_err(|error| broken(error.to_string()))?;
         if let Ok(bytes) = piece.into_data() {
-            sink.write(&bytes).await?;
+            sink.write(&bytes, &sealer.seal(&bytes)).await?;
             progress.add(bytes.len());
         }
     }
     progress.end();
-    Ok(())
+    sink.write(&[], &sealer.finish()).await
 }
 
 /// Shows on a terminal how much has come.
@@ -219,8 +262,8 @@ impl DownloadProgress {
 }
 
 /// Reads a snapshot to its end.
-fn verify(path: &Path) -> Result<(About, Totals), FileError> {
-    let file = File::open(path).map_err(FileError::Io)?;
+fn verify(path: &Path, keyring: &Keyring) -> Result<(About, Totals), FileError> {
+    let file = File::open(path).and_then(|file| keyring.open(file)).map_err(FileError::Io)?;
     read(BufReader::with_capacity(1 << 20, file), |reader| {
         while reader.next_chunk()?.is_some() {}
         Ok(())

@@ -22,6 +22,12 @@ impl Shelf {
         Ok(Bucket::at(path)?.map_or_else(|| Self::Folder(path.to_owned()), Self::Bucket))
     }
 
+    /// Creates a folder that is not there yet.
+    pub(super) fn create(&self) -> Result<(), CliError> {
+        let Self::Folder(folder) = self else { return Ok(()) };
+        fs::create_dir_all(folder).map_err(|error| failed("create", folder, &error))
+    }
+
     /// Path or URL of what is called `name` there.
     pub(super) fn join(&self, name: &str) -> PathBuf {
         match self {
@@ -51,13 +57,17 @@ impl Shelf {
     }
 }
 
+/// The place that `path` names; `None` if it names one file or object.
+pub(super) fn place_of(path: &Path) -> Result<Option<Shelf>, CliError> {
+    Ok(Some(Shelf::at(path)?).filter(|shelf| match shelf {
+        Shelf::Folder(folder) => folder.is_dir(),
+        Shelf::Bucket(bucket) => !bucket.is_backup(),
+    }))
+}
+
 /// The file or object itself, or the newest backup of a place.
 pub(super) fn resolve(path: &Path) -> Result<PathBuf, CliError> {
-    let shelf = match Shelf::at(path)? {
-        Shelf::Folder(folder) if !folder.is_dir() => return Ok(folder),
-        Shelf::Bucket(bucket) if bucket.is_backup() => return Ok(path.to_owned()),
-        shelf => shelf,
-    };
+    let Some(shelf) = place_of(path)? else { return Ok(path.to_owned()) };
     let backups = block_on(shelf.backups())?;
     Ok(shelf.join(&newest(&backups, path)?.name))
 }

@@ -40,6 +40,7 @@ pub(super) struct SnapshotUpload {
     bucket: Bucket,
     /// What came before the head was complete.
     begin: Vec<u8>,
+    stored_begin: Vec<u8>,
     object: Option<Upload>,
     check: Check,
 }
@@ -66,15 +67,17 @@ impl SnapshotSink {
 
     pub(super) fn upload(bucket: Bucket) -> Result<Self, CliError> {
         let check = Check::begin(&bucket.join(""))?;
-        let upload = SnapshotUpload { bucket, begin: Vec::new(), object: None, check };
+        let upload =
+            SnapshotUpload { bucket, begin: Vec::new(), stored_begin: Vec::new(), object: None, check };
         Ok(Self::Uploads(Box::new(upload)))
     }
 
-    pub(super) async fn write(&mut self, bytes: &[u8]) -> Result<(), CliError> {
+    /// Takes the next bytes of the snapshot, and `stored`, which are to be written for them: the same, or their ciphertext.
+    pub(super) async fn write(&mut self, bytes: &[u8], stored: &[u8]) -> Result<(), CliError> {
         match self {
-            Self::Replaces(partial) => partial.write(bytes),
-            Self::Streams(stream) => stream.write(bytes),
-            Self::Uploads(upload) => upload.write(bytes).await,
+            Self::Replaces(partial) => partial.write(stored),
+            Self::Streams(stream) => stream.write(bytes, stored),
+            Self::Uploads(upload) => upload.write(bytes, stored).await,
         }
     }
 
@@ -93,8 +96,8 @@ impl SnapshotStream {
         Ok(Self { path: path.to_owned(), to, is_output, check: Check::begin(path)? })
     }
 
-    fn write(&mut self, bytes: &[u8]) -> Result<(), CliError> {
-        self.to.write_all(bytes).map_err(|error| failed("write", &self.path, &error))?;
+    fn write(&mut self, bytes: &[u8], stored: &[u8]) -> Result<(), CliError> {
+        self.to.write_all(stored).map_err(|error| failed("write", &self.path, &error))?;
         self.check.write(bytes);
         Ok(())
     }
@@ -107,17 +110,18 @@ impl SnapshotStream {
 }
 
 impl SnapshotUpload {
-    async fn write(&mut self, bytes: &[u8]) -> Result<(), CliError> {
+    async fn write(&mut self, bytes: &[u8], stored: &[u8]) -> Result<(), CliError> {
         self.check.write(bytes);
         if let Some(object) = &mut self.object {
-            return object.write(bytes).await;
+            return object.write(stored).await;
         }
+        self.stored_begin.extend_from_slice(stored);
         self.begin.extend_from_slice(bytes);
         match SnapshotReader::open(&self.begin[..]) {
             Ok(reader) => {
                 let mut object = self.bucket.upload(&Backup::name_of(reader.about())).await?;
-                let written = object.write(&self.begin).await;
-                self.begin = Vec::new();
+                let written = object.write(&self.stored_begin).await;
+                (self.begin, self.stored_begin) = (Vec::new(), Vec::new());
                 self.object = Some(object);
                 written
             }

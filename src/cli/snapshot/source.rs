@@ -1,6 +1,7 @@
 //! What `snapshot inspect` and `snapshot restore` read: a file, an object, or standard input, of which the size is known at the
 //! end.
 
+use std::fs::File;
 use std::io::{self, BufReader, Cursor, Read};
 use std::path::Path;
 use std::sync::Arc;
@@ -10,8 +11,9 @@ use tempfile::NamedTempFile;
 
 use super::super::{CliError, file};
 use super::bucket::Bucket;
+use super::keyring::Keyring;
 use crate::recovery::{EtcdSnapshot, RefoundError};
-use crate::replica::snapshot::file::FileError;
+use crate::replica::snapshot::file::{About, FileError, SnapshotReader};
 use crate::service::ServiceSettings;
 
 /// Bytes that were read.
@@ -39,28 +41,41 @@ impl Read for Counted {
 }
 
 /// Opens a snapshot.
-pub(super) fn open(path: &Path) -> Result<(BufReader<Counted>, Bytes), CliError> {
+pub(super) fn open(path: &Path, keyring: &Keyring) -> Result<(BufReader<Counted>, Bytes), CliError> {
     let failed = |error| RefoundError::File { path: path.to_owned(), error: FileError::Io(error) };
     let from: Box<dyn Read + Send> = match Bucket::at(path)? {
         Some(bucket) => Box::new(bucket.read()),
         None => file::open(path).map_err(failed)?,
     };
-    let bytes = Bytes::default();
+    let (from, bytes) = (keyring.open(from).map_err(failed)?, Bytes::default());
     Ok((BufReader::with_capacity(1 << 20, Counted { from, bytes: bytes.clone() }), bytes))
+}
+
+/// Reads the description with which a backup begins.
+pub(super) fn about(path: &Path, keyring: &Keyring) -> Result<About, CliError> {
+    let reader = SnapshotReader::open(open(path, keyring)?.0);
+    Ok(reader.map_err(|error| RefoundError::File { path: path.to_owned(), error })?.about().clone())
 }
 
 /// As [`open`], but converts a snapshot in etcd's format. That needs random access, so one that is not a regular file is copied
 /// to `spare` first, or else to the folder for temporary files.
-pub(super) fn open_either(path: &Path, spare: Option<&Path>) -> Result<(Box<dyn Read>, Bytes), CliError> {
+pub(super) fn open_either(
+    path: &Path,
+    spare: Option<&Path>,
+    keyring: &Keyring,
+) -> Result<(Box<dyn Read>, Bytes), CliError> {
     let failed = |error| RefoundError::File { path: path.to_owned(), error: FileError::Io(error) };
-    let ((mut from, bytes), mut head) = (open(path)?, Vec::new());
+    let ((mut from, bytes), mut head) = (open(path, keyring)?, Vec::new());
     from.by_ref().take(20).read_to_end(&mut head).map_err(failed)?;
     let is_etcd = EtcdSnapshot::begins_with(&head);
     let mut from = Cursor::new(head).chain(from);
     if !is_etcd {
         return Ok((Box::new(from), bytes));
     }
-    let snapshot = if path.is_file() {
+    let mut stored = [0; 20];
+    let is_plain_file =
+        path.is_file() && File::open(path).and_then(|mut file| file.read_exact(&mut stored)).is_ok();
+    let snapshot = if is_plain_file && EtcdSnapshot::begins_with(&stored) {
         bytes.0.store(path.metadata().map_err(failed)?.len(), Ordering::Relaxed);
         EtcdSnapshot::open(path, false)?
     } else {

@@ -2,6 +2,7 @@
 //! what its clients saw judged by the linearizability checker.
 
 mod access;
+mod archive;
 mod backup;
 mod backup_targets;
 mod bench;

@@ -8,6 +8,7 @@ use std::process::{Command, Stdio};
 
 use serde_json::Value;
 
+use super::archive::{newest_range, objects, start_archiver};
 use crate::harness::{Cluster, Folder, Port, Process, program, report, until};
 
 const BACKUPS: &str = "s3://backups/nightly";
@@ -169,4 +170,61 @@ fn a_backup_that_fails_harms_no_older_one() {
     store.process.kill();
     let told = store.fail(directory, SECRET, &save);
     assert!(told.contains("refused"), "{told}");
+}
+
+#[test]
+fn an_archive_outlasts_a_full_bucket_and_an_outage_and_never_restores_a_wrong_state() {
+    let Some(mut store) = ObjectStore::start() else { return };
+    let cluster = Cluster::start(1);
+    let (directory, node) = (cluster.directory.path(), &cluster.nodes[0]);
+    let process = start_archiver(store.command(directory, SECRET, &[]), &cluster, &["--to", BACKUPS]);
+    let archived = |store: &ObjectStore, revision| {
+        until(format!("revision {revision} is archived"), || {
+            let listed = store.command(directory, SECRET, &["snapshot", "list", BACKUPS]).output().unwrap();
+            newest_range(&listed.stdout).filter(|(_, end)| *end >= revision)
+        })
+    };
+    let warned = |part: &str| {
+        let has_part = || fs::read_to_string(directory.join("archiver.log")).unwrap().contains(part);
+        until(format!("the archiver logs {part:?}"), || has_part().then_some(()));
+    };
+    archived(&store, 1);
+    node.put("a", "v").unwrap();
+    archived(&store, 2);
+    store.serve("2");
+    node.put("b", "v".repeat(5_000)).unwrap();
+    warned("cannot write to s3://backups/nightly");
+    store.process.kill();
+    node.put("c", "v").unwrap();
+    warned("refused");
+    store.serve("unlimited");
+    archived(&store, 4);
+    node.put("d", "v").unwrap();
+    archived(&store, 5);
+    drop(process);
+
+    let restore = ["snapshot", "restore", BACKUPS, "--name=1", "--data-dir=restored"];
+    let objects = objects(&store.folder.path().join("backups/nightly"));
+    let holds_b = |object: &&PathBuf| fs::metadata(object).unwrap().len() > 5_000;
+    let object = objects.iter().find(holds_b).unwrap();
+    let (whole, name) = (fs::read(object).unwrap(), object.file_name().unwrap().to_str().unwrap());
+    let mut altered = whole.clone();
+    altered[2_000] ^= 1;
+    for (bytes, part) in
+        [(&whole[..3_000], "in the middle"), (&[], "it ends at entry"), (&altered, "checksum")]
+    {
+        fs::write(object, bytes).unwrap();
+        let told = store.fail(directory, SECRET, &restore);
+        assert!(told.contains(part) && told.contains(name), "{told}");
+    }
+    fs::remove_file(object).unwrap();
+    let told = store.fail(directory, SECRET, &restore);
+    assert!(
+        told.contains("has a gap")
+            && told.contains("--to-revision 2")
+            && !directory.join("restored").exists(),
+        "{told}"
+    );
+    fs::write(object, whole).unwrap();
+    assert_eq!(store.succeed(directory, &restore)["revision"], 5);
 }

@@ -1,0 +1,206 @@
+//! Encryption of backups and of the archived log, in the format of [age](https://age-encryption.org).
+
+use std::fs::{self, OpenOptions};
+use std::io::{self, BufReader, Cursor, Read, Write};
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, PoisonError};
+
+use age::secrecy::ExposeSecret;
+use age::stream::StreamWriter;
+use age::{DecryptError, Decryptor, Encryptor, Identity, Recipient, pq, x25519};
+use clap::Args;
+
+use super::super::CliError;
+use super::super::file::failed;
+
+const MAGIC: &[u8] = b"age-encryption.org/";
+
+/// The flag that names the keys.
+#[derive(Clone, Debug, Args)]
+pub(in crate::cli) struct KeyFlags {
+    /// File with age keys, as `snapshot keygen` or age-keygen writes it. The first key encrypts, and any of them decrypts
+    #[arg(long, value_name = "FILE", env = "KUBERAFT_ENCRYPTION_KEY_FILE", hide_env_values = true)]
+    encryption_key_file: Option<PathBuf>,
+}
+
+/// The keys of a command. Without any, it writes plaintext.
+#[derive(Clone, Default)]
+pub(super) struct Keyring(Vec<AgeKey>);
+
+#[derive(Clone)]
+struct AgeKey {
+    identity: Arc<dyn Identity + Send + Sync>,
+    recipient: Arc<dyn Recipient + Send + Sync>,
+}
+
+impl AgeKey {
+    fn parse(line: &str) -> Option<Self> {
+        let hybrid =
+            |key: pq::Identity| Self { recipient: Arc::new(key.to_public()), identity: Arc::new(key) };
+        let classic =
+            |key: x25519::Identity| Self { recipient: Arc::new(key.to_public()), identity: Arc::new(key) };
+        line.parse().map(hybrid).ok().or_else(|| line.parse().map(classic).ok())
+    }
+}
+
+/// Encrypts a stream piece by piece, or passes it on if there is no key.
+pub(super) struct Sealer(Option<(StreamWriter<Sealed>, Sealed)>);
+
+/// Ciphertext that was not handed out yet.
+#[derive(Clone, Default)]
+struct Sealed(Arc<Mutex<Vec<u8>>>);
+
+impl KeyFlags {
+    pub(super) fn read(&self) -> Result<Keyring, CliError> {
+        let Some(path) = &self.encryption_key_file else { return Ok(Keyring::default()) };
+        let bytes = fs::read(path).map_err(|error| failed("read", path, &error))?;
+        Keyring::parse(&String::from_utf8_lossy(&bytes))
+            .map_err(|what| CliError::Usage(format!("--encryption-key-file {}: {what}", path.display())))
+    }
+}
+
+/// Writes a new key. It never replaces a file, which may be the only way to read a backup.
+pub(super) fn generate(path: &Path) -> Result<(), CliError> {
+    let text = format!("{}\n", pq::Identity::generate().to_string().expose_secret());
+    let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(path);
+    let written = file.and_then(|mut file| file.write_all(text.as_bytes()).and_then(|()| file.sync_all()));
+    written.map_err(|error| failed("create", path, &error))
+}
+
+impl Keyring {
+    /// The error never shows a line, which may be a key with a typo.
+    fn parse(text: &str) -> Result<Self, String> {
+        let lines = text.trim_start_matches('\u{feff}').lines().map(str::trim).zip(1..);
+        let keys =
+            lines.filter(|(line, _)| !line.is_empty() && !line.starts_with('#')).map(|(line, number)| {
+                AgeKey::parse(line)
+                    .ok_or_else(|| format!("line {number} is not a key of the form AGE-SECRET-KEY-…"))
+            });
+        let keys: Vec<AgeKey> = keys.collect::<Result<_, _>>()?;
+        if keys.is_empty() {
+            Err("it has no key; make one with `kuberaft snapshot keygen`".into())
+        } else {
+            Ok(Self(keys))
+        }
+    }
+
+    pub(super) fn sealer(&self) -> Sealer {
+        Sealer(self.0.first().map(|key| {
+            let (recipient, sealed) = (&*key.recipient, Sealed::default());
+            let encryptor =
+                Encryptor::with_recipients([recipient as _].into_iter()).expect("there is a recipient");
+            (encryptor.wrap_output(sealed.clone()).expect("memory takes every write"), sealed)
+        }))
+    }
+
+    /// Returns the plaintext of `from`, whether that is encrypted or not.
+    pub(super) fn open(&self, mut from: impl Read + Send + 'static) -> io::Result<Box<dyn Read + Send>> {
+        let mut head = Vec::new();
+        from.by_ref().take(MAGIC.len() as u64).read_to_end(&mut head)?;
+        let (is_encrypted, from) = (head == MAGIC, Cursor::new(head).chain(from));
+        if !is_encrypted {
+            return Ok(Box::new(from));
+        }
+        if self.0.is_empty() {
+            return Err(io::Error::other("it is encrypted; give its key with --encryption-key-file"));
+        }
+        let decryptor = Decryptor::new_buffered(BufReader::new(from));
+        match decryptor.and_then(|decryptor| decryptor.decrypt(self.0.iter().map(|key| &*key.identity as _)))
+        {
+            Ok(plaintext) => Ok(Box::new(Plaintext(plaintext))),
+            Err(DecryptError::NoMatchingKeys) => Err(io::Error::other(
+                "wrong key: it was encrypted with none of those in --encryption-key-file",
+            )),
+            Err(error) => Err(io::Error::other(format!("its encryption header is damaged: {error}"))),
+        }
+    }
+}
+
+/// Says what a failed decryption means.
+struct Plaintext<R>(R);
+
+impl<R: Read> Read for Plaintext<R> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        self.0.read(buffer).map_err(|error| match error.kind() {
+            io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof => {
+                io::Error::other("it is damaged: its encrypted content was truncated or altered")
+            }
+            _ => error,
+        })
+    }
+}
+
+impl Sealer {
+    /// Returns the bytes to write for the next piece of plaintext.
+    pub(super) fn seal(&mut self, plaintext: &[u8]) -> Vec<u8> {
+        let Some((writer, sealed)) = &mut self.0 else { return plaintext.to_vec() };
+        writer.write_all(plaintext).expect("memory takes every write");
+        sealed.take()
+    }
+
+    /// Returns the bytes that end the stream.
+    pub(super) fn finish(self) -> Vec<u8> {
+        self.0
+            .map(|(writer, _)| writer.finish().expect("memory takes every write").take())
+            .unwrap_or_default()
+    }
+}
+
+impl Sealed {
+    fn take(&self) -> Vec<u8> {
+        std::mem::take(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+}
+
+impl Write for Sealed {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).extend_from_slice(bytes);
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn opened(keys: &[&AgeKey], bytes: &[u8]) -> Result<Vec<u8>, String> {
+        let (keyring, mut plaintext) = (Keyring(keys.iter().copied().cloned().collect()), Vec::new());
+        let read =
+            keyring.open(Cursor::new(bytes.to_vec())).and_then(|mut from| from.read_to_end(&mut plaintext));
+        read.map(|_| plaintext).map_err(|error| error.to_string())
+    }
+
+    #[test]
+    fn a_wrong_key_a_missing_key_and_damage_are_told_apart() {
+        let [key, other] =
+            [(); 2].map(|()| AgeKey::parse(pq::Identity::generate().to_string().expose_secret()).unwrap());
+        let mut sealer = Keyring(vec![key.clone(), other.clone()]).sealer();
+        let mut bytes = [sealer.seal(b"top "), sealer.seal(b"secret"), sealer.finish()].concat();
+        assert_eq!(opened(&[&other, &key], &bytes).unwrap(), b"top secret");
+        assert!(opened(&[&other], &bytes).unwrap_err().starts_with("wrong key"));
+        assert!(opened(&[], &bytes).unwrap_err().contains("it is encrypted"));
+        assert!(opened(&[&key], &bytes[..bytes.len() - 1]).unwrap_err().contains("damaged"));
+        *bytes.last_mut().unwrap() ^= 1;
+        assert!(opened(&[&key], &bytes).unwrap_err().contains("damaged"));
+        assert_eq!(opened(&[&key], b"plain").unwrap(), b"plain");
+    }
+
+    #[test]
+    fn a_key_file_may_have_comments_and_come_from_windows() {
+        #[expect(deprecated, reason = "it is what age-keygen makes by default")]
+        let key = x25519::Identity::generate().to_string();
+        let keyring = Keyring::parse(&format!("\u{feff}# made today\r\n\r\n {} \r\n", key.expose_secret()));
+        assert_eq!(keyring.ok().map(|keyring| keyring.0.len()), Some(1));
+        assert!(Keyring::parse("# nothing\n").err().unwrap().contains("no key"));
+        let refused = Keyring::parse(&format!("\n{}X", key.expose_secret())).err().unwrap();
+        assert!(
+            refused.starts_with("line 2") && !refused.contains(&key.expose_secret()[20..30]),
+            "{refused}"
+        );
+    }
+}
