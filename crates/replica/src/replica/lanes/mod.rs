@@ -36,7 +36,7 @@ const BULK_SLACK: Duration = Duration::from_millis(50);
 /// A lane counts as shared for this long after it has seen two sources.
 const SHARED_FOR: Duration = Duration::from_secs(2);
 /// A connection has this many allowances.
-const CONNECTION_ALLOWANCES: usize = 6;
+const CONNECTION_ALLOWANCES: usize = 18;
 /// This many writes fit into any window, so that one is replicated while the other is applied.
 const ALWAYS_IN_FLIGHT: usize = 2;
 const SMALL: usize = 0;
@@ -79,7 +79,7 @@ impl Default for LaneLimits {
         Self {
             small_bytes_max: SMALL_REQUEST_BYTES,
             overhead_bytes: 1 << 10,
-            allowance_bytes: 48 << 10,
+            allowance_bytes: 16 << 10,
             bulk_window_bytes_min: 2 << 20,
         }
     }
