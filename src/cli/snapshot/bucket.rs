@@ -26,6 +26,7 @@ use reqwest::Url;
 use super::super::CliError;
 use super::super::client::block_on;
 use super::names::Backup;
+use super::slow_uploads::SlowUploads;
 use crate::tls::use_ring;
 
 /// A part of an upload. S3 allows 10,000 of them, at least 5 MiB each.
@@ -88,15 +89,17 @@ impl Bucket {
         let url = self.url.as_str();
         let store: object_store::Result<Box<dyn ObjectStore>> = match scheme {
             ObjectStoreScheme::GoogleCloudStorage => {
-                let builder = GoogleCloudStorageBuilder::from_env().with_url(url);
+                let builder =
+                    GoogleCloudStorageBuilder::from_env().with_url(url).with_http_connector(SlowUploads);
                 builder.with_client_options(client).build().map(|store| Box::new(store) as _)
             }
             ObjectStoreScheme::MicrosoftAzure => {
-                let builder = MicrosoftAzureBuilder::from_env().with_url(url);
+                let builder =
+                    MicrosoftAzureBuilder::from_env().with_url(url).with_http_connector(SlowUploads);
                 builder.with_client_options(client).build().map(|store| Box::new(store) as _)
             }
             _ => {
-                let builder = AmazonS3Builder::from_env().with_url(url);
+                let builder = AmazonS3Builder::from_env().with_url(url).with_http_connector(SlowUploads);
                 builder.with_client_options(client).build().map(|store| Box::new(store) as _)
             }
         };

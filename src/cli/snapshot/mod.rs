@@ -12,6 +12,7 @@ mod point;
 mod save;
 mod shelf;
 mod sink;
+mod slow_uploads;
 mod source;
 
 use std::collections::BTreeMap;
