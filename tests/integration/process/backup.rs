@@ -168,10 +168,10 @@ fn a_folder_of_backups_is_kept_short_and_stands_for_its_newest() {
     let endpoint = cluster.nodes[0].client.address();
     succeed(directory, &["status", "--wait", "60s", "--endpoints", &endpoint]);
     let save = ["snapshot", "save", "--dir", "backups", "--keep", "2", "--endpoints", &endpoint];
-    let told = fail(directory, &save, 1);
-    assert!(told.contains("cannot read backups"), "{told}");
+    let first = json(&succeed(directory, &save));
     let folder = directory.join("backups");
-    fs::create_dir(&folder).unwrap();
+    assert_eq!(fs::read_dir(&folder).unwrap().count(), 1, "a new folder is created");
+    fs::remove_file(directory.join(first["file"].as_str().unwrap())).unwrap();
     // Of an older time, of another cluster, and of somebody else.
     let id = cluster.nodes[0].status().unwrap().cluster_id.unwrap();
     let older = [1, 2, 3].map(|day| format!("kuberaft-{id}-2020010{day}T000000Z.snapshot"));
