@@ -138,7 +138,7 @@ rules:
       - kv-kuberaft-6
       - kv-kuberaft-7
       - kv-kuberaft-8
-    verbs: [get, patch]
+    verbs: [get, patch, delete]
   - apiGroups: [""]
     resources: [pods/eviction]
     resourceNames:

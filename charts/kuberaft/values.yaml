@@ -29,6 +29,9 @@ fullnameOverride: ""
 # Most members that the pods' permissions reach; more replicas than this are not added to the cluster
 maxMembers: 9
 
+# The `topology.kubernetes.io/zone` that the leader should be in. Changing it restarts no pod
+leaderZone: ""
+
 # Settings of `kuberaft serve` as environment variables, for example KUBERAFT_ELECTION_TIMEOUT: 1s. They replace those of the
 # chart
 config: {}
@@ -443,6 +446,16 @@ restore:
   extraVolumes: []
   # Mounts of that init container alone
   extraVolumeMounts: []
+
+recover:
+  # The ID of a cluster that has lost its quorum for good. A Job recovers it once, from the volume with the latest log, and
+  # deletes the other volumes. Remove the value afterwards
+  cluster: ""
+
+repairJob:
+  # When a Job checks for a release without a leader, and replaces its outdated pods: on each Helm `upgrade`, `always` for
+  # tools that only render the chart, or `never`. It has the resources of `waitJob`
+  mode: upgrade
 
 waitJob:
   # A hook that lets `helm install` and `helm upgrade` end only when all pods are updated and ready, or fail

@@ -59,7 +59,7 @@ pub(super) async fn findings(name: &str) -> Result<Vec<Finding>, CliError> {
 }
 
 /// The API server with the namespace, and the StatefulSet's name.
-async fn find(name: &str) -> Result<(Admin, String), CliError> {
+pub(super) async fn find(name: &str) -> Result<(Admin, String), CliError> {
     let (namespace, name) = match name.split_once('/') {
         Some((namespace, name)) => (Some(namespace), name),
         None => (None, name),

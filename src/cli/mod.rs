@@ -32,6 +32,7 @@ mod place;
 mod plant;
 mod progress;
 mod recover;
+mod repair_rollout;
 mod report;
 mod scenario;
 mod serve;
@@ -135,6 +136,8 @@ enum CliCommand {
     Archive(Box<snapshot::ArchiveFlags>),
     /// Make a new cluster of the one node that is left after a majority was lost
     Recover(Box<recover::Recover>),
+    /// Replace the outdated pods of a Kubernetes release that has no leader
+    RepairRollout(Box<repair_rollout::RepairRolloutFlags>),
     /// Put load on a cluster and measure it
     Bench(Box<bench::Args>),
     /// Put load on a cluster while faults are injected, and judge what its clients saw
@@ -240,6 +243,7 @@ pub fn run() -> ExitCode {
         CliCommand::Snapshot(args) => snapshot::run(&args),
         CliCommand::Archive(args) => snapshot::archive(&args),
         CliCommand::Recover(args) => recover::run(&args),
+        CliCommand::RepairRollout(args) => repair_rollout::run(&args),
         CliCommand::Bench(args) => bench::run(&args),
         CliCommand::Chaos(args) => chaos::run(&args),
         CliCommand::Sim(args) => sim::sim(&args),

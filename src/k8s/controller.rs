@@ -6,12 +6,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::StreamExt;
+use kube::ResourceExt;
 use kube::runtime::{WatchStreamExt, watcher};
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until};
 
 use super::events::{Announcement, Announcer};
+use super::leader_zone::{LEADER_ZONE, ZonePreference};
 use super::role_label::FOLLOWER;
+use super::workload::wishes;
 use super::{Kube, KubeError, WATCH_SECONDS};
 use crate::driver::{Configuration, Handle, ReplicaStatus, RoleName};
 use crate::membership::latch::{self, Latch};
@@ -73,6 +76,7 @@ pub struct Controller {
     is_api_away: bool,
     /// When the labels are asserted again, as of which configuration they were.
     labelled: Option<(Instant, LogIndex)>,
+    zone: ZonePreference,
 }
 
 impl Controller {
@@ -80,7 +84,15 @@ impl Controller {
     #[must_use]
     pub fn new(kube: Kube, service: Arc<Service>, announcer: Announcer) -> Self {
         let (waiting, labelled) = (String::new(), None);
-        Self { kube, service, announcer, waiting, is_api_away: false, labelled }
+        Self {
+            kube,
+            service,
+            announcer,
+            waiting,
+            is_api_away: false,
+            labelled,
+            zone: ZonePreference::default(),
+        }
     }
 
     /// Runs until dropped. `wake` is notified when leadership changed; the StatefulSet's changes have the same effect.
@@ -103,6 +115,7 @@ impl Controller {
                 self.try_to_look(&led).await
             } else {
                 self.labelled = None;
+                self.zone.interrupt();
                 self.service.metrics.kube_majority_on_one_node.set(0);
                 self.go_on();
                 false
@@ -127,11 +140,13 @@ impl Controller {
 
     /// One look, and at most one step. Returns whether the next look is due soon.
     async fn look(&mut self, led: &Led) -> Result<bool, KubeError> {
-        let Some(workload) = self.kube.workload().await? else { return Ok(false) };
+        let Some(set) = self.kube.stateful_set().await? else { return Ok(false) };
+        let workload = wishes(&set);
         let is_labelled = self.label(led, &workload).await;
         self.keep_latch(led.cluster_id).await;
         let members_max = self.kube.settings().members_max;
-        if workload.replicas > members_max {
+        let has_surplus = workload.replicas > members_max;
+        if has_surplus {
             let note = format!(
                 "{} replicas are wanted, but only {members_max} members may join (maxMembers)",
                 workload.replicas
@@ -139,13 +154,41 @@ impl Controller {
             self.announce("TooManyReplicas", note, true);
         }
         if let Some(busy) = self.scale(led, &workload).await {
+            self.zone.interrupt();
             return Ok(busy);
         }
         // Pods beyond that never get ready, and the role does not cover them.
         let workload = workload.at_most(members_max);
         let pods = self.kube.pods_named(&workload.pods()).await?;
         self.look_at_nodes(&led.configuration, &pods);
-        Ok(self.roll_out(led, &workload, &pods).await? || !is_labelled)
+        let is_rolling = self.roll_out(led, &workload, &pods, has_surplus).await?;
+        // A rollout moves the leadership by its own rules.
+        match set.annotations().get(LEADER_ZONE).filter(|_| !is_rolling) {
+            Some(zone) => self.move_to_zone(led, zone, &pods).await?,
+            None => self.zone.interrupt(),
+        }
+        Ok(is_rolling || !is_labelled)
+    }
+
+    /// Hands over to a voter in the preferred zone, once that has been healthy for long enough.
+    async fn move_to_zone(&mut self, led: &Led, zone: &str, pods: &[Pod]) -> Result<(), KubeError> {
+        let inside = self.kube.pods_in_zone(zone).await.inspect_err(|_| self.zone.interrupt())?;
+        if inside.is_empty() {
+            self.announce("LeaderZoneEmpty", format!("no member runs in the preferred zone {zone}"), true);
+        }
+        let is_healthy = |health: &&MemberHealth| {
+            let voter = led.configuration.voters.get(&health.id).filter(|voter| inside.contains(&voter.name));
+            health.is_caught_up()
+                && voter.is_some_and(|voter| pods.iter().any(|pod| pod.name == voter.name && pod.is_ready))
+        };
+        let healthy: Vec<NodeId> = led.health.iter().filter(is_healthy).map(|health| health.id).collect();
+        if inside.contains(&self.kube.settings().pod) {
+            self.zone.interrupt();
+        } else if let Some(to) = self.zone.successor(Instant::now(), &healthy) {
+            self.announce("LeaderMovesToZone", format!("handing over to a member in zone {zone}"), false);
+            self.hand_over("hand over to the preferred zone", to).await;
+        }
+        Ok(())
     }
 
     /// Asserts the labels when they are due, or members have changed. They are hints: nothing else waits for them.
@@ -220,7 +263,13 @@ impl Controller {
         }
     }
 
-    async fn roll_out(&mut self, led: &Led, workload: &Workload, pods: &[Pod]) -> Result<bool, KubeError> {
+    async fn roll_out(
+        &mut self,
+        led: &Led,
+        workload: &Workload,
+        pods: &[Pod],
+        has_surplus: bool,
+    ) -> Result<bool, KubeError> {
         match rollout::next(led.node_id, &led.configuration, &led.health, workload, pods) {
             RolloutStep::Done => {
                 self.go_on();
@@ -231,7 +280,15 @@ impl Controller {
                 Ok(true)
             }
             RolloutStep::Evict { pod, uid } => {
-                match self.kube.evict(&pod, &uid).await {
+                let mut replaced = self.kube.evict(&pod, &uid).await;
+                // Pods that are down, or above `maxMembers`, use up the disruption budget, and only the rollout can
+                // change that. It has checked the quorum itself.
+                let is_down = pods.iter().any(|seen| seen.name == pod && !seen.is_ready);
+                if (is_down || has_surplus) && replaced.as_ref().is_err_and(|error| error.code() == Some(429))
+                {
+                    replaced = self.kube.delete_pod(&pod, &uid).await;
+                }
+                match replaced {
                     Ok(()) => {
                         self.announce("PodEvicted", format!("{pod} gets the newest template"), false);
                     }

@@ -13,8 +13,12 @@ mod findings;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) mod fuzzing;
 mod latch;
+mod leader_zone;
 mod peer_secret;
 mod proxy;
+mod quorum_recovery;
+mod release;
+mod repair;
 mod role_label;
 mod rollout;
 mod settings;
@@ -26,6 +30,9 @@ pub use controller::Controller;
 pub use events::{Announcement, Announcer, Publisher};
 pub use findings::Finding;
 pub use latch::LatchMap;
+pub(crate) use quorum_recovery::{RecoveryRecord, RecoveryStepError};
+pub(crate) use release::Release;
+pub(crate) use repair::{RepairStep, RolloutRepair};
 pub use rollout::{RolloutProgress, StatefulSetRollout};
 pub use settings::PodSettings;
 

@@ -6,7 +6,7 @@ use k8s_openapi::api::core::v1::Pod as KubePod;
 use k8s_openapi::api::policy::v1::Eviction;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{DeleteOptions, ObjectMeta, Preconditions};
 use kube::ResourceExt;
-use kube::api::PostParams;
+use kube::api::{DeleteParams, PostParams};
 
 use super::{Kube, KubeError, answer};
 use crate::membership::{Pod, Workload};
@@ -20,9 +20,11 @@ impl Kube {
     /// # Errors
     /// The API server does not answer, or refuses.
     pub async fn workload(&self) -> Result<Option<Workload>, KubeError> {
-        let name = &self.settings.stateful_set;
-        let Some(set) = answer(self.stateful_sets().get_opt(name)).await? else { return Ok(None) };
-        Ok(Some(wishes(&set)))
+        Ok(self.stateful_set().await?.as_ref().map(wishes))
+    }
+
+    pub(super) async fn stateful_set(&self) -> Result<Option<StatefulSet>, KubeError> {
+        answer(self.stateful_sets().get_opt(&self.settings.stateful_set)).await
     }
 
     /// This pod, as it is now; `None` if it is gone, or another one has its name.
@@ -86,6 +88,14 @@ impl Kube {
         let eviction = Eviction { metadata, delete_options };
         let done = pods.create_subresource::<_, serde_json::Value>("eviction", name, &parameters, &eviction);
         answer(done).await.map(drop)
+    }
+
+    /// As [`Kube::evict`], but without asking the disruption budget.
+    pub(super) async fn delete_pod(&self, name: &str, uid: &str) -> Result<(), KubeError> {
+        let preconditions = kube::api::Preconditions { uid: Some(uid.to_owned()), resource_version: None };
+        answer(self.pods().delete(name, &DeleteParams::default().preconditions(preconditions)))
+            .await
+            .map(drop)
     }
 }
 

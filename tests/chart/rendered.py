@@ -484,6 +484,11 @@ def check_rights(name, documents):
                 problem(f"{name}: {key} reaches other Secrets than {secret}, or may more than read and fill it")
             if "*" in resources | verbs or {"pods/status", "pods/exec"} & resources:
                 problem(f"{name}: {key} may too much: {rule}")
+            # A recovery scales the StatefulSet and creates pods. Its Role exists only while `recover.cluster` is set.
+            recovery = ({"apiGroups": ["apps"], "resources": ["statefulsets"], "resourceNames": [full_name], "verbs": ["get", "patch"]},
+                        {"apiGroups": [""], "resources": ["pods"], "verbs": ["create"]})
+            if name == "recover" and key == "Role *-recover" and rule in recovery:
+                continue
             if "statefulsets" in resources and not verbs <= {"get", "list", "watch"}:
                 problem(f"{name}: {key} may write StatefulSets")
             unnamed = {"endpointslices", "events"}
@@ -495,7 +500,7 @@ def check_verbs(default):
     """The members' Role has exactly the verbs that src/k8s uses. A watcher lists before it watches."""
     used = {
         "statefulsets": {"get", "list", "watch"},
-        "pods": {"get", "patch"},
+        "pods": {"get", "patch", "delete"},
         "pods/eviction": {"create"},
         "configmaps": {"get", "patch"},
         "secrets": {"get", "patch"},

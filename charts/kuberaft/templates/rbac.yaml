@@ -31,7 +31,7 @@ rules:
       {{- range $i := until (int .Values.maxMembers) }}
       - {{ $name }}-{{ $i }}
       {{- end }}
-    verbs: [get, patch]
+    verbs: [get, patch, delete]
   - apiGroups: [""]
     resources: [pods/eviction]
     resourceNames:

@@ -24,8 +24,11 @@ metadata:
     {{- include "kuberaft.labels" . | nindent 4 }}
     app.kubernetes.io/component: member
   {{- $given := not (kindIs "invalid" .Values.replicaCount) }}
-  {{- if or $given .Values.statefulSetAnnotations }}
+  {{- if or $given .Values.leaderZone .Values.statefulSetAnnotations }}
   annotations:
+    {{- with .Values.leaderZone }}
+    kuberaft.io/leader-zone: {{ . | quote }}
+    {{- end }}
     {{- if $given }}
     kuberaft.io/chart-replica-count: {{ .Values.replicaCount | quote }}
     {{- end }}

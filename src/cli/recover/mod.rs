@@ -1,14 +1,17 @@
 //! `kuberaft recover`: the dialogue. Nothing is changed before it is said what will be, and agreed to.
 
+mod release;
 mod report;
+mod volumes;
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::io::{self, IsTerminal};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::Args;
 
+use super::client::block_on;
 use super::output::{AnswerFormat, Format};
 use super::place::{LatchBefore, LatchReport, PlaceFlags};
 use super::{CliError, print};
@@ -18,7 +21,7 @@ use crate::recovery::{
     Majority, PeerPods, PeerSources, Presence, Recovery, RecoveryOutcome, RecoveryTarget, survey,
 };
 use crate::server::kept_secret;
-use crate::types::{LogIndex, Name, NodeId};
+use crate::types::{ClusterId, LogIndex, Name, NodeId};
 use report::RecoveryReport;
 
 const WHEN: &str = "Only for a cluster that has lost a majority of its voters for good: their disks are gone. If they come \
@@ -26,8 +29,8 @@ const WHEN: &str = "Only for a cluster that has lost a majority of its voters fo
      whose log ends at the highest term, then index; empty the directories of the others, and they join it.\n\n\
      With --adopt, for a directory that was copied or moved from another namespace or StatefulSet: it keeps its data, \
      and becomes a cluster of its own with another id, so that it and the original are never taken for each other.\n\n\
-     In Kubernetes it runs in a pod of its own that mounts the volume, while the StatefulSet has no replicas: \
-     docs/operations.md.\n\n\
+     With --kube, it does all of that for a release of the chart: it stops the pods, reads each volume, asks, recovers the \
+     one with the latest log, deletes the others, and starts the pods again.\n\n\
      With -o json there is one JSON document on standard output, whether it was done or not, and nothing else.";
 
 const MAY_BE_LOST: &str = "writes that were acknowledged, and are not among these entries";
@@ -37,8 +40,20 @@ const MAY_BE_LOST: &str = "writes that were acknowledged, and are not among thes
 #[command(after_help = WHEN)]
 pub(super) struct Recover {
     /// The data directory of the node that is left; the node must not be running
-    #[arg(long, value_name = "DIR")]
-    data_dir: PathBuf,
+    #[arg(long, value_name = "DIR", required_unless_present = "kube")]
+    data_dir: Option<PathBuf>,
+
+    /// Recover this StatefulSet of the chart, through the Kubernetes API server
+    #[arg(
+        long,
+        value_name = "[NAMESPACE/]STATEFULSET",
+        conflicts_with_all = ["data_dir", "initial_cluster", "skip", "adopt", "name", "kube_namespace", "kube_service"]
+    )]
+    kube: Option<String>,
+
+    /// With --kube: recover only the cluster with this ID, and only once
+    #[arg(long, value_name = "ID", conflicts_with = "data_dir")]
+    cluster: Option<ClusterId>,
 
     /// Do it without asking
     #[arg(long)]
@@ -90,6 +105,11 @@ pub(super) struct Recover {
 }
 
 impl Recover {
+    /// The parser requires it unless there is `--kube`.
+    fn data_dir(&self) -> &Path {
+        self.data_dir.as_deref().unwrap_or(Path::new(""))
+    }
+
     /// A majority that is there does not matter.
     fn is_free(&self) -> bool {
         self.force || self.adopt
@@ -98,6 +118,12 @@ impl Recover {
 
 /// Says what would be lost, asks, and does it.
 pub(super) fn run(args: &Recover) -> Result<(), CliError> {
+    if let Some(name) = &args.kube {
+        if args.answer.output == Format::Json {
+            return Err(CliError::Usage("--kube has no JSON output; use -o text".to_owned()));
+        }
+        return block_on(release::run(args, name));
+    }
     let recovery = look(args)?;
     args.place.check_name(&recovery.name)?;
     let latch = args.place.latch();
@@ -138,9 +164,9 @@ fn look(args: &Recover) -> Result<Recovery, CliError> {
     let peers = PeerSources {
         listed: listed.collect(),
         pods,
-        tls: args.tls.settings()?.or_else(|| kept_secret(&args.data_dir)),
+        tls: args.tls.settings()?.or_else(|| kept_secret(args.data_dir())),
     };
-    Ok(survey(&args.data_dir, target, peers)?)
+    Ok(survey(args.data_dir(), target, peers)?)
 }
 
 /// Does it, if it may be done and is agreed to; notes in the report what was done.
@@ -179,7 +205,7 @@ fn go_on(
         say(&replaced.told());
         report.latch = Some(replaced);
     }
-    let data_dir = args.data_dir.display();
+    let data_dir = args.data_dir().display();
     say(&match args.place.place() {
         Some(place) => format!(
             "Next: give the other pods of {place} empty volumes, then scale it up so far that {name} is among its pods. \
@@ -208,7 +234,7 @@ fn check(args: &Recover, recovery: &Recovery, latch: Option<&LatchBefore<'_>>) -
         return Err(CliError::Failed(format!(
             "nothing was changed: there is nothing to adopt, {} is at home here. Without --adopt this recovers a lost \
              quorum",
-            args.data_dir.display()
+            args.data_dir().display()
         )));
     }
     if *majority == Majority::Unknown && !args.is_free() {

@@ -45,6 +45,8 @@ pub(super) struct RecoveryReport {
     may_be_lost: &'static str,
     /// Whether a majority of the old cluster's voters is there.
     majority: Majority,
+    /// The old cluster's voters, as this node knows them.
+    voters: Vec<NodeId>,
     /// The other members that were asked, and what came of it.
     asked: Vec<MemberPresence>,
     /// The entry that makes the node the only voter.
@@ -82,7 +84,7 @@ impl RecoveryReport {
         Self {
             done: false,
             problem: None,
-            data_dir: args.data_dir.clone(),
+            data_dir: args.data_dir().to_owned(),
             kept_in: None,
             node_id: identity.node_id,
             old_name: identity.name.clone(),
@@ -100,6 +102,7 @@ impl RecoveryReport {
             keys: survivor.view.len(),
             may_be_lost: MAY_BE_LOST,
             majority: recovery.majority,
+            voters: survivor.snapshot.configuration.voters.keys().copied().collect(),
             asked: asked.collect(),
             founding_entry: plan.position,
             dropped: dropped.collect(),

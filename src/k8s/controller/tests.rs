@@ -354,3 +354,25 @@ async fn a_node_that_does_not_lead_does_nothing() {
     eventually("the watch reports", || server.count("WATCH statefulsets") > 0).await;
     assert_eq!(server.count("GET statefulsets kv"), 0);
 }
+
+#[tokio::test]
+async fn a_budget_that_unready_pods_have_used_up_does_not_stop_the_rollout() {
+    let members_max = settings().members_max;
+    // Two of five crash, or there is one pod more than may join.
+    for (replicas, down) in [(5, vec![2, 3]), (members_max + 1, Vec::new())] {
+        let server = server(replicas).await;
+        for ordinal in 0..replicas {
+            let mut old = pod(ordinal, None);
+            old["metadata"]["labels"]["controller-revision-hash"] = json!("old");
+            if down.contains(&u64::from(ordinal + 1)) {
+                old["status"] = json!({});
+            }
+            server.put("pods", old);
+        }
+        server.fail("POST", "pods/eviction", Fault::RetryAfter(429, 10), 1000);
+        control(&server, &Fake::leading(replicas.min(members_max).into(), &down));
+        eventually("the Event", || is_announced(&server, "PodEvicted")).await;
+        looks(&server, 2).await;
+        assert_eq!((server.count("DELETE pods kv-1"), server.count("DELETE pods")), (1, 1));
+    }
+}

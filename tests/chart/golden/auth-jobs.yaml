@@ -108,6 +108,7 @@ changed:
         verbs:
         - get
         - patch
+        - delete
       - apiGroups:
         - ''
         resources:
@@ -175,6 +176,7 @@ changed:
         verbs:
         - get
         - patch
+        - delete
       - apiGroups:
         - ''
         resources:

@@ -105,6 +105,7 @@ changed:
         verbs:
         - get
         - patch
+        - delete
       - apiGroups:
         - ''
         resources:
@@ -181,6 +182,7 @@ changed:
         verbs:
         - get
         - patch
+        - delete
       - apiGroups:
         - ''
         resources:

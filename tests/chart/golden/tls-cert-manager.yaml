@@ -167,6 +167,7 @@ changed:
         verbs:
         - get
         - patch
+        - delete
       - apiGroups:
         - ''
         resources:
@@ -243,6 +244,7 @@ changed:
         verbs:
         - get
         - patch
+        - delete
       - apiGroups:
         - ''
         resources:

@@ -31,6 +31,7 @@ changed:
         verbs:
         - get
         - patch
+        - delete
       - apiGroups:
         - ''
         resources:
@@ -107,6 +108,7 @@ changed:
         verbs:
         - get
         - patch
+        - delete
       - apiGroups:
         - ''
         resources:

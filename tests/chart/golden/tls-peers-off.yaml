@@ -44,6 +44,7 @@ changed:
         verbs:
         - get
         - patch
+        - delete
       - apiGroups:
         - ''
         resources:
@@ -120,6 +121,7 @@ changed:
         verbs:
         - get
         - patch
+        - delete
       - apiGroups:
         - ''
         resources:

@@ -97,6 +97,9 @@ fn act(shared: &Shared, target: &Target, method: &Method, is_apply: bool, body: 
         (&Method::GET, "") => Ok(list(shared, target)),
         (&Method::GET, name) => shared.state().objects.get(resource, name).cloned().ok_or(404),
         (&Method::POST, name) if resource == "pods/eviction" => evict(shared, name, &body()?),
+        (&Method::DELETE, name) if resource == "pods" => {
+            evict(shared, name, &json!({"deleteOptions": body()?}))
+        }
         (&Method::POST, _) => {
             let object = body()?;
             let name = object["metadata"]["name"].as_str().ok_or(400_u16)?.to_owned();

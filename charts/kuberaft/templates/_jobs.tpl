@@ -1,0 +1,144 @@
+{{/*
+A Job that acts on the release through the API server, with its service account and Role. Takes the `root` context, the `component`,
+the `args`, the Role's `rules` and optionally `ttl`.
+
+It is no hook: Helm would wait for it, and Argo CD would start it only once the release is healthy. A Job cannot be changed, so its
+name has a hash of the values. Its pod lacks the release's `instance` label, by which people wait for ready pods.
+*/}}
+{{- define "kuberaft.apiJob" -}}
+{{- $root := .root }}
+{{- $name := printf "%s-%s" (include "kuberaft.fullname" $root) .component }}
+{{- $hash := list $root.Values $root.Chart.Version $root.Chart.AppVersion .ttl | toJson | sha256sum | trunc 6 }}
+{{- $labels := printf "%s\napp.kubernetes.io/component: %s" (include "kuberaft.labels" $root) .component -}}
+apiVersion: batch/v1
+kind: Job
+metadata:
+  name: {{ printf "%s-%s-%s" (include "kuberaft.fullname" $root | trunc 48 | trimSuffix "-") .component $hash }}
+  namespace: {{ $root.Release.Namespace }}
+  labels:
+    {{- $labels | nindent 4 }}
+spec:
+  backoffLimit: 0
+  {{- with .ttl }}
+  ttlSecondsAfterFinished: {{ . }}
+  {{- end }}
+  template:
+    metadata:
+      labels:
+        app.kubernetes.io/part-of: {{ $root.Release.Name }}
+        app.kubernetes.io/component: {{ .component }}
+        sidecar.istio.io/inject: "false"
+    spec:
+      restartPolicy: Never
+      serviceAccountName: {{ $name }}
+      enableServiceLinks: false
+      {{- with include "kuberaft.pullSecrets" $root | fromYamlArray }}
+      imagePullSecrets:
+        {{- toYaml . | nindent 8 }}
+      {{- end }}
+      securityContext:
+        {{- include "kuberaft.podSecurityWithoutVolumes" $root | nindent 8 }}
+      containers:
+        - name: {{ .component }}
+          image: {{ include "kuberaft.image" $root }}
+          imagePullPolicy: {{ $root.Values.image.pullPolicy }}
+          args: {{ toJson .args }}
+          resources:
+            {{- toYaml $root.Values.waitJob.resources | nindent 12 }}
+          securityContext:
+            {{- toYaml $root.Values.securityContext | nindent 12 }}
+      {{- with $root.Values.nodeSelector }}
+      nodeSelector:
+        {{- toYaml . | nindent 8 }}
+      {{- end }}
+      {{- with $root.Values.tolerations }}
+      tolerations:
+        {{- toYaml . | nindent 8 }}
+      {{- end }}
+---
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  name: {{ $name }}
+  namespace: {{ $root.Release.Namespace }}
+  labels:
+    {{- $labels | nindent 4 }}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  name: {{ $name }}
+  namespace: {{ $root.Release.Namespace }}
+  labels:
+    {{- $labels | nindent 4 }}
+rules:
+  {{- .rules | trim | nindent 2 }}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  name: {{ $name }}
+  namespace: {{ $root.Release.Namespace }}
+  labels:
+    {{- $labels | nindent 4 }}
+roleRef:
+  apiGroup: rbac.authorization.k8s.io
+  kind: Role
+  name: {{ $name }}
+subjects:
+  - kind: ServiceAccount
+    name: {{ $name }}
+    namespace: {{ $root.Release.Namespace }}
+{{- end }}
+
+{{/* One name for each possible member, as a list. Takes the context and a format for the full name and the ordinal. */}}
+{{- define "kuberaft.perMember" -}}
+{{- $root := index . 0 }}
+{{- $names := list }}
+{{- range $ordinal := until (int $root.Values.maxMembers) }}
+{{- $names = append $names (printf (index $ 1) (include "kuberaft.fullname" $root) $ordinal) }}
+{{- end }}
+{{- toJson $names }}
+{{- end }}
+
+{{- define "kuberaft.repair.rules" -}}
+- apiGroups: [apps]
+  resources: [statefulsets]
+  resourceNames: [{{ include "kuberaft.fullname" . }}]
+  verbs: [get]
+- apiGroups: [""]
+  resources: [pods]
+  resourceNames: {{ include "kuberaft.perMember" (list . "%s-%d") }}
+  verbs: [get, delete]
+{{- end }}
+
+{{- define "kuberaft.recover.rules" -}}
+- apiGroups: [apps]
+  resources: [statefulsets]
+  resourceNames: [{{ include "kuberaft.fullname" . }}]
+  verbs: [get, patch]
+- apiGroups: [""]
+  resources: [configmaps]
+  resourceNames: [{{ include "kuberaft.latch" . }}]
+  verbs: [get, patch]
+- apiGroups: [""]
+  resources: [persistentvolumeclaims]
+  resourceNames: {{ include "kuberaft.perMember" (list . "data-%s-%d") }}
+  verbs: [get, delete]
+- apiGroups: [""]
+  resources: [pods]
+  resourceNames: {{ include "kuberaft.perMember" (list . "%s-%d") }}
+  verbs: [get]
+- apiGroups: [""]
+  resources: [pods]
+  resourceNames: {{ include "kuberaft.perMember" (list . "%s-recover-%d") }}
+  verbs: [get, delete]
+- apiGroups: [""]
+  resources: [pods/log]
+  resourceNames: {{ include "kuberaft.perMember" (list . "%s-recover-%d") }}
+  verbs: [get]
+# RBAC cannot limit this verb by name.
+- apiGroups: [""]
+  resources: [pods]
+  verbs: [create]
+{{- end }}

@@ -1,0 +1,13 @@
+{{- $mode := default "upgrade" (.Values.repairJob).mode }}
+{{- if and (eq $mode "always") (not .Values.persistence.enabled) }}
+{{- fail "repairJob.mode=always needs persistence.enabled: replacing the pods would delete their data" }}
+{{- end }}
+{{- $isWanted := or (eq $mode "always") (and (eq $mode "upgrade") .Release.IsUpgrade) }}
+{{- /* A recovery stops and starts the pods itself. */}}
+{{- if and $isWanted .Values.persistence.enabled (not (.Values.recover).cluster) }}
+{{- $args := list "repair-rollout" (printf "--kube=%s" (include "kuberaft.fullname" .)) }}
+{{- /* A GitOps tool would create a Job again that has expired. */}}
+{{- $ttl := ternary 3600 0 (eq $mode "upgrade") }}
+# Only the leader replaces pods. This Job does it for a release that has none.
+{{ include "kuberaft.apiJob" (dict "root" . "component" "repair" "args" $args "ttl" $ttl "rules" (include "kuberaft.repair.rules" .)) }}
+{{- end }}

@@ -1,0 +1,90 @@
+//! The zone that the leader should be in: an annotation of the StatefulSet, so that changing it restarts nothing.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use kube::api::ListParams;
+use tokio::time::Instant;
+
+use super::{Kube, KubeError, answer};
+use crate::types::NodeId;
+
+/// The annotation that names the zone.
+pub(super) const LEADER_ZONE: &str = "kuberaft.io/leader-zone";
+/// How long a member must have been healthy before it gets the leadership.
+const PATIENCE: Duration = Duration::from_secs(30);
+/// The patience doubles with each transfer, this many times at most: to 64 minutes.
+const DOUBLINGS_MAX: u32 = 7;
+/// Transfers are forgotten after this long without one.
+const FORGOTTEN_AFTER: Duration = Duration::from_hours(6);
+
+impl Kube {
+    /// The pods in a zone. Their endpoints tell, so no right to read nodes is needed.
+    pub(super) async fn pods_in_zone(&self, zone: &str) -> Result<BTreeSet<String>, KubeError> {
+        let selector = format!("kubernetes.io/service-name={}", self.settings.service);
+        let slices = answer(self.endpoint_slices().list(&ListParams::default().labels(&selector))).await?;
+        let endpoints = slices.into_iter().flat_map(|slice| slice.endpoints);
+        let inside = endpoints.filter(|endpoint| endpoint.zone.as_deref() == Some(zone));
+        Ok(inside.filter_map(|endpoint| endpoint.target_ref?.name).collect())
+    }
+}
+
+/// Decides when a leader outside the zone hands over.
+///
+/// A member may be healthy as a follower and fail as the leader, so each transfer makes this node wait longer for the next.
+#[derive(Debug, Default)]
+pub(super) struct ZonePreference {
+    healthy_since: BTreeMap<NodeId, Instant>,
+    /// How many transfers this node has started, and when the last one.
+    transfers: Option<(u32, Instant)>,
+}
+
+impl ZonePreference {
+    /// Takes the voters in the zone that are healthy now. Returns the one to hand over to, if it is time.
+    pub(super) fn successor(&mut self, now: Instant, healthy: &[NodeId]) -> Option<NodeId> {
+        let since = |id: &NodeId| (*id, self.healthy_since.get(id).copied().unwrap_or(now));
+        self.healthy_since = healthy.iter().map(since).collect();
+        let recent = self.transfers.filter(|(_, last)| now - *last < FORGOTTEN_AFTER);
+        let count = recent.map_or(0, |(count, _)| count);
+        let (&id, &since) = self.healthy_since.iter().min_by_key(|(_, since)| **since)?;
+        if now - since < PATIENCE * (1 << count) {
+            return None;
+        }
+        self.transfers = Some((DOUBLINGS_MAX.min(count + 1), now));
+        self.interrupt();
+        Some(id)
+    }
+
+    /// Nobody's health was observed, so it has to be proven anew.
+    pub(super) fn interrupt(&mut self) {
+        self.healthy_since.clear();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_member_that_stays_healthy_gets_the_leadership() {
+        let (mut preference, start) = (ZonePreference::default(), Instant::now());
+        let mut look = |seconds, healthy: &[u64]| {
+            let healthy: Vec<_> = healthy.iter().copied().map(NodeId).collect();
+            preference.successor(start + Duration::from_secs(seconds), &healthy)
+        };
+        assert_eq!([look(0, &[2]), look(20, &[3]), look(30, &[2, 3]), look(49, &[2, 3])], [None; 4]);
+        assert_eq!(look(50, &[2, 3]), Some(NodeId(3)));
+    }
+
+    #[test]
+    fn a_member_that_always_fails_as_the_leader_gets_it_ever_more_rarely() {
+        let (mut preference, start) = (ZonePreference::default(), Instant::now());
+        let mut is_due = |seconds: &u64| {
+            preference.successor(start + Duration::from_secs(*seconds), &[NodeId(2)]).is_some()
+        };
+        let transfers: Vec<u64> = (0..12_000).step_by(10).filter(&mut is_due).collect();
+        assert_eq!(transfers, [30, 100, 230, 480, 970, 1_940, 3_870, 7_720, 11_570]);
+        assert!(is_due(&40_000), "the history is forgotten");
+        assert!(!is_due(&40_010) && is_due(&40_070));
+    }
+}

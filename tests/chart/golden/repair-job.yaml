@@ -1,0 +1,154 @@
+added:
+  Job *-repair-b3629a:
+    apiVersion: batch/v1
+    kind: Job
+    metadata:
+      name: kv-kuberaft-repair-b3629a
+      namespace: default
+      labels:
+        app.kubernetes.io/name: kuberaft
+        app.kubernetes.io/instance: kv
+        app.kubernetes.io/version: VERSION
+        app.kubernetes.io/managed-by: Helm
+        helm.sh/chart: kuberaft-VERSION
+        app.kubernetes.io/component: repair
+    spec:
+      backoffLimit: 0
+      template:
+        metadata:
+          labels:
+            app.kubernetes.io/part-of: kv
+            app.kubernetes.io/component: repair
+            sidecar.istio.io/inject: 'false'
+        spec:
+          restartPolicy: Never
+          serviceAccountName: kv-kuberaft-repair
+          enableServiceLinks: false
+          securityContext:
+            runAsGroup: 65532
+            runAsNonRoot: true
+            runAsUser: 65532
+            seccompProfile:
+              type: RuntimeDefault
+          containers:
+          - name: repair
+            image: ghcr.io/kuberaft/kuberaft:VERSION
+            imagePullPolicy: IfNotPresent
+            args:
+            - repair-rollout
+            - --kube=kv-kuberaft
+            resources:
+              limits:
+                memory: 128Mi
+              requests:
+                cpu: 10m
+                memory: 32Mi
+            securityContext:
+              allowPrivilegeEscalation: false
+              capabilities:
+                drop:
+                - ALL
+              readOnlyRootFilesystem: true
+  Role *-repair:
+    apiVersion: rbac.authorization.k8s.io/v1
+    kind: Role
+    metadata:
+      name: kv-kuberaft-repair
+      namespace: default
+      labels:
+        app.kubernetes.io/name: kuberaft
+        app.kubernetes.io/instance: kv
+        app.kubernetes.io/version: VERSION
+        app.kubernetes.io/managed-by: Helm
+        helm.sh/chart: kuberaft-VERSION
+        app.kubernetes.io/component: repair
+    rules:
+    - apiGroups:
+      - apps
+      resources:
+      - statefulsets
+      resourceNames:
+      - kv-kuberaft
+      verbs:
+      - get
+    - apiGroups:
+      - ''
+      resources:
+      - pods
+      resourceNames:
+      - kv-kuberaft-0
+      - kv-kuberaft-1
+      - kv-kuberaft-2
+      verbs:
+      - get
+      - delete
+  RoleBinding *-repair:
+    apiVersion: rbac.authorization.k8s.io/v1
+    kind: RoleBinding
+    metadata:
+      name: kv-kuberaft-repair
+      namespace: default
+      labels:
+        app.kubernetes.io/name: kuberaft
+        app.kubernetes.io/instance: kv
+        app.kubernetes.io/version: VERSION
+        app.kubernetes.io/managed-by: Helm
+        helm.sh/chart: kuberaft-VERSION
+        app.kubernetes.io/component: repair
+    roleRef:
+      apiGroup: rbac.authorization.k8s.io
+      kind: Role
+      name: kv-kuberaft-repair
+    subjects:
+    - kind: ServiceAccount
+      name: kv-kuberaft-repair
+      namespace: default
+  ServiceAccount *-repair:
+    apiVersion: v1
+    kind: ServiceAccount
+    metadata:
+      name: kv-kuberaft-repair
+      namespace: default
+      labels:
+        app.kubernetes.io/name: kuberaft
+        app.kubernetes.io/instance: kv
+        app.kubernetes.io/version: VERSION
+        app.kubernetes.io/managed-by: Helm
+        helm.sh/chart: kuberaft-VERSION
+        app.kubernetes.io/component: repair
+changed:
+  Role *:
+    rules[1].resourceNames:
+      was:
+      - kv-kuberaft-0
+      - kv-kuberaft-1
+      - kv-kuberaft-2
+      - kv-kuberaft-3
+      - kv-kuberaft-4
+      - kv-kuberaft-5
+      - kv-kuberaft-6
+      - kv-kuberaft-7
+      - kv-kuberaft-8
+      is:
+      - kv-kuberaft-0
+      - kv-kuberaft-1
+      - kv-kuberaft-2
+    rules[2].resourceNames:
+      was:
+      - kv-kuberaft-0
+      - kv-kuberaft-1
+      - kv-kuberaft-2
+      - kv-kuberaft-3
+      - kv-kuberaft-4
+      - kv-kuberaft-5
+      - kv-kuberaft-6
+      - kv-kuberaft-7
+      - kv-kuberaft-8
+      is:
+      - kv-kuberaft-0
+      - kv-kuberaft-1
+      - kv-kuberaft-2
+  StatefulSet *:
+    spec.template.spec.containers[kuberaft].env[KUBERAFT_KUBE_MAX_MEMBERS].value:
+      was: '9'
+      is: '3'

@@ -1,0 +1,1 @@
+leaderZone: eu-west-1a

@@ -1,0 +1,2 @@
+recover: { cluster: 00000000000000ab }
+maxMembers: 3

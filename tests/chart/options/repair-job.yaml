@@ -1,0 +1,2 @@
+repairJob: { mode: always }
+maxMembers: 3
