@@ -83,10 +83,32 @@ def rollout_above_max_members(test):
             return newest != before and all(name in pods and pods[name].revision == newest and pods[name].is_ready for name in names(3))
 
         took = cluster.wait_for("the members to be updated", are_updated)
+        cluster.scale(3)
         measured.whole()
-    cluster.scale(3)
     cluster.upgrade()
     cluster.wait_for("the default values", lambda: is_rolled_out(cluster))
+    return f"{took:.0f} s; {measured.round}"
+
+
+@row()
+def rollout_with_two_down(test):
+    """Two of five pods crash, and use up the disruption budget; the next upgrade completes nevertheless."""
+    cluster = test.cluster
+    cluster.scale(5)
+    cluster.settle(5)
+    good = revision(cluster)
+    with test.measured("two-down") as measured:
+        cluster.upgrade("--set", "config.KUBERAFT_ELECTION_TIMEOUT=soon")
+
+        def broken():
+            return [name for name, pod in cluster.pods().items() if pod.revision != good]
+
+        cluster.wait_for("one broken pod", broken)
+        cluster.delete(next(name for name in cluster.followers() if name not in broken()))
+        cluster.wait_for("two broken pods", lambda: len(broken()) == 2)
+        cluster.upgrade("--set", "podAnnotations.e2e=two-down")
+        took = cluster.wait_for("the fixed template everywhere", lambda: is_rolled_out(cluster, 5))
+        measured.whole(5)
     return f"{took:.0f} s; {measured.round}"
 
 
