@@ -80,7 +80,8 @@ def rollout_above_max_members(test):
 
         def are_updated():
             newest, pods = revision(cluster), cluster.pods()
-            return newest != before and all(name in pods and pods[name].revision == newest and pods[name].is_ready for name in names(3))
+            updated = {name for name, pod in pods.items() if pod.revision == newest and pod.is_ready}
+            return newest != before and updated >= set(names(3))
 
         took = cluster.wait_for("the members to be updated", are_updated)
         cluster.scale(3)

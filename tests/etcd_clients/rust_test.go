@@ -105,11 +105,21 @@ func (c rustCalls) watch(t *testing.T) func([]*clientv3.Event) {
 
 // TestRustSuite runs the tests of the crate etcd-client. docs/etcd.md says why it skips some.
 func TestRustSuite(t *testing.T) {
-	programs, n := strings.Fields(rustSuitePaths()), startTarget(t)
+	programs := strings.Fields(rustSuitePaths())
+	// Its tests of authentication expect this user, and tokens that expire soon.
+	n := startCluster(t, *underTLS, kuberaft, "etcd", "--auth-token-ttl=2").find(t, *atLeader)
+	succeed(t, n.etcdctl("user", "add", "root:rootpwd")...)
+	succeed(t, n.etcdctl("role", "add", "root")...)
+	succeed(t, n.etcdctl("user", "grant-role", "root", "root")...)
+	options := []string{"--include-ignored", "--test-threads=1", "--skip=test_cluster", "--skip=test_move_leader"}
+	if *underTLS {
+		// It reads the metrics without TLS.
+		options = append(options, "--skip=test_auth_refresh_token_once")
+	}
 	t.Setenv("ENDPOINT", n.url)
 	t.Setenv("CERTIFICATES", n.certificates)
 	for _, program := range programs {
-		output := succeed(t, program, "--include-ignored", "--test-threads=1", "--skip=test_cluster", "--skip=test_move_leader")
+		output := succeed(t, append([]string{program}, options...)...)
 		t.Log(regexp.MustCompile(`test result.*`).FindString(output))
 	}
 }

@@ -11,12 +11,17 @@ pub fn endpoint() -> String {
     env::var("ENDPOINT").unwrap()
 }
 
+/// Without the scheme.
+pub fn address() -> String {
+    endpoint().split_once("://").unwrap().1.to_owned()
+}
+
 pub async fn get_client() -> Result<Client> {
     connect(ConnectOptions::new().with_require_leader(true)).await
 }
 
 pub async fn get_auth_client(options: Option<ConnectOptions>) -> Result<Client> {
-    connect(options.unwrap_or_default()).await
+    connect(options.unwrap_or_default().with_user("root", "rootpwd")).await
 }
 
 async fn connect(mut options: ConnectOptions) -> Result<Client> {
