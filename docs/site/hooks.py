@@ -1,9 +1,11 @@
 """Makes a site of the repository's Markdown files as they are. Pages keep their paths, so the same links work in both places.
 
 Each warning fails the build. MkDocs checks links between pages and their anchors. This file checks links to other files of the
-repository, and that every page is at most three clicks away from the README. It also redirects the addresses of removed pages.
+repository, and that every page is at most three clicks away from the README. It also redirects the addresses of removed pages
+and moved sections.
 """
 
+import json
 import logging
 import posixpath
 import re
@@ -18,7 +20,42 @@ PUBLISHED = ["*.md", "docs/**/*.md", "docs/**/*.png", "docs/**/*.svg", "docs/sit
 INDEX = "docs/README.md"
 CLICKS_MAX = 3
 # Removed pages, and the page that replaces each.
-REDIRECTS = {"docs/found-bugs.md": "docs/simulator.md"}
+REDIRECTS = {"docs/found-bugs.md": "docs/simulator.md", "docs/etcd-corners.md": "docs/etcd.md"}
+# Sections that left a page which still exists: by page and old anchor, the new address relative to docs/.
+MOVED = {
+    "docs/etcd.md": {
+        "from-an-etcd-to-kuberaft": "migration.md",
+        "with-a-snapshot": "migration.md#with-a-snapshot",
+        "with-a-mirror": "migration.md#with-a-mirror",
+    },
+    "docs/etcd-replace.md": {
+        "migrating-in-place": "migration.md#in-place",
+        "going-back": "migration.md#going-back",
+        "a-kubeadm-control-plane": "migration.md#a-kubeadm-control-plane",
+        "etcds-own-tests": "etcd.md#test-results",
+    },
+    "docs/kubernetes.md": {
+        "backups": "kubernetes-backup.md#backups",
+        "to-an-object-store": "kubernetes-backup.md#to-an-object-store",
+        "restore": "kubernetes-backup.md#restore",
+        "into-an-existing-release": "kubernetes-backup.md#into-an-existing-release",
+        "archive": "kubernetes-backup.md#archive",
+        "restore-to-a-point-in-time": "kubernetes-backup.md#restore-to-a-point-in-time",
+        "encryption": "kubernetes-backup.md#encryption",
+        "copied-volumes": "recovery.md#copied-volumes",
+        "tls": "tls.md#in-kubernetes",
+    },
+    "docs/operations.md": {
+        "data-of-etcd": "migration.md",
+        "recovery-after-the-loss-of-a-majority": "recovery.md",
+        "an-entry-that-cannot-be-applied": "recovery.md#an-entry-that-cannot-be-applied",
+        "recovery-in-kubernetes": "recovery.md#on-kubernetes",
+        "a-namespace-or-volume-that-was-copied": "recovery.md#copied-volumes",
+        "logs-descriptors-liveness": "troubleshooting.md#logs",
+        "a-report-of-a-bug": "troubleshooting.md#reporting-a-bug",
+    },
+    "docs/tls.md": {"upgrading-members-that-know-no-comments": "compatibility.md#comments-in-the-peer-secret-file"},
+}
 REPOSITORY = "https://github.com/kuberaft/kuberaft/blob/main/"
 # Code, which stays as it is, or the target of a link with its anchor.
 LINK = re.compile(r"(?s:```.*?```)|`[^`]*`|\]\(([^)#\s]+)(#[^)\s]*)?\)")
@@ -56,7 +93,41 @@ def on_files(files, config):
     return Files(of_theme + [site_file(path, config) for path in paths])
 
 
+def on_page_content(html, page, config, **_):
+    """Adds a script that follows the anchors of moved sections, which a server never sees."""
+    urls = {}
+    for old, new in MOVED.get(page.file.src_uri, {}).items():
+        path, mark, anchor = new.partition("#")
+        urls[f"#{old}"] = site_file(f"docs/{path}", config).url_relative_to(page.file) + mark + anchor
+    script = f"<script>{{ const url = {json.dumps(urls)}[location.hash]; if (url) location.replace(url); }}</script>"
+    return html + script if urls else html
+
+
 def on_post_build(config):
+    write_redirects(config)
+    check_redirects(config)
+
+
+def check_redirects(config):
+    """Follows each old address through the built site."""
+    def built(page):
+        path = Path(site_file(page, config).abs_dest_path)
+        return path.read_text(encoding="utf-8") if path.exists() else ""
+
+    for old, new in REDIRECTS.items():
+        url = re.search(r'content="0; url=([^"]+)"', built(old))
+        if not url or posixpath.normpath(site_file(old, config).url + url[1]) != site_file(new, config).url.rstrip("/"):
+            log.warning(f"the site has no redirect from {old} to {new}")
+    for page, sections in MOVED.items():
+        for old, new in sections.items():
+            path, _, anchor = new.partition("#")
+            if f'"#{old}": ' not in built(page) or f' id="{old}"' in built(page):
+                log.warning(f"{page}#{old} is not redirected, or still exists")
+            if (f' id="{anchor}"' if anchor else "<h1") not in built(f"docs/{path}"):
+                log.warning(f"{page}#{old} is redirected to {new}, which does not exist")
+
+
+def write_redirects(config):
     """Writes a redirect at the address of each removed page."""
     for old, new in REDIRECTS.items():
         if (ROOT / old).exists() or not (ROOT / new).exists():
@@ -100,4 +171,6 @@ def on_page_markdown(markdown, page, files, **_):
         target = posixpath.relpath(path, posixpath.dirname(here) or ".") if path in files.src_uris else REPOSITORY + path
         return f"]({target}{found[2] or ''})"
 
+    # What a block of commands needs is a comment on GitHub, and a caption here.
+    markdown = re.sub(r"<!-- needs: (.+) -->\n(?= *```)", r"*Needs \1.*\n\n", markdown)
     return LINK.sub(link, "\n".join(separate_lists(markdown)))

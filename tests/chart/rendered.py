@@ -401,7 +401,7 @@ def check_network_policy(name, documents):
         return False
 
     pods = [(key, labels) for key, labels, _ in pod_templates(documents)]
-    recover = read(os.path.join(ROOT, "docs", "operations.md")).partition("# recover.yaml")[2].partition("```")[0]
+    recover = read(os.path.join(ROOT, "docs", "recovery.md")).partition("# recover.yaml")[2].partition("```")[0]
     recover = next(yaml.safe_load_all(textwrap.dedent("  " + recover)))
     # For another release than that of the page.
     names = documents["StatefulSet *"]["spec"]["selector"]["matchLabels"]

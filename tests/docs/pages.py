@@ -1,16 +1,35 @@
 """The commands that a page of the documentation prints, in their order."""
 
 import collections
+import glob
 import os
 import re
 import textwrap
 
 ROOT = os.path.normpath(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", ".."))
-# This section of the README needs a cluster, so tests/e2e runs it.
+# This section of the README and these pages need a cluster, so the rows `readme` and `guide` of tests/e2e run them.
 ON_KUBERNETES = "Install on Kubernetes"
+GUIDE = ["docs/kubernetes.md", "docs/kubernetes-backup.md"]
+# Any other fenced block counts as commands, so that a new spelling of "shell" cannot hide one.
+NOT_COMMANDS = {"json", "text", "toml", "yaml"}
 HEADING_OR_BLOCK = re.compile(r"^#+ ([^\n]*)|^ *(<!-- needs: [^\n]+ -->\n *)?```(\w*)\n(.*?)^ *```", re.DOTALL | re.MULTILINE)
+# One line, or a line with its here-document.
+COMMAND = re.compile(r"^[^\n]*<<(\w+)\n.*?^\1$|^[^\n]+", re.DOTALL | re.MULTILINE)
 
 Block = collections.namedtuple("Block", "section commands")
+
+
+def read(page):
+    with open(os.path.join(ROOT, page), encoding="utf-8") as file:
+        return file.read()
+
+
+def task_pages():
+    """The README, the pages that the index lists under Start and Operate, and the runbooks."""
+    shelves = dict(shelf.split("\n", 1) for shelf in read("docs/README.md").split("\n## ")[1:])
+    listed = re.findall(r"\]\(([^)#]+\.md)", shelves["Start"] + shelves["Operate"])
+    runbooks = sorted(glob.glob("docs/runbooks/*.md", root_dir=ROOT))
+    return list(dict.fromkeys(["README.md", *(os.path.normpath(f"docs/{page}") for page in listed), *runbooks]))
 
 
 def blocks(page):
@@ -18,14 +37,20 @@ def blocks(page):
 
     Skips a block that directly follows `<!-- needs: WHAT -->`, which marks commands that no test can run.
     """
-    with open(os.path.join(ROOT, page), encoding="utf-8") as file:
-        parts = HEADING_OR_BLOCK.findall(file.read())
     section = ""
-    for heading, needs, language, text in parts:
+    for heading, needs, language, text in HEADING_OR_BLOCK.findall(read(page)):
         if heading:
             section = heading
-        elif language in ("", "sh", "bash") and not needs:
-            yield Block(section, [line for line in textwrap.dedent(text).replace("\\\n", "").splitlines() if line])
+        elif language not in NOT_COMMANDS and not needs:
+            yield Block(section, [found[0] for found in COMMAND.finditer(textwrap.dedent(text).replace("\\\n", ""))])
+
+
+def mentions(page):
+    """The words after `kuberaft` in each command of the page, whether in a sentence or in a block."""
+    text = read(page).replace("\\\n", "")
+    in_blocks = re.findall(r"(?:^ *|-- |\| )kuberaft ([^|#\n]+)", "".join(text.split("```")[1::2]), re.MULTILINE)
+    in_prose = [span for span in "".join(text.split("```")[::2]).split("`")[1::2] if span.startswith("kuberaft ")]
+    return [command.split() for command in in_blocks] + [span.split()[1:] for span in in_prose]
 
 
 def entry(table, command):

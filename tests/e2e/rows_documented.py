@@ -1,4 +1,4 @@
-"""The commands of README.md and docs/kubernetes.md, in their order, as a reader gives them."""
+"""The commands of README.md and the Kubernetes guide, in their order, as a reader gives them."""
 
 import contextlib
 import json
@@ -18,7 +18,7 @@ from rows import expect, row
 from rows_recovery import back_up, stop_all
 
 sys.path.append(os.path.join(ROOT, "tests", "docs"))
-from pages import ON_KUBERNETES, blocks  # noqa: E402
+from pages import GUIDE, ON_KUBERNETES, blocks  # noqa: E402
 
 OPERATOR = "github.com/prometheus-operator/prometheus-operator@v0.80.1"
 
@@ -128,12 +128,12 @@ BEFORE = {
 
 @row(is_fresh=True)
 def guide(test):
-    """Every command of docs/kubernetes.md, from the first to the last."""
+    """Every command of the Kubernetes guide, from the first to the last."""
     cluster, before = test.cluster, dict(BEFORE)
     cluster.purge()
     with ObjectStore(test) as store, contextlib.ExitStack() as cleanup:
         reader = Reader(cluster, cleanup)
-        reader.write("restore.yaml", block(cluster, "kubernetes.md", "name: kuberaft-restore"))
+        reader.write("restore.yaml", block(cluster, "kubernetes-backup.md", "name: kuberaft-restore"))
         monitoring_types(cluster, cleanup)
         with socket.create_server(("127.0.0.1", 0)) as free:
             port = free.getsockname()[1]
@@ -146,7 +146,7 @@ def guide(test):
         cleanup.callback(cluster.purge)
         cleanup.callback(cluster.kubectl, "delete", "--ignore-not-found", "secret/backup-credentials", "pod/kuberaft-restore",
                          "job/backup-now", "job/to-object-store")
-        for section, lines in blocks("docs/kubernetes.md"):
+        for section, lines in (each for page in GUIDE for each in blocks(page)):
             if step := before.pop(section, None):
                 step(cluster)
             for line in lines:

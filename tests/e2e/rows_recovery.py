@@ -1,4 +1,4 @@
-"""What is done once a majority is lost, as docs/operations.md and docs/kubernetes.md say it; and backups."""
+"""What is done once a majority is lost, as docs/recovery.md and docs/kubernetes-backup.md say it; and backups."""
 
 import json
 import time
@@ -64,7 +64,7 @@ def restore_steps(cluster, claim, pod):
 
 @row(is_fresh=True)
 def backup_and_restore(test):
-    """A backup by the CronJob, at once; all volumes lost; the restore that docs/kubernetes.md prints; a failed backup; what
+    """A backup by the CronJob, at once; all volumes lost; the restore of docs/kubernetes-backup.md; a failed backup; what
     `helm uninstall` leaves."""
     cluster = test.cluster
     cluster.purge()
@@ -76,7 +76,7 @@ def backup_and_restore(test):
     backup = back_up(cluster, "e2e-backup")
     backed_up = time.monotonic() - began
     cluster.exec(pod_name(0), "put", "after", "backup")
-    claim, pod = manifests(cluster, "kubernetes.md", "name: kuberaft-restore")
+    claim, pod = manifests(cluster, "kubernetes-backup.md", "name: kuberaft-restore")
     listed, inspected = (look_at_backups(cluster, pod, verb) for verb in ("list", "inspect"))
     expect([found["file"] for found in listed] == [backup["file"]] == [inspected["file"]], f"not one backup: {listed}")
 
@@ -176,7 +176,7 @@ def uninstalled(cluster):
 
 @row()
 def quorum_lost(test):
-    """Two of three volumes are lost for good at once; `kuberaft recover` in the pod that docs/operations.md prints."""
+    """Two of three volumes are lost for good at once; `kuberaft recover` in the pod that docs/recovery.md prints."""
     cluster = test.cluster
     with test.measured("before-loss"):
         # What is to be found again.
@@ -191,7 +191,7 @@ def quorum_lost(test):
     cluster.wait_for("the survivor to have no leader", lambda: "no leader" in cluster.reasons(survivor))
     began = time.monotonic()
     stop_all(cluster)
-    (pod,) = manifests(cluster, "operations.md", "name: kv-recover")
+    (pod,) = manifests(cluster, "recovery.md", "name: kv-recover")
     pod["spec"]["volumes"][0]["persistentVolumeClaim"]["claimName"] = f"data-{survivor}"
     code, told = cluster.run_pod(pod)
     expect(code == 1 and "nothing was changed" in told, f"without --yes it ended with {code}: {told}")

@@ -1,4 +1,4 @@
-//! Corners of the etcd v3 API that other servers got wrong. `docs/etcd-corners.md` lists them by these numbers. If there is an etcd
+//! Corners of the etcd v3 API that other servers got wrong. `README.md` here lists them by these numbers. If there is an etcd
 //! to compare with, it must pass the same checks.
 
 use std::env;
