@@ -14,7 +14,7 @@ fn wrong(root: &Path, page: &str) -> Vec<String> {
             .iter()
             .any(|folder| root.join(folder).join(name).is_file()),
     };
-    let rows = page.lines().filter(|line| line.starts_with("| ") && !line.starts_with("| there"));
+    let rows = page.lines().filter(|line| line.starts_with("| ") && !line.starts_with("| hashicorp/raft"));
     let rows: Vec<&str> = rows.filter(|line| !line.starts_with("| ---")).collect();
     assert!(rows.len() > 50, "only {} rows", rows.len());
     let mut wrong = Vec::new();
