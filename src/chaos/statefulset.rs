@@ -44,9 +44,9 @@ pub(crate) const DEFAULT: [&str; 8] = [
 /// How pods are reached.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub(crate) enum Via {
-    /// By their addresses, from inside of the cluster.
+    /// Connect to pod IPs, from inside the cluster.
     Pods,
-    /// Through the API server.
+    /// Port-forward through the API server.
     Forward,
 }
 

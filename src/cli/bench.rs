@@ -17,58 +17,66 @@ pub(super) struct Args {
     #[command(flatten)]
     endpoints: Endpoints,
 
-    /// What the servers speak: http or http2 (kuberaft's own API), or etcd (the etcd v3 API over gRPC)
+    /// Protocol to use: http or http2 (kuberaft's own API), or etcd (the etcd v3 API over gRPC)
     #[arg(long, value_enum, default_value_t, value_name = "NAME", hide_possible_values = true)]
     protocol: Protocol,
 
-    /// What to do: put, get, mixed, txn (compare and put) or renew (a lease for each client). The last two need
-    /// --protocol etcd, and count as writes
+    /// Operation to run: put, get, mixed, txn (compare and put) or renew (one lease per client)
+    ///
+    /// txn and renew require --protocol etcd and count as writes.
     #[arg(long, value_enum, default_value_t, value_name = "NAME", hide_possible_values = true)]
     op: BenchOperation,
 
-    /// Imitate a Kubernetes API server over the etcd v3 API: compare-and-swap on leases, pods and nodes, with watches and paged
-    /// lists. This compacts the whole store's history every two seconds
+    /// Simulate the workload of a Kubernetes API server; compacts the whole store every two seconds
+    ///
+    /// Runs compare-and-swap on leases, pods and nodes, with watches and paginated lists, over the etcd v3
+    /// API.
     #[arg(long, conflicts_with_all = ["protocol", "op", "read_percent", "consistency", "value_bytes", "watch_streams", "stalled_streams", "watchers", "watch"])]
     kubernetes: bool,
 
-    /// Share of reads in a mixed load, in percent
+    /// Percentage of reads in a mixed workload
     #[arg(long, value_name = "PERCENT", default_value_t = 50, value_parser = clap::value_parser!(u8).range(0..=100))]
     read_percent: u8,
 
-    /// How reads are done: linearizable, or stale from whatever the asked node holds
+    /// Read consistency: linearizable, or stale (served from the node's local state)
     #[arg(long, value_enum, default_value_t, value_name = "NAME", hide_possible_values = true)]
     consistency: ReadMode,
 
-    /// Clients, each with one operation at a time
+    /// Number of concurrent clients, each with one operation in flight
     #[arg(long, value_name = "COUNT", default_value_t = 64, value_parser = clap::value_parser!(u16).range(1..))]
     clients: u16,
 
-    /// HTTP/2 connections that the clients share [default: one for ten clients, at least one for each endpoint]
+    /// Number of HTTP/2 connections shared by the clients [default: one per ten clients, at least one per
+    /// endpoint]
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u16).range(1..))]
     connections: Option<u16>,
 
-    /// How long to run; 0s: until --requests are done
+    /// How long to run; 0s runs until --requests is reached
     #[arg(long, value_name = "DURATION", default_value = "10s")]
     duration: Span,
 
-    /// How many operations to do at most, in all
+    /// Maximum total number of operations
     #[arg(long, value_name = "COUNT")]
     requests: Option<u64>,
 
-    /// Operations a second to begin, whether or not the earlier ones were answered, as far as there are clients (open
-    /// loop) [default: each client continues as soon as it is answered (closed loop)]
+    /// Target operations per second (open loop) [default: closed loop]
+    ///
+    /// In an open loop, operations start on schedule without waiting for earlier responses, as long as a
+    /// client is free. In a closed loop, each client sends its next request as soon as it has a response.
     #[arg(long, value_name = "COUNT", value_parser = parse_rate)]
     rate: Option<f64>,
 
-    /// Run this long before measuring
+    /// Warm-up time before measuring starts
     #[arg(long, value_name = "DURATION", default_value = "0s")]
     warmup: Span,
 
-    /// Size of the values
+    /// Size of each value
     #[arg(long, value_name = "SIZE", default_value = "128")]
     value_bytes: Size,
 
-    /// Different keys; drawn at random. Loads that read write them all first
+    /// Number of distinct keys, chosen at random
+    ///
+    /// Workloads that read write all keys first.
     #[arg(long, value_name = "COUNT", default_value_t = 10_000, value_parser = clap::value_parser!(u64).range(1..=1_000_000_000))]
     keys: u64,
 
@@ -76,28 +84,29 @@ pub(super) struct Args {
     #[arg(long)]
     no_fill: bool,
 
-    /// Longest time for one operation
+    /// Timeout for each operation
     #[arg(long, value_name = "DURATION", default_value = "10s")]
     timeout: Span,
 
-    /// Threads of the load generator
+    /// Number of load generator threads
     #[arg(long, value_name = "COUNT", default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=64))]
     threads: u16,
 
-    /// Streams that watch while the load runs, over the etcd v3 API. What they see is counted as events, by the time since
-    /// the write began
+    /// Number of watch streams to open during the run, over the etcd v3 API
+    ///
+    /// What they receive is reported as events, with the latency measured from the start of the write.
     #[arg(long, value_name = "COUNT", default_value_t = 0, help_heading = "Watchers")]
     watch_streams: u16,
 
-    /// As many more streams whose answers are never read
+    /// Number of additional watch streams whose responses are never read
     #[arg(long, value_name = "COUNT", default_value_t = 0, help_heading = "Watchers")]
     stalled_streams: u16,
 
-    /// Watchers of each stream
+    /// Number of watchers per stream
     #[arg(long, value_name = "COUNT", default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..), help_heading = "Watchers")]
     watchers: u16,
 
-    /// What each of them watches: all keys of the load, or quiet, one key that nobody writes
+    /// What each watcher watches: all (every key of the workload) or quiet (one key that is never written)
     #[arg(
         long,
         value_enum,
@@ -108,7 +117,7 @@ pub(super) struct Args {
     )]
     watch: WatchedKeys,
 
-    /// Format of the results: text or json
+    /// Output format: text or json
     #[arg(short, long, value_enum, default_value_t, value_name = "FORMAT", hide_possible_values = true)]
     output: Format,
 }

@@ -15,21 +15,21 @@ use crate::client::LockObserver;
 use crate::client::wire::{KeyEntry, Text};
 
 const EXAMPLES: &str = r#"Examples:
-  kuberaft elect scheduler "$(hostname)"  # becomes a candidate, prints a line when it leads
-  kuberaft elect scheduler --listen       # prints who leads, and each change"#;
+  kuberaft elect scheduler "$(hostname)"  # campaign, and print a line when elected
+  kuberaft elect scheduler --listen       # print the leader and every change"#;
 
 /// The flags of `elect`.
 #[derive(Clone, Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(super) struct ElectFlags {
-    /// The election; its keys begin with NAME/
+    /// Name of the election; its keys have the prefix NAME/
     name: String,
 
-    /// What others see of this candidate, such as its address
+    /// Value to publish for this candidate, such as its address
     #[arg(required_unless_present = "listen", conflicts_with = "listen")]
     value: Option<OsString>,
 
-    /// Print who leads, now and after each change, without being a candidate
+    /// Print the current leader and every change, without campaigning
     #[arg(short, long)]
     listen: bool,
 

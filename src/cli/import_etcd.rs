@@ -22,15 +22,17 @@ const KEY_BYTES_MAX: usize = 20 << 10;
 #[derive(Clone, Debug, Args)]
 #[command(after_help = STEPS)]
 pub(super) struct ImportEtcdFlags {
-    /// A file that `etcdctl snapshot save` wrote, or the data directory of a stopped etcd, which is left as it is
+    /// Snapshot from `etcdctl snapshot save`, or the data directory of a stopped etcd (not modified)
     #[arg(value_name = "FILE|DIR")]
     file: PathBuf,
 
-    /// Take a file without a right checksum at its end, such as a copy of member/snap/db of a stopped etcd
+    /// Accept a file without a valid trailing checksum, such as a copy of member/snap/db from a stopped etcd
     #[arg(long)]
     skip_hash_check: bool,
 
-    /// The --key-bytes-max that the nodes will run with; a longer key is refused, since no request could name it
+    /// The --key-bytes-max that the nodes will run with
+    ///
+    /// A longer key fails the import, because no request could access it.
     #[arg(long, env = "KUBERAFT_KEY_BYTES_MAX", value_name = "SIZE", default_value_t = default_key_bytes())]
     key_bytes_max: Size,
 

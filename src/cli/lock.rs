@@ -19,10 +19,10 @@ const EXAMPLES: &str = "Examples:
 #[derive(Clone, Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(super) struct LockFlags {
-    /// The lock; its keys begin with NAME/
+    /// Name of the lock; its keys have the prefix NAME/
     name: String,
 
-    /// The command that runs while the lock is held
+    /// Command to run while holding the lock
     #[arg(last = true, required = true)]
     command: Vec<OsString>,
 
@@ -33,7 +33,7 @@ pub(super) struct LockFlags {
 /// The flags of commands that hold a lock.
 #[derive(Clone, Debug, Args)]
 pub(super) struct HoldFlags {
-    /// Time until the next client takes over if this machine fails: 30, 30s, 5m
+    /// Time until the lock is released if this machine fails, such as 30, 30s or 5m
     #[arg(long, value_name = "TTL", default_value_t = 15, value_parser = ttl(2))]
     ttl: u64,
 

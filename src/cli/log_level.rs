@@ -11,8 +11,9 @@ use crate::client::{Client, ClientError, Endpoint};
 /// The flags of `log-level`.
 #[derive(Clone, Debug, Args)]
 pub(super) struct LogLevelFlags {
-    /// What to log until the next start: error, warn, info, debug or trace, also for parts of the program:
-    /// warn,kuberaft=debug. Without it, the present level is shown
+    /// Log level until the next restart: error, warn, info, debug or trace; omit to print the current level
+    ///
+    /// Levels can be set per module, as in warn,kuberaft=debug.
     level: Option<String>,
 
     #[command(flatten)]

@@ -15,13 +15,13 @@ use crate::types::{Address, LogIndex, Name, NodeId};
 /// The commands below `member`.
 #[derive(Clone, Debug, Subcommand)]
 pub(super) enum MemberCommand {
-    /// Show the members and how far each one is
+    /// List members and their replication progress
     List(ListMembers),
     /// Add a node as a learner, which becomes a voter once it has caught up
     Add(Add),
-    /// Make a learner a voter
+    /// Promote a learner to voter
     Promote(ChangeMember),
-    /// Make a voter a learner, which it then stays
+    /// Demote a voter to a learner that is not promoted automatically
     Demote(ChangeMember),
     /// Remove a member permanently
     Remove(ChangeMember),
@@ -41,15 +41,15 @@ pub(super) struct Add {
     /// Name of the node
     name: Name,
 
-    /// Id of its data directory, which it says while it waits to be added: 16 hex digits
+    /// ID of the node's data directory (16 hex digits), which the node logs while it waits to be added
     #[arg(long, value_name = "ID")]
     id: NodeId,
 
-    /// Where the other members reach it, if they have it in no list
+    /// Peer address of the node, if the other members do not have it in their lists
     #[arg(long, value_name = "HOST:PORT", value_parser = Address::parse_dial)]
     peer_addr: Option<Address>,
 
-    /// It stays a learner
+    /// Keep the node a learner instead of promoting it
     #[arg(long)]
     learner: bool,
 
@@ -59,7 +59,7 @@ pub(super) struct Add {
 
 #[derive(Clone, Debug, Args)]
 pub(super) struct ChangeMember {
-    /// Name or id of the member
+    /// Name or ID of the member
     member: String,
 
     #[command(flatten)]
@@ -69,7 +69,7 @@ pub(super) struct ChangeMember {
 /// What all changes have in common.
 #[derive(Clone, Debug, Args)]
 struct Order {
-    /// Only if the members are still those of this configuration, as `member list` shows it
+    /// Apply the change only if this is still the current configuration, as shown by `member list`
     #[arg(long, value_name = "INDEX")]
     expected: Option<u64>,
 
@@ -83,7 +83,7 @@ struct Order {
 /// The flags of `transfer-leader`.
 #[derive(Clone, Debug, Args)]
 pub(super) struct TransferLeader {
-    /// Name or id of the member that is to lead [default: the voter that is furthest]
+    /// Name or ID of the new leader [default: the most up-to-date voter]
     #[arg(long, value_name = "MEMBER")]
     to: Option<String>,
 

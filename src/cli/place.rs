@@ -15,7 +15,7 @@ use crate::types::ClusterId;
 #[derive(Clone, Debug, Args)]
 #[allow(clippy::struct_field_names, reason = "the flags are called so")]
 pub(super) struct PlaceFlags {
-    /// The namespace that the directory is used in
+    /// Namespace in which the directory will be used
     #[arg(
         long,
         value_name = "NAME",
@@ -25,7 +25,7 @@ pub(super) struct PlaceFlags {
     )]
     kube_namespace: Option<String>,
 
-    /// The StatefulSet whose pod uses it
+    /// StatefulSet whose pod will use the directory
     #[arg(
         long,
         value_name = "NAME",
@@ -35,7 +35,7 @@ pub(super) struct PlaceFlags {
     )]
     kube_statefulset: Option<String>,
 
-    /// The ConfigMap that says which cluster was formed: it will name the new one
+    /// Latch ConfigMap, which records the cluster's ID; it is updated to the new cluster
     #[arg(
         long,
         value_name = "NAME",

@@ -20,19 +20,19 @@ const MARGIN: usize = 17;
 /// Arguments of `kuberaft scenario`.
 #[derive(Debug, Args)]
 pub(super) struct ScenarioFlags {
-    /// Which scenario
+    /// Scenario to run
     #[arg(value_name = "NAME", required_unless_present = "list", conflicts_with = "list")]
     name: Option<String>,
-    /// Print the names of all scenarios
+    /// List all scenarios
     #[arg(long)]
     list: bool,
-    /// Other seeds give other times and winners, and the same story
+    /// Random seed; changes timings and election winners, but not the course of the scenario
     #[arg(long, value_name = "N", default_value_t = 1)]
     seed: u64,
-    /// Plant a bug in all nodes, to see the story fail; needs a program built with `--features planted-bugs`
+    /// Plant a bug in all nodes to see the scenario fail; requires a build with `--features planted-bugs`
     #[arg(long, value_name = "BUG", value_parser = parse_plant, conflicts_with = "list")]
     plant: Option<Plant>,
-    /// For people, or one JSON document with every message
+    /// Output format: text, or json (one document with every message)
     #[arg(short, long, value_enum, default_value_t = Format::Text)]
     output: Format,
 }

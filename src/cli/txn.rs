@@ -30,7 +30,7 @@ const EXAMPLE: &str = r#"Example: create both keys if the first does not exist, 
 #[derive(Clone, Debug, Args)]
 #[command(after_help = EXAMPLE)]
 pub(super) struct Txn {
-    /// A file with the transaction in JSON; - is standard input
+    /// File with the transaction in JSON, or - for standard input
     #[arg(default_value = "-")]
     file: PathBuf,
 
@@ -44,7 +44,7 @@ pub(super) struct Txn {
 /// The flags of `compact`.
 #[derive(Clone, Debug, Args)]
 pub(super) struct Compact {
-    /// The oldest revision that can be read afterwards
+    /// Oldest revision to keep readable
     #[arg(value_parser = value_parser!(u64).range(1..))]
     revision: u64,
 

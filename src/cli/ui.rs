@@ -13,7 +13,7 @@ pub(super) struct UiFlags {
     #[command(flatten)]
     client: ClientFlags,
 
-    /// With --kube: the port of this machine that leads to the page until Ctrl-C; 0: any that is free
+    /// With --kube: local port to forward to the web UI until Ctrl-C; 0 picks a free port
     #[arg(long, value_name = "PORT", default_value_t = 0)]
     port: u16,
 }

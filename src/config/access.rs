@@ -33,7 +33,7 @@ pub struct AccessSettings {
 
 #[derive(Clone, Debug, Args)]
 pub(super) struct AccessControlFlags {
-    /// Serve no key while authentication is disabled (true or false)
+    /// Reject all key requests while authentication is disabled (true or false)
     #[arg(
         long,
         value_name = "BOOL",
@@ -47,8 +47,10 @@ pub(super) struct AccessControlFlags {
     )]
     auth_required: bool,
 
-    /// Tokens for passwords: simple, or jwt,sign-method=METHOD,priv-key=FILE[,pub-key=FILE][,ttl=5m] as in etcd. With only
-    /// pub-key, this member verifies tokens and issues none
+    /// Type of token issued for password logins: simple or jwt
+    ///
+    /// As in etcd, jwt takes options: jwt,sign-method=METHOD,priv-key=FILE[,pub-key=FILE][,ttl=5m]. With only
+    /// pub-key, this member verifies tokens but does not issue them.
     #[arg(long, value_name = "KIND", default_value = "simple", help_heading = HEADING)]
     auth_token: String,
 
@@ -56,7 +58,7 @@ pub(super) struct AccessControlFlags {
     #[arg(long, value_name = "DURATION", default_value_t = Span(AuthSettings::default().token_ttl), help_heading = HEADING)]
     auth_token_ttl: Span,
 
-    /// Cost of new password hashes; each step doubles the time of a first login
+    /// Cost factor for new password hashes; each increment doubles the time of a first login
     #[arg(
         long,
         value_name = "COST",
@@ -66,24 +68,28 @@ pub(super) struct AccessControlFlags {
     )]
     bcrypt_cost: u32,
 
-    /// ConfigMap whose key access.yaml declares users, roles and quotas; the leader applies it. Needs --discovery kube
+    /// ConfigMap whose access.yaml key declares users, roles and quotas
+    ///
+    /// The leader applies it. Requires --discovery kube.
     #[arg(long, value_name = "NAME", help_heading = HEADING)]
     auth_configmap: Option<String>,
 
-    /// Accept tokens of Kubernetes service accounts that are projected for this audience
+    /// Accept Kubernetes service account tokens projected for this audience
     #[arg(long, value_name = "NAME", help_heading = HEADING)]
     service_account_audience: Option<String>,
 
-    /// Public keys of their issuer, as a JSON Web Key Set or PEM [default: from the API server]
+    /// Public keys of the token issuer, as a JSON Web Key Set or PEM [default: from the API server]
     #[arg(long, value_name = "FILE", help_heading = HEADING)]
     service_account_keys: Option<PathBuf>,
 
-    /// The issuer that these keys belong to
+    /// Issuer that --service-account-keys belongs to
     #[arg(long, value_name = "URL", help_heading = HEADING)]
     service_account_issuer: Option<String>,
 
-    /// Also ask the API server about each token, every 30 s. It notices a deleted pod, but no service account can
-    /// authenticate while it is away (true or false)
+    /// Also validate each token with the API server, every 30 s (true or false)
+    ///
+    /// This detects deleted pods, but service accounts cannot authenticate while the API server is
+    /// unavailable.
     #[arg(
         long,
         value_name = "BOOL",
@@ -97,11 +103,12 @@ pub(super) struct AccessControlFlags {
     )]
     token_review: bool,
 
-    /// Append an audit log to this file, one JSON object on each line; - is standard output
+    /// Append an audit log to this file (- for standard output), one JSON object per line
     #[arg(long, value_name = "FILE", help_heading = HEADING)]
     audit_log: Option<PathBuf>,
 
-    /// What it records: admin, which is administration and refusals; writes, too; or all [default: admin]
+    /// What to audit: admin (administration and denied requests), writes (also writes) or all [default:
+    /// admin]
     #[arg(long, value_enum, value_name = "LEVEL", hide_possible_values = true, help_heading = HEADING)]
     audit_level: Option<AuditLevel>,
 }

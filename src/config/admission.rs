@@ -7,23 +7,26 @@ use super::units::Span;
 /// Which nodes may join without an administrator.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 pub enum Admit {
-    /// Those of the members' list; in Kubernetes the pods that the StatefulSet wants
+    /// Nodes in the member list; in Kubernetes, pods within the StatefulSet's replica count
     #[default]
     Names,
-    /// Every node that asks
+    /// Any node that asks to join
     Anyone,
 }
 
 /// The flags of admission.
 #[derive(Clone, Debug, Args)]
 pub(super) struct AdmissionFlags {
-    /// Which nodes may join without `kuberaft member add`: those of the members' --initial-cluster (in Kubernetes the pods
-    /// that the StatefulSet wants), or anyone
+    /// Which nodes may join without `kuberaft member add`
+    ///
+    /// Either those named in the members' --initial-cluster (in Kubernetes, the pods within the StatefulSet's
+    /// replica count), or anyone.
     #[arg(long, value_name = "WHO", value_enum, default_value_t, help_heading = "Cluster")]
     pub(super) admit: Admit,
 
-    /// For how long a member must have been silent before a new node under its name replaces it; in Kubernetes the name's
-    /// new pod does so after ten election timeouts
+    /// How long a member must be silent before a new node with the same name replaces it
+    ///
+    /// In Kubernetes, a new pod with that name replaces it after ten election timeouts.
     #[arg(long, value_name = "DURATION", default_value = "60s", help_heading = "Cluster")]
     pub(super) replace_after: Span,
 }

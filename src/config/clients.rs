@@ -12,14 +12,17 @@ use crate::service::AdminAccess;
 /// The flags of the client port.
 #[derive(Clone, Debug, Args)]
 pub(super) struct ClientPortFlags {
-    /// Further hosts under which clients reach this node: names, *.name for all names below, or * for any. Addresses,
-    /// single labels, the names of advertised addresses and certificates, and names below localhost, local, internal and
-    /// svc are allowed without it
+    /// Additional host names that clients may use: a name, *.name for all subdomains, or * for any
+    ///
+    /// Always allowed: IP addresses, single-label names, names in advertised addresses and certificates, and
+    /// names under localhost, local, internal and svc.
     #[arg(long, value_name = "HOST,…", value_delimiter = ',', help_heading = "Access")]
     allowed_hosts: Vec<AllowedHost>,
 
-    /// Who may change members, transfer leadership and take snapshots: loopback, requests from this machine and from
-    /// administrators with a client certificate or token; network, all clients
+    /// Who may change membership, transfer leadership and take snapshots
+    ///
+    /// loopback allows requests from this machine, and administrators with a client certificate or token.
+    /// network allows all clients.
     #[arg(
         long,
         value_enum,
@@ -30,25 +33,28 @@ pub(super) struct ClientPortFlags {
     )]
     admin_access: AdminAccess,
 
-    /// Memory for the bodies of requests in progress; further requests wait, and get 429 at their deadline [default: 1/64
-    /// of the memory limit, between 8MiB and 20MiB]
+    /// Memory for in-flight request bodies [default: 1/64 of the memory limit, between 8MiB and 20MiB]
+    ///
+    /// When it is used up, requests wait, and fail with 429 at their deadline.
     #[arg(long, value_name = "SIZE", help_heading = "Limits")]
     request_memory: Option<Size>,
 
-    /// Memory for large values on their way to clients; further requests wait, and get 429 at their deadline [default:
-    /// 1/32 of the memory limit, between 16MiB and 256MiB]
+    /// Memory for large values in in-flight responses [default: 1/32 of the memory limit, between 16MiB and
+    /// 256MiB]
+    ///
+    /// When it is used up, requests wait, and fail with 429 at their deadline.
     #[arg(long, value_name = "SIZE", help_heading = "Limits")]
     answer_memory: Option<Size>,
 
-    /// A watcher of the etcd v3 API that asked for it hears after this time without changes how far it is; at least 100ms
+    /// Interval between progress notifications to idle etcd v3 watchers that request them; minimum 100ms
     #[arg(long, value_name = "DURATION", default_value = "10m", help_heading = "Timing")]
     watch_progress_interval: Span,
 
-    /// Log requests of clients that take this long, at most one line a second
+    /// Log client requests that take at least this long, at most one line per second
     #[arg(long, value_name = "DURATION", default_value = "1s", help_heading = "Process")]
     slow_request: Span,
 
-    /// The version of etcd that clients are told: they decide by it what they may ask for
+    /// etcd version to report to clients, which use it to detect supported features
     #[arg(long, value_name = "VERSION", default_value = "3.6.0", value_parser = version, help_heading = "Access")]
     etcd_version: String,
 }

@@ -9,7 +9,7 @@ use crate::api::http::ConnectionSettings;
 /// The flags of connections.
 #[derive(Clone, Debug, Args)]
 pub(super) struct ConnectionFlags {
-    /// Most concurrent streams, such as watches, on one HTTP/2 connection
+    /// Maximum concurrent streams, such as watches, per HTTP/2 connection
     #[arg(
         long,
         value_name = "COUNT",
@@ -19,12 +19,12 @@ pub(super) struct ConnectionFlags {
     )]
     streams_max: u32,
 
-    /// Memory of each port for HTTP/2 streams, and for request bodies that wait for their turn [default: 1/8 of the memory
-    /// limit, between 96MiB and 1GiB]
+    /// Memory per port for HTTP/2 streams and queued request bodies [default: 1/8 of the memory limit,
+    /// between 96MiB and 1GiB]
     #[arg(long, value_name = "SIZE", help_heading = "Limits")]
     stream_memory: Option<Size>,
 
-    /// Silence after which a client is probed, by TCP keep-alive and HTTP/2 ping; 0 turns probes off
+    /// Idle time before a client is probed with TCP keep-alive and HTTP/2 ping; 0 disables probes
     #[arg(
         long,
         value_name = "DURATION",
@@ -33,7 +33,7 @@ pub(super) struct ConnectionFlags {
     )]
     keepalive_interval: Span,
 
-    /// Time for a client to respond to a probe before its connection is closed; 0 turns probes off
+    /// Time to wait for a response to a probe before closing the connection; 0 disables probes
     #[arg(
         long,
         value_name = "DURATION",

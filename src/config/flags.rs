@@ -18,10 +18,10 @@ use super::versions::VersionFlags;
 use crate::raft;
 use crate::types::{Address, Name};
 
-const LAYERS: &str = "Each flag is also an environment variable (--client-addr is KUBERAFT_CLIENT_ADDR) and a key of \
-    the file given by --config. A flag wins over the environment, the environment over the file.\n\
-    Durations look like 300ms, 1.5s or 1h30m; sizes like 4096, 512Mi, 1.5MiB or 1GB. The address :7001 listens on all \
-    interfaces.";
+const LAYERS: &str = "Every flag can also be set as an environment variable (--client-addr is \
+    KUBERAFT_CLIENT_ADDR) or as a key in the --config file. Flags override the environment, which overrides \
+    the file.\nDurations look like 300ms, 1.5s or 1h30m; sizes like 4096, 512Mi, 1.5MiB or 1GB. The address \
+    :7001 listens on all interfaces.";
 
 /// The flags of `serve`, each value well-formed on its own.
 #[derive(Clone, Debug, Args)]
@@ -32,24 +32,30 @@ pub struct Flags {
     #[arg(long, value_name = "FILE")]
     pub(super) config: Option<PathBuf>,
 
-    /// Name of this node; must be in --initial-cluster if that is given, unless --join is given too [default: 1 for a
-    /// cluster of one]
+    /// Name of this node [default: 1 for a single-node cluster]
+    ///
+    /// Must be listed in --initial-cluster, if that is set, unless --join is also set.
     #[arg(long, value_name = "NAME", visible_alias = "raft_id", help_heading = "Cluster")]
     pub(super) name: Option<Name>,
 
-    /// All first members, this node included, as name/host:port with the port of --peer-addr; the first one forms
-    /// the cluster once all have answered. A node that comes later is given some members to ask [default: this node
-    /// alone]
+    /// Initial members, including this node, as name/host:port [default: this node alone]
+    ///
+    /// The port is that of --peer-addr. The first member forms the cluster once all have responded. For a
+    /// node that joins later, list some existing members to contact.
     #[arg(long, value_name = "NAME/HOST:PORT,…", visible_alias = "raft_cluster", help_heading = "Cluster")]
     pub(super) initial_cluster: Option<InitialCluster>,
 
-    /// What a node without data does when its peers have a cluster: auto, it asks to be added, unless it was removed
-    /// from it; always, also if it was removed; wait, it waits until an administrator adds it [default: auto]
+    /// How a node without data joins an existing cluster: auto, always or wait [default: auto]
+    ///
+    /// auto asks to be added, unless the node was removed from the cluster. always asks even after a removal.
+    /// wait waits until an administrator adds it.
     #[arg(long, value_enum, value_name = "HOW", hide_possible_values = true, help_heading = "Cluster")]
     pub(super) join: Option<Join>,
 
-    /// A node without data may form a new cluster; false: it only joins the cluster of its peers, so that empty volumes
-    /// never look like a healthy, empty store. Not with --discovery kube (true or false)
+    /// Allow a node without data to form a new cluster (true or false)
+    ///
+    /// If false, the node only joins its peers' cluster, so that empty volumes never look like a healthy,
+    /// empty store. Cannot be used with --discovery kube.
     #[arg(
         long,
         value_name = "BOOL",
@@ -63,7 +69,7 @@ pub struct Flags {
     )]
     pub(super) form_cluster: bool,
 
-    /// How the other members are found: static, by --initial-cluster; kube, by the StatefulSet that this pod belongs to
+    /// How to discover the other members: static (--initial-cluster) or kube (this pod's StatefulSet)
     #[arg(
         long,
         value_enum,
@@ -74,11 +80,11 @@ pub struct Flags {
     )]
     pub(super) discovery: Discovery,
 
-    /// Folder for this node's data, kept over restarts [default: ./kuberaft-data/<name>]
+    /// Directory for this node's persistent data [default: ./kuberaft-data/<name>]
     #[arg(long, value_name = "DIR", help_heading = "Cluster")]
     pub(super) data_dir: Option<PathBuf>,
 
-    /// Where clients connect (HTTP)
+    /// Address to listen on for clients (HTTP)
     #[arg(
         long,
         value_name = "HOST:PORT",
@@ -89,7 +95,7 @@ pub struct Flags {
     )]
     pub(super) client_addr: Address,
 
-    /// Where the other members connect
+    /// Address to listen on for peers
     #[arg(
         long,
         value_name = "HOST:PORT",
@@ -100,26 +106,25 @@ pub struct Flags {
     )]
     pub(super) peer_addr: Address,
 
-    /// Where /livez, /readyz, /metrics, /ui and the status are served besides the client address, never under TLS [default:
-    /// nowhere else]
+    /// Additional address that serves /livez, /readyz, /metrics, /ui and the status, never with TLS [default:
+    /// none]
     #[arg(long, value_name = "HOST:PORT", value_parser = Address::parse_listen, help_heading = "Addresses")]
     pub(super) ops_addr: Option<Address>,
 
-    /// Where clients connect besides the client address, with all of its APIs: for clients of etcd, which expect port
-    /// 2379 [default: nowhere else]
+    /// Additional client address with all APIs, for etcd clients that expect port 2379 [default: none]
     #[arg(long, value_name = "HOST:PORT", value_parser = Address::parse_listen, help_heading = "Addresses")]
     pub(super) etcd_addr: Option<Address>,
 
-    /// Client address that others are told [default: the value of --client-addr; if that is a wildcard such as
-    /// 0.0.0.0, the host this node has in --initial-cluster]
+    /// Client address to advertise [default: --client-addr; if that is a wildcard such as 0.0.0.0, this
+    /// node's host in --initial-cluster]
     #[arg(long, value_name = "HOST:PORT", value_parser = Address::parse_listen, help_heading = "Addresses")]
     pub(super) advertise_client_addr: Option<Address>,
 
-    /// Peer address that others are told [default: this node's in --initial-cluster, else the value of --peer-addr]
+    /// Peer address to advertise [default: this node's entry in --initial-cluster, otherwise --peer-addr]
     #[arg(long, value_name = "HOST:PORT", value_parser = Address::parse_listen, help_heading = "Addresses")]
     pub(super) advertise_peer_addr: Option<Address>,
 
-    /// Tell peers no address: each has its own one for this node in --initial-cluster, as `chaos` gives them.
+    /// Advertise no peer address, so each peer uses its own --initial-cluster entry, as `chaos` requires.
     #[arg(
         long,
         action = ArgAction::Set,
@@ -130,8 +135,10 @@ pub struct Flags {
     )]
     pub(super) hide_peer_addr: Option<bool>,
 
-    /// Time without a leader after which a node starts an election; each time is drawn between once and twice this.
-    /// Longer where links or disks are slow
+    /// Time without a leader before a node starts an election
+    ///
+    /// Each timeout is randomized between one and two times this value, and extended when links or disks are
+    /// slow.
     #[arg(
         long,
         value_name = "DURATION",
@@ -140,7 +147,7 @@ pub struct Flags {
     )]
     pub(super) election_timeout: Span,
 
-    /// Time between a leader's heartbeats; at most half of the election timeout
+    /// Interval between the leader's heartbeats; at most half the election timeout
     #[arg(
         long,
         value_name = "DURATION",
@@ -149,7 +156,7 @@ pub struct Flags {
     )]
     pub(super) heartbeat_interval: Span,
 
-    /// Ask whether an election could be won before starting one (true or false)
+    /// Run a pre-vote, to check that an election can be won before starting it (true or false)
     #[arg(
         long,
         value_name = "BOOL",
@@ -163,7 +170,7 @@ pub struct Flags {
     )]
     pub(super) pre_vote: bool,
 
-    /// A leader that no majority answers steps down (true or false)
+    /// Make the leader step down when it loses contact with a quorum (true or false)
     #[arg(
         long,
         value_name = "BOOL",
@@ -177,8 +184,9 @@ pub struct Flags {
     )]
     pub(super) check_quorum: bool,
 
-    /// A leader whose disk takes longer than this for a write steps down, so that another one leads; at least twice
-    /// the election timeout is waited
+    /// Make the leader step down when a disk write takes longer than this
+    ///
+    /// The effective timeout is at least twice the election timeout.
     #[arg(
         long,
         value_name = "DURATION",
@@ -187,8 +195,10 @@ pub struct Flags {
     )]
     pub(super) disk_stall_timeout: Span,
 
-    /// The leader answers reads without asking the others each time, while a majority has promised to elect nobody else;
-    /// set it on all nodes or on none. Depends on --clock-drift-ppm (true or false)
+    /// Serve reads under a leader lease, without a quorum round trip for each (true or false)
+    ///
+    /// The lease holds while a majority has promised not to elect another leader, and relies on
+    /// --clock-drift-ppm. Set this on all nodes or on none.
     #[arg(
         long,
         value_name = "BOOL",
@@ -202,7 +212,7 @@ pub struct Flags {
     )]
     pub(super) lease_reads: bool,
 
-    /// How much faster than another one a node's clock may run, in millionths, for --lease-reads
+    /// Maximum clock drift between nodes, in parts per million, for --lease-reads
     #[arg(
         long,
         value_name = "PPM",
@@ -211,51 +221,54 @@ pub struct Flags {
     )]
     pub(super) clock_drift_ppm: u32,
 
-    /// Longest time a client's request may take before it is answered with 503 or 504
+    /// Maximum time a client request may take before it fails with 503 or 504
     #[arg(long, value_name = "DURATION", default_value = "5s", help_heading = "Timing")]
     pub(super) request_timeout: Span,
 
-    /// Longest time to finish what is in flight after SIGTERM
+    /// Maximum time to finish in-flight requests after SIGTERM
     #[arg(long, value_name = "DURATION", default_value = "10s", help_heading = "Timing")]
     pub(super) shutdown_timeout: Span,
 
-    /// How long to continue to serve after SIGTERM, not ready and no longer leading, so that clients are sent elsewhere
-    /// first
+    /// How long to keep serving after SIGTERM, so that clients can be routed elsewhere
+    ///
+    /// During this time the node reports not ready and is no longer the leader.
     #[arg(long, value_name = "DURATION", default_value = "0s", help_heading = "Timing")]
     pub(super) shutdown_delay: Span,
 
-    /// How long to wait for another process that still holds the data folder [default: 10s; in Kubernetes as long as it
-    /// takes]
+    /// How long to wait for another process to release the data directory [default: 10s; unlimited in
+    /// Kubernetes]
     #[arg(long, value_name = "DURATION", help_heading = "Timing")]
     pub(super) lock_timeout: Option<Span>,
 
-    /// Longest time between checkpoints of the applied state; a restart replays what came after the latest one
+    /// Maximum interval between checkpoints of the applied state
+    ///
+    /// A restart replays the log from the latest checkpoint.
     #[arg(long, value_name = "DURATION", default_value = "5s", help_heading = "Timing")]
     pub(super) checkpoint_interval: Span,
 
-    /// Time between two times that the log's older files are read again, slowly, to find what the disk lost; 0 turns this
-    /// off
+    /// Interval between scrubs, which slowly reread older log segments to detect corruption; 0 disables them
     #[arg(long, value_name = "DURATION", default_value = "24h", help_heading = "Timing")]
     pub(super) log_scrub_interval: Span,
 
-    /// Free space on the data folder's disk below which this node takes no more entries; 0 turns this off
+    /// Stop accepting log entries when free space on the data disk falls below this; 0 disables the reserve
     #[arg(long, value_name = "SIZE", default_value = "192MiB", help_heading = "Limits")]
     pub(super) disk_reserve: Size,
 
-    /// Largest key; at most 20KiB
+    /// Maximum key size, up to 20KiB
     #[arg(long, value_name = "SIZE", default_value = "4KiB", help_heading = "Limits")]
     pub(super) key_bytes_max: Size,
 
-    /// Largest value
+    /// Maximum value size
     #[arg(long, value_name = "SIZE", default_value = "1536KiB", help_heading = "Limits")]
     pub(super) value_bytes_max: Size,
 
-    /// Largest request, key and value and all else together; at most 11MiB
+    /// Maximum request size, including key, value and overhead, up to 11MiB
     #[arg(long, value_name = "SIZE", default_value = "2MiB", help_heading = "Limits")]
     pub(super) request_bytes_max: Size,
 
-    /// Entries of the log kept behind what the state on disk covers: a node that was away and lacks no more gets them,
-    /// one that lacks more gets the whole state
+    /// Number of log entries to keep behind the last checkpoint
+    ///
+    /// A node that lags by no more than this catches up from the log; otherwise it receives a snapshot.
     #[arg(
         long,
         value_name = "COUNT",
@@ -264,7 +277,7 @@ pub struct Flags {
     )]
     pub(super) trailing_entries: u64,
 
-    /// Entries kept beyond those, at most, for nodes that lag or are being sent the whole state
+    /// Maximum number of additional entries to keep for nodes that lag or are receiving a snapshot
     #[arg(
         long,
         value_name = "COUNT",
@@ -273,7 +286,7 @@ pub struct Flags {
     )]
     pub(super) transfer_log_entries_max: u64,
 
-    /// Size of the log's files; what nobody needs any more is dropped file by file
+    /// Size of each log segment file; the log is trimmed one segment at a time
     #[arg(long, value_name = "SIZE", default_value = "64MiB", help_heading = "Storage")]
     pub(super) log_segment_bytes: Size,
 
@@ -298,40 +311,42 @@ pub struct Flags {
     #[command(flatten)]
     pub(super) versions: VersionFlags,
 
-    /// The pod's namespace
+    /// Namespace of this pod
     #[arg(long, value_name = "NAME", hide_short_help = true, help_heading = "Kubernetes")]
     pub(super) kube_namespace: Option<String>,
 
-    /// The StatefulSet that the pod, which --name names, belongs to
+    /// StatefulSet of this pod, whose name is given by --name
     #[arg(long, value_name = "NAME", hide_short_help = true, help_heading = "Kubernetes")]
     pub(super) kube_statefulset: Option<String>,
 
-    /// The headless Service of its pods
+    /// Headless Service of the StatefulSet
     #[arg(long, value_name = "NAME", hide_short_help = true, help_heading = "Kubernetes")]
     pub(super) kube_service: Option<String>,
 
-    /// The ConfigMap that says which cluster was formed; it must exist
+    /// Latch ConfigMap, which records the ID of the formed cluster; it must exist
     #[arg(long, value_name = "NAME", hide_short_help = true, help_heading = "Kubernetes")]
     pub(super) kube_latch: Option<String>,
 
-    /// Most pods that become members
+    /// Maximum number of pods that become members
     #[arg(long, value_name = "COUNT", default_value_t = 9, value_parser = clap::value_parser!(u32).range(1..=9), hide_short_help = true, help_heading = "Kubernetes")]
     pub(super) kube_max_members: u32,
 
-    /// The pod's address, which others are told unless --advertise-client-addr is given
+    /// IP address of this pod, advertised unless --advertise-client-addr is set
     #[arg(long, value_name = "IP", hide_short_help = true, help_heading = "Kubernetes")]
     pub(super) pod_ip: Option<IpAddr>,
 
-    /// Cores that this node is meant to use, if fewer than it can; sets the default of --worker-threads
+    /// Number of cores to use, if fewer than are available; sets the default of --worker-threads
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u16).range(1..), hide_short_help = true, help_heading = "Process")]
     pub(super) cpus: Option<u16>,
 
-    /// Threads that serve clients; as many, up to four, serve peers [default: half of the cores, from 2 to 16; 1 with fewer than
-    /// four cores]
+    /// Number of threads serving clients [default: half the cores, from 2 to 16; 1 with fewer than four
+    /// cores]
+    ///
+    /// The same number of threads, up to four, serves peers.
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u16).range(1..=256), help_heading = "Process")]
     pub(super) worker_threads: Option<u16>,
 
-    /// Format of the log on standard error: text, or json with one object a line
+    /// Format of the log on standard error: text, or json (one object per line)
     #[arg(
         long,
         value_enum,
@@ -342,11 +357,11 @@ pub struct Flags {
     )]
     pub(super) log_format: LogFormat,
 
-    /// What is logged: error, warn, info, debug or trace, also for parts of the program: warn,kuberaft=debug
+    /// Log level: error, warn, info, debug or trace, optionally per module, as in warn,kuberaft=debug
     #[arg(long, value_name = "LEVEL", default_value = "info", help_heading = "Process")]
     pub(super) log_level: String,
 
-    /// End when the parent, the process of this id, does; `dev` starts its nodes so.
+    /// Exit when the parent process with this ID exits; used by `dev`.
     #[arg(long, value_name = "PID", hide = true)]
     pub(super) exit_with_parent: Option<u32>,
 }
@@ -354,30 +369,30 @@ pub struct Flags {
 /// How members find each other.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 pub enum Discovery {
-    /// By the list in --initial-cluster
+    /// Use the list in --initial-cluster
     #[default]
     Static,
-    /// By a StatefulSet
+    /// Use the pod's StatefulSet
     Kube,
 }
 
 /// What a node without data does when its peers have a cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Join {
-    /// Asks to be added, unless it was removed
+    /// Ask to be added, unless previously removed
     Auto,
-    /// Asks to be added
+    /// Always ask to be added
     Always,
-    /// Waits until it is added
+    /// Wait to be added
     Wait,
 }
 
 /// How log lines look.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 pub enum LogFormat {
-    /// For people
+    /// Human-readable text
     #[default]
     Text,
-    /// One JSON object a line
+    /// One JSON object per line
     Json,
 }

@@ -9,26 +9,29 @@ use crate::replica::RetentionSettings;
 /// By what history is forgotten.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 pub(super) enum CompactionMode {
-    /// Its age
+    /// Retain history by age
     #[default]
     Periodic,
-    /// The number of revisions
+    /// Retain a number of revisions
     Revision,
 }
 
 /// The flags of the state's size.
 #[derive(Clone, Debug, Args)]
 pub(super) struct RetentionFlags {
-    /// Size of all keys in memory above which nothing can be added, until a tenth of this is free again. The leader's value
-    /// counts [default: a quarter of the memory limit, at most 8GiB]
+    /// Maximum in-memory size of all keys [default: a quarter of the memory limit, at most 8GiB]
+    ///
+    /// Above it, nothing can be added until a tenth of the quota is free again. The leader's value applies.
     #[arg(long, value_name = "SIZE", help_heading = "Storage")]
     quota_bytes: Option<Size>,
 
-    /// Keep at least this much of the log while the disk has room, so that `kuberaft archive` can catch up after an interruption
+    /// Minimum amount of log to retain while disk space allows, so that `kuberaft archive` can catch up after
+    /// an interruption
     #[arg(long, value_name = "SIZE", default_value = "0", hide_short_help = true, help_heading = "Storage")]
     pub(super) log_retention_bytes: Size,
 
-    /// What --auto-compaction-retention is: periodic, a duration; revision, a number of revisions
+    /// How to interpret --auto-compaction-retention: periodic (a duration) or revision (a number of
+    /// revisions)
     #[arg(
         long,
         value_enum,
@@ -39,7 +42,7 @@ pub(super) struct RetentionFlags {
     )]
     auto_compaction_mode: CompactionMode,
 
-    /// How much history is kept for reads of earlier revisions and for watches; 0: as much as there is room for
+    /// How much history to keep for watches and reads at earlier revisions; 0 keeps as much as fits
     #[arg(long, value_name = "DURATION|COUNT", default_value = "10m", help_heading = "Storage")]
     auto_compaction_retention: String,
 }

@@ -21,9 +21,11 @@ const CERTIFICATE_LIFETIME: Duration = Duration::from_hours(24);
 #[derive(Clone, Debug, Default, Args)]
 #[expect(clippy::struct_field_names, reason = "they are the names of the flags")]
 pub struct PeerTlsFlags {
-    /// File with a secret that all members share, of which each makes its own certificate: TLS among members with nothing
-    /// else to set up. At least 32 random bytes; `openssl rand -base64 32` makes one. A second line is a second secret, which
-    /// is trusted, too; a line that begins with # is a comment. See docs/tls.md for how to replace one
+    /// File with a secret shared by all members, which enables peer TLS with no further setup
+    ///
+    /// Each member derives its own certificate from the secret. Use at least 32 random bytes, for example
+    /// from `openssl rand -base64 32`. A second line holds a second secret that is also trusted; lines
+    /// starting with # are comments. See docs/tls.md for how to rotate the secret.
     #[arg(
         long,
         value_name = "FILE",
@@ -33,21 +35,24 @@ pub struct PeerTlsFlags {
     )]
     peer_secret_file: Option<PathBuf>,
 
-    /// This node's certificate for the other members (PEM, its chain behind it); with its key and --peer-tls-ca it turns
-    /// on TLS among members, which all of them must have
+    /// Peer certificate of this node (PEM, followed by its chain)
+    ///
+    /// Together with --peer-tls-key and --peer-tls-ca, enables peer TLS, which all members must then use.
     #[arg(long, value_name = "FILE", env = "KUBERAFT_PEER_TLS_CERT", hide_env = true, help_heading = "TLS")]
     peer_tls_cert: Option<PathBuf>,
 
-    /// The key of that certificate (PEM)
+    /// Private key for --peer-tls-cert (PEM)
     #[arg(long, value_name = "FILE", env = "KUBERAFT_PEER_TLS_KEY", hide_env = true, help_heading = "TLS")]
     peer_tls_key: Option<PathBuf>,
 
-    /// Certificates of the authorities that members' certificates must be of (PEM)
+    /// CA certificates used to verify peers (PEM)
     #[arg(long, value_name = "FILE", env = "KUBERAFT_PEER_TLS_CA", hide_env = true, help_heading = "TLS")]
     peer_tls_ca: Option<PathBuf>,
 
-    /// A DNS name for which the certificate of every connecting member must be valid, where the authority signs for
-    /// others, too [default: any certificate of the authority will do]
+    /// DNS name that every connecting peer's certificate must be valid for [default: accept any certificate
+    /// from the CA]
+    ///
+    /// Use this if the CA also issues certificates to others.
     #[arg(
         long,
         value_name = "NAME",
@@ -64,12 +69,14 @@ pub(super) struct NodeTlsFlags {
     #[command(flatten)]
     peer: PeerTlsFlags,
 
-    /// The same secret in a Secret of Kubernetes of this name, under the key `secret`; the first member fills an empty one
+    /// Kubernetes Secret that holds the peer secret under the key `secret`; if empty, the first member fills
+    /// it
     #[arg(long, value_name = "NAME", hide_short_help = true, help_heading = "Kubernetes")]
     kube_peer_secret: Option<String>,
 
-    /// Let members talk without TLS on an address that other machines can reach. Whoever can connect to --peer-addr can
-    /// then change or delete all data (true or false)
+    /// Allow peer traffic without TLS on an address that other machines can reach (true or false)
+    ///
+    /// Anyone who can connect to --peer-addr can then change or delete all data.
     #[arg(
         long,
         value_name = "BOOL",
@@ -83,24 +90,26 @@ pub(super) struct NodeTlsFlags {
     )]
     insecure_peers: bool,
 
-    /// For how long a certificate is valid that is made of the secret; another one is made at half of that.
+    /// Lifetime of certificates derived from the peer secret; they are renewed at half of it.
     #[arg(long, value_name = "DURATION", hide = true)]
     peer_certificate_lifetime: Option<Span>,
 
-    /// This node's certificate for clients (PEM, its chain behind it); with its key it makes the client port speak https
-    /// only. --ops-addr stays plain, for probes
+    /// Server certificate presented to clients (PEM, followed by its chain)
+    ///
+    /// Together with --client-tls-key, makes the client port serve HTTPS only. --ops-addr stays plain HTTP,
+    /// for probes.
     #[arg(long, value_name = "FILE", help_heading = "TLS")]
     client_tls_cert: Option<PathBuf>,
 
-    /// The key of that certificate (PEM)
+    /// Private key for --client-tls-cert (PEM)
     #[arg(long, value_name = "FILE", help_heading = "TLS")]
     client_tls_key: Option<PathBuf>,
 
-    /// Certificates of the authorities that clients' certificates must be of (PEM) [default: clients need none]
+    /// CA certificates used to verify clients (PEM) [default: no client certificate required]
     #[arg(long, value_name = "FILE", help_heading = "TLS")]
     client_tls_client_ca: Option<PathBuf>,
 
-    /// Time between two looks whether these files have changed; SIGHUP makes the node look at once
+    /// How often to check the TLS files for changes; SIGHUP reloads them immediately
     #[arg(long, value_name = "DURATION", default_value = "30s", help_heading = "TLS")]
     tls_reload_interval: Span,
 }

@@ -8,7 +8,7 @@ use crate::types::FeatureLevel;
 /// What a node may understand.
 #[derive(Clone, Debug, Args)]
 pub(super) struct VersionFlags {
-    /// For tests of upgrades: the highest feature level that this node understands. Level 1 is only for them
+    /// Highest feature level that this node supports, for upgrade tests; level 1 exists only for such tests
     #[arg(long, value_name = "LEVEL", default_value_t = own_level(), value_parser = clap::value_parser!(u64).range(..=own_level()), hide = true)]
     feature_level: u64,
 }

@@ -27,26 +27,30 @@ const DOCUMENT: &str = "Example of a document:
 
 #[derive(Clone, Debug, Subcommand)]
 pub(in crate::cli) enum AuthCommand {
-    /// Require a user with permission for every request. The user `root` must hold the role `root`
+    /// Enable authentication and check permissions on every request
+    ///
+    /// The user `root` must have the role `root`.
     Enable(AccessFlags),
-    /// Let every client read and write every key. Users and roles stay
+    /// Disable authentication, letting every client read and write every key
+    ///
+    /// Users and roles are kept.
     Disable(AccessFlags),
     /// Print whether authentication is enabled
     Status(AccessFlags),
-    /// Make the declared users, roles and quotas those of a document, in one step
+    /// Apply a document that declares users, roles and quotas, atomically
     #[command(after_help = DOCUMENT)]
     Apply(ApplyFlags),
-    /// Print whether a request would be allowed; the exit code is 1 if not
+    /// Check whether a request would be allowed; exits with 1 if not
     CanI(CanIFlags),
-    /// Print a token for the password of --user
+    /// Log in as --user with a password and print the token
     Login(AccessFlags),
 }
 
 #[derive(Clone, Debug, Args)]
 pub(in crate::cli) struct ApplyFlags {
-    /// The document, in YAML or JSON
+    /// Document to apply, in YAML or JSON
     file: PathBuf,
-    /// Only print what would change
+    /// Print the changes without applying them
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
@@ -55,12 +59,12 @@ pub(in crate::cli) struct ApplyFlags {
 
 #[derive(Clone, Debug, Args)]
 pub(in crate::cli) struct CanIFlags {
-    /// What the request would do
+    /// Type of access to check
     #[arg(value_enum)]
     access: AccessArgument,
     #[command(flatten)]
     keys: RangeFlags,
-    /// Ask for another user; only root may
+    /// Check as another user (root only)
     #[arg(long = "as", value_name = "USER")]
     other: Option<String>,
     #[command(flatten)]

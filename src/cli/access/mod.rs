@@ -29,7 +29,7 @@ pub(super) struct AccessFlags {
 /// A user, role or quota, by name.
 #[derive(Clone, Debug, Args)]
 pub(super) struct NamedFlags {
-    /// Its name
+    /// Name of the user, role or quota
     name: String,
     #[command(flatten)]
     common: AccessFlags,
@@ -41,22 +41,22 @@ enum AccessArgument {
     Read,
     /// Put and delete keys, without reading them
     Write,
-    /// Both
+    /// Read and write keys
     Readwrite,
 }
 
 /// Some keys.
 #[derive(Clone, Debug, Args)]
 struct RangeFlags {
-    /// A key; with --prefix, --to or --from-key, the start of a range
+    /// Key, or the start of a range with --prefix, --to or --from-key
     key: OsString,
-    /// All keys that begin with KEY
+    /// Match all keys with the prefix KEY
     #[arg(long, conflicts_with_all = ["to", "from_key"])]
     prefix: bool,
-    /// The keys from KEY to before this one
+    /// Match the keys from KEY up to, but not including, this key
     #[arg(long, value_name = "END", conflicts_with = "from_key")]
     to: Option<OsString>,
-    /// All keys from KEY on
+    /// Match all keys greater than or equal to KEY
     #[arg(long)]
     from_key: bool,
 }

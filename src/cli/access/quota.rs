@@ -12,27 +12,27 @@ use crate::config::Size;
 
 #[derive(Clone, Debug, Subcommand)]
 pub(in crate::cli) enum QuotaCommand {
-    /// Limit the keys with a prefix, or replace the quota of this name
+    /// Create or replace a quota on a key prefix
     #[command(
         after_help = "Example: kuberaft quota set team-a --prefix /team-a/ --max-bytes 100MiB --max-keys 50000"
     )]
     Set(SetQuotaFlags),
-    /// Delete a quota. Its keys stay
+    /// Delete a quota, keeping its keys
     Delete(NamedFlags),
-    /// Print the quotas and their usage
+    /// List quotas and their usage
     List(AccessFlags),
 }
 
 #[derive(Clone, Debug, Args)]
 #[command(group = ArgGroup::new("limits").required(true).multiple(true))]
 pub(in crate::cli) struct SetQuotaFlags {
-    /// The keys that begin so count for the quota
+    /// Key prefix that the quota applies to
     #[arg(long)]
     prefix: OsString,
-    /// Most bytes of keys and values, without history
+    /// Maximum total size of keys and values, excluding history
     #[arg(long, value_name = "SIZE", group = "limits")]
     max_bytes: Option<Size>,
-    /// Most keys
+    /// Maximum number of keys
     #[arg(long, value_name = "COUNT", group = "limits")]
     max_keys: Option<u64>,
     #[command(flatten)]

@@ -13,20 +13,20 @@ pub(in crate::cli) enum RoleCommand {
     Add(NamedFlags),
     /// Delete a role, and revoke it from all users
     Delete(NamedFlags),
-    /// Allow a role to read or write some keys
+    /// Grant a role access to a key or range
     #[command(after_help = "Example: kuberaft role grant team-a readwrite /team-a/ --prefix")]
     Grant(GrantPermissionFlags),
-    /// Take away a role's permission for exactly these keys
+    /// Revoke a role's permission on exactly this key or range
     Revoke(RevokePermissionFlags),
-    /// Print the roles and their permissions
+    /// List roles and their permissions
     List(AccessFlags),
 }
 
 #[derive(Clone, Debug, Args)]
 pub(in crate::cli) struct GrantPermissionFlags {
-    /// The role
+    /// Role name
     role: String,
-    /// What it may do
+    /// Type of access to grant
     #[arg(value_enum)]
     access: AccessArgument,
     #[command(flatten)]
@@ -37,7 +37,7 @@ pub(in crate::cli) struct GrantPermissionFlags {
 
 #[derive(Clone, Debug, Args)]
 pub(in crate::cli) struct RevokePermissionFlags {
-    /// The role
+    /// Role name
     role: String,
     #[command(flatten)]
     keys: RangeFlags,

@@ -11,24 +11,28 @@ use crate::client::wire::AccessRequest;
 
 #[derive(Clone, Debug, Subcommand)]
 pub(in crate::cli) enum UserCommand {
-    /// Add a user. The password is asked for, or read from standard input
+    /// Add a user
+    ///
+    /// Prompts for the password, or reads it from standard input.
     Add(AddUserFlags),
     /// Delete a user
     Delete(NamedFlags),
-    /// Give a user another password, which ends its tokens and watches
+    /// Change a user's password, revoking its tokens and closing its watches
     Passwd(PasswordFlags),
-    /// Grant a user a role
+    /// Grant a role to a user
     Grant(HolderFlags),
     /// Revoke a role from a user
     Revoke(HolderFlags),
-    /// Print the users and their roles
+    /// List users and their roles
     List(AccessFlags),
 }
 
 #[derive(Clone, Debug, Args)]
 pub(in crate::cli) struct AddUserFlags {
-    /// The user authenticates by a certificate with this common name, or as the service account
-    /// system:serviceaccount:NAMESPACE:NAME
+    /// Create the user without a password
+    ///
+    /// The user authenticates with a client certificate that has this common name, or as the service account
+    /// system:serviceaccount:NAMESPACE:NAME.
     #[arg(long, conflicts_with = "new_password_file")]
     no_password: bool,
     #[command(flatten)]
@@ -46,9 +50,9 @@ pub(in crate::cli) struct PasswordFlags {
 
 #[derive(Clone, Debug, Args)]
 pub(in crate::cli) struct HolderFlags {
-    /// The user
+    /// User name
     name: String,
-    /// The role; `root` may do everything
+    /// Role name; `root` has all permissions
     role: String,
     #[command(flatten)]
     common: AccessFlags,

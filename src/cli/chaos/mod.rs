@@ -24,7 +24,9 @@ pub(super) struct Chaos {
 
 #[derive(Clone, Debug, Subcommand)]
 enum ChaosCommand {
-    /// Put load on a cluster and judge it; faults come from elsewhere, in rounds marked over HTTP
+    /// Run a workload against a cluster and check the results
+    ///
+    /// Faults are injected externally, in rounds that are marked over HTTP.
     Watch(Box<watch::Watch>),
 }
 

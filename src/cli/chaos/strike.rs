@@ -56,32 +56,33 @@ Exit codes: 0 if the history is linearizable, nothing was lost and full health c
 #[derive(Clone, Debug, Args)]
 #[command(after_help = HELP)]
 pub(super) struct StrikeFlags {
-    /// How many rounds, each with one fault [default: one for each of the faults]
+    /// Number of rounds, with one fault each [default: one per fault]
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..=100_000))]
     rounds: Option<u32>,
 
-    /// Which faults; each has its turn before one comes again [default: all that lose no volume in Kubernetes, all in a
-    /// cluster of its own]
+    /// Faults to inject [default: all; in Kubernetes, all that lose no volume]
+    ///
+    /// Every fault runs once before any is repeated.
     #[arg(long, value_name = "FAULT,…", value_parser = list(str::parse::<String>))]
     faults: Vec<CommaSeparated<String>>,
 
-    /// What the order of faults and the victims are drawn from
+    /// Random seed for the order of faults and the choice of victims
     #[arg(long, value_name = "NUMBER", default_value_t = 1)]
     seed: u64,
 
-    /// How long faults last that do: pause, cut, refuse, commands with a --heal
+    /// Duration of lasting faults: pause, cut, refuse, and commands with a --heal
     #[arg(long, value_name = "DURATION", default_value = "5s")]
     hold: Span,
 
-    /// Longest wait for full health [default: 2m, in Kubernetes 10m]
+    /// Maximum time to wait for full health [default: 2m, in Kubernetes 10m]
     #[arg(long, value_name = "DURATION")]
     settle: Option<Span>,
 
-    /// Format of the results: text or json
+    /// Output format: text or json
     #[arg(short, long, value_enum, default_value_t, value_name = "FORMAT", hide_possible_values = true)]
     output: Format,
 
-    /// How many nodes to start [default: 3]
+    /// Number of nodes to start [default: 3]
     #[arg(
         long,
         value_name = "COUNT",
@@ -91,11 +92,11 @@ pub(super) struct StrikeFlags {
     )]
     nodes: Option<u8>,
 
-    /// New folder for data and logs, which stay [default: a temporary one, kept if something goes wrong]
+    /// New directory for data and logs, kept after the run [default: a temporary directory, kept on failure]
     #[arg(long, value_name = "DIR", conflicts_with = "kube", help_heading = "A cluster of its own")]
     dir: Option<PathBuf>,
 
-    /// Flags for every node's `serve`
+    /// Flags passed to `serve` on every node
     #[arg(
         last = true,
         value_name = "SERVE FLAGS",
@@ -104,20 +105,20 @@ pub(super) struct StrikeFlags {
     )]
     serve: Vec<OsString>,
 
-    /// Strike a StatefulSet in the Kubernetes cluster that the kubeconfig, or this pod's service account, leads to
+    /// Target a StatefulSet in Kubernetes, using the kubeconfig or this pod's service account
     #[arg(long, help_heading = "Kubernetes")]
     kube: bool,
 
-    /// Its namespace [default: the kubeconfig's, or this pod's]
+    /// Namespace of the StatefulSet [default: from the kubeconfig, or this pod's]
     #[arg(long, value_name = "NAME", requires = "kube", help_heading = "Kubernetes")]
     namespace: Option<String>,
 
-    /// Its name [default: the only one with the label app.kubernetes.io/name=kuberaft]
+    /// Name of the StatefulSet [default: the only one with the label app.kubernetes.io/name=kuberaft]
     #[arg(long, value_name = "NAME", requires = "kube", help_heading = "Kubernetes")]
     statefulset: Option<String>,
 
-    /// How clients reach pods: pods, by their addresses; forward, through the API server [default: pods inside of
-    /// Kubernetes, else forward]
+    /// How clients connect: pods (pod IPs) or forward (through the API server) [default: pods inside
+    /// Kubernetes, otherwise forward]
     #[arg(
         long,
         value_enum,
@@ -128,7 +129,9 @@ pub(super) struct StrikeFlags {
     )]
     via: Option<Via>,
 
-    /// A fault of this name: a shell command, in which {pod}, {node} and {namespace} are the victim's. Repeatable
+    /// Define a custom fault as a shell command (repeatable)
+    ///
+    /// {pod}, {node} and {namespace} are replaced with those of the victim.
     #[arg(
         long = "command",
         value_name = "NAME=SHELL",
@@ -138,7 +141,7 @@ pub(super) struct StrikeFlags {
     )]
     commands: Vec<(String, String)>,
 
-    /// Undoes that after --hold. Repeatable
+    /// Command that undoes the custom fault of this name after --hold (repeatable)
     #[arg(
         long = "heal",
         value_name = "NAME=SHELL",

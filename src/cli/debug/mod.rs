@@ -20,10 +20,10 @@ const DIRECTORY: &str = "The directory is a node's --data-dir, such as ./kuberaf
 /// What to look at.
 #[derive(Clone, Debug, Subcommand)]
 pub(super) enum Debug {
-    /// Print every entry of the log, and the term and vote stored with them
+    /// Print every log entry, and the stored term and vote
     #[command(after_help = DIRECTORY)]
     Log(DirectoryFlags),
-    /// Read everything, verify it, and say what was checked; exit code 3 if something is damaged
+    /// Verify all data and report what was checked; exits with 3 if anything is corrupt
     #[command(after_help = DIRECTORY)]
     Verify(DirectoryFlags),
 }
@@ -35,7 +35,7 @@ pub(super) struct DirectoryFlags {
     #[arg(value_name = "DIR")]
     path: PathBuf,
 
-    /// Format of the output: text, or json with one document a line
+    /// Output format: text, or json (one document per line)
     #[arg(short, long, value_enum, default_value_t, value_name = "FORMAT", hide_possible_values = true)]
     output: Format,
 }

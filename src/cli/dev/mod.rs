@@ -36,34 +36,36 @@ const LOOK_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long the nodes have to stop: their own `--shutdown-timeout` and a little more.
 pub(super) const STOP_TIMEOUT: Duration = Duration::from_secs(15);
 
-const FLAGS: &str = "Flags behind -- go to every node, for example: kuberaft dev -- --log-level debug\n\
-     Each node takes two ports, for peers and for clients, from --base-port on.";
+const FLAGS: &str = "Flags after -- are passed to every node, for example: kuberaft dev -- --log-level \
+    debug\nEach node uses two ports, one for peers and one for clients, starting at --base-port.";
 
 /// The flags of `dev`.
 #[derive(Clone, Debug, Args)]
 #[command(after_help = FLAGS)]
 pub(super) struct Dev {
-    /// How many nodes [default: 3, or as many as there were before]
+    /// Number of nodes [default: 3, or the same as in the previous run]
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u8).range(1..=i64::from(plan::NODES_MAX)))]
     nodes: Option<u8>,
 
-    /// Leave a node that ended alone; otherwise it is started again after ten seconds, as Kubernetes would
+    /// Do not restart a node that exits
+    ///
+    /// By default it is restarted after ten seconds, as in Kubernetes.
     #[arg(long)]
     no_restart: bool,
 
-    /// Delete the data of an earlier run first
+    /// Delete the data of the previous run first
     #[arg(long)]
     fresh: bool,
 
-    /// First of the ports
+    /// First port to use
     #[arg(long, value_name = "PORT", default_value_t = BASE_PORT)]
     base_port: u16,
 
-    /// Folder for data and logs; data of an earlier run is used again
+    /// Directory for data and logs; data from a previous run is reused
     #[arg(long, value_name = "DIR", default_value = "./kuberaft-dev")]
     data_dir: PathBuf,
 
-    /// Flags for every node's `serve`
+    /// Flags passed to `serve` on every node
     #[arg(last = true, value_name = "SERVE FLAGS")]
     serve: Vec<OsString>,
 }

@@ -46,7 +46,7 @@ impl EtcdFlag {
             Support::Applied(value_name, help) => argument.value_name(value_name).help(help),
             Support::Noticed(why) => argument.help(why).help_heading("Accepted without effect"),
             Support::Refused(_, why) | Support::RefusedUnless(_, why) => {
-                argument.help(why).help_heading("Refused, unless the value asks for nothing more")
+                argument.help(why).help_heading("Rejected, unless the value matches kuberaft's behavior")
             }
         };
         let is_applied = matches!(self.support, Support::Applied(..));

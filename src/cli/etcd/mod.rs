@@ -25,9 +25,9 @@ use reword::reword;
 use table::{EtcdFlag, FLAGS};
 use translate::Translation;
 
-const SETTINGS: &str = "Each flag is also an environment variable, as etcd has it: --data-dir is ETCD_DATA_DIR.
---help also lists the flags of etcd that have no effect here, and those that are refused.
-What etcd has no flag for is set by the environment variables of `kuberaft serve`, such as KUBERAFT_PEER_SECRET_FILE.";
+const SETTINGS: &str = "As in etcd, every flag can also be set as an environment variable: --data-dir is ETCD_DATA_DIR.
+--help also lists the etcd flags that are ignored or rejected.
+For settings without an etcd flag, use the environment variables of `kuberaft serve`, such as KUBERAFT_PEER_SECRET_FILE.";
 
 /// The command line, still unparsed: its flags come from a table and not from fields.
 #[derive(Clone, Debug)]
@@ -36,7 +36,7 @@ pub(super) struct EtcdFlags(ArgMatches);
 impl Args for EtcdFlags {
     fn augment_args(command: Command) -> Command {
         let version = Arg::new("version").long("version").action(ArgAction::SetTrue);
-        let command = command.arg(version.help("Print the version of etcd whose API this is"));
+        let command = command.arg(version.help("Print the version of the etcd API that is served"));
         command.args(FLAGS.iter().map(EtcdFlag::argument)).after_help(SETTINGS).next_line_help(true)
     }
 

@@ -73,52 +73,63 @@ const NO_BBOLT: &str = "there is no bbolt database";
 const NO_DEFRAG: &str = "there is nothing to defragment";
 const NO_DISCOVERY: &str = "there is no discovery service; list the members in --initial-cluster";
 const NO_TRACING: &str = "there is no distributed tracing";
-const NO_PROXY: &str = "there is no proxy mode; every member takes every request";
+const NO_PROXY: &str = "there is no proxy mode; every member accepts every request";
 const NO_V2: &str = "only the v3 API is served";
 const NO_ROTATION: &str = "the log goes to standard error and is not rotated";
 const ONE_PEER_CERT: &str = "a member presents --peer-cert-file in both directions";
 const OWN_GATEWAY: &str = "the JSON gateway does not connect to the client port";
 const ALWAYS_COMPARED: &str = "members always compare digests of their states";
-const LEASES_NOTED: &str = "the remaining time of leases is always recorded";
+const LEASES_NOTED: &str = "the remaining TTL of leases is always persisted";
 const COMPACTION: &str = "compaction has no batches to tune";
-const LOG_TRIMMED: &str = "the Raft log is trimmed behind each checkpoint, and checkpoints come by time";
-const PEER_TIMEOUTS: &str = "connections between members have timeouts of their own";
-const IGNORED_BY_ETCD: &str = "etcd ignores it, too";
+const LOG_TRIMMED: &str = "the Raft log is trimmed after each checkpoint, and checkpoints are time-based";
+const PEER_TIMEOUTS: &str = "peer connections have their own timeouts";
+const IGNORED_BY_ETCD: &str = "etcd also ignores it";
 
 /// All flags but `--version`, which has no variable.
 #[rustfmt::skip]
 pub(super) const FLAGS: &[EtcdFlag] = &[
     // The member and its addresses.
     applied("name", "NAME", "Name of this member [default: default]"),
-    applied("data-dir", "DIR", "Folder for this member's data [default: <name>.etcd]"),
-    applied("listen-client-urls", "URL,…", "Where clients connect: http://, https://, unix:// or unixs:// [default: http://localhost:2379]"),
-    applied("advertise-client-urls", "URL,…", "Where clients are told to connect; the first one counts"),
-    applied("listen-peer-urls", "URL,…", "Where the other members connect: one address [default: http://localhost:2380]"),
-    applied("initial-advertise-peer-urls", "URL,…", "Where the other members are told to connect; the first one counts"),
-    applied("listen-metrics-urls", "URL,…", "Where health and metrics are served besides; the first one counts; http:// only"),
-    applied("config-file", "FILE", "A YAML file with these settings, which takes the place of all flags and ETCD_ variables"),
+    applied("data-dir", "DIR", "Directory for this member's data [default: <name>.etcd]"),
+    applied("listen-client-urls", "URL,…", "URLs to listen on for clients: http://, https://, unix:// or \
+        unixs:// [default: http://localhost:2379]"),
+    applied("advertise-client-urls", "URL,…", "Client URLs to advertise; only the first is used"),
+    applied("listen-peer-urls", "URL,…", "URL to listen on for peers; only one is allowed [default: \
+        http://localhost:2380]"),
+    applied("initial-advertise-peer-urls", "URL,…", "Peer URLs to advertise; only the first is used"),
+    applied("listen-metrics-urls", "URL,…", "Additional URL for health and metrics; only the first is used, \
+        and it must be http://"),
+    applied("config-file", "FILE", "YAML file with these settings; overrides all flags and ETCD_ variables"),
     refused("wal-dir", "the write-ahead log is always in --data-dir"),
-    applied("listen-client-http-urls", "URL,…", "Further addresses for clients; every address serves both HTTP and gRPC"),
+    applied("listen-client-http-urls", "URL,…", "Additional client URLs; every address serves both HTTP and \
+        gRPC"),
     refused_if_true("socket-reuse-port", "a port cannot be shared with another process"),
     noticed("socket-reuse-address", "SO_REUSEADDR is always set").boolean(),
 
     // The cluster.
-    applied("initial-cluster", "NAME=URL,…", "All first members [default: this one alone]"),
-    applied("initial-cluster-state", "STATE", "new, or existing: a member without data joins a cluster and never forms one"),
-    applied("heartbeat-interval", "MS", "Time between a leader's heartbeats, in milliseconds or with a unit [default: 100]"),
-    applied("election-timeout", "MS", "Time without a leader after which a member starts an election [default: 1000]"),
-    applied("pre-vote", "BOOL", "Ask whether an election could be won before starting one").boolean(),
-    applied("snapshot-catchup-entries", "COUNT", "Entries of the Raft log that are kept for a slow member")
+    applied("initial-cluster", "NAME=URL,…", "Initial members [default: this member alone]"),
+    applied("initial-cluster-state", "STATE", "new or existing; with existing, a member without data joins \
+        a cluster and never forms one"),
+    applied("heartbeat-interval", "MS", "Interval between the leader's heartbeats, in milliseconds or with \
+        a unit [default: 100]"),
+    applied("election-timeout", "MS", "Time without a leader before a member starts an election [default: \
+        1000]"),
+    applied("pre-vote", "BOOL", "Run a pre-vote before starting an election").boolean(),
+    applied("snapshot-catchup-entries", "COUNT", "Number of Raft log entries to keep for a slow member")
         .formerly("experimental-snapshot-catchup-entries"),
-    noticed("initial-cluster-token", "each new cluster draws a random id, and a member with data refuses every other cluster"),
+    noticed("initial-cluster-token", "each new cluster gets a random ID, and a member with data rejects \
+        every other cluster"),
     noticed("initial-election-tick-advance", "elections have no ticks").boolean(),
-    applied("strict-reconfig-check", "BOOL", "Change members only if a majority has been connected for five seconds [default: true]. A change that would lose the quorum is always refused").boolean(),
+    applied("strict-reconfig-check", "BOOL", "Allow membership changes only if a majority has been \
+        connected for five seconds [default: true]. A change that would lose quorum is always rejected").boolean(),
     noticed("raft-read-timeout", PEER_TIMEOUTS),
     noticed("raft-write-timeout", PEER_TIMEOUTS),
-    noticed("downgrade-check-time", "the Downgrade call is not served")
+    noticed("downgrade-check-time", "the Downgrade RPC is not supported")
         .formerly("experimental-downgrade-check-time"),
-    refused_unless("max-learners", allows_learners, "learners cannot be forbidden; every new member starts as one"),
-    applied("force-new-cluster", "BOOL", "Drop all other members, as `kuberaft recover` does; refused while one of them is running").boolean(),
+    refused_unless("max-learners", allows_learners, "learners cannot be disabled; every new member starts \
+        as one"),
+    applied("force-new-cluster", "BOOL", "Remove all other members, as `kuberaft recover` does; fails while \
+        any of them is running").boolean(),
     refused("discovery", NO_DISCOVERY),
     refused("discovery-endpoints", NO_DISCOVERY),
     refused("discovery-token", NO_DISCOVERY),
@@ -139,52 +150,61 @@ pub(super) const FLAGS: &[EtcdFlag] = &[
     noticed("discovery-password", NO_DISCOVERY),
 
     // TLS and access.
-    applied("cert-file", "FILE", "The certificate for clients"),
-    applied("key-file", "FILE", "The key of that certificate"),
-    applied("trusted-ca-file", "FILE", "Clients must present a certificate of these authorities, even without --client-cert-auth"),
-    applied("client-cert-auth", "BOOL", "Clients must present a certificate; needs --trusted-ca-file").boolean(),
-    applied("peer-cert-file", "FILE", "The certificate for the other members"),
-    applied("peer-key-file", "FILE", "The key of that certificate"),
-    applied("peer-trusted-ca-file", "FILE", "Members must present a certificate of these authorities"),
-    applied("peer-client-cert-auth", "BOOL", "Members must present a certificate, as they always do under TLS").boolean(),
+    applied("cert-file", "FILE", "Server certificate presented to clients"),
+    applied("key-file", "FILE", "Private key for --cert-file"),
+    applied("trusted-ca-file", "FILE", "Require client certificates signed by these CAs, even without \
+        --client-cert-auth"),
+    applied("client-cert-auth", "BOOL", "Require client certificates; needs --trusted-ca-file").boolean(),
+    applied("peer-cert-file", "FILE", "Certificate presented to peers"),
+    applied("peer-key-file", "FILE", "Private key for --peer-cert-file"),
+    applied("peer-trusted-ca-file", "FILE", "Require peer certificates signed by these CAs"),
+    applied("peer-client-cert-auth", "BOOL", "Require peer certificates, which is always the case with TLS").boolean(),
     applied("peer-cert-allowed-hostname", "NAME,…", "The certificate of a connecting member must be valid for one of these names"),
-    applied("auto-tls", "BOOL", "Serve https:// with a self-signed certificate, which is new at each start").boolean(),
-    applied("peer-auto-tls", "BOOL", "Encrypt between members without authenticating them; KUBERAFT_PEER_SECRET_FILE does both").boolean(),
-    noticed("self-signed-cert-validity", "self-signed certificates renew themselves"),
-    applied("client-crl-file", "FILE", "Revoked certificates of clients, in PEM or DER"),
-    applied("peer-crl-file", "FILE", "Revoked certificates of connecting members, in PEM or DER"),
+    applied("auto-tls", "BOOL", "Serve https:// with a self-signed certificate, regenerated at each start").boolean(),
+    applied("peer-auto-tls", "BOOL", "Encrypt peer traffic without authenticating peers; \
+        KUBERAFT_PEER_SECRET_FILE does both").boolean(),
+    noticed("self-signed-cert-validity", "self-signed certificates are renewed automatically"),
+    applied("client-crl-file", "FILE", "Revocation list for client certificates, in PEM or DER"),
+    applied("peer-crl-file", "FILE", "Revocation list for the certificates of connecting members, in PEM or \
+        DER"),
     applied("client-cert-allowed-hostname", "NAME,…", "A client's certificate must be valid for one of these names"),
     applied("peer-cert-allowed-cn", "NAME,…", "The certificate of a connecting member must have one of these common names"),
     refused_unless("peer-client-cert-file", |file, given| given.is("peer-cert-file", file), ONE_PEER_CERT),
     refused_unless("peer-client-key-file", |file, given| given.is("peer-key-file", file), ONE_PEER_CERT),
     noticed("client-cert-file", OWN_GATEWAY),
     noticed("client-key-file", OWN_GATEWAY),
-    noticed("peer-skip-client-san-verification", "a connecting member is not checked by its source address").boolean()
+    noticed("peer-skip-client-san-verification", "the source address of a connecting member is not checked").boolean()
         .formerly("experimental-peer-skip-client-san-verification"),
-    applied("tls-min-version", "VERSION", "TLS1.2 or TLS1.3: the oldest version for clients [default: TLS1.2]"),
-    applied("tls-max-version", "VERSION", "The newest version for clients; members always use TLS1.3 with each other"),
-    applied("cipher-suites", "SUITE,…", "The suites for TLS1.2; only those with ECDHE, and AES-GCM or ChaCha20, are offered"),
-    refused_except("cors", &["*"], "no CORS headers are sent, so no page of another origin can read a response"),
-    applied("host-whitelist", "HOST,…", "Hosts that HTTP requests may name, besides addresses and local names [default: *]"),
+    applied("tls-min-version", "VERSION", "Minimum TLS version for clients: TLS1.2 or TLS1.3 [default: \
+        TLS1.2]"),
+    applied("tls-max-version", "VERSION", "Maximum TLS version for clients; peers always use TLS1.3"),
+    applied("cipher-suites", "SUITE,…", "Cipher suites for TLS1.2; only ECDHE suites with AES-GCM or \
+        ChaCha20 are offered"),
+    refused_except("cors", &["*"], "no CORS headers are sent, so cross-origin pages cannot read responses"),
+    applied("host-whitelist", "HOST,…", "Host names allowed in HTTP requests, besides IP addresses and \
+        local names [default: *]"),
     refused_except("enable-grpc-gateway", &["true"], "the JSON gateway cannot be turned off").boolean(),
-    applied("auth-token", "KIND", "simple, or jwt with its options"),
+    applied("auth-token", "KIND", "Token type: simple, or jwt with its options"),
     applied("auth-token-ttl", "SECONDS", "How long a simple token stays valid after its last use"),
-    applied("bcrypt-cost", "COST", "Cost of new password hashes, 4 to 31"),
+    applied("bcrypt-cost", "COST", "Cost factor for new password hashes, 4 to 31"),
 
     // Clients.
-    applied("max-request-bytes", "BYTES", "Largest request, up to 10 MiB [default: 1572864]"),
-    applied("max-concurrent-streams", "COUNT", "Most concurrent streams on one connection; 0: no limit"),
-    applied("grpc-keepalive-interval", "DURATION", "Silence after which a client is pinged; 0: never"),
-    applied("grpc-keepalive-timeout", "DURATION", "Time for the client to respond to that; 0: no limit"),
-    applied("watch-progress-notify-interval", "DURATION", "Time between progress notifications; 0: ten minutes")
+    applied("max-request-bytes", "BYTES", "Maximum request size, up to 10 MiB [default: 1572864]"),
+    applied("max-concurrent-streams", "COUNT", "Maximum concurrent streams per connection; 0 means no limit"),
+    applied("grpc-keepalive-interval", "DURATION", "Idle time before a client is pinged; 0 disables pings"),
+    applied("grpc-keepalive-timeout", "DURATION", "Time to wait for a response to a ping; 0 means no limit"),
+    applied("watch-progress-notify-interval", "DURATION", "Interval between progress notifications; 0 means \
+        ten minutes")
         .formerly("experimental-watch-progress-notify-interval"),
-    noticed("grpc-keepalive-min-time", "no client is disconnected for its pings"),
-    applied("max-txn-ops", "COUNT", "Most operations in a branch of a transaction, up to 16384 [default: 128]"),
+    noticed("grpc-keepalive-min-time", "clients are never disconnected for pinging too often"),
+    applied("max-txn-ops", "COUNT", "Maximum operations per transaction branch, up to 16384 [default: 128]"),
 
     // Storage.
-    applied("quota-backend-bytes", "BYTES", "Size of all keys above which nothing can be added; 0: by the memory that there is"),
+    applied("quota-backend-bytes", "BYTES", "Maximum size of all keys, above which nothing can be added; 0 \
+        derives it from the available memory"),
     applied("auto-compaction-mode", "MODE", "periodic: the retention is a duration, or a number of hours; revision: a number of revisions"),
-    applied("auto-compaction-retention", "DURATION|COUNT", "How much history is kept [default: 0, as much as there is room for]"),
+    applied("auto-compaction-retention", "DURATION|COUNT", "How much history to keep [default: 0, as much \
+        as fits]"),
     noticed("snapshot-count", LOG_TRIMMED),
     noticed("max-snapshots", LOG_TRIMMED),
     noticed("max-wals", LOG_TRIMMED),
@@ -210,12 +230,13 @@ pub(super) const FLAGS: &[EtcdFlag] = &[
     noticed("experimental-initial-corrupt-check", ALWAYS_COMPARED).boolean(),
     noticed("experimental-enable-lease-checkpoint", LEASES_NOTED).boolean(),
     noticed("experimental-enable-lease-checkpoint-persist", LEASES_NOTED).boolean(),
-    refused_unless("feature-gates", needs_no_feature, "SetMemberLocalAddr and AllAlpha cannot be turned on, and the other gates of etcd 3.7, as NAME=true or NAME=false, change nothing"),
+    refused_unless("feature-gates", needs_no_feature, "SetMemberLocalAddr and AllAlpha cannot be enabled; \
+        the other gates of etcd 3.7 are accepted as NAME=true or NAME=false and have no effect"),
 
     // Logs and metrics.
-    applied("log-level", "LEVEL", "What is logged: debug, info, warn, error, panic or fatal"),
-    applied("log-format", "FORMAT", "json or console [default: json]"),
-    applied("warning-unary-request-duration", "DURATION", "Log requests that take this long")
+    applied("log-level", "LEVEL", "Log level: debug, info, warn, error, panic or fatal"),
+    applied("log-format", "FORMAT", "Log format: json or console [default: json]"),
+    applied("warning-unary-request-duration", "DURATION", "Log requests that take at least this long")
         .formerly("experimental-warning-unary-request-duration"),
     refused_unless("log-outputs", names_no_file, "the log always goes to standard error, never to a file"),
     refused_if_true("enable-log-rotation", NO_ROTATION),

@@ -24,14 +24,15 @@ use crate::server::kept_secret;
 use crate::types::{ClusterId, LogIndex, Name, NodeId};
 use report::RecoveryReport;
 
-const WHEN: &str = "Only for a cluster that has lost a majority of its voters for good: their disks are gone. If they come \
-     back, start them instead. If several nodes are left, run this on each without --yes, and continue with the one \
-     whose log ends at the highest term, then index; empty the directories of the others, and they join it.\n\n\
-     With --adopt, for a directory that was copied or moved from another namespace or StatefulSet: it keeps its data, \
-     and becomes a cluster of its own with another id, so that it and the original are never taken for each other.\n\n\
-     With --kube, it does all of that for a release of the chart: it stops the pods, reads each volume, asks, recovers the \
-     one with the latest log, deletes the others, and starts the pods again.\n\n\
-     With -o json there is one JSON document on standard output, whether it was done or not, and nothing else.";
+const WHEN: &str = "Use this only when a majority of the voters is permanently lost, along with their \
+    disks. If they can come back, start them instead. If several nodes survive, run this on each without \
+    --yes, and proceed on the one whose log ends at the highest term, then index. Empty the data \
+    directories of the others so that they join it.\n\n\
+    --adopt is for a directory that was copied or moved from another namespace or StatefulSet. It keeps its \
+    data and becomes a separate cluster with a new ID, so that it cannot be mistaken for the original.\n\n\
+    --kube runs the whole procedure for a Helm release: it stops the pods, reads each volume, asks for \
+    confirmation, recovers the volume with the latest log, deletes the others, and restarts the pods.\n\n\
+    With -o json, standard output is exactly one JSON document, whether or not the recovery was performed.";
 
 const MAY_BE_LOST: &str = "writes that were acknowledged, and are not among these entries";
 
@@ -39,11 +40,11 @@ const MAY_BE_LOST: &str = "writes that were acknowledged, and are not among thes
 #[derive(Clone, Debug, Args)]
 #[command(after_help = WHEN)]
 pub(super) struct Recover {
-    /// The data directory of the node that is left; the node must not be running
+    /// Data directory of the surviving node, which must be stopped
     #[arg(long, value_name = "DIR", required_unless_present = "kube")]
     data_dir: Option<PathBuf>,
 
-    /// Recover this StatefulSet of the chart, through the Kubernetes API server
+    /// Recover this StatefulSet of the Helm chart through the Kubernetes API
     #[arg(
         long,
         value_name = "[NAMESPACE/]STATEFULSET",
@@ -55,38 +56,38 @@ pub(super) struct Recover {
     #[arg(long, value_name = "ID", conflicts_with = "data_dir")]
     cluster: Option<ClusterId>,
 
-    /// Do it without asking
+    /// Do not prompt for confirmation
     #[arg(long)]
     yes: bool,
 
-    /// Do it although a majority of the voters answers, or cannot be asked
+    /// Proceed even if a majority of the voters responds, or cannot be checked
     #[arg(long)]
     force: bool,
 
-    /// Where to ask for the other members, besides the addresses that the node knows
+    /// Addresses at which to check for other members, in addition to those the node knows
     #[arg(long, value_name = "NAME/HOST:PORT,…", visible_alias = "raft_cluster")]
     initial_cluster: Option<InitialCluster>,
 
-    /// Leave this entry out, as no program can apply it; may be given several times
+    /// Skip this log entry, which no version can apply (repeatable)
     #[arg(long, value_name = "INDEX")]
     skip: Vec<u64>,
 
-    /// Do it with a directory that is at home in another namespace or StatefulSet, or has another name
+    /// Adopt a directory that belongs to another namespace, StatefulSet or node name
     #[arg(long, requires = "kube_namespace")]
     adopt: bool,
 
-    /// Name of the node from now on, only with --adopt [default: the name that it has]
+    /// With --adopt: new name of the node [default: its current name]
     #[arg(long, value_name = "NAME")]
     name: Option<Name>,
 
     #[command(flatten)]
     place: PlaceFlags,
 
-    /// The headless Service of the StatefulSet, by which the other pods are asked whether they run
+    /// Headless Service of the StatefulSet, used to check whether the other pods are running
     #[arg(long, value_name = "NAME", env = "KUBERAFT_KUBE_SERVICE", help_heading = "Kubernetes")]
     kube_service: Option<String>,
 
-    /// Port at which pods reach each other
+    /// Peer port of the pods
     #[arg(
         long,
         value_name = "PORT",
@@ -96,7 +97,7 @@ pub(super) struct Recover {
     )]
     kube_peer_port: u16,
 
-    /// How the other members are asked: as `serve` has them
+    /// TLS settings for contacting the other members, as for `serve`
     #[command(flatten)]
     tls: PeerTlsFlags,
 

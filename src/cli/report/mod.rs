@@ -22,11 +22,11 @@ const LOG_BYTES_MAX: u64 = 8 << 20;
 /// The flags of `report`.
 #[derive(Clone, Debug, Args)]
 pub(super) struct ReportFlags {
-    /// The archive to write, `-` for standard output [default: kuberaft-report-TIME.tar.gz in this folder]
+    /// Archive to write, or `-` for standard output [default: ./kuberaft-report-TIME.tar.gz]
     #[arg(value_name = "FILE")]
     file: Option<PathBuf>,
 
-    /// Add the newest 8 MiB of this file, such as the log of a node; repeatable
+    /// Include the last 8 MiB of this file, such as a node's log (repeatable)
     #[arg(long = "log", value_name = "FILE")]
     logs: Vec<PathBuf>,
 

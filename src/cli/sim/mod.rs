@@ -26,39 +26,43 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(5);
 /// Arguments of `kuberaft sim`.
 #[derive(Debug, Args)]
 pub(super) struct Sim {
-    /// Seeds to run, the last one not included
+    /// Range of seeds to run, excluding the end
     #[arg(long, value_name = "A..B", value_parser = parse_seeds, conflicts_with = "replay", default_value = "0..1000")]
     seeds: (u64, u64),
-    /// Run one seed and print everything that happens
+    /// Run one seed and print its full trace
     #[arg(long, value_name = "SEED")]
     replay: Option<u64>,
-    /// Time of faults in each seed, in the simulation's time
+    /// Simulated time during which faults are injected, per seed
     #[arg(long, value_name = "DURATION", default_value = "60s")]
     time: Span,
-    /// Nodes [default: 3, and 5 for every fourth seed]
+    /// Number of nodes [default: 3, and 5 for every fourth seed]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=7))]
     nodes: Option<u8>,
-    /// Clients [default: as each seed says]
+    /// Number of clients [default: chosen by the seed]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=64))]
     clients: Option<u16>,
-    /// Network: usual, link-30, link-100, link-300 (milliseconds a message takes), one-way, refused-push; or a member
-    /// that lies: liar [default: as each seed says]
+    /// Fault mix [default: chosen by the seed]
+    ///
+    /// Network profiles: usual, link-30, link-100, link-300 (message latency in milliseconds), one-way,
+    /// refused-push. Or liar, for a member that lies.
     #[arg(long, value_name = "MIX", value_parser = parse_mix)]
     mix: Option<Mix>,
-    /// Skip the seeds without tenants, whose users' permissions keep changing; about a third remain
+    /// Run only the seeds with tenants, whose permissions keep changing (about a third of all seeds)
     #[arg(long, conflicts_with = "replay")]
     tenants: bool,
-    /// Kinds of faults that do not happen
+    /// Kinds of faults to disable
     #[arg(long, value_name = "KIND,…", value_parser = list(parse_fault))]
     without: Vec<CommaSeparated<FaultKind>>,
-    /// Plant a bug that must be found, or each in turn, up to 2000 seeds from each of five starts; needs a program
-    /// built with `--features planted-bugs`
+    /// Plant a bug, or each bug in turn, and check that it is found
+    ///
+    /// Runs up to 2000 seeds from each of five starting points. Requires a build with `--features
+    /// planted-bugs`.
     #[arg(long, value_name = "BUG|all", value_parser = parse_planting)]
     plant: Option<Planting>,
-    /// With `--plant all`: write what caught which bug to this file
+    /// With `--plant all`: write a report of which check caught each bug to this file
     #[arg(long, value_name = "FILE", requires = "plant")]
     write: Option<PathBuf>,
-    /// Seeds run at once [default: one for each core]
+    /// Number of seeds to run in parallel [default: one per core]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=256))]
     jobs: Option<u16>,
     /// Print a line for each seed

@@ -69,11 +69,16 @@ impl ArchiveMetrics {
                 "base_timestamp_seconds",
                 &self.base_ms,
                 1_000,
-                "Unix time of the newest base backup that the log continues; 0 if there is none",
+                "Unix time of the newest base backup that the log continues from; 0 if there is none",
             ),
             ("last_index", &self.last_index, 1, "Last entry that this process has stored"),
             ("log_bytes_total", &self.log_bytes, 1, "Bytes of log objects written"),
-            ("gaps_total", &self.gaps, 1, "Times that no member still had the next entry"),
+            (
+                "gaps_total",
+                &self.gaps,
+                1,
+                "Number of times the next entry was no longer available from any member",
+            ),
             (
                 "errors_total",
                 &self.errors,

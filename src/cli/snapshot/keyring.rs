@@ -19,7 +19,9 @@ const MAGIC: &[u8] = b"age-encryption.org/";
 /// The flag that names the keys.
 #[derive(Clone, Debug, Args)]
 pub(in crate::cli) struct KeyFlags {
-    /// File with age keys, as `snapshot keygen` or age-keygen writes it. The first key encrypts, and any of them decrypts
+    /// File with age keys, as written by `snapshot keygen` or age-keygen
+    ///
+    /// The first key encrypts; any of them can decrypt.
     #[arg(long, value_name = "FILE", env = "KUBERAFT_ENCRYPTION_KEY_FILE", hide_env_values = true)]
     encryption_key_file: Option<PathBuf>,
 }

@@ -76,11 +76,13 @@ pub(super) fn newest<'a>(backups: &'a [Backup], place: &Path) -> Result<&'a Back
 /// The flags that say which backups stay.
 #[derive(Clone, Copy, Debug, Default, Args)]
 pub(super) struct Retention {
-    /// Afterwards remove the oldest backups of this cluster there, so that this many are left [default: all]
+    /// After saving, delete all but this many of the cluster's newest backups at the destination [default:
+    /// keep all]
     #[arg(long, value_name = "COUNT", requires = "to", conflicts_with = "file", value_parser = clap::value_parser!(u16).range(1..))]
     pub(super) keep: Option<u16>,
 
-    /// Afterwards remove the backups of this cluster there that are older than this, such as 30d [default: none]
+    /// After saving, delete the cluster's backups at the destination that are older than this, such as 30d
+    /// [default: keep all]
     #[arg(long, value_name = "DURATION", requires = "to", conflicts_with = "file")]
     pub(super) keep_for: Option<Span>,
 }

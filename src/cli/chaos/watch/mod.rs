@@ -36,11 +36,11 @@ Exit codes: 0 linearizable and nothing lost, 1 otherwise or failed, 2 usage";
 #[derive(Clone, Debug, Args)]
 #[command(after_help = CONTROL)]
 pub(super) struct Watch {
-    /// Client addresses of all members; the name appears in messages [default: those of `kuberaft dev`]
+    /// Client addresses of all members; names are used in messages [default: those of `kuberaft dev`]
     #[arg(long, value_name = "[NAME=]HOST:PORT,…", value_parser = list(parse_member))]
     endpoints: Vec<CommaSeparated<MemberEndpoint>>,
 
-    /// Instead of --endpoints: the pods of this StatefulSet, found by DNS each second
+    /// Use the pods of this StatefulSet instead of --endpoints, resolved through DNS every second
     #[arg(long, value_name = "STATEFULSET", requires = "headless", conflicts_with = "endpoints")]
     pods: Option<String>,
 
@@ -52,59 +52,59 @@ pub(super) struct Watch {
     #[arg(long, value_name = "PORT", default_value_t = 7001, requires = "pods")]
     pod_port: u16,
 
-    /// With --pods: how many pods there may be; ordinals below are looked for
+    /// With --pods: maximum number of pods; ordinals below this are looked up
     #[arg(long, value_name = "COUNT", default_value_t = 9, value_parser = clap::value_parser!(u16).range(1..=1000), requires = "pods")]
     replicas_max: u16,
 
-    /// Client Service: the write gap is also measured by a client that only knows this
+    /// Address of the client Service, to also measure the write gap through it
     #[arg(long, value_name = "HOST:PORT", value_parser = endpoints::parse)]
     service: Option<Given>,
 
-    /// Where rounds are marked over HTTP; port 0 takes a free one and says which
+    /// Address of the HTTP API that marks rounds; port 0 picks a free port and prints it
     #[arg(long, value_name = "HOST:PORT", value_parser = Address::parse_listen, default_value = "127.0.0.1:7070")]
     listen: Address,
 
-    /// Name of the round that begins at once
+    /// Name of the first round, which starts immediately
     #[arg(long, value_name = "NAME", default_value = "start")]
     first_round: String,
 
-    /// Keys are below chaos/RUN/ [default: a random name]
+    /// Name of the run; keys are written under chaos/RUN/ [default: a random name]
     #[arg(long, value_name = "RUN")]
     run: Option<String>,
 
-    /// Longest time for one request, connecting included; then the next member is asked
+    /// Timeout for each request, including connecting, before the next member is tried
     #[arg(long, value_name = "DURATION", default_value = "1s")]
     request_timeout: Span,
 
-    /// Clients that read and write the same few keys, judged for linearizability
+    /// Number of clients that read and write a few shared keys, checked for linearizability
     #[arg(long, value_name = "COUNT", default_value_t = 4, value_parser = clap::value_parser!(u32).range(1..=64))]
     clients: u32,
 
-    /// How many keys these share
+    /// Number of shared keys
     #[arg(long, value_name = "COUNT", default_value_t = 4, value_parser = clap::value_parser!(u32).range(1..=64))]
     keys: u32,
 
-    /// From one request of each of these clients to its next, at least
+    /// Minimum interval between the requests of each client
     #[arg(long, value_name = "DURATION", default_value = "40ms")]
     interval: Span,
 
-    /// From one of the writes that measure the gap to the next, at least; finer than this gaps cannot be told
+    /// Minimum interval between the writes that measure the write gap; shorter gaps are not detected
     #[arg(long, value_name = "DURATION", default_value = "10ms")]
     pulse_interval: Span,
 
-    /// Operations that are recorded before they are judged and other keys are taken
+    /// Number of operations to record before checking them and switching to new keys
     #[arg(long, value_name = "COUNT", default_value_t = 10_000, value_parser = clap::value_parser!(u32).range(1..=100_000))]
     history_max: u32,
 
-    /// How long to continue when nobody answers: at the start, and when everything is read back
+    /// How long to keep retrying when no member responds, at startup and during the final read-back
     #[arg(long, value_name = "DURATION", default_value = "60s")]
     patience: Span,
 
-    /// What the clients' choices come from
+    /// Random seed for the clients
     #[arg(long, value_name = "NUMBER", default_value_t = 1)]
     seed: u64,
 
-    /// Leave the keys in the cluster when all is done
+    /// Keep the keys in the cluster after the run
     #[arg(long)]
     keep: bool,
 
