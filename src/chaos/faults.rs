@@ -139,13 +139,13 @@ pub(crate) fn parse(text: &str, kinds: &[StrikeKind]) -> Result<Fault, String> {
             let kinds: Vec<_> = kinds.iter().map(ToString::to_string).collect();
             let whom = WHOM.map(|(_, name)| name).join(", ");
             Err(format!(
-                "--faults: `{text}` is no fault here; give KIND:WHOM, KIND or WHOM, where the kinds are {} and whom is \
-                 one of {whom}",
+                "--faults: unknown fault `{text}`; expected KIND:WHOM, KIND or WHOM, where KIND is one of \
+                 {} and WHOM is one of {whom}",
                 kinds.join(", ")
             ))
         }
         Some(Fault { kind: StrikeKind::Wipe, whom: whom @ (Whom::Two | Whom::All) }) => Err(format!(
-            "--faults: wipe:{} would take the majority's disks, which no cluster survives",
+            "--faults: wipe:{} would destroy a majority of the disks, which no cluster survives",
             whom.name()
         )),
         Some(fault) => Ok(fault),
@@ -216,10 +216,10 @@ mod tests {
         };
         refused(
             "delete",
-            "the kinds are kill, cut-in, wipe and whom is one of leader, follower, random, two, all",
+            "KIND is one of kill, cut-in, wipe and WHOM is one of leader, follower, random, two, all",
         );
-        refused("kill:nobody", "`kill:nobody` is no fault");
-        refused("", "`` is no fault");
+        refused("kill:nobody", "unknown fault `kill:nobody`");
+        refused("", "unknown fault ``");
         refused("wipe:two", "no cluster survives");
     }
 

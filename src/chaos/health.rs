@@ -34,7 +34,7 @@ impl ClusterHealth {
                 let asked = timeout(LOOK_TIMEOUT, status(&*reach, &name)).await;
                 let answer = match asked {
                     Ok(answer) => answer.map_err(|error| told(&error)),
-                    Err(_elapsed) => Err("no answer".to_owned()),
+                    Err(_elapsed) => Err("no response".to_owned()),
                 };
                 (name, answer)
             });
@@ -112,8 +112,8 @@ fn judge(answers: &[(String, Result<StatusReport, String>)]) -> Result<String, S
     let mut leaders = reports.iter().filter(|report| report.role == "leader");
     match (leaders.next(), leaders.next()) {
         (Some(leader), None) => Ok(leader.name.clone()),
-        (None, _) => Err("no member leads".to_owned()),
-        (Some(one), Some(other)) => Err(format!("{} and {} lead", one.name, other.name)),
+        (None, _) => Err("there is no leader".to_owned()),
+        (Some(one), Some(other)) => Err(format!("both {} and {} are leaders", one.name, other.name)),
     }
 }
 
@@ -167,11 +167,11 @@ mod tests {
         check("c", |c| c.learners = c.voters[..1].to_vec(), "c: a is a learner");
         check("c", |c| c.term.0 = 5, "a and c do not agree on the leader");
         check("c", |c| c.leader = None, "a and c do not agree on the leader");
-        check("c", |c| c.role = "leader".into(), "a and c lead");
-        check("a", |a| a.role = "follower".into(), "no member leads");
+        check("c", |c| c.role = "leader".into(), "both a and c are leaders");
+        check("a", |a| a.role = "follower".into(), "there is no leader");
         let mut silent = answers(|_| {});
-        silent[1].1 = Err("no answer".into());
-        assert_eq!(judge(&silent), Err("b: no answer".to_owned()));
+        silent[1].1 = Err("no response".into());
+        assert_eq!(judge(&silent), Err("b: no response".to_owned()));
         assert!(judge(&[]).is_err());
     }
 }

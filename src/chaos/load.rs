@@ -30,7 +30,7 @@ pub enum ChaosError {
     #[error("{0}")]
     Settings(&'static str),
     /// Nobody took the first write, for as long as the settings are patient.
-    #[error("no member takes writes: {0}")]
+    #[error("no member accepts writes: {0}")]
     Unreachable(ClientError),
 }
 

@@ -74,7 +74,7 @@ impl MemberClient {
     async fn connect(&mut self) -> Result<Client, ClientError> {
         let mut members = self.reach.members();
         if members.is_empty() {
-            let source = io::Error::new(io::ErrorKind::NotFound, "no address of any member is known");
+            let source = io::Error::new(io::ErrorKind::NotFound, "no member address is known");
             return Err(ClientError::Connect { endpoint: "the members".to_owned(), source });
         }
         let known = self.member.take().filter(|used| members.contains(used));
@@ -178,6 +178,6 @@ mod tests {
         let mut client = MemberClient::new(Arc::new(Scripted::new(&[])), REQUEST_TIMEOUT, 0);
         let error = client.perform("k", &put()).await.unwrap_err();
         assert_eq!(error.outcome(), WriteOutcome::NotApplied);
-        assert!(error.to_string().contains("no address of any member is known"), "{error}");
+        assert!(error.to_string().contains("no member address is known"), "{error}");
     }
 }

@@ -36,10 +36,10 @@ pub struct PodNames {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NamesError {
     /// No member at all.
-    #[error("there is no member in the list")]
+    #[error("the member list is empty")]
     Empty,
     /// Two members of one name.
-    #[error("member `{0}` is there twice")]
+    #[error("member `{0}` is listed twice")]
     Twice(String),
 }
 

@@ -54,7 +54,8 @@ impl Pulse {
                 }
                 Ok(_) => {
                     contradiction.get_or_insert(format!(
-                        "key {key} was written once, if absent, and that was refused: it was there"
+                        "key {key} was created only once, but the write was rejected because it already \
+                         existed"
                     ));
                 }
                 Err(error) => drop(tally.add(&error, true)),

@@ -65,7 +65,7 @@ pub(super) async fn run(
     }
 }
 
-const NOT_JUDGED: &str = "not judged: the checker itself failed";
+const NOT_JUDGED: &str = "not checked: the checker itself failed";
 
 fn note(result: &mut RegistersResult, violation: Option<String>) {
     if result.violation.is_none() {

@@ -100,7 +100,7 @@ impl FinalReport {
         }
         if self.unread_writes > 0 {
             problems.push(format!(
-                "{} acknowledged writes could not be read: nobody answered",
+                "{} acknowledged writes could not be read: no member responded",
                 self.unread_writes
             ));
         }

@@ -54,17 +54,17 @@ impl LoadSettings {
     pub(super) fn fault(&self) -> Option<&'static str> {
         let is_name = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'-';
         if self.run.is_empty() || self.run.len() > 64 || !self.run.bytes().all(is_name) {
-            return Some("the run's name needs 1 to 64 letters, digits and `-`");
+            return Some("the run name must be 1 to 64 letters, digits and `-`");
         }
         if self.request_timeout.is_zero() {
-            return Some("the time for a request must be above zero");
+            return Some("the request timeout must be greater than zero");
         }
         if self.register_clients == 0 || self.register_keys == 0 || self.readers == 0 || self.history_max == 0
         {
             return Some("there must be at least one client, one key, one reader and one operation");
         }
         if self.register_interval.is_zero() || self.pulse_interval.is_zero() {
-            return Some("the intervals must be above zero: the load is bounded by them");
+            return Some("the intervals must be greater than zero: they limit the load");
         }
         None
     }

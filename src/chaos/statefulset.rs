@@ -152,7 +152,7 @@ impl KubeCluster {
     ) -> Result<Self, E> {
         let admin = Admin::connect(namespace).await.map_err(|error| match error {
             KubeError::Config(error) => {
-                FindError::Failed(format!("no way to a Kubernetes API server: {error}"))
+                FindError::Failed(format!("cannot connect to a Kubernetes API server: {error}"))
             }
             error => failed(&error),
         })?;
@@ -213,7 +213,7 @@ impl KubeCluster {
     async fn delete(&self, kind: &StrikeKind, victims: &[String]) -> Result<(), FaultError> {
         let seen = self.see().await?;
         if *kind == StrikeKind::Wipe && seen.volumes.is_empty() {
-            return Err(FaultError(format!("{} has no volumes to wipe; `delete` does it", self.name())));
+            return Err(FaultError(format!("{} has no volumes to wipe; use `delete` instead", self.name())));
         }
         let deletion = if *kind == StrikeKind::Force { Deletion::Forced } else { Deletion::Graceful };
         let volumes = if *kind == StrikeKind::Wipe { seen.volumes } else { Vec::new() };
@@ -284,7 +284,7 @@ impl FaultTarget for KubeCluster {
             | StrikeKind::Stop
             | StrikeKind::Pause
             | StrikeKind::Cut(_)
-            | StrikeKind::Refuse => Err(FaultError(format!("`{kind}` cannot be done to pods"))),
+            | StrikeKind::Refuse => Err(FaultError(format!("fault `{kind}` is not supported for pods"))),
         }
     }
 
@@ -330,8 +330,8 @@ fn only(mut sets: Vec<String>, namespace: &str) -> Result<String, FindError> {
     match &sets[..] {
         [set] => Ok(set.clone()),
         [] => Err(FindError::Failed(format!(
-            "namespace {namespace} has no StatefulSet with the label app.kubernetes.io/name=kuberaft; give --namespace or \
-             --statefulset"
+            "namespace {namespace} has no StatefulSet with the label app.kubernetes.io/name=kuberaft; pass \
+             --namespace or --statefulset"
         ))),
         several => Err(FindError::Several(format!(
             "namespace {namespace} has several clusters: choose one with --statefulset {}",
@@ -355,7 +355,7 @@ async fn shell(command: String) -> Result<(), FaultError> {
         Ok(Err(error)) => return Err(FaultError(format!("cannot run `{command}`: {error}"))),
         Err(_elapsed) => {
             let seconds = COMMAND_TIMEOUT.as_secs();
-            return Err(FaultError(format!("`{command}` did not end within {seconds} s")));
+            return Err(FaultError(format!("`{command}` did not finish within {seconds} s")));
         }
     };
     if output.status.success() {

@@ -125,7 +125,7 @@ pub(super) struct Args {
 fn parse_rate(text: &str) -> Result<f64, String> {
     match text.parse() {
         Ok(rate) if (0.001..=10_000_000.0).contains(&rate) => Ok(rate),
-        _ => Err("a rate is a number of operations a second, above zero".to_owned()),
+        _ => Err("expected a number of operations per second, above zero".to_owned()),
     }
 }
 
@@ -162,9 +162,7 @@ impl Args {
 /// Runs the load and prints the results.
 pub(super) fn run(args: &Args) -> Result<(), CliError> {
     if args.duration.0.is_zero() && args.requests.is_none() {
-        return Err(CliError::Usage(
-            "--duration 0s needs --requests: otherwise nothing ends the run".to_owned(),
-        ));
+        return Err(CliError::Usage("--duration 0s needs --requests, or the run would never end".to_owned()));
     }
     if matches!(args.op, BenchOperation::Txn | BenchOperation::Renew) && args.protocol != Protocol::Etcd {
         return Err(CliError::Usage(format!("--op {} needs --protocol etcd", args.op.name())));

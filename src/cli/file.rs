@@ -44,13 +44,13 @@ impl Destination {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
                 return Ok(Self::Regular(resolved(path)?));
             }
-            Err(error) => return Err(failed("look at", path, &error)),
+            Err(error) => return Err(failed("access", path, &error)),
         };
         if kind.is_dir() {
-            return Err(CliError::Usage(format!("{} is a folder: name a file", path.display())));
+            return Err(CliError::Usage(format!("{} is a directory: specify a file", path.display())));
         }
         if kind.is_socket() {
-            return Err(CliError::Usage(format!("{} is a socket: name a file", path.display())));
+            return Err(CliError::Usage(format!("{} is a socket: specify a file", path.display())));
         }
         if kind.is_file() { Ok(Self::Regular(resolved(path)?)) } else { Ok(Self::Special(path.to_owned())) }
     }
@@ -73,7 +73,7 @@ fn resolved(path: &Path) -> Result<PathBuf, CliError> {
             Err(_) => break,
         }
     }
-    Err(CliError::Usage(format!("{} is no name for a file", path.display())))
+    Err(CliError::Usage(format!("{} is not a valid file name", path.display())))
 }
 
 /// Writes a small file whole.

@@ -49,7 +49,7 @@ pub(super) fn forward(name: &str, ports: Ports) -> Result<ForwardedPorts, CliErr
             let _ = failed.send(Err(error));
         }
     });
-    opened.recv().unwrap_or_else(|_| Err(CliError::Failed("no port could be opened".to_owned())))
+    opened.recv().unwrap_or_else(|_| Err(CliError::Failed("cannot forward any port".to_owned())))
 }
 
 /// What Kubernetes knows of the StatefulSet `[NAMESPACE/]NAME`, for a report.
@@ -110,10 +110,13 @@ async fn only_one(admin: &Admin) -> Result<String, CliError> {
     match &found[..] {
         [one] => Ok(one.clone()),
         [] => {
-            let why = format!("no StatefulSet of kuberaft is in namespace {}", admin.namespace());
+            let why = format!("no kuberaft StatefulSet found in namespace {}", admin.namespace());
             Err(CliError::Failed(why))
         }
-        several => Err(CliError::Usage(format!("name one of {} with --kube", several.join(", ")))),
+        several => Err(CliError::Usage(format!(
+            "found several StatefulSets: choose one of {} with --kube",
+            several.join(", ")
+        ))),
     }
 }
 
@@ -128,7 +131,7 @@ impl Tunnel {
             let target = Arc::clone(&self.target);
             tokio::spawn(async move {
                 if let Err(error) = target.carry(tcp).await {
-                    note!("a pod cannot be reached: {error}");
+                    note!("cannot reach a pod: {error}");
                 }
             });
         }

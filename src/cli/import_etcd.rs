@@ -43,7 +43,7 @@ pub(super) struct ImportEtcdFlags {
 /// Makes a new cluster of the file.
 pub(super) fn import_etcd(args: &ImportEtcdFlags) -> Result<(), CliError> {
     if args.key_bytes_max.0 > KEY_BYTES_MAX {
-        return Err(CliError::Failed(format!("--key-bytes-max can be {} at most", Size(KEY_BYTES_MAX))));
+        return Err(CliError::Failed(format!("--key-bytes-max must be at most {}", Size(KEY_BYTES_MAX))));
     }
     let file = &args.file;
     let databases = ["member/snap/db", "snap/db"].map(|database| file.join(database));
@@ -71,8 +71,9 @@ fn check_keys(snapshot: &EtcdSnapshot, args: &ImportEtcdFlags) -> Result<(), Cli
     let (file, limit) = (args.file.display(), args.key_bytes_max);
     if let Some(keys) = snapshot.long_keys(limit.0) {
         return Err(CliError::Failed(format!(
-            "{file} cannot be imported: a key may have at most {} bytes (--key-bytes-max {limit}), and these have more:{keys}\n\
-             Raise --key-bytes-max, up to {}, here and on every node; or delete the keys in etcd and save another snapshot",
+            "{file} cannot be imported: a key may have at most {} bytes (--key-bytes-max {limit}), and \
+             these are longer:{keys}\nRaise --key-bytes-max, up to {}, here and on every node; or delete \
+             the keys in etcd and save another snapshot",
             limit.0,
             Size(KEY_BYTES_MAX)
         )));

@@ -78,7 +78,7 @@ impl HoldFlags {
             // The work has ended, too: a command is killed when its future is dropped.
             let revoked = client.another().revoke_lease(lease.lease).await;
             if let (Ok(_) | Err(CliError::Interrupted(_)), Err(error)) = (&ended, revoked) {
-                note!("warning: the lock is released in {} s: {error}", self.ttl);
+                note!("warning: cannot release the lock; it expires in {} s: {error}", self.ttl);
             }
             ended
         })

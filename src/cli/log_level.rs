@@ -62,7 +62,7 @@ pub(super) fn run(args: &LogLevelFlags) -> Result<(), CliError> {
     if failed == 0 {
         return Ok(());
     }
-    Err(CliError::Failed(format!("{failed} of {} nodes did not do it", levels.len())))
+    Err(CliError::Failed(format!("the request failed on {failed} of {} nodes", levels.len())))
 }
 
 async fn ask(args: &LogLevelFlags, endpoint: &Endpoint) -> Result<Result<String, ClientError>, CliError> {

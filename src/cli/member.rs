@@ -100,24 +100,26 @@ pub(super) fn run(member: MemberCommand) -> Result<(), CliError> {
         MemberCommand::List(args) => list(&args),
         MemberCommand::Add(Add { name, id, peer_addr, learner, order }) => {
             let text = if learner {
-                format!("{name} is a learner now")
+                format!("added {name} as a learner")
             } else {
-                format!("{name} is a learner now and becomes a voter once it has caught up")
+                format!("added {name} as a learner; it becomes a voter once it has caught up")
             };
             let peer_addr = peer_addr.map(|address| address.to_string());
             let new = MemberToAdd { node_id: id, name: name.to_string(), peer_addr, stays_learner: learner };
             change(&order, &MemberChange::Add(new), &text)
         }
         MemberCommand::Promote(ChangeMember { member, order }) => {
-            let text = format!("{member} is a voter now");
+            let text = format!("promoted {member} to voter");
             change(&order, &MemberChange::Promote(member), &text)
         }
         MemberCommand::Demote(ChangeMember { member, order }) => {
-            let text = format!("{member} is a learner now");
+            let text = format!("demoted {member} to learner");
             change(&order, &MemberChange::Demote(member), &text)
         }
         MemberCommand::Remove(ChangeMember { member, order }) => {
-            let text = format!("{member} is no member any more; its data is set aside when it hears of it");
+            let text = format!(
+                "removed {member} from the cluster; it sets its data aside once it learns of the removal"
+            );
             change(&order, &MemberChange::Remove(member), &text)
         }
     }
@@ -132,8 +134,8 @@ pub(super) fn transfer(args: &TransferLeader) -> Result<(), CliError> {
         moved.map_err(|error| explain(client, &error))
     })?;
     let text = match to {
-        Some(to) => format!("{to} leads now"),
-        None => "another member leads now".to_owned(),
+        Some(to) => format!("transferred leadership to {to}"),
+        None => "transferred leadership to another member".to_owned(),
     };
     show(*output, done, &text)
 }
@@ -159,7 +161,7 @@ fn show(output: Output, done: ChangeResult, text: &str) -> Result<(), CliError> 
 fn explain(client: &ClientFlags, error: &ClientError) -> CliError {
     match (client.explain(error), error.outcome()) {
         (CliError::Failed(message), WriteOutcome::Unknown) => CliError::Failed(format!(
-            "{message}; it may have been done or may yet be: see `kuberaft member list`"
+            "{message}; the change may have been applied, or may still be: check `kuberaft member list`"
         )),
         (explained, _) => explained,
     }
@@ -194,7 +196,7 @@ fn table(report: &MembersReport) -> String {
         }
         text.extend([line.trim_end(), "\n"]);
     }
-    let under_way = if report.joint { "; a change of voters is under way" } else { "" };
+    let under_way = if report.joint { "; a voter change is in progress" } else { "" };
     writeln!(text, "configuration {}{under_way}", report.configuration_index)
         .expect("writing to a string cannot fail");
     text

@@ -82,8 +82,8 @@ impl PlaceFlags {
             return Ok(());
         }
         Err(CliError::Usage(format!(
-            "{name} is no pod of StatefulSet {stateful_set}: --name names the pod that will use the directory, as \
-             {stateful_set}-0"
+            "{name} is not a pod of StatefulSet {stateful_set}: set --name to the pod that will use the \
+             directory, such as {stateful_set}-0"
         )))
     }
 
@@ -91,16 +91,17 @@ impl PlaceFlags {
     pub(super) fn no_new_cluster(&self, name: &str) -> Result<Option<String>, CliError> {
         let first = self.kube_statefulset.as_ref().map(|stateful_set| format!("{stateful_set}-0"));
         if let Some(first) = first.filter(|first| first != name) {
-            return Ok(Some(format!("the cluster begins with pod {first}")));
+            return Ok(Some(format!("the cluster is formed by pod {first}")));
         }
         let Some(latch) = self.latch() else { return Ok(None) };
         let LatchReport { config_map, cluster_id, problem, .. } = latch.report();
         match problem {
             Some(problem) => Err(CliError::Failed(format!(
-                "whether a cluster was formed is not known: ConfigMap {config_map}: {problem}"
+                "cannot determine whether a cluster was formed: ConfigMap {config_map}: {problem}"
             ))),
             None => {
-                Ok(cluster_id.map(|id| format!("ConfigMap {config_map} says that cluster {id} was formed")))
+                Ok(cluster_id
+                    .map(|id| format!("ConfigMap {config_map} records that cluster {id} was formed")))
             }
         }
     }
@@ -124,8 +125,8 @@ impl LatchBefore<'_> {
     pub(super) fn check(&self, of: ClusterId, is_forced: bool) -> Result<(), CliError> {
         match self.says {
             Latch::Filled(other) if other != of && !is_forced => Err(CliError::Refused(format!(
-                "nothing was changed: ConfigMap {} says that cluster {other} was formed here, and the data is of cluster \
-                 {of}. --force continues nevertheless: then no pod of {other} starts again",
+                "nothing was changed: ConfigMap {} records cluster {other}, but the data belongs to cluster \
+                 {of}. With --force, this proceeds anyway, and no pod of {other} can start again",
                 self.name
             ))),
             _ => Ok(()),
@@ -136,11 +137,12 @@ impl LatchBefore<'_> {
     pub(super) fn plan(&self) -> String {
         match self.says {
             Latch::Unreachable | Latch::Refused(_) | Latch::Missing => format!(
-                "ConfigMap {} cannot be read here: the command that makes it name the new cluster will be shown.\n",
+                "ConfigMap {} cannot be read from here: the command to record the new cluster in it will be \
+                 printed.\n",
                 self.name
             ),
             Latch::Empty | Latch::Filled(_) | Latch::Garbled => {
-                format!("ConfigMap {} will name the new cluster.\n", self.name)
+                format!("ConfigMap {} will record the new cluster.\n", self.name)
             }
         }
     }
@@ -151,9 +153,9 @@ impl LatchBefore<'_> {
             Latch::Filled(id) => (Some(id), None),
             Latch::Empty => (None, None),
             Latch::Missing => (None, Some("there is no such ConfigMap".to_owned())),
-            Latch::Garbled => (None, Some("it holds something else than a cluster's id".to_owned())),
-            Latch::Unreachable => (None, Some("the API server does not answer".to_owned())),
-            Latch::Refused(status) => (None, Some(format!("the API server answers with status {status}"))),
+            Latch::Garbled => (None, Some("it does not contain a valid cluster ID".to_owned())),
+            Latch::Unreachable => (None, Some("the API server is not responding".to_owned())),
+            Latch::Refused(status) => (None, Some(format!("the API server responded with status {status}"))),
         };
         let (namespace, config_map) = (self.namespace.to_owned(), self.name.to_owned());
         LatchReport { namespace, config_map, cluster_id, problem, command: None }
@@ -189,9 +191,10 @@ impl LatchReport {
     pub(super) fn told(&self) -> String {
         let why = self.problem.as_deref().unwrap_or_default();
         match &self.command {
-            None => format!("ConfigMap {} names it now.\n", self.config_map),
+            None => format!("ConfigMap {} now records this cluster.\n", self.config_map),
             Some(command) => format!(
-                "ConfigMap {} does not name it yet ({why}). Before its pods start:\n  {command}\n",
+                "ConfigMap {} does not record this cluster yet ({why}). Before its pods start, run:\n  \
+                 {command}\n",
                 self.config_map
             ),
         }

@@ -6,7 +6,7 @@ use crate::plant::{Plant, Planted};
 pub(super) fn parse_plant(text: &str) -> Result<Plant, String> {
     if !Planted::POSSIBLE {
         let build = "cargo build --release --features planted-bugs";
-        return Err(format!("this program cannot plant bugs; build one that can: {build}"));
+        return Err(format!("this build cannot plant bugs; rebuild with: {build}"));
     }
     Plant::named(text).ok_or_else(|| {
         let names: Vec<&str> = Plant::all().map(Plant::name).collect();

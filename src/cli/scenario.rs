@@ -50,7 +50,7 @@ pub(super) fn run(args: &ScenarioFlags) -> Result<(), CliError> {
     };
     let Some(scenario) = Scenario::find(name) else {
         return Err(CliError::Usage(format!(
-            "there is no scenario '{name}'; there are\n{}",
+            "unknown scenario '{name}'; the scenarios are:\n{}",
             list().trim_end()
         )));
     };

@@ -45,7 +45,7 @@ pub(super) fn run_with(
     if config.data_dir.starts_with("~") {
         let path = config.data_dir.display();
         notices.warnings.push(format!(
-            "./{path} exists, so it is the data directory, and `~` is not the home folder here"
+            "./{path} exists and is used as the data directory; `~` is not expanded to the home directory"
         ));
     }
     if cfg!(not(target_os = "linux")) {
@@ -89,7 +89,7 @@ fn follow_parent(parent: u32) -> Result<(), CliError> {
     if now == Some(parent) {
         Ok(())
     } else {
-        Err(CliError::Failed(format!("the parent, process {parent}, is gone")))
+        Err(CliError::Failed(format!("the parent process {parent} has exited")))
     }
 }
 
@@ -100,7 +100,7 @@ fn init_logging(log: &LogSettings) -> Result<Lines, CliError> {
     // Checked with the other settings, so the fallback is never met.
     let filter = logging::parse_filter(log.level.text()).unwrap_or_else(|_| EnvFilter::new("info"));
     let lines = Lines::start(io::stderr())
-        .map_err(|error| CliError::Failed(format!("cannot start the thread of the log: {error}")))?;
+        .map_err(|error| CliError::Failed(format!("cannot start the logging thread: {error}")))?;
     let subscriber = tracing_subscriber::fmt().with_env_filter(filter).with_writer(lines.clone());
     // Colours are for people; in a file they are noise.
     let subscriber = subscriber.with_ansi(io::stderr().is_terminal());

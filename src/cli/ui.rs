@@ -32,7 +32,7 @@ pub(super) fn run(args: &UiFlags) -> Result<(), CliError> {
     let scheme = if forwarded.is_tls { "https" } else { "http" };
     let url = format!("{scheme}://{}/ui", forwarded.addresses[0]);
     print::text(&format!("{url}\n"))?;
-    note!("leads to StatefulSet {} until Ctrl-C", forwarded.stateful_set);
+    note!("forwarding to StatefulSet {}; press Ctrl-C to stop", forwarded.stateful_set);
     browser::offer(url);
     block_on(unless_interrupted(std::future::pending()))
 }
@@ -53,5 +53,5 @@ async fn local(client: &ClientFlags) -> Result<(), CliError> {
             Err(_elapsed) => {}
         }
     }
-    Err(why.unwrap_or_else(|| CliError::Failed("no node answers in time".to_owned())))
+    Err(why.unwrap_or_else(|| CliError::Failed("no node responded in time".to_owned())))
 }

@@ -132,7 +132,7 @@ impl AccessControlFlags {
             ),
             (
                 has_keys != self.service_account_issuer.is_some(),
-                "--service-account-keys and --service-account-issuer go together",
+                "--service-account-keys and --service-account-issuer must be used together",
             ),
             (self.service_account_audience.as_deref() == Some(""), "--service-account-audience is empty"),
             (self.audit_level.is_some() && self.audit_log.is_none(), "--audit-level needs --audit-log"),

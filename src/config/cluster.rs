@@ -31,19 +31,19 @@ pub enum ClusterError {
     #[error(transparent)]
     Address(#[from] AddressError),
     /// See [`ListedPeer`].
-    #[error("`{0}` is no member: expected name/host:port, for example 1/127.0.0.1:7000")]
+    #[error("invalid member `{0}`: expected name/host:port, for example 1/127.0.0.1:7000")]
     Peer(String),
     /// Others cannot reach port 0.
-    #[error("member `{0}` has port 0: give the port where the others reach it")]
+    #[error("member `{0}` has port 0: specify the port at which its peers reach it")]
     PortZero(Name),
     /// Nothing between the commas.
     #[error("the list of members is empty: expected name/host:port,… with one entry for each member")]
     Empty,
     /// Two members of one name.
-    #[error("the name `{0}` is listed twice: every member needs its own")]
+    #[error("the name `{0}` is listed twice: member names must be unique")]
     NameTwice(Name),
     /// Two members at one address.
-    #[error("the address {0} is listed twice: every member needs its own")]
+    #[error("the address {0} is listed twice: member addresses must be unique")]
     AddressTwice(Address),
     /// More than [`MEMBERS_MAX`].
     #[error("{0} members are listed; a cluster has at most {MEMBERS_MAX}")]

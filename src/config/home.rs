@@ -30,9 +30,9 @@ fn expand(path: PathBuf, home: Option<&Path>) -> Result<PathBuf, &'static str> {
         return Ok(path);
     }
     if !is_home {
-        return Err("another user's home folder is not looked up: write the full path");
+        return Err("another user's home directory is not expanded: use the full path");
     }
-    home.map(|home| home.join(rest)).ok_or("the variable HOME is not set: write the full path")
+    home.map(|home| home.join(rest)).ok_or("HOME is not set: use the full path")
 }
 
 #[cfg(test)]

@@ -136,7 +136,7 @@ fn from_entry(command: &Command, key: &str, value: &toml::Value) -> Result<Optio
 
 fn unknown_key(key: &str, value: &toml::Value, known: &[&str]) -> String {
     if value.is_table() {
-        return format!("unknown key `{key}`; the file has no tables: write each key at the top level");
+        return format!("unknown key `{key}`; tables are not supported: put each key at the top level");
     }
     let name = key.strip_prefix("KUBERAFT_").unwrap_or(key);
     match input::nearest(name, known.iter().copied()) {

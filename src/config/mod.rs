@@ -163,12 +163,12 @@ pub enum ConfigError {
         message: String,
     },
     /// A cluster of several, but not which of them this is.
-    #[error("--initial-cluster needs --name: say which of its members this node is ({0})")]
+    #[error("--initial-cluster needs --name: specify which of its members this node is ({0})")]
     NameMissing(String),
     /// The node is not among the members.
     #[error(
-        "--name {name} is not in --initial-cluster, which has {members}: add {name}/host:port there, or correct the name; \
-         or give --join to add this node to their cluster"
+        "--name {name} is not in --initial-cluster, which lists {members}: add {name}/host:port to it, \
+         correct the name, or pass --join to add this node to that cluster"
     )]
     NotAMember {
         /// This node's name.
@@ -177,20 +177,16 @@ pub enum ConfigError {
         members: String,
     },
     /// A pod must say who it is.
-    #[error("--discovery kube needs --{0}; the chart gives it")]
+    #[error("--discovery kube needs --{0}, which the Helm chart sets")]
     KubeFlagMissing(&'static str),
     /// In Kubernetes the StatefulSet lists the members.
-    #[error(
-        "--discovery kube and --initial-cluster exclude each other: the StatefulSet says who the members are"
-    )]
+    #[error("--discovery kube cannot be used with --initial-cluster: the StatefulSet determines the members")]
     KubeInitialCluster,
     /// Only pods read Secrets.
-    #[error(
-        "--kube-peer-secret needs --discovery kube; elsewhere the secret is in a file: --peer-secret-file"
-    )]
+    #[error("--kube-peer-secret needs --discovery kube; outside Kubernetes, use --peer-secret-file")]
     KubeSecretOutside,
     /// No pod of the StatefulSet.
-    #[error("--name {name} is no pod of StatefulSet {stateful_set}: expected {stateful_set}-<ordinal>")]
+    #[error("--name {name} is not a pod of StatefulSet {stateful_set}: expected {stateful_set}-<ordinal>")]
     KubeName {
         /// As given.
         name: Name,
@@ -198,12 +194,10 @@ pub enum ConfigError {
         stateful_set: String,
     },
     /// Others would have to dial port 0.
-    #[error(
-        "--peer-addr {0} has port 0: give a port, or an --initial-cluster that says how this node is reached"
-    )]
+    #[error("--peer-addr {0} has port 0: specify a port, or list this node's address in --initial-cluster")]
     PeerPortZero(Address),
     /// Two of the node's own addresses are one.
-    #[error("{first} and {second} are both {address}: each needs a port of its own")]
+    #[error("{first} and {second} are both {address}: each needs its own port")]
     SameAddress {
         /// One flag.
         first: &'static str,
@@ -213,7 +207,9 @@ pub enum ConfigError {
         address: Address,
     },
     /// Nobody can connect to a wildcard.
-    #[error("--{flag} {address} is a wildcard or has port 0: give the address where {who} reach this node")]
+    #[error(
+        "--{flag} {address} is a wildcard or has port 0: specify the address at which {who} reach this node"
+    )]
     Advertise {
         /// Which.
         flag: &'static str,
@@ -224,14 +220,15 @@ pub enum ConfigError {
     },
     /// Others would not know how to reach it.
     #[error(
-        "--peer-addr {0} cannot be told to others: give --advertise-peer-addr, or this node's entry in --initial-cluster"
+        "--peer-addr {0} cannot be advertised: set --advertise-peer-addr, or list this node in \
+         --initial-cluster"
     )]
     PeerAddress(Address),
     /// See [`raft::Settings::check`].
-    #[error("settings of consensus: {0}")]
+    #[error("invalid Raft settings: {0}")]
     Raft(#[from] raft::SettingsError),
     /// Certificate, key and authority make sense together only.
-    #[error("--{given} needs --{missing}, too")]
+    #[error("--{given} also needs --{missing}")]
     TlsPart {
         /// Which is there.
         given: &'static str,
@@ -239,7 +236,7 @@ pub enum ConfigError {
         missing: &'static str,
     },
     /// Two ways to the same end.
-    #[error("--{one} and --{other} exclude each other: members identify themselves in one way")]
+    #[error("--{one} cannot be used with --{other}: choose one way to authenticate peers")]
     PeersTwice {
         /// One flag.
         one: &'static str,
@@ -248,22 +245,22 @@ pub enum ConfigError {
     },
     /// Anybody could speak as a member.
     #[error(
-        "--peer-addr {0} can be reached from other machines, and without TLS anyone who connects to it can change or delete all \
-         data. Give all members the same secret by --peer-secret-file (`openssl rand -base64 32` makes one), or \
-         certificates by --peer-tls-cert, --peer-tls-key and --peer-tls-ca. Only where nobody else can connect to this \
-         address, give --insecure-peers"
+        "--peer-addr {0} is reachable from other machines, and without TLS anyone who connects to it can \
+         change or delete all data. Give all members the same secret with --peer-secret-file (generate one \
+         with `openssl rand -base64 32`), or certificates with --peer-tls-cert, --peer-tls-key and \
+         --peer-tls-ca. Pass --insecure-peers only if nobody else can connect to this address"
     )]
     InsecurePeers(Address),
     /// Progress so often would be most of what is sent.
-    #[error("--watch-progress-interval {0} is too short: give 100ms or more")]
+    #[error("--watch-progress-interval {0} is too short: the minimum is 100ms")]
     ProgressInterval(Span),
     /// A duration of zero.
-    #[error("--{0} must be above zero")]
+    #[error("--{0} must be greater than zero")]
     Zero(&'static str),
     /// The limits contradict each other.
     #[error(
-        "--request-bytes-max {request} is too small for a largest key ({key}) with a largest value ({value}) and \
-         {REQUEST_OVERHEAD_BYTES} bytes around them: raise it or lower the others"
+        "--request-bytes-max {request} is too small for the maximum key size ({key}) plus the maximum value \
+         size ({value}) and {REQUEST_OVERHEAD_BYTES} bytes of overhead: raise it or lower the other limits"
     )]
     Limits {
         /// As given.
@@ -274,11 +271,15 @@ pub enum ConfigError {
         value: Size,
     },
     /// Entries would not fit into a message between peers.
-    #[error("--request-bytes-max {0} is above {max}, what one message between members carries", max = Size(REQUEST_BYTES_MAX))]
+    #[error(
+        "--request-bytes-max {0} exceeds {max}, the maximum size of a message between members",
+        max = Size(REQUEST_BYTES_MAX)
+    )]
     RequestTooLarge(Size),
     /// Such keys would not fit into a request's target.
     #[error(
-        "--key-bytes-max {0} is above {max}: percent-encoded, a larger key may not fit into a request's target of 64KiB",
+        "--key-bytes-max {0} exceeds {max}: once percent-encoded, a larger key may not fit in the 64KiB \
+         request target",
         max = Size(KEY_BYTES_MAX)
     )]
     KeyTooLarge(Size),
@@ -287,8 +288,8 @@ pub enum ConfigError {
     SegmentBytes(Size),
     /// Neither a duration nor a number of revisions.
     #[error(
-        "--auto-compaction-retention `{0}` is not understood: give a duration such as 10m or, with --auto-compaction-mode \
-         revision, a number of revisions such as 10000"
+        "invalid --auto-compaction-retention `{0}`: expected a duration such as 10m or, with \
+         --auto-compaction-mode revision, a number of revisions such as 10000"
     )]
     Retention(String),
     /// No log filter.
@@ -338,8 +339,8 @@ impl Config {
     ) -> Result<(Self, FurtherSettings), ConfigError> {
         let flags = layers::read(args, env)?;
         if !flags.form_cluster && flags.discovery == Discovery::Kube {
-            let what =
-                "--form-cluster=false and --discovery kube exclude each other: the latch decides there\n";
+            let what = "--form-cluster=false cannot be used with --discovery kube: the latch ConfigMap \
+                decides whether a cluster is formed\n";
             return Err(clap::Error::raw(clap::error::ErrorKind::ArgumentConflict, what).into());
         }
         let further = FurtherSettings {

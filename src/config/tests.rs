@@ -75,11 +75,11 @@ fn the_size_of_the_state_and_its_history_can_be_set() {
     assert_eq!(kept(&format!("{by_revision}=0")), (u64::MAX, u64::MAX, None));
     assert_eq!(kept("--auto-compaction-retention=0"), (u64::MAX, u64::MAX, None));
     assert_eq!(load("--auto-compaction-retention=0").unwrap().retention.bytes, u64::MAX);
-    assert!(refusal("--quota-bytes=0").contains("--quota-bytes must be above zero"));
+    assert!(refusal("--quota-bytes=0").contains("--quota-bytes must be greater than zero"));
     for args in
         ["--auto-compaction-retention=1000", "--auto-compaction-mode=revision", &format!("{by_revision}=-1")]
     {
-        assert!(refusal(args).contains("give a duration such as 10m"), "{args}");
+        assert!(refusal(args).contains("expected a duration such as 10m"), "{args}");
     }
     let file =
         load_file("quota-bytes = '5MiB'\nauto-compaction-mode = 'revision'\nauto-compaction-retention = 7\n");
@@ -242,12 +242,12 @@ fn what_cannot_work_together_is_refused() {
         let message = refusal(args);
         assert!(message.contains(part), "{args}: {message}");
     };
-    check("--initial-cluster 1/a:1,2/b:1", "say which of its members this node is (1, 2)");
-    check("--name 3 --initial-cluster 1/a:1,2/b:1", "--name 3 is not in --initial-cluster, which has 1, 2");
-    check("--advertise-peer-addr 0.0.0.0:7000", "give the address where peers reach this node");
+    check("--initial-cluster 1/a:1,2/b:1", "specify which of its members this node is (1, 2)");
+    check("--name 3 --initial-cluster 1/a:1,2/b:1", "--name 3 is not in --initial-cluster, which lists 1, 2");
+    check("--advertise-peer-addr 0.0.0.0:7000", "specify the address at which peers reach this node");
     check(
         "--name 3 --initial-cluster 1/a:1 --join auto --peer-addr 0.0.0.0:7000 --insecure-peers",
-        "give --advertise-peer-addr",
+        "set --advertise-peer-addr",
     );
     check("--initial-cluster 1:a:1", "expected name/host:port");
     check("--name ../x", "is no name");
@@ -257,11 +257,11 @@ fn what_cannot_work_together_is_refused() {
     check("--advertise-client-addr 0.0.0.0:7001", "is a wildcard or has port 0");
     check("--heartbeat-interval 200ms", "at most half of the election timeout, 300 ms");
     check("--heartbeat-interval 0s", "must be positive");
-    check("--request-timeout 0s", "--request-timeout must be above zero");
+    check("--request-timeout 0s", "--request-timeout must be greater than zero");
     check("--value-bytes-max 2MiB", "--request-bytes-max 2MiB is too small");
     check("--request-bytes-max 1GiB", "above 11MiB");
-    check("--key-bytes-max 20481", "--key-bytes-max 20481 is above 20KiB");
-    check("--key-bytes-max 0", "--key-bytes-max must be above zero");
+    check("--key-bytes-max 20481", "--key-bytes-max 20481 exceeds 20KiB");
+    check("--key-bytes-max 0", "--key-bytes-max must be greater than zero");
     check("--log-level kuberaft=loud", r#"--log-level: "kuberaft=loud" is no log level"#);
     check("--discovery dns", "possible values: static, kube");
     check("--discovery kube", "--discovery kube needs --name");
@@ -284,9 +284,9 @@ fn streams_and_keep_alive_can_be_set() {
     );
     assert!(
         refusal("--streams-max=0").contains("--streams-max")
-            && refusal("--stream-memory=0").contains("above zero")
+            && refusal("--stream-memory=0").contains("greater than zero")
     );
-    assert!(refusal(&format!("{POD} --form-cluster=false")).contains("exclude each other"));
+    assert!(refusal(&format!("{POD} --form-cluster=false")).contains("cannot be used with"));
 }
 
 #[test]
@@ -337,7 +337,7 @@ fn a_pod_that_does_not_know_itself_is_refused() {
     for flag in ["--name", "--kube-namespace", "--kube-statefulset", "--kube-service", "--kube-latch"] {
         assert!(without(flag).contains(&format!("needs {flag}")), "{flag}");
     }
-    assert!(refusal(&format!("{POD} --initial-cluster kv-1/a:1")).contains("exclude each other"));
+    assert!(refusal(&format!("{POD} --initial-cluster kv-1/a:1")).contains("cannot be used with"));
     assert!(refusal(&POD.replace("kv-1", "kv-x")).contains("expected kv-<ordinal>"));
 }
 
@@ -352,19 +352,19 @@ fn certificate_key_and_authority_come_together_from_any_layer() {
     assert_eq!(file.tls.client.unwrap().client_ca, Some("a".into()));
     assert!(load("").unwrap().tls.peer.is_none());
     for (args, part) in [
-        ("--peer-tls-cert=c", "--peer-tls-cert needs --peer-tls-key, too"),
-        ("--peer-tls-cert=c --peer-tls-key=k", "--peer-tls-cert needs --peer-tls-ca, too"),
-        ("--peer-tls-ca=a", "--peer-tls-ca needs --peer-tls-cert, too"),
-        ("--peer-tls-allowed-name=n", "--peer-tls-allowed-name needs --peer-tls-cert, too"),
-        ("--client-tls-key=k", "--client-tls-key needs --client-tls-cert, too"),
-        ("--client-tls-client-ca=a", "--client-tls-client-ca needs --client-tls-cert, too"),
-        ("--tls-reload-interval=0s", "--tls-reload-interval must be above zero"),
+        ("--peer-tls-cert=c", "--peer-tls-cert also needs --peer-tls-key"),
+        ("--peer-tls-cert=c --peer-tls-key=k", "--peer-tls-cert also needs --peer-tls-ca"),
+        ("--peer-tls-ca=a", "--peer-tls-ca also needs --peer-tls-cert"),
+        ("--peer-tls-allowed-name=n", "--peer-tls-allowed-name also needs --peer-tls-cert"),
+        ("--client-tls-key=k", "--client-tls-key also needs --client-tls-cert"),
+        ("--client-tls-client-ca=a", "--client-tls-client-ca also needs --client-tls-cert"),
+        ("--tls-reload-interval=0s", "--tls-reload-interval must be greater than zero"),
     ] {
         let error = refusal(args);
         assert!(error.contains(part), "{args}: {error}");
     }
     let error = load_env("", "KUBERAFT_PEER_TLS_CA", "a").unwrap_err().to_string();
-    assert!(error.contains("--peer-tls-ca needs --peer-tls-cert, too"), "{error}");
+    assert!(error.contains("--peer-tls-ca also needs --peer-tls-cert"), "{error}");
 }
 
 #[test]
@@ -396,7 +396,7 @@ fn members_identify_themselves_in_one_way() {
         format!("{POD} {files}"),
         format!("{POD} --peer-secret-file=s"),
     ] {
-        assert!(refusal(&twice).contains("exclude each other"), "{twice}");
+        assert!(refusal(&twice).contains("cannot be used with"), "{twice}");
     }
     let config = load("--peer-secret-file=s --peer-certificate-lifetime=2s").unwrap();
     let Some(PeerSource::Secret(secret)) = config.tls.peer else { panic!("{:?}", config.tls.peer) };

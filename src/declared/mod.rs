@@ -76,7 +76,7 @@ impl AccessDocument {
         let options = serde_saphyr::options! { with_snippet: false };
         let parsed: Option<Self> =
             serde_saphyr::from_str_with_options(&text, options).map_err(|error| error.to_string())?;
-        parsed.ok_or_else(|| "it is empty; to remove all that is declared, write {}".into())
+        parsed.ok_or_else(|| "it is empty; to remove everything that was declared, write {}".into())
     }
 
     /// The declaration, with the passwords from files. Their paths are relative to `folder`.
@@ -129,7 +129,7 @@ impl AccessDocument {
                     && part.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-' | b'.'))
             };
             if let Some(part) = [namespace, name].into_iter().find(|part| !is_name(part)) {
-                return Err(format!("a service account: {part:?} is not a name that Kubernetes allows"));
+                return Err(format!("service account: {part:?} is not a valid Kubernetes name"));
             }
             let name = format!("system:serviceaccount:{namespace}:{name}");
             declaration.users.push(UserDeclaration { name, password: None, roles: roles.clone() });

@@ -46,7 +46,7 @@ fn a_mistake_is_named_and_no_password_is_quoted() {
         ("roles: [{name: a, permissions: [{access: all, key: a}]}]", "unknown variant `all`"),
         ("users: [{name: a, passwordSecret: {name: s, key: pw}}]", "user \"a\": Secret s has no key `pw`"),
         ("users: [{name: a, passwordFile: f}]", "use `passwordSecret`"),
-        ("serviceAccounts: [{namespace: 'a:b', name: c}]", "not a name that Kubernetes allows"),
+        ("serviceAccounts: [{namespace: 'a:b', name: c}]", "not a valid Kubernetes name"),
         ("quotas: [{name: a, prefix: a, maxBytes: lots}]", "not a size"),
         ("quotas: [{name: a, prefix: a}]", "a limit of bytes or keys"),
         (

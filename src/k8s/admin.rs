@@ -187,13 +187,16 @@ impl ObservedStatefulSet {
     pub fn lacks(&self) -> Option<String> {
         let wanted = self.workload.pods();
         let lack = |name: &String| match self.pods.get(name) {
-            None => Some(format!("pod {name} is not there")),
+            None => Some(format!("pod {name} does not exist")),
             Some(seen) if seen.pod.is_terminating => Some(format!("pod {name} is being deleted")),
             Some(seen) if !seen.pod.is_ready => Some(format!("pod {name} is not ready")),
             Some(_) => None,
         };
         let surplus = || self.pods.keys().find(|name| !wanted.contains(name));
-        wanted.iter().find_map(lack).or_else(|| surplus().map(|name| format!("pod {name} is one too many")))
+        wanted
+            .iter()
+            .find_map(lack)
+            .or_else(|| surplus().map(|name| format!("pod {name} exceeds the replica count")))
     }
 }
 

@@ -148,7 +148,7 @@ impl Controller {
         let has_surplus = workload.replicas > members_max;
         if has_surplus {
             let note = format!(
-                "{} replicas are wanted, but only {members_max} members may join (maxMembers)",
+                "{} replicas are requested, but only {members_max} members may join (maxMembers)",
                 workload.replicas
             );
             self.announce("TooManyReplicas", note, true);
@@ -185,7 +185,11 @@ impl Controller {
         if inside.contains(&self.kube.settings().pod) {
             self.zone.interrupt();
         } else if let Some(to) = self.zone.successor(Instant::now(), &healthy) {
-            self.announce("LeaderMovesToZone", format!("handing over to a member in zone {zone}"), false);
+            self.announce(
+                "LeaderMovesToZone",
+                format!("transferring leadership to a member in zone {zone}"),
+                false,
+            );
             self.hand_over("hand over to the preferred zone", to).await;
         }
         Ok(())
@@ -223,7 +227,8 @@ impl Controller {
             && other != own
         {
             let note = format!(
-                "this is cluster {own}, but ConfigMap {name} says {other}: no pod of it will start again"
+                "this is cluster {own}, but ConfigMap {name} records {other}: its pods will not be able to \
+                 restart"
             );
             self.announce("OtherCluster", note, true);
         } else if let Some(note) = latch::unusable(latch, name) {
@@ -249,11 +254,8 @@ impl Controller {
                 let request = AdminRequest::Change { change, expected: Some(*index) };
                 match self.service.administer_here(request, CHANGE_TIMEOUT).await {
                     Ok(_) => {
-                        let note = format!(
-                            "removed {}: {} replicas are wanted",
-                            names.join(", "),
-                            workload.replicas
-                        );
+                        let note =
+                            format!("removed {}: scaled to {} replicas", names.join(", "), workload.replicas);
                         self.announce("MembersRemoved", note, false);
                     }
                     Err(error) => report("remove members", &error),
@@ -290,7 +292,11 @@ impl Controller {
                 }
                 match replaced {
                     Ok(()) => {
-                        self.announce("PodEvicted", format!("{pod} gets the newest template"), false);
+                        self.announce(
+                            "PodEvicted",
+                            format!("updating {pod} to the latest pod template"),
+                            false,
+                        );
                     }
                     // The budget says no, the pod is another one now, or two budgets cover it.
                     Err(error) if error.code().is_some() => {
@@ -314,7 +320,7 @@ impl Controller {
         let was_so = gauge.get() == 1;
         gauge.set(i64::from(is_so));
         if is_so && !was_so {
-            let note = "a majority of the voters runs on one node: losing it stops the cluster".into();
+            let note = "a majority of the voters runs on one node: losing that node stops the cluster".into();
             self.announce("MajorityOnOneNode", note, true);
         }
     }

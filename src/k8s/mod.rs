@@ -57,13 +57,13 @@ const FIELD_MANAGER: &str = "kuberaft";
 #[derive(Debug, thiserror::Error)]
 pub enum KubeError {
     /// No configuration to reach an API server with.
-    #[error("this process does not run in Kubernetes, or without a service account: {0}")]
+    #[error("this process is not running in Kubernetes, or has no service account: {0}")]
     Config(String),
     /// The API server refused, or could not be reached.
     #[error("the Kubernetes API: {0}")]
     Api(#[from] Box<kube::Error>),
     /// No answer in time.
-    #[error("the Kubernetes API did not answer in time")]
+    #[error("the Kubernetes API did not respond in time")]
     Timeout,
 }
 

@@ -28,17 +28,16 @@ impl Kube {
     /// words.
     pub async fn peer_secret(&self, name: &str) -> Result<Vec<u8>, String> {
         let secrets: Api<Secret> = Api::namespaced(self.client.clone(), &self.settings.namespace);
-        let failed =
-            |error: KubeError| format!("the members' secret, Secret {name}, cannot be read: {error}");
+        let failed = |error: KubeError| format!("cannot read the peer secret from Secret {name}: {error}");
         for _ in 0..CONFLICTS_MAX {
             let Some(found) = answer(secrets.get_opt(name)).await.map_err(failed)? else {
-                return Err(format!("there is no Secret {name}, which must hold the members' secret"));
+                return Err(format!("there is no Secret {name}, which must hold the peer secret"));
             };
             let text = found.data.as_ref().and_then(|data| data.get(KEY)).map(|text| text.0.trim_ascii());
             if let Some(text) = text.filter(|text| !text.is_empty()) {
                 return Ok(text.to_vec());
             }
-            let text = new_secret().map_err(|error| format!("no random numbers: {error}"))?;
+            let text = new_secret().map_err(|error| format!("cannot generate random numbers: {error}"))?;
             let written = write(&secrets, name, found.metadata.resource_version, &text).await;
             match written {
                 Ok(()) => {
@@ -47,10 +46,10 @@ impl Kube {
                 }
                 Err(error) if error.code() == Some(409) => tokio::time::sleep(CONFLICT_PAUSE).await,
                 // The patch may have been done: the next look tells.
-                Err(error) => return Err(format!("Secret {name} cannot be filled: {error}")),
+                Err(error) => return Err(format!("cannot write Secret {name}: {error}")),
             }
         }
-        Err(format!("Secret {name} changes all the time"))
+        Err(format!("Secret {name} keeps changing"))
     }
 }
 
@@ -111,9 +110,9 @@ mod tests {
         assert!(why().await.contains("there is no Secret kv-peer"));
         server.put("secrets", secret(None));
         server.fail("GET", "secrets", Fault::Status(403), 1);
-        assert!(why().await.contains("cannot be read"));
+        assert!(why().await.contains("cannot read the peer secret"));
         server.fail("PATCH", "secrets", Fault::Status(403), 1);
-        assert!(why().await.contains("cannot be filled"));
+        assert!(why().await.contains("cannot write Secret"));
         assert_eq!(server.count("PATCH secrets"), 1);
     }
 }

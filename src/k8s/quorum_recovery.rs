@@ -163,8 +163,8 @@ impl Admin {
         while let Some(pod) = self.member_pods(release).await?.first() {
             if Instant::now() > deadline {
                 return Err(RecoveryStepError::Stuck(format!(
-                    "pod {} does not stop, and may still be running. If its node is gone for good, delete the node; if \
-                     a controller restores the replica count, suspend it",
+                    "pod {} has not stopped and may still be running. If its node is permanently lost, \
+                     delete the node; if a controller restores the replica count, suspend it",
                     pod.name_any()
                 )));
             }
@@ -204,7 +204,8 @@ impl Admin {
         member: &str,
         flags: &[&str],
     ) -> Result<String, RecoveryStepError> {
-        let foreign = || RecoveryStepError::Stuck(format!("{} was not made by the chart", release.name()));
+        let foreign =
+            || RecoveryStepError::Stuck(format!("{} was not created by the Helm chart", release.name()));
         let pod = release.recovery_pod(member, flags).ok_or_else(foreign)?;
         let (pods, name): (Api<Pod>, _) = (self.api(), pod.name_any());
         // An interrupted run may have left it.
@@ -256,7 +257,7 @@ impl Admin {
         while insist(|| objects.get_opt(name)).await?.is_some() {
             if Instant::now() > deadline {
                 return Err(RecoveryStepError::Stuck(format!(
-                    "{} {name} is not deleted in time",
+                    "{} {name} was not deleted in time",
                     K::kind(&())
                 )));
             }

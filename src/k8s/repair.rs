@@ -43,7 +43,9 @@ impl RolloutRepair {
     ) -> Result<RepairStep, KubeError> {
         let workload = &release.workload;
         if !workload.is_observed || workload.update_revision.is_empty() {
-            return Ok(RepairStep::Wait("Kubernetes has not seen the newest template yet".to_owned()));
+            return Ok(RepairStep::Wait(
+                "Kubernetes has not observed the latest pod template yet".to_owned(),
+            ));
         }
         let pods = admin.member_pods(release).await?;
         let pods: Vec<_> = pods.iter().map(|pod| (view(pod), MemberProcess::of(pod))).collect();
@@ -78,11 +80,11 @@ impl RolloutRepair {
         let why = if is_serving {
             "checking that the cluster keeps its leader".to_owned()
         } else if lasted < LEADERLESS_FOR {
-            "no member serves; waiting for an election".to_owned()
+            "no member is serving; waiting for an election".to_owned()
         } else if next.is_terminating || pods.len() < wanted {
             "a pod is being replaced".to_owned()
         } else if let Some((pod, _)) = updated.iter().find(|(_, process)| *process == MemberProcess::Down) {
-            format!("{} has the newest template, and has not started", pod.name)
+            format!("{} has the latest pod template, but has not started", pod.name)
         } else {
             return RepairStep::Replace { pod: next.name.clone(), uid: next.uid.clone() };
         };

@@ -14,7 +14,7 @@ pub struct StatefulSetRollout {
 /// How far its pods are.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RolloutProgress {
-    /// Not all pods are there, ready and of the newest template; says what is missing.
+    /// Not all pods exist, ready and of the newest template; says what is missing.
     Waiting(String),
     /// All are.
     Done,
@@ -52,13 +52,13 @@ fn progress(set: &StatefulSet) -> RolloutProgress {
     let status = set.status.clone().unwrap_or_default();
     if status.observed_generation != set.metadata.generation {
         return RolloutProgress::Waiting(
-            "the StatefulSet's controller has not seen the newest template".to_owned(),
+            "the StatefulSet controller has not observed the latest pod template".to_owned(),
         );
     }
     let wanted = set.spec.as_ref().and_then(|spec| spec.replicas).unwrap_or(1);
     let counts = [
-        ("are there", status.replicas),
-        ("are of the newest template", status.updated_replicas.unwrap_or(0)),
+        ("exist", status.replicas),
+        ("are up to date", status.updated_replicas.unwrap_or(0)),
         ("are ready", status.ready_replicas.unwrap_or(0)),
     ];
     match counts.into_iter().find(|(_, count)| *count != wanted) {
@@ -93,19 +93,21 @@ mod tests {
     fn done_is_all_there_updated_and_ready() {
         let waiting = |what: &str| RolloutProgress::Waiting(what.to_owned());
         assert_eq!(progress(&set(3, 3, Some(3), Some(3))), RolloutProgress::Done);
-        assert_eq!(progress(&set(3, 2, Some(2), Some(2))), waiting("2 of 3 pods are there"));
-        assert_eq!(progress(&set(3, 5, Some(5), Some(5))), waiting("5 of 3 pods are there"));
-        assert_eq!(progress(&set(3, 3, None, Some(3))), waiting("0 of 3 pods are of the newest template"));
+        assert_eq!(progress(&set(3, 2, Some(2), Some(2))), waiting("2 of 3 pods exist"));
+        assert_eq!(progress(&set(3, 5, Some(5), Some(5))), waiting("5 of 3 pods exist"));
+        assert_eq!(progress(&set(3, 3, None, Some(3))), waiting("0 of 3 pods are up to date"));
         assert_eq!(progress(&set(3, 3, Some(3), None)), waiting("0 of 3 pods are ready"));
         assert_eq!(progress(&set(0, 0, None, None)), RolloutProgress::Asleep);
-        assert_eq!(progress(&set(0, 1, Some(1), None)), waiting("1 of 0 pods are there"));
+        assert_eq!(progress(&set(0, 1, Some(1), None)), waiting("1 of 0 pods exist"));
     }
 
     #[test]
     fn what_the_controller_has_not_seen_is_not_done() {
         let mut set = set(3, 3, Some(3), Some(3));
         set.metadata.generation = Some(3);
-        assert!(matches!(progress(&set), RolloutProgress::Waiting(what) if what.contains("has not seen")));
+        assert!(
+            matches!(progress(&set), RolloutProgress::Waiting(what) if what.contains("has not observed"))
+        );
         set.status = None;
         assert!(matches!(progress(&set), RolloutProgress::Waiting(_)));
     }

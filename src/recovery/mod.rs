@@ -192,13 +192,13 @@ pub fn survey(root: &Path, target: RecoveryTarget, peers: PeerSources) -> Result
     let name = name.unwrap_or_else(|| data.identity().name.clone());
     let place = place.or_else(|| data.identity().place.clone());
     let old_cluster_id =
-        data.identity().cluster_id.ok_or_else(|| nothing("its node belongs to no cluster yet"))?;
+        data.identity().cluster_id.ok_or_else(|| nothing("its node has not joined a cluster yet"))?;
     let audit = data.audit()?;
     let Opened { lock, identity, wal, recovered: found, state } = data.into_parts()?;
     let survivor = survivor(StoredReplica { node_id: identity.node_id, wal, found, state }, &skip)?;
     let Snapshot { position, time, configuration, .. } = &survivor.snapshot;
     if position.index.0 == 0 || configuration.members().is_empty() {
-        return Err(nothing("its node was added to a cluster, and nothing of it has arrived yet"));
+        return Err(nothing("its node was added to a cluster, but has not received any data yet"));
     }
     let plan = refound(&RefoundingSource {
         node_id: identity.node_id,

@@ -32,8 +32,8 @@ impl Ownership {
         let error = self.give(&self.root).err()?;
         let (root, uid, gid) = (self.root.display(), self.uid, self.gid);
         Some(format!(
-            "{root} cannot be given back to its owner ({error}), so a node of user {uid} cannot open it: \
-             chown -R {uid}:{gid} {root}"
+            "cannot restore the owner of {root} ({error}), so a node running as user {uid} cannot open it; \
+             run: chown -R {uid}:{gid} {root}"
         ))
     }
 

@@ -66,7 +66,7 @@ fn reviewer(kube: Kube, audience: String) -> ReviewToken {
 }
 
 fn parse_set(set: &Value) -> Result<IssuerKeys, String> {
-    let issuer = set["issuer"].as_str().ok_or("the API server names no issuer")?;
+    let issuer = set["issuer"].as_str().ok_or("the API server reports no issuer")?;
     IssuerKeys::parse(issuer, set.to_string().as_bytes())
 }
 
@@ -87,13 +87,11 @@ async fn follow_keys(
                 }
                 Ok(keys)
             }),
-            (None, None) => Err("there is neither a file nor an API server".into()),
+            (None, None) => Err("neither a key file nor an API server is configured".into()),
         };
         let error = keys.map(|keys| accounts.set_keys(keys)).err();
         if let Some(error) = error.as_ref().filter(|_| last_error.is_none()) {
-            tracing::warn!(
-                "cannot read the keys of service accounts, so the known ones stay in use: {error}"
-            );
+            tracing::warn!("cannot read the service account keys; keeping the known ones: {error}");
         }
         last_error = error;
         sleep(REFRESH_PAUSE).await;

@@ -39,7 +39,9 @@ impl Listening {
             }
             if !std::mem::replace(&mut reported, true) {
                 tracing::info!(holder, "waiting for the data directory's lock");
-                service.set_waiting(Some(format!("waiting for the data directory, which {holder} uses")));
+                service.set_waiting(Some(format!(
+                    "waiting for the data directory, which is locked by {holder}"
+                )));
             }
             std::thread::sleep(LOCK_RETRY);
             ControlFlow::Continue(())
@@ -76,7 +78,8 @@ impl Listening {
             }
             let path = self.config.data_dir.display();
             let what = format!(
-                "waiting for disk space: {free} bytes are free for data directory {path}, a start needs {needed}"
+                "waiting for disk space: {free} bytes are free for data directory {path}, but {needed} are \
+                 needed to start"
             );
             if !std::mem::replace(&mut reported, true) {
                 tracing::warn!("{what}");
@@ -93,7 +96,8 @@ fn warn_of_kept(root: &Path) {
         Ok(kept) => {
             for (path, bytes) in kept {
                 let path = path.display();
-                tracing::warn!(%path, bytes, "data that was set aside is kept; remove it when nobody needs it");
+                tracing::warn!(%path, bytes, "data that was set aside is still on disk; remove it once it \
+                    is no longer needed");
             }
         }
         Err(error) => tracing::warn!(%error, "cannot look for data that was set aside"),
@@ -113,7 +117,8 @@ pub(super) fn free_bytes(config: &Config) -> FreeBytes {
         }
         ballast.keep(free).or_else(|error| {
             *is_refused = true;
-            tracing::warn!(%error, "no space can be kept back; a start on a full disk would have to wait for some");
+            tracing::warn!(%error, "cannot reserve disk space; on a full disk, startup would wait for free \
+                space");
             space::free_bytes(&root)
         })
     })

@@ -41,7 +41,7 @@ pub(super) fn raise_limit() -> Connections {
     if limit < wanted {
         match setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }) {
             Ok(()) => limit = wanted,
-            Err(error) => tracing::warn!(%error, limit, "the limit of file descriptors cannot be raised"),
+            Err(error) => tracing::warn!(%error, limit, "cannot raise the file descriptor limit"),
         }
     }
     let connections = Connections::share(limit);

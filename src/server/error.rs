@@ -55,8 +55,8 @@ pub enum ServerError {
     Replica(#[from] ReplicaFailure),
     /// The data directory is of one cluster, the members that this node was told of are of another.
     #[error(
-        "data directory {} belongs to cluster {own}, but a majority of the expected members to cluster {other}: \
-         give this node its own directory, or an empty one", path.display()
+        "data directory {} belongs to cluster {own}, but a majority of the expected members belong to \
+         cluster {other}: use this node's own directory, or an empty one", path.display()
     )]
     OtherCluster {
         /// The data directory.
@@ -71,8 +71,8 @@ pub enum ServerError {
     Kubernetes(#[from] KubeError),
     /// The pod's volume is of one cluster, the StatefulSet's latch says another.
     #[error(
-        "the volume of this pod belongs to cluster {own}, but ConfigMap {config_map} says that cluster {other} was formed \
-         here: give the pod a volume of that cluster, or an empty one"
+        "this pod's volume belongs to cluster {own}, but ConfigMap {config_map} says that cluster {other} \
+         was formed here: give the pod a volume of that cluster, or an empty one"
     )]
     Latch {
         /// The volume's.

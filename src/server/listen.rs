@@ -96,7 +96,7 @@ async fn listen(flag: &'static str, address: &Address) -> Result<StdListener, Se
     let bound = bound.and_then(TcpListener::into_std);
     bound.map_err(|error| {
         let hint = match error.kind() {
-            io::ErrorKind::AddrInUse => "; stop what uses it, or choose another port",
+            io::ErrorKind::AddrInUse => "; stop the process that uses it, or choose another port",
             io::ErrorKind::AddrNotAvailable => "; this machine has no such address",
             _ => "",
         };

@@ -58,7 +58,9 @@ impl ClientPorts {
         for server in self.servers {
             match server.await {
                 Ok(0) => {}
-                Ok(cut) => tracing::warn!(connections = cut, "requests took too long and were cut off"),
+                Ok(cut) => {
+                    tracing::warn!(connections = cut, "in-flight requests took too long and were aborted")
+                }
                 Err(error) => tracing::error!(%error, "the HTTP server failed"),
             }
         }

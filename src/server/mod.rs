@@ -181,6 +181,6 @@ fn told(stop: &watch::Sender<bool>) -> impl Future<Output = ()> + Send + use<> {
 }
 
 fn at_once(signal: &'static str) -> NodeExit {
-    tracing::warn!(signal, "told again to stop: ending at once");
+    tracing::warn!(signal, "received a second stop signal: exiting immediately");
     NodeExit::AtOnce
 }

@@ -59,6 +59,6 @@ def interrupted(test):
         if process.poll() is None:
             process.kill()
             test.environment.run("heal", test.environment.number(test.cluster.pods()[leader].node))
-    expect(process.returncode == 1 and "healing what is broken" in said, f"exit code {process.returncode}: {said}")
+    expect(process.returncode == 1 and "healing active faults" in said, f"exit code {process.returncode}: {said}")
     test.cluster.settle(3)
     return "Ctrl-C heals a cut node"

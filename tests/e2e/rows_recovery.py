@@ -197,7 +197,7 @@ def quorum_lost(test):
     expect(code == 1 and "nothing was changed" in told, f"without --yes it ended with {code}: {told}")
     pod["spec"]["containers"][0]["args"].append("--yes")
     code, told = cluster.run_pod(pod)
-    expect(code == 0 and f"ConfigMap {LATCH} names it now" in told, f"recover ended with {code}: {told}")
+    expect(code == 0 and f"ConfigMap {LATCH} now records this cluster" in told, f"recover ended with {code}: {told}")
     cluster.kubectl("delete", "pvc", *(f"data-{name}" for name in lost))
     cluster.scale(3)
     cluster.settle(3)

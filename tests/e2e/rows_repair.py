@@ -203,6 +203,6 @@ def recover_by_value(test):
     cluster.upgrade("--set-string", f"recover.cluster={before}")
     told = recovered(test, before, began)
     code, again = recover(cluster, f"--cluster={before}", "--yes")
-    expect(code == 0 and "recovered already" in again, f"a second time: {code}, {again}")
+    expect(code == 0 and "already recovered" in again, f"a second time: {code}, {again}")
     cluster.upgrade()
     return told

@@ -93,7 +93,7 @@ pub(in crate::cli) fn run(command: AuthCommand) -> Result<(), CliError> {
             if allowed { Ok(()) } else { Err(CliError::Reported(1)) }
         }
         AuthCommand::Login(common) => {
-            let missing = || CliError::Usage("name the user with --user".into());
+            let missing = || CliError::Usage("specify the user with --user".into());
             let (name, password) = common.client.endpoints.auth.user()?.ok_or_else(missing)?;
             let token = common.ask(async |cluster| cluster.login(name, &password).await)?;
             common.show(&json!({ "token": token }), &format!("{token}\n"))
@@ -117,15 +117,15 @@ fn apply(ApplyFlags { file, dry_run, mut common }: ApplyFlags) -> Result<(), Cli
 pub(in crate::cli) fn whoami(common: &AccessFlags) -> Result<(), CliError> {
     let report = common.ask(async |cluster| cluster.whoami().await)?;
     let mut lines = vec![match &report.user {
-        Some(name) => format!("user {name}, by {}", report.method.replace('_', " ")),
-        None if report.root => "a holder of the members' secret".into(),
+        Some(name) => format!("user {name}, authenticated by {}", report.method.replace('_', " ")),
+        None if report.root => "a holder of the peer secret".into(),
         None => "anonymous".into(),
     }];
     lines.extend((!report.roles.is_empty()).then(|| format!("roles: {}", report.roles.join(", "))));
     if !report.enabled {
         lines.push("authentication is disabled, so every client may read and write every key".into());
     } else if report.root {
-        lines.push("may do everything".into());
+        lines.push("has all permissions".into());
     } else if report.permissions.is_empty() {
         lines.push("has no permissions".into());
     } else {

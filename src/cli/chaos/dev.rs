@@ -69,7 +69,9 @@ impl DataFolder {
         let Some(path) = given else {
             let made = tempfile::Builder::new().prefix("kuberaft-chaos-").tempdir();
             let failed = |error| {
-                CliError::Failed(format!("cannot make a temporary folder: {error}; give one with --dir"))
+                CliError::Failed(format!(
+                    "cannot create a temporary directory: {error}; specify one with --dir"
+                ))
             };
             return made.map(Self::Temporary).map_err(failed);
         };
@@ -77,7 +79,7 @@ impl DataFolder {
         fs::create_dir_all(path).map_err(failed)?;
         if fs::read_dir(path).map_err(failed)?.next().is_some() {
             let message = format!(
-                "{} is not empty: give a new folder, whose nodes may be killed and wiped",
+                "{} is not empty: specify a new directory, because its nodes will be killed and wiped",
                 path.display()
             );
             return Err(CliError::Usage(message));
@@ -309,7 +311,7 @@ impl FaultTarget for DevCluster {
             StrikeKind::Cut(direction) => self.relays.set(victims, *direction, RelayMode::Silent),
             StrikeKind::Refuse => self.relays.set(victims, Direction::Both, RelayMode::Refused),
             StrikeKind::Delete | StrikeKind::Force | StrikeKind::Command(_) => {
-                return Err(FaultError(format!("`{kind}` cannot be done to processes")));
+                return Err(FaultError(format!("fault `{kind}` is not supported for local processes")));
             }
         }
         self.start_those_down()

@@ -118,7 +118,7 @@ impl RunSummary<'_> {
     /// Two tables: the rounds, and the kinds of faults.
     pub(super) fn text(&self) -> String {
         if self.rows.is_empty() {
-            return "no round was run to its end\n".to_owned();
+            return "no round was completed\n".to_owned();
         }
         let rounds = aligned(
             &[
@@ -143,7 +143,7 @@ impl RunSummary<'_> {
         if let Some(last) = self.last {
             let _ = writeln!(
                 text,
-                "\n{} writes were acknowledged; the {} that had keys of their own were read once more at the end: {} lost",
+                "\n{} writes were acknowledged; the {} with unique keys were read back at the end: {} lost",
                 last.acknowledged_writes,
                 last.found_writes + last.lost_writes,
                 last.lost_writes

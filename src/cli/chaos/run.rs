@@ -44,7 +44,7 @@ impl Rounds<'_> {
             rows.push(row);
             trouble.map_or(Ok(()), Err)?;
             if is_broken {
-                return Err(FaultError("stopped, so that what was found can be looked at".to_owned()));
+                return Err(FaultError("stopped early, so that the failure can be inspected".to_owned()));
             }
         }
         Ok(())

@@ -33,24 +33,24 @@ const SETTLE_KUBE: Duration = Duration::from_mins(10);
 const LAST_READING_TIMEOUT: Duration = Duration::from_mins(1);
 
 const HELP: &str = "\
-A fault is KIND:WHOM; KIND alone strikes a random member, WHOM alone is of the first kind.
-  kinds of a cluster of its own: kill, stop, pause, cut, cut-out, cut-in, refuse, wipe
+A fault is KIND:WHOM. KIND alone targets a random member; WHOM alone uses the first kind.
+  kinds for a local cluster:     kill, stop, pause, cut, cut-out, cut-in, refuse, wipe
   kinds in Kubernetes (--kube):  delete, force, wipe, and each --command
   whom:                          leader, follower, random, two, all
 
-Without --kube nodes are started on this machine and ended afterwards. With --kube pods of a cluster that is there \
-are deleted; it needs the rights to do so, and `wipe`, which deletes volumes, must be asked for by name. Writes go to \
-keys below chaos/ and are deleted at the end.
+Without --kube, nodes are started on this machine and stopped afterwards. With --kube, pods of an existing \
+cluster are deleted, which requires permission to do so; `wipe` deletes volumes and runs only if named \
+explicitly. Writes go to keys under chaos/, which are deleted at the end.
 
-Clients speak TLS where nodes are started with --client-tls-cert, where the StatefulSet sets it, or with --kube and one of \
-the TLS options.
+Clients use TLS if the nodes are started with --client-tls-cert, if the StatefulSet sets it, or if --kube is \
+combined with a TLS option.
 
   kuberaft chaos --faults kill:leader,cut,wipe --rounds 30 --seed 7
   kuberaft chaos --kube --faults leader,force:leader,all
   kuberaft chaos --kube --faults cable:leader --hold 30s \\
     --command cable='ssh {node} ip link set eth0 down' --heal cable='...'
 
-Exit codes: 0 if the history is linearizable, nothing was lost and full health came back each time; else 1";
+Exit codes: 0 if the history is linearizable, nothing was lost and full health always returned; otherwise 1";
 
 /// The flags of `chaos`.
 #[derive(Clone, Debug, Args)]
@@ -88,21 +88,16 @@ pub(super) struct StrikeFlags {
         value_name = "COUNT",
         value_parser = clap::value_parser!(u8).range(1..=i64::from(NODES_MAX)),
         conflicts_with = "kube",
-        help_heading = "A cluster of its own"
+        help_heading = "Local cluster"
     )]
     nodes: Option<u8>,
 
     /// New directory for data and logs, kept after the run [default: a temporary directory, kept on failure]
-    #[arg(long, value_name = "DIR", conflicts_with = "kube", help_heading = "A cluster of its own")]
+    #[arg(long, value_name = "DIR", conflicts_with = "kube", help_heading = "Local cluster")]
     dir: Option<PathBuf>,
 
     /// Flags passed to `serve` on every node
-    #[arg(
-        last = true,
-        value_name = "SERVE FLAGS",
-        conflicts_with = "kube",
-        help_heading = "A cluster of its own"
-    )]
+    #[arg(last = true, value_name = "SERVE FLAGS", conflicts_with = "kube", help_heading = "Local cluster")]
     serve: Vec<OsString>,
 
     /// Target a StatefulSet in Kubernetes, using the kubeconfig or this pod's service account
@@ -157,7 +152,7 @@ pub(super) struct StrikeFlags {
 
 /// `NAME=SHELL`; the name can be used in a list of faults.
 fn parse_named(text: &str) -> Result<(String, String), String> {
-    let expected = "expected NAME=SHELL, the name of lower-case letters, digits and `-`";
+    let expected = "expected NAME=SHELL, where NAME consists of lowercase letters, digits and `-`";
     let (name, command) = text.split_once('=').ok_or(expected)?;
     let is_name = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
     if name.is_empty() || !name.chars().all(is_name) || command.trim().is_empty() {
@@ -254,7 +249,7 @@ async fn on_kubernetes(
         () = signals.next() => return Err(CliError::Failed("interrupted".to_owned())),
     };
     let name = cluster.name();
-    note!("striking {name}");
+    note!("injecting faults into {name}");
     strike(args, plan, &mut cluster, &name, signals).await
 }
 
@@ -290,7 +285,7 @@ async fn strike<T: FaultTarget>(
             false
         }
         () = signals.next() => {
-            note!("interrupted: healing what is broken");
+            note!("interrupted: healing active faults");
             problems.push(format!("interrupted after {} of {} rounds", rows.len(), rounds.count));
             true
         }
@@ -304,7 +299,7 @@ async fn strike<T: FaultTarget>(
     };
     match &last {
         Some(last) => problems.extend(last.problems()),
-        None => problems.push("the writes were not read once more at the end".to_owned()),
+        None => problems.push("the writes were not read back at the end".to_owned()),
     }
     let summary =
         RunSummary { target: name, seed: args.seed, rows: &rows, last: last.as_ref(), problems: &problems };
@@ -324,7 +319,7 @@ async fn last_reading(
 ) -> Option<FinalReport> {
     let limit = if is_troubled { LAST_READING_TIMEOUT } else { Duration::MAX };
     if is_interrupted {
-        note!("reading the acknowledged writes once more; Ctrl-C again ends that, too");
+        note!("reading back the acknowledged writes; press Ctrl-C again to skip");
     }
     tokio::select! {
         read = timeout(limit, load.finish()) => read.ok(),
@@ -373,8 +368,8 @@ mod tests {
             let message = planned(line).map(|_| ()).unwrap_err();
             assert!(message.contains(part), "{line}: {message}");
         };
-        check("--faults delete", "`delete` is no fault here");
-        check("--kube --faults kill", "`kill` is no fault here");
+        check("--faults delete", "unknown fault `delete`");
+        check("--kube --faults kill", "unknown fault `kill`");
         check("--kube --nodes 3", "cannot be used with");
         check("--namespace a", "--kube");
         check("--kube --command two=x", "another fault has this name");

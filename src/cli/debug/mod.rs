@@ -55,7 +55,7 @@ fn check(path: &Path) -> Result<(), CliError> {
     }
     let path = path.display();
     Err(CliError::Failed(format!(
-        "{path} is no data directory: there is no folder `data` in it. {DIRECTORY}"
+        "{path} is not a data directory: it has no `data` subdirectory. {DIRECTORY}"
     )))
 }
 
@@ -276,6 +276,6 @@ mod tests {
     fn what_is_no_data_directory_is_told_from_damage() {
         let dir = tempfile::tempdir().unwrap();
         let error = check(dir.path()).unwrap_err();
-        assert!(error.exit_code() == 1 && error.to_string().contains("is no data directory"), "{error}");
+        assert!(error.exit_code() == 1 && error.to_string().contains("is not a data directory"), "{error}");
     }
 }

@@ -134,9 +134,9 @@ impl EntryJson {
             PayloadJson::Command { command: Some(command), .. } => command.text.clone(),
             PayloadJson::Configuration { configuration } => format!("voters {}", members(configuration)),
             PayloadJson::Command { error, .. } => {
-                format!("not understood: {}", error.as_deref().unwrap_or_default())
+                format!("cannot decode: {}", error.as_deref().unwrap_or_default())
             }
-            PayloadJson::Unknown { error, .. } => format!("not understood: {error}"),
+            PayloadJson::Unknown { error, .. } => format!("cannot decode: {error}"),
         }
     }
 }
@@ -241,7 +241,7 @@ fn key_range(keys: &Keys) -> (Text, Option<Text>, String) {
     let (end, text) = match keys {
         Keys::One(_) => (None, shortened(first)),
         Keys::Range { to, .. } => (Some(Text::new(to)), format!("{} to {}", shortened(first), shortened(to))),
-        Keys::From(_) => (Some(Text::new(b"\0")), format!("{} and all behind it", shortened(first))),
+        Keys::From(_) => (Some(Text::new(b"\0")), format!("{} and all keys after it", shortened(first))),
     };
     (Text::new(first), end, text)
 }
@@ -387,18 +387,19 @@ impl Verified {
     pub(super) fn text(&self) -> String {
         let cluster = self.cluster_id.map_or("no cluster yet".to_owned(), |id| format!("cluster {id}"));
         let log = match &self.log {
-            Some(log) => format!("{}; every checksum, their chain and the order hold", log.text()),
+            Some(log) => format!("{}; all checksums, their chain and the order are valid", log.text()),
             None => "none yet".to_owned(),
         };
         let CheckpointJson { applied_index, revision, generation, rows, outcomes, .. } = &self.checkpoint;
         let others = match self.checkpoint.unfinished_generations.len() {
             0 => String::new(),
-            count => format!("; {count} unfinished in addition, which the next start removes"),
+            count => format!("; plus {count} unfinished, which the next start removes"),
         };
         format!(
-            "identity    node {} named {}, {cluster}\nlog         {log}\n\
-             checkpoint  up to entry {applied_index}, revision {revision}; all of its {rows} rows and {outcomes} \
-             remembered outcomes hold (generation {generation}{others})\n\
+            "identity    node {} named {}, {cluster}\n\
+             log         {log}\n\
+             checkpoint  up to entry {applied_index}, revision {revision}; all of its {rows} rows and \
+             {outcomes} remembered outcomes are valid (generation {generation}{others})\n\
              {}No damage found.\n",
             self.node_id,
             self.name,

@@ -97,14 +97,14 @@ impl NodeProcess {
         use std::os::unix::process::ExitStatusExt;
         let how = match self.ended.map(|status| (status.code(), status.signal())) {
             Some((Some(code), _)) => format!("with exit code {code}"),
-            Some((None, Some(signal))) => format!("by signal {signal}"),
-            _ => "in an unknown way".to_owned(),
+            Some((None, Some(signal))) => format!("on signal {signal}"),
+            _ => "for an unknown reason".to_owned(),
         };
         let log = self.node.log.display();
         let tail = File::open(&self.node.log).and_then(tail).unwrap_or_default();
-        let colon = if tail.is_empty() { "" } else { ", the end of it:\n  | " };
+        let colon = if tail.is_empty() { "" } else { ", which ends with:\n  | " };
         let lines = tail.join("\n  | ");
-        format!("node {} ended {how}; its log is {log}{colon}{lines}", self.node.name)
+        format!("node {} exited {how}; its log is {log}{colon}{lines}", self.node.name)
     }
 }
 

@@ -137,7 +137,7 @@ impl LocalCluster {
                     progress.clear();
                     note!("{}", node.obituary());
                     if !args.no_restart {
-                        note!("node {} is started again in {RESTART_PAUSE:?}", node.node.name);
+                        note!("restarting node {} in {RESTART_PAUSE:?}", node.node.name);
                         restarts.push((Instant::now() + RESTART_PAUSE, node.node.name.clone()));
                     }
                 }
@@ -146,7 +146,7 @@ impl LocalCluster {
                 self.restart(&name);
             }
             if self.running().next().is_none() {
-                return Err(CliError::Failed("no node is left".to_owned()));
+                return Err(CliError::Failed("all nodes have exited".to_owned()));
             }
             if !announced {
                 let waiting = tokio::select! {
@@ -158,8 +158,8 @@ impl LocalCluster {
                         progress.clear();
                         for name in removed {
                             note!(
-                                "node {name} is no member of the cluster: it was removed. It may be added again \
-                                 (kuberaft member add), or start again with --fresh"
+                                "node {name} was removed from the cluster. Add it again with `kuberaft \
+                                 member add`, or start over with --fresh"
                             );
                         }
                         // The nodes run, whether it can be said or not.
@@ -178,7 +178,7 @@ impl LocalCluster {
         let Some(at) = self.nodes.iter().position(|node| node.node.name == name) else { return };
         match NodeProcess::start(self.nodes[at].node.clone(), &self.members, &self.flags) {
             Ok(node) => self.nodes[at] = node,
-            Err(error) => note!("cannot start node {name} again: {error}"),
+            Err(error) => note!("cannot restart node {name}: {error}"),
         }
     }
 
@@ -205,7 +205,7 @@ impl LocalCluster {
                         .extend(status.voters.into_iter().chain(status.learners).map(|member| member.name));
                 }
                 Some(status) => lacking.push((&node.name, status.reasons.join("; "))),
-                None => lacking.push((&node.name, "no answer yet".to_owned())),
+                None => lacking.push((&node.name, "no response yet".to_owned())),
             }
         }
         // What is no member any more is not waited for: it was removed.
@@ -243,7 +243,7 @@ impl LocalCluster {
         }
         for node in &mut self.nodes {
             if node.ended.is_none() {
-                note!("node {} does not stop; killing it", node.node.name);
+                note!("node {} did not stop; killing it", node.node.name);
                 node.kill().await;
             }
         }

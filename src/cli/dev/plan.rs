@@ -70,7 +70,7 @@ pub(super) fn check_ports(nodes: &[LocalNode]) -> Result<(), CliError> {
         if let Err(error) = TcpListener::bind(address) {
             let message = match error.kind() {
                 io::ErrorKind::AddrInUse => format!(
-                    "{address} is in use by another process: stop that, or choose other ports with --base-port"
+                    "{address} is in use by another process: stop it, or choose other ports with --base-port"
                 ),
                 _ => format!("cannot listen on {address}: {error}; choose other ports with --base-port"),
             };
@@ -97,7 +97,8 @@ impl Folder {
         match marker.try_lock() {
             Ok(()) => Ok(Self { dir: dir.to_owned(), marker }),
             Err(TryLockError::WouldBlock) => Err(CliError::Failed(format!(
-                "another `kuberaft dev` runs in {}: stop it, or choose another --data-dir and --base-port",
+                "another `kuberaft dev` is running in {}: stop it, or choose another --data-dir and \
+                 --base-port",
                 dir.display()
             ))),
             Err(TryLockError::Error(error)) => Err(failed("lock", &path, &error)),
@@ -114,11 +115,11 @@ impl Folder {
             toml::from_str::<Marker>(&text).ok().filter(|marker| (1..=NODES_MAX).contains(&marker.nodes));
         let Some(Marker { nodes: formed }) = marker else {
             let path = self.dir.join(MARKER);
-            return Err(CliError::Failed(format!("{} is damaged: start again with --fresh", path.display())));
+            return Err(CliError::Failed(format!("{} is damaged: start over with --fresh", path.display())));
         };
         match asked {
             Some(asked) if asked != formed => Err(CliError::Failed(format!(
-                "{} holds a cluster of {formed} nodes: leave --nodes out to continue with it, or start again with \
+                "{} holds a cluster of {formed} nodes: omit --nodes to keep using it, or start over with \
                  --fresh",
                 self.dir.display()
             ))),
@@ -141,7 +142,8 @@ impl Folder {
             if !marked && node.data.exists() {
                 let path = node.data.display();
                 return Err(CliError::Failed(format!(
-                    "{path} was not made by `kuberaft dev`, so --fresh leaves it alone: choose another --data-dir"
+                    "{path} was not created by `kuberaft dev`, so --fresh will not delete it: choose \
+                     another --data-dir"
                 )));
             }
             absent_is_fine(fs::remove_dir_all(&node.data))
@@ -230,7 +232,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let first = Folder::open(dir.path()).unwrap();
         let message = Folder::open(dir.path()).err().unwrap().to_string();
-        assert!(message.contains("another `kuberaft dev` runs in"), "{message}");
+        assert!(message.contains("another `kuberaft dev` is running in"), "{message}");
         drop(first);
         assert!(Folder::open(dir.path()).is_ok());
     }
@@ -241,7 +243,7 @@ mod tests {
         let path = dir.path();
         fs::create_dir_all(path.join("1/wal")).unwrap();
         let folder = Folder::open(path).unwrap();
-        assert!(folder.clear().unwrap_err().to_string().contains("was not made by `kuberaft dev`"));
+        assert!(folder.clear().unwrap_err().to_string().contains("was not created by `kuberaft dev`"));
         assert!(path.join("1/wal").exists());
 
         folder.mark(3).unwrap();

@@ -28,7 +28,7 @@ pub(in crate::cli) fn flags(dir: &Path, extra: &[OsString]) -> Result<Vec<OsStri
     }
     let path = dir.join(FILE);
     let made = make(&path);
-    made.map_err(|error| CliError::Failed(format!("cannot make the secret {}: {error}", path.display())))?;
+    made.map_err(|error| CliError::Failed(format!("cannot create the secret {}: {error}", path.display())))?;
     let mut flag = OsString::from("--peer-secret-file=");
     flag.push(path);
     Ok(vec![flag])

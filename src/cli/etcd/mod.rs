@@ -25,9 +25,11 @@ use reword::reword;
 use table::{EtcdFlag, FLAGS};
 use translate::Translation;
 
-const SETTINGS: &str = "As in etcd, every flag can also be set as an environment variable: --data-dir is ETCD_DATA_DIR.
+const SETTINGS: &str = "\
+As in etcd, every flag can also be set as an environment variable: --data-dir is ETCD_DATA_DIR.
 --help also lists the etcd flags that are ignored or rejected.
-For settings without an etcd flag, use the environment variables of `kuberaft serve`, such as KUBERAFT_PEER_SECRET_FILE.";
+For settings without an etcd flag, use the environment variables of `kuberaft serve`, such as \
+KUBERAFT_PEER_SECRET_FILE.";
 
 /// The command line, still unparsed: its flags come from a table and not from fields.
 #[derive(Clone, Debug)]
@@ -124,7 +126,7 @@ fn force_new_cluster(config: &Config, notices: &mut Notices) -> Result<(), CliEr
     }
     let dropped = recovery.others.values().map(|other| other.name.clone()).collect::<Vec<_>>().join(", ");
     notices.warnings.extend(recovery.carry_out()?.warning);
-    notices.warnings.push(format!("--force-new-cluster: this member is now alone, without {dropped}"));
+    notices.warnings.push(format!("--force-new-cluster: this is now the only member; removed {dropped}"));
     Ok(())
 }
 
@@ -170,14 +172,15 @@ impl EtcdFlags {
         // The variables of `serve` can turn on TLS among members, too.
         if let (Some(wanted_by), None) = (wants_peer_tls, &config.tls.peer) {
             return Err(CliError::Usage(format!(
-                "{wanted_by} needs TLS among members: give --peer-cert-file, --peer-key-file and \
-                 --peer-trusted-ca-file, or set KUBERAFT_PEER_SECRET_FILE"
+                "{wanted_by} needs peer TLS: set --peer-cert-file, --peer-key-file and \
+                 --peer-trusted-ca-file, or KUBERAFT_PEER_SECRET_FILE"
             )));
         }
         let is_loopback = matches!(config.peer_addr.host.as_str(), "localhost" | "127.0.0.1" | "::1");
         if config.tls.peer.is_none() && !is_loopback {
             notices.warnings.push(format!(
-                "members do not authenticate each other: whoever can connect to {} can change or delete all data",
+                "members do not authenticate each other: anyone who can connect to {} can change or delete \
+                 all data",
                 config.peer_addr
             ));
         }

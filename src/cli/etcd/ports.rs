@@ -117,7 +117,8 @@ impl Translation<'_> {
         }
         self.options.ports.self_signs_for_clients = has_tls && !has_files;
         if self_signs && !self.options.ports.self_signs_for_clients {
-            self.warnings.push("--auto-tls has no effect: there is --cert-file, or no https:// URL".into());
+            self.warnings
+                .push("--auto-tls has no effect: --cert-file is set, or no URL uses https://".into());
         }
         let mut flags = ["client-addr", "etcd-addr"].into_iter();
         for url in urls {
@@ -143,7 +144,8 @@ impl Translation<'_> {
         let metrics = self.tcp_urls("listen-metrics-urls")?;
         if metrics.first().is_some_and(|url| url.0.is_tls) {
             return Err(usage(
-                "--listen-metrics-urls never speaks TLS: give http://, or read /metrics at the client port",
+                "--listen-metrics-urls does not support TLS: use http://, or read /metrics on the client \
+                 port",
             ));
         }
         self.set_first(
@@ -159,7 +161,8 @@ impl Translation<'_> {
             (self.tcp_urls("listen-peer-urls")?, self.tcp_urls("initial-advertise-peer-urls")?);
         if listening.len() > 1 {
             return Err(usage(
-                "only one of --listen-peer-urls is possible; use a wildcard such as 0.0.0.0 to listen on all addresses",
+                "--listen-peer-urls takes only one URL; use a wildcard such as 0.0.0.0 to listen on all \
+                 addresses",
             ));
         }
         self.set(
@@ -186,8 +189,9 @@ impl Translation<'_> {
         let self_signs = self.given.is("peer-auto-tls", "true");
         self.options.ports.self_signs_for_peers = is_tls && self_signs;
         if self_signs && (!is_tls || self.given.get("peer-cert-file").is_some()) {
-            self.warnings
-                .push("--peer-auto-tls has no effect: there is --peer-cert-file, or no https:// URL".into());
+            self.warnings.push(
+                "--peer-auto-tls has no effect: --peer-cert-file is set, or no URL uses https://".into(),
+            );
         }
         self.wants_peer_tls = (is_tls && !self_signs).then(|| "a peer URL with https://".to_owned());
         if let Some(may_form) =
@@ -249,7 +253,11 @@ impl Translation<'_> {
             return Err(given.invalid("TLS 1.2 needs a suite with ECDHE, and AES-GCM or ChaCha20"));
         }
         if !lacking.is_empty() {
-            self.warnings.push(format!("of {}, these are not offered: {}", given.origin, lacking.join(", ")));
+            self.warnings.push(format!(
+                "these cipher suites in {} are not offered: {}",
+                given.origin,
+                lacking.join(", ")
+            ));
         }
         Ok(port)
     }

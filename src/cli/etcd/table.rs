@@ -91,45 +91,34 @@ pub(super) const FLAGS: &[EtcdFlag] = &[
     // The member and its addresses.
     applied("name", "NAME", "Name of this member [default: default]"),
     applied("data-dir", "DIR", "Directory for this member's data [default: <name>.etcd]"),
-    applied("listen-client-urls", "URL,…", "URLs to listen on for clients: http://, https://, unix:// or \
-        unixs:// [default: http://localhost:2379]"),
+    applied("listen-client-urls", "URL,…", "URLs to listen on for clients: http://, https://, unix:// or unixs:// [default: http://localhost:2379]"),
     applied("advertise-client-urls", "URL,…", "Client URLs to advertise; only the first is used"),
-    applied("listen-peer-urls", "URL,…", "URL to listen on for peers; only one is allowed [default: \
-        http://localhost:2380]"),
+    applied("listen-peer-urls", "URL,…", "URL to listen on for peers; only one is allowed [default: http://localhost:2380]"),
     applied("initial-advertise-peer-urls", "URL,…", "Peer URLs to advertise; only the first is used"),
-    applied("listen-metrics-urls", "URL,…", "Additional URL for health and metrics; only the first is used, \
-        and it must be http://"),
+    applied("listen-metrics-urls", "URL,…", "Additional URL for health and metrics; only the first is used, and it must be http://"),
     applied("config-file", "FILE", "YAML file with these settings; overrides all flags and ETCD_ variables"),
     refused("wal-dir", "the write-ahead log is always in --data-dir"),
-    applied("listen-client-http-urls", "URL,…", "Additional client URLs; every address serves both HTTP and \
-        gRPC"),
+    applied("listen-client-http-urls", "URL,…", "Additional client URLs; every address serves both HTTP and gRPC"),
     refused_if_true("socket-reuse-port", "a port cannot be shared with another process"),
     noticed("socket-reuse-address", "SO_REUSEADDR is always set").boolean(),
 
     // The cluster.
     applied("initial-cluster", "NAME=URL,…", "Initial members [default: this member alone]"),
-    applied("initial-cluster-state", "STATE", "new or existing; with existing, a member without data joins \
-        a cluster and never forms one"),
-    applied("heartbeat-interval", "MS", "Interval between the leader's heartbeats, in milliseconds or with \
-        a unit [default: 100]"),
-    applied("election-timeout", "MS", "Time without a leader before a member starts an election [default: \
-        1000]"),
+    applied("initial-cluster-state", "STATE", "new or existing; with existing, a member without data joins a cluster and never forms one"),
+    applied("heartbeat-interval", "MS", "Interval between the leader's heartbeats, in milliseconds or with a unit [default: 100]"),
+    applied("election-timeout", "MS", "Time without a leader before a member starts an election [default: 1000]"),
     applied("pre-vote", "BOOL", "Run a pre-vote before starting an election").boolean(),
     applied("snapshot-catchup-entries", "COUNT", "Number of Raft log entries to keep for a slow member")
         .formerly("experimental-snapshot-catchup-entries"),
-    noticed("initial-cluster-token", "each new cluster gets a random ID, and a member with data rejects \
-        every other cluster"),
+    noticed("initial-cluster-token", "each new cluster gets a random ID, and a member with data rejects every other cluster"),
     noticed("initial-election-tick-advance", "elections have no ticks").boolean(),
-    applied("strict-reconfig-check", "BOOL", "Allow membership changes only if a majority has been \
-        connected for five seconds [default: true]. A change that would lose quorum is always rejected").boolean(),
+    applied("strict-reconfig-check", "BOOL", "Allow membership changes only if a majority has been connected for five seconds [default: true]. A change that would lose quorum is always rejected").boolean(),
     noticed("raft-read-timeout", PEER_TIMEOUTS),
     noticed("raft-write-timeout", PEER_TIMEOUTS),
     noticed("downgrade-check-time", "the Downgrade RPC is not supported")
         .formerly("experimental-downgrade-check-time"),
-    refused_unless("max-learners", allows_learners, "learners cannot be disabled; every new member starts \
-        as one"),
-    applied("force-new-cluster", "BOOL", "Remove all other members, as `kuberaft recover` does; fails while \
-        any of them is running").boolean(),
+    refused_unless("max-learners", allows_learners, "learners cannot be disabled; every new member starts as one"),
+    applied("force-new-cluster", "BOOL", "Remove all other members, as `kuberaft recover` does; fails while any of them is running").boolean(),
     refused("discovery", NO_DISCOVERY),
     refused("discovery-endpoints", NO_DISCOVERY),
     refused("discovery-token", NO_DISCOVERY),
@@ -152,8 +141,7 @@ pub(super) const FLAGS: &[EtcdFlag] = &[
     // TLS and access.
     applied("cert-file", "FILE", "Server certificate presented to clients"),
     applied("key-file", "FILE", "Private key for --cert-file"),
-    applied("trusted-ca-file", "FILE", "Require client certificates signed by these CAs, even without \
-        --client-cert-auth"),
+    applied("trusted-ca-file", "FILE", "Require client certificates signed by these CAs, even without --client-cert-auth"),
     applied("client-cert-auth", "BOOL", "Require client certificates; needs --trusted-ca-file").boolean(),
     applied("peer-cert-file", "FILE", "Certificate presented to peers"),
     applied("peer-key-file", "FILE", "Private key for --peer-cert-file"),
@@ -161,12 +149,10 @@ pub(super) const FLAGS: &[EtcdFlag] = &[
     applied("peer-client-cert-auth", "BOOL", "Require peer certificates, which is always the case with TLS").boolean(),
     applied("peer-cert-allowed-hostname", "NAME,…", "The certificate of a connecting member must be valid for one of these names"),
     applied("auto-tls", "BOOL", "Serve https:// with a self-signed certificate, regenerated at each start").boolean(),
-    applied("peer-auto-tls", "BOOL", "Encrypt peer traffic without authenticating peers; \
-        KUBERAFT_PEER_SECRET_FILE does both").boolean(),
+    applied("peer-auto-tls", "BOOL", "Encrypt peer traffic without authenticating peers; KUBERAFT_PEER_SECRET_FILE does both").boolean(),
     noticed("self-signed-cert-validity", "self-signed certificates are renewed automatically"),
     applied("client-crl-file", "FILE", "Revocation list for client certificates, in PEM or DER"),
-    applied("peer-crl-file", "FILE", "Revocation list for the certificates of connecting members, in PEM or \
-        DER"),
+    applied("peer-crl-file", "FILE", "Revocation list for the certificates of connecting members, in PEM or DER"),
     applied("client-cert-allowed-hostname", "NAME,…", "A client's certificate must be valid for one of these names"),
     applied("peer-cert-allowed-cn", "NAME,…", "The certificate of a connecting member must have one of these common names"),
     refused_unless("peer-client-cert-file", |file, given| given.is("peer-cert-file", file), ONE_PEER_CERT),
@@ -175,14 +161,11 @@ pub(super) const FLAGS: &[EtcdFlag] = &[
     noticed("client-key-file", OWN_GATEWAY),
     noticed("peer-skip-client-san-verification", "the source address of a connecting member is not checked").boolean()
         .formerly("experimental-peer-skip-client-san-verification"),
-    applied("tls-min-version", "VERSION", "Minimum TLS version for clients: TLS1.2 or TLS1.3 [default: \
-        TLS1.2]"),
+    applied("tls-min-version", "VERSION", "Minimum TLS version for clients: TLS1.2 or TLS1.3 [default: TLS1.2]"),
     applied("tls-max-version", "VERSION", "Maximum TLS version for clients; peers always use TLS1.3"),
-    applied("cipher-suites", "SUITE,…", "Cipher suites for TLS1.2; only ECDHE suites with AES-GCM or \
-        ChaCha20 are offered"),
+    applied("cipher-suites", "SUITE,…", "Cipher suites for TLS1.2; only ECDHE suites with AES-GCM or ChaCha20 are offered"),
     refused_except("cors", &["*"], "no CORS headers are sent, so cross-origin pages cannot read responses"),
-    applied("host-whitelist", "HOST,…", "Host names allowed in HTTP requests, besides IP addresses and \
-        local names [default: *]"),
+    applied("host-whitelist", "HOST,…", "Host names allowed in HTTP requests, besides IP addresses and local names [default: *]"),
     refused_except("enable-grpc-gateway", &["true"], "the JSON gateway cannot be turned off").boolean(),
     applied("auth-token", "KIND", "Token type: simple, or jwt with its options"),
     applied("auth-token-ttl", "SECONDS", "How long a simple token stays valid after its last use"),
@@ -193,18 +176,15 @@ pub(super) const FLAGS: &[EtcdFlag] = &[
     applied("max-concurrent-streams", "COUNT", "Maximum concurrent streams per connection; 0 means no limit"),
     applied("grpc-keepalive-interval", "DURATION", "Idle time before a client is pinged; 0 disables pings"),
     applied("grpc-keepalive-timeout", "DURATION", "Time to wait for a response to a ping; 0 means no limit"),
-    applied("watch-progress-notify-interval", "DURATION", "Interval between progress notifications; 0 means \
-        ten minutes")
+    applied("watch-progress-notify-interval", "DURATION", "Interval between progress notifications; 0 means ten minutes")
         .formerly("experimental-watch-progress-notify-interval"),
     noticed("grpc-keepalive-min-time", "clients are never disconnected for pinging too often"),
     applied("max-txn-ops", "COUNT", "Maximum operations per transaction branch, up to 16384 [default: 128]"),
 
     // Storage.
-    applied("quota-backend-bytes", "BYTES", "Maximum size of all keys, above which nothing can be added; 0 \
-        derives it from the available memory"),
+    applied("quota-backend-bytes", "BYTES", "Maximum size of all keys, above which nothing can be added; 0 derives it from the available memory"),
     applied("auto-compaction-mode", "MODE", "periodic: the retention is a duration, or a number of hours; revision: a number of revisions"),
-    applied("auto-compaction-retention", "DURATION|COUNT", "How much history to keep [default: 0, as much \
-        as fits]"),
+    applied("auto-compaction-retention", "DURATION|COUNT", "How much history to keep [default: 0, as much as fits]"),
     noticed("snapshot-count", LOG_TRIMMED),
     noticed("max-snapshots", LOG_TRIMMED),
     noticed("max-wals", LOG_TRIMMED),
@@ -230,8 +210,7 @@ pub(super) const FLAGS: &[EtcdFlag] = &[
     noticed("experimental-initial-corrupt-check", ALWAYS_COMPARED).boolean(),
     noticed("experimental-enable-lease-checkpoint", LEASES_NOTED).boolean(),
     noticed("experimental-enable-lease-checkpoint-persist", LEASES_NOTED).boolean(),
-    refused_unless("feature-gates", needs_no_feature, "SetMemberLocalAddr and AllAlpha cannot be enabled; \
-        the other gates of etcd 3.7 are accepted as NAME=true or NAME=false and have no effect"),
+    refused_unless("feature-gates", needs_no_feature, "SetMemberLocalAddr and AllAlpha cannot be enabled; the other gates of etcd 3.7 are accepted as NAME=true or NAME=false and have no effect"),
 
     // Logs and metrics.
     applied("log-level", "LEVEL", "Log level: debug, info, warn, error, panic or fatal"),

@@ -195,7 +195,7 @@ fn go_on(
     if let Some(warning) = warning {
         note!("warning: {warning}");
     }
-    let kept = before.as_ref().map(|path| format!("What was there before is kept in {}.\n", path.display()));
+    let kept = before.as_ref().map(|path| format!("The previous data is kept in {}.\n", path.display()));
     say(&format!(
         "\nDone: this node is the only voter of cluster {cluster_id}.\n{}",
         kept.unwrap_or_default()
@@ -209,7 +209,7 @@ fn go_on(
     let data_dir = args.data_dir().display();
     say(&match args.place.place() {
         Some(place) => format!(
-            "Next: give the other pods of {place} empty volumes, then scale it up so far that {name} is among its pods. \
+            "Next: give the other pods of {place} empty volumes, then scale it up until it includes {name}. \
              The others join, and become voters once they have caught up.\n"
         ),
         None => format!(
@@ -225,7 +225,7 @@ fn unfinished(args: &Recover, recovery: &Recovery, latch: Option<&LatchBefore<'_
     let id = recovery.old_cluster_id;
     let stops_here = recovery.majority == Majority::There && !args.is_free();
     let latch = latch.filter(|latch| stops_here && !latch.names(id))?;
-    Some(latch.by_hand(id, "as far as can be seen here"))
+    Some(latch.by_hand(id, "as far as can be determined from here"))
 }
 
 /// Whether it may be done.
@@ -233,8 +233,8 @@ fn check(args: &Recover, recovery: &Recovery, latch: Option<&LatchBefore<'_>>) -
     let Recovery { identity, place, old_cluster_id, majority, .. } = recovery;
     if args.adopt && identity.place == *place && identity.name == recovery.name {
         return Err(CliError::Failed(format!(
-            "nothing was changed: there is nothing to adopt, {} is at home here. Without --adopt this recovers a lost \
-             quorum",
+            "nothing was changed: there is nothing to adopt, because {} already belongs here. To recover \
+             from a lost quorum, omit --adopt",
             args.data_dir().display()
         )));
     }
@@ -242,18 +242,20 @@ fn check(args: &Recover, recovery: &Recovery, latch: Option<&LatchBefore<'_>>) -
         let mut unknown: Vec<String> = recovery.others_that_are(Presence::Unknown).into_values().collect();
         unknown.sort_unstable();
         return Err(CliError::Failed(format!(
-            "nothing was changed: {} cannot be asked from here, and may be running. Say where the other members are: in \
-             Kubernetes by --kube-service, where the API server or DNS answers, elsewhere by --initial-cluster; with --peer-tls-… if they ask for certificates. \
-             --force continues nevertheless: if they are a majority with this node, two clusters have the same data",
+            "nothing was changed: {} cannot be checked from here, and may be running. Specify where the \
+             other members are: in Kubernetes with --kube-service (needs the API server or DNS), elsewhere \
+             with --initial-cluster; add --peer-tls-… if they require certificates. --force proceeds \
+             anyway: if they form a majority with this node, two clusters will have the same data",
             unknown.join(", ")
         )));
     }
     if *majority == Majority::There && !args.is_free() {
         let latch = unfinished(args, recovery, latch).map(|latch| latch.told());
         return Err(CliError::Failed(format!(
-            "nothing was changed: with this node, a majority of the voters is there, so no recovery is needed. Start \
-             this node again; or give it an empty directory, and it joins. --force continues nevertheless: then two \
-             clusters have the same data, and writes to one are unknown to the other{}{}",
+            "nothing was changed: counting this node, a majority of the voters is available, so no recovery \
+             is needed. Restart this node, or give it an empty directory so that it rejoins. --force \
+             proceeds anyway: two clusters will then have the same data, and neither will see the other's \
+             writes{}{}",
             if latch.is_some() { ". " } else { "" },
             latch.unwrap_or_default()
         )));
@@ -265,10 +267,11 @@ fn check(args: &Recover, recovery: &Recovery, latch: Option<&LatchBefore<'_>>) -
 fn is_agreed() -> Result<bool, CliError> {
     if !io::stdin().is_terminal() {
         return Err(CliError::Failed(
-            "nothing was changed: there is no terminal to ask on; --yes continues without asking".to_owned(),
+            "nothing was changed: cannot prompt for confirmation without a terminal; pass --yes to proceed"
+                .to_owned(),
         ));
     }
-    note_part!("\nGo on? Type yes: ");
+    note_part!("\nType yes to continue: ");
     let mut answer = String::new();
     io::stdin().read_line(&mut answer).map_err(|error| CliError::Failed(error.to_string()))?;
     Ok(answer.trim() == "yes")
@@ -293,26 +296,26 @@ fn describe(recovery: &Recovery) -> String {
         0 => writeln!(text, "All of them are known to be committed."),
         _ => writeln!(
             text,
-            "Up to index {} they are known to be committed; the {unknown} above count as committed from now on, even \
-             if their writes were never acknowledged.",
+            "Entries up to index {} are known to be committed; the {unknown} after that will be treated as \
+             committed, even if their writes were never acknowledged.",
             survivor.commit_index
         ),
     };
     for index in &recovery.skipped {
-        let _ = writeln!(text, "Entry {index} is left out: it cannot be applied.");
+        let _ = writeln!(text, "Entry {index} is skipped: it cannot be applied.");
     }
     let _ = writeln!(
         text,
-        "\nWhat is lost: {MAY_BE_LOST}. If other nodes are left, continue with the one whose log ends at the highest \
-         term, then index.\n\nIt becomes the only voter of a new cluster, {cluster_id}, by entry {} of term {}. Dropped \
-         permanently: {}.",
+        "\nWhat is lost: {MAY_BE_LOST}. If other nodes survive, recover the one whose log ends at the \
+         highest term, then index.\n\nThis node becomes the only voter of a new cluster, {cluster_id}, at \
+         entry {} of term {}. Removed permanently: {}.",
         plan.position.index,
         plan.position.term,
         names(&plan.dropped)
     );
     let stays = identity.place == recovery.place && identity.name == recovery.name;
     if let Some(place) = recovery.place.as_ref().filter(|_| !stays) {
-        let home = identity.place.as_ref().map(|home| format!(", was {} of {home}", identity.name));
+        let home = identity.place.as_ref().map(|home| format!(", previously {} of {home}", identity.name));
         let _ = writeln!(text, "It will be {} of {place}{}.", recovery.name, home.unwrap_or_default());
     }
     for (presence, what) in [(Presence::Running, "are running"), (Presence::Unknown, "may be running")] {

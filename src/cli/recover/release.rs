@@ -33,12 +33,13 @@ pub(super) async fn run(args: &Recover, name: &str) -> Result<(), CliError> {
     let (admin, name) = find(name).await?;
     let release = admin.release(&name).await.map_err(failed)?;
     let release = release.ok_or_else(|| unchanged(&format!("there is no StatefulSet {name}")))?;
-    let latch = release.latch().ok_or_else(|| unchanged(&format!("{name} was not made by the chart")))?;
+    let latch =
+        release.latch().ok_or_else(|| unchanged(&format!("{name} was not created by the Helm chart")))?;
     let latch = LatchMap::connect(admin.namespace(), latch).await.map_err(failed)?;
     let recovery = ReleaseRecovery { args, admin, release, latch };
     let mut record = match recovery.release.recovery() {
         Some(record) if record.is_done && args.cluster == Some(record.cluster) => {
-            return print::text(&format!("Cluster {} was recovered already.\n", record.cluster));
+            return print::text(&format!("Cluster {} was already recovered.\n", record.cluster));
         }
         Some(record) if !record.is_done && record.survivor.is_some() => {
             recovery.check_cluster(record.cluster)?;
@@ -89,11 +90,11 @@ impl ReleaseRecovery<'_> {
 
     async fn begin(&self, interrupted: Option<&RecoveryRecord>) -> Result<RecoveryRecord, CliError> {
         let Latch::Filled(cluster) = self.latch.look().await else {
-            return Err(unchanged("the release's latch names no cluster, or cannot be read"));
+            return Err(unchanged("the release's latch ConfigMap records no cluster, or cannot be read"));
         };
         self.check_cluster(cluster)?;
         if !self.release.keeps_volumes() {
-            return Err(unchanged("the members have no volumes that outlive their pods"));
+            return Err(unchanged("the members have no persistent volumes"));
         }
         self.check_no_quorum().await?;
         let replicas = match (self.release.replicas(), interrupted) {
@@ -105,7 +106,7 @@ impl ReleaseRecovery<'_> {
 
     /// Stops the members and reads their volumes. Starts them again unless there is a survivor, and the user agrees.
     async fn agree_on_survivor(&self, record: &RecoveryRecord) -> Result<String, CliError> {
-        note!("no member serves; stopping the pods to read their volumes");
+        note!("no member is serving; stopping the pods to read their volumes");
         self.scale(0, Some(record)).await.map_err(failed)?;
         let agreed = self.propose(record.cluster).await;
         if agreed.is_err() {
@@ -126,8 +127,8 @@ impl ReleaseRecovery<'_> {
         }
         let survivor = choose(cluster, &volumes, self.args.force).map_err(|why| unchanged(&why))?;
         print::text(&format!(
-            "\n{survivor} has the latest log, and founds a new cluster. All other volumes will be deleted.\n\
-             Acknowledged writes that had not reached it are lost.\n"
+            "\n{survivor} has the latest log and will form a new cluster. All other volumes will be \
+             deleted.\nAcknowledged writes that had not reached it will be lost.\n"
         ))?;
         if self.args.yes || is_agreed()? { Ok(survivor.to_owned()) } else { Err(unchanged("not confirmed")) }
     }

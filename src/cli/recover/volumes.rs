@@ -89,8 +89,8 @@ pub(super) fn choose(
     let present = voters.iter().filter(|id| left.iter().any(|(_, data)| data.node_id == **id)).count();
     if present > voters.len() / 2 && !is_forced {
         return Err(format!(
-            "{present} of {} voters have their data, which is a quorum. Find out why their pods do not serve; --force \
-             recovers nevertheless",
+            "{present} of {} voters have their data, which is a quorum. Find out why their pods are not \
+             serving, or pass --force to recover anyway",
             voters.len()
         ));
     }
@@ -122,8 +122,9 @@ mod tests {
 
     #[test]
     fn the_highest_term_wins_over_the_longest_log() {
-        let empty =
-            VolumeContent::from_log("error: /data holds nothing to recover: its node belongs to no cluster");
+        let empty = VolumeContent::from_log(
+            "error: /data holds nothing to recover: its node has not joined a cluster",
+        );
         assert_eq!(chosen(&[member(1, LOST, 2, 90), empty.clone(), member(3, LOST, 3, 50)], false), "2");
         assert!(chosen(&[empty], true).contains("restore a backup"));
     }

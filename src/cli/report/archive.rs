@@ -60,7 +60,7 @@ impl Archive {
 }
 
 fn unwritten(error: &io::Error) -> CliError {
-    CliError::Failed(format!("cannot make the archive: {error}"))
+    CliError::Failed(format!("cannot create the archive: {error}"))
 }
 
 /// The text as one part of a path: neither a node nor a file can choose another folder.

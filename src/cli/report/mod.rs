@@ -50,15 +50,15 @@ pub(super) fn run(args: &ReportFlags) -> Result<(), CliError> {
     block_on(unless_interrupted(collect(args, &mut archive)))?;
     if archive.is_empty() {
         let asked = args.client.endpoints.names();
-        return Err(CliError::Failed(format!("nothing to report: no node answers at {asked}")));
+        return Err(CliError::Failed(format!("nothing to report: no node responds at {asked}")));
     }
     let (bytes, files) = archive.finish()?;
     let mut file = FileWriter::open(destination)?;
     file.write(&bytes)?;
     file.finish()?;
     let told = format!(
-        "{}: {files} files, {} KiB\nIt has no keys, values or secrets of the cluster, but names, addresses and logs: \
-         look through it before you share it.\n",
+        "{}: {files} files, {} KiB\nIt contains no keys, values or secrets, but does contain names, \
+         addresses and logs: review it before you share it.\n",
         path.display(),
         bytes.len().div_ceil(1024)
     );

@@ -69,7 +69,7 @@ async fn ask(endpoint: &Endpoint, tls: Option<&Connector>, longest: Duration) ->
         let answer = match asked {
             Ok(Ok(body)) => Ok(read(body, if target == "/v1/events" { SILENCE } else { longest }).await),
             Ok(Err(error)) => Err(error.to_string()),
-            Err(_elapsed) => Err(format!("no answer in {longest:?}")),
+            Err(_elapsed) => Err(format!("no response within {longest:?}")),
         };
         let is_silent = answer.is_err() && files.is_empty();
         if let Ok(bytes) = &answer
@@ -100,9 +100,10 @@ async fn request(
     let response = client.send(request.expect("the targets above are valid")).await?;
     match response.status() {
         StatusCode::OK | StatusCode::SERVICE_UNAVAILABLE => Ok(response.into_body()),
-        status => {
-            Err(ClientError::Unexpected { status: status.as_u16(), what: format!("the answer to {target}") })
-        }
+        status => Err(ClientError::Unexpected {
+            status: status.as_u16(),
+            what: format!("the response to {target}"),
+        }),
     }
 }
 

@@ -71,11 +71,11 @@ pub(super) struct Sim {
 }
 
 fn parse_seeds(text: &str) -> Result<(u64, u64), String> {
-    let expected = "two numbers are expected, as in 0..1000";
+    let expected = "expected a range such as 0..1000";
     let (first, end) = text.split_once("..").ok_or(expected)?;
     let number = |text: &str| text.parse::<u64>().map_err(|_| expected.to_owned());
     let (first, end) = (number(first)?, number(end)?);
-    if first < end { Ok((first, end)) } else { Err("there is no seed in this range".to_owned()) }
+    if first < end { Ok((first, end)) } else { Err("the range is empty".to_owned()) }
 }
 
 fn parse_fault(text: &str) -> Result<FaultKind, String> {
@@ -279,7 +279,7 @@ fn keep_first(found: &Mutex<Option<(RunPlan, RunFailure)>>, plan: RunPlan, failu
 fn explain(plan: RunPlan, failure: RunFailure) -> String {
     // The failure is told at the end, too, whatever became of this.
     let _ = print::text(&format!(
-        "{}\nreplay: {}\nlooking for a smaller run that fails as well …\n",
+        "{}\nreplay: {}\nsearching for a smaller run that also fails …\n",
         failure_text(plan.seed, &failure),
         command(&plan)
     ));

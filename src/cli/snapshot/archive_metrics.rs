@@ -104,7 +104,7 @@ impl ArchiveMetrics {
             bound => bound,
         };
         let listener =
-            listener.map_err(|error| CliError::Failed(format!("cannot listen at {address}: {error}")))?;
+            listener.map_err(|error| CliError::Failed(format!("cannot listen on {address}: {error}")))?;
         tokio::spawn(async move {
             loop {
                 let Ok((tcp, _)) = listener.accept().await else {

@@ -85,7 +85,7 @@ impl Bases {
             Some(Ok(Ok(saved))) => (self.newest, self.log_bytes) = (Some(saved), 0),
             Some(Ok(Err(error))) => {
                 self.metrics.count_error();
-                note!("warning: the base backup failed: {error}; trying again");
+                note!("warning: the base backup failed: {error}; retrying");
             }
             Some(Err(panic)) => std::panic::resume_unwind(panic),
             None => {}
@@ -120,7 +120,7 @@ async fn take(
         && let Err(error) = prune(&shelf, keyring, saved.about.cluster_id, keep_for.0).await
     {
         metrics.count_error();
-        note!("warning: old objects stay: {error}");
+        note!("warning: cannot remove old objects: {error}");
     }
     Ok((saved.about, saved.bytes))
 }

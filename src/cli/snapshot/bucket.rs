@@ -60,7 +60,8 @@ impl Bucket {
                 _,
             )) => Ok(Some(Self { url })),
             _ => Err(CliError::Usage(format!(
-                "{text} is in no known object store: give s3://BUCKET/…, gs://BUCKET/… or az://CONTAINER/…"
+                "{text} is not a supported object store URL: use s3://BUCKET/…, gs://BUCKET/… or \
+                 az://CONTAINER/…"
             ))),
         }
     }
@@ -247,7 +248,7 @@ impl Upload {
     /// Removes what was sent.
     pub(super) async fn abort(self) {
         if let Err(error) = self.parts.abort().await {
-            note!("parts of an unfinished backup stay in {}: {}", self.bucket.url, reason(&error));
+            note!("parts of an unfinished backup remain in {}: {}", self.bucket.url, reason(&error));
         }
     }
 }

@@ -81,7 +81,7 @@ impl Keyring {
             });
         let keys: Vec<AgeKey> = keys.collect::<Result<_, _>>()?;
         if keys.is_empty() {
-            Err("it has no key; make one with `kuberaft snapshot keygen`".into())
+            Err("it has no key; generate one with `kuberaft snapshot keygen`".into())
         } else {
             Ok(Self(keys))
         }
@@ -105,15 +105,15 @@ impl Keyring {
             return Ok(Box::new(from));
         }
         if self.0.is_empty() {
-            return Err(io::Error::other("it is encrypted; give its key with --encryption-key-file"));
+            return Err(io::Error::other("it is encrypted; pass its key with --encryption-key-file"));
         }
         let decryptor = Decryptor::new_buffered(BufReader::new(from));
         match decryptor.and_then(|decryptor| decryptor.decrypt(self.0.iter().map(|key| &*key.identity as _)))
         {
             Ok(plaintext) => Ok(Box::new(Plaintext(plaintext))),
-            Err(DecryptError::NoMatchingKeys) => Err(io::Error::other(
-                "wrong key: it was encrypted with none of those in --encryption-key-file",
-            )),
+            Err(DecryptError::NoMatchingKeys) => {
+                Err(io::Error::other("wrong key: none of the keys in --encryption-key-file decrypts it"))
+            }
             Err(error) => Err(io::Error::other(format!("its encryption header is damaged: {error}"))),
         }
     }

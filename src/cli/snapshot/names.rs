@@ -66,7 +66,8 @@ pub(super) fn newest<'a>(backups: &'a [Backup], place: &Path) -> Result<&'a Back
     };
     if let Some(other) = backups.iter().find(|backup| backup.cluster != newest.cluster) {
         return Err(CliError::Usage(format!(
-            "{place} holds backups of several clusters; name a file, for example {} or {}, or restore with --cluster ID",
+            "{place} holds backups of several clusters; specify a file, for example {} or {}, or restore \
+             with --cluster ID",
             newest.name, other.name
         )));
     }

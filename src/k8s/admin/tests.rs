@@ -143,14 +143,14 @@ async fn a_look_tells_the_pods_and_what_is_lacking() {
     assert_eq!(all.lacks(), None);
 
     let lacking = async |pods: &[Value]| seen(pods).await.lacks().unwrap();
-    assert_eq!(lacking(&both[..1]).await, "pod kv-1 is not there");
-    assert_eq!(lacking(&[both[0].clone(), pod("kv-1", "older", true)]).await, "pod kv-1 is not there");
+    assert_eq!(lacking(&both[..1]).await, "pod kv-1 does not exist");
+    assert_eq!(lacking(&[both[0].clone(), pod("kv-1", "older", true)]).await, "pod kv-1 does not exist");
     assert_eq!(lacking(&[both[0].clone(), pod("kv-1", "set", false)]).await, "pod kv-1 is not ready");
     let mut going = both.clone();
     going[1]["metadata"]["deletionTimestamp"] = "2026-01-01T00:00:00Z".into();
     assert_eq!(lacking(&going).await, "pod kv-1 is being deleted");
     let three = [&both[..], &[pod("kv-2", "set", true)]].concat();
-    assert_eq!(lacking(&three).await, "pod kv-2 is one too many");
+    assert_eq!(lacking(&three).await, "pod kv-2 exceeds the replica count");
 }
 
 #[tokio::test]

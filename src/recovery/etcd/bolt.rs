@@ -70,7 +70,7 @@ impl Bolt {
             metas.extend(meta(&file, size)?.filter(|meta| meta.page_bytes == size));
         }
         let newest = metas.into_iter().max_by_key(|meta| meta.transaction);
-        let Meta { page_bytes, root, end, .. } = newest.ok_or_else(|| damaged(0, "not a file of etcd"))?;
+        let Meta { page_bytes, root, end, .. } = newest.ok_or_else(|| damaged(0, "not an etcd database"))?;
         let file_bytes = file.metadata().map_err(FileError::Io)?.len();
         Ok(Self { file, file_bytes, page_bytes, end, root: Bucket::Page(root) })
     }
@@ -112,7 +112,7 @@ impl Bolt {
             Bucket::Page(root) => self.walk_page(*root, 0, &mut visited, take),
             Bucket::Inline(page) => match u16_at(page, 8) {
                 Some(LEAF) => walk_leaf(page, take).map_err(|what| damaged(0, what)),
-                _ => Err(damaged(0, "a bucket within its item that is no leaf")),
+                _ => Err(damaged(0, "an inline bucket that is not a leaf")),
             },
         }
     }
@@ -121,7 +121,7 @@ impl Bolt {
         let at = id.saturating_mul(self.page_bytes);
         *visited += 1;
         if depth > DEPTH_MAX || *visited > self.end {
-            return Err(damaged(at, "pages that lead back to each other"));
+            return Err(damaged(at, "a cycle of pages"));
         }
         let page = self.page(id)?;
         match u16_at(&page, 8) {
@@ -142,13 +142,13 @@ impl Bolt {
         let at = id.saturating_mul(self.page_bytes);
         let mut head = [0; HEADER_BYTES];
         if id < 2 || id >= self.end {
-            return Err(damaged(at, "a page outside of the file"));
+            return Err(damaged(at, "a page outside the file"));
         }
         read(&self.file, &mut head, at)?;
         let further = u64::from(u32_at(&head, 12).unwrap_or_default());
         let bytes = (further + 1).saturating_mul(self.page_bytes);
         if u64_at(&head, 0) != Some(id) || further >= self.end - id || bytes > self.file_bytes {
-            return Err(damaged(at, "a page that is not the one that was looked for"));
+            return Err(damaged(at, "a page with an unexpected ID"));
         }
         let mut page = vec![0; usize::try_from(bytes).map_err(|_| damaged(at, "a page that is too large"))?];
         read(&self.file, &mut page, at)?;
@@ -156,7 +156,7 @@ impl Bolt {
     }
 }
 
-const OUTSIDE: &str = "an item outside of its page";
+const OUTSIDE: &str = "an item outside its page";
 
 /// Where the items of a page begin.
 fn items(page: &[u8]) -> impl Iterator<Item = usize> + use<> {

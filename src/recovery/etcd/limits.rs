@@ -26,7 +26,7 @@ pub(super) fn has_large_rows(state: &View) -> bool {
 pub(super) fn check_values(state: &View) -> Result<(), String> {
     let Some(keys) = name_keys(state, row_bytes, ROW_BYTES_MAX) else { return Ok(()) };
     Err(format!(
-        "a key and its value may have at most {ROW_BYTES_MAX} bytes together, and these have more:{keys}\n\
+        "a key and its value may total at most {ROW_BYTES_MAX} bytes, and these are larger:{keys}\n\
          Delete or shorten them in etcd, and save another snapshot"
     ))
 }

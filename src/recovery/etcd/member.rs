@@ -84,8 +84,9 @@ pub(super) fn check_log(member: &Path, database: &Bolt) -> Result<(), FileError>
     files.sort();
     if files.is_empty() {
         return Err(refusal(format!(
-            "it has no write-ahead log in member/wal, so its database may lack writes. If etcd had a --wal-dir, link that there. \
-             To import the database alone, name {} with --skip-hash-check",
+            "it has no write-ahead log in member/wal, so its database may be missing writes. If etcd used \
+             --wal-dir, link that directory there. To import only the database, pass {} with \
+             --skip-hash-check",
             member.join("snap/db").display()
         )));
     }
@@ -120,7 +121,7 @@ impl LogScan {
             if head.iter().all(|byte| *byte == 0) {
                 return Ok(());
             }
-            let cut_off = || io::Error::other("it ends within a record");
+            let cut_off = || io::Error::other("it ends in the middle of a record");
             let length = u64::from_le_bytes(head.try_into().map_err(|_| cut_off())?) & (u64::MAX >> 8);
             let mut frame = Vec::new();
             file.by_ref().take(length.next_multiple_of(8)).read_to_end(&mut frame)?;
@@ -132,7 +133,7 @@ impl LogScan {
     fn take(&mut self, WalRecord { kind, crc, data }: &WalRecord) -> io::Result<()> {
         self.crc = if *kind == CHECKSUM { *crc } else { crc32c_append(self.crc, data) };
         if self.crc != *crc {
-            return Err(io::Error::other("a checksum is wrong"));
+            return Err(io::Error::other("checksum mismatch"));
         }
         let index = match *kind {
             ENTRY => {

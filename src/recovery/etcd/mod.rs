@@ -65,7 +65,8 @@ impl EtcdSnapshot {
                 Some(member) => member.join("snap/db"),
                 None if path.metadata().map_err(FileError::Io)?.is_file() => path.to_owned(),
                 None => {
-                    let why = "it is neither what `etcdctl snapshot save` wrote, nor a data directory with member/snap/db";
+                    let why = "it is neither a snapshot from `etcdctl snapshot save` nor a data directory \
+                        with member/snap/db";
                     return Err(FileError::Io(io::Error::other(why)));
                 }
             };
@@ -136,7 +137,8 @@ fn verify(file: &mut File, unchecked: bool) -> Result<(), FileError> {
     let Some(content_bytes) =
         bytes.checked_sub(SHA256_OUTPUT_LEN as u64).filter(|_| bytes % SECTOR_BYTES > 0)
     else {
-        let why = "it has no checksum: it is incomplete, or a copy of a member's file. For the latter, give --skip-hash-check";
+        let why = "it has no checksum: it is either incomplete or a copy of a member's database. For a \
+            copy, pass --skip-hash-check";
         return if unchecked { Ok(()) } else { Err(FileError::Io(io::Error::other(why))) };
     };
     let (mut digest, mut left, mut buffer) = (Context::new(&SHA256), content_bytes, vec![0; 1 << 20]);
@@ -151,7 +153,7 @@ fn verify(file: &mut File, unchecked: bool) -> Result<(), FileError> {
     if digest.finish().as_ref() == expected || unchecked {
         return Ok(());
     }
-    Err(FileError::Damaged { at: content_bytes, what: "the checksum of the whole file is wrong".into() })
+    Err(FileError::Damaged { at: content_bytes, what: "the file's checksum does not match".into() })
 }
 
 /// What kuberaft has added to a snapshot of its own. etcd keeps that bucket without updating it, so it counts only in a file
@@ -249,7 +251,7 @@ fn row(at: RowRevision, is_deletion: bool, value: &[u8]) -> Result<Row, String> 
     if is_deletion {
         return Ok(Row::deletion(at, &found.key));
     }
-    let number = |number: i64| u64::try_from(number).map_err(|_| "a number below zero".to_owned());
+    let number = |number: i64| u64::try_from(number).map_err(|_| "a negative number".to_owned());
     let (created, version) = (Revision(number(found.create_revision)?), number(found.version)?);
     Ok(Row::put(at, &found.key, &found.value, created, version, LeaseId(found.lease.cast_unsigned())))
 }

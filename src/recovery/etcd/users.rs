@@ -20,7 +20,7 @@ pub(super) fn read(bolt: &Bolt) -> Result<Access, FileError> {
             b"authEnabled" => found.is_enabled = Some(value == [1]),
             b"authRevision" => {
                 let stored = value.try_into().map(u64::from_be_bytes).ok().filter(|stored| *stored < 1 << 62);
-                revision = stored.ok_or("an auth revision that is no number")?.max(1);
+                revision = stored.ok_or("an auth revision that is not a number")?.max(1);
             }
             _ => {}
         }

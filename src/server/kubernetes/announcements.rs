@@ -77,12 +77,12 @@ fn warning(reason: &'static str, note: &str) -> Announcement {
 fn disk(observation: &Observation) -> Option<Announcement> {
     match observation {
         Observation::DiskStalls { .. } => {
-            Some(warning("DiskStalls", "the disk does not answer: writes wait for it"))
+            Some(warning("DiskStalls", "the disk is not responding: writes are blocked"))
         }
         Observation::SpaceLow => {
-            Some(warning("DiskSpaceLow", "disk space is below the reserve: no more entries are taken"))
+            Some(warning("DiskSpaceLow", "free disk space is below the reserve: new entries are rejected"))
         }
-        Observation::SpaceFreed => Some(normal("DiskSpaceFreed", "there is disk space again".into())),
+        Observation::SpaceFreed => Some(normal("DiskSpaceFreed", "disk space is available again".into())),
         Observation::DataLost { match_index, last_index } => Some(warning(
             "DataLost",
             &format!(
@@ -95,7 +95,7 @@ fn disk(observation: &Observation) -> Option<Announcement> {
         )),
         Observation::StateDiverged { index, .. } => Some(warning(
             "StateDiverged",
-            &format!("after entry {index} this node's state differs from a majority's: the node stops"),
+            &format!("after entry {index} this node's state differs from the majority's: stopping the node"),
         )),
         _ => None,
     }
@@ -157,11 +157,11 @@ impl Witness {
         let own = now.iter().find(|(_, (id, _))| *id == view.own).map_or("this node", |(name, _)| name);
         if !view.leads {
             self.gone.clear();
-            let note = format!("{own} no longer leads the cluster, which is in term {}", view.term);
+            let note = format!("{own} is no longer the leader; the cluster is in term {}", view.term);
             return self.members.take().map(|_| normal("LeaderLost", note)).into_iter().collect();
         }
         let Some(before) = self.members.take() else {
-            let note = format!("{own} leads the cluster in term {}", view.term);
+            let note = format!("{own} became the leader in term {}", view.term);
             self.members = Some(now);
             return vec![normal("LeaderElected", note)];
         };
@@ -170,7 +170,10 @@ impl Witness {
             match before.get(name) {
                 Some((was, voted)) if was == id => {
                     if *votes && !voted {
-                        news.push(normal("MemberPromoted", format!("{name} (node {id}) votes now")));
+                        news.push(normal(
+                            "MemberPromoted",
+                            format!("{name} (node {id}) was promoted to voter"),
+                        ));
                     }
                 }
                 found => {
@@ -178,7 +181,7 @@ impl Witness {
                     news.push(if is_replaced {
                         normal(
                             "MemberReplaced",
-                            format!("{name} is another node now, {id}, with a new volume"),
+                            format!("{name} was replaced by node {id}, with a new volume"),
                         )
                     } else {
                         normal("MemberJoined", format!("{name} (node {id}) has joined the cluster"))

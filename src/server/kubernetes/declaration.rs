@@ -44,13 +44,13 @@ pub(super) async fn keep_declared(
         match &applied {
             Ok(changes) if changes.is_empty() => {}
             Ok(changes) => {
-                let note = format!("applied the declared access: {}", changes.join(", "));
+                let note = format!("applied the declared access configuration: {}", changes.join(", "));
                 tracing::info!("{note}");
                 announcer.announce(Announcement { reason: "AccessApplied", note, is_warning: false });
             }
             Err(error) if last_error.as_ref() == Some(error) => {}
             Err(error) => {
-                let note = format!("the declared access is not applied: {error}");
+                let note = format!("cannot apply the declared access configuration: {error}");
                 tracing::warn!("{note}");
                 announcer.announce(Announcement { reason: "AccessNotApplied", note, is_warning: true });
             }

@@ -133,7 +133,7 @@ fn members(
     }
     if !workload.wants(pod) {
         return Err(format!(
-            "StatefulSet {stateful_set} wants {} replicas, so pod {pod} does not ask to join",
+            "StatefulSet {stateful_set} is scaled to {} replicas, so pod {pod} does not ask to join",
             workload.replicas
         ));
     }
@@ -181,14 +181,15 @@ impl StatefulSet {
 impl PodCheck for StatefulSet {
     fn check<'a>(&'a self, new: &'a NewMember, origin: &'a JoinOrigin) -> AdminFuture<'a, ()> {
         let unknown = |error: String| {
-            let why = format!("whether the StatefulSet wants {} cannot be read: {error}", new.name);
+            let why =
+                format!("cannot check whether {} is a desired pod of the StatefulSet: {error}", new.name);
             AdminError::new(AdminReason::NotReady, why)
         };
         Box::pin(async move {
             let workload = self.kube.workload().await.map_err(|error| unknown(error.to_string()))?;
             if !workload.is_some_and(|workload| workload.wants(&new.name)) {
                 let why = format!(
-                    "the StatefulSet {} wants no pod {}",
+                    "the desired pods of StatefulSet {} do not include {}",
                     self.kube.settings().stateful_set,
                     new.name
                 );
@@ -208,7 +209,7 @@ impl Surroundings for StatefulSet {
             match self.kube.workload().await {
                 Ok(Some(workload)) => members(self.kube.settings(), &self.addresses, &workload),
                 Ok(None) => Err(format!("there is no StatefulSet {name}")),
-                Err(error) => Err(format!("StatefulSet {name} must be read first: {error}")),
+                Err(error) => Err(format!("cannot read StatefulSet {name}: {error}")),
             }
         })
     }
@@ -269,8 +270,8 @@ mod tests {
 
     #[test]
     fn a_pod_too_many_expects_nobody() {
-        assert!(expected("kv-3", 3, 9).unwrap_err().contains("wants 3 replicas"));
-        assert!(expected("kv-0", 0, 9).unwrap_err().contains("wants 0 replicas"));
+        assert!(expected("kv-3", 3, 9).unwrap_err().contains("is scaled to 3 replicas"));
+        assert!(expected("kv-0", 0, 9).unwrap_err().contains("is scaled to 0 replicas"));
         assert!(expected("kv-9", 12, 9).unwrap_err().contains("at most 9 members"));
     }
 }

@@ -58,7 +58,7 @@ impl PodSecret {
                 Ok(text) => break text,
                 Err(why) => match fs::read(&copy) {
                     Ok(text) if !text.is_empty() => {
-                        tracing::warn!("{why}; the copy next to the data is used until then");
+                        tracing::warn!("{why}; using the copy stored next to the data in the meantime");
                         break text;
                     }
                     _ => waits(why),

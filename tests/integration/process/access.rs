@@ -195,7 +195,7 @@ fn the_members_secret_is_the_way_back_in_after_a_lost_root_password() {
     cluster.nodes[0].flags.push("--peer-secret-file=secret".into());
     cluster.nodes[0].restart();
     ask(&cluster, reset).unwrap();
-    assert!(ask(&cluster, &format!("whoami {ROOT}")).unwrap().contains("may do everything"));
+    assert!(ask(&cluster, &format!("whoami {ROOT}")).unwrap().contains("has all permissions"));
 }
 
 /// As Kamaji sets up a tenant of its datastore.

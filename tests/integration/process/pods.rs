@@ -78,7 +78,7 @@ fn a_copied_volume_is_refused_until_it_is_adopted_as_a_cluster_of_its_own() {
     );
     assert_eq!(pods.latched(), original, "nothing is done unasked");
     let (code, told) = pods.recover(0, "elsewhere", &["--adopt", "--yes"]);
-    assert!(code == Some(0) && told.contains("ConfigMap kv-cluster names it now"), "{told}");
+    assert!(code == Some(0) && told.contains("ConfigMap kv-cluster now records this cluster"), "{told}");
     assert_ne!(pods.latched(), original);
     let (code, told) = pods.recover(0, "elsewhere", &["--adopt", "--yes"]);
     assert!(code == Some(1) && told.contains("nothing to adopt"), "{told}");
@@ -104,7 +104,7 @@ fn a_lost_quorum_is_recovered_together_with_the_latch() {
 
     pods.server.set_away(true);
     let (code, told) = pods.recover(survivor, "ns", &[]);
-    assert!(code == Some(1) && told.contains("cannot be read here"), "{told}");
+    assert!(code == Some(1) && told.contains("cannot be read from here"), "{told}");
     assert!(!told.contains("It will be"), "it stays where it is: {told}");
     // Nor does it say that the others are gone.
     let (code, told) = pods.recover(survivor, "ns", &["--yes", "--force"]);
@@ -151,14 +151,14 @@ fn a_backup_is_restored_together_with_the_latch() {
     let restore =
         |more: &[&str]| said(&pods.command(0, &["snapshot", "restore", &backup, "-o", "table"], "ns", more));
     let (code, told) = restore(&["--name", "other-0"]);
-    assert!(code == Some(2) && told.contains("no pod of StatefulSet kv"), "{told}");
+    assert!(code == Some(2) && told.contains("not a pod of StatefulSet kv"), "{told}");
     pods.server.put("configmaps", latch("0000000000000008"));
     let (code, told) = restore(&["--name", "kv-0"]);
     assert!(code == Some(5) && told.contains("--force"), "{told}");
     assert!(!pods.cluster.nodes[0].data().join("data").exists());
     pods.server.put("configmaps", latch(&original));
     let (code, told) = restore(&["--name", "kv-0"]);
-    assert!(code == Some(0) && told.contains("ConfigMap kv-cluster names it now"), "{told}");
+    assert!(code == Some(0) && told.contains("ConfigMap kv-cluster now records this cluster"), "{told}");
 
     pods.cluster.nodes[0].start();
     pods.cluster.ready();
@@ -187,9 +187,9 @@ fn a_restore_by_values_happens_once_and_only_where_a_cluster_begins() {
 
     pods.server.put("configmaps", latch(""));
     let (code, told) = restore(&pods, "nowhere", "kv-1");
-    assert!(code == Some(0) && told.contains("begins with pod kv-0"), "{told}");
+    assert!(code == Some(0) && told.contains("is formed by pod kv-0"), "{told}");
     let (code, told) = restore(&pods, &backup, "kv-0");
-    assert!(code == Some(0) && told.contains("ConfigMap kv-cluster names it now"), "{told}");
+    assert!(code == Some(0) && told.contains("ConfigMap kv-cluster now records this cluster"), "{told}");
     pods.cluster.nodes[0].start();
     pods.cluster.ready();
     pods.assert_keys(0);

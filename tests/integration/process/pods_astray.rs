@@ -22,19 +22,19 @@ fn no_twin_is_made_of_a_cluster_that_lives() {
     assert!(code == Some(1) && told.contains("no recovery is needed"), "{told}");
     assert!(told.contains("members of the old cluster are running: kv-"), "{told}");
     let (code, told) = pods.recover_unasked(2, "ns", &["--yes"]);
-    assert!(code == Some(1) && told.contains("kv-0, kv-1 cannot be asked"), "{told}");
+    assert!(code == Some(1) && told.contains("kv-0, kv-1 cannot be checked"), "{told}");
     assert!(told.contains("--kube-service"), "{told}");
     // Neither the API server nor DNS says where they are.
     pods.server.set_away(true);
     let (code, told) = pods.recover(2, "ns", &["--yes"]);
-    assert!(code == Some(1) && told.contains("kv-0, kv-1 cannot be asked"), "{told}");
+    assert!(code == Some(1) && told.contains("kv-0, kv-1 cannot be checked"), "{told}");
     pods.server.set_away(false);
     // They are there, and say nothing.
     for at in [0, 1] {
         pods.cluster.nodes[at].signal(Signal::STOP);
     }
     let (code, told) = pods.recover(2, "ns", &["--yes"]);
-    assert!(code == Some(1) && told.contains("kv-0, kv-1 cannot be asked"), "{told}");
+    assert!(code == Some(1) && told.contains("kv-0, kv-1 cannot be checked"), "{told}");
     for at in [0, 1] {
         pods.cluster.nodes[at].signal(Signal::CONT);
     }
@@ -86,7 +86,7 @@ fn a_volume_that_started_while_the_latch_was_unknown_is_refused_next_to_a_majori
     assert_eq!(pods.cluster.nodes[2].ended().code(), Some(5));
     let log = pods.cluster.nodes[2].log();
     let both = format!(
-        "belongs to cluster {foreign}, but a majority of the expected members to cluster {}",
+        "belongs to cluster {foreign}, but a majority of the expected members belong to cluster {}",
         pods.latched()
     );
     assert!(log.contains(&both), "{both} in {log}");

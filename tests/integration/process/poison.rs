@@ -59,7 +59,7 @@ fn a_poison_entry_halts_the_node_with_a_remedy_and_recovery_skips_it() {
 
     let skip = format!("--skip={index}");
     let told = succeed(&directory, &["recover", "--data-dir", path, "--yes", &skip, "--force"]);
-    assert!(told.contains(&format!("Entry {index} is left out")), "{told}");
+    assert!(told.contains(&format!("Entry {index} is skipped")), "{told}");
     let node = &mut cluster.nodes[0];
     node.start();
     node.ready();

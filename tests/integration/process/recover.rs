@@ -48,10 +48,13 @@ fn a_survivor_continues_alone_with_all_its_data_and_emptied_nodes_become_voters_
     assert!(told.contains("is in use by process"), "{told}");
     cluster.nodes[leader].kill();
     let told = fail(&directory, &recover(&data, &[]), 1);
-    assert!(told.contains("no terminal to ask on") && told.contains("nothing was changed"), "{told}");
+    assert!(
+        told.contains("confirmation without a terminal") && told.contains("nothing was changed"),
+        "{told}"
+    );
     assert!(!data.join("data.before-recovery").exists());
     let told = succeed(&directory, &recover(&data, &["--yes"]));
-    for said in ["What is lost", "Dropped permanently", "only voter", "Next: kuberaft serve"] {
+    for said in ["What is lost", "Removed permanently", "only voter", "Next: kuberaft serve"] {
         assert!(told.contains(said), "{said} is not in {told}");
     }
     assert!(data.join("data.before-recovery").is_dir());
@@ -165,7 +168,7 @@ fn what_is_found_and_done_is_one_document_for_programs() {
     }
     let (plan, error) = document(&directory, &data, &[], 1);
     assert_eq!((&plan["done"], &plan["kept_in"]), (&json!(false), &Value::Null), "{plan}");
-    assert!(error.contains("no terminal to ask on"), "{error}");
+    assert!(error.contains("confirmation without a terminal"), "{error}");
     assert!(!data.join("data.before-recovery").exists());
     let (done, error) = document(&directory, &data, &["--yes"], 0);
     assert_eq!(error, "");

@@ -33,7 +33,7 @@ fn a_report_has_what_nodes_say_and_no_data() {
     let endpoints = format!("{},{NOBODY}", cluster.addresses().join(","));
 
     let told = succeed(directory, &["report", "a.tar.gz", "--log", "node.log", "--endpoints", &endpoints]);
-    assert!(told.contains("look through it"), "{told}");
+    assert!(told.contains("review it before you share it"), "{told}");
     let files = read(&fs::read(directory.join("a.tar.gz")).unwrap());
     assert_eq!(files["logs/1-node.log"], "a line\n");
     for node in ["nodes/1-1", "nodes/2-2"] {
@@ -46,6 +46,6 @@ fn a_report_has_what_nodes_say_and_no_data() {
     assert!(!files.values().any(|text| text.contains("private")), "{files:?}");
 
     let told = fail(directory, &["report", "b.tar.gz", "--endpoints", NOBODY], 1);
-    assert!(told.contains("no node answers"), "{told}");
+    assert!(told.contains("no node responds"), "{told}");
     assert!(!directory.join("b.tar.gz").exists());
 }

@@ -227,10 +227,10 @@ fn wrong_files_end_the_start_with_a_clear_message() {
     let flags = authority.flags(false);
     let all: Vec<&str> = flags.iter().map(String::as_str).collect();
     for (flags, code, part) in [
-        (&all[..1], 2, "--peer-tls-cert needs --peer-tls-key, too"),
+        (&all[..1], 2, "--peer-tls-cert also needs --peer-tls-key"),
         (&all[..3], 1, "has expired: it was valid until Jan  1"),
-        (&all[3..4], 2, "--client-tls-cert needs --client-tls-key, too"),
-        (&["--peer-tls-allowed-name=x"], 2, "--peer-tls-allowed-name needs --peer-tls-cert, too"),
+        (&all[3..4], 2, "--client-tls-cert also needs --client-tls-key"),
+        (&["--peer-tls-allowed-name=x"], 2, "--peer-tls-allowed-name also needs --peer-tls-cert"),
         (&["--client-tls-cert=/nowhere", "--client-tls-key=/nowhere"], 1, "cannot read /nowhere"),
     ] {
         let mut cluster = Cluster::prepare(1, flags);

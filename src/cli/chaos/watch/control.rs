@@ -91,7 +91,7 @@ impl Control {
             let LoadPhase::Load(load) = std::mem::replace(&mut *phase, LoadPhase::Finishing) else {
                 unreachable!("the lock is held from the begin of finishing to its end");
             };
-            note!("finishing: every acknowledged write is read once more");
+            note!("finishing: reading back every acknowledged write");
             let swept = load.swept();
             let before = swept.load(Ordering::Relaxed);
             let mut finishing = pin!(load.finish());
@@ -99,7 +99,7 @@ impl Control {
                 tokio::select! {
                     report = &mut finishing => break Arc::new(report),
                     () = sleep(PROGRESS_INTERVAL) => {
-                        note!("  {} keys are read or deleted", swept.load(Ordering::Relaxed) - before);
+                        note!("  {} keys read or deleted", swept.load(Ordering::Relaxed) - before);
                     }
                 }
             };
@@ -129,7 +129,10 @@ impl Control {
             (_, "/rounds") => not_allowed("GET, POST"),
             (_, "/finish") => not_allowed("POST"),
             _ => match path.strip_prefix("/rounds/").map(round_name) {
-                None => text(StatusCode::NOT_FOUND, "there are /rounds, /rounds/NAME, /finish and /livez\n"),
+                None => text(
+                    StatusCode::NOT_FOUND,
+                    "not found; the paths are /rounds, /rounds/NAME, /finish and /livez\n",
+                ),
                 Some(_) if method != Method::POST => not_allowed("POST"),
                 Some(Err(wrong)) => text(StatusCode::BAD_REQUEST, wrong),
                 Some(Ok(round)) => marked(self.mark(Some(round)).await),
@@ -180,7 +183,7 @@ async fn to_its_end<T: Send + 'static>(work: impl Future<Output = T> + Send + 's
 fn round_name(text: &str) -> Result<String, &'static str> {
     let name = percent_decode_str(text).decode_utf8().map_err(|_| "the round's name is not UTF-8\n")?;
     if name.is_empty() || name.len() > NAME_BYTES_MAX || name.chars().any(char::is_control) {
-        return Err("the round's name needs 1 to 200 bytes and no control characters\n");
+        return Err("the round's name must be 1 to 200 bytes, without control characters\n");
     }
     Ok(name.into_owned())
 }
@@ -204,7 +207,7 @@ fn text(status: StatusCode, body: &'static str) -> HttpResponse {
 }
 
 fn not_allowed(allowed: &'static str) -> HttpResponse {
-    let mut answer = text(StatusCode::METHOD_NOT_ALLOWED, "this path does not take this method\n");
+    let mut answer = text(StatusCode::METHOD_NOT_ALLOWED, "method not allowed\n");
     answer.headers_mut().insert(ALLOW, HeaderValue::from_static(allowed));
     answer
 }

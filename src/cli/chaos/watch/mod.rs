@@ -21,16 +21,15 @@ use crate::cli::{CliError, endpoints, print};
 use crate::config::Span;
 use crate::types::Address;
 
-const CONTROL: &str = "\
-Rounds are marked over HTTP at --listen:
-  POST /rounds/NAME  end the round that runs, answer with its report (204: none ran), begin NAME
-  POST /rounds       end the round that runs, answer with its report
-  GET /rounds        the reports of all rounds so far
-  POST /finish       end the round, read everything once more, answer with the final report, exit
+const CONTROL: &str = "Rounds are marked over HTTP at --listen:
+  POST /rounds/NAME  end the current round, return its report (204 if there was none), start NAME
+  POST /rounds       end the current round, return its report
+  GET /rounds        return the reports of all rounds so far
+  POST /finish       end the round, read everything back, return the final report, exit
   GET /livez         200
-Ctrl-C and SIGTERM finish, too; a second one ends at once.
+Ctrl-C and SIGTERM also finish the run; a second signal exits immediately.
 
-Exit codes: 0 linearizable and nothing lost, 1 otherwise or failed, 2 usage";
+Exit codes: 0 if linearizable and nothing was lost, 1 otherwise or on failure, 2 for a usage error";
 
 /// The flags of `chaos watch`.
 #[derive(Clone, Debug, Args)]
@@ -136,7 +135,7 @@ fn parse_member(text: &str) -> Result<MemberEndpoint, String> {
     let given = endpoints::parse(address)?;
     let name = if text.contains('=') { name.trim().to_owned() } else { given.address.to_string() };
     if name.is_empty() || !name.bytes().all(|byte| byte.is_ascii_graphic()) {
-        return Err(format!("`{name}` is no name: use visible ASCII characters"));
+        return Err(format!("invalid name `{name}`: use visible ASCII characters"));
     }
     Ok(MemberEndpoint { name, given })
 }
@@ -147,7 +146,8 @@ impl Watch {
             run.clone()
         } else {
             let drawn = getrandom::u32();
-            let drawn = drawn.map_err(|error| CliError::Failed(format!("cannot draw a name: {error}")))?;
+            let drawn =
+                drawn.map_err(|error| CliError::Failed(format!("cannot generate a run name: {error}")))?;
             format!("{drawn:08x}")
         };
         Ok(LoadSettings {
@@ -225,7 +225,7 @@ pub(super) fn run(args: &Watch) -> Result<(), CliError> {
         let listener = listen(&args.listen).await?;
         let (members, service) = (args.members().await?, args.service().await?);
         let run = settings.run.clone();
-        note!("run {run}: waiting for a member that takes writes");
+        note!("run {run}: waiting for a member that accepts writes");
         let load = tokio::select! {
             load = Load::start(Arc::clone(&members), service, settings) => load,
             why = misunderstanding(members) => return Err(CliError::Failed(why)),
@@ -257,7 +257,7 @@ pub(super) fn run(args: &Watch) -> Result<(), CliError> {
 
 async fn listen(address: &Address) -> Result<TcpListener, CliError> {
     let bound = TcpListener::bind(address.to_string()).await;
-    bound.map_err(|error| CliError::Failed(format!("cannot listen at {address} (--listen): {error}")))
+    bound.map_err(|error| CliError::Failed(format!("cannot listen on {address} (--listen): {error}")))
 }
 
 /// The final report for people.
@@ -290,7 +290,7 @@ mod tests {
         );
         assert_eq!(parse_member("http://a:1/").unwrap().name, "a:1");
         assert_eq!(parse_member("a=https://b:1").unwrap().given.address.to_string(), "b:1");
-        assert!(parse_member("=a:1").unwrap_err().contains("no name"));
+        assert!(parse_member("=a:1").unwrap_err().contains("invalid name"));
         assert!(parse_member("a=b").unwrap_err().contains("expected host:port"));
         assert_eq!(local().len(), 3);
     }
