@@ -1,161 +1,163 @@
-# Number of members at the first installation. Afterwards the live count wins as long as this value is unchanged, so
-# that `helm upgrade` does not undo `kubectl scale`. 3 survives the loss of one member, 5 of two. null leaves the number to
-# others, such as an autoscaler or `kubectl scale` under GitOps; a new StatefulSet then begins with one member
+# Number of members at the first install. While this value is unchanged, the live count takes precedence, so `helm
+# upgrade` does not undo `kubectl scale`. 3 tolerates the loss of one member, 5 of two. null leaves the count to others,
+# such as an autoscaler or `kubectl scale` under GitOps; a new StatefulSet then starts with one member
 replicaCount: 3
 
 global:
-  # Registry of all images of a parent chart; image.registry comes first
+  # Registry for all images, as set by a parent chart; image.registry takes precedence
   imageRegistry: ""
   imagePullSecrets: []
 
 image:
-  # Image of kuberaft
+  # Image repository
   repository: ghcr.io/kuberaft/kuberaft
-  # Registry, in place of the one that the repository begins with
+  # Overrides the registry in image.repository
   registry: ""
-  # Tag; empty: the chart's appVersion
+  # Image tag; defaults to the chart's appVersion
   tag: ""
-  # Digest (sha256:…), in place of the tag
+  # Image digest (sha256:…); overrides the tag
   digest: ""
   pullPolicy: IfNotPresent
-# Secrets to pull the image with, by name or as a pod has them
+# Image pull secrets, as names or as in a pod spec
 imagePullSecrets: []
 
-# Replaces the chart's name in resource names
+# Overrides the chart name in resource names
 nameOverride: ""
-# Replaces the whole resource name
+# Overrides the full resource name
 fullnameOverride: ""
 
-# Most members that the pods' permissions reach; more replicas than this are not added to the cluster
+# Maximum number of members, which the pods' RBAC rules cover; replicas beyond it do not join the cluster
 maxMembers: 9
 
-# The `topology.kubernetes.io/zone` that the leader should be in. Changing it restarts no pod
+# Preferred `topology.kubernetes.io/zone` for the leader. Changing it does not restart pods
 leaderZone: ""
 
-# Settings of `kuberaft serve` as environment variables, for example KUBERAFT_ELECTION_TIMEOUT: 1s. They replace those of the
-# chart
+# Settings of `kuberaft serve` as environment variables, for example KUBERAFT_ELECTION_TIMEOUT: 1s. They override the
+# chart's own
 config: {}
-# More environment variables, as a pod's `env` has them
+# Extra environment variables, as in a container's `env`
 extraEnv: []
-# The same from Secrets and ConfigMaps, as a container's `envFrom` has them
+# Extra environment variables from Secrets and ConfigMaps, as in a container's `envFrom`
 extraEnvFrom: []
 
-# Additions to the members' pods, as a pod has them
+# Extra volumes, mounts and containers for the member pods, as in a pod spec
 extraVolumes: []
 extraVolumeMounts: []
 extraContainers: []
-# They run before the one that restores a backup
+# Extra init containers; they run before the one that restores a backup
 initContainers: []
-# Further objects of the release; templates in them are filled in
+# Extra objects to deploy with the release, rendered as templates
 extraObjects: []
-# Labels of all objects, not of pods (podLabels)
+# Labels for all objects except pods (see podLabels)
 commonLabels: {}
 statefulSetAnnotations: {}
 
 ports:
-  # Clients (HTTP)
+  # Client port (HTTP)
   client: 7001
-  # Members among each other (gRPC)
+  # Peer port (gRPC)
   peer: 7000
-  # Health and metrics
+  # Health and metrics port
   ops: 7002
-  # Clients again, where those of etcd expect them: the same APIs as at ports.client
+  # Second client port, where etcd clients expect it; serves the same APIs as ports.client
   etcd: 2379
 
-# Names by which HTTP clients reach the client and ops ports from elsewhere, such as an Ingress's hosts. Names of this
-# release's Services, IP addresses and names of the certificate need no entry (docs/security.md)
+# Extra host names that HTTP clients use for the client and ops ports, such as Ingress hosts. This release's Service
+# names, IP addresses and the certificate's names are always allowed (docs/security.md)
 allowedHosts: []
-# Who may change members, hand leadership over, take backups and compact: loopback, commands in the pods, `--kube` and
-# this release's jobs; network, everyone who reaches the client port. With authentication enabled, only root may
+# Who may change membership, transfer leadership, take backups and compact: loopback (commands in the pods, `--kube` and
+# this release's jobs) or network (anyone who can reach the client port). With authentication enabled, only root may
 adminAccess: loopback
 
 auth:
-  # true: every request needs a user with permission (docs/access.md). false: none does. null: `kuberaft auth enable` and
-  # `kuberaft auth disable` decide
+  # true requires an authorized user for every request (docs/access.md), false disables authentication, and null leaves
+  # it to `kuberaft auth enable` and `kuberaft auth disable`
   enabled: null
-  # Each has a name and permissions, for example {name: app, permissions: [{prefix: /app/, access: readwrite}]}
+  # Roles, each with a name and permissions, for example {name: app, permissions: [{prefix: /app/, access: readwrite}]}
   roles: []
-  # Each has a name, roles and, unless it uses a client certificate, passwordSecret: {name: SECRET, key: password}
+  # Users, each with a name, roles and, unless it uses a client certificate, passwordSecret: {name: SECRET, key:
+  # password}
   users: []
-  # Each has a name, roles, and a namespace unless it is the release's
+  # Service accounts, each with a name, roles and a namespace, which defaults to the release's
   serviceAccounts: []
-  # Each has a name, a prefix, and maxBytes, maxKeys or both
+  # Quotas, each with a name, a prefix, and maxBytes, maxKeys or both
   quotas: []
-  # Audience of the service accounts' projected tokens; empty: <full name>.<namespace>
+  # Audience of projected service account tokens; defaults to <full name>.<namespace>
   audience: ""
-  # Members also ask the API server about each token. That notices deleted pods, and fails while the API server is away
+  # Also validate each token with the API server. This detects deleted pods, but fails while the API server is
+  # unavailable
   tokenReview: false
-  # Audit log on standard output: admin, writes or all; empty: none
+  # Level of the audit log on standard output: admin, writes or all; empty disables it
   audit: ""
-  # Secret with the username and password of a user with the role root, for backups and `helm test`. Needed only if members
-  # have certificates in place of a shared secret (tls.peer.mode)
+  # Secret with the username and password of a user with the root role, for backups and `helm test`. Required only if
+  # members use certificates instead of a shared secret (tls.peer.mode)
   adminSecretName: ""
 
 tls:
-  # TLS for clients (docs/tls.md). Members have it among each other whatever this is: tls.peer.mode
+  # Enable TLS for clients (docs/tls.md). Peer TLS is independent of this; see tls.peer.mode
   enabled: false
   # Secret with tls.crt, tls.key and ca.crt, for both ports
   secretName: ""
   client:
-    # The client port speaks https
+    # Serve HTTPS on the client port
     enabled: true
-    # Secret of this port alone
+    # Secret for the client port only
     secretName: ""
-    # Clients must show a certificate of ca.crt
+    # Require client certificates signed by ca.crt
     requireCertificate: false
   peer:
-    # TLS among members. auto: certificates that the members make themselves, from a secret that the first of them puts
-    # into Secret <name>-peer; with tls.secretName, tls.peer.secretName or tls.certManager.enabled, those certificates.
-    # certManager and secret: these certificates in any case. off: no TLS, for tests only. Change it only while the
+    # Peer TLS. auto: members derive their certificates from a secret that the first member stores in Secret
+    # <name>-peer, or use the certificates from tls.secretName, tls.peer.secretName or tls.certManager.enabled if set.
+    # certManager and secret: always use those certificates. off: no TLS, for tests only. Change this only while the
     # release is scaled to 0
     mode: auto
-    # Secret with tls.crt, tls.key and ca.crt of this port alone
+    # Secret with tls.crt, tls.key and ca.crt for the peer port only
     secretName: ""
-    # DNS name that each member's certificate must have; empty: with cert-manager the headless Service's, otherwise none
-    # in particular
+    # DNS name that every member's certificate must have; defaults to the headless Service's with cert-manager, and
+    # otherwise to no required name
     allowedName: ""
   selfSigned:
-    # The chart makes an authority and the client port's certificate, and keeps both across upgrades. Needs tls.enabled. Not
-    # for Argo CD or `helm template`, which cannot read what the chart made before
+    # Generate a CA and the client port's certificate, and keep both across upgrades. Requires tls.enabled. Does not
+    # work with Argo CD or `helm template`, which cannot read what the chart generated earlier
     enabled: false
     # Lifetime of the certificate
     validDays: 825
-    # `helm upgrade` renews the certificate when it has fewer days left. Nothing renews it between upgrades
+    # `helm upgrade` renews the certificate when fewer than this many days remain. It is not renewed between upgrades
     renewBeforeDays: 550
-    # Further names of the certificate, for example a load balancer's
+    # Extra DNS names for the certificate, for example a load balancer's
     dnsNames: []
     clusterDomain: cluster.local
   certManager:
-    # cert-manager makes and renews the Secrets
+    # Use cert-manager to issue and renew the certificates
     enabled: false
     # Issuer, which must put ca.crt into the Secret (a CA, Vault or self-signed one, not ACME)
     issuerRef:
       name: ""
       kind: Issuer
       group: cert-manager.io
-    # As the API server writes them, so that GitOps tools see no difference
+    # Written in the API server's normalized form, so that GitOps tools see no drift
     duration: 2160h0m0s
     renewBefore: 720h0m0s
-    # Further names of the client port's certificate, for example a load balancer's
+    # Extra DNS names for the client port's certificate, for example a load balancer's
     dnsNames: []
     clusterDomain: cluster.local
 
 persistence:
-  # Without it data lives as long as the pod: for tests only
+  # Use persistent volumes. If disabled, data is lost with the pod: for tests only
   enabled: true
-  # Size of each member's volume; changing it later needs a volume expansion (README)
+  # Size of each member's volume; changing it later requires a volume expansion (README)
   size: 10Gi
-  # Storage class; empty: the cluster's default
+  # Storage class; empty uses the cluster's default
   storageClassName: ""
   accessModes: [ReadWriteOnce]
   annotations: {}
 
-# What happens to volumes: of scaled-down members always kept; of a deleted release kept unless Delete
+# Volumes are always retained on scale-down, and retained on uninstall unless whenDeleted is Delete
 persistentVolumeClaimRetentionPolicy:
   whenDeleted: Retain
   whenScaled: Retain
 
-# Of each member. The CPU limit, or else the CPU request, also sets the default number of I/O threads
+# Resources of each member. The CPU limit, or else the CPU request, also sets the default number of I/O threads
 resources:
   requests:
     cpu: 100m
@@ -163,16 +165,16 @@ resources:
   limits:
     memory: 1Gi
 
-# Size that the keys may take in the memory of each member, for example 512MiB; empty: a quarter of the memory limit, at
-# most 8GiB. Above it, puts are refused
+# Maximum in-memory size of the keys on each member, for example 512MiB; defaults to a quarter of the memory limit, at
+# most 8GiB. Above it, puts are rejected
 quotaBytes: ""
 
-# Time to continue to serve after SIGTERM while Services and load balancers take notice
+# How long to keep serving after SIGTERM, while Services and load balancers remove the pod
 shutdownDelay: 5s
 terminationGracePeriodSeconds: 300
 
 probes:
-  # The process answers; this never depends on a quorum
+  # Checks that the process responds; never depends on a quorum
   startup:
     periodSeconds: 2
     failureThreshold: 150
@@ -180,7 +182,7 @@ probes:
     periodSeconds: 10
     timeoutSeconds: 5
     failureThreshold: 6
-  # A leader is known and what is committed is applied; an election is too short to be seen
+  # Checks that a leader is known and committed entries are applied; an election is too short to fail it
   readiness:
     periodSeconds: 2
     timeoutSeconds: 2
@@ -188,7 +190,8 @@ probes:
 
 podAnnotations: {}
 podLabels: {}
-# Whether user and group ids are left to the cluster, as OpenShift wants it: true, false, or auto, which asks the API server
+# Let the cluster assign user and group IDs, as OpenShift requires: true, false, or auto to detect it from the API
+# server
 openshift: auto
 podSecurityContext:
   runAsNonRoot: true
@@ -206,16 +209,16 @@ securityContext:
 
 nodeSelector: {}
 tolerations: []
-# Replaces the soft anti-affinity that keeps members on different nodes
+# Overrides the default soft anti-affinity, which keeps members on different nodes
 affinity: {}
-# Replaces the soft spread over zones and nodes
+# Overrides the default soft spread across zones and nodes
 topologySpreadConstraints: []
 priorityClassName: ""
 
 serviceAccount:
-  # Made by the chart
+  # Create the service account
   create: true
-  # Name; empty: the full name
+  # Name of the service account; defaults to the full name
   name: ""
   annotations: {}
 
@@ -224,36 +227,36 @@ service:
   type: ClusterIP
   annotations: {}
   labels: {}
-  # Of all Services: SingleStack, PreferDualStack or RequireDualStack; empty: the cluster's default
+  # IP family policy of all Services: SingleStack, PreferDualStack or RequireDualStack; empty uses the cluster's default
   ipFamilyPolicy: ""
   # For example [IPv6, IPv4]
   ipFamilies: []
-  # Fixed ports of the nodes, for types NodePort and LoadBalancer; 0: any
+  # Fixed node ports for types NodePort and LoadBalancer; 0 assigns any
   nodePorts:
     client: 0
     etcd: 0
-  # Cluster, or Local to keep the clients' addresses
+  # Cluster, or Local to preserve client source addresses
   externalTrafficPolicy: ""
   loadBalancerClass: ""
   loadBalancerSourceRanges: []
 leaderService:
-  # A Service that leads to the leader only
+  # Create a Service that routes only to the leader
   enabled: true
   annotations: {}
 
 ingress:
-  # Leads HTTP clients from outside to the client Service
+  # Create an Ingress that routes external HTTP clients to the client Service
   enabled: false
   className: ""
   annotations: {}
-  # Names of hosts; the client port allows them
+  # Host names, which are also allowed on the client port
   hosts: []
-  # As an Ingress has it
+  # TLS settings, as in an Ingress spec
   tls: []
 httpRoute:
-  # The same through a Gateway
+  # Create an HTTPRoute that routes to the client Service through a Gateway
   enabled: false
-  # The Gateway, as an HTTPRoute names it
+  # The Gateway to attach to, as in an HTTPRoute spec
   parentRefs: []
   hostnames: []
   annotations: {}
@@ -262,44 +265,44 @@ podDisruptionBudget:
   enabled: true
 
 networkPolicy:
-  # Lets only this release's members reach the peer port. Needs a network plug-in that enforces policies
+  # Allow only this release's members to reach the peer port. Requires a network plugin that enforces policies
   enabled: true
-  # Who may reach the client port, as in a NetworkPolicy's `from`, in addition to this release's jobs; empty: everyone
+  # Sources allowed on the client port besides this release's jobs, as in a NetworkPolicy's `from`; empty allows all
   clientFrom: []
-  # Who may reach the ops port, such as Prometheus; the kubelet's probes always may. Empty: everyone
+  # Sources allowed on the ops port, such as Prometheus; kubelet probes are always allowed. Empty allows all
   opsFrom: []
-  # Who may reach the ports that extraContainers and sidecars in initContainers declare; empty: as clientFrom
+  # Sources allowed on the ports declared by extraContainers and by sidecars in initContainers; defaults to clientFrom
   sidecarFrom: []
-  # Opens port 15008, through which Istio's ambient mode tunnels all ports, to those who may reach the client port
+  # Open port 15008, through which Istio's ambient mode tunnels all ports, to the sources allowed on the client port
   # (docs/gitops.md)
   istioAmbient: true
 
 metrics:
   serviceMonitor:
-    # For the Prometheus operator
+    # Create a ServiceMonitor for the Prometheus operator
     enabled: false
     interval: 15s
     labels: {}
     relabelings: []
     metricRelabelings: []
   prometheusRule:
-    # Alerts, each with a runbook page
+    # Create a PrometheusRule with alerts, each linked to a runbook
     enabled: false
     labels: {}
-    # Names of alerts to leave out, for example [KuberaftEvenVoters]
+    # Names of alerts to exclude, for example [KuberaftEvenVoters]
     excludeRules: []
     thresholds:
       # KuberaftLeaderChangesOften: changes in 15 minutes
       leaderChanges: 4
       # KuberaftSlowFlush: 99th percentile of a flush
       flushSeconds: 0.1
-      # KuberaftSlowPeer: round trip to a member
+      # KuberaftSlowPeer: round-trip time to a member
       peerSeconds: 0.1
       # KuberaftProposalsFailing: failed writes
       failuresPerSecond: 1
-      # KuberaftNearQuota: share of the quota
+      # KuberaftNearQuota: fraction of the quota
       quotaRatio: 0.8
-      # KuberaftMemoryHigh: share of resources.limits.memory. Without a limit the chart leaves this alert out
+      # KuberaftMemoryHigh: fraction of resources.limits.memory. The alert is omitted if there is no limit
       memoryRatio: 0.85
       # KuberaftDiskLow: free space. Keep it above the members' reserve, which is 192 MiB by default
       diskFreeMiB: 512
@@ -307,10 +310,10 @@ metrics:
       certificateDays: 7
       # KuberaftArchiveStale: time since the archive was last up to date; at least twice archive.interval
       archiveSeconds: 120
-    # Base address of the runbook pages
+    # Base URL of the runbooks
     runbookUrl: https://github.com/kuberaft/kuberaft/blob/main/docs/runbooks
   dashboards:
-    # Grafana dashboards as ConfigMaps for its sidecar
+    # Create Grafana dashboards as ConfigMaps for Grafana's sidecar
     enabled: false
     labels:
       grafana_dashboard: "1"
@@ -318,27 +321,27 @@ metrics:
 
 
 backup:
-  # A CronJob that saves the whole state to a volume of its own, or to an object store
+  # Create a CronJob that saves a snapshot to a dedicated volume or an object store
   enabled: false
-  # When, as cron says it
+  # Schedule, in cron format
   schedule: "17 2 * * *"
-  # Time zone of the schedule, for example Europe/Berlin; empty: that of the controller manager
+  # Time zone of the schedule, for example Europe/Berlin; defaults to that of the controller manager
   timeZone: ""
-  # Keeps the schedule and saves nothing
+  # Suspend the CronJob
   suspend: false
-  # So many backups are kept; the oldest is removed once a new one is verified. Room for one more is needed
+  # Number of backups to keep. The oldest is deleted after a new one is verified, so leave room for one more
   keep: 7
-  # Backups older than this are removed, too, for example 720h; empty: `keep` alone decides
+  # Also delete backups older than this, for example 720h; if empty, only `keep` applies
   keepFor: ""
   objectStore:
-    # Where backups go instead of a volume: s3://BUCKET/PATH, gs://BUCKET/PATH or az://CONTAINER/PATH
+    # Object store to use instead of a volume: s3://BUCKET/PATH, gs://BUCKET/PATH or az://CONTAINER/PATH
     url: ""
-    # Secret whose keys are variables with credentials, such as AWS_ACCESS_KEY_ID; empty: the identity that the cloud gives to the pod
+    # Secret with credentials as environment variables, such as AWS_ACCESS_KEY_ID; empty uses the pod's cloud identity
     secretName: ""
-    # Further variables, for example AWS_REGION, or AWS_ENDPOINT_URL for another store than Amazon's
+    # Extra environment variables, for example AWS_REGION, or AWS_ENDPOINT_URL for an S3-compatible store
     env: {}
   check:
-    # When a second CronJob reads the newest backup where it is kept, every byte; empty: never
+    # Schedule of a second CronJob that verifies the newest stored backup in full; empty disables it
     schedule: ""
     resources:
       requests:
@@ -346,20 +349,20 @@ backup:
         memory: 64Mi
       limits:
         memory: 1Gi
-  # More environment variables of the backup and check pods, as a container's `env` has them
+  # Extra environment variables for the backup and check pods, as in a container's `env`
   extraEnv: []
-  # More volumes of these pods, for example with a private CA or a key file
+  # Extra volumes for these pods, for example with a private CA or a key file
   extraVolumes: []
   extraVolumeMounts: []
-  # Service account of these pods, for clouds that tie identities to it; empty: the namespace's default
+  # Service account of these pods, for cloud workload identity; empty uses the namespace's default
   serviceAccountName: ""
-  # How often a failed backup is tried again
+  # Number of times to retry a failed backup
   retries: 3
   persistence:
-    # Name of a volume claim to use; empty: one is made, and kept when the release is uninstalled
+    # Existing volume claim to use; if empty, one is created, and kept when the release is uninstalled
     existingClaim: ""
     size: 10Gi
-    # Storage class; empty: the cluster's default
+    # Storage class; empty uses the cluster's default
     storageClassName: ""
     accessModes: [ReadWriteOnce]
     annotations: {}
@@ -376,35 +379,37 @@ backup:
   affinity: {}
 
 archive:
-  # A Deployment that continuously copies the log and base backups to an object store or a volume, for point-in-time restores
+  # Create a Deployment that continuously copies the log and base backups to an object store or a volume, for
+  # point-in-time restores
   enabled: false
-  # Longest time between two uploads, in ms, s or m; a disaster loses about this much
+  # Maximum interval between uploads, in ms, s or m; a disaster loses about this much
   interval: 5s
-  # Longest time between two base backups
+  # Maximum interval between base backups
   baseInterval: 24h
-  # How far back the archive stays restorable; empty: nothing is removed
+  # How far back the archive stays restorable; empty keeps everything
   keepFor: 168h
-  # Log that each member keeps so that the archiver can catch up after an interruption; at most half of persistence.size
+  # Amount of log that each member retains so that the archiver can catch up after an interruption; at most half of
+  # persistence.size
   logRetentionBytes: 256MiB
   objectStore:
-    # Where the archive goes instead of a volume: s3://BUCKET/PATH, gs://BUCKET/PATH or az://CONTAINER/PATH. It must differ
+    # Object store to use instead of a volume: s3://BUCKET/PATH, gs://BUCKET/PATH or az://CONTAINER/PATH. Must differ
     # from backup.objectStore.url
     url: ""
     # As in backup.objectStore
     secretName: ""
     env: {}
-  # More environment variables of the archiver, as a container's `env` has them
+  # Extra environment variables for the archiver, as in a container's `env`
   extraEnv: []
-  # More volumes of its pod, for example with a private CA or a key file
+  # Extra volumes for the archiver, for example with a private CA or a key file
   extraVolumes: []
   extraVolumeMounts: []
-  # Service account of its pod, for clouds that tie identities to it; empty: the namespace's default
+  # Service account of the archiver, for cloud workload identity; empty uses the namespace's default
   serviceAccountName: ""
   persistence:
-    # Name of a volume claim to use; empty: one is made, and kept when the release is uninstalled
+    # Existing volume claim to use; if empty, one is created, and kept when the release is uninstalled
     existingClaim: ""
     size: 10Gi
-    # Storage class; empty: the cluster's default
+    # Storage class; empty uses the cluster's default
     storageClassName: ""
     accessModes: [ReadWriteOnce]
     annotations: {}
@@ -421,46 +426,47 @@ archive:
   affinity: {}
 
 backupEncryption:
-  # Secret with a key file from `kuberaft snapshot keygen`. Backups and the archive are encrypted with it, and the check and
-  # the restore decrypt with it; empty: no encryption
+  # Secret with a key file from `kuberaft snapshot keygen`, used to encrypt backups and the archive, and to decrypt them
+  # for checks and restores; empty disables encryption
   secretName: ""
   # Name of that file in the Secret
   key: key
 
 restore:
-  # A backup that a new cluster begins with: its URL in an object store, or that of a path, for the newest one there and the
-  # archived log after it. Nothing is restored where a cluster was formed already
+  # Backup to restore into a new cluster: its object store URL, or the URL of a path to use the newest backup there and
+  # the archived log after it. Ignored if a cluster has already been formed
   url: ""
-  # Revision at which the replay of an archive stops; empty: its end. Quote a number of more than 15 digits
+  # Revision at which to stop replaying the archive; empty replays all of it. Quote a number of more than 15 digits
   toRevision: ""
-  # Time at which it stops instead, for example "2026-01-31T12:00:00Z"
+  # Time at which to stop instead, for example "2026-01-31T12:00:00Z"
   toTime: ""
-  # ID of the cluster to restore, in quotes, if the path holds backups of several
+  # ID of the cluster to restore, in quotes, if the path holds backups of several clusters
   cluster: ""
   # As in backup.objectStore
   secretName: ""
   env: {}
-  # More environment variables of the init container that restores, as a container's `env` has them
+  # Extra environment variables for the restore init container, as in a container's `env`
   extraEnv: []
-  # More volumes of the members' pods, for example with a private CA or a key file. They must exist while they are listed here
+  # Extra volumes for the member pods, for example with a private CA or a key file. They must exist as long as they are
+  # listed here
   extraVolumes: []
-  # Mounts of that init container alone
+  # Extra volume mounts for the restore init container only
   extraVolumeMounts: []
 
 recover:
-  # The ID of a cluster that has lost its quorum for good. A Job recovers it once, from the volume with the latest log, and
-  # deletes the other volumes. Remove the value afterwards
+  # ID of a cluster that has permanently lost its quorum. A Job recovers it once, from the volume with the latest log,
+  # and deletes the other volumes. Remove this value afterwards
   cluster: ""
 
 repairJob:
-  # When a Job checks for a release without a leader, and replaces its outdated pods: on each Helm `upgrade`, `always` for
-  # tools that only render the chart, or `never`. It has the resources of `waitJob`
+  # When to run a Job that replaces the outdated pods of a release without a leader: on each Helm `upgrade`, `always`
+  # (for tools that only render the chart), or `never`. It uses the resources of `waitJob`
   mode: upgrade
 
 waitJob:
-  # A hook that lets `helm install` and `helm upgrade` end only when all pods are updated and ready, or fail
+  # Add a hook that makes `helm install` and `helm upgrade` wait until all pods are updated and ready, or fail
   enabled: false
-  # So long; keep it below Helm's own --timeout, which is 5 minutes unless given
+  # How long to wait; keep it below Helm's own --timeout, which defaults to 5 minutes
   timeoutSeconds: 270
   resources:
     requests:
@@ -470,7 +476,7 @@ waitJob:
       memory: 128Mi
 
 testPod:
-  # Of each container of the pod that `helm test` runs
+  # Resources of each container in the `helm test` pod
   resources:
     requests:
       cpu: 10m
