@@ -99,7 +99,7 @@ fn data_in_a_folder_that_is_called_tilde_stays_in_use() {
         node.flags.pop();
     }
     assert!(home.path().join("other").exists() && !home.path().join("kv").exists());
-    assert!(node.log().contains("`~` is not the home folder here"), "{}", node.log());
+    assert!(node.log().contains("`~` is not expanded to the home directory"), "{}", node.log());
 }
 
 /// Imports a file into the emptied store. Returns the exit code, the keys with their values, and standard error.
