@@ -58,9 +58,7 @@ impl ClientPorts {
         for server in self.servers {
             match server.await {
                 Ok(0) => {}
-                Ok(cut) => {
-                    tracing::warn!(connections = cut, "in-flight requests took too long and were aborted")
-                }
+                Ok(cut) => tracing::warn!(connections = cut, "requests took too long and were cut off"),
                 Err(error) => tracing::error!(%error, "the HTTP server failed"),
             }
         }
