@@ -114,33 +114,53 @@ pub enum Plant {
 
 /// Each with its name on the command line, and with what it does.
 const BUGS: [(Plant, &str, &str); 52] = [
-    (Plant::VoteNotPersisted, "vote-not-persisted", "A vote is given before it is durable, and not written"),
+    (Plant::VoteNotPersisted, "vote-not-persisted", "A vote is granted without being persisted"),
     (Plant::TwoVotesATerm, "two-votes-a-term", "A second candidate gets a vote in the same term"),
     (
         Plant::VoteWithoutLogCheck,
         "vote-without-log-check",
-        "Votes are given to candidates whose log is behind",
+        "Votes are granted to candidates whose log is behind",
     ),
-    (Plant::RefusalCountsAsVote, "refusal-counts-as-vote", "A refused vote counts as granted"),
+    (Plant::RefusalCountsAsVote, "refusal-counts-as-vote", "A rejected vote counts as granted"),
     (
         Plant::AskBeforeOwnVote,
         "ask-before-own-vote",
-        "A candidate asks for votes, and can win, before its own vote is durable",
+        "A candidate requests votes, and can win, before its own vote is durable",
     ),
-    (Plant::RefusalWithoutTerm, "refusal-without-term", "Refusals do not carry the term to the candidate"),
-    (Plant::CommitEarlierTerm, "commit-earlier-term", "Entries of earlier terms are committed by counting"),
-    (Plant::CommitWithoutQuorum, "commit-without-quorum", "One durable copy commits"),
-    (Plant::CountUnflushed, "count-unflushed", "The leader's own log counts before it is durable"),
+    (
+        Plant::RefusalWithoutTerm,
+        "refusal-without-term",
+        "Vote rejections do not carry the term to the candidate",
+    ),
+    (
+        Plant::CommitEarlierTerm,
+        "commit-earlier-term",
+        "Entries from earlier terms are committed by counting replicas",
+    ),
+    (
+        Plant::CommitWithoutQuorum,
+        "commit-without-quorum",
+        "An entry is committed once a single copy is durable",
+    ),
+    (
+        Plant::CountUnflushed,
+        "count-unflushed",
+        "The leader's own log counts toward the quorum before it is durable",
+    ),
     (
         Plant::CommitUnverified,
         "commit-unverified",
-        "A follower commits up to the leader's commit index without knowing that its entries are the leader's",
+        "A follower commits up to the leader's commit index without checking that its entries match the leader's",
     ),
-    (Plant::ApplyBeforeCommit, "apply-before-commit", "What is durable is applied, committed or not"),
+    (
+        Plant::ApplyBeforeCommit,
+        "apply-before-commit",
+        "Durable entries are applied even if they are not committed",
+    ),
     (
         Plant::AloneAppliesUnflushed,
         "alone-applies-unflushed",
-        "A voter that is alone applies, and so acknowledges, before it flushes",
+        "A sole voter applies, and so acknowledges, before it flushes",
     ),
     (Plant::AcknowledgeBeforeFlush, "acknowledge-before-flush", "Followers acknowledge before they flush"),
     (Plant::KeepConflict, "keep-conflict", "A conflicting tail is kept"),
@@ -148,102 +168,110 @@ const BUGS: [(Plant, &str, &str); 52] = [
     (
         Plant::ReplacedCountsDurable,
         "replaced-counts-durable",
-        "The flush of a replaced entry makes its successor durable",
+        "Flushing an overwritten entry marks its replacement as durable",
     ),
     (Plant::NoFlush, "no-flush", "The log is written but never flushed"),
-    (Plant::RetriedFlush, "retried-flush", "A failed flush is tried again and then believed"),
-    (Plant::ResetDropsVote, "wal-drops-vote", "A log that restarts behind a snapshot forgets the vote"),
+    (Plant::RetriedFlush, "retried-flush", "A failed flush is retried and then trusted"),
+    (Plant::ResetDropsVote, "wal-drops-vote", "A log that is reset after a snapshot loses the vote"),
     (Plant::ReadWithoutRound, "read-without-round", "Reads are served without a round of heartbeats"),
     (Plant::ReadBeforeNoop, "read-before-noop", "A new leader serves reads before its no-op is committed"),
     (
         Plant::ReadAnswerMixedUp,
         "read-answer-mixed-up",
-        "Any answer to a question for a read index is taken for the latest one's",
+        "Any ReadIndex response is treated as the response to the latest request",
     ),
     (
         Plant::ReadWaitsForRemoved,
         "read-waits-for-removed",
-        "A read round continues to wait for voters that were removed meanwhile",
+        "A read round keeps waiting for voters that have been removed",
     ),
-    (Plant::ForwardTwice, "forward-twice", "A forwarded write whose fate is unknown is sent again"),
+    (Plant::ForwardTwice, "forward-twice", "A forwarded write with an unknown outcome is sent again"),
     (
         Plant::UnboundedWrites,
         "unbounded-writes",
-        "A leader takes writes however many bytes are not committed",
+        "A leader accepts writes with no limit on uncommitted bytes",
     ),
     (
         Plant::NonceNotChecked,
         "nonce-not-checked",
-        "An invitation to a new cluster is accepted although the answer that it depends on is not the newest",
+        "An invitation to a new cluster is accepted although it is based on a stale response",
     ),
     (
         Plant::IntentNotPersisted,
         "intent-not-persisted",
-        "The intent to form a cluster is not durable before others are told",
+        "The intent to form a cluster is announced before it is durable",
     ),
     (
         Plant::JointOneMajority,
         "joint-one-majority",
-        "While voters change, a majority of the new ones alone decides",
+        "In a joint configuration, a majority of the new voters alone is a quorum",
     ),
     (Plant::LeaveJointEarly, "leave-joint-early", "A joint configuration is left before it is committed"),
     (
         Plant::LeaverStepsDownEarly,
         "leaver-steps-down-early",
-        "A leader that leaves steps down, and asks for no more votes, as soon as its log says so",
+        "A departing leader steps down, and stops campaigning, as soon as its removal is in its log",
     ),
     (
         Plant::ChangeBeforeNoop,
         "change-before-noop",
-        "A new leader changes members before it has committed an entry of its own term",
+        "A new leader changes the membership before it has committed an entry in its own term",
     ),
     (
         Plant::PromoteBeforeCatchUp,
         "promote-before-catch-up",
-        "Learners are made voters before they have caught up",
+        "Learners are promoted before they have caught up",
     ),
     (
         Plant::TransferWithoutLogCheck,
         "transfer-without-log-check",
         "Leadership is transferred to a node whose log is behind",
     ),
-    (Plant::RemovedRejoins, "removed-rejoins", "Removed nodes are listened to, and added again"),
+    (
+        Plant::RemovedRejoins,
+        "removed-rejoins",
+        "Messages from removed nodes are accepted, and the nodes can be added again",
+    ),
     (
         Plant::ForgetOutcomes,
         "forget-outcomes",
-        "A start does not restore what is remembered of requests with idempotency keys",
+        "A restart does not restore the outcomes of requests with idempotency keys",
     ),
     (
         Plant::SnapshotDropsConfiguration,
         "snapshot-drops-configuration",
-        "A received snapshot does not bring its configuration",
+        "The configuration in a received snapshot is ignored",
     ),
     (
         Plant::StaleEntryAtSnapshot,
         "stale-entry-at-snapshot",
-        "The log is kept behind a snapshot although its entry there is another one",
+        "The log after a snapshot is kept although it conflicts with the snapshot's last entry",
     ),
     (
         Plant::CompactWithoutSnapshot,
         "compact-without-snapshot",
-        "The log is compacted up to what is applied, durable or not",
+        "The log is compacted up to the applied index, even if that state is not durable",
     ),
-    (Plant::LeaseFromReceipt, "lease-from-receipt", "A lease starts when the echo arrives"),
+    (
+        Plant::LeaseFromReceipt,
+        "lease-from-receipt",
+        "A leader lease starts when the heartbeat response arrives",
+    ),
     (
         Plant::LeaseWithoutMargin,
         "lease-without-margin",
-        "A lease lasts as long as the followers' promise, whatever their clocks",
+        "A leader lease lasts as long as the followers' promise, ignoring clock drift",
     ),
     (
         Plant::VoteAtOnceWithLeases,
         "vote-at-once-with-leases",
-        "With leases on, a node votes right after its start",
+        "With lease reads enabled, a node votes immediately after it starts",
     ),
-    (Plant::StalledLeaderStays, "stalled-leader-stays", "A leader whose disk stalls continues to lead"),
+    (Plant::StalledLeaderStays, "stalled-leader-stays", "A leader whose disk stalls does not step down"),
     (
         Plant::WipedDiskSameId,
         "wiped-disk-same-id",
-        "A node whose disk was emptied continues under its old identity",
+        "A node whose disk was wiped continues under its old identity",
     ),
     (
         Plant::LastOpUnchecked,
@@ -253,34 +281,34 @@ const BUGS: [(Plant, &str, &str); 52] = [
     (
         Plant::CompareSeesOwnWrites,
         "compare-sees-own-writes",
-        "Compares of a transaction within another one see what that one has written",
+        "Compares in a nested transaction see the writes of the enclosing one",
     ),
     (Plant::CountIgnoresSweep, "count-ignores-sweep", "Deleted keys are counted until a compaction is swept"),
     (
         Plant::CompactedChangeLost,
         "compacted-change-lost",
-        "The changes of the compact revision are dropped, although a watcher may begin there",
+        "Events at the compact revision are dropped, although a watch can start there",
     ),
     (
         Plant::EventWithoutPrevious,
         "event-without-previous",
-        "Changes from the history come without what the keys held before",
+        "Events from the history lack the previous values of their keys",
     ),
-    (Plant::RevisionSplit, "revision-split", "The changes of one revision come in two deliveries"),
+    (Plant::RevisionSplit, "revision-split", "The events of one revision are split across two responses"),
     (
         Plant::BookmarkBeforeChanges,
         "bookmark-before-changes",
-        "A watcher is told that it has all changes up to a revision while some of them wait",
+        "A watcher is notified of progress up to a revision while some of its events are still pending",
     ),
     (
         Plant::DeposedLeaderEndsLeases,
         "deposed-leader-ends-leases",
-        "What a leader proposed before it was deposed ends leases in a later term",
+        "A deposed leader's proposals expire leases in a later term",
     ),
     (
         Plant::LeaseBeginsAgain,
         "lease-begins-again",
-        "When the remaining time of a lease is noted, its whole time begins again",
+        "Checkpointing the remaining time of a lease resets it to the full TTL",
     ),
 ];
 
@@ -330,18 +358,18 @@ pub enum AccessPlant {
 }
 
 const ACCESS_BUGS: [(AccessPlant, &str, &str); 5] = [
-    (AccessPlant::RevokeUnchecked, "revoke-unchecked", "Every user may revoke every lease"),
+    (AccessPlant::RevokeUnchecked, "revoke-unchecked", "Any user can revoke any lease"),
     (AccessPlant::NestedUnchecked, "nested-unchecked", "Nested transactions need no permission"),
     (
         AccessPlant::WatchChecksFirstKey,
         "watch-checks-first-key",
         "Permission for one key lets a watch see later keys",
     ),
-    (AccessPlant::AccessForgotten, "access-forgotten", "A start does not restore users and roles"),
+    (AccessPlant::AccessForgotten, "access-forgotten", "A restart does not restore users and roles"),
     (
         AccessPlant::WatchOutlivesPermission,
         "watch-outlives-permission",
-        "An open watch continues after a revocation",
+        "An open watch continues after its permission is revoked",
     ),
 ];
 
