@@ -156,7 +156,8 @@ impl Beat {
             millis => self.since + Duration::from_millis(millis - 2),
         };
         let stands = now.saturating_duration_since(since);
-        (stands > TURN_MAX).then(|| format!("thread `{name}` has not turned for {} s", stands.as_secs()))
+        (stands > TURN_MAX)
+            .then(|| format!("thread `{name}` has made no progress for {} s", stands.as_secs()))
     }
 }
 
@@ -241,7 +242,7 @@ mod tests {
         ends.ends();
         let later = now + TURN_MAX + Duration::from_secs(2);
         let troubles = pulse.troubles(later);
-        assert_eq!(troubles, ["thread `core` has not turned for 32 s", "thread `apply` has ended"]);
+        assert_eq!(troubles, ["thread `core` has made no progress for 32 s", "thread `apply` has ended"]);
         works.works(later);
         // A node that begins again in the same process has threads of the same names.
         let _ = pulse.thread("apply");

@@ -170,8 +170,8 @@ impl Head {
         let body_at = match response.parse(received) {
             Ok(httparse::Status::Complete(body_at)) => body_at,
             Ok(httparse::Status::Partial) if received.len() <= HEAD_BYTES_MAX => return Ok(None),
-            Ok(httparse::Status::Partial) => return wrong("the response's head has no end"),
-            Err(error) => return wrong(&format!("no HTTP response: {error}")),
+            Ok(httparse::Status::Partial) => return wrong("the response headers are not terminated"),
+            Err(error) => return wrong(&format!("invalid HTTP response: {error}")),
         };
         let status = response.code.unwrap_or_default();
         let (mut length, mut close) = (None, false);
@@ -183,7 +183,7 @@ impl Head {
             }
         }
         match length {
-            Some(length) if length > BODY_BYTES_MAX => wrong("the response's body is too large"),
+            Some(length) if length > BODY_BYTES_MAX => wrong("the response body is too large"),
             None if status != 204 && status != 304 => wrong("the response has no Content-Length"),
             length => Ok(Some(Self { status, length: length.unwrap_or(0), body_at, close })),
         }
@@ -224,10 +224,10 @@ mod tests {
             let message = Head::parse(response).map(|_| ()).unwrap_err().to_string();
             assert!(message.contains(part), "{message}");
         };
-        check(b"SSH-2.0-x\r\n", "no HTTP response");
+        check(b"SSH-2.0-x\r\n", "invalid HTTP response");
         check(b"HTTP/1.1 200 OK\r\n\r\n", "no Content-Length");
         check(b"HTTP/1.1 200 OK\r\ncontent-length: 99999999999\r\n\r\n", "too large");
-        check(&[b"HTTP/1.1 200 OK\r\nx: ".as_slice(), &[b'y'; HEAD_BYTES_MAX]].concat(), "no end");
+        check(&[b"HTTP/1.1 200 OK\r\nx: ".as_slice(), &[b'y'; HEAD_BYTES_MAX]].concat(), "not terminated");
     }
 
     #[test]

@@ -100,7 +100,7 @@ impl BenchReport {
         line(
             lines,
             &format!(
-                "{} over {}: {} clients, {how}, values of {} bytes, {} keys, {:.1} s",
+                "{} over {}: {} clients, {how}, {}-byte values, {} keys, {:.1} s",
                 self.op, self.protocol, self.clients, self.value_bytes, self.keys, self.elapsed_seconds
             ),
         );

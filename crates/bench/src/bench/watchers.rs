@@ -103,7 +103,7 @@ pub(super) async fn open(
         let links = Http2Link::connect(endpoints, identity, Dialect::Grpc, connections, timeout).await?;
         for (number, link) in links.iter().cycle().take(count).enumerate() {
             let opened = tokio::time::timeout(timeout, open_one(settings, link, number)).await;
-            let opened = opened.map_err(|_| "a watcher was not there in time".to_owned())?;
+            let opened = opened.map_err(|_| "a watcher was not created in time".to_owned())?;
             let call = opened.map_err(|error| format!("a watcher was refused: {error}"))?;
             streams.push(BenchStream { call, is_stalled });
         }

@@ -254,7 +254,7 @@ impl ClusterClient {
         let tls = match &self.tls {
             Some(tls) if *is_tls => Some(tls),
             None if *is_tls => {
-                let source = io::Error::other("nothing says which certificates to trust");
+                let source = io::Error::other("no trusted CA certificates are configured");
                 return Err(ClientError::Connect { endpoint: address.clone(), source });
             }
             _ => None,

@@ -82,13 +82,13 @@ struct Deleted {
 #[derive(Debug, thiserror::Error)]
 pub enum ClientError {
     /// The endpoint is no `host:port`.
-    #[error("`{0}` is not an endpoint of the form host:port")]
+    #[error("invalid endpoint `{0}`: expected host:port")]
     Endpoint(String),
     /// Key, or key and value in a query, are too long for any server. Nothing was sent.
-    #[error("the key is too long: no request target may be longer than 64 KiB")]
+    #[error("the key is too long: the request target is limited to 64 KiB")]
     TargetTooLong,
     /// The idempotency key cannot be written as a header. Nothing was sent.
-    #[error("an idempotency key is sent as visible ASCII characters, which `{0}` is not")]
+    #[error("invalid idempotency key `{0}`: use only visible ASCII characters")]
     IdempotencyKey(IdempotencyKey),
     /// No connection. Nothing was sent.
     #[error("cannot connect to {endpoint}: {source}")]
@@ -99,13 +99,13 @@ pub enum ClientError {
         source: io::Error,
     },
     /// The connection ended before the request left.
-    #[error("the connection ended before the request was sent: {0}")]
+    #[error("the connection closed before the request was sent: {0}")]
     NotSent(hyper::Error),
     /// The connection ended before the answer was complete.
-    #[error("the connection broke after the request was sent: {0}")]
+    #[error("the connection was lost after the request was sent: {0}")]
     Broken(hyper::Error),
     /// The deadline passed.
-    #[error("no answer before the deadline")]
+    #[error("no response before the deadline")]
     Timeout {
         /// Whether the request may have left.
         sent: bool,
@@ -114,7 +114,7 @@ pub enum ClientError {
     #[error(transparent)]
     Problem(#[from] Problem),
     /// An answer that this client does not understand.
-    #[error("unexpected answer, status {status}: {what}")]
+    #[error("unexpected response with status {status}: {what}")]
     Unexpected {
         /// HTTP status.
         status: u16,
@@ -550,7 +550,7 @@ fn number(headers: &HeaderMap, name: &HeaderName) -> Result<u64, ClientError> {
     headers
         .get(name)
         .and_then(|value| value.to_str().ok()?.trim_matches('"').parse().ok())
-        .ok_or_else(|| unexpected(StatusCode::OK, &format!("header `{name}` is missing or no number")))
+        .ok_or_else(|| unexpected(StatusCode::OK, &format!("header `{name}` is missing or not a number")))
 }
 
 /// Why the node refused a request whose answer was not read yet.
@@ -564,7 +564,7 @@ pub(super) async fn refused_by(response: Response<Incoming>) -> ClientError {
 
 fn refused(head: &Parts, body: &Bytes) -> ClientError {
     Problem::parse(head, body).map_or_else(
-        |_| unexpected(head.status, &format!("no problem document: {}", body.trim_ascii().escape_ascii())),
+        |_| unexpected(head.status, &format!("not a problem document: {}", body.trim_ascii().escape_ascii())),
         ClientError::Problem,
     )
 }

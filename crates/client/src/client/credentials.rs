@@ -32,14 +32,14 @@ fn invalid(what: impl Into<String>) -> io::Error {
 }
 
 fn secret_header(value: &str) -> io::Result<HeaderValue> {
-    let mut value = HeaderValue::from_str(value).map_err(|_| invalid("a token is one line of ASCII"))?;
+    let mut value = HeaderValue::from_str(value).map_err(|_| invalid("a token must be one line of ASCII"))?;
     value.set_sensitive(true);
     Ok(value)
 }
 
 fn bearer(token: &str) -> io::Result<HeaderValue> {
     if token.is_empty() || !token.bytes().all(|byte| byte.is_ascii_graphic()) {
-        return Err(invalid("a token is one word of visible ASCII characters"));
+        return Err(invalid("a token must be one word of visible ASCII characters"));
     }
     secret_header(&format!("Bearer {token}"))
 }
@@ -56,7 +56,7 @@ impl Credentials {
     /// The name has a colon, which HTTP cannot send. Such a user can [log in](super::ClusterClient::login) for a token.
     pub fn password(name: &str, password: &Password) -> io::Result<Self> {
         if name.contains(':') {
-            return Err(invalid("a user name with a colon cannot be sent with a password"));
+            return Err(invalid("a user name that contains a colon cannot be used with a password"));
         }
         let pair = BASE64_STANDARD.encode(format!("{name}:{}", password.expose()));
         secret_header(&format!("Basic {pair}")).map(CredentialSource::Fixed).map(Self)

@@ -49,7 +49,9 @@ impl ClusterClient {
         let report = self.txn_once(&txn, &once).await?;
         match report.results[..] {
             [OpReport::Put { create_revision: created, .. }] => Ok(LockTicket { prefix, created }),
-            _ => Err(ClientError::Unexpected { status: 200, what: "a put without its result".into() }),
+            _ => {
+                Err(ClientError::Unexpected { status: 200, what: "the result of the put is missing".into() })
+            }
         }
     }
 }
@@ -71,8 +73,9 @@ impl LockTicket {
                 }
             });
             let revision = revision.await?;
-            let own =
-                own.ok_or_else(|| refusal(StatusCode::NOT_FOUND, "lease_not_found", "the lease has ended"))?;
+            let own = own.ok_or_else(|| {
+                refusal(StatusCode::NOT_FOUND, "lease_not_found", "the lease has expired or was revoked")
+            })?;
             let Some(previous) = previous else { return Ok(own) };
             changed(cluster.another().watch_key(&previous.key.0, Some(revision))).await?;
         }

@@ -173,7 +173,7 @@ impl ServerEvent {
     fn changes(&self) -> Result<WatchEvent, ClientError> {
         serde_json::from_str(&self.data).map_err(|error| ClientError::Unexpected {
             status: StatusCode::OK.as_u16(),
-            what: format!("an event is not what is expected: {error}"),
+            what: format!("invalid watch event: {error}"),
         })
     }
 }

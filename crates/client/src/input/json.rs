@@ -34,7 +34,7 @@ const TERMS: [(&str, &str); 20] = [
 pub enum JsonError {
     #[error(transparent)]
     Encoding(#[from] EncodingError),
-    #[error("is not what is expected: {0}")]
+    #[error("is invalid: {0}")]
     Content(String),
 }
 

@@ -240,7 +240,7 @@ mod tests {
             (b"{\"kvs\":[{}", "1* {}; 1! the text ends inside an array"),
             (b"{} {\"a\" 1}", "1 {}; 1! expected `:`, at column 9"),
             (b"{\"a\":\"x\n{}", "1! control character"),
-            (b"{}\n{\"a\":\"\xfc\"}", "1 {}; is not UTF-8: line 2 has the byte 0xFC"),
+            (b"{}\n{\"a\":\"\xfc\"}", "1 {}; is not UTF-8: line 2 contains the byte 0xFC"),
             (unclosed.as_bytes(), "1! expected `,` or `}`, at line 2 column 1"),
             (long.as_bytes(), "1! the object is longer than 60 bytes"),
         ];

@@ -15,11 +15,11 @@ const HEAD_BYTES: usize = 4;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum EncodingError {
     #[error(
-        "is not UTF-8: line {line} has the byte 0x{byte:02X}, as in Latin-1 (ISO 8859-1) or Windows-1252; save it as UTF-8, \
-         or convert it with `iconv -f WINDOWS-1252 -t UTF-8`"
+        "is not UTF-8: line {line} contains the byte 0x{byte:02X}, which suggests Latin-1 (ISO 8859-1) or \
+         Windows-1252; save it as UTF-8, or convert it with `iconv -f WINDOWS-1252 -t UTF-8`"
     )]
     EightBit { line: u64, byte: u8 },
-    #[error("begins as UTF-16, but has an incomplete character: save it as UTF-8")]
+    #[error("looks like UTF-16, but contains an incomplete character: save it as UTF-8")]
     BrokenUtf16,
     #[error("is UTF-32: save it as UTF-8")]
     Utf32,
@@ -163,7 +163,7 @@ mod tests {
     #[test]
     fn other_encodings_are_named() {
         let latin1 = text(b"a\nM\xfcller").unwrap_err().to_string();
-        assert!(latin1.contains("line 2 has the byte 0xFC, as in Latin-1"), "{latin1}");
+        assert!(latin1.contains("line 2 contains the byte 0xFC, which suggests Latin-1"), "{latin1}");
         let cases: [(&[u8], _); 5] = [
             (b"\xff\xfe\0\0a\0\0\0", EncodingError::Utf32),
             (b"\0\0\0a", EncodingError::Utf32),

@@ -47,12 +47,13 @@ struct RefusalLog {
 enum HandshakeError {
     #[error("it does not speak TLS")]
     Plain,
-    #[error("it ended before the handshake")]
+    #[error("it closed the connection before the handshake")]
     Closed,
     #[error("the handshake took longer than {0:?}")]
     Slow(Duration),
     #[error(
-        "its certificate is of X.509 version 1, and only version 3 is accepted: sign it again with an extension, such as `openssl x509 -req -extfile <(echo extendedKeyUsage=clientAuth)`"
+        "its certificate is X.509 version 1, but only version 3 is accepted: reissue it with an extension, \
+         for example with `openssl x509 -req -extfile <(echo extendedKeyUsage=clientAuth)`"
     )]
     OldCertificate,
     #[error("{0}")]

@@ -49,7 +49,10 @@ pub(super) fn read(path: &Path) -> Result<Vec<u8>, TlsError> {
     let read = File::open(path).and_then(|file| file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes));
     let read = read.and_then(|_| match bytes.len() as u64 {
         0..=FILE_BYTES_MAX => Ok(()),
-        _ => Err(io::Error::new(io::ErrorKind::FileTooLarge, format!("it is above {FILE_BYTES_MAX} bytes"))),
+        _ => Err(io::Error::new(
+            io::ErrorKind::FileTooLarge,
+            format!("it is larger than {FILE_BYTES_MAX} bytes"),
+        )),
     });
     read.map(|()| bytes).map_err(|error| TlsError::Read { path: path.to_owned(), error })
 }
@@ -124,8 +127,10 @@ pub(super) fn made(key: CertifiedKey) -> Result<CertificateAndKey, TlsError> {
     let (_, parsed) = parse_x509_certificate(first).map_err(|error| broken(error.to_string()))?;
     let until = parsed.validity().not_after;
     let (not_after, until) = (until.timestamp(), until.to_string());
-    let described =
-        format!("made of the peers' secret, serial {}, valid until {until}", parsed.raw_serial_as_string());
+    let described = format!(
+        "derived from the peer secret, serial {}, valid until {until}",
+        parsed.raw_serial_as_string()
+    );
     let names = dns_names(&parsed);
     Ok(CertificateAndKey { key: Arc::new(key), not_after, names, described })
 }

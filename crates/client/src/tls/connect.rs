@@ -121,7 +121,7 @@ impl Connector {
         let tls = connector.connect(name, stream).await.map_err(explained)?;
         // HTTP/2 is what both sides agreed on by ALPN, or is not spoken (RFC 9113, section 3.2).
         if tls.get_ref().1.alpn_protocol().is_none() && self.config.alpn_protocols == ALPN_HTTP2 {
-            let message = "the server does not speak HTTP/2 under TLS";
+            let message = "the server does not support HTTP/2 over TLS";
             return Err(io::Error::new(io::ErrorKind::InvalidData, message));
         }
         Ok(tls)
@@ -132,19 +132,19 @@ impl Connector {
 fn explained(error: io::Error) -> io::Error {
     let cause = error.get_ref().and_then(|cause| cause.downcast_ref::<rustls::Error>());
     let message = match cause {
-        Some(rustls::Error::InvalidMessage(_)) => format!("it does not answer in TLS; use http:// ({error})"),
+        Some(rustls::Error::InvalidMessage(_)) => format!("it does not use TLS; use http:// ({error})"),
         // The latter is said of another authority of the same name.
         Some(rustls::Error::InvalidCertificate(
             CertificateError::UnknownIssuer | CertificateError::BadSignature,
         )) => {
-            format!("{error}: give the certificate of its authority by --tls-ca")
+            format!("{error}: pass the certificate of its CA with --tls-ca")
         }
         Some(rustls::Error::InvalidCertificate(
             CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. },
-        )) => format!("{error}; --tls-server-name gives another name to expect"),
+        )) => format!("{error}; use --tls-server-name to expect a different name"),
         None if error.kind() == io::ErrorKind::UnexpectedEof => {
             let message =
-                "it ended the connection instead of answering in TLS; if it speaks none, use http://";
+                "it closed the connection during the TLS handshake; if it does not use TLS, use http://";
             return io::Error::new(error.kind(), message);
         }
         _ => return refusal(&error).unwrap_or(error),
@@ -171,9 +171,9 @@ pub fn refusal(error: &(dyn Error + 'static)) -> Option<io::Error> {
         if let Some(rustls::Error::AlertReceived(alert)) = inner.and_then(|inner| inner.downcast_ref()) {
             let why = match alert {
                 AlertDescription::CertificateRequired => {
-                    "the node wants a certificate: give --tls-cert and --tls-key".to_owned()
+                    "the node requires a client certificate: pass --tls-cert and --tls-key".to_owned()
                 }
-                alert => format!("the node ended the handshake: {alert:?}"),
+                alert => format!("the node aborted the handshake: {alert:?}"),
             };
             return Some(io::Error::new(io::ErrorKind::PermissionDenied, why));
         }

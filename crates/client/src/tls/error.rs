@@ -19,7 +19,7 @@ pub enum TlsError {
         error: io::Error,
     },
     /// Not PEM, or without what is looked for.
-    #[error("{} has no {what} in PEM form: {error}", path.display())]
+    #[error("{} contains no {what} in PEM format: {error}", path.display())]
     Pem {
         /// Which.
         path: PathBuf,
@@ -29,7 +29,7 @@ pub enum TlsError {
         error: rustls::pki_types::pem::Error,
     },
     /// No certificate of X.509.
-    #[error("{} holds a certificate that cannot be understood: {why}", path.display())]
+    #[error("{} contains a certificate that cannot be parsed: {why}", path.display())]
     Certificate {
         /// Which.
         path: PathBuf,
@@ -48,14 +48,14 @@ pub enum TlsError {
     },
     /// Nobody types a password at a server's start.
     #[error(
-        "the key in {} is encrypted: give one that is not, for example by `openssl pkey -in {} -out plain.key`",
+        "the key in {} is encrypted: decrypt it, for example with `openssl pkey -in {} -out plain.key`",
         .0.display(), .0.display()
     )]
     KeyEncrypted(PathBuf),
     /// A member shows its certificate to those that it dials and to those that dial it.
     #[error(
-        "the certificate in {} lacks the extended key usage {missing}: members are servers and clients of each other, so \
-         sign one with serverAuth and clientAuth",
+        "the certificate in {} lacks the extended key usage {missing}: members act as both servers and \
+         clients, so issue one with serverAuth and clientAuth",
         path.display()
     )]
     Usage {
@@ -66,7 +66,7 @@ pub enum TlsError {
     },
     /// An authority's own certificate.
     #[error(
-        "the certificate in {} is that of an authority: give the member a certificate that the authority signed",
+        "the certificate in {} is a CA certificate: give the member a certificate signed by that CA",
         .0.display()
     )]
     IsAuthority(PathBuf),
@@ -79,10 +79,10 @@ pub enum TlsError {
         until: String,
     },
     /// This machine has no list of authorities.
-    #[error("this machine trusts no certificate authority: name one with --tls-ca")]
+    #[error("this machine has no trusted CA certificates: pass one with --tls-ca")]
     NoAuthority,
     /// Authorities that cannot be used to verify others.
-    #[error("the certificates in {} cannot be used to verify others: {why}", path.display())]
+    #[error("the certificates in {} cannot be used as CA certificates: {why}", path.display())]
     Authority {
         /// Which.
         path: PathBuf,
@@ -90,10 +90,10 @@ pub enum TlsError {
         why: String,
     },
     /// A name that no certificate can have.
-    #[error("`{0}` is no name that a certificate can be verified for: expected a DNS name or an IP address")]
+    #[error("invalid TLS server name `{0}`: expected a DNS name or an IP address")]
     Name(String),
     /// Not a secret that could be used.
-    #[error("{} cannot be used as the peers' secret: {error}", path.display())]
+    #[error("{} cannot be used as the peer secret: {error}", path.display())]
     Secret {
         /// Which.
         path: PathBuf,
@@ -101,9 +101,9 @@ pub enum TlsError {
         error: SecretError,
     },
     /// Keys or certificates could not be made of the peers' secret.
-    #[error("no key or certificate can be made of the peers' secret: {0}")]
+    #[error("cannot derive a key or certificate from the peer secret: {0}")]
     Derive(String),
     /// See [`rustls::Error`].
-    #[error("TLS cannot be set up: {0}")]
+    #[error("cannot set up TLS: {0}")]
     Rustls(#[from] rustls::Error),
 }

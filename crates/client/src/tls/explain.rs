@@ -22,7 +22,7 @@ fn sentence(error: &rustls::Error) -> String {
         rustls::Error::InvalidCertificate(error) => certificate(error),
         rustls::Error::AlertReceived(alert) => refused(*alert),
         rustls::Error::InvalidMessage(_) => {
-            "it does not answer in TLS: it has no --peer-tls-cert, or this is its client port".to_owned()
+            "it does not use TLS: it has no --peer-tls-cert, or this is its client port".to_owned()
         }
         other => format!("the TLS handshake failed: {other}"),
     }
@@ -33,35 +33,41 @@ fn certificate(error: &CertificateError) -> String {
         CertificateError::NotValidForNameContext { expected, presented } => {
             let expected = expected.to_str();
             if presented.is_empty() {
-                format!("its certificate is for no name, not for {expected}: sign one with {expected} as subject alternative name")
+                format!(
+                    "its certificate has no names, so it is not valid for {expected}: issue one with \
+                     {expected} as a subject alternative name"
+                )
             } else {
                 format!(
-                    "its certificate is for {}, not {expected}: correct the address in the list, or sign a certificate with \
-                     {expected} as subject alternative name",
+                    "its certificate is for {}, not {expected}: correct the address in the member list, or \
+                     issue a certificate with {expected} as a subject alternative name",
                     presented.join(", ")
                 )
             }
         }
         CertificateError::NotValidForName => {
-            "its certificate is for another name: sign one with the member's host as subject alternative name".to_owned()
+            "its certificate is for another name: issue one with the member's host as a subject alternative \
+             name"
+                .to_owned()
         }
         CertificateError::UnknownIssuer | CertificateError::BadSignature => {
-            "its certificate is of an authority that this node does not trust: give all members the same \
-             --peer-secret-file, or certificates of one authority (--peer-tls-ca)"
+            "its certificate is signed by a CA that this node does not trust: give all members the same \
+             --peer-secret-file, or certificates from the same CA (--peer-tls-ca)"
                 .to_owned()
         }
         CertificateError::Expired | CertificateError::ExpiredContext { .. } => {
-            "its certificate has expired: renew it, or set the clocks".to_owned()
+            "its certificate has expired: renew it, or check the clocks".to_owned()
         }
         CertificateError::NotValidYet | CertificateError::NotValidYetContext { .. } => {
-            "its certificate is not valid yet: set the clocks".to_owned()
+            "its certificate is not valid yet: check the clocks".to_owned()
         }
         CertificateError::InvalidPurpose | CertificateError::InvalidPurposeContext { .. } => {
-            "its certificate may not be used by a server: sign one with the extended key usages serverAuth and clientAuth"
+            "its certificate is not valid for server authentication: issue one with the extended key usages \
+             serverAuth and clientAuth"
                 .to_owned()
         }
         other if format!("{other:?}").contains("CaUsedAsEndEntity") => {
-            "its certificate is that of an authority: give the member a certificate that the authority signed".to_owned()
+            "its certificate is a CA certificate: give the member a certificate signed by that CA".to_owned()
         }
         other => format!("its certificate cannot be verified: {other}"),
     }
@@ -70,24 +76,25 @@ fn certificate(error: &CertificateError) -> String {
 fn refused(alert: AlertDescription) -> String {
     match alert {
         AlertDescription::UnknownCA => {
-            "it refuses this node's certificate: its --peer-tls-ca does not hold the authority".to_owned()
+            "it rejects this node's certificate: its --peer-tls-ca does not include the issuing CA".to_owned()
         }
         AlertDescription::CertificateRequired => {
-            "it asks for a certificate, and this node shows none: give this node --peer-tls-cert".to_owned()
+            "it requires a certificate, but this node has none: start this node with --peer-tls-cert"
+                .to_owned()
         }
         AlertDescription::CertificateExpired => {
-            "it refuses this node's certificate, which has expired: renew it, or set the clocks".to_owned()
+            "it rejects this node's certificate, which has expired: renew it, or check the clocks".to_owned()
         }
         AlertDescription::NoApplicationProtocol => {
-            "it speaks TLS, but not as a member: it may be a client port; give the peer port".to_owned()
+            "it uses TLS, but not the peer protocol: it may be a client port; use the peer port".to_owned()
         }
         AlertDescription::BadCertificate
         | AlertDescription::UnsupportedCertificate
         | AlertDescription::CertificateUnknown
         | AlertDescription::AccessDenied => {
-            format!("it refuses this node's certificate ({alert:?}): its log says why")
+            format!("it rejects this node's certificate ({alert:?}): see its log for the reason")
         }
-        other => format!("it ended the TLS handshake: {other:?}"),
+        other => format!("it aborted the TLS handshake: {other:?}"),
     }
 }
 

@@ -75,8 +75,8 @@ impl PeerTls {
         };
         let name = certificates::server_name(&host).map_err(io::Error::other)?;
         let config = self.port.material().client.clone();
-        let config =
-            config.ok_or_else(|| io::Error::other("a client port's certificates are not for peers"))?;
+        let config = config
+            .ok_or_else(|| io::Error::other("the certificates of a client port cannot be used for peers"))?;
         let tls = TlsConnector::from(config).connect(name, tcp).await?;
         Ok(Wire::Tls(Box::new(TlsStream::Client(tls))))
     }

@@ -241,7 +241,7 @@ pub async fn watch(ports: Vec<Arc<Port>>, interval: Duration) {
     let mut hangup = match signal(SignalKind::hangup()) {
         Ok(hangup) => Some(hangup),
         Err(error) => {
-            tracing::warn!(%error, "SIGHUP cannot be listened for");
+            tracing::warn!(%error, "cannot install the SIGHUP handler");
             None
         }
     };
@@ -254,7 +254,7 @@ pub async fn watch(ports: Vec<Arc<Port>>, interval: Duration) {
         };
         tokio::select! {
             () = tokio::time::sleep(interval) => {}
-            () = told => tracing::info!("SIGHUP: looking at the certificates"),
+            () = told => tracing::info!("SIGHUP: checking for new certificates"),
         }
         for port in &ports {
             let (port, name) = (Arc::clone(port), port.name());
@@ -266,7 +266,7 @@ pub async fn watch(ports: Vec<Arc<Port>>, interval: Duration) {
                         "the new certificates are not used, the ones before stay: {error}"
                     );
                 }
-                Err(error) => tracing::error!(port = name, %error, "looking at the certificates failed"),
+                Err(error) => tracing::error!(port = name, %error, "failed to check for new certificates"),
             }
         }
     }

@@ -38,7 +38,7 @@ pub enum ShapeError {
     #[error("transactions are nested more than {DEPTH_MAX} levels deep")]
     TooDeep,
     /// A key may be set twice, or set and deleted.
-    #[error("the transaction sets a key that it sets or deletes elsewhere")]
+    #[error("the transaction puts a key that it also puts or deletes in another operation")]
     DuplicateKey,
 }
 

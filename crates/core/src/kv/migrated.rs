@@ -156,7 +156,7 @@ impl MigratedState {
         let is_put =
             (Revision(1)..=at).contains(&row.create_revision()) && (1..VERSION_END).contains(&row.version());
         if row.key().is_empty() || !(is_put || row.is_deletion()) {
-            return Err("a row that no write makes");
+            return Err("an invalid row");
         }
         Ok(())
     }
@@ -169,10 +169,10 @@ impl MigratedState {
             return Err("an outcome out of order");
         }
         if !(1..=IdempotencyKey::BYTES_MAX).contains(&outcome.key.len()) {
-            return Err("an outcome that no request has");
+            return Err("an invalid outcome");
         }
         match outcomes.get(&outcome.key, outcome.time) {
-            Some(_) => Err("two outcomes of one request"),
+            Some(_) => Err("two outcomes for one request"),
             None => Ok(()),
         }
     }

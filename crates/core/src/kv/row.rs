@@ -128,7 +128,7 @@ impl Row {
         let end = usize::try_from(HEAD_BYTES as u64 + content_bytes).map_err(|_| CUT_SHORT)?;
         let encoded = bytes.get(..end).ok_or(CUT_SHORT)?;
         if value_bytes == NO_VALUE && head[12..36] != [0; 24] {
-            return Err("a deletion that says what the key holds");
+            return Err("a tombstone with the metadata of a live key");
         }
         Ok(Self::of_record(&mut Buffer::from_slice(encoded)))
     }

@@ -213,19 +213,19 @@ impl TxnResult {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TxnError {
     /// An earlier request with the same idempotency key asked for something else.
-    #[error("the idempotency key was used for another request")]
+    #[error("the idempotency key was already used for a different request")]
     IdempotencyConflict,
     /// It needs a revision that cannot be read or compacted.
     #[error(transparent)]
     Revision(#[from] RevisionError),
     /// A put is to keep the value or the lease of a key that is not there.
-    #[error("there is no such key")]
+    #[error("no such key")]
     KeyNotFound,
     /// A put attaches its key to a lease that is not there.
-    #[error("there is no such lease")]
+    #[error("no such lease")]
     LeaseNotFound,
     /// A lease with this id is there already.
-    #[error("the lease exists already")]
+    #[error("the lease already exists")]
     LeaseExists,
     /// A revision would have too many changes.
     #[error(
@@ -241,7 +241,8 @@ pub enum TxnError {
     TooManyRows,
     /// It adds something, and the state is as large as it may be.
     #[error(
-        "the store is as large as its quota allows: delete keys, or raise --quota-bytes on all members. Deletions are accepted"
+        "the store has reached its quota: delete keys, or raise --quota-bytes on all members. Deletes are \
+         still accepted"
     )]
     QuotaExceeded,
 }

@@ -65,7 +65,7 @@ pub enum RevisionError {
     #[error("the revision has been compacted")]
     Compacted,
     /// It is yet to come.
-    #[error("the revision is a future one")]
+    #[error("the requested revision is in the future")]
     Future,
 }
 

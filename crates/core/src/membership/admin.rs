@@ -97,14 +97,14 @@ impl JoinOrigin {
     ) -> Result<(), AdminError> {
         let refused = |why| Err(AdminError::new(AdminReason::NotReady, why));
         if !pods.iter().any(|pod| !pod.is_terminating && Some(&pod.uid) == self.pod_uid.as_ref()) {
-            return refused(format!("the node that asks to join as {name} is not the pod of that name"));
+            return refused(format!("the node requesting to join as {name} is not the pod with that name"));
         }
         // A mesh's proxy connects from loopback.
         let from = self.asked_from.map(|ip| ip.to_canonical()).filter(|ip| !ip.is_loopback());
         match from.filter(|from| !is_at(*from)) {
-            Some(from) => {
-                refused(format!("{name} asks to join from {from}, where no EndpointSlice says that it is"))
-            }
+            Some(from) => refused(format!(
+                "{name} requests to join from {from}, but no EndpointSlice lists it at that address"
+            )),
             None => Ok(()),
         }
     }
@@ -255,7 +255,8 @@ impl AdminError {
         if self.reason.may_be_done() {
             return self;
         }
-        let detail = format!("an earlier attempt may have been done; the latest one: {}", self.detail);
+        let detail =
+            format!("an earlier attempt may have succeeded; the last attempt failed with: {}", self.detail);
         Self::new(AdminReason::Unknown, detail)
     }
 }
@@ -270,7 +271,7 @@ impl From<AdminRefusal> for AdminError {
             AdminRefusal::NotReady => AdminReason::NotReady,
             AdminRefusal::Unexpected { .. } => AdminReason::Unexpected,
             AdminRefusal::NotAMember(_) => AdminReason::NotAMember,
-            AdminRefusal::Already(_) => AdminReason::Already,
+            AdminRefusal::Already(..) => AdminReason::Already,
             AdminRefusal::Removed(_) => AdminReason::Removed,
             AdminRefusal::NameTaken { .. } => AdminReason::NameTaken,
             AdminRefusal::TooMany => AdminReason::TooMany,
@@ -334,10 +335,10 @@ mod tests {
         assert_eq!(check(Some("new"), Some("127.0.0.1")), Ok(()), "a mesh's proxy");
         for uid in [None, Some(""), Some("old"), Some("another")] {
             let refused = check(uid, Some("10.0.0.7")).unwrap_err();
-            assert!(refused.detail.contains("is not the pod of that name"), "{uid:?}: {refused}");
+            assert!(refused.detail.contains("is not the pod with that name"), "{uid:?}: {refused}");
         }
         let refused = check(Some("new"), Some("10.0.0.8")).unwrap_err();
-        assert!(refused.detail.contains("from 10.0.0.8, where no EndpointSlice"), "{refused}");
+        assert!(refused.detail.contains("from 10.0.0.8, but no EndpointSlice"), "{refused}");
     }
 
     #[test]
@@ -353,7 +354,7 @@ mod tests {
         refused(AdminRefusal::InProgress);
         refused(AdminRefusal::NotReady);
         refused(AdminRefusal::Unexpected { current: LogIndex(1) });
-        refused(AdminRefusal::Already(NodeId(1)));
+        refused(AdminRefusal::Already(NodeId(1), "a member"));
         refused(AdminRefusal::NoQuorum { active: 1, voters: 3 });
         refused(AdminRefusal::NotCaughtUp { id: NodeId(1), entries: 9 });
         refused(AdminRefusal::NoTarget);

@@ -281,7 +281,8 @@ impl Bootstrap {
             (Decision::GiveWay(why), _) => {
                 self.forget_intent();
                 self.wait(format!(
-                    "this node gives way: no majority accepts the cluster that it began to form, and {why}"
+                    "this node abandons the cluster that it started to form: no majority accepts it, and \
+                     {why}"
                 ))
             }
             (Decision::Join { cluster_id, peers }, _) => {
@@ -305,7 +306,7 @@ impl Bootstrap {
     fn unless_rivalled(&self, step: BootstrapStep) -> BootstrapStep {
         match (&step, self.rival) {
             (BootstrapStep::Save(BootstrapRecord::Intent(_)), Some(rival)) => self
-                .wait(format!("node {rival} also tries to form a cluster: do the lists of members differ?")),
+                .wait(format!("node {rival} is also trying to form a cluster: do the member lists differ?")),
             _ => step,
         }
     }
@@ -456,7 +457,9 @@ mod tests {
         let mut node = start(Standing::Empty);
         hear(&mut node, Instant(0), HelloAnswer::default(), X);
         assert_eq!(node.on_hello(NodeId(2), Some(7), None).cluster_id, None);
-        assert!(matches!(permit(&mut node), BootstrapStep::Wait { why, .. } if why.contains("also tries")));
+        assert!(
+            matches!(permit(&mut node), BootstrapStep::Wait { why, .. } if why.contains("is also trying"))
+        );
 
         // An earlier question does not count, nor does that of a node that forms no cluster.
         hear(&mut node, Instant(0), HelloAnswer::default(), X);

@@ -9,7 +9,7 @@ use crate::types::{ClusterId, NodeId};
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
 pub enum ContactRefused {
     /// The message is for another directory, perhaps the one that was here before.
-    #[error("this is node {own}, not {target}: another node, or its data directory was emptied")]
+    #[error("this is node {own}, not {target}: it is a different node, or its data directory was wiped")]
     WrongTarget {
         /// This node.
         own: NodeId,
@@ -25,13 +25,13 @@ pub enum ContactRefused {
         other: ClusterId,
     },
     /// It forms a cluster itself.
-    #[error("this node is forming cluster {own} itself: do the nodes' initial clusters differ?")]
+    #[error("this node is already forming cluster {own}: do the nodes' initial clusters differ?")]
     Forming {
         /// What it forms.
         own: ClusterId,
     },
     /// The answer that `Form` names is not the newest.
-    #[error("the nonce is not the newest: ask again")]
+    #[error("the nonce is stale: retry the request")]
     StaleNonce,
     /// It has the id of a member with another name.
     #[error("node {id} is {known}, not {claimed}")]
@@ -44,7 +44,7 @@ pub enum ContactRefused {
         claimed: String,
     },
     /// Nobody who can be trusted says that the sender is a member.
-    #[error("nobody here knows node {id}, which calls itself {claimed}: {why}")]
+    #[error("unknown node {id}, which claims to be {claimed}: {why}")]
     UnknownSender {
         /// As received.
         id: NodeId,
@@ -54,7 +54,7 @@ pub enum ContactRefused {
         why: String,
     },
     /// The configuration does not hold this node.
-    #[error("the configuration does not hold this node, {own}, under the name {name:?}")]
+    #[error("the configuration does not list this node, {own}, under the name {name:?}")]
     NotInConfiguration {
         /// This node.
         own: NodeId,

@@ -42,11 +42,11 @@ pub fn astray(
         return Astray::This(*id);
     }
     let others: Vec<String> =
-        clusters.iter().map(|(id, names)| format!("{} to cluster {id}", names.join(", "))).collect();
+        clusters.iter().map(|(id, names)| format!("{} in cluster {id}", names.join(", "))).collect();
     let why = format!(
-        "this node belongs to cluster {own}, but of its list {}; a node that was once started alone, or restored from a \
-         backup, has a cluster of its own: stop the nodes of the cluster that is not wanted, move their data directories \
-         away and start them again",
+        "this node belongs to cluster {own}, but its member list has {}; a node that was once started \
+         alone, or restored from a backup, has its own cluster: stop the nodes of the unwanted cluster, \
+         move their data directories away and restart them",
         others.join(" and ")
     );
     if with_this >= majority { Astray::Others(why) } else { Astray::Unclear(why) }
@@ -79,7 +79,7 @@ mod tests {
         assert_eq!(found(&["b", "c"], &[("b", Some(Y)), ("c", Some(Y))]), Astray::This(Y));
         // One of three is in the wrong place, and it is not this one.
         let Astray::Others(why) = found(&three, &[("b", Some(X)), ("c", Some(Y))]) else { panic!() };
-        assert!(why.contains(&X.to_string()) && why.contains(&format!("c to cluster {Y}")), "{why}");
+        assert!(why.contains(&X.to_string()) && why.contains(&format!("c in cluster {Y}")), "{why}");
         // Nobody can tell.
         for answers in
             [&[("b", Some(Y)), ("c", Some(Z))][..], &[("c", Some(Y))], &[("b", None), ("c", Some(Y))]]

@@ -242,10 +242,10 @@ impl RoundView<'_> {
         for (name, answer) in self.answers {
             let address = self.cluster.address(name).unwrap_or("its address");
             if answer.node_id == self.local.node_id && answer.name == self.local.name {
-                return Some(format!("{address}, given for {name}, leads to this node itself"));
+                return Some(format!("{address}, the address of {name}, points to this node itself"));
             }
             if &answer.name != name {
-                return Some(format!("{address}, given for {name}, is answered by {}", answer.name));
+                return Some(format!("{address}, the address of {name}, is served by {}", answer.name));
             }
             if let Some(other) = names.insert(answer.node_id, name) {
                 return Some(format!(
@@ -264,7 +264,7 @@ impl RoundView<'_> {
             .map(|member| member.name.as_str())
             .filter(|name| !self.answers.contains_key(*name))
             .collect();
-        (!missing.is_empty()).then(|| format!("waiting for {} to answer", missing.join(", ")))
+        (!missing.is_empty()).then(|| format!("waiting for {} to respond", missing.join(", ")))
     }
 
     /// A founding member that was started with other names than this one: each of the two might form a cluster of its own.
@@ -281,8 +281,8 @@ impl RoundView<'_> {
             self.answers.iter().find(|(_, answer)| is_founding(answer) && differs(answer))?;
         let theirs: Vec<&str> = answer.listed.iter().map(String::as_str).collect();
         Some(format!(
-            "the lists of members differ: this node has {}; {name} has {}: start all founding members with the same names \
-             in --initial-cluster (their order does not matter)",
+            "the member lists differ: this node has {}; {name} has {}: start all founding members with the \
+             same names in --initial-cluster (in any order)",
             own.into_iter().collect::<Vec<_>>().join(", "),
             theirs.join(", ")
         ))
@@ -305,8 +305,8 @@ impl RoundView<'_> {
         Some(match self.policy {
             JoinPolicy::Auto | JoinPolicy::Always => self.join(*cluster_id),
             JoinPolicy::Wait => Decision::StayOut(format!(
-                "cluster {cluster_id}, known to {peer}, has no member with this node's id {}: its data directory \
-                 is new or was emptied, and it does not vote as the previous node; add it with `{}`",
+                "cluster {cluster_id}, known to {peer}, has no member with this node's id {}: its data \
+                 directory is new or was wiped, so it cannot vote as the previous node; add it with `{}`",
                 self.local.node_id,
                 self.add_command(*cluster_id)
             )),
@@ -318,7 +318,7 @@ impl RoundView<'_> {
         let of_cluster = |answer: &&HelloAnswer| answer.cluster_id == Some(cluster_id);
         self.answers.values().filter(of_cluster).any(|answer| answer.knows_asker).then(|| {
             Decision::Wait(format!(
-                "cluster {cluster_id} counts this node as a member; waiting for a member to make contact"
+                "cluster {cluster_id} lists this node as a member; waiting for a member to connect"
             ))
         })
     }
@@ -349,16 +349,16 @@ impl RoundView<'_> {
         }
         if !self.answers.values().any(|answer| answer.cluster_id == Some(own)) {
             let why = format!(
-                "this node was removed from cluster {own}, which no peer knows now: it may join it again but never \
-                 form one"
+                "this node was removed from cluster {own}, which no peer knows now: it can rejoin that \
+                 cluster, but never form a new one"
             );
             return Decision::StayOut(why);
         }
         match self.policy {
             JoinPolicy::Always => self.join(own),
             JoinPolicy::Auto | JoinPolicy::Wait => Decision::StayOut(format!(
-                "this node was removed from cluster {own}; its data is set aside; to have it back, start it with \
-                 --join always, or add it with `{}`",
+                "this node was removed from cluster {own} and its data was set aside; to rejoin, start it \
+                 with --join always, or add it with `{}`",
                 self.add_command(own)
             )),
         }
@@ -400,17 +400,18 @@ impl RoundView<'_> {
         }
         if is_intent && self.cluster.founder() == self.local.name {
             let why = format!(
-                "{name} began to form cluster {other}, this node {own}: waiting for {name} to give way"
+                "{name} started to form cluster {other}, and this node cluster {own}: waiting for {name} to \
+                 abandon its attempt"
             );
             return Some(Decision::Wait(why));
         }
         if nobody_holds && all_listed && self.unanswered().is_none() || !self.may_get_a_majority(intent) {
-            return Some(Decision::GiveWay(format!("{name} is of cluster {other}")));
+            return Some(Decision::GiveWay(format!("{name} belongs to cluster {other}")));
         }
         let why = format!(
-            "this node began to form cluster {own}, but {name} belongs to cluster {other}: start all members of the list, so \
-             that they can say whether somebody accepted {own}; if this node was started by mistake, stop it and remove its \
-             data directory"
+            "this node started to form cluster {own}, but {name} belongs to cluster {other}: start all \
+             listed members, so that they can report whether any of them accepted {own}; if this node was \
+             started by mistake, stop it and remove its data directory"
         );
         Some(Decision::StayOut(why))
     }
@@ -488,15 +489,15 @@ impl RoundView<'_> {
             intent.cluster_id
         );
         if !replaced.is_empty() {
-            why.extend(["; not in it: ", &replaced.join(", ")]);
+            why.extend(["; not part of it: ", &replaced.join(", ")]);
         }
         let founders = intent.configuration.voters.values().map(|member| member.name.as_str());
         let unlisted: Vec<&str> = founders.filter(|name| self.cluster.address(name).is_none()).collect();
         if !unlisted.is_empty() {
             why.extend([
-                "; not expected any more: ",
+                "; no longer expected: ",
                 &unlisted.join(", "),
-                ", who may know of it: have them back",
+                ", which may know of it: bring them back",
             ]);
         }
         why

@@ -32,7 +32,7 @@ pub enum InitialClusterError {
         address: String,
     },
     /// Two members of one name.
-    #[error("the initial cluster names {0:?} twice")]
+    #[error("the initial cluster lists {0:?} twice")]
     DuplicateName(String),
     /// Two members at one address.
     #[error("the initial cluster has two members at address {0:?}")]
@@ -132,7 +132,7 @@ mod tests {
         let check = |list: &[(&str, &str)]| InitialCluster::new(members(list)).unwrap_err().to_string();
         assert_eq!(check(&[]), "the initial cluster is empty");
         assert_eq!(check(&[("", "h:1")]), "the initial cluster has a member without a name, at \"h:1\"");
-        assert_eq!(check(&[("a", "h:1"), ("a", "h:2")]), "the initial cluster names \"a\" twice");
+        assert_eq!(check(&[("a", "h:1"), ("a", "h:2")]), "the initial cluster lists \"a\" twice");
         assert_eq!(
             check(&[("a", "h:1"), ("b", "h:1")]),
             "the initial cluster has two members at address \"h:1\""

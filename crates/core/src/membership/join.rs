@@ -63,8 +63,9 @@ impl Admission<'_> {
         let address =
             new.peer_addr.as_ref().map(|address| format!(" --peer-addr {address}")).unwrap_or_default();
         let why = format!(
-            "the name {:?} is not on the members' list, and this cluster admits no others (--admit names): add the node with \
-             `kuberaft member add {} --id {}{address}`, or start the members with --admit anyone",
+            "the name {:?} is not in the member list, and this cluster admits only listed names (--admit \
+             names): add the node with `kuberaft member add {} --id {}{address}`, or start the members with \
+             --admit anyone",
             new.name, new.name, new.id
         );
         Some(AdminError::new(AdminReason::NotAdmitted, why))
@@ -105,16 +106,17 @@ pub fn on_join(view: &ClusterView<'_>, new: &NewMember) -> JoinStep {
         let name = &new.name;
         if *holder == own || silent <= election_timeout {
             let why = format!(
-                "the name {name:?} belongs to member {holder}, which answers: if that is another node, give this \
-                 one its own name; if it is to be replaced, stop it first or remove it"
+                "the name {name:?} belongs to member {holder}, which is still responding: if that is a \
+                 different node, give this one its own name; to replace it, stop or remove it first"
             );
             return refuse(AdminReason::NameInUse, why);
         }
         let wanted = view.replace_after;
         if silent < wanted {
             let why = format!(
-                "the name {name:?} belongs to member {holder}, silent for {} s; it is replaced after {} s \
-                 (--replace-after of the members), or at once by `kuberaft member remove {holder}`",
+                "the name {name:?} belongs to member {holder}, unreachable for {} s; it will be replaced \
+                 after {} s (the members' --replace-after), or immediately after `kuberaft member remove \
+                 {holder}`",
                 silent.as_secs(),
                 wanted.as_secs_f64()
             );
@@ -126,7 +128,7 @@ pub fn on_join(view: &ClusterView<'_>, new: &NewMember) -> JoinStep {
         return JoinStep::Change(Change { remove: vec![*holder], ..Change::default() });
     }
     if members.len() >= MEMBERS_MAX {
-        let why = format!("the cluster has {} members, the most that it may have", members.len());
+        let why = format!("the cluster already has the maximum of {} members", members.len());
         return refuse(AdminReason::TooMany, why);
     }
     JoinStep::Change(Change { add: vec![new.clone()], ..Change::default() })
@@ -141,9 +143,8 @@ fn refuse(reason: AdminReason, detail: String) -> JoinStep {
 pub fn on_join_without_leader(configuration: &Configuration, new: &NewMember) -> AdminError {
     let holder = configuration.members().into_iter().find(|(_, member)| member.name == new.name);
     let lost = holder.filter(|(id, _)| *id != new.id);
-    lost.and_then(|(id, _)| lost_majority(configuration, id, &new.name)).unwrap_or_else(|| {
-        AdminError::new(AdminReason::NoLeader, "no leader is known at the node that was asked")
-    })
+    lost.and_then(|(id, _)| lost_majority(configuration, id, &new.name))
+        .unwrap_or_else(|| AdminError::new(AdminReason::NoLeader, "the contacted node knows no leader"))
 }
 
 /// Whether the voters cannot decide anything without `lost`, not even to remove it.
@@ -152,8 +153,8 @@ fn lost_majority(configuration: &Configuration, lost: NodeId, name: &str) -> Opt
         return None;
     }
     let why = format!(
-        "this node was member {lost}, {name:?}, and lost its data; without it the other voters have no majority, so \
-         they cannot replace it: `kuberaft recover` is needed"
+        "this node was member {lost}, {name:?}, and lost its data; without it the other voters have no \
+         quorum, so they cannot replace it: run `kuberaft recover`"
     );
     Some(AdminError::new(AdminReason::NeedsRecovery, why))
 }

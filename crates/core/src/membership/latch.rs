@@ -39,7 +39,7 @@ impl Permission {
     /// Why not.
     pub fn without_latch(self) -> Result<(), String> {
         match self {
-            Self::ForgetIntent => Err("somebody may have been told".into()),
+            Self::ForgetIntent => Err("another node may already have been invited".into()),
             Self::Intend | Self::Form(_) | Self::BeBound(_) => Ok(()),
         }
     }
@@ -53,17 +53,21 @@ impl Permission {
 pub fn permits(latch: Latch, permission: Permission, name: &str, claims: &[String]) -> Result<(), String> {
     match (permission, latch) {
         (Permission::Intend, _) => may_form(latch, None, name, claims),
-        (Permission::Form(_), Latch::Empty) => Err("the latch could not be filled; trying again".into()),
+        (Permission::Form(_), Latch::Empty) => {
+            Err("cannot record the cluster id in the ConfigMap; retrying".into())
+        }
         (Permission::Form(id), _) => may_form(latch, Some(id), name, claims),
         // It is filled before anyone is told.
         (Permission::ForgetIntent, Latch::Empty) => Ok(()),
-        (Permission::ForgetIntent, _) => Err(format!("somebody may know of what ConfigMap {name} says")),
+        (Permission::ForgetIntent, _) => {
+            Err(format!("another node may already know the cluster id in ConfigMap {name}"))
+        }
         (Permission::BeBound(id), Latch::Filled(filled)) if id == filled => Ok(()),
-        (Permission::BeBound(id), Latch::Filled(filled)) => Err(format!(
-            "ConfigMap {name} names cluster {filled}, so this pod does not become a member of {id}"
-        )),
+        (Permission::BeBound(id), Latch::Filled(filled)) => {
+            Err(format!("ConfigMap {name} names cluster {filled}, so this pod will not join {id}"))
+        }
         (Permission::BeBound(_), _) => {
-            Err(format!("ConfigMap {name} must name the cluster before this pod becomes a member of one"))
+            Err(format!("ConfigMap {name} must name the cluster before this pod can join one"))
         }
     }
 }
@@ -78,21 +82,21 @@ fn may_form(latch: Latch, intended: Option<ClusterId>, name: &str, claims: &[Str
         Latch::Empty => Ok(()),
         Latch::Filled(id) if Some(id) == intended => Ok(()),
         Latch::Filled(id) => Err(format!(
-            "ConfigMap {name} says that cluster {id} was formed, but no volume of it is here{}: bring its volumes back, \
-             or run `kuberaft recover` on one of them; empty the ConfigMap's cluster-id only if that cluster is lost for \
-             good: then a new one is formed",
+            "ConfigMap {name} says that cluster {id} was formed, but none of its volumes is here{}: restore \
+             its volumes, or run `kuberaft recover` on one of them; clear the ConfigMap's cluster-id only \
+             if that cluster is permanently lost, because a new one is then formed",
             if claims.is_empty() {
                 String::new()
             } else {
-                format!(" ({} hold nothing of it)", claims.join(", "))
+                format!(" ({} hold none of its data)", claims.join(", "))
             }
         )),
         Latch::Refused(_) | Latch::Garbled => Err(unusable(latch, name).unwrap_or_default()),
         Latch::Missing => Err(format!(
-            "there is no ConfigMap {name}: the chart makes it; nodes do not form a cluster without it"
+            "ConfigMap {name} not found: the chart creates it, and nodes do not form a cluster without it"
         )),
         Latch::Unreachable => Err(format!(
-            "the Kubernetes API does not answer: ConfigMap {name} must be read before a cluster is formed"
+            "the Kubernetes API is not responding: ConfigMap {name} must be read before a cluster is formed"
         )),
     }
 }
@@ -102,12 +106,12 @@ fn may_form(latch: Latch, intended: Option<ClusterId>, name: &str, claims: &[Str
 pub fn unusable(latch: Latch, name: &str) -> Option<String> {
     match latch {
         Latch::Refused(status) => Some(format!(
-            "the Kubernetes API refuses ConfigMap {name} (HTTP {status}): this pod's service account needs the rights \
-             get and patch on it"
+            "the Kubernetes API denies access to ConfigMap {name} (HTTP {status}): this pod's service \
+             account needs the get and patch permissions on it"
         )),
         Latch::Garbled => Some(format!(
-            "ConfigMap {name} holds no cluster id, but something else: it was edited; put back the id of the cluster that \
-             was formed here, as its volumes and backups name it"
+            "ConfigMap {name} was edited and holds an invalid cluster id: restore the id of the cluster \
+             that was formed here, as recorded in its volumes and backups"
         )),
         Latch::Unreachable | Latch::Missing | Latch::Empty | Latch::Filled(_) => None,
     }
@@ -144,17 +148,20 @@ mod tests {
     #[test]
     fn a_right_that_is_missing_and_an_edited_latch_are_not_an_absent_api_server() {
         let why = |latch| may_form(latch, None, "kv-cluster", &[]).unwrap_err();
-        assert!(why(Latch::Unreachable).contains("does not answer"));
+        assert!(why(Latch::Unreachable).contains("is not responding"));
         assert!(why(Latch::Refused(403)).contains("(HTTP 403): this pod's service account needs"));
-        assert!(why(Latch::Garbled).contains("it was edited"));
+        assert!(why(Latch::Garbled).contains("was edited"));
     }
 
     #[test]
     fn the_volumes_that_are_missed_are_named() {
         let claims = ["data-kv-0".to_owned(), "data-kv-1".to_owned()];
         let why = may_form(Latch::Filled(OTHER), None, "kv-cluster", &claims).unwrap_err();
-        assert!(why.contains("no volume of it is here (data-kv-0, data-kv-1 hold nothing of it)"), "{why}");
-        assert!(why.contains("kuberaft recover") && why.contains("lost for good"), "{why}");
+        assert!(
+            why.contains("none of its volumes is here (data-kv-0, data-kv-1 hold none of its data)"),
+            "{why}"
+        );
+        assert!(why.contains("kuberaft recover") && why.contains("permanently lost"), "{why}");
     }
 
     #[test]

@@ -7,16 +7,17 @@ use crate::types::{Address, Name, NodeId};
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NewMemberError {
     /// Zero stands for "none" between nodes.
-    #[error("`node_id` is zero: give the id that the node says while it waits to be added")]
+    #[error("`node_id` is zero: use the id that the node reports while it waits to be added")]
     NoId,
     /// Names become labels of metrics, lines of logs and names of hosts.
     #[error(
-        "`name` is {0:?}: use 1 to {max} letters, digits, `-`, `_` and `.`, a letter or digit first",
+        "invalid `name` {0:?}: use 1 to {max} letters, digits, `-`, `_` or `.`, starting with a letter or \
+         digit",
         max = Name::BYTES_MAX
     )]
     Name(String),
     /// Nobody could dial it.
-    #[error("`peer_addr` is {0:?}: expected `host:port`, for example 127.0.0.1:7000 or [::1]:7000")]
+    #[error("invalid `peer_addr` {0:?}: expected `host:port`, for example 127.0.0.1:7000 or [::1]:7000")]
     PeerAddr(String),
 }
 

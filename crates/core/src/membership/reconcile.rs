@@ -46,7 +46,7 @@ pub fn reconcile(
         return Reconciliation::Settled;
     }
     if configuration.is_joint() {
-        return Reconciliation::Wait { why: "another change of members is under way".into() };
+        return Reconciliation::Wait { why: "another membership change is in progress".into() };
     }
     let staying: Vec<NodeId> = configuration.voters.keys().copied().filter(|id| !leaves(id)).collect();
     let ready = |id: &NodeId| health.iter().any(|health| health.id == *id && health.is_caught_up());
@@ -54,7 +54,8 @@ pub fn reconcile(
     if able.len() <= staying.len() / 2 {
         let (able, staying) = (able.len(), staying.len());
         let why = format!(
-            "scaling down to {} waits: only {able} of the {staying} voters that stay are in touch and caught up",
+            "waiting to scale down to {}: only {able} of the {staying} remaining voters are reachable and \
+             caught up",
             workload.replicas
         );
         return Reconciliation::Wait { why };

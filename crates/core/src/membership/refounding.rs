@@ -43,7 +43,7 @@ pub struct Refounding {
 /// The old cluster removed the node that the new one would be made of.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "this node was removed from its cluster by entry {0}: what it holds is older than what the others have"
+    "this node was removed from its cluster by entry {0}: its data is older than that of the other members"
 )]
 pub struct WasRemoved(pub LogIndex);
 

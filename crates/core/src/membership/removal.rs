@@ -62,9 +62,9 @@ pub fn proven_removal(
     let others: Vec<&str> =
         known.other_voters(own).filter_map(|id| Some(known.member(id)?.name.as_str())).collect();
     Removal::Unproven(format!(
-        "{} says that entry {} removed this node from cluster {cluster}, but a majority of the other voters that this \
-         node knows ({}) does not confirm it; its data stays as it is: start those members, or, if the removal is right, \
-         stop this node, move its data directory away and start it again",
+        "{} reports that entry {} removed this node from cluster {cluster}, but a majority of the other \
+         known voters ({}) has not confirmed it; the data is left untouched: start those members or, if the \
+         removal is correct, stop this node, move its data directory away and restart it",
         said.join(", "),
         removed.index.0,
         others.join(", ")
@@ -135,7 +135,7 @@ mod tests {
         assert_eq!(heard(3, &[1, 2, 3], &[1, 2], None), proven);
         assert_eq!(heard(2, &[1, 2], &[1], None), proven, "the only other one");
         let Removal::Unproven(why) = heard(3, &[1, 2, 3], &[1], None) else { panic!("proven") };
-        assert!(why.starts_with("n1 says that entry 9 removed this node"), "{why}");
+        assert!(why.starts_with("n1 reports that entry 9 removed this node"), "{why}");
         assert!(why.contains("(n1, n2)") && why.contains("move its data directory away"), "{why}");
     }
 

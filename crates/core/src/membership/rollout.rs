@@ -59,11 +59,11 @@ pub fn next(
         return if members.are_majority_without(&gone.name) {
             evict(gone)
         } else {
-            RolloutStep::Wait { why: format!("without {} no majority is known to be caught up", gone.name) }
+            RolloutStep::Wait { why: format!("without {}, no quorum is known to be caught up", gone.name) }
         };
     }
     if wanted.len() < workload.replicas as usize {
-        return RolloutStep::Wait { why: "not all pods are there".into() };
+        return RolloutStep::Wait { why: "some pods are missing".into() };
     }
     if let Some(voting) = down.next() {
         return members

@@ -16,7 +16,7 @@ pub fn stranded(configuration: &Configuration, workload: &Workload) -> Option<St
         (wanted < needed && workload.replicas < replicas).then(|| {
             let all = voters.len();
             format!(
-                "needs {needed} of {all} members, but {} replicas are wanted: scale back to {replicas}",
+                "needs {needed} of {all} members, but is scaled to {} replicas: scale back to {replicas}",
                 workload.replicas
             )
         })
@@ -43,7 +43,7 @@ mod tests {
         let three = ["kv-0", "kv-1", "kv-2"];
         assert_eq!(
             said(&three, 1).unwrap(),
-            "needs 2 of 3 members, but 1 replicas are wanted: scale back to 3"
+            "needs 2 of 3 members, but is scaled to 1 replicas: scale back to 3"
         );
         assert_eq!(said(&three, 2), None, "two are a majority");
         assert_eq!(said(&three, 3), None, "the others are on their way");

@@ -37,35 +37,35 @@ pub struct NewMember {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AdminRefusal {
     /// Only a leader can do it.
-    #[error("this node does not lead")]
+    #[error("this node is not the leader")]
     NotLeader {
         /// Who does, if known.
         leader: Option<NodeId>,
     },
     /// Leadership moved while it was under way; it may still be done.
-    #[error("leadership moved before the outcome was known")]
+    #[error("the leader changed before the outcome was known")]
     LeadershipLost,
     /// Its time ran out; it may still be done.
-    #[error("no outcome in time")]
+    #[error("timed out before the outcome was known")]
     Timeout,
     /// Another change or transfer is under way.
-    #[error("another change is under way")]
+    #[error("another change is in progress")]
     InProgress,
     /// The leader has not committed an entry of its own term yet.
-    #[error("the leader is new and not ready yet")]
+    #[error("the new leader is not ready yet")]
     NotReady,
     /// The configuration is not the one that the request expects.
-    #[error("the members changed meanwhile: the configuration is that of entry {current}")]
+    #[error("the membership has changed: the current configuration is at index {current}")]
     Unexpected {
         /// Index of the configuration in force.
         current: LogIndex,
     },
     /// No such member.
-    #[error("node {0} is no member")]
+    #[error("node {0} is not a member")]
     NotAMember(NodeId),
     /// It is a member in the asked-for part already.
-    #[error("node {0} is that already")]
-    Already(NodeId),
+    #[error("node {0} is already {1}")]
+    Already(NodeId, &'static str),
     /// It was removed; it needs a new identity.
     #[error("node {0} was removed permanently: it must join with an empty data directory")]
     Removed(NodeId),
@@ -78,13 +78,16 @@ pub enum AdminRefusal {
         id: NodeId,
     },
     /// There would be more members than [`MEMBERS_MAX`].
-    #[error("a cluster has at most {MEMBERS_MAX} members, learners included")]
+    #[error("a cluster can have at most {MEMBERS_MAX} members, including learners")]
     TooMany,
     /// No voter would be left.
-    #[error("no voter would be left")]
+    #[error("the change would leave no voters")]
     NoVoters,
     /// The voters after the change could not commit.
-    #[error("only {active} of the {voters} voters after the change are in touch and caught up: no majority")]
+    #[error(
+        "the change would lose quorum: only {active} of the {voters} resulting voters are reachable and \
+         caught up"
+    )]
     NoQuorum {
         /// How many are.
         active: usize,
@@ -92,7 +95,7 @@ pub enum AdminRefusal {
         voters: usize,
     },
     /// The learner to be promoted is not there yet.
-    #[error("node {id} lacks {entries} entries")]
+    #[error("node {id} is {entries} entries behind")]
     NotCaughtUp {
         /// Which.
         id: NodeId,

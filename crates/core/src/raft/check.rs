@@ -44,7 +44,7 @@ pub enum Unfit {
         term: Term,
     },
     /// Indexes must follow each other.
-    #[error("entry {found} where {expected} should follow")]
+    #[error("found entry {found}, expected {expected}")]
     Gap {
         /// The index that follows the one before.
         expected: LogIndex,
@@ -72,7 +72,7 @@ pub enum Unfit {
         before: LogTime,
     },
     /// The hint of a rejection lies at or below what was rejected.
-    #[error("hint {hint} lies after the rejected position {prev}")]
+    #[error("hint {hint} is after the rejected position {prev}")]
     Hint {
         /// As received.
         hint: LogPosition,

@@ -16,9 +16,9 @@ impl Configuration {
         let named = || add.iter().map(|new| &new.id).chain(members());
         if let Some(level) = feature_level {
             return if named().next().is_some() {
-                Err(AdminRefusal::Invalid("a feature level is raised alone"))
+                Err(AdminRefusal::Invalid("the feature level must be raised in a separate change"))
             } else if *level <= self.feature_level {
-                Err(AdminRefusal::Invalid("the feature level never falls"))
+                Err(AdminRefusal::Invalid("the feature level cannot be lowered"))
             } else {
                 Ok(())
             };
@@ -28,13 +28,13 @@ impl Configuration {
         }
         let mut seen = BTreeSet::new();
         if !named().all(|id| seen.insert(*id)) {
-            return Err(AdminRefusal::Invalid("a node is named twice"));
+            return Err(AdminRefusal::Invalid("a node is listed twice"));
         }
         if let Some(id) = named().find(|id| rules.removed_by(self, **id).is_some()) {
             return Err(AdminRefusal::Removed(*id));
         }
         if let Some(new) = add.iter().find(|new| self.member(new.id).is_some()) {
-            return Err(AdminRefusal::Already(new.id));
+            return Err(AdminRefusal::Already(new.id, "a member"));
         }
         self.check_names(change)?;
         let stay = self.members().keys().filter(|id| !remove.contains(id)).count();
@@ -46,7 +46,8 @@ impl Configuration {
         }
         let promoted = promote.iter().find(|id| self.voters.contains_key(id));
         match promoted.or_else(|| demote.iter().find(|id| !self.voters.contains_key(id))) {
-            Some(id) => Err(AdminRefusal::Already(*id)),
+            Some(id) if promoted.is_some() => Err(AdminRefusal::Already(*id, "a voter")),
+            Some(id) => Err(AdminRefusal::Already(*id, "a learner")),
             None => Ok(()),
         }
     }
@@ -170,12 +171,12 @@ mod tests {
         let after = before.changed(&raise(4), LogIndex(9));
         assert_eq!(after, Configuration { feature_level: FeatureLevel(4), ..before.clone() });
         assert!(!after.is_joint());
-        let falls = Err(AdminRefusal::Invalid("the feature level never falls"));
+        let falls = Err(AdminRefusal::Invalid("the feature level cannot be lowered"));
         assert_eq!(before.check(&raise(3), Rules::default()), falls);
         let both = Change { remove: vec![NodeId(2)], ..raise(4) };
         assert_eq!(
             before.check(&both, Rules::default()),
-            Err(AdminRefusal::Invalid("a feature level is raised alone"))
+            Err(AdminRefusal::Invalid("the feature level must be raised in a separate change"))
         );
         // Whatever changes later keeps it.
         let promote = Change { demote: vec![NodeId(2)], ..Change::default() };

@@ -108,7 +108,7 @@ pub enum SettingsError {
     #[error("clock drift must be below 1000000 parts per million, not {0}")]
     ClockDrift(u32),
     /// A limit of zero lets nothing through.
-    #[error("{0} must be above zero")]
+    #[error("{0} must be greater than zero")]
     Zero(&'static str),
 }
 

@@ -83,10 +83,10 @@ impl Leading<'_> {
             return self.furthest_voter(now, can_lead).ok_or(AdminRefusal::NoTarget);
         };
         if to == self.node.id {
-            return Err(AdminRefusal::Already(to));
+            return Err(AdminRefusal::Already(to, "the leader"));
         }
         if configuration.is_learner(to) {
-            return Err(AdminRefusal::Invalid("a learner cannot lead"));
+            return Err(AdminRefusal::Invalid("a learner cannot become the leader"));
         }
         let progress = self.leader.progress.get(&to).ok_or(AdminRefusal::NotAMember(to))?;
         if progress.is_active(now, self.node.election_timeout()) {

@@ -58,7 +58,7 @@ impl JwtSettings {
                 return wrong(format!("unknown option `{part}`: expected {}", OPTIONS.join("=, ") + "="));
             };
             if options.insert(name, value).is_some() {
-                return wrong(format!("`{name}` is given twice"));
+                return wrong(format!("duplicate option `{name}`"));
             }
         }
         let ttl = options.get("ttl").map_or(Some(DEFAULT_TTL), |ttl| input::duration(ttl));
@@ -100,7 +100,8 @@ impl JwtSettings {
                 });
             }
         };
-        let unsuitable = |option| JwtError(format!("`{option}` holds no unencrypted PEM key for {method}"));
+        let unsuitable =
+            |option| JwtError(format!("`{option}` contains no unencrypted PEM key for {method}"));
         let public = public.map(|pem| {
             let first = VerifyKey::all_of_pem(&input::to_utf8(pem).unwrap_or_default()).into_iter().next();
             first.filter(|key| key.suits(algorithm)).ok_or_else(|| unsuitable("pub-key"))
@@ -108,11 +109,11 @@ impl JwtSettings {
         let private = private.map(|pem| private_key(&pem, scheme).ok_or_else(|| unsuitable("priv-key")));
         let (key, signer) = match (private.transpose()?, public.transpose()?) {
             (Some((own, _)), Some(given)) if own != given => {
-                return wrong("`pub-key` does not belong to `priv-key`");
+                return wrong("`pub-key` does not match `priv-key`");
             }
             (Some((key, signer)), _) => (key, Some(signer)),
             (None, Some(key)) => (key, None),
-            (None, None) => return wrong("give `priv-key`, or `pub-key` to only verify tokens"),
+            (None, None) => return wrong("set `priv-key`, or `pub-key` to only verify tokens"),
         };
         Ok(Self { method: method.into(), algorithm, key, signer, ttl })
     }
@@ -141,7 +142,7 @@ impl JwtSettings {
 
     pub(crate) fn verify(&self, token: &Jws<'_>, now: u64) -> Result<Login, &'static str> {
         if token.algorithm_name() != self.method || !token.is_signed_by(self.algorithm, &self.key) {
-            return Err("its signature is wrong");
+            return Err("its signature is invalid");
         }
         let expires = token.valid_until(now)?;
         let name = token.claim("username").and_then(Value::as_str);

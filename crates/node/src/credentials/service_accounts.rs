@@ -66,7 +66,7 @@ impl IssuerKeys {
             VerifyKey::all_of_pem(text.as_bytes())
         };
         if keys.is_empty() {
-            return Err("it holds no public key: expected a JSON Web Key Set, or PEM".into());
+            return Err("it contains no public key: expected a JSON Web Key Set or PEM".into());
         }
         Ok(Self { issuer: issuer.to_owned(), keys })
     }
@@ -133,10 +133,15 @@ impl ServiceAccounts {
             self.keys_wanted.notify_one();
             let _ = timeout(REFRESH_WAIT, keys.changed()).await;
             known.clone_from(&keys.borrow());
-            let unavailable =
-                || AccountRefusal::Unavailable("this node has no keys of the token's issuer yet".into());
+            let unavailable = || {
+                AccountRefusal::Unavailable(
+                    "this node has not loaded the keys of the token's issuer yet".into(),
+                )
+            };
             if !known.as_ref().ok_or_else(unavailable)?.have_signed(token) {
-                return Err(AccountRefusal::Invalid("no key of the Kubernetes cluster has signed it".into()));
+                return Err(AccountRefusal::Invalid(
+                    "it was not signed by a key of the Kubernetes cluster".into(),
+                ));
             }
         }
         let issuer = known.as_ref().map_or("", |known| &known.issuer);
@@ -145,7 +150,9 @@ impl ServiceAccounts {
         }
         match &self.review {
             Some(review) if !review(text.to_owned()).await.map_err(AccountRefusal::Unavailable)? => {
-                Err(AccountRefusal::Invalid("the API server rejects it: its pod or account is gone".into()))
+                Err(AccountRefusal::Invalid(
+                    "the API server rejects it: its pod or service account no longer exists".into(),
+                ))
             }
             _ => Ok(login),
         }

@@ -25,7 +25,10 @@ fn a_members_token_is_for_one_cluster_and_a_limited_time() {
     let verify = |cluster, now| SignedToken::parse(&token).unwrap().verify(ClusterId(cluster), now);
     let login = verify(7, NOW).unwrap();
     assert_eq!((&*login.name, login.revision), ("alice", Some(3)));
-    assert_eq!([verify(8, NOW), verify(7, NOW + 1)], [Err("its signature is wrong"), Err("it has expired")]);
+    assert_eq!(
+        [verify(8, NOW), verify(7, NOW + 1)],
+        [Err("its signature is invalid"), Err("it has expired")]
+    );
 }
 
 #[test]
@@ -65,7 +68,7 @@ fn a_jwt_verifies_with_its_own_key_and_method_only() {
             by_public_key.issue("root", 3, NOW),
             Some(unsigned),
         ] {
-            assert_eq!(verify(forged, NOW), Err("its signature is wrong"));
+            assert_eq!(verify(forged, NOW), Err("its signature is invalid"));
         }
         let mixed = JwtSettings::new(
             method,
@@ -73,7 +76,7 @@ fn a_jwt_verifies_with_its_own_key_and_method_only() {
             Some(other.public_key_pem().as_bytes()),
             MINUTE,
         );
-        assert_eq!(mixed.unwrap_err().to_string(), "`pub-key` does not belong to `priv-key`");
+        assert_eq!(mixed.unwrap_err().to_string(), "`pub-key` does not match `priv-key`");
     }
 }
 
@@ -84,12 +87,12 @@ fn a_wrong_option_for_tokens_is_named() {
         ("", "expected `simple`"),
         ("jwt", "`sign-method` must be"),
         ("jwt,sign-method=ES512", "`sign-method` must be"),
-        ("jwt,sign-method=RS256", "give `priv-key`"),
+        ("jwt,sign-method=RS256", "set `priv-key`"),
         ("jwt,sign-method=HS256", "needs the shared secret"),
         ("jwt,sign-method=RS256,pubkey=a", "unknown option `pubkey=a`"),
         ("jwt,sign-method=RS256,ttl=soon", "`ttl` must be"),
         ("jwt,sign-method=RS256,pub-key=/nonexistent", "cannot read /nonexistent"),
-        ("jwt,sign-method=RS256,pub-key=/dev/null", "holds no unencrypted PEM key for RS256"),
+        ("jwt,sign-method=RS256,pub-key=/dev/null", "contains no unencrypted PEM key for RS256"),
     ] {
         let error = JwtSettings::parse(text).unwrap_err().to_string();
         assert!(error.contains(expected), "{text}: {error}");

@@ -67,7 +67,7 @@ impl SignedToken {
     pub(crate) fn verify(self, cluster: ClusterId, now: u64) -> Result<Login, &'static str> {
         let key = UnparsedPublicKey::new(&ED25519, self.signer);
         key.verify(&message(cluster, &self.payload), &self.signature)
-            .map_err(|_| "its signature is wrong")?;
+            .map_err(|_| "its signature is invalid")?;
         if self.login.expires > now { Ok(self.login) } else { Err("it has expired") }
     }
 }

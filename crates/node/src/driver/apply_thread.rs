@@ -61,9 +61,9 @@ fn show(state: &View, metrics: &Metrics, is_full: &mut bool) {
     if std::mem::replace(is_full, quota.is_exceeded) != quota.is_exceeded {
         let (bytes, quota_bytes) = (state.live_bytes(), quota.bytes);
         if quota.is_exceeded {
-            tracing::warn!(bytes, quota_bytes, "the store is as large as its quota allows: puts are refused");
+            tracing::warn!(bytes, quota_bytes, "the store has reached its quota: puts are rejected");
         } else {
-            tracing::info!(bytes, quota_bytes, "there is room for more keys again");
+            tracing::info!(bytes, quota_bytes, "the store is below its quota again");
         }
     }
 }

@@ -67,7 +67,7 @@ pub(super) fn run<F: Files, S: StateStore>(
             match log.page(read.from, read.entries_max) {
                 // Who asked may have gone.
                 Ok(page) => drop(read.reply.send(Ok(page))),
-                Err(error) => tracing::warn!(%error, "the log cannot be shown"),
+                Err(error) => tracing::warn!(%error, "cannot read log entries for display"),
             }
         }
         let mut events = out.events;

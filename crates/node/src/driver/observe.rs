@@ -210,13 +210,13 @@ impl Observer {
                 tracing::info!(index = index.0, joint, voters, learners, "members changed");
             }
             Observation::MemberPromoted { member } => {
-                tracing::info!(member = self.name(member), "learner has caught up and becomes a voter");
+                tracing::info!(member = self.name(member), "promoting a learner that has caught up");
             }
             Observation::MemberRemoved { member } => {
                 tracing::info!(member = self.name(member), "member removed");
             }
             Observation::TransferStarted { to } => {
-                tracing::info!(to = self.name(to), "begins a leadership transfer");
+                tracing::info!(to = self.name(to), "starting a leadership transfer");
             }
             Observation::TransferEnded { to, done } => {
                 tracing::info!(to = self.name(to), done, "the leadership transfer has ended");
@@ -271,14 +271,14 @@ impl Observer {
             Observation::SnapshotStarted { to } => {
                 tracing::info!(
                     peer = self.name(to),
-                    "peer lacks entries that the log no longer holds: sending it a snapshot"
+                    "peer needs entries that were compacted: sending it a snapshot"
                 );
             }
             Observation::SnapshotSent { to, index: Some(index) } => {
                 tracing::info!(peer = self.name(to), index = index.0, "snapshot sent");
             }
             Observation::SnapshotSent { to, index: None } => {
-                tracing::warn!(peer = self.name(to), "snapshot could not be sent; it is tried again");
+                tracing::warn!(peer = self.name(to), "failed to send a snapshot; retrying");
             }
             Observation::SnapshotReceived { from, index } => {
                 tracing::info!(peer = self.name(from), index = index.0, "snapshot received");
@@ -334,13 +334,13 @@ fn on_disk_trouble(observation: &Observation) {
                 "the disk does not finish what was written to the log"
             );
         }
-        Observation::DiskWorks => tracing::info!("the disk works again"),
+        Observation::DiskWorks => tracing::info!("the disk has recovered"),
         Observation::SpaceLow => tracing::error!("free space is below the reserve: no new entries"),
-        Observation::SpaceFreed => tracing::info!("there is room for new entries again"),
+        Observation::SpaceFreed => tracing::info!("there is disk space for new entries again"),
         Observation::DataLost { match_index, last_index } => tracing::error!(
             acknowledged = match_index.0,
             last = last_index.0,
-            "the log lacks entries that this node acknowledged"
+            "the log is missing entries that this node acknowledged"
         ),
         _ => {}
     }

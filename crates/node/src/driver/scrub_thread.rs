@@ -61,7 +61,7 @@ fn run<F: Files, S: StateStore>(
                 let covered = state.lock().unwrap_or_else(PoisonError::into_inner).checkpoint().applied.index;
                 report(damaged, covered, metrics)?;
             }
-            Err(error) => tracing::warn!(%error, "older segments of the log could not be read again"),
+            Err(error) => tracing::warn!(%error, "cannot scrub older log segments"),
         }
     }
     Ok(())
@@ -76,8 +76,8 @@ fn report(damaged: Vec<DamagedSegment>, covered: LogIndex, metrics: &Metrics) ->
         }
         tracing::error!(
             %damage,
-            "an old segment of the log is damaged. This node runs without it, but cannot start again: replace this \
-             member by one with an empty data directory while the others are well"
+            "an old segment of the log is damaged. This node keeps running, but cannot restart: replace \
+             this member with one that has an empty data directory while the others are healthy"
         );
     }
     if count == 0 {

@@ -41,7 +41,7 @@ impl FreeSpaceWatch {
             Ok(free) => free,
             Err(error) => {
                 if !std::mem::replace(&mut self.is_blind, true) {
-                    tracing::warn!(%error, "free space cannot be read; the node continues as if it had not changed");
+                    tracing::warn!(%error, "cannot read the free disk space; assuming that it has not changed");
                 }
                 return None;
             }
@@ -52,7 +52,7 @@ impl FreeSpaceWatch {
             SpaceChange::Low => {
                 tracing::warn!(
                     free_bytes = free,
-                    "disk space is below the reserve: no more entries are taken"
+                    "disk space is below the reserve: new entries are rejected"
                 );
                 Some(Event::SpaceLow)
             }

@@ -22,22 +22,25 @@ pub enum ReplicaFailure {
     Storage(#[from] StorageError),
     /// The log lacks entries that this node acknowledged to its leader.
     #[error(
-        "the log lacks entries that this node acknowledged: its disk lost what was flushed. Nothing was overwritten; remove this node from the cluster and let it join again with an empty data directory"
+        "the log is missing entries that this node acknowledged: its disk lost flushed data. Nothing was \
+         overwritten; remove this node from the cluster and let it rejoin with an empty data directory"
     )]
     DataLost,
     /// The state differs from that of a majority of the voters after the same entry.
     #[error(
-        "the state of this node differs from that of a majority of the members after the same entry. Start it again; if it stops again, remove this node from the cluster and let it join with an empty data directory, and keep the old one to find the cause"
+        "the state of this node differs from that of a majority of the members after the same entry. \
+         Restart it; if it stops again, remove this node from the cluster and let it rejoin with an empty \
+         data directory, and keep the old one to find the cause"
     )]
     Diverged,
     /// A committed entry that this program cannot apply.
     #[error(transparent)]
     Unappliable(#[from] Unappliable),
     /// A state that cannot be was met; the message was printed by the panic.
-    #[error("the {0} thread stopped on a state that cannot be; see the message above")]
+    #[error("the {0} thread panicked; see the message above")]
     Panicked(&'static str),
     /// A thread ended in order although nothing asked it to.
-    #[error("the {0} thread ended unexpectedly")]
+    #[error("the {0} thread exited unexpectedly")]
     Ended(&'static str),
     /// Not a failure of anything: the cluster continues without this node, permanently.
     #[error("this node was removed from its cluster by entry {index}")]

@@ -54,7 +54,7 @@ impl<S: StateStore> SnapshotInbox<S> {
         match refused {
             SnapshotRefused::Failed(error) => {
                 self.failures.report(ReplicaFailure::Storage(error));
-                return SnapshotRefused::NotNow("the disk of this node failed");
+                return SnapshotRefused::NotNow("this node's disk failed");
             }
             SnapshotRefused::NoRoom(_) => self.metrics.raft_snapshots_refused_total.inc(),
             _ => {}
@@ -96,7 +96,7 @@ pub(super) fn dropper<G: std::marker::Send + 'static>(
         // Its files take a while to remove, and the core does not wait. It is rare.
         let remove = move || shelf.remove(staged);
         if let Err(error) = std::thread::Builder::new().name("drop-snapshot".into()).spawn(remove) {
-            tracing::error!(%error, "no thread to discard a snapshot; it stays on the disk");
+            tracing::error!(%error, "cannot start a thread to discard a snapshot; it stays on disk");
         }
     })
 }

@@ -16,15 +16,16 @@ const BYTES_MAX: usize = 1 << 10;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FilterError {
     /// Nobody would mean it.
-    #[error("a log level of more than {BYTES_MAX} bytes")]
+    #[error("the log level is longer than {BYTES_MAX} bytes")]
     TooLong,
     /// It says nothing that can be understood.
     #[error(
-        "{0:?} is no log level: expected error, warn, info, debug or trace, also for single modules (info,kuberaft::raft=debug)"
+        "invalid log level {0:?}: expected error, warn, info, debug or trace, optionally per module \
+         (info,kuberaft::raft=debug)"
     )]
     Malformed(String),
     /// Nothing is logged here.
-    #[error("this process writes no log")]
+    #[error("logging is not enabled in this process")]
     NoLog,
 }
 
@@ -99,7 +100,7 @@ pub fn set_filter(text: &str) -> Result<(), FilterError> {
     }
     text.clone_into(&mut shown);
     drop(shown);
-    tracing::warn!(level = text, "the log level was changed, until the next start");
+    tracing::warn!(level = text, "the log level was changed until the next restart");
     Ok(())
 }
 

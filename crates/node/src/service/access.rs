@@ -54,15 +54,16 @@ impl Service {
             return Ok(());
         }
         let Some(token) = caller.token else {
-            let detail = "administration is for requests from this node's own machine (on Kubernetes: --kube, kubectl \
-                exec, kubectl port-forward) and for administrators with a client certificate or the members' secret \
-                (--peer-secret-file); --admin-access network on the nodes opens it to all clients";
+            let detail = "administration is restricted to requests from this node's own machine (on Kubernetes: \
+                 --kube, kubectl exec, kubectl port-forward) and to administrators with a client \
+                 certificate or the peer secret (--peer-secret-file); --admin-access network on the nodes \
+                 opens it to all clients";
             return Err(ServiceError::new(ErrorCode::Forbidden, detail));
         };
         match &self.known().verify_token {
             Some(verify) if verify(token) => Ok(()),
             _ => {
-                let detail = "the bearer token is not an administrator's";
+                let detail = "the bearer token is not an administrator token";
                 Err(ServiceError::new(ErrorCode::Unauthenticated, detail))
             }
         }

@@ -42,16 +42,16 @@ impl Service {
         let StoreSummary { quota, live_bytes, .. } = replica.summary();
         let quota = quota.filter(|quota| quota.is_exceeded).map(|quota| {
             let detail = format!(
-                "the store holds {} MiB of keys, and --quota-bytes is {} MiB: nothing can be added until a tenth of it is free. \
-                 Delete keys, or raise --quota-bytes on all members",
+                "the store holds {} MiB of keys, and --quota-bytes is {} MiB: nothing can be added until \
+                 10% of the quota is free. Delete keys, or raise --quota-bytes on all members",
                 live_bytes >> 20,
                 quota.bytes >> 20,
             );
             Alarm { name: NO_SPACE, member: None, detail }
         });
         let disk = replica.status().is_space_low.then(|| {
-            let detail = "the disk has less free space than --disk-reserve: this member takes no more writes. \
-                          Enlarge the disk, or delete other files";
+            let detail = "free disk space is below --disk-reserve: this member rejects writes. Enlarge the disk, or \
+                 delete other files";
             Alarm { name: NO_SPACE, member: Some(self.node.name.clone()), detail: detail.into() }
         });
         quota.into_iter().chain(disk).collect()

@@ -42,7 +42,8 @@ impl Service {
         let replica = self.replica()?;
         // One at a time: the thread that reads them has the writes to flush.
         let turn = tokio::time::timeout(left(deadline)?, self.log_reader.lock()).await;
-        let _turn = turn.map_err(|_| ServiceError::new(ErrorCode::Timeout, "others read the log"))?;
+        let _turn =
+            turn.map_err(|_| ServiceError::new(ErrorCode::Timeout, "other requests are reading the log"))?;
         replica.log(from, entries_max, left(deadline)?).await.map_err(read_refused)
     }
 
@@ -75,7 +76,7 @@ impl Service {
     /// A place among the event streams, kept as long as the stream.
     fn event_stream(&self) -> Result<OwnedSemaphorePermit, ServiceError> {
         Arc::clone(&self.event_streams).try_acquire_owned().map_err(|_| {
-            ServiceError::new(ErrorCode::Overloaded, "this node sends as many event streams as it may")
+            ServiceError::new(ErrorCode::Overloaded, "this node has reached its limit of event streams")
         })
     }
 

@@ -106,7 +106,8 @@ impl ServiceError {
     /// which permits it to send the write again.
     #[must_use]
     pub fn unanswered() -> Self {
-        let detail = "the request was carried out, but the memory for its answer is in use by others";
+        let detail =
+            "the request was executed, but other requests are using the memory needed for its response";
         Self { outcome: WriteOutcome::Unknown, ..Self::new(ErrorCode::Timeout, detail) }
     }
 
@@ -138,22 +139,27 @@ impl From<Refusal> for ServiceError {
     fn from(Refusal { reason, outcome }: Refusal) -> Self {
         let (code, detail) = match reason {
             RefusalReason::NoLeader => (ErrorCode::NoLeader, "no leader is known at this node"),
-            RefusalReason::NotHeard => (ErrorCode::NoLeader, "the leader does not hear this node"),
-            RefusalReason::NoQuorum => (ErrorCode::NoQuorum, "no majority of the voters answers the leader"),
-            RefusalReason::LeadershipLost => {
-                (ErrorCode::NoLeader, "leadership moved before the request was completed")
+            RefusalReason::NotHeard => {
+                (ErrorCode::NoLeader, "the leader does not receive this node's messages")
             }
-            RefusalReason::Overloaded => (ErrorCode::Overloaded, "too many requests wait already"),
+            RefusalReason::NoQuorum => {
+                (ErrorCode::NoQuorum, "the leader cannot reach a quorum of the voters")
+            }
+            RefusalReason::LeadershipLost => {
+                (ErrorCode::NoLeader, "the leader changed before the request completed")
+            }
+            RefusalReason::Overloaded => (ErrorCode::Overloaded, "too many requests are already queued"),
             RefusalReason::SpaceLow => (
                 ErrorCode::NoSpace,
-                "the leader's disk is nearly full: enlarge it, or delete other files. Until then it takes no writes",
+                "the leader's disk is nearly full: enlarge it, or delete other files. Writes are rejected \
+                 until then",
             ),
             RefusalReason::ClusterVersion => (
                 ErrorCode::ClusterVersion,
-                "a member runs a version that does not know this command: upgrade all members first",
+                "a member runs a version that does not support this command: upgrade all members first",
             ),
             RefusalReason::Timeout => {
-                (ErrorCode::Timeout, "the deadline passed before the request was completed")
+                (ErrorCode::Timeout, "the deadline passed before the request completed")
             }
         };
         Self { outcome, ..Self::new(code, detail) }
@@ -184,7 +190,7 @@ impl From<AccessError> for ServiceError {
 
 impl From<Busy> for ServiceError {
     fn from(Busy: Busy) -> Self {
-        Self::new(ErrorCode::Overloaded, "too many passwords wait to be checked")
+        Self::new(ErrorCode::Overloaded, "too many password checks are queued")
     }
 }
 

@@ -173,10 +173,10 @@ impl Service {
             reasons.push("no leader is known".into());
             reasons.extend(known.advice.iter().chain(&known.lost).cloned());
         } else if !status.has_quorum {
-            reasons.push("no majority of the voters answers".into());
+            reasons.push("no majority of the voters is responding".into());
         } else if !status.is_heard {
             reasons.push(
-                "the leader does not hear this node: what it sends to the leader does not arrive".into(),
+                "the leader does not hear from this node: messages to the leader are not arriving".into(),
             );
         }
         reasons

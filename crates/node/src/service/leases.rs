@@ -168,12 +168,12 @@ pub(super) fn check_ttl(ttl_seconds: u64) -> Result<(), ServiceError> {
     if (1..=LEASE_SECONDS_MAX).contains(&ttl_seconds) {
         return Ok(());
     }
-    let what = format!("a lease lives for 1 to {LEASE_SECONDS_MAX} seconds");
+    let what = format!("a lease TTL must be 1 to {LEASE_SECONDS_MAX} seconds");
     Err(ServiceError::new(ErrorCode::Invalid, what))
 }
 
 pub(super) fn no_lease() -> ServiceError {
-    ServiceError::new(ErrorCode::LeaseNotFound, "there is no such lease")
+    ServiceError::new(ErrorCode::LeaseNotFound, "no such lease")
 }
 
 /// No log entry can name the lease that is none. One that did would fail all renewals that it holds.
@@ -202,7 +202,7 @@ impl LeaseKeeper {
     async fn renew(&self, leases: Vec<LeaseId>, deadline: Instant) -> Result<(), ServiceError> {
         let (done, is_done) = oneshot::channel();
         let outcome = match self.renewals.try_send(Renewal { leases, done }) {
-            Err(_) => Err(ServiceError::new(ErrorCode::Overloaded, "too many leases wait for their renewal")),
+            Err(_) => Err(ServiceError::new(ErrorCode::Overloaded, "too many lease renewals are queued")),
             Ok(()) => match timeout_at(deadline, is_done).await {
                 Ok(Ok(outcome)) => outcome,
                 Ok(Err(_stopped)) => Err(Refusal::unknown(RefusalReason::NoLeader).into()),

@@ -89,12 +89,12 @@ impl Service {
                 self.catch_up(deadline).await?;
             }
             if !replica.access().access().trusts(&token.signer) {
-                return Err(invalid_token("no member of this cluster has signed it"));
+                return Err(invalid_token("it was not signed by a member of this cluster"));
             }
             return token.verify(replica.identity().0, unix_seconds()).map_err(invalid_token);
         }
-        let parsed =
-            Jws::parse(token).ok_or_else(|| invalid_token("it is neither a member's token nor a JWT"))?;
+        let parsed = Jws::parse(token)
+            .ok_or_else(|| invalid_token("it is neither a member-issued token nor a JWT"))?;
         if parsed.names_user() {
             let jwt = self.auth.settings.jwt.as_ref();
             let jwt = jwt.ok_or_else(|| invalid_token("this node runs without --auth-token jwt"))?;

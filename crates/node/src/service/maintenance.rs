@@ -91,7 +91,7 @@ impl Service {
             // What was not sent to its end breaks the connection, so that nobody takes it for the whole.
             let is_whole = end?.await.unwrap_or(false);
             (!is_whole)
-                .then(|| (Err(io::Error::other("the snapshot was not sent to its end")), (pieces, None)))
+                .then(|| (Err(io::Error::other("the snapshot was not sent completely")), (pieces, None)))
         });
         Ok(Backup { cluster_id, revision, pieces })
     }

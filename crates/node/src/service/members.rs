@@ -84,7 +84,7 @@ impl Service {
         let members = configuration.members();
         let named = members.iter().find(|(_, member)| member.name == text).map(|(id, _)| *id);
         named.or_else(|| text.parse().ok()).ok_or_else(|| {
-            AdminError::new(AdminReason::NotAMember, format!("no member is called {text:?}")).into()
+            AdminError::new(AdminReason::NotAMember, format!("no member is named {text:?}")).into()
         })
     }
 }
@@ -180,7 +180,7 @@ impl Administration {
         for _ in 0..JOIN_STEPS_MAX {
             let status = self.replica.status();
             if status.leader != Some(status.node_id) {
-                return Err(AdminError::new(AdminReason::NoLeader, "this node does not lead any more"));
+                return Err(AdminError::new(AdminReason::NoLeader, "this node is no longer the leader"));
             }
             let silent: BTreeMap<NodeId, Duration> =
                 status.peers.iter().map(|peer| (peer.id, peer.silent_for)).collect();
@@ -203,7 +203,7 @@ impl Administration {
                 name = new.name,
                 node_id = %new.id,
                 replaces = change.remove.first().map(ToString::to_string),
-                "a node joins"
+                "a node is joining"
             );
             let left = deadline.saturating_duration_since(Instant::now());
             let changed = self.replica.change_members(change, Some(status.configuration_index), left).await;
@@ -214,6 +214,6 @@ impl Administration {
                 _ => {}
             }
         }
-        Err(AdminError::new(AdminReason::InProgress, "the members change too fast; ask again"))
+        Err(AdminError::new(AdminReason::InProgress, "the membership is changing too quickly; try again"))
     }
 }

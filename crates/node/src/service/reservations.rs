@@ -128,7 +128,9 @@ impl Service {
         let status = self.replica()?.status();
         let mut others = status.configuration.members().into_iter().filter(|(id, _)| Some(*id) != owner);
         if others.any(|(_, member)| member.peer_addr.as_deref() == Some(peer_addr)) {
-            return Err(AdminError::new(AdminReason::NameTaken, "another member has this address").into());
+            return Err(
+                AdminError::new(AdminReason::NameTaken, "another member already has this address").into()
+            );
         }
         Ok(status.configuration_index)
     }

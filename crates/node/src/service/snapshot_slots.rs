@@ -64,7 +64,7 @@ impl SnapshotSlots {
             }
             let is_ending = self.end_slow_one();
             if !is_ending || timeout_at(deadline, freed).await.is_err() {
-                let detail = "this node sends as many snapshots as it may right now";
+                let detail = "this node has reached its limit of concurrent snapshots";
                 return Err(ServiceError::new(ErrorCode::Overloaded, detail));
             }
         }

@@ -197,7 +197,10 @@ fn a_node_is_ready_with_a_leader_a_majority_and_few_entries_to_apply() {
     let behind = ReplicaStatus { commit_index: LogIndex(6), ..ready.clone() };
     assert_eq!(reasons(&behind), ["6 committed entries are not applied yet"]);
     assert_eq!(reasons(&ReplicaStatus { leader: None, ..ready.clone() }), ["no leader is known"]);
-    assert_eq!(reasons(&ReplicaStatus { has_quorum: false, ..ready }), ["no majority of the voters answers"]);
+    assert_eq!(
+        reasons(&ReplicaStatus { has_quorum: false, ..ready }),
+        ["no majority of the voters is responding"]
+    );
 }
 
 #[tokio::test]

@@ -49,7 +49,7 @@ impl Time {
 pub(super) fn left(deadline: Instant) -> Result<Duration, ServiceError> {
     match deadline.saturating_duration_since(Instant::now()) {
         Duration::ZERO => {
-            Err(ServiceError::new(ErrorCode::Timeout, "the deadline passed while the request was read"))
+            Err(ServiceError::new(ErrorCode::Timeout, "the deadline passed while reading the request"))
         }
         left => Ok(left),
     }

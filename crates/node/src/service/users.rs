@@ -81,7 +81,7 @@ impl Service {
         deadline: Instant,
     ) -> Result<Bytes, ServiceError> {
         if password.expose().len() > Password::BYTES_MAX {
-            let detail = format!("a password may have at most {} bytes", Password::BYTES_MAX);
+            let detail = format!("a password can be at most {} bytes long", Password::BYTES_MAX);
             return Err(ServiceError::new(ErrorCode::Invalid, detail));
         }
         Ok(self.auth.passwords.hash(password, deadline).await?)
@@ -89,8 +89,9 @@ impl Service {
 
     /// Checks a hash that a client has made by itself.
     pub(crate) fn given_hash(hash: Option<Vec<u8>>) -> Result<Bytes, ServiceError> {
-        let invalid =
-            || ServiceError::new(ErrorCode::Invalid, "the hashed password is not a bcrypt hash in base64");
+        let invalid = || {
+            ServiceError::new(ErrorCode::Invalid, "the hashed password is not a base64-encoded bcrypt hash")
+        };
         hash.filter(|hash| is_bcrypt(hash)).map(Bytes::from).ok_or_else(invalid)
     }
 
@@ -197,7 +198,8 @@ impl Service {
         is_dry_run: bool,
     ) -> Result<Vec<String>, ServiceError> {
         if self.auth.settings.has_own_declaration {
-            let detail = "this cluster's access is declared in its Helm values, which would undo the change";
+            let detail =
+                "this cluster's access control is declared in its Helm values, which would undo the change";
             return Err(ServiceError::new(ErrorCode::Invalid, detail));
         }
         self.reconcile(permit, desired, is_dry_run).await
@@ -229,8 +231,8 @@ impl Service {
             && !next.users().values().any(User::is_root)
             && self.known().verify_token.is_none()
         {
-            let detail = "nobody could administer the cluster: declare a user with the role `root`, or give the members \
-                          a secret with --peer-secret-file";
+            let detail = "the cluster would have no administrator: declare a user with the role `root`, or give the \
+                 members a secret with --peer-secret-file";
             return Err(ServiceError::new(ErrorCode::Invalid, detail));
         }
         if next != *view.access() && !is_dry_run {

@@ -85,7 +85,7 @@ impl Service {
     pub(crate) fn watch_stream_as(&self, permit: Permit) -> Result<WatchStream, ServiceError> {
         let running = self.running()?;
         let turn = Arc::clone(&self.watch_streams).try_acquire_owned().map_err(|_| {
-            ServiceError::new(ErrorCode::Overloaded, "this node has as many streams of watches as it may")
+            ServiceError::new(ErrorCode::Overloaded, "this node has reached its limit of watch streams")
         })?;
         Ok(WatchStream {
             watchers: Arc::clone(&running.watchers),
@@ -218,7 +218,7 @@ impl WatchStream {
         let bytes = WATCHER_BYTES + keys.size_bytes();
         let mut state = self.watchers.state();
         if state.bytes + bytes > WATCHERS_BYTES_MAX {
-            let detail = "the memory for watchers is in use by others";
+            let detail = "the memory for watchers is exhausted";
             return Err(ServiceError::new(ErrorCode::Overloaded, detail));
         }
         if state.hub.is_empty() {

@@ -37,8 +37,8 @@ impl PeerService {
         match needed.filter(|needed| needed.0 > understood && call.is_some_and(|call| !call.forwarded)) {
             Some(needed) => {
                 let why = format!(
-                    "its program understands feature level {understood}, and the cluster has feature level {needed}: \
-                     use a version that is at least as new as the members'"
+                    "its version supports feature level {understood}, but the cluster is at feature level \
+                     {needed}: use a version at least as new as the members'"
                 );
                 Err(AdminError::new(AdminReason::FeatureLevel, why))
             }
@@ -53,7 +53,7 @@ impl PeerService {
         request: Result<AdminRequest, Status>,
         connection: &PeerConnection,
     ) -> Result<proto::AdminResponse, Status> {
-        let call = call.ok_or_else(|| Status::invalid_argument("a request without its head"))?;
+        let call = call.ok_or_else(|| Status::invalid_argument("the request has no header"))?;
         let route = proto::Route::checked(call.route)?;
         let request = request?;
         let own = self.0.local.node_id;
@@ -61,13 +61,13 @@ impl PeerService {
             return Err(Status::failed_precondition(format!("this is node {own}, not {:016x}", route.to)));
         }
         if self.standing().await.cluster_id().is_none_or(|id| id.0 != route.cluster_id) {
-            let why = format!("this node is not of cluster {:016x}", route.cluster_id);
+            let why = format!("this node does not belong to cluster {:016x}", route.cluster_id);
             return Err(Status::failed_precondition(why));
         }
         self.check_asker(&request, NodeId(route.from), call.forwarded, connection).await?;
         let timeout = Duration::from_millis(call.timeout_ms.into()).min(TIMEOUT_MAX);
         let outcome = match self.administrator() {
-            None => Err(AdminError::new(AdminReason::NotReady, "the node that was asked is starting")),
+            None => Err(AdminError::new(AdminReason::NotReady, "the contacted node is still starting")),
             Some(administrator) if call.forwarded => {
                 administrator.at_leader(request, call.again, timeout).await
             }
@@ -88,7 +88,7 @@ impl PeerService {
     ) -> Result<(), Status> {
         if let (AdminRequest::Join { new, .. }, false) = (request, is_forwarded) {
             if new.id != from {
-                return Err(Status::permission_denied("a node asks only for itself to join"));
+                return Err(Status::permission_denied("a node can only request to join for itself"));
             }
             return self.is_certified(connection, &new.name).map(drop);
         }
@@ -99,7 +99,7 @@ impl PeerService {
                 connection.prove();
                 Ok(())
             }
-            _ => Err(Status::permission_denied("only members pass on requests of administrators")),
+            _ => Err(Status::permission_denied("only members can forward admin requests")),
         }
     }
 }
@@ -123,7 +123,7 @@ fn outcome_from_wire(response: proto::AdminResponse) -> AdminOutcome {
             let reason = AdminReason::from_code(&reason).unwrap_or(AdminReason::Unknown);
             Err(AdminError { reason, detail, assigned_id: (assigned_id != 0).then_some(NodeId(assigned_id)) })
         }
-        None => Err(AdminError::new(AdminReason::LeadershipLost, "the answer has no outcome")),
+        None => Err(AdminError::new(AdminReason::LeadershipLost, "the response has no outcome")),
     }
 }
 
@@ -138,11 +138,11 @@ pub(super) fn join_from_wire(
     remote: Option<IpAddr>,
 ) -> Result<AdminRequest, Status> {
     let proto::JoinRequest { call, node, pod_uid, asked_from, .. } = request;
-    let node = node.ok_or_else(|| Status::invalid_argument("a request to join without a node"))?;
+    let node = node.ok_or_else(|| Status::invalid_argument("the join request names no node"))?;
     let is_forwarded = call.is_some_and(|call| call.forwarded);
     let asked_from = if is_forwarded { asked_from.parse().ok() } else { remote };
     if pod_uid.len() > POD_UID_BYTES_MAX {
-        return Err(Status::invalid_argument("a pod's uid that is none"));
+        return Err(Status::invalid_argument("invalid pod uid"));
     }
     let origin = JoinOrigin { pod_uid: (!pod_uid.is_empty()).then_some(pod_uid), asked_from };
     Ok(AdminRequest::Join { new: member_from_wire(node)?, origin })
@@ -166,7 +166,7 @@ pub(super) fn change_from_wire(wire: proto::ChangeRequest) -> Result<AdminReques
         .iter()
         .any(|count| *count > NODES_MAX)
     {
-        return Err(Status::invalid_argument("a change of too many members at once"));
+        return Err(Status::invalid_argument("the change names too many members"));
     }
     let ids = |ids: Vec<u64>| ids.into_iter().map(NodeId).collect();
     let change = Change {
@@ -230,14 +230,14 @@ impl RemoteCall<'_> {
             Ok(Ok(response)) => outcome_from_wire(response.into_inner()),
             Ok(Err(status)) => Err(failed(&address, status)),
             Err(_elapsed) => {
-                Err(AdminError::new(AdminReason::Timeout, format!("{address} does not answer in time")))
+                Err(AdminError::new(AdminReason::Timeout, format!("{address} did not respond in time")))
             }
         }
     }
 }
 
 fn not_sent(error: &DialError) -> AdminError {
-    AdminError::new(AdminReason::NoLeader, format!("the node to ask cannot be reached: {error}"))
+    AdminError::new(AdminReason::NoLeader, format!("cannot reach the node that handles the request: {error}"))
 }
 
 fn failed(address: &str, status: Status) -> AdminError {
@@ -265,7 +265,7 @@ impl ToLeader for Peers {
     ) -> AdminFuture<'_> {
         Box::pin(async move {
             let Some(name) = self.name(leader) else {
-                let why = format!("the leader, node {leader}, is not known here yet");
+                let why = format!("the leader, node {leader}, is not known to this node yet");
                 return Err(AdminError::new(AdminReason::NoLeader, why));
             };
             let context = self.context();

@@ -36,10 +36,10 @@ pub trait BootstrapStore: Send + Sync {
 #[derive(Debug, thiserror::Error)]
 pub enum BootstrapError {
     /// What the disk holds is not known any more.
-    #[error("cannot remember the cluster: {0}")]
+    #[error("cannot persist the cluster identity: {0}")]
     Store(String),
     /// The operating system gives no random numbers.
-    #[error("no random numbers: {0}")]
+    #[error("cannot generate random numbers: {0}")]
     Random(#[from] getrandom::Error),
     /// Another node of this name is a member and answers, or the cluster writes what this program does not understand.
     #[error("this node cannot join: {0}")]
@@ -157,7 +157,7 @@ async fn invite(
         let (resolver, settings) = (resolver.clone(), settings.clone());
         attempts.spawn(async move {
             let result = form(&name, request, &resolver, &settings).await;
-            result.map_err(|error| format!("{name} does not join: {error}"))
+            result.map_err(|error| format!("{name} did not join: {error}"))
         });
     }
     let mut result = Ok(());

@@ -31,7 +31,7 @@ pub enum Malformed {
     #[error("{0} is missing or unknown")]
     Missing(&'static str),
     /// For a Raft group that this version does not run.
-    #[error("Raft group {0} is unknown here: this version runs only group {only}", only = GroupId::ONLY)]
+    #[error("unknown Raft group {0}: this version runs only group {only}", only = GroupId::ONLY)]
     Group(GroupId),
     /// No correct peer sends it.
     #[error(transparent)]

@@ -21,7 +21,9 @@ pub(super) fn deliver(
     (contact, understood): (&Contact, FeatureLevel),
 ) -> Result<(), Status> {
     if frame.route.as_ref() != Some(route) {
-        return Err(Status::invalid_argument("a frame's route differs from its stream's first"));
+        return Err(Status::invalid_argument(
+            "a frame's route differs from that of the stream's first frame",
+        ));
     }
     if frame.messages.len() > FRAME_MESSAGES_MAX {
         return Err(Status::invalid_argument("too many messages in one frame"));

@@ -34,20 +34,21 @@ pub type Resolver = Arc<dyn Fn(&str) -> Vec<String> + Send + Sync>;
 pub(super) enum DialError {
     #[error("no address is known for {0}")]
     NoAddress(String),
-    #[error("cannot look up {address}: {source}")]
+    #[error("cannot resolve {address}: {source}")]
     Lookup { address: String, source: std::io::Error },
     #[error("{0} has no IP address")]
     NoIpAddress(String),
     #[error("cannot connect to {address}: {}", innermost(source))]
     Connect { address: String, source: tonic::transport::Error },
-    #[error("{0} does not answer in time")]
+    #[error("{0} did not respond in time")]
     Timeout(String),
-    #[error("{0} takes connections, but does not answer in time")]
+    #[error("{0} accepts connections, but did not respond in time")]
     Unanswered(String),
     #[error("{}", describe(.0))]
     Status(#[from] tonic::Status),
     #[error(
-        "{address} answers as node {found} instead of {expected}: another node, or its data directory was emptied"
+        "{address} answers as node {found} instead of {expected}: it is a different node, or its data \
+         directory was wiped"
     )]
     WrongNode { address: String, expected: NodeId, found: NodeId },
     #[error(
@@ -55,11 +56,11 @@ pub(super) enum DialError {
          directory, or the address is wrong"
     )]
     WrongCluster { address: String, own: ClusterId, found: ClusterId },
-    #[error("the answer has no introduction, or no route of this Raft group")]
+    #[error("the response does not identify its sender, or has no route for this Raft group")]
     Incomplete,
-    #[error("the peer ended the stream")]
+    #[error("the peer closed the stream")]
     Ended,
-    #[error("{0} made contact or has a new address, and does not answer at the address that was tried")]
+    #[error("{0} made contact or changed its address, and is not responding at the address that was tried")]
     Moved(String),
 }
 
@@ -104,12 +105,14 @@ impl DialError {
                 let cause = innermost(source);
                 let refused = cause.downcast_ref::<io::Error>();
                 let explained = tls::explain(cause).or_else(|| match refused.map(io::Error::kind) {
-                    Some(io::ErrorKind::ConnectionRefused) => {
-                        Some("connection refused: nothing listens there, or a firewall refuses".to_owned())
-                    }
+                    Some(io::ErrorKind::ConnectionRefused) => Some(
+                        "connection refused: nothing is listening there, or a firewall rejects the \
+                             connection"
+                            .to_owned(),
+                    ),
                     Some(io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset) => Some(
-                        "it ended the connection at once: one of the two sides has TLS among members and the other has \
-                         not, or it is another program's port"
+                        "it closed the connection immediately: only one of the two sides uses peer TLS, or \
+                         the port belongs to another program"
                             .to_owned(),
                     ),
                     _ => None,
@@ -118,13 +121,15 @@ impl DialError {
             }
             Self::Lookup { address, source } => format!("the host of {address} does not resolve ({source})"),
             Self::Status(status) if is_of_no_member(status) => {
-                "what answers there is no member: it may be a client port; give the peer port (--peer-addr)"
+                "there is no member at that address: it may be a client port; use the peer port \
+                 (--peer-addr)"
                     .to_owned()
             }
             Self::Status(status) => tls::explain(innermost(status)).unwrap_or_else(|| self.to_string()),
             Self::Timeout(address) => {
                 format!(
-                    "{address} does not answer in time: the machine is away, or a firewall drops the packets"
+                    "{address} did not respond in time: the machine is down, or a firewall is dropping \
+                     packets"
                 )
             }
             _ => self.to_string(),

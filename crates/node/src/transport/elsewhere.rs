@@ -148,7 +148,7 @@ impl Asker<'_> {
         if let Err(error) = self.join(&peers).await
             && said.refused.as_ref() != Some(&error)
         {
-            tracing::info!(cluster_id = %self.cluster_id, %error, "counted by nobody that answers, and not added again");
+            tracing::info!(cluster_id = %self.cluster_id, %error, "no responding peer lists this node as a member, and rejoining failed");
             said.refused = Some(error);
         }
     }

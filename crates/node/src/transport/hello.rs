@@ -16,17 +16,17 @@ impl TryFrom<proto::HelloResponse> for HelloAnswer {
 
     fn try_from(wire: proto::HelloResponse) -> Result<Self, Self::Error> {
         let (Ok(route), Some(sender)) = (proto::Route::checked(wire.route), wire.sender) else {
-            return Err("an answer without sender, or without a route of this Raft group");
+            return Err("the response has no sender, or no route for this Raft group");
         };
         if route.from == 0 {
-            return Err("an answer from node 0");
+            return Err("the response is from node 0");
         }
         // They are shown in reasons and messages.
         let addresses = [Some(&sender.client_addr), sender.peer_addr.as_ref()];
         if sender.name.len() > Name::BYTES_MAX
             || addresses.into_iter().flatten().any(|address| address.len() > ADDRESS_BYTES_MAX)
         {
-            return Err("an answer with a name or an address that is too long");
+            return Err("the name or address in the response is too long");
         }
         let removed_asker = (wire.removed_asker != 0).then(|| RemovedBy {
             index: LogIndex(wire.removed_asker),

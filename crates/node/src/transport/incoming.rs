@@ -239,7 +239,7 @@ async fn accept_all(
             Err(error) => {
                 if warned.is_none_or(|at| at.elapsed() >= WARN_INTERVAL) {
                     warned = Some(Instant::now());
-                    tracing::warn!(%error, "cannot accept connections of peers; trying again");
+                    tracing::warn!(%error, "cannot accept peer connections; retrying");
                 }
                 sleep(ACCEPT_RETRY).await;
             }

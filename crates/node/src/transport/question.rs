@@ -99,7 +99,7 @@ impl Question {
         while let Some(joined) = questions.join_next().await {
             match joined {
                 Ok(answer) => answers.push(answer),
-                Err(error) => tracing::error!("a question failed: {error}"),
+                Err(error) => tracing::error!("a query to a member failed: {error}"),
             }
         }
         answers

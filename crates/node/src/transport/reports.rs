@@ -41,7 +41,9 @@ impl PeerService {
     ) -> Result<BoxStream<'static, Result<proto::Report, Status>>, Status> {
         self.admit_known(route, connection).await?;
         let turn = Arc::clone(&self.0.listeners.0).try_acquire_owned();
-        let turn = turn.map_err(|_| Status::resource_exhausted("too many members listen to this node"))?;
+        let turn = turn.map_err(|_| {
+            Status::resource_exhausted("too many members are subscribed to this node's reports")
+        })?;
         let reports = (self.replica().await?.reports)();
         let mut stopping = self.0.stopping.subscribe();
         let stopped = async move { drop(stopping.wait_for(|stopping| *stopping).await) };
@@ -77,7 +79,7 @@ impl Peers {
         Ok(reports
             .map(|report| match report {
                 Ok(report) if report.json.len() <= REPORT_BYTES_MAX => Ok(report.json),
-                Ok(_) => Err("it sends reports that are too long".to_owned()),
+                Ok(_) => Err("it sent a report that is too long".to_owned()),
                 Err(status) => Err(DialError::from(status).explain()),
             })
             .boxed())

@@ -99,7 +99,7 @@ impl PeerService {
     ) -> Result<proto::Route, Status> {
         let route = self.check_route(route)?;
         let (cluster_id, from, target) = (ClusterId(route.cluster_id), NodeId(route.from), NodeId(route.to));
-        let unknown = || Status::unavailable("no stream from this sender was admitted yet");
+        let unknown = || Status::unavailable("no stream from this sender has been admitted yet");
         let (binds, standing) = self.is_bound_by(cluster_id, target).await?;
         if binds {
             return Err(unknown());
@@ -141,7 +141,8 @@ impl PeerService {
             Proof::Member => Ok(true),
             Proof::Unnamed => Ok(false),
             Proof::Other => {
-                let why = format!("the sender calls itself {name}, but its certificate is another member's");
+                let why =
+                    format!("the sender claims to be {name}, but its certificate belongs to another member");
                 Err(Status::permission_denied(why))
             }
         }
@@ -191,7 +192,9 @@ impl PeerService {
     pub(super) fn check_route(&self, route: Option<proto::Route>) -> Result<proto::Route, Status> {
         let route = proto::Route::checked(route)?;
         if route.cluster_id == 0 || route.from == 0 || route.from == self.0.local.node_id.0 {
-            return Err(Status::invalid_argument("a stream's cluster id and sender must be another node's"));
+            return Err(Status::invalid_argument(
+                "a stream needs a cluster id, and its sender must be another node",
+            ));
         }
         Ok(route)
     }
@@ -206,7 +209,7 @@ impl PeerService {
     /// Asks the expected and the configured members, at their known addresses, whether this is one of the cluster.
     async fn ask_about(&self, cluster_id: ClusterId, id: NodeId, name: &str) -> Result<(), Status> {
         let slot = self.0.vouched.questions.try_acquire();
-        let _slot = slot.map_err(|_| Status::unavailable("too many unknown nodes at one time"))?;
+        let _slot = slot.map_err(|_| Status::unavailable("too many unknown nodes at once"))?;
         let Neighbours { surroundings, resolver, settings } = &self.0.neighbours;
         let mut names: BTreeSet<String> = self.member_names().into_iter().collect();
         let mut why = String::new();
@@ -228,7 +231,7 @@ impl PeerService {
         }
         let why = match list.as_str() {
             "" => format!("no other member is expected{why}"),
-            _ => format!("none of {list} says that it is a member of cluster {cluster_id}{why}"),
+            _ => format!("none of {list} confirms that it is a member of cluster {cluster_id}{why}"),
         };
         Err(refusal(&ContactRefused::UnknownSender { id, claimed: name.to_owned(), why }))
     }
@@ -244,7 +247,7 @@ impl PeerService {
 /// The first message of a stream, which must come soon.
 pub(super) async fn first_of<T>(messages: &mut Streaming<T>) -> Result<Option<T>, Status> {
     let first = tokio::time::timeout(FIRST_MESSAGE_MAX, messages.message()).await;
-    first.map_err(|_| Status::deadline_exceeded("the first message did not come in time"))?
+    first.map_err(|_| Status::deadline_exceeded("the first message did not arrive in time"))?
 }
 
 /// For how long a stream may be open without a message.

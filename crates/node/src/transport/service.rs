@@ -112,7 +112,7 @@ impl PeerService {
     pub(super) fn snapshots(&self) -> Result<Arc<dyn Receive>, Status> {
         let replica = self.0.replica.borrow();
         let snapshots = replica.as_ref().map(|replica| Arc::clone(&replica.snapshots));
-        snapshots.ok_or_else(|| Status::unavailable("this node does not run yet"))
+        snapshots.ok_or_else(|| Status::unavailable("this node is not running yet"))
     }
 
     pub(super) fn administrator(&self) -> Option<Arc<dyn Administrator>> {
@@ -213,7 +213,7 @@ impl PeerService {
         self.check_route(first.route)?;
         let introduction = first.introduction.clone().unwrap_or_default();
         if introduction.name.is_empty() || introduction.name.len() > Name::BYTES_MAX {
-            return Err(Status::invalid_argument("a stream's first frame must tell the sender's name"));
+            return Err(Status::invalid_argument("a stream's first frame must include the sender's name"));
         }
         let route = self.admit(first.route, &introduction.name, connection).await?;
         let from = NodeId(route.from);
@@ -223,7 +223,7 @@ impl PeerService {
         let ended = contact.ended();
         tokio::select! {
             result = self.deliver_all(first, frames, &route, &sink, &contact) => result,
-            () = ended => Err(Status::unavailable("this node has no more to do with the sender")),
+            () = ended => Err(Status::unavailable("this node no longer communicates with the sender")),
         }
     }
 
@@ -435,7 +435,7 @@ impl PeerService {
             .map_err(|error| Status::invalid_argument(format!("bad configuration: {error}")))?;
         let founder = configuration.voters.get(&NodeId(route.from));
         let (Some(founder), true) = (founder, route.cluster_id != 0) else {
-            return Err(Status::invalid_argument("founding by no member, or of no cluster"));
+            return Err(Status::invalid_argument("the founder is not a voter, or the cluster id is missing"));
         };
         let (cluster_id, from) = (ClusterId(route.cluster_id), NodeId(route.from));
         self.check_founder(cluster_id, from, &founder.name, connection).await?;

@@ -59,7 +59,7 @@ pub(super) async fn send(context: Arc<PeersContext>, name: String, cut: Cut, mut
     let route = proto::Route::new(context.cluster_id, context.local.node_id, cut.to);
     let id = match getrandom::u64() {
         Ok(id) => id,
-        Err(error) => return tracing::error!(%error, "no snapshot can be sent"),
+        Err(error) => return tracing::error!(%error, "cannot send a snapshot"),
     };
     let header = cut.header(id);
     let position = cut.snapshot.position;
@@ -72,7 +72,7 @@ pub(super) async fn send(context: Arc<PeersContext>, name: String, cut: Cut, mut
             report.outcome.sent = Some(position);
         }
         Err(error) => {
-            tracing::warn!(peer = transfer.name, %position, "a snapshot was not sent: {error}");
+            tracing::warn!(peer = transfer.name, %position, "failed to send a snapshot: {error}");
         }
     }
 }

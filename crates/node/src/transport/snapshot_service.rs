@@ -40,14 +40,14 @@ impl PeerService {
         connection: &PeerConnection,
     ) -> Result<proto::SnapshotEnd, Status> {
         let Some(first) = first_of(chunks).await? else {
-            return Err(Status::invalid_argument("a snapshot without a chunk"));
+            return Err(Status::invalid_argument("the snapshot has no chunks"));
         };
         let route = self.admit_known(first.route, connection).await?;
         let snapshots = self.snapshots()?;
         let (id, mut next) = (first.id, Some(first));
         while let Some(wire) = next {
             if wire.id != id || wire.route.is_some_and(|other| other != route) {
-                return Err(Status::invalid_argument("a chunk of another snapshot in one stream"));
+                return Err(Status::invalid_argument("the stream contains a chunk of a different snapshot"));
             }
             let chunk = chunk_from_wire(wire)?;
             let taker = Arc::clone(&snapshots);

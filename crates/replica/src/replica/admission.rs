@@ -24,7 +24,8 @@ pub enum MessageRefused {
     },
     /// What only a program of a higher feature level understands.
     #[error(
-        "entry {index} needs feature level {needed}, and this program understands {understood}: use a newer version"
+        "entry {index} needs feature level {needed}, but this version supports only {understood}: use a \
+         newer version"
     )]
     Level {
         /// The entry.

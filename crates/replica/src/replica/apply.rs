@@ -41,9 +41,10 @@ pub struct Apply {
 /// A committed entry that this program cannot apply. Without it, the state would differ from the other replicas'.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "entry {position} cannot be applied: {source}. Nothing was overwritten, and a restart meets it again. If a newer \
-     version of this program wrote the entry, run that version. The last resort, on one stopped node, is `kuberaft \
-     recover --data-dir DIR --skip {}`: it makes a new cluster of all other entries", position.index
+    "entry {position} cannot be applied: {source}. Nothing was overwritten, and a restart will fail on the \
+     same entry. If a newer version of kuberaft wrote the entry, run that version. As a last resort, run \
+     `kuberaft recover --data-dir DIR --skip {}` on one stopped node: it creates a new cluster from all \
+     other entries", position.index
 )]
 pub struct Unappliable {
     /// The entry.

@@ -194,7 +194,7 @@ impl Checkpointer {
             if has_room {
                 tracing::info!("there is disk space for checkpoints again");
             } else {
-                tracing::warn!("the disk is too full for a checkpoint; the log keeps what it would hold");
+                tracing::warn!("the disk is too full for a checkpoint; its entries stay in the log");
             }
         }
         let Some(checkpoint) = self.checkpoint.take_if(|_| has_room) else { return Ok(None) };

@@ -51,8 +51,9 @@ pub struct PlaceMismatch {
 pub enum StorageError {
     /// Something stored is not what was written. The log was not changed; sled may have tidied up as it opened.
     #[error(
-        "data directory damaged: {0}. The log was not changed. Keep a copy; `kuberaft debug verify` shows what can be \
-         read. Put back an intact copy of the directory, or replace this member by one with an empty directory"
+        "data directory damaged: {0}. The log was not changed. Keep a copy; `kuberaft debug verify` shows \
+         what can be read. Restore an intact copy of the directory, or replace this member with one that \
+         has an empty directory"
     )]
     Damaged(Damage),
     /// The disk refused an operation. What was not acknowledged may be lost; it is not tried again.
@@ -78,13 +79,13 @@ pub enum StorageError {
         hint: &'static str,
     },
     /// Nothing was ever stored there.
-    #[error("{} holds no node's data: name a directory that `kuberaft serve` has used", .0.display())]
+    #[error("{} holds no node's data: specify a directory that `kuberaft serve` has used", .0.display())]
     NoData(PathBuf),
     /// An earlier write or flush failed, so nothing more is written: what the disk holds is unknown.
-    #[error("disk failed earlier; nothing more is written before a restart")]
+    #[error("disk failed earlier; nothing more is written until a restart")]
     Poisoned,
     /// The directory belongs to another node, name or cluster.
-    #[error("data directory {} belongs to another: {what}", path.display())]
+    #[error("cannot use data directory {}: {what}", path.display())]
     Identity {
         /// The data directory, or the file in it.
         path: PathBuf,
@@ -93,8 +94,9 @@ pub enum StorageError {
     },
     /// The directory is at home in another namespace or StatefulSet.
     #[error(
-        "data directory {} is at home in {}, but this is {}. If it is a copy, or was moved here for good, `kuberaft recover \
-         --adopt` makes a cluster of its own of it; otherwise bring it back there, and give this pod an empty volume",
+        "data directory {} belongs to {}, but this is {}. If it is a copy, or was moved here permanently, \
+         run `kuberaft recover --adopt` to make it a separate cluster; otherwise move it back, and give \
+         this pod an empty volume",
         .0.path.display(), .0.home, .0.present
     )]
     Place(Box<PlaceMismatch>),
@@ -107,7 +109,7 @@ pub enum StorageError {
         holder: String,
     },
     /// Another version of this program wrote the directory.
-    #[error("{} has format {found}, this version reads {supported}: use {}", path.display(),
+    #[error("{} has format {found}, but this version reads {supported}: use {}", path.display(),
         if found > supported { "a newer version" } else { "the version that wrote it, or an empty directory" })]
     Format {
         /// The file or directory.
@@ -118,7 +120,7 @@ pub enum StorageError {
         supported: u32,
     },
     /// The log of a Raft group that this version does not run.
-    #[error("{} is the log of Raft group {found}, this version runs only group {}: use a newer version",
+    #[error("{} is the log of Raft group {found}, but this version runs only group {}: use a newer version",
         path.display(), GroupId::ONLY)]
     Group {
         /// The file.
@@ -127,7 +129,7 @@ pub enum StorageError {
         found: GroupId,
     },
     /// An entry that the log no longer holds.
-    #[error("log entry {index} was asked for, the log begins at {first}")]
+    #[error("log entry {index} was requested, but the log starts at {first}")]
     BeforeLog {
         /// Asked for.
         index: LogIndex,
@@ -187,10 +189,10 @@ impl StorageError {
             let (source, hint) = match source.kind() {
                 io::ErrorKind::PermissionDenied => {
                     let source = io::Error::new(source.kind(), format!("{source}{}", whose(&path)));
-                    (source, "Give this process the right to it, or name another folder")
+                    (source, "Give this process access to it, or choose another directory")
                 }
                 io::ErrorKind::NotADirectory | io::ErrorKind::IsADirectory | io::ErrorKind::AlreadyExists => {
-                    (source, "Name a folder that is there, or one that can be made")
+                    (source, "Specify a directory that exists or can be created")
                 }
                 _ => return Self::Disk { operation, path, source },
             };
@@ -206,7 +208,8 @@ fn whose(path: &Path) -> String {
     let Some((path, metadata)) = found else { return String::new() };
     let (uid, gid, mode) = (metadata.uid(), metadata.gid(), metadata.mode() & 0o7777);
     format!(
-        "; {} belongs to user {uid} and group {gid} with mode {mode:04o}, this process runs as user {} and group {}",
+        "; {} belongs to user {uid} and group {gid} with mode {mode:04o}, but this process runs as user {} \
+         and group {}",
         path.display(),
         geteuid().as_raw(),
         getegid().as_raw()
@@ -229,7 +232,7 @@ mod tests {
         assert_eq!(error.exit_code(), 1, "the disk is sound");
         let (uid, gid) = (geteuid().as_raw(), getegid().as_raw());
         let whose = format!(
-            "{} belongs to user {uid} and group {gid} with mode 0750, this process runs as user {uid} and group {gid}",
+            "{} belongs to user {uid} and group {gid} with mode 0750, but this process runs as user {uid} and group {gid}",
             directory.path().display()
         );
         assert!(error.to_string().contains(&whose), "{error}");

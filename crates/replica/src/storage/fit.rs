@@ -24,7 +24,8 @@ pub fn check_fit(path: &Path, log: &RecoveredLog, state: &Checkpoint) -> Result<
     let applied = state.applied;
     if applied.index < log.before.index {
         let what = format!(
-            "the log begins behind entry {}, the state covers entries up to {} only: the state lost its end",
+            "the log starts after entry {}, but the state only covers entries up to {}: the state is \
+             truncated",
             log.before, applied
         );
         return Err(StorageError::damaged(path, what));
@@ -38,9 +39,9 @@ pub fn check_fit(path: &Path, log: &RecoveredLog, state: &Checkpoint) -> Result<
         return Ok(Fit::BeginsAnew);
     }
     let what = if applied.index > log.last.index {
-        format!("the log ends at entry {}, the state covers {applied}: the log lost its end", log.last)
+        format!("the log ends at entry {}, but the state covers {applied}: the log is truncated", log.last)
     } else {
-        format!("entry {} has term {} in the log, {} in the state", applied.index, run.term, applied.term)
+        format!("entry {} has term {} in the log, but {} in the state", applied.index, run.term, applied.term)
     };
     Err(StorageError::damaged(path, what))
 }
@@ -83,17 +84,17 @@ mod tests {
         for installed in [false, true] {
             let text = fit(position(9, 2), installed).unwrap_err();
             assert!(
-                text.contains("begins behind entry 10 of term 2") || text.contains("lost its end"),
+                text.contains("starts after entry 10 of term 2") || text.contains("is truncated"),
                 "{text}"
             );
-            assert!(text.contains("the state lost its end"), "{text}");
+            assert!(text.contains("the state is truncated"), "{text}");
         }
     }
 
     #[test]
     fn a_state_beyond_the_log_is_damage_unless_it_was_installed() {
         let text = fit(position(21, 4), false).unwrap_err();
-        assert!(text.contains("the log lost its end"), "{text}");
+        assert!(text.contains("the log is truncated"), "{text}");
         assert_eq!(fit(position(21, 4), true), Ok(Fit::BeginsAnew));
     }
 

@@ -66,7 +66,7 @@ pub fn verify(root: &Path) -> Result<DataDirReport, StorageError> {
     let data = root.join("data");
     let sled = data.join("sled");
     if !exists(&sled.join("db"))? {
-        return Err(StorageError::damaged(&sled, "there is no state: not a data directory, or an empty one"));
+        return Err(StorageError::damaged(&sled, "no state found: not a data directory, or an empty one"));
     }
     let copy = Copy::new(&data)?;
     copy.take(&sled)?;
@@ -100,7 +100,7 @@ pub fn verify(root: &Path) -> Result<DataDirReport, StorageError> {
 
 /// The folder for temporary files is of no use; that says nothing of the data directory.
 fn no_copy(operation: &'static str, path: &Path, source: io::Error) -> StorageError {
-    let hint = "The state is verified on a copy: set TMPDIR to a folder with enough room for one";
+    let hint = "The state is verified on a copy: set TMPDIR to a directory with enough free space";
     StorageError::Unusable { operation, path: path.to_owned(), source, hint }
 }
 
@@ -112,7 +112,7 @@ struct Copy {
 impl Copy {
     fn new(data: &Path) -> Result<Self, StorageError> {
         let number = getrandom::u64()
-            .map_err(|error| StorageError::disk("draw a name for", data)(std::io::Error::other(error)))?;
+            .map_err(|error| StorageError::disk("generate a name for", data)(std::io::Error::other(error)))?;
         let path = std::env::temp_dir().join(format!("kuberaft-verify-{number:016x}"));
         fs::create_dir(&path).map_err(|error| no_copy("create", &path, error))?;
         Ok(Self { path })

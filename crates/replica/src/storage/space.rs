@@ -65,7 +65,7 @@ impl Space {
 /// There is too little room on the disk for something that can wait.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "{} MiB of disk are needed and {} MiB are kept in reserve, but only {} MiB are free",
+    "{} MiB of disk space are needed and {} MiB are reserved, but only {} MiB are free",
     needed_bytes.div_ceil(MIB), reserve_bytes.div_ceil(MIB), free_bytes / MIB
 )]
 pub struct NoRoom {
@@ -135,7 +135,7 @@ mod tests {
         let (needed_bytes, reserve_bytes, free_bytes) = (300 << 20, 192 << 20, (491 << 20) + 5);
         let no_room = NoRoom::check(needed_bytes, reserve_bytes, free_bytes).unwrap_err();
         assert_eq!(no_room, NoRoom { needed_bytes, reserve_bytes, free_bytes });
-        let told = "300 MiB of disk are needed and 192 MiB are kept in reserve, but only 491 MiB are free";
+        let told = "300 MiB of disk space are needed and 192 MiB are reserved, but only 491 MiB are free";
         assert_eq!(no_room.to_string(), told);
         assert!(NoRoom::check(u64::MAX, u64::MAX, u64::MAX - 1).is_err());
     }

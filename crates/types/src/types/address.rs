@@ -25,7 +25,7 @@ pub struct Address {
 /// A text that is no [`Name`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "`{0}` is no name: use 1 to {max} letters, digits, `-`, `_` and `.`, a letter or digit first",
+    "invalid name `{0}`: use 1 to {max} letters, digits, `-`, `_` or `.`, starting with a letter or digit",
     max = Name::BYTES_MAX
 )]
 pub struct NameError(pub String);
@@ -33,7 +33,8 @@ pub struct NameError(pub String);
 /// A text that is no [`Address`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "`{0}` is no address: expected host:port, for example 127.0.0.1:7000, node-0.example:7000 or [::1]:7000"
+    "invalid address `{0}`: expected host:port, for example 127.0.0.1:7000, node-0.example:7000 or \
+     [::1]:7000"
 )]
 pub struct AddressError(pub String);
 
@@ -172,6 +173,6 @@ mod tests {
         for text in ["1", "kuberaft-0", "n_1.x", &too_long[1..]] {
             assert_eq!(text.parse::<Name>().unwrap().as_str(), text);
         }
-        assert!(NameError("-x".into()).to_string().contains("`-x` is no name: use 1 to 253 letters"));
+        assert!(NameError("-x".into()).to_string().contains("invalid name `-x`: use 1 to 253 letters"));
     }
 }

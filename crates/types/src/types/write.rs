@@ -57,7 +57,7 @@ pub struct IdempotencyKey(Bytes);
 
 /// Bytes that cannot be an idempotency key.
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
-#[error("an idempotency key has 1 to {max} bytes, not {0}", max = IdempotencyKey::BYTES_MAX)]
+#[error("an idempotency key must be 1 to {max} bytes long, not {0}", max = IdempotencyKey::BYTES_MAX)]
 pub struct IdempotencyKeyError(pub usize);
 
 impl IdempotencyKey {

@@ -130,7 +130,7 @@ impl Multiplexer {
         let streams_max = greeted.await.map_err(|error| match refusal(&error) {
             Some(refusal) => refusal,
             None if endpoint.is_tls => error,
-            None => io::Error::other(format!("{error}; if it speaks TLS, use https://")),
+            None => io::Error::other(format!("{error}; if it uses TLS, use https://")),
         })?;
         let free_streams = Arc::new(Semaphore::new((streams_max as usize).min(Semaphore::MAX_PERMITS)));
         let connection = Rc::new(Self { session: session.into(), socket_task: None.into(), free_streams });

@@ -262,7 +262,9 @@ impl Http2Session {
             }
             SETTINGS if flags & ACK == 0 => self.on_settings(payload),
             PING if flags & ACK == 0 => put_frame(&mut self.out, PING, ACK, 0, payload),
-            GOAWAY => self.close(payload.try_get_u32().or(Err(SHORT))?, &"the server takes no more requests"),
+            GOAWAY => {
+                self.close(payload.try_get_u32().or(Err(SHORT))?, &"the server accepts no more requests")
+            }
             WINDOW_UPDATE => {
                 let bytes = i64::from(payload.try_get_u32().or(Err(SHORT))?);
                 let stream_window = self.streams.get_mut(&id).map(|stream| &mut stream.window);
@@ -294,7 +296,7 @@ impl Http2Session {
         let (block, ends_stream) = &mut self.block;
         block.extend_from_slice(fragment);
         if block.len() > HEADERS_BYTES_MAX {
-            return Err("the headers have no end");
+            return Err("the headers are not terminated");
         }
         if flags & END_HEADERS == 0 {
             return Ok(());

@@ -99,7 +99,7 @@ async fn a_server_under_tls_answers_known_clients_and_others_hear_why_not() {
         let message = refused.map(|_| ()).unwrap_err();
         assert!(message.contains(part), "{message}");
     };
-    check(open(true, connector(&server, None)).await, "give --tls-cert and --tls-key");
-    check(open(true, connector(&client, Some(&client))).await, "by --tls-ca");
-    check(open(false, connector(&server, Some(&client))).await, "if it speaks TLS, use https://");
+    check(open(true, connector(&server, None)).await, "pass --tls-cert and --tls-key");
+    check(open(true, connector(&client, Some(&client))).await, "with --tls-ca");
+    check(open(false, connector(&server, Some(&client))).await, "if it uses TLS, use https://");
 }

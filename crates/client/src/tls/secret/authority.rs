@@ -108,7 +108,7 @@ fn key_pair(secret: &Secret, label: &str) -> Result<KeyPair, TlsError> {
         let key = PrivatePkcs8KeyDer::from(key.as_bytes().to_vec());
         return KeyPair::try_from(&key).map_err(|error| derive(&error));
     }
-    Err(TlsError::Derive("no key could be made of the secret".into()))
+    Err(TlsError::Derive("cannot derive a key from the secret".into()))
 }
 
 /// The DNS name in the certificate of the member called `name`: the name itself where DNS has it as it is, else one made of

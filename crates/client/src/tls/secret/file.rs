@@ -72,12 +72,14 @@ fn warning(first_comment: Option<&[u8]>, secrets: &[&[u8]]) -> Option<&'static s
     // With a shorter comment, earlier releases did not start.
     if first_comment.is_some_and(|comment| comment.len() >= SECRET_TEXT_MIN) {
         return Some(
-            "begins with a comment. A member of an earlier release signs with that line, and this node refuses it. If one still \
-             runs, move the comment below the secret on all members; no restart is needed",
+            "begins with a comment. A member of an earlier release signs with that line, which this node \
+             rejects. If one is still running, move the comment below the secret on all members; no restart \
+             is needed",
         );
     }
     secrets.iter().any(|secret| secret.contains(&b' ')).then_some(
-        "has a line with spaces, and the whole line is a secret. If it is meant as a comment, put `#` before it",
+        "has a line with spaces, and the whole line is used as a secret. If it is meant as a comment, start \
+         it with `#`",
     )
 }
 

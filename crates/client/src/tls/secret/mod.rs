@@ -49,12 +49,14 @@ impl std::fmt::Debug for PeerSecrets {
 pub enum SecretError {
     /// Nothing in it.
     #[error(
-        "it is empty, or has only comments (lines that begin with `#`): put 32 random bytes into it, for example by `openssl rand -base64 32`"
+        "it is empty, or contains only comments (lines that start with `#`): write 32 random bytes to it, \
+         for example with `openssl rand -base64 32`"
     )]
     Empty,
     /// Could be guessed.
     #[error(
-        "secret {number} in it has {found} {unit}, but needs at least {needed}: `openssl rand -base64 32` makes one"
+        "secret {number} has {found} {unit}, but needs at least {needed}: generate one with `openssl rand \
+         -base64 32`"
     )]
     Short {
         /// Which, from 1.
@@ -68,11 +70,12 @@ pub enum SecretError {
     },
     /// Could be guessed.
     #[error(
-        "secret {0} in it repeats few characters, so it is not random: `openssl rand -base64 32` makes one"
+        "secret {0} has too few distinct characters to be random: generate one with `openssl rand -base64 \
+         32`"
     )]
     NotRandom(usize),
     /// More than a replacement needs.
-    #[error("it has {0} secrets, one a line, but at most 4 can be in use at one time")]
+    #[error("it contains {0} secrets, one per line, but at most 4 can be in use at once")]
     TooMany(usize),
 }
 
@@ -131,7 +134,9 @@ pub(super) fn warn_if_open(path: &Path) {
     let mode = std::fs::metadata(path).map_or(0, |found| found.permissions().mode());
     if mode & 0o007 != 0 {
         let path = path.display();
-        tracing::warn!("every user of this machine may open {path}, the peers' secret: `chmod 600 {path}`");
+        tracing::warn!(
+            "the peer secret {path} is accessible to every user of this machine: run `chmod 600 {path}`"
+        );
     }
 }
 
@@ -203,10 +208,7 @@ mod tests {
         assert_eq!(parsed(&random), Ok(1));
         assert_eq!(parsed(b" \n"), Err(SecretError::Empty));
         let short = parsed(format!("{good}\nsesame").as_bytes()).unwrap_err();
-        assert!(
-            short.to_string().starts_with("secret 2 in it has 6 characters, but needs at least 43"),
-            "{short}"
-        );
+        assert!(short.to_string().starts_with("secret 2 has 6 characters, but needs at least 43"), "{short}");
         assert_eq!(
             parsed(&random[1..]),
             Err(SecretError::Short { number: 1, found: 31, needed: 32, unit: "bytes" })

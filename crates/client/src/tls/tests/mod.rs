@@ -133,7 +133,7 @@ async fn peers_verify_each_other_and_nobody_else() {
     // The one that is dialled does not trust what it is shown.
     let shows_foreign = PeerSettings { ca: ours.ca(), ..others.peer(&["127.0.0.1"]) };
     let error = dialled(&peer_tls(shows_foreign, &metrics), &address).await.unwrap_err();
-    assert!(error.contains("ended the handshake"), "{error}");
+    assert!(error.contains("aborted the handshake"), "{error}");
     // Nothing is shown.
     let nameless = Connector::new(&ours.trusting()).unwrap().expecting("127.0.0.1").unwrap();
     assert!(asked(&nameless, &address).await.is_err());
@@ -181,7 +181,7 @@ async fn clients_verify_the_node_and_show_a_certificate_if_it_wants_one() {
     let closed = Port::client(authority.client_port(true), &metrics).unwrap();
     let address = greet(Acceptor::new(Arc::new(closed), &metrics)).await;
     let error = asked(&connector, &address).await.unwrap_err();
-    assert!(error.contains("wants a certificate"), "{error}");
+    assert!(error.contains("requires a client certificate"), "{error}");
     let identity = Some(authority.sign("client", &["me"], 2100));
     let known = Connector::new(&ConnectorSettings { identity, ..authority.trusting() }).unwrap();
     assert_eq!(asked(&known, &address).await.unwrap(), "hello");
@@ -234,18 +234,18 @@ fn each_wrong_file_is_told_what_is_wrong() {
     let with_key =
         |key| PeerSettings { identity: IdentitySettings { key, ..good.identity.clone() }, ..good.clone() };
     check(&with_cert("/nowhere".into()), "cannot read /nowhere: No such file");
-    check(&with_cert(file("empty", b"")), "has no certificate in PEM form");
-    check(&with_cert(file("other", b"\x00\xffno text")), "has no certificate in PEM form");
+    check(&with_cert(file("empty", b"")), "contains no certificate in PEM format");
+    check(&with_cert(file("other", b"\x00\xffno text")), "contains no certificate in PEM format");
     let odd = b"-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n";
-    check(&with_cert(file("odd", odd)), "cannot be understood");
-    check(&with_key(good.identity.cert.clone()), "has no private key in PEM form");
+    check(&with_cert(file("odd", odd)), "cannot be parsed");
+    check(&with_key(good.identity.cert.clone()), "contains no private key in PEM format");
     check(&with_key(authority.sign("second", &["a"], 2100).key), "cannot be used with the certificate in");
-    check(&PeerSettings { ca: file("no-ca", b"x"), ..good.clone() }, "has no certificate in PEM form");
-    check(&PeerSettings { ca: file("odd-ca", odd), ..good.clone() }, "cannot be understood");
+    check(&PeerSettings { ca: file("no-ca", b"x"), ..good.clone() }, "contains no certificate in PEM format");
+    check(&PeerSettings { ca: file("odd-ca", odd), ..good.clone() }, "cannot be parsed");
     let expired = authority.sign("expired", &["a"], 2001);
     check(&PeerSettings { identity: expired, ..good.clone() }, "has expired: it was valid until Jan  1");
-    check(&PeerSettings { allowed_name: Some("a b".into()), ..good.clone() }, "is no name");
-    check(&with_cert(file("large", &vec![b'x'; 5 << 20])), "it is above 4194304 bytes");
+    check(&PeerSettings { allowed_name: Some("a b".into()), ..good.clone() }, "invalid TLS server name");
+    check(&with_cert(file("large", &vec![b'x'; 5 << 20])), "it is larger than 4194304 bytes");
 }
 
 #[test]
@@ -305,7 +305,7 @@ fn certificates_that_members_cannot_use_are_refused_at_the_start() {
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     fs::write(&settings.identity.cert, params.self_signed(&key).unwrap().pem()).unwrap();
     fs::write(&settings.identity.key, key.serialize_pem()).unwrap();
-    assert!(refused(settings).contains("is that of an authority"));
+    assert!(refused(settings).contains("is a CA certificate"));
     for pem in [
         "-----BEGIN ENCRYPTED PRIVATE KEY-----\nAAAA\n-----END ENCRYPTED PRIVATE KEY-----\n",
         "-----BEGIN RSA PRIVATE KEY-----\nProc-Type: 4,ENCRYPTED\n\nAAAA\n-----END RSA PRIVATE KEY-----\n",

@@ -11,13 +11,13 @@ pub enum AccessError {
     #[error("authentication is enabled, and the request has no credentials")]
     NoCredentials,
     /// The token is malformed, forged, expired or void.
-    #[error("the token is not valid")]
+    #[error("invalid token")]
     InvalidToken,
     /// A JWT is older than its user's password.
-    #[error("the token was issued before its user was changed")]
+    #[error("the token was issued before its user was last changed")]
     OldToken,
     /// There is no such user, or it has another password.
-    #[error("the user name or the password is wrong")]
+    #[error("invalid user name or password")]
     WrongPassword,
     /// The user was added without a password.
     #[error("the user has no password")]
@@ -29,16 +29,16 @@ pub enum AccessError {
     #[error("the caller is not a user of this cluster")]
     UnknownUser,
     /// A password cannot be set for a user that was added without one.
-    #[error("the user was added without a password, and cannot get one")]
+    #[error("the user was created without a password and cannot be given one")]
     Passwordless,
     /// Nobody can log in, because authentication is disabled.
     #[error("authentication is not enabled")]
     NotEnabled,
     /// The node is told to serve keys only with authentication.
-    #[error("authentication is required and not enabled yet, so this node serves no keys")]
+    #[error("authentication is required but not enabled yet, so this node serves no keys")]
     NotEnabledYet,
     /// The node has no private key for JWTs.
-    #[error("this member only verifies tokens, because its --auth-token has no priv-key")]
+    #[error("this member can only verify tokens: its --auth-token has no priv-key")]
     VerifyOnly,
     /// Authentication cannot be enabled without the user `root`.
     #[error("add the user `root` first")]
@@ -47,7 +47,7 @@ pub enum AccessError {
     #[error("grant the role `root` to the user `root` first")]
     NoRootRole,
     /// The user and the role `root` stay while authentication is enabled.
-    #[error("the user `root` keeps the role `root` while authentication is enabled")]
+    #[error("the user `root` must keep the role `root` while authentication is enabled")]
     RootProtected,
     /// A user needs a name.
     #[error("the user name is empty")]
@@ -56,19 +56,19 @@ pub enum AccessError {
     #[error("the role name is empty")]
     EmptyRoleName,
     /// A user of this name exists.
-    #[error("the user exists already")]
+    #[error("the user already exists")]
     UserExists,
     /// A role of this name exists.
-    #[error("the role exists already")]
+    #[error("the role already exists")]
     RoleExists,
     /// No user has this name.
-    #[error("there is no such user")]
+    #[error("no such user")]
     UserNotFound,
     /// No role has this name.
-    #[error("there is no such role")]
+    #[error("no such role")]
     RoleNotFound,
     /// The user does not hold the role.
-    #[error("the user does not hold this role")]
+    #[error("the user does not have this role")]
     RoleNotGranted,
     /// The role has no permission for exactly this range.
     #[error("the role has no permission for exactly this range")]
@@ -77,19 +77,19 @@ pub enum AccessError {
     #[error("a permission needs a key, and its range must end after that key")]
     InvalidRange,
     /// Only a declaration can change what a declaration has set.
-    #[error("this is declared: change it in the Helm values, or with `kuberaft auth apply`")]
+    #[error("this is managed declaratively: change it in the Helm values, or with `kuberaft auth apply`")]
     Declared,
     /// The state of access control has reached its limit.
-    #[error("users, roles and quotas may take 2 MiB together")]
+    #[error("users, roles and quotas are limited to 2 MiB in total")]
     TooLarge,
     /// A quota lacks a part.
-    #[error("a quota needs a name, a prefix, and a limit of bytes or keys")]
+    #[error("a quota needs a name, a prefix, and a byte or key limit")]
     InvalidQuota,
     /// A key would count for two quotas.
-    #[error("the prefix of one quota begins with that of another")]
+    #[error("the prefixes of two quotas overlap")]
     QuotasOverlap,
     /// No quota has this name.
-    #[error("there is no such quota")]
+    #[error("no such quota")]
     QuotaNotFound,
     /// A write would take a prefix beyond its quota.
     #[error("the write exceeds the quota of its prefix: delete keys, or ask for a higher quota")]

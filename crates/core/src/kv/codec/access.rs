@@ -88,7 +88,7 @@ fn decode_submission(mut rest: Bytes) -> Decoded<Submission> {
 
 fn whole<T: Field>(mut rest: Bytes) -> Decoded<T> {
     let value = T::read(&mut rest)?;
-    if rest.is_empty() { Ok(value) } else { Err("something follows the change") }
+    if rest.is_empty() { Ok(value) } else { Err("trailing bytes after the change") }
 }
 
 impl Remembered {

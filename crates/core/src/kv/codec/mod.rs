@@ -96,8 +96,8 @@ const UNKNOWN_VERSION: &str = "unknown version";
 const UNKNOWN_KIND: &str = "unknown kind";
 const CUT_SHORT: &str = "cut short";
 const NO_LEASE: &str = "no lease";
-const NO_QUOTA: &str = "a quota of nothing";
-const TOO_DEEP: &str = "too many transactions within each other";
+const NO_QUOTA: &str = "a quota of zero";
+const TOO_DEEP: &str = "transactions are nested too deeply";
 
 impl CommandError {
     /// Whether a later version of this program may know the command.
@@ -169,7 +169,7 @@ fn decode_command(mut rest: Bytes) -> Result<Command, &'static str> {
         [0] => None,
         [length] => {
             let key = IdempotencyKey::new(take_bytes(&mut rest, length.into())?);
-            Some(key.map_err(|_| "an idempotency key of a length that none has")?)
+            Some(key.map_err(|_| "an idempotency key of an invalid length")?)
         }
     };
     let action = match take(&mut rest)? {
@@ -210,7 +210,7 @@ fn decode_command(mut rest: Bytes) -> Result<Command, &'static str> {
     if rest.is_empty() {
         Ok(Command { action, idempotency_key })
     } else {
-        Err("something follows the command")
+        Err("trailing bytes after the command")
     }
 }
 
@@ -491,7 +491,7 @@ fn take_lease(bytes: &mut Bytes) -> Result<Option<LeaseId>, &'static str> {
 /// How long a lease lives.
 fn take_ttl(bytes: &mut Bytes) -> Result<u64, &'static str> {
     match take_u64(bytes)? {
-        0 => Err("a lease that has ended before it began"),
+        0 => Err("a lease that expires before it starts"),
         seconds => Ok(seconds),
     }
 }

@@ -169,16 +169,16 @@ fn what_is_wrong_with_a_command_is_named() {
     check(b"", "cut short");
     check(&[b"\x03", &delete[..]].concat(), "unknown version");
     check(&[b"\x02\x01", &delete[..]].concat(), "unknown version");
-    check(&[b"\x01", &delete[..], b"\0"].concat(), "something follows the command");
+    check(&[b"\x01", &delete[..], b"\0"].concat(), "trailing bytes after the command");
     check(b"\x01\0\x01\0\x05\x01\0\0\0k\0\0\0", "unknown kind");
     check(b"\x01\0\x01\x06\x01\x01\0\0\0k\0\0\0\0\0\0\0\0\0\0\0\0", "unknown kind");
     check(b"\x01\0\x01\x01\x05\x01\0\0\0k\0\0\0\0\0\0\0\0\0\0\0\0", "unknown kind");
     check(b"\x01\0\x01\0\x02\0\0\0\0\0\0", "empty key");
-    check(b"\x01\0\x01\0\x02\x01\0\0\0k\0\x02\x01\0\0\0k\0\0\0", "a key that is written out twice");
+    check(b"\x01\0\x01\0\x02\x01\0\0\0k\0\x02\x01\0\0\0k\0\0\0", "a key that is encoded twice");
     check(b"\x01\0\x01\0\x02\xff\xff\xff\xffk\0\0", "cut short");
     check(b"\x01\x03no", "cut short");
     let long = [b"\x01\x41", &[b'n'; 65][..], &delete[1..]].concat();
-    check(&long, "an idempotency key of a length that none has");
+    check(&long, "an idempotency key of an invalid length");
 }
 
 fn encoded(record: &Record) -> Vec<u8> {

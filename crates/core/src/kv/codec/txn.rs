@@ -186,7 +186,7 @@ impl TxnReader<'_> {
                         [0] => Some(LeaseId(0)),
                         [1] => None,
                         [2] => match take_u64(self.rest)? {
-                            0 => return Err("a lease that is none"),
+                            0 => return Err("an invalid lease id"),
                             lease => Some(LeaseId(lease)),
                         },
                         [_] => return Err(UNKNOWN_KIND),
@@ -240,7 +240,7 @@ impl TxnReader<'_> {
         if length > 0 {
             let key = take_bytes(self.rest, length)?;
             if key == self.last_key {
-                return Err("a key that is written out twice");
+                return Err("a key that is encoded twice");
             }
             self.last_key = key;
         } else if self.last_key.is_empty() {

@@ -114,8 +114,8 @@ fn invitations(decision: Decision) -> Vec<(NodeId, u64)> {
 #[test]
 fn the_first_forms_once_all_have_answered_empty() {
     let none = Standing::Empty;
-    check_wait(decide_as("a", &none, &[]), "waiting for b, c to answer");
-    check_wait(decide_as("a", &none, &[empty("b", 2)]), "waiting for c to answer");
+    check_wait(decide_as("a", &none, &[]), "waiting for b, c to respond");
+    check_wait(decide_as("a", &none, &[empty("b", 2)]), "waiting for c to respond");
     let all = [empty("b", 2), empty("c", 3)];
     assert_eq!(decide_as("a", &none, &all), Decision::Intend(founders(&[(1, "a"), (2, "b"), (3, "c")])));
 }
@@ -124,7 +124,7 @@ fn the_first_forms_once_all_have_answered_empty() {
 fn the_others_never_form() {
     let answers = [empty("a", 1), empty("c", 3)];
     check_wait(decide_as("b", &Standing::Empty, &answers), "waiting for a to form the cluster");
-    check_wait(decide_as("b", &Standing::Empty, &answers[1..]), "waiting for a to answer");
+    check_wait(decide_as("b", &Standing::Empty, &answers[1..]), "waiting for a to respond");
 }
 
 #[test]
@@ -149,7 +149,7 @@ fn an_empty_node_never_forms_a_second_cluster_next_to_a_known_one() {
     check_stay_out(out, "`kuberaft member add a --id 0000000000000001 --peer-addr a:1 --endpoints b:2`");
     check_wait(
         decide_as("a", &Standing::Empty, &[of_cluster("b", 2, X, true)]),
-        "cluster 0000000000000010 counts this node as a member; waiting for a member to make contact",
+        "cluster 0000000000000010 lists this node as a member; waiting for a member to connect",
     );
     let answers = [of_cluster("b", 2, X, true), of_cluster("c", 3, Y, true)];
     check_stay_out(decide_as("a", &Standing::Empty, &answers), "the peers belong to different clusters");
@@ -158,8 +158,11 @@ fn an_empty_node_never_forms_a_second_cluster_next_to_a_known_one() {
 #[test]
 fn a_directory_that_belonged_to_a_cluster_never_forms() {
     let answers = [empty("b", 2), empty("c", 3)];
-    check_stay_out(decide_as("a", &Standing::Retired(X), &answers), "never form one");
-    check_stay_out(decide_by(JoinPolicy::Always, "a", &Standing::Retired(X), &answers), "never form one");
+    check_stay_out(decide_as("a", &Standing::Retired(X), &answers), "never form a new one");
+    check_stay_out(
+        decide_by(JoinPolicy::Always, "a", &Standing::Retired(X), &answers),
+        "never form a new one",
+    );
 }
 
 #[test]
@@ -175,7 +178,7 @@ fn a_removed_node_joins_again_only_if_told_so() {
     let added = [of_cluster("b", 2, X, true), of_cluster("c", 3, X, false)];
     check_wait(
         decide_as("a", &Standing::Retired(X), &added),
-        "cluster 0000000000000010 counts this node as a member; waiting for a member to make contact",
+        "cluster 0000000000000010 lists this node as a member; waiting for a member to connect",
     );
 }
 
@@ -194,11 +197,11 @@ fn contradictory_answers_are_named() {
     let none = Standing::Empty;
     let check = |answers: &[_], expected: &str| check_stay_out(decide_as("a", &none, answers), expected);
     let (_, c) = empty("c", 3);
-    check(&[("b".into(), c)], "b:1, given for b, is answered by c");
+    check(&[("b".into(), c)], "b:1, the address of b, is served by c");
     check(&[empty("b", 3), empty("c", 3)], "b and c have the same node id 0000000000000003");
     check(&[empty("b", 1)], "a and b have the same node id 0000000000000001");
     let (_, a) = empty("a", 1);
-    check(&[("b".into(), a)], "b:1, given for b, leads to this node itself");
+    check(&[("b".into(), a)], "b:1, the address of b, points to this node itself");
 }
 
 #[test]
@@ -210,7 +213,7 @@ fn an_intent_continues_with_the_same_ids() {
         [(NodeId(3), 103)],
         "a majority suffices"
     );
-    check_wait(decide_as("a", &intent(), &[]), "waiting for b, c to answer");
+    check_wait(decide_as("a", &intent(), &[]), "waiting for b, c to respond");
     let told = [of_cluster("b", 2, X, true), empty("c", 3)];
     assert_eq!(decide_as("a", &intent(), &told), Decision::Formed, "b was told before a crash");
     let other = [of_cluster("b", 2, Y, false)];
@@ -238,7 +241,7 @@ fn an_intent_that_nobody_accepted_gives_way_to_a_cluster_and_to_the_founder() {
     let waits = [forming("b", 2, Y), empty("c", 3)];
     check_wait(
         decide_as("a", &intent(), &waits),
-        "b began to form cluster 0000000000000020, this node 0000000000000010: waiting for b to give way",
+        "b started to form cluster 0000000000000020, and this node cluster 0000000000000010: waiting for b to abandon its attempt",
     );
     // What somebody accepted is formed.
     let accepted = [forming("a", 1, Y), of_cluster("c", 3, X, true)];
@@ -287,7 +290,7 @@ fn founding_members_with_other_lists_are_refused_and_both_lists_shown() {
     let other = [listed(empty("b", 2), &["b", "c"]), empty("c", 3)];
     for standing in [Standing::Empty, intent()] {
         let expected =
-            "the lists of members differ: this node has a, b, c; b has b, c: start all founding members";
+            "the member lists differ: this node has a, b, c; b has b, c: start all founding members";
         check_stay_out(decide_as("a", &standing, &other), expected);
     }
     // A cluster that runs is joined, whatever its members' lists are.
@@ -303,7 +306,7 @@ fn an_intent_is_replaced_only_if_nobody_can_hold_it() {
         Decision::Intend(founders(&[(1, "a"), (20, "b"), (3, "c")]))
     );
     // c may have been told: its answer is awaited, the intent stays.
-    check_wait(decide_as("a", &intent(), &[empty("b", 20)]), "waiting for c to answer");
+    check_wait(decide_as("a", &intent(), &[empty("b", 20)]), "waiting for c to respond");
     // c was told: b's new directory stays out of a cluster that works without it.
     let told = [empty("b", 20), of_cluster("c", 3, X, true)];
     assert_eq!(decide_as("a", &intent(), &told), Decision::Formed);
@@ -328,7 +331,7 @@ fn a_cluster_that_lost_its_majority_while_it_was_formed_is_not_replaced() {
     let answers = [of_cluster("b", 2, X, true), empty("c", 30), empty("d", 40), empty("e", 50)];
     check_stay_out(
         decide_among(&names, JoinPolicy::Auto, "a", &standing, &answers),
-        "a majority of its founding members is gone; not in it: c, d, e",
+        "a majority of its founding members is gone; not part of it: c, d, e",
     );
 }
 
@@ -341,7 +344,7 @@ fn an_intent_that_nobody_was_told_of_is_started_again() {
     assert_eq!(anew(&["a"], &[]), Some(Decision::Intend(founders(&[(1, "a")]))), "scaled down meanwhile");
     let all = ["a", "b", "c"];
     assert_eq!(anew(&all, &[empty("b", 2), empty("c", 3)]), None, "as intended");
-    check_wait(anew(&all, &[empty("b", 2)]).unwrap(), "waiting for c to answer");
+    check_wait(anew(&all, &[empty("b", 2)]).unwrap(), "waiting for c to respond");
     let other = anew(&all, &[of_cluster("b", 2, Y, false), empty("c", 3)]);
     assert_eq!(other, Some(Decision::Join { cluster_id: Y, peers: vec!["b".to_owned()] }));
     assert_eq!(anew(&all, &[of_cluster("b", 2, X, true), empty("c", 3)]), None, "b was told");
@@ -350,7 +353,7 @@ fn an_intent_that_nobody_was_told_of_is_started_again() {
 #[test]
 fn founders_that_are_not_expected_any_more_are_named() {
     let decision = decide_among(&["a"], JoinPolicy::Auto, "a", &intent(), &[]);
-    check_stay_out(decision, "is gone; not expected any more: b, c, who may know of it");
+    check_stay_out(decision, "is gone; no longer expected: b, c, which may know of it");
 }
 
 fn offer(cluster_id: ClusterId) -> Formed {

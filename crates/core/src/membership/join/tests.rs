@@ -107,7 +107,7 @@ fn two_voters_cannot_replace_one_that_is_lost() {
     assert_eq!(reason(step(&two, &[(2, 60_000)], &node(20, "b"))), AdminReason::NeedsRecovery);
     let error = on_join_without_leader(&two, &node(20, "b"));
     assert_eq!(error.reason, AdminReason::NeedsRecovery);
-    assert!(error.detail.contains("`kuberaft recover` is needed"), "{error}");
+    assert!(error.detail.contains("run `kuberaft recover`"), "{error}");
     let three = voters(&[(1, "a"), (2, "b"), (3, "c")]);
     assert_eq!(on_join_without_leader(&three, &node(20, "b")).reason, AdminReason::NoLeader);
     assert_eq!(on_join_without_leader(&two, &node(3, "c")).reason, AdminReason::NoLeader);

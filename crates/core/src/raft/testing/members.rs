@@ -198,7 +198,7 @@ fn change_text(change: &Change) -> String {
 /// A refusal with nodes named as traces name them.
 pub(super) fn admin_refusal_text(refusal: &AdminRefusal) -> String {
     let text = match refusal {
-        AdminRefusal::NotLeader { leader: Some(leader) } => format!("{refusal}: {leader} does"),
+        AdminRefusal::NotLeader { leader: Some(leader) } => format!("{refusal}: {leader} is"),
         _ => refusal.to_string(),
     };
     (1..16).fold(text, |text, id| text.replace(&NodeId(id).to_string(), &name(NodeId(id))))

@@ -41,7 +41,7 @@ impl EtcdApi {
     fn only_peer_addr(&self, urls: &[String]) -> Result<String, Status> {
         let address = peer_addr(urls)?;
         if urls.iter().any(|url| *url != urls[0]) {
-            return Err(Status::invalid_argument("a member has exactly one peer URL"));
+            return Err(Status::invalid_argument("a member must have exactly one peer URL"));
         }
         if urls[0].starts_with("https://") && !self.service.settings.has_peer_tls {
             return Err(Status::invalid_argument(
@@ -63,7 +63,7 @@ fn peer_addr(urls: &[String]) -> Result<String, ServiceError> {
         .and_then(|url| url.strip_prefix("http://").or_else(|| url.strip_prefix("https://")))
         .and_then(|address| Some(address.parse::<Address>().ok()?.to_string()))
         .filter(|address| check_peer_addr(address).is_ok())
-        .ok_or_else(|| AdminError::new(AdminReason::Invalid, "this is no URL of a peer").into())
+        .ok_or_else(|| AdminError::new(AdminReason::Invalid, "invalid peer URL").into())
 }
 
 fn scheme<M>(request: &Request<M>) -> Scheme {

@@ -95,7 +95,7 @@ impl KeepAliveCall {
             Some(Ok(data)) => self.received.extend_from_slice(&data),
             Some(Err(error)) => self.failure = Some(Status::from_error(error.into_inner())),
             None if self.received.is_empty() => self.body = None,
-            None => self.failure = Some(Status::internal("the stream ends within a message")),
+            None => self.failure = Some(Status::internal("the stream ended in the middle of a message")),
         }
     }
 
@@ -106,7 +106,7 @@ impl KeepAliveCall {
         };
         if bytes > STREAMED_BYTES_MAX {
             return Err(Status::out_of_range(format!(
-                "a request has {bytes} bytes; the limit is {STREAMED_BYTES_MAX}"
+                "the request is {bytes} bytes; the limit is {STREAMED_BYTES_MAX}"
             )));
         }
         if self.received.len() < PREFIX_BYTES + bytes {

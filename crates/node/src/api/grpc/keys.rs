@@ -149,8 +149,7 @@ pub(super) fn txn(request: &pb::TxnRequest) -> Result<Txn, Status> {
 
 fn compare(compare: &pb::Compare) -> Result<Compare, Status> {
     // The generated getters would turn an unknown number into the first variant, and test another condition.
-    let unknown =
-        |field, number| Status::invalid_argument(format!("a compare has the unknown {field} {number}"));
+    let unknown = |field, number| Status::invalid_argument(format!("unknown {field} {number} in a compare"));
     let result = CompareResult::try_from(compare.result).map_err(|_| unknown("result", compare.result))?;
     Target::try_from(compare.target).map_err(|_| unknown("target", compare.target))?;
     let relation = match result {
@@ -315,7 +314,7 @@ mod tests {
             compare(&request).err().map(|status| status.message().to_owned())
         };
         assert_eq!(error(3, 4), None);
-        assert_eq!(error(4, 0).as_deref(), Some("a compare has the unknown result 4"));
-        assert_eq!(error(0, 5).as_deref(), Some("a compare has the unknown target 5"));
+        assert_eq!(error(4, 0).as_deref(), Some("unknown result 4 in a compare"));
+        assert_eq!(error(0, 5).as_deref(), Some("unknown target 5 in a compare"));
     }
 }

@@ -54,7 +54,7 @@ impl EtcdApi {
             "DeleteRange" => Box::pin(self.delete_range(permit, decode(body)?, deadline)).await,
             "Txn" => Box::pin(self.txn(permit, decode_txn(body)?, deadline)).await,
             "Compact" => Box::pin(self.compact(permit, decode(body)?, deadline)).await,
-            _ => Err(Status::unimplemented("the service KV has no such method")),
+            _ => Err(Status::unimplemented("unknown method of the KV service")),
         }?;
         match self.frames(answer, SMALL_BYTES, deadline).await {
             Ok(frames) => Ok(sending::response(frames.chain(sending::trailers(None)))),

@@ -102,7 +102,7 @@ impl LateMessage {
     /// Adds a message behind gRPC's prefix, which has 32 bits for its length.
     pub(super) fn with_frame(mut self, message: Self) -> Result<Self, Status> {
         let too_large =
-            |_| Status::resource_exhausted("the answer is too large: ask for fewer keys at a time");
+            |_| Status::resource_exhausted("the response is too large: request fewer keys at a time");
         self.encoded.reserve(super::PREFIX_BYTES + message.encoded.len());
         self.encoded.put_u8(0);
         self.encoded.put_u32(u32::try_from(message.bytes).map_err(too_large)?);

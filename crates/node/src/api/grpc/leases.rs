@@ -55,7 +55,7 @@ impl Lease for EtcdApi {
         &self,
         _: Request<Streaming<LeaseKeepAliveRequest>>,
     ) -> Result<Response<Self::LeaseKeepAliveStream>, Status> {
-        Err(Status::internal("renewals do not pass the gRPC library"))
+        Err(Status::internal("lease renewals are not served through the gRPC library"))
     }
 
     async fn lease_time_to_live(

@@ -48,7 +48,7 @@ impl Maintenance for EtcdApi {
         };
         let members = match (action, wanted) {
             (AlarmAction::Activate, AlarmType::Corrupt) => {
-                return Err(Status::unimplemented("only the alarm NOSPACE can be raised"));
+                return Err(Status::unimplemented("only the NOSPACE alarm can be raised"));
             }
             (_, AlarmType::Corrupt) | (AlarmAction::Activate, AlarmType::None) => BTreeSet::new(),
             (AlarmAction::Get, _) => {

@@ -28,7 +28,7 @@ impl EtcdApi {
 /// All services are as healthy as the node, whose name is empty.
 fn check_name(HealthCheckRequest { service }: &HealthCheckRequest) -> Result<(), Status> {
     let is_known = service.is_empty() || service.starts_with("etcdserverpb.");
-    if is_known { Ok(()) } else { Err(Status::not_found("there is no such service")) }
+    if is_known { Ok(()) } else { Err(Status::not_found("unknown service")) }
 }
 
 #[tonic::async_trait]

@@ -40,7 +40,8 @@ impl CallTerms {
             }
             _ => error.into(),
         })?;
-        let malformed = || Status::invalid_argument("`grpc-timeout` must be up to eight digits and a unit");
+        let malformed =
+            || Status::invalid_argument("`grpc-timeout` must be at most eight digits followed by a unit");
         let timeout =
             headers.get(GRPC_TIMEOUT).map(|value| parse_timeout(value.as_bytes()).ok_or_else(malformed));
         Ok(Self { kind, started: Instant::now(), timeout: timeout.transpose()?, requires_leader })

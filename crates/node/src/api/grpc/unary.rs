@@ -34,7 +34,7 @@ fn only_message(mut body: Bytes) -> Result<Bytes, Status> {
     match (body.try_get_u8(), body.try_get_u32()) {
         (Ok(0), Ok(bytes)) if bytes as usize == body.len() => Ok(body),
         (Ok(1), _) => Err(Status::unimplemented("compressed messages are not supported")),
-        _ => Err(Status::internal("the request is not one complete message")),
+        _ => Err(Status::internal("the request must be exactly one complete message")),
     }
 }
 

@@ -150,9 +150,11 @@ impl Activity {
 impl fmt::Display for IdleReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::Unused => "it is not used",
+            Self::Unused => "it is idle",
             Self::Paused => "the client has not read its response for too long",
-            Self::HoldsMemory => "the client does not read its response, and others wait for --answer-memory",
+            Self::HoldsMemory => {
+                "the client is not reading its response, and other requests are waiting for --answer-memory"
+            }
         })
     }
 }

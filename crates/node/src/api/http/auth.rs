@@ -151,7 +151,7 @@ pub(super) async fn change(service: Arc<Service>, request: Request, started: Ins
         }
         AccessRequest::SetQuota(limits) => AccessChange::SetQuota(limits.name.clone(), quota(&limits)),
         AccessRequest::DeleteQuota { name } => AccessChange::DeleteQuota(name),
-        _ => return Err(Problem::bad_request("this node does not know the change")),
+        _ => return Err(Problem::bad_request("this node does not support the requested change")),
     };
     service.change_access(&permit, change, deadline).await?;
     Ok(json(&AccessChangeReport::default()))

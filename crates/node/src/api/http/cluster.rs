@@ -84,14 +84,14 @@ fn others(service: &Service) -> Vec<(NodeId, String)> {
     others.map(|(id, member)| (*id, member.name.clone())).collect()
 }
 
-const NO_REPORT: &str = "it sends what is no report";
+const NO_REPORT: &str = "it sent an invalid report";
 
 /// The next report of a member, or why there is none.
 async fn next_of(reports: &mut MemberReports) -> Result<String, String> {
     match timeout(SILENCE_MAX, reports.next()).await {
         Ok(Some(told)) => told,
-        Ok(None) => Err("it ended the connection".to_owned()),
-        Err(_elapsed) => Err("it does not answer in time".to_owned()),
+        Ok(None) => Err("it closed the connection".to_owned()),
+        Err(_elapsed) => Err("it did not respond in time".to_owned()),
     }
 }
 

@@ -17,7 +17,11 @@ pub(super) fn permission(entry: &PermissionEntry) -> Result<Permission, String> 
         (None, Some(Text(prefix)), None, None) => Keys::prefix(prefix),
         (None, None, Some(Text(from)), None) => Keys::From(from),
         (None, None, Some(Text(from)), Some(Text(to))) => Keys::Range { from, to },
-        _ => return Err("a permission has one of `key`, `prefix` and `from`; `to` goes with `from`".into()),
+        _ => {
+            return Err(
+                "a permission needs exactly one of `key`, `prefix` and `from`; `to` requires `from`".into()
+            );
+        }
     };
     let rights = match entry.access {
         AccessKind::Read => Rights::Read,
@@ -54,7 +58,7 @@ pub fn desired_access(given: &AccessDeclaration) -> Result<DesiredAccess, String
     let mut declaration = Declaration { is_enabled: given.enabled, ..Declaration::default() };
     for role in &given.roles {
         let permissions = match &*role.name {
-            ROOT => Err("it is built in, and may do everything: grant it without declaring it".into()),
+            ROOT => Err("it is built in and has all permissions: grant it without declaring it".into()),
             _ => role.permissions.iter().map(permission).collect(),
         };
         add(&mut declaration.roles, ("role", &role.name), permissions)?;
@@ -97,7 +101,7 @@ fn declared_user(user: &UserDeclaration, declaration: &Declaration) -> Result<De
         .as_ref()
         .is_some_and(|password| !(1..=Password::BYTES_MAX).contains(&password.expose().len()))
     {
-        return Err(format!("its password must have 1 to {} bytes", Password::BYTES_MAX));
+        return Err(format!("its password must be 1 to {} bytes long", Password::BYTES_MAX));
     }
     Ok(DeclaredUser { password_hash: None, roles: user.roles.iter().cloned().collect() })
 }
@@ -105,7 +109,7 @@ fn declared_user(user: &UserDeclaration, declaration: &Declaration) -> Result<De
 fn declared_quota(limits: &QuotaLimits, declaration: &Declaration) -> Result<TenantQuota, String> {
     let quota = quota(limits);
     if quota.prefix.is_empty() || quota.bytes_max.or(quota.keys_max).is_none() {
-        return Err("it needs a prefix, and a limit of bytes or keys".into());
+        return Err("it needs a prefix, and a byte or key limit".into());
     }
     let overlaps = |other: &TenantQuota| {
         other.prefix.starts_with(&quota.prefix) || quota.prefix.starts_with(&other.prefix)

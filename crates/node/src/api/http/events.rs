@@ -42,7 +42,7 @@ pub(super) fn events(service: &Service, request: &Request) -> HttpResult {
 pub(super) fn last_event_id(headers: &HeaderMap) -> Result<Option<u64>, Problem> {
     let Some(value) = headers.get(LAST_EVENT_ID) else { return Ok(None) };
     let number = value.to_str().ok().and_then(|text| text.trim().parse().ok());
-    number.map(Some).ok_or_else(|| Problem::bad_request("Last-Event-ID must be the number of an event"))
+    number.map(Some).ok_or_else(|| Problem::bad_request("Last-Event-ID must be an event number"))
 }
 
 fn event(observed: &Observed) -> Event {

@@ -35,7 +35,7 @@ pub(super) async fn set(service: Arc<Service>, mut request: Request, started: In
     let deadline = service.time(started, parameters.timeout).deadline();
     // An empty body may still have been announced.
     if !is_empty(body, deadline).await? {
-        return Err(Problem::bad_request("`/set` takes key and value from the query and no body"));
+        return Err(Problem::bad_request("`/set` takes no body: pass the key and value in the query"));
     }
     let txn = Txn::put(key, value, Condition::Always);
     took_effect(service.write_as(&permit, Command { action: txn.into(), idempotency_key }, deadline).await?)?;
@@ -90,7 +90,7 @@ pub(super) async fn kv_put(service: Arc<Service>, request: Request, started: Ins
         receive(request.into_body(), Framing::Plain, body_bytes_max, time, &service.request_memory).await?;
     let txn = Txn::put(key, value, condition);
     let action = match (parameters.lease, parameters.ttl_seconds) {
-        (Some(_), Some(_)) => return Err(Problem::bad_request("`lease` and `ttl` do not go together")),
+        (Some(_), Some(_)) => return Err(Problem::bad_request("`lease` and `ttl` are mutually exclusive")),
         (None, Some(ttl_seconds)) => {
             leases::check_ttl(ttl_seconds)?;
             Action::TxnWithLease { ttl_seconds, txn }
@@ -104,7 +104,7 @@ pub(super) async fn kv_put(service: Arc<Service>, request: Request, started: Ins
         service.write_as(&permit, command, deadline).await?
     };
     let (revision, OpResult::Put { create_revision, version, .. }) = took_effect(written)? else {
-        return Err(Problem::internal("a put had the result of another operation"));
+        return Err(Problem::internal("a put returned the result of a different operation"));
     };
     let body =
         format!("{{\"revision\":{revision},\"create_revision\":{create_revision},\"version\":{version}}}\n");
@@ -156,13 +156,13 @@ fn check_target(service: &Service, request: &Request) -> Result<usize, Problem> 
 fn took_effect(result: TxnResult) -> Result<(Revision, OpResult), Problem> {
     let TxnResult { revision, unmet, mut results } = result;
     match (unmet, results.pop()) {
-        (Some(Revision(0)), _) => Err(Problem::precondition_failed("there is no such key")),
+        (Some(Revision(0)), _) => Err(Problem::precondition_failed("no such key")),
         (Some(revision), _) => {
             Err(Problem::precondition_failed(format!("the key is at revision {revision}")))
         }
         (None, Some(OpResult::Delete { deleted: 0, .. })) => Err(Problem::key_not_found()),
         (None, Some(result)) => Ok((revision, result)),
-        (None, None) => Err(Problem::internal("a transaction of one operation had no result")),
+        (None, None) => Err(Problem::internal("a single-operation transaction returned no result")),
     }
 }
 

@@ -37,7 +37,7 @@ pub(super) fn check_ttl(ttl_seconds: u64) -> Result<(), Problem> {
     if (1..=TTL_SECONDS_MAX).contains(&ttl_seconds) {
         return Ok(());
     }
-    Err(Problem::bad_request(format!("a lease lives for 1 to {TTL_SECONDS_MAX} seconds")))
+    Err(Problem::bad_request(format!("a lease TTL must be 1 to {TTL_SECONDS_MAX} seconds")))
 }
 
 /// `GET /v1/leases`.
@@ -74,5 +74,5 @@ pub(super) async fn revoke(service: Arc<Service>, request: Request, started: Ins
 fn lease_of(request: &Request) -> Result<LeaseId, Problem> {
     let path = request.uri().path().strip_prefix(LEASES_PREFIX).unwrap_or_default();
     let id = path.split('/').next().unwrap_or_default();
-    id.parse().map_err(|error| Problem::bad_request(format!("`{id}` is not the id of a lease: {error}")))
+    id.parse().map_err(|error| Problem::bad_request(format!("invalid lease id `{id}`: {error}")))
 }

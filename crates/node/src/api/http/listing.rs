@@ -50,13 +50,15 @@ pub(super) async fn list(service: Arc<Service>, request: Request, started: Insta
     let cursor = parameters.cursor.map(|cursor| Cursor::parse(&cursor, &selection.prefix)).transpose()?;
     let from = match (cursor, parameters.revision) {
         (Some(_), Some(_)) => {
-            return Err(Problem::bad_request("a cursor has its own revision: leave out `revision`"));
+            return Err(Problem::bad_request("a cursor already includes its revision: omit `revision`"));
         }
         (Some(cursor), None) => cursor,
         (None, revision) => Cursor { revision: revision.unwrap_or_default(), last_key: Bytes::new() },
     };
     if are_lines && selection.count_only {
-        return Err(Problem::bad_request("`count_only` has no lines: ask for `application/json`"));
+        return Err(Problem::bad_request(
+            "`count_only` cannot be returned as lines: request `application/json`",
+        ));
     }
     let limit = parameters.limit.unwrap_or(if are_lines { u64::MAX } else { PAGE_KEYS });
     let (consistency, deadline) = (parameters.consistency, time.deadline());
@@ -231,7 +233,7 @@ pub(super) async fn delete(service: Arc<Service>, request: Request, started: Ins
     let result = service.write_as(&permit, Command { action: txn.into(), idempotency_key }, deadline).await?;
     let deleted = match result.results.first() {
         Some(OpResult::Delete { deleted, .. }) => *deleted,
-        _ => return Err(Problem::internal("a deletion had the result of another operation")),
+        _ => return Err(Problem::internal("a delete returned the result of a different operation")),
     };
     Ok(json(&DeletedReport { revision: result.revision, deleted }))
 }

@@ -26,6 +26,7 @@ pub(super) async fn log_level(service: Arc<Service>, request: Request, started: 
         let LogLevel { level } = parse(&bytes)?;
         Service::set_log_level(&level)?;
     }
-    let level = Service::log_level().ok_or_else(|| Problem::not_found("this process writes no log"))?;
+    let level =
+        Service::log_level().ok_or_else(|| Problem::not_found("logging is not enabled in this process"))?;
     Ok(json(&LogLevel { level }))
 }

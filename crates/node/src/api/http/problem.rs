@@ -33,7 +33,7 @@ pub(in crate::api) trait ProblemKinds {
     }
 
     fn method_not_allowed() -> Problem {
-        let detail = "this path does not take this method; `Allow` lists those that it takes";
+        let detail = "method not allowed for this path; `Allow` lists the supported methods";
         problem(StatusCode::METHOD_NOT_ALLOWED, "method_not_allowed", detail)
     }
 
@@ -41,27 +41,28 @@ pub(in crate::api) trait ProblemKinds {
     /// name of its own.
     fn misdirected(host: &str) -> Problem {
         let detail = format!(
-            "this node does not answer for the host `{host}`: use its address, or add the host to --allowed-hosts"
+            "this node does not serve the host `{host}`: use its address, or add the host to \
+             --allowed-hosts"
         );
         problem(StatusCode::MISDIRECTED_REQUEST, "misdirected", detail)
     }
 
     /// A page of another site sent the request.
     fn cross_site() -> Problem {
-        let detail =
-            "a browser sent this for a page of another site, or does not say for which: nothing was changed";
+        let detail = "the browser request is cross-site, or its origin is unknown: nothing was changed";
         problem(StatusCode::FORBIDDEN, "cross_site", detail)
     }
 
     /// The client expects something that this node does not do (RFC 9110, 10.1.1).
     fn expectation_failed() -> Problem {
-        let detail = "`Expect` asks for more than `100-continue`, which is all that is supported";
+        let detail = "unsupported `Expect`: only `100-continue` is supported";
         problem(StatusCode::EXPECTATION_FAILED, "expectation_failed", detail)
     }
 
     /// The body is encoded in a way that this node does not undo.
     fn unsupported_encoding() -> Problem {
-        let detail = "the body has a `Content-Encoding`; it is stored as it comes, so send it as it is";
+        let detail =
+            "`Content-Encoding` is not supported: the body is stored as received, so send it unencoded";
         problem(StatusCode::UNSUPPORTED_MEDIA_TYPE, "unsupported_media_type", detail)
     }
 
@@ -71,7 +72,7 @@ pub(in crate::api) trait ProblemKinds {
     }
 
     fn key_not_found() -> Problem {
-        problem(StatusCode::NOT_FOUND, "key_not_found", "there is no such key")
+        problem(StatusCode::NOT_FOUND, "key_not_found", "no such key")
     }
 
     fn precondition_failed(detail: impl Into<Cow<'static, str>>) -> Problem {

@@ -51,7 +51,7 @@ impl Parameters {
                 return Err(unknown(&name, known));
             };
             if seen & (1 << place) != 0 {
-                return Err(Problem::bad_request(format!("query parameter `{name}` is given twice")));
+                return Err(Problem::bad_request(format!("duplicate query parameter `{name}`")));
             }
             seen |= 1 << place;
             if let "key" | "prefix" = known[place] {
@@ -66,7 +66,7 @@ impl Parameters {
                 "consistency" => parameters.consistency = parse_consistency(&value)?,
                 "expected" => {
                     let index = parse_number(&value).map(LogIndex);
-                    let wrong = || Problem::bad_request("`expected` is not the index of a configuration");
+                    let wrong = || Problem::bad_request("`expected` must be a configuration index");
                     parameters.expected = Some(index.ok_or_else(wrong)?);
                 }
                 "cursor" => parameters.cursor = Some(value.into_owned()),
@@ -76,7 +76,7 @@ impl Parameters {
                 "revision" => parameters.revision = Some(Revision(parse_positive("revision", &value)?)),
                 "lease" => {
                     let wrong =
-                        |error| Problem::bad_request(format!("`lease` is not the id of one: {error}"));
+                        |error| Problem::bad_request(format!("`lease` is not a valid lease id: {error}"));
                     parameters.lease = Some(value.parse().map_err(wrong)?);
                 }
                 "ttl" => parameters.ttl_seconds = Some(parse_ttl(&value)?),
@@ -95,7 +95,7 @@ impl Parameters {
 
 fn unknown(name: &str, known: &[&str]) -> Problem {
     let known = if known.is_empty() { "none".into() } else { known.join(", ") };
-    Problem::bad_request(format!("unknown query parameter `{name}`; known here: {known}"))
+    Problem::bad_request(format!("unknown query parameter `{name}`; supported: {known}"))
 }
 
 fn parse_consistency(value: &str) -> Result<Consistency, Problem> {
@@ -109,7 +109,7 @@ fn parse_consistency(value: &str) -> Result<Consistency, Problem> {
 fn parse_positive(name: &str, value: &str) -> Result<u64, Problem> {
     parse_number(value)
         .filter(|number| *number > 0)
-        .ok_or_else(|| Problem::bad_request(format!("`{name}` is not a number above 0")))
+        .ok_or_else(|| Problem::bad_request(format!("`{name}` must be a positive integer")))
 }
 
 /// `?name`, `?name=true` or `?name=false`.
@@ -131,12 +131,13 @@ fn parse_encoding(value: &str) -> Result<bool, Problem> {
 }
 
 fn parse_timeout(value: &str) -> Result<Duration, Problem> {
-    let wrong = || Problem::bad_request("`timeout` is not a duration above zero such as `500ms` or `1.5s`");
+    let wrong = || Problem::bad_request("`timeout` must be a positive duration such as `500ms` or `1.5s`");
     input::duration(value).filter(|duration| !duration.is_zero()).ok_or_else(wrong)
 }
 
 fn parse_ttl(value: &str) -> Result<u64, Problem> {
-    let wrong = || Problem::bad_request("`ttl` is not a whole number of seconds such as `30`, `30s` or `5m`");
+    let wrong =
+        || Problem::bad_request("`ttl` must be a whole number of seconds such as `30`, `30s` or `5m`");
     input::seconds(value).ok_or_else(wrong)
 }
 
@@ -179,7 +180,7 @@ fn decode(text: &[u8], plus_is_space: bool) -> Result<Cow<'_, [u8]>, Problem> {
             decoded.push(b' ');
         } else {
             let pair = tail.first_chunk::<2>().and_then(|[high, low]| Some(hex(*high)? << 4 | hex(*low)?));
-            decoded.push(pair.ok_or_else(|| Problem::bad_request("`%` is not followed by two hex digits"))?);
+            decoded.push(pair.ok_or_else(|| Problem::bad_request("`%` must be followed by two hex digits"))?);
             rest = &tail[2..];
         }
     }
@@ -199,10 +200,12 @@ pub(super) fn parse_condition(headers: &HeaderMap) -> Result<Condition, Problem>
         (Some(value), None) if value == "*" => Ok(Condition::Present),
         (Some(value), None) => parse_etag(value)
             .map(Condition::ModRevision)
-            .ok_or_else(|| Problem::bad_request("`If-Match` is neither `*` nor one quoted revision")),
+            .ok_or_else(|| Problem::bad_request("`If-Match` must be `*` or one quoted revision")),
         (None, Some(value)) if value == "*" => Ok(Condition::Absent),
-        (None, Some(_)) => Err(Problem::bad_request("`If-None-Match` of a write is not `*`")),
-        (Some(_), Some(_)) => Err(Problem::bad_request("`If-Match` and `If-None-Match` do not go together")),
+        (None, Some(_)) => Err(Problem::bad_request("`If-None-Match` must be `*` on a write")),
+        (Some(_), Some(_)) => {
+            Err(Problem::bad_request("`If-Match` and `If-None-Match` are mutually exclusive"))
+        }
     }
 }
 
@@ -217,7 +220,7 @@ pub(super) fn parse_idempotency_key(headers: &HeaderMap) -> Result<Option<Idempo
     key.filter(|key| key.iter().all(u8::is_ascii_graphic))
         .and_then(|key| IdempotencyKey::new(key).ok())
         .map(Some)
-        .ok_or_else(|| Problem::bad_request("`Idempotency-Key` is not 1 to 64 visible ASCII characters"))
+        .ok_or_else(|| Problem::bad_request("`Idempotency-Key` must be 1 to 64 visible ASCII characters"))
 }
 
 /// What a quoted string holds, from behind the opening quote to the closing one; only quotes and backslashes are
@@ -241,7 +244,7 @@ fn single<'a>(headers: &'a HeaderMap, name: &HeaderName) -> Result<Option<&'a He
     let mut values = headers.get_all(name).iter();
     let first = values.next();
     if values.next().is_some() {
-        return Err(Problem::bad_request(format!("header `{name}` is given twice")));
+        return Err(Problem::bad_request(format!("duplicate header `{name}`")));
     }
     Ok(first)
 }
@@ -287,21 +290,21 @@ mod tests {
         let refused = |query: &str| detail(Parameters::parse(Some(query), &ALL));
         assert_eq!(
             refused("kye=a"),
-            "unknown query parameter `kye`; known here: key, value, consistency, timeout"
+            "unknown query parameter `kye`; supported: key, value, consistency, timeout"
         );
-        assert_eq!(refused("key=a&key=b"), "query parameter `key` is given twice");
+        assert_eq!(refused("key=a&key=b"), "duplicate query parameter `key`");
         assert_eq!(refused("value=%ff"), "the query is not UTF-8");
         for bad in ["key=%", "key=%4", "key=%4g", "key=%+1"] {
-            assert_eq!(refused(bad), "`%` is not followed by two hex digits", "{bad}");
+            assert_eq!(refused(bad), "`%` must be followed by two hex digits", "{bad}");
         }
         let bad = "`consistency` is neither `linearizable` nor `stale`";
         assert_eq!(refused("consistency=strong"), bad);
         for bad in ["", "2", "s", "ms", "0s", "-1s", "1,5s", "1y", "99999999999999999999s"] {
             let query = format!("timeout={bad}");
-            assert!(refused(&query).starts_with("`timeout` is not a duration above zero"), "{bad}");
+            assert!(refused(&query).starts_with("`timeout` must be a positive duration"), "{bad}");
         }
         let none = detail(Parameters::parse(Some("key=a"), &[]));
-        assert_eq!(none, "unknown query parameter `key`; known here: none");
+        assert_eq!(none, "unknown query parameter `key`; supported: none");
     }
 
     #[test]
@@ -335,7 +338,7 @@ mod tests {
             ["", "\"\"", "\"", "\"a", "\"a\"b\"", r#""a\""#, r#""a\b""#, "a b", "\"a b\"", &long, &quoted]
         {
             let problem = parse(bad.as_bytes()).unwrap_err();
-            assert_eq!(problem.detail, "`Idempotency-Key` is not 1 to 64 visible ASCII characters", "{bad}");
+            assert_eq!(problem.detail, "`Idempotency-Key` must be 1 to 64 visible ASCII characters", "{bad}");
         }
         assert!(parse(b"\xc3\xa4").is_err());
         assert_eq!(quote(&IdempotencyKey::new(&b"\xff"[..]).unwrap()), None);
@@ -358,7 +361,7 @@ mod tests {
         assert_eq!(condition(&[(no.clone(), "*")]), Ok(Condition::Absent));
         for bad in ["12", "W/\"12\"", "\"1\",\"2\"", "\"\"", "\"", "\"-1\"", "\"+1\"", ""] {
             let answer = condition(&[(yes.clone(), bad)]);
-            assert_eq!(answer, Err("`If-Match` is neither `*` nor one quoted revision".into()), "{bad}");
+            assert_eq!(answer, Err("`If-Match` must be `*` or one quoted revision".into()), "{bad}");
         }
         assert!(condition(&[(no.clone(), "\"1\"")]).is_err());
         assert!(condition(&[(no.clone(), "*"), (yes, "*")]).is_err());

@@ -55,9 +55,10 @@ impl Scenarios {
     pub(super) async fn tell(&self, request: Request) -> HttpResult {
         let seed = Parameters::parse(request.uri().query(), &["seed"])?.seed.unwrap_or(1);
         let name = request.uri().path().strip_prefix(SCENARIOS_PREFIX).unwrap_or_default().to_owned();
-        let _turn = self.0.waiting.try_acquire().map_err(|_| {
-            ServiceError::new(ErrorCode::Overloaded, "too many scenarios are asked for at one time")
-        })?;
+        let _turn =
+            self.0.waiting.try_acquire().map_err(|_| {
+                ServiceError::new(ErrorCode::Overloaded, "too many concurrent scenario requests")
+            })?;
         let (state, mut told) = (Arc::clone(&self.0), Arc::clone(&self.0.told).lock_owned().await);
         // The lock is kept until the story is told, also if its client is gone by then.
         let story = spawn_blocking(move || {
@@ -72,7 +73,7 @@ impl Scenarios {
             Some(story)
         });
         let story = story.await.map_err(|error| Problem::internal(error.to_string()))?;
-        story.map(answer).ok_or_else(|| Problem::not_found("there is no such scenario"))
+        story.map(answer).ok_or_else(|| Problem::not_found("no such scenario"))
     }
 }
 

@@ -215,7 +215,7 @@ async fn accept(
             Err(error) => {
                 if warned.is_none_or(|at| at.elapsed() >= WARN_INTERVAL) {
                     warned = Some(Instant::now());
-                    tracing::warn!(%error, "cannot accept connections; trying again");
+                    tracing::warn!(%error, "cannot accept connections; retrying");
                 }
                 sleep(ACCEPT_RETRY).await;
             }
@@ -339,10 +339,10 @@ async fn serve_connection(
             tokio::select! {
                 biased;
                 ended = connection.as_mut() => return ended.unwrap_or_else(|error| log_failure(&*error, &activity)),
-                () = &mut must_close => return activity.log_close("the port is full, and it was idle longest"),
+                () = &mut must_close => return activity.log_close("the connection limit was reached, and it was idle the longest"),
                 changed = phase.changed() => match *phase.borrow_and_update() {
                     ServePhase::Drain if changed.is_ok() => connection.as_mut().graceful_shutdown(),
-                    _ => return activity.log_close("the node stops, and --shutdown-timeout has passed"),
+                    _ => return activity.log_close("the node is stopping, and --shutdown-timeout has passed"),
                 },
                 // One coarse timer a connection instead of one a request.
                 _ = idle_check.tick() => {
@@ -367,7 +367,7 @@ fn log_failure(error: &(dyn Error + 'static), activity: &Activity) {
             return activity.log_abort(error);
         }
         if io.is_some_and(|error| error.kind() == io::ErrorKind::QuotaExceeded) {
-            return activity.log_abort("the client resets too many streams");
+            return activity.log_abort("the client reset too many streams");
         }
         if cause.downcast_ref().is_some_and(hyper::Error::is_timeout)
             || io.is_some_and(|error| error.kind() == io::ErrorKind::TimedOut)

@@ -63,7 +63,7 @@ pub(super) fn check(service: &Service, request: &Request) -> HttpResult {
             let is_voter = status.is_some_and(|status| status.configuration.is_voter(status.node_id));
             reason(!is_voter, "this node is not a voter")
         }
-        _ => return Err(Problem::not_found("there is no such check")),
+        _ => return Err(Problem::not_found("no such check")),
     };
     Ok(probe(request, &[(name, reasons)]))
 }

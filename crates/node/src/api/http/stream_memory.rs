@@ -103,7 +103,7 @@ impl StreamMemory {
 
     fn take(&self, bytes: usize) -> Result<StreamPermit, ServiceError> {
         try_take(&self.own, bytes).or_else(|| try_take(&self.pool.0, bytes)).ok_or_else(|| {
-            ServiceError::new(ErrorCode::Overloaded, "the memory for streams (--stream-memory) is in use")
+            ServiceError::new(ErrorCode::Overloaded, "stream memory (--stream-memory) is exhausted")
         })
     }
 
@@ -116,7 +116,7 @@ impl StreamMemory {
             None => window_and_frame + UNANNOUNCED_BYTES,
         };
         let window = try_take(&self.window, bytes).ok_or_else(|| {
-            ServiceError::new(ErrorCode::Overloaded, "too many large requests wait on this connection")
+            ServiceError::new(ErrorCode::Overloaded, "too many large requests are queued on this connection")
         })?;
         Ok(Some([window, self.take(bytes)?]))
     }

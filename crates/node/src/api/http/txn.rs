@@ -76,12 +76,10 @@ fn parse_compare(compare: &CompareRequest) -> Result<Compare, Problem> {
         }
         (TargetName::ModRevision, Operand::Number(number)) => CompareTarget::ModRevision(Revision(*number)),
         (TargetName::Value, Operand::Number(_)) => {
-            return Err(Problem::bad_request("the operand of a condition on `value` is a text"));
+            return Err(Problem::bad_request("a condition on `value` needs a string operand"));
         }
         (_, Operand::Text(_)) => {
-            return Err(Problem::bad_request(
-                "the operand of a condition on a revision or version is a number",
-            ));
+            return Err(Problem::bad_request("a condition on a revision or version needs a numeric operand"));
         }
     };
     let relation = match relation {
@@ -97,7 +95,7 @@ fn parse_keys(key: Option<&Text>, prefix: Option<&Text>) -> Result<Keys, Problem
     match (key, prefix) {
         (Some(Text(key)), None) => Ok(Keys::One(key.clone())),
         (None, Some(Text(prefix))) => Ok(Keys::prefix(prefix)),
-        _ => Err(Problem::bad_request("an operation or a condition has either `key` or `prefix`")),
+        _ => Err(Problem::bad_request("an operation or condition needs exactly one of `key` and `prefix`")),
     }
 }
 

@@ -41,7 +41,9 @@ pub(super) async fn watch(service: Arc<Service>, request: Request, started: Inst
             Keys::One(key)
         }
         (None, prefix) => Keys::prefix(&prefix.unwrap_or_default()),
-        (Some(_), Some(_)) => return Err(Problem::bad_request("a watch has either `key` or `prefix`")),
+        (Some(_), Some(_)) => {
+            return Err(Problem::bad_request("a watch needs exactly one of `key` and `prefix`"));
+        }
     };
     let since = last_event_id(request.headers())?.map(Revision).or(parameters.since);
     let watch = service.watch_as(&permit, keys, since, service.time(started, None).deadline()).await?;

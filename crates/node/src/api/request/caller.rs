@@ -67,7 +67,7 @@ fn presented(value: &HeaderValue) -> Presented<'_> {
         Some((scheme, pair)) if scheme.eq_ignore_ascii_case("basic") => {
             basic(pair.trim()).unwrap_or(Presented::Malformed("`Basic` needs NAME:PASSWORD in base64"))
         }
-        Some(_) => Presented::Malformed("the scheme is neither `Bearer` nor `Basic`"),
+        Some(_) => Presented::Malformed("the scheme must be `Bearer` or `Basic`"),
     }
 }
 

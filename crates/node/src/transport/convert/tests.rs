@@ -176,9 +176,9 @@ fn refuses_malformed_appends() {
         |a| a.prev = Some(position_to_wire(at(10, 6))),
         "term 6 of prev is above the message's term 5",
     );
-    check_append(|a| a.prev = Some(position_to_wire(at(9, 3))), "entry 11 where 10 should follow");
-    check_append(|a| drop(a.entries.remove(1)), "entry 13 where 12 should follow");
-    check_append(|a| a.entries.swap(0, 1), "entry 12 where 11 should follow");
+    check_append(|a| a.prev = Some(position_to_wire(at(9, 3))), "found entry 11, expected 10");
+    check_append(|a| drop(a.entries.remove(1)), "found entry 13, expected 12");
+    check_append(|a| a.entries.swap(0, 1), "found entry 12, expected 11");
     check_append(|a| a.entries[0].term = 0, "term 0 is out of range");
     check_append(|a| a.entries[0].term = 2, "entry 11 of term 2 follows one of term 3");
     check_append(|a| a.entries[1].term = 6, "term 6 of an entry is above the message's term 5");
@@ -221,7 +221,7 @@ fn refuses_malformed_messages_of_other_kinds() {
             prev: Some(position_to_wire(at(4, 2))),
             hint: Some(position_to_wire(at(5, 2))),
         }),
-        "hint 5@2 lies after the rejected position 4@2",
+        "hint 5@2 is after the rejected position 4@2",
     );
     let appended = proto::Appended { term: 1, session: 1, match_index: u64::MAX, round: 0, stickiness_ms: 0 };
     check(Body::Appended(appended), "index 18446744073709551615 is out of range");

@@ -64,13 +64,13 @@ async fn a_node_waits_for_the_others_by_name() {
     let addresses = Addresses::default();
     let a = start(&addresses, "a", 1, Arc::default()).await;
     let forming = a.bootstrap();
-    a.wait_for_reason("waiting for b, c to answer").await;
+    a.wait_for_reason("waiting for b, c to respond").await;
     let _b = start(&addresses, "b", 2, Arc::default()).await;
-    a.wait_for_reason("waiting for c to answer").await;
+    a.wait_for_reason("waiting for c to respond").await;
     // A wrong address.
     let b_port = addresses.0.lock().unwrap()["b"].clone();
     addresses.0.lock().unwrap().insert("c".into(), b_port);
-    a.wait_for_reason("given for c, is answered by b").await;
+    a.wait_for_reason("the address of c, is served by b").await;
     forming.abort();
 }
 
@@ -82,7 +82,7 @@ async fn a_failed_store_ends_the_bootstrap() {
     let _b = start(&addresses, "b", 2, Arc::default()).await;
     let _c = start(&addresses, "c", 3, Arc::default()).await;
     let error = a.bootstrap().await.unwrap().unwrap_err();
-    assert_eq!(error.to_string(), "cannot remember the cluster: disk full");
+    assert_eq!(error.to_string(), "cannot persist the cluster identity: disk full");
 }
 
 #[tokio::test]
@@ -101,9 +101,9 @@ async fn founding_is_refused_to_strangers() {
         assert!(status.message().contains(text), "{status}");
     };
     let both = founders(&[(1, "a"), (2, "b")]);
-    check(5, 1, both.clone(), "its data directory was emptied").await;
-    check(2, 1, both, "the nonce is not the newest").await;
-    check(2, 0, founders(&[(1, "a"), (2, "b")]), "the nonce is not the newest").await;
-    check(2, 1, founders(&[(2, "b")]), "founding by no member").await;
+    check(5, 1, both.clone(), "its data directory was wiped").await;
+    check(2, 1, both, "the nonce is stale").await;
+    check(2, 0, founders(&[(1, "a"), (2, "b")]), "the nonce is stale").await;
+    check(2, 1, founders(&[(2, "b")]), "the founder is not a voter").await;
     assert_eq!(*b.disk.standing.lock().unwrap(), Standing::Empty);
 }

@@ -32,7 +32,7 @@ async fn a_stranger_hears_nothing() {
     // It knows where b is, and b knows another node under its name.
     let (to_b, _to_a) = (stranger.run(X, &[(2, "b")]), b.run(X, &[(1, "a")]));
     let refused = to_b.peers.reports(NodeId(2)).next().await.unwrap().unwrap_err();
-    assert!(refused.contains("no stream from this sender was admitted"), "{refused}");
+    assert!(refused.contains("no stream from this sender has been admitted"), "{refused}");
     let unknown = to_b.peers.reports(NodeId(7)).next().await.unwrap().unwrap_err();
     assert!(unknown.contains("no address is known"), "{unknown}");
 }

@@ -64,8 +64,8 @@ async fn nothing_of_a_node_that_nobody_knows_reaches_the_core() {
     for message in attacks() {
         // An invented node; one with the name of a member; one with a member's id.
         for (from, name, why) in [
-            (99, "mallory", "nobody here knows node 0000000000000063"),
-            (99, "b", "nobody here knows node 0000000000000063"),
+            (99, "mallory", "unknown node 0000000000000063"),
+            (99, "b", "unknown node 0000000000000063"),
             (2, "mallory", "node 0000000000000002 is b, not mallory"),
         ] {
             let status = refused(&mut client, attack(from, name, 1, message.clone())).await;
@@ -95,7 +95,7 @@ async fn nobody_but_its_own_cluster_binds_an_empty_node() {
     let invented = |from, name| attack(from, name, 2, convert::to_wire(message(1)));
     let unknown = |status: tonic::Status| {
         assert_eq!(status.code(), Code::FailedPrecondition, "{status}");
-        assert!(status.message().contains("nobody here knows"), "{status}");
+        assert!(status.message().contains("which claims to be"), "{status}");
     };
     for name in ["mallory", "a"] {
         unknown(refused(&mut client, invented(1, name)).await);
@@ -138,7 +138,7 @@ async fn a_leader_that_only_another_member_knows_is_heard() {
     let frame = || attack(4, "d", 2, convert::to_wire(message(3)));
     let a_traffic = a.run(X, &old);
     let status = refused(&mut client, frame()).await;
-    assert!(status.message().contains("none of a, c says that it is a member"), "{status}");
+    assert!(status.message().contains("none of a, c confirms that it is a member"), "{status}");
     // a learns of it first.
     a_traffic.peers.set_peers(&names(&[(1, "a"), (2, "b"), (4, "d")]));
     loop {
@@ -196,7 +196,7 @@ async fn under_a_secret_members_are_who_their_certificates_say() {
     for message in attacks() {
         let status = refused(&mut client, attack(2, "b", 1, message)).await;
         assert_eq!(status.code(), Code::PermissionDenied, "{status}");
-        assert!(status.message().contains("its certificate is another member's"), "{status}");
+        assert!(status.message().contains("its certificate belongs to another member"), "{status}");
     }
     let route = Some(proto::Route::new(X, NodeId(2), NodeId(1)));
     let offer = proto::SnapshotHeader { route, ..proto::SnapshotHeader::default() };

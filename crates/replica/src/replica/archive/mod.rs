@@ -31,10 +31,10 @@ pub enum ArchiveError {
     #[error("it is damaged: {0}")]
     Damaged(&'static str),
     /// A later version wrote it.
-    #[error("it has format {0}, which only a later version reads")]
+    #[error("it has format {0}, which requires a newer version")]
     Format(u32),
     /// Its entries need a later version.
-    #[error("it needs feature level {0}, which only a later version has")]
+    #[error("it needs feature level {0}, which requires a newer version")]
     Level(FeatureLevel),
     /// It belongs to another cluster than the backup.
     #[error("it belongs to cluster {0}")]

@@ -82,13 +82,13 @@ impl PageHead {
         let (entries, stamps, body_bytes) =
             (head.get_u32_le(), head.get_u32_le(), head.get_u32_le() as usize);
         if body_bytes > BODY_BYTES_MAX || !(1..INDEX_MAX).contains(&first) {
-            return Err(ArchiveError::Damaged("a page has an impossible header"));
+            return Err(ArchiveError::Damaged("a page has an invalid header"));
         }
         let size_bytes = HEAD_BYTES + body_bytes + CRC_BYTES;
         let Some(page) = bytes.get(..size_bytes) else { return Ok(None) };
         let (checked, mut crc) = page.split_at(size_bytes - CRC_BYTES);
         if crc32c(checked) != crc.get_u32_le() {
-            return Err(ArchiveError::Damaged("a page has a wrong checksum"));
+            return Err(ArchiveError::Damaged("a page has a bad checksum"));
         }
         let (first, next) = (LogIndex(first), LogIndex(first + u64::from(entries)));
         Ok(Some(Self { cluster_id, first, next, size_bytes, level, stamps }))
@@ -154,7 +154,7 @@ impl ArchivePage {
             let revision = Revision(body.try_get_u64_le()?);
             let digest = StateDigest { scheme: body.try_get_u32_le()?, value: body.try_get_u64_le()? };
             if !(stamps.last().map_or(head.first, |last| last.index.next())..head.next).contains(&index) {
-                return Err(ArchiveError::Damaged("a page has a stamp that is out of place"));
+                return Err(ArchiveError::Damaged("a page has a misplaced stamp"));
             }
             stamps.push(StateStamp { index, unix_ms, revision, digest });
         }

@@ -25,8 +25,8 @@ const PIECE_BYTES: usize = 4 << 20;
 /// The cluster's feature level is above that of this program.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "this program understands feature level {understood}, and the cluster has feature level {needed}: use a version \
-     that is at least as new as the other members'"
+    "this version supports feature level {understood}, but the cluster is at feature level {needed}: use a \
+     version at least as new as the other members'"
 )]
 pub struct Outdated {
     /// The cluster's level.

@@ -22,7 +22,7 @@ pub enum SurvivorError {
     #[error(transparent)]
     Unappliable(#[from] Unappliable),
     /// An entry that is to be skipped, and need not be.
-    #[error("nothing was changed: entry {index} is not to be skipped, {why}")]
+    #[error("nothing was changed: cannot skip entry {index}, because {why}")]
     NotSkipped {
         /// The entry.
         index: LogIndex,
@@ -69,7 +69,7 @@ pub fn survivor<F: Files, S: StateStore>(
     let mut apply = Apply::new(SharedStore::new(read_store(&state)?), PendingLoads::default(), covered);
     let outside = |index: &&LogIndex| **index <= apply.applied() || **index > last;
     if let Some(index) = skip.iter().find(outside) {
-        let why = "the log holds no such entry that is not part of the saved state";
+        let why = "the log has no such entry after the saved state";
         return Err(SurvivorError::NotSkipped { index: *index, why });
     }
     while apply.applied() < last {

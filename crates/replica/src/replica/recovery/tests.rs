@@ -144,7 +144,7 @@ fn check_cut_short(term: u64, expected: HardState) {
     state.commit(Checkpoint { installed: false, ..checkpoint }).unwrap();
     drop((lock, wal, state));
     let error = open(root.path()).into_parts().map(drop).unwrap_err();
-    assert!(error.exit_code() == 3 && error.to_string().contains("the log lost its end"), "{error}");
+    assert!(error.exit_code() == 3 && error.to_string().contains("the log is truncated"), "{error}");
 }
 
 #[test]
@@ -154,7 +154,7 @@ fn a_log_that_begins_above_the_state_is_damage() {
     wal.compact(LogIndex(60)).unwrap();
     drop((lock, wal, state));
     let error = open(root.path()).into_parts().map(drop).unwrap_err();
-    assert!(error.exit_code() == 3 && error.to_string().contains("the state lost its end"), "{error}");
+    assert!(error.exit_code() == 3 && error.to_string().contains("the state is truncated"), "{error}");
 }
 
 /// A log of the only voter: its configuration, and an entry of each of these times.

@@ -90,13 +90,13 @@ pub enum FileError {
     #[error("cannot be read: {0}")]
     Io(io::Error),
     /// Its first bytes are not those of a snapshot.
-    #[error("is not a snapshot of kuberaft or of etcd")]
+    #[error("is not a kuberaft or etcd snapshot")]
     NotASnapshot,
     /// Another version wrote it.
-    #[error("has format {0}, this version reads formats {BACKUP_FORMAT} and {FORMAT}")]
+    #[error("has format {0}, but this version reads formats {BACKUP_FORMAT} and {FORMAT}")]
     Format(u32),
     /// It ends too early.
-    #[error("is damaged: it ends in the middle, at byte {0}")]
+    #[error("is damaged: it is truncated at byte {0}")]
     CutOff(u64),
     /// Something in it was changed.
     #[error("is damaged at byte {at}: {what}")]
@@ -121,7 +121,7 @@ impl About {
             .map_err(|_| format!("the digest is {:?} instead of 16 hex digits", self.state_hash))?;
         let numbers = [self.position.index.0, self.position.term.0, self.time.0, self.revision.0];
         if let Some(number) = numbers.iter().find(|number| **number >= NUMBER_MAX) {
-            return Err(format!("{number} is larger than any index, term, time or revision can be"));
+            return Err(format!("{number} is out of range for an index, term, time or revision"));
         }
         Ok(Header {
             id: self.id,
@@ -366,14 +366,14 @@ impl<R: Read> SnapshotReader<R> {
     fn read_chunk(&mut self) -> Result<Chunk, FileError> {
         let number = self.from.u64()?;
         if number != self.totals.chunks {
-            let what = format!("chunk {number} where {} should follow", self.totals.chunks);
+            let what = format!("found chunk {number}, expected {}", self.totals.chunks);
             return Err(self.from.damaged(what));
         }
         let length = self.from.length(CHUNK_BYTES_MAX, "a chunk")?;
         let records = Bytes::from(self.from.bytes(length)?);
         let crc = self.from.u32()?;
         if crc != Chunk::checksum(self.about.id, number, &records) {
-            return Err(self.from.damaged(format!("chunk {number} has a wrong checksum")));
+            return Err(self.from.damaged(format!("chunk {number} has a bad checksum")));
         }
         let count = if self.is_legacy {
             LegacyBackup::count(records.clone())
@@ -392,10 +392,10 @@ impl<R: Read> SnapshotReader<R> {
         let said = Totals { chunks, records, bytes };
         let expected = self.from.crc;
         if self.from.u32()? != expected {
-            return Err(self.from.damaged("the checksum of the whole file is wrong"));
+            return Err(self.from.damaged("the file has a bad checksum"));
         }
         if said != self.totals {
-            return Err(self.from.damaged(format!("it holds {:?} and says {said:?}", self.totals)));
+            return Err(self.from.damaged(format!("it contains {:?}, but declares {said:?}", self.totals)));
         }
         self.is_at_end = true;
         self.check_end()
@@ -409,7 +409,11 @@ impl<R: Read> SnapshotReader<R> {
         let limit = SEALED_SECTOR_BYTES as u64 + SEAL_BYTES as u64 + 1;
         (&mut self.from.from).take(limit).read_to_end(&mut rest).map_err(FileError::Io)?;
         let is_seal = rest.len() == zeros + SEAL_BYTES && rest[..zeros].iter().all(|byte| *byte == 0);
-        if rest.is_empty() || is_seal { Ok(()) } else { Err(self.from.damaged("something follows the end")) }
+        if rest.is_empty() || is_seal {
+            Ok(())
+        } else {
+            Err(self.from.damaged("trailing bytes after the end"))
+        }
     }
 }
 
@@ -429,7 +433,7 @@ impl<R: Read> ChecksumReader<R> {
     fn length(&mut self, max: usize, of: &str) -> Result<usize, FileError> {
         let length = self.u32()? as usize;
         if length > max {
-            return Err(self.damaged(format!("{of} of {length} bytes, at most {max} are possible")));
+            return Err(self.damaged(format!("{of} of {length} bytes exceeds the limit of {max}")));
         }
         Ok(length)
     }
@@ -514,7 +518,7 @@ mod tests {
             assert!(matches!(error, FileError::CutOff(_) | FileError::NotASnapshot), "{end}: {error}");
         }
         let longer = [&bytes[..], b"!"].concat();
-        assert!(read(&longer).unwrap_err().to_string().contains("something follows the end"));
+        assert!(read(&longer).unwrap_err().to_string().contains("trailing bytes after the end"));
         let mut sealed = bytes;
         sealed.resize(sealed.len().next_multiple_of(SEALED_SECTOR_BYTES), 0);
         sealed.extend([7; SEAL_BYTES]);

@@ -68,7 +68,7 @@ impl<G: Staging> IncomingSnapshot<G> {
             return Err(SnapshotRefused::NotNow("a chunk is missing before this one"));
         }
         if chunk.crc != Chunk::checksum(self.header.id, chunk.number, &chunk.records) {
-            return Err(SnapshotRefused::NotNow("a chunk was changed on its way"));
+            return Err(SnapshotRefused::NotNow("a chunk was corrupted in transit"));
         }
         self.bytes += chunk.records.len() as u64;
         if chunk.records.len() > CHUNK_BYTES_MAX || self.bytes > self.header.bytes_max {
@@ -98,7 +98,7 @@ impl<G: Staging> IncomingSnapshot<G> {
             Record::Row(row) => self.check_row(row),
             Record::Compaction(revision) => self.check_compaction(*revision),
             Record::Quota(quota) if quota.index > self.header.snapshot.position.index => {
-                Err("a quota that was set later")
+                Err("a quota that was set after the snapshot")
             }
             Record::Quota(_) => Ok(()),
             Record::Lease(lease) => self.check_lease(lease),
@@ -110,7 +110,7 @@ impl<G: Staging> IncomingSnapshot<G> {
     fn check_compaction(&mut self, revision: Revision) -> Result<(), &'static str> {
         let is_first = self.compacted == Revision(0) && self.last_row == RowRevision::default();
         if !is_first || revision == Revision(0) || revision > self.header.revision {
-            return Err("a compaction that no state has");
+            return Err("an invalid compaction");
         }
         self.compacted = revision;
         Ok(())
@@ -121,13 +121,13 @@ impl<G: Staging> IncomingSnapshot<G> {
         if is_before_rows && lease.ttl_seconds > 0 && lease.index <= self.header.snapshot.position.index {
             Ok(())
         } else {
-            Err("a lease that no state has")
+            Err("an invalid lease")
         }
     }
 
     fn check_row(&mut self, row: &Row) -> Result<(), &'static str> {
         if self.last_outcome.0 > LogIndex(0) {
-            return Err("a row behind the outcomes");
+            return Err("a row after the outcomes");
         }
         let (at, created) = (row.revision(), row.create_revision());
         if at <= self.last_row || at.main > self.header.revision {
@@ -140,7 +140,7 @@ impl<G: Staging> IncomingSnapshot<G> {
         let is_possible = (first..=at.main).contains(&created) && (1..VERSION_END).contains(&row.version());
         let is_possible = if row.is_deletion() { at.main >= self.compacted } else { is_possible };
         if row.key().is_empty() || !is_possible {
-            return Err("a row that no write makes");
+            return Err("an invalid row");
         }
         self.last_row = at;
         Ok(())
@@ -156,13 +156,13 @@ impl<G: Staging> IncomingSnapshot<G> {
             return Ok(());
         }
         if outcome.time < time || outcome.time > self.header.snapshot.time {
-            return Err("an outcome of another time");
+            return Err("an outcome with an invalid time");
         }
         if outcome.key.is_empty() || outcome.key.len() > IdempotencyKey::BYTES_MAX {
-            return Err("an outcome that no request has");
+            return Err("an invalid outcome");
         }
         if !self.outcomes.insert(Bytes::copy_from_slice(&outcome.key)) {
-            return Err("two outcomes of one request");
+            return Err("two outcomes for one request");
         }
         self.last_outcome = (outcome.index, outcome.time);
         Ok(())

@@ -123,7 +123,7 @@ pub enum SnapshotRefused {
     #[error("{0}")]
     NotNow(&'static str),
     /// The same, once there is more disk space.
-    #[error("no room for a snapshot: {0}")]
+    #[error("not enough disk space for a snapshot: {0}")]
     NoRoom(String),
     /// The disk failed; the process ends.
     #[error(transparent)]

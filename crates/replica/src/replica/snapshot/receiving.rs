@@ -68,11 +68,11 @@ impl<G: Staging> Receiving<G> {
             }
             let age = |header: &Header| (header.term, header.snapshot.position.index);
             if age(&incoming.header) > age(&header) {
-                return Err(SnapshotRefused::Outdated("a newer snapshot is on its way"));
+                return Err(SnapshotRefused::Outdated("a newer snapshot is being received"));
             }
         }
         if !self.shelf.is_empty() {
-            return Err(SnapshotRefused::NotNow("another snapshot waits to be installed"));
+            return Err(SnapshotRefused::NotNow("another snapshot is waiting to be installed"));
         }
         self.incoming = None;
         self.check_room(G::disk_bytes_max(header.bytes_max), free_bytes)?;
@@ -98,7 +98,7 @@ impl<G: Staging> Receiving<G> {
     ) -> Result<Option<Event>, SnapshotRefused> {
         let is_meant = |incoming: &mut IncomingSnapshot<G>| incoming.header.id == id && incoming.from == from;
         let Some(mut incoming) = self.incoming.take_if(is_meant) else {
-            return Err(SnapshotRefused::Outdated("another snapshot took its place"));
+            return Err(SnapshotRefused::Outdated("another snapshot replaced it"));
         };
         self.touched = now;
         match incoming.take(chunk) {

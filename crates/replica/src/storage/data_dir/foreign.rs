@@ -134,7 +134,7 @@ impl Foreign {
             }
             Self::InnerFolder => {
                 let parent = quoted(root.parent().unwrap_or(&root));
-                format!("it is a folder inside of a node's data directory; use --data-dir {parent}")
+                format!("it is a subdirectory of a node's data directory; use --data-dir {parent}")
             }
         }
     }

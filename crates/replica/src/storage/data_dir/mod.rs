@@ -251,7 +251,7 @@ impl DataDir {
         match self.identity.cluster_id {
             Some(recorded) if recorded == cluster_id => return Ok(()),
             Some(recorded) => {
-                let what = format!("it is of cluster {recorded}, not {cluster_id}");
+                let what = format!("it belongs to cluster {recorded}, not {cluster_id}");
                 return Err(StorageError::Identity { path: self.data.clone(), what });
             }
             None => {}
@@ -306,7 +306,8 @@ impl DataDir {
             (None, true) => {
                 let owner = Wal::owner(&OsFiles, &wal)?;
                 if owner.node_id != self.identity.node_id {
-                    let what = format!("the log is of {owner}, the directory of {}", self.identity.node_id);
+                    let what =
+                        format!("the log belongs to {owner}, but the directory to {}", self.identity.node_id);
                     return Err(StorageError::Identity { path: wal, what });
                 }
                 self.record_cluster(owner.cluster_id)
@@ -390,7 +391,8 @@ fn prepare(root: &Path, identity: &Identity, audit: &[AuditRecord]) -> Result<Pa
 }
 
 fn random(path: &Path) -> Result<u64, StorageError> {
-    getrandom::u64().map_err(|error| StorageError::disk("draw a node id for", path)(io::Error::other(error)))
+    getrandom::u64()
+        .map_err(|error| StorageError::disk("generate a node id for", path)(io::Error::other(error)))
 }
 
 #[derive(Deserialize)]

@@ -19,7 +19,7 @@ pub struct Place {
 
 impl std::fmt::Display for Place {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "StatefulSet {} of namespace {}", self.stateful_set, self.namespace)
+        write!(f, "StatefulSet {} in namespace {}", self.stateful_set, self.namespace)
     }
 }
 

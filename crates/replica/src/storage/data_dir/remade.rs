@@ -58,7 +58,7 @@ pub struct NewData {
 pub fn claim_empty(root: &Path) -> Result<Lock, StorageError> {
     fs::create_dir_all(root).map_err(StorageError::disk("create", root))?;
     if let Some(name) = first_content(root)? {
-        let what = format!("it is not empty: there is {:?} in it", name.display().to_string());
+        let what = format!("it is not empty (it contains {:?})", name.display().to_string());
         return Err(StorageError::Identity { path: root.to_owned(), what });
     }
     Lock::acquire(root, &mut |_| std::ops::ControlFlow::Break(()))

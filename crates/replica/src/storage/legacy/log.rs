@@ -35,7 +35,7 @@ pub(super) fn decode_header(bytes: &[u8]) -> Result<(SegmentHeader, u32), Header
     let (covered, rest) = bytes.split_first_chunk::<HEADER_BYTES>().ok_or_else(too_short)?;
     let crc = u32::from_le_bytes(*rest.first_chunk().ok_or_else(too_short)?);
     if !covered.starts_with(b"kuberaft") || crc != crc32c(covered) {
-        return Err(HeaderError::Damaged("bad checksum of the segment header"));
+        return Err(HeaderError::Damaged("bad checksum in the segment header"));
     }
     let [format, flags] = [2, 3].map(|at| u32::from_le_bytes(covered.as_chunks().0[at]));
     if format != LOG_FORMAT {
@@ -43,7 +43,7 @@ pub(super) fn decode_header(bytes: &[u8]) -> Result<(SegmentHeader, u32), Header
     }
     let [node, cluster, sequence, record, index, index_term, time, term, vote, commit, previous] =
         std::array::from_fn(|at| u64::from_le_bytes(covered.as_chunks().0[2 + at]));
-    let impossible = || HeaderError::Damaged("a number in the segment header that no log has");
+    let impossible = || HeaderError::Damaged("a number in the segment header is out of range");
     let header = SegmentHeader {
         owner: Owner { node_id: NodeId(node), cluster_id: ClusterId(cluster) },
         sequence,

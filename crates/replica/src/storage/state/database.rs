@@ -95,7 +95,7 @@ impl Database {
     pub(in crate::storage) fn get<T: DeserializeOwned>(&self, key: &str) -> Result<Option<T>, StorageError> {
         let Some(value) = guarded(&self.path, || self.meta.get(key))? else { return Ok(None) };
         let damaged = |what: &str| StorageError::damaged(&self.path, format!("{what} of item {key:?}"));
-        let (crc, content) = value.split_at_checked(4).ok_or_else(|| damaged("too short a value"))?;
+        let (crc, content) = value.split_at_checked(4).ok_or_else(|| damaged("a value that is too short"))?;
         if crc32c_append(crc32c(key.as_bytes()), content).to_le_bytes() != crc {
             return Err(damaged("bad checksum"));
         }

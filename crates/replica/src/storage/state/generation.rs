@@ -70,7 +70,8 @@ impl Generation {
         let mut generation = Self::new(number, path, database)?;
         let newest: Recorded = generation.database.get(CHECKPOINT)?.unwrap_or_else(|| since.clone());
         if newest.applied < since.applied {
-            let what = format!("it covers {}, and {} when it became current", newest.applied, since.applied);
+            let what =
+                format!("it covers {}, but covered {} when it became current", newest.applied, since.applied);
             return Err(StorageError::damaged(&generation.path, what));
         }
         generation.values = ValueFile::open(OsFiles, &generation.path, newest.contents.value_bytes)?;
@@ -202,7 +203,7 @@ impl Generation {
                 break;
             }
         }
-        if reader.is_at_end() { Ok(reader) } else { Err(self.damaged("the last block is cut short")) }
+        if reader.is_at_end() { Ok(reader) } else { Err(self.damaged("the last block is truncated")) }
     }
 
     /// Hands out all records. One thread reads the blocks and deals out batches to loaders, which add the values. The caller takes

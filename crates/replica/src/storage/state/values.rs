@@ -72,7 +72,7 @@ impl Stub {
     /// Takes one off `rest`, which begins with [`STUB`].
     pub(super) fn decode(rest: &mut Bytes) -> Result<Self, &'static str> {
         if rest.len() < STUB_HEAD_BYTES {
-            return Err("a stub that is cut short");
+            return Err("a truncated stub");
         }
         rest.advance(1);
         let (offset, length, crc) = (rest.get_u64_le(), rest.get_u32_le(), rest.get_u32_le());
@@ -81,7 +81,7 @@ impl Stub {
             Record::Row(row) if !row.is_deletion() && row.value().is_empty() => {
                 Ok(Self { record, offset, length, crc })
             }
-            _ => Err("a stub of something that has no value"),
+            _ => Err("a stub for a record that has no value"),
         }
     }
 }
@@ -232,7 +232,10 @@ impl<F: Files> ValueFile<F> {
         let (mut offset, bytes) = (first.unwrap_or(0), items.iter().map(Stored::value_bytes).sum::<u64>());
         let is_within = offset.checked_add(bytes).is_some_and(|end| end <= self.end);
         let length = usize::try_from(bytes).ok().filter(|_| is_within);
-        buffer.resize(length.ok_or_else(|| damaged(format!("no {bytes} bytes at {offset}")))?, 0);
+        buffer.resize(
+            length.ok_or_else(|| damaged(format!("{bytes} bytes at offset {offset} are out of bounds")))?,
+            0,
+        );
         if let Some(file) = &self.file {
             file.read_at(buffer, offset).map_err(StorageError::disk("read", &self.path))?;
         }

@@ -108,7 +108,7 @@ impl SegmentHeader {
     /// The reverse of [`SegmentHeader::encode`]. Every format has magic, format, length and checksum at the
     /// same places, so that damage differs from what another version wrote.
     pub(super) fn decode(bytes: &[u8]) -> Result<(Self, u32), HeaderError> {
-        const BAD_CHECKSUM: HeaderError = HeaderError::Damaged("bad checksum of the segment header");
+        const BAD_CHECKSUM: HeaderError = HeaderError::Damaged("bad checksum in the segment header");
         let mut fields = Fields(bytes);
         let magic = fields.take(8).ok_or(HeaderError::Damaged("too short for a segment header"))?;
         if magic != SEGMENT_MAGIC {
@@ -127,7 +127,7 @@ impl SegmentHeader {
         let decoded = Self::decode_fields(&mut Fields(fields));
         match decoded.ok_or(HeaderError::Damaged("a segment header that is too short"))? {
             (GroupId::ONLY, header) if header.is_possible() => Ok((header, crc)),
-            (GroupId::ONLY, _) => Err(HeaderError::Damaged("a number in the segment header that no log has")),
+            (GroupId::ONLY, _) => Err(HeaderError::Damaged("a number in the segment header is out of range")),
             (group, _) => Err(HeaderError::Group(group)),
         }
     }
@@ -390,20 +390,20 @@ pub(super) fn find_record(bytes: &[u8], offset: u64, salt: u32) -> ParsedRecord 
         return if has_gap(head, offset) {
             ParsedRecord::Torn
         } else {
-            ParsedRecord::Changed("bad checksum of a record's head")
+            ParsedRecord::Changed("bad checksum in a record header")
         };
     };
     let Some(whole) = bytes.get(..header.bytes as usize) else {
-        return ParsedRecord::Changed("a record reaches beyond the segment's end");
+        return ParsedRecord::Changed("a record extends past the end of the segment");
     };
     let Some(body) = whole.get(head_bytes..).filter(|body| !body.is_empty()) else {
-        return ParsedRecord::Changed("a record is shorter than its head");
+        return ParsedRecord::Changed("a record is shorter than its header");
     };
     if crc32c_append(0, body) != header.body_crc {
         return if has_gap(whole, offset) {
             ParsedRecord::Torn
         } else {
-            ParsedRecord::Changed("bad checksum of a record")
+            ParsedRecord::Changed("bad checksum in a record")
         };
     }
     match strip_marks(&body[..body.len() - 1], offset + head_bytes as u64) {

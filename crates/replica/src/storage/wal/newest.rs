@@ -35,7 +35,7 @@ pub(super) fn check(directory: &Path, names: &[String], last: u64) -> Result<(),
         Some(newest) if newest > last => {
             let path = directory.join(segment::name(newest));
             let what =
-                format!("this segment of the log is missing: the log went on in it behind segment {last}");
+                format!("this segment of the log is missing: the log continued in it after segment {last}");
             Err(StorageError::damaged(&path, what))
         }
         _ => Ok(()),

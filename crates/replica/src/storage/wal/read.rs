@@ -36,7 +36,8 @@ impl<F: Files> Wal<F> {
             let last = self.positions.places.get(at).map_or(through, |next| next.first.prev().min(through));
             let record = self.read_record(place, &mut window)?;
             for view in record.entries() {
-                let view = view.ok_or_else(|| self.damage(place, "an entry reaches beyond its record"))?;
+                let view =
+                    view.ok_or_else(|| self.damage(place, "an entry extends past the end of its record"))?;
                 if view.position.index < next || view.position.index > last {
                     continue;
                 }
@@ -49,7 +50,7 @@ impl<F: Files> Wal<F> {
                 entries.push(entry);
             }
             if next <= last {
-                return Err(self.damage(place, "the record lacks entries"));
+                return Err(self.damage(place, "the record is missing entries"));
             }
         }
         Ok(entries)

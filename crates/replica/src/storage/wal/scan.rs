@@ -91,7 +91,7 @@ pub(super) fn scan_with<F: Files>(
         file.read_at(&mut content, 0).map_err(StorageError::disk("read", &path))?;
         let (header, salt) = decode_header(&path, &content, decode)?;
         if header.sequence != *sequence || u32::try_from(*sequence).is_err() {
-            return Err(damage(&path, 0, None, format!("the header is that of segment {}", header.sequence)));
+            return Err(damage(&path, 0, None, format!("the header belongs to segment {}", header.sequence)));
         }
         let segment = Segment::new(path, file, bytes, &header, salt);
         check_owner(&segment.path, header.owner, owner)?;
@@ -156,7 +156,7 @@ fn check_owner(path: &Path, found: Owner, expected: Option<Owner>) -> Result<(),
     match expected {
         Some(expected) if expected != found => Err(StorageError::Identity {
             path: path.to_owned(),
-            what: format!("the log is of {found}, the directory of {expected}"),
+            what: format!("the log belongs to {found}, but the directory to {expected}"),
         }),
         _ => Ok(()),
     }
@@ -188,7 +188,8 @@ impl<H> Scan<H> {
             let end = state.end;
             let before = state.segments.last().map_or(path.clone(), |segment| segment.path.clone());
             let what = format!(
-                "records are missing at the end of this segment: the next one begins with record {} behind entry {}",
+                "records are missing at the end of this segment: the next one starts with record {} after \
+                 entry {}",
                 header.record, header.before
             );
             return Err(damage(&before, end, Some(state.positions.last.index.next()), what));
@@ -293,7 +294,7 @@ impl<H> Scan<H> {
             return Ok(());
         }
         if let Some(behind) = any_record_behind(&content[..used.end], at + ALIGNMENT, salt) {
-            let what = format!("no whole record, although one stands behind it at byte {behind}");
+            let what = format!("no valid record here, although one follows at byte {behind}");
             return Err(self.damage_here(path, what));
         }
         self.to_clear = used.start as u64..used.end as u64;
@@ -315,7 +316,7 @@ impl<H> Scan<H> {
         }
         if header.truncate_from.is_some_and(|from| from <= self.positions.before.index) {
             let what = format!(
-                "a truncation from {} in a log that begins behind {}",
+                "a truncation from {} in a log that starts after {}",
                 header.truncate_from.unwrap_or_default(),
                 self.positions.before
             );

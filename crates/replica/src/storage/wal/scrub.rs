@@ -125,7 +125,7 @@ impl<F: Files> Scrub<F> {
                 ParsedRecord::Record(record) => {
                     return Err(damaged(
                         at,
-                        format!("record {} stands where {} should", record.header.number, chain.record),
+                        format!("found record {}, expected {}", record.header.number, chain.record),
                     ));
                 }
                 ParsedRecord::Changed(what) => return Err(damaged(at, what.into())),

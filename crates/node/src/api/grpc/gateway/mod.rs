@@ -142,7 +142,8 @@ impl Gateway {
         if method.is_server_streaming() {
             return Ok(as_json(Body::from_stream(answers.lines())));
         }
-        let answer = answers.next().await?.ok_or_else(|| Status::internal("the call has no answer"))?;
+        let answer =
+            answers.next().await?.ok_or_else(|| Status::internal("the call returned no response"))?;
         // The status follows. Without it, the call would count as cancelled.
         answers.next().await?;
         Ok(as_json(answer))
@@ -205,7 +206,7 @@ fn parse_requests(
     while reader.end().is_err() {
         if !messages.is_empty() && !method.is_client_streaming() {
             return Err(Status::invalid_argument(
-                "the body continues after its message: this call takes only one",
+                "the body has trailing data: this call takes only one message",
             ));
         }
         let message = DynamicMessage::deserialize_with_options(method.input(), &mut reader, options);
@@ -273,7 +274,7 @@ impl Answers {
         let length = u32::from_be_bytes(*length) as usize;
         if length > ANSWER_BYTES_MAX {
             let text =
-                "the answer is too large for JSON (32 MiB): ask for fewer keys at a time, or over gRPC";
+                "the response is too large for JSON (32 MiB): request fewer keys at a time, or use gRPC";
             tracing::warn!(bytes = length, "aborted a response: {text}");
             return Err(Status::resource_exhausted(text));
         }

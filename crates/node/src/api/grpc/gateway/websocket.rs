@@ -37,11 +37,11 @@ impl Gateway {
             parts.extensions.remove::<OnUpgrade>(),
             is_known,
         ) else {
-            return Err(Status::invalid_argument("this is not the handshake of a WebSocket of version 13"));
+            return Err(Status::invalid_argument("not a WebSocket version 13 handshake"));
         };
         if !method.is_server_streaming() {
             return Err(Status::invalid_argument(
-                "only streams are served over a WebSocket; use POST for this call",
+                "only streaming calls are served over a WebSocket; use POST for this call",
             ));
         }
         // The connection leaves the port's count, so it counts as a stream of events. That also ends it when the node stops.
@@ -93,7 +93,7 @@ impl Gateway {
                 if message.is_text() || message.is_binary() {
                     let sent =
                         messages_in.send(Ok::<_, Status>(requests(&message.into_data(), method)?)).await;
-                    sent.map_err(|_| Status::invalid_argument("this call takes no further message"))?;
+                    sent.map_err(|_| Status::invalid_argument("this call accepts no further messages"))?;
                 }
             }
             Ok(())

@@ -20,7 +20,9 @@ pub enum AllowedHost {
 
 /// A text that is no [`AllowedHost`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("`{0}` is no host: give a name without scheme and port, *.name for all names below it, or * for any")]
+#[error(
+    "invalid host `{0}`: use a name without scheme or port, *.name for all its subdomains, or * for any host"
+)]
 pub struct AllowedHostError(String);
 
 impl FromStr for AllowedHost {

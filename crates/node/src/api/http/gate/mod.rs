@@ -105,7 +105,7 @@ pub(super) fn seal(response: &mut Response<Body>) {
 }
 
 fn fragment() -> Problem {
-    Problem::bad_request("the target holds a `#`: write it as `%23`")
+    Problem::bad_request("the request target contains `#`: encode it as `%23`")
 }
 
 /// Headers that change what a request means, and that are not supported: ignored, they would make it another request.
@@ -116,21 +116,25 @@ fn check_meaning(request: &Request<Body>) -> Result<(), Problem> {
     let is_identity = |coding: &HeaderValue| coding.as_bytes().eq_ignore_ascii_case(b"identity");
     if headers.contains_key(header::CONTENT_RANGE) {
         // RFC 9110, 14.5: a partial PUT must not be taken for a whole one.
-        return Err(Problem::bad_request("`Content-Range` is not supported: a key is written as a whole"));
+        return Err(Problem::bad_request(
+            "`Content-Range` is not supported: a value must be written in full",
+        ));
     }
     if !headers.get_all(header::CONTENT_ENCODING).iter().all(is_identity) {
         return Err(Problem::unsupported_encoding());
     }
     let mut codings = headers.get_all(header::TRANSFER_ENCODING).iter();
     if !codings.all(|coding| coding.as_bytes().eq_ignore_ascii_case(b"chunked")) {
-        return Err(Problem::bad_request("`Transfer-Encoding` is not `chunked`, all that is supported"));
+        return Err(Problem::bad_request("unsupported `Transfer-Encoding`: only `chunked` is supported"));
     }
     let mut expected = headers.get_all(header::EXPECT).iter();
     if !expected.all(|expected| expected.as_bytes().eq_ignore_ascii_case(b"100-continue")) {
         return Err(Problem::expectation_failed());
     }
     match OTHER_METHOD.iter().find(|name| headers.contains_key(**name)) {
-        Some(name) => Err(Problem::bad_request(format!("`{name}` is not supported: send the method itself"))),
+        Some(name) => {
+            Err(Problem::bad_request(format!("`{name}` is not supported: use the actual HTTP method")))
+        }
         None => Ok(()),
     }
 }
@@ -142,13 +146,13 @@ fn check_target(request: &Request<Body>) -> Result<(), Problem> {
         return Err(Problem::method_not_allowed());
     }
     if uri.scheme_str().is_some_and(|scheme| scheme != "http" && scheme != "https") {
-        return Err(Problem::bad_request("the target's scheme is neither `http` nor `https`"));
+        return Err(Problem::bad_request("the scheme of the request target must be `http` or `https`"));
     }
     let is_asterisk = request.method() == Method::OPTIONS && uri.path() == "*";
     if uri.path().starts_with('/') || is_asterisk {
         Ok(())
     } else {
-        Err(Problem::bad_request("the target is no path: it does not begin with `/`"))
+        Err(Problem::bad_request("the request target must be a path that starts with `/`"))
     }
 }
 
@@ -158,25 +162,25 @@ fn named_host(request: &Request<Body>) -> Result<Option<Authority>, Problem> {
     let mut given = request.headers().get_all(header::HOST).iter();
     let (header, second) = (given.next(), given.next());
     if second.is_some() {
-        return Err(Problem::bad_request("header `host` is given twice"));
+        return Err(Problem::bad_request("duplicate header `host`"));
     }
     let header = header.map(|value| {
-        Authority::try_from(value.as_bytes()).map_err(|_| Problem::bad_request("`Host` is no host"))
+        Authority::try_from(value.as_bytes()).map_err(|_| Problem::bad_request("invalid `Host` header"))
     });
     let (header, target) = (header.transpose()?, request.uri().authority().cloned());
     if header.iter().chain(&target).any(|named| named.as_str().contains('@')) {
-        return Err(Problem::bad_request("the host has a user in front of it"));
+        return Err(Problem::bad_request("the host must not include a user name"));
     }
     match (header, target) {
         (Some(header), Some(target)) if header != target => {
-            Err(Problem::bad_request("the target and `Host` name different hosts"))
+            Err(Problem::bad_request("the request target and `Host` name different hosts"))
         }
         // A proxy that speaks HTTP/1.1 must send it (RFC 9112, 3.2); in HTTP/2 the target has it.
         (None, _) if request.version() == Version::HTTP_11 => {
-            Err(Problem::bad_request("the request has no `Host`"))
+            Err(Problem::bad_request("the request has no `Host` header"))
         }
         (None, None) if request.version() == Version::HTTP_2 => {
-            Err(Problem::bad_request("the request names no host"))
+            Err(Problem::bad_request("the request does not specify a host"))
         }
         (header, target) => Ok(header.or(target)),
     }

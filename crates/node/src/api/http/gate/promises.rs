@@ -13,15 +13,17 @@ pub(super) fn check(request: &Request<Body>) -> Result<(), ServiceError> {
     let refuse = |detail: String| Err(ServiceError::new(ErrorCode::Invalid, detail));
     for name in request.headers().keys() {
         let hint = match name.as_str() {
-            "if-match" if !is_key_write => "only `PUT` and `DELETE` of one key take it",
+            "if-match" if !is_key_write => "it applies only to `PUT` and `DELETE` of a single key",
             // A read that ignores it only sends more than it had to.
-            "if-none-match" if is_change && !is_key_write => "only `PUT` and `DELETE` of one key take it",
-            "if-unmodified-since" => "keys have revisions and no dates, so use `If-Match`",
+            "if-none-match" if is_change && !is_key_write => {
+                "it applies only to `PUT` and `DELETE` of a single key"
+            }
+            "if-unmodified-since" => "keys have revisions instead of dates, so use `If-Match`",
             "idempotency-key" if is_change && !is_key_write && !can_be_repeated(path) => {
-                "only writes to `/v1/kv`, `/v1/txn` and `/set` take it"
+                "it applies only to writes to `/v1/kv`, `/v1/txn` and `/set`"
             }
             "content-digest" | "repr-digest" | "digest" | "content-md5" if is_change => {
-                "the node does not verify checksums of bodies"
+                "the node does not verify body checksums"
             }
             _ => continue,
         };

@@ -73,7 +73,7 @@ async fn writes_reads_and_deletes() {
     let condition = Condition::ModRevision(Revision(2));
     assert_eq!(cluster.delete(b"a/b", condition).await.unwrap(), Revision(3));
     let missing = cluster.delete(b"a/b", Condition::Always).await.unwrap_err();
-    assert_eq!(missing.to_string(), "404 key_not_found: there is no such key");
+    assert_eq!(missing.to_string(), "404 key_not_found: no such key");
     let status = cluster.status().await.unwrap();
     assert_eq!((&status.name[..], status.voters.len()), ("kuberaft-0", 3));
     // Everything went over one connection, kept open.
@@ -201,7 +201,7 @@ async fn the_last_error_is_returned_at_the_deadline() {
     let error = put(&mut cluster).await.unwrap_err();
     assert_eq!(
         error.to_string(),
-        "503 no_quorum: no majority of the voters answers the leader (not applied)"
+        "503 no_quorum: the leader cannot reach a quorum of the voters (not applied)"
     );
     let (_reserved, closed) = closed();
     let mut cluster = ClusterClient::new([closed], Duration::from_millis(500)).unwrap();
@@ -264,5 +264,5 @@ async fn https_is_never_spoken_without_something_to_trust() {
     let mut cluster =
         ClusterClient::new([format!("https://{}", server.addr)], Duration::from_millis(50)).unwrap();
     let error = cluster.get(b"k", Consistency::Linearizable).await.unwrap_err();
-    assert!(error.to_string().contains("nothing says which certificates to trust"), "{error}");
+    assert!(error.to_string().contains("no trusted CA certificates are configured"), "{error}");
 }

@@ -65,7 +65,7 @@ async fn conditions_are_checked_when_the_write_is_applied() {
     let server = TestServer::start().await;
     let put = async |headers: &[&str]| server.call("PUT", "/v1/kv/a", headers, b"x").await;
     let delete = async |headers: &[&str]| server.call("DELETE", "/v1/kv/a", headers, &[]).await;
-    assert_eq!(put(&["If-Match: *"]).await.problem(412).1, "there is no such key");
+    assert_eq!(put(&["If-Match: *"]).await.problem(412).1, "no such key");
     assert_eq!(delete(&["If-Match: \"2\""]).await.code(412), "precondition_failed");
     assert_eq!(put(&["If-None-Match: *"]).await.status, 200);
     assert_eq!(put(&["If-None-Match: *"]).await.problem(412).1, "the key is at revision 2");
@@ -148,7 +148,7 @@ async fn what_does_not_parse_is_a_bad_request_and_never_proposed() {
         assert_eq!(server.call("DELETE", "/v1/kv/a", &[header], &[]).await.code(400), "bad_request");
     }
     let reply = server.call("POST", "/set?key=a&value=b", &[], b"key=a").await;
-    assert_eq!(reply.problem(400).1, "`/set` takes key and value from the query and no body");
+    assert_eq!(reply.problem(400).1, "`/set` takes no body: pass the key and value in the query");
     assert_eq!(server.replica.proposals.load(Ordering::SeqCst), 0);
 }
 

@@ -37,7 +37,7 @@ async fn the_openapi_document_has_every_route_with_its_methods_and_parameters() 
                 continue;
             };
             let (_, detail) = reply.problem(400);
-            let known = detail.split("known here: ").nth(1).unwrap_or_else(|| panic!("{path}: {detail}"));
+            let known = detail.split("supported: ").nth(1).unwrap_or_else(|| panic!("{path}: {detail}"));
             let known: BTreeSet<&str> =
                 known.split(", ").filter(|name| *name != "none" && !HIDDEN.contains(name)).collect();
             let described = operation["parameters"].as_array().into_iter().flatten();

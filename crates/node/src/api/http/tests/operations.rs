@@ -143,7 +143,7 @@ async fn a_node_is_ready_when_it_follows_closely() {
     assert_eq!(ready().await, (503, "5001 committed entries are not applied yet\n".into()));
     server.replica.status.write().unwrap().commit_index = LogIndex(9);
     server.replica.status.write().unwrap().has_quorum = false;
-    assert_eq!(ready().await, (503, "no majority of the voters answers\n".into()));
+    assert_eq!(ready().await, (503, "no majority of the voters is responding\n".into()));
     server.replica.status.write().unwrap().role = RoleName::Follower;
     server.replica.status.write().unwrap().leader = None;
     assert_eq!(ready().await, (503, "no leader is known\n".into()));

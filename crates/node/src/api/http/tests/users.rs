@@ -84,12 +84,12 @@ async fn credentials_that_are_missing_or_malformed_get_401_with_the_cause() {
     for (header, expected) in [
         ("X-Nothing: 1".to_owned(), "has no credentials"),
         ("Authorization: Basic !".into(), "NAME:PASSWORD in base64"),
-        ("Authorization: Basic YTp3cm9uZw==".into(), "name or the password is wrong"),
-        ("Authorization: Basic bm9ib2R5Ondyb25n".into(), "name or the password is wrong"),
-        ("Authorization: Digest a".into(), "neither `Bearer` nor `Basic`"),
-        ("Authorization: Bearer a.b.c".into(), "neither a member's token nor a JWT"),
+        ("Authorization: Basic YTp3cm9uZw==".into(), "invalid user name or password"),
+        ("Authorization: Basic bm9ib2R5Ondyb25n".into(), "invalid user name or password"),
+        ("Authorization: Digest a".into(), "must be `Bearer` or `Basic`"),
+        ("Authorization: Bearer a.b.c".into(), "neither a member-issued token nor a JWT"),
         ("Authorization: Bearer e30.e30.AA".into(), "--service-account-audience"),
-        (format!("Authorization: Bearer {}", token.replace('.', "AAAA.")), "token is not valid"),
+        (format!("Authorization: Bearer {}", token.replace('.', "AAAA.")), "invalid token"),
     ] {
         let (code, detail) = server.call("PUT", "/v1/kv/a/k", &[&header], b"v").await.problem(401);
         assert!(code == "unauthenticated" && detail.contains(expected), "{header}: {detail}");

@@ -172,7 +172,7 @@ fn a_snapshot_that_would_use_up_the_reserve_is_refused_until_there_is_room() {
     let cut = cut(5, 500);
     node.free_bytes = RESERVE + needed(&cut) - 1;
     let why = refused_for_room(node.offer(&cut, 7));
-    let told = "11 MiB of disk are needed and 100 MiB are kept in reserve, but only 110 MiB are free";
+    let told = "11 MiB of disk space are needed and 100 MiB are reserved, but only 110 MiB are free";
     assert!(why.ends_with(told), "{why}");
     refused_for_room(node.offer(&cut, 7));
     assert_eq!(node.generations(), 1, "nothing was staged");

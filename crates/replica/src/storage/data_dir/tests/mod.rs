@@ -460,7 +460,7 @@ fn a_directory_stays_where_it_is_at_home() {
     assert_eq!(directory.identity().place, Some(place("ns")));
     let error = directory.settle_in(&place("copy")).unwrap_err();
     assert_eq!(error.exit_code(), 5);
-    for said in ["StatefulSet kv of namespace ns", "StatefulSet kv of namespace copy", "recover --adopt"] {
+    for said in ["StatefulSet kv in namespace ns", "StatefulSet kv in namespace copy", "recover --adopt"] {
         assert!(error.to_string().contains(said), "{said} is not in {error}");
     }
     drop(directory);

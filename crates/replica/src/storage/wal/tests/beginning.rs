@@ -146,7 +146,7 @@ fn a_compaction_cut_short_before_a_truncation_that_reaches_back_is_finished() {
     files.unlink(&directory().join("newest-0000000000000003")).unwrap();
     let error = open(&files).map(|_| ()).unwrap_err();
     assert_eq!(error.exit_code(), 3);
-    assert!(error.to_string().contains("a truncation from 4 in a log that begins behind 9"), "{error}");
+    assert!(error.to_string().contains("a truncation from 4 in a log that starts after 9"), "{error}");
     assert_eq!(names(&files), [2], "nothing was changed");
 }
 
