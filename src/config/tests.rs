@@ -250,7 +250,7 @@ fn what_cannot_work_together_is_refused() {
         "set --advertise-peer-addr",
     );
     check("--initial-cluster 1:a:1", "expected name/host:port");
-    check("--name ../x", "is no name");
+    check("--name ../x", "invalid name `../x`");
     check("--peer-addr 127.0.0.1:0", "--peer-addr 127.0.0.1:0 has port 0");
     check("--client-addr a:1 --peer-addr a:1", "--client-addr and --peer-addr are both a:1");
     check("--ops-addr 127.0.0.1:7001", "--client-addr and --ops-addr are both 127.0.0.1:7001");
@@ -262,7 +262,7 @@ fn what_cannot_work_together_is_refused() {
     check("--request-bytes-max 1GiB", "above 11MiB");
     check("--key-bytes-max 20481", "--key-bytes-max 20481 exceeds 20KiB");
     check("--key-bytes-max 0", "--key-bytes-max must be greater than zero");
-    check("--log-level kuberaft=loud", r#"--log-level: "kuberaft=loud" is no log level"#);
+    check("--log-level kuberaft=loud", r#"--log-level: invalid log level "kuberaft=loud""#);
     check("--discovery dns", "possible values: static, kube");
     check("--discovery kube", "--discovery kube needs --name");
     check("--frobnicate", "unexpected argument '--frobnicate'");

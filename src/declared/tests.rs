@@ -37,10 +37,13 @@ fn a_mistake_is_named_and_no_password_is_quoted() {
             "role \"taem\" is not declared; did you mean \"team\"?",
         ),
         ("roles: [{name: root}]", "built in"),
-        ("roles: [{name: a, permissions: [{access: read}]}]", "role \"a\": a permission has one of"),
+        (
+            "roles: [{name: a, permissions: [{access: read}]}]",
+            "role \"a\": a permission needs exactly one of",
+        ),
         (
             "roles: [{name: a, permissions: [{access: read, prefix: }]}]",
-            "role \"a\": a permission has one of",
+            "role \"a\": a permission needs exactly one of",
         ),
         ("roles: [{name: a, permissions: [{access: read, from: b, to: a}]}]", "must sort after"),
         ("roles: [{name: a, permissions: [{access: all, key: a}]}]", "unknown variant `all`"),
@@ -48,7 +51,7 @@ fn a_mistake_is_named_and_no_password_is_quoted() {
         ("users: [{name: a, passwordFile: f}]", "use `passwordSecret`"),
         ("serviceAccounts: [{namespace: 'a:b', name: c}]", "not a valid Kubernetes name"),
         ("quotas: [{name: a, prefix: a, maxBytes: lots}]", "not a size"),
-        ("quotas: [{name: a, prefix: a}]", "a limit of bytes or keys"),
+        ("quotas: [{name: a, prefix: a}]", "a byte or key limit"),
         (
             "quotas: [{name: a, prefix: a, maxKeys: 1}, {name: b, prefix: ab, maxKeys: 1}]",
             "overlaps that of quota \"a\"",

@@ -81,11 +81,11 @@ func TestHostileMessages(t *testing.T) {
 		code       codes.Code
 		text       string
 	}{
-		{"no message", put, nil, codes.Internal, "not one complete message"},
-		{"truncated prefix", put, []byte{0, 0}, codes.Internal, "not one complete message"},
-		{"truncated message", put, prefixed(100, []byte{10, 1}), codes.Internal, "not one complete message"},
+		{"no message", put, nil, codes.Internal, "exactly one complete message"},
+		{"truncated prefix", put, []byte{0, 0}, codes.Internal, "exactly one complete message"},
+		{"truncated message", put, prefixed(100, []byte{10, 1}), codes.Internal, "exactly one complete message"},
 		{"truncated watch", watchCall, prefixed(100, []byte{10, 1}), codes.Internal, "Unexpected EOF"},
-		{"message of 4 GiB", put, prefixed(math.MaxUint32, nil), codes.Internal, "not one complete message"},
+		{"message of 4 GiB", put, prefixed(math.MaxUint32, nil), codes.Internal, "exactly one complete message"},
 		{"watch of 4 GiB", watchCall, prefixed(math.MaxUint32, nil), codes.OutOfRange, "too large"},
 		{"field of 4 GiB", put, prefixed(6, []byte{10, 255, 255, 255, 255, 15}), codes.Internal, "failed to decode"},
 		{"value of 3 MiB", put, encoded(&pb.PutRequest{Key: []byte("k"), Value: make([]byte, 3<<20)}),

@@ -172,7 +172,7 @@ async fn nobody_is_removed_before_a_majority_of_those_that_stay_is_in_touch() {
     eventually("the Event", || is_announced(&server, "ScaleDownWaits")).await;
     looks(&server, 2).await;
     assert!(cluster.removed().is_empty());
-    assert!(cluster.waits_for("only 1 of the 3 voters that stay"), "the status says why");
+    assert!(cluster.waits_for("only 1 of the 3 remaining voters"), "the status says why");
     cluster.lead(5, &[3]);
     eventually("a change", || cluster.removed() == [[4, 5]]).await;
     eventually("nothing to say", || cluster.service.mentioned().is_none()).await;
@@ -189,7 +189,7 @@ async fn a_node_that_leads_no_longer_waits_for_nothing() {
     let controller = Controller::new(kube, Arc::clone(&cluster.service), announcer);
     tokio::spawn(controller.run(Arc::clone(&wake)));
     server.put("statefulsets", stateful_set(3));
-    eventually("it waits", || cluster.waits_for("scaling down to 3 waits")).await;
+    eventually("it waits", || cluster.waits_for("waiting to scale down to 3")).await;
     cluster.follow();
     wake.notify_one();
     eventually("nothing to say", || cluster.service.mentioned().is_none()).await;

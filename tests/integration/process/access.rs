@@ -151,7 +151,7 @@ fn tenants_stay_apart_through_a_restart_a_snapshot_and_a_restore() {
     refused(
         &restored,
         &format!("get a/1 --token-file={}", folder.join("token").display()),
-        "signature is wrong",
+        "signature is invalid",
     );
     check_that_no_secret_was_written(&mut cluster, &token);
 }
@@ -261,7 +261,7 @@ fn a_service_account_needs_no_password_and_its_issuer_may_change_keys() {
         (projected_token(&old, "team:app", "kv"), "b/1", "403 forbidden"),
         (projected_token(&old, "other:app", "kv"), "a/1", "403 forbidden"),
         (projected_token(&old, "team:app", "api"), "a/1", "not for the audience `kv`"),
-        (projected_token(&new, "team:app", "kv"), "a/1", "no key of the Kubernetes cluster has signed it"),
+        (projected_token(&new, "team:app", "kv"), "a/1", "not signed by a key of the Kubernetes cluster"),
     ] {
         let error = get(token, key).unwrap_err();
         assert!(error.contains(why), "{error}");

@@ -135,9 +135,9 @@ fn damaged_backups_are_refused_and_leave_nothing_behind() {
     flipped[whole.len() / 2] ^= 4;
     let damaged: [(&[u8], &str); 4] = [
         (&flipped, "is damaged at byte"),
-        (&whole[..whole.len() - 1], "ends in the middle"),
-        (&whole[..whole.len() / 2], "ends in the middle"),
-        (b"something else", "is not a snapshot of kuberaft"),
+        (&whole[..whole.len() - 1], "is truncated at byte"),
+        (&whole[..whole.len() / 2], "is truncated at byte"),
+        (b"something else", "is not a kuberaft or etcd snapshot"),
     ];
     for (content, what) in damaged {
         fs::write(directory.join("bad.snapshot"), content).unwrap();

@@ -17,15 +17,15 @@ fn stays_out(node: &Node) {
     until(format!("node {} says why it stays out", node.name), || {
         let status = node.status()?;
         assert_eq!(status.cluster_id, None);
-        status.reasons.iter().any(|reason| reason.contains("was emptied")).then_some(())
+        status.reasons.iter().any(|reason| reason.contains("was wiped")).then_some(())
     });
     let (status, reasons) = node.fetch("/readyz");
     assert_eq!(status, 503);
-    assert!(reasons.contains("does not vote as the previous node"), "{reasons}");
+    assert!(reasons.contains("cannot vote as the previous node"), "{reasons}");
     assert_eq!(node.fetch("/livez").0, 200);
     let (status, problem) = node.fetch("/set?key=a&value=b");
     assert_eq!(status, 503, "{problem}");
-    assert!(problem.contains("was emptied") && problem.contains("not_applied"), "{problem}");
+    assert!(problem.contains("was wiped") && problem.contains("not_applied"), "{problem}");
 }
 
 fn check_emptied(emptied: usize) {
@@ -83,7 +83,7 @@ fn an_emptied_first_node_forms_no_second_cluster_while_the_others_are_down() {
     cluster.nodes[0].start();
     until("the first node waits for the others", || {
         let reasons = cluster.nodes[0].status()?.reasons;
-        reasons.iter().any(|reason| reason.contains("waiting for 2, 3 to answer")).then_some(())
+        reasons.iter().any(|reason| reason.contains("waiting for 2, 3 to respond")).then_some(())
     });
     cluster.nodes[1].start();
     stays_out(&cluster.nodes[0]);
@@ -129,6 +129,6 @@ fn two_voters_of_which_one_is_emptied_say_that_recovery_is_needed() {
     cluster.nodes[0].put("key", "kept").unwrap();
     cluster.nodes[1].kill_and_empty();
     cluster.nodes[1].start();
-    cluster.nodes[1].gives_reason("`kuberaft recover` is needed");
+    cluster.nodes[1].gives_reason("run `kuberaft recover`");
     assert!(cluster.nodes[1].is_running());
 }

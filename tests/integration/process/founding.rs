@@ -35,7 +35,7 @@ fn founding_members_with_different_lists_show_both() {
     // The second one thinks that it is a cluster of two, and its founder.
     set_list(&mut cluster.nodes[1], &members[1..]);
     cluster.nodes.iter_mut().for_each(Node::start);
-    let why = cluster.nodes[0].gives_reason("the lists of members differ");
+    let why = cluster.nodes[0].gives_reason("the member lists differ");
     assert!(why.contains("this node has 1, 2, 3; 2 has 2, 3"), "{why}");
     assert!(why.contains("the same names in --initial-cluster"), "{why}");
     cluster.nodes[1].gives_reason("this node has 2, 3; 3 has 1, 2, 3");
@@ -63,7 +63,7 @@ fn nodes_that_were_started_alone_find_each_other_in_different_clusters() {
     }
     for node in &cluster.nodes {
         let own = until("the node knows its cluster", || node.status()?.cluster_id);
-        let why = node.gives_reason(" to cluster ");
+        let why = node.gives_reason(" in cluster ");
         assert!(why.contains(&format!("this node belongs to cluster {own}")), "{why}");
         assert_eq!(node.fetch("/readyz").0, 503, "it leads, and is not ready");
         assert!(node.log().contains(&why), "it is warned of");
@@ -109,7 +109,7 @@ fn the_reason_behind_each_name_that_does_not_answer_is_told() {
     cluster.nodes[0].gives_reason("3: 127.0.0.1:");
     let (_, reasons) = cluster.nodes[0].fetch("/readyz");
     assert!(reasons.contains("connection refused"), "{reasons}");
-    cluster.nodes[0].gives_reason("2: what answers there is no member: it may be a client port");
+    cluster.nodes[0].gives_reason("2: there is no member at that address: it may be a client port");
     cluster.nodes[0].gives_reason("4: the host of host.invalid:7000 does not resolve");
     let log = cluster.nodes[0].log();
     let warning = "a member cannot be asked: the host of host.invalid:7000 does not resolve";

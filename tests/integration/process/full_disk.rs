@@ -198,7 +198,7 @@ fn a_node_without_room_for_a_snapshot_refuses_it_runs_on_and_takes_it_when_there
     let log = node.log();
     let warning =
         log.lines().find(|line| line.contains("is refused until there is more disk space")).unwrap();
-    assert!(warning.contains("8 MiB are kept in reserve, but only "), "{warning}");
+    assert!(warning.contains("8 MiB are reserved, but only "), "{warning}");
     cluster.nodes[0].put("meanwhile", "written").unwrap();
     assert!(node.status().is_some() && node.metric(RECEIVED) == Some(0));
 

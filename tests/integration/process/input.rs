@@ -60,7 +60,10 @@ fn paths_that_cannot_be_used_are_told_apart_from_a_disk_that_fails() {
         let data = format!("--data-dir={below}");
         let (code, message) = serve(directory.path(), &flags(&client.address(), &peer.address(), &[&data]));
         assert_eq!(code, Some(1), "{message}");
-        assert!(message.contains("Name a folder") && !message.contains("disk failed"), "{message}");
+        assert!(
+            message.contains("Specify a directory that exists") && !message.contains("disk failed"),
+            "{message}"
+        );
     }
     let run = |arguments: &[&str]| {
         let Output { status, stderr, .. } = program(&[], directory.path())
@@ -119,7 +122,7 @@ fn a_damaged_record_is_named_with_what_to_do_ends_with_3_and_changes_nothing() {
     assert_eq!(node.ended().code(), Some(3));
     let log = node.log();
     let message = log.lines().find(|line| line.starts_with("error: ")).unwrap();
-    for part in ["data directory damaged", "wal/0000000000000001, byte ", "Put back an intact copy"] {
+    for part in ["data directory damaged", "wal/0000000000000001, byte ", "Restore an intact copy"] {
         assert!(message.contains(part), "{part:?} in {message}");
     }
     assert!(fs::read(&segment).unwrap() == damaged, "the log was changed");
@@ -158,7 +161,7 @@ fn a_log_of_another_cluster_ends_with_5() {
     assert_eq!(one.nodes[0].ended().code(), Some(5));
     let log = one.nodes[0].log();
     assert!(
-        log.lines().any(|line| line.starts_with("error: ") && line.contains("belongs to another")),
+        log.lines().any(|line| line.starts_with("error: ") && line.contains("cannot use data directory")),
         "{log}"
     );
 }

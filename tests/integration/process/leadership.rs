@@ -26,7 +26,7 @@ fn leadership_is_transferred_by_command_under_load() {
         let to = cluster.other(leader);
         let name = cluster.nodes[to].name.clone();
         moments.push(now());
-        cluster.insist(&["transfer-leader", "--to", &name], &["is that already"]);
+        cluster.insist(&["transfer-leader", "--to", &name], &["is already the leader"]);
         until("the other leads", || (cluster.leader() == to).then_some(()));
     }
     load.progress(100);
@@ -71,7 +71,7 @@ fn a_stopping_node_that_is_made_the_leader_hands_over_again() {
     };
     is_stopping(&cluster, stopping);
     let name = cluster.nodes[stopping].name.clone();
-    cluster.insist(&["transfer-leader", "--to", &name], &["is that already"]);
+    cluster.insist(&["transfer-leader", "--to", &name], &["is already the leader"]);
     leads(&cluster, third);
     until("it says so", || cluster.nodes[stopping].log().contains("another node leads now").then_some(()));
     // Whichever of the two others it chooses, the one that continues leads in the end.

@@ -55,7 +55,7 @@ fn a_cluster_grows_from_one_to_five_and_shrinks_to_one_under_load_and_kills() {
         let (name, id) = (cluster.nodes[at].name.clone(), id(&cluster.nodes[at]));
         let address = cluster.nodes[at].peer.address();
         let add = ["member", "add", &name, "--id", &id, "--peer-addr", &address];
-        cluster.insist(&add, &["is that already"]);
+        cluster.insist(&add, &["is already a member"]);
         killer.strike(&mut cluster, &load, 2);
     }
     cluster.settled(&["1", "2", "3", "4", "5"]);
@@ -98,7 +98,7 @@ fn a_removed_leader_sets_its_data_aside_and_comes_back_only_by_command() {
     cluster.nodes[removed].restart();
     cluster.nodes[removed].gives_reason("was removed from cluster");
     let after = id(&cluster.nodes[removed]);
-    cluster.insist(&["member", "add", &name, "--id", &after], &["is that already"]);
+    cluster.insist(&["member", "add", &name, "--id", &after], &["is already a member"]);
     cluster.settled(&["1", "2", "3"]);
     cluster.ready();
     load.progress(50);
@@ -193,9 +193,9 @@ fn unsafe_or_senseless_changes_are_refused_with_a_reason() {
         assert_eq!(output.status.code(), Some(1), "{arguments:?}: {error}");
         assert!(error.contains(part), "{arguments:?}: {error}");
     };
-    refused(&cluster, &["member", "remove", "nobody"], "no member is called \"nobody\"");
-    refused(&cluster, &["member", "promote", "1"], "is that already");
-    refused(&cluster, &["member", "remove", "1", "--expected", "999"], "members changed meanwhile");
+    refused(&cluster, &["member", "remove", "nobody"], "no member is named \"nobody\"");
+    refused(&cluster, &["member", "promote", "1"], "is already a voter");
+    refused(&cluster, &["member", "remove", "1", "--expected", "999"], "the membership has changed");
     refused(&cluster, &["member", "add", "1", "--id", "00000000000000aa"], "belongs to member");
     let leader = cluster.leader();
     let lost = cluster.other(leader);
@@ -207,7 +207,7 @@ fn unsafe_or_senseless_changes_are_refused_with_a_reason() {
         let members = cluster.nodes[leader].ask(async |mut client| client.members().await).ok()?;
         members.voters.iter().any(|voter| voter.silent_ms.is_some_and(|ms| ms > 600)).then_some(())
     });
-    refused(&cluster, &["member", "remove", &name], "no majority");
+    refused(&cluster, &["member", "remove", &name], "would lose quorum");
     cluster.nodes[lost].start();
     cluster.ready();
     cluster.insist(&["member", "remove", &name], &[]);

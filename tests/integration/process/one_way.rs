@@ -28,7 +28,7 @@ fn check_unheard(passage: Passage) {
     relayed.cluster.nodes[follower].put("kept", "before").unwrap();
     relayed.set(follower, leader, passage);
     let node = &relayed.cluster.nodes[follower];
-    let reason = node.gives_reason("the leader does not hear this node");
+    let reason = node.gives_reason("the leader does not hear from this node");
     let (status, reasons) = node.fetch("/readyz");
     assert_eq!((status, reasons.trim()), (503, &reason[..]));
     assert!(node.status().unwrap().leader.is_some(), "it still hears its leader");

@@ -39,16 +39,16 @@ fn a_pod_waits_for_the_latch_and_refuses_another_ones() {
     let mut pods = Pods::prepare(1);
     pods.server.remove("configmaps", "kv-cluster");
     pods.cluster.nodes[0].start();
-    pods.cluster.nodes[0].gives_reason("there is no ConfigMap kv-cluster");
+    pods.cluster.nodes[0].gives_reason("ConfigMap kv-cluster not found");
     pods.server.put("configmaps", latch("0000000000000008"));
     let why = pods.cluster.nodes[0].gives_reason("cluster 0000000000000008 was formed");
-    assert!(why.contains("(data-kv-0 hold nothing of it)"), "{why}");
+    assert!(why.contains("(data-kv-0 hold none of its data)"), "{why}");
     until("an Event says so", || pods.is_announced("WaitsForCluster").then_some(()));
     pods.server.fail("GET", "configmaps", Fault::Status(403), usize::MAX);
-    pods.cluster.nodes[0].gives_reason("refuses ConfigMap kv-cluster (HTTP 403)");
+    pods.cluster.nodes[0].gives_reason("denies access to ConfigMap kv-cluster (HTTP 403)");
     pods.server.heal();
     pods.server.put("configmaps", latch("mine"));
-    pods.cluster.nodes[0].gives_reason("it was edited");
+    pods.cluster.nodes[0].gives_reason("was edited and holds an invalid cluster id");
     pods.server.put("configmaps", latch(""));
     pods.cluster.ready();
     pods.stop(0);
@@ -66,14 +66,14 @@ fn a_copied_volume_is_refused_until_it_is_adopted_as_a_cluster_of_its_own() {
     pods.stop(0);
     pods.live_in("elsewhere");
     let told = pods.refused(0);
-    assert!(told.contains("at home in StatefulSet kv of namespace ns"), "{told}");
+    assert!(told.contains("belongs to StatefulSet kv in namespace ns"), "{told}");
     assert!(pods.is_announced("IdentityRefused"));
 
     let (code, told) = pods.recover(0, "elsewhere", &["--yes"]);
     assert!(code == Some(5) && told.contains("recover --adopt"), "{told}");
     let (code, told) = pods.recover(0, "elsewhere", &["--adopt"]);
     assert!(
-        code == Some(1) && told.contains("It will be kv-0 of StatefulSet kv of namespace elsewhere"),
+        code == Some(1) && told.contains("It will be kv-0 of StatefulSet kv in namespace elsewhere"),
         "{told}"
     );
     assert_eq!(pods.latched(), original, "nothing is done unasked");

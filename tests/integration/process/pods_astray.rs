@@ -150,7 +150,7 @@ fn a_node_that_has_the_name_of_a_wanted_pod_and_not_its_uid_does_not_join() {
     let list = [format!("--initial-cluster={}", listed.join(",")), "--join=always".into()];
     pods.cluster.nodes[2].flags = own.chain(list).collect();
     pods.cluster.nodes[2].start();
-    let told = pods.cluster.nodes[2].gives_reason("is not the pod of that name");
+    let told = pods.cluster.nodes[2].gives_reason("is not the pod with that name");
     assert!(told.contains("kv-2"), "{told}");
     pods.cluster.nodes[2].kill();
     pods.cluster.settled(&["kv-0", "kv-1"]);

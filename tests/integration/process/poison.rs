@@ -52,10 +52,10 @@ fn a_poison_entry_halts_the_node_with_a_remedy_and_recovery_skips_it() {
     let told = fail(&directory, &["recover", "--data-dir", path, "--yes"], 3);
     assert!(told.contains(&format!("--skip {index}")), "{told}");
     let told = fail(&directory, &["recover", "--data-dir", path, "--yes", "--skip=2"], 1);
-    assert!(told.contains("entry 2 is not to be skipped"), "{told}");
+    assert!(told.contains("cannot skip entry 2"), "{told}");
     let beyond = format!("--skip={}", index.next());
     let told = fail(&directory, &["recover", "--data-dir", path, "--yes", &beyond], 1);
-    assert!(told.contains("the log holds no such entry"), "{told}");
+    assert!(told.contains("the log has no such entry"), "{told}");
 
     let skip = format!("--skip={index}");
     let told = succeed(&directory, &["recover", "--data-dir", path, "--yes", &skip, "--force"]);

@@ -51,7 +51,7 @@ fn one_word_that_a_node_was_removed_sets_nothing_aside() {
 fn an_empty_node_is_not_bound_by_a_contact_that_it_does_not_expect() {
     let mut cluster = Cluster::prepare(2, &[]);
     cluster.nodes[0].start();
-    cluster.nodes[0].gives_reason("waiting for 2 to answer");
+    cluster.nodes[0].gives_reason("waiting for 2 to respond");
     let target = until("the node says its id", || cluster.nodes[0].status()?.node_id);
     let refused = Arc::new(AtomicU64::new(0));
     let (lost, address) = (Arc::clone(&refused), cluster.nodes[0].peer.address());
@@ -81,7 +81,7 @@ fn a_silent_member_keeps_its_place_for_a_minute() {
     let before = cluster.nodes[lost].status().unwrap().node_id.unwrap();
     cluster.nodes[lost].kill_and_empty();
     cluster.nodes[lost].start();
-    cluster.nodes[lost].gives_reason("silent for 3 s; it is replaced after 60 s");
+    cluster.nodes[lost].gives_reason("unreachable for 3 s; it will be replaced after 60 s");
     let members = cluster.nodes[leader].status().unwrap().voters;
     assert!(members.iter().any(|voter| voter.node_id == before), "it is still a member");
     let name = cluster.nodes[lost].name.clone();
@@ -95,12 +95,12 @@ fn only_names_of_the_list_join_by_themselves() {
     let mut cluster = Cluster::start(3);
     let later = cluster.prepare_later(&[0, 1, 2], &["--join=auto"]);
     cluster.nodes[later].start();
-    let why = cluster.nodes[later].gives_reason("is not on the members' list");
+    let why = cluster.nodes[later].gives_reason("is not in the member list");
     assert!(why.contains("`kuberaft member add 4 --id") && why.contains("--admit anyone"), "{why}");
     cluster.settled(&["1", "2", "3"]);
     let id = cluster.nodes[later].status().unwrap().node_id.unwrap().to_string();
     let address = cluster.nodes[later].peer.address();
-    cluster.insist(&["member", "add", "4", "--id", &id, "--peer-addr", &address], &["is that already"]);
+    cluster.insist(&["member", "add", "4", "--id", &id, "--peer-addr", &address], &["is already a member"]);
     cluster.settled(&["1", "2", "3", "4"]);
     cluster.ready();
 }

@@ -117,10 +117,10 @@ fn a_client_without_a_certificate_is_refused_where_one_is_wanted() {
     let (authority, mut cluster) = Authority::start(1, true, &[]);
     let ca = authority.path("ca.crt");
     let said = command(&cluster, &ca, &["status", "--timeout", "30s"]);
-    assert!(text(&said.stdout).contains("the node wants a certificate"), "{}", text(&said.stdout));
+    assert!(text(&said.stdout).contains("the node requires a client certificate"), "{}", text(&said.stdout));
     cluster.nodes[0].tls = Some(authority.connector(None));
     let refused = cluster.nodes[0].put("k", "v").unwrap_err();
-    assert!(refused.to_string().contains("the node wants a certificate"), "{refused}");
+    assert!(refused.to_string().contains("the node requires a client certificate"), "{refused}");
     assert_eq!(refused.outcome(), WriteOutcome::NotApplied);
     let (cert, key) =
         (authority.path("node.crt").display().to_string(), authority.path("node.key").display().to_string());
@@ -268,10 +268,10 @@ fn bench_measures_three_nodes_under_tls() {
     let load = ["bench", "--clients=1"];
     let (ca, at_plain) = (ca.display().to_string(), format!("https://{}", plain.addresses()[0]));
     for (more, part) in [
-        (vec!["--endpoints", &https(&cluster), "--tls-ca", &ca], "the node wants a certificate"),
+        (vec!["--endpoints", &https(&cluster), "--tls-ca", &ca], "the node requires a client certificate"),
         (vec!["--endpoints", &https(&cluster)], "--tls-ca"),
         (vec![], "speaks TLS only: use https"),
-        (vec!["--endpoints", &at_plain, "--tls-ca", &ca], "does not answer in TLS; use http://"),
+        (vec!["--endpoints", &at_plain, "--tls-ca", &ca], "does not use TLS; use http://"),
     ] {
         let refused = cluster.command(&[&load[..], &more].concat());
         let error = text(&refused.stderr);

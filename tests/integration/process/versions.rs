@@ -66,7 +66,7 @@ fn a_command_above_the_level_of_the_cluster_waits_for_the_upgrade_of_all_members
     node.start();
     assert_eq!(node.ended().code(), Some(5));
     let log = node.log();
-    assert!(log.contains("understands feature level 0, and the cluster has feature level 1"), "{log}");
+    assert!(log.contains("supports feature level 0, but the cluster is at feature level 1"), "{log}");
     set_level(node, 1);
     node.start();
     cluster.ready();
@@ -86,7 +86,7 @@ fn a_command_above_the_level_of_the_cluster_waits_for_the_upgrade_of_all_members
     succeed(&directory, &["snapshot", "restore", file, "--data-dir", data, "--name", "1"]);
     node.start();
     assert_eq!(node.ended().code(), Some(5));
-    assert!(node.log().contains("the cluster has feature level 1"), "{}", node.log());
+    assert!(node.log().contains("the cluster is at feature level 1"), "{}", node.log());
     set_level(node, 1);
     node.start();
     node.ready();

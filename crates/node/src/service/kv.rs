@@ -152,7 +152,7 @@ impl Service {
     ) -> Result<TxnResult, ServiceError> {
         if encoded.len() > EARLIER_ENTRY_BYTES_MAX && self.replica()?.feature_level() < ACCESS_LEVEL {
             let detail =
-                "a member runs a version that takes at most 3 MiB in one request: upgrade all members first";
+                "a member runs a version that accepts at most 3 MiB per request: upgrade all members first";
             return Err(ServiceError::new(ErrorCode::ClusterVersion, detail));
         }
         let (replica, needed) = (self.replica()?, Command::feature_level(&encoded));

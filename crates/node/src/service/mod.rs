@@ -142,12 +142,12 @@ impl Service {
         directory: MemberLookup,
     ) -> Self {
         let request_memory =
-            Budget::new(settings.request_memory_bytes, "the memory for requests is in use by others")
+            Budget::new(settings.request_memory_bytes, "the memory for requests is exhausted")
                 .metered(&metrics);
         let answer_memory =
-            Budget::new(settings.answer_memory_bytes, "the memory for answers is in use by others");
+            Budget::new(settings.answer_memory_bytes, "the memory for responses is exhausted");
         let compacted_memory = Budget::new(settings.answer_memory_bytes, "the client reads too slowly");
-        let waiting = Some("the replica does not run yet".into());
+        let waiting = Some("the replica is not running yet".into());
         Self {
             node,
             settings,
@@ -221,6 +221,7 @@ impl Service {
 
 /// Bits for an id that nobody can guess.
 fn random_id() -> Result<u64, ServiceError> {
-    getrandom::u64()
-        .map_err(|error| ServiceError::new(ErrorCode::Overloaded, format!("no random id: {error}")))
+    getrandom::u64().map_err(|error| {
+        ServiceError::new(ErrorCode::Overloaded, format!("cannot generate a random id: {error}"))
+    })
 }

@@ -195,7 +195,7 @@ fn about(scenarios: &Scenarios, has_keys: bool) -> Router<RouteState> {
 fn complete(router: Router<RouteState>, shared: RouteState) -> Router {
     router
         .fallback(async |State(shared): State<RouteState>, request: Request| {
-            let problem = || Problem::not_found("there is nothing at this path");
+            let problem = || Problem::not_found("no such path");
             measure(shared, request, (Route::Other, RouteNeed::Nothing), |_, _, _| ready(Err(problem())))
                 .await
         })

@@ -46,7 +46,7 @@ async fn the_port_for_operations_allows_nothing() {
     let server = among(node_2_says("{}"), Access::Operations).await;
     let answer = server.get("/v1/cluster").await.json();
     assert_eq!(answer["allows"], json!({"keys": false, "administration": false}));
-    assert_eq!(answer["members"][1]["silent"], "it sends what is no report");
+    assert_eq!(answer["members"][1]["silent"], "it sent an invalid report");
     assert_eq!(server.get("/v1/log").await.status, 404);
 }
 

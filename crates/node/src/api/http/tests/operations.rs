@@ -255,7 +255,7 @@ async fn the_ops_port_reports_on_the_node_and_on_no_key() {
         assert_eq!(server.get(path).await.status, 200, "{path}");
     }
     for path in ["/get?key=a", "/v1/kv/a", "/v1/snapshot"] {
-        assert_eq!(server.get(path).await.json()["detail"], "there is nothing at this path", "{path}");
+        assert_eq!(server.get(path).await.json()["detail"], "no such path", "{path}");
     }
     assert_eq!(server.call("POST", "/v1/members", &[], b"{}").await.status, 405);
 }
