@@ -131,7 +131,8 @@ pub(super) fn transfer(args: &TransferLeader) -> Result<(), CliError> {
     let mut cluster = client.cluster()?;
     let done = block_on(async {
         let moved = cluster.transfer_leadership(to.as_deref()).await;
-        moved.map_err(|error| explain(client, &error))
+        let already = format!("{} is already the leader", to.as_deref().unwrap_or("that member"));
+        moved.map_err(|error| explain(client, &error, already))
     })?;
     let text = match to {
         Some(to) => format!("transferred leadership to {to}"),
@@ -145,7 +146,13 @@ fn change(order: &Order, change: &MemberChange, text: &str) -> Result<(), CliErr
     let mut cluster = client.cluster()?;
     let done = block_on(async {
         let changed = cluster.change_members(change, expected.map(LogIndex)).await;
-        changed.map_err(|error| explain(client, &error))
+        let already = match change {
+            MemberChange::Add(new) => format!("{} is already a member", new.name),
+            MemberChange::Promote(member) => format!("{member} is already a voter"),
+            MemberChange::Demote(member) => format!("{member} is already a learner"),
+            MemberChange::Remove(member) => format!("{member} is already removed"),
+        };
+        changed.map_err(|error| explain(client, &error, already))
     })?;
     show(*output, done, text)
 }
@@ -158,7 +165,11 @@ fn show(output: Output, done: ChangeResult, text: &str) -> Result<(), CliError> 
 }
 
 /// A refusal, as told to people: also whether it may have been done.
-fn explain(client: &ClientFlags, error: &ClientError) -> CliError {
+/// `already` is the message if there was nothing to do; the server knows only the member's id.
+fn explain(client: &ClientFlags, error: &ClientError, already: String) -> CliError {
+    if matches!(error, ClientError::Problem(problem) if problem.reason.as_deref() == Some("already")) {
+        return CliError::Failed(already);
+    }
     match (client.explain(error), error.outcome()) {
         (CliError::Failed(message), WriteOutcome::Unknown) => CliError::Failed(format!(
             "{message}; the change may have been applied, or may still be: check `kuberaft member list`"

@@ -271,7 +271,7 @@ impl From<AdminRefusal> for AdminError {
             AdminRefusal::NotReady => AdminReason::NotReady,
             AdminRefusal::Unexpected { .. } => AdminReason::Unexpected,
             AdminRefusal::NotAMember(_) => AdminReason::NotAMember,
-            AdminRefusal::Already(..) => AdminReason::Already,
+            AdminRefusal::Already(_) => AdminReason::Already,
             AdminRefusal::Removed(_) => AdminReason::Removed,
             AdminRefusal::NameTaken { .. } => AdminReason::NameTaken,
             AdminRefusal::TooMany => AdminReason::TooMany,
@@ -354,7 +354,7 @@ mod tests {
         refused(AdminRefusal::InProgress);
         refused(AdminRefusal::NotReady);
         refused(AdminRefusal::Unexpected { current: LogIndex(1) });
-        refused(AdminRefusal::Already(NodeId(1), "a member"));
+        refused(AdminRefusal::Already(NodeId(1)));
         refused(AdminRefusal::NoQuorum { active: 1, voters: 3 });
         refused(AdminRefusal::NotCaughtUp { id: NodeId(1), entries: 9 });
         refused(AdminRefusal::NoTarget);

@@ -64,8 +64,8 @@ pub enum AdminRefusal {
     #[error("node {0} is not a member")]
     NotAMember(NodeId),
     /// It is a member in the asked-for part already.
-    #[error("node {0} is already {1}")]
-    Already(NodeId, &'static str),
+    #[error("node {0} already has that role")]
+    Already(NodeId),
     /// It was removed; it needs a new identity.
     #[error("node {0} was removed permanently: it must join with an empty data directory")]
     Removed(NodeId),

@@ -34,7 +34,7 @@ impl Configuration {
             return Err(AdminRefusal::Removed(*id));
         }
         if let Some(new) = add.iter().find(|new| self.member(new.id).is_some()) {
-            return Err(AdminRefusal::Already(new.id, "a member"));
+            return Err(AdminRefusal::Already(new.id));
         }
         self.check_names(change)?;
         let stay = self.members().keys().filter(|id| !remove.contains(id)).count();
@@ -46,8 +46,8 @@ impl Configuration {
         }
         let promoted = promote.iter().find(|id| self.voters.contains_key(id));
         match promoted.or_else(|| demote.iter().find(|id| !self.voters.contains_key(id))) {
-            Some(id) if promoted.is_some() => Err(AdminRefusal::Already(*id, "a voter")),
-            Some(id) => Err(AdminRefusal::Already(*id, "a learner")),
+            Some(id) if promoted.is_some() => Err(AdminRefusal::Already(*id)),
+            Some(id) => Err(AdminRefusal::Already(*id)),
             None => Ok(()),
         }
     }

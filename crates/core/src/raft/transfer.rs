@@ -83,7 +83,7 @@ impl Leading<'_> {
             return self.furthest_voter(now, can_lead).ok_or(AdminRefusal::NoTarget);
         };
         if to == self.node.id {
-            return Err(AdminRefusal::Already(to, "the leader"));
+            return Err(AdminRefusal::Already(to));
         }
         if configuration.is_learner(to) {
             return Err(AdminRefusal::Invalid("a learner cannot become the leader"));

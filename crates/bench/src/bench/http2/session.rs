@@ -263,7 +263,7 @@ impl Http2Session {
             SETTINGS if flags & ACK == 0 => self.on_settings(payload),
             PING if flags & ACK == 0 => put_frame(&mut self.out, PING, ACK, 0, payload),
             GOAWAY => {
-                self.close(payload.try_get_u32().or(Err(SHORT))?, &"the server accepts no more requests")
+                self.close(payload.try_get_u32().or(Err(SHORT))?, &"the server accepts no more requests");
             }
             WINDOW_UPDATE => {
                 let bytes = i64::from(payload.try_get_u32().or(Err(SHORT))?);
