@@ -115,6 +115,10 @@ pub(super) struct NodeTlsFlags {
 }
 
 impl PeerTlsFlags {
+    pub(crate) fn are_given(&self) -> bool {
+        self.peer_secret_file.is_some() || self.peer_tls_cert.is_some() || self.peer_tls_ca.is_some()
+    }
+
     /// What they say; `None`: no TLS among peers.
     ///
     /// # Errors

@@ -67,8 +67,12 @@ impl Release {
         self.variable("KUBERAFT_KUBE_LATCH")
     }
 
-    pub(crate) fn recovery(&self) -> Option<RecoveryRecord> {
-        serde_json::from_str(self.set.annotations().get(RECORD)?).ok()
+    /// Fails if the record is malformed: starting over could then choose among volumes that a recovery has already changed.
+    pub(crate) fn recovery(&self) -> Result<Option<RecoveryRecord>, String> {
+        let record = self.set.annotations().get(RECORD).map(|text| serde_json::from_str(text)).transpose();
+        record.map_err(|error| {
+            format!("the StatefulSet's annotation {RECORD} is malformed ({error}); fix or remove it")
+        })
     }
 
     /// Whether the members' data outlives a replica count of zero.

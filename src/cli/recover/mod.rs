@@ -34,6 +34,7 @@ const WHEN: &str = "Use this only when a majority of the voters is permanently l
     confirmation, recovers the volume with the latest log, deletes the others, and restarts the pods.\n\n\
     With -o json, standard output is exactly one JSON document, whether or not the recovery was performed.";
 
+const PEER_PORT: u16 = 7000;
 const MAY_BE_LOST: &str = "writes that were acknowledged, and are not among these entries";
 
 /// The flags of `recover`.
@@ -93,7 +94,7 @@ pub(super) struct Recover {
         value_name = "PORT",
         env = "KUBERAFT_KUBE_PEER_PORT",
         help_heading = "Kubernetes",
-        default_value_t = 7000
+        default_value_t = PEER_PORT
     )]
     kube_peer_port: u16,
 
@@ -122,6 +123,12 @@ pub(super) fn run(args: &Recover) -> Result<(), CliError> {
     if let Some(name) = &args.kube {
         if args.answer.output == Format::Json {
             return Err(CliError::Usage("--kube has no JSON output; use -o text".to_owned()));
+        }
+        // Not an error: an administrator's shell may have the secret's variable for other commands.
+        if args.tls.are_given() || args.kube_peer_port != PEER_PORT {
+            note!(
+                "warning: --kube ignores the peer TLS settings and --kube-peer-port; it takes both from the release"
+            );
         }
         return block_on(release::run(args, name));
     }

@@ -37,7 +37,7 @@ pub(super) async fn run(args: &Recover, name: &str) -> Result<(), CliError> {
         release.latch().ok_or_else(|| unchanged(&format!("{name} was not created by the Helm chart")))?;
     let latch = LatchMap::connect(admin.namespace(), latch).await.map_err(failed)?;
     let recovery = ReleaseRecovery { args, admin, release, latch };
-    let mut record = match recovery.release.recovery() {
+    let mut record = match recovery.release.recovery().map_err(|why| unchanged(&why))? {
         Some(record) if record.is_done && args.cluster == Some(record.cluster) => {
             return print::text(&format!("Cluster {} was already recovered.\n", record.cluster));
         }
