@@ -39,6 +39,7 @@ mod cluster;
 mod connection;
 mod credentials;
 mod endpoint;
+mod inspection;
 mod keys;
 mod leases;
 mod lock;

@@ -172,7 +172,7 @@ pub(super) fn check_ttl(ttl_seconds: u64) -> Result<(), ServiceError> {
     Err(ServiceError::new(ErrorCode::Invalid, what))
 }
 
-pub(super) fn no_lease() -> ServiceError {
+pub(crate) fn no_lease() -> ServiceError {
     ServiceError::new(ErrorCode::LeaseNotFound, "no such lease")
 }
 

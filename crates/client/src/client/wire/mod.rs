@@ -2,6 +2,7 @@
 //! other end.
 
 mod access;
+mod inspection;
 mod keys;
 #[cfg(feature = "axum")]
 mod response;
@@ -21,6 +22,7 @@ pub use access::{
     LoginReport, LoginRequest, PermissionEntry, QuotaEntry, QuotaLimits, RoleDeclaration, RoleEntry,
     UserDeclaration, UserEntry,
 };
+pub use inspection::{FolderListing, FolderSize, HistoryPage, KeySize, LeaseTime, StoreUsage};
 pub use keys::{
     ChangeEntry, CompactReport, CompactRequest, CompareRequest, DeleteRequest, DeletedReport, GetRequest,
     KeyEntry, KeyPage, LeaseEntry, LeaseRequest, LeasesReport, OpReport, OpRequest, Operand, PutRequest,

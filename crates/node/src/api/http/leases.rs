@@ -12,9 +12,9 @@ use super::query::Parameters;
 use super::{HttpResult, Problem};
 use crate::api::request::body::ReceivedBody;
 use crate::client::wire::{
-    DeletedReport, LEASES_PREFIX, LeaseEntry, LeaseRequest, LeasesReport, TTL_SECONDS_MAX,
+    DeletedReport, LEASES_PREFIX, LeaseEntry, LeaseRequest, LeaseTime, LeasesReport, TTL_SECONDS_MAX,
 };
-use crate::service::Service;
+use crate::service::{Service, no_lease};
 use crate::types::LeaseId;
 
 /// Longest body: one number.
@@ -51,6 +51,16 @@ pub(super) async fn list(service: Arc<Service>, request: Request, started: Insta
         LeaseEntry { lease: record.id, ttl_seconds: record.ttl_seconds }
     };
     json_held(&service, &LeasesReport { leases: leases.iter().map(entry).collect() }, deadline).await
+}
+
+/// `GET /v1/leases/{id}`.
+pub(super) async fn time(service: Arc<Service>, request: Request, started: Instant) -> HttpResult {
+    let permit = permit(&request);
+    let parameters = Parameters::parse(request.uri().query(), &["timeout"])?;
+    let deadline = service.time(started, parameters.timeout).deadline();
+    let id = lease_of(&request)?;
+    let (lease, remaining) = service.lease_as(&permit, id, false, deadline).await?.ok_or_else(no_lease)?;
+    Ok(json(&LeaseTime::new(id, lease.record().ttl_seconds, remaining.as_secs())))
 }
 
 /// `POST /v1/leases/{id}/keepalive`.

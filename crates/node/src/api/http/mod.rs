@@ -14,6 +14,7 @@ mod events;
 mod executor;
 mod gate;
 mod hangup;
+mod history;
 mod json;
 mod keepalive;
 mod kv;

@@ -16,6 +16,7 @@ pub(super) enum Route {
     Listing,
     Txn,
     Watch,
+    History,
     Compact,
     Leases,
     Lease,
@@ -46,13 +47,14 @@ pub(super) enum Route {
 }
 
 /// Labels in the order of [`Route`].
-const ROUTES: [&str; 33] = [
+const ROUTES: [&str; 34] = [
     "/set",
     "/get",
     "/v1/kv/{key}",
     "/v1/kv",
     "/v1/txn",
     "/v1/watch",
+    "/v1/history",
     "/v1/compact",
     "/v1/leases",
     "/v1/leases/{id}",

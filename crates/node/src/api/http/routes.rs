@@ -70,7 +70,15 @@ pub(super) fn router(shared: RouteState, gateway: &Gateway) -> Router {
             "/v1/leases",
             route(GET, Route::Leases, leases::list).merge(route(POST, Route::Leases, leases::grant)),
         )
-        .route("/v1/leases/{id}", route(MethodFilter::DELETE, Route::Lease, leases::revoke))
+        .route(
+            "/v1/leases/{id}",
+            route(GET, Route::Lease, leases::time).merge(route(
+                MethodFilter::DELETE,
+                Route::Lease,
+                leases::revoke,
+            )),
+        )
+        .route("/v1/history", route(GET, Route::History, super::history::history))
         .route("/v1/leases/{id}/keepalive", route(POST, Route::Lease, leases::renew))
         .route("/v1/log", route(GET, Route::Log, log::log))
         .route("/v1/txn", route(POST, Route::Txn, txn::txn))
@@ -105,7 +113,7 @@ fn access_control() -> Router<RouteState> {
 fn need_of(route: Route) -> RouteNeed {
     use Route as R;
     match route {
-        R::Set | R::Get | R::Kv | R::Listing | R::Txn | R::Watch | R::Leases | R::Lease | R::Auth => RouteNeed::User,
+        R::Set | R::Get | R::Kv | R::Listing | R::Txn | R::History | R::Watch | R::Leases | R::Lease | R::Auth => RouteNeed::User,
         R::Log => RouteNeed::Root,
         R::LogLevel | R::Snapshot | R::Archive => RouteNeed::Administrator,
         R::Member | R::Transfer => RouteNeed::Membership,

@@ -7,21 +7,32 @@ use axum::body::Body;
 use axum::extract::Request;
 use axum::http::{Response, StatusCode};
 use axum::response::IntoResponse;
+use serde::Serialize;
 use tokio::time::Instant;
 
 use super::json::json;
 use super::problem::ProblemKinds;
 use super::query::Parameters;
 use super::{HttpResult, Problem};
-use crate::client::wire::{AlarmEntry, AlarmsReport, LeaderReport, MemberReport, StatusReport};
+use crate::client::wire::{AlarmEntry, AlarmsReport, LeaderReport, MemberReport, StatusReport, StoreUsage};
 use crate::driver::{Handle, Member, ReplicaStatus};
 use crate::service::{Alarm, Service, ServiceError};
 use crate::types::{FeatureLevel, LogIndex, NodeId, Revision, Term};
 
 /// `GET /v1/status`.
 pub(super) fn status(service: &Service, request: &Request) -> HttpResult {
+    #[derive(Serialize)]
+    struct StatusAndUsage {
+        #[serde(flatten)]
+        status: StatusReport,
+        usage: StoreUsage,
+    }
     Parameters::parse(request.uri().query(), &[])?;
-    Ok(json(&report(service)))
+    let (metrics, mut usage) = (&service.metrics, StoreUsage::default());
+    [usage.keys, usage.bytes, usage.history_bytes, usage.quota_bytes] =
+        [&metrics.kv_keys, &metrics.kv_bytes, &metrics.kv_history_bytes, &metrics.kv_quota_bytes]
+            .map(|gauge| gauge.get().unsigned_abs());
+    Ok(json(&StatusAndUsage { status: report(service), usage }))
 }
 
 /// `GET /v1/alarms`.

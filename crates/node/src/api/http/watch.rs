@@ -108,7 +108,7 @@ fn event(changes: &[RowChange]) -> Event {
     Event::default().event("changes").id(revision.to_string()).data(data)
 }
 
-fn change_entry(change: &RowChange) -> ChangeEntry {
+pub(super) fn change_entry(change: &RowChange) -> ChangeEntry {
     let row = change.row();
     if row.is_deletion() {
         let previous = change.previous().map(|row| entry(row, false));

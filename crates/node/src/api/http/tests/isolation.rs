@@ -125,7 +125,13 @@ async fn no_route_shows_or_changes_another_tenants_keys() {
     further.retain(|route| !open.contains(route));
     assert_eq!(
         further,
-        ["GET /v1/auth/quotas", "GET /v1/auth/roles", "GET /v1/auth/users", "POST /v1/leases"]
+        [
+            "GET /v1/auth/quotas",
+            "GET /v1/auth/roles",
+            "GET /v1/auth/users",
+            "GET /v1/leases/{id}",
+            "POST /v1/leases"
+        ]
     );
     let as_root = format!("Authorization: Bearer {}\r\n", server.token_of("root").await);
     assert!(
