@@ -18,13 +18,15 @@ pub(super) struct ClientFlags {
     #[command(flatten)]
     pub(super) endpoints: Endpoints,
 
-    /// Longest time to wait for the cluster
+    /// Timeout for each request
     #[arg(
         long,
         value_name = "DURATION",
         env = "KUBERAFT_TIMEOUT",
         hide_env_values = true,
-        default_value = "5s"
+        default_value = "5s",
+        help_heading = "Connection",
+        hide_short_help = true
     )]
     pub(super) timeout: Span,
 }
@@ -69,12 +71,11 @@ impl ClientFlags {
     pub(super) fn explain(&self, error: &ClientError) -> CliError {
         match error {
             ClientError::Connect { .. } => CliError::Failed(format!(
-                "no node answers at {} ({error}); give others with --endpoints, or start a cluster with \
-                     `kuberaft dev`",
+                "no node is reachable at {} ({error}); check --endpoints, or start a local cluster with `kuberaft dev`",
                 self.endpoints.names()
             )),
             ClientError::Problem(problem) if problem.detail == AccessError::NoCredentials.to_string() => {
-                CliError::Failed(format!("{error}; give --user, --token-file or --peer-secret-file"))
+                CliError::Failed(format!("{error}; pass --user, --token-file or --peer-secret-file"))
             }
             _ => CliError::Failed(error.to_string()),
         }
@@ -84,7 +85,7 @@ impl ClientFlags {
     pub(super) fn explain_write(&self, error: &ClientError) -> CliError {
         match (self.explain(error), error.outcome()) {
             (CliError::Failed(message), WriteOutcome::Unknown) => CliError::Failed(format!(
-                "{message}; the write may have been applied or may yet be: read the key to find out"
+                "{message}; the write may have been applied, or may still be: read the key to check"
             )),
             (explained, _) => explained,
         }
@@ -93,7 +94,7 @@ impl ClientFlags {
 
 fn check_timeout(timeout: Duration) -> Result<(), CliError> {
     if timeout.is_zero() {
-        return Err(CliError::Usage("--timeout must be above zero".to_owned()));
+        return Err(CliError::Usage("--timeout must be greater than zero".to_owned()));
     }
     Ok(())
 }

@@ -14,35 +14,38 @@ use crate::types::Password;
 /// The flags of commands that talk to nodes which may ask for a user.
 #[derive(Clone, Debug, Args)]
 pub(super) struct CredentialFlags {
-    /// Authenticate as this user. Without a password, the command asks for it
+    /// Authenticate as this user. Prompts for the password if none is given
     #[arg(
         long,
         value_name = "NAME[:PASSWORD]",
         env = "KUBERAFT_USER",
         hide_env_values = true,
-        help_heading = "Authentication"
+        help_heading = "Authentication",
+        hide_short_help = true
     )]
     user: Option<Hidden>,
 
-    /// The user's password. Other processes can see a flag, so prefer the variable
+    /// The user's password. Prefer the variable: other processes can see flags
     #[arg(
         long,
         value_name = "PASSWORD",
         env = "KUBERAFT_PASSWORD",
         hide_env_values = true,
         requires = "user",
-        help_heading = "Authentication"
+        help_heading = "Authentication",
+        hide_short_help = true
     )]
     password: Option<Hidden>,
 
-    /// File with a token, such as a service account's. It is read again when it changes
+    /// Authenticate with the token in this file, such as a service account's. It is reloaded when it changes
     #[arg(
         long,
         value_name = "FILE",
         env = "KUBERAFT_TOKEN_FILE",
         hide_env_values = true,
         conflicts_with = "user",
-        help_heading = "Authentication"
+        help_heading = "Authentication",
+        hide_short_help = true
     )]
     token_file: Option<PathBuf>,
 
@@ -74,7 +77,7 @@ impl CredentialFlags {
         if let Some((name, password)) = user.split_once(':') {
             if self.password.is_some() {
                 return Err(CliError::Usage(
-                    "give the password either after --user NAME: or by --password".into(),
+                    "pass the password either as --user NAME:PASSWORD or with --password, not both".into(),
                 ));
             }
             return Ok(Some((name, Password::new(password))));
@@ -82,7 +85,7 @@ impl CredentialFlags {
         let Hidden(password) = if let Some(known) = self.password.as_ref().or_else(|| self.typed.get()) {
             known
         } else {
-            let typed = prompt(&format!("Password of {user}: "), "set KUBERAFT_PASSWORD")?;
+            let typed = prompt(&format!("Password for {user}: "), "set KUBERAFT_PASSWORD")?;
             self.typed.get_or_init(|| Hidden(typed))
         };
         Ok(Some((user, Password::new(password))))
@@ -117,10 +120,10 @@ pub(super) fn new_password(name: &str, file: Option<&Path>) -> Result<Password, 
         return password
             .map_err(|error| CliError::Usage(format!("standard input holds no password: {error}")));
     }
-    let advice = "give --new-password-file";
-    let typed = prompt(&format!("New password of {name}: "), advice)?;
-    if typed != prompt("The same again: ", advice)? {
-        return Err(CliError::Failed("the two passwords differ; nothing was changed".into()));
+    let advice = "use --new-password-file";
+    let typed = prompt(&format!("New password for {name}: "), advice)?;
+    if typed != prompt("Repeat the password: ", advice)? {
+        return Err(CliError::Failed("the passwords do not match; nothing was changed".into()));
     }
     Ok(Password::new(typed))
 }

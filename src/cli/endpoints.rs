@@ -21,20 +21,28 @@ pub(super) const DEFAULT: &str = "127.0.0.1:7001,127.0.0.1:7003,127.0.0.1:7005";
 /// The flags that all client commands share.
 #[derive(Clone, Debug, Args)]
 pub(super) struct Endpoints {
-    /// Client addresses of the nodes to ask, one after the other; https:// before one that speaks TLS
+    /// Client addresses of the nodes, tried in order. Prefix an address with https:// for TLS
     #[arg(
         long = "endpoints",
         value_name = "HOST:PORT,…",
         env = "KUBERAFT_ENDPOINTS",
         hide_env_values = true,
         value_parser = list(parse),
-        default_value = DEFAULT
+        default_value = DEFAULT,
+        help_heading = "Connection",
+        hide_short_help = true
     )]
     addresses: Vec<CommaSeparated<Given>>,
 
-    /// Reach the pods of this StatefulSet through the Kubernetes API server, in place of --endpoints
+    /// Connect to the pods of this StatefulSet through the Kubernetes API server, instead of --endpoints
     #[arg(long, value_name = "[NAMESPACE/]STATEFULSET", env = "KUBERAFT_KUBE", hide_env_values = true)]
+    #[arg(help_heading = "Connection", hide_short_help = true)]
     kube: Option<String>,
+
+    /// Use these saved connection settings; see `kuberaft context`
+    #[arg(long, value_name = "NAME", env = "KUBERAFT_CONTEXT", hide_env_values = true)]
+    #[arg(help_heading = "Connection", hide_short_help = true)]
+    context: Option<String>,
 
     /// The ports that lead there, once they are open.
     #[arg(skip)]
@@ -50,19 +58,19 @@ pub(super) struct Endpoints {
 /// The flags of commands that talk to nodes which may speak TLS.
 #[derive(Clone, Debug, Args)]
 pub(super) struct TlsFlags {
-    /// Certificates of the authorities to trust (PEM); endpoints without http:// or https:// are taken to speak TLS then
-    /// [default: the authorities that this machine trusts]
+    /// CA certificates to trust (PEM). Implies TLS for endpoints without a scheme [default: the system's CAs]
     #[arg(
         id = "tls_ca",
         long = "tls-ca",
         value_name = "FILE",
         env = "KUBERAFT_TLS_CA",
         hide_env_values = true,
-        help_heading = "TLS"
+        help_heading = "TLS",
+        hide_short_help = true
     )]
     ca: Option<PathBuf>,
 
-    /// The own certificate (PEM), for nodes that want one
+    /// Client certificate (PEM), for nodes that require one
     #[arg(
         id = "tls_cert",
         long = "tls-cert",
@@ -70,11 +78,12 @@ pub(super) struct TlsFlags {
         env = "KUBERAFT_TLS_CERT",
         hide_env_values = true,
         requires = "tls_key",
-        help_heading = "TLS"
+        help_heading = "TLS",
+        hide_short_help = true
     )]
     cert: Option<PathBuf>,
 
-    /// The key of that certificate (PEM)
+    /// Private key of the client certificate (PEM)
     #[arg(
         id = "tls_key",
         long = "tls-key",
@@ -82,30 +91,32 @@ pub(super) struct TlsFlags {
         env = "KUBERAFT_TLS_KEY",
         hide_env_values = true,
         requires = "tls_cert",
-        help_heading = "TLS"
+        help_heading = "TLS",
+        hide_short_help = true
     )]
     key: Option<PathBuf>,
 
-    /// The name that the nodes' certificates must be valid for [default: the host of the endpoint]
+    /// Name to expect in the server's certificate [default: the host of the endpoint]
     #[arg(
         id = "tls_server_name",
         long = "tls-server-name",
         value_name = "NAME",
         env = "KUBERAFT_TLS_SERVER_NAME",
         hide_env_values = true,
-        help_heading = "TLS"
+        help_heading = "TLS",
+        hide_short_help = true
     )]
     server_name: Option<String>,
 
-    /// File with the members' secret, for commands that administer: the command identifies itself as an administrator, by a
-    /// certificate made of the secret, or without TLS by a token made of it
+    /// Authenticate as an administrator, with a certificate or token derived from the members' shared secret
     #[arg(
         id = "administrator_secret",
         long = "peer-secret-file",
         value_name = "FILE",
         env = "KUBERAFT_PEER_SECRET_FILE",
         hide_env_values = true,
-        help_heading = "TLS"
+        help_heading = "TLS",
+        hide_short_help = true
     )]
     secret: Option<PathBuf>,
 }
@@ -175,8 +186,8 @@ impl Endpoints {
 
     /// As people read them.
     pub(super) fn names(&self) -> String {
-        match self.forwarded.get() {
-            Some(forwarded) => format!("StatefulSet {}", forwarded.stateful_set),
+        match self.forwarded.get().map(|forwarded| forwarded.stateful_set.as_str()).or(self.kube()) {
+            Some(name) => format!("StatefulSet {name}"),
             None => self.given().iter().map(ToString::to_string).collect::<Vec<_>>().join(", "),
         }
     }
@@ -207,7 +218,7 @@ pub(super) fn parse(text: &str) -> Result<Given, String> {
     };
     let address = Address::parse_dial(address.trim_end_matches('/')).map_err(|error| format!("{error}"))?;
     if address.port == 0 || address.is_wildcard() {
-        return Err(format!("nobody can connect to {address}: give the address of a node"));
+        return Err(format!("{address} is only a listen address: use a node's host and port"));
     }
     Ok(Given { address, is_tls })
 }
@@ -236,7 +247,7 @@ mod tests {
         let is_tls = |text| parse(text).unwrap().is_tls;
         assert_eq!(["https://a:1", "http://a:1", "a:1"].map(is_tls), [Some(true), Some(false), None]);
         assert!(parse("a").unwrap_err().contains("expected host:port"));
-        assert!(parse("0.0.0.0:7001").unwrap_err().contains("nobody can connect"));
+        assert!(parse("0.0.0.0:7001").unwrap_err().contains("only a listen address"));
     }
 
     #[test]

@@ -11,7 +11,7 @@ use serde::Serialize;
 use super::CliError;
 use super::client::{ClientFlags, block_on, unless_interrupted};
 use super::file::{Destination, FileWriter};
-use super::progress::ProgressLine;
+use super::progress::{self, ProgressUnit};
 use super::snapshot::PointFlags;
 use crate::client::Listing;
 use crate::client::wire::{KeyEntry, Text};
@@ -30,15 +30,15 @@ const EXAMPLES: &str = "Examples:
 #[derive(Clone, Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(super) struct ExportFlags {
-    /// Only keys that begin so
+    /// Only export keys with this prefix
     #[arg(default_value = "", hide_default_value = true)]
     prefix: OsString,
 
-    /// The file to write; if it is there, it is replaced once the new one is complete. - is standard output
+    /// Output file, or - for standard output. An existing file is replaced once the export is complete
     #[arg(short, long, value_name = "FILE", default_value = "-")]
     output: PathBuf,
 
-    /// What the store held at this revision [default: now]
+    /// Export as of this revision [default: the latest]
     #[arg(long, value_name = "REVISION", value_parser = value_parser!(u64).range(1..))]
     revision: Option<u64>,
 
@@ -65,6 +65,19 @@ struct KeyLine {
 
 /// Writes the keys with a prefix, all of one revision, page by page.
 pub(super) fn export(args: ExportFlags) -> Result<(), CliError> {
+    // In all other commands, `-o` is a format.
+    let format =
+        args.output.to_str().filter(|name| ["json", "text", "table"].contains(name)).map(str::to_owned);
+    write(args)?;
+    if let Some(name) = format {
+        note!(
+            "note: wrote a file named `{name}`; `export -o` takes a file name, and the format is always JSON Lines"
+        );
+    }
+    Ok(())
+}
+
+fn write(args: ExportFlags) -> Result<(), CliError> {
     let is_output = args.output.as_os_str() == "-";
     // Unlike a snapshot, lines of text may go to a terminal.
     let target = if is_output { Destination::Output } else { Destination::of(&args.output)? };
@@ -77,7 +90,8 @@ pub(super) fn export(args: ExportFlags) -> Result<(), CliError> {
     if let Some(from) = &args.from {
         return export_view(&args.point.view(from)?, &args.prefix.into_vec(), file);
     }
-    let progress = (!is_output || !stdout().is_terminal()).then(ProgressLine::new);
+    let progress = (!is_output || !stdout().is_terminal())
+        .then(|| progress::bar("Exporting", ProgressUnit::Items("keys"), true));
     let (prefix, revision) = (args.prefix.into_vec().into(), args.revision.map(Revision));
     let listing = Listing { prefix, revision, limit: Some(PAGE_KEYS), ..Listing::default() };
     let (keys, revision) = block_on(unless_interrupted(async {
@@ -86,7 +100,9 @@ pub(super) fn export(args: ExportFlags) -> Result<(), CliError> {
             let page = cluster.list(&listing, cursor.as_deref()).await;
             let page = page.map_err(|error| args.client.explain(&error))?;
             if let Some(progress) = &progress {
-                progress.show(&format!("{keys} of {} keys", keys + page.count));
+                // A page counts the keys from its own first one on.
+                progress.set_length(keys + page.count);
+                progress.inc(page.keys.len() as u64);
             }
             keys += page.keys.len() as u64;
             let line =
@@ -99,8 +115,8 @@ pub(super) fn export(args: ExportFlags) -> Result<(), CliError> {
         }
     }))?;
     file.finish()?;
-    if let Some(progress) = &progress {
-        progress.clear();
+    if let Some(progress) = progress {
+        drop(progress);
         note!("revision {revision}, keys exported: {keys}");
     }
     Ok(())

@@ -11,9 +11,9 @@ use serde::Serialize;
 use super::client::{ClientFlags, ReadMode, block_on};
 use super::lease::ttl;
 use super::output::{AnswerFormat, Format};
-use super::{CliError, print};
-use crate::client::GetResult;
+use super::{CliError, listing, print, terminal};
 use crate::client::wire::Text;
+use crate::client::{GetResult, Listing};
 use crate::types::{Condition, IdempotencyKey, LeaseId, Revision};
 
 /// Most that is read from standard input, in bytes: no server takes more.
@@ -21,13 +21,14 @@ const VALUE_BYTES_MAX: u64 = 12 << 20;
 
 const PUT_EXAMPLES: &str = "Examples:
   kuberaft put color blue
-  kuberaft put color green --if-revision 7  # only if nobody has changed it since
+  kuberaft put color green --if-revision 7  # compare-and-swap
   kuberaft put config - < config.json
-  kuberaft put worker/3 busy --ttl 30       # deleted after 30 s unless it is set again";
+  kuberaft put worker/3 busy --ttl 30       # expires after 30 s unless it is put again";
 const GET_EXAMPLES: &str = "Examples:
   kuberaft get color
+  kuberaft get --prefix app/
   kuberaft get color --revision 7
-  kuberaft get color --consistency stale  # also without a majority";
+  kuberaft get color --consistency stale  # works without a quorum";
 const DEL_EXAMPLES: &str = "Examples:
   kuberaft del color
   kuberaft del --prefix app/";
@@ -45,15 +46,15 @@ pub(super) struct Put {
     #[command(flatten)]
     condition: IfRevision,
 
-    /// The lease that deletes the key when it ends; see `kuberaft lease grant`
+    /// Attach the key to this lease; see `kuberaft lease grant`
     #[arg(long, value_name = "ID")]
     lease: Option<LeaseId>,
 
-    /// Delete the key after this time (30, 30s, 5m), unless it is set again
+    /// Delete the key after this time (30, 30s, 5m), unless it is put again
     #[arg(long, value_name = "TTL", conflicts_with = "lease", value_parser = ttl(1))]
     ttl: Option<u64>,
 
-    /// Only if the key is not there
+    /// Write only if the key does not exist
     #[arg(long, conflicts_with = "if_revision")]
     if_absent: bool,
 
@@ -70,20 +71,24 @@ pub(super) struct Put {
 /// The flags of `get`.
 #[derive(Clone, Debug, Args)]
 #[command(after_help = GET_EXAMPLES)]
-#[command(mut_arg("output", |output| output.help("Format of the answer: text, the value as it is, or json, with its revisions")))]
+#[command(mut_arg("output", |output| output.help("Output format: text (the raw value) or json (with its revisions)")))]
 pub(super) struct Get {
     /// The key
     key: OsString,
 
-    /// linearizable, or stale: whatever the asked node holds, even without a leader
+    /// Print all keys that start with KEY, each followed by its value
+    #[arg(long, conflicts_with = "expect")]
+    prefix: bool,
+
+    /// linearizable, or stale to read the node's local state, even without a quorum
     #[arg(long, value_enum, default_value_t, value_name = "NAME", hide_possible_values = true)]
     consistency: ReadMode,
 
-    /// What the key held at this revision
+    /// Read as of this revision
     #[arg(long, value_name = "REVISION", value_parser = value_parser!(u64).range(1..))]
     revision: Option<u64>,
 
-    /// Fail unless the key holds just this
+    /// Fail unless the value is exactly this
     #[arg(long, value_name = "VALUE")]
     expect: Option<OsString>,
 
@@ -101,9 +106,13 @@ pub(super) struct Del {
     /// The key
     key: OsString,
 
-    /// Delete all keys that begin with KEY
+    /// Delete all keys that start with KEY
     #[arg(long, conflicts_with = "if_revision")]
     prefix: bool,
+
+    /// Do not ask before an empty prefix deletes all keys
+    #[arg(short, long, requires = "prefix")]
+    yes: bool,
 
     #[command(flatten)]
     condition: IfRevision,
@@ -120,7 +129,7 @@ pub(super) struct Del {
 
 #[derive(Clone, Copy, Debug, Args)]
 struct IfRevision {
-    /// Only if the key was last changed at this revision
+    /// Write only if the key was last modified at this revision
     #[arg(long, value_name = "REVISION")]
     if_revision: Option<u64>,
 }
@@ -133,7 +142,7 @@ impl IfRevision {
 
 #[derive(Clone, Debug, Args)]
 pub(super) struct Once {
-    /// Names this write: given again within ten minutes, it is answered and not done again. Default: a random one
+    /// Make the write safe to retry: a repeat with this key within ten minutes has no effect [default: random]
     #[arg(long, value_name = "KEY", value_parser = parse_idempotency_key)]
     idempotency_key: Option<IdempotencyKey>,
 }
@@ -149,13 +158,13 @@ impl Once {
 pub(super) fn random_idempotency_key() -> Result<IdempotencyKey, CliError> {
     let mut random = [0; 16];
     getrandom::fill(&mut random)
-        .map_err(|error| CliError::Failed(format!("cannot draw an idempotency key: {error}")))?;
+        .map_err(|error| CliError::Failed(format!("cannot generate an idempotency key: {error}")))?;
     Ok(IdempotencyKey::new(format!("{:032x}", u128::from_le_bytes(random))).expect("32 digits"))
 }
 
 fn parse_idempotency_key(text: &str) -> Result<IdempotencyKey, String> {
     if !text.bytes().all(|byte| byte.is_ascii_graphic()) {
-        return Err("an idempotency key consists of visible ASCII characters".to_owned());
+        return Err("an idempotency key must consist of visible ASCII characters".to_owned());
     }
     IdempotencyKey::new(text.to_owned()).map_err(|error| error.to_string())
 }
@@ -183,6 +192,9 @@ pub(super) fn put(args: Put) -> Result<(), CliError> {
 
 /// Prints what a key holds.
 pub(super) fn get(args: Get) -> Result<(), CliError> {
+    if args.prefix {
+        return get_prefix(args);
+    }
     let key = key(args.key)?;
     let found = block_on(async {
         let mut cluster = args.client.cluster()?;
@@ -192,13 +204,11 @@ pub(super) fn get(args: Get) -> Result<(), CliError> {
         };
         found.map_err(|error| args.client.explain(&error))
     })?;
-    let Some(found) = found else {
-        return Err(CliError::Failed(format!("there is no key `{}`", key.escape_ascii())));
-    };
+    let found = found.ok_or_else(|| no_such_key(&key))?;
     let expected = args.expect.map(OsString::into_vec);
     if expected.is_some_and(|expected| expected != found.value) {
         return Err(CliError::Failed(format!(
-            "the key `{}` holds another value, of {} bytes, last changed at revision {}",
+            "the key `{}` has a different value: {} bytes, last modified at revision {}",
             key.escape_ascii(),
             found.value.len(),
             found.mod_revision
@@ -207,7 +217,7 @@ pub(super) fn get(args: Get) -> Result<(), CliError> {
     match args.answer.output {
         Format::Json => print::json(&KeyJson::new(&key, &found)),
         Format::Text => {
-            print::bytes(&found.value)?;
+            terminal::print_stored(&found.value)?;
             // Only a person needs the line ended; a program gets the value as it is.
             if std::io::stdout().is_terminal() && !found.value.ends_with(b"\n") {
                 print::text("\n")?;
@@ -215,6 +225,23 @@ pub(super) fn get(args: Get) -> Result<(), CliError> {
             Ok(())
         }
     }
+}
+
+/// Prints each key and its value on lines of their own, as etcdctl does.
+fn get_prefix(args: Get) -> Result<(), CliError> {
+    let keys = Listing {
+        prefix: args.key.into_vec().into(),
+        revision: args.revision.map(Revision),
+        consistency: args.consistency.into(),
+        ..Listing::default()
+    };
+    listing::for_each(&args.client, keys, |entry| match args.answer.output {
+        Format::Json => print::json(&entry),
+        Format::Text => {
+            let value = entry.value.unwrap_or_default().0;
+            terminal::print_stored(&[&entry.key.0[..], b"\n", &value, b"\n"].concat())
+        }
+    })
 }
 
 /// Deletes a key.
@@ -235,6 +262,17 @@ pub(super) fn del(args: Del) -> Result<(), CliError> {
 }
 
 fn del_prefix(args: Del) -> Result<(), CliError> {
+    // An empty prefix is usually a variable that is not set.
+    if args.key.is_empty() && !args.yes {
+        let cluster = args.client.endpoints.names();
+        if !terminal::is_interactive() {
+            note!("warning: an empty prefix deletes all keys; pass --yes if that is intended");
+        } else if !terminal::confirm(&format!(
+            "An empty prefix matches every key. Delete ALL keys at {cluster}?"
+        )) {
+            return Err(CliError::Failed("cancelled; nothing was deleted".to_owned()));
+        }
+    }
     let name = args.once.key()?;
     let report = block_on(async {
         let deleted = args.client.cluster()?.delete_prefix_once(args.key.as_bytes(), &name).await;
@@ -248,9 +286,13 @@ fn del_prefix(args: Del) -> Result<(), CliError> {
     }
 }
 
-fn key(key: OsString) -> Result<Vec<u8>, CliError> {
+pub(super) fn no_such_key(key: &[u8]) -> CliError {
+    CliError::Failed(format!("there is no key `{}`", key.escape_ascii()))
+}
+
+pub(super) fn key(key: OsString) -> Result<Vec<u8>, CliError> {
     if key.is_empty() {
-        return Err(CliError::Usage("a key has at least one byte".to_owned()));
+        return Err(CliError::Usage("the key must not be empty".to_owned()));
     }
     Ok(key.into_vec())
 }
@@ -261,7 +303,7 @@ fn stdin() -> Result<Bytes, CliError> {
     read.map_err(|error| CliError::Failed(format!("cannot read the value from standard input: {error}")))?;
     if value.len() as u64 > VALUE_BYTES_MAX {
         return Err(CliError::Failed(format!(
-            "the value on standard input is above {VALUE_BYTES_MAX} bytes"
+            "the value on standard input is larger than {VALUE_BYTES_MAX} bytes"
         )));
     }
     Ok(value.into())

@@ -11,13 +11,13 @@ use crate::types::LeaseId;
 
 #[derive(Clone, Debug, Subcommand)]
 pub(super) enum LeaseCommand {
-    /// Grant a lease: the keys that are put with it are deleted when it ends
+    /// Grant a lease; the keys attached to it are deleted when it expires
     Grant(GrantFlags),
-    /// Renew a lease again and again, until it ends or this command does
+    /// Keep renewing a lease until interrupted
     KeepAlive(KeepAliveFlags),
-    /// End a lease and delete its keys
+    /// Revoke a lease and delete its keys
     Revoke(LeaseFlags),
-    /// Print all leases
+    /// List all leases
     List(LeaseListFlags),
 }
 
@@ -27,14 +27,16 @@ pub(super) fn ttl(seconds_min: u64) -> impl Fn(&str) -> Result<u64, String> + Cl
         let seconds =
             input::seconds(text).filter(|seconds| (seconds_min..=TTL_SECONDS_MAX).contains(seconds));
         seconds.ok_or_else(|| {
-            format!("a time to live is {seconds_min} to {TTL_SECONDS_MAX} whole seconds, for example 30, 30s or 5m")
+            format!(
+                "a TTL must be {seconds_min} to {TTL_SECONDS_MAX} whole seconds, for example 30, 30s or 5m"
+            )
         })
     }
 }
 
 #[derive(Clone, Debug, Args)]
 pub(super) struct GrantFlags {
-    /// How long it lives without a renewal, in seconds or with a unit: 30, 30s, 5m
+    /// Time to live, in seconds or with a unit: 30, 30s, 5m
     #[arg(value_parser = ttl(1))]
     ttl: u64,
 
@@ -44,7 +46,7 @@ pub(super) struct GrantFlags {
 
 #[derive(Clone, Debug, Args)]
 pub(super) struct KeepAliveFlags {
-    /// Renew it once
+    /// Renew the lease once and exit
     #[arg(long)]
     once: bool,
 
@@ -54,7 +56,7 @@ pub(super) struct KeepAliveFlags {
 
 #[derive(Clone, Debug, Args)]
 pub(super) struct LeaseFlags {
-    /// The id that `lease grant` printed
+    /// The lease ID, as printed by `lease grant`
     id: LeaseId,
 
     #[command(flatten)]

@@ -7,14 +7,15 @@ use clap::{Arg, ArgAction, Args, value_parser};
 
 use super::client::{ClientFlags, ReadMode, block_on};
 use super::output::{AnswerFormat, Format};
-use super::{CliError, print};
+use super::{CliError, print, tree};
 use crate::client::Listing;
 use crate::client::wire::KeyEntry;
 use crate::types::Revision;
 
 const EXAMPLES: &str = "Examples:
   kuberaft list app/
-  kuberaft list -o json --revision 7  # with values, as they were at revision 7";
+  kuberaft list --tree
+  kuberaft list -o json --revision 7  # with values, as of revision 7";
 
 /// The flags of `list`.
 #[derive(Clone, Debug, Args)]
@@ -22,22 +23,26 @@ const EXAMPLES: &str = "Examples:
 // `del` and `watch` need this flag, so people give it here, too.
 #[command(arg(Arg::new("is_prefix").long("prefix").action(ArgAction::SetTrue).hide(true)))]
 #[command(mut_arg("output", |output| {
-    output.help("Format of the answer: text, one key on each line, or json, one object with key, value and revisions on each line")
+    output.help("Output format: text (one key per line) or json (one object per line, with the value and revisions)")
 }))]
 pub(super) struct List {
-    /// Only keys that begin so
+    /// Only list keys with this prefix
     #[arg(default_value = "", hide_default_value = true)]
     prefix: OsString,
 
-    /// Largest number of keys [default: all]
+    /// Show the keys as a tree, split at each /
+    #[arg(long)]
+    tree: bool,
+
+    /// Maximum number of keys [default: all]
     #[arg(long, value_name = "N", value_parser = value_parser!(u64).range(1..))]
     limit: Option<u64>,
 
-    /// What the store held at this revision
+    /// Read as of this revision
     #[arg(long, value_name = "REVISION", value_parser = value_parser!(u64).range(1..))]
     revision: Option<u64>,
 
-    /// linearizable, or stale: whatever the asked node holds, even without a leader
+    /// linearizable, or stale to read the node's local state, even without a quorum
     #[arg(long, value_enum, default_value_t, value_name = "NAME", hide_possible_values = true)]
     consistency: ReadMode,
 
@@ -50,23 +55,41 @@ pub(super) struct List {
 
 /// Prints the keys with a prefix, all of one revision.
 pub(super) fn list(args: List) -> Result<(), CliError> {
-    let mut listing = Listing {
+    let (format, mut keys) = (args.answer.output, Vec::new());
+    if args.tree && format == Format::Json {
+        return Err(CliError::Usage("--tree has no JSON output; use -o text".to_owned()));
+    }
+    let listing = Listing {
         prefix: args.prefix.into_vec().into(),
         revision: args.revision.map(Revision),
-        keys_only: args.answer.output == Format::Text,
+        keys_only: format == Format::Text,
         consistency: args.consistency.into(),
         limit: args.limit,
     };
+    if !args.tree {
+        return for_each(&args.client, listing, |entry| show(&entry, format));
+    }
+    for_each(&args.client, listing, |entry| {
+        keys.push(entry.key.0);
+        Ok(())
+    })?;
+    print::text(&tree::draw(&keys))
+}
+
+/// Visits the keys of a listing page by page. Its limit is for all pages together.
+pub(super) fn for_each(
+    client: &ClientFlags,
+    mut listing: Listing,
+    mut visit: impl FnMut(KeyEntry) -> Result<(), CliError>,
+) -> Result<(), CliError> {
     block_on(async {
-        let mut cluster = args.client.cluster()?;
+        let mut cluster = client.cluster()?;
         let mut cursor = None;
         loop {
             let page = cluster.list(&listing, cursor.as_deref()).await;
-            let page = page.map_err(|error| args.client.explain(&error))?;
-            for entry in &page.keys {
-                show(entry, args.answer.output)?;
-            }
+            let page = page.map_err(|error| client.explain(&error))?;
             let left = listing.limit.map(|limit| limit.saturating_sub(page.keys.len() as u64));
+            page.keys.into_iter().try_for_each(&mut visit)?;
             cursor = page.cursor;
             if cursor.is_none() || left == Some(0) {
                 return Ok(());

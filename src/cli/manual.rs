@@ -26,8 +26,7 @@ pub(super) struct CompletionFlags {
 /// The flags of `man`.
 #[derive(Clone, Debug, Args)]
 pub(super) struct ManFlags {
-    /// Folder for the pages of all commands, such as /usr/local/share/man/man1; it is created if it is missing [default: print
-    /// the page of kuberaft itself]
+    /// Write a page for each command to this directory, such as /usr/local/share/man/man1 [default: print the main page]
     dir: Option<PathBuf>,
 }
 

@@ -4,21 +4,28 @@
 mod print;
 
 mod access;
+mod arguments;
 mod bench;
 mod browser;
 mod chaos;
 mod client;
+mod context;
 mod credentials;
 mod debug;
 mod dev;
+mod du;
+mod edit;
 mod elect;
 mod endpoints;
 mod etcd;
 mod export;
 mod file;
 mod forwarding;
+mod help;
+mod history;
 mod import;
 mod import_etcd;
+mod key_ttl;
 mod keys;
 mod lease;
 mod list;
@@ -32,6 +39,8 @@ mod place;
 mod plant;
 mod progress;
 mod recover;
+#[cfg(test)]
+mod reference;
 mod repair_rollout;
 mod report;
 mod scenario;
@@ -40,23 +49,25 @@ mod signals;
 mod sim;
 mod snapshot;
 mod status;
+mod terminal;
+mod tree;
 mod txn;
 mod ui;
 mod variables;
 mod watch;
 
-use std::ffi::{OsStr, OsString};
+use std::ffi::OsString;
 use std::io;
 use std::process::ExitCode;
 
-use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
+use clap::{CommandFactory, Parser, Subcommand};
 
 use crate::config::{ConfigError, Flags};
 use crate::recovery::RefoundError;
 use crate::server::ServerError;
 use crate::storage::StorageError;
 
-/// A key-value store replicated by Raft
+/// A strongly consistent key-value store, replicated with Raft
 #[derive(Debug, Parser)]
 #[command(name = "kuberaft", version, max_term_width = 100, after_help = EXIT_CODES)]
 struct Cli {
@@ -65,94 +76,110 @@ struct Cli {
 }
 
 const EXIT_CODES: &str =
-    "Exit codes: 0 done, 1 failed, 2 usage, 3 data damaged, 4 disk failed, 5 identity refused";
+    "Exit codes: 0 success, 1 failure, 2 usage error, 3 damaged data, 4 disk failure, 5 identity rejected";
 
 #[derive(Debug, Subcommand)]
 enum CliCommand {
-    /// Run one node
+    /// Run a node
     Serve(Box<Flags>),
-    /// Run one node with the flags of etcd; so does this program under the name `etcd`
+    /// Run a node with etcd's flags
     Etcd(Box<etcd::EtcdFlags>),
-    /// Run a cluster on this machine, for trying and developing
+    /// Run a local cluster for development
     Dev(Box<dev::Dev>),
-    /// Set a key
+    /// Set the value of a key
+    #[command(visible_alias = "set")]
     Put(Box<keys::Put>),
-    /// Print what a key holds
+    /// Print the value of a key
     Get(Box<keys::Get>),
-    /// Delete a key
+    /// Delete a key or a prefix
+    #[command(visible_alias = "rm")]
     Del(Box<keys::Del>),
-    /// Print the keys that begin with a prefix
+    /// List the keys with a prefix
+    #[command(visible_alias = "ls")]
     List(Box<listing::List>),
-    /// Print changes of keys as they happen
+    /// Edit a value in your editor
+    Edit(Box<edit::EditFlags>),
+    /// Show the earlier values of a key
+    History(Box<history::HistoryFlags>),
+    /// Show key counts and sizes by prefix
+    Du(Box<du::DuFlags>),
+    /// Show the time until a key expires
+    Ttl(Box<key_ttl::TtlFlags>),
+    /// Print changes to keys as they happen
     Watch(Box<watch::WatchFlags>),
-    /// Change or read several keys at once, or none
+    /// Run an atomic transaction
     Txn(Box<txn::Txn>),
-    /// Grant, renew and end leases, which delete their keys when they end
+    /// Grant, renew and revoke leases
     #[command(subcommand)]
     Lease(Box<lease::LeaseCommand>),
-    /// Run a command while a lock is held that one client has at a time
+    /// Run a command while holding a lock
     Lock(Box<lock::LockFlags>),
-    /// Take part in an election among clients, and lead until this command ends
+    /// Campaign in a leader election among clients
     Elect(Box<elect::ElectFlags>),
-    /// Write keys and their values to a file, one JSON object on each line
+    /// Export keys and values as JSON Lines
     Export(Box<export::ExportFlags>),
-    /// Set the keys that `export`, etcdctl or Consul wrote
+    /// Import keys from kuberaft, etcdctl or Consul
     Import(Box<import::ImportFlags>),
-    /// Make a new cluster out of a snapshot of etcd
+    /// Create a cluster from an etcd snapshot or data directory
     ImportEtcd(Box<import_etcd::ImportEtcdFlags>),
-    /// Drop the history before a revision
+    /// Discard the history before a revision
     Compact(Box<txn::Compact>),
-    /// Print the address of the page that shows the cluster; with --kube also reach it in Kubernetes
+    /// Print the URL of the web UI, or forward it from Kubernetes
     Ui(Box<ui::UiFlags>),
-    /// Show the state of the nodes
+    /// Show the health of the nodes and the size of the store
     Status(Box<status::StatusFlags>),
-    /// Show or change what the nodes log, until their next start
+    /// Show or change the log level of running nodes
     LogLevel(Box<log_level::LogLevelFlags>),
-    /// Write an archive with the state of nodes and their logs, for a report of a bug
+    /// Collect status and logs for a bug report
     Report(Box<report::ReportFlags>),
-    /// Show and change the members of the cluster
+    /// List, add and remove members
     #[command(subcommand)]
     Member(Box<member::MemberCommand>),
-    /// Add users, set their passwords and grant them roles
+    /// Manage users, their passwords and their roles
     #[command(subcommand)]
     User(Box<access::user::UserCommand>),
-    /// Add roles and allow them to read or write keys
+    /// Manage roles and their permissions
     #[command(subcommand)]
     Role(Box<access::role::RoleCommand>),
-    /// Enable authentication, apply declared access, check a permission
+    /// Enable authentication, apply declared access, or check a permission
     #[command(subcommand)]
     Auth(Box<access::auth::AuthCommand>),
-    /// Print who the cluster takes this client for, and what it may do
+    /// Show your identity and permissions
     Whoami(Box<access::AccessFlags>),
-    /// Limit the bytes and keys of a tenant's prefix, and show its usage
+    /// Manage tenant quotas and show their usage
     #[command(subcommand)]
     Quota(Box<access::quota::QuotaCommand>),
-    /// Have another member lead
+    /// Transfer leadership to another member
     TransferLeader(Box<member::TransferLeader>),
-    /// Save the state to a file, look at such a file, make a new cluster of it
+    /// Save, inspect and restore backups
     #[command(subcommand)]
     Snapshot(Box<snapshot::SnapshotCommand>),
-    /// Copy the log to a folder or an object store continuously, for a restore to any revision or time
+    /// Archive the log continuously, for point-in-time restore
     Archive(Box<snapshot::ArchiveFlags>),
-    /// Make a new cluster of the one node that is left after a majority was lost
+    /// Recover from quorum loss, starting from one surviving node
     Recover(Box<recover::Recover>),
     /// Replace the outdated pods of a Kubernetes release that has no leader
     RepairRollout(Box<repair_rollout::RepairRolloutFlags>),
-    /// Put load on a cluster and measure it
+    /// Measure a cluster's throughput and latency
     Bench(Box<bench::Args>),
-    /// Put load on a cluster while faults are injected, and judge what its clients saw
+    /// Inject faults under load, and check what clients observed
     Chaos(Box<chaos::Chaos>),
-    /// Search the deterministic simulator for seeds that break a rule
+    /// Search the deterministic simulator for invariant violations
     Sim(Box<sim::Sim>),
-    /// Play one of the scripted scenarios of Raft, told step by step
+    /// Play a Raft scenario step by step
     Scenario(Box<scenario::ScenarioFlags>),
-    /// Look into a data directory without changing it
+    /// Inspect a data directory, read-only
     #[command(subcommand)]
     Debug(debug::Debug),
-    /// Print a script that completes commands and flags in a shell
+    /// Save and switch between named connection settings
+    #[command(subcommand)]
+    Context(Box<context::ContextCommand>),
+    /// Print a shell completion script
     Completion(manual::CompletionFlags),
-    /// Print the manual page, or write one page for each command to a folder
+    /// Print or install the man pages
     Man(manual::ManFlags),
+    /// Print the version
+    Version,
 }
 
 /// Why a command did not do what it was asked.
@@ -207,19 +234,32 @@ impl CliError {
 /// Does what the process's arguments ask for and returns its exit code. Prints errors to standard error.
 #[must_use]
 pub fn run() -> ExitCode {
-    let cli = match parse_arguments() {
-        Ok(cli) => cli,
-        Err(error) => return report_usage(&error),
-    };
-    let done = match cli.command {
-        // The command line has no flags before the command, so `serve`'s own begin behind it.
-        CliCommand::Serve(_) => serve::run(std::env::args_os().skip(2).collect(), serve::Notices::default()),
+    match arguments::parse().and_then(|(cli, arguments)| dispatch(cli.command, &arguments)) {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(CliError::Config(ConfigError::Flags(error))) => report_usage(&error),
+        Err(error) => {
+            if !matches!(error, CliError::Reported(_)) {
+                note!("error: {error}");
+            }
+            ExitCode::from(error.exit_code())
+        }
+    }
+}
+
+/// `arguments` are the program, the command, and then all flags.
+fn dispatch(command: CliCommand, arguments: &[OsString]) -> Result<(), CliError> {
+    match command {
+        CliCommand::Serve(_) => serve::run(arguments[2..].to_vec(), serve::Notices::default()),
         CliCommand::Etcd(args) => etcd::etcd(&args),
         CliCommand::Dev(args) => dev::run(&args),
         CliCommand::Put(args) => keys::put(*args),
         CliCommand::Get(args) => keys::get(*args),
         CliCommand::Del(args) => keys::del(*args),
         CliCommand::List(args) => listing::list(*args),
+        CliCommand::Edit(args) => edit::run(&args),
+        CliCommand::History(args) => history::run(&args),
+        CliCommand::Du(args) => du::run(&args),
+        CliCommand::Ttl(args) => key_ttl::run(&args),
         CliCommand::Watch(args) => watch::watch(*args),
         CliCommand::Txn(args) => txn::txn(*args),
         CliCommand::Lease(command) => lease::run(*command),
@@ -251,48 +291,9 @@ pub fn run() -> ExitCode {
         CliCommand::Debug(debug) => debug::run(&debug),
         CliCommand::Completion(args) => manual::complete(&args),
         CliCommand::Man(args) => manual::man(&args),
-    };
-    match done {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(CliError::Config(ConfigError::Flags(error))) => report_usage(&error),
-        Err(error) => {
-            if !matches!(error, CliError::Reported(_)) {
-                note!("error: {error}");
-            }
-            ExitCode::from(error.exit_code())
-        }
+        CliCommand::Context(command) => context::run(*command),
+        CliCommand::Version => print::text(&Cli::command().render_version()),
     }
-}
-
-/// Parses the process's arguments and variables, and warns of misspelt variables.
-fn parse_arguments() -> Result<Cli, clap::Error> {
-    let command = ui::optional_name(Cli::command());
-    let warnings = variables::warnings_for_command(&command, &std::env::vars_os().collect::<Vec<_>>());
-    let command = without_empty_variables(command, &|name| std::env::var_os(name));
-    let command = crate::config::expand_home_in_paths(command, std::env::var_os("HOME").as_ref());
-    let cli = Cli::from_arg_matches(
-        &command.try_get_matches_from(etcd::arguments(std::env::args_os().collect()))?,
-    )?;
-    // A node writes its warnings to its log.
-    if !matches!(cli.command, CliCommand::Serve(_) | CliCommand::Etcd(_)) {
-        for warning in warnings {
-            note!("warning: {warning}");
-        }
-    }
-    Ok(cli)
-}
-
-/// An empty variable of the environment counts as one that is not set, for every flag of every command.
-fn without_empty_variables(
-    command: clap::Command,
-    value: &dyn Fn(&OsStr) -> Option<OsString>,
-) -> clap::Command {
-    let command = command.mut_args(|argument| {
-        let is_empty =
-            argument.get_env().is_some_and(|name| value(name).is_some_and(|value| value.is_empty()));
-        if is_empty { argument.env(None) } else { argument }
-    });
-    command.mut_subcommands(|command| without_empty_variables(command, value))
 }
 
 /// Prints what clap says, be it an error or the help that was asked for.
@@ -309,6 +310,7 @@ fn report_usage(error: &clap::Error) -> ExitCode {
 
 #[cfg(test)]
 mod tests {
+    use super::arguments::without_empty_variables;
     use super::*;
 
     #[test]

@@ -19,7 +19,7 @@ pub(super) enum Format {
 /// The flag of what answers people first, on a terminal or not.
 #[derive(Clone, Copy, Debug, Args)]
 pub(super) struct AnswerFormat {
-    /// Format of the answer: text or json
+    /// Output format: text or json
     #[arg(
         short,
         long,
@@ -36,7 +36,7 @@ pub(super) struct AnswerFormat {
 /// The flag of what administers a cluster.
 #[derive(Clone, Copy, Debug, Args)]
 pub(super) struct Output {
-    /// Format of the answer: table or json [default: table on a terminal, otherwise json]
+    /// Output format: table or json [default: table on a terminal, otherwise json]
     #[arg(
         short = 'o',
         long = "output",

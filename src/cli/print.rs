@@ -1,11 +1,11 @@
 //! Everything that a command prints. A reader of standard output that has gone away (`kuberaft … | head`) ends the
 //! printing and not the command. Any other failure, such as a full disk, is an error of the command.
 
-use std::io::{self, ErrorKind, Write};
+use std::io::{self, ErrorKind, IsTerminal, Write};
 
 use serde::Serialize;
 
-use super::CliError;
+use super::{CliError, progress, terminal};
 
 /// Writes a line to standard error. Nothing is left to be done if that fails.
 macro_rules! note {
@@ -51,7 +51,11 @@ pub(super) fn reader_may_go(written: io::Result<()>) -> Result<(), CliError> {
 pub(super) fn to_stderr(text: std::fmt::Arguments<'_>, is_line: bool) {
     let mut line = text.to_string();
     if is_line {
+        // A message may quote a key, a file or a server.
+        if io::stderr().is_terminal() {
+            line = terminal::escaped(line.as_bytes());
+        }
         line.push('\n');
     }
-    let _ = io::stderr().lock().write_all(line.as_bytes());
+    let _ = progress::above_bar(|| io::stderr().lock().write_all(line.as_bytes()));
 }

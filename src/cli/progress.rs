@@ -1,10 +1,63 @@
-//! What a long command waits for, on standard error.
+//! The progress of a long command, on standard error.
 
 use std::io::IsTerminal;
+use std::path::Path;
+use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
+
+use indicatif::{ProgressBar, ProgressStyle, WeakProgressBar};
 
 /// Time between two lines where there is no terminal.
 const INTERVAL: Duration = Duration::from_secs(5);
+
+/// The bar that is on the screen, if it has not been dropped.
+static SHOWN: Mutex<Option<WeakProgressBar>> = Mutex::new(None);
+
+/// What a progress bar counts.
+#[derive(Clone, Copy)]
+pub(super) enum ProgressUnit {
+    Bytes,
+    /// Things with this plural name.
+    Items(&'static str),
+}
+
+/// Returns a bar that is drawn only on a terminal, and is cleared when it is dropped. It shows the remaining time if
+/// `is_sized`; the caller then sets its length.
+pub(super) fn bar(verb: &'static str, unit: ProgressUnit, is_sized: bool) -> ProgressBar {
+    let (done, total, rate) = match unit {
+        ProgressUnit::Bytes => ("{binary_bytes}", "{binary_total_bytes}".into(), "{binary_bytes_per_sec}"),
+        ProgressUnit::Items(name) => ("{human_pos}", format!("{{human_len}} {name}"), "{per_sec:.0}"),
+    };
+    let template = if is_sized {
+        format!("{verb} [{{wide_bar}}] {done} of {total}, {rate}, {{eta}} left")
+    } else {
+        format!("{verb} {done}, {rate}")
+    };
+    let style = ProgressStyle::with_template(&template).expect("the templates are constant");
+    let bar = ProgressBar::no_length().with_style(style.progress_chars("=> "));
+    *SHOWN.lock().unwrap_or_else(PoisonError::into_inner) = Some(bar.downgrade());
+    bar
+}
+
+/// Returns a bar for reading the input at `path`, whose size is known if it is a regular file.
+pub(super) fn file_bar(verb: &'static str, path: &Path) -> ProgressBar {
+    let metadata = path.metadata().ok().filter(|metadata| metadata.is_file() && path.as_os_str() != "-");
+    let bar = bar(verb, ProgressUnit::Bytes, metadata.is_some());
+    if let Some(metadata) = metadata {
+        bar.set_length(metadata.len());
+    }
+    bar
+}
+
+/// Runs `print` while the bar is off the screen.
+pub(super) fn above_bar<T>(print: impl FnOnce() -> T) -> T {
+    let shown =
+        SHOWN.lock().unwrap_or_else(PoisonError::into_inner).as_ref().and_then(WeakProgressBar::upgrade);
+    match shown {
+        Some(bar) => bar.suspend(print),
+        None => print(),
+    }
+}
 
 /// On a terminal one line that changes, otherwise a new line from time to time.
 pub(super) struct ProgressLine {

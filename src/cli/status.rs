@@ -5,13 +5,16 @@ use std::fmt::Write;
 use std::time::Duration;
 
 use clap::Args;
+use console::{Style, pad_str};
+use indicatif::{BinaryBytes, HumanCount};
 use serde::Serialize;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
 use super::client::{ClientFlags, block_on, unless_interrupted};
 use super::output::{Layout, Output};
-use super::{CliError, print};
+use super::{CliError, print, terminal};
+use crate::client::wire::StoreUsage;
 use crate::client::{Client, ClientError, Endpoint, StatusReport};
 use crate::config::Span;
 use crate::k8s::{RolloutProgress, StatefulSetRollout};
@@ -27,16 +30,15 @@ pub(super) struct StatusFlags {
     #[command(flatten)]
     client: ClientFlags,
 
-    /// Ask every member that the endpoints know of, rather than the endpoints themselves
+    /// Query every member of the cluster, instead of only the endpoints
     #[arg(long)]
     members: bool,
 
-    /// Wait for so long until every endpoint is ready to serve; what is waited for is told on standard error
+    /// Wait up to this long for every endpoint to become ready
     #[arg(long, value_name = "DURATION")]
     wait: Option<Span>,
 
-    /// While waiting, look at this Kubernetes StatefulSet first, until all its pods are ready and of the newest
-    /// template. In the namespace of this pod, or of the current context of the kubeconfig
+    /// With --wait, first wait for the rollout of this StatefulSet, in the namespace of this pod or of the kubeconfig
     #[arg(long, value_name = "NAME", requires = "wait")]
     statefulset: Option<String>,
 
@@ -50,6 +52,8 @@ struct EndpointStatus {
     endpoint: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     status: Option<StatusReport>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    usage: Option<StoreUsage>,
     #[serde(skip_serializing_if = "Option::is_none")]
     error: Option<String>,
 }
@@ -73,7 +77,7 @@ pub(super) fn run(args: &StatusFlags) -> Result<(), CliError> {
     if answers.iter().any(|answer| answer.status.is_some()) {
         printed
     } else {
-        Err(CliError::Failed("no node answers; give others with --endpoints".to_owned()))
+        Err(CliError::Failed("no node is reachable; check --endpoints".to_owned()))
     }
 }
 
@@ -99,7 +103,7 @@ async fn wait(args: &StatusFlags, longest: Duration) -> Result<Option<Vec<Endpoi
             Look::Missing(missing) => missing,
             Look::Ready(answers) => return Ok(Some(answers)),
             Look::Asleep => {
-                note!("no pods are wanted: the cluster sleeps");
+                note!("the StatefulSet is scaled to zero");
                 return Ok(None);
             }
         };
@@ -168,6 +172,7 @@ async fn ask_all(args: &StatusFlags) -> Result<Vec<EndpointStatus>, CliError> {
             None => silent.push(EndpointStatus {
                 endpoint: member.name.clone(),
                 status: None,
+                usage: None,
                 error: Some(format!("{asked} does not know its client address")),
             }),
         }
@@ -190,42 +195,70 @@ async fn ask_each(args: &StatusFlags, endpoints: Vec<Endpoint>) -> Result<Vec<En
     }
     let mut answers = asking.join_all().await;
     answers.sort_by_key(|(at, ..)| *at);
-    let answer = |(_, endpoint, asked): (usize, Endpoint, Result<StatusReport, ClientError>)| {
-        let (status, error) = match asked {
-            Ok(status) => (Some(status), None),
-            Err(error) => (None, Some(error.to_string())),
+    let answers = answers.into_iter().map(|(_, endpoint, asked)| {
+        let (status, usage, error) = match asked {
+            Ok((status, usage)) => (Some(status), usage, None),
+            Err(error) => (None, None, Some(error.to_string())),
         };
-        EndpointStatus { endpoint: endpoint.to_string(), status, error }
-    };
-    Ok(answers.into_iter().map(answer).collect())
+        EndpointStatus { endpoint: endpoint.to_string(), status, usage, error }
+    });
+    Ok(answers.collect())
 }
 
-async fn ask(endpoint: &Endpoint, tls: Option<&Connector>) -> Result<StatusReport, ClientError> {
+async fn ask(
+    endpoint: &Endpoint,
+    tls: Option<&Connector>,
+) -> Result<(StatusReport, Option<StoreUsage>), ClientError> {
     let tls = tls.filter(|_| endpoint.is_tls);
-    Client::connect_with(&endpoint.address.to_string(), tls).await?.status().await
+    Client::connect_with(&endpoint.address.to_string(), tls).await?.status_and_usage().await
 }
 
 fn table(answers: &[EndpointStatus]) -> String {
     const HEADINGS: [&str; 8] = ["ENDPOINT", "NAME", "ROLE", "TERM", "LEADER", "COMMIT", "APPLIED", "HEALTH"];
-    let mut rows = vec![HEADINGS.map(str::to_owned)];
+    let mut rows = vec![HEADINGS.map(|heading| Style::new().bold().apply_to(heading).to_string())];
     rows.extend(answers.iter().filter_map(|answer| Some(row(&answer.endpoint, answer.status.as_ref()?))));
-    let widths: [usize; 8] =
-        std::array::from_fn(|column| rows.iter().map(|row| row[column].chars().count()).max().unwrap_or(0));
+    let widths: [usize; 8] = std::array::from_fn(|column| {
+        rows.iter().map(|row| console::measure_text_width(&row[column])).max().unwrap_or(0)
+    });
     let mut text = String::new();
     // A table of no rows says nothing.
     for row in rows.iter().filter(|_| rows.len() > 1) {
-        let mut line = String::new();
-        for (cell, width) in row.iter().zip(widths) {
-            write!(line, "{cell:width$}  ").expect("writing to a string cannot fail");
-        }
-        text.extend([line.trim_end(), "\n"]);
+        let cells =
+            row.iter().zip(widths).map(|(cell, width)| pad_str(cell, width, console::Alignment::Left, None));
+        text.extend([cells.collect::<Vec<_>>().join("  ").trim_end(), "\n"]);
     }
     for answer in answers {
         if let Some(error) = &answer.error {
+            let error = styled(&Style::new().red(), error);
             writeln!(text, "{}: {error}", answer.endpoint).expect("writing to a string cannot fail");
         }
     }
-    text
+    text + &summary(answers).unwrap_or_default()
+}
+
+/// Describes the store, as the most up-to-date node has it.
+fn summary(answers: &[EndpointStatus]) -> Option<String> {
+    let known = answers.iter().filter_map(|answer| answer.status.as_ref().zip(answer.usage));
+    let (status, usage) = known.max_by_key(|(status, _)| status.applied_index)?;
+    let quota = (usage.bytes * 100).checked_div(usage.quota_bytes).map_or_else(String::new, |percent| {
+        let style = match percent {
+            ..80 => Style::new().green(),
+            80..100 => Style::new().yellow(),
+            _ => Style::new().red(),
+        };
+        format!(
+            " of the {} quota ({})",
+            BinaryBytes(usage.quota_bytes),
+            style.apply_to(format!("{percent}%"))
+        )
+    });
+    let (keys, plural) = (HumanCount(usage.keys), if usage.keys == 1 { "" } else { "s" });
+    Some(format!("\nRevision {}, {keys} key{plural}, {}{quota}\n", status.revision, BinaryBytes(usage.bytes)))
+}
+
+/// Styles text from a server. `console` leaves out the colours unless standard output is a terminal that wants them.
+fn styled(style: &Style, text: &str) -> String {
+    style.apply_to(terminal::escaped(text.as_bytes())).to_string()
 }
 
 fn row(endpoint: &str, status: &StatusReport) -> [String; 8] {
@@ -233,15 +266,21 @@ fn row(endpoint: &str, status: &StatusReport) -> [String; 8] {
     let leader = leader.map(|leader| leader.name.clone().unwrap_or_else(|| leader.node_id.to_string()));
     let ok = status.healthy.then_some("ok");
     let health: Vec<&str> = ok.into_iter().chain(status.reasons.iter().map(String::as_str)).collect();
+    let plain = Style::new();
+    let colour = match (status.healthy, status.reasons.is_empty()) {
+        (true, true) => Style::new().green(),
+        (true, false) => Style::new().yellow(),
+        (false, _) => Style::new().red(),
+    };
     [
         endpoint.to_owned(),
-        status.name.clone(),
-        status.role.clone(),
+        styled(&plain, &status.name),
+        styled(&if status.role == "leader" { Style::new().cyan() } else { Style::new() }, &status.role),
         status.term.to_string(),
-        leader.unwrap_or_else(|| "none".to_owned()),
+        styled(&plain, leader.as_deref().unwrap_or("none")),
         status.commit_index.to_string(),
         status.applied_index.to_string(),
-        health.join("; "),
+        styled(&colour, &health.join("; ")),
     ]
 }
 
@@ -279,6 +318,7 @@ mod tests {
         let answer = |status: Option<StatusReport>, error: Option<&str>| EndpointStatus {
             endpoint: "a:1".to_owned(),
             status,
+            usage: None,
             error: error.map(str::to_owned),
         };
         assert_eq!(unready(&answer(Some(report("one")), None)).unwrap(), "a:1: no leader");
@@ -292,6 +332,7 @@ mod tests {
         let answer = |endpoint: &str, cluster: Option<u64>| EndpointStatus {
             endpoint: endpoint.to_owned(),
             status: Some(StatusReport { cluster_id: cluster.map(ClusterId), ..report("one") }),
+            usage: None,
             error: None,
         };
         assert_eq!(
@@ -310,8 +351,10 @@ mod tests {
         let answer = |endpoint: &str, status: Option<StatusReport>, error: Option<&str>| EndpointStatus {
             endpoint: endpoint.to_owned(),
             status,
+            usage: None,
             error: error.map(str::to_owned),
         };
+        console::set_colors_enabled(false);
         let shown = table(&[answer("a:1", Some(report("one")), None), answer("b:1", None, Some("refused"))]);
         let expected = "\
 ENDPOINT  NAME  ROLE      TERM  LEADER  COMMIT  APPLIED  HEALTH

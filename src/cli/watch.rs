@@ -14,28 +14,28 @@ use crate::types::Revision;
 
 const EXAMPLES: &str = "Examples:
   kuberaft watch color
-  kuberaft watch --prefix app/ --since 7  # also the changes after revision 7 until now";
+  kuberaft watch --prefix app/ --since 7  # replay the changes after revision 7 first";
 
 /// The flags of `watch`.
 #[derive(Clone, Debug, Args)]
 #[command(after_help = EXAMPLES)]
 #[command(mut_arg("output", |output| {
-    output.help("Format of the answer: text, one change on each line, or json, one revision with its changes on each line")
+    output.help("Output format: text (one change per line) or json (one revision per line)")
 }))]
 pub(super) struct WatchFlags {
     /// The key [default: all keys]
     #[arg(default_value = "", hide_default_value = true)]
     key: OsString,
 
-    /// Watch all keys that begin with KEY
+    /// Watch all keys that start with KEY
     #[arg(long)]
     prefix: bool,
 
-    /// Begin with the changes after this revision [default: now]
+    /// Start after this revision [default: now]
     #[arg(long, value_name = "REVISION", value_parser = value_parser!(u64).range(1..))]
     since: Option<u64>,
 
-    /// End after so many revisions
+    /// Exit after this many revisions
     #[arg(long, value_name = "N", value_parser = value_parser!(u64).range(1..))]
     count: Option<u64>,
 
@@ -58,14 +58,19 @@ pub(super) fn watch(args: WatchFlags) -> Result<(), CliError> {
         let mut left = args.count;
         while left != Some(0) {
             let event = watch.next().await.map_err(|error| args.client.explain(&error))?;
-            match args.answer.output {
-                Format::Json => print::json(&event)?,
-                Format::Text => print::text(&lines(&event))?,
-            }
+            show(&event, args.answer.output)?;
             left = left.map(|left| left - 1);
         }
         Ok(())
     }))
+}
+
+/// Prints the changes of one revision.
+pub(super) fn show(event: &WatchEvent, format: Format) -> Result<(), CliError> {
+    match format {
+        Format::Json => print::json(event),
+        Format::Text => print::text(&lines(event)),
+    }
 }
 
 fn lines(event: &WatchEvent) -> String {

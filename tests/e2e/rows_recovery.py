@@ -85,7 +85,7 @@ def backup_and_restore(test):
     start_backup(cluster, "e2e-backup-fails")
     cluster.wait_for("the backup to fail", lambda: job_counts(cluster, "e2e-backup-fails")[1] > 0)
     why = cluster.kubectl("logs", "job/e2e-backup-fails").strip().splitlines()
-    expect(why[0].startswith("error: no node gives a snapshot"), f"it does not say why it failed: {why}")
+    expect(why[0].startswith("error: no node provided a snapshot"), f"it does not say why it failed: {why}")
     began = time.monotonic()
     restored = restore_steps(cluster, claim, pod)
     took = time.monotonic() - began

@@ -10,8 +10,7 @@ use serde::Serialize;
 use super::client::{ClientFlags, block_on};
 use super::keys::random_idempotency_key;
 use super::output::{AnswerFormat, Format};
-use super::progress::ProgressLine;
-use super::{CliError, print};
+use super::{CliError, print, progress};
 use crate::client::wire::{OpRequest, PutRequest, TxnRequest};
 use crate::client::{ClientError, ClusterClient};
 use crate::service::TXN_OPS_MAX;
@@ -24,14 +23,13 @@ const TXN_BYTES: usize = 512 << 10;
 const KEY_SHOWN_CHARS: usize = 80;
 
 const DETAILS: &str = "\
-The file has JSON objects, one after the other or in an array, indented or not. Each has `key` and `value`: a string, \
-or {\"base64\": \"…\"} for bytes that are not UTF-8. Other fields are ignored, so that `list -o json` writes such \
-objects, too.
+The input is a sequence or an array of JSON objects. Each has a `key` and a `value`: a string, or \
+{\"base64\": \"…\"} for binary data. Other fields are ignored, so the output of `list -o json` works too.
 
-Keys that had a lease are left out: the client that renews the lease creates them.
+Keys with a lease are skipped, because the lease's owner recreates them.
 
-Keys are set in transactions of up to 128. If the import fails, the keys before the failure are set. Run it again \
-to set all of them.
+Keys are written in transactions of up to 128. If the import fails, earlier keys stay imported, and it is safe to \
+run it again.
 
 Examples:
   kuberaft import keys.jsonl
@@ -42,11 +40,11 @@ Examples:
 #[derive(Clone, Debug, Args)]
 #[command(after_help = DETAILS)]
 pub(super) struct ImportFlags {
-    /// The file to read; - is standard input
+    /// Input file, or - for standard input
     #[arg(default_value = "-")]
     file: PathBuf,
 
-    /// The program that wrote the file [default: kuberaft, with a warning if it looks like another]
+    /// The program that wrote the file [default: kuberaft, with a warning if the file looks like another format]
     #[arg(long, value_enum, value_name = "PROGRAM")]
     from: Option<Exporter>,
 
@@ -69,14 +67,13 @@ struct ImportReport {
 
 /// Sets the keys of a file.
 pub(super) fn import(args: &ImportFlags) -> Result<(), CliError> {
-    let mut source = KeySource::open(&args.file, args.from)?;
     let mut importer = Importer {
         flags: &args.client,
         cluster: args.client.cluster()?,
         pending: Vec::new(),
         report: ImportReport::default(),
-        progress: ProgressLine::new(),
     };
+    let mut source = KeySource::open(&args.file, args.from, &progress::file_bar("Importing", &args.file))?;
     let ended = block_on(async {
         loop {
             match source.next() {
@@ -86,7 +83,7 @@ pub(super) fn import(args: &ImportFlags) -> Result<(), CliError> {
             }
         }
     });
-    importer.progress.clear();
+    drop(source);
     let ImportReport { revision, imported, left_out } = &importer.report;
     ended.map_err(|error| CliError::Failed(format!("{error}\nkeys imported before that: {imported}")))?;
     match args.answer.output {
@@ -106,7 +103,6 @@ struct Importer<'a> {
     /// The next transaction.
     pending: Vec<SourceKey>,
     report: ImportReport,
-    progress: ProgressLine,
 }
 
 impl Importer<'_> {
@@ -162,7 +158,6 @@ impl Importer<'_> {
         Ok(sent.map(|revision| {
             self.report.revision = Some(revision);
             self.report.imported += keys.len() as u64;
-            self.progress.show(&format!("keys imported: {}", self.report.imported));
         }))
     }
 

@@ -6,6 +6,7 @@ use std::path::Path;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use clap::ValueEnum;
+use indicatif::ProgressBar;
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -17,11 +18,11 @@ use crate::types::LeaseId;
 /// Longest object, in bytes: the longest value that a server can be set to take, with each byte written as `\u0000`.
 const OBJECT_BYTES_MAX: usize = 20 << 20;
 
-const LOOKS_LIKE_ETCD: &str = "this looks like an export of etcdctl, whose keys and values are base64, but they are stored as \
-                               they are written. Give --from etcd to decode them, or --from kuberaft if they are text";
-const LOOKS_LIKE_CONSUL: &str = "this looks like an export of Consul, whose values are base64, but they are stored as they \
-                                 are written. Give --from consul to decode them, or --from kuberaft if they are text";
-const FLAGS_DROPPED: &str = "kuberaft has no place for Consul's `flags`, so they are not imported";
+const LOOKS_LIKE_ETCD: &str = "this looks like an export of etcdctl, but its base64 keys and values are stored undecoded. \
+                               Pass --from etcd to decode them, or --from kuberaft if they are text";
+const LOOKS_LIKE_CONSUL: &str = "this looks like an export of Consul, but its base64 values are stored undecoded. \
+                                 Pass --from consul to decode them, or --from kuberaft if they are text";
+const FLAGS_DROPPED: &str = "Consul's `flags` are not supported, so they are not imported";
 const INCOMPLETE: &str =
     "the export has only a part of the keys (`more` is true): export them without --limit";
 
@@ -87,9 +88,10 @@ pub(super) struct KeySource {
 }
 
 impl KeySource {
-    pub(super) fn open(path: &Path, from: Option<Exporter>) -> Result<Self, CliError> {
+    pub(super) fn open(path: &Path, from: Option<Exporter>, bar: &ProgressBar) -> Result<Self, CliError> {
         let name = file::input_name(path);
         let reader = file::open(path).map_err(|error| file::failed("open", path, &error))?;
+        let reader: Box<dyn Read + Send> = Box::new(bar.wrap_read(reader));
         let records =
             JsonRecords::new(reader, "kvs", OBJECT_BYTES_MAX).map_err(|error| failure(&name, error))?;
         Ok(Self { name, records, from, is_listing: false, warned: Vec::new() })

@@ -141,16 +141,19 @@ impl Bucket {
         Ok(Upload { bucket: self.clone(), parts: WriteMultipart::new_with_chunk_size(begun, PART_BYTES) })
     }
 
-    /// Reads the object of the URL.
-    pub(super) fn read(self) -> ObjectReader {
+    /// Reads the object of the URL, and sets the length of `bar` to its size.
+    pub(super) fn read(self, bar: indicatif::WeakProgressBar) -> ObjectReader {
         let (pieces, received) = sync_channel(PIECES_MAX);
         // Restoring is not asynchronous, and takes its time between two pieces.
         thread::spawn(move || {
             let read = block_on(async {
                 let (store, path) = self.open()?;
                 let failed = |error| self.failed("read", &error);
-                let mut object =
-                    store.get(&path).await.map_err(failed)?.into_stream().map_err(failed).boxed();
+                let object = store.get(&path).await.map_err(failed)?;
+                if let Some(bar) = bar.upgrade() {
+                    bar.set_length(object.meta.size);
+                }
+                let mut object = object.into_stream().map_err(failed).boxed();
                 while let Some(piece) = object.next().await {
                     if pieces.send(Ok(piece?)).is_err() {
                         break;

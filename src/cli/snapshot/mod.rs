@@ -44,16 +44,15 @@ use crate::types::{ClusterId, Name, Revision};
 /// The commands below `snapshot`.
 #[derive(Clone, Debug, Subcommand)]
 pub(super) enum SnapshotCommand {
-    /// Save the whole state, with every write acknowledged before, to a file or an object store; the cluster continues to serve
-    /// meanwhile
+    /// Save a consistent backup of a running cluster to a file or an object store
     Save(Box<SaveSnapshot>),
-    /// Show the backups in a folder or an object store, the newest first, and how far an archived log continues each
+    /// List the backups in a directory or object store, and how far each can be restored
     List(ListSnapshots),
-    /// Verify every byte of a file and show what it holds
+    /// Verify a backup and show what it contains
     Inspect(Inspect),
-    /// Restore a backup, or an archive to a revision or time, as a new cluster of one node; further nodes join it
+    /// Restore a backup, or an archive to a revision or time, as a new single-node cluster
     Restore(Box<Restore>),
-    /// Write a new key for --encryption-key-file
+    /// Generate a key for --encryption-key-file
     Keygen {
         /// The file to create. Keep a copy outside the cluster: without it, encrypted backups cannot be read
         file: PathBuf,
@@ -63,7 +62,7 @@ pub(super) enum SnapshotCommand {
 /// The flags of `snapshot list`.
 #[derive(Clone, Debug, Args)]
 pub(super) struct ListSnapshots {
-    /// The folder or URL that `snapshot save --to` writes to
+    /// The directory or URL that `snapshot save --to` writes to
     #[arg(value_name = "DIR|URL")]
     place: PathBuf,
 
@@ -77,7 +76,7 @@ pub(super) struct ListSnapshots {
 /// The flags of `snapshot inspect`.
 #[derive(Clone, Debug, Args)]
 pub(super) struct Inspect {
-    /// A file or an object that `snapshot save` or etcdctl wrote, `-` for standard input, or what `--to` was given: its newest backup
+    /// A kuberaft or etcd backup, - for standard input, or a backup location: its newest backup
     #[arg(value_name = "FILE|URL")]
     file: PathBuf,
 
@@ -91,13 +90,11 @@ pub(super) struct Inspect {
 /// The flags of `snapshot restore`.
 #[derive(Clone, Debug, Args)]
 pub(super) struct Restore {
-    /// A file or an object that `snapshot save` or etcdctl wrote, `-` for standard input, or what `--to` was given: its newest backup, and
-    /// the archived log after it
+    /// A kuberaft or etcd backup, - for standard input, or a backup location: its newest backup and the archived log after it
     #[arg(value_name = "FILE|URL")]
     file: PathBuf,
 
-    /// Do nothing where a cluster was formed already: if the folder has data, if the ConfigMap names a cluster, or if this is not
-    /// the first pod of its StatefulSet
+    /// Skip the restore if the directory has data, the latch names a cluster, or this is not the first pod of its StatefulSet
     #[arg(long, conflicts_with = "force")]
     if_new: bool,
 
@@ -111,20 +108,21 @@ pub(super) struct Restore {
 /// What is made of a state.
 #[derive(Clone, Debug, Args)]
 pub(super) struct RestoreTarget {
-    /// Folder for the new node's data; must be empty or absent
+    /// Data directory for the new node; must be empty or not exist
     #[arg(long, value_name = "DIR")]
     data_dir: PathBuf,
 
-    /// Name of the new node, the only voter of the new cluster at first
+    /// Name of the new node, which starts as the only voter
     #[arg(long, value_name = "NAME")]
     name: Name,
 
-    /// Do it although the latch names another cluster than the snapshot's
+    /// Restore even if the latch names a different cluster than the backup
     #[arg(long)]
     force: bool,
 
-    /// Begin above this revision, the highest that clients may have seen; needed only if a clock is wrong, or if the old cluster
-    /// had revisions of 16 digits and the file has not
+    /// Start above this revision, the highest that clients may have seen
+    ///
+    /// Only needed if a clock is wrong, or if the old cluster reached 16-digit revisions after the backup.
     #[arg(long, value_name = "REVISION", value_parser = clap::value_parser!(u64).range(..1 << 61))]
     above_revision: Option<u64>,
 
@@ -271,7 +269,7 @@ fn restore_file(args: &Restore) -> Result<(), CliError> {
     if args.if_new
         && let Some(why) = no_new_cluster(&args.target)?
     {
-        note!("nothing is restored: {why}");
+        note!("skipping the restore: {why}");
         return Ok(());
     }
     let keyring = args.point.keys.read()?;
@@ -280,9 +278,8 @@ fn restore_file(args: &Restore) -> Result<(), CliError> {
             let (from, bytes) = source::open_either(&file, args.target.data_dir.parent(), &keyring)?;
             restore_backup(BackupReader { file: &file, from }, &args.target, || bytes.so_far())
         }
-        Restorable::Replayed(file, replayed) => {
+        Restorable::Replayed(file, bytes, replayed) => {
             let (base, replayed) = *replayed;
-            let bytes = replayed.cut.view.size_bytes();
             let from = point::as_backup(&base, replayed).map_err(RefoundError::System)?;
             restore_backup(BackupReader { file: &file, from }, &args.target, || bytes)
         }
@@ -349,7 +346,7 @@ fn table(report: &SnapshotReport) -> String {
     let SnapshotReport { file, file_bytes, about, totals, restored, removed } = report;
     let members: Vec<&str> =
         about.configuration.members().into_values().map(|member| member.name.as_str()).collect();
-    let mut rows = vec![("FILE", format!("{} ({file_bytes} bytes, whole)", file.display()))];
+    let mut rows = vec![("FILE", format!("{} ({file_bytes} bytes, verified)", file.display()))];
     // What an etcd wrote is of no cluster of kuberaft.
     if about.cluster_id != ClusterId(0) {
         let taken = utc(about.taken_unix_ms);
@@ -375,9 +372,9 @@ fn table(report: &SnapshotReport) -> String {
         let _ = write!(
             text,
             "\nRestored to {data_dir}: node {node_id}, the only voter of the new cluster {cluster_id}.\n\
-             Its revision is {revision}: none from before fits it.\n\
+             It starts at revision {revision}, above every revision of the old cluster.\n\
              Next: kuberaft serve --name {name} --data-dir {data_dir}\n\
-             Other nodes join it with empty directories; with --initial-cluster, list this node among them.\n{}",
+             To add members, start them with empty data directories and this node in their --initial-cluster.\n{}",
             latch.as_deref().unwrap_or_default()
         );
     }

@@ -62,7 +62,12 @@ pub(super) fn sort(backups: &mut [Backup]) {
 pub(super) fn newest<'a>(backups: &'a [Backup], place: &Path) -> Result<&'a Backup, CliError> {
     let place = place.display();
     let Some(newest) = backups.first() else {
-        return Err(CliError::Failed(format!("{place} holds no backup ({PREFIX}…{SUFFIX})")));
+        let hint = if place.to_string().contains("://") {
+            "; the URL of a single object must end in .snapshot"
+        } else {
+            ""
+        };
+        return Err(CliError::Failed(format!("{place} holds no backup ({PREFIX}…{SUFFIX}){hint}")));
     };
     if let Some(other) = backups.iter().find(|backup| backup.cluster != newest.cluster) {
         return Err(CliError::Usage(format!(

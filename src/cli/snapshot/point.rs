@@ -10,7 +10,7 @@ use jiff::Timestamp;
 use super::super::CliError;
 use super::super::client::block_on;
 use super::super::output::utc;
-use super::super::progress::ProgressLine;
+use super::super::progress::{self, ProgressLine, ProgressUnit};
 use super::keyring::{KeyFlags, Keyring};
 use super::log_objects::{LogObject, LogShelf, chain};
 use super::names::{Backup, newest};
@@ -29,11 +29,11 @@ pub(in crate::cli) struct PointFlags {
     #[arg(long, value_name = "REVISION", value_parser = value_parser!(u64).range(1..), help_heading = "Archive")]
     to_revision: Option<u64>,
 
-    /// Stop at this time, such as 2026-01-31T12:00:00Z; later writes are left out
+    /// Stop at this time, such as 2026-01-31T12:00:00Z; later writes are discarded
     #[arg(long, value_name = "TIME", value_parser = parse_time, conflicts_with = "to_revision", help_heading = "Archive")]
     to_time: Option<u64>,
 
-    /// The cluster to read, if the place holds the backups of several
+    /// The cluster to read, if the location holds backups of several clusters
     #[arg(long, value_name = "ID", help_heading = "Archive")]
     cluster: Option<ClusterId>,
 
@@ -46,7 +46,7 @@ fn parse_time(text: &str) -> Result<u64, String> {
     let time = text.trim().replace(" UTC", "Z").parse::<Timestamp>().ok();
     let unix_ms = time.and_then(|time| u64::try_from(time.as_millisecond()).ok());
     unix_ms.ok_or_else(|| {
-        "give a date, a time and its zone, such as 2026-01-31T12:00:00Z or 2026-01-31T13:00:00+01:00".into()
+        "expected a date, a time and a time zone, such as 2026-01-31T12:00:00Z or 2026-01-31T13:00:00+01:00".into()
     })
 }
 
@@ -54,8 +54,8 @@ fn parse_time(text: &str) -> Result<u64, String> {
 pub(super) enum Restorable {
     /// A backup as it is.
     File(PathBuf),
-    /// The backup at this path, with its description, and the state after the replay.
-    Replayed(PathBuf, Box<(About, Replayed)>),
+    /// The backup at this path, with its size and description, and the state after the replay.
+    Replayed(PathBuf, u64, Box<(About, Replayed)>),
 }
 
 impl PointFlags {
@@ -73,7 +73,7 @@ impl PointFlags {
     pub(in crate::cli) fn view(&self, path: &Path) -> Result<View, CliError> {
         let keyring = self.keys.read()?;
         Ok(match self.find(path, &keyring)? {
-            Restorable::Replayed(_, replayed) => replayed.1.cut.view,
+            Restorable::Replayed(.., replayed) => replayed.1.cut.view,
             Restorable::File(file) => {
                 let loaded =
                     Replay::begin(&mut source::open_either(&file, None, &keyring)?.0, ReplayGoal::End);
@@ -85,7 +85,7 @@ impl PointFlags {
     pub(super) fn find(&self, path: &Path, keyring: &Keyring) -> Result<Restorable, CliError> {
         let Some(place) = place_of(path)? else {
             if self.is_given() {
-                let flags = "--to-revision, --to-time and --cluster need the folder or URL of an archive";
+                let flags = "--to-revision, --to-time and --cluster need the directory or URL of an archive";
                 return Err(CliError::Usage(format!("{flags}, and {} is not one", path.display())));
             }
             return Ok(Restorable::File(path.to_owned()));
@@ -97,13 +97,15 @@ impl PointFlags {
             if objects.is_empty() && self.goal() == ReplayGoal::End {
                 return Ok(Restorable::File(base));
             }
-            let begun = Replay::begin(&mut source::open(&base, keyring)?.0, self.goal());
+            let (mut from, bytes) = source::open_whole(&base, keyring)?;
+            let begun = Replay::begin(&mut from, self.goal());
+            drop(from);
             let mut replay = begun.map_err(|error| RefoundError::File { path: base.clone(), error })?;
             take_all(&mut replay, &log, &chain(&objects, about.position.index)).await?;
             let replayed = self.conclude(replay, &log, &objects)?;
             let (revision, time) = (replayed.cut.view.revision(), utc(replayed.unix_ms));
             note!("replayed the archive to revision {revision}, at {time} or within a second after it");
-            Ok(Restorable::Replayed(base, Box::new((about, replayed))))
+            Ok(Restorable::Replayed(base, bytes.so_far(), Box::new((about, replayed))))
         })
     }
 
@@ -171,13 +173,14 @@ impl PointFlags {
 
 async fn take_all(replay: &mut Replay, log: &LogShelf, objects: &[LogObject]) -> Result<(), CliError> {
     let mut progress = ProgressLine::new();
+    let bar = progress::bar("Replaying", ProgressUnit::Items("log objects"), true);
+    bar.set_length(objects.len() as u64);
     for (number, object) in objects.iter().enumerate() {
-        progress.waiting_for(&format!(
-            "object {} of {}, at revision {}",
-            number + 1,
-            objects.len(),
-            replay.reached().1
-        ));
+        bar.set_position(number as u64);
+        if bar.is_hidden() {
+            let (count, revision) = (objects.len(), replay.reached().1);
+            progress.waiting_for(&format!("object {} of {count}, at revision {revision}", number + 1));
+        }
         let refused =
             |what: String| CliError::Failed(format!("cannot replay {}: {what}", log.path(*object).display()));
         replay.take(log.get(*object).await?).map_err(|error| refused(error.to_string()))?;

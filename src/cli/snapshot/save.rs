@@ -1,9 +1,9 @@
 //! `kuberaft snapshot save`.
 
 use std::fs::{self, File};
-use std::io::{self, BufReader, IsTerminal};
+use std::io::{BufReader, IsTerminal, stderr};
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use clap::Args;
 use http_body_util::BodyExt;
@@ -12,6 +12,7 @@ use super::super::CliError;
 use super::super::client::{ClientFlags, block_on, unless_interrupted};
 use super::super::file::{Destination, failed};
 use super::super::output::Output;
+use super::super::progress::{self, ProgressUnit};
 use super::keyring::{KeyFlags, Keyring, Sealer};
 use super::names::{Backup, Retention};
 use super::shelf::Shelf;
@@ -21,25 +22,23 @@ use crate::client::{Client, ClientError, Credentials, Endpoint};
 use crate::replica::snapshot::file::{About, FileError, Totals};
 use crate::tls::Connector;
 
-/// How often progress is shown.
-const PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
 /// A node may pause its snapshot for so long, whatever the time limit of its first word is.
 const PIECE_TIMEOUT_MIN: Duration = Duration::from_secs(30);
 
 pub(super) const OBJECT_STORES: &str =
-    "Object stores: s3://BUCKET/PATH (Amazon S3 and its like), gs://BUCKET/PATH (Google Cloud Storage),
-az://CONTAINER/PATH (Azure). Credentials are read from the variables of their own tools (AWS_…, GOOGLE_…,
-AZURE_…), or are those of this machine or pod.";
+    "Object stores: s3://BUCKET/PATH (Amazon S3 or compatible), gs://BUCKET/PATH (Google Cloud Storage),
+az://CONTAINER/PATH (Azure). Credentials come from the usual variables (AWS_…, GOOGLE_…, AZURE_…),
+or from the identity of the machine or pod.";
 
 /// The flags of `snapshot save`.
 #[derive(Clone, Debug, Args)]
 #[command(after_help = OBJECT_STORES)]
 pub(in crate::cli) struct SaveSnapshot {
-    /// File to write; if it is there, it is replaced once the new one is whole. `-` is standard output
+    /// Output file, or - for standard output. An existing file is replaced once the backup is complete
     #[arg(value_name = "FILE", required_unless_present = "to", conflicts_with = "to")]
     file: Option<PathBuf>,
 
-    /// Folder, or part of an object store, to write to, under a name of the cluster's id and the time:
+    /// Write to this directory or object store, with the cluster ID and the time in the name:
     /// kuberaft-ID-20260131T120000Z.snapshot
     #[arg(long, value_name = "DIR|URL", visible_alias = "dir")]
     to: Option<PathBuf>,
@@ -73,7 +72,7 @@ pub(super) fn save(args: &SaveSnapshot) -> Result<(), CliError> {
         let mut sink = match (&args.file, &shelf) {
             (_, Some(shelf)) => sink_in(shelf)?,
             (Some(file), None) => SnapshotSink::open(Destination::of(file)?)?,
-            (None, None) => return Err(CliError::Usage("give a file, or a folder with --to".to_owned())),
+            (None, None) => return Err(CliError::Usage("pass a file, or a directory with --to".to_owned())),
         };
         if let Err(error) = unless_interrupted(download(&args.client, &mut sink, &keyring)).await {
             sink.abort().await;
@@ -137,10 +136,10 @@ async fn finish(
                 .map_err(|error| CliError::Failed(format!("the snapshot {error}; nothing was saved")))?;
             let target = named(&about);
             let Destination::Regular(place) = Destination::of(&target)? else {
-                return Err(CliError::Failed(format!("{} was replaced meanwhile", target.display())));
+                return Err(CliError::Failed(format!("{} was replaced during the backup", target.display())));
             };
             partial.publish(&place)?;
-            let metadata = fs::metadata(&place).map_err(|error| failed("look at", &place, &error))?;
+            let metadata = fs::metadata(&place).map_err(|error| failed("inspect", &place, &error))?;
             (about, totals, metadata.len())
         }
     };
@@ -170,7 +169,10 @@ async fn prune(
         Ok(removed)
     };
     pruned.await.map_err(|error: CliError| {
-        CliError::Failed(format!("{} was saved, but an older one stays: {error}", saved.display()))
+        CliError::Failed(format!(
+            "{} was saved, but an older backup could not be removed: {error}",
+            saved.display()
+        ))
     })
 }
 
@@ -180,15 +182,16 @@ async fn download(flags: &ClientFlags, sink: &mut SnapshotSink, keyring: &Keyrin
     let (tls, credentials) = (flags.endpoints.connector()?, flags.endpoints.credentials()?);
     for endpoint in flags.endpoints.all()? {
         match tokio::time::timeout(flags.timeout.0, ask(&endpoint, tls.as_ref(), credentials.clone())).await {
-            Ok(Ok(body)) => {
-                return receive(body, sink, keyring.sealer(), flags.timeout.0.max(PIECE_TIMEOUT_MIN)).await;
+            Ok(Ok((body, bytes))) => {
+                return receive(body, bytes, sink, keyring.sealer(), flags.timeout.0.max(PIECE_TIMEOUT_MIN))
+                    .await;
             }
             Ok(Err(error)) => refusals.push(format!("{endpoint}: {error}")),
-            Err(_) => refusals.push(format!("{endpoint}: no answer in {:?}", flags.timeout.0)),
+            Err(_) => refusals.push(format!("{endpoint}: no response within {:?}", flags.timeout.0)),
         }
     }
     Err(CliError::Failed(format!(
-        "no node gives a snapshot; give others with --endpoints\n  {}",
+        "no node provided a snapshot; check --endpoints\n  {}",
         refusals.join("\n  ")
     )))
 }
@@ -202,63 +205,42 @@ pub(super) async fn connect(flags: &ClientFlags, endpoint: &Endpoint) -> Result<
         .with_credentials(flags.endpoints.credentials()?))
 }
 
+/// Returns the snapshot, and about how many bytes it has.
 async fn ask(
     endpoint: &Endpoint,
     tls: Option<&Connector>,
     credentials: Option<Credentials>,
-) -> Result<hyper::body::Incoming, ClientError> {
+) -> Result<(hyper::body::Incoming, Option<u64>), ClientError> {
     let tls = tls.filter(|_| endpoint.is_tls);
-    let client = Client::connect_with(&endpoint.address.to_string(), tls).await?;
-    Ok(client.with_credentials(credentials).snapshot().await?.into_body())
+    let mut client = Client::connect_with(&endpoint.address.to_string(), tls).await?;
+    // Only a progress bar needs the size.
+    let usage = if stderr().is_terminal() { client.status_and_usage().await?.1 } else { None };
+    let body = client.with_credentials(credentials).snapshot().await?.into_body();
+    Ok((body, usage.map(|usage| usage.bytes + usage.history_bytes)))
 }
 
 async fn receive(
     mut body: hyper::body::Incoming,
+    expected_bytes: Option<u64>,
     sink: &mut SnapshotSink,
     mut sealer: Sealer,
     timeout: Duration,
 ) -> Result<(), CliError> {
-    let broken = |why: String| CliError::Failed(format!("the snapshot broke off: {why}; nothing was saved"));
-    let mut progress = DownloadProgress::new();
+    let broken =
+        |why: String| CliError::Failed(format!("the snapshot was interrupted: {why}; nothing was saved"));
+    let progress = progress::bar("Saving", ProgressUnit::Bytes, expected_bytes.is_some());
     loop {
         let piece = tokio::time::timeout(timeout, body.frame()).await;
-        let piece = piece.map_err(|_| broken(format!("nothing came for {timeout:?}")))?;
+        let piece = piece.map_err(|_| broken(format!("no data for {timeout:?}")))?;
         let Some(piece) = piece else { break };
         let piece = piece.map_err(|error| broken(error.to_string()))?;
         if let Ok(bytes) = piece.into_data() {
             sink.write(&bytes, &sealer.seal(&bytes)).await?;
-            progress.add(bytes.len());
+            progress.set_length(expected_bytes.unwrap_or(0).max(progress.position() + bytes.len() as u64));
+            progress.inc(bytes.len() as u64);
         }
     }
-    progress.end();
     sink.write(&[], &sealer.finish()).await
-}
-
-/// Shows on a terminal how much has come.
-struct DownloadProgress {
-    is_shown: bool,
-    bytes: u64,
-    shown: Instant,
-}
-
-impl DownloadProgress {
-    fn new() -> Self {
-        Self { is_shown: io::stderr().is_terminal(), bytes: 0, shown: Instant::now() }
-    }
-
-    fn add(&mut self, bytes: usize) {
-        self.bytes += bytes as u64;
-        if self.is_shown && self.shown.elapsed() >= PROGRESS_INTERVAL {
-            self.shown = Instant::now();
-            note_part!("\r{} MiB", self.bytes >> 20);
-        }
-    }
-
-    fn end(&self) {
-        if self.is_shown {
-            note_part!("\r\u{1b}[K");
-        }
-    }
 }
 
 /// Reads a snapshot to its end.

@@ -135,7 +135,7 @@ impl SnapshotUpload {
     pub(super) async fn finish(self) -> Result<(About, Totals, u64), CliError> {
         match (self.check.finish("nothing was saved"), self.object) {
             (Ok(checked), Some(object)) => object.finish().await.map(|()| checked),
-            (Ok(_), None) => Err(CliError::Failed("no snapshot came".to_owned())),
+            (Ok(_), None) => Err(CliError::Failed("the node sent no snapshot".to_owned())),
             (Err(error), object) => {
                 if let Some(object) = object {
                     object.abort().await;

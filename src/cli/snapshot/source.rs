@@ -7,8 +7,10 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use indicatif::ProgressBar;
 use tempfile::NamedTempFile;
 
+use super::super::progress::{self, ProgressUnit};
 use super::super::{CliError, file};
 use super::bucket::Bucket;
 use super::keyring::Keyring;
@@ -42,12 +44,29 @@ impl Read for Counted {
 
 /// Opens a snapshot.
 pub(super) fn open(path: &Path, keyring: &Keyring) -> Result<(BufReader<Counted>, Bytes), CliError> {
+    open_with(path, keyring, &ProgressBar::hidden())
+}
+
+/// Opens a snapshot that will be read to its end, with a progress bar until the reader is dropped.
+pub(super) fn open_whole(path: &Path, keyring: &Keyring) -> Result<(BufReader<Counted>, Bytes), CliError> {
+    let bar = match Bucket::at(path)? {
+        Some(_) => progress::bar("Downloading", ProgressUnit::Bytes, true),
+        None => progress::file_bar("Reading", path),
+    };
+    open_with(path, keyring, &bar)
+}
+
+fn open_with(
+    path: &Path,
+    keyring: &Keyring,
+    bar: &ProgressBar,
+) -> Result<(BufReader<Counted>, Bytes), CliError> {
     let failed = |error| RefoundError::File { path: path.to_owned(), error: FileError::Io(error) };
     let from: Box<dyn Read + Send> = match Bucket::at(path)? {
-        Some(bucket) => Box::new(bucket.read()),
+        Some(bucket) => Box::new(bucket.read(bar.downgrade())),
         None => file::open(path).map_err(failed)?,
     };
-    let (from, bytes) = (keyring.open(from).map_err(failed)?, Bytes::default());
+    let (from, bytes) = (keyring.open(bar.wrap_read(from)).map_err(failed)?, Bytes::default());
     Ok((BufReader::with_capacity(1 << 20, Counted { from, bytes: bytes.clone() }), bytes))
 }
 
@@ -57,7 +76,7 @@ pub(super) fn about(path: &Path, keyring: &Keyring) -> Result<About, CliError> {
     Ok(reader.map_err(|error| RefoundError::File { path: path.to_owned(), error })?.about().clone())
 }
 
-/// As [`open`], but converts a snapshot in etcd's format. That needs random access, so one that is not a regular file is copied
+/// As [`open_whole`], but converts a snapshot in etcd's format. That needs random access, so one that is not a regular file is copied
 /// to `spare` first, or else to the folder for temporary files.
 pub(super) fn open_either(
     path: &Path,
@@ -65,7 +84,7 @@ pub(super) fn open_either(
     keyring: &Keyring,
 ) -> Result<(Box<dyn Read>, Bytes), CliError> {
     let failed = |error| RefoundError::File { path: path.to_owned(), error: FileError::Io(error) };
-    let ((mut from, bytes), mut head) = (open(path, keyring)?, Vec::new());
+    let ((mut from, bytes), mut head) = (open_whole(path, keyring)?, Vec::new());
     from.by_ref().take(20).read_to_end(&mut head).map_err(failed)?;
     let is_etcd = EtcdSnapshot::begins_with(&head);
     let mut from = Cursor::new(head).chain(from);

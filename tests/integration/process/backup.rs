@@ -155,7 +155,7 @@ fn damaged_backups_are_refused_and_leave_nothing_behind() {
     let told = fail(&directory, &restore, 5);
     assert!(told.contains("not empty"), "{told}");
     let told = fail(&directory, &["snapshot", "save", "b.snapshot", "--endpoints", &endpoint], 1);
-    assert!(told.contains("no node gives a snapshot"), "{told}");
+    assert!(told.contains("no node provided a snapshot"), "{told}");
     let left = fs::read_dir(&directory).unwrap().map(|entry| entry.unwrap().file_name());
     let left: Vec<_> = left.filter(|name| name.to_string_lossy().contains("b.snapshot")).collect();
     assert!(left.is_empty(), "{left:?}");

@@ -62,7 +62,7 @@ fn a_script_can_check_a_value_and_ask_every_member_through_one() {
     let other = cluster.command(&["get", "key", "--expect", "valu"]);
     assert_eq!((other.status.code(), other.stdout.len()), (Some(1), 0));
     let error = String::from_utf8_lossy(&other.stderr);
-    assert!(error.contains("the key `key` holds another value, of 5 bytes"), "{error}");
+    assert!(error.contains("the key `key` has a different value: 5 bytes"), "{error}");
 
     let one = cluster.nodes[0].client.address();
     let status = cluster.command(&["status", "--members", "--wait", "1m", "--endpoints", &one, "-o", "json"]);

@@ -99,6 +99,7 @@ const ROOMS: &[(&[&str], &[&str])] = &[
     (&["rustix"], &["storage", "driver", "recovery", "cli", "server", "time_slice"]),
     (&["libc"], &["time_slice"]),
     (&["age", "open", "tar", "flate2", "object_store", "reqwest", "rpassword"], &["cli"]),
+    (&["console", "indicatif"], &["cli"]),
     (&["serde_saphyr"], &["declared", "cli::etcd"]),
     (&["tokio_tungstenite"], &["api::grpc"]),
 ];
