@@ -9,11 +9,10 @@ use crate::types::Term;
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "election-1",
-    title: "Without a majority a candidate's term keeps rising; with PreVote it does not",
-    about: "A follower that hears no leader for a random election timeout becomes a candidate in a new term. If no \
-            majority votes for it, it times out and tries the next term, and so on. A node that was only cut off \
-            comes back with a high term and ends the term of a leader that did nothing wrong. With PreVote a node \
-            first asks whether it could win, and raises its term only if a majority says yes.",
+    title: "Split votes and PreVote",
+    about: "A candidate that gets no majority times out and tries again in the next term. An isolated node therefore \
+            returns with a high term and deposes a healthy leader. With PreVote, a node first checks that it could \
+            win, and only then raises its term. See section 5.2 of the Raft paper and section 9.6 of the thesis.",
     play,
 };
 
@@ -55,7 +54,7 @@ fn split_vote(stage: &mut Stage) -> StoryResult {
     }
     stage.run_until(100, |stage| stage.cluster.status(NODES - 1).is_some());
     stage.run_for(5);
-    stage.act("all three election timeouts end at the same moment", |cluster| {
+    stage.act("all three election timeouts expire at once", |cluster| {
         (0..NODES).for_each(|node| cluster.time_out(node));
     });
     stage.run_for(20);
@@ -66,15 +65,15 @@ fn split_vote(stage: &mut Stage) -> StoryResult {
     let found: Vec<String> = (0..NODES)
         .map(|node| format!("{} {:?}", name(node), stage.narrator.voters(node, Term(2)).len()))
         .collect();
-    let expected = "three candidates of term 2 with one vote each, their own: nobody leads";
+    let expected = "nobody leads, because each candidate has only its own vote";
     stage.check(expected, stood, &format!("votes: {}", found.join(", ")))
 }
 
 fn cut_off(stage: &mut Stage) -> StoryResult {
-    stage.section("Without PreVote: no majority can be reached");
+    stage.section("Without PreVote: no majority is reachable");
     let mark = stage.past.len();
     let before = stage.terms();
-    stage.act("all links are cut; elections start by themselves, after random timeouts", |cluster| {
+    stage.act("all links are cut", |cluster| {
         for node in 0..NODES {
             cluster.network.split(|other| other == node);
             cluster.hold_elections(node, false);
@@ -85,37 +84,33 @@ fn cut_off(stage: &mut Stage) -> StoryResult {
         let (term, count) = (stage.term(node), elections(stage, mark, node));
         let found = format!("{count} elections, {}'s term went from {before} to {term}", name(node));
         let holds = count >= 3 && term.0 == before.0 + count as u64;
-        stage.check("each election raises the term and none is won", holds, &found)?;
+        stage.check("each failed election raises the term", holds, &found)?;
     }
     let leads = (0..NODES).filter(|node| stage.role(*node) == Some(RoleName::Leader)).collect::<Vec<_>>();
     stage.check("nobody leads", leads.is_empty(), &format!("leaders: {}", names(&leads)))
 }
 
 fn come_back(stage: &mut Stage) -> StoryResult {
-    stage.section("Without PreVote: the links are back");
+    stage.section("Without PreVote: the network heals");
     let highest = stage.terms().into_iter().max().unwrap_or_default();
-    stage.act("all links are repaired", |cluster| cluster.network.mend());
+    stage.act("all links are restored", |cluster| cluster.network.mend());
     let leader = stage.lead(10_000)?;
     let term = stage.term(leader);
     let found = format!("{} leads term {term}; the highest was {highest}", name(leader));
-    stage.check(
-        "a majority answers, so there is a leader, in a term as high or higher",
-        term >= highest,
-        &found,
-    )
+    stage.check("a majority elects a leader, and the term never falls", term >= highest, &found)
 }
 
 /// Cuts off a follower and returns it.
 fn cut_follower(stage: &mut Stage, leader: usize) -> usize {
     let alone = (leader + 1) % NODES;
-    let what = format!("{} is cut off from the others, for two seconds", name(alone));
+    let what = format!("{} is cut off for two seconds", name(alone));
     stage.act(&what, |cluster| cluster.network.split(|node| node == alone));
     stage.run_for(2000);
     alone
 }
 
 fn disturb(stage: &mut Stage) -> StoryResult {
-    stage.section("Without PreVote: one node is cut off, and comes back");
+    stage.section("Without PreVote: an isolated node returns");
     let leader = stage.lead(1000)?;
     let term = stage.term(leader);
     let alone = cut_follower(stage, leader);
@@ -127,9 +122,9 @@ fn disturb(stage: &mut Stage) -> StoryResult {
         name(alone)
     );
     let led = stage.role(leader) == Some(RoleName::Leader) && stage.term(leader) == term;
-    stage.check("two of three are a majority: they continue", led && risen > term.next(), &found)?;
+    stage.check("the other two are a majority and keep their leader", led && risen > term.next(), &found)?;
     let mark = stage.past.len();
-    stage.act(&format!("{}'s links are repaired", name(alone)), |cluster| cluster.network.mend());
+    stage.act(&format!("{}'s links are restored", name(alone)), |cluster| cluster.network.mend());
     let steps_down = |happening: &Happening| {
         matches!(happening, Happening::Observed { node, observation: Observation::RoleChanged { role, .. } }
             if *node == leader && *role == RoleName::Follower)
@@ -137,14 +132,14 @@ fn disturb(stage: &mut Stage) -> StoryResult {
     stage.run_until(1000, |stage| stage.find(mark, steps_down).is_some());
     let deposed = stage.find(mark, steps_down).is_some();
     let found = format!("{} is at term {}", name(leader), stage.term(leader));
-    stage.check("the higher term ends the rule of a leader that was well", deposed, &found)?;
+    stage.check("the higher term deposes a healthy leader", deposed, &found)?;
     let next = stage.lead(10_000)?;
     let found = format!("{} leads term {}", name(next), stage.term(next));
-    stage.check("an election more, in a term above all", stage.term(next) >= risen, &found)
+    stage.check("it takes another election to recover", stage.term(next) >= risen, &found)
 }
 
 fn with_pre_vote(stage: &mut Stage) -> StoryResult {
-    stage.begin("With PreVote: no majority can be reached", |_| ());
+    stage.begin("With PreVote: no majority is reachable", |_| ());
     stage.act("all links are cut", |cluster| {
         for node in 0..NODES {
             cluster.network.split(|other| other == node);
@@ -156,16 +151,16 @@ fn with_pre_vote(stage: &mut Stage) -> StoryResult {
         let found = format!("{} asked {count} times, and is at term {term}", name(node));
         stage.check("the term stays 1", count >= 3 && term == Term(1), &found)?;
     }
-    stage.act("all links are repaired", |cluster| cluster.network.mend());
+    stage.act("all links are restored", |cluster| cluster.network.mend());
     let leader = stage.lead(10_000)?;
     let term = stage.term(leader);
     let found = format!("{} leads term {term}", name(leader));
     // Two that ask at the same moment may split a vote even so.
-    stage.check("the first election with a majority begins low", term <= Term(4), &found)
+    stage.check("a leader is elected in a low term", term <= Term(4), &found)
 }
 
 fn stay_quiet(stage: &mut Stage) -> StoryResult {
-    stage.section("With PreVote: one node is cut off, and comes back");
+    stage.section("With PreVote: an isolated node returns");
     let leader = stage.lead(1000)?;
     let term = stage.term(leader);
     let mark = stage.past.len();
@@ -174,11 +169,11 @@ fn stay_quiet(stage: &mut Stage) -> StoryResult {
     let found = format!("{} asked {count} times, and is at term {}", name(alone), stage.term(alone));
     stage.check("its term does not rise", count >= 3 && stage.term(alone) == term, &found)?;
     let mark = stage.past.len();
-    stage.act(&format!("{}'s links are repaired", name(alone)), |cluster| cluster.network.mend());
+    stage.act(&format!("{}'s links are restored", name(alone)), |cluster| cluster.network.mend());
     let again = stage.lead(2000)?;
     stage.run_for(1000);
     let changes = elections(stage, mark, 0) + elections(stage, mark, 1) + elections(stage, mark, 2);
     let found = format!("{} leads term {}, {changes} elections since", name(again), stage.term(again));
     let same = again == leader && stage.term(leader) == term && changes == 0;
-    stage.check("the leader stays, in its term", same, &found)
+    stage.check("the leader and its term are unchanged", same, &found)
 }

@@ -10,11 +10,10 @@ use crate::types::Term;
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "election-2",
-    title: "The node that a majority votes for becomes the leader",
-    about: "Each follower waits for a random election timeout. Whose timeout ends first becomes a candidate and asks for \
-            votes; with those of a majority, its own included, it leads. A node has one vote a term, so two \
-            majorities in one term cannot be. Nor does everyone get votes: a log that is behind the voter's is \
-            refused, so that a leader holds everything that was committed.",
+    title: "Electing a leader",
+    about: "The first follower whose election timeout expires asks for votes, and becomes leader with a majority. \
+            Each node votes once per term, so a term has at most one leader. Nodes reject a candidate whose log is \
+            behind their own, so a leader has every committed entry. See sections 5.2 and 5.4.1 of the Raft paper.",
     play,
 };
 
@@ -36,7 +35,7 @@ fn check_majority(stage: &mut Stage, leader: usize) -> StoryResult {
             if *won == term)
     });
     let found = format!("{winners} in term {term}");
-    stage.check("one leader a term", winners == 1, &found)
+    stage.check("a term has only one leader", winners == 1, &found)
 }
 
 fn refuse_the_laggard(stage: &mut Stage, leader: usize) -> StoryResult {
@@ -45,11 +44,9 @@ fn refuse_the_laggard(stage: &mut Stage, leader: usize) -> StoryResult {
     for node in [current, behind] {
         stage.cluster.hold_elections(node, true);
     }
-    let what = format!("{}'s links are cut, then a client writes to {}", name(behind), name(leader));
-    stage.act(&what, |cluster| {
-        cluster.network.split(|node| node == behind);
-        cluster.put(leader, "x", "1");
-    });
+    let what = format!("{} is cut off from the others", name(behind));
+    stage.act(&what, |cluster| cluster.network.split(|node| node == behind));
+    stage.ask(|cluster| cluster.put(leader, "x", "1"));
     let written = stage.last(leader).next();
     let stored =
         stage.run_until(1000, |stage| stage.applied(leader) == written && stage.last(current) == written);
@@ -62,14 +59,13 @@ fn refuse_the_laggard(stage: &mut Stage, leader: usize) -> StoryResult {
     );
     let expected = format!("entry {written} is committed, and {} does not have it", name(behind));
     stage.check(&expected, stored && stage.last(behind) < written, &found)?;
-    let what = format!("{} dies, {}'s links are repaired", name(leader), name(behind));
-    stage.act(&what, |cluster| {
+    stage.act(&format!("{} dies", name(leader)), |cluster| {
         cluster.crash(leader, Crash::PowerLost, "the scenario says so");
-        cluster.network.mend();
     });
+    stage.act(&format!("{}'s links are restored", name(behind)), |cluster| cluster.network.mend());
     stage.run_for(700);
     let mark = stage.past.len();
-    let what = format!("{}'s election timeout ends first", name(behind));
+    let what = format!("{}'s election timeout expires first", name(behind));
     stage.act(&what, |cluster| cluster.time_out(behind));
     stage.run_for(20);
     let refused = |happening: &Happening| {
@@ -78,16 +74,16 @@ fn refuse_the_laggard(stage: &mut Stage, leader: usize) -> StoryResult {
     };
     let holds = stage.find(mark, refused).is_some() && stage.cluster.leader().is_none();
     let found = format!("{} is {}", name(behind), stage.role(behind).map_or("down", RoleName::as_str));
-    let expected = format!("{} is refused, its log is behind; nobody leads", name(behind));
+    let expected = format!("{} is refused because its log is behind", name(behind));
     stage.check(&expected, holds, &found)?;
     let before = stage.term(current);
-    stage.act(&format!("{}'s election timeout ends", name(current)), |cluster| cluster.time_out(current));
+    stage.act(&format!("{}'s election timeout expires", name(current)), |cluster| cluster.time_out(current));
     let next = stage.lead(2000)?;
     let found = format!("{} leads term {}", name(next), stage.term(next));
-    stage.check("two of three elect the one that has everything", next == current, &found)?;
+    stage.check("the node with every committed entry wins", next == current, &found)?;
     check_majority(stage, next)?;
     let found = format!("term {before} before, {} now", stage.term(next));
-    stage.check("a new leader, a new term", stage.term(next) > before, &found)?;
+    stage.check("a new leader has a new term", stage.term(next) > before, &found)?;
     for node in [current, behind] {
         stage.cluster.hold_elections(node, false);
     }
@@ -95,7 +91,7 @@ fn refuse_the_laggard(stage: &mut Stage, leader: usize) -> StoryResult {
 }
 
 fn one_is_no_majority(stage: &mut Stage) -> StoryResult {
-    stage.section("A second node dies: one of three is no majority");
+    stage.section("A second node dies");
     let leader = stage.lead(1000)?;
     let last = (0..NODES).find(|node| *node != leader && stage.cluster.is_running(*node)).unwrap_or(leader);
     let term = stage.term(last);
@@ -106,5 +102,5 @@ fn one_is_no_majority(stage: &mut Stage) -> StoryResult {
     let (now, role) = (stage.term(last), stage.role(last));
     let found = format!("{} is {} in term {now}", name(last), role.map_or("down", RoleName::as_str));
     let holds = role == Some(RoleName::PreCandidate) && now == term && term > Term(1);
-    stage.check("the last node asks and asks, and leads nothing", holds, &found)
+    stage.check("one node of three cannot elect itself", holds, &found)
 }

@@ -9,10 +9,10 @@ use crate::types::{Instant, Term};
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "election-3",
-    title: "Heartbeats keep the leader; without them there is an election",
-    about: "A leader sends empty AppendEntries messages to all followers all the time. Each one that arrives starts the \
-            follower's election timeout again, so that nobody starts an election while the leader is heard. When \
-            the heartbeats of a leader do not arrive any more, an election timeout later there is an election.",
+    title: "Heartbeats",
+    about: "A leader sends its followers empty AppendEntries messages at a fixed interval. Each of these heartbeats \
+            resets the follower's election timer. When they stop, a timer expires and an election begins. See \
+            section 5.2 of the Raft paper.",
     play,
 };
 
@@ -26,14 +26,14 @@ fn play(stage: &mut Stage) -> StoryResult {
 }
 
 fn two_rounds(stage: &mut Stage) -> StoryResult {
-    stage.section("Heartbeats, looked at closely");
+    stage.section("Two rounds of heartbeats");
     let before = stage.narrator.beats;
     stage.narrator.tells_heartbeats = true;
     stage.run_for(130);
     stage.narrator.tells_heartbeats = false;
     let Beats { sent, arrived, .. } = since(stage.narrator.beats, before);
     let found = format!("{sent} sent, {arrived} arrived");
-    stage.check("every 60 ms the leader lets each follower hear from it", arrived >= 4, &found)
+    stage.check("each follower gets a heartbeat every 60 ms", arrived >= 4, &found)
 }
 
 fn since(now: Beats, before: Beats) -> Beats {
@@ -60,12 +60,14 @@ fn silence(stage: &Stage, mark: usize, node: usize) -> (Instant, u128) {
 }
 
 fn many_timeouts(stage: &mut Stage, leader: usize, term: Term) -> StoryResult {
-    stage.section("Ten of the longest election timeouts later");
+    stage.section("Ten election timeouts later");
     let (mark, before) = (stage.past.len(), stage.narrator.beats);
     stage.run_for(6000);
     let Beats { sent, arrived, answered } = since(stage.narrator.beats, before);
-    let text =
-        format!("in 6000 ms {} sent {sent} heartbeats; {arrived} arrived, {answered} answers", name(leader));
+    let text = format!(
+        "in six seconds {} sends {sent} heartbeats ({arrived} arrive, {answered} are acknowledged)",
+        name(leader)
+    );
     stage.summarize(text);
     for node in (0..NODES).filter(|node| *node != leader) {
         let (_, longest) = silence(stage, mark, node);
@@ -77,7 +79,7 @@ fn many_timeouts(stage: &mut Stage, leader: usize, term: Term) -> StoryResult {
         && stage.terms() == vec![term; NODES]
         && stage.count(mark, stood) == 0;
     let found = format!("{} in term {now}, {} started an election", name(leader), stage.count(mark, stood));
-    stage.check("leader and term stay", stays, &found)
+    stage.check("the leader and its term are unchanged", stays, &found)
 }
 
 fn stood(happening: &Happening) -> bool {
@@ -87,7 +89,7 @@ fn stood(happening: &Happening) -> bool {
 
 fn cut_heartbeats(stage: &mut Stage, leader: usize, term: Term) -> StoryResult {
     stage.section("The heartbeats stop");
-    let what = format!("the links from {} to the others are cut; those to it are not", name(leader));
+    let what = format!("the outgoing links of {} are cut", name(leader));
     stage.act(&what, |cluster| {
         (0..NODES).for_each(|node| cluster.network.set_cut(leader, node, true));
     });
@@ -101,14 +103,14 @@ fn cut_heartbeats(stage: &mut Stage, leader: usize, term: Term) -> StoryResult {
     let (at, Happening::Observed { node, .. }) = stage.past[first].clone() else { return Ok(()) };
     let waited = at.since(silence(stage, 0, node).0).as_millis();
     let found = format!("{} waited {waited} ms", name(node));
-    let expected = "the follower's wait was a random time from 300 to 600 ms";
+    let expected = "the election timeout is a random time from 300 to 600 ms";
     stage.check(expected, (299..=601).contains(&waited), &found)?;
     let next = stage.cluster.leader().unwrap_or(leader);
     let found = format!("{} leads term {}", name(next), stage.term(next));
-    stage.check("another leader, in a higher term", is_replaced(stage), &found)?;
+    stage.check("a new leader is elected in a higher term", is_replaced(stage), &found)?;
     stage.run_until(1000, |stage| stage.role(leader) == Some(RoleName::Follower));
     let is_follower =
         stage.role(leader) == Some(RoleName::Follower) && stage.term(leader) == stage.term(next);
     let found = format!("{} is {}", name(leader), stage.role(leader).map_or("down", RoleName::as_str));
-    stage.check("the old leader, which can still hear, follows", is_follower, &found)
+    stage.check("the old leader can still receive, and follows the new one", is_follower, &found)
 }

@@ -10,10 +10,10 @@ use crate::types::{Instant, Term};
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "election-4",
-    title: "A leader whose heartbeats no majority answers steps down",
-    about: "A leader that is cut off cannot know of the election that the others hold. So that its clients are not kept \
-            waiting, it steps down by itself once no majority has answered it for two election \
-            timeouts (CheckQuorum). It keeps its term, since nobody has told it of a higher one.",
+    title: "An isolated leader steps down",
+    about: "An isolated leader cannot see that the others have elected a new one. So that its clients do not keep \
+            waiting, it steps down after two election timeouts without responses from a majority (CheckQuorum). See \
+            section 6.2 of the Raft thesis.",
     play,
 };
 
@@ -28,7 +28,7 @@ fn play(stage: &mut Stage) -> StoryResult {
 }
 
 fn lose_one(stage: &mut Stage, leader: usize, term: Term) -> StoryResult {
-    stage.section("One follower does not answer");
+    stage.section("One follower stops responding");
     let lost = (leader + 1) % NODES;
     stage.act(&format!("{} is cut off from the others", name(lost)), |cluster| {
         cluster.network.split(|node| node == lost);
@@ -37,9 +37,9 @@ fn lose_one(stage: &mut Stage, leader: usize, term: Term) -> StoryResult {
     let holds = stage.role(leader) == Some(RoleName::Leader) && stage.term(leader) == term;
     let role = stage.role(leader).map_or("down", RoleName::as_str);
     let found = format!("{} is {role} in term {}", name(leader), stage.term(leader));
-    let expected = format!("with the other follower, {} is a majority, and leads on", name(leader));
+    let expected = format!("{} remains leader, because it and one follower are a majority", name(leader));
     stage.check(&expected, holds, &found)?;
-    stage.act(&format!("{}'s links are repaired", name(lost)), |cluster| cluster.network.mend());
+    stage.act(&format!("{}'s links are restored", name(lost)), |cluster| cluster.network.mend());
     stage.lead(3000)?;
     stage.run_for(100);
     Ok(())
@@ -59,16 +59,16 @@ fn last_answer(stage: &Stage, leader: usize) -> Instant {
 }
 
 fn lose_majority(stage: &mut Stage, leader: usize, term: Term) -> StoryResult {
-    stage.section("No follower answers");
+    stage.section("Both followers stop responding");
     let mark = stage.past.len();
     let before = stage.narrator.beats;
-    stage.act(&format!("{} is cut off from both", name(leader)), |cluster| {
+    stage.act(&format!("{} is cut off from both followers", name(leader)), |cluster| {
         cluster.network.split(|node| node == leader);
     });
     stage.run_until(2000, |stage| stage.role(leader) != Some(RoleName::Leader));
     let now = stage.narrator.beats;
     let (sent, arrived) = (now.sent - before.sent, now.arrived - before.arrived);
-    stage.summarize(format!("{sent} heartbeats were sent meanwhile, {arrived} arrived"));
+    stage.summarize(format!("meanwhile, {arrived} of all {sent} heartbeats have arrived"));
     let waited = stage.cluster.now().since(last_answer(stage, leader)).as_millis();
     let stepped = |happening: &Happening| {
         matches!(happening, Happening::Observed { node, observation: Observation::RoleChanged { role, .. } }
@@ -77,14 +77,14 @@ fn lose_majority(stage: &mut Stage, leader: usize, term: Term) -> StoryResult {
     let holds = stage.find(mark, stepped).is_some() && stage.term(leader) == term;
     let role = stage.role(leader).map_or("down", RoleName::as_str);
     let found = format!("{} is {role} in term {}", name(leader), stage.term(leader));
-    stage.check("the leader steps down, in the term it led", holds, &found)?;
-    let found = format!("{waited} ms after the last answer");
-    let expected = "at the first heartbeat after two election timeouts of 300 ms";
+    stage.check("the leader steps down and keeps its term", holds, &found)?;
+    let found = format!("{waited} ms after the last response");
+    let expected = "it does so after two election timeouts of 300 ms";
     stage.check(expected, (600..=665).contains(&waited), &found)
 }
 
 fn others_go_on(stage: &mut Stage, leader: usize, term: Term) -> StoryResult {
-    stage.section("Both sides, and together again");
+    stage.section("The majority moves on");
     let token = stage.ask(|cluster| cluster.put(leader, "x", "1"));
     let replaced = |stage: &Stage| stage.cluster.leader().is_some_and(|next| stage.term(next) > term);
     stage.run_until(5000, replaced);
@@ -96,9 +96,9 @@ fn others_go_on(stage: &mut Stage, leader: usize, term: Term) -> StoryResult {
     stage.run_until(3000, answered);
     let ending = stage.cluster.clients.take_ending(token);
     let found = ending.as_ref().map_or("nothing".to_owned(), ToString::to_string);
-    let expected = format!("the client of {} is told that its write has no effect", name(leader));
+    let expected = format!("the client of {} learns that its write was not applied", name(leader));
     stage.check(&expected, ending == Some(Ending::NotApplied), &found)?;
-    stage.act("all links are repaired", |cluster| cluster.network.mend());
+    stage.act("all links are restored", |cluster| cluster.network.mend());
     let now = stage.lead(3000)?;
     let found = format!("{} leads, {} is at term {}", name(now), name(leader), stage.term(leader));
     stage.check("the old leader follows the new one", now == next && stage.term(leader) > term, &found)

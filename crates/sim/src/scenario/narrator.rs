@@ -148,21 +148,19 @@ impl Narrator {
                 self.push(*node, StepKind::Ask, text, None, None);
             }
             Happening::Refused { node, refusal } => {
-                let text = format!("{} gives the request up: {}", name(*node), words::refused(*refusal));
+                let text = format!("{} fails the request {}", name(*node), words::refused(*refusal));
                 self.push(*node, StepKind::Reply, text, None, None);
             }
             Happening::Answered { ending, .. } => {
                 let at = self.now;
-                let (kind, text) = (StepKind::Reply, format!("the client is told: {ending}"));
+                let (kind, text) = (StepKind::Reply, words::response(ending));
                 let (node, term, index, messages) = (None, None, None, Vec::new());
                 self.drafts.push(Draft { at, node, kind, text, term, index, messages, detail: false });
             }
             Happening::Started { node, term, last, applied } => {
                 let last = words::position(*last);
-                let text = format!(
-                    "{} starts as a follower in term {term}, its log ends at {last}, {applied} applied",
-                    name(*node)
-                );
+                let text =
+                    format!("{} starts as a follower in term {term}, with a log up to {last}", name(*node));
                 self.roles.insert(*node, (RoleName::Follower, *term));
                 self.applied.insert(*node, *applied);
                 self.committed.remove(node);
@@ -212,7 +210,14 @@ impl Narrator {
         let MessageSummary { message: kind, term, index } = message.summary();
         let mut text = words::said(message);
         if is_heartbeat && kind == "Appended" {
-            "heartbeat heard".clone_into(&mut text);
+            text = words::acknowledges_heartbeat();
+        }
+        // A log that matches leaves only one reason to reject.
+        if let Message::Signal(Signal::AppendRejected { prev, .. }) = message
+            && self.logs.get(&from).and_then(|log| log.get(&prev.index)) == Some(&prev.term)
+        {
+            text =
+                format!("rejects the AppendEntries from {} because it is of an old term", words::RECEIVERS);
         }
         let kind = if is_heartbeat && kind == "Appended" { "HeartbeatReply" } else { kind };
         let message = Sent { from: from + 1, to: to + 1, kind, lost: false };
@@ -263,11 +268,9 @@ impl Narrator {
                 if before < *match_index {
                     let holders = self.holders(to, *term, *match_index);
                     let text = format!(
-                        "{} has the acknowledgement of {}: entry {match_index} is on the {} of {}, {} of {}",
+                        "{} learns from {} that entry {match_index} is on {} of {} disks",
                         name(to),
                         name(from),
-                        if holders.len() == 1 { "disk" } else { "disks" },
-                        names(&holders),
                         holders.len(),
                         self.nodes
                     );
@@ -279,9 +282,9 @@ impl Narrator {
                 let votes = self.votes.entry((to, *term)).or_default();
                 votes.insert(from);
                 let count = votes.len();
-                let late = if standing { "" } else { ", which is not needed any more" };
+                let late = if standing { "" } else { ", after the election is decided" };
                 let text = format!(
-                    "{} has the vote of {} for term {term}: {count} of {}{late}",
+                    "{} counts the vote of {} in term {term} ({count} of {}){late}",
                     name(to),
                     name(from),
                     self.nodes
@@ -302,33 +305,25 @@ impl Narrator {
                 let voters = self.voters(node, *term);
                 let is_majority = voters.len() * 2 > self.nodes;
                 let text = format!(
-                    "{me} leads term {term}: it has the votes of {}, {} of {}, {}",
+                    "{me} becomes leader of term {term} with the votes of {}, {}",
                     names(&voters),
-                    voters.len(),
-                    self.nodes,
-                    if is_majority { "a majority" } else { "NO majority" }
+                    if is_majority { "a majority" } else { "which is NO majority" }
                 );
                 self.push(node, StepKind::Role, text, Some(*term), None);
             }
             Observation::LeaderChanged { leader: Some(NodeId(id)), term } if *id != node as u64 + 1 => {
-                let text = format!("{me} hears n{id} and follows it as the leader of term {term}");
+                let text = format!("{me} recognizes n{id} as the leader of term {term}");
                 self.push(node, StepKind::Role, text, Some(*term), None);
             }
             Observation::VoteAnswered { to, term, pre_vote, answer } => {
                 self.vote_answered(node, *to, *term, *pre_vote, *answer);
             }
             Observation::PeerLost { peer } => {
-                let text = format!("{me} has had no answer from n{} for an election timeout", peer.0);
+                let text = format!("{me} has had no response from n{} for an election timeout", peer.0);
                 self.push(node, StepKind::Role, text, None, None);
             }
             Observation::PeerFound { peer } => {
-                self.push(
-                    node,
-                    StepKind::Role,
-                    format!("{me} has an answer from n{} again", peer.0),
-                    None,
-                    None,
-                );
+                self.push(node, StepKind::Role, format!("{me} hears from n{} again", peer.0), None, None);
             }
             Observation::LeaderChanged { .. }
             | Observation::ElectionStarted { .. }
@@ -362,44 +357,25 @@ impl Narrator {
         let old_term = before.map_or(Term(0), |(_, term)| term);
         let since = self.waiting_since.get(&node).copied().unwrap_or_default();
         let waited = self.now.since(since).as_millis();
-        // A script may end a timeout early or late.
-        let timeout = if (300..=600).contains(&waited) { ", its election timeout" } else { "" };
         let text = match role {
-            RoleName::PreCandidate => format!(
-                "{me} has heard no leader for {waited} ms{timeout}; before it stands in term {}, it asks whether it \
-                 could win",
-                term.next()
-            ),
+            RoleName::PreCandidate => format!("{me} times out after {waited} ms without a leader"),
             RoleName::Candidate => {
                 self.votes.insert((node, term), BTreeSet::from([node]));
                 let after = match before {
-                    Some((RoleName::PreCandidate, _)) => "a majority would vote for it".to_owned(),
-                    _ => format!("no leader, no majority for {waited} ms{timeout}"),
+                    Some((RoleName::PreCandidate, _)) => "with a majority of pre-votes".to_owned(),
+                    _ => format!("after {waited} ms without a leader"),
                 };
-                format!(
-                    "{after}: {me} raises its term from {old_term} to {term}, stands and votes for itself"
-                )
+                format!("{after}, {me} becomes a candidate in term {term}")
             }
             // Told when it has won.
             RoleName::Leader => return,
-            RoleName::Follower => {
-                let was = before.map_or("", |(role, _)| of_role(role));
-                if why == "heard the leader" {
-                    return;
-                }
-                let change = if old_term == term {
-                    format!("in term {term}")
-                } else {
-                    format!("and goes from term {old_term} to {term}")
-                };
-                match was {
-                    "follower" => format!("{me} {why} {change}"),
-                    was if why == "no majority answers" => {
-                        format!("{why} {me}: it steps down from {was} to follower {change}")
-                    }
-                    was => format!("{me} {why}: it steps down from {was} to follower {change}"),
-                }
-            }
+            RoleName::Follower => match (before.map_or(role, |(role, _)| role), why) {
+                (_, "heard the leader") => return,
+                (RoleName::Follower, _) if old_term < term => format!("{me} adopts the higher term {term}"),
+                (_, "no majority answers") => format!("{me} steps down because no majority responds"),
+                _ if old_term < term => format!("{me} sees the higher term {term} and becomes a follower"),
+                _ => format!("{me} is a follower in term {term} ({why})"),
+            },
         };
         if role != RoleName::Follower || before.is_some_and(|(role, _)| role != RoleName::Follower) {
             self.waiting_since.insert(node, self.now);
@@ -414,25 +390,19 @@ impl Narrator {
         let (me, to) = (name(node), format!("n{}", to.0));
         let what = if pre_vote { "pre-vote" } else { "vote" };
         let text = match answer {
-            VoteAnswer::Granted if pre_vote => {
-                format!(
-                    "{me} would vote for {to} in term {term}: it hears no leader, and that log is not behind"
-                )
-            }
+            VoteAnswer::Granted if pre_vote => format!("{me} grants {to} a pre-vote for term {term}"),
             VoteAnswer::Granted => {
                 self.waiting_since.insert(node, self.now);
-                format!(
-                    "{me} votes for {to} in term {term}, its only vote of that term, and writes it to disk"
-                )
+                format!("{me} gives {to} its one vote of term {term}")
             }
-            VoteAnswer::OldTerm => format!("{me} refuses {to} its {what}: term {term} is over"),
+            VoteAnswer::OldTerm => format!("{me} denies {to} a {what} because term {term} is over"),
             VoteAnswer::VotedForAnother => {
-                format!("{me} refuses {to} its {what}: in term {term} it has voted for another")
+                format!("{me} denies {to} a {what} because it has already voted in term {term}")
             }
             VoteAnswer::LogBehind => {
-                format!("{me} refuses {to} its {what} for term {term}: that log is behind its own")
+                format!("{me} denies {to} a {what} because {to}'s log is behind its own")
             }
-            VoteAnswer::LeaderAlive => format!("{me} ignores {to}'s {what} request: it hears a leader"),
+            VoteAnswer::LeaderAlive => format!("{me} ignores {to}'s {what} request because it has a leader"),
         };
         self.push(node, StepKind::Vote, text, Some(term), None);
     }
@@ -453,7 +423,7 @@ impl Narrator {
             let durable = self.durable.entry(node).or_default();
             *durable = (*durable).min(from.prev());
             let entry = dropped.get(&from).map(|term| self.entry(*term, from)).unwrap_or_default();
-            let text = format!("{me} drops {entry}: it is not in the leader's log");
+            let text = format!("{me} discards {entry}, which conflicts with the leader's log");
             self.push(node, StepKind::Append, text, Some(term), Some(from));
         }
         if last <= after {
@@ -468,7 +438,7 @@ impl Narrator {
         }
         let entry_term = log.get(&last).copied().unwrap_or(term);
         let what = self.range(node, after, last);
-        let text = format!("{me} appends {what} to its log and begins to write it to disk");
+        let text = format!("{me} appends {what} to its log");
         self.push(node, StepKind::Append, text, Some(entry_term), Some(last));
     }
 
@@ -494,7 +464,7 @@ impl Narrator {
         let known = self.durable.entry(node).or_default();
         let before = std::mem::replace(known, last);
         if last > before && self.logs.get(&node).is_some_and(|log| log.contains_key(&last)) {
-            let text = format!("{} has entry {last} on its disk", name(node));
+            let text = format!("{} flushes entry {last} to disk", name(node));
             self.push(node, StepKind::Durable, text, None, Some(last));
         }
     }
@@ -509,16 +479,14 @@ impl Narrator {
             let term_before = self.logs.get(&node).and_then(|log| log.get(&index.prev())).copied();
             let earlier = match term_before {
                 Some(earlier) if earlier < term && before < index.prev() && index.prev() > LogIndex(1) => {
-                    format!(", and with it {}", self.entry(earlier, index.prev()))
+                    format!(", and with it {},", self.entry(earlier, index.prev()))
                 }
                 _ => String::new(),
             };
             format!(
-                "{me} commits entry {index}{earlier}: it is on the disks of {}, {} of {}, {}",
-                names(&holders),
-                holders.len(),
-                self.nodes,
-                if is_majority { "a majority" } else { "NO majority" }
+                "{me} commits entry {index}{earlier} {} has it on disk ({})",
+                if is_majority { "because a majority" } else { "although NO majority" },
+                names(&holders)
             )
         } else {
             format!("{me} learns from the leader that entry {index} is committed")
@@ -538,17 +506,17 @@ impl Narrator {
     }
 }
 
-/// Puts who speaks to whom before what is said.
+/// Completes the sentence about a message with its sender and receivers.
 fn addressed(messages: &[Sent], text: &str) -> String {
     let to: Vec<usize> = messages.iter().map(|message| message.to - 1).collect();
     let lost: Vec<usize> = messages.iter().filter(|sent| sent.lost).map(|sent| sent.to - 1).collect();
     let from = messages.first().map_or(0, |message| message.from);
     let note = match lost.len() {
         0 => String::new(),
-        all if all == to.len() => " (lost: the link is cut)".to_owned(),
-        _ => format!(" (lost to {}: the link is cut)", names(&lost)),
+        all if all == to.len() => ", but the message is lost".to_owned(),
+        _ => format!(", but the message to {} is lost", names(&lost)),
     };
-    format!("n{from} → {}: {text}{note}", names(&to))
+    format!("n{from} {}{note}", text.replace(words::RECEIVERS, &names(&to)))
 }
 
 fn asked(question: &ClientCall) -> String {
@@ -560,24 +528,16 @@ fn asked(question: &ClientCall) -> String {
     }
 }
 
-fn of_role(role: RoleName) -> &'static str {
-    match role {
-        RoleName::Follower => "follower",
-        RoleName::PreCandidate => "pre-candidate",
-        RoleName::Candidate => "candidate",
-        RoleName::Leader => "leader",
-    }
-}
-
 /// A node's name.
 pub(super) fn name(node: usize) -> String {
     format!("n{}", node + 1)
 }
 
-/// Nodes' names, as in "n1, n2".
+/// Nodes' names, as in "n1, n2 and n3".
 pub(super) fn names(nodes: &[usize]) -> String {
-    if nodes.is_empty() {
-        return "nobody".to_owned();
+    match &nodes.iter().map(|node| name(*node)).collect::<Vec<_>>()[..] {
+        [] => "nobody".to_owned(),
+        [only] => only.clone(),
+        [first @ .., last] => format!("{} and {last}", first.join(", ")),
     }
-    nodes.iter().map(|node| name(*node)).collect::<Vec<_>>().join(", ")
 }

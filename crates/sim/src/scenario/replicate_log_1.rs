@@ -10,10 +10,10 @@ use crate::types::LogIndex;
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "replicate-log-1",
-    title: "All three respond: the write is committed, applied, and answered, in this order",
-    about: "The leader appends a client's write to its log and sends it to all followers. Once a majority has it on \
-            disk, the leader's own disk counted, it is committed; then the leader applies it and answers. The \
-            followers learn of the commit with the next heartbeat, after the client has its answer.",
+    title: "Replicating a write",
+    about: "The leader appends a write to its log and sends it to the followers. Once a majority has the entry on \
+            disk, the leader commits it, applies it and responds to the client. The followers learn of the commit \
+            from the next heartbeat. See section 5.3 of the Raft paper.",
     play,
 };
 
@@ -29,7 +29,7 @@ fn play(stage: &mut Stage) -> StoryResult {
     check_order(stage, mark, leader, index)?;
     check_answer(stage, token, "1")?;
     check_copies(stage, mark, leader, index, NODES)?;
-    stage.section("The followers learn of it");
+    stage.section("The followers learn of the commit");
     stage.run_until(1000, |stage| (0..NODES).all(|node| stage.applied(node) == index));
     for node in (0..NODES).filter(|node| *node != leader) {
         check_after_reply(stage, mark, node, index)?;
@@ -103,7 +103,7 @@ pub(super) fn check_order(stage: &mut Stage, mark: usize, leader: usize, index: 
     let majority = own.max(first).filter(|_| own.is_some() && first.is_some());
     let places = [majority, commit, apply, reply];
     let in_order = places.iter().all(Option::is_some) && places.is_sorted();
-    stage.check("a majority on disk, then commit, then apply, then reply", in_order, &found)
+    stage.check("the entry is durable on a majority before commit, apply and reply", in_order, &found)
 }
 
 #[allow(clippy::cast_precision_loss)] // a scenario takes seconds
@@ -118,7 +118,7 @@ pub(super) fn check_answer(stage: &mut Stage, token: Token, value: &str) -> Stor
     let leader = stage.cluster.leader().unwrap_or(0);
     let holds = stage.cluster.value(leader, b"x").is_some_and(|held| held.value() == value.as_bytes());
     let told = matches!(ending, Some(Ending::Answered(_)));
-    stage.check(&format!("the client is told, and x = {value} holds"), told && holds, &found)
+    stage.check(&format!("the write is acknowledged, and x is {value}"), told && holds, &found)
 }
 
 /// So many nodes have the entry on disk.

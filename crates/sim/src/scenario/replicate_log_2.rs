@@ -8,9 +8,10 @@ use crate::sim::disk::Crash;
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "replicate-log-2",
-    title: "Two of three respond: a majority is enough to commit, apply and answer",
-    about: "One follower is down. The leader and the other follower are a majority, so writes are committed, applied and \
-            answered as before. When the third is back, the leader sends it what it missed.",
+    title: "Writing with a follower down",
+    about: "The leader and one follower are a majority of three, so writes commit as usual while the other follower \
+            is down. When it restarts, the leader sends it the entries that it missed. See section 5.3 of the Raft \
+            paper.",
     play,
 };
 
@@ -30,15 +31,15 @@ fn play(stage: &mut Stage) -> StoryResult {
     check_order(stage, mark, leader, index)?;
     check_answer(stage, token, "1")?;
     check_copies(stage, mark, leader, index, NODES - 1)?;
-    stage.section("The third node is back");
-    stage.act(&format!("{} has power again", name(down)), |cluster| cluster.restart(down));
+    stage.section("The follower catches up");
+    stage.act(&format!("{} restarts", name(down)), |cluster| cluster.restart(down));
     stage.run_until(3000, |stage| stage.applied(down) == index);
     let found = format!("{}'s log ends at {}, applied {}", name(down), stage.last(down), stage.applied(down));
-    stage.check("it gets what it missed, and applies it", stage.applied(down) == index, &found)?;
+    stage.check("it receives and applies the entry that it missed", stage.applied(down) == index, &found)?;
     let value = |node: usize| stage.cluster.value(node, b"x").map(|held| held.shared_value());
     let same = (0..NODES).all(|node| value(node) == Some("1".into()));
     stage.run_for(200);
     let stays = stage.cluster.leader() == Some(leader);
     let found = format!("x = 1 on all, {} leads", name(stage.cluster.leader().unwrap_or(leader)));
-    stage.check("all three hold the same, under the same leader", same && stays, &found)
+    stage.check("all three have the same state, under the same leader", same && stays, &found)
 }

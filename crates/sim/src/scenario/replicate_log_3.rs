@@ -13,15 +13,15 @@ use crate::types::LogIndex;
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "replicate-log-3",
-    title: "One of three responds: no commit, and the client gets an error",
-    about: "The leader alone has the write on disk, which is no majority: it must not commit, apply or answer it. The \
-            client is told that the outcome is unknown when its time is up. What becomes of the entry is decided by \
-            the next leader: if that one has it, it is committed; if not, it is replaced.",
+    title: "Writing without a majority",
+    about: "A leader that cannot reach a majority must not commit a write, so the client times out without knowing \
+            the outcome. The next leader decides it: the entry is committed if that leader has it, and overwritten \
+            if not. See sections 5.3 and 5.4.2 of the Raft paper.",
     play,
 };
 
 fn play(stage: &mut Stage) -> StoryResult {
-    let (leader, index) = write_alone(stage, "both followers are without power", |cluster, leader| {
+    let (leader, index) = write_alone(stage, "both followers are down", |cluster, leader| {
         for node in (0..NODES).filter(|node| *node != leader) {
             cluster.crash(node, Crash::PowerLost, "the scenario says so");
         }
@@ -57,21 +57,21 @@ fn write_alone(
         .count(mark, |happening| matches!(happening, Happening::Committed { index: at, .. } if *at >= index));
     let found = format!("{} knows entries up to {} as committed", name(leader), stage.commit(leader));
     let holds = committed == 0 && stage.applied(leader) < index && !answered(stage);
-    stage.check("one of three is no majority: no commit, no apply, no reply", holds, &found)?;
+    stage.check("without a majority there is no commit, apply or reply", holds, &found)?;
     Ok((leader, index))
 }
 
 fn time_out(stage: &mut Stage, leader: usize, index: LogIndex) -> StoryResult {
-    stage.section("The client's time is up");
+    stage.section("The request times out");
     stage.run_until(3000, answered);
     let told = refusal(stage);
     let found = told.as_ref().map_or("no refusal".to_owned(), ToString::to_string);
     let holds = told == Some(Ending::Unknown) && stage.commit(leader) < index;
-    stage.check("the client gets an error: the outcome is unknown", holds, &found)?;
+    stage.check("the client gets an error with an unknown outcome", holds, &found)?;
     let found = format!("at {} ms", stage.now_ms());
     let refused =
         |happening: &Happening| matches!(happening, Happening::Refused { node, .. } if *node == leader);
-    stage.check("the node says so itself, with its reason", stage.find(0, refused).is_some(), &found)
+    stage.check("the node reports the reason", stage.find(0, refused).is_some(), &found)
 }
 
 /// What the client was told last, and whether the node's refusal says the same.
@@ -92,12 +92,12 @@ fn refusal(stage: &Stage) -> Option<Ending> {
 }
 
 fn entry_survives(stage: &mut Stage, leader: usize, index: LogIndex) -> StoryResult {
-    stage.section("The entry's fate: the next leader has it");
+    stage.section("The next leader has the entry, and commits it");
     let (back, later) = ((leader + 1) % NODES, (leader + 2) % NODES);
-    stage.act(&format!("{} has power again", name(back)), |cluster| cluster.restart(back));
+    stage.act(&format!("{} restarts", name(back)), |cluster| cluster.restart(back));
     let next = stage.lead(10_000)?;
     let found = format!("{} leads term {}", name(next), stage.term(next));
-    let expected = format!("of the two only {} can win, {}'s log is behind", name(leader), name(back));
+    let expected = format!("only {} can win, because {}'s log is behind", name(leader), name(back));
     stage.check(&expected, next == leader, &found)?;
     let has = |stage: &Stage, node: usize| {
         stage.applied(node) >= index
@@ -106,10 +106,10 @@ fn entry_survives(stage: &mut Stage, leader: usize, index: LogIndex) -> StoryRes
     let found = format!("{}'s commit index is {}", name(next), stage.commit(next));
     let expected = format!("entry {index} is committed after all, together with the new leader's no-op");
     stage.check(&expected, has(stage, leader) && has(stage, back), &found)?;
-    stage.act(&format!("{} has power again", name(later)), |cluster| cluster.restart(later));
+    stage.act(&format!("{} restarts", name(later)), |cluster| cluster.restart(later));
     stage.lead(3000)?;
     let found = format!("{} has applied entries up to {}", name(later), stage.applied(later));
-    stage.check("the third gets it, too", has(stage, later), &found)?;
+    stage.check("the third node receives it too", has(stage, later), &found)?;
     read(stage, next, "1")
 }
 
@@ -120,11 +120,11 @@ fn read(stage: &mut Stage, node: usize, expected: &str) -> StoryResult {
     let ending = stage.cluster.clients.take_ending(token);
     let found = ending.as_ref().map_or("nothing".to_owned(), ToString::to_string);
     let holds = found.starts_with(&format!("{expected},"));
-    stage.check(&format!("it finds x = {expected}"), holds, &found)
+    stage.check(&format!("a read returns x = {expected}"), holds, &found)
 }
 
 fn replaced(stage: &mut Stage, leader: usize, index: LogIndex) -> StoryResult {
-    stage.section("The others continue without it");
+    stage.section("The others elect a new leader");
     let term = stage.term(leader);
     let is_replaced = |stage: &Stage| stage.cluster.leader().is_some_and(|next| stage.term(next) > term);
     stage.run_until(1500, is_replaced);
@@ -133,9 +133,9 @@ fn replaced(stage: &mut Stage, leader: usize, index: LogIndex) -> StoryResult {
     let found = format!("{} leads term {}, commit {}", name(next), stage.term(next), stage.commit(next));
     let expected = format!("two of three elect a leader, which commits another entry {index}");
     stage.check(&expected, committed && next != leader, &found)?;
-    stage.section("The entry's fate: another took its place");
+    stage.section("The next leader lacks the entry, and overwrites it");
     let mark = stage.past.len();
-    stage.act("all links are repaired", |cluster| cluster.network.mend());
+    stage.act("all links are restored", |cluster| cluster.network.mend());
     stage.run_until(1000, answered);
     let dropped = |happening: &Happening| {
         matches!(happening, Happening::Appending { node, truncate_from: Some(from), .. }
@@ -147,7 +147,7 @@ fn replaced(stage: &mut Stage, leader: usize, index: LogIndex) -> StoryResult {
     let told = refusal(stage);
     let found = told.as_ref().map_or("no refusal".to_owned(), ToString::to_string);
     stage.check(
-        "the client is told that its write has no effect",
+        "the client learns that its write was not applied",
         told == Some(Ending::NotApplied),
         &found,
     )?;

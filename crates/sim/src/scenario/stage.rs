@@ -70,10 +70,16 @@ impl Stage {
         self.note(StepKind::Section, text);
     }
 
-    /// Does something from outside.
+    /// Does something from outside. The step lists the links that are cut afterwards, so that a replay can draw them.
     pub(super) fn act(&mut self, what: &str, act: impl FnOnce(&mut Cluster)) {
         act(&mut self.cluster);
         self.note(StepKind::Act, what.to_owned());
+        let links = (0..NODES).flat_map(|from| (0..NODES).map(move |to| (from, to)));
+        let cut = links.filter(|(from, to)| from != to && self.cluster.network.is_cut(*from, *to));
+        let cut = cut.map(|(from, to)| Sent { from: from + 1, to: to + 1, kind: "CutLink", lost: true });
+        if let Some(step) = self.story.steps.last_mut() {
+            step.messages = cut.collect();
+        }
         self.listen();
     }
 
@@ -90,10 +96,10 @@ impl Stage {
         self.begin("A leader is elected", |_| ());
         let leader = self.lead(10_000)?;
         self.details = details;
-        let (term, last) = (self.term(leader), self.last(leader));
+        let term = self.term(leader);
         let voters = self.narrator.voters(leader, term);
         self.summarize(format!(
-            "{} leads term {term} with the votes of {}; all have applied its first entry, {last}, a no-op",
+            "{} is elected leader of term {term} with the votes of {}",
             name(leader),
             names(&voters)
         ));
@@ -118,7 +124,8 @@ impl Stage {
             let down: Vec<usize> =
                 draft.messages.iter().filter(|sent| is_down(sent)).map(|sent| sent.to - 1).collect();
             if !down.is_empty() {
-                draft.text = format!("{} (down: {})", draft.text, names(&down));
+                let verb = if down.len() == 1 { "is" } else { "are" };
+                draft.text = format!("{} ({} {verb} down)", draft.text, names(&down));
             }
             self.push(draft);
         }
@@ -220,7 +227,7 @@ impl Stage {
             None => Ok(()),
             Some(violation) => {
                 let found = format!("{} broken: {}", violation.broken.rule, violation.broken.what);
-                self.check("none of Raft's rules is broken", false, &found)
+                self.check("Raft's invariants hold", false, &found)
             }
         }
     }

@@ -73,7 +73,7 @@ pub struct Step {
     pub term: Option<u64>,
     /// The log index it is about.
     pub index: Option<u64>,
-    /// The messages that it is about.
+    /// The messages that it is about. For an act: one of the kind `CutLink` for each link that is cut afterwards.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub messages: Vec<Sent>,
     /// Of use to a page that replays the story, too much for a reader.

@@ -23,6 +23,22 @@ fn every_story_holds_for_every_seed() {
     assert!(failed.is_empty(), "{}", failed.join("\n"));
 }
 
+#[test]
+fn every_step_is_one_short_sentence_and_every_scenario_cites_a_section() {
+    for scenario in SCENARIOS {
+        assert!(
+            scenario.about.contains("See section") && !scenario.about.contains(['"', '“']),
+            "{}",
+            scenario.name
+        );
+        let steps = (0..5).flat_map(|seed| scenario.tell(seed).steps);
+        for step in steps.filter(|step| !matches!(step.kind, StepKind::Section | StepKind::Check)) {
+            let is_one_sentence = !step.text.contains(['.', ':', ';', '?', '→', '<']);
+            assert!(is_one_sentence && step.text.len() <= 120, "{}: {}", scenario.name, step.text);
+        }
+    }
+}
+
 /// The check that ends a story which must not hold.
 fn failed_check(name: &str, seed: u64, planted: Planted, tamper: super::stage::Tamper) -> String {
     let story = super::Scenario::find(name).unwrap().tell_tampered(seed, planted, tamper);

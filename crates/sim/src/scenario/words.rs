@@ -2,59 +2,59 @@
 
 use crate::kv::{Action, Command, Op};
 use crate::raft::{Append, Entry, Message, Payload, Promise, Refusal, RefusalReason, Signal, WriteOutcome};
+use crate::sim::clients::Ending;
 use crate::types::LogPosition;
 
-/// Puts a message into words.
+/// Stands for the receivers in a sentence about a message. They are known only once all copies of it are sent.
+pub(super) const RECEIVERS: &str = "<receivers>";
+
+/// Describes sending a message, as a sentence without its subject.
 pub(super) fn said(message: &Message) -> String {
+    let to = RECEIVERS;
     let signal = match message {
         Message::Promise(Promise::VoteGranted { term }) => {
-            return format!("you have my vote for term {term}");
+            return format!("sends {to} its vote for term {term}");
         }
         Message::Promise(Promise::Appended { match_index, .. }) => {
-            return format!("done, my disk holds your log up to entry {match_index}");
+            return format!("confirms to {to} that it has entry {match_index} on disk");
         }
         Message::Signal(signal) => signal,
     };
     match signal {
-        Signal::PreVote(request) => format!("PreVote: would you vote for me in term {}?", request.term),
-        Signal::RequestVote(request) => {
-            let last = position(request.last);
-            format!("RequestVote: vote for me in term {}, my log ends at {last}", request.term)
-        }
-        Signal::PreVoteGranted { term } => format!("I would vote for you in term {term}"),
+        Signal::PreVote(request) => format!("asks {to} for a pre-vote for term {}", request.term),
+        Signal::RequestVote(request) => format!("asks {to} for a vote in term {}", request.term),
+        Signal::PreVoteGranted { term } => format!("sends {to} its pre-vote for term {term}"),
         Signal::VoteRefused { term, pre_vote } => {
-            let what = if *pre_vote { "I would not vote for you" } else { "no vote for you" };
-            format!("{what} (my term is {term})")
+            format!("sends {to} a {} rejection from term {term}", if *pre_vote { "pre-vote" } else { "vote" })
         }
         Signal::Append(append) => appended(append),
-        Signal::AppendRejected { term, prev, .. } => {
-            format!("AppendEntries refused at {}, my term is {term}", position(*prev))
+        Signal::AppendRejected { prev, .. } => {
+            format!("rejects the AppendEntries from {to} because it lacks {}", position(*prev))
         }
-        Signal::RoundEcho { .. } => "heartbeat heard".to_owned(),
-        Signal::Forward { proposals } => {
-            format!("I forward {} write to you, the leader", proposals.len())
-        }
-        Signal::Forwarded { .. } => "what became of your forwarded write".to_owned(),
-        Signal::ReadIndex { .. } => "ReadIndex: up to which entry must I apply to serve a read?".to_owned(),
-        Signal::ReadIndexAt { index, .. } => format!("read at entry {index}"),
-        Signal::ReadIndexRefused { .. } => "I cannot confirm that I lead".to_owned(),
-        Signal::TimeoutNow { .. } => "take over: start an election at once".to_owned(),
-        Signal::Removed { .. } => "you are no longer a member".to_owned(),
-        Signal::LostData { match_index, .. } => format!("you had entries up to {match_index} and lost them"),
-        Signal::StateDigests { .. } => "this is the digest of my state".to_owned(),
+        Signal::RoundEcho { .. } => acknowledges_heartbeat(),
+        Signal::Forward { .. } => format!("forwards a write to {to}"),
+        Signal::Forwarded { .. } => format!("responds to the write that {to} forwarded"),
+        Signal::ReadIndex { .. } => format!("asks {to} for a read index"),
+        Signal::ReadIndexAt { index, .. } => format!("sends {to} the read index {index}"),
+        Signal::ReadIndexRefused { .. } => format!("denies {to} a read index"),
+        Signal::TimeoutNow { .. } => format!("asks {to} to start an election"),
+        Signal::Removed { .. } => format!("notifies {to} of its removal"),
+        Signal::LostData { match_index, .. } => format!("notifies {to} that it lost entry {match_index}"),
+        Signal::StateDigests { .. } => format!("sends {to} the digest of its state"),
     }
 }
 
+pub(super) fn acknowledges_heartbeat() -> String {
+    format!("acknowledges the heartbeat from {RECEIVERS}")
+}
+
 fn appended(append: &Append) -> String {
-    let Append { term, prev, entries, commit_index, .. } = append;
-    let Some(last) = entries.last() else {
-        return format!("heartbeat of term {term}, committed up to entry {commit_index}");
+    let what = match &append.entries[..] {
+        [] => "a heartbeat".to_owned(),
+        [entry] => format!("entry {} ({})", entry.index, payload(&entry.payload)),
+        [first, .., last] => format!("entries {} to {}", first.index, last.index),
     };
-    let entries = match &entries[..] {
-        [entry] => format!("comes entry {} ({})", entry.position().index, payload(&entry.payload)),
-        entries => format!("come entries {} to {}", entries[0].index, last.index),
-    };
-    format!("AppendEntries of term {term}: after {} {entries}", position(*prev))
+    format!("sends {what} to {RECEIVERS}")
 }
 
 /// An entry's place as a reader says it.
@@ -99,21 +99,30 @@ pub(super) fn entries(message: &Message) -> &[Entry] {
     }
 }
 
-/// Why a request was refused, and what that means for the client.
+/// What a failed request means for the client, and why it failed.
 pub(super) fn refused(refusal: Refusal) -> String {
     let reason = match refusal.reason {
-        RefusalReason::NoLeader => "no leader is known",
-        RefusalReason::NoQuorum => "no majority answers the leader",
-        RefusalReason::Overloaded => "too much waits already",
-        RefusalReason::LeadershipLost => "leadership moved before it was committed",
-        RefusalReason::Timeout => "its time is up",
+        RefusalReason::NoLeader => "it knows no leader",
+        RefusalReason::NoQuorum => "the leader has no quorum",
+        RefusalReason::Overloaded => "it is overloaded",
+        RefusalReason::LeadershipLost => "leadership changed before the commit",
+        RefusalReason::Timeout => "its deadline has passed",
         RefusalReason::SpaceLow => "the leader's disk is nearly full",
-        RefusalReason::NotHeard => "the leader does not hear this node",
-        RefusalReason::ClusterVersion => "a member's program does not know the command",
+        RefusalReason::NotHeard => "its messages do not reach the leader",
+        RefusalReason::ClusterVersion => "a member's version does not support it",
     };
     let outcome = match refusal.outcome {
-        WriteOutcome::NotApplied => "it certainly has no effect, now or later",
-        WriteOutcome::Unknown => "it may still take effect: the outcome is unknown",
+        WriteOutcome::NotApplied => "as not applied",
+        WriteOutcome::Unknown => "with an unknown outcome",
     };
-    format!("{reason}; {outcome}")
+    format!("{outcome} because {reason}")
+}
+
+/// What a client receives.
+pub(super) fn response(ending: &Ending) -> String {
+    match ending {
+        Ending::Answered(_) => format!("the client receives the response ({ending})"),
+        Ending::NotApplied => "the client learns that its write was not applied".to_owned(),
+        Ending::Unknown => "the client learns that the outcome is unknown".to_owned(),
+    }
 }
