@@ -1,21 +1,61 @@
-//! The stream of applied entries from which `kuberaft archive` makes its objects.
+//! The stream of applied entries from which `kuberaft archive` makes its objects, and the progress that it reports back.
 
-use std::sync::Arc;
+use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt, stream};
+use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 
 use super::kv::read_refused;
 use super::time::left;
-use super::{Permit, Service, ServiceError};
-use crate::types::LogIndex;
+use super::{ErrorCode, Permit, Service, ServiceError};
+use crate::types::{ClusterId, LogIndex};
 
 /// The pause between two pages once the reader has caught up. Empty pages tell it that the member is in touch.
 const PAGE_INTERVAL: Duration = Duration::from_millis(250);
 
+/// What an archiver has stored. Only it can know that: a member sees entries leave, but not whether they arrive.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) struct ArchiveProgress {
+    cluster_id: ClusterId,
+    /// The last entry in the archive.
+    last_index: LogIndex,
+    /// When the base backup that the log continues was taken, in Unix milliseconds. Without one, the log cannot be restored.
+    base_time_ms: Option<u64>,
+    /// The archiver's time between uploads.
+    interval_ms: u64,
+}
+
+/// An archiver's latest report, and its age.
+#[derive(Debug, Serialize)]
+pub(crate) struct ArchiveState {
+    #[serde(flatten)]
+    progress: ArchiveProgress,
+    age_ms: u64,
+}
+
 impl Service {
+    /// Keeps an archiver's report in this node's memory. It is not replicated, because the archiver would then have to archive it.
+    pub(crate) fn note_archive(&self, progress: ArchiveProgress) -> Result<(), ServiceError> {
+        let (cluster_id, ..) = self.replica()?.identity();
+        if progress.cluster_id != cluster_id {
+            let detail =
+                format!("the report is about cluster {}, but this is {cluster_id}", progress.cluster_id);
+            return Err(ServiceError::new(ErrorCode::Invalid, detail));
+        }
+        *self.archive_progress.lock().unwrap_or_else(PoisonError::into_inner) =
+            Some((progress, Instant::now()));
+        Ok(())
+    }
+
+    /// Returns the latest report that this node has received since it started.
+    pub(crate) fn archive_state(&self) -> Option<ArchiveState> {
+        let (progress, at) = (*self.archive_progress.lock().unwrap_or_else(PoisonError::into_inner))?;
+        Some(ArchiveState { progress, age_ms: u64::try_from(at.elapsed().as_millis()).unwrap_or(u64::MAX) })
+    }
+
     /// Streams pages of applied entries from `from` on, or from now on. The stream ends when this member loses its quorum, or
     /// `permit` the role `root`.
     pub(crate) async fn archive_as(

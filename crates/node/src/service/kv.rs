@@ -176,7 +176,7 @@ impl Service {
     }
 
     /// The state from which `permit` may read `keys`. The guard makes apply wait.
-    async fn reading(
+    pub(super) async fn reading(
         &self,
         permit: &Permit,
         keys: &Keys,

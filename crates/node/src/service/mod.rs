@@ -13,9 +13,11 @@ mod budget;
 mod cluster;
 mod compaction_hashes;
 mod error;
+mod folders;
 mod health;
 mod kv;
 mod leases;
+mod load;
 mod login;
 mod long_reads;
 mod maintenance;
@@ -41,13 +43,16 @@ use tokio::sync::Semaphore;
 
 pub use access::{AdminAccess, Caller, VerifyToken};
 pub use alarms::Alarm;
+pub(crate) use archive::{ArchiveProgress, ArchiveState};
 pub use audit::{AuditLevel, AuditLog};
 pub use auth_settings::AuthSettings;
 pub use budget::{Budget, Share};
 pub use cluster::{ListenTo, MemberReports};
 pub use error::{ErrorCode, ServiceError};
+pub(crate) use folders::FolderUsage;
 pub use kv::TXN_OPS_MAX;
 pub use leases::LEASE_SECONDS_MAX;
+pub(crate) use load::{LoadSample, RequestClass};
 pub(crate) use login::{Credentials, Presented};
 pub use maintenance::Backup;
 pub(crate) use maintenance::NATIVE_FORMAT;
@@ -71,6 +76,7 @@ use auth_settings::Authenticator;
 use compaction_hashes::{CompactionHashes, HashState};
 use health::ProcessState;
 use leases::LeaseKeeper;
+use load::LoadMeter;
 use long_reads::LongReads;
 use slow::SlowRequests;
 use snapshot_slots::SnapshotSlots;
@@ -124,6 +130,9 @@ pub struct Service {
     watch_streams: Arc<Semaphore>,
     long_reads: LongReads,
     slow_requests: Mutex<SlowRequests>,
+    load: Arc<LoadMeter>,
+    /// What an archiver last reported to this node, and when.
+    archive_progress: Mutex<Option<(ArchiveProgress, tokio::time::Instant)>>,
     auth: Authenticator,
     audit: AuditLog,
     rules: RuleSettings,
@@ -165,6 +174,8 @@ impl Service {
             watch_streams: Arc::new(Semaphore::new(watch::WATCH_STREAMS_MAX)),
             long_reads: LongReads::default(),
             slow_requests: Mutex::default(),
+            load: Arc::default(),
+            archive_progress: Mutex::default(),
             auth: Authenticator::new(AuthSettings::default()),
             audit: AuditLog::default(),
             rules: RuleSettings::default(),
@@ -183,6 +194,7 @@ impl Service {
         self.running.get_or_init(|| {
             let watchers = Watchers::follow(&replica, &self.metrics);
             let leases = LeaseKeeper::start(&replica, self.settings.request_timeout);
+            self.load.start(replica.clone(), self.metrics.clone());
             Running { replica, administrator, listen_to, watchers, leases }
         });
         self.follow_compactions();

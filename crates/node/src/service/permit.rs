@@ -40,6 +40,8 @@ pub(crate) enum RouteNeed {
     /// The role `root`; an [administrator](Service::check_administrator) while authentication is disabled. This node serves
     /// it by itself, also without a quorum.
     Administrator,
+    /// The same, for a periodic report that changes no stored state. It would flood the audit log, so only refusals go there.
+    Report,
     /// The same, for a change of members or leaders. The leader trusts this node's check, which must see the latest state.
     Membership,
     /// The same, for a change that apply checks again and that writes its own line to the audit log.
@@ -52,7 +54,9 @@ impl RouteNeed {
         match self {
             Self::Administrator | Self::Membership => Some(AuditLevel::Admin),
             Self::Root => Some(AuditLevel::All),
-            Self::Nothing | Self::Optional | Self::Deferred | Self::User | Self::Change => None,
+            Self::Nothing | Self::Optional | Self::Deferred | Self::User | Self::Report | Self::Change => {
+                None
+            }
         }
     }
 }

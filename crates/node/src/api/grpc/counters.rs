@@ -15,6 +15,26 @@ use tonic::{Code, Status};
 
 use crate::etcd::DESCRIPTORS;
 use crate::metrics::{IntCounter, IntCounterVec, Metrics};
+use crate::service::RequestClass;
+
+/// Returns how a call counts in the node's load, if it is for keys.
+pub(super) fn class_of(path: &str) -> Option<RequestClass> {
+    match path.strip_prefix(super::kv::SERVICE)? {
+        "Range" => Some(RequestClass::Read),
+        "Put" | "DeleteRange" => Some(RequestClass::Write),
+        "Txn" => Some(RequestClass::Txn),
+        _ => None,
+    }
+}
+
+/// Whether a unary call failed for a reason other than its own request.
+pub(super) fn has_failed(response: &HeaderMap) -> bool {
+    let code = response.get(Status::GRPC_STATUS).map(|status| Code::from_bytes(status.as_bytes()));
+    matches!(
+        code,
+        Some(Code::Unavailable | Code::DeadlineExceeded | Code::ResourceExhausted | Code::Internal)
+    )
+}
 
 /// The counters of each method, by its path.
 pub(super) struct CallCounters {

@@ -124,7 +124,15 @@ impl GrpcRoutes {
     /// Answers a request. Its message, and a large answer, take their share of the node's memory for these.
     pub(super) async fn answer(&self, request: Request<Body>) -> Response<Body> {
         let call = self.counters.begin(request.uri().path());
+        let timed = counters::class_of(request.uri().path()).map(|class| (class, Instant::now()));
         let mut response = self.admit(request).await;
+        if let Some((class, started)) = timed {
+            self.api.service.count_request(
+                class,
+                started.elapsed(),
+                counters::has_failed(response.headers()),
+            );
+        }
         let headers = response.headers_mut();
         if headers.get(Status::GRPC_STATUS).is_some_and(|code| code == "12") {
             // The library gives no text for a method that it lacks.

@@ -12,6 +12,7 @@ mod declaration;
 mod etcd_metrics;
 mod events;
 mod executor;
+mod folders;
 mod gate;
 mod hangup;
 mod json;

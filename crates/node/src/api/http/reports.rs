@@ -1,5 +1,5 @@
-//! What a node says of itself to those who watch the cluster: its status four times a second, what it observes, and
-//! samples of the messages that it sends. Each is a JSON object with its `kind`.
+//! What a node says of itself to those who watch the cluster: its status four times a second, what it observes, its load,
+//! and samples of the messages that it sends. Each is a JSON object with its `kind`.
 
 use std::future::pending;
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use tokio::time::{Interval, MissedTickBehavior, interval};
 use super::status::report;
 use crate::client::wire::StatusReport;
 use crate::driver::{EventStream, NextEvent, Sample, SampleStream, unix_ms};
-use crate::service::Service;
+use crate::service::{ArchiveState, LoadSample, Service};
 use crate::types::{LogIndex, NodeId, Term};
 
 /// Time between two reports of the status.
@@ -33,6 +33,9 @@ struct StatusEvent {
     log_terms: Vec<TermStart>,
     /// At the leader: how it sees the others.
     peers: Vec<PeerReport>,
+    /// What an archiver last reported to this node.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    archive: Option<ArchiveState>,
 }
 
 #[derive(Serialize)]
@@ -56,18 +59,26 @@ struct SentEvent {
 }
 
 #[derive(Serialize)]
+struct LoadEvent<'a> {
+    kind: &'static str,
+    #[serde(flatten)]
+    sample: &'a LoadSample,
+}
+
+#[derive(Serialize)]
 struct MissedEvent {
     kind: &'static str,
     time_ms: u64,
     count: u64,
 }
 
-/// What a node says of itself from now on; its kept events come first. It ends with the replica.
+/// What a node says of itself from now on; its kept events and load samples come first. It ends with the replica.
 #[must_use]
 pub fn own_reports(service: Arc<Service>) -> BoxStream<'static, String> {
     let mut ticks = interval(STATUS_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let reports = OwnReports { service, ticks, followed: None };
+    let load = service.load_samples().boxed();
+    let reports = OwnReports { service, ticks, load, followed: None };
     let next = |mut reports: OwnReports| async move { Some((reports.next().await?, reports)) };
     stream::unfold(reports, next).boxed()
 }
@@ -82,6 +93,7 @@ pub(super) fn status_now(service: &Service) -> String {
         leader_silent_ms: None,
         log_terms: Vec::new(),
         peers: Vec::new(),
+        archive: service.archive_state(),
     };
     if let Ok(replica) = service.replica() {
         let status = replica.status();
@@ -107,6 +119,7 @@ pub(super) fn status_now(service: &Service) -> String {
 struct OwnReports {
     service: Arc<Service>,
     ticks: Interval,
+    load: BoxStream<'static, Arc<LoadSample>>,
     /// Once there is a replica.
     followed: Option<(EventStream, SampleStream)>,
 }
@@ -120,6 +133,9 @@ impl OwnReports {
                     self.followed = Some((replica.events(Some(0)), replica.samples()));
                 }
                 Some(status_now(&self.service))
+            }
+            Some(sample) = self.load.next(), if self.followed.is_some() => {
+                Some(encode(&LoadEvent { kind: "load", sample: &sample }))
             }
             report = observed(self.followed.as_mut()) => report,
         }

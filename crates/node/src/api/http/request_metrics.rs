@@ -5,7 +5,8 @@ use std::sync::OnceLock;
 use std::time::Duration;
 
 use crate::metrics::{Histogram, IntCounter, IntCounterVec, Metrics};
-use axum::http::StatusCode;
+use crate::service::RequestClass;
+use axum::http::{Method, StatusCode};
 
 /// The routes, as the `route` label names them.
 #[derive(Clone, Copy, Debug)]
@@ -14,6 +15,7 @@ pub(super) enum Route {
     Get,
     Kv,
     Listing,
+    Folders,
     Txn,
     Watch,
     Compact,
@@ -33,6 +35,7 @@ pub(super) enum Route {
     Transfer,
     Snapshot,
     Archive,
+    ArchiveProgress,
     OpenApi,
     Livez,
     Readyz,
@@ -46,11 +49,12 @@ pub(super) enum Route {
 }
 
 /// Labels in the order of [`Route`].
-const ROUTES: [&str; 33] = [
+const ROUTES: [&str; 35] = [
     "/set",
     "/get",
     "/v1/kv/{key}",
     "/v1/kv",
+    "/v1/folders",
     "/v1/txn",
     "/v1/watch",
     "/v1/compact",
@@ -70,6 +74,7 @@ const ROUTES: [&str; 33] = [
     "/v1/leader/transfer",
     "/v1/snapshot",
     "/v1/archive",
+    "/v1/archive/progress",
     "/v1/openapi.json",
     "/livez",
     "/readyz",
@@ -81,6 +86,18 @@ const ROUTES: [&str; 33] = [
     "/v1/auth",
     "other",
 ];
+
+impl Route {
+    /// Returns how a request counts in the node's load, if it is for keys. Calls of the gateway count as gRPC.
+    pub(super) fn class(self, method: &Method) -> Option<RequestClass> {
+        match self {
+            Self::Get | Self::Kv | Self::Listing if method.is_safe() => Some(RequestClass::Read),
+            Self::Set | Self::Kv | Self::Listing => Some(RequestClass::Write),
+            Self::Txn => Some(RequestClass::Txn),
+            _ => None,
+        }
+    }
+}
 
 impl fmt::Display for Route {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use axum::Router;
 use axum::body::Body;
 use axum::extract::{Request, State};
-use axum::http::{HeaderValue, Method, Response, header};
+use axum::http::{HeaderValue, Method, Response, StatusCode, header};
 use axum::response::IntoResponse;
 use axum::routing::{MethodFilter, MethodRouter, any, on};
 use tokio::time::Instant;
@@ -15,8 +15,8 @@ use super::problem::ProblemKinds;
 use super::query::Parameters;
 use super::request_metrics::{RequestMetrics, Route};
 use super::{
-    HttpResult, Problem, Scenarios, access, auth, cluster, compact, etcd_metrics, events, kv, leases,
-    listing, log, log_level, members, snapshot, status, txn, watch,
+    HttpResult, Problem, Scenarios, access, auth, cluster, compact, etcd_metrics, events, folders, kv,
+    leases, listing, log, log_level, members, snapshot, status, txn, watch,
 };
 use crate::api::grpc::Gateway;
 use crate::api::request::body::discard;
@@ -66,6 +66,7 @@ pub(super) fn router(shared: RouteState, gateway: &Gateway) -> Router {
                 listing::delete,
             )),
         )
+        .route("/v1/folders", route(GET, Route::Folders, folders::folders))
         .route(
             "/v1/leases",
             route(GET, Route::Leases, leases::list).merge(route(POST, Route::Leases, leases::grant)),
@@ -84,6 +85,7 @@ pub(super) fn router(shared: RouteState, gateway: &Gateway) -> Router {
         .route("/v1/leader/transfer", route(POST, Route::Transfer, members::transfer))
         .route("/v1/snapshot", route(GET, Route::Snapshot, snapshot::snapshot))
         .route("/v1/archive", route(GET, Route::Archive, snapshot::archive))
+        .route("/v1/archive/progress", route(MethodFilter::PUT, Route::ArchiveProgress, snapshot::progress))
         .route("/v3/{*call}", etcd_call(gateway, "/v3/"))
         .route("/v3beta/{*call}", etcd_call(gateway, "/v3beta/"));
     complete(router.merge(access_control()), shared)
@@ -105,9 +107,12 @@ fn access_control() -> Router<RouteState> {
 fn need_of(route: Route) -> RouteNeed {
     use Route as R;
     match route {
-        R::Set | R::Get | R::Kv | R::Listing | R::Txn | R::Watch | R::Leases | R::Lease | R::Auth => RouteNeed::User,
+        R::Set | R::Get | R::Kv | R::Listing | R::Folders | R::Txn | R::Watch | R::Leases | R::Lease | R::Auth => {
+            RouteNeed::User
+        }
         R::Log => RouteNeed::Root,
         R::LogLevel | R::Snapshot | R::Archive => RouteNeed::Administrator,
+        R::ArchiveProgress => RouteNeed::Report,
         R::Member | R::Transfer => RouteNeed::Membership,
         R::Compact => RouteNeed::Change,
         R::Status | R::Alarms | R::Members | R::Events | R::Cluster | R::ClusterEvents | R::Scenarios | R::Scenario
@@ -285,6 +290,11 @@ where
     };
     let (response, duration) = (answer.unwrap_or_else(IntoResponse::into_response), started.elapsed());
     shared.requests.observe(route, response.status(), duration);
+    if let Some(class) = route.class(&method) {
+        let has_failed =
+            response.status().is_server_error() || response.status() == StatusCode::TOO_MANY_REQUESTS;
+        shared.service.count_request(class, duration, has_failed);
+    }
     shared.service.note_duration(format_args!("{method} {route}"), response.status().as_u16(), duration);
     response
 }

@@ -1,4 +1,5 @@
-//! `GET /v1/snapshot` and `GET /v1/archive`: the whole state as a file, and the entries that follow.
+//! `GET /v1/snapshot` and `GET /v1/archive`: the whole state as a file, and the entries that follow. An archiver reports
+//! back with `PUT /v1/archive/progress`.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -12,12 +13,16 @@ use tokio::time::Instant;
 
 use super::HttpResult;
 use super::access::permit;
+use super::json::{json, parse, read_json};
 use super::query::Parameters;
 use crate::client::wire::X_REVISION;
 use crate::service::{Backup, Service};
 
 /// The cluster's id, 16 hex digits.
 pub(super) const X_CLUSTER: HeaderName = HeaderName::from_static("x-kuberaft-cluster");
+
+/// A progress report is four numbers.
+const PROGRESS_BYTES_MAX: usize = 1 << 10;
 
 /// `GET /v1/snapshot`.
 pub(super) async fn snapshot(service: Arc<Service>, request: Request, started: Instant) -> HttpResult {
@@ -44,4 +49,12 @@ pub(super) async fn archive(service: Arc<Service>, request: Request, started: In
     let pages = service.archive_as(permit, parameters.from, deadline).await?;
     let body = Body::from_stream(pages.map(Ok::<_, Infallible>));
     Ok(([(header::CONTENT_TYPE, "application/octet-stream")], body).into_response())
+}
+
+/// `PUT /v1/archive/progress`.
+pub(super) async fn progress(service: Arc<Service>, request: Request, started: Instant) -> HttpResult {
+    let time = service.time(started, Parameters::parse(request.uri().query(), &["timeout"])?.timeout);
+    let body = read_json(&service, request, PROGRESS_BYTES_MAX, time).await?;
+    service.note_archive(parse(&body.bytes)?)?;
+    Ok(json(&serde_json::json!({})))
 }

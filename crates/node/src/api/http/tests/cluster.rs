@@ -69,6 +69,56 @@ async fn the_reports_of_all_members_come_in_one_stream() {
 }
 
 #[tokio::test]
+async fn key_requests_of_each_protocol_count_once_in_the_load() {
+    let server = TestServer::start().await;
+    let mut reports = crate::api::http::own_reports(Arc::clone(&server.service));
+    server.call("PUT", "/v1/kv/a", &[], b"1").await;
+    for target in ["/v1/kv/a", "/v1/kv/missing", "/v1/status", "/v1/folders", "/set?key=b&value=2"] {
+        server.get(target).await;
+    }
+    server.call("POST", "/v3/kv/range", &[], br#"{"key":"YQ=="}"#).await;
+    server.call("POST", "/v3/kv/txn", &[], b"{}").await;
+    let mut counts = [0; 3];
+    while counts[2] == 0 {
+        let report: Value = serde_json::from_str(&reports.next().await.unwrap()).unwrap();
+        if report["kind"] == "load" {
+            assert_eq!(report["failed"], 0);
+            for (count, class) in counts.iter_mut().zip(["reads", "writes", "txns"]) {
+                *count += report[class]
+                    .as_array()
+                    .unwrap()
+                    .iter()
+                    .map(|pair| pair[1].as_u64().unwrap())
+                    .sum::<u64>();
+            }
+        }
+    }
+    assert_eq!(counts, [3, 2, 1]);
+}
+
+#[tokio::test]
+async fn only_an_administrator_reports_on_the_archive_of_this_cluster() {
+    let server = among(node_2_says("{}"), Access::Clients(None)).await;
+    let own = async || server.get("/v1/cluster").await.json()["members"][0]["status"].clone();
+    let report = async |cluster_id: &Value, from: &[&str]| {
+        let body =
+            json!({"cluster_id": cluster_id, "last_index": 7, "base_time_ms": null, "interval_ms": 5_000});
+        let headers = [&["Content-Type: application/json"], from].concat();
+        server.call("PUT", "/v1/archive/progress", &headers, body.to_string().as_bytes()).await.status
+    };
+    let cluster_id = own().await["cluster_id"].clone();
+    assert_eq!(report(&cluster_id, &["X-Forwarded-For: 192.0.2.7"]).await, 403);
+    assert_eq!(report(&json!("00000000deadbeef"), &[]).await, 400);
+    assert!(own().await.get("archive").is_none());
+    assert_eq!(report(&cluster_id, &[]).await, 200);
+    let archive = own().await["archive"].clone();
+    assert!(
+        archive["last_index"] == 7 && archive["base_time_ms"].is_null() && archive["age_ms"].is_u64(),
+        "{archive}"
+    );
+}
+
+#[tokio::test]
 async fn the_log_is_shown_without_values() {
     let server = TestServer::start().await;
     let answer = server.get("/v1/log?from=1&limit=5").await.json();

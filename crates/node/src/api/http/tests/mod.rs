@@ -6,6 +6,7 @@ mod client;
 mod cluster;
 mod connections;
 mod events;
+mod folders;
 pub(in crate::api) mod isolation;
 mod keys;
 mod leases;
