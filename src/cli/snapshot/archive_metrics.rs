@@ -40,6 +40,10 @@ impl ArchiveMetrics {
         self.archived_through_ms.store(unix_ms, Ordering::Relaxed);
     }
 
+    pub(super) fn base(&self) -> Option<u64> {
+        Some(self.base_ms.load(Ordering::Relaxed)).filter(|unix_ms| *unix_ms > 0)
+    }
+
     pub(super) fn set_base(&self, unix_ms: Option<u64>) {
         self.base_ms.store(unix_ms.unwrap_or(0), Ordering::Relaxed);
     }

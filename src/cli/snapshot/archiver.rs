@@ -10,8 +10,10 @@ use std::time::{Duration, Instant};
 
 use bytes::{Buf, BytesMut};
 use clap::Args;
-use http_body_util::BodyExt;
+use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
+use hyper::{Request, header};
+use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 
 use super::super::CliError;
@@ -33,6 +35,8 @@ const OBJECT_BYTES: usize = 16 << 20;
 /// A member sends a page several times a second, if only an empty one.
 const SILENCE: Duration = Duration::from_secs(3);
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
+/// The least time between two progress reports, however short `--interval` is.
+const REPORT_PAUSE: Duration = Duration::from_secs(1);
 /// Attempts to find missing entries, in addition to one for each endpoint. An endpoint may be a load balancer.
 const GAP_ATTEMPTS: usize = 12;
 
@@ -94,6 +98,8 @@ struct Archiver<'a> {
     archive: Option<Archive>,
     /// Members in a row that no longer had the next entry.
     gap_attempts: usize,
+    /// The latest progress report, which may still be on its way.
+    report: Option<JoinHandle<()>>,
 }
 
 /// Runs until a signal ends it. Other failures are logged and retried.
@@ -111,8 +117,16 @@ pub(in crate::cli) fn archive(flags: &ArchiveFlags) -> Result<(), CliError> {
         if let Some(address) = flags.metrics_addr {
             Arc::clone(&metrics).serve(address).await?;
         }
-        let mut archiver =
-            Archiver { flags, shelf, keyring, metrics, endpoints, archive: None, gap_attempts: 0 };
+        let mut archiver = Archiver {
+            flags,
+            shelf,
+            keyring,
+            metrics,
+            endpoints,
+            archive: None,
+            gap_attempts: 0,
+            report: None,
+        };
         match unless_interrupted(archiver.run()).await {
             Err(CliError::Interrupted(_)) => unless_interrupted(archiver.upload()).await,
             ended => ended,
@@ -166,10 +180,36 @@ impl Archiver<'_> {
             }) {
                 self.upload().await?;
                 self.metrics.set_archived_through(unix_ms());
+                self.report_progress(endpoint);
             }
             let (head, page) = stream.next().await.map_err(failed)?;
             self.take(head, &page).await.map_err(|error| failed(error.to_string()))?;
         }
+    }
+
+    /// Reports what is stored to a member, for the web UI. Archiving neither waits for that nor depends on it: a member of an
+    /// older version has no such route.
+    fn report_progress(&mut self, endpoint: &Endpoint) {
+        let is_idle = self.report.as_ref().is_none_or(JoinHandle::is_finished);
+        let Some(archive) = self.archive.as_ref().filter(|_| is_idle) else { return };
+        let progress = serde_json::json!({
+            "cluster_id": archive.cluster_id,
+            "last_index": archive.first.prev(),
+            "base_time_ms": self.metrics.base(),
+            "interval_ms": u64::try_from(self.flags.interval.0.as_millis()).unwrap_or(u64::MAX),
+        });
+        let request = Request::put("/v1/archive/progress").header(header::CONTENT_TYPE, "application/json");
+        let request =
+            request.body(Full::from(progress.to_string())).expect("the path and header are constant");
+        let (flags, endpoint) = (self.flags.client.clone(), endpoint.clone());
+        self.report = Some(tokio::spawn(async move {
+            let send = async {
+                let mut client = connect(&flags, &endpoint).await.ok()?;
+                client.request(request).await.ok()
+            };
+            let _ = timeout(flags.timeout.0, send).await;
+            sleep(REPORT_PAUSE).await;
+        }));
     }
 
     /// Finds the end of a cluster's archive. A new one begins with the entry that `head` names.
