@@ -1,4 +1,4 @@
-// What the node that served the page answers. The page talks to no other node.
+// The API of the node that serves the web UI. The browser talks to no other node.
 
 import { signal } from '@preact/signals';
 
@@ -32,6 +32,28 @@ export interface Status {
   log_terms: { term: number; index: number }[];
   /** At the leader: how it sees the others. */
   peers: { node_id: string; match_index: number; silent_ms: number }[];
+  /** What an archiver last reported to this member. */
+  archive?: { age_ms: number; interval_ms: number; last_index: number; base_time_ms: number | null };
+}
+
+/** The non-empty buckets of a histogram: an upper bound in microseconds, and a count. */
+export type LatencyCounts = [number, number][];
+
+/** A member's requests during `interval_ms`, and its gauges at the end. */
+export interface Load {
+  interval_ms: number;
+  reads: LatencyCounts;
+  writes: LatencyCounts;
+  txns: LatencyCounts;
+  failed: number;
+  keys: number;
+  bytes: number;
+  quota_bytes: number;
+  watchers: number;
+  leases: number;
+  apply_lag: number;
+  /** Null except at the leader. */
+  replication_lag: number | null;
 }
 
 /** A message that a member sent to another. */
@@ -74,7 +96,7 @@ export interface From {
 }
 
 export type Report = From &
-  (({ kind: 'status' } & Status) | ({ kind: 'sent' } & Sent) | { kind: 'silent'; why: string } | Observed);
+  (({ kind: 'status' } & Status) | ({ kind: 'sent' } & Sent) | ({ kind: 'load' } & Load) | { kind: 'silent'; why: string } | Observed);
 
 /** What this port and this visitor may do. */
 export interface Allows {
@@ -106,22 +128,23 @@ export function setToken(next: string | null, refusal = ''): void {
   [tokenRefusal.value, token.value] = [refusal, next];
 }
 
-/** Asks this node; throws `Refused` with what it says if it refuses. */
-export async function ask(path: string, options: RequestInit = {}): Promise<Response> {
+/** Sends a request, and throws `Refused` unless it succeeds. A stream passes null for the timeout. */
+export async function ask(path: string, options: RequestInit = {}, timeoutMs: number | null = TIMEOUT_MS): Promise<Response> {
   let response: Response;
   const [sent, headers] = [token.peek(), new Headers(options.headers)];
   if (sent !== null) headers.set('Authorization', `Bearer ${sent}`);
   try {
-    response = await fetch(path, { cache: 'no-store', signal: AbortSignal.timeout(TIMEOUT_MS), ...options, headers });
+    const ends = [options.signal ?? [], timeoutMs === null ? [] : AbortSignal.timeout(timeoutMs)].flat();
+    response = await fetch(path, { cache: 'no-store', ...options, signal: AbortSignal.any(ends), headers });
   } catch (error) {
-    const may = options.method ? ' It may have been done.' : '';
-    throw new Refused(`The node does not answer: ${(error as Error).message}.${may}`, 0, 'no_answer');
+    const may = options.method ? ' The change may or may not have been applied.' : '';
+    throw new Refused(`The node is not responding (${(error as Error).message}).${may}`, 0, 'no_answer');
   }
   if (response.ok) return response;
   const problem = (await response.json().catch(() => ({}))) as { detail?: string; code?: string; outcome?: string };
   if (response.status === 401 && sent !== null && sent === token.peek()) setToken(null, 'Your login has expired.');
-  const may = problem.outcome === 'unknown' ? ' It may have been done.' : '';
-  throw new Refused(`${problem.detail ?? response.statusText}${may}`, response.status, problem.code ?? '');
+  const may = problem.outcome === 'unknown' ? ' The change may or may not have been applied.' : '';
+  throw new Refused(`${problem.detail ?? response.statusText}.${may}`, response.status, problem.code ?? '');
 }
 
 export async function askJson<T>(path: string, options?: RequestInit): Promise<T> {
@@ -134,16 +157,15 @@ export function post(path: string, body?: unknown, method = 'POST'): Promise<Res
   return ask(path, { method, ...json });
 }
 
-/** Reads server-sent events until the stream ends. `EventSource` cannot send a token. */
-export async function listen(path: string, stop: AbortSignal, onEvent: (type: string, data: string) => void): Promise<void> {
-  const reader = (await ask(path, { signal: stop })).body!.pipeThrough(new TextDecoderStream()).getReader();
-  let rest = '';
-  for (let read = await reader.read(); !read.done; read = await reader.read()) {
-    const events = (rest + read.value).split('\n\n');
-    rest = events.pop()!;
-    for (const lines of events.map((event) => event.split('\n'))) {
-      const field = (name: string) => lines.filter((line) => line.startsWith(`${name}:`)).map((line) => line.slice(name.length + 1).trimStart());
-      onEvent(field('event')[0] ?? 'message', field('data').join('\n'));
-    }
+/** Waits until a server-sent event of this type begins or the stream ends, then closes it. `EventSource` cannot send a token. */
+export async function untilEvent(path: string, type: string, stop: AbortSignal): Promise<void> {
+  const reader = (await ask(path, { signal: stop }, null)).body!.pipeThrough(new TextDecoderStream()).getReader();
+  const start = `event: ${type}\n`;
+  let text = '';
+  while (!text.includes(start)) {
+    const { done, value } = await reader.read();
+    if (done) return;
+    text = text.slice(-start.length) + value;
   }
+  await reader.cancel();
 }

@@ -1,32 +1,35 @@
-// The page: five views of one cluster, through the node that serves it.
+// The web UI: six views of one cluster, through the node that serves it.
 
 import { effect, signal } from '@preact/signals';
 import { render } from 'preact';
 import { useEffect } from 'preact/hooks';
 import { token } from './api';
-import { follow, isConnected, model } from './cluster/feed';
+import { follow, model } from './cluster/feed';
+import { called } from './cluster/model';
 import { ClusterView } from './cluster/view';
-import { describe } from './cluster/words';
+import { Health } from './health/view';
 import { KeysView } from './keys/view';
 import { LearnView } from './learn/view';
 import { forgetUser, learnWhatIsAllowed } from './login/session';
 import { Account } from './login/view';
 import { MembersView } from './members/view';
+import { OverviewView } from './overview/view';
 import { TimelineView } from './timeline/view';
 
 const VIEWS = {
-  cluster: { name: 'Cluster', View: ClusterView },
-  timeline: { name: 'Timeline', View: TimelineView },
+  overview: { name: 'Overview', View: OverviewView },
   keys: { name: 'Keys', View: KeysView },
-  learn: { name: 'Learn', View: LearnView },
+  cluster: { name: 'Cluster', View: ClusterView },
   members: { name: 'Members', View: MembersView },
+  timeline: { name: 'Timeline', View: TimelineView },
+  learn: { name: 'Learn', View: LearnView },
 };
 
 type ViewName = keyof typeof VIEWS;
 
 function viewOfAddress(): ViewName {
   const name = location.hash.slice(1);
-  return name in VIEWS ? (name as ViewName) : 'cluster';
+  return Object.hasOwn(VIEWS, name) ? (name as ViewName) : 'overview';
 }
 
 const current = signal(viewOfAddress());
@@ -35,19 +38,14 @@ addEventListener('hashchange', () => { current.value = viewOfAddress(); });
 const SCHEMES = ['auto', 'light', 'dark'] as const;
 const scheme = signal(SCHEMES.find((one) => one === localStorage.getItem('scheme')) ?? 'auto');
 
-/** The state in a sentence, and through which node it is seen. */
-function State() {
-  const sentence = describe(model.value, isConnected.value);
+/** Names the node through which the cluster is seen. */
+function Source() {
   const here = model.value.members.get(model.value.here ?? '');
   useEffect(() => {
     document.title = here ? `${here.name} · kuberaft` : 'kuberaft';
   }, [here?.name]);
-  return (
-    <>
-      <p class={`sentence ${sentence.tone}`} role="status">{sentence.text}</p>
-      {here && <p class="soft through">{`Seen through ${here.name}, version ${here.status?.version}`}{here.status?.cluster_id && `, cluster ${here.status.cluster_id}`}</p>}
-    </>
-  );
+  if (!here) return null;
+  return <footer class="soft">{`Connected to ${called(here.name)} · version ${here.status?.version}`}{here.status?.cluster_id && ` · cluster ${here.status.cluster_id}`}</footer>;
 }
 
 /** Does not look at the cluster, which changes many times a second: only the parts that show it are drawn again. */
@@ -66,7 +64,7 @@ function Page() {
             <a key={id} href={`#${id}`} aria-current={id === current.value ? 'page' : undefined}>{name}</a>
           ))}
         </nav>
-        <label class="inline scheme">Colours
+        <label class="inline scheme soft">Theme
           <select value={scheme.value} onChange={(event) => { scheme.value = SCHEMES.find((one) => one === event.currentTarget.value) ?? 'auto'; }}>
             {SCHEMES.map((one) => <option key={one} value={one}>{one}</option>)}
           </select>
@@ -74,9 +72,11 @@ function Page() {
         <Account />
       </header>
       <main>
-        <State />
+        {/* A scenario has a cluster of its own, which the banner would contradict. */}
+        {current.value !== 'learn' && <Health listsProblems={['overview', 'cluster'].includes(current.value)} />}
         <View />
       </main>
+      <Source />
     </>
   );
 }

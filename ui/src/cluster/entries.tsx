@@ -42,8 +42,8 @@ export function Entries({ last }: { last: number }) {
 }
 
 function inWords({ type, operation, key, operations }: Entry) {
-  if (type === 'noop') return 'no-op: the first entry of a leader';
-  if (type === 'configuration') return 'configuration: the members';
+  if (type === 'noop') return 'no-op of a new leader';
+  if (type === 'configuration') return 'membership configuration';
   const more = operations ? ` and ${operations - 1} more` : '';
   return <>{operation?.replaceAll('_', ' ')} {key !== undefined && <bdi>{visible(key)}</bdi>}{more}</>;
 }

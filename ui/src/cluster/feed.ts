@@ -1,12 +1,15 @@
 // The stream of what all members say, from the node that served the page.
 
 import { batch, signal } from '@preact/signals';
-import type { Report, Sent } from '../api';
+import type { Load, Report, Sent } from '../api';
 import { learnWhatIsAllowed } from '../login/session';
+import { type Samples, withSample } from '../overview/samples';
 import { EMPTY, type Model, take } from './model';
 import { atTick } from './tick';
 
 export const model = signal<Model>(EMPTY);
+/** Apart from the model, which changes much more often. */
+export const samples = signal<Samples>(new Map());
 export const isConnected = signal(true);
 
 type OnSent = (from: string, sent: Sent) => void;
@@ -38,6 +41,10 @@ function flush(): void {
   waiting = [];
   batch(() => {
     model.value = reports.reduce((known, { report, at }) => take(known, report, at), model.value);
+    for (const { report } of reports.filter((one) => one.report.kind === 'load')) {
+      const member = model.value.members.get(report.node_id ?? report.name);
+      if (member) samples.value = withSample(samples.value, member.id, { ...(report as Load & Report), at: report.time_ms + member.behindMs });
+    }
   });
 }
 

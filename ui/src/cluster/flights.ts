@@ -45,7 +45,7 @@ export class Flights {
     dot.className = `dot ${tone}`;
     dot.title = label;
     this.#flying.add({ dot, from, to, begun: now });
-    this.#timer ??= atTick(STEP_MS, () => this.#step());
+    if (this.#timer === undefined) this.#timer = atTick(STEP_MS, () => this.#step());
   }
 
   #step(): void {

@@ -11,8 +11,10 @@ export interface Member {
   heardAt: number;
   /** What the member's clock shows less than the page's. */
   behindMs: number;
-  /** Why it says nothing now. */
-  silent: { since: number; why: string } | null;
+  /** Set while it sends no reports. `why` is empty until the node has given up on it too. */
+  silent: { since: number; noticedAt: number; why: string } | null;
+  /** When its latest status was taken, by the browser's clock. */
+  statusAt: number;
 }
 
 /** Something that happened, at a time of the page's clock. */
@@ -28,31 +30,46 @@ export interface Model {
 
 export const EMPTY: Model = { here: null, members: new Map(), happenings: [] };
 
+/** A status is due every 250 ms. */
+const OVERDUE_MS = 600;
+/** Allows for messages that were under way when a member failed. */
+const IN_FLIGHT_MS = 100;
 /** A node keeps 256 of them. */
 const HAPPENINGS_MAX = 2_000;
 
 export function take(model: Model, report: Report, now: number): Model {
-  if (report.kind === 'sent') return model;
+  if (report.kind === 'sent' || report.kind === 'load') return model;
   const id = report.node_id ?? report.name;
   const known = model.members.get(id);
-  const fresh: Member = { id, name: report.name, status: null, heardAt: now, behindMs: 0, silent: null };
+  const fresh: Member = { id, name: report.name, status: null, heardAt: now, behindMs: 0, silent: null, statusAt: 0 };
   const before = known ?? fresh;
   if (report.kind === 'status') {
     const status = report as Status & Report;
     // The report that was under way for the shortest time tells the clocks' difference best.
     const behindMs = before.status ? Math.min(before.behindMs, now - report.time_ms) : now - report.time_ms;
-    const member = { ...before, status, heardAt: now, behindMs, silent: null };
+    const member = { ...before, status, heardAt: now, behindMs, silent: null, statusAt: report.time_ms + behindMs };
     const members = new Map(model.members).set(id, member);
+    if (id === model.here) markOverdue(members, before.heardAt);
     return { ...model, here: model.here ?? id, members: current(members, model.here ?? id) };
   }
   if (report.kind === 'silent') {
-    const silent = { since: before.silent?.since ?? (known ? before.heardAt : now), why: (report as { why: string }).why };
+    const silent = { since: before.heardAt, noticedAt: now, ...before.silent, why: (report as { why: string }).why };
     return { ...model, members: new Map(model.members).set(id, { ...before, silent }) };
   }
   const happening = { ...(report as Observed & From), at: report.time_ms + before.behindMs };
   const happenings = [...model.happenings, happening];
   if (happening.at < (model.happenings.at(-1)?.at ?? 0)) happenings.sort((a, b) => a.at - b.at);
   return { ...model, happenings: happenings.slice(-HAPPENINGS_MAX) };
+}
+
+/**
+ * A frozen or unplugged member closes no connection, and the node waits two seconds before it reports that. `at` is when the
+ * node's own previous status arrived, so a pause of the browser or of the node makes nobody overdue.
+ */
+function markOverdue(members: Map<string, Member>, at: number): void {
+  for (const member of members.values()) {
+    if (!member.silent && at - member.heardAt > OVERDUE_MS) members.set(member.id, { ...member, silent: { since: member.heardAt, noticedAt: at, why: '' } });
+  }
 }
 
 /** Without those that the node that is looked through no longer counts as members. */
@@ -71,15 +88,16 @@ export function listed(model: Model): Member[] {
   const status = model.here === null ? null : model.members.get(model.here)?.status;
   const named = [...(status?.voters ?? []), ...(status?.learners ?? [])];
   const unheard = named.filter(({ node_id }) => !model.members.has(node_id)).map(({ node_id, name }) => ({
-    id: node_id, name, status: null, heardAt: 0, behindMs: 0, silent: null,
+    id: node_id, name, status: null, heardAt: 0, behindMs: 0, silent: null, statusAt: 0,
   }));
   return [...model.members.values(), ...unheard].sort((a, b) => byNumber.compare(a.name, b.name));
 }
 
-/** The member that leads in the latest term, of those that answer. */
+/** The leader of the latest term, if it is reporting. */
 export function leaderOf(model: Model): Member | null {
-  const leaders = [...model.members.values()].filter((member) => !member.silent && member.status?.role === 'leader');
-  return leaders.sort((a, b) => b.status!.term - a.status!.term)[0] ?? null;
+  const reporting = [...model.members.values()].filter((member) => member.status && !member.silent);
+  const term = Math.max(...reporting.map(({ status }) => status!.term));
+  return reporting.find(({ status }) => status!.role === 'leader' && status!.term === term) ?? null;
 }
 
 /** What a member is called in a sentence: a number alone is no name. */
@@ -93,16 +111,23 @@ export function nameOf(model: Model, id: string | null | undefined): string {
   return name === undefined ? `node ${id.slice(0, 6)}…` : called(name);
 }
 
-/** Whether the leader hears a member. Null if no leader answers. */
-export function isHeardByLeader(model: Model, id: string): boolean | null {
+/** Whether a member responds to the leader. Null if there is no leader to ask. */
+export function isResponding(model: Model, id: string): boolean | null {
   const leader = leaderOf(model);
   if (!leader?.status) return null;
   if (leader.id === id) return true;
-  const peer = leader.status.peers.find((peer) => peer.node_id === id);
-  return peer ? peer.silent_ms < silenceOf(leader.status) : null;
+  const peer = leader.status.peers.find((one) => one.node_id === id);
+  if (!peer) return null;
+  if (peer.silent_ms >= silenceOf(leader.status)) return false;
+  // A new leader starts every `silent_ms` at zero, even that of its dead predecessor. Only an acknowledgement is evidence.
+  const hasAcknowledged = peer.match_index > 0;
+  const member = model.members.get(id);
+  if (!member?.silent) return hasAcknowledged || member?.status?.term === leader.status.term;
+  // It may have died a moment ago, or only its link to this node is down. Then the leader keeps hearing from it.
+  return hasAcknowledged && leader.statusAt - peer.silent_ms > member.silent.noticedAt + IN_FLIGHT_MS;
 }
 
-/** After this time without an answer a member counts as silent, in milliseconds. */
-export function silenceOf(status: Status): number {
+/** After this time without a response a member counts as silent, in milliseconds. */
+function silenceOf(status: Status): number {
   return Math.max(2 * status.election_timeout_ms, 1_000);
 }

@@ -2,7 +2,7 @@
 
 import type { JSX } from 'preact';
 import { useEffect, useRef } from 'preact/hooks';
-import type { Flights, Point } from './flights';
+import type { Flights, Point, Tone } from './flights';
 import { atTick } from './tick';
 
 export interface Disc {
@@ -26,34 +26,45 @@ export function restartTimer(id: string): void {
   if (heard.has(id)) heard.set(id, performance.now());
 }
 
-const WIDTH = 560;
 const RADIUS = 46;
 
 function places(count: number): Point[] {
-  const spread = count === 1 ? 0 : 1;
+  const [across, down] = count === 1 ? [0, 0] : count <= 4 ? [150, 125] : [185, 135].map((length) => length * Math.max(1, count / 7));
   return Array.from({ length: count }, (_, at) => {
     const angle = (at / count) * 2 * Math.PI - Math.PI / 2;
-    return { x: WIDTH / 2 + 185 * spread * Math.cos(angle), y: 135 * spread * Math.sin(angle) };
+    return { x: across! * Math.cos(angle), y: down! * Math.sin(angle) };
   });
 }
 
-/** The part of the drawing that so many discs take. */
-function frame(count: number): { top: number; height: number } {
-  const heights = places(count).map(({ y }) => y);
-  const top = Math.min(0, ...heights) - RADIUS - 14;
-  return { top, height: Math.max(0, ...heights) + RADIUS + 28 - top };
+/** The box around so many discs. It is tight, so that the text stays legible on a phone. */
+function frame(count: number): { left: number; top: number; width: number; height: number } {
+  const at = places(count);
+  const left = Math.min(-130, ...at.map(({ x }) => x)) - RADIUS - 12;
+  const top = Math.min(0, ...at.map(({ y }) => y)) - RADIUS - 14;
+  return { left, top, width: -2 * left, height: Math.max(0, ...at.map(({ y }) => y)) + RADIUS + 28 - top };
 }
 
-/** The way of a message between two of so many discs, from edge to edge. */
+/** The point at `distance` from `start` on the way to `end`. */
+function toward(start: Point, end: Point, distance: number): Point {
+  const share = distance / (Math.hypot(end.x - start.x, end.y - start.y) || 1);
+  return { x: start.x + share * (end.x - start.x), y: start.y + share * (end.y - start.y) };
+}
+
+/** The way of a message between two of so many discs, from edge to edge, in parts of the frame. */
 export function way(count: number, from: number, to: number): [Point, Point] {
   const [a, b] = [places(count)[from]!, places(count)[to]!];
-  const { top, height } = frame(count);
-  const length = Math.hypot(b.x - a.x, b.y - a.y) || 1;
-  const at = (start: Point, end: Point) => ({
-    x: (start.x + ((end.x - start.x) * RADIUS) / length) / WIDTH,
-    y: (start.y + ((end.y - start.y) * RADIUS) / length - top) / height,
-  });
-  return [at(a, b), at(b, a)];
+  const { left, top, width, height } = frame(count);
+  const scaled = ({ x, y }: Point) => ({ x: (x - left) / width, y: (y - top) / height });
+  return [scaled(toward(a, b, RADIUS)), scaled(toward(b, a, RADIUS))];
+}
+
+/** A message that stays in the picture. */
+export interface Arrow {
+  from: number | 'client';
+  to: number | 'client';
+  tone: Tone;
+  label?: string;
+  isLost?: boolean;
 }
 
 /** Two ends of a link by the places of their discs, and how it is. */
@@ -63,12 +74,21 @@ export interface Edge {
   state: 'led' | 'idle' | 'cut';
 }
 
-export function Ring({ discs, edges, flights, label }: { discs: Disc[]; edges: Edge[]; flights: Flights; label: string }) {
+interface RingProps {
+  discs: Disc[];
+  edges: Edge[];
+  flights?: Flights;
+  arrows?: Arrow[];
+  heightRem: number;
+  label: string;
+}
+
+export function Ring({ discs, edges, flights, arrows = [], heightRem, label }: RingProps) {
   const at = places(discs.length);
-  const { top, height } = frame(discs.length);
+  const { left, top, width, height } = frame(discs.length);
   return (
-    <div class="ring" style={{ aspectRatio: `${WIDTH} / ${height}`, width: `min(100%, ${(30 * WIDTH) / height}rem)` }}>
-      <svg viewBox={`0 ${top} ${WIDTH} ${height}`} role="img" aria-label={label}>
+    <div class="ring" style={{ aspectRatio: `${width} / ${height}`, width: `min(100%, ${Math.min((heightRem * width) / height, width / 11)}rem)` }}>
+      <svg viewBox={`${left} ${top} ${width} ${height}`} role="img" aria-label={label}>
         {edges.map(({ from, to, state }) => {
           const [a, b] = [at[from]!, at[to]!];
           return (
@@ -79,15 +99,38 @@ export function Ring({ discs, edges, flights, label }: { discs: Disc[]; edges: E
           );
         })}
         {discs.map((disc, index) => <DiscView key={disc.id} disc={disc} at={at[index]!} />)}
+        {arrows.length > 0 && <g class="arrows">{arrows.map((arrow, index) => <ArrowView key={index} arrow={arrow} at={at} />)}</g>}
       </svg>
-      <div class="flights" aria-hidden="true" ref={flights.attach} />
+      {flights && <div class="flights" aria-hidden="true" ref={flights.attach} />}
     </div>
+  );
+}
+
+/** The client stands in the top left corner. */
+const CLIENT: Point = { x: -145, y: -140 };
+
+function ArrowView({ arrow: { from, to, tone, label, isLost }, at }: { arrow: Arrow; at: Point[] }) {
+  const [a, b] = [from, to].map((end) => (end === 'client' ? CLIENT : at[end]!)) as [Point, Point];
+  const [start, end] = [toward(a, b, from === 'client' ? 36 : RADIUS + 3), toward(b, a, to === 'client' ? 36 : RADIUS + 3)];
+  const length = Math.hypot(end.x - start.x, end.y - start.y) * (isLost ? 0.42 : 1);
+  const angle = (Math.atan2(b.y - a.y, b.x - a.x) * 180) / Math.PI;
+  const middle = { x: (a.x + b.x) / 2, y: (a.y + b.y) / 2 };
+  // The label is outside of the ring: beside a slanted link, and below a level one.
+  const side = Math.abs(middle.x) < 1 ? 'below' : middle.x < 0 ? 'left' : 'right';
+  return (
+    <g class={`arrow ${tone} ${isLost ? 'lost' : ''}`}>
+      <g transform={`translate(${start.x} ${start.y}) rotate(${angle})`}>
+        <g class="shaft"><path d={`M0 0H${length - 8}`} /><polygon points={`${length},0 ${length - 13},-7 ${length - 13},7`} /></g>
+      </g>
+      {label && <text class={`small ${side}`} x={middle.x + { below: 0, left: -14, right: 14 }[side]} y={middle.y + (side === 'below' ? 26 : -4)}>{label}</text>}
+      {[from, to].includes('client') && <g transform={`translate(${CLIENT.x} ${CLIENT.y})`}><rect class="body" x={-32} y={-16} width={64} height={32} rx={8} /><text y={5}>client</text></g>}
+    </g>
   );
 }
 
 function DiscView({ disc, at }: { disc: Disc; at: { x: number; y: number } }): JSX.Element {
   const { id, name, role, term, note, isHere, timer, isLit } = disc;
-  const words = role.replace('_', '-');
+  const words = role === 'silent' ? 'unreachable' : role.replace('_', '-');
   return (
     <g class={`disc ${role} ${isHere ? 'here' : ''} ${isLit ? 'lit' : ''}`} transform={`translate(${at.x} ${at.y})`}>
       <circle class="body" r={RADIUS} />
@@ -95,7 +138,7 @@ function DiscView({ disc, at }: { disc: Disc; at: { x: number; y: number } }): J
       <text class="name" y={-10}>{name.length > 11 ? `…${name.slice(-10)}` : name}</text>
       <text class="role" y={8}>{role === 'leader' ? '★ leader' : words}</text>
       {term !== null && <text class="small" y={25}>{`term ${term}`}</text>}
-      {note && <text class="small note" y={RADIUS + 17}>{note}</text>}
+      {note && <text class="small note" y={RADIUS + 22}>{note}</text>}
       <title>{`${name}: ${words}${term === null ? '' : `, term ${term}`}${note ? `, ${note}` : ''}`}</title>
     </g>
   );

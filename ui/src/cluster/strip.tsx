@@ -9,32 +9,31 @@ export interface Log {
   terms: { term: number; index: number }[];
   /** Entries of the leader that it lacks. Reports of two members are not of the same moment, so their ends do not tell. */
   behind?: number;
+  isLit?: boolean;
 }
 
-const CELLS = 20;
-
 /** All logs on one scale, so that who lags is seen. */
-export function Strips({ logs }: { logs: Log[] }) {
+export function Strips({ logs, cells = 20 }: { logs: Log[]; cells?: number }) {
   const furthest = Math.max(0, ...logs.map((log) => log.last));
   return (
     <div class="strips">
-      {logs.map((log) => <Strip key={log.name} log={log} furthest={furthest} />)}
+      {logs.map((log) => <Strip key={log.name} log={log} furthest={furthest} cells={cells} />)}
       <p class="legend soft">
-        <span class="cell applied term-1" /> applied <span class="cell committed term-1" /> committed <span class="cell open term-1" /> only
-        appended. One colour is one term.
+        <span><span class="cell open" /> appended</span> <span><span class="cell committed" /> committed</span>{' '}
+        <span><span class="cell applied" /> applied</span> <span>Each term has a colour.</span>
       </p>
     </div>
   );
 }
 
-function Strip({ log, furthest }: { log: Log; furthest: number }) {
-  const first = Math.max(furthest, CELLS) - CELLS + 1;
-  const words = (log.behind ?? 0) >= CELLS ? `${log.behind!.toLocaleString('en')} behind` : `ends at ${log.last.toLocaleString('en')}`;
+function Strip({ log, furthest, cells }: { log: Log; furthest: number; cells: number }) {
+  const first = Math.max(furthest, cells) - cells + 1;
+  const words = (log.behind ?? 0) >= cells ? `${log.behind!.toLocaleString('en')} behind` : `ends at ${log.last.toLocaleString('en')}`;
   return (
-    <div class="strip" role="img" aria-label={`Log of ${log.name}: last entry ${log.last}, committed ${log.commit}, applied ${log.applied}`}>
+    <div class={`strip ${log.isLit ? 'lit' : ''}`} role="img" aria-label={`Log of ${log.name}: last entry ${log.last}, committed ${log.commit}, applied ${log.applied}`}>
       <span class="who">{log.name}</span>
       <span class="cells">
-        {Array.from({ length: CELLS }, (_, at) => <Cell key={at} log={log} index={first + at} />)}
+        {Array.from({ length: cells }, (_, at) => <Cell key={at} log={log} index={first + at} />)}
       </span>
       <span class="soft">{words}</span>
     </div>
@@ -45,5 +44,5 @@ function Cell({ log, index }: { log: Log; index: number }) {
   if (index < 1 || index > log.last) return <span class="cell none" />;
   const term = log.terms.findLast((start) => start.index <= index)?.term ?? 0;
   const state = index <= log.applied ? 'applied' : index <= log.commit ? 'committed' : 'open';
-  return <span class={`cell ${state} term-${term % 6}`} title={`entry ${index}, ${term > 0 ? `term ${term}, ` : ''}${state === 'open' ? 'only appended' : state}`} />;
+  return <span class={`cell ${state} term-${term % 6}`} title={`entry ${index}, ${term > 0 ? `term ${term}, ` : ''}${state === 'open' ? 'not committed' : state}`} />;
 }

@@ -1,17 +1,16 @@
-// The live cluster: one sentence, the ring, the logs, what is wrong.
+// The live cluster: the ring, the logs and the messages.
 
 import { useSignal } from '@preact/signals';
 import { useEffect, useMemo } from 'preact/hooks';
 import type { Sent } from '../api';
 import { seesEverything } from '../login/session';
 import { Entries } from './entries';
-import { isConnected, model, onSent } from './feed';
+import { model, onSent } from './feed';
 import { Flights, toneOf } from './flights';
-import { type Member, type Model, isHeardByLeader, leaderOf, listed, nameOf } from './model';
+import { type Member, type Model, isResponding, leaderOf, listed, nameOf } from './model';
 import { type Disc, type Edge, Ring, restartTimer, way } from './ring';
 import { Strips } from './strip';
 import { refusal } from '../timeline/elections';
-import { troubles } from './words';
 
 export function ClusterView() {
   const known = model.value;
@@ -28,33 +27,24 @@ export function ClusterView() {
     applied: status!.applied_index,
     terms: status!.log_terms,
   }));
-  const wrong = isConnected.value ? troubles(known) : [];
   return (
     <div class="columns">
       <section aria-labelledby="members-now">
         <h2 id="members-now">Members</h2>
-        <Ring discs={members.map((member) => disc(known, member))} edges={edges(known, members)} flights={flights} label="The members as a ring; the page “Members” says the same in a table" />
+        <Ring discs={members.map((member) => disc(known, member))} edges={edges(known, members)} flights={flights} heightRem={25} label="The members as a ring. The Members view has the same in a table." />
         <p class="legend soft">
-          <span class="dot-sample beat" /> heartbeat <span class="dot-sample ask" /> question or entries <span class="dot-sample yes" /> accepted
-          <span class="dot-sample no" /> refused. The ring around a follower is the time until it starts an election.
+          <span><span class="dot-sample beat" /> heartbeat</span> <span><span class="dot-sample ask" /> request</span>{' '}
+          <span><span class="dot-sample yes" /> accepted</span> <span><span class="dot-sample no" /> rejected</span>{' '}
+          <span>The arc around a follower is its election timer.</span>
         </p>
       </section>
       <div>
         <section aria-labelledby="logs">
           <h2 id="logs">Logs</h2>
-          {logs.length > 0 ? <Strips logs={logs} /> : <p class="soft">No member reports its log.</p>}
+          {logs.length > 0 ? <Strips logs={logs} /> : <p class="soft">No member is reporting its log.</p>}
           {seesEverything.value && <Entries last={known.members.get(known.here ?? '')?.status?.last_log_index ?? 0} />}
         </section>
         <Messages />
-        {wrong.length > 0 && (
-          <section aria-labelledby="wrong">
-            <h2 id="wrong">What is wrong</h2>
-            <ul class="troubles">
-              {wrong.map(({ who, what }) => <li key={who + what}><strong>{who}</strong> {what}</li>)}
-            </ul>
-            <p><a href="https://github.com/kuberaft/kuberaft/blob/main/docs/runbooks" rel="noreferrer">What to do: the runbooks</a></p>
-          </section>
-        )}
       </div>
     </div>
   );
@@ -65,7 +55,7 @@ function disc(known: Model, member: Member): Disc {
   const isHere = id === known.here;
   if (silent || !status) {
     const since = silent ? Math.round((Date.now() - silent.since) / 1000) : null;
-    return { id, name, role: 'silent', term: null, isHere, note: since === null ? 'not heard yet' : `for ${since} s` };
+    return { id, name, role: 'silent', term: null, isHere, note: since === null ? 'no report yet' : `for ${since} s` };
   }
   const isLearner = status.learners.some((learner) => learner.node_id === id);
   const timer =
@@ -84,7 +74,7 @@ function edges(known: Model, members: Member[]): Edge[] {
       if (from >= to) return;
       const isCutHere = [a, b].some((one) => one.silent) && [a.id, b.id].includes(known.here ?? '');
       const other = a.id === leader?.id ? b : b.id === leader?.id ? a : null;
-      const isCutThere = other && isHeardByLeader(known, other.id) === false;
+      const isCutThere = other && isResponding(known, other.id) === false;
       found.push({ from, to, state: isCutHere || isCutThere ? 'cut' : other ? 'led' : 'idle' });
     }),
   );
@@ -123,7 +113,7 @@ function Messages() {
       <h2 id="messages">Messages</h2>
       <ul class="messages">
         {lines.value.map(({ id, from, sent }) => <li key={id} class={toneOf(sent.message)}>{inWords(from, sent)}</li>)}
-        {lines.value.length === 0 && <li class="soft">{leaderOf(model.value) ? 'Only heartbeats. Write a key, and entries travel.' : 'None at the moment.'}</li>}
+        {lines.value.length === 0 && <li class="soft">{leaderOf(model.value) ? 'Only heartbeats so far. Write a key to see replication.' : 'None at the moment.'}</li>}
       </ul>
     </section>
   );

@@ -10,14 +10,33 @@ export function bytesOf(text: Text): Uint8Array {
 
 /** A character for each byte: names a key in maps, and sorts as the store does. */
 export function idOf(text: Text): string {
-  return String.fromCharCode(...bytesOf(text));
+  return Array.from(bytesOf(text), (byte) => String.fromCharCode(byte)).join('');
 }
 
-export function pathOf(key: Text): string {
-  const hex = (byte: number) => `%${byte.toString(16).padStart(2, '0').toUpperCase()}`;
-  const path = typeof key === 'string' ? encodeURIComponent(key) : [...bytesOf(key)].map(hex).join('');
-  return `/v1/kv/${path}`;
+/** The inverse of `idOf`. */
+function fromId(id: string): Text {
+  const binary = { base64: btoa(id) };
+  return textOf(bytesOf(binary)) ?? binary;
 }
+
+/** The folders that a prefix is in, outermost first. That includes itself if it ends in `/`. */
+export function ancestors(prefix: Text): Text[] {
+  const id = idOf(prefix);
+  return [...id.matchAll(/\//g)].map(({ index }) => fromId(id.slice(0, index + 1)));
+}
+
+/** The name of a key or folder within `parent`, for display. */
+export function relative(key: Text, parent: Text): string {
+  return visible(fromId(idOf(key).slice(idOf(parent).length)));
+}
+
+/** For a URL. */
+export function encoded(text: Text): string {
+  const hex = (byte: number) => `%${byte.toString(16).padStart(2, '0').toUpperCase()}`;
+  return typeof text === 'string' ? encodeURIComponent(text) : Array.from(bytesOf(text), hex).join('');
+}
+
+export const pathOf = (key: Text) => `/v1/kv/${encoded(key)}`;
 
 /** Controls, and marks that turn the direction of text, as escapes. */
 export function visible(text: Text): string {

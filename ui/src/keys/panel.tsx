@@ -1,194 +1,121 @@
-// One key: its value, its history, and changing it.
+// One key: its value, its history, and the actions on it.
 
 import { useSignal } from '@preact/signals';
-import { useEffect, useRef } from 'preact/hooks';
-import { Refused, ask, askJson, post } from '../api';
-import { counted } from './counted';
-import { type Text, hexOf, pathOf, textOf, visible } from './bytes';
+import { useEffect } from 'preact/hooks';
+import { type Refused, ask, post } from '../api';
+import { counted, size } from '../format';
+import { type Text, idOf, pathOf, textOf, visible } from './bytes';
+import { Editor } from './editor';
 import type { Entry } from './store';
+import { SHOWN_BYTES, type Value, ValueView, read } from './value';
 
-interface Value {
-  bytes: Uint8Array;
-  revision: number;
-  version: number;
-}
-
-type Form = 'text' | 'json' | 'hex';
-
-/** More than that is not put into the page at once, in bytes. */
-const SHOWN_BYTES = 64 << 10;
 const HISTORY_MAX = 10;
 
-async function read(key: Text, at?: number): Promise<Value> {
-  const response = await ask(pathOf(key) + (at === undefined ? '' : `?revision=${at}`));
-  const revision = Number(response.headers.get('etag')?.replaceAll('"', ''));
-  return { bytes: new Uint8Array(await response.arrayBuffer()), revision, version: Number(response.headers.get('x-kuberaft-version')) };
-}
-
-/** How long a lease still lives, in seconds; the etcd API tells it. */
-async function timeToLive(lease: string): Promise<number> {
-  const response = await post('/v3/lease/timetolive', { ID: BigInt(`0x${lease}`).toString() });
-  return Number(((await response.json()) as { TTL: string }).TTL);
-}
-
 export function KeyPanel({ chosen, entry, onChoose }: { chosen: Text | null; entry: Entry | undefined; onChoose: (key: Text | null) => void }) {
-  const value = useSignal<Value | null>(null);
-  const told = useSignal('');
-  const shown = useRef<Text | null>(null);
-  useEffect(() => {
-    if (shown.current !== chosen) [shown.current, value.value] = [chosen, null];
-    if (chosen === null) return;
-    let isOver = false;
-    read(chosen)
-      .then((found) => { if (!isOver) value.value = found; })
-      .catch((error: Refused) => { if (!isOver) told.value = error.code === 'key_not_found' ? 'The key is gone.' : error.message; });
-    return () => { isOver = true; };
-  }, [chosen, entry?.mod_revision]);
+  /** The result of the last action, and the key that is shown after it. */
+  const result = useSignal<{ key: Text | null; text: string } | null>(null);
+  const finish = (key: Text | null, text: string) => {
+    result.value = { key, text };
+    onChoose(key);
+  };
+  const saved = (key: Text, revision: number) => finish(key, `Saved at revision ${revision}.`);
   return (
-    <section aria-labelledby="key">
-      <h2 id="key">{chosen === null ? 'A new key' : <bdi>{visible(chosen)}</bdi>}</h2>
-      {chosen !== null && value.value && <Shown value={value.value} lease={entry?.lease} />}
-      <Editor key={chosen === null ? 'new' : `${pathOf(chosen)} ${value.value !== null}`} chosen={chosen} value={value.value} onTold={(text) => { told.value = text; }} onChoose={onChoose} />
-      <output aria-live="polite">{told.value}</output>
-      {chosen !== null && value.value && <History key={pathOf(chosen)} chosen={chosen} newest={value.value} />}
+    <section id="key" aria-labelledby="key-name">
+      <div class="card-head">
+        <h2 id="key-name">{chosen === null ? 'New key' : <bdi>{visible(chosen)}</bdi>}</h2>
+        {chosen !== null && <button type="button" onClick={() => finish(null, '')}>New key</button>}
+      </div>
+      {chosen === null ? <Editor existing={null} onSaved={saved} /> : <Existing key={idOf(chosen)} name={chosen} entry={entry} onSaved={saved} onDeleted={() => finish(null, 'Deleted.')} />}
+      <output aria-live="polite">{result.value?.key === chosen && result.value.text}</output>
     </section>
   );
 }
 
-function Shown({ value, lease }: { value: Value; lease?: string }) {
-  const form = useSignal<Form>('text');
-  const left = useSignal<string | null>(null);
+interface ExistingProps {
+  name: Text;
+  entry: Entry | undefined;
+  onSaved: (key: Text, revision: number) => void;
+  onDeleted: () => void;
+}
+
+function Existing({ name, entry, onSaved, onDeleted }: ExistingProps) {
+  const value = useSignal<Value | null>(null);
+  const [error, savedAt] = [useSignal(''), useSignal(0)];
+  /** With the value that the user saw when the action began. */
+  const action = useSignal<{ kind: 'edit' | 'delete'; value: Value } | null>(null);
   useEffect(() => {
-    left.value = null;
-    if (!lease) return;
-    const look = () =>
-      timeToLive(lease)
-        .then((seconds) => { left.value = `lease ${lease}, ${seconds} s left`; })
-        .catch(() => { left.value = `lease ${lease}`; });
-    void look();
-    const timer = setInterval(look, 1_000);
-    return () => clearInterval(timer);
-  }, [lease, value.revision]);
+    let isOver = false;
+    read(name)
+      .then((found) => { if (!isOver) [value.value, error.value] = [found, '']; })
+      .catch((refused: Refused) => { if (!isOver) [value.value, error.value] = [null, refused.code === 'key_not_found' ? 'This key does not exist.' : refused.message]; });
+    return () => { isOver = true; };
+  }, [entry?.mod_revision, savedAt.value]);
+  const cancel = () => { action.value = null; };
+  const remove = ({ revision }: Value) =>
+    ask(pathOf(name), { method: 'DELETE', headers: { 'If-Match': `"${revision}"` } }).then(onDeleted, (refused: Refused) => {
+      [action.value, error.value] = [null, refused.status === 412 ? 'Not deleted: someone else has changed this key.' : refused.message];
+    });
+  const saved = (key: Text, revision: number) => {
+    [action.value, savedAt.value] = [null, revision];
+    onSaved(key, revision);
+  };
+  const [shown, begun] = [value.value, action.value];
+  const isEditable = shown !== null && shown.bytes.length <= SHOWN_BYTES && textOf(shown.bytes) !== null;
   return (
     <>
-      <p class="soft">{`revision ${value.revision} · written ${counted(value.version, 'time')} · ${counted(value.bytes.length, 'byte')}`}{left.value && ` · ${left.value}`}</p>
-      <fieldset class="chips">
-        <legend class="hidden">Show the value as</legend>
-        {(['text', 'json', 'hex'] as const).map((one) => (
-          <label key={one} class="inline"><input type="radio" name="form" checked={form.value === one} onChange={() => { form.value = one; }} /> {one}</label>
-        ))}
-      </fieldset>
-      <pre tabIndex={0}>{rendered(value.bytes, form.value)}</pre>
+      {shown && <p class="soft">{`Revision ${shown.revision} · version ${shown.version} · value of ${size(shown.bytes.length)}`}{entry?.lease && <Lease id={entry.lease} />}</p>}
+      {shown && <ValueView bytes={shown.bytes} />}
+      {error.value && <p role="alert" class="bad">{error.value}</p>}
+      {begun?.kind === 'edit' && <Editor existing={{ key: name, value: begun.value }} onSaved={saved} onCancel={cancel} />}
+      {begun?.kind === 'delete' && (
+        <p class="chips">Delete this key? <button type="button" class="danger" onClick={() => remove(begun.value)}>Yes, delete</button> <button type="button" onClick={cancel}>Cancel</button></p>
+      )}
+      {shown && !begun && (
+        <p class="chips">
+          {isEditable && <button type="button" onClick={() => { action.value = { kind: 'edit', value: shown }; }}>Edit</button>}
+          <button type="button" onClick={() => { action.value = { kind: 'delete', value: shown }; }}>Delete</button>
+          {!isEditable && <span class="soft">{`Only text of up to ${size(SHOWN_BYTES)} can be edited here.`}</span>}
+        </p>
+      )}
+      {shown && <History name={name} newest={shown} />}
     </>
   );
 }
 
-function rendered(bytes: Uint8Array, form: Form): string {
-  const shown = bytes.subarray(0, SHOWN_BYTES);
-  const rest = bytes.length > shown.length ? `\n… and ${(bytes.length - shown.length).toLocaleString('en')} bytes more` : '';
-  if (form === 'hex') return hexOf(shown) + rest;
-  const text = textOf(bytes);
-  if (text === null) return `Not UTF-8; as hex:\n${hexOf(shown)}${rest}`;
-  if (form === 'json') {
-    try {
-      return JSON.stringify(JSON.parse(text), null, 2).slice(0, SHOWN_BYTES);
-    } catch {
-      return 'Not JSON.';
-    }
-  }
-  return text.slice(0, SHOWN_BYTES).split('\n').map(visible).join('\n') + rest;
-}
-
-/** The text of a value that can be changed here. */
-function editable(value: Value | null): string | null {
-  return value && value.bytes.length <= SHOWN_BYTES ? textOf(value.bytes) : null;
-}
-
-interface EditorProps {
-  chosen: Text | null;
-  value: Value | null;
-  onTold: (text: string) => void;
-  onChoose: (key: Text | null) => void;
-}
-
-function Editor({ chosen, value, onTold, onChoose }: EditorProps) {
-  const name = useSignal('');
-  // What is edited: it stays the same while others change the key, so that they are noticed.
-  const base = useSignal(value);
-  const old = editable(base.value);
-  const draft = useSignal(old ?? '');
-  const isWarned = useRef(false);
+/** Counts down a lease's time to live, which only the etcd API returns. */
+function Lease({ id }: { id: string }) {
+  const seconds = useSignal<number | null>(null);
   useEffect(() => {
-    const isUntouched = draft.value === (old ?? '');
-    if (isUntouched || isWarned.current) base.value = value;
-    if (isUntouched) draft.value = editable(value) ?? '';
-  }, [value]);
-  const run = async (work: () => Promise<string>) => {
-    try {
-      onTold(await work());
-    } catch (error) {
-      const refused = error as Refused;
-      if (refused.status !== 412) return onTold(refused.message);
-      [base.value, isWarned.current] = [value, true];
-      onTold('Somebody else has changed the key meanwhile. Nothing was written. Save again to replace what is there now.');
-    }
-  };
-  const save = (event: Event) => {
-    event.preventDefault();
-    void run(async () => {
-      const key = chosen ?? name.value;
-      const condition: Record<string, string> = base.value ? { 'If-Match': `"${base.value.revision}"` } : { 'If-None-Match': '*' };
-      const written = await askJson<{ revision: number }>(pathOf(key), { method: 'PUT', headers: condition, body: draft.value });
-      if (base.value) base.value = { ...base.value, bytes: new TextEncoder().encode(draft.value), revision: written.revision };
-      onChoose(key);
-      return `Written at revision ${written.revision}.`;
-    });
-  };
-  const remove = () =>
-    run(async () => {
-      await ask(pathOf(chosen!), { method: 'DELETE', headers: { 'If-Match': `"${value!.revision}"` } });
-      onChoose(null);
-      return 'Deleted.';
-    });
-  if (chosen !== null && !value) return null;
-  return (
-    <form onSubmit={save}>
-      {chosen === null && <label>Key <input required value={name.value} spellcheck={false} autocomplete="off" onInput={(event) => { name.value = event.currentTarget.value; }} /></label>}
-      {chosen === null || old !== null ? (
-        <>
-          <label>{chosen === null ? 'Value' : 'New value'} <textarea rows={3} value={draft.value} spellcheck={false} onInput={(event) => { draft.value = event.currentTarget.value; }} /></label>
-          <button type="submit" class="main">{chosen === null ? 'Create' : 'Save'}</button>
-        </>
-      ) : <p class="soft">This value is too long, or no text, to be changed here.</p>}
-      {chosen !== null && <> <button type="button" onClick={remove}>Delete</button> <button type="button" onClick={() => onChoose(null)}>New key</button></>}
-    </form>
-  );
+    const poll = async () => {
+      const response = await post('/v3/lease/timetolive', { ID: BigInt(`0x${id}`).toString() }).catch(() => null);
+      seconds.value = response && Number(((await response.json()) as { TTL?: string }).TTL ?? 0);
+    };
+    void poll();
+    const timer = setInterval(poll, 1_000);
+    return () => clearInterval(timer);
+  }, [id, seconds]);
+  return <>{` · lease ${id}`}{seconds.value !== null && `, expires in ${counted(Math.max(seconds.value, 0), 'second')}`}</>;
 }
 
 /** Earlier values, as far as the history reaches back. */
-function History({ chosen, newest }: { chosen: Text; newest: Value }) {
+function History({ name, newest }: { name: Text; newest: Value }) {
   const found = useSignal<Value[] | null>(null);
-  const look = async () => {
+  const load = async () => {
     const values: Value[] = [];
-    let next = newest.revision - 1;
     try {
-      while (values.length < HISTORY_MAX && next > 0) {
-        const value = await read(chosen, next);
-        values.push(value);
-        next = value.revision - 1;
-      }
+      for (let later = newest; values.length < HISTORY_MAX && later.version > 1; values.push(later)) later = await read(name, later.revision - 1);
     } catch {
-      // Compacted, or it was not there before.
+      // The rest is compacted.
     }
     found.value = values;
   };
   return (
-    <details onToggle={(event) => { if (event.currentTarget.open && !found.value) void look(); }}>
+    <details onToggle={(event) => { if (event.currentTarget.open) void load(); }}>
       <summary>History</summary>
-      {found.value?.length === 0 && <p class="soft">No earlier value is kept.</p>}
+      {found.value?.length === 0 && <p class="soft">No earlier value is available.</p>}
       <ol class="history">
-        {found.value?.map((value) => (
-          <li key={value.revision}><span class="soft">{`revision ${value.revision}`}</span> <code>{rendered(value.bytes, 'text').slice(0, 200)}</code></li>
+        {found.value?.map(({ revision, bytes }) => (
+          <li key={revision}><span class="soft">{`Revision ${revision}`}</span> <code>{visible(textOf(bytes)?.slice(0, 200) ?? `(${size(bytes.length)} of binary data)`)}</code></li>
         ))}
       </ol>
     </details>

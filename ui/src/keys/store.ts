@@ -1,95 +1,87 @@
-// The keys below a prefix, kept up to date by a watch.
+// One page of a folder, kept up to date.
+//
+// The node groups and counts the keys, so the browser never holds more than a page. A watch only signals that the page is out of
+// date, and is closed at its first event: following a busy prefix would download every value that is written.
 
 import { signal } from '@preact/signals';
-import { Refused, askJson, listen } from '../api';
+import { type Refused, askJson, untilEvent } from '../api';
 import { learnWhatIsAllowed } from '../login/session';
-import { type Text, idOf } from './bytes';
+import { type Text, encoded } from './bytes';
 
 export interface Entry {
   key: Text;
-  create_revision: number;
   mod_revision: number;
-  version: number;
   lease?: string;
-  /** Whether it has just changed before our eyes. */
-  isFresh?: boolean;
+  bytes: number;
 }
 
-interface Change extends Entry {
-  type: 'put' | 'delete';
+export interface Folder {
+  prefix: Text;
+  count: number;
+  /** Null if there are too many keys to add up. */
+  bytes: number | null;
 }
 
-export const entries = signal<readonly Entry[]>([]);
-export const count = signal(0);
-export const trouble = signal('');
+/** As `GET /v1/folders` returns it. */
+export interface Page {
+  revision: number;
+  count: number;
+  folders: Folder[];
+  keys: Entry[];
+  cursor?: string;
+}
 
-/** Keys on the page. */
-const SHOWN_MAX = 200;
-/** Changes are shown together: nobody reads 200 a second. */
-const SHOW_MS = 500;
-/** How long a key is marked that changed last. */
-const FRESH_MS = 800;
+/** Null until a listing succeeds. That is not an empty folder. */
+export const page = signal<Page | null>(null);
+/** Keys that were written after this revision are highlighted. */
+export const freshAfter = signal(Infinity);
+export const error = signal('');
 
-/** Shows the keys below `prefix` until the returned function is called. */
-export function browse(prefix: string): () => void {
-  const query = `prefix=${encodeURIComponent(prefix)}`;
+/** Lets the user type a prefix before it is listed. */
+const TYPING_MS = 120;
+const REFRESH_MS = 500;
+/** A listing is followed by a pause this many times as long, so that a large folder takes little of the node's time. */
+const PAUSE_FACTOR = 10;
+const PAUSE_MAX_MS = 10_000;
+const FRESH_MS = 1_200;
+
+const sleep = (ms: number) => new Promise((resolve) => { setTimeout(resolve, ms); });
+
+/** Shows a page of the keys below `prefix` until the returned function is called. */
+export function browse(prefix: Text, cursor: string | undefined): () => void {
+  const query = `prefix=${encoded(prefix)}`;
   const stop = new AbortController();
-  let timer: ReturnType<typeof setTimeout> | undefined;
-  let waiting: Change[] = [];
-  let isOver = false;
+  let fading: ReturnType<typeof setTimeout> | undefined;
 
-  const show = () => {
-    const changed = merge(entries.value, waiting);
-    // Once more when nothing changes: what was fresh is so no longer.
-    timer = waiting.length > 0 ? setTimeout(show, FRESH_MS) : undefined;
-    // Not by the list, which may be a part of the keys.
-    for (const { type, version } of waiting) count.value += type === 'delete' ? -1 : version === 1 ? 1 : 0;
-    waiting = [];
-    entries.value = changed.slice(0, SHOWN_MAX);
+  const refresh = async () => {
+    const started = performance.now();
+    const found = await askJson<Page>(`/v1/folders?${query}${cursor ? `&cursor=${cursor}` : ''}`, { signal: stop.signal });
+    if (stop.signal.aborted) return;
+    [freshAfter.value, page.value, error.value] = [page.peek()?.revision ?? Infinity, found, ''];
+    clearTimeout(fading);
+    fading = setTimeout(() => { freshAfter.value = Infinity; }, FRESH_MS);
+    await sleep(Math.min(Math.max(REFRESH_MS, PAUSE_FACTOR * (performance.now() - started)), PAUSE_MAX_MS));
+    // Whatever ends the watch, the next listing reports it.
+    await untilEvent(`/v1/watch?${query}&since=${found.revision}`, 'changes', stop.signal).catch(() => {});
   };
-  const begin = async () => {
-    try {
-      const page = await askJson<{ revision: number; count: number; keys: Entry[] }>(`/v1/kv?${query}&limit=${SHOWN_MAX}&keys_only`);
-      if (isOver) return;
-      [entries.value, count.value, trouble.value] = [page.keys, page.count, ''];
-      await listen(`/v1/watch?${query}&since=${page.revision}`, stop.signal, (type, data) => {
-        if (type !== 'changes') return;
-        if (waiting.length === 0) {
-          clearTimeout(timer);
-          timer = setTimeout(show, SHOW_MS);
-        }
-        waiting.push(...(JSON.parse(data) as { changes: Change[] }).changes);
-      });
-    } catch (error) {
-      if (isOver) return;
-      if (error instanceof Refused) trouble.value = error.message;
-      if (error instanceof Refused && [401, 403].includes(error.status)) {
-        [waiting, entries.value, count.value] = [[], [], 0];
-        void learnWhatIsAllowed();
-        // Each refusal is a line in the audit log.
-        return again(10_000);
-      }
+  const fail = async (refused: Refused) => {
+    if (stop.signal.aborted) return;
+    error.value = refused.message;
+    const isDenied = [401, 403].includes(refused.status);
+    if (isDenied) {
+      page.value = null;
+      void learnWhatIsAllowed();
     }
-    // The history may not reach back to where the stream ended: begin with a new list.
-    again(1_000);
+    // Each denial is a line in the audit log.
+    await sleep(isDenied ? 10_000 : 1_000);
   };
-  const again = (waitMs: number) => {
-    if (!isOver) setTimeout(() => void (isOver || begin()), waitMs);
-  };
-  void begin();
+  void (async () => {
+    await sleep(TYPING_MS);
+    while (!stop.signal.aborted) await refresh().catch(fail);
+  })();
   return () => {
-    isOver = true;
     stop.abort();
-    clearTimeout(timer);
-    [entries.value, count.value, trouble.value] = [[], 0, ''];
+    clearTimeout(fading);
+    [page.value, error.value] = [null, ''];
   };
-}
-
-function merge(known: readonly Entry[], changes: Change[]): Entry[] {
-  const merged = new Map(known.map((entry) => [idOf(entry.key), entry.isFresh ? { ...entry, isFresh: false } : entry]));
-  for (const { type, key, create_revision, mod_revision, version, lease } of changes) {
-    if (type === 'delete') merged.delete(idOf(key));
-    else merged.set(idOf(key), { key, create_revision, mod_revision, version, lease, isFresh: true });
-  }
-  return [...merged.values()].sort((a, b) => (idOf(a.key) < idOf(b.key) ? -1 : 1));
 }

@@ -1,20 +1,20 @@
-// Browse keys, and change them under the condition that nobody else has.
+// Browses keys as folders.
 
 import { useSignal } from '@preact/signals';
-import { useEffect } from 'preact/hooks';
+import { useEffect, useLayoutEffect } from 'preact/hooks';
+import { counted, size } from '../format';
 import { type Permission, allows, identity, needsLogin, seesEverything } from '../login/session';
 import { LoginForm } from '../login/view';
-import { counted } from './counted';
+import { type Text, ancestors, idOf, relative, visible } from './bytes';
 import { KeyPanel } from './panel';
-import { type Text, idOf, visible } from './bytes';
-import { type Entry, browse, count, entries, trouble } from './store';
+import { type Page, browse, error, freshAfter, page } from './store';
 
 export function KeysView() {
-  if (!allows.value.keys) {
+  if (!allows.value?.keys) {
     return (
       <section aria-labelledby="keys">
         <h2 id="keys">Keys</h2>
-        <p>This port reports on the node and serves no keys. Open the page on the client port (<code>--client-addr</code>).</p>
+        {allows.value === null ? <p class="soft">Loading…</p> : <p>The ops port serves no keys. Open the web UI on the client port (<code>--client-addr</code>).</p>}
       </section>
     );
   }
@@ -23,46 +23,99 @@ export function KeysView() {
 
 function KeyBrowser() {
   const readable = seesEverything.value ? null : identity.value.permissions.filter(({ access }) => access !== 'write');
-  const first = readable?.map((permission) => permission.prefix).find((found) => typeof found === 'string');
-  const prefix = useSignal(first ?? '');
+  const prefix = useSignal<Text>(readable?.find((permission) => permission.prefix !== undefined)?.prefix ?? '');
+  /** Of each page after the first, up to the one that is shown. */
+  const cursors = useSignal<string[]>([]);
   const chosen = useSignal<Text | null>(null);
-  useEffect(() => browse(prefix.value), [prefix.value]);
-  const selected = chosen.value === null ? undefined : entries.value.find((entry) => idOf(entry.key) === idOf(chosen.value!));
+  const open = (next: Text) => { [prefix.value, cursors.value] = [next, []]; };
+  const choose = (key: Text | null) => { chosen.value = key; };
+  // Before the next paint, so that one folder's keys are never shown under another's name.
+  useLayoutEffect(() => browse(prefix.value, cursors.value.at(-1)), [idOf(prefix.value), cursors.value.at(-1)]);
+  useEffect(() => {
+    // In the layout for narrow screens, the key is below the list.
+    if (chosen.value !== null) document.getElementById('key')?.scrollIntoView({ block: 'nearest' });
+  }, [chosen.value]);
+  const folders = ancestors(prefix.value);
+  const found = page.value;
+  const entry = chosen.value === null ? undefined : found?.keys.find(({ key }) => idOf(key) === idOf(chosen.value!));
   return (
     <div class="columns keys">
       <section aria-labelledby="keys">
-        <h2 id="keys">Keys</h2>
-        <label>Prefix <input value={prefix.value} spellcheck={false} autocomplete="off" onInput={(event) => { prefix.value = event.currentTarget.value; }} /></label>
-        {readable && <Readable permissions={readable} onPrefix={(next) => { prefix.value = next; }} onKey={(key) => { chosen.value = key; }} />}
-        {trouble.value && <p role="alert" class="bad">{trouble.value}</p>}
-        <p class="soft" hidden={trouble.value !== '' && count.value === 0}>{`${counted(count.value, 'key')}${count.value > entries.value.length ? `, the first ${entries.value.length} of them shown` : ''}`}</p>
-        <ul class="entries">
-          {entries.value.map((entry) => <Row key={idOf(entry.key)} entry={entry} isChosen={entry === selected} onChoose={() => { chosen.value = entry.key; }} />)}
-        </ul>
+        <div class="card-head"><h2 id="keys">Keys</h2>{found && <span class="soft total">{total(found, cursors.value.length === 0)}</span>}</div>
+        <label>Prefix <input value={typeof prefix.value === 'string' ? prefix.value : visible(prefix.value)} spellcheck={false} autocomplete="off" onInput={(event) => open(event.currentTarget.value)} /></label>
+        {readable && <Readable permissions={readable} onPrefix={open} onKey={choose} />}
+        <nav class="crumbs" aria-label="Folders">
+          <button type="button" onClick={() => open('')}>All keys</button>
+          {folders.map((folder, at) => <button key={at} type="button" onClick={() => open(folder)}><bdi>{relative(folder, folders[at - 1] ?? '')}</bdi></button>)}
+        </nav>
+        {error.value && <p role="alert" class="bad">{`${found ? 'This list may be out of date' : 'Cannot list the keys'}: ${error.value}`}</p>}
+        {!found && !error.value && <p class="soft">Loading…</p>}
+        {found && <Rows found={found} parent={folders.at(-1) ?? ''} chosen={entry?.key} onFolder={open} onKey={choose} />}
+        {(found?.cursor || cursors.value.length > 0) && (
+          <p class="chips">
+            <button type="button" disabled={cursors.value.length === 0} onClick={() => { cursors.value = cursors.value.slice(0, -1); }}>Previous</button>
+            <button type="button" disabled={!found?.cursor} onClick={() => { cursors.value = [...cursors.value, found!.cursor!]; }}>Next</button>
+            <span class="soft">{`Page ${cursors.value.length + 1}`}</span>
+          </p>
+        )}
       </section>
-      <KeyPanel chosen={chosen.value} entry={selected} onChoose={(key) => { chosen.value = key; }} />
+      <KeyPanel chosen={chosen.value} entry={entry} onChoose={choose} />
     </div>
   );
 }
 
+/** The size is known only if this one page has everything. */
+function total({ count, folders, keys, cursor }: Page, isFirstPage: boolean): string {
+  const sizes = [...folders, ...keys].map(({ bytes }) => bytes);
+  const isComplete = isFirstPage && !cursor && count > 0 && !sizes.includes(null);
+  return counted(count, 'key') + (isComplete ? `, ${size(sizes.reduce<number>((sum, bytes) => sum + bytes!, 0))}` : '');
+}
+
 /** A listing is allowed or refused as a whole, so a tenant needs to know where to look. */
-function Readable({ permissions, onPrefix, onKey }: { permissions: Permission[]; onPrefix: (prefix: string) => void; onKey: (key: Text) => void }) {
+function Readable({ permissions, onPrefix, onKey }: { permissions: Permission[]; onPrefix: (prefix: Text) => void; onKey: (key: Text) => void }) {
   if (permissions.length === 0) return <p class="soft">Your roles do not allow reading any key.</p>;
   const shown = ({ key, prefix, from, to }: Permission) => {
     if (key !== undefined) return <button type="button" onClick={() => onKey(key)}><bdi>{visible(key)}</bdi></button>;
-    if (typeof prefix === 'string') return <button type="button" onClick={() => onPrefix(prefix)}><bdi>{visible(prefix)}</bdi>…</button>;
-    return <code>{prefix ? `${visible(prefix)}…` : `from ${visible(from ?? '')}${to ? ` to ${visible(to)}` : ''}`}</code>;
+    if (prefix !== undefined) return <button type="button" onClick={() => onPrefix(prefix)}><bdi>{visible(prefix)}</bdi>…</button>;
+    return <code>{`from ${visible(from ?? '')}${to ? ` to ${visible(to)}` : ''}`}</code>;
   };
   return <p class="chips"><span class="soft">You can read</span> {permissions.map(shown)}</p>;
 }
 
-function Row({ entry, isChosen, onChoose }: { entry: Entry; isChosen: boolean; onChoose: () => void }) {
+interface RowsProps {
+  found: Page;
+  parent: Text;
+  chosen: Text | undefined;
+  onFolder: (prefix: Text) => void;
+  onKey: (key: Text) => void;
+}
+
+function Rows({ found: { count, folders, keys }, parent, chosen, onFolder, onKey }: RowsProps) {
+  if (count === 0) return <p class="soft">No key has this prefix.</p>;
   return (
-    <li>
-      <button type="button" aria-pressed={isChosen} onClick={onChoose}>
-        <bdi class={entry.isFresh ? 'fresh' : ''}>{visible(entry.key)}</bdi>
-        <span class="soft">{`revision ${entry.mod_revision}`}{entry.lease ? ' · lease' : ''}</span>
-      </button>
-    </li>
+    <ul class="entries">
+      {folders.map((folder) => (
+        <li key={`folder ${idOf(folder.prefix)}`}>
+          <button type="button" class="folder" onClick={() => onFolder(folder.prefix)}>
+            <Icon path="M1.5 3.5h4.5l1.5 2h7v7.5h-13z" />
+            <bdi>{relative(folder.prefix, parent)}</bdi> <span class="soft">{counted(folder.count, 'key')}</span>{' '}
+            <span class="soft size" title={folder.bytes === null ? 'Too many keys to add up here. Open the folder for the sizes in it.' : undefined}>{folder.bytes === null ? '–' : size(folder.bytes)}</span>
+          </button>
+        </li>
+      ))}
+      {keys.map(({ key, mod_revision, lease, bytes }) => (
+        <li key={`key ${idOf(key)}`}>
+          <button type="button" aria-pressed={key === chosen} onClick={() => onKey(key)}>
+            <Icon path="M3.5 1.5h6l3 3v10h-9zM9.5 1.5v3h3" />
+            <bdi class={mod_revision > freshAfter.value ? 'fresh' : ''}>{relative(key, parent) || visible(key)}</bdi> <span class="soft">{lease && 'lease'}</span>{' '}
+            <span class="soft size">{size(bytes)}</span>
+          </button>
+        </li>
+      ))}
+    </ul>
   );
+}
+
+function Icon({ path }: { path: string }) {
+  return <svg viewBox="0 0 16 16" aria-hidden="true"><path d={path} /></svg>;
 }

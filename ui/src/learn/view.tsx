@@ -1,70 +1,68 @@
-// The seven scenarios, played on the node by the code that it runs itself.
+// The Raft scenarios, which the node runs on its own code.
 
 import { useSignal } from '@preact/signals';
 import { useEffect } from 'preact/hooks';
 import { type Refused, askJson, post } from '../api';
 import { model } from '../cluster/feed';
+import { called, leaderOf } from '../cluster/model';
+import { capitalized } from '../format';
 import { allows } from '../login/session';
-import { leaderOf, nameOf } from '../cluster/model';
 import { Player } from './player';
-import { SENTENCES, type ScenarioName, type Story, fromScenario } from './story';
+import { type Trace, storyOf } from './scenario';
+import type { Story } from './story';
 
 export function LearnView() {
-  const names = useSignal<ScenarioName[]>([]);
+  const titles = useSignal<{ name: string; title: string }[]>([]);
   const chosen = useSignal('election-2');
-  const story = useSignal<Story | null>(null);
-  const trouble = useSignal('');
+  const loaded = useSignal<{ name: string; about: string; story: Story } | null>(null);
+  const error = useSignal('');
   useEffect(() => {
-    askJson<{ scenarios: ScenarioName[] }>('/v1/scenarios')
-      .then(({ scenarios }) => { names.value = scenarios; })
-      .catch((error: Refused) => { trouble.value = error.message; });
-  }, [names, trouble]);
+    askJson<{ scenarios: typeof titles.value }>('/v1/scenarios')
+      .then(({ scenarios }) => { titles.value = scenarios; })
+      .catch((refused: Refused) => { error.value = refused.message; });
+  }, [titles, error]);
   useEffect(() => {
-    const wanted = chosen.value;
-    askJson<Parameters<typeof fromScenario>[0]>(`/v1/scenarios/${wanted}`)
-      .then((told) => { if (chosen.value === wanted) [story.value, trouble.value] = [fromScenario(told), '']; })
-      .catch((error: Refused) => { trouble.value = error.message; });
+    const name = chosen.value;
+    askJson<Trace>(`/v1/scenarios/${name}`)
+      .then((trace) => { if (chosen.value === name) [loaded.value, error.value] = [{ name, about: trace.about, story: storyOf(trace) }, '']; })
+      .catch((refused: Refused) => { error.value = refused.message; });
   }, [chosen.value]);
-  const sentence = SENTENCES[story.value?.name ?? ''];
   return (
-    <section aria-labelledby="scenarios">
-      <h2 id="scenarios">Seven scenarios, played by the code that this node runs</h2>
-      <label>Scenario
-        <select value={chosen.value} onChange={(event) => { chosen.value = event.currentTarget.value; }}>
-          {names.value.map(({ name, title }) => <option key={name} value={name}>{`${name}: ${title}`}</option>)}
-        </select>
-      </label>
-      {trouble.value && <p role="alert" class="bad">{trouble.value}</p>}
-      {story.value && (
-        <>
-          <p>{story.value.about}</p>
-          {sentence && <blockquote>“{sentence.text}” <cite>{sentence.source}</cite></blockquote>}
-          <Player story={story.value} />
-        </>
-      )}
+    <>
+      <section class="learn" aria-labelledby="scenarios">
+        <div class="card-head">
+          <h2 id="scenarios">How Raft works</h2>
+          <select aria-label="Scenario" value={chosen.value} onChange={(event) => { chosen.value = event.currentTarget.value; }}>
+            {titles.value.map(({ name, title }) => <option key={name} value={name}>{title}</option>)}
+          </select>
+        </div>
+        {error.value && <p role="alert" class="bad">{error.value}</p>}
+        {loaded.value && <Player key={loaded.value.name} story={loaded.value.story}><p class="about">{loaded.value.about}</p></Player>}
+      </section>
       <TryIt />
-    </section>
+    </>
   );
 }
 
 function TryIt() {
-  const told = useSignal('');
+  const result = useSignal('');
   const leader = leaderOf(model.value);
-  if (!allows.value.administration || !leader || (leader.status?.voters.length ?? 0) < 2) return null;
-  const handOver = async () => {
-    told.value = 'Handing over…';
+  const voters = model.value.members.get(model.value.here ?? '')?.status?.voters.length ?? 0;
+  if (!allows.value?.administration || voters < 2) return null;
+  const transfer = async () => {
+    result.value = 'Transferring…';
     try {
       await post('/v1/leader/transfer');
-      told.value = 'Done. The page “Cluster” shows the new leader, and “Timeline” the election.';
+      result.value = 'Done. You can replay the election in the Timeline.';
     } catch (error) {
-      told.value = (error as Refused).message;
+      result.value = (error as Refused).message;
     }
   };
   return (
-    <div class="try">
-      <h3>Try it on this cluster</h3>
-      <p>{nameOf(model.value, leader.id)} leads. It can ask the follower whose log reaches furthest to take over; clients wait for a few milliseconds.</p>
-      <button type="button" onClick={handOver}>Hand leadership over</button> <output aria-live="polite">{told.value}</output>
-    </div>
+    <section class="try" aria-labelledby="try">
+      <h2 id="try">Try it on this cluster</h2>
+      <p>{leader && `${capitalized(called(leader.name))} is the leader. `}A transfer makes the most up-to-date follower start an election. Clients pause for a few milliseconds.</p>
+      <button type="button" disabled={!leader} onClick={transfer}>Transfer leadership</button> <output aria-live="polite">{result.value}</output>
+    </section>
   );
 }

@@ -22,11 +22,12 @@ interface Identity {
 
 const OPEN: Identity = { enabled: false, user: null, root: false, permissions: [] };
 
-export const allows = signal<Allows>({ keys: false, administration: false });
+/** Null until the node has responded. */
+export const allows = signal<Allows | null>(null);
 export const identity = signal(OPEN);
 export const needsLogin = computed(() => identity.value.enabled && identity.value.user === null);
 /** The log names everybody's keys. */
-export const seesEverything = computed(() => allows.value.keys && (!identity.value.enabled || identity.value.root));
+export const seesEverything = computed(() => allows.value?.keys === true && (!identity.value.enabled || identity.value.root));
 
 let latest = 0;
 
@@ -51,5 +52,6 @@ export async function logIn(name: string, password: string): Promise<void> {
 /** Takes what the user could see off the page at once. */
 export function forgetUser(): void {
   identity.value = { ...OPEN, enabled: identity.peek().enabled };
-  allows.value = { ...allows.peek(), administration: false };
+  const allowed = allows.peek();
+  allows.value = allowed && { ...allowed, administration: false };
 }

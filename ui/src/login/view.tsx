@@ -16,7 +16,7 @@ export function LoginForm() {
   return (
     <section class="login" aria-labelledby="login">
       <h2 id="login">Log in</h2>
-      <p class="soft">This cluster requires authentication to show keys or change members.</p>
+      <p class="soft">This cluster requires authentication to show keys and tenants, or to change members.</p>
       <form onSubmit={submit}>
         <label>User name <input required value={name.value} spellcheck={false} autocomplete="username" onInput={(event) => { name.value = event.currentTarget.value; }} /></label>
         <label>Password <input required type="password" value={password.value} autocomplete="current-password" onInput={(event) => { password.value = event.currentTarget.value; }} /></label>

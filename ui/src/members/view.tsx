@@ -4,7 +4,7 @@ import { useSignal } from '@preact/signals';
 import { useRef } from 'preact/hooks';
 import { type Refused, post } from '../api';
 import { model } from '../cluster/feed';
-import { type Member, called, isHeardByLeader, leaderOf, listed } from '../cluster/model';
+import { type Member, called, isResponding, leaderOf, listed } from '../cluster/model';
 import { allows, identity } from '../login/session';
 
 interface Action {
@@ -23,7 +23,7 @@ export function MembersView() {
   const known = model.value;
   const members = listed(known);
   const leader = leaderOf(known);
-  const mayChange = allows.value.administration;
+  const mayChange = allows.value?.administration;
   return (
     <section aria-labelledby="members">
       <h2 id="members">Members</h2>
@@ -31,14 +31,14 @@ export function MembersView() {
         <table>
           <thead><tr>
             <th scope="col">Name</th><th scope="col">Role</th><th scope="col" class="number">Term</th><th scope="col" class="number">Committed</th>
-            <th scope="col" class="number">Applied</th><th scope="col" class="number">Last entry</th><th scope="col">Version</th><th scope="col">Node</th>
-            {mayChange && <th scope="col">Change</th>}
+            <th scope="col" class="number">Applied</th><th scope="col" class="number">Last entry</th><th scope="col">Version</th><th scope="col">ID</th>
+            {mayChange && <th scope="col">Actions</th>}
           </tr></thead>
           <tbody>
             {members.map((member) => (
               <tr key={member.id}>
                 <th scope="row">{member.name}{member.id === known.here && <span class="soft"> (this node)</span>}</th>
-                <td>{role(member, leader, isHeardByLeader(known, member.id))}</td>
+                <td>{role(member, leader, isResponding(known, member.id))}</td>
                 {[member.status?.term, member.status?.commit_index, member.status?.applied_index, member.status?.last_log_index].map((value, at) => (
                   <td key={at} class="number">{member.silent ? '–' : (value?.toLocaleString('en') ?? '–')}</td>
                 ))}
@@ -52,7 +52,7 @@ export function MembersView() {
       </div>
       <output aria-live="polite">{told.value}</output>
       {!mayChange && identity.value.enabled && <p class="soft">Only users with the role <code>root</code> can change members.</p>}
-      {!mayChange && !identity.value.enabled && <p class="soft">Members are changed from the node's own machine (port-forward, <code>kubectl exec</code>) or by an administrator, on the client port.</p>}
+      {mayChange === false && !identity.value.enabled && <p class="soft">To change members, open the client port as an administrator, or from the node’s own machine (for example through a port-forward).</p>}
       {mayChange && <AddMember onAsk={(action) => { asked.value = action; }} />}
       {asked.value && <Confirm key={asked.value.question} action={asked.value} onDone={(text) => { [asked.value, told.value] = [null, text]; }} />}
     </section>
@@ -64,7 +64,7 @@ function isLearner(member: Member, leader: Member | null): boolean {
 }
 
 function role(member: Member, leader: Member | null, isHeard: boolean | null): string {
-  if (member.silent || !member.status) return isHeard ? 'not reached from this node' : 'silent';
+  if (member.silent || !member.status) return isHeard ? 'unreachable from this node' : 'not responding';
   return member.status.role.replace('_', '-') + (isLearner(member, leader) ? ', learner' : '');
 }
 
@@ -74,16 +74,16 @@ function actions(member: Member, leader: Member | null): Action[] {
   const { name } = member;
   const remove: Action = {
     name: 'Remove',
-    question: `Remove ${called(name)} for good? It can come back only as a new node with empty data.`,
+    question: `Remove ${called(name)} permanently? It can only rejoin as a new node with an empty data directory.`,
     typed: name,
     run: () => post(path, undefined, 'DELETE'),
   };
   if (isLearner(member, leader)) {
-    return [{ name: 'Promote', question: `Make ${called(name)} a voter?`, run: () => post(`${path}/promote`) }, remove];
+    return [{ name: 'Promote', question: `Promote ${called(name)} to a voter?`, run: () => post(`${path}/promote`) }, remove];
   }
-  const demote = { name: 'Demote', question: `Take the vote from ${called(name)}? It still receives the log.`, run: () => post(`${path}/demote`) };
+  const demote = { name: 'Demote', question: `Demote ${called(name)} to a learner? It will still receive the log, but no longer vote.`, run: () => post(`${path}/demote`) };
   if (member.id === leader.id) return [demote, remove];
-  const lead = { name: 'Let lead', question: `Hand leadership over to ${called(name)}?`, run: () => post('/v1/leader/transfer', { to: member.id }) };
+  const lead = { name: 'Make leader', question: `Transfer leadership to ${called(name)}?`, run: () => post('/v1/leader/transfer', { to: member.id }) };
   return [lead, demote, remove];
 }
 
@@ -131,11 +131,11 @@ function AddMember({ onAsk }: { onAsk: (action: Action) => void }) {
   return (
     <details>
       <summary>Add a member</summary>
-      <p class="soft">Nodes that are started with a member to ask join by themselves. This is for one that waits (<code>--join wait</code>).</p>
+      <p class="soft">New nodes usually join by themselves. Use this form for one that was started with <code>--join wait</code>.</p>
       <form onSubmit={add}>
         {field('name', 'Name', true)}
-        {field('node_id', 'Node id, 16 hex digits', true)}
-        {field('peer_addr', 'Peer address, host:port', false)}
+        {field('node_id', 'Node ID (16 hex digits)', true)}
+        {field('peer_addr', 'Peer address (host:port)', false)}
         <button type="submit">Add</button>
       </form>
     </details>

@@ -1,7 +1,8 @@
 // Elections and leaderships, made of what the members observed.
 
 import { type Happening, type Model, listed, nameOf } from '../cluster/model';
-import type { NodeState, Step, Story } from '../learn/story';
+import { capitalized } from '../format';
+import type { Movement, NodeState, Step, Story } from '../learn/story';
 
 /** A stretch of time in which a member led. */
 export interface Leadership {
@@ -46,19 +47,11 @@ export function elections(model: Model): { term: number; at: number; winner: str
   return [...terms.values()].reverse();
 }
 
-const ANSWERS: Record<string, string> = {
-  granted: 'votes for',
-  old_term: 'refuses: its own term is higher than that of',
-  voted_for_another: 'refuses: in this term it has voted for another than',
-  log_behind: 'refuses: its own log is further than that of',
-  leader_alive: 'refuses: it still hears a leader, and does not need',
-};
-
 const REFUSALS: Record<string, string> = {
   old_term: 'its own term is higher',
-  voted_for_another: 'it has voted for another one in this term',
-  log_behind: 'its own log is further',
-  leader_alive: 'it still hears a leader',
+  voted_for_another: 'it has already voted in this term',
+  log_behind: 'its own log is more up to date',
+  leader_alive: 'it still has a leader',
 };
 
 /** Why a member refused another one its vote the last time; empty if that is not known. */
@@ -67,20 +60,18 @@ export function refusal(model: Model, from: string, to: string): string {
   return REFUSALS[answered?.answer ?? ''] ?? '';
 }
 
-/** What one member observed of an election, in words; null if it is no part of it. */
-export function told(model: Model, one: Happening): string | null {
-  const who = nameOf(model, one.node_id);
+/** Describes what a member did in an election. Null for what is no step of its own. */
+function sentenceOf(model: Model, one: Happening): string | null {
+  const [who, to] = [capitalized(nameOf(model, one.node_id)), nameOf(model, one.to)];
   switch (one.kind) {
     case 'vote_answered': {
-      const before = one.pre_vote ? '(asked before the election) ' : '';
-      return `${who} ${before}${ANSWERS[one.answer ?? ''] ?? `answers “${one.answer}” to`} ${nameOf(model, one.to)}`;
+      const vote = one.pre_vote ? 'pre-vote' : 'vote';
+      return one.answer === 'granted' ? `${who} grants ${to} a ${vote}.` : `${who} denies ${to} a ${vote} because ${REFUSALS[one.answer ?? ''] ?? one.answer}.`;
     }
     case 'election_started':
-      return `${who} asks for votes in term ${one.term}`;
-    case 'election_won':
-      return `${who} has a majority and leads term ${one.term}`;
+      return `${who} asks for votes in term ${one.term}.`;
     case 'role_changed':
-      return `${who} becomes ${one.role === 'pre_candidate' ? 'pre-candidate' : one.role} in term ${one.term}: ${one.why}`;
+      return `${who} becomes ${one.role === 'leader' ? 'the' : 'a'} ${one.role?.replace('_', '-')} in term ${one.term}.`;
     default:
       return null;
   }
@@ -90,34 +81,28 @@ export function told(model: Model, one: Happening): string | null {
 function rank(one: Happening): number {
   if (one.kind === 'vote_answered') return one.pre_vote ? 1 : 5;
   if (one.kind === 'election_started') return 3;
-  if (one.kind === 'election_won') return 7;
   return { pre_candidate: 0, candidate: 2, follower: 4, leader: 6 }[one.role ?? 'follower'];
 }
 
 /** An election of this cluster as a story. */
 export function replay(model: Model, term: number): Story {
   const members = listed(model);
-  const place = (id: string | null | undefined) => members.findIndex((member) => member.id === id) + 1;
-  const state: NodeState[] = members.map((_, at) => ({ node: at + 1, role: 'follower', term: term - 1, last: 0, commit: 0, applied: 0 }));
+  const place = (id: string | null | undefined) => members.findIndex((member) => member.id === id);
+  let nodes: NodeState[] = members.map(() => ({ role: 'follower', term: term - 1, log: [], commit: 0, applied: 0 }));
   const steps: Step[] = [];
   const isBefore = (one: Happening) => one.kind === 'role_changed' && one.role === 'pre_candidate' && one.term === term - 1;
   const parts = model.happenings.filter((one) => one.term === term || isBefore(one)).sort((a, b) => rank(a) - rank(b));
-  const began = parts[0]?.at ?? 0;
   for (const one of parts) {
-    const text = told(model, one);
-    const node = place(one.node_id);
-    if (text === null || node === 0) continue;
-    const own = state[node - 1]!;
-    if (one.kind === 'role_changed') state[node - 1] = { ...own, role: one.role!, term: one.term! };
-    if (one.kind === 'election_started') state[node - 1] = { ...own, role: 'candidate', term };
-    const to = place(one.to);
-    const others = members.map((_, at) => at + 1).filter((other) => other !== node);
-    const message = (target: number, kind: string) => ({ from: node, to: target, kind, lost: false });
+    const [sentence, node, to] = [sentenceOf(model, one), place(one.node_id), place(one.to)];
+    if (sentence === null || node < 0) continue;
+    if (one.kind === 'role_changed') nodes = nodes.with(node, { ...nodes[node]!, role: one.role!, term: one.term! });
+    const message = (target: number, kind: string) => ({ from: node, to: target, kind, isLost: false });
     const messages =
-      one.kind === 'election_started' ? others.map((other) => message(other, 'RequestVote'))
-      : one.kind === 'vote_answered' && to > 0 ? [message(to, one.answer === 'granted' ? 'VoteGranted' : 'VoteRefused')]
+      one.kind === 'election_started' ? members.flatMap((_, other) => (other === node ? [] : message(other, 'RequestVote')))
+      : one.kind === 'vote_answered' && to >= 0 ? [message(to, one.answer !== 'granted' ? 'VoteRefused' : one.pre_vote ? 'PreVoteGranted' : 'VoteGranted')]
       : [];
-    steps.push({ at_ms: one.at - began, node, kind: 'vote', text, term, index: null, messages, detail: false, state: state.map((each) => ({ ...each })) });
+    const movement: Movement = messages.length > 0 ? { kind: 'message', messages } : { kind: 'node', node };
+    steps.push({ chapter: `The election of term ${term}`, sentence, movement, nodes, cutLinks: [], checks: [] });
   }
-  return { title: `The election of term ${term}`, about: '', names: members.map((member) => member.name), steps };
+  return { names: members.map((member) => member.name), steps, showsLogs: false };
 }

@@ -1,0 +1,94 @@
+// Tenant quotas and their usage. The node returns only those that the user may see.
+
+import { signal, useSignal } from '@preact/signals';
+import { useEffect } from 'preact/hooks';
+import { type Refused, askJson } from '../api';
+import { percent, size, whole } from '../format';
+import type { Problem } from '../health/problems';
+import { type Text, visible } from '../keys/bytes';
+import { allows, identity, needsLogin, seesEverything } from '../login/session';
+import { Meter } from './meter';
+
+interface Tenant {
+  quota: { name: string; prefix: Text; max_bytes: number | null; max_keys: number | null };
+  bytes: number;
+  keys: number;
+}
+
+const REFRESH_MS = 5_000;
+const WARNS_AT = 0.9;
+/** Rows before "Show all". */
+const SHOWN = 8;
+
+/** Fullest first. Null while the table is not shown or has not loaded. */
+const tenants = signal<Tenant[] | null>(null);
+
+const shareOf = (used: number, limit: number | null) => (limit === null ? 0 : limit === 0 ? 1 : used / limit);
+const fullness = ({ quota, bytes, keys }: Tenant) => Math.max(shareOf(bytes, quota.max_bytes), shareOf(keys, quota.max_keys));
+
+export function tenantProblems(): Problem[] {
+  const [fullest, ...others] = (tenants.value ?? []).filter((tenant) => fullness(tenant) >= WARNS_AT);
+  if (!fullest) return [];
+  const title = `Tenant ${visible(fullest.quota.name)} is at ${percent(fullness(fullest))} of its quota`;
+  const more = others.length > 0 ? ` ${whole(others.length)} more ${others.length === 1 ? 'is' : 'are'} at ${percent(WARNS_AT)} or above.` : '';
+  return [{ id: 'tenants', title, advice: `Writes that would exceed it are rejected.${more}` }];
+}
+
+export function Tenants() {
+  return (
+    <section aria-labelledby="tenants">
+      <h2 id="tenants">Tenants</h2>
+      {allows.value === null ? <p class="soft">Loading…</p>
+        : !allows.value.keys ? <p class="soft">Tenants are shown only on the client port.</p>
+        : needsLogin.value ? <p class="soft"><a href="#keys">Log in</a> to see the quotas of your prefixes.</p>
+        : <TenantTable key={identity.value.user} />}
+    </section>
+  );
+}
+
+function TenantTable() {
+  const [error, showsAll] = [useSignal(''), useSignal(false)];
+  useEffect(() => {
+    let timer: ReturnType<typeof setTimeout> | undefined;
+    let isOver = false;
+    const load = async () => {
+      const found = await askJson<{ quotas: Tenant[] }>('/v1/auth/quotas').catch((refused: Refused) => refused);
+      if (isOver) return;
+      [tenants.value, error.value] = 'quotas' in found ? [found.quotas.sort((a, b) => fullness(b) - fullness(a)), ''] : [null, found.message];
+      timer = setTimeout(load, REFRESH_MS);
+    };
+    void load();
+    return () => {
+      [isOver, tenants.value] = [true, null];
+      clearTimeout(timer);
+    };
+  }, [error]);
+  const all = tenants.value;
+  if (all === null) return <p class="soft">{error.value ? `Cannot load the tenants: ${error.value}` : 'Loading…'}</p>;
+  if (all.length === 0) {
+    return <p class="soft">{seesEverything.value ? <>There are no tenant quotas. Add one with <code>kuberaft quota set</code>.</> : 'None of your prefixes has a quota.'}</p>;
+  }
+  return (
+    <>
+      <table class="tenants">
+        <thead><tr><th scope="col">Tenant</th><th scope="col">Size</th><th scope="col">Keys</th></tr></thead>
+        <tbody>
+          {(showsAll.value ? all : all.slice(0, SHOWN)).map(({ quota, bytes, keys }) => (
+            <tr key={quota.name}>
+              <th scope="row"><bdi>{visible(quota.name)}</bdi> <code class="soft"><bdi>{visible(quota.prefix)}</bdi></code></th>
+              <Usage used={bytes} limit={quota.max_bytes} format={size} label="Use of the size limit" />
+              <Usage used={keys} limit={quota.max_keys} format={whole} label="Use of the key limit" />
+            </tr>
+          ))}
+        </tbody>
+      </table>
+      {!showsAll.value && all.length > SHOWN && <button type="button" onClick={() => { showsAll.value = true; }}>{`Show all ${whole(all.length)}`}</button>}
+      {!seesEverything.value && <p class="soft">Only the quotas of your own prefixes are shown.</p>}
+    </>
+  );
+}
+
+function Usage({ used, limit, format, label }: { used: number; limit: number | null; format: (value: number) => string; label: string }) {
+  if (limit === null) return <td>{format(used)} <span class="soft">(no limit)</span></td>;
+  return <td>{format(used)} <span class="soft">of {format(limit)}</span> <Meter share={shareOf(used, limit)} warnsAt={WARNS_AT} label={label} /></td>;
+}

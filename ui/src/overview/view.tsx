@@ -1,0 +1,35 @@
+// The overview for operators: load, tenants and the archive.
+
+import { model } from '../cluster/feed';
+import { counted, elapsed } from '../format';
+import { archiveOf } from './archive';
+import { LoadCharts } from './load';
+import { Tenants } from './tenants';
+
+export function OverviewView() {
+  return (
+    <>
+      <LoadCharts />
+      <div class="cards below">
+        <Tenants />
+        <ArchiveCard />
+      </div>
+    </>
+  );
+}
+
+function ArchiveCard() {
+  const archive = archiveOf(model.value);
+  return (
+    <section aria-labelledby="archive">
+      <h2 id="archive">Archive</h2>
+      {archive ? (
+        <dl class="facts">
+          <div><dt>Last sync</dt><dd class={archive.isStale ? 'bad' : ''}>{elapsed(archive.ageMs)} ago</dd></div>
+          <div><dt>Not yet archived</dt><dd>{counted(archive.behind, 'entry', 'entries')}</dd></div>
+          <div><dt>Base backup</dt>{archive.baseAgeMs === null ? <dd class="bad">none yet</dd> : <dd>{elapsed(archive.baseAgeMs)} ago</dd>}</div>
+        </dl>
+      ) : <p class="soft">No archiver has reported to the reachable members since they started. <code>kuberaft archive</code> enables point-in-time restore.</p>}
+    </section>
+  );
+}
