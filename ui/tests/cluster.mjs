@@ -1,7 +1,8 @@
 // Real clusters for the tests of the page, on free ports of loopback.
 import { execFileSync, spawn } from 'node:child_process';
+import { randomBytes, randomInt } from 'node:crypto';
 import { once } from 'node:events';
-import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import net from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -20,23 +21,18 @@ export async function until(what, look, limitMs = START_MS) {
   throw new Error(`${what}: not within ${limitMs} ms`);
 }
 
-async function freePort() {
-  const server = net.createServer().listen(0, '127.0.0.1');
-  await once(server, 'listening');
-  const { port } = server.address();
-  server.close();
-  await once(server, 'close');
-  return port;
-}
+/** Below the ephemeral range, where a relay or a connection could take a port before its node has bound it. */
+let nextPort = 12_000 + randomInt(16_000);
 
 /** The first of `count` free ports in a row. */
 async function freePorts(count) {
   for (;;) {
-    const first = await freePort();
+    const first = nextPort;
+    nextPort += count;
     const servers = Array.from({ length: count }, (_, at) => net.createServer().listen(first + at, '127.0.0.1'));
     const opened = await Promise.allSettled(servers.map((server) => once(server, 'listening')));
-    for (const server of servers) server.close();
-    if (opened.every(({ status }) => status === 'fulfilled')) return first;
+    await Promise.all(servers.map((server) => once(server.close(), 'close')));
+    if (opened.every((result) => result.status === 'fulfilled')) return first;
   }
 }
 
@@ -83,17 +79,27 @@ export const forward = (url) => Relay.start(Number(new URL(url).port));
 
 /** Nodes as processes of their own. Between any two of them is a relay in each direction. */
 export class Cluster {
-  static async start(count, flags = []) {
+  static async start(count, flags = [], { hasPeerTls = false } = {}) {
     const cluster = new Cluster();
     cluster.folder = mkdtempSync(join(tmpdir(), 'kuberaft-page-'));
     cluster.relays = new Map();
     cluster.nodes = [];
+    cluster.processes = [];
+    if (hasPeerTls) {
+      const secret = join(cluster.folder, 'peer-secret');
+      writeFileSync(secret, randomBytes(32).toString('hex'), { mode: 0o600 });
+      flags = [...flags, `--peer-secret-file=${secret}`];
+    }
     for (let at = 0; at < count; at++) {
-      const [client, peer, ops] = [await freePort(), await freePort(), await freePort()];
+      const client = await freePorts(3);
+      const [peer, ops] = [client + 1, client + 2];
       cluster.nodes.push({ name: String(at + 1), client, peer, ops, url: `http://127.0.0.1:${client}`, opsUrl: `http://127.0.0.1:${ops}` });
     }
     for (const node of cluster.nodes) await cluster.#run(node, flags);
-    await cluster.leader();
+    await cluster.leader().catch(async (error) => {
+      await cluster.stop();
+      throw error;
+    });
     return cluster;
   }
 
@@ -109,10 +115,16 @@ export class Cluster {
       list.push(`${other.name}/127.0.0.1:${port}`);
     }
     const address = (port) => `127.0.0.1:${port}`;
-    node.process = spawn(PROGRAM, [
+    node.process = this.spawn([
       'serve', `--name=${node.name}`, `--initial-cluster=${list.join(',')}`, '--hide-peer-addr', `--data-dir=${join(this.folder, node.name)}`,
       `--client-addr=${address(node.client)}`, `--peer-addr=${address(node.peer)}`, `--ops-addr=${address(node.ops)}`, ...flags,
-    ], { stdio: 'ignore' });
+    ]);
+  }
+
+  /** Runs a command of kuberaft, at most until the cluster stops. */
+  spawn(words) {
+    this.processes.push(spawn(PROGRAM, words, { stdio: 'ignore' }));
+    return this.processes.at(-1);
   }
 
   /** The node that leads, once those that run follow one. */
@@ -134,7 +146,7 @@ export class Cluster {
   }
 
   async stop() {
-    for (const { process } of this.nodes) {
+    for (const process of this.processes) {
       if (process.exitCode !== null || process.signalCode !== null) continue;
       process.kill('SIGKILL');
       await once(process, 'exit');
@@ -155,16 +167,6 @@ export class Dev {
     dev.process.stdout.on('data', (text) => { told += text; });
     dev.url = (await until('the page’s address', () => /look +(http\S+)\/ui/.exec(told)))[1];
     return dev;
-  }
-
-  /** Ends a node as a lost machine would. */
-  kill(name) {
-    const id = this.process.pid;
-    for (const child of readFileSync(`/proc/${id}/task/${id}/children`, 'utf8').trim().split(' ')) {
-      const words = readFileSync(`/proc/${child}/cmdline`, 'utf8').split('\0');
-      if (words.includes(`--name=${name}`) || words[words.indexOf('--name') + 1] === name) return process.kill(Number(child), 'SIGKILL');
-    }
-    throw new Error(`node ${name} does not run`);
   }
 
   async stop() {

@@ -1,0 +1,162 @@
+// The Keys view: folders, values and the editor.
+import assert from 'node:assert/strict';
+import { after, before, describe, test } from 'node:test';
+import { button, close, inEveryLook, open, row } from './browser.mjs';
+import { Cluster, until } from './cluster.mjs';
+
+describe('keys', () => {
+  let cluster;
+  let url;
+  const address = (key) => `${url}/v1/kv/${encodeURIComponent(key)}`;
+  const put = async (key, body) => assert.equal((await fetch(address(key), { method: 'PUT', body })).status, 200);
+  const stored = async (key) => Buffer.from(await (await fetch(address(key))).arrayBuffer()).toString();
+  /** Edits a key by the keyboard, and returns what is stored afterwards. */
+  const edit = async (page, key, type) => {
+    await button(page, 'Edit').click();
+    await page.getByLabel('New value').focus();
+    await type(page.keyboard);
+    await button(page, 'Save').click();
+    await button(page, 'Edit').waitFor();
+    const { headers } = await fetch(address(key));
+    await page.getByText(`Revision ${JSON.parse(headers.get('etag'))} ·`).waitFor();
+    return stored(key);
+  };
+  before(async () => {
+    cluster = await Cluster.start(1);
+    ({ url } = cluster.nodes[0]);
+  });
+  after(() => cluster?.stop());
+
+  test('folders have counts and sizes, and follow the writes of others', async () => {
+    for (const key of ['app/db/host', 'app/db/port', 'app/name', 'top']) await put(key, '12345');
+    const page = await open(url, 'keys');
+    await row(page, 'app/').filter({ hasText: '3 keys 45 B' }).waitFor();
+    await page.getByText('4 keys, 53 B').waitFor();
+    await row(page, 'app/').click();
+    await row(page, 'name').filter({ hasText: '13 B' }).waitFor();
+    await put('app/db/user', 'x'.repeat(2_048 - 43));
+    await row(page, 'db/').filter({ hasText: '3 keys 2 KiB' }).click();
+    await row(page, 'host').waitFor();
+    await button(page, 'app/').click();
+    await row(page, 'name').waitFor();
+    await button(page, 'All keys').click();
+    await row(page, 'top').waitFor();
+    await close(page);
+  });
+
+  test('JSON is formatted with its numbers, order and escapes intact, and saved as it was', async () => {
+    const json = '{"id":12345678901234567890,"2":1.10,"1":[1e400,{ },"\\u00e9\\"<b>,"],"id":null}';
+    await put('app/config', json);
+    const page = await open(url, 'keys');
+    await row(page, 'app/').click();
+    await row(page, 'config').click();
+    const formatted = ['{', '  "id": 12345678901234567890,', '  "2": 1.10,', '  "1": [', '    1e400,', '    {},', '    "\\u00e9\\"<b>,"', '  ],', '  "id": null', '}'];
+    assert.equal(await page.locator('pre').textContent(), formatted.join('\n'));
+    assert.equal(await page.locator('pre b').count(), 0);
+    await inEveryLook(page, 'keys');
+    assert.equal(await edit(page, 'app/config', () => {}), json);
+    await close(page);
+  });
+
+  test('the editor keeps CRLF, and each ending of a value with mixed ones', async () => {
+    await put('crlf', '\uFEFFone\r\ntwo\r\n');
+    await put('mixed', 'a\r\n\n\r\nb\rc\nd');
+    const page = await open(url, 'keys');
+    await row(page, 'crlf').click();
+    const append = async (keyboard) => {
+      await keyboard.press('Control+End');
+      await keyboard.type('three\n');
+    };
+    assert.equal(await edit(page, 'crlf', append), '\uFEFFone\r\ntwo\r\nthree\r\n');
+    await button(page, 'Edit').click();
+    await inEveryLook(page, 'editor', async () => assert.equal(await page.getByLabel('Line endings').inputValue(), 'CRLF'));
+    await row(page, 'mixed').click();
+    const atBothEnds = async (keyboard) => {
+      for (const key of ['Control+End', 'z', 'Control+Home', 'y', 'ArrowDown', 'Delete']) await keyboard.press(key);
+    };
+    assert.equal(await edit(page, 'mixed', atBothEnds), 'ya\r\n\r\nb\rc\ndz');
+    assert.equal(await edit(page, 'mixed', () => page.getByLabel('Line endings').selectOption('LF')), 'ya\n\nb\nc\ndz');
+    await close(page);
+  });
+
+  test('keys are created, changed and deleted, unless someone else was faster', async () => {
+    const page = await open(url, 'keys');
+    await page.getByLabel('Prefix').fill('page/');
+    await page.getByText('No key has this prefix.').waitFor();
+    await page.getByLabel('Key', { exact: true }).fill('page/one');
+    await page.getByLabel('Value', { exact: true }).fill('first');
+    await button(page, 'Create').click();
+    await page.getByText('Saved at revision').waitFor();
+    assert.equal(await stored('page/one'), 'first');
+    assert.equal(await edit(page, 'page/one', () => page.getByLabel('New value').fill('second')), 'second');
+
+    await put('page/one', 'third');
+    await page.locator('pre').filter({ hasText: 'third' }).waitFor();
+    await page.getByText('History').click();
+    await page.locator('.history').getByText('second').waitFor();
+    await button(page, 'Edit').click();
+    await page.getByLabel('New value').fill('mine');
+    await put('page/one', 'fourth');
+    await button(page, 'Save').click();
+    await page.getByText('someone else has changed this key').waitFor();
+    await page.locator('pre').filter({ hasText: 'fourth' }).waitFor();
+    await button(page, 'Save').click();
+    await page.locator('pre').filter({ hasText: 'mine' }).waitFor();
+    await button(page, 'Delete').click();
+    await button(page, 'Yes, delete').click();
+    await until('it is deleted', async () => (await fetch(address('page/one'))).status === 404);
+    await close(page);
+  });
+
+  test('a large folder is counted by the node, and listed a page at a time', async () => {
+    const name = (at) => String(at).padStart(4, '0');
+    for (let first = 0; first < 5_000; first += 125) {
+      const puts = Array.from({ length: 125 }, (_, at) => ({ put: { key: `many/${name(first + at)}`, value: 'old' } }));
+      const body = `{"then":${JSON.stringify(puts)}}`;
+      assert.ok((await fetch(`${url}/v1/txn`, { method: 'POST', headers: { 'Content-Type': 'application/json' }, body })).ok);
+    }
+    const page = await open(url, 'keys');
+    await row(page, 'many/').filter({ hasText: '5,000 keys 58.6 KiB' }).click();
+    await row(page, '0099').waitFor();
+    assert.equal(await page.locator('.entries li').count(), 100);
+    await button(page, 'Next').click();
+    await row(page, '0100').waitFor();
+    await put('many/0100', 'longer');
+    await put('many/5000', 'new');
+    await row(page, '0100').filter({ hasText: '15 B' }).waitFor();
+    await page.getByText('5,001 keys', { exact: true }).waitFor();
+    await button(page, 'Previous').click();
+    await row(page, '0000').waitFor();
+    await close(page);
+  });
+
+  test('hostile keys, folders and values are text', async () => {
+    const markup = '<img src=x onerror=alert(1)>';
+    const hostile = [
+      [encodeURIComponent(markup), markup, markup, '<img src=x'],
+      ['%E2%80%AEgpj.exe', '\\u{202e}gpj.exe', '["\u202Eright to left"]', '"\\u{202e}right to left"'],
+      ['nul%00%FF', 'nul\\x00\\xff', Buffer.from([0, 0xff, 0x3c]), '00 ff 3c'],
+      ['long', 'long', 'x'.repeat(1 << 20), 'xxx'],
+      ['deep', 'deep', '['.repeat(2_000) + ']'.repeat(2_000), '['],
+      ['json', 'json', JSON.stringify({ [markup]: markup }), `"${markup}": "${markup}"`],
+    ];
+    for (const [key, , body] of [...hostile, [`${encodeURIComponent(markup)}%FF/inner`, '', '']]) {
+      assert.equal((await fetch(`${url}/v1/kv/hostile%2F${key}`, { method: 'PUT', body })).status, 200);
+    }
+    const page = await open(url, 'keys');
+    page.on('dialog', () => page.troubles.push('a dialog'));
+    await page.getByLabel('Prefix').fill('hostile/');
+    for (const [, name, , value] of hostile) {
+      await row(page, name).click();
+      await page.getByRole('heading', { name: `hostile/${name}` }).waitFor();
+      await page.locator('pre').filter({ hasText: value }).waitFor();
+      assert.ok((await page.locator('pre').textContent()).length <= 64 << 10);
+      assert.equal(await page.locator('img').count(), 0);
+    }
+    await inEveryLook(page, 'hostile');
+    await row(page, `${markup}\\xff/`).click();
+    await row(page, 'inner').waitFor();
+    assert.equal(await page.locator('img').count(), 0);
+    await close(page);
+  });
+});

@@ -1,0 +1,102 @@
+// The Learn view.
+import assert from 'node:assert/strict';
+import { after, before, describe, test } from 'node:test';
+import { assertInView, assertStripsAreLegible, button, close, inEveryLook, open } from './browser.mjs';
+import { Cluster, until } from './cluster.mjs';
+
+/** Runs in the page: goes through all steps, and returns what each shows. */
+async function stepThrough() {
+  const steps = [];
+  const [texts, count] = [(selector) => [...document.querySelectorAll(selector)].map((one) => one.textContent), (selector) => document.querySelectorAll(selector).length];
+  for (const step of document.querySelectorAll('.transcript button')) {
+    step.click();
+    await new Promise((resolve) => { setTimeout(resolve); });
+    steps.push({
+      sentence: texts('.caption')[0],
+      movements: count('.arrows, .lit'),
+      isClusterWide: count('.stage.lit') === 1,
+      chapter: texts('.chapter span')[0],
+      parts: [...texts('.disc title'), ...[...document.querySelectorAll('.strip')].map((strip) => strip.ariaLabel)],
+      lostWithoutCause: count('.arrow.lost') > 0 && count('.edge.cut, .disc.down') === 0,
+      movesWhileDown: count('.disc.lit.down') > 0,
+      controlsBottom: document.querySelector('.controls').getBoundingClientRect().bottom + scrollY,
+    });
+  }
+  return steps;
+}
+
+describe('learn', () => {
+  let cluster;
+  let url;
+  let scenarios;
+  const choose = async (page, { name, about }) => {
+    await page.getByLabel('Scenario').selectOption(name);
+    await page.getByText(about).waitFor();
+  };
+  before(async () => {
+    cluster = await Cluster.start(1);
+    ({ url } = cluster.nodes[0]);
+    ({ scenarios } = await (await fetch(`${url}/v1/scenarios`)).json());
+  });
+  after(() => cluster?.stop());
+
+  test('it fits every screen, with its controls in view and its strips legible', async () => {
+    const page = await open(url, 'learn');
+    await page.locator('.strip').first().waitFor();
+    await page.getByRole('slider').fill('10');
+    await inEveryLook(page, 'learn', async () => {
+      await assertInView(page.getByRole('group', { name: 'Playback' }));
+      await assertStripsAreLegible(page);
+    });
+    await choose(page, scenarios.find(({ name }) => name === 'election-4'));
+    await page.getByRole('button', { name: 'The client asks' }).click();
+    await inEveryLook(page, 'learn-partition', async () => assert.equal(await page.locator('.edge.cut').count(), 2));
+    await close(page);
+  });
+
+  test('titles have no ids, and the paper is cited by section, not quoted', async () => {
+    const page = await open(url, 'learn');
+    for (const scenario of scenarios) {
+      await choose(page, scenario);
+      assert.doesNotMatch(await page.locator('main').textContent(), /election-\d|replicate-log-\d|“/);
+      assert.match(scenario.about, /sections? \d\.\d/);
+    }
+    await close(page);
+  });
+
+  test('every step of every scenario has one sentence and one movement', async () => {
+    const page = await open(url, 'learn', { reducedMotion: 'reduce' });
+    for (const scenario of scenarios) {
+      await choose(page, scenario);
+      const steps = await page.evaluate(stepThrough);
+      assert.ok(steps.length > 8, scenario.name);
+      for (const [at, step] of steps.entries()) {
+        const [where, previous] = [`${scenario.name}, step ${at + 1}: ${step.sentence}`, steps[at - 1]];
+        assert.match(step.sentence, /^(n\d|[A-Z])[^.:;?→]+\.$/, where);
+        assert.deepEqual([step.movements, step.lostWithoutCause, step.movesWhileDown], [1, false, false], where);
+        assert.ok(step.controlsBottom <= 800, where);
+        if (step.isClusterWide || step.chapter !== previous?.chapter) continue;
+        const changed = step.parts.filter((part, index) => part !== previous.parts[index]);
+        assert.ok(new Set(changed.map((part) => /n\d/.exec(part)[0])).size <= 1, `${where} changes ${changed}`);
+      }
+    }
+    await close(page);
+  });
+
+  test('a scenario can be played, and stepped forward and back', async () => {
+    const page = await open(url, 'learn');
+    const current = () => page.locator('.caption').innerText();
+    await choose(page, scenarios.find(({ name }) => name === 'replicate-log-2'));
+    const first = await current();
+    await button(page, 'Next').click();
+    const second = await current();
+    assert.notEqual(second, first);
+    await button(page, 'Back').click();
+    assert.equal(await current(), first);
+    await page.getByLabel('Speed').selectOption('4');
+    await button(page, 'Play').click();
+    await until('the story plays', async () => ![first, second].includes(await current()));
+    await button(page, 'Pause').click();
+    await close(page);
+  });
+});
