@@ -259,7 +259,7 @@ fn what_cannot_work_together_is_refused() {
     check("--heartbeat-interval 0s", "must be positive");
     check("--request-timeout 0s", "--request-timeout must be greater than zero");
     check("--value-bytes-max 2MiB", "--request-bytes-max 2MiB is too small");
-    check("--request-bytes-max 1GiB", "above 11MiB");
+    check("--request-bytes-max 1GiB", "exceeds 11MiB");
     check("--key-bytes-max 20481", "--key-bytes-max 20481 exceeds 20KiB");
     check("--key-bytes-max 0", "--key-bytes-max must be greater than zero");
     check("--log-level kuberaft=loud", r#"--log-level: invalid log level "kuberaft=loud""#);

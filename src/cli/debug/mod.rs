@@ -195,11 +195,11 @@ mod tests {
 -- entries from 4 on are dropped
          4      2  noop
          5      2  command        put k = v\\xff (2 bytes) if version of k = 0
-         6      2  command        not understood: not a command: ";
+         6      2  command        cannot decode: not a command: ";
         let text = printed(Format::Text);
         assert!(text.starts_with(expected), "{text}");
         assert!(
-            text.contains("         7      2  99             not understood: unknown entry kind 99"),
+            text.contains("         7      2  99             cannot decode: unknown entry kind 99"),
             "{text}"
         );
         assert_eq!(text.matches("-- term").count(), 1);

@@ -129,7 +129,7 @@ mod tests {
             (r#"{"steps":["nested"]}"#, "`steps[0].nested`: found a name alone"),
             (r#"{"steps":[{"nestde":{}}]}"#, "unknown name `nestde` (did you mean `nested`?)"),
             (r#"{"Count":1}"#, "unknown field `Count` (did you mean `count`?)"),
-            ("true", "expected: found `true`, expected an object"),
+            ("true", "invalid: found `true`, expected an object"),
             (r#"{"count":1"#, "the text ends inside an object"),
             ("{} {}", "trailing characters"),
             (&deep, "nested more than 127 deep"),

@@ -9,7 +9,15 @@ use crate::types::LogIndex;
 #[tokio::test]
 async fn status_has_the_documented_fields() {
     let server = TestServer::start().await;
-    server.service.metrics.raft_snapshot_index.set(7);
+    let metrics = &server.service.metrics;
+    metrics.raft_snapshot_index.set(7);
+    for (gauge, value) in
+        [&metrics.kv_keys, &metrics.kv_bytes, &metrics.kv_history_bytes, &metrics.kv_quota_bytes]
+            .into_iter()
+            .zip(1..)
+    {
+        gauge.set(value);
+    }
     let reply = server.get("/v1/status").await;
     let expected = serde_json::json!({
         "cluster_id": "00000000000000c1",
@@ -35,6 +43,7 @@ async fn status_has_the_documented_fields() {
         "learners": [],
         "healthy": true,
         "reasons": [],
+        "usage": {"keys": 1, "bytes": 2, "history_bytes": 3, "quota_bytes": 4},
     });
     assert_eq!(reply.json(), expected);
 }
