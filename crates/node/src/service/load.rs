@@ -191,7 +191,7 @@ mod tests {
         let mut samples = Box::pin(service.load_samples());
         service.count_request(RequestClass::Read, Duration::from_micros(100), false);
         service.count_request(RequestClass::Read, Duration::from_micros(101), false);
-        service.count_request(RequestClass::Txn, Duration::from_micros(1_000), true);
+        service.count_request(RequestClass::Txn, Duration::from_millis(1), true);
         sample();
         let first = samples.next().await.unwrap();
         assert_eq!((&first.reads[..], &first.txns[..]), (&[(112, 2)][..], &[(1_024, 1)][..]));
