@@ -11,7 +11,8 @@ describe('three nodes of kuberaft dev', () => {
   after(() => dev?.stop());
 
   test('the live views pass in every look, and no view talks to another node', async () => {
-    await fetch(`${dev.url}/v1/kv/app%2Fgreeting`, { method: 'PUT', body: '{"text":"hello"}' });
+    // Enough to fill the log strips.
+    for (let at = 0; at < 20; at++) await fetch(`${dev.url}/v1/kv/app%2Fgreeting`, { method: 'PUT', body: '{"text":"hello"}' });
     const page = await open(dev.url, 'overview');
     await says(page, '3 of 3 voters are responding; the cluster tolerates one failure');
     const views = { Keys: 'text=app/', Learn: '.caption', Cluster: 'text=app/greeting', Timeline: 'text=won the election', Members: 'table >> text=follower' };
