@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use indicatif::{ProgressBar, ProgressStyle, WeakProgressBar};
+use indicatif::{ProgressBar, ProgressState, ProgressStyle, WeakProgressBar};
 
 /// Time between two lines where there is no terminal.
 const INTERVAL: Duration = Duration::from_secs(5);
@@ -26,7 +26,7 @@ pub(super) enum ProgressUnit {
 pub(super) fn bar(verb: &'static str, unit: ProgressUnit, is_sized: bool) -> ProgressBar {
     let (done, total, rate) = match unit {
         ProgressUnit::Bytes => ("{binary_bytes}", "{binary_total_bytes}".into(), "{binary_bytes_per_sec}"),
-        ProgressUnit::Items(name) => ("{human_pos}", format!("{{human_len}} {name}"), "{per_sec:.0}"),
+        ProgressUnit::Items(name) => ("{human_pos}", format!("{{human_len}} {name}"), "{items_per_sec}"),
     };
     let template = if is_sized {
         format!("{verb} [{{wide_bar}}] {done} of {total}, {rate}, {{eta}} left")
@@ -34,6 +34,9 @@ pub(super) fn bar(verb: &'static str, unit: ProgressUnit, is_sized: bool) -> Pro
         format!("{verb} {done}, {rate}")
     };
     let style = ProgressStyle::with_template(&template).expect("the templates are constant");
+    let style = style.with_key("items_per_sec", |state: &ProgressState, out: &mut dyn std::fmt::Write| {
+        let _ = write!(out, "{:.0}/s", state.per_sec());
+    });
     let bar = ProgressBar::no_length().with_style(style.progress_chars("=> "));
     *SHOWN.lock().unwrap_or_else(PoisonError::into_inner) = Some(bar.downgrade());
     bar

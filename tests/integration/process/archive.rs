@@ -148,7 +148,7 @@ fn an_encrypted_archive_undoes_a_mistake_by_its_time_and_outlives_the_cluster() 
         (&[], 1, "it is encrypted"),
         (&[key, "--to-revision=5"], 1, "ends at revision 4"),
         (&[key, "--to-time=2020-01-01T00:00:00Z"], 1, "begins later"),
-        (&[key, "--to-time=2020-01-01T00:00:00"], 2, "its zone"),
+        (&[key, "--to-time=2020-01-01T00:00:00"], 2, "a time zone"),
     ] {
         let restore = ["snapshot", "restore", "archive", "--name=1", "--data-dir=refused"];
         let told = fail(&directory, &[&restore, flags].concat(), code);

@@ -56,7 +56,10 @@ fn a_backup_taken_under_load_is_restored_as_a_new_cluster_with_every_acknowledge
     let inspected = json(&succeed(directory, &["snapshot", "inspect", "a.snapshot"]));
     assert_eq!(inspected, saved);
     let table = succeed(directory, &["snapshot", "inspect", "a.snapshot", "-o", "table"]);
-    assert!(table.contains("whole") && table.contains(saved["state_hash"].as_str().unwrap()), "{table}");
+    assert!(
+        table.contains("bytes, verified)") && table.contains(saved["state_hash"].as_str().unwrap()),
+        "{table}"
+    );
 
     // Another cluster, with the same content.
     let mut restored = Cluster::prepare(1, &[]);

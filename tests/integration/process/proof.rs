@@ -30,7 +30,7 @@ fn one_word_that_a_node_was_removed_sets_nothing_aside() {
     let liar = impersonate(&cluster.nodes[0], first, cluster_id, claimed);
     cluster.nodes[2].start();
     let why = cluster.nodes[2].gives_reason("removed this node from cluster");
-    assert!(why.contains("1 says") && why.contains("move its data directory away"), "{why}");
+    assert!(why.contains("1 reports that") && why.contains("move its data directory away"), "{why}");
     assert!(!cluster.nodes[2].data().join("data.removed").exists());
     let (status, reasons) = cluster.nodes[2].fetch("/readyz");
     assert_eq!(status, 503);
