@@ -90,24 +90,22 @@ fn page(args: &Sim, rows: &str, verdict: &str) -> String {
     let sound = format!("kuberaft sim --seeds {first}..{}{options}", first + SEEDS_MOST);
     format!(
         "# Planted bugs\n\n\
-         A simulator that finds nothing proves nothing unless it finds what is there. Each of these bugs is a wrong answer \
-         to one question that the code asks. The questions that safety depends on are in `crates/core/src/raft/rules/sound.rs`, for the \
-         log in `crates/replica/src/storage/wal/rules/sound.rs`, and for the store in `crates/core/src/kv/rules/sound.rs`. The cargo feature \
-         `planted-bugs`, which is off in a normal build, replaces each of these files by the `planted.rs` next to it; the code that asks is the one that production \
-         runs. A few bugs are elsewhere (`crates/core/src/plant.rs`). This page is written by\n\n\
+         A clean simulator run means something only if the simulator can find real bugs. The cargo feature `planted-bugs`, which \
+         is off in a normal build, swaps each `rules/sound.rs` of `raft`, `kv` and `storage/wal` for the `planted.rs` next to \
+         it, where each bug breaks one rule. The calling code is the production code. `crates/core/src/plant.rs` lists all \
+         bugs, including a few outside those files. These commands write this page:\n\n\
          ```console\n\
          $ cargo build --release --features planted-bugs\n\
          $ target/release/kuberaft sim --plant all{options} --write docs/planted-bugs.md\n\
          ```\n\n\
-         For each bug, seeds are run from {} on until one is caught, at most {SEEDS_MOST} from each start. \"Caught by\" \
-         is the first rule that was broken, with how many of the {STARTS} starts ended so; the rules are those of \
-         `crates/sim/src/sim/invariants/`, `linearizable` and `whole transactions` judge what clients were told, `liveness` what must happen once \
-         faults stop, and `an impossible state` an assertion in a node. One caught seed is looked at with \
-         `kuberaft sim --plant BUG`, which prints the command that replays it.\n\n\
-         Not planted: that acknowledgements of an earlier membership count. It does no harm here. A node id is added once, \
-         and removed permanently, so it has one session; only an addition that was never committed can be followed by \
-         another of the same id, under a leader of a later term, who does not listen to answers of earlier terms. The \
-         check of sessions is a second protection.\n\n\
+         For each bug, the search starts at the seeds {} and runs up to {SEEDS_MOST} seeds from each. \"Caught by\" is the \
+         first check that failed, and for how many of the {STARTS} starts. Most checks are in `crates/sim/src/sim/invariants/`. \
+         `linearizable` and `whole transactions` check the responses to clients, `liveness` checks recovery after the faults \
+         stop, and `an impossible state` is an assertion in a node. `kuberaft sim --plant BUG` prints a command that replays a \
+         failing seed.\n\n\
+         One classic bug is not planted, because it is harmless here: counting acknowledgements from an earlier membership. A \
+         node ID is added once and removed permanently. Only an uncommitted addition can be repeated, by a leader of a later \
+         term, which ignores responses from earlier terms. The session check is a second safeguard.\n\n\
          | bug | what it does | caught by | seeds, median | seeds, most |\n\
          | --- | --- | --- | ---: | ---: |\n\
          {rows}\n\
