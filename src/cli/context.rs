@@ -174,6 +174,11 @@ impl ContextFile {
 
 pub(super) fn run(command: ContextCommand) -> Result<(), CliError> {
     let mut file = ContextFile::read()?;
+    if let Some(current) = file.current.as_ref().filter(|name| !file.contexts.contains_key(*name)) {
+        note!(
+            "warning: the current context `{current}` does not exist; client commands fail until you choose another"
+        );
+    }
     let done = match command {
         ContextCommand::List(AnswerFormat { output: Format::Json }) => return print::json(&file),
         ContextCommand::List(_) => return print::text(&file.lines()),

@@ -50,6 +50,9 @@ fn a_context_chooses_the_cluster_and_never_mixes_with_another_choice() {
     check("member list -o json", 0, "voter");
     check("context delete good", 0, "deleted");
     check("context list -o json", 0, "\"current\":null");
+    fs::write(home.join("kuberaft/contexts.toml"), "current = 'gone'").unwrap();
+    check("context list", 0, "`gone` does not exist");
+    check("get k", 2, "no context `gone`");
     fs::write(home.join("kuberaft/contexts.toml"), "[contexts.a]\nendpoint = 'x'").unwrap();
     check("get k", 2, "contexts.toml");
     check("get -h", 0, "Usage");
