@@ -359,7 +359,7 @@ fn table(report: &SnapshotReport) -> String {
     rows.extend([
         ("REVISION", about.revision.to_string()),
         ("KEYS", about.keys.to_string()),
-        ("OUTCOMES", totals.records.saturating_sub(about.keys).to_string()),
+        ("RECORDS", format!("{}, including history and leases", totals.records)),
         ("DIGEST", about.state_hash.clone()),
     ]);
     let mut text: String =
