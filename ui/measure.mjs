@@ -36,11 +36,11 @@ const dev = await Dev.start(3);
 const load = spawn(process.env.KUBERAFT, ['bench', `--endpoints=${dev.url}`, '--rate=200', '--keys=200', '--clients=8', `--duration=${60 * MINUTES + 300}s`], { stdio: 'ignore' });
 try {
   console.error(`measuring for ${MINUTES} minutes`);
-  const rows = await Promise.all(['cluster', 'keys'].map((view) => measure(dev.url, view)));
+  const rows = await Promise.all(['overview', 'cluster', 'keys'].map((view) => measure(dev.url, view)));
   if (load.exitCode !== null) throw new Error('the load has ended early');
-  const text = `# What the page costs a browser
+  const text = `# Browser cost of the web UI
 
-\`ui/measure.mjs\` writes this page. 200 keys a second change for ${MINUTES} minutes on three nodes. CPU time is that of all processes of a headless Chromium, which draws
+\`ui/measure.mjs\` writes this page. 200 keys a second change for ${MINUTES} min on three nodes. CPU time is that of all processes of a headless Chromium, which draws
 without a graphics card. The target is 30 % of a core. Machine: ${cpus().length} cores, ${cpus()[0].model}.
 
 | view | CPU, % of a core | heap at the start, MiB | in the middle | at the end | DOM nodes at the start | at the end |
