@@ -39,7 +39,7 @@ fn check_log(wal: &Wal<MemoryFiles>, recovered: &RecoveredLog, before: LogPositi
     assert!(recovered.commit_index >= before.index);
     if let Some(below) = before.index.0.checked_sub(1).filter(|below| *below > 0) {
         let error = wal.read(LogIndex(below), recovered.last.index, usize::MAX).unwrap_err();
-        assert!(error.to_string().contains(&format!("begins at {}", before.index.next())), "{error}");
+        assert!(error.to_string().contains(&format!("the log starts at {}", before.index.next())), "{error}");
     }
 }
 
