@@ -91,7 +91,8 @@ fn snapshots_that_find_no_room_are_refused_and_the_cluster_continues() {
             let Happening::Fault { what } = happening else { continue };
             let kinds = [("offer", "are needed"), ("chunk", "are needed"), ("chunk", "disk failed")];
             seen.extend(kinds.into_iter().filter(|(of, why)| {
-                what.contains(&format!("refuses a snapshot's {of}: no room")) && what.contains(why)
+                what.contains(&format!("refuses a snapshot's {of}: not enough disk space"))
+                    && what.contains(why)
             }));
         }
         if seen.len() == 3 {
