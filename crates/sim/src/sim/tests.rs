@@ -78,11 +78,13 @@ fn leases_with_clocks_beyond_the_margin_give_stale_reads() {
 #[test]
 fn snapshots_that_find_no_room_are_refused_and_the_cluster_continues() {
     let mut seen = BTreeSet::new();
-    for seed in 0..60 {
+    for seed in 0..30 {
         let only = [FaultKind::DiskFull, FaultKind::Kill];
         let others = FaultKind::ALL.into_iter().map(|(kind, _)| kind).filter(|kind| !only.contains(kind));
         let plan = RunPlan { without: others.collect(), ..plan(seed) };
         let mut setup = Setup::from_seed(seed, 3);
+        // The checks of a mix rely on its setup.
+        plan.mix().shape(3, &mut setup);
         (setup.raft.trailing_entries, setup.raft.transfer_log_entries_max) = (0, 10);
         (setup.checkpoint_interval, setup.chunk_bytes) = (50_000, 1000);
         let outcome = run_as(&plan, setup, true);
@@ -95,11 +97,8 @@ fn snapshots_that_find_no_room_are_refused_and_the_cluster_continues() {
                     && what.contains(why)
             }));
         }
-        if seen.len() == 3 {
-            return;
-        }
     }
-    panic!("only seen: {seen:?}");
+    assert_eq!(seen.len(), 3, "only seen: {seen:?}");
 }
 
 /// A cluster with a leader, a few writes, and no faults.
