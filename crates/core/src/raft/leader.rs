@@ -46,6 +46,7 @@ impl Raft {
             next_heartbeat: now.after(self.node.settings.heartbeat_interval),
             round: 0,
             rounds_sent: VecDeque::new(),
+            only_asked: Vec::new(),
             recent: Recent::new(now, last.next()),
             noop_index: last.next(),
             batches: VecDeque::new(),
@@ -250,6 +251,16 @@ impl Leading<'_> {
 
     /// Starts a read round: an empty append to everybody, which is the heartbeat, too.
     pub(super) fn start_round(&mut self, now: Instant, out: &mut Vec<Effect>) {
+        self.start_round_with(now, None, out);
+    }
+
+    /// Starts a read round that goes to the followers in `only`, or to all.
+    pub(super) fn start_round_with(
+        &mut self,
+        now: Instant,
+        only: Option<Vec<NodeId>>,
+        out: &mut Vec<Effect>,
+    ) {
         self.leader.round += 1;
         self.leader.rounds_sent.push_back((self.leader.round, now));
         if self.leader.rounds_sent.len() > ROUNDS_REMEMBERED {
@@ -257,8 +268,11 @@ impl Leading<'_> {
         }
         let (outgoing, progress) = self.outgoing();
         for (to, progress) in progress {
-            send_heartbeat(&outgoing, *to, progress, out);
+            if only.as_ref().is_none_or(|only| only.contains(to)) {
+                send_heartbeat(&outgoing, *to, progress, out);
+            }
         }
+        self.leader.only_asked = only.unwrap_or_default();
     }
 
     /// What every append of this moment has in common, and the followers it may go to.

@@ -18,10 +18,14 @@ impl Follower {
 
 impl Raft {
     /// A message to `to` was dropped. Forwarded writes that never left are free to be sent again.
-    pub(super) fn on_send_dropped(&mut self, to: NodeId, unsent: &[ProposalId]) {
+    pub(super) fn on_send_dropped(&mut self, now: Instant, to: NodeId, unsent: &[ProposalId]) {
         let before = self.node.log.before().index;
         match &mut self.role {
             Role::Leader(leader) => {
+                if leader.only_asked.contains(&to) && self.node.reads.confirming().is_some() {
+                    // The reads need another follower's echo.
+                    leader.next_heartbeat = now;
+                }
                 let progress = leader.progress.get_mut(&to);
                 if let Some(progress) = progress.filter(|progress| !progress.gets_snapshot()) {
                     progress.on_send_dropped(before);

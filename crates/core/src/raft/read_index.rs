@@ -1,5 +1,7 @@
 //! Read rounds on the leader (thesis, 6.4).
 
+use std::cmp::Reverse;
+
 use super::leader::Leading;
 use super::reads::Confirming;
 use super::{Effect, Signal};
@@ -13,15 +15,36 @@ impl Leading<'_> {
             return;
         }
         // A leader may have been replaced without knowing it, and the new one may have committed writes since. So it notes
-        // its commit index, then asks everybody. If a majority answers that round, no other leader had been elected when
+        // its commit index, then starts a round. If a majority answers that round, no other leader had been elected when
         // the round began, and the index is at least as far as any write that was answered before the reads came (thesis,
         // 6.4). One round serves all reads that wait, and those that come meanwhile wait for the next one.
         self.serve_by_lease(now, out);
         if self.node.reads.wants_round() {
             self.node.reads.start_round(self.leader.round + 1, commit);
-            self.start_round(now, out);
+            self.ask_quickest_majority(now, out);
             self.confirm_reads(now, out);
         }
+    }
+
+    /// Starts a round that goes only to the voters that are needed for a majority, which saves the others' CPU time. If one
+    /// of them does not answer, the next heartbeat confirms the reads, since it is a later round that goes to everybody.
+    fn ask_quickest_majority(&mut self, now: Instant, out: &mut Vec<Effect>) {
+        let configuration = self.configuration();
+        let mut voters: Vec<_> = (self.leader.progress.iter())
+            .filter(|(id, progress)| configuration.is_voter(**id) && progress.echoed_round > 0)
+            .map(|(id, progress)| (Reverse(progress.echoed_round), progress.round_trips.latest(), *id))
+            .collect();
+        voters.sort_unstable();
+        let is_enough = |count: &usize| {
+            self.node.is_quorum(|id| id == self.node.id || voters[..*count].iter().any(|voter| voter.2 == id))
+        };
+        // Until a majority has answered this leader, it cannot tell who is there.
+        let count = (0..=voters.len()).find(is_enough);
+        self.start_round_with(
+            now,
+            count.map(|count| voters[..count].iter().map(|voter| voter.2).collect()),
+            out,
+        );
     }
 
     /// Serves the round that is being confirmed once a majority has echoed it, and starts the next.

@@ -58,6 +58,8 @@ pub(super) struct Leader {
     pub(super) round: u64,
     /// When the latest rounds were sent, for round-trip times.
     pub(super) rounds_sent: VecDeque<(u64, Instant)>,
+    /// The followers that the latest round went to, unless it went to all.
+    pub(super) only_asked: Vec<NodeId>,
     /// Where the log ended an election timeout ago.
     pub(super) recent: Recent,
     /// The no-op of this term. Reads wait until it is committed.

@@ -62,7 +62,7 @@ impl Raft {
         match event {
             Event::Timeout => self.on_timeout(now, out),
             Event::Message { from, message } => self.on_message(now, from, message, out),
-            Event::SendDropped { to, unsent } => self.on_send_dropped(to, &unsent),
+            Event::SendDropped { to, unsent } => self.on_send_dropped(now, to, &unsent),
             Event::Propose { proposals } => self.on_propose(now, proposals, out),
             Event::Read { ids, deadline } => {
                 self.node.reads.add(LocalReads { ids, deadline });

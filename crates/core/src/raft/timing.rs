@@ -36,6 +36,10 @@ impl Samples {
         self.0.push_back(took);
     }
 
+    pub(super) fn latest(&self) -> Option<Duration> {
+        self.0.back().copied()
+    }
+
     /// The smallest of the latest few; `None` while there are too few. A pause or a lost message lengthens one of them.
     fn least(&self) -> Option<Duration> {
         let latest = self.0.iter().rev().take(SAMPLES_LEAST);
