@@ -256,6 +256,10 @@ fn watches_and_reads_at_a_revision_that_a_restore_lost_get_compacted() {
         assert_eq!(watch_from(node, revision, 1), Err(base), "{revision}");
         assert_eq!(node.fetch(&format!("/v1/kv/config?revision={revision}")).0, 410);
         assert_eq!(node.fetch(&format!("/v1/kv?prefix=c&revision={revision}")).0, 410);
+        let read = serde_json::json!({"request_range": {"key": "Y29uZmln", "revision": revision.0}});
+        let txn = serde_json::json!({"success": [read, {"request_put": {"key": "YQ=="}}]});
+        let (status, body) = node.call_etcd("kv/txn", &txn);
+        assert!(status == 400 && body.contains("compacted"), "{revision}: {status} {body}");
     }
     // The history that the backup has is kept, and leads over the gap.
     assert_eq!(watch_from(node, saved, 2), Ok(vec![saved, written]));

@@ -33,7 +33,7 @@ impl View {
 
     /// Refuses a read at a revision that is not available; 0 stands for the present one.
     ///
-    /// Only for reads that bypass the log: members of every version must apply an entry alike.
+    /// Not for apply: members of every version must apply an entry alike.
     ///
     /// # Errors
     /// [`RevisionError::Compacted`]
@@ -45,7 +45,7 @@ impl View {
         }
     }
 
-    /// Refuses a read-only transaction with a range, in any branch, at a revision that a restore skipped.
+    /// Refuses a transaction with a range, in any branch, at a revision that a restore skipped.
     ///
     /// # Errors
     /// [`RevisionError::Compacted`]

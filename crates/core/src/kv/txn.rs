@@ -286,6 +286,16 @@ impl Txn {
         })
     }
 
+    /// Whether a range in any branch names a revision.
+    #[must_use]
+    pub fn reads_history(&self) -> bool {
+        self.success.iter().chain(&self.failure).any(|op| match op {
+            Op::Range(request) => request.at != Revision(0),
+            Op::Txn(txn) => txn.reads_history(),
+            Op::Put { .. } | Op::Delete(_) => false,
+        })
+    }
+
     /// The operations for this result of the compares.
     pub(super) fn branch(&self, unmet: Option<Revision>) -> &Ops {
         if unmet.is_none() { &self.success } else { &self.failure }

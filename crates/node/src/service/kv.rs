@@ -53,6 +53,10 @@ impl Service {
                 return Box::pin(self.read_txn_as(permit, txn, Consistency::Linearizable, deadline)).await;
             }
             self.check_txn(txn)?;
+            if txn.reads_history() {
+                // Apply would read the state before the gap. Gaps are as old as the cluster, so checking here is enough.
+                Box::pin(self.fresh(Consistency::Linearizable, deadline)).await?.check_not_skipped(txn)?;
+            }
         }
         let level =
             if matches!(command.action, Action::Compact(_)) { AuditLevel::Admin } else { AuditLevel::Writes };
