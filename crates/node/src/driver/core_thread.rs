@@ -5,7 +5,7 @@
 //! that one ever waits for the lock, and nothing stays in a queue unnoticed.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::SyncSender;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 use std::time::Duration;
@@ -19,7 +19,7 @@ use super::{ReplicaStatus, Send, clock};
 use crate::metrics::MutexMeter;
 use crate::raft::{self, HaltReason, PeerStatus, RoleName};
 use crate::replica::Core;
-use crate::replica::turn::{ApplyJob, Credits, Dispatcher, End, Task};
+use crate::replica::turn::{ApplyJob, Credits, Dispatcher, End, LaneLimits, Task};
 use crate::supervision::Beat;
 use crate::time_slice;
 use crate::types::{ClusterId, Instant, LogIndex, NodeId, StagedId};
@@ -29,11 +29,16 @@ const PEERS_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The core, for as long as its thread runs.
 #[derive(Clone, Default)]
-pub(super) struct SharedCore(Arc<Mutex<Option<RunningCore>>>);
+pub(super) struct SharedCore {
+    running: Arc<Mutex<Option<RunningCore>>>,
+    /// Whether writes waited for admission after the latest turn.
+    pub(super) has_backlog: Arc<AtomicBool>,
+}
 
 struct RunningCore {
     turns: CoreTurns,
     meter: MutexMeter,
+    has_backlog: Arc<AtomicBool>,
     /// What the core's thread waits for.
     awaited: Awaited,
     /// Makes the core's thread check again.
@@ -56,6 +61,7 @@ impl RunningCore {
             // A panic must end the replica on whichever thread it happens. No turn follows it.
             let turn = catch_unwind(AssertUnwindSafe(|| self.turns.turn(offered)));
             self.end = turn.unwrap_or(Some(Err(ReplicaFailure::Panicked("core"))));
+            self.has_backlog.store(self.turns.dispatcher.queued_writes() > 0, Ordering::Relaxed);
         }
         let deadline = if self.end.is_some() { Instant(0) } else { self.turns.next_deadline() };
         Awaited { deadline, has_credit: self.turns.dispatcher.has_credit() }
@@ -70,7 +76,8 @@ impl SharedCore {
         let (wake, woken) = (turns.deliveries.wake.clone(), turns.woken.clone());
         let awaited = Awaited { deadline: Instant(0), has_credit: true };
         let meter = turns.observer.meter("core");
-        *self.lock() = Some(RunningCore { turns, meter, awaited, wake, end: None });
+        let has_backlog = Arc::clone(&self.has_backlog);
+        *self.lock() = Some(RunningCore { turns, meter, has_backlog, awaited, wake, end: None });
         let mut has_short_slice = false;
         loop {
             // Waiting for the lock counts as work, so a turn that hangs on another thread shows here.
@@ -102,7 +109,7 @@ impl SharedCore {
     }
 
     fn lock(&self) -> MutexGuard<'_, Option<RunningCore>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.running.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The way to the core that falls back on `queue`.
@@ -170,13 +177,18 @@ impl<T> CoreSender<T> {
         &self.queue
     }
 
+    /// Whether writes wait for admission.
+    pub(super) fn has_backlog(&self) -> bool {
+        self.core.has_backlog.load(Ordering::Relaxed)
+    }
+
     /// Runs a turn with `input` if the core is idle, and otherwise gives it back.
     pub(super) fn run_turn<I: CoreInput>(&self, input: I) -> Result<(), I> {
         // It must not overtake what its sender has queued. What has left the queue is handled before the lock is free.
         if !self.queue.is_empty() {
             return Err(input);
         }
-        let Ok(mut slot) = self.core.0.try_lock() else { return Err(input) };
+        let Ok(mut slot) = self.core.running.try_lock() else { return Err(input) };
         // Slow messages mean a busy machine. The system could suspend the caller in the middle of the turn, whereas the
         // core's thread has a short time slice then.
         let is_free = |core: &&mut RunningCore| core.end.is_none() && !core.turns.are_messages_slow();
@@ -259,7 +271,7 @@ pub(super) fn status(
 
 impl CoreTurns {
     pub(super) fn new(
-        core: Core,
+        (core, lanes): (Core, LaneLimits),
         queues: CoreQueues,
         send: Send,
         drop_snapshot: Box<dyn Fn(StagedId) + std::marker::Send>,
@@ -274,6 +286,7 @@ impl CoreTurns {
             usual_timeout,
             election_timeout: usual_timeout,
             dispatcher: Dispatcher::new(core, getrandom::u64().unwrap_or(clock::now().0), Credits::default())
+                .with_lanes(lanes)
                 .with_observer(observer.of_writes()),
             queues,
             send,

@@ -4,6 +4,9 @@
 //! first request of a burst started a round at once, that round would interrupt the thread that reads the others. So the
 //! first request lets the runtime's other tasks run for as long as they add more. No timer is involved: a single request
 //! waits for nothing.
+//!
+//! While writes wait for admission, requests are not held back. Each response then brings a new request, so the burst would
+//! never end, and a light tenant's write would wait here, where it cannot overtake.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -51,6 +54,9 @@ impl Gathering {
         let (mut before, mut count) = (0, 1);
         while count > before {
             tokio::task::yield_now().await;
+            if self.core.has_backlog() {
+                break;
+            }
             (before, count) = (count, self.waiting().len());
         }
         self.send_waiting();
@@ -111,5 +117,20 @@ mod tests {
             }
             assert_eq!(requests.try_iter().count(), count);
         }
+    }
+
+    #[tokio::test]
+    async fn a_steady_trickle_holds_no_request_back_while_writes_wait_for_admission() {
+        let ((requests_in, requests), core) = (crossbeam_channel::unbounded(), SharedCore::default());
+        core.has_backlog.store(true, std::sync::atomic::Ordering::Relaxed);
+        let gathering = Arc::new(Gathering::new(core.sender(requests_in), &Metrics::new()));
+        while requests.is_empty() {
+            gathering
+                .add(Request::Read { timeout: Duration::ZERO, reply: tokio::sync::oneshot::channel().0 });
+            gathering
+                .add(Request::Read { timeout: Duration::ZERO, reply: tokio::sync::oneshot::channel().0 });
+            tokio::task::yield_now().await;
+        }
+        assert!(requests.len() <= 6, "{} requests", requests.len());
     }
 }

@@ -46,7 +46,7 @@ use tokio::sync::watch;
 use crate::metrics::Metrics;
 use crate::raft::Message;
 use crate::replica::snapshot::{Receiving, Shelf};
-use crate::replica::turn::Credits;
+use crate::replica::turn::{Credits, LaneLimits};
 use crate::replica::{Apply, Checkpointer, Core, ReplicaLog, SharedStore};
 use crate::storage::StateStore;
 use crate::storage::files::{Files, OsFiles};
@@ -163,7 +163,21 @@ pub fn start_on_disk(
     settings: &DriverSettings,
     connect: &dyn Fn(&Handle, &Inbox) -> Outlets,
 ) -> std::io::Result<(Handle, RunningReplica)> {
-    start(replica, settings, connect)
+    start_on_disk_with(replica, settings, LaneLimits::default(), connect)
+}
+
+/// As [`start_on_disk`], with other limits of admission control than the defaults.
+///
+/// # Errors
+/// The system gives no more threads.
+#[inline(never)]
+pub fn start_on_disk_with(
+    replica: Replica<OsFiles, SledState>,
+    settings: &DriverSettings,
+    lanes: LaneLimits,
+    connect: &dyn Fn(&Handle, &Inbox) -> Outlets,
+) -> std::io::Result<(Handle, RunningReplica)> {
+    start_with(replica, (settings, lanes), connect)
 }
 
 /// Makes the queues, has `connect` give them to clients and peers, and starts the threads.
@@ -173,6 +187,14 @@ pub fn start_on_disk(
 pub fn start<F: Files, S: StateStore>(
     replica: Replica<F, S>,
     settings: &DriverSettings,
+    connect: impl FnOnce(&Handle, &Inbox) -> Outlets,
+) -> std::io::Result<(Handle, RunningReplica)> {
+    start_with(replica, (settings, LaneLimits::default()), connect)
+}
+
+fn start_with<F: Files, S: StateStore>(
+    replica: Replica<F, S>,
+    (settings, lanes): (&DriverSettings, LaneLimits),
     connect: impl FnOnce(&Handle, &Inbox) -> Outlets,
 ) -> std::io::Result<(Handle, RunningReplica)> {
     let Replica { cluster_id, node_id, core, mut log, apply, store, state, shelf, free_bytes, metrics } =
@@ -244,7 +266,9 @@ pub fn start<F: Files, S: StateStore>(
         let queues = CoreQueues { done, messages, requests, log: log_jobs_in, apply: apply_jobs_in };
         let observer = observe::Observer::new(node_id, metrics.clone(), on_configuration, events);
         let drop_snapshot = snapshots::dropper(shelf);
-        move |beat| shared.run(CoreTurns::new(core, queues, send, drop_snapshot, observer, status), beat)
+        move |beat| {
+            shared.run(CoreTurns::new((core, lanes), queues, send, drop_snapshot, observer, status), beat)
+        }
     })?;
     Ok((handle, threads.running(requests_in)))
 }

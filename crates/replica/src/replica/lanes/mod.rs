@@ -9,34 +9,38 @@
 //!             └─ bulk:  a queue per source ─▶ window ─────┘
 //! ```
 //!
-//! - A window is what its lane applied within the last round trip plus some slack. By Little's law, writes then queue in the
-//!   log for no longer than that slack, whatever the speed of disks and links. The estimate of the round trip rises only while
-//!   the lane is almost empty, so the lane's own queueing does not inflate it.
-//! - The slack of the bulk lane is 50 ms. That of the small lane is half a round trip, and a source that has the small
-//!   lane to itself is not limited at all.
-//! - Sources share a window by deficit round robin. In the small lane, each source also has an allowance outside the window,
-//!   so a light source never waits for a heavy one.
-//!
-//! - If the I/O threads are the bottleneck, the queue would form in front of them, where it cannot be reordered. So while a
-//!   source is above its allowance, a write keeps its room until its response has been picked up.
+//! - A window holds as much as keeps its lane's latency within some slack, whatever the speed of disks and links (`window.rs`).
+//!   The slack of the bulk lane is 50 ms. That of the small lane is a part of its latency without a queue.
+//! - Sources share a window by deficit round robin.
+//! - In the small lane, a source is exempt from the window while it is alone, or light: it has recently stayed within its allowance.
+//! - A narrow window does not help a source that has to queue itself. So each source may have a share in flight in any case,
+//!   which grows with the demand of the lightest one (`demand.rs`).
+//! - If the I/O threads are the bottleneck, the queue would form in front of them, where it cannot be reordered. So while small
+//!   writes wait here, a write keeps its room until its response has been picked up.
 //!
 //! Each member admits its own clients' writes, so the same windows bound what a follower forwards.
 
+mod demand;
 #[cfg(test)]
 mod tests;
+mod window;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
+use self::demand::Demands;
+use self::window::{AppliedBatch, Slack, Window};
 use crate::raft::Proposal;
 use crate::types::{Instant, ProposalId, SMALL_REQUEST_BYTES};
 
 /// How long small writes may queue behind bulk writes in the log.
 const BULK_SLACK: Duration = Duration::from_millis(50);
-/// A lane counts as shared for this long after it has seen two sources.
-const SHARED_FOR: Duration = Duration::from_secs(2);
-/// A connection has this many allowances.
+/// A connection has this many allowances, and no share is larger.
 const CONNECTION_ALLOWANCES: usize = 18;
+/// The smallest window and the smallest share are this fraction of an allowance.
+const SMALLEST_PART: usize = 4;
+/// A share is this fraction of the lightest source's demand. That source then queues too, and gets the same rate as the others.
+const SHARE_PART: usize = 3;
 /// This many writes fit into any window, so that one is replicated while the other is applied.
 const ALWAYS_IN_FLIGHT: usize = 2;
 const SMALL: usize = 0;
@@ -68,10 +72,12 @@ pub struct LaneLimits {
     pub small_bytes_max: usize,
     /// The fixed work of a request, as the number of bytes that take as much CPU time.
     pub overhead_bytes: usize,
-    /// The cost that each source may have in flight in the small lane, and that lane's smallest window.
+    /// A source is light while the cost that it has in the small lane stays within this.
     pub allowance_bytes: usize,
     /// The smallest window of the bulk lane.
     pub bulk_window_bytes_min: usize,
+    /// By how much busy sources may raise the latency of the small lane while they share it, in percent.
+    pub slack_percent: u16,
 }
 
 impl Default for LaneLimits {
@@ -81,6 +87,7 @@ impl Default for LaneLimits {
             overhead_bytes: 1 << 10,
             allowance_bytes: 16 << 10,
             bulk_window_bytes_min: 2 << 20,
+            slack_percent: 10,
         }
     }
 }
@@ -92,6 +99,7 @@ pub(super) struct Ticket {
     lane: Option<usize>,
     source: u64,
     cost: usize,
+    is_light: bool,
     pub(super) arrived_at: Instant,
     pub(super) admitted_at: Instant,
 }
@@ -109,23 +117,26 @@ pub(super) enum Arrival {
 struct Waiting {
     proposal: Proposal,
     cost: usize,
+    /// Its source was light when it arrived.
+    is_light: bool,
     arrived_at: Instant,
 }
 
 /// A source with writes in flight or in the queue.
 #[derive(Debug, Default)]
 struct SourceQueue {
-    allowance: usize,
     in_flight: usize,
+    waiting_cost: usize,
     /// By order of arrival.
     waiting: BTreeMap<u64, Waiting>,
     deficit: usize,
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct Lane {
-    allowance: usize,
-    window_min: usize,
+    /// What any source may have in flight regardless of the window. It is zero unless several share the lane and writes wait.
+    share: usize,
+    window: Window,
     sources: BTreeMap<u64, SourceQueue>,
     /// The sources with waiting writes, in the order of their turns.
     round: VecDeque<u64>,
@@ -133,13 +144,9 @@ struct Lane {
     deadlines: BTreeSet<(Instant, u64, u64)>,
     waiting_cost: usize,
     in_flight: usize,
+    /// The part of it that comes from light sources.
+    light_in_flight: usize,
     writes_in_flight: usize,
-    /// The cost that was applied recently, the oldest first, and its sum.
-    applied: VecDeque<(Instant, usize)>,
-    applied_cost: usize,
-    round_trip: Option<Duration>,
-    last_source: Option<u64>,
-    shared_until: Instant,
 }
 
 /// The writes that wait for admission, and the windows of those in flight.
@@ -149,15 +156,17 @@ pub(super) struct Lanes {
     /// The cost that may wait in each lane.
     waiting_max: usize,
     by_size: [Lane; 2],
+    /// Of the small lane.
+    demands: Demands,
     next_place: u64,
 }
 
 impl Lanes {
     pub(super) fn new(limits: LaneLimits, waiting_max: usize) -> Self {
-        let lane = |allowance, window_min| Lane { allowance, window_min, ..Lane::default() };
-        let by_size =
-            [lane(limits.allowance_bytes, limits.allowance_bytes), lane(0, limits.bulk_window_bytes_min)];
-        Self { limits, waiting_max, by_size, next_place: 0 }
+        let small = Window::new(limits.allowance_bytes / SMALLEST_PART, Slack::Percent(limits.slack_percent));
+        let bulk = Window::new(limits.bulk_window_bytes_min, Slack::Fixed(BULK_SLACK));
+        let by_size = [small, bulk].map(Lane::new);
+        Self { limits, waiting_max, by_size, demands: Demands::default(), next_place: 0 }
     }
 
     /// Admits a write, queues it or refuses it.
@@ -166,21 +175,28 @@ impl Lanes {
             WriteSource::Client(source) => (source, 1),
             WriteSource::Connection(source) => (source, CONNECTION_ALLOWANCES),
             WriteSource::System => {
-                let ticket = Ticket { lane: None, source: 0, cost: 0, arrived_at: now, admitted_at: now };
+                let ticket = Ticket {
+                    lane: None,
+                    source: 0,
+                    cost: 0,
+                    is_light: false,
+                    arrived_at: now,
+                    admitted_at: now,
+                };
                 return Arrival::Admitted(proposal, ticket);
             }
         };
         let number = if proposal.command.len() > self.limits.small_bytes_max { BULK } else { SMALL };
         let cost = proposal.command.len() + self.limits.overhead_bytes;
-        let (lane, write) = (&mut self.by_size[number], Waiting { proposal, cost, arrived_at: now });
-        if lane.last_source.replace(source).is_some_and(|last| last != source) {
-            lane.shared_until = now.after(SHARED_FOR);
-        }
-        let allowance = lane.allowance * allowances;
-        let queue =
-            lane.sources.entry(source).or_insert_with(|| SourceQueue { allowance, ..SourceQueue::default() });
+        let lane = &mut self.by_size[number];
+        let queue = lane.sources.entry(source).or_default();
         let (in_flight, waits) = (queue.in_flight, !queue.waiting.is_empty());
-        if !waits && (in_flight < allowance || (lane.round.is_empty() && lane.has_room(number, now, cost))) {
+        let demand = in_flight + queue.waiting_cost + cost;
+        let is_light = number == SMALL
+            && self.demands.note(now, source, demand) <= self.limits.allowance_bytes * allowances;
+        let is_exempt = is_light || (number == SMALL && !self.demands.is_shared());
+        let write = Waiting { proposal, cost, is_light, arrived_at: now };
+        if !waits && (is_exempt || in_flight < lane.share || (lane.round.is_empty() && lane.has_room(cost))) {
             let (proposal, ticket) = lane.launch(number, now, source, write);
             return Arrival::Admitted(proposal, ticket);
         }
@@ -195,14 +211,20 @@ impl Lanes {
         self.next_place += 1;
         lane.waiting_cost += cost;
         lane.deadlines.insert((write.proposal.deadline, source, self.next_place));
-        lane.sources.entry(source).or_default().waiting.insert(self.next_place, write);
+        let queue = lane.sources.entry(source).or_default();
+        queue.waiting_cost += cost;
+        queue.waiting.insert(self.next_place, write);
         Arrival::Queued
     }
 
     /// Admits the waiting writes that fit, the small ones first.
     pub(super) fn admit(&mut self, now: Instant, mut admitted: impl FnMut(Proposal, Ticket)) {
-        for (number, lane) in self.by_size.iter_mut().enumerate().filter(|(_, lane)| !lane.round.is_empty()) {
-            while let Some(source) = lane.below_allowance().or_else(|| lane.next_in_turn(number, now)) {
+        let is_shared = self.demands.is_shared();
+        self.by_size[SMALL].share =
+            if is_shared && !self.by_size[SMALL].round.is_empty() { self.share() } else { 0 };
+        for (number, lane) in self.by_size.iter_mut().enumerate() {
+            let is_limited = is_shared || number == BULK;
+            while let Some(source) = lane.below_share().or_else(|| lane.next_in_turn(is_limited)) {
                 let write = lane.take(source, None);
                 let (proposal, ticket) = lane.launch(number, now, source, write);
                 admitted(proposal, ticket);
@@ -210,43 +232,34 @@ impl Lanes {
         }
     }
 
-    /// Whether one of these writes comes from a source that has more than its allowance of a shared lane.
-    pub(super) fn has_heavy_source(&self, now: Instant, tickets: &[Ticket]) -> bool {
-        let lane = &self.by_size[SMALL];
-        let is_heavy = |ticket: &Ticket| {
-            let queue = lane.sources.get(&ticket.source).filter(|_| ticket.lane == Some(SMALL));
-            queue.is_some_and(|queue| queue.in_flight > queue.allowance || !queue.waiting.is_empty())
-        };
-        // A heavy source has most writes of a batch, so a sample finds it.
-        now < lane.shared_until && tickets.iter().step_by(8).any(is_heavy)
+    /// What each source may have in flight in the small lane, whatever the window.
+    fn share(&self) -> usize {
+        let least = self.demands.least(self.by_size[SMALL].window.size_min() * SHARE_PART) / SHARE_PART;
+        least.min(self.limits.allowance_bytes * CONNECTION_ALLOWANCES)
     }
 
-    /// Measures the round trip on writes that were applied just now.
-    pub(super) fn measure(&mut self, now: Instant, tickets: &[Ticket]) {
-        for (number, lane) in self.by_size.iter_mut().enumerate() {
-            let Some(newest) = tickets.iter().rfind(|ticket| ticket.lane == Some(number)) else { continue };
-            let is_light = lane.in_flight <= lane.window_min + lane.allowance
-                || lane.writes_in_flight <= ALWAYS_IN_FLIGHT;
-            // It rises slowly, so that one slow flush does not widen the window for good.
-            let bound = lane
-                .round_trip
-                .map(|known| if is_light { known + known / 8 + Duration::from_micros(10) } else { known });
-            lane.round_trip = Some(now.since(newest.admitted_at).min(bound.unwrap_or(Duration::MAX)));
-        }
+    /// Whether the small lane holds writes back, and one of these writes is in it.
+    pub(super) fn is_contended(&self, tickets: &[Ticket]) -> bool {
+        !self.by_size[SMALL].round.is_empty() && tickets.iter().any(|ticket| ticket.lane == Some(SMALL))
     }
 
     /// Releases the room of writes that were applied or, if not `is_applied`, have failed.
     pub(super) fn finish(&mut self, now: Instant, tickets: &[Ticket], is_applied: bool) {
         for (number, lane) in self.by_size.iter_mut().enumerate() {
-            let mut cost = 0;
+            // Writes are indivisible, so a window counts as full once one waits. Otherwise it could not grow by less than a write.
+            let in_flight = lane.in_flight.max(if lane.round.is_empty() { 0 } else { lane.window.size() });
+            let is_drained = lane.is_drained();
+            let (mut cost, mut count, mut latencies) = (0, 0, Duration::ZERO);
             for ticket in tickets.iter().filter(|ticket| ticket.lane == Some(number)) {
                 lane.release(ticket);
-                cost += ticket.cost;
+                (cost, count) = (cost + ticket.cost, count + 1);
+                latencies += now.since(ticket.admitted_at);
             }
-            if is_applied && cost > 0 {
-                lane.applied.push_back((now, cost));
-                lane.applied_cost += cost;
-                lane.forget(number, now);
+            if is_applied && count > 0 {
+                lane.window.on_applied(
+                    now,
+                    &AppliedBatch { cost, latency: latencies / count, in_flight, is_drained },
+                );
             }
         }
     }
@@ -284,37 +297,45 @@ impl Lanes {
 }
 
 impl Lane {
-    /// Drops what was applied before the window's horizon.
-    fn forget(&mut self, number: usize, now: Instant) {
-        let round_trip = self.round_trip.unwrap_or_default();
-        let horizon = round_trip + if number == BULK { BULK_SLACK } else { round_trip / 2 };
-        while let Some((_, cost)) = self.applied.pop_front_if(|(at, _)| now.since(*at) > horizon) {
-            self.applied_cost -= cost;
+    fn new(window: Window) -> Self {
+        Self {
+            share: 0,
+            window,
+            sources: BTreeMap::new(),
+            round: VecDeque::new(),
+            deadlines: BTreeSet::new(),
+            waiting_cost: 0,
+            in_flight: 0,
+            light_in_flight: 0,
+            writes_in_flight: 0,
         }
     }
 
-    fn has_room(&mut self, number: usize, now: Instant, cost: usize) -> bool {
-        self.forget(number, now);
-        (number == SMALL && now >= self.shared_until)
-            || self.writes_in_flight < ALWAYS_IN_FLIGHT
-            || self.in_flight + cost <= self.applied_cost.max(self.window_min)
+    fn has_room(&self, cost: usize) -> bool {
+        self.writes_in_flight < ALWAYS_IN_FLIGHT || self.in_flight + cost <= self.window.size()
+    }
+
+    /// Whether about as little is in flight as the smallest window would admit.
+    fn is_drained(&self) -> bool {
+        let smallest = self.window.size_min().max(self.share * self.round.len());
+        self.writes_in_flight <= ALWAYS_IN_FLIGHT || self.in_flight - self.light_in_flight <= smallest * 3 / 2
     }
 
     /// A waiting source that may send regardless of the window.
-    fn below_allowance(&self) -> Option<u64> {
-        let mut round = self.round.iter().copied().take_while(|_| self.allowance > 0);
-        round.find(|source| self.sources[source].in_flight < self.sources[source].allowance)
+    fn below_share(&self) -> Option<u64> {
+        let mut round = self.round.iter().copied().take_while(|_| self.share > 0);
+        round.find(|source| self.sources[source].in_flight < self.share)
     }
 
     /// The source whose first write is next by deficit round robin, if the window has room for it. That write is charged.
-    fn next_in_turn(&mut self, number: usize, now: Instant) -> Option<u64> {
-        let quantum = (self.window_min / 4).max(1);
+    fn next_in_turn(&mut self, is_limited: bool) -> Option<u64> {
+        let quantum = (self.window.size_min() / 4).max(1);
         loop {
             let source = *self.round.front()?;
             let queue = self.sources.get_mut(&source).expect("a source in the round has a queue");
             let cost = queue.waiting.values().next().expect("a source in the round waits").cost;
             if let Some(deficit) = queue.deficit.checked_sub(cost) {
-                let fits = self.has_room(number, now, cost);
+                let fits = !is_limited || self.has_room(cost);
                 return fits.then(|| {
                     self.sources.entry(source).or_default().deficit = deficit;
                     source
@@ -333,6 +354,7 @@ impl Lane {
             None => queue.waiting.pop_first(),
         };
         let (place, write) = taken.expect("the write waits");
+        queue.waiting_cost -= write.cost;
         if queue.waiting.is_empty() {
             queue.deficit = 0;
             // Unless it has expired, it is the first.
@@ -344,15 +366,17 @@ impl Lane {
     }
 
     fn launch(&mut self, number: usize, now: Instant, source: u64, write: Waiting) -> (Proposal, Ticket) {
-        let Waiting { proposal, cost, arrived_at } = write;
+        let Waiting { proposal, cost, is_light, arrived_at } = write;
         self.sources.entry(source).or_default().in_flight += cost;
         self.in_flight += cost;
+        self.light_in_flight += if is_light { cost } else { 0 };
         self.writes_in_flight += 1;
-        (proposal, Ticket { lane: Some(number), source, cost, arrived_at, admitted_at: now })
+        (proposal, Ticket { lane: Some(number), source, cost, is_light, arrived_at, admitted_at: now })
     }
 
     fn release(&mut self, ticket: &Ticket) {
         self.in_flight -= ticket.cost;
+        self.light_in_flight -= if ticket.is_light { ticket.cost } else { 0 };
         self.writes_in_flight -= 1;
         let queue =
             self.sources.get_mut(&ticket.source).expect("a source with a write in flight has a queue");

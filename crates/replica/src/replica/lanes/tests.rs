@@ -50,12 +50,66 @@ fn run(delay_micros: u64, sources: &[Clients]) -> Vec<Served> {
             served[at].bytes += proposal.command.len();
             served[at].longest_micros = served[at].longest_micros.max(now.0 - ticket.arrived_at.0);
         }
-        let tickets = [ticket];
-        lanes.measure(now, &tickets);
-        lanes.finish(now, &tickets, true);
+        lanes.finish(now, &[ticket], true);
         ready.push(at);
     }
     served
+}
+
+/// Runs eight seconds against a log with group commit: a flush takes all that waits, for `flush_micros`, give or take half of
+/// it, plus 10 µs for each write. Returns each source's writes per second and mean latency in µs, from the second half.
+fn run_in_batches(limits: LaneLimits, flush_micros: u64, clients: &[usize]) -> Vec<(u64, u64)> {
+    let (mut lanes, mut random, mut now) = (Lanes::new(limits, usize::MAX), Random::from_seed(1), Instant(1));
+    let mut ready: Vec<usize> = (0..clients.len()).flat_map(|at| vec![at; clients[at]]).collect();
+    let mut served = vec![(0, 0); clients.len()];
+    while now.0 < 8_000_000 {
+        let mut batch = Vec::new();
+        for at in ready.drain(..) {
+            let arrival = lanes.arrive(now, WriteSource::Client(at as u64), write(0, 128, u64::MAX));
+            if let Arrival::Admitted(_, ticket) = arrival {
+                batch.push(ticket);
+            }
+        }
+        lanes.admit(now, |_, ticket| batch.push(ticket));
+        now.0 += flush_micros / 2 + random.below(flush_micros) + 10 * batch.len() as u64;
+        lanes.finish(now, &batch, true);
+        for ticket in batch {
+            let at = usize::try_from(ticket.source).unwrap();
+            if now.0 > 4_000_000 {
+                served[at] = (served[at].0 + 1, served[at].1 + now.0 - ticket.arrived_at.0);
+            }
+            ready.push(at);
+        }
+    }
+    served.into_iter().map(|(count, micros)| (count / 4, micros / count)).collect()
+}
+
+#[test]
+fn a_batch_that_fills_the_window_does_not_keep_it_wide() {
+    for (flush_micros, clients) in [(300, 1), (300, 16), (300, 64), (2_000, 1), (2_000, 16), (2_000, 64)] {
+        let alone = run_in_batches(LaneLimits::default(), flush_micros, &[clients]);
+        let shared = run_in_batches(LaneLimits::default(), flush_micros, &[1_000, clients]);
+        assert!(
+            shared[1].1 < alone[0].1 * 5 / 2,
+            "{flush_micros} µs, {clients} clients: {alone:?} {shared:?}"
+        );
+    }
+}
+
+#[test]
+fn a_busy_source_gets_its_slack_on_a_slow_disk_with_jitter() {
+    // With a flush of 5 ms, each percent of slack pays for five writes in a batch.
+    for (slack_percent, writes_per_second) in [(10, 6_000), (100, 40_000)] {
+        let served =
+            run_in_batches(LaneLimits { slack_percent, ..LaneLimits::default() }, 5_000, &[1_000, 1]);
+        assert!(served[0].0 > writes_per_second, "{slack_percent} %: {served:?}");
+    }
+}
+
+#[test]
+fn two_busy_sources_keep_the_log_busy() {
+    let served = run_in_batches(LaneLimits::default(), 300, &[1_000, 500]);
+    assert!(served[0].0 + served[1].0 > 85_000 && served[0].0.abs_diff(served[1].0) < 5_000, "{served:?}");
 }
 
 #[test]
@@ -110,6 +164,7 @@ fn every_write_is_admitted_or_expires_exactly_once_and_no_room_is_lost() {
             overhead_bytes: 5,
             allowance_bytes: 60,
             bulk_window_bytes_min: 200,
+            slack_percent: 10,
         };
         let (mut lanes, mut tickets, mut open) = (Lanes::new(limits, 2_000), Vec::new(), BTreeSet::new());
         let mut now = Instant(0);

@@ -10,7 +10,7 @@ impl<W: Waiters> Dispatcher<W> {
     /// so, the caller must call [`Dispatcher::on_delivered`] once the job's last writer has picked up its response.
     pub fn hold_until_delivered(&mut self) -> bool {
         let Some(job) = self.applying.back_mut() else { return false };
-        job.awaits_delivery = self.lanes.has_heavy_source(self.now, &job.tickets);
+        job.awaits_delivery = self.lanes.is_contended(&job.tickets);
         job.awaits_delivery
     }
 
@@ -25,7 +25,6 @@ impl<W: Waiters> Dispatcher<W> {
         else {
             return;
         };
-        self.lanes.measure(now, &tickets);
         if let Some(observe) = &self.on_applied {
             for Ticket { arrived_at, admitted_at, .. } in &tickets {
                 let (admission, commit) = (admitted_at.since(*arrived_at), committed_at.since(*admitted_at));
