@@ -68,6 +68,7 @@ pub(super) fn run_with(
         may_form_cluster: further.may_form_cluster,
         access: further.access,
         log_retention_bytes: further.log_retention_bytes,
+        fairness_slack_percent: further.fairness_slack_percent,
         ..options
     };
     let done = server::run_with(&config, &options, &lines);

@@ -339,12 +339,24 @@ pub struct Flags {
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u16).range(1..), hide_short_help = true, help_heading = "Process")]
     pub(super) cpus: Option<u16>,
 
-    /// Number of threads serving clients [default: half the cores, from 2 to 16; 1 with fewer than four
-    /// cores]
+    /// Number of threads serving clients [default: half the cores, from 2 to 16; 1 on a single core]
     ///
-    /// The same number of threads, up to four, serves peers.
+    /// The same number of threads serves peers, but at most four, and at most half the cores.
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u16).range(1..=256), help_heading = "Process")]
     pub(super) worker_threads: Option<u16>,
+
+    /// By how much a busy user or connection may raise the commit latency of the others' small writes
+    ///
+    /// A higher value gives the busy one more throughput while others write.
+    #[arg(
+        long,
+        value_name = "PERCENT",
+        default_value_t = 10,
+        value_parser = clap::value_parser!(u16).range(5..=10_000),
+        hide_short_help = true,
+        help_heading = "Process"
+    )]
+    pub(super) fairness_slack: u16,
 
     /// Format of the log on standard error: text, or json (one object per line)
     #[arg(

@@ -110,6 +110,7 @@ pub(crate) struct FurtherSettings {
     pub(crate) may_form_cluster: bool,
     pub(crate) access: AccessSettings,
     pub(crate) log_retention_bytes: u64,
+    pub(crate) fairness_slack_percent: u16,
 }
 
 /// Largest sizes that are taken from clients, in bytes.
@@ -297,14 +298,14 @@ pub enum ConfigError {
     LogLevel(String),
 }
 
-fn cores() -> usize {
+pub(crate) fn cores() -> usize {
     std::thread::available_parallelism().map_or(1, usize::from)
 }
 
-/// The default number of I/O threads on `cores`, of which the node is meant to use `cpus`. A second thread without a core of its
-/// own only adds wake-ups. Half of the cores are left to peers, log and apply, and beyond 16 threads apply is the limit.
+/// The default number of I/O threads on `cores`, of which the node is meant to use `cpus`. One thread saturates long before two cores
+/// do. Half of any further cores are left to peers, log and apply, and beyond 16 threads apply is the limit.
 fn worker_threads(cores: usize, cpus: Option<u16>) -> usize {
-    if cores < 4 { 1 } else { (cpus.map_or(cores, usize::from).min(cores) / 2).clamp(2, 16) }
+    (cpus.map_or(cores, usize::from).min(cores) / 2).clamp(2, 16).min(cores)
 }
 
 /// How long another process's lock of the data directory is waited for outside Kubernetes.
@@ -347,6 +348,7 @@ impl Config {
             connections: flags.connections.settings()?,
             may_form_cluster: flags.form_cluster,
             log_retention_bytes: flags.retention.log_retention_bytes.0 as u64,
+            fairness_slack_percent: flags.fairness_slack,
             access: flags.access.settings(flags.discovery == Discovery::Kube)?,
         };
         Ok((Self::check(flags)?, further))

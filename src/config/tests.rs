@@ -405,6 +405,16 @@ fn members_identify_themselves_in_one_way() {
 
 #[test]
 fn io_threads_grow_with_the_cores_that_a_node_is_meant_to_use() {
-    assert_eq!([2, 4, 8, 16, 128].map(|cores| super::worker_threads(cores, None)), [1, 2, 4, 8, 16]);
+    assert_eq!([1, 2, 4, 8, 16, 128].map(|cores| super::worker_threads(cores, None)), [1, 2, 2, 4, 8, 16]);
     assert_eq!([1, 8, 200].map(|cpus| super::worker_threads(24, Some(cpus))), [2, 4, 12]);
+}
+
+#[test]
+fn the_fairness_slack_has_the_default_of_the_library_and_is_never_zero() {
+    let slack = |args: &[&str]| {
+        let loaded = Config::load_all(args.iter().map(Into::into).collect(), |_| None);
+        loaded.ok().map(|(_, further)| further.fairness_slack_percent)
+    };
+    assert_eq!(slack(&[]), Some(crate::server::RunOptions::default().fairness_slack_percent));
+    assert_eq!([slack(&["--fairness-slack=200"]), slack(&["--fairness-slack=0"])], [Some(200), None]);
 }

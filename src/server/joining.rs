@@ -22,6 +22,7 @@ use crate::membership::{
 };
 use crate::replica::RetentionSettings;
 use crate::replica::recovery::RecoveredReplica;
+use crate::replica::turn::LaneLimits;
 use crate::service::{Administration, JoinRules};
 use crate::storage::files::OsFiles;
 use crate::storage::state::SledState;
@@ -292,7 +293,11 @@ impl Joining {
             log_scrub_interval: config.log_scrub_interval,
             ..driver::DriverSettings::default()
         };
-        driver::start_on_disk(replica, &limits, &|handle, inbox| self.connect(cluster_id, handle, inbox))
+        let mut lanes = LaneLimits::default();
+        lanes.slack_percent = self.listening.options.fairness_slack_percent;
+        driver::start_on_disk_with(replica, &limits, lanes, &|handle, inbox| {
+            self.connect(cluster_id, handle, inbox)
+        })
     }
 
     fn connect(&self, cluster_id: ClusterId, handle: &Handle, inbox: &Inbox) -> driver::Outlets {

@@ -67,7 +67,8 @@ pub fn run_with(config: &Config, options: &RunOptions, log: &Lines) -> Result<()
     let own_arena = OWN_ARENA.get().copied().filter(|_| config.worker_threads > 2).unwrap_or(|| {});
     let runtime = io_threads(config.worker_threads, "io").on_thread_start(own_arena).build()?;
     // Peers have threads of their own: no load of clients holds up a heartbeat.
-    let peers = io_threads(config.worker_threads.min(PEER_THREADS_MAX), "peers")
+    let peer_threads = config.worker_threads.min(PEER_THREADS_MAX).min(crate::config::cores().div_ceil(2));
+    let peers = io_threads(peer_threads, "peers")
         .on_thread_start(move || {
             own_arena();
             time_slice::shorten();

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use crate::api::http::ConnectionSettings;
 use crate::config::AccessSettings;
+use crate::replica::turn::LaneLimits;
 use crate::service::RuleSettings;
 use crate::tls::PortSettings;
 use crate::types::Address;
@@ -28,6 +29,8 @@ pub struct RunOptions {
     pub has_long_keys: bool,
     /// Bytes of the log that are kept for an archiver, while the disk has room.
     pub log_retention_bytes: u64,
+    /// By how much busy clients may raise the latency of other clients' writes, in percent.
+    pub fairness_slack_percent: u16,
 }
 
 /// Further listeners, and restrictions of TLS.
@@ -78,6 +81,7 @@ impl Default for RunOptions {
             exits_when_removed: false,
             has_long_keys: false,
             log_retention_bytes: 0,
+            fairness_slack_percent: LaneLimits::default().slack_percent,
         }
     }
 }
