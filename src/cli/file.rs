@@ -4,6 +4,7 @@
 use std::ffi::OsString;
 use std::fs::{self, File, OpenOptions, Permissions};
 use std::io::{self, IsTerminal, Read, Write, stdin, stdout};
+use std::num::NonZeroU64;
 use std::os::unix::fs::{FileTypeExt, MetadataExt, OpenOptionsExt, PermissionsExt, fchown};
 use std::path::{Path, PathBuf};
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -14,6 +15,9 @@ use super::CliError;
 const LINKS_MAX: usize = 40;
 /// What is new is for its owner alone: backups hold everything.
 const MODE_NEW: u32 = 0o600;
+/// A large file is flushed and evicted in steps of this size. Otherwise it would displace the page cache, and its final flush
+/// would stall the log of a node on the same disk.
+const CACHED_BYTES_MAX: usize = 16 << 20;
 
 /// Where a command writes a file to.
 pub(super) enum Destination {
@@ -134,6 +138,8 @@ pub(super) fn open_special(path: &Path) -> Result<File, CliError> {
 pub(super) struct Partial {
     pub(super) path: PathBuf,
     file: File,
+    /// Bytes written since the last flush.
+    unflushed_bytes: usize,
 }
 
 impl Partial {
@@ -152,11 +158,23 @@ impl Partial {
         let file = file.map_err(|error| failed("create", &path, &error))?;
         // Says that it is being written. Where files cannot be locked, what is left behind stays there.
         let _ = file.try_lock();
-        Ok(Self { path, file })
+        Ok(Self { path, file, unflushed_bytes: 0 })
     }
 
     pub(super) fn write(&mut self, bytes: &[u8]) -> Result<(), CliError> {
-        self.file.write_all(bytes).map_err(|error| failed("write", &self.path, &error))
+        self.file.write_all(bytes).map_err(|error| failed("write", &self.path, &error))?;
+        self.unflushed_bytes += bytes.len();
+        if self.unflushed_bytes >= CACHED_BYTES_MAX {
+            self.unflushed_bytes = 0;
+            self.file.sync_data().map_err(|error| failed("flush", &self.path, &error))?;
+            evict(&self.file, None);
+        }
+        Ok(())
+    }
+
+    /// Reads back what was written.
+    pub(super) fn reread(&self) -> io::Result<impl Read + Send + 'static> {
+        Ok(ReadOnce { file: File::open(&self.path)?, read_bytes: 0, evicted_bytes: 0 })
     }
 
     /// Gives it its name once it is on the disk, with mode and owner of the file that it replaces.
@@ -181,6 +199,32 @@ impl Drop for Partial {
         // Once published it has another name.
         let _ = fs::remove_file(&self.path);
     }
+}
+
+/// A file that leaves the page cache as it is read.
+struct ReadOnce {
+    file: File,
+    read_bytes: u64,
+    evicted_bytes: u64,
+}
+
+impl Read for ReadOnce {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let count = self.file.read(buffer)?;
+        self.read_bytes += count as u64;
+        if self.read_bytes - self.evicted_bytes >= CACHED_BYTES_MAX as u64 {
+            self.evicted_bytes = self.read_bytes;
+            evict(&self.file, NonZeroU64::new(self.read_bytes));
+        }
+        Ok(count)
+    }
+}
+
+/// Drops the first `bytes` of a file from the page cache, or all of it. This is only a hint.
+#[cfg_attr(not(target_os = "linux"), expect(unused_variables))]
+fn evict(file: &File, bytes: Option<NonZeroU64>) {
+    #[cfg(target_os = "linux")]
+    let _ = rustix::fs::fadvise(file, 0, bytes, rustix::fs::Advice::DontNeed);
 }
 
 /// Opens what a command reads: a file, a pipe, or standard input for `-`.
@@ -223,6 +267,18 @@ mod tests {
         write(&path, b"two").unwrap();
         assert_eq!((fs::read(&path).unwrap().as_slice(), mode(&path)), (&b"two"[..], 0o640));
         assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 1);
+    }
+
+    #[test]
+    fn a_file_that_leaves_the_page_cache_reads_back_whole() {
+        let folder = tempfile::tempdir().unwrap();
+        let (mut partial, mut read) = (Partial::create(&folder.path().join("file")).unwrap(), Vec::new());
+        let pieces = [vec![1; CACHED_BYTES_MAX - 1], vec![2; 5], vec![3; 4097]];
+        for piece in &pieces {
+            partial.write(piece).unwrap();
+        }
+        partial.reread().unwrap().read_to_end(&mut read).unwrap();
+        assert!(read == pieces.concat());
     }
 
     #[test]

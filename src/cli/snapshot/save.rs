@@ -1,6 +1,6 @@
 //! `kuberaft snapshot save`.
 
-use std::fs::{self, File};
+use std::fs;
 use std::io::{BufReader, IsTerminal, stderr};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -10,7 +10,7 @@ use http_body_util::BodyExt;
 
 use super::super::CliError;
 use super::super::client::{ClientFlags, block_on, unless_interrupted};
-use super::super::file::{Destination, failed};
+use super::super::file::{Destination, Partial, failed};
 use super::super::output::Output;
 use super::super::progress::{self, ProgressUnit};
 use super::keyring::{KeyFlags, Keyring, Sealer};
@@ -132,7 +132,7 @@ async fn finish(
         SnapshotSink::Streams(stream) => stream.finish()?,
         SnapshotSink::Uploads(upload) => upload.finish().await?,
         SnapshotSink::Replaces(partial) => {
-            let (about, totals) = verify(&partial.path, keyring)
+            let (about, totals) = verify(&partial, keyring)
                 .map_err(|error| CliError::Failed(format!("the snapshot {error}; nothing was saved")))?;
             let target = named(&about);
             let Destination::Regular(place) = Destination::of(&target)? else {
@@ -244,8 +244,8 @@ async fn receive(
 }
 
 /// Reads a snapshot to its end.
-fn verify(path: &Path, keyring: &Keyring) -> Result<(About, Totals), FileError> {
-    let file = File::open(path).and_then(|file| keyring.open(file)).map_err(FileError::Io)?;
+fn verify(partial: &Partial, keyring: &Keyring) -> Result<(About, Totals), FileError> {
+    let file = partial.reread().and_then(|file| keyring.open(file)).map_err(FileError::Io)?;
     read(BufReader::with_capacity(1 << 20, file), |reader| {
         while reader.next_chunk()?.is_some() {}
         Ok(())
