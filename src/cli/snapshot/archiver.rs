@@ -95,6 +95,8 @@ struct Archiver<'a> {
     keyring: Keyring,
     metrics: Arc<ArchiveMetrics>,
     endpoints: Vec<Endpoint>,
+    /// The member whose stream is being read.
+    following: Option<Endpoint>,
     archive: Option<Archive>,
     /// Members in a row that no longer had the next entry.
     gap_attempts: usize,
@@ -123,12 +125,13 @@ pub(in crate::cli) fn archive(flags: &ArchiveFlags) -> Result<(), CliError> {
             keyring,
             metrics,
             endpoints,
+            following: None,
             archive: None,
             gap_attempts: 0,
             report: None,
         };
         match unless_interrupted(archiver.run()).await {
-            Err(CliError::Interrupted(_)) => unless_interrupted(archiver.upload()).await,
+            Err(CliError::Interrupted(_)) => unless_interrupted(archiver.finish()).await,
             ended => ended,
         }
     })
@@ -140,6 +143,7 @@ impl Archiver<'_> {
         for endpoint in self.endpoints.clone().iter().cycle() {
             let before = self.metrics.archived_through();
             let Err(error) = self.follow(endpoint).await;
+            self.following = None;
             // What was received is saved although its source has failed: the whole cluster may be gone.
             let uploaded = self.upload().await;
             self.metrics.count_error();
@@ -154,6 +158,32 @@ impl Archiver<'_> {
                 }
             }
             sleep(RETRY_PAUSE).await;
+        }
+        Ok(())
+    }
+
+    /// Uploads what was received, and what the member has applied but not streamed yet.
+    async fn finish(&mut self) -> Result<(), CliError> {
+        if let Some(endpoint) = self.following.take() {
+            let late = || Err(CliError::Failed(format!("no response within {SILENCE:?}")));
+            if let Err(error) = timeout(SILENCE, self.catch_up(&endpoint)).await.unwrap_or_else(|_| late()) {
+                note!("warning: the latest writes may be missing from the archive: {endpoint}: {error}");
+            }
+        }
+        self.upload().await
+    }
+
+    async fn catch_up(&mut self, endpoint: &Endpoint) -> Result<(), CliError> {
+        let mut stream = PageStream::open(self.flags, endpoint, None).await.map_err(CliError::Failed)?;
+        let end = stream.next().await.map_err(CliError::Failed)?.0.first;
+        let from = self.archive.as_ref().map(|archive| archive.next);
+        let mut stream = PageStream::open(self.flags, endpoint, from).await.map_err(CliError::Failed)?;
+        while self.archive.as_ref().is_some_and(|archive| archive.next < end) {
+            if self.archive.as_ref().is_some_and(|archive| archive.pages.len() >= OBJECT_BYTES) {
+                self.upload().await?;
+            }
+            let (head, page) = stream.next().await.map_err(CliError::Failed)?;
+            self.take(head, &page).await?;
         }
         Ok(())
     }
@@ -173,6 +203,7 @@ impl Archiver<'_> {
         }
         let from = self.archive.as_ref().map(|archive| archive.next);
         let mut stream = PageStream::open(self.flags, endpoint, from).await.map_err(failed)?;
+        self.following = Some(endpoint.clone());
         loop {
             // While the store is away, no more is fetched than one object.
             if self.archive.as_ref().is_some_and(|archive| {

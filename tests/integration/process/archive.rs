@@ -4,6 +4,7 @@ use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use rustix::process::Signal;
 use serde_json::{Value, json};
 
 use crate::harness::{Cluster, Folder, Process, Random, fail, program, run, succeed, until};
@@ -112,6 +113,20 @@ fn every_revision_of_a_cluster_under_faults_is_restored_as_it_was() {
     for list in [["user", "list"], ["export", "leased-"]] {
         assert_eq!(restored.command(&list).stdout, cluster.command(&list).stdout);
     }
+}
+
+#[test]
+fn an_archiver_that_is_stopped_uploads_the_writes_that_it_has_not_received_yet() {
+    let cluster = Cluster::start(1);
+    let archiver = archiver(&cluster, &[]);
+    archived(&cluster, 1, &[]);
+    // More than the sockets can hold waits for the archiver when it gets the signal.
+    archiver.signal(Signal::STOP);
+    cluster.insist(&["bench", "--requests=40", "--clients=1", "--value-bytes=512KiB", "--warmup=0s"], &[]);
+    archiver.signal(Signal::TERM);
+    archiver.signal(Signal::CONT);
+    assert!(archiver.output().status.success());
+    assert_eq!(restore(cluster.directory.path(), "restored", &[])["revision"], revision(&cluster));
 }
 
 #[test]
