@@ -5,8 +5,9 @@
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
+use std::fs::File;
 use std::io::ErrorKind;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Args, Command, Subcommand};
@@ -143,13 +144,22 @@ impl ContextFile {
         toml::from_str(&text).map_err(|error| CliError::Usage(format!("{}: {error}", path.display())))
     }
 
-    fn write(&self) -> Result<(), CliError> {
-        let failed = |why: String| CliError::Failed(format!("cannot save the contexts: {why}"));
-        let path = Self::path().ok_or_else(|| failed("neither HOME nor XDG_CONFIG_HOME is set".into()))?;
-        let text = toml::to_string(self).map_err(|error| failed(error.to_string()))?;
+    /// Returns the file's path, and its directory, which keeps other writers waiting while it is open.
+    fn lock() -> Result<(PathBuf, File), CliError> {
+        let no_home = "cannot save the contexts: neither HOME nor XDG_CONFIG_HOME is set";
+        let path = Self::path().ok_or_else(|| CliError::Failed(no_home.into()))?;
         let directory = path.parent().unwrap_or(&path);
-        std::fs::create_dir_all(directory).map_err(|error| file::failed("create", directory, &error))?;
-        file::write(&path, text.as_bytes())
+        let lock = std::fs::create_dir_all(directory).and_then(|()| File::open(directory));
+        let lock = lock.map_err(|error| file::failed("create", directory, &error))?;
+        // Some network file systems cannot lock a directory. Each write still replaces the file as a whole.
+        let _ = lock.lock();
+        Ok((path, lock))
+    }
+
+    fn write(&self, path: &Path) -> Result<(), CliError> {
+        let text = toml::to_string(self)
+            .map_err(|error| CliError::Failed(format!("cannot save the contexts: {error}")))?;
+        file::write(path, text.as_bytes())
     }
 
     fn get(&self, name: &str) -> Result<&ConnectionSettings, CliError> {
@@ -173,6 +183,7 @@ impl ContextFile {
 }
 
 pub(super) fn run(command: ContextCommand) -> Result<(), CliError> {
+    let locked = (!matches!(command, ContextCommand::List(_))).then(ContextFile::lock).transpose()?;
     let mut file = ContextFile::read()?;
     if let Some(current) = file.current.as_ref().filter(|name| !file.contexts.contains_key(*name)) {
         note!(
@@ -204,7 +215,9 @@ pub(super) fn run(command: ContextCommand) -> Result<(), CliError> {
             format!("deleted context {name}")
         }
     };
-    file.write()?;
+    if let Some((path, _lock)) = locked {
+        file.write(&path)?;
+    }
     print::text(&format!("{done}\n"))
 }
 

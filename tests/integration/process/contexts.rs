@@ -59,3 +59,15 @@ fn a_context_chooses_the_cluster_and_never_mixes_with_another_choice() {
     check("get k --endpoints HERE", 0, "found");
     check("version", 0, &run(home, "--version").1);
 }
+
+#[test]
+fn contexts_that_are_saved_at_the_same_time_are_all_kept() {
+    let home = tempfile::tempdir().unwrap();
+    std::thread::scope(|scope| {
+        for number in 0..16 {
+            let (home, line) = (home.path(), format!("context set c{number} --endpoints 127.0.0.1:1"));
+            scope.spawn(move || assert_eq!(run(home, &line).0, 0));
+        }
+    });
+    assert_eq!(run(home.path(), "context list").1.lines().count(), 16);
+}
