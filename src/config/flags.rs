@@ -345,14 +345,14 @@ pub struct Flags {
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u16).range(1..=256), help_heading = "Process")]
     pub(super) worker_threads: Option<u16>,
 
-    /// By how much a busy user or connection may raise the commit latency of the others' small writes
+    /// How far above its minimum a busy user or connection may raise the commit latency of the others' small writes
     ///
     /// A higher value gives the busy one more throughput while others write.
     #[arg(
         long,
         value_name = "PERCENT",
-        default_value_t = 10,
-        value_parser = clap::value_parser!(u16).range(5..=10_000),
+        default_value_t = 100,
+        value_parser = clap::value_parser!(u16).range(10..=10_000),
         hide_short_help = true,
         help_heading = "Process"
     )]

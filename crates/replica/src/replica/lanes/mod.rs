@@ -10,7 +10,7 @@
 //! ```
 //!
 //! - A window holds as much as keeps its lane's latency within some slack, whatever the speed of disks and links (`window.rs`).
-//!   The slack of the bulk lane is 50 ms. That of the small lane is a part of its latency without a queue.
+//!   The slack of the bulk lane is 50 ms. That of the small lane is in proportion to its latency without a queue.
 //! - Sources share a window by deficit round robin.
 //! - In the small lane, a source is exempt from the window while it is alone, or light: it has recently stayed within its allowance.
 //! - A narrow window does not help a source that has to queue itself. So each source may have a share in flight in any case,
@@ -87,7 +87,7 @@ impl Default for LaneLimits {
             overhead_bytes: 1 << 10,
             allowance_bytes: 16 << 10,
             bulk_window_bytes_min: 2 << 20,
-            slack_percent: 10,
+            slack_percent: 100,
         }
     }
 }
@@ -144,9 +144,12 @@ struct Lane {
     deadlines: BTreeSet<(Instant, u64, u64)>,
     waiting_cost: usize,
     in_flight: usize,
-    /// The part of it that comes from light sources.
-    light_in_flight: usize,
     writes_in_flight: usize,
+    /// The parts of both that do not come from light sources.
+    heavy_in_flight: usize,
+    heavy_writes_in_flight: usize,
+    /// When a write was last admitted that the smallest window would have kept out.
+    crowded_at: Option<Instant>,
 }
 
 /// The writes that wait for admission, and the windows of those in flight.
@@ -248,10 +251,11 @@ impl Lanes {
         for (number, lane) in self.by_size.iter_mut().enumerate() {
             // Writes are indivisible, so a window counts as full once one waits. Otherwise it could not grow by less than a write.
             let in_flight = lane.in_flight.max(if lane.round.is_empty() { 0 } else { lane.window.size() });
-            let is_drained = lane.is_drained();
+            let mut is_drained = true;
             let (mut cost, mut count, mut latencies) = (0, 0, Duration::ZERO);
             for ticket in tickets.iter().filter(|ticket| ticket.lane == Some(number)) {
                 lane.release(ticket);
+                is_drained &= lane.crowded_at.is_none_or(|at| at < ticket.admitted_at);
                 (cost, count) = (cost + ticket.cost, count + 1);
                 latencies += now.since(ticket.admitted_at);
             }
@@ -306,8 +310,10 @@ impl Lane {
             deadlines: BTreeSet::new(),
             waiting_cost: 0,
             in_flight: 0,
-            light_in_flight: 0,
             writes_in_flight: 0,
+            heavy_in_flight: 0,
+            heavy_writes_in_flight: 0,
+            crowded_at: None,
         }
     }
 
@@ -315,10 +321,11 @@ impl Lane {
         self.writes_in_flight < ALWAYS_IN_FLIGHT || self.in_flight + cost <= self.window.size()
     }
 
-    /// Whether about as little is in flight as the smallest window would admit.
-    fn is_drained(&self) -> bool {
-        let smallest = self.window.size_min().max(self.share * self.round.len());
-        self.writes_in_flight <= ALWAYS_IN_FLIGHT || self.in_flight - self.light_in_flight <= smallest * 3 / 2
+    /// Whether clearly more is in flight than the shares and the smallest window would admit.
+    fn is_crowded(&self) -> bool {
+        let smallest = (self.window.size_min() * 3 / 2).max(self.share * (self.round.len() + 1));
+        self.heavy_writes_in_flight > ALWAYS_IN_FLIGHT.max(self.round.len() + 1)
+            && self.heavy_in_flight > smallest
     }
 
     /// A waiting source that may send regardless of the window.
@@ -369,15 +376,24 @@ impl Lane {
         let Waiting { proposal, cost, is_light, arrived_at } = write;
         self.sources.entry(source).or_default().in_flight += cost;
         self.in_flight += cost;
-        self.light_in_flight += if is_light { cost } else { 0 };
         self.writes_in_flight += 1;
+        if !is_light {
+            self.heavy_in_flight += cost;
+            self.heavy_writes_in_flight += 1;
+        }
+        if self.is_crowded() {
+            self.crowded_at = Some(now);
+        }
         (proposal, Ticket { lane: Some(number), source, cost, is_light, arrived_at, admitted_at: now })
     }
 
     fn release(&mut self, ticket: &Ticket) {
         self.in_flight -= ticket.cost;
-        self.light_in_flight -= if ticket.is_light { ticket.cost } else { 0 };
         self.writes_in_flight -= 1;
+        if !ticket.is_light {
+            self.heavy_in_flight -= ticket.cost;
+            self.heavy_writes_in_flight -= 1;
+        }
         let queue =
             self.sources.get_mut(&ticket.source).expect("a source with a write in flight has a queue");
         queue.in_flight -= ticket.cost;

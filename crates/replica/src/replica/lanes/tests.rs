@@ -72,7 +72,8 @@ fn run_in_batches(limits: LaneLimits, flush_micros: u64, clients: &[usize]) -> V
         }
         lanes.admit(now, |_, ticket| batch.push(ticket));
         now.0 += flush_micros / 2 + random.below(flush_micros) + 10 * batch.len() as u64;
-        lanes.finish(now, &batch, true);
+        // Apply takes a large batch in several jobs.
+        batch.chunks(4).for_each(|job| lanes.finish(now, job, true));
         for ticket in batch {
             let at = usize::try_from(ticket.source).unwrap();
             if now.0 > 4_000_000 {
@@ -98,17 +99,18 @@ fn a_batch_that_fills_the_window_does_not_keep_it_wide() {
 
 #[test]
 fn a_busy_source_gets_its_slack_on_a_slow_disk_with_jitter() {
-    // With a flush of 5 ms, each percent of slack pays for five writes in a batch.
-    for (slack_percent, writes_per_second) in [(10, 6_000), (100, 40_000)] {
+    // The log could take 66,000 writes a second, with all clients in each batch.
+    for (slack_percent, writes_per_second) in [(100, 20_000), (300, 50_000)] {
         let served =
             run_in_batches(LaneLimits { slack_percent, ..LaneLimits::default() }, 5_000, &[1_000, 1]);
+        assert!(served[1].1 < 5_000 * u64::from(100 + slack_percent) / 100, "{slack_percent} %: {served:?}");
         assert!(served[0].0 > writes_per_second, "{slack_percent} %: {served:?}");
     }
 }
 
 #[test]
 fn two_busy_sources_keep_the_log_busy() {
-    let served = run_in_batches(LaneLimits::default(), 300, &[1_000, 500]);
+    let served = run_in_batches(LaneLimits::default(), 300, &[2_000, 1_000]);
     assert!(served[0].0 + served[1].0 > 85_000 && served[0].0.abs_diff(served[1].0) < 5_000, "{served:?}");
 }
 
@@ -126,6 +128,13 @@ fn a_light_source_does_not_queue_behind_a_thousand_busy_clients() {
     let (alone, shared) = (run(1_000, &[light]), run(1_000, &[light, Clients { count: 1_000, bytes: 128 }]));
     assert!(shared[0].longest_micros < 3 * alone[0].longest_micros, "{alone:?} {shared:?}");
     assert!(shared[0].bytes + shared[1].bytes > 8_500_000, "the log stays busy: {shared:?}");
+}
+
+#[test]
+fn a_source_of_the_largest_small_writes_keeps_the_log_busy_next_to_a_light_one() {
+    let served =
+        run(10_000, &[Clients { count: 200, bytes: SMALL_REQUEST_BYTES }, Clients { count: 4, bytes: 128 }]);
+    assert!(served[0].bytes > 60_000_000 && served[1].longest_micros < 30_000, "{served:?}");
 }
 
 #[test]
@@ -164,7 +173,7 @@ fn every_write_is_admitted_or_expires_exactly_once_and_no_room_is_lost() {
             overhead_bytes: 5,
             allowance_bytes: 60,
             bulk_window_bytes_min: 200,
-            slack_percent: 10,
+            slack_percent: 100,
         };
         let (mut lanes, mut tickets, mut open) = (Lanes::new(limits, 2_000), Vec::new(), BTreeSet::new());
         let mut now = Instant(0);
