@@ -410,11 +410,11 @@ fn io_threads_grow_with_the_cores_that_a_node_is_meant_to_use() {
 }
 
 #[test]
-fn the_fairness_slack_has_the_default_of_the_library_and_is_never_zero() {
+fn the_fairness_slack_can_be_set_and_is_never_zero() {
     let slack = |args: &[&str]| {
         let loaded = Config::load_all(args.iter().map(Into::into).collect(), |_| None);
         loaded.ok().map(|(_, further)| further.fairness_slack_percent)
     };
-    assert_eq!(slack(&[]), Some(crate::server::RunOptions::default().fairness_slack_percent));
+    assert_eq!(slack(&[]), Some(100));
     assert_eq!([slack(&["--fairness-slack=200"]), slack(&["--fairness-slack=0"])], [Some(200), None]);
 }
