@@ -6,11 +6,15 @@
 
 use std::collections::BTreeSet;
 
+use bytes::Bytes;
+
+use super::clients::ClientCall;
 use super::cluster::Cluster;
 use super::disk::Crash;
 use super::snapshots::RESERVE_BYTES;
+use crate::kv::Txn;
 use crate::random::Random;
-use crate::types::Instant;
+use crate::types::{Condition, Instant};
 
 /// Something that goes wrong.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -101,9 +105,11 @@ enum Remedy {
     EmptyDisk(usize),
     KeepReplies,
     Mute(usize),
-    RestartQuickly { leader: usize, node: usize },
+    CutOff { leader: usize, out: usize },
+    RestartQuickly { leader: usize, out: usize },
     Forsake { leader: usize, out: usize },
     StandAgain(usize),
+    WriteTo(usize),
     ClientsRest,
     Reunion,
 }
@@ -209,6 +215,13 @@ impl Faults {
         {
             return self.leave_behind(cluster, leader, random);
         }
+        if matches!(kind, FaultKind::Kill | FaultKind::OneWay)
+            && cluster.setup().raft.lease_reads
+            && cluster.is_led()
+            && random.chance(400)
+        {
+            return self.challenge_leader(cluster, kind == FaultKind::Kill, random);
+        }
         match kind {
             FaultKind::Kill => self.end(cluster, node, Crash::Killed, lasts),
             FaultKind::Stop => cluster.stop(node),
@@ -246,7 +259,10 @@ impl Faults {
                 self.later(cluster, lasts, Remedy::ClockRate(node));
             }
             FaultKind::Mute => self.mute(cluster, node, random),
-            FaultKind::QuickRestart => self.isolate_for_restart(cluster, node, random),
+            FaultKind::QuickRestart => {
+                let restarts = !cluster.setup().raft.lease_reads || random.chance(400);
+                self.challenge_leader(cluster, restarts, random);
+            }
             FaultKind::BitFlip => self.flip_bit(cluster, node, lasts),
             FaultKind::Partition | FaultKind::OneWay | FaultKind::SlowLink | FaultKind::Lossy => {
                 self.trouble_network(cluster, kind, node, lasts, random);
@@ -323,6 +339,10 @@ impl Faults {
         let (interval, takes) = (cluster.setup().checkpoint_interval, cluster.setup().checkpoint_micros);
         let rest = random.below(timeout);
         let reunion = rest + timeout * random.between(2, 5) + (interval + takes) * 2;
+        // Each client waits for its one write, so on their own they leave a tail that is too short.
+        for write in 0..random.below(12) {
+            self.later(cluster, write * 2000, Remedy::WriteTo(leader));
+        }
         self.later(cluster, rest, Remedy::ClientsRest);
         self.later(cluster, reunion, Remedy::Reunion);
         self.next_at = Instant(cluster.now().0 + reunion);
@@ -348,33 +368,34 @@ impl Faults {
         self.later(cluster, timeout * 5, Remedy::Mend);
     }
 
-    /// One that knows of no leader waits for votes; one that has promised the leader not to vote restarts or hears no
-    /// more of it, and is asked by the other. Nothing is written meanwhile, so that it would get the vote.
-    fn isolate_for_restart(&mut self, cluster: &mut Cluster, node: usize, random: &mut Random) {
+    /// A follower is cut off and asks for votes. The others have promised the leader not to vote; they restart, or hear no more
+    /// of it. Clients rest first, so that the candidate's log is up to date.
+    /// With leases, nothing else goes wrong until the promises are over.
+    fn challenge_leader(&mut self, cluster: &mut Cluster, restarts: bool, random: &mut Random) {
         let Some(leader) = cluster.leader() else { return };
-        let nodes = cluster.setup().nodes;
-        let out = (leader + 1 + random.index(nodes.max(2) - 1)) % nodes;
-        cluster.tell(|| format!("nothing gets from n{} to n{} and back", leader + 1, out + 1));
-        cluster.network.set_cut(leader, out, true);
-        cluster.network.set_cut(out, leader, true);
+        let mut followers = cluster.running_members(leader);
+        followers.retain(|node| *node != leader);
+        if followers.is_empty() {
+            return;
+        }
+        let (out, timeout) = (random.pick(&followers), election_timeout(cluster));
+        let rest = timeout / 2;
+        let wait = rest + random.between(timeout * 2, timeout * 3);
         cluster.run_clients(false);
-        let timeout = election_timeout(cluster);
-        let wait = random.between(timeout, timeout * 3);
-        let node = (0..nodes).find(|other| *other != leader && *other != out).unwrap_or(node);
-        let has_leases = cluster.setup().raft.lease_reads;
-        let remedy = if has_leases && random.chance(600) {
-            self.pace_apart(cluster, leader, wait + timeout * 2);
-            Remedy::Forsake { leader, out }
+        self.later(cluster, rest, Remedy::CutOff { leader, out });
+        if restarts {
+            self.later(cluster, wait, Remedy::RestartQuickly { leader, out });
         } else {
-            Remedy::RestartQuickly { leader, node }
-        };
-        self.later(cluster, wait, remedy);
-        if has_leases {
+            self.pace_apart(cluster, leader, wait + timeout * 2);
+            self.later(cluster, wait, Remedy::Forsake { leader, out });
+        }
+        if cluster.setup().raft.lease_reads {
             // It asks often, so that it asks as soon as a promise is forgotten or over.
             let gap = timeout / random.between(20, 60);
             for at in (0..timeout * 6 / 5).step_by(usize::try_from(gap.max(1)).unwrap_or(1)) {
                 self.later(cluster, wait + at, Remedy::StandAgain(out));
             }
+            self.next_at = Instant(cluster.now().0 + wait + timeout);
         }
         self.later(cluster, wait + timeout * 2, Remedy::Mend);
     }
@@ -460,16 +481,29 @@ impl Faults {
                 cluster.run_clients(true);
             }
             Remedy::StandAgain(node) => cluster.stand_again(node),
+            Remedy::WriteTo(node) => {
+                let delete = Txn::delete(Bytes::from_static(b"absent"), Condition::Always);
+                cluster.ask(node, ClientCall::Write(delete.into()));
+            }
             Remedy::ClientsRest => cluster.run_clients(false),
             Remedy::Reunion => {
                 cluster.tell(|| "the network is whole again, and clients continue".to_owned());
                 cluster.network.mend();
                 cluster.run_clients(true);
             }
-            Remedy::RestartQuickly { leader, node } => {
-                cluster.network.set_cut(leader, node, true);
-                cluster.crash(node, Crash::Killed, "told to");
-                cluster.restart(node);
+            Remedy::CutOff { leader, out } => {
+                cluster.tell(|| format!("nothing gets from n{} to n{} and back", leader + 1, out + 1));
+                cluster.network.set_cut(leader, out, true);
+                cluster.network.set_cut(out, leader, true);
+            }
+            Remedy::RestartQuickly { leader, out } => {
+                for node in cluster.running_members(leader) {
+                    if node != leader && node != out {
+                        cluster.network.set_cut(leader, node, true);
+                        cluster.crash(node, Crash::Killed, "told to");
+                        cluster.restart(node);
+                    }
+                }
                 cluster.run_clients(true);
             }
         }

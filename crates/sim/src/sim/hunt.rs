@@ -79,6 +79,7 @@ mod tests {
             Plant::WipedDiskSameId,
             Plant::ForgetOutcomes,
             Plant::SnapshotDropsConfiguration,
+            Plant::VoteAtOnceWithLeases,
             Plant::LastOpUnchecked,
             Plant::CompareSeesOwnWrites,
             Plant::CountIgnoresSweep,
@@ -107,7 +108,7 @@ mod tests {
                 without: BTreeSet::new(),
                 planted,
             };
-            // The rarest takes 70 seeds on average: with 1,000, a change of the random choices hides none of them.
+            // The rarest takes 120 seeds on average: with 1,000, a change of the random choices hides none of them.
             let caught = hunt(0, 1_000, 2, plan);
             assert!(caught.failure.is_some(), "{planted:?} is not caught");
         }
