@@ -4,7 +4,6 @@
 use std::ffi::OsString;
 use std::fs::{self, File, OpenOptions, Permissions};
 use std::io::{self, IsTerminal, Read, Write, stdin, stdout};
-use std::num::NonZeroU64;
 use std::os::unix::fs::{FileTypeExt, MetadataExt, OpenOptionsExt, PermissionsExt, fchown};
 use std::path::{Path, PathBuf};
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -167,7 +166,7 @@ impl Partial {
         if self.unflushed_bytes >= CACHED_BYTES_MAX {
             self.unflushed_bytes = 0;
             self.file.sync_data().map_err(|error| failed("flush", &self.path, &error))?;
-            evict(&self.file, None);
+            crate::storage::files::File::forget_cached(&self.file);
         }
         Ok(())
     }
@@ -214,17 +213,10 @@ impl Read for ReadOnce {
         self.read_bytes += count as u64;
         if self.read_bytes - self.evicted_bytes >= CACHED_BYTES_MAX as u64 {
             self.evicted_bytes = self.read_bytes;
-            evict(&self.file, NonZeroU64::new(self.read_bytes));
+            crate::storage::files::File::forget_cached_before(&self.file, self.read_bytes);
         }
         Ok(count)
     }
-}
-
-/// Drops the first `bytes` of a file from the page cache, or all of it. This is only a hint.
-#[cfg_attr(not(target_os = "linux"), expect(unused_variables))]
-fn evict(file: &File, bytes: Option<NonZeroU64>) {
-    #[cfg(target_os = "linux")]
-    let _ = rustix::fs::fadvise(file, 0, bytes, rustix::fs::Advice::DontNeed);
 }
 
 /// Opens what a command reads: a file, a pipe, or standard input for `-`.

@@ -82,6 +82,7 @@ pub(super) fn run<F: Files, S: StateStore>(
         size_bytes.set(log.wal().size_bytes());
         hand_out(&mut log, segments, &waiting);
         beat.waits();
+        log.wal().trim_cache();
     }
     Ok(())
 }

@@ -114,6 +114,9 @@ pub trait File: Send + Sync + 'static {
     /// Lets later reads come from the disk and not from memory, as far as the system does that. A hint.
     fn forget_cached(&self) {}
 
+    /// As [`File::forget_cached`], for the first `bytes` only. Pages that are not flushed stay.
+    fn forget_cached_before(&self, _bytes: u64) {}
+
     /// Frees up to [`FREED_BYTES`] at the end of a file whose removal is durable. False if closing it must free the rest.
     ///
     /// Other handles of the file see it shrink. A file that still has a name stays as it is.
@@ -204,6 +207,13 @@ impl File for fs::File {
     fn forget_cached(&self) {
         #[cfg(target_os = "linux")]
         let _ = rustix::fs::fadvise(self, 0, None, rustix::fs::Advice::DontNeed);
+    }
+
+    #[cfg(target_os = "linux")]
+    fn forget_cached_before(&self, bytes: u64) {
+        if let Some(bytes) = std::num::NonZeroU64::new(bytes) {
+            let _ = rustix::fs::fadvise(self, 0, Some(bytes), rustix::fs::Advice::DontNeed);
+        }
     }
 
     fn free_part(&self) -> bool {

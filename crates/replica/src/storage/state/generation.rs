@@ -29,6 +29,8 @@ const CHECKPOINT: &str = "checkpoint";
 
 /// At a start, at most this many threads read values and make rows of them.
 const LOADERS_MAX: usize = 8;
+/// A loader waits for the disk about half of the time.
+const LOADERS_PER_CORE: usize = 2;
 /// Each is this many batches ahead. A batch ends at either of the next two limits.
 const READ_AHEAD_BATCHES: usize = 4;
 const BATCH_RECORDS: usize = 1024;
@@ -156,6 +158,11 @@ impl Generation {
         self.database.flush()
     }
 
+    /// Evicts the flushed values from the page cache.
+    pub(super) fn forget_cached_values(&self) {
+        self.values.forget_cached_before(self.values.size_bytes());
+    }
+
     /// Makes what was written durable, and the directory itself.
     pub(super) fn seal(&mut self) -> Result<(), StorageError> {
         self.flush()?;
@@ -214,14 +221,17 @@ impl Generation {
         take: &mut dyn FnMut(Record),
     ) -> Result<BlockReader, StorageError> {
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
-        let count = if self.values.size_bytes() == 0 { 1 } else { cores.min(LOADERS_MAX) };
+        let count = if self.values.size_bytes() == 0 { 1 } else { LOADERS_MAX.min(cores * LOADERS_PER_CORE) };
         std::thread::scope(|scope| {
             let start = |_| {
                 let (batches_in, batches) = sync_channel::<Vec<Stored>>(READ_AHEAD_BATCHES);
                 let (loaded_in, loaded) = sync_channel(READ_AHEAD_BATCHES);
                 scope.spawn(move || {
                     let mut buffer = Vec::new();
-                    let mut load = |batch| loaded_in.send(self.values.resolve(batch, &mut buffer)).is_ok();
+                    let mut load = |batch| {
+                        let records = self.values.resolve(batch, &mut buffer);
+                        loaded_in.send(records.map(|records| (records, buffer.len() as u64))).is_ok()
+                    };
                     batches.into_iter().all(&mut load)
                 });
                 (batches_in, loaded)
@@ -243,8 +253,14 @@ impl Generation {
                 read
             });
             let mut batches = loaded.iter().cycle().map_while(|loader| loader.recv().ok());
-            let taken =
-                batches.try_for_each(|batch| batch.map(|batch| batch.into_iter().for_each(&mut *take)));
+            let mut loaded_bytes = 0;
+            let taken = batches.try_for_each(|batch| {
+                let (records, value_bytes) = batch?;
+                loaded_bytes += value_bytes;
+                self.values.forget_cached_before(loaded_bytes);
+                records.into_iter().for_each(&mut *take);
+                Ok(())
+            });
             drop(loaded);
             let read = reading.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))?;
             taken.map(|()| read)

@@ -197,6 +197,10 @@ impl StateStore for SledState {
         assert!(last.revision.main <= checkpoint.revision, "{last:?} is beyond {checkpoint:?}");
         let recorded = self.generation.commit(Recorded::new(&checkpoint, self.committed))?;
         self.committed = recorded.contents;
+        // A rewrite reads back what is committed while it runs.
+        if self.rewrite.is_none() {
+            self.generation.forget_cached_values();
+        }
         if !self.generation.separates_values && checkpoint.configuration.feature_level >= VALUE_FILES_LEVEL {
             self.generation.separates_values = allow_value_files(&self.meta)?;
         }
@@ -317,7 +321,9 @@ impl SledStaging {
     /// Makes what was written durable, without the directory.
     pub(super) fn flush(&mut self) -> Result<(), StorageError> {
         self.flushed_effort = self.effort();
-        self.generation_mut().flush()
+        self.generation_mut().flush()?;
+        self.generation().forget_cached_values();
+        Ok(())
     }
 }
 

@@ -4,6 +4,9 @@
 //! metadata, and the place and checksum of the value. The file is flushed before the checkpoint that records its length. What lies
 //! beyond that length was never committed, and is overwritten.
 //!
+//! All values are in memory anyway, so the file is evicted from the page cache as it is written and loaded. A second copy would
+//! double the node's footprint, and the kernel reuses a page faster than it provides a new one.
+//!
 //! Stub: 1 byte [`STUB`], 8 offset, 4 length, 4 CRC32C of the value, all little-endian; then the row's record with an empty value.
 
 use std::io::{self, ErrorKind};
@@ -217,6 +220,13 @@ impl<F: Files> ValueFile<F> {
         }
         (self.is_flushed, self.is_name_durable) = (true, true);
         Ok(())
+    }
+
+    /// Evicts the first `bytes` from the page cache, as far as they are flushed.
+    pub(super) fn forget_cached_before(&self, bytes: u64) {
+        if let Some(file) = &self.file {
+            file.forget_cached_before(bytes);
+        }
     }
 
     /// The whole records of consecutive items, whose values it reads at once into `buffer` and verifies.

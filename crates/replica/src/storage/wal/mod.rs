@@ -33,6 +33,7 @@
 //! clean although the disk never got it, and what was read is about to be promised.
 
 mod beginning;
+mod cache;
 mod format;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(super) mod fuzzing;

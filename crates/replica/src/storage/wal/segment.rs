@@ -34,6 +34,8 @@ pub(super) struct Segment<H> {
     pub(super) last_hard_state: HardState,
     /// The lowest entry from which one of its records truncates.
     pub(super) truncated_from: Option<LogIndex>,
+    /// How much of it was evicted from the page cache.
+    pub(super) evicted_bytes: u64,
 }
 
 impl<H> Segment<H> {
@@ -49,6 +51,7 @@ impl<H> Segment<H> {
             hard_state: header.hard_state,
             last_hard_state: header.hard_state,
             truncated_from: None,
+            evicted_bytes: 0,
         }
     }
 

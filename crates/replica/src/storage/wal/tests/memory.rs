@@ -40,6 +40,8 @@ pub(super) struct MemoryDisk {
     pub(super) bytes_max: Option<usize>,
     /// Everything done so far, oldest first.
     pub(super) journal: Vec<DiskOperation>,
+    /// The files that were evicted from the page cache, and up to where.
+    pub(super) evictions: Vec<(Content, u64)>,
     /// What happens when a segment that was made ready is about to be renamed.
     pub(super) before_taking: Option<Interruption>,
 }
@@ -173,6 +175,10 @@ impl File for MemoryFile {
         }
         disk.journal.push(DiskOperation::Sync(self.content.clone()));
         Ok(())
+    }
+
+    fn forget_cached_before(&self, bytes: u64) {
+        self.disk.lock().unwrap().evictions.push((self.content.clone(), bytes));
     }
 }
 

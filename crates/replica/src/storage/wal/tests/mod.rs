@@ -1,6 +1,7 @@
 //! What was flushed comes back, whatever the crash left behind it, and nothing else is taken for it.
 
 mod beginning;
+mod cache;
 mod crash;
 mod layout;
 mod memory;
