@@ -153,7 +153,21 @@ fn tenants_stay_apart_through_a_restart_a_snapshot_and_a_restore() {
         &format!("get a/1 --token-file={}", folder.join("token").display()),
         "signature is invalid",
     );
+    check_that_permissions_come_before_lost_revisions(&restored.nodes[0]);
     check_that_no_secret_was_written(&mut cluster, &token);
+}
+
+/// A transaction that writes, and reads `a/1` at a revision that the restore has skipped.
+fn check_that_permissions_come_before_lost_revisions(node: &Node) {
+    let read = json!({"request_range": {"key": "YS8x", "revision": 1_000_000}});
+    let body = json!({"success": [read, {"request_put": {"key": "YS8y"}}]}).to_string();
+    for (user, why) in [("ann:ann-sesame", "compacted"), ("bob:bob-sesame", "permission denied")] {
+        let head =
+            format!("POST /v3/kv/txn HTTP/1.0\r\nAuthorization: Basic {}", BASE64_STANDARD.encode(user));
+        let request = format!("{head}\r\nHost: 127.0.0.1\r\nContent-Length: {}\r\n\r\n{body}", body.len());
+        let response = String::from_utf8(exchange(&node.client, request.as_bytes())).unwrap();
+        assert!(response.contains(why), "{user}: {response}");
+    }
 }
 
 /// Searches the data directories, the logs, the audit log, a backup and a report.

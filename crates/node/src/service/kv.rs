@@ -53,10 +53,6 @@ impl Service {
                 return Box::pin(self.read_txn_as(permit, txn, Consistency::Linearizable, deadline)).await;
             }
             self.check_txn(txn)?;
-            if txn.reads_history() {
-                // Apply would read the state before the gap. Gaps are as old as the cluster, so checking here is enough.
-                Box::pin(self.fresh(Consistency::Linearizable, deadline)).await?.check_not_skipped(txn)?;
-            }
         }
         let level =
             if matches!(command.action, Action::Compact(_)) { AuditLevel::Admin } else { AuditLevel::Writes };
@@ -71,6 +67,17 @@ impl Service {
         if let Err(refusal) = self.judge_submission(permit, &submission) {
             let checked = Box::pin(self.catch_up_before(refusal, deadline)).await;
             let checked = checked.and_then(|()| self.judge_submission(permit, &submission));
+            checked.inspect_err(|error| {
+                self.note(permit, level, Subject::Submission(&submission), Err(error));
+            })?;
+        }
+        if let Work::Command(Command { action: Action::Txn(txn) | Action::TxnWithLease { txn, .. }, .. }) =
+            &submission.work
+            && txn.reads_history()
+        {
+            // Apply would read the state before the gap. Gaps are as old as the cluster, so checking here is enough.
+            let store = Box::pin(self.fresh(Consistency::Linearizable, deadline)).await;
+            let checked = store.and_then(|store| Ok(store.check_not_skipped(txn)?));
             checked.inspect_err(|error| {
                 self.note(permit, level, Subject::Submission(&submission), Err(error));
             })?;
