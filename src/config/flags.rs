@@ -351,7 +351,7 @@ pub struct Flags {
     #[arg(
         long,
         value_name = "PERCENT",
-        default_value_t = 100,
+        default_value_t = 50,
         value_parser = clap::value_parser!(u16).range(10..=10_000),
         hide_short_help = true,
         help_heading = "Process"

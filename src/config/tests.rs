@@ -415,6 +415,6 @@ fn the_fairness_slack_can_be_set_and_is_never_zero() {
         let loaded = Config::load_all(args.iter().map(Into::into).collect(), |_| None);
         loaded.ok().map(|(_, further)| further.fairness_slack_percent)
     };
-    assert_eq!(slack(&[]), Some(100));
+    assert_eq!(slack(&[]), Some(50));
     assert_eq!([slack(&["--fairness-slack=200"]), slack(&["--fairness-slack=0"])], [Some(200), None]);
 }

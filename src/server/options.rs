@@ -85,3 +85,15 @@ impl Default for RunOptions {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::LaneLimits;
+    use crate::config::Config;
+
+    #[test]
+    fn the_flag_and_the_library_have_the_same_default_slack() {
+        let (_, further) = Config::load_all(Vec::new(), |_| None).unwrap();
+        assert_eq!(further.fairness_slack_percent, LaneLimits::default().slack_percent);
+    }
+}

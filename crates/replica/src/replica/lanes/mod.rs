@@ -13,6 +13,8 @@
 //!   The slack of the bulk lane is 50 ms. That of the small lane is in proportion to its latency without a queue.
 //! - Sources share a window by deficit round robin.
 //! - In the small lane, a source is exempt from the window while it is alone, or light: it has recently stayed within its allowance.
+//! - A batch costs far more than a write in it. So while light writes come one at a time, the others join their batches and start
+//!   none of their own, as in anticipatory disk scheduling. The next light write then finds the log idle.
 //! - A narrow window does not help a source that has to queue itself. So each source may have a share in flight in any case,
 //!   which grows with the demand of the lightest one (`demand.rs`).
 //! - If the I/O threads are the bottleneck, the queue would form in front of them, where it cannot be reordered. So while small
@@ -43,6 +45,10 @@ const SMALLEST_PART: usize = 4;
 const SHARE_PART: usize = 3;
 /// This many writes fit into any window, so that one is replicated while the other is applied.
 const ALWAYS_IN_FLIGHT: usize = 2;
+/// A light source's next write is expected within this many target latencies. That covers a slow batch and the client's round trip.
+const ANTICIPATED_LATENCIES: u32 = 3;
+/// The limit of that wait. Slower batches mostly spend their time on the network, where they can overlap.
+const ANTICIPATION_MAX: Duration = Duration::from_millis(10);
 const SMALL: usize = 0;
 const BULK: usize = 1;
 
@@ -87,7 +93,7 @@ impl Default for LaneLimits {
             overhead_bytes: 1 << 10,
             allowance_bytes: 16 << 10,
             bulk_window_bytes_min: 2 << 20,
-            slack_percent: 100,
+            slack_percent: 50,
         }
     }
 }
@@ -150,6 +156,8 @@ struct Lane {
     heavy_writes_in_flight: usize,
     /// When a write was last admitted that the smallest window would have kept out.
     crowded_at: Option<Instant>,
+    /// When the last light write was admitted, unless it met another one in flight: those keep the log busy anyway.
+    light_at: Option<Instant>,
 }
 
 /// The writes that wait for admission, and the windows of those in flight.
@@ -162,6 +170,7 @@ pub(super) struct Lanes {
     /// Of the small lane.
     demands: Demands,
     next_place: u64,
+    resumes_at: Option<Instant>,
 }
 
 impl Lanes {
@@ -169,7 +178,7 @@ impl Lanes {
         let small = Window::new(limits.allowance_bytes / SMALLEST_PART, Slack::Percent(limits.slack_percent));
         let bulk = Window::new(limits.bulk_window_bytes_min, Slack::Fixed(BULK_SLACK));
         let by_size = [small, bulk].map(Lane::new);
-        Self { limits, waiting_max, by_size, demands: Demands::default(), next_place: 0 }
+        Self { limits, waiting_max, by_size, demands: Demands::default(), next_place: 0, resumes_at: None }
     }
 
     /// Admits a write, queues it or refuses it.
@@ -199,7 +208,8 @@ impl Lanes {
             && self.demands.note(now, source, demand) <= self.limits.allowance_bytes * allowances;
         let is_exempt = is_light || (number == SMALL && !self.demands.is_shared());
         let write = Waiting { proposal, cost, is_light, arrived_at: now };
-        if !waits && (is_exempt || in_flight < lane.share || (lane.round.is_empty() && lane.has_room(cost))) {
+        let fits = || in_flight < lane.share || (lane.round.is_empty() && lane.has_room(cost));
+        if !waits && (is_exempt || (fits() && !lane.awaits_light(now))) {
             let (proposal, ticket) = lane.launch(number, now, source, write);
             return Arrival::Admitted(proposal, ticket);
         }
@@ -227,12 +237,22 @@ impl Lanes {
             if is_shared && !self.by_size[SMALL].round.is_empty() { self.share() } else { 0 };
         for (number, lane) in self.by_size.iter_mut().enumerate() {
             let is_limited = is_shared || number == BULK;
+            if is_limited && lane.awaits_light(now) {
+                continue;
+            }
             while let Some(source) = lane.below_share().or_else(|| lane.next_in_turn(is_limited)) {
                 let write = lane.take(source, None);
                 let (proposal, ticket) = lane.launch(number, now, source, write);
                 admitted(proposal, ticket);
             }
         }
+        let small = &self.by_size[SMALL];
+        self.resumes_at = small.anticipation_end().filter(|end| now < *end && !small.round.is_empty());
+    }
+
+    /// When to call [`Lanes::admit`] again if nothing else happens.
+    pub(super) fn resumes_at(&self) -> Option<Instant> {
+        self.resumes_at
     }
 
     /// What each source may have in flight in the small lane, whatever the window.
@@ -314,11 +334,22 @@ impl Lane {
             heavy_in_flight: 0,
             heavy_writes_in_flight: 0,
             crowded_at: None,
+            light_at: None,
         }
     }
 
     fn has_room(&self, cost: usize) -> bool {
         self.writes_in_flight < ALWAYS_IN_FLIGHT || self.in_flight + cost <= self.window.size()
+    }
+
+    /// Until when a light source's next write is expected.
+    fn anticipation_end(&self) -> Option<Instant> {
+        Some(self.light_at?.after((self.window.latency()? * ANTICIPATED_LATENCIES).min(ANTICIPATION_MAX)))
+    }
+
+    /// Whether other writes wait for that. They go along with one that is admitted at `now`.
+    fn awaits_light(&self, now: Instant) -> bool {
+        self.light_at != Some(now) && self.anticipation_end().is_some_and(|end| now < end)
     }
 
     /// Whether clearly more is in flight than the shares and the smallest window would admit.
@@ -377,7 +408,9 @@ impl Lane {
         self.sources.entry(source).or_default().in_flight += cost;
         self.in_flight += cost;
         self.writes_in_flight += 1;
-        if !is_light {
+        if is_light {
+            self.light_at = (self.writes_in_flight == self.heavy_writes_in_flight + 1).then_some(now);
+        } else {
             self.heavy_in_flight += cost;
             self.heavy_writes_in_flight += 1;
         }

@@ -108,6 +108,41 @@ fn a_busy_source_gets_its_slack_on_a_slow_disk_with_jitter() {
     }
 }
 
+/// One turn at `micros`: so many writes arrive from each source. Returns all that are admitted.
+fn turn(lanes: &mut Lanes, micros: u64, arrivals: &[usize]) -> Vec<Ticket> {
+    let mut tickets = Vec::new();
+    for source in (0..).zip(arrivals).flat_map(|(source, count)| vec![source; *count]) {
+        let arrival = lanes.arrive(Instant(micros), WriteSource::Client(source), write(0, 128, u64::MAX));
+        if let Arrival::Admitted(_, ticket) = arrival {
+            tickets.push(ticket);
+        }
+    }
+    lanes.admit(Instant(micros), |_, ticket| tickets.push(ticket));
+    tickets
+}
+
+#[test]
+fn busy_writes_join_the_batches_of_a_light_source_and_resume_when_it_stays_away() {
+    // The wait is in proportion to the latency of a batch, up to a limit.
+    for (latency, wait) in [(1_000, 4_500), (5_000, 10_000)] {
+        let mut lanes = Lanes::new(LaneLimits::default(), usize::MAX);
+        let first = turn(&mut lanes, 0, &[1, 1_000]);
+        lanes.finish(Instant(latency), &first, true);
+        let mut now = latency;
+        for _ in 0..2 {
+            let batch = turn(&mut lanes, now, &[1]);
+            assert!(batch.len() > 3 && batch[0].source == 0, "{batch:?}");
+            assert_eq!(lanes.resumes_at(), Some(Instant(now + wait)));
+            lanes.finish(Instant(now + latency), &batch, true);
+            assert!(turn(&mut lanes, now + latency, &[0, 5]).is_empty());
+            now += wait - 1;
+        }
+        assert!(turn(&mut lanes, now, &[]).is_empty());
+        assert!(!turn(&mut lanes, now + 1, &[]).is_empty());
+        assert_eq!(lanes.resumes_at(), None);
+    }
+}
+
 #[test]
 fn two_busy_sources_keep_the_log_busy() {
     let served = run_in_batches(LaneLimits::default(), 300, &[2_000, 1_000]);
@@ -196,7 +231,11 @@ fn every_write_is_admitted_or_expires_exactly_once_and_no_room_is_lost() {
                 tickets.push(ticket);
             });
             assert_eq!(lanes.len(), open.len());
-            assert!(open.is_empty() || !tickets.is_empty(), "writes wait for nothing, seed {seed}");
+            let resumes = lanes.resumes_at().is_some_and(|at| now < at && at <= now.after(ANTICIPATION_MAX));
+            assert!(
+                open.is_empty() || !tickets.is_empty() || resumes,
+                "writes wait for nothing, seed {seed}"
+            );
         }
         while lanes.take_expired(Instant(u64::MAX)).is_some() {}
         lanes.finish(now, &tickets, true);

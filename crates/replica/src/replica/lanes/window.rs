@@ -73,13 +73,21 @@ impl Window {
         self.size = usize::try_from(size).unwrap_or(usize::MAX).max(self.size_min);
     }
 
+    /// The mean latency that the window aims at, once the baseline is known.
+    pub(super) fn latency(&self) -> Option<Duration> {
+        self.baseline.map(|baseline| self.with_slack(baseline))
+    }
+
     /// `None` if the lane must drain first.
     fn target(&self, now: Instant) -> Option<Duration> {
         let baseline = self.baseline?;
-        let target = match self.slack {
+        (now.since(self.drained_at) < baseline * PROBE_AFTER).then(|| self.with_slack(baseline))
+    }
+
+    fn with_slack(&self, baseline: Duration) -> Duration {
+        match self.slack {
             Slack::Fixed(slack) => baseline + slack,
             Slack::Percent(percent) => baseline + baseline * percent.into() / 100,
-        };
-        (now.since(self.drained_at) < baseline * PROBE_AFTER).then_some(target)
+        }
     }
 }

@@ -308,7 +308,8 @@ impl<W: Waiters> Dispatcher<W> {
     #[must_use]
     pub fn next_deadline(&self) -> Instant {
         let deadline = self.core.raft().next_deadline();
-        let deadline = self.lanes.next_deadline().map_or(deadline, |expiry| expiry.min(deadline));
+        let resumes_at = self.lanes.resumes_at().filter(|_| self.has_credit());
+        let deadline = self.lanes.next_deadline().into_iter().chain(resumes_at).fold(deadline, Instant::min);
         self.stopping.map_or(deadline, |since| deadline.min(since.after(DRAIN_TIMEOUT)))
     }
 
