@@ -108,7 +108,7 @@ mod tests {
                 without: BTreeSet::new(),
                 planted,
             };
-            // The rarest takes 120 seeds on average: with 1,000, a change of the random choices hides none of them.
+            // The rarest take 100 to 200 seeds on average, so a change of the random choices seldom hides one from 1,000.
             let caught = hunt(0, 1_000, 2, plan);
             assert!(caught.failure.is_some(), "{planted:?} is not caught");
         }

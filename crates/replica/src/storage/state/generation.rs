@@ -29,9 +29,9 @@ const CHECKPOINT: &str = "checkpoint";
 
 /// At a start, at most this many threads read values and make rows of them.
 const LOADERS_MAX: usize = 8;
-/// A loader waits for the disk about half of the time.
+/// More than one, because a loader also waits for the disk and for page faults.
 const LOADERS_PER_CORE: usize = 2;
-/// Each is this many batches ahead. A batch ends at either of the next two limits.
+/// Each loader is this many batches ahead. A batch ends at either of the next two limits.
 const READ_AHEAD_BATCHES: usize = 4;
 const BATCH_RECORDS: usize = 1024;
 const BATCH_VALUE_BYTES: u64 = 512 << 10;

@@ -59,8 +59,8 @@ pub enum FaultKind {
     LostReplies,
     /// Nothing gets out of the leader any more, and what it hears is late.
     Mute,
-    /// A follower restarts at once, or hears no more of the leader, while another one, cut off from that, stands for
-    /// election.
+    /// One follower is cut off from the leader and stands for election, while the others restart or stop hearing from the
+    /// leader.
     QuickRestart,
 }
 
