@@ -13,7 +13,7 @@ use crate::raft::{Configuration, EntryKind, HardState, Payload};
 use crate::storage::inspect::DataDirReport;
 use crate::storage::wal::{Inspected, LogRecord, StoredEntry};
 use crate::storage::{AuditRecord, Cause};
-use crate::types::{ClusterId, LogIndex, NodeId, Revision, Term};
+use crate::types::{ClusterId, LeaseId, LogIndex, NodeId, Revision, Term};
 
 /// Bytes of a key or value shown to people.
 const SHOWN_BYTES: usize = 40;
@@ -80,6 +80,8 @@ enum PayloadJson {
 struct CommandJson {
     #[serde(skip_serializing_if = "Option::is_none")]
     action: Option<String>,
+    #[serde(flatten)]
+    fields: Option<ActionJson>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     compares: Vec<Value>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -93,6 +95,42 @@ struct CommandJson {
     /// For people.
     #[serde(skip)]
     text: String,
+}
+
+/// What a command does, for programs: `action` is for people, and its wording may change.
+#[derive(Serialize)]
+#[serde(tag = "kind", rename_all = "snake_case")]
+enum ActionJson {
+    Txn,
+    TxnWithLease { ttl_seconds: u64 },
+    Compact { revision: Revision },
+    SetQuota { quota_bytes: u64 },
+    Grant { lease: LeaseId, ttl_seconds: u64 },
+    Revoke { lease: LeaseId },
+    Expire { leases: Vec<LeaseId> },
+    Renew { leases: Vec<LeaseId> },
+    NoteRemaining { leases: Vec<LeaseId> },
+    Access,
+}
+
+impl ActionJson {
+    fn new(action: &Action) -> Self {
+        match action {
+            Action::Txn(_) => Self::Txn,
+            &Action::TxnWithLease { ttl_seconds, .. } => Self::TxnWithLease { ttl_seconds },
+            &Action::Compact(revision) => Self::Compact { revision },
+            &Action::SetQuota(quota_bytes) => Self::SetQuota { quota_bytes },
+            &Action::Grant { lease, ttl_seconds } => Self::Grant { lease, ttl_seconds },
+            &Action::Revoke(lease) => Self::Revoke { lease },
+            Action::Expire { leases, .. } => {
+                Self::Expire { leases: leases.iter().map(|(lease, _)| *lease).collect() }
+            }
+            Action::Renew(leases) => Self::Renew { leases: leases.clone() },
+            Action::NoteRemaining(leases) => {
+                Self::NoteRemaining { leases: leases.iter().map(|(lease, ..)| *lease).collect() }
+            }
+        }
+    }
 }
 
 impl EntryJson {
@@ -146,7 +184,8 @@ impl CommandJson {
         let mut shown = match work {
             Work::Command(command) => Self::new(command),
             Work::Access(change) => {
-                Self { action: Some(change.to_string()), text: change.to_string(), ..Self::default() }
+                let text = change.to_string();
+                Self { action: Some(text.clone()), fields: Some(ActionJson::Access), text, ..Self::default() }
             }
         };
         if let Some(Principal::User { name, .. }) = principal {
@@ -167,6 +206,7 @@ impl CommandJson {
                 Self { action: Some(text.clone()), text, ..Self::default() }
             }
         };
+        shown.fields = Some(ActionJson::new(action));
         if let Some(key) = idempotency_key {
             shown.text = format!("{}, idempotency key {key}", shown.text);
         }

@@ -13,6 +13,7 @@ mod connections;
 mod contexts;
 mod costly;
 mod damage;
+mod debug_log;
 mod descriptors;
 mod dev;
 mod disk_fails;
