@@ -1,0 +1,108 @@
+"""The only writer. It repeats each write under its idempotency key until it is acknowledged, so at most one is in doubt."""
+
+import itertools
+import threading
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+from random import Random
+
+from history import History, Write, checksum_of
+from node import ROOT, Node, Response
+from verdict import Promise, Violation, Waiter
+
+# The first key of every cluster. It is never deleted.
+ANCHOR = "anchor"
+LARGE_KEYS = 4
+LARGE_BYTES_MAX = 600_000
+RETRIED = {0, 429, 500, 503, 504}
+
+
+class Client:
+    def __init__(self, endpoints: Callable[[], list[Node]], waiter: Waiter, random: Random) -> None:
+        self.endpoints = endpoints
+        self.waiter = waiter
+        self.random = random
+        self.history = History()
+        # The highest revision of any cluster so far: a restore or a recovery must continue above it.
+        self.revision_seen = 0
+        self.numbers = itertools.count()
+
+    def put(self, key: str, size_bytes: int = 16, may_exceed_quota: bool = False) -> bool:
+        """Returns False only if the quota refused the write, and that was allowed."""
+        value = self.random.randbytes(size_bytes // 2).hex().encode()
+        return self.write("PUT", f"/v1/kv/{key}?timeout=2s", key, value, may_exceed_quota)
+
+    def delete(self, prefix: str) -> None:
+        if any(key.startswith(prefix) for key in self.history.state()):
+            self.write("DELETE", f"/v1/kv?prefix={prefix}&timeout=2s", prefix, None, may_exceed_quota=False)
+
+    def write(self, method: str, path: str, key: str, value: bytes | None, may_exceed_quota: bool) -> bool:
+        headers = ROOT | {"Idempotency-Key": f"write-{next(self.numbers)}"}
+        is_in_doubt = False
+        last = Response(0, b"")
+
+        def attempt() -> Node | None:
+            nonlocal is_in_doubt, last
+            if not (nodes := self.endpoints()):
+                return None
+            node = self.random.choice(nodes)
+            last = node.request(method, path, value, headers, timeout_s=3)
+            problem = last.json()
+            if last.status not in RETRIED or (may_exceed_quota and problem.get("code") == "no_space"):
+                return node
+            is_in_doubt |= last.status != 429 and problem.get("outcome") != "not_applied"
+            if not is_in_doubt:
+                # The refusal itself may be the outcome that the cluster remembers for this key.
+                headers["Idempotency-Key"] = f"write-{next(self.numbers)}"
+            return None
+
+        try:
+            node = self.waiter.until(f"{method} {key} succeeds", attempt)
+        except Violation as violation:
+            violation.args = (f"{violation}; the last response is {last}",)
+            raise
+        if last.status in RETRIED:
+            return False
+        if last.status not in (200, 201):
+            raise Violation(Promise.NEVER_STUCK, f"{node} rejects {method} {key}: {last}")
+        revision = last.json()["revision"]
+        if revision <= self.revision_seen:
+            raise Violation(Promise.READY, f"{node} acknowledges {key} at revision {revision}, after {self.revision_seen}")
+        self.revision_seen = revision
+        self.history.writes.append(Write(revision, key, None if value is None else checksum_of(value)))
+        return True
+
+    def put_new_key(self) -> None:
+        """Writes a key that no other write has, so that a state shows at which point it was taken."""
+        self.put(f"key/{next(self.numbers):06}")
+
+    def put_large(self, size_bytes: int) -> None:
+        self.put(f"large/{self.random.randrange(LARGE_KEYS)}", size_bytes)
+
+    def write_some(self) -> None:
+        if self.random.random() < 0.5:
+            self.put_large(self.random.choice([600, 4096, 70_000, LARGE_BYTES_MAX]))
+        if self.random.random() < 0.15:
+            self.delete(f"large/{self.random.randrange(LARGE_KEYS)}")
+        for _ in range(self.random.choice([1, 2, 3, 25])):
+            self.put_new_key()
+
+    @contextmanager
+    def writing(self) -> Iterator[None]:
+        """Keeps writing in the background. The block must not write, and must end with a quorum."""
+        done = threading.Event()
+
+        def keep_writing() -> None:
+            while not done.is_set():
+                self.put_new_key()
+                done.wait(0.04)
+
+        pool = ThreadPoolExecutor(max_workers=1)
+        writer = pool.submit(keep_writing)
+        try:
+            yield
+        finally:
+            done.set()
+            pool.shutdown(wait=False)
+        writer.result()

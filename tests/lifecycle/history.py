@@ -1,0 +1,78 @@
+"""What clients were told by one cluster, and the state that follows from it at each revision."""
+
+import zlib
+from dataclasses import dataclass, field
+from typing import NamedTuple
+
+
+class Row(NamedTuple):
+    mod_revision: int
+    checksum: int
+
+
+State = dict[str, Row]
+
+
+class Write(NamedTuple):
+    revision: int
+    key: str
+    # None deletes all keys that begin with `key`.
+    checksum: int | None
+
+
+def checksum_of(value: bytes) -> int:
+    return zlib.crc32(value)
+
+
+@dataclass
+class History:
+    cluster_id: str | None = None
+    writes: list[Write] = field(default_factory=list)
+    # Whether authentication is enabled, by the revision after which it was set. Setting it takes no revision.
+    auth: dict[int, bool] = field(default_factory=lambda: {0: False})
+
+    @property
+    def revision(self) -> int:
+        return self.writes[-1].revision if self.writes else 0
+
+    @property
+    def has_auth(self) -> bool:
+        return self.auth[max(self.auth)]
+
+    def state(self) -> State:
+        state: State = {}
+        for write in self.writes:
+            apply(state, write)
+        return state
+
+    def until(self, revision: int) -> "History":
+        """Returns a copy that ends at this revision."""
+        writes = [write for write in self.writes if write.revision <= revision]
+        return History(self.cluster_id, writes, {after: on for after, on in self.auth.items() if after <= revision})
+
+    def revision_of(self, found: State) -> int | None:
+        """Returns the last revision at which the cluster had exactly this state."""
+        state: State = {}
+        revision = None
+        for write in self.writes:
+            apply(state, write)
+            if state == found:
+                revision = write.revision
+        return revision
+
+
+def apply(state: State, write: Write) -> None:
+    if write.checksum is not None:
+        state[write.key] = Row(write.revision, write.checksum)
+        return
+    for key in [key for key in state if key.startswith(write.key)]:
+        del state[key]
+
+
+def difference(expected: State, found: State) -> str:
+    kinds = {
+        "missing": expected.keys() - found.keys(),
+        "unexpected": found.keys() - expected.keys(),
+        "different": {key for key in expected.keys() & found.keys() if expected[key] != found[key]},
+    }
+    return "; ".join(f"{len(keys)} of {len(expected)} keys {kind}, such as {min(keys)}" for kind, keys in kinds.items() if keys)
