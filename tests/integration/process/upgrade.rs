@@ -1,4 +1,4 @@
-//! A running cluster of the last release is upgraded member by member, under load. `scripts/released` builds that release.
+//! A running cluster of an earlier release is upgraded member by member, under load. `scripts/released` builds that release.
 
 use std::env;
 
@@ -6,25 +6,29 @@ use kuberaft::raft::FEATURE_LEVEL;
 
 use super::access::{check_tenants, declare_tenants};
 use super::released::{converge, request};
-use crate::harness::{Cluster, Load, Plan, report, until};
+use crate::harness::{Cluster, Load, Plan, until};
 
 /// Writes that must be acknowledged in each mixture of versions.
 const WRITES: u64 = 300;
 
-#[test]
-fn a_cluster_of_the_last_release_is_upgraded_member_by_member_under_load() {
-    let Ok(released) = env::var("KUBERAFT_RELEASED") else {
-        return report(
-            "SKIPPED: no rolling upgrade was tested. Set KUBERAFT_RELEASED=$(scripts/released c044eec), or run scripts/test --long",
-        );
-    };
+/// Starts three nodes of the release in `KUBERAFT_RELEASED`. Clearing a node's `wrapper` upgrades it at its next start.
+fn start_released(flags: &[&str]) -> Cluster {
+    let released = env::var("KUBERAFT_RELEASED").expect("set KUBERAFT_RELEASED=$(scripts/released COMMIT)");
     let released = std::path::absolute(released).unwrap().display().to_string();
-    let mut cluster = Cluster::prepare(3, &[]);
+    let mut cluster = Cluster::prepare(3, flags);
     for node in &mut cluster.nodes {
         // The shell drops the path of the current program, and runs the old one with its arguments.
         node.wrapper = ["sh", "-c", r#"shift; exec "$0" "$@""#, &released].map(str::to_owned).into();
     }
     cluster.start_all();
+    cluster
+}
+
+#[test]
+#[ignore = "needs the build of a release; scripts/test --long runs it"]
+fn a_cluster_of_a_release_is_upgraded_member_by_member_under_load() {
+    let mut cluster = start_released(&[]);
+    let released_level = cluster.nodes[0].status().unwrap().feature_level;
     let leased = |cluster: &Cluster| {
         request(&cluster.nodes[0], "PUT", "leased?ttl=3600s", "Idempotency-Key: once\r\n", "alive")
     };
@@ -37,7 +41,7 @@ fn a_cluster_of_the_last_release_is_upgraded_member_by_member_under_load() {
     load.progress(WRITES);
     for at in 0..3 {
         let level = cluster.nodes[at].status().unwrap().cluster_feature_level;
-        assert_eq!(level.0, 0, "a member still runs the old program");
+        assert_eq!(level, released_level, "a member still runs the old program");
         cluster.nodes[at].stop();
         load.progress(WRITES);
         cluster.nodes[at].wrapper.clear();
@@ -65,4 +69,45 @@ fn a_cluster_of_the_last_release_is_upgraded_member_by_member_under_load() {
     converge(&cluster);
     declare_tenants(&cluster);
     check_tenants(&cluster);
+}
+
+/// The digests cover the history, so they differ if the versions apply a deletion or a compaction differently.
+#[test]
+#[ignore = "needs the build of the last release; scripts/test --long runs it"]
+fn the_last_release_and_this_version_reach_equal_states_by_the_log_and_by_snapshots() {
+    let mut cluster = start_released(&[
+        "--log-segment-bytes=256KiB",
+        "--trailing-entries=2",
+        "--checkpoint-interval=100ms",
+    ]);
+    cluster.nodes[0].stop();
+    cluster.nodes[0].wrapper.clear();
+    cluster.nodes[0].start();
+    cluster.ready();
+    // Each version leads, and sends a snapshot to the other one.
+    for (leader, away) in [(0, 1), (1, 0)] {
+        cluster.insist(&["transfer-leader", "--to", &cluster.nodes[leader].name], &["already"]);
+        cluster.nodes[away].stop();
+        let write = |key: &str, byte: u8| {
+            until("a write", || cluster.nodes[leader].put(key, vec![byte; 200_000]).ok()).revision
+        };
+        let first = write("kept", 0);
+        for byte in 1..20 {
+            write(["overwritten", "deleted"][usize::from(byte % 2)], byte);
+        }
+        cluster.insist(&["compact", &(first.0 + 10).to_string()], &["compacted"]);
+        for node in [&cluster.nodes[leader], &cluster.nodes[2]] {
+            let applied = cluster.nodes[leader].metric::<u64>("kuberaft_raft_applied_index");
+            until("a checkpoint", || (node.metric("kuberaft_raft_snapshot_index") >= applied).then_some(()));
+        }
+        cluster.nodes[away].start();
+        converge(&cluster);
+        assert!(cluster.nodes[away].metric("kuberaft_raft_snapshots_received_total") >= Some(1_u64));
+
+        cluster.insist(&["del", "deleted"], &["not found"]);
+        converge(&cluster);
+        let deleted_at = cluster.nodes[leader].status().unwrap().revision;
+        cluster.insist(&["compact", &deleted_at.0.to_string()], &["compacted"]);
+        converge(&cluster);
+    }
 }

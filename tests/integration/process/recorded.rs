@@ -1,0 +1,194 @@
+//! The directories, the backup and the archive that `tests/fixtures/record-release` recorded open whole: with every key at every
+//! retained revision, the users and the leases.
+
+use std::collections::BTreeMap;
+use std::fmt::Write;
+use std::fs::{self, File};
+use std::io;
+use std::path::{Path, PathBuf};
+
+use flate2::read::GzDecoder;
+use ring::digest::{SHA256, digest};
+use serde::Deserialize;
+use serde_json::Value;
+
+use super::access::check_tenants;
+use super::released::converge;
+use crate::harness::{Cluster, Node, fail, succeed};
+
+/// Add a folder here after recording it.
+const RECORDED: [&str; 1] = ["0.1.0/68e99d8-three-nodes"];
+const ROOT: &str = "--user=root:root-sesame";
+
+/// What the release served.
+#[derive(Deserialize)]
+struct Expected {
+    revision: u64,
+    compacted: u64,
+    state_hash: Value,
+    /// The SHA-256 of `kuberaft export`, by revision.
+    exports: BTreeMap<u64, String>,
+    /// The lines of `kuberaft NAME list`, by name.
+    lists: BTreeMap<String, Value>,
+}
+
+struct Fixture {
+    folder: PathBuf,
+    expected: Expected,
+}
+
+fn fixtures() -> [Fixture; RECORDED.len()] {
+    RECORDED.map(|name| {
+        let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures").join(name);
+        let expected = serde_json::from_slice(&fs::read(folder.join("expected.json")).unwrap()).unwrap();
+        Fixture { folder, expected }
+    })
+}
+
+/// Returns what a command prints when root sends it to this node.
+fn ask(node: &Node, words: &[&str]) -> String {
+    let at = format!("--endpoints={}", node.client.address());
+    succeed(node.home(), &[words, &[ROOT, &at, "--timeout=30s"]].concat())
+}
+
+fn sha256(text: &str) -> String {
+    digest(&SHA256, text.as_bytes()).as_ref().iter().fold(String::new(), |mut hex, byte| {
+        write!(hex, "{byte:02x}").unwrap();
+        hex
+    })
+}
+
+/// Whether `found` has all that was `recorded`. A later version may add fields.
+fn includes(found: &Value, recorded: &Value) -> bool {
+    match (found, recorded) {
+        (Value::Object(_), Value::Object(fields)) => {
+            fields.iter().all(|(name, value)| includes(&found[name], value))
+        }
+        (Value::Array(found), Value::Array(items)) => {
+            found.len() == items.len() && found.iter().zip(items).all(|(found, item)| includes(found, item))
+        }
+        _ => found == recorded,
+    }
+}
+
+impl Fixture {
+    fn open(&self, file: &str) -> GzDecoder<File> {
+        GzDecoder::new(File::open(self.folder.join(file)).unwrap())
+    }
+
+    fn unpack(&self, name: &str, to: &Path) {
+        tar::Archive::new(self.open(&format!("{name}.tar.gz"))).unpack(to).unwrap();
+    }
+
+    /// Prepares nodes on the recorded directories.
+    fn cluster(&self) -> Cluster {
+        let cluster = Cluster::prepare(3, &["--log-segment-bytes=1MiB", "--admit=anyone"]);
+        for node in &cluster.nodes {
+            self.unpack(&node.name, &node.data());
+        }
+        cluster
+    }
+
+    /// Checks that the node serves what the release served.
+    fn check(&self, node: &Node) {
+        for (revision, expected) in &self.expected.exports {
+            let found = sha256(&ask(node, &["export", &format!("--revision={revision}")]));
+            assert_eq!(found, *expected, "node {} at revision {revision}", node.name);
+        }
+        let before = format!("--revision={}", self.expected.compacted - 1);
+        let at = format!("--endpoints={}", node.client.address());
+        assert!(fail(node.home(), &["export", &before, ROOT, &at], 1).contains("410 compacted"));
+        self.check_lists(node);
+    }
+
+    fn check_lists(&self, node: &Node) {
+        for (name, recorded) in &self.expected.lists {
+            let listed = ask(node, &[name, "list", "--output=json"]);
+            let found: Value =
+                listed.lines().map(|line| serde_json::from_str::<Value>(line).unwrap()).collect();
+            assert!(includes(&found, recorded), "node {}: {found} and not {recorded}", node.name);
+        }
+    }
+
+    /// Restores `source`, which is in the cluster's directory, and checks the new cluster.
+    fn check_restore(&self, cluster: &mut Cluster, source: &str) {
+        let data = format!("--data-dir={}", cluster.nodes[0].data().display());
+        let report = succeed(cluster.directory.path(), &["snapshot", "restore", source, "--name=1", &data]);
+        let report: Value = serde_json::from_str(&report).unwrap();
+        assert_eq!(report["revision"], self.expected.revision);
+        assert_eq!(report["state_hash"], self.expected.state_hash);
+        cluster.start_all();
+        self.check(&cluster.nodes[0]);
+        check_tenants(cluster);
+    }
+}
+
+#[test]
+fn the_recorded_members_continue_and_keep_everything_through_a_restart() {
+    for fixture in fixtures() {
+        let mut cluster = fixture.cluster();
+        for node in &cluster.nodes {
+            let verified = succeed(node.home(), &["debug", "verify", node.data().to_str().unwrap()]);
+            assert!(verified.contains("No damage found"), "{verified}");
+        }
+        cluster.start_all();
+        converge(&cluster);
+        for node in &cluster.nodes {
+            fixture.check(node);
+            assert_eq!(node.status().unwrap().revision.0, fixture.expected.revision);
+        }
+        check_tenants(&cluster);
+
+        // The feature level has risen, so this version may have converted the directories. A checkpoint then mixes old and new values.
+        let value = "new".repeat(10_000);
+        cluster.insist(&["put", "overwritten", &value, ROOT], &[]);
+        converge(&cluster);
+        cluster.nodes.iter_mut().for_each(Node::stop);
+        cluster.start_all();
+        converge(&cluster);
+        for node in &cluster.nodes {
+            fixture.check(node);
+        }
+        assert!(cluster.command(&["get", "overwritten", ROOT]).stdout.starts_with(value.as_bytes()));
+    }
+}
+
+#[test]
+fn a_recorded_member_is_recovered_alone() {
+    for fixture in fixtures() {
+        let mut cluster = fixture.cluster();
+        let data = format!("--data-dir={}", cluster.nodes[0].data().display());
+        succeed(cluster.directory.path(), &["recover", &data, "--yes", "--force"]);
+        cluster.nodes[0].start();
+        cluster.ready();
+        // A recovery compacts the history.
+        let latest = sha256(&ask(&cluster.nodes[0], &["export"]));
+        assert_eq!(latest, fixture.expected.exports[&fixture.expected.revision]);
+        fixture.check_lists(&cluster.nodes[0]);
+    }
+}
+
+#[test]
+fn the_recorded_backup_is_restored() {
+    for fixture in fixtures() {
+        let mut cluster = Cluster::prepare(1, &[]);
+        let mut backup = File::create(cluster.directory.path().join("backup")).unwrap();
+        io::copy(&mut fixture.open("backup.gz"), &mut backup).unwrap();
+        fixture.check_restore(&mut cluster, "backup");
+    }
+}
+
+#[test]
+fn the_recorded_archive_replays_to_each_revision_and_is_restored() {
+    for fixture in fixtures() {
+        let mut cluster = Cluster::prepare(1, &[]);
+        let directory = cluster.directory.path().to_owned();
+        fixture.unpack("archive", &directory.join("archive"));
+        for (revision, expected) in &fixture.expected.exports {
+            let replayed =
+                succeed(&directory, &["export", "--from=archive", &format!("--to-revision={revision}")]);
+            assert_eq!(sha256(&replayed), *expected, "revision {revision}");
+        }
+        fixture.check_restore(&mut cluster, "archive");
+    }
+}
