@@ -39,8 +39,8 @@ def lasting(cluster):
 
 @row(is_fresh=True)
 def additions_by_helm4(test):
-    """Helm 4: `config` replaces a variable of the chart; a volume and containers of one's own. Then an upgrade as Flux
-    makes it (Helm in the cluster, server-side apply, values reset) keeps what `kubectl scale` set."""
+    """Helm 4: `config` replaces a variable of the chart; a volume and containers of one's own. Then an upgrade keeps
+    what `kubectl scale` set, also as Flux makes it (Helm in the cluster, server-side apply with force, values reset)."""
     cluster = test.cluster
     cluster.purge()
     # The members read a file that the init container writes to the extra volume.
@@ -57,8 +57,9 @@ def additions_by_helm4(test):
     cluster.scale(3)
     cluster.settle(3)
     before = lasting(cluster)
-    helm4(cluster, "upgrade", *given, "--reset-values", "--server-side=true", "--force-conflicts", "--wait")
-    expect(lasting(cluster) == before, "the upgrade changed replicas, pods, the latch or the members' secret")
+    for flags in ([], ["--force-conflicts"]):
+        helm4(cluster, "upgrade", *given, "--reset-values", "--wait", *flags)
+        expect(lasting(cluster) == before, f"the upgrade with {flags} changed replicas, pods, the latch or the members' secret")
     cluster.purge()
     return "the variable is replaced, the volume shared by three containers; scaled from 1 to 3, an upgrade keeps 3"
 

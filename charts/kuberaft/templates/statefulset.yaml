@@ -23,14 +23,17 @@ metadata:
   labels:
     {{- include "kuberaft.labels" . | nindent 4 }}
     app.kubernetes.io/component: member
-  {{- $given := not (kindIs "invalid" .Values.replicaCount) }}
+  {{- /* Removing `replicas` from a release resets it to 1, so one that has stated it goes on stating the live count. */}}
+  {{- $live := default dict (lookup "apps/v1" "StatefulSet" .Release.Namespace (include "kuberaft.fullname" .)) }}
+  {{- $isNull := kindIs "invalid" .Values.replicaCount }}
+  {{- $given := or (not $isNull) (dig "metadata" "annotations" "kuberaft.io/chart-replica-count" "" $live) }}
   {{- if or $given .Values.leaderZone .Values.statefulSetAnnotations }}
   annotations:
     {{- with .Values.leaderZone }}
     kuberaft.io/leader-zone: {{ . | quote }}
     {{- end }}
     {{- if $given }}
-    kuberaft.io/chart-replica-count: {{ .Values.replicaCount | quote }}
+    kuberaft.io/chart-replica-count: {{ ternary "none" .Values.replicaCount $isNull | quote }}
     {{- end }}
     {{- with .Values.statefulSetAnnotations }}
     {{- toYaml . | nindent 4 }}
