@@ -16,9 +16,13 @@ jobs:
     steps:
       - uses: actions/checkout@v7
       - uses: Swatinem/rust-cache@v2
-      - run: .ci/run
+      # No test may skip here, and some need root: to mount a small disk, trace a node, or write for another user.
+      - run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" .ci/run
         env:
           CARGO_TARGET_DIR: ${{ github.workspace }}/target
+      - name: Return root's files, for the cache and the upload
+        if: always()
+        run: sudo chown --recursive --from=root "$USER" "$GITHUB_WORKSPACE" "$HOME/.cargo"
       - uses: actions/upload-artifact@v7
         if: always()
         with:

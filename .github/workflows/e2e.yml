@@ -17,7 +17,8 @@ jobs:
     steps:
       - uses: actions/checkout@v7
       - uses: Swatinem/rust-cache@v2
-      - uses: azure/setup-helm@v5
+      # No row may skip here, and some need Helm 4 next to Helm 3.
+      - run: for helm in helm helm4; do dirname "$(scripts/tool $helm)" >>"$GITHUB_PATH"; done
       - run: cargo build --locked --release
       # One for the control plane, three for the members.
       - run: scripts/kind --nodes 4 --no-install

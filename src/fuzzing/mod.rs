@@ -208,8 +208,12 @@ mod tests {
     #[test]
     fn the_fuzz_package_has_these_targets() {
         let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("fuzz/Cargo.toml");
-        // No part of a published package.
-        let Ok(package) = fs::read_to_string(path) else { return };
+        let Ok(package) = fs::read_to_string(path) else {
+            let mut skip = std::process::Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/scripts/skip"));
+            skip.args([module_path!(), "needs fuzz/Cargo.toml, which a published package lacks"]);
+            assert!(skip.status().unwrap().success());
+            return;
+        };
         let named: Vec<_> =
             package.lines().filter_map(|line| line.strip_prefix("name = \"")).skip(1).collect();
         let expected: Vec<_> = targets().map(|target| format!("{}\"", target.name)).collect();

@@ -57,6 +57,9 @@ mod tests {
         let root = folder.path().join("deep/data");
         if !geteuid().is_root() {
             assert_eq!(Ownership::of(&root), None);
+            let mut skip = std::process::Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/scripts/skip"));
+            skip.args([module_path!(), "needs root, to write for another user"]);
+            assert!(skip.status().unwrap().success());
             return;
         }
         lchown(folder.path(), Some(1234), Some(4321)).unwrap();

@@ -68,7 +68,9 @@ def helms():
                                      check=True).stdout.strip() for helm in found}
     for major in ("v3.", "v4."):
         if not any(version.startswith(major) for version in versions.values()):
-            print(f"WARNING: no Helm {major[1]} on PATH: that it renders the same was NOT tested", file=sys.stderr)
+            skip = [os.path.join(ROOT, "scripts", "skip"), "tests/chart/rendered.py", f"needs Helm {major[1]} on PATH"]
+            if subprocess.run(skip, check=False).returncode != 0:
+                raise SystemExit(1)
     return versions
 
 
@@ -588,6 +590,8 @@ def check_notes(all_helms):
         commands = re.findall(r"^  ((?:kubectl|helm) .*)$", text.partition("Next:\n")[2], re.M)
         if len(commands) != 3 or not all(" -n default " in command for command in commands):
             problem(f"{helm}: the notes have not three commands: {commands}")
+        if "--force-conflicts" not in text:
+            problem(f"{helm}: the notes suggest kubectl scale, but not the flag that Helm 4 needs after it")
         for setting, warning in (
             ("replicaCount=4", "WARNING: 4 members survive no more failures than 3"),
             ("persistence.enabled=false", "WARNING: persistence is off"),

@@ -13,6 +13,10 @@ class Missing(Exception):
     """The surroundings lack what a row needs."""
 
 
+class Unsuited(Missing):
+    """The row is for another kind of cluster, so it is selected only by its name."""
+
+
 def binary():
     """The program under test, for this machine."""
     target = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "target")
@@ -35,7 +39,7 @@ class Environment:
 
     def need_program(self):
         if not self.program:
-            raise Missing("needs KUBERAFT_E2E_CLUSTER, a program that cuts, crashes and boots nodes (--help)")
+            raise Unsuited("needs KUBERAFT_E2E_CLUSTER, a program that cuts, crashes and boots nodes (--help)")
 
     def run(self, *words):
         self.need_program()

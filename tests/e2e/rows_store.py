@@ -14,7 +14,7 @@ import threading
 import time
 
 from cluster import Failed, command
-from environment import Missing
+from environment import Unsuited
 from rows import expect, row
 from rows_upgrade import is_rolled_out
 
@@ -32,7 +32,7 @@ class Store:
         self.pids = self.processes()
         self.names = sorted(name for name in self.pids if name.startswith("store-"))
         if len(self.names) < 3:
-            raise Missing("needs an API server that keeps its objects in three nodes of kuberaft (--help)")
+            raise Unsuited("needs an API server that keeps its objects in three nodes of kuberaft (--help)")
         # The row reaches the store as the API server does, with its certificate if it has one.
         server = flags(self.pids["kube-apiserver"])
         files = {"--cacert": "etcd-cafile", "--cert": "etcd-certfile", "--key": "etcd-keyfile"}

@@ -20,7 +20,11 @@ import (
 // need skips the test unless the program is on PATH, and prints its version.
 func need(t *testing.T, program, versionFlag string) {
 	if _, err := exec.LookPath(program); err != nil {
-		t.Skipf("NOT RUN: %s is not on PATH", program)
+		output, err := exec.Command("../../scripts/skip", t.Name(), "needs "+program+" on PATH").CombinedOutput()
+		if err != nil {
+			t.Fatalf("%s%v", output, err)
+		}
+		t.Skip(string(output))
 	}
 	version, _, _ := strings.Cut(succeed(t, program, versionFlag), "\n")
 	t.Log(version)

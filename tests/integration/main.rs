@@ -14,4 +14,5 @@ mod harness;
 mod parity;
 mod process;
 mod public_paths;
+mod skipping;
 mod tidy;

@@ -1,8 +1,6 @@
 //! Corners of the etcd v3 API that other servers got wrong. `README.md` here lists them by these numbers. If there is an etcd
 //! to compare with, it must pass the same checks.
 
-use std::env;
-
 use bytes::Bytes;
 use kuberaft::etcd::etcdserverpb::cluster_client::ClusterClient;
 use kuberaft::etcd::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
@@ -28,7 +26,7 @@ use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Status, Streaming};
 
 use super::start_etcd;
-use crate::harness::{Cluster, Folder, Node, PATIENCE, Port, report, runtime};
+use crate::harness::{Cluster, Folder, Node, PATIENCE, Port, runtime};
 
 const COMPACTED: &str = "etcdserver: mvcc: required revision has been compacted";
 const FUTURE: &str = "etcdserver: mvcc: required revision is a future revision";
@@ -446,11 +444,10 @@ async fn check(address: &str) {
 fn what_other_servers_got_wrong_is_right() {
     let folder = Folder::new();
     let ports: [Port; 4] = std::array::from_fn(|_| Port::reserve());
-    if let Ok(server) = env::var("ETCD") {
+    // A real etcd shows that the expectations are right.
+    if let Some(server) = super::etcd_or_skip() {
         let _etcd = start_etcd(&server, &folder, &ports[0], &ports[1]);
         runtime().block_on(check(&ports[0].address()));
-    } else {
-        report("ETCD names no etcd server: it was not asked whether the expectations are right");
     }
     let [_, _, client, peer] = ports;
     let members = format!("1/{}", peer.address());

@@ -1,7 +1,7 @@
 //! The way from an etcd to kuberaft, and backups by etcd's own clients.
 
+use std::fs;
 use std::path::Path;
-use std::{env, fs};
 
 use kuberaft::etcd::etcdserverpb::kv_client::KvClient;
 use kuberaft::etcd::etcdserverpb::lease_client::LeaseClient;
@@ -44,9 +44,7 @@ async fn hash(address: &str, revision: i64) -> (u32, i64) {
 
 #[test]
 fn a_snapshot_of_etcd_becomes_a_cluster_with_the_same_keys_and_history() {
-    let Ok(server) = env::var("ETCD") else {
-        return report("ETCD names no etcd server: no snapshot of one was imported");
-    };
+    let Some(server) = super::etcd_or_skip() else { return };
     let folder = Folder::new();
     let ports: [Port; 4] = std::array::from_fn(|_| Port::reserve());
     let etcd = start_etcd(&server, &folder, &ports[0], &ports[1]);
@@ -127,9 +125,7 @@ fn a_snapshot_in_etcds_format_restores_what_etcd_has_no_place_for() {
 
 #[test]
 fn a_data_directory_is_imported_only_if_its_database_has_all_that_its_log_has() {
-    let Ok(server) = env::var("ETCD") else {
-        return report("ETCD names no etcd server: no data directory of one was imported");
-    };
+    let Some(server) = super::etcd_or_skip() else { return };
     let mut cluster = Cluster::prepare(1, &[]);
     let (folder, client, peer, data) =
         (Folder::new(), Port::reserve(), Port::reserve(), cluster.nodes[0].data());
@@ -243,9 +239,7 @@ fn start_generous_etcd(server: &str, directory: &Path, client: &str, peer: &str)
 
 #[test]
 fn an_import_takes_what_a_sound_etcd_holds_or_names_the_key_and_the_limit() {
-    let Ok(server) = env::var("ETCD") else {
-        return report("ETCD names no etcd server: no large values of one were imported");
-    };
+    let Some(server) = super::etcd_or_skip() else { return };
     let mut cluster = Cluster::prepare(1, &["--key-bytes-max=8KiB"]);
     let (directory, data) = (cluster.directory.path().to_owned(), cluster.nodes[0].data());
     let [client, peer] =

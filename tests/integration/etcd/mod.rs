@@ -20,7 +20,7 @@ use std::process::{Command, Stdio};
 use generator::{Generator, Operation};
 use side::{Answer, Side};
 
-use crate::harness::{Authority, Cluster, Folder, Port, Process, report, runtime};
+use crate::harness::{Authority, Cluster, Folder, Port, Process, program_or_skip, report, runtime};
 
 /// The stores' hashes and the watchers are compared after so many operations.
 const SYNC_INTERVAL: u64 = 100;
@@ -30,6 +30,10 @@ const STEADY: &str = "--election-timeout=3s";
 fn number(variable: &str) -> Option<u64> {
     let text = env::var(variable).ok()?;
     Some(text.parse().unwrap_or_else(|_| panic!("{variable} is no number: {text}")))
+}
+
+fn etcd_or_skip() -> Option<String> {
+    program_or_skip("ETCD", "scripts/etcd")
 }
 
 /// An etcd of one member that keeps nothing when power fails.
@@ -50,9 +54,7 @@ fn start_etcd_with(server: &str, folder: &Folder, (client, peer): (&Port, &Port)
 
 #[test]
 fn the_same_operations_have_the_same_answers_as_in_etcd() {
-    let Ok(server) = env::var("ETCD") else {
-        return report("ETCD names no etcd server: nothing was compared with one");
-    };
+    let Some(server) = etcd_or_skip() else { return };
     let (operations, seed) =
         (number("KUBERAFT_ETCD_OPERATIONS").unwrap_or(2_000), number("KUBERAFT_ETCD_SEED").unwrap_or(1));
     let folder = Folder::new();

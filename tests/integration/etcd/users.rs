@@ -2,9 +2,9 @@
 //! result, code and text must be equal. The generator leaves out only what `docs/access.md` lists as different.
 
 use std::collections::BTreeMap;
+use std::fs;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
-use std::{env, fs};
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
@@ -193,10 +193,7 @@ impl Calls {
 
 /// An etcd with these flags, if one is named.
 fn etcd(folder: &Folder, flags: &[&str]) -> Option<(Process, [Port; 2], Gateway)> {
-    let Ok(server) = env::var("ETCD") else {
-        report("ETCD names no etcd server: users were not compared with one");
-        return None;
-    };
+    let server = super::etcd_or_skip()?;
     let ports = [Port::reserve(), Port::reserve()];
     let process = start_etcd_with(&server, folder, (&ports[0], &ports[1]), flags);
     let gateway = Gateway::new(ports[0].address());

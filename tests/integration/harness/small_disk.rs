@@ -7,7 +7,7 @@ use std::process::{Child, Command, Stdio};
 
 use kuberaft::storage::space::free_bytes;
 
-use super::{Node, report};
+use super::{Node, skip};
 
 /// What other files take the space by.
 const FILLER: &str = "filler";
@@ -40,7 +40,7 @@ impl SmallDisk {
             None
         });
         let Some(holder) = mounted else {
-            report("SKIPPED, nothing was checked: a file system cannot be mounted here (that takes root)");
+            skip("needs root, to mount a file system");
             return None;
         };
         let id = holder.id().to_string();

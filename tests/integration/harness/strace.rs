@@ -4,7 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use super::{Node, Process, report};
+use super::{Node, Process, skip};
 
 /// Whether strace can be used here; says so if not.
 pub(crate) fn can_trace() -> bool {
@@ -14,7 +14,7 @@ pub(crate) fn can_trace() -> bool {
         .status();
     let usable = tried.is_ok_and(|status| status.success());
     if !usable {
-        report("SKIPPED, nothing was checked: strace is not installed or may not trace here");
+        skip("needs strace, and the right to trace");
     }
     usable
 }

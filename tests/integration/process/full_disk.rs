@@ -30,7 +30,7 @@ fn can_mount() -> bool {
     let tried = Command::new(&words[0]).args(&words[1..]).arg("true").stderr(Stdio::null()).status();
     let can = tried.is_ok_and(|status| status.success());
     if !can {
-        report("SKIPPED, nothing was checked: this system does not let a process mount a disk of its own");
+        crate::harness::skip("needs the right to mount a file system in a user namespace");
     }
     can
 }

@@ -1,6 +1,5 @@
 //! Backups in an object store: a real server that speaks the protocol of S3, on loopback.
 
-use std::env;
 use std::fs;
 use std::net::TcpStream;
 use std::path::{Path, PathBuf};
@@ -9,7 +8,7 @@ use std::process::{Command, Stdio};
 use serde_json::Value;
 
 use super::archive::{newest_range, objects, start_archiver};
-use crate::harness::{Cluster, Folder, Port, Process, program, report, until};
+use crate::harness::{Cluster, Folder, Port, Process, program, program_or_skip, until};
 
 const BACKUPS: &str = "s3://backups/nightly";
 const SECRET: &str = "correct horse";
@@ -28,10 +27,7 @@ struct ObjectStore {
 impl ObjectStore {
     /// `None` without a server to test with, which is told.
     fn start() -> Option<Self> {
-        let Ok(program) = env::var("S3_SERVER") else {
-            report("S3_SERVER names no server: nothing was checked");
-            return None;
-        };
+        let program = program_or_skip("S3_SERVER", "scripts/s3-server")?;
         let folder = Folder::new();
         fs::create_dir(folder.path().join("backups")).unwrap();
         let mut store = Self { program, folder, port: Port::reserve(), process: Process::default() };

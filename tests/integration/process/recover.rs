@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use kuberaft::client::Consistency;
 use serde_json::{Value, json};
 
-use crate::harness::{Cluster, Node, copy, fail, report, run, succeed, until};
+use crate::harness::{Cluster, Node, copy, fail, run, succeed, until};
 
 const KEYS: usize = 30;
 
@@ -255,7 +255,7 @@ fn what_root_recovers_or_restores_stays_with_the_owner_of_the_folder() {
     let directory = cluster.directory.path().to_owned();
     // A temporary folder is its maker's.
     if fs::metadata(&directory).unwrap().uid() != 0 {
-        report("owners: left out, only root can write for another user");
+        crate::harness::skip("needs root, to write for another user");
         return;
     }
     cluster.nodes[0].put("key", "kept").unwrap();
