@@ -15,6 +15,9 @@ from node import Flags, Mode, Node
 from verdict import Promise, Violation, note
 from volume import MIB
 
+RESTORE = ("snapshot", "restore")
+IMPORT = ("import-etcd",)
+
 
 def inspect(cluster: Cluster, path: Path) -> int:
     """Verifies a backup, and returns its revision."""
@@ -55,8 +58,7 @@ def save(cluster: Cluster, random: Random) -> None:
     revision = inspect(cluster, path)
     if revision < acknowledged:
         raise Violation(Promise.EXIT_CODE, f"{path} ends at revision {revision}, but {acknowledged} was acknowledged before")
-    command = ("import-etcd",) if is_etcd_snapshot else ("snapshot", "restore")
-    cluster.backups.append(Backup(path, cluster.history.until(revision), command))
+    cluster.backups.append(Backup(path, cluster.history.until(revision), IMPORT if is_etcd_snapshot else RESTORE))
 
 
 def serves_backup(cluster: Cluster, node: Node, backup: Backup) -> bool:
@@ -114,6 +116,10 @@ def restore(cluster: Cluster, random: Random) -> None:
         if not may_have_worked or not serves_backup(cluster, node, backup):
             promise = Promise.NEVER_STUCK if result.code else Promise.EXIT_CODE
             raise Violation(promise, f"the restore exits with {result.code}, and {node} cannot start: {result.stderr}")
+    # Only kuberaft's own backups name their cluster, which the new one then succeeds.
+    is_successor = backup.restore == RESTORE and backup.history.cluster_id == cluster.history.cluster_id
     recoveries.continue_with(cluster, node, backup.history.until(backup.history.revision))
+    if others and is_successor and random.random() < 0.4:
+        recoveries.return_lost(cluster, others)
     if others and random.random() < 0.7:
         recoveries.regrow(cluster, others, random)

@@ -56,27 +56,30 @@ def disturb(cluster: Cluster, random: Random) -> None:
         cluster.start(node)
 
 
-def has_rejoined(cluster: Cluster, node: Node, is_unaware: bool) -> bool:
-    """Checks what a suspect serves. One that knows no other member cannot tell that it is wrong until they reach it."""
-    if not is_unaware:
-        oracle.check_linearizable_read(node)
-        return cluster.probe(node) is not None
-    status = oracle.ready_status(node)
-    return bool(status and status["cluster_id"] == cluster.history.cluster_id and len(status["voters"]) > 1)
+def reinstate(cluster: Cluster, node: Node, may_be_alone: bool, must_decide: bool) -> None:
+    """Waits until a suspect rejoins or exits, and replaces its data in the second case.
 
-
-def reinstate(cluster: Cluster, node: Node, is_unaware: bool, must_decide: bool) -> None:
-    """Waits until a suspect rejoins or exits, and replaces its data in the second case."""
+    `may_be_alone`: its directory may make it the only voter, so that it could serve without the others.
+    """
 
     def has_decided() -> bool:
         cluster.watch()
-        return node.exit_code() is not None or has_rejoined(cluster, node, is_unaware)
+        if node.exit_code() is not None:
+            return True
+        if not may_be_alone:
+            oracle.check_linearizable_read(node)
+            return cluster.probe(node) is not None
+        # With nobody to ask, it cannot know better until the others reach it.
+        if not node.lists_only_itself():
+            oracle.check_outdated(node, cluster.history)
+        status = oracle.ready_status(node)
+        return bool(status and status["cluster_id"] == cluster.history.cluster_id and len(status["voters"]) > 1)
 
     if must_decide:
         cluster.waiter.until(f"{node} rejoins or exits", has_decided)
     # The manual lets a node with the data of a former member stay up, as long as it does not serve.
     elif not poll(has_decided, 1):
-        cluster.until(f"{node} is not ready", lambda: has_decided() or not oracle.ready_status(node))
+        cluster.waiter.until(f"{node} stops serving", lambda: has_decided() or not oracle.ready_status(node))
         note(f"  {node} stays out; empty its directory")
         members.start_empty(cluster, node)
     if node.exit_code() is not None:
@@ -97,7 +100,7 @@ def wipe(cluster: Cluster, random: Random) -> None:
     members.start_unsteadily(cluster, node, random)
     disturb(cluster, random)
     if node.lists_only_itself():
-        reinstate(cluster, node, is_unaware=True, must_decide=True)
+        reinstate(cluster, node, may_be_alone=True, must_decide=True)
     else:
         cluster.suspects.remove(node)
         with cluster.client.writing():
@@ -120,8 +123,8 @@ def put_back(cluster: Cluster, random: Random) -> None:
     cluster.start(node)
     disturb(cluster, random)
     # An early copy of a joining node may be as good as empty, and then its flags decide what it does.
-    is_unaware = node.lists_only_itself() and (earlier.was_alone or earlier.flags.joins)
-    reinstate(cluster, node, is_unaware, must_decide=is_same_member)
+    may_be_alone = earlier.was_alone or (earlier.flags.joins and node.lists_only_itself())
+    reinstate(cluster, node, may_be_alone, must_decide=is_same_member)
 
 
 def put_all_back(cluster: Cluster, random: Random) -> None:

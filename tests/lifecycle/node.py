@@ -6,6 +6,7 @@ import json
 import os
 import signal
 import subprocess
+import time
 from enum import Enum
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -63,6 +64,7 @@ class Node:
         self.process: subprocess.Popen[bytes] | None = None
         self.is_paused = False
         self.log_offset = 0
+        self.started_at = 0.0
 
         # The rest is what the oracle knows. This is its ID when it was last a voter.
         self.node_id: str | None = None
@@ -101,6 +103,7 @@ class Node:
         with self.log.open("ab", buffering=0) as log:
             log.write(f"\n$ {' '.join(command)}\n".encode())
             self.log_offset = log.tell()
+            self.started_at = time.monotonic()
             self.process = subprocess.Popen(command, env=TUNING, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
         self.was_ready = False
         self.has_served_values = False

@@ -2,6 +2,7 @@
 
 import base64
 import json
+import time
 from pathlib import Path
 from typing import Any
 
@@ -11,6 +12,10 @@ from node import ROOT, Mode, Node
 from verdict import Promise, Violation
 
 STREAM = ROOT | {"Accept": "application/x-ndjson"}
+# The timeout of a read that a node may rightly hold back. A response that comes later goes unchecked.
+GLANCE_S = 0.1
+# How long a starting node waits for the others to say whether its cluster has moved on (docs/recovery.md).
+INQUIRY_S = 2
 
 
 def ready_status(node: Node) -> dict[str, Any] | None:
@@ -35,12 +40,13 @@ def check_ready(node: Node, status: dict[str, Any], history: History) -> None:
 
 def check_stale_read(node: Node) -> None:
     """A node that has not caught up may refuse a stale read, but never serves it from an empty store."""
+    # An empty store demands no credentials.
     if node.mode is Mode.SERVE:
-        response = node.request("GET", f"/v1/kv/{ANCHOR}?consistency=stale&timeout=50ms")
+        response = node.request("GET", f"/v1/kv/{ANCHOR}?consistency=stale", headers={}, timeout_s=GLANCE_S)
         is_absent = response.json().get("code") == "key_not_found"
     else:
         query = json.dumps({"key": base64.b64encode(ANCHOR.encode()).decode(), "serializable": True})
-        response = node.request("POST", "/v3/kv/range", query.encode(), headers={}, timeout_s=0.05)
+        response = node.request("POST", "/v3/kv/range", query.encode(), headers={}, timeout_s=GLANCE_S)
         is_absent = response.status == 200 and not response.json().get("kvs")
     if is_absent:
         raise Violation(Promise.READY, f"{node} responds to a stale read that the cluster's first key does not exist")
@@ -48,10 +54,25 @@ def check_stale_read(node: Node) -> None:
 
 def check_linearizable_read(node: Node) -> None:
     """A node with old data may refuse a read, but never serves it from that data."""
-    response = node.request("GET", "/v1/kv?prefix=&count_only&timeout=50ms")
+    response = node.request("GET", "/v1/kv?prefix=&count_only", timeout_s=GLANCE_S)
     if response.status == 200 and (revision := response.json()["revision"]) < node.revision_at_start:
         raise Violation(Promise.READY, f"{node} serves a linearizable read at revision {revision}, but "
                                        f"{node.revision_at_start} was acknowledged before it started")
+
+
+def check_outdated(node: Node, history: History) -> None:
+    """A node whose directory has a quorum of its own must ask the running cluster before it serves.
+
+    It does not wait for ever, so on a slow machine it may serve until the response arrives. Only what it does before its
+    wait is over is certainly wrong.
+    """
+    try:
+        check_linearizable_read(node)
+        if status := ready_status(node):
+            check_ready(node, status, history)
+    except Violation:
+        if time.monotonic() < node.started_at + INQUIRY_S:
+            raise
 
 
 def read_state(node: Node, with_values: bool = True) -> tuple[State] | None:

@@ -126,7 +126,7 @@ def recover(cluster: Cluster, random: Random) -> None:
 
 
 def return_lost(cluster: Cluster, lost: list[Node]) -> None:
-    """Starts the lost members with their data. They must stop without serving, and the recovered member must stay."""
+    """Starts the lost members with their data. They must stop without serving, and their successor must stay."""
     note(f"  {lost} return with their data")
     for node in lost:
         cluster.start(node)
@@ -134,8 +134,7 @@ def return_lost(cluster: Cluster, lost: list[Node]) -> None:
     def have_stopped() -> bool:
         running = [node for node in lost if node.responds()]
         for node in running:
-            oracle.check_linearizable_read(node)
-            cluster.probe(node)
+            oracle.check_outdated(node, cluster.history)
         return not running
 
     cluster.until(f"{lost} stop", have_stopped)
