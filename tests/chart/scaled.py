@@ -114,7 +114,8 @@ class Release:
         found = (spec["replicas"], spec["template"]["spec"]["containers"][0]["image"].rpartition(":")[2])
         ended_right = done.returncode != 0 and ".spec.replicas" in done.stderr if conflicts else done.returncode == 0
         if not ended_right or found != (replicas, tag):
-            sys.exit(f"FAILED: {' '.join(command)} exits with {done.returncode} and leaves {found}, not {replicas, tag}\n{done.stderr}")
+            sys.exit(f"FAILED: {' '.join(command)} exits with {done.returncode} and leaves {found}; "
+                     f"expected {replicas, tag}\n{done.stderr}")
 
     def expect_override(self, command: list[str], before: tuple[int, str], after: tuple[int, str]) -> None:
         """Checks a command that overrides `kubectl scale`, which Helm 4 refuses unless it is forced."""
