@@ -240,8 +240,9 @@ impl WatchStream {
     pub fn cancel(&mut self, id: WatcherId) -> bool {
         let is_here = self.ids.remove(&id).is_some_and(|after| self.begins.remove(&(after, id)));
         if is_here {
-            self.ready.ids().remove(&id);
             let mut state = self.watchers.state();
+            // Only under this lock: until it is taken, a publication can make the watcher ready again.
+            self.ready.ids().remove(&id);
             state.hub.cancel(id);
             let bytes = state.streams.remove(&id).map_or(0, |(_, bytes)| bytes);
             state.bytes -= bytes;
@@ -391,3 +392,6 @@ impl Watch {
         self.stream.progress().unwrap_or(self.through)
     }
 }
+
+#[cfg(test)]
+mod tests;
