@@ -6,25 +6,23 @@ use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 use crate::service::Service;
+use crate::service::internal::{complete_start, until_ready};
 use crate::types::Address;
 
-/// Longest wait for an answer, and the pause after a refusal.
+/// Longest wait for the read with which a change of the address begins.
 const READ_TIMEOUT: Duration = Duration::from_secs(5);
-const PAUSE: Duration = Duration::from_millis(10);
 
-/// Waits until a read is confirmed, and logs it. The text is etcd's, as test suites look for it. To be dropped when the node
+/// Waits until the node is ready, and logs it. The text is etcd's, as test suites look for it. To be dropped when the node
 /// stops: it keeps the replica until then, or until clients are served.
 pub(super) async fn announce(service: Arc<Service>, peer_addr: Option<Address>) {
-    while service.catch_up(Instant::now() + READ_TIMEOUT).await.is_err() {
-        sleep(PAUSE).await;
-    }
+    until_ready(&service).await;
     if let Some(address) = peer_addr {
         record_address(&service, &address).await;
     }
-    service.establish();
+    complete_start(&service);
     drop(service);
     tracing::info!("ready to serve client requests");
     if let Err(error) = notify_systemd() {

@@ -8,6 +8,7 @@ use super::given::{GivenFlags, GivenValue};
 use crate::cli::CliError;
 use crate::config::{Size, Span};
 use crate::server::RunOptions;
+use crate::service::internal::wait_until_ready;
 use crate::types::Name;
 
 /// etcd allows for as much around a request.
@@ -60,7 +61,9 @@ pub(super) struct Translation<'a> {
 
 impl<'a> Translation<'a> {
     pub(super) fn new(given: &'a GivenFlags) -> Result<Self, CliError> {
-        let options = RunOptions { exits_when_removed: true, has_long_keys: true, ..RunOptions::default() };
+        let mut options =
+            RunOptions { exits_when_removed: true, has_long_keys: true, ..RunOptions::default() };
+        wait_until_ready(&mut options.rules);
         let (warnings, flags, defaults) = (Vec::new(), Vec::new(), DEFAULTS.into());
         let mut translation = Self { given, warnings, flags, defaults, options, wants_peer_tls: None };
         translation.process()?;

@@ -43,6 +43,7 @@ mod poison;
 mod proof;
 mod quorum;
 mod quota;
+mod readiness;
 mod recorded;
 mod recover;
 mod released;

@@ -50,6 +50,8 @@ const REASONS: [RegExp, (who: string) => string, string, string?][] = [
   [/^no leader is known/, (who) => `There is no leader on ${who}`, 'Writes and consistent reads fail there until a majority elects one.', 'no-leader'],
   [/^no majority/, (who) => `There is no quorum on ${who}`, 'Writes and consistent reads fail there until a majority responds.', 'no-leader'],
   [/^the leader does not hear/, (who) => `The leader receives nothing from ${who}`, 'Check the network in that direction.', 'slow-peer'],
+  [/has not caught up/, (who) => `The data is not up to date on ${who}`, 'A member is not ready until it has caught up with the leader.'],
+  [/does not vote yet/, (who) => `The promotion to voter is pending for ${who}`, 'Do not stop another member until it is complete.'],
   [/are not applied yet/, (who) => `Apply is behind on ${who}`, 'Reads there wait until it has caught up.', 'apply-stalled'],
   [/--quota-bytes/, () => 'The store has reached its quota', 'New data is rejected. Delete keys, or raise --quota-bytes on all members.', 'near-quota'],
   [/--disk-reserve/, (who) => `The disk is nearly full on ${who}`, 'Enlarge it, or delete other files.', 'disk-low'],

@@ -27,6 +27,7 @@ mod reservation;
 pub mod rollout;
 mod senders;
 mod stranded;
+mod voting;
 mod workload;
 
 pub use admin::{
@@ -53,3 +54,9 @@ pub use reservation::Reservation;
 pub use senders::{SenderStep, on_sender};
 pub use stranded::stranded;
 pub use workload::{MemberHealth, Pod, Workload, is_majority_on_one_node};
+
+/// For the other crates of the workspace. Not part of the API.
+#[doc(hidden)]
+pub mod internal {
+    pub use super::voting::awaits_promotion;
+}

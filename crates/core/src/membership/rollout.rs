@@ -1,5 +1,6 @@
 //! A new pod template: which pod is replaced next, so that the cluster never has more than one member away.
 
+use super::voting::awaits_promotion;
 use super::workload::{MemberHealth, Pod, Workload};
 use crate::raft::Configuration;
 use crate::types::NodeId;
@@ -26,7 +27,7 @@ pub enum RolloutStep {
 }
 
 /// The next step of a rollout: pods that are down first, then followers one at a time, each only while all other
-/// members are caught up; the leader last. A pod whose member does not answer has nothing to lose, and goes as long as
+/// members are caught up and vote; the leader last. A pod whose member does not answer has nothing to lose, and goes as long as
 /// the others are a majority; one that is not ready but votes must not take the majority with it.
 #[must_use]
 pub fn next(
@@ -66,12 +67,10 @@ pub fn next(
         return RolloutStep::Wait { why: "some pods are missing".into() };
     }
     if let Some(voting) = down.next() {
-        return members
-            .lagging(Some(&voting.name))
-            .map_or_else(|| evict(voting), |name| not_caught_up(&name));
+        return members.wait_for_all(Some(&voting.name)).unwrap_or_else(|| evict(voting));
     }
-    if let Some(lagging) = members.lagging(None) {
-        return not_caught_up(&lagging);
+    if let Some(wait) = members.wait_for_all(None) {
+        return wait;
     }
     if let Some(follower) = followers.next() {
         return evict(follower);
@@ -86,10 +85,6 @@ pub fn next(
 
 fn evict(pod: &Pod) -> RolloutStep {
     RolloutStep::Evict { pod: pod.name.clone(), uid: pod.uid.clone() }
-}
-
-fn not_caught_up(name: &str) -> RolloutStep {
-    RolloutStep::Wait { why: format!("{name} is not caught up") }
 }
 
 /// The members as their leader sees them, by the names of their pods.
@@ -115,13 +110,18 @@ impl PodMembers<'_> {
         health.is_some_and(|health| health.in_touch || health.id == self.own)
     }
 
-    /// A member that is not caught up, other than the one of this pod.
-    fn lagging(&self, except: Option<&str>) -> Option<String> {
+    /// Waits for a member that is not caught up or does not vote yet, other than the one of this pod. Its pod may well be
+    /// ready: the kubelet notices a change only after several probes.
+    fn wait_for_all(&self, except: Option<&str>) -> Option<RolloutStep> {
         let members = self.configuration.members();
-        let others = members.into_iter().filter(|(_, member)| Some(member.name.as_str()) != except);
-        let mut lagging =
-            others.filter(|(id, _)| self.health(*id).is_some_and(|health| !health.is_caught_up()));
-        lagging.next().map(|(_, member)| member.name.clone())
+        let mut others = members.into_iter().filter(|(_, member)| Some(member.name.as_str()) != except);
+        others.find_map(|(id, member)| {
+            if self.health(id).is_some_and(|health| !health.is_caught_up()) {
+                return Some(RolloutStep::Wait { why: format!("{} is not caught up", member.name) });
+            }
+            awaits_promotion(self.configuration, id)
+                .then(|| RolloutStep::Wait { why: format!("{} does not vote yet", member.name) })
+        })
     }
 
     /// Whether those that are caught up, other than the member of this pod, can commit without it.

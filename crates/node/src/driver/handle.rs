@@ -333,6 +333,11 @@ impl Handle {
         self.revision.clone()
     }
 
+    /// The last entry that is applied. The status shows it only after the core's next turn.
+    pub(crate) fn applied_index(&self) -> LogIndex {
+        self.feeds.stamps.since(LogIndex(u64::MAX)).1
+    }
+
     /// Whether this node leads in `term`, as of the latest turn.
     #[must_use]
     pub fn leads(&self, term: Term) -> bool {

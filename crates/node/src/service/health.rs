@@ -4,8 +4,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{PoisonError, RwLockReadGuard, RwLockWriteGuard};
 use std::time::{Duration, Instant};
 
+use super::readiness::{Currency, Obstacle, ReadinessFacts, obstacles};
 use super::{MemberAddress, Service, VerifyToken};
-use crate::driver::ReplicaStatus;
+use crate::driver::{Handle, ReplicaStatus};
 use crate::kv::access::AccessError;
 use crate::supervision::ThreadMonitor;
 use crate::types::NodeId;
@@ -144,40 +145,53 @@ impl Service {
     /// Why this node is not ready; empty when it is.
     #[must_use]
     pub fn reasons(&self, status: Option<&ReplicaStatus>) -> Vec<String> {
-        [self.own_reasons(status), self.cluster_reasons(status)].concat()
+        self.reasons_where(status, |_| true)
+    }
+
+    /// As [`Service::reasons`], with the replica's present status.
+    pub(crate) fn reasons_now(&self) -> Vec<String> {
+        let status = self.replica().ok().map(Handle::status);
+        self.reasons(status.as_ref())
     }
 
     /// Those of them that are about this node alone.
     #[must_use]
     pub fn own_reasons(&self, status: Option<&ReplicaStatus>) -> Vec<String> {
-        let known = self.known();
-        let mut reasons: Vec<_> = known.waiting.iter().cloned().collect();
-        let Some(status) = status else { return reasons };
-        reasons.extend(known.astray.clone());
-        if self.running.get().is_some_and(|running| running.replica.store().is_none()) {
-            reasons.push(LOADING.into());
-        }
-        let lag = status.commit_index.0.saturating_sub(status.applied_index.0);
-        if lag > self.settings.ready_lag_entries_max {
-            reasons.push(format!("{lag} committed entries are not applied yet"));
-        }
-        reasons
+        self.reasons_where(status, |obstacle| !obstacle.is_about_cluster())
     }
 
     /// Those of them by which the cluster, as this node sees it, confirms no read.
     #[must_use]
     pub fn cluster_reasons(&self, status: Option<&ReplicaStatus>) -> Vec<String> {
-        let Some(status) = status else { return Vec::new() };
-        let (known, mut reasons) = (self.known(), Vec::new());
-        if status.leader.is_none() {
-            reasons.push("no leader is known".into());
-            reasons.extend(known.advice.iter().chain(&known.lost).cloned());
-        } else if !status.has_quorum {
-            reasons.push("no majority of the voters is responding".into());
-        } else if !status.is_heard {
-            reasons.push(
-                "the leader does not hear from this node: messages to the leader are not arriving".into(),
-            );
+        self.reasons_where(status, |obstacle| obstacle.is_about_cluster())
+    }
+
+    fn reasons_where(
+        &self,
+        status: Option<&ReplicaStatus>,
+        is_wanted: impl Fn(&Obstacle<'_>) -> bool,
+    ) -> Vec<String> {
+        // The replica may start at this moment: after the caller found no status, and before `waiting` is read. That would
+        // leave no reason at all. `running` is set before `waiting` is cleared, so it is read afterwards.
+        let waiting = self.known().waiting.clone();
+        let running = self.running.get();
+        let late = running.filter(|_| status.is_none()).map(|running| running.replica.status());
+        let is_loading = running.is_some_and(|running| running.replica.store().is_none());
+        let known = self.known();
+        let facts = ReadinessFacts {
+            waiting: waiting.as_deref(),
+            astray: known.astray.as_deref(),
+            status: status.or(late.as_ref()),
+            is_loading,
+            currency: running.map_or(Currency::AsOf(Duration::ZERO), |running| running.catch_up.currency()),
+            lag_entries_max: self.settings.ready_lag_entries_max,
+        };
+        let mut reasons = Vec::new();
+        for obstacle in obstacles(&facts).into_iter().filter(is_wanted) {
+            reasons.push(obstacle.to_string());
+            if obstacle == Obstacle::NoLeader {
+                reasons.extend(known.advice.iter().chain(&known.lost).cloned());
+            }
         }
         reasons
     }

@@ -265,6 +265,8 @@ impl Service {
     ) -> Result<StoreGuard<'_>, ServiceError> {
         if consistency == Consistency::Linearizable {
             self.replica()?.read_barrier(left(deadline)?).await.map_err(read_refused)?;
+        } else {
+            self.await_state(deadline).await?;
         }
         self.store(deadline).await
     }

@@ -10,6 +10,7 @@ mod archive;
 mod audit;
 mod auth_settings;
 mod budget;
+mod catching_up;
 mod cluster;
 mod compaction_hashes;
 mod error;
@@ -25,6 +26,7 @@ mod maintenance;
 mod members;
 mod permit;
 mod queue;
+mod readiness;
 mod reservations;
 mod rule_settings;
 #[cfg(any(test, feature = "fuzzing"))]
@@ -70,11 +72,23 @@ pub use time::Time;
 pub use users::DesiredAccess;
 pub use watch::{Watch, WatchStream};
 
+/// For the other crates of the workspace. Not part of the API.
+#[doc(hidden)]
+pub mod internal {
+    pub use super::catching_up::{complete_start, until_ready};
+
+    /// Has calls of etcd's API wait until [`complete_start`], and trusts no state from before the start, as etcd does.
+    pub fn wait_until_ready(rules: &mut super::RuleSettings) {
+        rules.waits_until_ready = true;
+    }
+}
+
 use crate::driver::Handle;
 use crate::membership::Administrator;
 use crate::metrics::Metrics;
 use crate::types::NodeId;
 use auth_settings::Authenticator;
+use catching_up::CatchUp;
 use compaction_hashes::{CompactionHashes, HashState};
 use health::ProcessState;
 use leases::LeaseKeeper;
@@ -103,6 +117,7 @@ struct Running {
     listen_to: ListenTo,
     watchers: Arc<Watchers>,
     leases: LeaseKeeper,
+    catch_up: Arc<CatchUp>,
 }
 
 /// What one node does for clients.
@@ -123,6 +138,8 @@ pub struct Service {
     known: RwLock<ProcessState>,
     running: OnceLock<Running>,
     draining: tokio::sync::watch::Sender<bool>,
+    /// Whether the node has been ready since it started.
+    has_started: tokio::sync::watch::Sender<bool>,
     pub(crate) snapshots: Arc<SnapshotSlots>,
     /// One for each stream of events that may still be opened.
     event_streams: Arc<Semaphore>,
@@ -170,6 +187,7 @@ impl Service {
             known: RwLock::new(ProcessState { waiting, ..ProcessState::default() }),
             running: OnceLock::new(),
             draining: tokio::sync::watch::Sender::new(false),
+            has_started: tokio::sync::watch::Sender::new(false),
             snapshots: Arc::default(),
             event_streams: Arc::new(Semaphore::new(maintenance::EVENT_STREAMS_MAX)),
             log_reader: tokio::sync::Mutex::default(),
@@ -193,11 +211,25 @@ impl Service {
     /// # Panics
     /// Outside of a tokio runtime.
     pub fn start(&self, replica: Handle, administrator: Arc<dyn Administrator>, listen_to: ListenTo) {
+        self.start_with(replica, administrator, listen_to, |replica| {
+            let is_complete = !self.rules.waits_until_ready && readiness::was_complete(&replica.status());
+            CatchUp::follow(replica, is_complete)
+        });
+    }
+
+    fn start_with(
+        &self,
+        replica: Handle,
+        administrator: Arc<dyn Administrator>,
+        listen_to: ListenTo,
+        catch_up: impl FnOnce(&Handle) -> Arc<CatchUp>,
+    ) {
         self.running.get_or_init(|| {
+            let catch_up = catch_up(&replica);
             let watchers = Watchers::follow(&replica, &self.metrics);
             let leases = LeaseKeeper::start(&replica, self.settings.request_timeout);
             self.load.start(replica.clone(), self.metrics.clone());
-            Running { replica, administrator, listen_to, watchers, leases }
+            Running { replica, administrator, listen_to, watchers, leases, catch_up }
         });
         self.follow_compactions();
         self.set_waiting(None);

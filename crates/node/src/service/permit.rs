@@ -186,6 +186,10 @@ impl Service {
         if route == RouteNeed::Nothing {
             return Ok(permit);
         }
+        // The other routes serve a node that is starting, or wait by themselves.
+        if matches!(route, RouteNeed::User | RouteNeed::Root) {
+            self.await_state(deadline).await?;
+        }
         match self.authenticate(&credentials, deadline).await {
             Ok(identified) => (permit.principal, permit.method) = identified,
             Err(failure) => permit.failure = Some(Arc::new(failure)),

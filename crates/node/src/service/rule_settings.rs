@@ -20,11 +20,18 @@ pub struct RuleSettings {
     pub settle_time: Option<Duration>,
     /// Hash the store at each compaction, as etcd does, and return that from `HashKV`. It reads every key. Default false.
     pub hashes_compactions: bool,
+    /// Calls of etcd's API wait until the node has been ready once. Default false.
+    pub(super) waits_until_ready: bool,
 }
 
 impl Default for RuleSettings {
     fn default() -> Self {
-        Self { txn_ops_max: TXN_OPS_MAX, settle_time: None, hashes_compactions: false }
+        Self {
+            txn_ops_max: TXN_OPS_MAX,
+            settle_time: None,
+            hashes_compactions: false,
+            waits_until_ready: false,
+        }
     }
 }
 

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use futures_util::StreamExt;
 
+use super::catching_up::CatchUp;
 use super::{Administration, JoinRules, ListenTo, MemberAddress, Service, ServiceSettings};
 use crate::driver::MemoryReplica;
 use crate::membership::{AdminError, AdminFuture, AdminReason, AdminRequest, ToLeader};
@@ -51,7 +52,8 @@ impl Service {
 
     /// Serves from `replica`, which is to be kept.
     pub fn start_on(&self, replica: &MemoryReplica) {
-        self.start(replica.handle.clone(), Arc::new(Administration::alone(replica)), nobody());
+        let administrator = Arc::new(Administration::alone(replica));
+        self.start_with(replica.handle.clone(), administrator, nobody(), |_| CatchUp::sample());
     }
 }
 

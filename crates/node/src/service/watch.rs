@@ -102,13 +102,14 @@ impl Service {
         })
     }
 
-    /// Checks that `permit` may watch `keys`, before a watcher is added.
+    /// Checks that `permit` may watch `keys`, and that this node knows what "from now on" means, before a watcher is added.
     pub(crate) async fn check_watch(
         &self,
         permit: &Permit,
         keys: &Keys,
         deadline: Instant,
     ) -> Result<(), ServiceError> {
+        self.await_state(deadline).await?;
         let checked = self.check(permit, Need::Watch(keys), deadline).await;
         self.note(permit, AuditLevel::All, Subject::Read(keys), checked.as_ref().map(|()| None));
         checked

@@ -37,6 +37,8 @@ impl Maintenance for EtcdApi {
         if action != i32::from(AlarmAction::Get) {
             self.service.require_root(&permit, self.deadline()).await?;
         }
+        // `etcdctl endpoint health` is a linearizable read and this call. Its user may stop the next voter afterwards.
+        self.service.await_promotion(self.deadline()).await?;
         let (Ok(action), Ok(wanted)) = (AlarmAction::try_from(action), AlarmType::try_from(wanted)) else {
             return Err(Status::invalid_argument("unknown alarm action or type"));
         };

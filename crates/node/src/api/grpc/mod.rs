@@ -65,6 +65,8 @@ use crate::types::Revision;
 /// What gRPC puts in front of a message: whether it is compressed, and its length.
 const PREFIX_BYTES: usize = 5;
 const WATCH: &str = "/etcdserverpb.Watch/Watch";
+/// What the paths of gRPC's own services begin with: health and reflection.
+const STANDARD_SERVICES: &str = "/grpc.";
 /// The other calls with a stream of requests. Each request is small; the bodies of all other calls are read as a whole.
 const STREAMS: [&str; 2] = [KEEP_ALIVE, REFLECTION];
 const KEEP_ALIVE: &str = "/etcdserverpb.Lease/LeaseKeepAlive";
@@ -148,10 +150,16 @@ impl GrpcRoutes {
 
     async fn admit(&self, request: Request<Body>) -> Response<Body> {
         let (service, (parts, body)) = (&self.api.service, request.into_parts());
-        let terms = match CallTerms::admit(service, RequestKind::of(parts.uri.path()), &parts.headers) {
+        let mut terms = match CallTerms::admit(service, RequestKind::of(parts.uri.path()), &parts.headers) {
             Ok(terms) => terms,
             Err(status) => return Self::refuse(body, status),
         };
+        if service.is_starting()
+            && !parts.uri.path().starts_with(STANDARD_SERVICES)
+            && let Err(status) = Box::pin(terms.await_start(service)).await
+        {
+            return Self::refuse(body, status);
+        }
         let (need, time) = (need_of(parts.uri.path()), service.time(terms.started, terms.timeout));
         let credentials = credentials(&parts.headers, parts.extensions.get());
         let permit = match service.admit(credentials, ("", parts.uri.path()), need, time.deadline()).await {

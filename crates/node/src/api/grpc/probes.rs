@@ -11,15 +11,13 @@ use tonic_health::pb::health_server::Health;
 use tonic_health::pb::{HealthCheckRequest, HealthCheckResponse};
 
 use super::EtcdApi;
-use crate::driver::Handle;
 
 /// Between two looks for those who want to hear of changes.
 const WATCH_INTERVAL: Duration = Duration::from_secs(1);
 
 impl EtcdApi {
     fn health(&self) -> HealthCheckResponse {
-        let status = self.service.replica().ok().map(Handle::status);
-        let is_ready = self.service.reasons(status.as_ref()).is_empty();
+        let is_ready = self.service.reasons_now().is_empty();
         let status = if is_ready { ServingStatus::Serving } else { ServingStatus::NotServing };
         HealthCheckResponse { status: status.into() }
     }

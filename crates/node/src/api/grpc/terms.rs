@@ -19,6 +19,8 @@ use crate::api::request::leader::check_leader;
 use crate::service::{ErrorCode, Service};
 
 const GRPC_TIMEOUT: HeaderName = HeaderName::from_static("grpc-timeout");
+/// Longest wait of a call for a node that starts. Its client retries after that.
+const START_WAIT_MAX: Duration = Duration::from_mins(1);
 
 /// When a call must end early.
 #[derive(Clone, Copy)]
@@ -45,6 +47,18 @@ impl CallTerms {
         let timeout =
             headers.get(GRPC_TIMEOUT).map(|value| parse_timeout(value.as_bytes()).ok_or_else(malformed));
         Ok(Self { kind, started: Instant::now(), timeout: timeout.transpose()?, requires_leader })
+    }
+
+    /// Holds the call until the node has started. The wait counts against the client's deadline, but not against the node's.
+    pub(super) async fn await_start(&mut self, service: &Service) -> Result<(), Status> {
+        let longest = self.timeout.map_or(START_WAIT_MAX, |timeout| timeout.min(START_WAIT_MAX));
+        if let Err(error) = service.await_start(self.started + longest).await {
+            return Err(self.explain(Status::unavailable(format!("this node is not ready: {error}"))));
+        }
+        let now = Instant::now();
+        self.timeout = self.timeout.map(|timeout| timeout.saturating_sub(now - self.started));
+        self.started = now;
+        Ok(())
     }
 
     /// The same terms for a stream that ends by itself.

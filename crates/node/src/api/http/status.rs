@@ -72,7 +72,7 @@ pub(super) fn check(service: &Service, request: &Request) -> HttpResult {
         ),
         ("/readyz", "non_learner") => {
             let is_voter = status.is_some_and(|status| status.configuration.is_voter(status.node_id));
-            reason(!is_voter, "this node is not a voter")
+            reason(!is_voter || service.awaits_promotion(), "this node is not a voter")
         }
         _ => return Err(Problem::not_found("no such check")),
     };
@@ -89,9 +89,9 @@ pub(super) fn version(service: &Service) -> Response<Body> {
     json(&serde_json::json!({"etcdserver": version, "etcdcluster": version, "storage": version}))
 }
 
-/// `GET /health`, as etcd has it: whether there is no alarm, and a leader that confirms a read. `?exclude=NOSPACE` looks over
-/// that alarm, and `?serializable=true` leaves out leader and read, as a liveness probe needs it. Other
-/// parameters of probes are not looked at.
+/// `GET /health`, as etcd has it: whether there is no alarm, a leader confirms a read, and the node is ready.
+/// `?exclude=NOSPACE` looks over that alarm, and `?serializable=true` asks only whether stale reads are served, as a liveness
+/// probe needs it. Other parameters of probes are not looked at.
 pub(super) async fn health(service: Arc<Service>, request: Request, started: Instant) -> HttpResult {
     let query = request.uri().query().unwrap_or_default();
     let has = |wanted: &str| query.split('&').any(|parameter| parameter == wanted);
@@ -100,11 +100,11 @@ pub(super) async fn health(service: Arc<Service>, request: Request, started: Ins
     let failure = |error: ServiceError| format!("RANGE ERROR:{}", error.detail);
     let reason = match alarm {
         Some(alarm) => format!("ALARM {}", alarm.name),
-        None if has("serializable=true") => service.replica().err().map_or_else(String::new, failure),
+        None if has("serializable=true") => service.check_state().err().map_or_else(String::new, failure),
         None if !service.has_leader() => "RAFT NO LEADER".into(),
         None => {
             let read = service.catch_up(service.time(started, None).deadline()).await;
-            read.err().map_or_else(String::new, failure)
+            read.map_or_else(failure, |()| service.reasons_now().join("; "))
         }
     };
     let is_healthy = reason.is_empty();

@@ -1,0 +1,121 @@
+//! The one definition of "ready". Every probe, `/v1/status` (and so `status --wait` and the web UI), the notification to
+//! systemd and, through the readiness probe, the rollout on Kubernetes report what [`obstacles`] returns.
+
+use std::fmt;
+use std::time::Duration;
+
+use crate::driver::{ReplicaStatus, RoleName};
+use crate::membership::internal::awaits_promotion;
+use crate::types::LogIndex;
+
+/// A follower is ready while it has applied all that the leader had committed this long ago. That is several rounds of
+/// [`catching_up`](super::catching_up), so one slow read does not take a member out of service.
+pub(super) const STALENESS_MAX: Duration = Duration::from_secs(10);
+
+/// How current a running replica's state is known to be.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Currency {
+    /// It may lack what the cluster held when this node joined, so it must not be read.
+    Incomplete,
+    /// It is from before the start, and no leader has confirmed it since.
+    Unconfirmed,
+    /// It holds all that the leader had committed this long ago.
+    AsOf(Duration),
+}
+
+/// What readiness depends on.
+#[derive(Clone, Copy)]
+pub(super) struct ReadinessFacts<'a> {
+    /// What the process waits for while it starts, or that it stops.
+    pub(super) waiting: Option<&'a str>,
+    /// Why this node is in the wrong place.
+    pub(super) astray: Option<&'a str>,
+    /// `None` until a replica runs.
+    pub(super) status: Option<&'a ReplicaStatus>,
+    pub(super) is_loading: bool,
+    pub(super) currency: Currency,
+    pub(super) lag_entries_max: u64,
+}
+
+/// Why a node is not ready.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Obstacle<'a> {
+    Waiting(&'a str),
+    Astray(&'a str),
+    Loading,
+    Incomplete,
+    Unapplied(u64),
+    NotVoting,
+    NoLeader,
+    NoQuorum,
+    Unheard,
+    Behind,
+}
+
+/// Returns why the node is not ready; nothing if it is.
+pub(super) fn obstacles<'a>(facts: &ReadinessFacts<'a>) -> Vec<Obstacle<'a>> {
+    let mut found = Vec::from_iter(facts.waiting.map(Obstacle::Waiting));
+    let Some(status) = facts.status else { return found };
+    found.extend(facts.astray.map(Obstacle::Astray));
+    found.extend(facts.is_loading.then_some(Obstacle::Loading));
+    found.extend((facts.currency == Currency::Incomplete).then_some(Obstacle::Incomplete));
+    let lag = status.commit_index.0.saturating_sub(status.applied_index.0);
+    found.extend((lag > facts.lag_entries_max).then_some(Obstacle::Unapplied(lag)));
+    // Whoever sees it ready may stop the next voter.
+    found.extend(awaits_promotion(&status.configuration, status.node_id).then_some(Obstacle::NotVoting));
+
+    // A follower's commit index never passes its own log, so `lag` says nothing about entries that it has not received.
+    let is_behind = match facts.currency {
+        Currency::Incomplete => false,
+        Currency::Unconfirmed => true,
+        // A leader lacks no entry. An entry that is slow to apply must not make all members unready at once.
+        Currency::AsOf(age) => age > STALENESS_MAX && status.role != RoleName::Leader,
+    };
+    if status.leader.is_none() {
+        found.push(Obstacle::NoLeader);
+    } else if !status.has_quorum {
+        found.push(Obstacle::NoQuorum);
+    } else if !status.is_heard {
+        found.push(Obstacle::Unheard);
+    } else if is_behind {
+        found.push(Obstacle::Behind);
+    }
+    found
+}
+
+/// Returns whether a replica that has just been recovered holds the cluster's state, as of some moment of its membership.
+/// One that was stopped while it first caught up has only an earlier part of the history.
+pub(super) fn was_complete(status: &ReplicaStatus) -> bool {
+    // A founder gets the first entry when the cluster is formed, even if it never hears from a leader.
+    let has_followed = status.applied_index > LogIndex(1);
+    let own = status.configuration.member(status.node_id);
+    has_followed && own.is_some_and(|own| status.applied_index.0 >= own.session.0)
+}
+
+impl Obstacle<'_> {
+    /// Returns whether it only keeps reads from being confirmed by the cluster: etcd's check `linearizable_read`.
+    pub(super) fn is_about_cluster(self) -> bool {
+        matches!(self, Self::NoLeader | Self::NoQuorum | Self::Unheard | Self::Behind)
+    }
+}
+
+impl fmt::Display for Obstacle<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Waiting(why) | Self::Astray(why) => why,
+            Self::Loading => super::health::LOADING,
+            Self::Incomplete => "this node has not caught up with a leader since it started",
+            Self::Unapplied(lag) => return write!(f, "{lag} committed entries are not applied yet"),
+            Self::NotVoting => "this node was added as a voter, and does not vote yet",
+            Self::NoLeader => "no leader is known",
+            Self::NoQuorum => "no majority of the voters is responding",
+            Self::Unheard => {
+                "the leader does not hear from this node: messages to the leader are not arriving"
+            }
+            Self::Behind => "this node has not caught up with the leader",
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,76 @@
+//! Readiness along a member's life.
+
+use std::sync::Arc;
+
+use super::*;
+use crate::driver::{Configuration, Member};
+use crate::types::{NodeId, Session};
+
+const CURRENT: Currency = Currency::AsOf(Duration::ZERO);
+
+fn member(id: u64) -> (NodeId, Member) {
+    (NodeId(id), Member { session: Session(50), ..Member::default() })
+}
+
+fn voters(ids: &[u64]) -> Configuration {
+    Configuration { voters: ids.iter().copied().map(member).collect(), ..Configuration::default() }
+}
+
+/// Node 1, which follows node 2 and has applied all that it knows to be committed.
+fn follower(configuration: Configuration) -> ReplicaStatus {
+    let configuration = Arc::new(configuration);
+    ReplicaStatus { leader: Some(NodeId(2)), has_quorum: true, configuration, ..ReplicaStatus::sample() }
+}
+
+fn judge(status: &ReplicaStatus, currency: Currency) -> Vec<Obstacle<'_>> {
+    let status = Some(status);
+    obstacles(&ReadinessFacts {
+        waiting: None,
+        astray: None,
+        status,
+        is_loading: false,
+        currency,
+        lag_entries_max: 5,
+    })
+}
+
+#[test]
+fn a_follower_is_ready_only_while_a_leader_has_recently_confirmed_its_state() {
+    let status = follower(voters(&[1, 2, 3]));
+    let old = Currency::AsOf(2 * STALENESS_MAX);
+    assert_eq!(judge(&status, Currency::Incomplete), [Obstacle::Incomplete]);
+    assert_eq!(judge(&status, Currency::Unconfirmed), [Obstacle::Behind]);
+    assert_eq!(judge(&status, Currency::AsOf(STALENESS_MAX)), []);
+    assert_eq!(judge(&status, old), [Obstacle::Behind]);
+    let leader = ReplicaStatus { role: RoleName::Leader, ..status.clone() };
+    assert_eq!(judge(&leader, old), []);
+    assert_eq!(judge(&leader, Currency::Unconfirmed), [Obstacle::Behind]);
+    assert_eq!(judge(&ReplicaStatus { leader: None, ..status }, old), [Obstacle::NoLeader]);
+}
+
+#[test]
+fn a_member_that_was_added_as_a_voter_is_ready_once_its_promotion_is_complete() {
+    let learner = |stays_learner| Configuration {
+        learners: [(NodeId(1), Member { stays_learner, ..Member::default() })].into(),
+        ..voters(&[2, 3])
+    };
+    let joint = |outgoing: &[u64]| Configuration { outgoing: voters(outgoing).voters, ..voters(&[1, 2, 3]) };
+    assert_eq!(judge(&follower(learner(false)), CURRENT), [Obstacle::NotVoting]);
+    assert_eq!(judge(&follower(joint(&[2, 3])), CURRENT), [Obstacle::NotVoting]);
+    assert_eq!(judge(&follower(joint(&[1, 2])), CURRENT), [], "another member is being promoted");
+    assert_eq!(judge(&follower(learner(true)), CURRENT), []);
+}
+
+#[test]
+fn a_recovered_state_is_complete_from_the_entry_that_added_the_member() {
+    let at = |applied, configuration| {
+        was_complete(&ReplicaStatus { applied_index: LogIndex(applied), ..follower(configuration) })
+    };
+    assert!(!at(40, voters(&[2, 3])));
+    assert!(!at(49, voters(&[1, 2, 3])));
+    assert!(at(50, voters(&[1, 2, 3])));
+    let mut founded = voters(&[1, 2, 3]);
+    founded.voters.values_mut().for_each(|founder| founder.session = Session(1));
+    assert!(!at(1, founded.clone()));
+    assert!(at(2, founded));
+}

@@ -1,0 +1,160 @@
+//! A member that says that it is ready has the cluster's data, and votes if it was added to. One without the data serves none.
+
+use std::fs;
+use std::io::{Read, Write};
+use std::net::TcpStream;
+use std::ops::ControlFlow;
+use std::process::Stdio;
+
+use kuberaft::client::Consistency;
+use kuberaft::storage::DataDir;
+use kuberaft::storage::wal::Options;
+use serde_json::{Value, json};
+
+use crate::harness::{Cluster, Node, PATIENCE, Process, program, until};
+
+/// "key", as etcd's JSON API spells it.
+const KEY: &str = "a2V5";
+/// A header that makes a call give up soon.
+const IMPATIENT: &str = "grpc-timeout: 300m\r\n";
+
+/// Sends a call of etcd's JSON API.
+fn send(node: &Node, path: &str, headers: &str, request: &Value) -> TcpStream {
+    let body = request.to_string();
+    let mut stream = until("the node listens", || TcpStream::connect(node.client.address()).ok());
+    stream.set_read_timeout(Some(PATIENCE)).unwrap();
+    let head = format!("POST /v3/{path} HTTP/1.0\r\nHost: 127.0.0.1\r\nContent-Length: {}", body.len());
+    stream.write_all(format!("{head}\r\n{headers}\r\n{body}").as_bytes()).unwrap();
+    stream
+}
+
+fn response(mut stream: TcpStream) -> String {
+    let mut text = String::new();
+    stream.read_to_string(&mut text).unwrap();
+    text
+}
+
+/// Asserts that no call is served that needs no leader: each response would begin with a header that names a revision.
+fn assert_serves_nothing(node: &Node) {
+    for (path, request) in [
+        ("kv/range", json!({"key": KEY, "serializable": true})),
+        ("maintenance/status", json!({})),
+        ("maintenance/hashkv", json!({})),
+        ("cluster/member/list", json!({})),
+        ("watch", json!({"create_request": {"key": KEY}})),
+    ] {
+        let response = response(send(node, path, IMPATIENT, &request));
+        assert!(response.contains("\"code\"") && !response.contains("\"header\""), "{path}: {response}");
+    }
+    for path in ["/v1/kv/key?consistency=stale&timeout=300ms", "/health?serializable=true"] {
+        let (status, body) = node.fetch(path);
+        assert!([503, 504].contains(&status), "{path}: {status} {body}");
+    }
+}
+
+fn has_replica(node: &Node) {
+    until("the replica runs", || node.status()?.cluster_id);
+}
+
+#[test]
+fn no_probe_passes_before_a_new_member_has_the_keys_and_votes() {
+    let mut cluster = Cluster::start_with(1, &["--admit=anyone"]);
+    for number in 0..8 {
+        cluster.nodes[0].put(&format!("key-{number}"), vec![b'v'; 1 << 20]).unwrap();
+    }
+    let applied = cluster.nodes[0].status().unwrap().applied_index;
+    let new = cluster.prepare_later(&[0], &["--join=auto", "--election-timeout=1s"]);
+    let node = &mut cluster.nodes[new];
+    node.start();
+    until("the node listens", || node.status());
+
+    let alarms = || response(send(node, "maintenance/alarm", IMPATIENT, &json!({})));
+    let mut probes: Vec<(&str, Box<dyn Fn() -> bool>)> = vec![
+        ("status", Box::new(|| node.status().is_some_and(|status| status.healthy))),
+        ("log", Box::new(|| node.log().contains("ready to serve client requests"))),
+        ("etcdctl endpoint health", Box::new(|| alarms().contains("\"header\""))),
+    ];
+    for path in ["/readyz", "/health", "/readyz/linearizable_read", "/readyz/non_learner"] {
+        let node = &*node;
+        probes.push((path, Box::new(move || node.fetch(path).0 == 200)));
+    }
+    until("every probe passes", || {
+        probes.retain(|(name, passes)| {
+            if !passes() {
+                return true;
+            }
+            let status = until("it responds", || node.status());
+            assert!(status.voters.len() == 2 && status.applied_index >= applied, "{name}: {status:?}");
+            false
+        });
+        probes.is_empty().then_some(())
+    });
+}
+
+#[test]
+fn a_replaced_member_serves_nothing_before_it_has_the_state() {
+    let mut cluster = Cluster::start(3);
+    cluster.nodes[0].put("key", "value").unwrap();
+    let cluster_id = cluster.nodes[0].status().unwrap().cluster_id.unwrap();
+    cluster.nodes.iter_mut().for_each(Node::kill);
+
+    // The directory of a replacement that has joined, but has not received an entry yet.
+    let node = &mut cluster.nodes[2];
+    fs::remove_dir_all(node.data()).unwrap();
+    let mut data =
+        DataDir::open(&node.data(), "3", Options::default(), &mut |_| ControlFlow::Break(())).unwrap();
+    data.join(cluster_id, None).unwrap();
+    drop(data);
+    node.start();
+    has_replica(node);
+    assert_serves_nothing(node);
+
+    cluster.nodes[..2].iter_mut().for_each(Node::start);
+    let node = &mut cluster.nodes[2];
+    node.ready();
+    assert_eq!(node.get("key", Consistency::Stale).unwrap().unwrap().value, "value");
+}
+
+#[test]
+fn a_permanent_learner_is_ready_and_serves_stale_reads_after_a_restart_without_a_quorum() {
+    let mut cluster = Cluster::start(3);
+    cluster.insist(&["member", "demote", "3"], &["already"]);
+    cluster.nodes[2].restart();
+    cluster.nodes[2].ready();
+    assert_eq!(cluster.nodes[2].fetch("/readyz/non_learner").0, 503);
+    until("the write succeeds", || cluster.nodes[2].put("key", "value").ok());
+
+    cluster.nodes[2].stop();
+    cluster.nodes.iter_mut().for_each(Node::kill);
+    let node = &mut cluster.nodes[2];
+    node.start();
+    has_replica(node);
+    assert_eq!(node.get("key", Consistency::Stale).unwrap().unwrap().value, "value");
+    assert_eq!(node.call_etcd("maintenance/status", &json!({})).0, 200);
+    assert_eq!(node.fetch("/readyz?exclude=linearizable_read").0, 200);
+    assert_eq!(node.fetch("/readyz").0, 503);
+}
+
+#[test]
+fn under_etcds_flags_calls_wait_until_a_restarted_member_has_caught_up() {
+    let mut cluster = Cluster::start(3);
+    cluster.nodes[0].stop();
+    until("the write succeeds", || cluster.nodes[1].put("key", "value").ok());
+    cluster.nodes.iter_mut().for_each(Node::kill);
+
+    let members = cluster.nodes.iter().map(|node| format!("{}=http://{}", node.name, node.peer.address()));
+    let node = &cluster.nodes[0];
+    let mut command = program(&[], node.home());
+    command.args(["etcd", "--name=1", "--data-dir"]).arg(node.data()).stderr(Stdio::null());
+    command.arg(format!("--initial-cluster={}", members.collect::<Vec<_>>().join(",")));
+    command.arg(format!("--listen-client-urls=http://{}", node.client.address()));
+    command.arg(format!("--listen-peer-urls=http://{}", node.peer.address()));
+    let _etcd = Process::start(&mut command);
+    let waiting = send(node, "kv/range", "", &json!({"key": KEY, "serializable": true}));
+    until("the replica runs", || node.fetch("/readyz").1.contains("no leader").then_some(()));
+    assert_serves_nothing(node);
+
+    cluster.nodes[1..].iter_mut().for_each(Node::start);
+    let response = response(waiting);
+    assert!(response.contains(r#""count":"1""#), "{response}");
+}
