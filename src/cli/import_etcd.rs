@@ -7,7 +7,7 @@ use clap::Args;
 use super::CliError;
 use super::snapshot::{RestoreTarget, restore_backup};
 use crate::config::Size;
-use crate::recovery::{BackupReader, EtcdSnapshot};
+use crate::recovery::{BackupReader, EtcdSnapshot, Restoration};
 use crate::service::ServiceSettings;
 
 const STEPS: &str = "Example:
@@ -45,6 +45,10 @@ pub(super) fn import_etcd(args: &ImportEtcdFlags) -> Result<(), CliError> {
     if args.key_bytes_max.0 > KEY_BYTES_MAX {
         return Err(CliError::Failed(format!("--key-bytes-max must be at most {}", Size(KEY_BYTES_MAX))));
     }
+    args.target.restore_with(|restoration| convert(args, restoration))
+}
+
+fn convert(args: &ImportEtcdFlags, restoration: &Restoration) -> Result<(), CliError> {
     let file = &args.file;
     let databases = ["member/snap/db", "snap/db"].map(|database| file.join(database));
     let file_bytes = std::fs::metadata(databases.iter().find(|database| database.is_file()).unwrap_or(file))
@@ -59,7 +63,7 @@ pub(super) fn import_etcd(args: &ImportEtcdFlags) -> Result<(), CliError> {
     }
     let failed = |error| CliError::Failed(format!("{} cannot be converted: {error}", file.display()));
     let from = snapshot.into_backup().map_err(failed)?;
-    restore_backup(BackupReader { file, from }, &args.target, || file_bytes)
+    restore_backup(restoration, BackupReader { file, from }, &args.target, || file_bytes)
 }
 
 fn default_key_bytes() -> Size {

@@ -25,6 +25,7 @@ mod help;
 mod history;
 mod import;
 mod import_etcd;
+mod invocation;
 mod key_ttl;
 mod keys;
 mod lease;

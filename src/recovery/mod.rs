@@ -5,6 +5,7 @@
 mod alive;
 mod etcd;
 mod ownership;
+mod restoration;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Read};
@@ -22,6 +23,7 @@ use crate::raft::Snapshot;
 use crate::replica::Unappliable;
 use crate::replica::recovery::{StoredReplica, Survivor, SurvivorError, survivor};
 use crate::replica::snapshot::file::{About, FileError, SnapshotReader, Totals};
+use crate::storage::internal::{Invocation, Marker, abandon_recovery};
 use crate::storage::wal::Options;
 use crate::storage::{
     AuditRecord, Cause, Checkpoint, DataDir, Identity, Lock, NewData, Opened, Place, PlaceMismatch, Remake,
@@ -34,6 +36,7 @@ use alive::ask;
 pub use alive::{OtherMember, PeerPods, PeerSources, Presence};
 pub use etcd::EtcdSnapshot;
 use ownership::Ownership;
+pub(crate) use restoration::Restoration;
 
 /// Records are written to the new state so many at a time.
 const RECORDS_AT_ONCE: usize = 1024;
@@ -280,6 +283,22 @@ impl Recovery {
         found.map(|(id, other)| (*id, other.name.clone())).collect()
     }
 
+    /// Marks the directory, so that no node starts on it if this process is killed.
+    pub(crate) fn mark(&self, invocation: Invocation) -> Result<Marker, StorageError> {
+        Marker::for_locked_recovery(&self.root, &self.lock, invocation)
+    }
+
+    /// Lets a node start on the old data again, also after an interrupted recovery.
+    pub(crate) fn abandon(&self) -> Result<(), StorageError> {
+        abandon_recovery(&self.root, &self.lock)
+    }
+
+    /// Does what is left of a recovery that was interrupted after it had replaced the data, which this one has surveyed.
+    pub(crate) fn conclude(self) -> RecoveryOutcome {
+        let before = Some(self.root.join("data.before-recovery")).filter(|before| before.exists());
+        RecoveryOutcome { before, warning: Ownership::of(&self.root).and_then(|owner| owner.restore()) }
+    }
+
     /// Does it.
     ///
     /// # Errors
@@ -368,21 +387,29 @@ pub fn restore_above<E: From<RefoundError>>(
     let BackupReader { file, from } = backup;
     let reader =
         SnapshotReader::open(from).map_err(|error| RefoundError::File { path: file.to_owned(), error })?;
-    let about = reader.about().clone();
-    may_replace(about.cluster_id)?;
-    Ok(restore_from(reader, about, issued, file, root, name, place)?)
+    may_replace(reader.about().cluster_id)?;
+    let ownership = Ownership::of(root);
+    let lock = claim_empty(root).map_err(RefoundError::from)?;
+    Ok(restore_from(reader, issued, file, ClaimedDirectory { root, lock: &lock, ownership }, name, place)?)
+}
+
+/// A directory that was taken for a restore.
+struct ClaimedDirectory<'a> {
+    root: &'a Path,
+    lock: &'a Lock,
+    ownership: Option<Ownership>,
 }
 
 fn restore_from(
     mut reader: SnapshotReader<impl Read>,
-    about: About,
     issued: Revision,
     file: &Path,
-    root: &Path,
+    ClaimedDirectory { root, lock, ownership }: ClaimedDirectory<'_>,
     name: &str,
     place: Option<Place>,
 ) -> Result<Restored, RefoundError> {
     let failed = |error| RefoundError::File { path: file.to_owned(), error };
+    let about = reader.about().clone();
     let (node_id, cluster_id) = (NodeId(random()?), new_cluster_id()?);
     let plan = refound(&RefoundingSource {
         node_id,
@@ -391,12 +418,10 @@ fn restore_from(
         last: about.position,
         time: about.time,
     })?;
-    let ownership = Ownership::of(root);
-    let lock = claim_empty(root)?;
     let record = record(Cause::Restored, about.cluster_id, cluster_id, about.position, &plan)?;
     let audit = vec![AuditRecord { to: place.clone(), ..record }];
     let remake = Remake { node_id, name: name.to_owned(), cluster_id, place, audit };
-    let new = NewData::begin(root, &lock, remake, Options::default())?;
+    let new = NewData::begin(root, lock, remake, Options::default())?;
     let content = reader.restore(new.stage()?).map_err(failed)?;
     // An import has no time.
     let saved_us = Some(about.taken_unix_ms.saturating_mul(1_000)).filter(|saved_us| *saved_us > 0);

@@ -15,11 +15,12 @@ use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches};
 
 use super::serve::{self, Notices};
 use super::variables::Environment;
-use super::{CliError, print};
+use super::{CliError, invocation, print};
 use crate::config::{self, Config};
 use crate::recovery::{PeerSources, Presence, RecoveryTarget, survey};
 use crate::server::RunOptions;
 use crate::storage::DataDir;
+use crate::storage::internal::Marker;
 use given::GivenFlags;
 use reword::reword;
 use table::{EtcdFlag, FLAGS};
@@ -85,7 +86,15 @@ pub(super) fn etcd(flags: &EtcdFlags) -> Result<(), CliError> {
     let Start { arguments, options, config, forces_new_cluster } =
         flags.to_serve(&std::env::vars_os().collect::<Vec<_>>(), &mut notices)?;
     if forces_new_cluster {
-        force_new_cluster(&config, &mut notices)?;
+        let marker = Marker::for_recovery(&config.data_dir, invocation::current())?;
+        let forced = force_new_cluster(&config, &mut notices);
+        match marker {
+            // Running members need no recovery, so an interrupted one must not keep this member from joining them again.
+            Some(marker) if matches!(forced, Ok(()) | Err(CliError::Refused(_))) => marker.remove()?,
+            Some(marker) => marker.undo(),
+            None => {}
+        }
+        forced?;
     }
     serve::run_with(arguments, notices, options, reword)
 }

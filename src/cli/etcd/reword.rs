@@ -23,7 +23,15 @@ const TRANSLATED: [(&str, &str); 17] = [
     ("peer-cert-allowed-hostname", "peer-tls-allowed-name"),
 ];
 
+/// How a line begins that shows a command to run. Its flags are that command's own.
+const COMMAND: &str = "  kuberaft ";
+
 pub(super) fn reword(message: &str) -> String {
+    let lines = message.split_inclusive('\n');
+    lines.map(|line| if line.starts_with(COMMAND) { line.to_owned() } else { reword_line(line) }).collect()
+}
+
+fn reword_line(message: &str) -> String {
     let mut parts = message.split("--");
     let mut text = parts.next().unwrap_or_default().to_owned();
     for part in parts {

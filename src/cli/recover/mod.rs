@@ -14,13 +14,14 @@ use clap::Args;
 use super::client::block_on;
 use super::output::{AnswerFormat, Format};
 use super::place::{LatchBefore, LatchReport, PlaceFlags};
-use super::{CliError, print};
+use super::{CliError, invocation, print};
 use crate::config::{InitialCluster, PeerTlsFlags};
 use crate::membership::InitialMember;
 use crate::recovery::{
     Majority, PeerPods, PeerSources, Presence, Recovery, RecoveryOutcome, RecoveryTarget, survey,
 };
 use crate::server::kept_secret;
+use crate::storage::internal::Marker;
 use crate::types::{ClusterId, LogIndex, Name, NodeId};
 use report::RecoveryReport;
 
@@ -132,6 +133,36 @@ pub(super) fn run(args: &Recover) -> Result<(), CliError> {
         }
         return block_on(release::run(args, name));
     }
+    if let Some(marker) = Marker::of_completed_recovery(args.data_dir(), &invocation::current())? {
+        conclude(args)?;
+        return Ok(marker.remove()?);
+    }
+    // With --yes, the user counts on the recovery from this moment on, and reading the data may take minutes. Without it,
+    // this is only a look until the user agrees.
+    let mut marker =
+        if args.yes { Marker::for_recovery(args.data_dir(), invocation::current())? } else { None };
+    let done = recover(args, &mut marker);
+    match marker {
+        Some(marker) if done.is_ok() => marker.remove()?,
+        Some(marker) => marker.undo(),
+        None => {}
+    }
+    done
+}
+
+/// Does the rest of a recovery that was interrupted after it had replaced the data.
+fn conclude(args: &Recover) -> Result<(), CliError> {
+    note!("an interrupted run of this command has replaced the data; completing it");
+    let mut recovery = survey(args.data_dir(), RecoveryTarget::default(), PeerSources::default())?;
+    recovery.cluster_id = recovery.old_cluster_id;
+    let latch = args.place.latch();
+    let mut report = RecoveryReport::new(args, &recovery, latch.as_ref());
+    let (cluster_id, name) = (recovery.cluster_id, recovery.name.clone());
+    announce(args, (cluster_id, &name), recovery.conclude(), latch.as_ref(), &mut report)?;
+    if args.answer.output == Format::Json { print::json(&report) } else { Ok(()) }
+}
+
+fn recover(args: &Recover, marker: &mut Option<Marker>) -> Result<(), CliError> {
     let recovery = look(args)?;
     args.place.check_name(&recovery.name)?;
     let latch = args.place.latch();
@@ -143,7 +174,7 @@ pub(super) fn run(args: &Recover) -> Result<(), CliError> {
         Format::Json => {}
     }
     let mut report = RecoveryReport::new(args, &recovery, latch.as_ref());
-    let done = go_on(args, recovery, latch.as_ref(), &mut report);
+    let done = go_on(args, recovery, latch.as_ref(), &mut report, marker);
     if args.answer.output == Format::Json {
         report.problem = done.as_ref().err().map(ToString::to_string);
         let printed = print::json(&report);
@@ -183,6 +214,34 @@ fn go_on(
     recovery: Recovery,
     latch: Option<&LatchBefore<'_>>,
     report: &mut RecoveryReport,
+    marker: &mut Option<Marker>,
+) -> Result<(), CliError> {
+    if let Some(unfinished) = unfinished(args, &recovery, latch) {
+        report.latch = Some(unfinished);
+    }
+    if recovery.majority == Majority::There && !args.is_free() {
+        // The refusal below advises a restart, which an interrupted recovery must not prevent: the old data is intact.
+        *marker = None;
+        recovery.abandon()?;
+    }
+    check(args, &recovery, latch)?;
+    if !args.yes {
+        if !is_agreed()? {
+            return Err(CliError::Failed("nothing was changed".to_owned()));
+        }
+        *marker = Some(recovery.mark(invocation::current())?);
+    }
+    let (cluster_id, name) = (recovery.cluster_id, recovery.name.clone());
+    announce(args, (cluster_id, &name), recovery.carry_out()?, latch, report)
+}
+
+/// Records the new cluster in the latch, and says what was done and what comes next.
+fn announce(
+    args: &Recover,
+    (cluster_id, name): (ClusterId, &str),
+    RecoveryOutcome { before, warning }: RecoveryOutcome,
+    latch: Option<&LatchBefore<'_>>,
+    report: &mut RecoveryReport,
 ) -> Result<(), CliError> {
     let mut printed = Ok(());
     let mut say = |text: &str| {
@@ -190,15 +249,6 @@ fn go_on(
             printed = print::text(text);
         }
     };
-    if let Some(unfinished) = unfinished(args, &recovery, latch) {
-        report.latch = Some(unfinished);
-    }
-    check(args, &recovery, latch)?;
-    if !args.yes && !is_agreed()? {
-        return Err(CliError::Failed("nothing was changed".to_owned()));
-    }
-    let (cluster_id, name) = (recovery.cluster_id, recovery.name.clone());
-    let RecoveryOutcome { before, warning } = recovery.carry_out()?;
     if let Some(warning) = warning {
         note!("warning: {warning}");
     }

@@ -34,10 +34,11 @@ use self::shelf::{Shelf, resolve};
 use super::client::block_on;
 use super::output::{Layout, Output, utc};
 use super::place::PlaceFlags;
-use super::{CliError, print};
+use super::{CliError, invocation, print};
 use crate::membership::LONG_REVISION;
-use crate::recovery::{BackupReader, RefoundError, Restored, restore_above};
+use crate::recovery::{BackupReader, RefoundError, Restoration, Restored};
 use crate::replica::snapshot::file::{About, FileError, Nowhere, SnapshotReader, Totals};
+use crate::storage::internal::abandon_restore;
 use crate::storage::is_empty;
 use crate::types::{ClusterId, Name, Revision};
 
@@ -272,18 +273,21 @@ fn restore_file(args: &Restore) -> Result<(), CliError> {
         note!("skipping the restore: {why}");
         return Ok(());
     }
-    let keyring = args.point.keys.read()?;
-    match args.point.find(&args.file, &keyring)? {
-        Restorable::File(file) => {
-            let (from, bytes) = source::open_either(&file, args.target.data_dir.parent(), &keyring)?;
-            restore_backup(BackupReader { file: &file, from }, &args.target, || bytes.so_far())
+    args.target.restore_with(|restoration| {
+        let keyring = args.point.keys.read()?;
+        match args.point.find(&args.file, &keyring)? {
+            Restorable::File(file) => {
+                let (from, bytes) = source::open_either(&file, args.target.data_dir.parent(), &keyring)?;
+                let backup = BackupReader { file: &file, from };
+                restore_backup(restoration, backup, &args.target, || bytes.so_far())
+            }
+            Restorable::Replayed(file, bytes, replayed) => {
+                let (base, replayed) = *replayed;
+                let from = point::as_backup(&base, replayed).map_err(RefoundError::System)?;
+                restore_backup(restoration, BackupReader { file: &file, from }, &args.target, || bytes)
+            }
         }
-        Restorable::Replayed(file, bytes, replayed) => {
-            let (base, replayed) = *replayed;
-            let from = point::as_backup(&base, replayed).map_err(RefoundError::System)?;
-            restore_backup(BackupReader { file: &file, from }, &args.target, || bytes)
-        }
-    }
+    })
 }
 
 /// Why no cluster begins in the folder.
@@ -291,22 +295,39 @@ fn no_new_cluster(target: &RestoreTarget) -> Result<Option<String>, CliError> {
     if !is_empty(&target.data_dir)? {
         return Ok(Some(format!("{} has data", target.data_dir.display())));
     }
-    target.place.no_new_cluster(target.name.as_str())
+    let why = target.place.no_new_cluster(target.name.as_str())?;
+    if why.is_some() {
+        // The pod is to join a cluster. It would refuse to, and name a command that does nothing.
+        abandon_restore(&target.data_dir)?;
+    }
+    Ok(why)
+}
+
+impl RestoreTarget {
+    /// Runs `work` while the directory is marked, so that no node starts on it if this process is killed.
+    pub(super) fn restore_with(
+        &self,
+        work: impl FnOnce(&Restoration) -> Result<(), CliError>,
+    ) -> Result<(), CliError> {
+        self.place.check_name(self.name.as_str())?;
+        Restoration::run(&self.data_dir, invocation::current(), work)
+    }
 }
 
 /// Makes a new cluster of a backup, and prints what was made. `file_bytes` is asked once all is read.
 pub(super) fn restore_backup(
+    restoration: &Restoration,
     backup: BackupReader<'_, impl Read>,
     args: &RestoreTarget,
     file_bytes: impl FnOnce() -> u64,
 ) -> Result<(), CliError> {
-    args.place.check_name(args.name.as_str())?;
     let latch = args.place.latch();
-    let may_replace = |of| latch.as_ref().map_or(Ok(()), |latch| latch.check(of, args.force));
+    // An interrupted attempt may have got as far as the latch. No node has run in the cluster that it wrote there.
+    let is_own = latch.as_ref().zip(restoration.earlier_cluster()).is_some_and(|(latch, id)| latch.names(id));
+    let may_replace = |of| latch.as_ref().map_or(Ok(()), |latch| latch.check(of, args.force || is_own));
     let (file, place) = (backup.file, args.place.place());
     let issued = Revision(args.above_revision.unwrap_or_default());
-    let restored =
-        restore_above::<CliError>(issued, backup, &args.data_dir, args.name.as_str(), place, may_replace)?;
+    let restored = restoration.restore::<CliError>(issued, backup, args.name.as_str(), place, may_replace)?;
     let Restored { about, totals, cluster_id, node_id, revision, warning } = restored;
     if let Some(warning) = warning {
         note!("warning: {warning}");

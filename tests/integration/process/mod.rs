@@ -26,6 +26,7 @@ mod forward;
 mod founding;
 mod full_disk;
 mod input;
+mod interrupted;
 mod kills;
 mod leadership;
 mod many_keys;

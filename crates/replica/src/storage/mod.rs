@@ -41,3 +41,9 @@ pub use error::{Damage, PlaceMismatch, StorageError};
 pub use fit::{Fit, check_fit};
 pub use lock::Lock;
 pub use state::{Checkpoint, Staging, StateStore};
+
+/// For the other crates of the workspace. Not part of the API.
+#[doc(hidden)]
+pub mod internal {
+    pub use super::data_dir::unfinished::{Invocation, Marker, abandon_recovery, abandon_restore};
+}

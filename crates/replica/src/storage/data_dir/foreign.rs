@@ -141,9 +141,9 @@ impl Foreign {
 }
 
 /// Quotes a path for a shell, if it needs that.
-fn quoted(path: &Path) -> String {
+pub(super) fn quoted(path: &Path) -> String {
     let text = path.to_string_lossy();
-    let is_plain = text.chars().all(|c| c.is_alphanumeric() || "/._-+:@,".contains(c));
+    let is_plain = text.chars().all(|c| c.is_alphanumeric() || "/._-+:@,=".contains(c)) && !text.is_empty();
     if is_plain { text.into_owned() } else { format!("'{}'", text.replace('\'', r"'\''")) }
 }
 

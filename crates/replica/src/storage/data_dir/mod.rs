@@ -10,6 +10,7 @@
 //! <data-dir>/data.removed/  the data of the node before, which its cluster removed: see `set_aside.rs`
 //! <data-dir>/data.before-recovery/  the data as it was before `kuberaft recover`: see `remade.rs`
 //! <data-dir>/data.before-migration/ the data in an earlier format: see `migration.rs`
+//! <data-dir>/unfinished-*  a restore or a recovery is running, or was killed: see `unfinished.rs`
 //! ```
 //!
 //! # Joining a cluster, and a crash in between
@@ -23,6 +24,7 @@ mod migration;
 mod place;
 mod remade;
 mod set_aside;
+pub(super) mod unfinished;
 
 use std::fs;
 use std::io;
@@ -126,6 +128,7 @@ impl DataDir {
         let data = root.join("data");
         migration::discard_uncommitted(root)?;
         set_aside::finish(root)?;
+        unfinished::refuse_interrupted(root)?;
         if !exists(&data)? {
             foreign::warn_of_unknown(root);
             create(root, &data, name)?;

@@ -20,7 +20,7 @@ use super::super::state::{Checkpoint, Database, SledStaging, SledState, StateSto
 use super::super::wal::{Options, Owner, Wal};
 use super::super::{Lock, StorageError};
 use super::set_aside::{finish, rename};
-use super::{AuditRecord, FORMAT, Identity, Place, exists, prepare, sync, sync_with_parents};
+use super::{AuditRecord, FORMAT, Identity, Place, exists, prepare, sync, sync_with_parents, unfinished};
 use crate::raft::AppendEntries;
 use crate::types::{ClusterId, NodeId};
 
@@ -75,7 +75,7 @@ pub fn is_empty(root: &Path) -> Result<bool, StorageError> {
 /// The name of something in the directory that an empty one does not have.
 fn first_content(root: &Path) -> Result<Option<OsString>, StorageError> {
     /// What an empty directory may hold: the lock, a ballast, an attempt that failed, what file systems put there.
-    const NOTHING: [&str; 4] = ["lock", "ballast", "data.new", "lost+found"];
+    const NOTHING: [&str; 5] = ["lock", "ballast", "data.new", unfinished::RESTORE, "lost+found"];
     for entry in wait_for(root, || fs::read_dir(root)).map_err(StorageError::disk("list", root))? {
         let name = entry.map_err(StorageError::disk("list", root))?.file_name();
         if !NOTHING.iter().any(|nothing| *nothing == name) {
@@ -99,6 +99,7 @@ impl NewData {
         let Remake { node_id, name, cluster_id, place, audit } = remake;
         let identity =
             Identity { format: FORMAT, node_id, name, cluster_id: Some(cluster_id), retired: None, place };
+        unfinished::note_cluster(root, cluster_id)?;
         let new = prepare(root, &identity, &audit)?;
         let state = SledState::open(Database::open_existing(&new.join("sled"))?, &new)?;
         let owner = Owner { node_id, cluster_id };
