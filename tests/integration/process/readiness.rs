@@ -93,7 +93,7 @@ fn no_probe_passes_before_a_new_member_has_the_keys_and_votes() {
 
 #[test]
 fn a_replaced_member_serves_nothing_before_it_has_the_state() {
-    let mut cluster = Cluster::start(3);
+    let mut cluster = Cluster::start_with(3, &["--replace-after=2s"]);
     cluster.nodes[0].put("key", "value").unwrap();
     let cluster_id = cluster.nodes[0].status().unwrap().cluster_id.unwrap();
     cluster.nodes.iter_mut().for_each(Node::kill);
