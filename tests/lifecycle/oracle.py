@@ -113,6 +113,7 @@ def serves_everything(node: Node, history: History) -> bool:
 
 def check_refusal(node: Node, naming: str = "") -> None:
     """A node that refuses its data exits with a documented code, and its last lines give the reason."""
+    check_no_panic()
     if node.exit_code() not in (1, 3, 5) or not node.output().strip():
         raise Violation(Promise.EXIT_CODE, f"{node} refuses its data with exit code {node.exit_code()}")
     if naming not in node.output():
