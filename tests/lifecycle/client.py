@@ -9,10 +9,11 @@ from random import Random
 
 from history import History, Write, checksum_of
 from node import ROOT, Node, Response
-from verdict import Promise, Violation, Waiter
+from verdict import Promise, Violation, Waiter, note
 
 # The first key of every cluster. It is never deleted.
 ANCHOR = "anchor"
+EXCESS = "excess/"
 LARGE_KEYS = 4
 LARGE_BYTES_MAX = 600_000
 RETRIED = {0, 429, 500, 503, 504}
@@ -28,16 +29,17 @@ class Client:
         self.revision_seen = 0
         self.numbers = itertools.count()
 
-    def put(self, key: str, size_bytes: int = 16, may_exceed_quota: bool = False) -> bool:
-        """Returns False only if the quota refused the write, and that was allowed."""
-        value = self.random.randbytes(size_bytes // 2).hex().encode()
-        return self.write("PUT", f"/v1/kv/{key}?timeout=2s", key, value, may_exceed_quota)
+    def new_value(self, size_bytes: int) -> bytes:
+        return self.random.randbytes(size_bytes // 2).hex().encode()
+
+    def put(self, key: str, size_bytes: int = 16) -> None:
+        self.write("PUT", f"/v1/kv/{key}?timeout=2s", key, self.new_value(size_bytes))
 
     def delete(self, prefix: str) -> None:
         if any(key.startswith(prefix) for key in self.history.state()):
-            self.write("DELETE", f"/v1/kv?prefix={prefix}&timeout=2s", prefix, None, may_exceed_quota=False)
+            self.write("DELETE", f"/v1/kv?prefix={prefix}&timeout=2s", prefix, None)
 
-    def write(self, method: str, path: str, key: str, value: bytes | None, may_exceed_quota: bool) -> bool:
+    def write(self, method: str, path: str, key: str, value: bytes | None) -> None:
         headers = ROOT | {"Idempotency-Key": f"write-{next(self.numbers)}"}
         is_in_doubt = False
         last = Response(0, b"")
@@ -48,10 +50,9 @@ class Client:
                 return None
             node = self.random.choice(nodes)
             last = node.request(method, path, value, headers, timeout_s=3)
-            problem = last.json()
-            if last.status not in RETRIED or (may_exceed_quota and problem.get("code") == "no_space"):
+            if last.status not in RETRIED:
                 return node
-            is_in_doubt |= last.status != 429 and problem.get("outcome") != "not_applied"
+            is_in_doubt |= last.status != 429 and last.json().get("outcome") != "not_applied"
             if not is_in_doubt:
                 # The refusal itself may be the outcome that the cluster remembers for this key.
                 headers["Idempotency-Key"] = f"write-{next(self.numbers)}"
@@ -62,16 +63,31 @@ class Client:
         except Violation as violation:
             violation.args = (f"{violation}; the last response is {last}",)
             raise
-        if last.status in RETRIED:
-            return False
         if last.status not in (200, 201):
             raise Violation(Promise.NEVER_STUCK, f"{node} rejects {method} {key}: {last}")
-        revision = last.json()["revision"]
+        self.record(node, last, key, value)
+
+    def record(self, node: Node, response: Response, key: str, value: bytes | None) -> None:
+        revision = response.json()["revision"]
         if revision <= self.revision_seen:
             raise Violation(Promise.READY, f"{node} acknowledges {key} at revision {revision}, after {self.revision_seen}")
         self.revision_seen = revision
         self.history.writes.append(Write(revision, key, None if value is None else checksum_of(value)))
-        return True
+
+    def exhaust(self, keys: int, total_bytes: int) -> None:
+        """Overwrites keys below EXCESS with large values until a write fails. The caller must delete them next."""
+        for number in range(keys):
+            self.put(f"{EXCESS}{number}")
+        for number in range(total_bytes // LARGE_BYTES_MAX):
+            key = f"{EXCESS}{number % keys}"
+            node = self.random.choice(self.endpoints())
+            value = self.new_value(LARGE_BYTES_MAX)
+            # This write is never repeated. Its condition keeps it from taking effect after the deletion.
+            response = node.request("PUT", f"/v1/kv/{key}", value, ROOT | {"If-Match": "*"})
+            if response.status != 200:
+                note(f"  write {number + 1} fails with {response.status} {response.json().get('code')}")
+                return
+            self.record(node, response, key, value)
 
     def put_new_key(self) -> None:
         """Writes a key that no other write has, so that a state shows at which point it was taken."""

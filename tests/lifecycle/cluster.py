@@ -98,6 +98,7 @@ class Cluster:
 
     def start(self, node: Node, *more: str) -> None:
         node.revision_at_start = self.history.revision
+        node.is_new |= node.volume.is_blank()
         node.was_full = node.volume.is_filled()
         node.start(self.quota_bytes, *more)
 
@@ -127,12 +128,16 @@ class Cluster:
     def probe(self, node: Node) -> dict[str, Any] | None:
         """Checks what a running node claims, and returns its status if it is ready."""
         is_under_test = node.program == self.program
-        if is_under_test and not node.was_ready:
+        # Other stale reads may be arbitrarily old. A founder has had the cluster's state when that was empty.
+        must_wait = node.is_new or (self.mode is Mode.ETCD and not node.was_ready)
+        if is_under_test and must_wait and node.revision_at_start > 0:
             oracle.check_stale_read(node)
         status = oracle.ready_status(node)
         if status and is_under_test:
             oracle.check_ready(node, status, self.history)
-        node.was_ready |= status is not None
+        if status:
+            node.was_ready = True
+            node.is_new = False
         return status
 
     def watch(self) -> dict[Node, dict[str, Any] | None]:

@@ -120,6 +120,7 @@ def put_back(cluster: Cluster, random: Random) -> None:
          f"{' when it was alone' if earlier.was_alone else ''}; it lists {list(node.flags.listed)}")
     lose_disk(cluster, node)
     node.volume.put_back(earlier.path)
+    node.is_new = False
     cluster.start(node)
     disturb(cluster, random)
     # An early copy of a joining node may be as good as empty, and then its flags decide what it does.
@@ -146,6 +147,7 @@ def put_all_back(cluster: Cluster, random: Random) -> None:
     del cluster.copies[max(map(cluster.copies.index, earlier.copies.items())) + 1:]
     for node, each in earlier.copies.items():
         node.volume.put_back(each.path)
+        node.is_new = False
         node.flags = each.flags
         node.program = cluster.program
         cluster.start(node)

@@ -72,6 +72,8 @@ class Node:
         self.revision_at_start = 0
         self.revision_served = 0
         self.was_ready = False
+        # Whether it started on a blank directory, and has not been seen ready since.
+        self.is_new = False
         self.was_full = False
         self.has_served_values = False
 

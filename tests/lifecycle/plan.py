@@ -47,6 +47,7 @@ ACTIONS = {
     "quota": Action(settings.change_quota, 1),
     "compact": Action(settings.compact, 2),
     "overwrite": Action(settings.overwrite, 2),
+    "outgrow": Action(settings.outgrow_disks, 1, allows_previous=False),
 }
 
 

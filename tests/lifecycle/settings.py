@@ -3,14 +3,15 @@
 from random import Random
 
 import oracle
-from client import LARGE_BYTES_MAX
+from client import EXCESS, LARGE_BYTES_MAX
 from cluster import Cluster
 from node import QUOTA_BYTES
 from verdict import Promise, Violation, note
-from volume import MIB
+from volume import MIB, RESERVE_BYTES
 
-# Above what the client's keys ever take, so that only the keys below `excess/` can reach it.
+# Above what the client's keys ever take, so that only the keys below EXCESS can reach it.
 SMALL_QUOTA_BYTES = 4 * MIB
+ROOM_BYTES = 24 * MIB
 
 
 def toggle_auth(cluster: Cluster, random: Random) -> None:
@@ -32,18 +33,33 @@ def change_quota(cluster: Cluster, random: Random) -> None:
     if cluster.quota_bytes != SMALL_QUOTA_BYTES:
         return
     note("  exceed it, and delete keys")
-    # A refused write may have been applied by an earlier attempt, so the prefix must have a key to delete in any case.
-    cluster.client.put("excess/first")
-    for number in range(4 * SMALL_QUOTA_BYTES // LARGE_BYTES_MAX):
-        if not cluster.client.put(f"excess/{number}", LARGE_BYTES_MAX, may_exceed_quota=True):
-            break
+    cluster.client.exhaust(keys=10, total_bytes=2 * SMALL_QUOTA_BYTES)
+    delete_excess(cluster, random)
+
+
+def delete_excess(cluster: Cluster, random: Random) -> None:
     if random.random() < 0.5:
         note("  after killing all members")
         for node in cluster.members:
             cluster.kill(node)
         for node in cluster.members:
             cluster.start(node)
-    cluster.client.delete("excess/")
+    cluster.client.delete(EXCESS)
+
+
+def outgrow_disks(cluster: Cluster, random: Random) -> None:
+    """Overwrites more than the disks can hold. Deleting and compacting must be enough to go on, on the same disks."""
+    cluster.heal()
+    note(f"  leave {ROOM_BYTES // MIB} MiB above the reserve on every disk, write more than that, and delete it")
+    for node in cluster.members:
+        node.volume.fill(RESERVE_BYTES + ROOM_BYTES)
+    cluster.client.exhaust(keys=random.choice([2, 30]), total_bytes=2 * ROOM_BYTES)
+    delete_excess(cluster, random)
+    compact(cluster, random)
+    cluster.client.put_large(LARGE_BYTES_MAX)
+    cluster.settle()
+    for node in cluster.members:
+        node.volume.free()
 
 
 def compact(cluster: Cluster, random: Random) -> None:
