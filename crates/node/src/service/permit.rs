@@ -186,8 +186,8 @@ impl Service {
         if route == RouteNeed::Nothing {
             return Ok(permit);
         }
-        // The other routes serve a node that is starting, or wait by themselves.
-        if matches!(route, RouteNeed::User | RouteNeed::Root) {
+        // In an empty state, authentication is disabled. Reads of keys wait by themselves, within their client's deadline.
+        if route == RouteNeed::Root {
             self.await_state(deadline).await?;
         }
         match self.authenticate(&credentials, deadline).await {

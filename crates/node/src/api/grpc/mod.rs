@@ -162,7 +162,14 @@ impl GrpcRoutes {
         }
         let (need, time) = (need_of(parts.uri.path()), service.time(terms.started, terms.timeout));
         let credentials = credentials(&parts.headers, parts.extensions.get());
-        let permit = match service.admit(credentials, ("", parts.uri.path()), need, time.deadline()).await {
+        let admitted = async {
+            // Some of these calls, such as `Status` and `MemberList`, describe the state without reading a key.
+            if need == RouteNeed::User {
+                service.await_state(time.deadline()).await?;
+            }
+            service.admit(credentials, ("", parts.uri.path()), need, time.deadline()).await
+        };
+        let permit = match admitted.await {
             Ok(permit) => permit,
             Err(error) => return Self::refuse(body, terms.explain(error.into())),
         };
