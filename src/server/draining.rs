@@ -1,5 +1,6 @@
 //! The last phase of a node's life: clients are sent elsewhere, another node leads, what is under way is finished.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::pin::pin;
 
@@ -11,7 +12,7 @@ use super::listen::Listeners;
 use super::listening::{ClientPorts, Listening};
 use super::serving::Serving;
 use super::signals::Signals;
-use super::{NodeExit, ServerError, at_once};
+use super::{NodeExit, ServerError, at_once, overtaken};
 use crate::driver::RunningReplica;
 use crate::storage::set_aside;
 use crate::types::LogIndex;
@@ -20,25 +21,38 @@ use crate::types::LogIndex;
 pub(super) struct Draining {
     pub(super) serving: Serving,
     pub(super) running: RunningReplica,
-    /// The entry that removed it from its cluster, if that is why.
-    pub(super) removed: Option<LogIndex>,
+    /// `None` if it was told to stop.
+    pub(super) departure: Option<Departure>,
+}
+
+/// Why a node sets its data aside, and starts again as another one.
+pub(super) enum Departure {
+    /// This entry removed it from its cluster.
+    Removed(LogIndex),
+    /// It ran alone, while the members with these peer addresses went on without it.
+    Displaced(BTreeMap<String, String>),
 }
 
 impl Draining {
     /// Ends in order, or at once if the process is told so again.
     pub(super) async fn finish(
-        self,
+        mut self,
         ports: ClientPorts,
         listeners: Listeners,
         signals: &mut Signals,
     ) -> Result<NodeExit, ServerError> {
-        let Some(index) = self.removed else {
+        let Some(departure) = self.departure.take() else {
             return tokio::select! {
                 done = self.stop(ports, listeners) => done.map(|()| NodeExit::Stopped),
                 signal = signals.next() => Ok(at_once(signal)),
             };
         };
-        let mut leaving = pin!(self.leave(ports, index));
+        let mut leaving = pin!(async {
+            match departure {
+                Departure::Removed(index) => self.leave(ports, index).await,
+                Departure::Displaced(contacts) => self.make_way(ports, contacts).await,
+            }
+        });
         tokio::select! {
             done = &mut leaving => done.map(|()| NodeExit::Again(listeners)),
             signal = signals.next() => {
@@ -75,6 +89,13 @@ impl Draining {
         self.serving.stop(self.running).await?;
         tracing::info!("stopped");
         Ok(())
+    }
+
+    /// The replica stops without waiting for clients: it must acknowledge no more of their requests.
+    async fn make_way(self, ports: ClientPorts, contacts: BTreeMap<String, String>) -> Result<(), ServerError> {
+        let config = self.serving.joined.listening.config.clone();
+        let ((), lock) = tokio::join!(ports.close(), self.serving.stop(self.running));
+        overtaken::set_aside(&config, lock?, contacts).await
     }
 
     /// The cluster removed this node by entry `index`: its data is set aside.

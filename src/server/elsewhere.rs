@@ -34,7 +34,7 @@ impl Serving {
     }
 
     async fn ask_peers(&self, rejoins: bool) -> Result<LogIndex, ServerError> {
-        let Joining { listening, local, addresses, settings, .. } = &self.joined;
+        let Joining { listening, local, addresses, settings, inquiry, .. } = &self.joined;
         let own = self.handle.status().cluster_id;
         let pod_uid = match self.stateful_set() {
             Some(stateful_set) => stateful_set.pod_uid().await,
@@ -43,7 +43,8 @@ impl Serving {
         let asker = Asker { local, cluster_id: own, resolver: &addresses.resolver(), settings, pod_uid };
         let rounds_led = AtomicU32::new(0);
         let report = |MembershipProblem { astray, lost }| listening.service.report_trouble(astray, lost);
-        match asker.watch(|| self.whom(&rounds_led, rejoins), report).await {
+        let whom = || self.whom(&rounds_led, rejoins);
+        match asker.watch_with(whom, |list, answers| inquiry.judge_list(list, answers), report).await {
             Misplacement::Removed(index) => Ok(index),
             Misplacement::OtherCluster(other) => {
                 Err(ServerError::OtherCluster { path: listening.config.data_dir.clone(), own, other })

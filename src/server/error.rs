@@ -56,7 +56,7 @@ pub enum ServerError {
     /// The data directory is of one cluster, the members that this node was told of are of another.
     #[error(
         "data directory {} belongs to cluster {own}, but a majority of the expected members belong to \
-         cluster {other}: use this node's own directory, or an empty one", path.display()
+         cluster {other}: use this node's own directory, or move this one aside to join them", path.display()
     )]
     OtherCluster {
         /// The data directory.
@@ -72,7 +72,8 @@ pub enum ServerError {
     /// The pod's volume is of one cluster, the StatefulSet's latch says another.
     #[error(
         "this pod's volume belongs to cluster {own}, but ConfigMap {config_map} says that cluster {other} \
-         was formed here: give the pod a volume of that cluster, or an empty one"
+         was formed here: give the pod a volume of that cluster, or a new one. Keep a copy of this volume if its \
+         cluster's data exists nowhere else"
     )]
     Latch {
         /// The volume's.

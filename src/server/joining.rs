@@ -11,6 +11,7 @@ use super::bootstrap_store::{BootstrapRecords, standing};
 use super::kubernetes::{Kubernetes, PodSecret};
 use super::listen::Listeners;
 use super::listening::Listening;
+use super::overtaken::{self, Inquiry};
 use super::serving::Serving;
 use super::{ServerError, access, clients, data, memory, ready, recovery, told, versions};
 use crate::api::http::own_reports;
@@ -24,9 +25,11 @@ use crate::replica::RetentionSettings;
 use crate::replica::recovery::RecoveredReplica;
 use crate::replica::turn::LaneLimits;
 use crate::service::{Administration, JoinRules};
+use crate::storage::data_dir::internal::recorded_contacts;
 use crate::storage::files::OsFiles;
 use crate::storage::state::SledState;
 use crate::supervision::Spawned;
+use crate::transport::internal::Witness;
 use crate::transport::{
     self, BootstrapError, Neighbours, PeerService, Peers, PeersContext, ReplicaPort, Surroundings,
     SurroundingsFuture, bootstrap,
@@ -43,6 +46,7 @@ pub(super) struct Joining {
     pub(super) addresses: PeerAddresses,
     pub(super) settings: transport::TransportSettings,
     pub(super) kubernetes: Option<Kubernetes>,
+    pub(super) inquiry: Inquiry,
     /// Serves the peer port.
     pub(super) peer_port: JoinHandle<()>,
     peer_service: PeerService,
@@ -78,26 +82,40 @@ impl Listening {
         let (node_id, standing) = standing(&data);
         self.service.identify(node_id);
         let kubernetes = self.connect_kubernetes(&standing).await?;
+        let member_of = data.identity().cluster_id;
+        if let Some(cluster_id) = member_of {
+            overtaken::check_not_superseded(&self.config.data_dir, cluster_id)?;
+        }
         let waits = |why| self.service.set_waiting(Some(why));
         let (metrics, tasks) = (&self.metrics, &self.tasks);
         let secret = PodSecret::wait(&self.config, kubernetes.as_ref(), metrics, tasks, waits).await?;
         let (settings, keys) =
             (self.peer_settings(secret.as_ref()), self.trust_service_accounts(kubernetes.as_ref()));
+        // A node that was displaced knows of a cluster that its flags do not name.
+        let contacts = recorded_contacts(&self.config.data_dir)?;
+        let may_form_cluster = self.options.may_form_cluster && contacts.is_none();
         let listed = initial_cluster(&self.config)?;
+        let listed = contacts.map_or_else(|| listed.clone(), |contacts| listed.and(&contacts));
         let surroundings: Arc<dyn Surroundings> = match &kubernetes {
             Some(kubernetes) => Arc::new(kubernetes.stateful_set()),
-            None if self.options.may_form_cluster => Arc::new(listed.clone()),
+            None if may_form_cluster => Arc::new(listed.clone()),
             None => Arc::new(JoinOnly(listed.clone())),
         };
         let pods = kubernetes.as_ref().map(Kubernetes::addresses);
         let addresses = PeerAddresses::new(listed, self.directory.clone(), pods);
         let neighbours =
             Neighbours { surroundings, resolver: addresses.known_resolver(), settings: settings.clone() };
+        let audit = data.audit()?;
         let (local, records) = (self.local(node_id), BootstrapRecords::new(data));
         let bootstrap = Bootstrap::new(local.clone(), standing, self.entrance());
         let store = Arc::new(records.clone());
         let peer_service = PeerService::new(bootstrap, store, self.directory.clone(), neighbours);
+        let inquiry = Inquiry::new(Witness::of(&peer_service), local.clone(), &self.config, &audit);
+        if let Some(cluster_id) = member_of {
+            inquiry.testify(cluster_id, || None);
+        }
         Ok(Joining {
+            inquiry,
             peer_port: self.serve_peers(listeners, &peer_service)?,
             listening: self,
             local,
@@ -189,8 +207,8 @@ impl Listening {
 }
 
 impl Joining {
-    /// Waits until this node belongs to a cluster, recovers its replica and starts it. `None` if the cluster has given the
-    /// node another id, with which it must start again.
+    /// Waits until this node belongs to a cluster, recovers its replica and starts it. `None` if it must start again
+    /// as another node: the cluster has given it another id, or has gone on without it.
     pub(super) async fn join(mut self) -> Result<Option<(Serving, RunningReplica)>, ServerError> {
         let formed = match &self.kubernetes {
             Some(kubernetes) => tokio::select! {
@@ -210,9 +228,21 @@ impl Joining {
         service.set_waiting(Some("reading the log".into()));
         let data = self.records.take().ok_or(ServerError::Ended("the bootstrap"))?;
         let raft = clients::raft_settings(config);
-        let (recovered, lock) =
+        let (mut recovered, lock) =
             spawn_blocking(move || recovery::recover(data, raft)).await.map_err(io::Error::other)??;
+        service.set_waiting(Some("asking the other members whether this node's data is up to date".into()));
+        match self.ask_before_start(formed.cluster_id, recovered.core.raft().status(driver::now())).await {
+            Ok(caution) => recovered.core.heed(caution),
+            Err(verdict) => {
+                let contacts = self.accept(verdict).await?;
+                drop(recovered);
+                self.listening.peers_stop.send_replace(true);
+                self.peer_port.await.map_err(io::Error::other)?;
+                return overtaken::set_aside(config, lock, contacts).await.map(|()| None);
+            }
+        }
         let (handle, running) = self.run_replica(recovered, formed.cluster_id)?;
+        self.inquiry.testify_to(handle.clone());
         service.watch_threads(running.pulse());
         if let Some(kubernetes) = &mut self.kubernetes {
             kubernetes.control(&handle, service, self.listening.access.config_map.clone());
@@ -253,9 +283,8 @@ impl Joining {
 
     /// Who may join this node's cluster while it leads.
     fn rules(&self) -> JoinRules {
-        let listed = self.addresses.listed().members();
-        let names = || listed.iter().map(|member| member.name.clone()).collect();
         let config = &self.listening.config;
+        let names = || config.initial_cluster.peers().iter().map(|peer| peer.name.to_string()).collect();
         JoinRules {
             election_timeout: config.raft.election_timeout,
             replace_after: config.replace_after,

@@ -5,7 +5,7 @@
 //! is in flight, the replica with its last flush, peers.
 //!
 //! A node that learns that it was removed from its cluster stops, sets its data aside and starts again in the same
-//! process, as another node.
+//! process, as another node. So does one that ran alone while its cluster went on without it (`overtaken`).
 
 mod access;
 mod addresses;
@@ -23,6 +23,7 @@ mod listen;
 mod listening;
 mod memory;
 mod options;
+mod overtaken;
 mod ready;
 mod recovery;
 mod serving;
@@ -41,6 +42,7 @@ use crate::supervision::ThreadMonitor;
 use crate::time_slice;
 
 use descriptors::Connections;
+use draining::Departure;
 pub use error::ServerError;
 pub use kubernetes::kept_secret;
 use listen::Listeners;
@@ -136,7 +138,7 @@ enum NodeExit {
     Stopped,
     /// It was told to twice.
     AtOnce,
-    /// It starts again as another node: its cluster has removed it, or has given it a reserved id.
+    /// It starts again as another node: its cluster has removed it, has gone on without it, or has given it a reserved id.
     Again(Listeners),
 }
 
@@ -167,8 +169,10 @@ async fn live(
         return Ok(NodeExit::Again(listeners));
     };
     // Large: it holds what is left of the node.
-    match Box::pin(Box::pin(serving.run(running, signals)).await?.finish(ports, listeners, signals)).await? {
-        NodeExit::Again(_) if process.options.exits_when_removed => Ok(NodeExit::Stopped),
+    let draining = Box::pin(serving.run(running, signals)).await?;
+    let is_removed = matches!(draining.departure, Some(Departure::Removed(_)));
+    match Box::pin(draining.finish(ports, listeners, signals)).await? {
+        NodeExit::Again(_) if is_removed && process.options.exits_when_removed => Ok(NodeExit::Stopped),
         ended => Ok(ended),
     }
 }

@@ -9,7 +9,7 @@ use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::ServerError;
-use super::draining::Draining;
+use super::draining::{Departure, Draining};
 use super::joining::Joining;
 use super::signals::Signals;
 use crate::config::Join;
@@ -36,7 +36,7 @@ pub(super) struct Serving {
 }
 
 impl Serving {
-    /// Runs until this node is told to end or is removed from its cluster.
+    /// Runs until this node is told to end, or must give up its data.
     ///
     /// # Errors
     /// Something failed, or the data is of another cluster.
@@ -46,15 +46,16 @@ impl Serving {
         signals: &mut Signals,
     ) -> Result<Draining, ServerError> {
         let rejoins = self.joined.listening.config.join != Some(Join::Wait);
-        let removed = tokio::select! {
+        let departure = tokio::select! {
             signal = signals.next() => {
                 tracing::info!(signal, "stopping");
                 None
             }
-            index = self.removed(&mut running) => Some(index?),
-            index = self.misplaced(rejoins) => Some(index?),
+            index = self.removed(&mut running) => Some(Departure::Removed(index?)),
+            index = self.misplaced(rejoins) => Some(Departure::Removed(index?)),
+            verdict = self.joined.overtaken() => Some(Departure::Displaced(self.joined.accept(verdict).await?)),
         };
-        Ok(Draining { serving: self, running, removed })
+        Ok(Draining { serving: self, running, departure })
     }
 
     /// Waits until the cluster has removed this node, by the entry that is returned, or until something failed.

@@ -411,7 +411,7 @@ impl RoundView<'_> {
         let why = format!(
             "this node started to form cluster {own}, but {name} belongs to cluster {other}: start all \
              listed members, so that they can report whether any of them accepted {own}; if this node was \
-             started by mistake, stop it and remove its data directory"
+             started by mistake, stop it and move its data directory aside"
         );
         Some(Decision::StayOut(why))
     }

@@ -27,6 +27,8 @@ mod reservation;
 pub mod rollout;
 mod senders;
 mod stranded;
+mod testimony;
+mod verdict;
 mod voting;
 mod workload;
 
@@ -58,5 +60,7 @@ pub use workload::{MemberHealth, Pod, Workload, is_majority_on_one_node};
 /// For the other crates of the workspace. Not part of the API.
 #[doc(hidden)]
 pub mod internal {
+    pub use super::testimony::{Lineage, LogSummary, Testimony};
+    pub use super::verdict::{Verdict, on_answer, on_call, on_list, on_start};
     pub use super::voting::awaits_promotion;
 }

@@ -67,7 +67,7 @@ pub enum AdminRefusal {
     #[error("node {0} already has that role")]
     Already(NodeId),
     /// It was removed; it needs a new identity.
-    #[error("node {0} was removed permanently: it must join with an empty data directory")]
+    #[error("node {0} was removed permanently: move its data directory aside, and let it join as a new node")]
     Removed(NodeId),
     /// Another member has the name.
     #[error("the name {name:?} belongs to member {id}")]

@@ -212,8 +212,10 @@ impl Candidate {
 
 impl Node {
     fn judge(&self, from: NodeId, request: &VoteRequest, leader: Option<NodeId>) -> VoteAnswer {
-        let (own, last) = (self.hard_state, self.log.last());
-        self.settings.rules.answer_vote(from, request, own, leader, last)
+        if request.term == self.hard_state.term && self.may_have_voted() {
+            return VoteAnswer::VotedForAnother;
+        }
+        self.settings.rules.answer_vote(from, request, self.hard_state, leader, self.position_to_beat())
     }
 
     fn vote_request(&self, term: Term, transfer: bool) -> VoteRequest {

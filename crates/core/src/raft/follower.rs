@@ -83,6 +83,7 @@ impl Following<'_> {
             }
             let limit = LogPosition { index: prev.index.prev(), term: prev.term };
             let hint = self.node.log.agreement_bound(limit).max(self.node.log.before());
+            self.node.note_rejection(hint.index);
             let signal = Signal::AppendRejected { term, session, prev, hint };
             out.push(Effect::Send { to: from, signal });
             return;

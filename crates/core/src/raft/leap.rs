@@ -19,7 +19,7 @@ use super::{Entry, Observation, Snapshot};
 use crate::types::{Instant, LogIndex, LogTime, NodeId, Term};
 
 /// The largest rise of the term that any one peer can cause.
-const TERM_LEAP: u64 = 1 << 32;
+pub(super) const TERM_LEAP: u64 = 1 << 32;
 /// How far the log's clock may be ahead, in microseconds: one day.
 const TIME_LEAP_MICROS: u64 = 24 * 60 * 60 * 1_000_000;
 /// Election timeouts for which members must insist.

@@ -3,6 +3,7 @@
 //!
 //! `rules` answers each question that safety depends on. The other files are the mechanism that asks.
 
+mod caution;
 mod change;
 mod check;
 mod compaction;
@@ -64,3 +65,9 @@ pub use status::{LatestTerms, PeerStatus, Status};
 pub use step::Raft;
 
 pub use crate::types::WriteOutcome;
+
+/// For the other crates of the workspace; not part of the API.
+#[doc(hidden)]
+pub mod internal {
+    pub use super::caution::{Caution, Promised};
+}

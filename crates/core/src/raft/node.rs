@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use super::caution::Caution;
 use super::divergence::Divergence;
 use super::leap::Leaps;
 use super::log::{Log, RecoveredState};
@@ -53,6 +54,7 @@ pub(super) struct Node {
     /// The term as it was when this node started.
     pub(super) started_in: Term,
     pub(super) leaps: Leaps,
+    pub(super) caution: Caution,
 }
 
 impl Node {
@@ -92,6 +94,7 @@ impl Node {
             no_vote_until,
             started_in: hard_state.term,
             leaps: Leaps::new(now),
+            caution: Caution::default(),
         })
     }
 

@@ -7,7 +7,7 @@ use super::node::Node;
 use super::progress::Progress;
 use super::role::Role;
 use super::{Effect, HaltReason, NUMBER_MAX, Observation, Raft, Signal};
-use crate::types::{Instant, IoId, LogIndex, LogPosition, NodeId, Session};
+use crate::types::{Instant, IoId, LogIndex, LogPosition, NodeId, Session, Term};
 
 /// What is known of the own disk's trouble.
 #[derive(Default)]
@@ -18,6 +18,17 @@ pub(super) struct DiskHealth {
     is_space_low: bool,
     /// When which node was last asked to take over for want of space.
     handed_over: Option<(Instant, NodeId)>,
+    rejection: Option<Rejection>,
+}
+
+/// The latest append that did not match this log.
+#[derive(Clone, Copy)]
+struct Rejection {
+    /// Of the leader that sent it.
+    term: Term,
+    /// Where this log ended then.
+    last: LogPosition,
+    agrees_through: LogIndex,
 }
 
 impl DiskHealth {
@@ -174,13 +185,14 @@ impl Node {
         self.stall_deadline().filter(|_| !self.trouble.is_stall_reported)
     }
 
-    /// Whether this node could lead if it were elected: its disk takes appends. A sole voter leads with a full disk, too:
-    /// nobody else can serve reads.
+    /// Whether this node could lead if it were elected: its disk takes appends, and its log lacks nothing that it
+    /// knows to be committed. A sole voter leads with a full disk, too: nobody else can serve reads.
     pub(super) fn may_campaign(&self, now: Instant) -> bool {
         let alone = self.other_voters().is_empty();
         // Peers refuse a term at the ceiling: only `recover` starts terms again.
         let has_term_left = self.hard_state.term.next().0 < NUMBER_MAX;
-        has_term_left && !self.disk_stalls(now) && (alone || !self.trouble.is_space_low)
+        let disk_works = !self.disk_stalls(now) && (alone || !self.trouble.is_space_low);
+        has_term_left && disk_works && self.has_reached_peers()
     }
 
     pub(super) fn is_space_low(&self) -> bool {
@@ -193,22 +205,30 @@ impl Node {
         }
     }
 
-    /// The leader of `term` says that this node acknowledged entries and rejects appends behind them. In one term no
-    /// entry is removed that was acknowledged to its leader, so a log that ends before it has lost its end. A late or
-    /// doubled message finds the log whole, or another term. In a term that began after this node started, the log in
-    /// memory still has all that was acknowledged: then the leader errs.
+    /// The leader of the current term says that this node acknowledged entries and rejects appends behind them. In one term
+    /// no entry is removed that was acknowledged to its leader, so a log without them has lost them. A late or doubled
+    /// message finds the log whole, or another term.
     pub(super) fn on_lost_data(&mut self, session: Session, match_index: LogIndex, out: &mut Vec<Effect>) {
         let own = self.log.configuration().and_then(|configuration| configuration.member(self.id));
-        // Late: it was meant for an earlier membership, or was sent before this node acknowledged.
-        if own.is_some_and(|member| member.session != session) || self.log.last().index >= match_index {
+        // Late: it was meant for an earlier membership.
+        if own.is_some_and(|member| member.session != session) {
             return;
         }
-        // Foreign: the log in memory is as it was when it was acknowledged, so the leader errs.
-        if self.started_in != self.hard_state.term {
-            return;
+        let (term, last) = (self.hard_state.term, self.log.last());
+        let has_lost_its_end = self.started_in == term && last.index < match_index;
+        // An earlier copy of the disk may be of an earlier term, and may even be longer, with entries that the leader
+        // replaced. But it has rejected this leader's appends, and an acknowledgement since then would have changed the log.
+        let still_disagrees = self.trouble.rejection.is_some_and(|rejection| {
+            (rejection.term, rejection.last) == (term, last) && rejection.agrees_through < match_index
+        });
+        if has_lost_its_end || still_disagrees {
+            out.push(Effect::Observe(Observation::DataLost { match_index, last_index: last.index }));
+            out.push(Effect::Halt(HaltReason::DataLost));
         }
-        let last_index = self.log.last().index;
-        out.push(Effect::Observe(Observation::DataLost { match_index, last_index }));
-        out.push(Effect::Halt(HaltReason::DataLost));
+    }
+
+    /// Notes that this log agrees with the current leader's up to `agrees_through` at most.
+    pub(super) fn note_rejection(&mut self, agrees_through: LogIndex) {
+        self.trouble.rejection = Some(Rejection { term: self.hard_state.term, last: self.log.last(), agrees_through });
     }
 }

@@ -22,15 +22,16 @@ pub enum ReplicaFailure {
     Storage(#[from] StorageError),
     /// The log lacks entries that this node acknowledged to its leader.
     #[error(
-        "the log is missing entries that this node acknowledged: its disk lost flushed data. Nothing was \
-         overwritten; remove this node from the cluster and let it rejoin with an empty data directory"
+        "the log is missing entries that this node acknowledged: its data directory is an earlier copy, or its \
+         disk lost flushed data. Nothing was overwritten; move the directory aside and start this node again, so that \
+         it rejoins as a learner"
     )]
     DataLost,
     /// The state differs from that of a majority of the voters after the same entry.
     #[error(
         "the state of this node differs from that of a majority of the members after the same entry. \
-         Restart it; if it stops again, remove this node from the cluster and let it rejoin with an empty \
-         data directory, and keep the old one to find the cause"
+         Restart it; if it stops again, move its data directory aside and start it again, so that it rejoins \
+         as a learner. Keep the old directory to find the cause"
     )]
     Diverged,
     /// A committed entry that this program cannot apply.

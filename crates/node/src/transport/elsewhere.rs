@@ -76,6 +76,17 @@ impl Asker<'_> {
         whom: impl AsyncFn() -> Option<MembershipQuery>,
         report: impl Fn(MembershipProblem) + Sync,
     ) -> Misplacement {
+        self.watch_with(whom, |list, answers| astray(&self.local.name, self.cluster_id, list, answers), report).await
+    }
+
+    /// As [`Asker::watch`]; `judge_list` decides what the answers of the expected members mean.
+    #[doc(hidden)]
+    pub async fn watch_with(
+        &self,
+        whom: impl AsyncFn() -> Option<MembershipQuery>,
+        judge_list: impl Fn(&InitialCluster, &BTreeMap<String, HelloAnswer>) -> Astray + Sync,
+        report: impl Fn(MembershipProblem) + Sync,
+    ) -> Misplacement {
         let claimed = Claimed::default();
         let question = Question::new(self.local, false, &claimed.resolver(self.resolver), self.settings);
         // Each round asks at the next of each member's addresses: what a foreign directory's configuration says of them
@@ -91,7 +102,8 @@ impl Asker<'_> {
             let everyone = if asked.is_lost { claimed.and(&asked.everyone) } else { asked.expected.clone() };
             let found = question.ask_all(&everyone, round).await;
             round += 1;
-            if let Some(elsewhere) = self.judge(&asked, &found, &claimed, &mut said, &report) {
+            let listed = judge_list(&asked.expected, &found.answers);
+            if let Some(elsewhere) = self.judge(&asked, &found, listed, &claimed, &mut said, &report) {
                 return elsewhere;
             }
             if asked.is_lost && asked.rejoins {
@@ -105,6 +117,7 @@ impl Asker<'_> {
         &self,
         asked: &MembershipQuery,
         found: &Round,
+        listed: Astray,
         claimed: &Claimed,
         said: &mut LoggedWarnings,
         report: impl Fn(MembershipProblem),
@@ -126,7 +139,7 @@ impl Asker<'_> {
                 }
             }
         }
-        match astray(&self.local.name, self.cluster_id, &asked.expected, answers) {
+        match listed {
             Astray::This(other) => return Some(Misplacement::OtherCluster(other)),
             Astray::Unclear(why) => {
                 warning = Some(why.clone());

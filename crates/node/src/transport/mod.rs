@@ -33,6 +33,7 @@ mod settings;
 mod snapshot_convert;
 mod snapshot_sender;
 mod snapshot_service;
+mod witness;
 
 pub use administration::Asker;
 pub use bootstrap::{
@@ -50,6 +51,12 @@ pub use senders::Neighbours;
 pub use service::{MessageSink, PeerService, ReplicaPort, serve};
 pub use settings::TransportSettings;
 pub use snapshot_sender::{OnSnapshotEnd, StillLeads};
+
+/// For the other crates of the workspace; not part of the API.
+#[doc(hidden)]
+pub mod internal {
+    pub use super::witness::{Testify, Witness};
+}
 
 /// What a peer makes of a message: encoded, decoded and checked; `None` if its checks refuse it. For the simulator.
 #[must_use]

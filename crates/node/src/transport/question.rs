@@ -132,6 +132,7 @@ impl Question {
             forming: *forming,
             about: about.0.0,
             about_name: about.1.clone(),
+            ..proto::HelloRequest::default()
         };
         let answer = match dial::ask(&address, settings, client.hello(question)).await {
             // It has taken the connection.

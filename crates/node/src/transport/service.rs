@@ -21,6 +21,7 @@ use super::peers::{Contact, Peers};
 use super::proto::{self, peer_server};
 use super::reports::{Listeners, LocalReports};
 use super::senders::{Neighbours, Vouched, first_of};
+use super::witness::WitnessState;
 use crate::membership::{
     Administrator, Bootstrap, BootstrapInput, BootstrapRecord, BootstrapStep, ContactRefused, Formed,
     HelloAnswer, Intent, Local, Standing,
@@ -59,6 +60,7 @@ pub(super) struct PeerServiceState {
     pub(super) neighbours: Neighbours,
     pub(super) vouched: Vouched,
     pub(super) listeners: Listeners,
+    pub(super) witness: WitnessState,
     /// Held while something is made durable, so that membership is accepted once.
     pub(super) bootstrap: Mutex<Bootstrap>,
     /// Whether this node has become a member; an error if the store failed, and nothing may be accepted any more.
@@ -85,6 +87,7 @@ impl PeerService {
             neighbours,
             vouched: Vouched::default(),
             listeners: Listeners::default(),
+            witness: WitnessState::default(),
             bootstrap: Mutex::new(bootstrap),
             entered: watch::Sender::new(None),
             replica: watch::Sender::new(None),
@@ -219,6 +222,7 @@ impl PeerService {
         let from = NodeId(route.from);
         self.0.directory.record(from, &introduction);
         let ReplicaPort { sink, peers, .. } = self.replica().await?;
+        let sink = self.0.witness.recording(from, sink);
         let contact = peers.contact(from, &introduction.name);
         let ended = contact.ended();
         tokio::select! {
@@ -318,6 +322,7 @@ impl peer_server::Peer for PeerService {
         Ok(Response::new(proto::HelloResponse {
             sender: Some(dial::introduction(&self.0.local, self.understood())),
             cluster_feature_level: administrator.map_or(0, |known| known.feature_level().0),
+            testimony: self.0.witness.exchange(&request.testimony),
             ..proto::HelloResponse::of(HelloAnswer { knows_about, removed_asker, ..answer }, from)
         }))
     }

@@ -8,6 +8,7 @@
 //! <data-dir>/data/state-<number>/   the applied state, a generation each
 //! <data-dir>/data/wal/    the log; there once the node belongs to a cluster
 //! <data-dir>/data.removed/  the data of the node before, which its cluster removed: see `set_aside.rs`
+//! <data-dir>/data.displaced/  the data of a node that ran alone while its cluster went on: see `overtaken.rs`
 //! <data-dir>/data.before-recovery/  the data as it was before `kuberaft recover`: see `remade.rs`
 //! <data-dir>/data.before-migration/ the data in an earlier format: see `migration.rs`
 //! <data-dir>/unfinished-*  a restore or a recovery is running, or was killed: see `unfinished.rs`
@@ -21,6 +22,7 @@
 mod audit;
 mod foreign;
 mod migration;
+mod overtaken;
 mod place;
 mod remade;
 mod set_aside;
@@ -49,6 +51,12 @@ pub use foreign::refuse_foreign;
 pub use place::Place;
 pub use remade::{NewData, Remake, claim_empty, is_empty};
 pub use set_aside::{Tombstone, kept_aside, set_aside};
+
+/// For the other crates of the workspace; not part of the API.
+#[doc(hidden)]
+pub mod internal {
+    pub use super::overtaken::{displace, record_successor, recorded_contacts, recorded_successor, successor_path};
+}
 
 /// The layout of the directory that this version reads and writes.
 const FORMAT: u32 = 6;

@@ -18,7 +18,7 @@ use std::path::{Path, PathBuf};
 use serde::{Deserialize, Serialize};
 
 use super::super::{Lock, StorageError};
-use super::{Database, Identity, exists, migration, prepare, read_identity, remade, sync};
+use super::{Database, Identity, exists, migration, overtaken, prepare, read_identity, remade, sync};
 use crate::types::{ClusterId, LogIndex, NodeId};
 
 /// Item of sled's tree `meta`.
@@ -58,8 +58,8 @@ pub fn set_aside(root: &Path, _lock: &Lock, removed_by: LogIndex) -> Result<Path
 }
 
 /// What is to become `data`, and where `data` goes then.
-pub(super) const REPLACEMENTS: [(&str, &str); 3] =
-    [("data.next", "data.removed"), (remade::WHOLE, remade::BEFORE), (migration::WHOLE, migration::BEFORE)];
+pub(super) const REPLACEMENTS: [(&str, &str); 4] =
+    [("data.next", "data.removed"), (overtaken::WHOLE, overtaken::DISPLACED), (remade::WHOLE, remade::BEFORE), (migration::WHOLE, migration::BEFORE)];
 
 /// Puts a new node's directory in the place of `data`, whose tombstone is durable.
 pub(super) fn replace(root: &Path, name: &str, tombstone: Tombstone) -> Result<(), StorageError> {
@@ -94,7 +94,8 @@ pub(super) fn finish(root: &Path) -> Result<(), StorageError> {
 /// then that is a later state of it. Data of another cluster may be all that is left of it, so it keeps a name of its own.
 fn make_way(root: &Path, aside: &Path, data: &Path) -> Result<(), StorageError> {
     let (there, comes) = (cluster_of(aside), cluster_of(data));
-    if there.is_some() && there == comes {
+    // What a displaced node wrote on its own is in no later state.
+    if there.is_some() && there == comes && !aside.ends_with(overtaken::DISPLACED) {
         return fs::remove_dir_all(aside).map_err(StorageError::disk("remove", aside));
     }
     let mut number = 1_u64;

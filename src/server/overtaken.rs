@@ -1,0 +1,279 @@
+//! Finds out whether the cluster has moved on without this directory: once before the replica starts, and for as long as it
+//! runs. The decisions are those of [`membership::internal`](crate::membership::internal).
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::path::Path;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
+use tokio::task::spawn_blocking;
+use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout_at};
+
+use super::ServerError;
+use super::joining::Joining;
+use super::kubernetes;
+use crate::config::Config;
+use crate::driver::{Handle, ReplicaFailure};
+use crate::membership::internal::{Lineage, LogSummary, Testimony, Verdict, on_answer, on_call, on_list, on_start};
+use crate::membership::{Astray, HelloAnswer, InitialCluster, Local};
+use crate::raft::Status;
+use crate::raft::internal::{Caution, Promised};
+use crate::storage::data_dir::internal::{displace, record_successor, recorded_successor, successor_path};
+use crate::storage::{AuditRecord, Cause, Lock, StorageError};
+use crate::transport::internal::Witness;
+use crate::types::ClusterId;
+
+/// Longest delay of a start by members that neither respond nor refuse the connection, or that still read their logs.
+const START_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long the others are waited for once a leader has responded. It knows all that is committed.
+const AFTER_LEADER_TIMEOUT: Duration = Duration::from_millis(200);
+/// Pause before a member that still reads its log is asked again.
+const STARTING_INTERVAL: Duration = Duration::from_millis(20);
+/// Pause between questions to a node that this one has no stream to.
+const ASK_INTERVAL: Duration = Duration::from_millis(500);
+/// A member is also asked while its stream is this new: it may have come back with another disk.
+const NEW_STREAM: Duration = Duration::from_secs(2);
+
+/// This node's side of the exchange of testimony.
+pub(super) struct Inquiry {
+    witness: Witness,
+    local: Local,
+    home: Option<String>,
+    lineage: Lineage,
+    /// The latest answer of each node that is being asked, by name.
+    known: Mutex<BTreeMap<String, Testimony>>,
+}
+
+impl Inquiry {
+    pub(super) fn new(witness: Witness, local: Local, config: &Config, audit: &[AuditRecord]) -> Self {
+        let mut lineage = Lineage::default();
+        for record in audit {
+            lineage.predecessors.push(record.old_cluster_id);
+            // A copy replaces neither its original nor what that replaced.
+            if record.cause == Cause::Adopted {
+                lineage.originals.append(&mut lineage.predecessors);
+            }
+        }
+        let home = config.kubernetes.as_ref().map(|settings| kubernetes::place(settings).to_string());
+        Self { witness, local, home, lineage, known: Mutex::default() }
+    }
+
+    /// Testifies from now on as a member of `cluster_id`, whose log is as `log` says.
+    pub(super) fn testify(&self, cluster_id: ClusterId, log: impl Fn() -> Option<LogSummary> + Send + Sync + 'static) {
+        let fixed = Testimony {
+            cluster_id,
+            node_id: self.local.node_id,
+            name: self.local.name.clone(),
+            peer_addr: self.local.peer_addr.clone(),
+            home: self.home.clone(),
+            lineage: self.lineage.clone(),
+            log: None,
+            promised: Promised::default(),
+        };
+        self.witness.testify(Arc::new(move || Testimony { log: log(), ..fixed.clone() }));
+    }
+
+    /// Testifies from now on to the state of a running replica.
+    pub(super) fn testify_to(&self, handle: Handle) {
+        self.testify(handle.status().cluster_id, move || {
+            let status = handle.status();
+            Some(LogSummary {
+                term: status.term,
+                leader: status.leader,
+                last: status.last_log_index,
+                commit: status.commit_index,
+                terms: status.log_terms.to_vec(),
+                configuration: (*status.configuration).clone(),
+                configuration_index: status.configuration_index,
+            })
+        });
+    }
+
+    /// Judges what the nodes of the member list say of their clusters.
+    pub(super) fn judge_list(&self, list: &InitialCluster, answers: &BTreeMap<String, HelloAnswer>) -> Astray {
+        on_list(&self.own(), list, answers, &self.known.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    fn own(&self) -> Testimony {
+        self.witness.own().expect("a member testifies before it asks or judges")
+    }
+}
+
+impl Joining {
+    /// Asks the other members before the replica starts, so that an outdated directory neither votes nor serves first.
+    pub(super) async fn ask_before_start(&self, cluster_id: ClusterId, status: Status) -> Result<Caution, Verdict> {
+        let log = LogSummary::from(status);
+        self.addresses.configure(&log.configuration);
+        let is_alone = log.configuration.other_voters(self.local.node_id).next().is_none();
+        self.inquiry.testify(cluster_id, move || Some(log.clone()));
+        let own = self.inquiry.own();
+        let mut names = self.names_to_ask(&own);
+        // The other pods may be members that this directory has never heard of.
+        if let Some(kubernetes) = self.kubernetes.as_ref().filter(|_| is_alone)
+            && let Ok(Some(pods)) = timeout_at(Instant::now() + START_TIMEOUT, kubernetes.stateful_set().pods()).await
+        {
+            names.extend(pods.others(&own.name).map(|pod| pod.name.clone()));
+        }
+        let resolver = self.addresses.known_resolver();
+        let answers = Mutex::new(BTreeMap::new());
+        let ask = async |name: &String| loop {
+            let answer = self.inquiry.witness.ask(name, &resolver, 0).await?;
+            let leader = answer.log.as_ref().map(|log| log.leader);
+            let leads = answer.cluster_id == cluster_id && leader == Some(Some(answer.node_id));
+            answers.lock().unwrap_or_else(PoisonError::into_inner).insert(name.clone(), answer);
+            if leader.is_some() {
+                return Some(leads);
+            }
+            sleep(STARTING_INTERVAL).await;
+        };
+        let mut asked: FuturesUnordered<_> = names.iter().map(|name| ask(name)).collect();
+        let mut deadline = Instant::now() + START_TIMEOUT;
+        while let Ok(Some(leads)) = timeout_at(deadline, asked.next()).await {
+            if leads == Some(true) {
+                deadline = deadline.min(Instant::now() + AFTER_LEADER_TIMEOUT);
+            }
+        }
+        drop(asked);
+        let answers = answers.into_inner().unwrap_or_else(PoisonError::into_inner);
+        on_start(&own, &answers.into_values().collect::<Vec<_>>())
+    }
+
+    /// Returns once another node proves that this one must not go on.
+    pub(super) async fn overtaken(&self) -> Verdict {
+        let Inquiry { witness, known, .. } = &self.inquiry;
+        let is_listed_alone =
+            self.kubernetes.is_none() && self.addresses.listed().others(&self.local.name).next().is_none();
+        let resolver = self.addresses.known_resolver();
+        let ask = async |name: String, attempt| (witness.ask(&name, &resolver, attempt).await, name);
+        let mut calls = witness.calls();
+        let mut ticks = interval(ASK_INTERVAL);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        // Each node is asked on its own, so that one that hangs delays no other.
+        let (mut asked, mut awaited) = (FuturesUnordered::new(), BTreeSet::new());
+        let mut attempt = 0;
+        loop {
+            let verdict = tokio::select! {
+                call = calls.recv() => {
+                    call.ok().and_then(|caller| on_call(&self.inquiry.own(), &caller, is_listed_alone))
+                }
+                Some((answer, name)) = asked.next() => {
+                    awaited.remove(&name);
+                    let answer: Option<Testimony> = answer;
+                    let verdict = answer.as_ref().and_then(|answer| on_answer(&self.inquiry.own(), answer));
+                    if let Some(answer) = answer {
+                        known.lock().unwrap_or_else(PoisonError::into_inner).insert(name, answer);
+                    }
+                    verdict
+                }
+                _ = ticks.tick() => {
+                    let names = self.names_to_ask(&self.inquiry.own());
+                    known.lock().unwrap_or_else(PoisonError::into_inner).retain(|name, _| names.contains(name));
+                    for name in names {
+                        if awaited.insert(name.clone()) {
+                            asked.push(ask(name, attempt));
+                        }
+                    }
+                    attempt += 1;
+                    None
+                }
+            };
+            if let Some(verdict) = verdict {
+                return verdict;
+            }
+        }
+    }
+
+    /// The members and listed nodes, except those that a stream has long been open to: a stream proves the same cluster.
+    fn names_to_ask(&self, own: &Testimony) -> BTreeSet<String> {
+        let listed = self.addresses.listed().members().iter().filter(|_| self.kubernetes.is_none());
+        let mut names: BTreeSet<String> = listed.map(|member| member.name.clone()).collect();
+        for (id, member) in own.log.iter().flat_map(|log| log.configuration.members()) {
+            if self.listening.directory.connected_for(id).is_some_and(|open| open > NEW_STREAM) {
+                names.remove(&member.name);
+            } else {
+                names.insert(member.name.clone());
+            }
+        }
+        names.remove(&own.name);
+        names
+    }
+
+    /// Returns the contacts through which a displaced node rejoins.
+    ///
+    /// # Errors
+    /// Any other verdict, which ends the process.
+    pub(super) async fn accept(&self, verdict: Verdict) -> Result<BTreeMap<String, String>, ServerError> {
+        let (root, own) = (self.listening.config.data_dir.clone(), self.inquiry.own().cluster_id);
+        self.listening.service.set_waiting(Some("the cluster has moved on without this node's data".into()));
+        match verdict {
+            Verdict::Displaced { witness, cluster_id, contacts } => {
+                let what = if cluster_id == own {
+                    "this data directory is an earlier copy, from when this node was the only voter"
+                } else {
+                    "this node runs a cluster of its own in the place of a member that lost its data"
+                };
+                tracing::warn!(witness, %cluster_id, "{what}: setting the data aside, to join that cluster again");
+                Ok(contacts)
+            }
+            Verdict::Superseded { witness, successor } => {
+                tracing::error!(witness, %successor, "this node's cluster was recovered or restored without it");
+                let error = superseded(&root, own, successor);
+                // Otherwise a restart would serve the old state whenever the successor is out of reach.
+                let recorded = spawn_blocking(move || record_successor(&root, successor)).await;
+                if let Err(error) = recorded.map_err(io::Error::other)? {
+                    tracing::warn!(%error, "cannot record the successor in the data directory");
+                }
+                Err(error)
+            }
+            Verdict::WentBack { witness, promised, holds } => {
+                tracing::error!(
+                    "this data directory is an earlier copy, or its disk lost flushed data: it is at term {}, entry {}, \
+                     but this node acknowledged term {}, entry {} to {witness}",
+                    holds.term, holds.index, promised.term, promised.index
+                );
+                Err(ReplicaFailure::DataLost.into())
+            }
+            Verdict::Forked { witness, committed } => {
+                tracing::error!(
+                    "the leader, {witness}, lacks the committed entry {committed} of this node: a majority of the members \
+                     went back to earlier copies, and this data directory may hold the only copy of later writes"
+                );
+                Err(ReplicaFailure::Diverged.into())
+            }
+        }
+    }
+}
+
+/// Refuses a directory whose node has learned of a successor in an earlier run.
+pub(super) fn check_not_superseded(root: &Path, own: ClusterId) -> Result<(), ServerError> {
+    recorded_successor(root)?.map_or(Ok(()), |successor| Err(superseded(root, own, successor)))
+}
+
+fn superseded(root: &Path, own: ClusterId, successor: ClusterId) -> ServerError {
+    let what = format!(
+        "it belongs to cluster {own}, which was replaced by cluster {successor} in a recovery or restore. The data is \
+         untouched, and may hold writes that the new cluster lacks. To join the new cluster, move the directory aside and \
+         start this node again. To return to the old cluster instead, stop the new one and remove the marker file {}",
+        successor_path(root).display()
+    );
+    StorageError::Identity { path: root.to_owned(), what }.into()
+}
+
+/// Sets the data of a displaced node aside. Nothing may use the directory any more.
+pub(super) async fn set_aside(
+    config: &Config,
+    lock: Lock,
+    contacts: BTreeMap<String, String>,
+) -> Result<(), ServerError> {
+    let (root, name) = (config.data_dir.clone(), config.name.to_string());
+    let displaced = spawn_blocking(move || displace(&root, &lock, &name, &contacts));
+    let aside = displaced.await.map_err(io::Error::other)??;
+    tracing::warn!(
+        path = %aside.display(),
+        "this node's data was set aside; it holds the only copy of any write that this node acknowledged on its own"
+    );
+    Ok(())
+}
