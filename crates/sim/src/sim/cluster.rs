@@ -18,6 +18,7 @@ use super::invariants::{Broken, CheckResult, Invariants};
 use super::lies::Liar;
 use super::network::Network;
 use super::node::{Machine, MachineState};
+use super::rollback::Rollbacks;
 use super::setup::Setup;
 use super::state::SharedStateDisk;
 use super::trace::{Happening, Trace};
@@ -65,6 +66,7 @@ pub struct Cluster {
     violation: Option<InvariantViolation>,
     pub(super) founding: Founding,
     pub(super) churn: Churn,
+    pub(super) rollbacks: Rollbacks,
     /// A member that lies, if there is one.
     pub(super) liar: Option<Liar>,
     /// There was one: what nodes think implausible is no fault of theirs.
@@ -106,6 +108,7 @@ impl Cluster {
             violation: None,
             founding: Founding::new(setup.nodes),
             churn,
+            rollbacks: Rollbacks::default(),
             liar: None,
             had_liar: false,
             is_calm: false,
@@ -349,10 +352,10 @@ impl Cluster {
         (0..self.machines.len()).filter_map(|node| Some((led(node)?.term, node))).max().map(|(_, node)| node)
     }
 
-    /// Whether a bit of a node's disk was changed, or all of it lost.
+    /// Whether a bit of a node's disk was changed, or all or the latest of it lost.
     #[must_use]
     pub fn is_flipped(&self, node: usize) -> bool {
-        self.machines[node].flipped || self.machines[node].directory.was_emptied
+        self.machines[node].flipped || self.machines[node].directory.was_emptied || self.has_gone_back(node)
     }
 
     /// Whether all members that run follow one leader that a majority answers.

@@ -29,6 +29,9 @@ impl Cluster {
     }
 
     pub(super) fn start(&mut self, node: usize) {
+        if self.waits_for_witnesses(node) {
+            return;
+        }
         let (id, files) = (self.machines[node].id, self.machines[node].files.clone());
         let machine = &mut self.machines[node];
         machine.incarnation += 1;
@@ -40,7 +43,8 @@ impl Cluster {
             Err(error) => Err(error.into()),
         };
         match recovered {
-            Ok(process) => {
+            Ok(None) => {}
+            Ok(Some(process)) => {
                 let at = Instant(files.disk().end().0 + RECOVERY_MICROS);
                 self.machines[node].process = Some(Box::new(process));
                 let incarnation = self.incarnation(node);
@@ -62,7 +66,8 @@ impl Cluster {
         }
     }
 
-    fn recover(&mut self, node: usize, owner: Owner) -> Result<Process, RecoveryError> {
+    /// Returns `None` if the other nodes prove that this one must not start.
+    fn recover(&mut self, node: usize, owner: Owner) -> Result<Option<Process>, RecoveryError> {
         let node_id = owner.node_id;
         let machine = &self.machines[node];
         let (files, directory) = (machine.files.clone(), Path::new(DIRECTORY));
@@ -101,7 +106,7 @@ impl Cluster {
         self.machines[node].state.begin(flushed_at, Instant(flushed_at.0 + RECOVERY_MICROS));
         let disk = StoredReplica { node_id, wal, found, state };
         let settings = raft::Settings { self_checks: true, ..self.setup.raft.clone() };
-        let recovered = recover(disk, settings, seed, now)?;
+        let mut recovered = recover(disk, settings, seed, now)?;
         let applied = recovered.applied;
         self.trace.note(self.now, [9, node as u64, last.index.0], || Happening::Started {
             node,
@@ -114,7 +119,8 @@ impl Cluster {
         let checked = self.invariants.applied(node, &found);
         let checked = checked.and_then(|()| self.invariants.stands_at(node, applied, view.hash()));
         self.check(checked);
-        Ok(Process::new(recovered, first_id, self.now, &self.setup))
+        let may_start = self.ask_before_start(node, &mut recovered.core);
+        Ok(may_start.then(|| Process::new(recovered, first_id, self.now, &self.setup)))
     }
 
     pub(super) fn on_started(&mut self, node: usize) {

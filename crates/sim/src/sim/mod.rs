@@ -7,7 +7,7 @@
 //! 4. [`invariants`]: what must hold at every step, and what clients may be told
 //! 5. [`trace`]: what happened
 //! 6. `founding`: from empty directories to a cluster
-//! 7. `churn`: members come and go; `snapshots`: states on their way
+//! 7. `churn`: members come and go; `snapshots`: states on their way; `rollback`: disks go back to earlier copies
 //! 8. [`mix`], [`lies`], [`faults`], [`run`]: a seed from begin to verdict; [`hunt`]: seeds until one fails
 
 mod agenda;
@@ -31,6 +31,7 @@ pub mod network;
 mod node;
 mod parts;
 mod requests;
+mod rollback;
 pub mod run;
 pub mod setup;
 mod snapshots;

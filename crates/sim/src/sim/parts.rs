@@ -201,6 +201,9 @@ impl Cluster {
                     let what = format!("n{} halts, but its state is not another one", node + 1);
                     self.report("one state", what);
                 }
+                if reason == HaltReason::DataLost && self.rollbacks.is_on {
+                    self.refuse_disk(node, "its leader says that it lost entries");
+                }
                 self.halt(node, "the core halts");
             }
             Some(End::Removed(_)) => self.on_removed(node),
@@ -299,6 +302,7 @@ impl Cluster {
                 false
             }
             Fate::Arrives(at, again) => {
+                self.rollbacks.note_sent(from, again.map_or(at, |again| again.max(at)));
                 if let Some(again) = again.filter(|_| may_be_doubled(&message)) {
                     self.add(again, SimEvent::Deliver { from, to, ids, message: Box::new(message.clone()) });
                 }
@@ -323,6 +327,7 @@ impl Cluster {
         let (id, target) = ids;
         let own = self.machines[to].id;
         let is_cut = self.network.is_cut(from, to);
+        let incarnation = self.incarnation(to);
         let process = self.machines[to].process.as_mut().filter(|process| process.runs);
         let lost = match &process {
             _ if own != target => Some("it is for another node"),
@@ -342,6 +347,7 @@ impl Cluster {
             }
             return;
         }
+        self.rollbacks.note_delivered(to, incarnation, id, &message);
         self.trace.note(self.now, [5, (from * 8 + to) as u64, words(&message)], || Happening::Delivered {
             from,
             to,

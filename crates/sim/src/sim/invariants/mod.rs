@@ -24,6 +24,7 @@
 //! | members | see `members` |
 
 mod answers;
+mod copies;
 mod leases;
 mod members;
 mod pace;
@@ -41,6 +42,7 @@ use crate::raft::{
 };
 use crate::types::{Instant, IoId, LogIndex, LogPosition, LogTime, NodeId, Term};
 use answers::Replay;
+pub(super) use copies::DiskHistory;
 use members::MembershipHistory;
 use pace::Pace;
 pub use snapshots::RestartState;

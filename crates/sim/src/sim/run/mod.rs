@@ -104,6 +104,7 @@ pub(super) fn run_as(plan: &RunPlan, setup: Setup, keep: bool) -> RunOutcome {
         runner.cluster.liar = Some(Liar::of(plan.seed, nodes, plan.wire));
         runner.cluster.had_liar = true;
     }
+    runner.cluster.rollbacks.is_on = has_rollbacks(plan) && !runner.cluster.setup().founds;
     if keep {
         runner.cluster.trace.keep();
     }
@@ -116,6 +117,13 @@ pub(super) fn run_as(plan: &RunPlan, setup: Setup, keep: bool) -> RunOutcome {
     outcome
 }
 
+/// Whether disks go back to earlier copies in a run: in a fifth of the seeds, unless it has no power cuts, of which each copy
+/// is one. A liar's promises prove nothing, and a planted bug is to be found without the help of the checks at a start.
+pub(super) fn has_rollbacks(plan: &RunPlan) -> bool {
+    let is_honest = plan.mix() != Mix::Liar && plan.planted == Planted::NONE;
+    is_honest && !plan.without.contains(&FaultKind::PowerCut) && Random::new(plan.seed, 90).chance(200)
+}
+
 struct Runner {
     cluster: Cluster,
     faults: Faults,
@@ -126,9 +134,16 @@ struct Runner {
 impl Runner {
     fn run(&mut self, time: Duration) {
         let end = Instant(0).after(time);
+        // From a stream of its own, so that the other faults of a seed stay as they are.
+        let mut random = Random::new(self.cluster.setup().seed, 91);
+        let mut rollback_at = if self.cluster.rollbacks.is_on { Instant(random.below(300_000)) } else { end };
         while self.cluster.violation().is_none() && self.cluster.now() < end {
-            let at = self.faults.next_at().min(end);
+            let at = self.faults.next_at().min(rollback_at).min(end);
             self.cluster.run_to(at);
+            if self.goes_on() && at == rollback_at && at < end {
+                self.cluster.strike_rollback(&mut random);
+                rollback_at = Instant(at.0 + 1 + random.around(1_000_000));
+            }
             if self.cluster.violation().is_none() && at < end {
                 self.faults.strike(&mut self.cluster);
             }
@@ -141,6 +156,7 @@ impl Runner {
             if self.cluster.setup().churn.is_none() {
                 self.must_form();
             }
+            self.cluster.must_settle_rollback(self.patience());
         }
         if self.goes_on() && matches!(self.mix, Mix::OneWay | Mix::RefusedPush) {
             self.must_endure();
