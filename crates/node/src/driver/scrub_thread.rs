@@ -76,8 +76,8 @@ fn report(damaged: Vec<DamagedSegment>, covered: LogIndex, metrics: &Metrics) ->
         }
         tracing::error!(
             %damage,
-            "an old segment of the log is damaged. This node keeps running, but cannot restart: replace \
-             this member with one that has an empty data directory while the others are healthy"
+            "an old segment of the log is damaged. This node keeps running, but cannot restart: while \
+             the others are healthy, stop it, move its data directory aside and let it rejoin"
         );
     }
     if count == 0 {
