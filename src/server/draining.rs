@@ -92,7 +92,11 @@ impl Draining {
     }
 
     /// The replica stops without waiting for clients: it must acknowledge no more of their requests.
-    async fn make_way(self, ports: ClientPorts, contacts: BTreeMap<String, String>) -> Result<(), ServerError> {
+    async fn make_way(
+        self,
+        ports: ClientPorts,
+        contacts: BTreeMap<String, String>,
+    ) -> Result<(), ServerError> {
         let config = self.serving.joined.listening.config.clone();
         let ((), lock) = tokio::join!(ports.close(), self.serving.stop(self.running));
         overtaken::set_aside(&config, lock?, contacts).await

@@ -110,9 +110,9 @@ impl Listening {
         let bootstrap = Bootstrap::new(local.clone(), standing, self.entrance());
         let store = Arc::new(records.clone());
         let peer_service = PeerService::new(bootstrap, store, self.directory.clone(), neighbours);
-        let inquiry = Inquiry::new(Witness::of(&peer_service), local.clone(), &self.config, &audit);
+        let mut inquiry = Inquiry::new(Witness::of(&peer_service), local.clone(), &self.config, &audit);
         if let Some(cluster_id) = member_of {
-            inquiry.testify(cluster_id, || None);
+            inquiry.resume(cluster_id);
         }
         Ok(Joining {
             inquiry,

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
+use tokio::sync::broadcast;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout_at};
 
@@ -17,7 +18,9 @@ use super::joining::Joining;
 use super::kubernetes;
 use crate::config::Config;
 use crate::driver::{Handle, ReplicaFailure};
-use crate::membership::internal::{Lineage, LogSummary, Testimony, Verdict, on_answer, on_call, on_list, on_start};
+use crate::membership::internal::{
+    Lineage, LogSummary, Testimony, Verdict, on_answer, on_call, on_list, on_start,
+};
 use crate::membership::{Astray, HelloAnswer, InitialCluster, Local};
 use crate::raft::Status;
 use crate::raft::internal::{Caution, Promised};
@@ -32,8 +35,12 @@ const START_TIMEOUT: Duration = Duration::from_secs(2);
 const AFTER_LEADER_TIMEOUT: Duration = Duration::from_millis(200);
 /// Pause before a member that still reads its log is asked again.
 const STARTING_INTERVAL: Duration = Duration::from_millis(20);
-/// Pause between questions to a node that this one has no stream to.
-const ASK_INTERVAL: Duration = Duration::from_millis(500);
+/// Pause between questions to a member that does not respond. It may be about to start with a disk that knows no other member.
+const ASK_INTERVAL: Duration = Duration::from_millis(100);
+/// Other nodes without a stream are asked in one of so many rounds.
+const ROUNDS_PER_ASK: usize = 5;
+/// How long a sole voter that restarts listens for such questions before it serves. Reading its log counts toward that.
+const LISTEN_TIME: Duration = Duration::from_millis(400);
 /// A member is also asked while its stream is this new: it may have come back with another disk.
 const NEW_STREAM: Duration = Duration::from_secs(2);
 
@@ -45,6 +52,10 @@ pub(super) struct Inquiry {
     lineage: Lineage,
     /// The latest answer of each node that is being asked, by name.
     known: Mutex<BTreeMap<String, Testimony>>,
+    /// The calls since the peer port opened.
+    calls: tokio::sync::Mutex<broadcast::Receiver<Testimony>>,
+    /// Until when a sole voter listens for calls. `None` if its cluster is new, so that nothing can have outgrown it.
+    listens_until: Option<Instant>,
 }
 
 impl Inquiry {
@@ -58,11 +69,22 @@ impl Inquiry {
             }
         }
         let home = config.kubernetes.as_ref().map(|settings| kubernetes::place(settings).to_string());
-        Self { witness, local, home, lineage, known: Mutex::default() }
+        let calls = witness.calls().into();
+        Self { witness, local, home, lineage, known: Mutex::default(), calls, listens_until: None }
+    }
+
+    /// Begins to testify for a directory that belonged to `cluster_id` before this start.
+    pub(super) fn resume(&mut self, cluster_id: ClusterId) {
+        self.listens_until = Some(Instant::now() + LISTEN_TIME);
+        self.testify(cluster_id, || None);
     }
 
     /// Testifies from now on as a member of `cluster_id`, whose log is as `log` says.
-    pub(super) fn testify(&self, cluster_id: ClusterId, log: impl Fn() -> Option<LogSummary> + Send + Sync + 'static) {
+    pub(super) fn testify(
+        &self,
+        cluster_id: ClusterId,
+        log: impl Fn() -> Option<LogSummary> + Send + Sync + 'static,
+    ) {
         let fixed = Testimony {
             cluster_id,
             node_id: self.local.node_id,
@@ -93,7 +115,11 @@ impl Inquiry {
     }
 
     /// Judges what the nodes of the member list say of their clusters.
-    pub(super) fn judge_list(&self, list: &InitialCluster, answers: &BTreeMap<String, HelloAnswer>) -> Astray {
+    pub(super) fn judge_list(
+        &self,
+        list: &InitialCluster,
+        answers: &BTreeMap<String, HelloAnswer>,
+    ) -> Astray {
         on_list(&self.own(), list, answers, &self.known.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
@@ -104,7 +130,11 @@ impl Inquiry {
 
 impl Joining {
     /// Asks the other members before the replica starts, so that an outdated directory neither votes nor serves first.
-    pub(super) async fn ask_before_start(&self, cluster_id: ClusterId, status: Status) -> Result<Caution, Verdict> {
+    pub(super) async fn ask_before_start(
+        &self,
+        cluster_id: ClusterId,
+        status: Status,
+    ) -> Result<Caution, Verdict> {
         let log = LogSummary::from(status);
         self.addresses.configure(&log.configuration);
         let is_alone = log.configuration.other_voters(self.local.node_id).next().is_none();
@@ -113,7 +143,8 @@ impl Joining {
         let mut names = self.names_to_ask(&own);
         // The other pods may be members that this directory has never heard of.
         if let Some(kubernetes) = self.kubernetes.as_ref().filter(|_| is_alone)
-            && let Ok(Some(pods)) = timeout_at(Instant::now() + START_TIMEOUT, kubernetes.stateful_set().pods()).await
+            && let Ok(Some(pods)) =
+                timeout_at(Instant::now() + START_TIMEOUT, kubernetes.stateful_set().pods()).await
         {
             names.extend(pods.others(&own.name).map(|pod| pod.name.clone()));
         }
@@ -138,50 +169,77 @@ impl Joining {
         }
         drop(asked);
         let answers = answers.into_inner().unwrap_or_else(PoisonError::into_inner);
-        on_start(&own, &answers.into_values().collect::<Vec<_>>())
+        let caution = on_start(&own, &answers.into_values().collect::<Vec<_>>())?;
+        // A sole voter serves at once, and may know nobody to ask. If its cluster has grown, the members are calling.
+        if let Some(until) = self.inquiry.listens_until.filter(|_| is_alone && self.kubernetes.is_none())
+            && let Ok(verdict) = timeout_at(until, self.judge_calls()).await
+        {
+            return Err(verdict);
+        }
+        Ok(caution)
     }
 
     /// Returns once another node proves that this one must not go on.
     pub(super) async fn overtaken(&self) -> Verdict {
-        let Inquiry { witness, known, .. } = &self.inquiry;
+        tokio::select! {
+            verdict = self.judge_calls() => verdict,
+            verdict = self.keep_asking() => verdict,
+        }
+    }
+
+    async fn judge_calls(&self) -> Verdict {
         let is_listed_alone =
             self.kubernetes.is_none() && self.addresses.listed().others(&self.local.name).next().is_none();
-        let resolver = self.addresses.known_resolver();
-        let ask = async |name: String, attempt| (witness.ask(&name, &resolver, attempt).await, name);
-        let mut calls = witness.calls();
+        let mut calls = self.inquiry.calls.lock().await;
+        loop {
+            // The sender lives as long as the witness, so an error only means that older calls were dropped.
+            if let Ok(caller) = calls.recv().await
+                && let Some(verdict) = on_call(&self.inquiry.own(), &caller, is_listed_alone)
+            {
+                return verdict;
+            }
+        }
+    }
+
+    async fn keep_asking(&self) -> Verdict {
+        let known = || self.inquiry.known.lock().unwrap_or_else(PoisonError::into_inner);
+        let resolver = &self.addresses.known_resolver();
+        let ask = |name: String, attempt: usize| async move {
+            (self.inquiry.witness.ask(&name, resolver, attempt).await, name)
+        };
         let mut ticks = interval(ASK_INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         // Each node is asked on its own, so that one that hangs delays no other.
-        let (mut asked, mut awaited) = (FuturesUnordered::new(), BTreeSet::new());
-        let mut attempt = 0;
+        let mut asked = FuturesUnordered::new();
+        let mut awaited = BTreeSet::<String>::new();
+        let mut round = 0_usize;
         loop {
-            let verdict = tokio::select! {
-                call = calls.recv() => {
-                    call.ok().and_then(|caller| on_call(&self.inquiry.own(), &caller, is_listed_alone))
-                }
+            tokio::select! {
                 Some((answer, name)) = asked.next() => {
+                    let (answer, name): (Option<Testimony>, String) = (answer, name);
                     awaited.remove(&name);
-                    let answer: Option<Testimony> = answer;
-                    let verdict = answer.as_ref().and_then(|answer| on_answer(&self.inquiry.own(), answer));
-                    if let Some(answer) = answer {
-                        known.lock().unwrap_or_else(PoisonError::into_inner).insert(name, answer);
+                    let Some(answer) = answer else {
+                        known().remove(&name);
+                        continue;
+                    };
+                    if let Some(verdict) = on_answer(&self.inquiry.own(), &answer) {
+                        return verdict;
                     }
-                    verdict
+                    known().insert(name, answer);
                 }
                 _ = ticks.tick() => {
-                    let names = self.names_to_ask(&self.inquiry.own());
-                    known.lock().unwrap_or_else(PoisonError::into_inner).retain(|name, _| names.contains(name));
+                    let own = self.inquiry.own();
+                    let names = self.names_to_ask(&own);
+                    known().retain(|name, _| names.contains(name));
                     for name in names {
-                        if awaited.insert(name.clone()) {
-                            asked.push(ask(name, attempt));
+                        // A pod finds its peers by itself, so it need not be called in a hurry.
+                        let is_missed = self.kubernetes.is_none() && is_member(&own, &name) && !known().contains_key(&name);
+                        if (is_missed || round.is_multiple_of(ROUNDS_PER_ASK)) && awaited.insert(name.clone()) {
+                            asked.push(ask(name, round));
                         }
                     }
-                    attempt += 1;
-                    None
+                    round += 1;
                 }
-            };
-            if let Some(verdict) = verdict {
-                return verdict;
             }
         }
     }
@@ -232,7 +290,10 @@ impl Joining {
                 tracing::error!(
                     "this data directory is an earlier copy, or its disk lost flushed data: it is at term {}, entry {}, \
                      but this node acknowledged term {}, entry {} to {witness}",
-                    holds.term, holds.index, promised.term, promised.index
+                    holds.term,
+                    holds.index,
+                    promised.term,
+                    promised.index
                 );
                 Err(ReplicaFailure::DataLost.into())
             }
@@ -245,6 +306,10 @@ impl Joining {
             }
         }
     }
+}
+
+fn is_member(own: &Testimony, name: &str) -> bool {
+    own.log.iter().any(|log| log.configuration.members().values().any(|member| member.name == name))
 }
 
 /// Refuses a directory whose node has learned of a successor in an earlier run.

@@ -18,13 +18,15 @@ fn written() -> Cluster {
 }
 
 fn check_color(node: &Node, expected: &str) {
-    let found = until(format!("node {} serves", node.name), || node.get("color", Consistency::Linearizable).ok());
+    let found =
+        until(format!("node {} serves", node.name), || node.get("color", Consistency::Linearizable).ok());
     assert_eq!(found.unwrap().value, expected);
 }
 
+/// With `--force`, since a member that is alone needs no recovery.
 fn recover(node: &mut Node) {
     node.kill();
-    succeed(node.home(), &["recover", "--data-dir", node.data().to_str().unwrap(), "--yes"]);
+    succeed(node.home(), &["recover", "--data-dir", node.data().to_str().unwrap(), "--yes", "--force"]);
     node.start();
     node.ready();
 }
@@ -40,7 +42,10 @@ fn check_stop(nodes: &mut [Node]) {
     for (node, before) in nodes.iter_mut().zip(before) {
         assert_eq!(node.ended().code(), Some(5), "node {}", node.name);
         let log = node.log().split_off(before);
-        assert!(log.contains("which was replaced by cluster") && log.contains("move the directory aside"), "{log}");
+        assert!(
+            log.contains("which was replaced by cluster") && log.contains("move the directory aside"),
+            "{log}"
+        );
         assert!(!log.contains("ready to serve"), "{log}");
         assert!(node.data().join("data/wal").is_dir());
     }
@@ -60,7 +65,9 @@ fn old_members_stop_for_a_forced_cluster() {
     let mut command = program(&[], survivor.home());
     command.args(["etcd", "--name=1", "--force-new-cluster"]).arg("--data-dir").arg(survivor.data());
     command.arg(format!("--initial-cluster={}", members.join(",")));
-    command.args(["listen-peer", "initial-advertise-peer"].map(|flag| format!("--{flag}-urls={}", url(survivor))));
+    command.args(
+        ["listen-peer", "initial-advertise-peer"].map(|flag| format!("--{flag}-urls={}", url(survivor))),
+    );
     let client = survivor.client.address();
     command.args(["listen", "advertise"].map(|flag| format!("--{flag}-client-urls=http://{client}")));
     let mut forced = Process::start(command.stdout(Stdio::null()).stderr(Stdio::null()));
@@ -141,7 +148,8 @@ fn old_members_stop_for_a_member_that_joined_the_recovered_cluster_later() {
 fn a_member_does_not_give_way_to_a_cluster_that_only_occupies_its_addresses() {
     let mut cluster = written();
     cluster.nodes.iter_mut().for_each(Node::kill);
-    let list = format!("--raft_cluster=2/{},3/{}", cluster.nodes[1].peer.address(), cluster.nodes[2].peer.address());
+    let list =
+        format!("--raft_cluster=2/{},3/{}", cluster.nodes[1].peer.address(), cluster.nodes[2].peer.address());
     for node in &mut cluster.nodes[1..] {
         move_aside(node);
         node.flags[3].clone_from(&list);

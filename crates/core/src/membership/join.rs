@@ -91,7 +91,10 @@ pub fn on_join(view: &ClusterView<'_>, new: &NewMember) -> JoinStep {
         return JoinStep::Done;
     }
     if configuration.removed.contains_key(&new.id) {
-        let why = format!("node {} was removed permanently: move its data directory aside, and let it join as a new node", new.id);
+        let why = format!(
+            "node {} was removed permanently: move its data directory aside, and let it join as a new node",
+            new.id
+        );
         return refuse(AdminReason::Removed, why);
     }
     if let Some((reservation, change)) = Reservation::claim(configuration, new) {

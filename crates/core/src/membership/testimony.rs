@@ -128,7 +128,8 @@ impl Testimony {
         // and that list is replicated. Node ids are random, so no unrelated cluster has them.
         let (Some(new), Some(before)) = (&self.log, &old.log) else { return false };
         // The survivor keeps its id, so an earlier copy of its directory is known only by the members that it lists.
-        let is_survivor = new.configuration.member(old.node_id).is_some() && new.has_removed_a_member_of(before);
+        let is_survivor =
+            new.configuration.member(old.node_id).is_some() && new.has_removed_a_member_of(before);
         let was_dropped = new.configuration.removed.contains_key(&old.node_id) || is_survivor;
         // Two survivors that were both recovered have dropped each other. Neither is the other's successor.
         was_dropped && !before.has_removed_a_member_of(new)
@@ -148,8 +149,8 @@ impl Testimony {
         let added_by = theirs.configuration.member(other.node_id).map(|member| LogIndex(member.session.0));
         let has_missed_member =
             added_by.is_some_and(|index| index <= theirs.commit) && !own.has_heard_of(other.node_id);
-        let has_missed_change =
-            own.configuration_index < theirs.configuration_index && theirs.configuration_index <= theirs.commit;
+        let has_missed_change = own.configuration_index < theirs.configuration_index
+            && theirs.configuration_index <= theirs.commit;
         is_comparable && (has_missed_member || has_missed_change || own.lacks_commit_of(theirs))
     }
 

@@ -89,7 +89,11 @@ pub fn on_call(own: &Testimony, caller: &Testimony, is_listed_alone: bool) -> Op
 }
 
 fn displaced_by(other: &Testimony) -> Verdict {
-    Verdict::Displaced { witness: other.name.clone(), cluster_id: other.cluster_id, contacts: other.contacts() }
+    Verdict::Displaced {
+        witness: other.name.clone(),
+        cluster_id: other.cluster_id,
+        contacts: other.contacts(),
+    }
 }
 
 /// As [`astray`], but a majority of the list ends this node only if that cluster has a place for it. `known` has the latest
@@ -114,8 +118,10 @@ pub fn on_list(
         Astray::This(other) if own.home.is_none() => other,
         found => return found,
     };
-    let mut logs = known.values().filter(|them| them.cluster_id == other).filter_map(|them| them.log.as_ref());
-    let has_own_name = logs.any(|log| log.configuration.members().values().any(|member| member.name == own.name));
+    let mut logs =
+        known.values().filter(|them| them.cluster_id == other).filter_map(|them| them.log.as_ref());
+    let has_own_name =
+        logs.any(|log| log.configuration.members().values().any(|member| member.name == own.name));
     let works_with_others = own.log.as_ref().is_some_and(|log| {
         log.leader.is_some() && log.configuration.other_voters(own.node_id).next().is_some()
     });

@@ -19,7 +19,9 @@ pub struct Caution {
 }
 
 /// What a member's disk must hold, judging by the messages that it has sent. A later term is more, whatever the index.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, serde::Serialize, serde::Deserialize)]
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, serde::Serialize, serde::Deserialize,
+)]
 pub struct Promised {
     /// Its term is at least this one.
     pub term: Term,
@@ -55,6 +57,7 @@ impl Caution {
         }
         if self.term > node.hard_state.term {
             node.hard_state = HardState { term: self.term, voted_for: None };
+            node.reported.1 = self.term;
         }
         node.caution = self;
     }

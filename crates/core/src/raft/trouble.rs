@@ -229,6 +229,7 @@ impl Node {
 
     /// Notes that this log agrees with the current leader's up to `agrees_through` at most.
     pub(super) fn note_rejection(&mut self, agrees_through: LogIndex) {
-        self.trouble.rejection = Some(Rejection { term: self.hard_state.term, last: self.log.last(), agrees_through });
+        self.trouble.rejection =
+            Some(Rejection { term: self.hard_state.term, last: self.log.last(), agrees_through });
     }
 }

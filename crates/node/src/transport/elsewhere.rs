@@ -76,7 +76,12 @@ impl Asker<'_> {
         whom: impl AsyncFn() -> Option<MembershipQuery>,
         report: impl Fn(MembershipProblem) + Sync,
     ) -> Misplacement {
-        self.watch_with(whom, |list, answers| astray(&self.local.name, self.cluster_id, list, answers), report).await
+        self.watch_with(
+            whom,
+            |list, answers| astray(&self.local.name, self.cluster_id, list, answers),
+            report,
+        )
+        .await
     }
 
     /// As [`Asker::watch`]; `judge_list` decides what the answers of the expected members mean.

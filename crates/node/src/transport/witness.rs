@@ -29,7 +29,11 @@ pub(super) struct WitnessState {
 
 impl Default for WitnessState {
     fn default() -> Self {
-        Self { testify: RwLock::default(), promised: Mutex::default(), calls: broadcast::Sender::new(CALLS_MAX) }
+        Self {
+            testify: RwLock::default(),
+            promised: Mutex::default(),
+            calls: broadcast::Sender::new(CALLS_MAX),
+        }
     }
 }
 
@@ -58,11 +62,14 @@ impl WitnessState {
 
     /// Takes the testimony in a question, and returns the one for the response. A question without one gets none.
     pub(super) fn exchange(&self, theirs: &[u8]) -> bytes::Bytes {
-        let Some((caller, mut own)) = Testimony::decode(theirs).and_then(|caller| Some((caller, self.own()?)))
+        let Some((caller, mut own)) =
+            Testimony::decode(theirs).and_then(|caller| Some((caller, self.own()?)))
         else {
             return bytes::Bytes::new();
         };
-        if let Some(promised) = self.promised.lock().unwrap_or_else(PoisonError::into_inner).get(&caller.node_id) {
+        if let Some(promised) =
+            self.promised.lock().unwrap_or_else(PoisonError::into_inner).get(&caller.node_id)
+        {
             own.promised = *promised.lock().unwrap_or_else(PoisonError::into_inner);
         }
         // Nobody listens before the replica runs.

@@ -85,7 +85,8 @@ impl Cluster {
     /// Copies a disk, or puts one back.
     pub(super) fn strike_rollback(&mut self, random: &mut Random) {
         self.close_rollback();
-        let node = self.leader().filter(|_| random.chance(300)).unwrap_or_else(|| random.index(self.machines.len()));
+        let node =
+            self.leader().filter(|_| random.chance(300)).unwrap_or_else(|| random.index(self.machines.len()));
         if self.machines[node].standing != MachineState::Fit || self.is_flipped(node) {
             return;
         }
@@ -124,7 +125,8 @@ impl Cluster {
     }
 
     fn put_back(&mut self, node: usize) {
-        let DiskCopy { id, files, state, history } = self.rollbacks.copies.remove(&node).expect("a copy was taken");
+        let DiskCopy { id, files, state, history } =
+            self.rollbacks.copies.remove(&node).expect("a copy was taken");
         self.crash(node, Crash::PowerLost, "its disk goes back");
         self.tell(|| format!("n{}'s disk goes back to an earlier copy", node + 1));
         let ready = files.disk().end().max(self.now);
@@ -148,7 +150,8 @@ impl Cluster {
             return true;
         }
         // An entry that was committed after its return is of a term in which it can cast no second vote.
-        let has_caught_up = admitted_at.is_some_and(|index| self.applied(node).is_some_and(|applied| applied > index));
+        let has_caught_up =
+            admitted_at.is_some_and(|index| self.applied(node).is_some_and(|applied| applied > index));
         has_caught_up && self.is_running(node)
     }
 
@@ -168,7 +171,8 @@ impl Cluster {
         };
         let limit = self.now.after(patience);
         if !self.run_until(limit, |cluster| cluster.is_rollback_over() || is_out(cluster)) {
-            let what = format!("n{} went back, and neither stops nor catches up: {}", node + 1, self.summary());
+            let what =
+                format!("n{} went back, and neither stops nor catches up: {}", node + 1, self.summary());
             self.report("liveness", what);
         }
         self.close_rollback();
@@ -180,7 +184,9 @@ impl Cluster {
             return false;
         }
         let reached = self.reached_by(node);
-        let may_run = |other: &usize| matches!(self.machines[*other].standing, MachineState::Fit | MachineState::KeptDown);
+        let may_run = |other: &usize| {
+            matches!(self.machines[*other].standing, MachineState::Fit | MachineState::KeptDown)
+        };
         let mut others = (0..self.machines.len()).filter(|other| *other != node).filter(may_run);
         let knows_commit = |status: &Status| {
             status.commit_index >= self.invariants.committed()
@@ -188,7 +194,8 @@ impl Cluster {
         };
         // A connection does not outlive its process, as a simulated message may.
         let is_silent = self.rollbacks.last_arrival.get(&node).is_none_or(|last| *last < self.now);
-        if is_silent && others.all(|other| reached.contains_key(&other)) && reached.values().any(knows_commit) {
+        if is_silent && others.all(|other| reached.contains_key(&other)) && reached.values().any(knows_commit)
+        {
             return false;
         }
         self.add_in(RETRY_MICROS, SimEvent::Restart { node });
@@ -200,7 +207,10 @@ impl Cluster {
             let is_cut = self.network.is_cut(node, *other) || self.network.is_cut(*other, node);
             *other != node && !is_cut && self.machines[*other].paused_until <= self.now
         };
-        (0..self.machines.len()).filter(responds).filter_map(|other| Some((other, self.status(other)?))).collect()
+        (0..self.machines.len())
+            .filter(responds)
+            .filter_map(|other| Some((other, self.status(other)?)))
+            .collect()
     }
 
     fn testimony(&self, node: usize, status: Status, receiver: NodeId) -> Testimony {

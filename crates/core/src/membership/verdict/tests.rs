@@ -1,3 +1,5 @@
+//! Who gives way to whom.
+
 use super::*;
 use crate::membership::InitialMember;
 use crate::membership::testimony::LogSummary;
@@ -21,7 +23,8 @@ fn at(index: u64, term: u64) -> LogPosition {
 fn node(cluster_id: ClusterId, id: u64, voters: &[u64], removed: &[u64]) -> Testimony {
     let address = |id: u64| Some(format!("{}:1", name(id)));
     let member = |id: &u64| {
-        let member = Member { name: name(*id), peer_addr: address(*id), session: Session(1), ..Member::default() };
+        let member =
+            Member { name: name(*id), peer_addr: address(*id), session: Session(1), ..Member::default() };
         (NodeId(*id), member)
     };
     let configuration = Configuration {
@@ -161,7 +164,8 @@ fn a_member_that_lags_starts_with_caution_and_one_that_the_leader_lags_stops() {
 fn among(own: &Testimony, listed: &[u64], others: &[Testimony]) -> Astray {
     let member = |id: &u64| InitialMember { name: name(*id), address: format!("{}:1", name(*id)) };
     let list = InitialCluster::new(listed.iter().map(member).collect()).unwrap();
-    let answer = |other: &Testimony| HelloAnswer { cluster_id: Some(other.cluster_id), ..HelloAnswer::default() };
+    let answer =
+        |other: &Testimony| HelloAnswer { cluster_id: Some(other.cluster_id), ..HelloAnswer::default() };
     let answers = others.iter().map(|other| (other.name.clone(), answer(other))).collect();
     on_list(own, &list, &answers, &others.iter().map(|other| (other.name.clone(), other.clone())).collect())
 }

@@ -55,7 +55,9 @@ pub use set_aside::{Tombstone, kept_aside, set_aside};
 /// For the other crates of the workspace; not part of the API.
 #[doc(hidden)]
 pub mod internal {
-    pub use super::overtaken::{displace, record_successor, recorded_contacts, recorded_successor, successor_path};
+    pub use super::overtaken::{
+        displace, record_successor, recorded_contacts, recorded_successor, successor_path,
+    };
 }
 
 /// The layout of the directory that this version reads and writes.

@@ -79,7 +79,8 @@ pub fn recorded_contacts(root: &Path) -> Result<Option<BTreeMap<String, String>>
 /// Writes a file durably, whole or not at all.
 fn write(directory: &Path, name: &str, content: &impl Serialize) -> Result<(), StorageError> {
     let new = directory.join(format!("{name}.new"));
-    let written = serde_json::to_vec(content).map_err(io::Error::other).and_then(|bytes| fs::write(&new, bytes));
+    let written =
+        serde_json::to_vec(content).map_err(io::Error::other).and_then(|bytes| fs::write(&new, bytes));
     written.map_err(StorageError::disk("write", &new))?;
     sync(&new)?;
     rename(&new, &directory.join(name))?;
@@ -88,7 +89,9 @@ fn write(directory: &Path, name: &str, content: &impl Serialize) -> Result<(), S
 
 fn read<T: DeserializeOwned>(path: &Path) -> Result<Option<T>, StorageError> {
     match fs::read(path) {
-        Ok(bytes) => serde_json::from_slice(&bytes).map_err(|error| StorageError::damaged(path, error.to_string())),
+        Ok(bytes) => {
+            serde_json::from_slice(&bytes).map_err(|error| StorageError::damaged(path, error.to_string()))
+        }
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         Err(error) => Err(StorageError::disk("read", path)(error)),
     }

@@ -58,8 +58,12 @@ pub fn set_aside(root: &Path, _lock: &Lock, removed_by: LogIndex) -> Result<Path
 }
 
 /// What is to become `data`, and where `data` goes then.
-pub(super) const REPLACEMENTS: [(&str, &str); 4] =
-    [("data.next", "data.removed"), (overtaken::WHOLE, overtaken::DISPLACED), (remade::WHOLE, remade::BEFORE), (migration::WHOLE, migration::BEFORE)];
+pub(super) const REPLACEMENTS: [(&str, &str); 4] = [
+    ("data.next", "data.removed"),
+    (overtaken::WHOLE, overtaken::DISPLACED),
+    (remade::WHOLE, remade::BEFORE),
+    (migration::WHOLE, migration::BEFORE),
+];
 
 /// Puts a new node's directory in the place of `data`, whose tombstone is durable.
 pub(super) fn replace(root: &Path, name: &str, tombstone: Tombstone) -> Result<(), StorageError> {

@@ -1,3 +1,5 @@
+//! Earlier copies by script, and in random runs.
+
 use std::collections::BTreeSet;
 
 use super::*;
@@ -126,7 +128,9 @@ fn random_runs_reach_both_outcomes_and_break_no_rule() {
         assert_eq!(outcome.failure, None, "seed {}", plan.seed);
         for (_, happening) in outcome.happenings {
             let Happening::Fault { what } = happening else { continue };
-            seen.extend(["stays out: WentBack", "went back, and starts"].into_iter().filter(|it| what.contains(it)));
+            seen.extend(
+                ["stays out: WentBack", "went back, and starts"].into_iter().filter(|it| what.contains(it)),
+            );
         }
     }
     assert_eq!(seen.len(), 2, "only seen: {seen:?}");
