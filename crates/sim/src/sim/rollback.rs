@@ -146,7 +146,8 @@ impl Cluster {
         let Some(OpenRollback { id, admitted_at }) = self.rollbacks.open else { return true };
         let node = Self::index_of(id);
         let machine = &self.machines[node];
-        if machine.id != id {
+        // It was replaced, or a flipped bit has stopped it.
+        if machine.id != id || self.is_lost(node) {
             return true;
         }
         // An entry that was committed after its return is of a term in which it can cast no second vote.

@@ -123,7 +123,8 @@ fn random_runs_reach_both_outcomes_and_break_no_rule() {
         planted: Planted::NONE,
     };
     let mut seen = BTreeSet::new();
-    for plan in (1000..).map(plan).filter(has_rollbacks).take(40) {
+    // In seed 2023, a bit flips on the disk that went back.
+    for plan in (1000..).map(plan).filter(has_rollbacks).take(40).chain([plan(2023)]) {
         let outcome = run(&plan, true);
         assert_eq!(outcome.failure, None, "seed {}", plan.seed);
         for (_, happening) in outcome.happenings {
