@@ -60,7 +60,8 @@ fn has_replica(node: &Node) {
 fn no_probe_passes_before_a_new_member_has_the_keys_and_votes() {
     let mut cluster = Cluster::start_with(1, &["--admit=anyone"]);
     for number in 0..8 {
-        cluster.nodes[0].put(&format!("key-{number}"), vec![b'v'; 1 << 20]).unwrap();
+        let key = format!("key-{number}");
+        until("the write succeeds", || cluster.nodes[0].put(&key, vec![b'v'; 1 << 20]).ok());
     }
     let applied = cluster.nodes[0].status().unwrap().applied_index;
     let new = cluster.prepare_later(&[0], &["--join=auto", "--election-timeout=1s"]);
