@@ -98,6 +98,21 @@ struct Chunk {
 
 const CHANGES_MAX: usize = 32;
 
+impl Chunk {
+    /// Moves the first `count` changes to a chunk of their own.
+    fn take_front(&mut self, count: usize) -> Self {
+        let mut front = Self { changes: self.changes.drain(..count).collect(), ..*self };
+        front.sum = RowSum::default();
+        for change in &front.changes {
+            front.sum += change.sum();
+            self.pushed_before = self.pushed_before.and(change);
+        }
+        self.sum -= front.sum;
+        self.first = self.changes.first().map_or(self.first, |change| change.row.revision());
+        front
+    }
+}
+
 impl Keyed for Arc<Chunk> {
     type Key = RowRevision;
     type OwnedKey = RowRevision;
@@ -128,6 +143,8 @@ pub(super) struct History {
     compacted: Revision,
     /// Sum of the earlier changes that are still here.
     forgotten: RowSum,
+    /// The compact revision for which [`History::release_previous`] was last called.
+    released: Revision,
     /// Some rows of each key that was changed often, by digest of the key and revision: where a search for an earlier row
     /// begins. Without them, it would pass all changes of the key since.
     landmarks: Tree<((u64, RowRevision), Row)>,
@@ -216,6 +233,45 @@ impl History {
         more
     }
 
+    /// Whether [`History::release_previous`] has something to do.
+    pub(super) fn holds_previous(&self) -> bool {
+        if self.released == self.compacted {
+            return false;
+        }
+        let second = self.iter_from(first_of(self.compacted)).nth(1);
+        second.is_some_and(|change| change.row.mod_revision() == self.compacted)
+    }
+
+    /// Forgets what the keys held before the compact revision changed them, if it changed several. Returns those rows' sum.
+    pub(super) fn release_previous(&mut self) -> RowSum {
+        let (revision, holds_previous) = (self.compacted, self.holds_previous());
+        self.released = revision;
+        let mut released = RowSum::default();
+        if !holds_previous {
+            return released;
+        }
+        let mut release = |chunk: &mut Arc<Chunk>| {
+            let chunk = Arc::make_mut(chunk);
+            for change in chunk.changes.iter_mut().filter(|change| change.row.mod_revision() == revision) {
+                // A row of the same revision is a change itself, and stays.
+                let is_compacted = |row: &mut Row| !row.is_deletion() && row.mod_revision() < revision;
+                if let Some(previous) = change.replaced.take_if(is_compacted) {
+                    chunk.sum -= RowSum::of(&previous);
+                    released += RowSum::of(&previous);
+                }
+            }
+        };
+        let firsts = self.full.iter_from(&self.chunk_of(first_of(revision)).first).map(|chunk| chunk.first);
+        let firsts: Vec<RowRevision> = firsts.take_while(|first| first.main <= revision).collect();
+        for first in &firsts {
+            self.full.update(first, &mut release);
+        }
+        if self.last.first.main <= revision {
+            release(&mut self.last);
+        }
+        released
+    }
+
     /// The first chunk, if all of its changes are forgotten.
     fn forgotten_chunk(&self, rules: StoreRules) -> Option<RowRevision> {
         let mut chunks = self.full.iter().take(2);
@@ -224,16 +280,25 @@ impl History {
         rules.may_drop_before(chunks.next().unwrap_or(&self.last).first, self.compacted).then_some(first)
     }
 
-    /// Whether the memory of all forgotten changes is free, but for a few.
+    /// Whether the memory of all forgotten changes is free.
     pub(super) fn is_swept(&self, rules: StoreRules) -> bool {
-        self.forgotten_chunk(rules).is_none()
+        self.forgotten_chunk(rules).is_none() && self.forgotten_in_front() == 0
+    }
+
+    /// How many changes of the first chunk are forgotten.
+    fn forgotten_in_front(&self) -> usize {
+        let chunk = self.full.first().unwrap_or(&self.last);
+        if chunk.first.main >= self.compacted {
+            return 0;
+        }
+        chunk.changes.partition_point(|change| change.row.mod_revision() < self.compacted)
     }
 
     /// Frees the memory of some forgotten changes, and calls `forget` with the deletions among them. False if there are no
     /// more.
     pub(super) fn sweep(&mut self, rules: StoreRules, forget: impl FnMut(&Row)) -> bool {
-        let Some(first) = self.forgotten_chunk(rules) else { return false };
-        let Some(chunk) = self.full.remove(&first) else { return false };
+        let whole = self.forgotten_chunk(rules).and_then(|first| self.full.remove(&first));
+        let Some(chunk) = whole.or_else(|| self.split_front().map(Arc::new)) else { return false };
         self.forgotten -= chunk.sum;
         for place in chunk.changes.iter().filter_map(|change| landmark_of(&change.row)) {
             self.landmarks.remove(&place);
@@ -242,6 +307,20 @@ impl History {
             chunk.changes.iter().map(RowChange::row).filter(|row| row.is_deletion()).for_each(forget);
         }
         true
+    }
+
+    /// Takes the forgotten changes out of the first chunk. They are few, but each may hold two large values.
+    fn split_front(&mut self) -> Option<Chunk> {
+        let count = Some(self.forgotten_in_front()).filter(|count| *count > 0)?;
+        let Some(first) = self.full.first().map(|chunk| chunk.first) else {
+            return Some(Arc::make_mut(&mut self.last).take_front(count));
+        };
+        let mut chunk = self.full.remove(&first)?;
+        let front = Arc::make_mut(&mut chunk).take_front(count);
+        if !chunk.changes.is_empty() {
+            self.full.insert(chunk);
+        }
+        Some(front)
     }
 
     /// The row that the key of `newest` had at a revision, which must be remembered: `newest` itself, or one of those

@@ -11,6 +11,8 @@ mod expiry;
 pub mod fuzzing;
 mod gaps;
 mod history;
+#[doc(hidden)]
+pub mod internal;
 mod keys;
 mod lease;
 mod machine;

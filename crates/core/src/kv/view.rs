@@ -318,6 +318,15 @@ impl View {
         self.rows -= self.history.compact(revision);
     }
 
+    /// Forgets what the keys held before the compact revision changed them, if it changed several.
+    pub(super) fn release_previous(&mut self) {
+        self.rows -= self.history.release_previous();
+    }
+
+    pub(super) fn holds_previous(&self) -> bool {
+        self.history.holds_previous()
+    }
+
     /// Frees the memory of some forgotten changes. False if there is no more to do.
     pub(super) fn sweep(&mut self) -> bool {
         let keys = &mut self.keys;
