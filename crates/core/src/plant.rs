@@ -373,6 +373,21 @@ const ACCESS_BUGS: [(AccessPlant, &str, &str); 5] = [
     ),
 ];
 
+/// A bug in the state on disk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+#[doc(hidden)]
+pub enum StatePlant {
+    /// Values are collected by a view that no durable checkpoint covers.
+    CollectAheadOfCheckpoint,
+}
+
+const STATE_BUGS: [(StatePlant, &str, &str); 1] = [(
+    StatePlant::CollectAheadOfCheckpoint,
+    "collect-ahead-of-checkpoint",
+    "Values are collected although the durable checkpoint still needs them",
+)];
+
 /// The bug that is planted, if any. Handed down with the settings of each part, so that it is no global switch.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Planted {
@@ -380,6 +395,8 @@ pub struct Planted {
     plant: Option<Plant>,
     #[cfg(feature = "planted-bugs")]
     access: Option<AccessPlant>,
+    #[cfg(feature = "planted-bugs")]
+    state: Option<StatePlant>,
 }
 
 impl Planted {
@@ -389,6 +406,8 @@ impl Planted {
         plant: None,
         #[cfg(feature = "planted-bugs")]
         access: None,
+        #[cfg(feature = "planted-bugs")]
+        state: None,
     };
 
     /// Whether this program can plant bugs.
@@ -404,6 +423,8 @@ impl Planted {
             plant: Some(plant),
             #[cfg(feature = "planted-bugs")]
             access: None,
+            #[cfg(feature = "planted-bugs")]
+            state: None,
         }
     }
 
@@ -417,14 +438,33 @@ impl Planted {
             plant: None,
             #[cfg(feature = "planted-bugs")]
             access: Some(plant),
+            #[cfg(feature = "planted-bugs")]
+            state: None,
         }
     }
 
-    /// Every bug of both kinds, with its name and what it does. None, if planting is not [`Planted::POSSIBLE`].
+    /// The same for a bug in the state on disk.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn in_state(plant: StatePlant) -> Self {
+        #[cfg(not(feature = "planted-bugs"))]
+        let _ = plant;
+        Self {
+            #[cfg(feature = "planted-bugs")]
+            plant: None,
+            #[cfg(feature = "planted-bugs")]
+            access: None,
+            #[cfg(feature = "planted-bugs")]
+            state: Some(plant),
+        }
+    }
+
+    /// Every bug of all kinds, with its name and what it does. None, if planting is not [`Planted::POSSIBLE`].
     pub fn all() -> impl Iterator<Item = (Self, &'static str, &'static str)> {
         let plants = BUGS.iter().map(|(plant, name, what)| (Self::new(*plant), *name, *what));
         let access = ACCESS_BUGS.iter().map(|(plant, name, what)| (Self::in_access(*plant), *name, *what));
-        plants.chain(access).filter(|_| Self::POSSIBLE)
+        let state = STATE_BUGS.iter().map(|(plant, name, what)| (Self::in_state(*plant), *name, *what));
+        plants.chain(access).chain(state).filter(|_| Self::POSSIBLE)
     }
 
     /// What is planted.

@@ -70,12 +70,13 @@ impl Following<'_> {
         let Append { term, session, prev, entries, commit_index, round, unheard, .. } = append;
         self.node.tell_state(now, out);
         self.note_unheard(now, unheard, out);
+        self.node.note_leader_log(now, entries.last().map_or(prev.index, |entry| entry.index), commit_index);
         // If this log holds the entry before the new ones, then by induction it equals the leader's up to there (paper, 5.3,
         // the log matching property). If not, the leader must go back. Only what this message compared is acknowledged, and
         // not the end of the log: behind it may be entries of an earlier leader that this one will replace.
         let (prev, entries) = self.node.log.skip_covered(prev, entries);
         if !self.node.log.matches(prev) {
-            if self.node.takes_nothing_new() && prev.index > self.node.log.last().index {
+            if self.node.asks_for_nothing(now) && prev.index > self.node.log.last().index {
                 // It lacks entries that it has no room for. Asking for them would have them sent for nothing.
                 self.echo_round(from, term, session, round, out);
                 self.forward_proposals(now, out);
@@ -130,19 +131,21 @@ impl Following<'_> {
         mut entries: Vec<Entry>,
         out: &mut Vec<Effect>,
     ) -> Option<u64> {
-        let all = entries.len() as u64;
         let rules = self.node.settings.rules;
         let known = entries.iter().take_while(|entry| rules.holds(&self.node.log, entry)).count();
-        let new = entries.split_off(known);
+        let mut new = entries.split_off(known);
         // Doubled or late: the log holds all of them.
-        let Some(first) = new.first() else { return Some(all) };
+        let Some(first) = new.first() else { return Some(known as u64) };
         // A leader that contradicts committed entries breaks Raft's promise; this node's own log is sound.
         if let Some(why) = rules.contradiction(&self.node.log, first) {
             out.extend(self.node.ignored(now, from, why).map(Effect::Observe));
             return None;
         }
-        if self.node.takes_nothing_new() {
-            return Some(known as u64);
+        let first = first.index;
+        new.truncate(if self.node.is_backlogged() { 0 } else { self.node.room_for(now, &new) });
+        let taken = (known + new.len()) as u64;
+        if new.is_empty() {
+            return Some(taken);
         }
         if self.node.time_leaps(now, from, &new) {
             out.extend(self.node.ignored(now, from, "time_leap").map(Effect::Observe));
@@ -151,7 +154,7 @@ impl Following<'_> {
         // Entries are removed only where the leader has others. A message that is late and has fewer entries than this log
         // must not shorten it: those behind it may have been acknowledged and counted since then (paper, figure 2, step 3
         // of the receiver). What is removed was never committed, as `contradiction` has checked.
-        let truncate_from = (first.index <= self.node.log.last().index).then_some(first.index);
+        let truncate_from = (first <= self.node.log.last().index).then_some(first);
         if let Some(from) = truncate_from {
             self.node.log.truncate_from(from);
             self.follower.verified = self.follower.verified.min(from.prev());
@@ -161,7 +164,7 @@ impl Following<'_> {
         }
         self.node.append(truncate_from, new, out);
         self.node.leaps.on_taken(now);
-        Some(all)
+        Some(taken)
     }
 
     /// Adopts the leader's commit index up to the last entry that is known to equal the leader's.
@@ -232,8 +235,8 @@ impl Node {
 
     /// Whether there is no room for new entries, on the disk or in memory. The leader is answered all the same, and sends
     /// them again with a later heartbeat.
-    fn takes_nothing_new(&self) -> bool {
-        self.is_space_low() || self.is_backlogged()
+    fn asks_for_nothing(&self, now: Instant) -> bool {
+        (self.is_space_low() && !self.is_needed_despite_disk(now)) || self.is_backlogged()
     }
 
     /// Whether so much is committed and not yet applied, or not yet durable, that the log takes no new entries: apply or

@@ -138,6 +138,7 @@ impl Leading<'_> {
     /// the transfer ended now: then the log need not be kept for it.
     pub(super) fn on_snapshot_sent(
         &mut self,
+        now: Instant,
         to: NodeId,
         session: Session,
         term: Term,
@@ -154,7 +155,7 @@ impl Leading<'_> {
         }
         match sent {
             // What follows may have been dropped meanwhile: then there will be another transfer.
-            Some(position) => progress.probe_from(position.index.next(), before),
+            Some(position) => progress.resume_after_snapshot(now, position.index, before),
             None => progress.flow = Flow::Snapshot(SnapshotTransfer::Due),
         }
         out.push(Effect::Observe(Observation::SnapshotSent { to, index: sent.map(|sent| sent.index) }));

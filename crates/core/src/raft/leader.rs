@@ -141,8 +141,9 @@ impl Leading<'_> {
     /// During a leadership transfer, it waits for the next leader. While the own disk has a window of entries to write, it
     /// waits for the disk.
     pub(super) fn form_batches(&mut self, now: Instant, out: &mut Vec<Effect>) {
-        if self.node.is_space_low() {
-            self.node.proposals.refuse_for_space(out);
+        if self.leader.rejects_growth(self.node, now) {
+            let frees_space = self.node.freeing_commands();
+            self.node.proposals.refuse_for_space(frees_space, out);
         }
         // One client that waits for each answer never finds two batches on their way, so its write is sent at once. Many
         // clients find them: their writes gather until a commit, and share a flush on each disk. A batch that is large

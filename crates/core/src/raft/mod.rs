@@ -33,6 +33,7 @@ mod reconfiguration;
 mod removal;
 mod replication;
 mod role;
+mod room;
 mod rules;
 mod settings;
 mod snapshot;
@@ -70,4 +71,5 @@ pub use crate::types::WriteOutcome;
 #[doc(hidden)]
 pub mod internal {
     pub use super::caution::{Caution, Promised};
+    pub use super::room::{DiskRoom, ReserveLeft, rejects_growth, set_room};
 }

@@ -11,6 +11,7 @@ use super::log::{Log, RecoveredState};
 use super::proposals::{Proposals, Resolved};
 use super::reads::Reads;
 use super::removal::RemovalNotices;
+use super::room::RoomState;
 use super::timing::Timing;
 use super::transfer::Handover;
 use super::trouble::DiskHealth;
@@ -48,6 +49,7 @@ pub(super) struct Node {
     /// The last entry that the state covers durably: the log up to it is not needed for a restart.
     pub(super) covered: LogIndex,
     pub(super) trouble: DiskHealth,
+    pub(super) room: RoomState,
     pub(super) timing: Timing,
     /// Until when this node votes for nobody: it promised so to a leader, or may have before it started.
     pub(super) no_vote_until: Instant,
@@ -90,6 +92,7 @@ impl Node {
             reported: (RoleName::Follower, hard_state.term),
             covered,
             trouble: DiskHealth::default(),
+            room: RoomState::default(),
             timing,
             no_vote_until,
             started_in: hard_state.term,

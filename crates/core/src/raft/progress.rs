@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use super::compaction::FollowerLag;
 use super::log::Log;
 use super::timing::Samples;
 use crate::types::{Instant, LogIndex, Session};
@@ -62,6 +63,8 @@ pub(super) struct Progress {
     pub(super) forwarded_through: LogIndex,
     /// Until when, by the leader's clock, it has promised to ignore other candidates (thesis, 6.4.1).
     pub(super) lease_until: Instant,
+    /// While it needs more than the trailing log.
+    pub(super) lag: Option<FollowerLag>,
 }
 
 /// How entries are sent.
@@ -109,6 +112,7 @@ impl Progress {
             caught_up_since: None,
             forwarded_through: LogIndex(0),
             lease_until: Instant(0),
+            lag: None,
         }
     }
 

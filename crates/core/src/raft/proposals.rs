@@ -333,11 +333,13 @@ impl Proposals {
         }
     }
 
-    /// Refuses all writes that wait to be appended here.
-    pub(super) fn refuse_for_space(&mut self, out: &mut Vec<Effect>) {
+    /// Refuses the writes that wait to be appended here, unless they free space.
+    pub(super) fn refuse_for_space(&mut self, frees_space: fn(&Bytes) -> bool, out: &mut Vec<Effect>) {
         let refusal = Refusal::not_applied(RefusalReason::SpaceLow);
         let mut answers: BTreeMap<NodeId, Vec<ForwardAnswer>> = BTreeMap::new();
-        while let Some(Queued { origin, id, .. }) = self.dequeue() {
+        let refused: Vec<_> = self.queue.extract_if(.., |_, queued| !frees_space(&queued.command)).collect();
+        for (_, Queued { origin, id, command }) in refused {
+            self.queue_bytes -= command.len();
             match origin {
                 Origin::Local => self.fail(id, refusal, out),
                 Origin::Peer(peer) => answers.entry(peer).or_default().push((id, Err(refusal))),

@@ -38,8 +38,8 @@ pub struct Settings {
     /// Entries kept in the log although the state covers them durably: a follower that lacks no more gets them instead
     /// of the whole state.
     pub trailing_entries: u64,
-    /// Entries kept beyond that, at most: for followers in touch, and for those that get a snapshot and will need what
-    /// follows it. Past it they get a snapshot (again).
+    /// Entries kept beyond that, at most, for a follower that is in touch but gets no further. Past it, that follower
+    /// gets a snapshot. For one that receives a snapshot or catches up, only the disk is the limit.
     pub transfer_log_entries_max: u64,
     /// A leader serves reads without asking its followers while a majority of them has promised not to vote for anybody
     /// else (thesis, 6.4.1). Rests on clocks that differ in pace by no more than `clock_drift_ppm`. To be set on all

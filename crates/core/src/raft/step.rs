@@ -100,7 +100,7 @@ impl Raft {
                 let mut leading = self.leading();
                 if leading
                     .as_mut()
-                    .is_some_and(|leading| leading.on_snapshot_sent(to, session, term, sent, out))
+                    .is_some_and(|leading| leading.on_snapshot_sent(now, to, session, term, sent, out))
                 {
                     self.compact(now, out);
                 }

@@ -62,6 +62,7 @@ impl Raft {
 
     /// Stays out of an election that is due.
     pub(super) fn put_off_election(&mut self, now: Instant, out: &mut Vec<Effect>) {
+        self.node.note_skipped_election();
         if self.leader().is_some() {
             self.become_follower(now, self.node.hard_state.term, None, "the leader is silent", out);
         }
@@ -74,8 +75,8 @@ impl Raft {
         }
     }
 
-    /// The disk is nearly full: no new entries, and nothing old that is not needed for a restart. Votes and terms still
-    /// fit.
+    /// The disk is nearly full: only entries that free space (`room`), and nothing old that is not needed for a restart.
+    /// Votes and terms still fit.
     pub(super) fn on_space_low(&mut self, now: Instant, out: &mut Vec<Effect>) {
         if std::mem::replace(&mut self.node.trouble.is_space_low, true) {
             return;
@@ -191,8 +192,8 @@ impl Node {
         let alone = self.other_voters().is_empty();
         // Peers refuse a term at the ceiling: only `recover` starts terms again.
         let has_term_left = self.hard_state.term.next().0 < NUMBER_MAX;
-        let disk_works = !self.disk_stalls(now) && (alone || !self.trouble.is_space_low);
-        has_term_left && disk_works && self.has_reached_peers()
+        let has_room = alone || !self.trouble.is_space_low || self.is_last_resort();
+        has_term_left && !self.disk_stalls(now) && has_room && self.has_reached_peers()
     }
 
     pub(super) fn is_space_low(&self) -> bool {

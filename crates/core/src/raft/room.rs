@@ -1,0 +1,167 @@
+//! A cluster whose disks are below their reserve still takes what frees space: deletes, revocations and compactions.
+//!
+//! ```text
+//! leader     rejects other writes while its own disk is low, or while no majority has room for them
+//! follower   takes entries that free space; takes others only if the leader cannot commit without it
+//! ```
+//!
+//! The leader has to know of its followers' disks. Otherwise it would append puts that no majority takes, and every delete
+//! would wait behind them. The few that it appended before it knew are why a follower may take other entries at all.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+
+use super::node::Node;
+use super::role::{Leader, Role};
+use super::{Effect, Entry, Payload, Raft};
+use crate::types::{Instant, LogIndex, NodeId};
+
+/// Election timeouts without a commit after which a follower with a low disk is needed. By then, the leader knows of that disk.
+const STALL_TIMEOUTS: u32 = 2;
+/// Elections that a node with a low disk leaves to the others.
+const ELECTIONS_SKIPPED: u32 = 2;
+
+/// How much of its reserve a low disk still has.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum ReserveLeft {
+    /// Only enough for votes.
+    #[default]
+    Spent,
+    /// Enough for entries that free space.
+    Thin,
+    /// Also enough for the entries that stand before those.
+    Ample,
+}
+
+/// What the core knows of disks, in addition to whether its own is low.
+#[derive(Clone, Debug)]
+pub struct DiskRoom {
+    /// Only counts while the own disk is low.
+    pub reserve: ReserveLeft,
+    /// The own disk is close to being low, so the log must not grow for a follower that lags.
+    pub is_short: bool,
+    /// The entries up to here lie beyond the bytes of trailing log that are kept.
+    pub surplus_through: LogIndex,
+    /// The entries up to here are in closed segments. Dropping later ones frees nothing.
+    pub closed_through: LogIndex,
+    /// Members whose disks are low, as far as this node knows.
+    pub low_peers: BTreeSet<NodeId>,
+    /// Returns whether a command adds no keys or leases. Commands are opaque to the core.
+    pub frees_space: fn(&Bytes) -> bool,
+}
+
+impl Default for DiskRoom {
+    fn default() -> Self {
+        Self {
+            reserve: ReserveLeft::Spent,
+            is_short: false,
+            surplus_through: LogIndex(0),
+            closed_through: LogIndex(0),
+            low_peers: BTreeSet::new(),
+            frees_space: |_| false,
+        }
+    }
+}
+
+/// A node's [`DiskRoom`], and what it has observed while its disk is low.
+#[derive(Default)]
+pub(super) struct RoomState {
+    pub(super) disk: DiskRoom,
+    /// The leader's commit index, and since when the leader has had later entries without committing one.
+    stalled: Option<(LogIndex, Instant)>,
+    /// Elections that were left to others since a leader was last known.
+    skipped_elections: u32,
+}
+
+/// Tells the core what is known of disks now.
+pub fn set_room(raft: &mut Raft, now: Instant, room: DiskRoom, out: &mut Vec<Effect>) {
+    raft.node.room.disk = room;
+    if matches!(raft.role, Role::Leader(_)) {
+        raft.node.room.skipped_elections = 0;
+    }
+    raft.compact(now, out);
+}
+
+/// Returns whether this node takes only writes that free space.
+#[must_use]
+pub fn rejects_growth(raft: &Raft, now: Instant) -> bool {
+    match &raft.role {
+        Role::Leader(leader) => leader.rejects_growth(&raft.node, now),
+        Role::Follower(_) | Role::PreCandidate(_) | Role::Candidate(_) => raft.node.is_space_low(),
+    }
+}
+
+impl Leader {
+    /// Whether this leader, or every majority that responds, has a low disk.
+    pub(super) fn rejects_growth(&self, node: &Node, now: Instant) -> bool {
+        let low = &node.room.disk.low_peers;
+        if node.is_space_low() || low.is_empty() {
+            return node.is_space_low();
+        }
+        let responds = |id: NodeId| {
+            id == node.id
+                || self.progress.get(&id).is_some_and(|peer| peer.is_active(now, node.election_timeout()))
+        };
+        // Without any majority, the disks are not what clients should be told of.
+        node.is_quorum(responds) && !node.is_quorum(|id| responds(id) && !low.contains(&id))
+    }
+}
+
+impl Node {
+    /// Returns the test for the commands that this leader appends while it rejects growth.
+    pub(super) fn freeing_commands(&self) -> fn(&Bytes) -> bool {
+        if self.is_reserve_spent() { |_| false } else { self.room.disk.frees_space }
+    }
+
+    pub(super) fn is_reserve_spent(&self) -> bool {
+        self.is_space_low() && self.room.disk.reserve == ReserveLeft::Spent
+    }
+
+    /// Takes what an append says of the leader's log: it reaches at least `last`, and is committed up to `commit_index`.
+    pub(super) fn note_leader_log(&mut self, now: Instant, last: LogIndex, commit_index: LogIndex) {
+        self.room.skipped_elections = 0;
+        if !self.is_space_low() || last <= commit_index {
+            self.room.stalled = None;
+        } else if self.room.stalled.is_none_or(|(stalled_at, _)| stalled_at != commit_index) {
+            self.room.stalled = Some((commit_index, now));
+        }
+    }
+
+    /// Whether this follower's disk is low, but it has some reserve left and the leader cannot commit without it.
+    pub(super) fn is_needed_despite_disk(&self, now: Instant) -> bool {
+        let patience = self.election_timeout() * STALL_TIMEOUTS;
+        let has_stalled = self.room.stalled.is_some_and(|(_, since)| now.since(since) >= patience);
+        has_stalled && !self.is_reserve_spent() && self.is_voter()
+    }
+
+    /// Returns how many of the leader's `entries` this follower has room for.
+    pub(super) fn room_for(&mut self, now: Instant, entries: &[Entry]) -> usize {
+        let is_needed = self.is_needed_despite_disk(now);
+        if !self.is_space_low() || (is_needed && self.room.disk.reserve == ReserveLeft::Ample) {
+            return entries.len();
+        }
+        if self.is_reserve_spent() {
+            return 0;
+        }
+        let frees_space = |entry: &&Entry| match &entry.payload {
+            Payload::Command(command) => (self.room.disk.frees_space)(command),
+            Payload::Noop | Payload::Configuration(_) => true,
+        };
+        let count = entries.iter().take_while(frees_space).count();
+        if is_needed && count < entries.len() {
+            // Otherwise it would ask for the same entries with every heartbeat.
+            self.room.stalled = None;
+        }
+        count
+    }
+
+    pub(super) fn note_skipped_election(&mut self) {
+        self.room.skipped_elections = self.room.skipped_elections.saturating_add(1);
+    }
+
+    /// Whether a node with a low disk stands for election because no other one has won. Without a leader, nobody could delete.
+    pub(super) fn is_last_resort(&self) -> bool {
+        !self.is_reserve_spent() && self.room.skipped_elections >= ELECTIONS_SKIPPED
+    }
+}
