@@ -83,7 +83,7 @@ pub fn verify(root: &Path) -> Result<DataDirReport, StorageError> {
     let generation = SledState::current_generation(&database)?;
     let others = generations(&data)?.into_iter().filter(|other| *other != generation).collect();
     copy.take(&generation_path(&data, generation))?;
-    let state = SledState::open(database, &copy.path)?;
+    let state = SledState::open_copy(database, &copy.path, &data)?;
     let (mut rows, mut outcomes) = (0, 0);
     let decode = if identity.is_legacy() { legacy::decode_stored } else { Record::decode };
     state.restore_with(decode, &mut |record| match record {

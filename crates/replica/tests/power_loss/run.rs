@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use bytes::Bytes;
-use kuberaft_core::kv::{Command, Condition, Record, Txn};
+use kuberaft_core::kv::{Action, Command, Condition, Record, Txn};
 use kuberaft_core::plant::Planted;
 use kuberaft_core::raft::{AppendEntries, ApplyInput, Committed, Entry, HardState, LogInput, Payload};
 use kuberaft_replica::replica::snapshot::{PendingLoads, Shelf};
@@ -98,9 +98,9 @@ enum Step {
     Install,
     /// A snapshot that comes, and is not wanted any more.
     Discard,
-    /// A rewrite of the live state begins.
+    /// A collection of value files begins, and a rewrite of the live state after it.
     Rewrite,
-    /// The next piece of that.
+    /// The next pieces of that.
     Piece,
     /// The process ends and starts again.
     Restart,
@@ -230,7 +230,9 @@ impl Node {
 
     fn start(&mut self) {
         match open(&self.root, self.planted).and_then(DataDir::into_parts) {
-            Ok(opened) => {
+            Ok(mut opened) => {
+                // Files of a few values each, so that a collection drops, copies and merges some.
+                opened.state.set_disk_limits(0, 8 << 10);
                 let (state, received) = (Arc::new(Mutex::new(opened.state)), Shelf::default());
                 let log = ReplicaLog::new(opened.wal, Arc::clone(&state), received.clone());
                 self.parts = Some(Parts { log, state, shelf: received, _lock: opened.lock });
@@ -258,8 +260,12 @@ impl Node {
             0 => vec![0; size],
             fill => vec![u8::try_from(fill * 100 + index.0 % 50).unwrap(); size],
         };
-        let key = format!("key-{}", self.random.below(20)).into();
-        let command = Command::from(Txn::put(key, Bytes::from(value), Condition::Always));
+        let key = format!("key-{}", self.random.below(8)).into();
+        // Only a compaction makes values dead.
+        let command = match self.random.below(5) {
+            0 => Command::from(Action::Compact(self.apply.store().revision())),
+            _ => Command::from(Txn::put(key, Bytes::from(value), Condition::Always)),
+        };
         let payload = Payload::Command(command.encode());
         Entry { term: self.model.hard_state.term, index, time: LogTime(index.0), payload }
     }
@@ -323,7 +329,9 @@ impl Node {
                 self.parts().state().begin_rewrite(at, live).unwrap();
             }
             Step::Piece => {
-                self.parts().state().continue_rewrite().unwrap();
+                for _ in 0..=self.random.below(8) {
+                    self.parts().state().continue_rewrite().unwrap();
+                }
             }
             Step::Restart => {
                 drop(self.parts.take());

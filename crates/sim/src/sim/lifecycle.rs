@@ -72,7 +72,7 @@ impl Cluster {
         let machine = &self.machines[node];
         let (files, directory) = (machine.files.clone(), Path::new(DIRECTORY));
         let (wal, found) = Wal::open(files, directory, owner, options(&self.setup))?;
-        let state = machine.state.open();
+        let state = machine.state.open().started(self.setup.planted())?;
         let begins_anew = check_fit(directory, &found, state.checkpoint())? == Fit::BeginsAnew;
         let entries = match found.before.index.next() {
             first if first <= found.last.index => wal.read(first, found.last.index, usize::MAX)?,

@@ -1,7 +1,7 @@
 //! The state of a node on its way: by checkpoints to its own disk, by snapshots over links that lose and delay to another
 //! node. The parts that production runs decide what is written, asked and taken.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 use std::sync::PoisonError;
 
@@ -11,7 +11,9 @@ use super::network::Fate;
 use super::node::{Completion, Process};
 use super::state::SimStaging;
 use super::trace::Happening;
+use crate::raft::internal::DiskRoom;
 use crate::raft::{Event, RoleName};
+use crate::replica::internal::RoomGauge;
 use crate::replica::snapshot::{Chunk, Cut, Header, Receiving, Sending, Shelf, SnapshotRefused};
 use crate::storage::StateStore;
 use crate::types::{Instant, LogPosition, NodeId};
@@ -275,6 +277,18 @@ impl Cluster {
 
     /// Tells a node's process of its disk's room.
     pub(super) fn tell_space(&mut self, node: usize) {
+        // A real leader asks its followers for this.
+        let low = self.machines.iter().filter(|machine| machine.free_bytes < RESERVE_BYTES);
+        let low_peers: BTreeSet<_> = low.map(|machine| machine.id).collect();
+        let now = self.now;
+        for machine in &mut self.machines {
+            let reading = RoomGauge::new(RESERVE_BYTES).read(machine.free_bytes, 0);
+            let room =
+                DiskRoom { reserve: reading.reserve, low_peers: low_peers.clone(), ..DiskRoom::default() };
+            if let Some(process) = machine.process.as_mut().filter(|process| process.runs) {
+                process.dispatcher.set_room(machine.clock.local(now), room);
+            }
+        }
         let low = self.machines[node].free_bytes < RESERVE_BYTES;
         if let Some(process) = self.machines[node].process.as_mut().filter(|process| process.runs) {
             process.done(Completion::Event(if low { Event::SpaceLow } else { Event::SpaceFreed }));

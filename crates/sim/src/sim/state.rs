@@ -1,36 +1,49 @@
 //! A node's applied state on disk: what a checkpoint made durable, and a prefix of what was on its way.
 //!
-//! A list of records stands in for sled. Values go to the real value file, on a simulated disk that loses power at each crash.
+//! A list of records stands in for sled. Values go to the real value files and through the real collection, on a simulated disk
+//! that loses power at each crash.
 
 use std::io;
 use std::mem;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use super::disk::{Crash, DiskTraits, SimDisk};
 use super::files::SimFiles;
-use crate::kv::Record;
+use crate::kv::{Record, Row, View};
+use crate::plant::Planted;
 use crate::random::Random;
-use crate::storage::state::{LiveRecords, Stored, ValueFile};
+use crate::storage::state::internal::{
+    Collection, Garbage, Located, RecordedFile, StateBytes, StateRules, Survey, ValueFiles,
+};
+use crate::storage::state::{LiveRecords, Stored, Stub};
 use crate::storage::{Checkpoint, Staging, StateStore, StorageError};
-use crate::types::{Instant, LogPosition};
+use crate::types::{Instant, LogPosition, RowRevision};
 
-/// A state is rewritten when it holds this much more than twice the live records: soon, so that it happens often.
-const REWRITE_FLOOR_BYTES: u64 = 1_000;
+/// Dead bytes that are not worth any work: few, so that collections and rewrites happen often.
+const FLOOR: StateBytes = StateBytes { values: 200, blocks: 1_000 };
+/// A value file is closed at this size, so that there are many.
+const FILE_BYTES: u64 = 1_000;
+/// One of so many checkpoints that come with a view finds no room, as if another program had filled the disk for a moment.
+const CROWDED_EVERY: u64 = 3;
 /// Records in a piece of a rewrite: few, so that it has several.
 const PIECE_RECORDS: usize = 8;
 
-/// Values of this size go to the value file: little, so that many do.
+/// Values of this size go to value files: little, so that many do.
 const VALUE_BYTES_MIN: usize = 32;
+
+/// What sled holds.
+#[derive(Clone, Default)]
+struct Committed {
+    checkpoint: Checkpoint,
+    files: Vec<RecordedFile>,
+}
 
 /// What is kept of a node's state when its process ends.
 pub(super) struct StateDisk {
     files: SimFiles,
-    /// The number of the current generation, and the highest one so far.
-    generation: u64,
-    generations: u64,
     records: Vec<Stored>,
-    current: Checkpoint,
+    current: Committed,
     /// A checkpoint under way: its records are behind those of `current`.
     pending: Option<PendingCheckpoint>,
     /// Nothing more can be staged.
@@ -41,44 +54,29 @@ impl Default for StateDisk {
     fn default() -> Self {
         Self {
             files: SimFiles::new(SimDisk::new(Random::from_seed(0), DiskTraits::default())),
-            generation: 0,
-            generations: 0,
             records: Vec::new(),
-            current: Checkpoint::default(),
+            current: Committed::default(),
             pending: None,
             is_full: false,
         }
     }
 }
 
-/// A generation next to the current one.
-struct NextGeneration {
-    number: u64,
-    records: Vec<Stored>,
-    values: ValueFile<SimFiles>,
-}
-
-impl NextGeneration {
-    fn push(&mut self, record: &Record) -> Result<(), StorageError> {
-        store(&mut self.values, record).map(|stored| self.records.push(stored))
-    }
-}
-
-fn directory(generation: u64) -> PathBuf {
-    format!("state-{generation}").into()
-}
-
-fn store(values: &mut ValueFile<SimFiles>, record: &Record) -> Result<Stored, StorageError> {
+fn large(record: &Record) -> Option<&Row> {
     match record {
-        Record::Row(row) if row.value().len() >= VALUE_BYTES_MIN => values.push(row).map(Stored::Stub),
-        _ => Ok(Stored::Whole(record.clone())),
+        Record::Row(row) if row.value().len() >= VALUE_BYTES_MIN => Some(row),
+        _ => None,
     }
+}
+
+fn store(values: &mut ValueFiles<SimFiles>, record: &Record) -> Result<Stored, StorageError> {
+    large(record).map_or_else(|| Ok(Stored::Whole(record.clone())), |row| values.push(row).map(Stored::Stub))
 }
 
 /// What is there again if the checkpoint under way is lost.
 struct PendingCheckpoint {
     records: Before,
-    checkpoint: Checkpoint,
+    committed: Committed,
     begun: Instant,
     done_at: Instant,
 }
@@ -87,22 +85,29 @@ enum Before {
     /// The first ones of the records that are there now.
     First(usize),
     /// Those of another generation.
-    Generation(u64, Vec<Stored>),
+    Generation(Vec<Stored>),
 }
 
 /// The state store of one process.
 pub(super) struct SimState {
     disk: Arc<Mutex<StateDisk>>,
+    rules: StateRules,
     /// The newest checkpoint, as the process sees it.
     checkpoint: Checkpoint,
-    values: ValueFile<SimFiles>,
+    values: ValueFiles<SimFiles>,
+    collection: Option<Collection<SimFiles>>,
+    /// It follows the collection.
     rewrite: Option<SimRewrite>,
+    surveyed_blocks: u64,
+    /// Checkpoints that were asked for while a round was due.
+    due_checkpoints: u64,
+    is_due: std::cell::Cell<bool>,
 }
 
 /// A rewrite under way.
 struct SimRewrite {
     live: LiveRecords,
-    written: NextGeneration,
+    written: Vec<Stored>,
     /// The first of the current generation's records that was committed since and is not written yet.
     next: usize,
 }
@@ -110,7 +115,8 @@ struct SimRewrite {
 /// A generation next to the current one; a crash leaves nothing of it.
 pub(super) struct SimStaging {
     disk: Arc<Mutex<StateDisk>>,
-    written: NextGeneration,
+    records: Vec<Stored>,
+    values: ValueFiles<SimFiles>,
 }
 
 /// Shared by a machine and the process on it.
@@ -126,10 +132,20 @@ impl SharedStateDisk {
     #[must_use]
     pub(super) fn open(&self) -> SimState {
         let disk = self.disk();
-        let bytes = disk.records.iter().map(Stored::value_bytes).sum();
-        let values = ValueFile::open(disk.files.clone(), &directory(disk.generation), bytes);
-        let values = values.expect("the values of a durable checkpoint are durable");
-        SimState { disk: Arc::clone(&self.0), checkpoint: disk.current.clone(), values, rewrite: None }
+        let values = ValueFiles::open(disk.files.clone(), Path::new("values"), &disk.current.files);
+        let mut values = values.expect("the values of a durable checkpoint are durable");
+        values.set_file_bytes(FILE_BYTES);
+        SimState {
+            disk: Arc::clone(&self.0),
+            rules: StateRules::default(),
+            checkpoint: disk.current.checkpoint.clone(),
+            values,
+            collection: None,
+            rewrite: None,
+            surveyed_blocks: 0,
+            due_checkpoints: 0,
+            is_due: false.into(),
+        }
     }
 
     /// Whether there is room for nothing more.
@@ -142,8 +158,8 @@ impl SharedStateDisk {
         let mut disk = self.disk();
         let end = disk.files.disk().end();
         disk.files.disk().begin(end);
-        let (records, checkpoint) = (Before::First(disk.records.len()), disk.current.clone());
-        disk.pending = Some(PendingCheckpoint { records, checkpoint, begun, done_at });
+        let (records, committed) = (Before::First(disk.records.len()), disk.current.clone());
+        disk.pending = Some(PendingCheckpoint { records, committed, begun, done_at });
     }
 
     /// The process ended at `now`: a checkpoint that was not done may be there or not; one not begun is not.
@@ -155,38 +171,80 @@ impl SharedStateDisk {
             pending.begun > now || (pending.done_at > now && random.chance(500))
         };
         let lost = disk.pending.take().filter(is_lost);
-        if let Some(PendingCheckpoint { records, checkpoint, .. }) = lost {
+        if let Some(PendingCheckpoint { records, committed, .. }) = lost {
             match records {
                 Before::First(count) => disk.records.truncate(count),
-                Before::Generation(number, records) => (disk.generation, disk.records) = (number, records),
+                Before::Generation(records) => disk.records = records,
             }
-            disk.current = checkpoint;
+            disk.current = committed;
         }
     }
 }
 
 impl StateDisk {
-    fn next_generation(&mut self) -> NextGeneration {
-        self.generations += 1;
-        let values = ValueFile::empty(self.files.clone(), &directory(self.generations));
-        NextGeneration { number: self.generations, records: Vec::new(), values }
-    }
-
-    /// Another generation takes the place of the current one. Returns its value file.
-    fn switch(&mut self, mut next: NextGeneration) -> Result<ValueFile<SimFiles>, StorageError> {
-        next.values.flush()?;
-        let (number, old) =
-            (mem::replace(&mut self.generation, next.number), mem::replace(&mut self.records, next.records));
+    /// The records of another generation take the place of the current ones.
+    fn switch(&mut self, records: Vec<Stored>) {
+        let old = mem::replace(&mut self.records, records);
         if let Some(pending) = &mut self.pending
             && let Before::First(count) = pending.records
         {
-            pending.records = Before::Generation(number, old[..count].to_vec());
+            pending.records = Before::Generation(old[..count].to_vec());
         }
-        Ok(next.values)
     }
 }
 
 impl SimState {
+    /// Prepares it for a process that starts: gives it its rules, and removes the files that a crash has left.
+    pub(super) fn started(self, planted: Planted) -> Result<Self, StorageError> {
+        self.values.remove_others().map(|()| Self { rules: planted.into(), ..self })
+    }
+
+    fn record(&self) {
+        self.disk().current =
+            Committed { checkpoint: self.checkpoint.clone(), files: self.values.recorded() };
+    }
+
+    fn garbage(&self, live: impl FnOnce(StateBytes) -> StateBytes) -> Garbage {
+        let blocks = self.disk().records.iter().map(|stored| stored.record().size_bytes() as u64).sum();
+        let stored = StateBytes { values: self.values.size_bytes(), blocks };
+        Garbage { stored, live: live(stored), floor: FLOOR, is_short: false }
+    }
+
+    fn begin_round(&mut self, at: LogPosition, live: LiveRecords, always_rewrites: bool) {
+        if !self.rules.may_collect(at, self.checkpoint.applied) {
+            return;
+        }
+        let survey = Survey::new(live);
+        let large = survey.large_rows(VALUE_BYTES_MIN, RowRevision::default());
+        let live = survey.bytes(&large);
+        self.surveyed_blocks = live.blocks;
+        let garbage = self.garbage(|_| live);
+        self.collection = Some(self.values.begin_collection(&large, garbage.goal(FILE_BYTES)));
+        // A view that is ahead of the checkpoint only gets here by a planted bug, which is one of the collection.
+        if at == self.checkpoint.applied && (always_rewrites || garbage.needs_rewrite()) {
+            let next = self.disk().records.len();
+            self.rewrite = Some(SimRewrite { live: survey.into_records(), written: Vec::new(), next });
+        }
+    }
+
+    fn rewrite_piece(&mut self, mut rewrite: SimRewrite) {
+        let stub = |record: Record| {
+            large(&record).map(Stub::by_revision).map_or(Stored::Whole(record), Stored::Stub)
+        };
+        let count = rewrite.written.len();
+        rewrite.written.extend(rewrite.live.by_ref().take(PIECE_RECORDS).map(stub));
+        if rewrite.written.len() == count {
+            let mut disk = self.disk();
+            let end = disk.records.len().min(rewrite.next + PIECE_RECORDS);
+            rewrite.written.extend_from_slice(&disk.records[rewrite.next..end]);
+            rewrite.next = end;
+            if end == disk.records.len() {
+                return disk.switch(rewrite.written);
+            }
+        }
+        self.rewrite = Some(rewrite);
+    }
+
     fn disk(&self) -> MutexGuard<'_, StateDisk> {
         self.disk.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -204,18 +262,24 @@ impl StateStore for SimState {
     }
 
     fn size_bytes(&self) -> Result<u64, StorageError> {
-        let bytes = |stored: &Stored| stored.record().size_bytes() as u64 + stored.value_bytes();
-        Ok(self.disk().records.iter().map(bytes).sum())
+        let stored = self.garbage(|stored| stored).stored;
+        Ok(stored.values + stored.blocks)
     }
 
     fn restore(&self, take: &mut dyn FnMut(Record)) -> Result<(), StorageError> {
-        let stored = self.disk().records.clone();
-        self.values.resolve(stored, &mut Vec::new())?.into_iter().for_each(take);
+        let (stored, mut reader) = (self.disk().records.clone(), self.values.reader());
+        let located = stored.into_iter().filter_map(|stored| reader.locate(stored).transpose());
+        let located: Vec<_> = located.collect::<Result<_, _>>()?;
+        reader.finish()?;
+        Located::load(&located, &mut Vec::new())?.into_iter().for_each(take);
         Ok(())
     }
 
     fn make_room(&mut self, _: &[Record]) -> Result<bool, StorageError> {
-        Ok(!self.disk().is_full)
+        let is_due = self.is_due.take();
+        self.due_checkpoints += u64::from(is_due);
+        let is_crowded = is_due && self.due_checkpoints.is_multiple_of(CROWDED_EVERY);
+        Ok(!self.disk().is_full && !is_crowded)
     }
 
     fn write(&mut self, records: &[Record]) -> Result<(), StorageError> {
@@ -237,62 +301,65 @@ impl StateStore for SimState {
     fn commit(&mut self, checkpoint: Checkpoint) -> Result<(), StorageError> {
         if !self.covers(checkpoint.applied) {
             self.values.flush()?;
-            self.disk().current = checkpoint.clone();
             self.checkpoint = checkpoint;
+            self.record();
         }
         Ok(())
     }
 
     fn stage(&self) -> Result<SimStaging, StorageError> {
-        Ok(SimStaging { disk: Arc::clone(&self.disk), written: self.disk().next_generation() })
+        Ok(SimStaging { disk: Arc::clone(&self.disk), records: Vec::new(), values: self.values.sibling() })
     }
 
     /// Durable at once, with any checkpoint that was under way: nothing may be lost that an acknowledgement depends on.
-    fn install(&mut self, staging: SimStaging, checkpoint: Checkpoint) -> Result<(), StorageError> {
+    fn install(&mut self, mut staging: SimStaging, checkpoint: Checkpoint) -> Result<(), StorageError> {
         assert!(!self.covers(checkpoint.applied), "{checkpoint:?} in place of {:?}", self.checkpoint);
-        let checkpoint = Checkpoint { installed: true, ..checkpoint };
+        if let Some(mut collection) = self.collection.take() {
+            collection.skip(&mut self.values);
+        }
         self.rewrite = None;
+        staging.values.flush()?;
         let mut disk = self.disk();
         disk.pending = None;
-        let values = disk.switch(staging.written)?;
-        disk.current = checkpoint.clone();
+        disk.switch(staging.records);
         drop(disk);
-        self.values = values;
-        self.checkpoint = checkpoint;
+        let replaced = mem::replace(&mut self.values, staging.values);
+        self.values.discard(replaced);
+        self.checkpoint = Checkpoint { installed: true, ..checkpoint };
+        self.record();
         Ok(())
     }
 
     fn needs_rewrite(&self, live_bytes: u64) -> Result<bool, StorageError> {
-        Ok(self.size_bytes()? > 2 * live_bytes + REWRITE_FLOOR_BYTES)
+        let garbage = self.garbage(|stored| Garbage::estimate_live(stored, live_bytes, self.surveyed_blocks));
+        self.is_due.set(garbage.needs_collection() || garbage.needs_rewrite());
+        Ok(self.is_due.get())
     }
 
     fn begin_rewrite(&mut self, at: LogPosition, live: LiveRecords) -> Result<(), StorageError> {
-        if at == self.checkpoint.applied {
-            let next = self.disk().records.len();
-            let written = self.disk().next_generation();
-            self.rewrite = Some(SimRewrite { live, written, next });
-        }
+        self.begin_round(at, live, true);
+        Ok(())
+    }
+
+    fn begin_reclaim(&mut self, at: LogPosition, view: &View) -> Result<(), StorageError> {
+        self.begin_round(at, Box::new(view.records()), false);
         Ok(())
     }
 
     fn continue_rewrite(&mut self) -> Result<bool, StorageError> {
-        let Some(mut rewrite) = self.rewrite.take() else { return Ok(false) };
-        let mut piece: Vec<_> = rewrite.live.by_ref().take(PIECE_RECORDS).collect();
-        let mut is_last = false;
-        if piece.is_empty() {
-            let disk = self.disk();
-            let end = disk.records.len().min(rewrite.next + PIECE_RECORDS);
-            piece = self.values.resolve(disk.records[rewrite.next..end].to_vec(), &mut Vec::new())?;
-            (rewrite.next, is_last) = (end, end == disk.records.len());
+        // The piece before has ended, so the list without these files is durable.
+        if self.values.is_removing() {
+            self.values.remove_part(true)?;
+        } else if let Some(mut collection) = self.collection.take().filter(|collection| !collection.is_done())
+        {
+            if collection.write_piece(&mut self.values)?.has_switched {
+                self.record();
+            }
+            self.collection = Some(collection);
+        } else if let Some(rewrite) = self.rewrite.take() {
+            self.rewrite_piece(rewrite);
         }
-        piece.iter().try_for_each(|record| rewrite.written.push(record))?;
-        if is_last {
-            let values = self.disk().switch(rewrite.written)?;
-            self.values = values;
-            return Ok(false);
-        }
-        self.rewrite = Some(rewrite);
-        Ok(true)
+        Ok(self.values.is_removing() || self.collection.is_some() || self.rewrite.is_some())
     }
 }
 
@@ -302,7 +369,10 @@ impl Staging for SimStaging {
     }
 
     fn write(&mut self, records: &[Record]) -> Result<(), StorageError> {
-        records.iter().try_for_each(|record| self.written.push(record))?;
+        for record in records {
+            self.records.push(store(&mut self.values, record)?);
+        }
+        self.values.flush()?;
         self.seal()
     }
 

@@ -6,6 +6,7 @@
 //! <data-dir>/data/        0700; absent: empty. Appears whole, with an identity in it
 //! <data-dir>/data/sled/   identity, and which generation of the state counts
 //! <data-dir>/data/state-<number>/   the applied state, a generation each
+//! <data-dir>/data/values/ its large values
 //! <data-dir>/data/wal/    the log; there once the node belongs to a cluster
 //! <data-dir>/data.removed/  the data of the node before, which its cluster removed: see `set_aside.rs`
 //! <data-dir>/data.displaced/  the data of a node that ran alone while its cluster went on: see `overtaken.rs`
@@ -39,7 +40,7 @@ use serde::{Deserialize, Serialize};
 use super::descriptors::wait_for;
 use super::files::OsFiles;
 use super::fit::check_fit;
-use super::state::{Database, SledState, StateStore};
+use super::state::{Database, SledState, StateStore, ValueLayout};
 use super::wal::{Options, Owner, RecoveredLog, Wal};
 use super::{Lock, StorageError, legacy};
 use crate::raft::{AppendEntries, Configuration};
@@ -61,9 +62,10 @@ pub mod internal {
 }
 
 /// The layout of the directory that this version reads and writes.
-const FORMAT: u32 = 6;
-/// The same without value files. Such a directory is used as it is, until [`allow_value_files`].
-const INLINE_FORMAT: u32 = 5;
+const FORMAT: u32 = 7;
+/// The formats that differ only in where large values are. A directory keeps its own until [`raise_value_layout`].
+const VALUE_LAYOUTS: [(u32, ValueLayout); 3] =
+    [(5, ValueLayout::Inline), (6, ValueLayout::Single), (FORMAT, ValueLayout::Files)];
 const IDENTITY: &str = "identity";
 const INTENT: &str = "bootstrap_intent";
 
@@ -413,20 +415,34 @@ struct StoredFormat {
     format: u32,
 }
 
-/// Whether the directory's format has value files.
-pub(super) fn allows_value_files(database: &Database) -> Result<bool, StorageError> {
-    Ok(database.get::<StoredFormat>(IDENTITY)?.is_some_and(|stored| stored.format == FORMAT))
+fn layout_of(format: u32) -> Option<ValueLayout> {
+    VALUE_LAYOUTS.into_iter().find(|(known, _)| *known == format).map(|(_, layout)| layout)
 }
 
-/// Raises the directory to the format with value files, durably, so that earlier programs refuse it. Returns whether it has that
-/// format now. No [`DataDir`] may be open: it would write its own identity again.
-pub(super) fn allow_value_files(database: &Database) -> Result<bool, StorageError> {
-    let identity = database.get::<Identity>(IDENTITY)?;
-    if let Some(identity) = identity.filter(|identity| identity.format == INLINE_FORMAT) {
-        database.put(IDENTITY, &Identity { format: FORMAT, ..identity })?;
+/// Returns where the directory's format has large values.
+pub(super) fn value_layout(database: &Database) -> Result<ValueLayout, StorageError> {
+    let stored = database.get::<StoredFormat>(IDENTITY)?;
+    Ok(stored.and_then(|stored| layout_of(stored.format)).unwrap_or(ValueLayout::Inline))
+}
+
+/// Raises the directory to the format of `wanted`, durably, so that earlier programs refuse it. Returns the layout that it has
+/// now. No [`DataDir`] may be open: it would write its own identity again.
+pub(super) fn raise_value_layout(
+    database: &Database,
+    wanted: ValueLayout,
+) -> Result<ValueLayout, StorageError> {
+    let is_earlier = |identity: &Identity| layout_of(identity.format).is_some_and(|layout| layout < wanted);
+    if let Some(identity) = database.get::<Identity>(IDENTITY)?.filter(is_earlier)
+        && let Some((format, _)) = VALUE_LAYOUTS.into_iter().find(|(_, layout)| *layout == wanted)
+    {
+        database.put(IDENTITY, &Identity { format, ..identity })?;
         database.flush()?;
+        tracing::info!(
+            format,
+            "converted the data directory; releases that do not know this format cannot open it"
+        );
     }
-    allows_value_files(database)
+    value_layout(database)
 }
 
 pub(super) fn read_identity(database: &Database, data: &Path) -> Result<Identity, StorageError> {
@@ -434,7 +450,7 @@ pub(super) fn read_identity(database: &Database, data: &Path) -> Result<Identity
     let Some(StoredFormat { format }) = layout else {
         return Err(StorageError::damaged(&data.join("sled"), "the node's identity is missing"));
     };
-    if ![FORMAT, INLINE_FORMAT, legacy::DIRECTORY_FORMAT].contains(&format) {
+    if layout_of(format).is_none() && format != legacy::DIRECTORY_FORMAT {
         return Err(StorageError::Format { path: data.to_owned(), found: format, supported: FORMAT });
     }
     Ok(database.get(IDENTITY)?.expect("read a moment ago"))

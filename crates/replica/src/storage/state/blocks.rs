@@ -15,7 +15,7 @@ use bytes::Bytes;
 use crc32c::{crc32c, crc32c_append};
 
 use super::Contents;
-use super::values::{STUB, Stored, Stub, large_row};
+use super::values::{OFFSET_STUB, STUB, Stored, Stub, large_row};
 use crate::kv::Record;
 use crate::types::{LogIndex, Revision, RowRevision};
 
@@ -233,7 +233,7 @@ impl BlockReader {
     fn take_records(&mut self, mut rest: Bytes, take: &mut dyn FnMut(Stored)) -> Result<(), &'static str> {
         while !rest.is_empty() {
             let stored = match rest[0] {
-                STUB => Stored::Stub(Stub::decode(&mut rest)?),
+                STUB | OFFSET_STUB => Stored::Stub(Stub::decode(&mut rest)?),
                 _ => Stored::Whole((self.decode)(&mut rest)?),
             };
             let record = stored.record();

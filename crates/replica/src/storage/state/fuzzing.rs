@@ -6,6 +6,7 @@ use crc32c::{crc32c, crc32c_append};
 
 use super::Contents;
 use super::blocks::{Block, BlockReader};
+use super::value_files::decode_index;
 use super::values::Stub;
 use crate::kv::{LeaseRecord, OpResult, QuotaRecord, RangeResult, Record, Remembered, Row, TxnResult};
 use crate::types::{LeaseId, LogIndex, LogTime, Revision, RowRevision};
@@ -39,6 +40,12 @@ pub fn blocks(data: &[u8]) {
 }
 
 fn records(data: &[u8]) {
+    // The index of a value file, with a checksum that fits.
+    if let Some(rest) = data.get(4..) {
+        let crc = crc32c_append(crc32c(&[0; 16]), rest);
+        let entries = decode_index(0, 0, &[&crc.to_le_bytes(), rest].concat());
+        assert!(entries.is_none_or(|entries| !entries.is_empty()));
+    }
     let whole = Bytes::copy_from_slice(data);
     let mut rest = whole.clone();
     while !rest.is_empty() {
@@ -94,6 +101,8 @@ pub fn samples() -> Vec<Vec<u8>> {
     }
     let at = RowRevision { main: Revision(9), sub: 0 };
     block.push_stub(&Stub::new(&Row::put(at, b"key", b"value", Revision(9), 1, LeaseId(0)), 0));
+    let at = RowRevision { main: Revision(10), sub: 0 };
+    block.push_stub(&Stub::by_revision(&Row::put(at, b"key", b"value", Revision(9), 2, LeaseId(0))));
     let pieces = block.take_pieces(&mut Contents::default());
     let mut sealed = vec![0];
     for piece in pieces {

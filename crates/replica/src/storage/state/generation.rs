@@ -1,4 +1,4 @@
-//! One generation of the state: a sled directory of its own, `state-<generation>`, with its [value file](super::values).
+//! One generation of the state: a sled directory of its own, `state-<generation>`, and its [large values](super::large_values).
 //!
 //! # Why a directory and not a tree
 //! Measured: 1 M rows of 190 bytes written and then rewritten to the 10,000 live ones (2 MB), eight times over. With
@@ -13,7 +13,9 @@ use std::time::Duration;
 
 use super::blocks::{Block, BlockReader, DecodeRecord, Last, first_key};
 use super::database::{Database, guarded, trim_cache};
-use super::values::{Stored, Stub, VALUES, ValueFile, large_row};
+use super::large_values::{LargeValues, ValueLayout};
+use super::value_files::{Located, ValueFiles};
+use super::values::{Stored, Stub, VALUES, large_row};
 use super::{Contents, Recorded};
 use crate::kv::Record;
 use crate::storage::StorageError;
@@ -43,9 +45,7 @@ pub(super) struct Generation {
     database: Database,
     blocks: sled::Tree,
     block: Block,
-    values: ValueFile<OsFiles>,
-    /// Whether large values go to `values`, which needs the directory's format 6.
-    pub(super) separates_values: bool,
+    pub(super) values: LargeValues,
     /// Of what was written, including what is not committed.
     pub(super) written: Contents,
     pub(super) last: Last,
@@ -53,9 +53,16 @@ pub(super) struct Generation {
 
 impl Generation {
     /// Makes an empty one. Whether it is there after a crash is open until [`Generation::seal`].
-    pub(super) fn create(data: &Path, number: u64) -> Result<Self, StorageError> {
+    pub(super) fn create(
+        data: &Path,
+        number: u64,
+        layout: ValueLayout,
+        files: ValueFiles<OsFiles>,
+    ) -> Result<Self, StorageError> {
         let path = path(data, number);
-        let made = Database::open(&path).and_then(|database| Self::new(number, path.clone(), database));
+        let values = LargeValues::open(&path, layout, 0, files)?;
+        let made =
+            Database::open(&path).and_then(|database| Self::new(number, path.clone(), database, values));
         if made.is_err() {
             // What there is of it takes space of a disk that may be full. If it stays, the next start removes it.
             wait_until_closed(&path);
@@ -65,29 +72,43 @@ impl Generation {
     }
 
     /// Opens the one that was made current with `since`, and removes what was written above its newest checkpoint;
-    /// returns that.
-    pub(super) fn open(data: &Path, number: u64, since: &Recorded) -> Result<(Self, Recorded), StorageError> {
+    /// returns that. Its value files are in `value_directory`.
+    pub(super) fn open(
+        (data, value_directory): (&Path, &Path),
+        number: u64,
+        layout: ValueLayout,
+        since: &Recorded,
+    ) -> Result<(Self, Recorded), StorageError> {
         let path = path(data, number);
         let database = Database::open_existing(&path)?;
-        let mut generation = Self::new(number, path, database)?;
-        let newest: Recorded = generation.database.get(CHECKPOINT)?.unwrap_or_else(|| since.clone());
+        let newest: Recorded = database.get(CHECKPOINT)?.unwrap_or_else(|| since.clone());
         if newest.applied < since.applied {
             let what =
                 format!("it covers {}, but covered {} when it became current", newest.applied, since.applied);
-            return Err(StorageError::damaged(&generation.path, what));
+            return Err(StorageError::damaged(&path, what));
         }
-        generation.values = ValueFile::open(OsFiles, &generation.path, newest.contents.value_bytes)?;
+        let (single_bytes, files) = match &newest.values {
+            Some(values) => (values.single_bytes, &values.files[..]),
+            None => (newest.contents.value_bytes, &[][..]),
+        };
+        let files = ValueFiles::open(OsFiles, value_directory, files)?;
+        let values = LargeValues::open(&path, layout, single_bytes, files)?;
+        let mut generation = Self::new(number, path, database, values)?;
         generation.written = newest.contents;
         generation.begin_behind(&newest);
         generation.remove_uncommitted()?;
         Ok((generation, newest))
     }
 
-    fn new(number: u64, path: PathBuf, database: Database) -> Result<Self, StorageError> {
+    fn new(
+        number: u64,
+        path: PathBuf,
+        database: Database,
+        values: LargeValues,
+    ) -> Result<Self, StorageError> {
         let blocks = database.tree(BLOCKS)?;
         let (block, written, last) = (Block::default(), Contents::default(), Last::default());
-        let values = ValueFile::empty(OsFiles, &path);
-        Ok(Self { number, path, database, blocks, block, values, separates_values: false, written, last })
+        Ok(Self { number, path, database, blocks, block, values, written, last })
     }
 
     /// Blocks above the newest checkpoint are of one that a crash cut short; the log has their entries.
@@ -109,21 +130,22 @@ impl Generation {
         &self.path
     }
 
-    pub(super) fn size_bytes(&self) -> Result<u64, StorageError> {
-        Ok(self.database.size_bytes()? + self.values.size_bytes())
+    /// What sled's file takes.
+    pub(super) fn sled_bytes(&self) -> Result<u64, StorageError> {
+        self.database.size_bytes()
     }
 
-    /// What `record` adds to the blocks, and to the value file.
+    /// What `record` adds to the blocks, and to the large values.
     pub(super) fn sizes(&self, record: &Record) -> (usize, usize) {
-        match large_row(record).filter(|_| self.separates_values) {
+        match large_row(record).filter(|_| self.values.layout != ValueLayout::Inline) {
             Some(row) => (Stub::size_for(record, row.value().len()), row.value().len()),
             None => (record.size_bytes(), 0),
         }
     }
 
-    /// As [`Database::make_room`], in sled's file and in the value file.
-    pub(super) fn make_room(&mut self, sled_bytes: u64, value_bytes: u64) -> Result<bool, StorageError> {
-        Ok(self.database.make_room(sled_bytes)? && self.values.make_room(value_bytes)?)
+    /// As [`Database::make_room`].
+    pub(super) fn make_room(&mut self, sled_bytes: u64) -> Result<bool, StorageError> {
+        self.database.make_room(sled_bytes)
     }
 
     /// Adds a record, in rising order; says whether it was in order.
@@ -131,14 +153,29 @@ impl Generation {
         if !self.last.advance(record) {
             return Ok(false);
         }
-        if self.block.is_full_for(self.sizes(record).0) {
+        let stub = large_row(record).map(|row| self.values.push(row)).transpose()?.flatten();
+        self.add_to_block(record, stub.as_ref()).map(|()| true)
+    }
+
+    /// As [`Generation::push`], for an item whose value is stored already.
+    pub(super) fn push_stored(&mut self, stored: &Stored) -> Result<bool, StorageError> {
+        if !self.last.advance(stored.record()) {
+            return Ok(false);
+        }
+        let stub = if let Stored::Stub(stub) = stored { Some(stub) } else { None };
+        self.add_to_block(stored.record(), stub).map(|()| true)
+    }
+
+    fn add_to_block(&mut self, record: &Record, stub: Option<&Stub>) -> Result<(), StorageError> {
+        let bytes = stub.map_or(record.size_bytes(), |stub| Stub::size_for(&stub.record, 0));
+        if self.block.is_full_for(bytes) {
             self.write_block()?;
         }
-        match large_row(record).filter(|_| self.separates_values) {
-            Some(row) => self.block.push_stub(&self.values.push(row)?),
+        match stub {
+            Some(stub) => self.block.push_stub(stub),
             None => self.block.push(record),
         }
-        Ok(true)
+        Ok(())
     }
 
     fn write_block(&mut self) -> Result<(), StorageError> {
@@ -160,7 +197,7 @@ impl Generation {
 
     /// Evicts the flushed values from the page cache.
     pub(super) fn forget_cached_values(&self) {
-        self.values.forget_cached_before(self.values.size_bytes());
+        self.values.single.forget_cached_before(self.values.single.size_bytes());
     }
 
     /// Makes what was written durable, and the directory itself.
@@ -180,17 +217,18 @@ impl Generation {
         // Before sled gets the record: it may write it at any time.
         self.values.flush()?;
         recorded.contents = self.written;
+        recorded.values = self.values.recorded();
         self.database.put(CHECKPOINT, &recorded)?;
         self.database.flush()?;
         Ok(recorded)
     }
 
-    /// Returns the records from block `from` on, until they have at least `effort_max` of [`Contents::effort`], and the number
+    /// Returns the items from block `from` on, until they have at least `effort_max` of [`Contents::effort`], and the number
     /// of the next block.
-    pub(super) fn read(&self, from: u64, effort_max: u64) -> Result<(Vec<Record>, u64), StorageError> {
+    pub(super) fn read(&self, from: u64, effort_max: u64) -> Result<(Vec<Stored>, u64), StorageError> {
         let mut items = Vec::new();
         let reader = self.read_blocks(from, effort_max, Record::decode, &mut |item| items.push(item))?;
-        Ok((self.values.resolve(items, &mut Vec::new())?, reader.contents.blocks))
+        Ok((items, reader.contents.blocks))
     }
 
     /// Returns the reader, which knows what was read.
@@ -224,59 +262,67 @@ impl Generation {
         let count = if self.values.size_bytes() == 0 { 1 } else { LOADERS_MAX.min(cores * LOADERS_PER_CORE) };
         std::thread::scope(|scope| {
             let start = |_| {
-                let (batches_in, batches) = sync_channel::<Vec<Stored>>(READ_AHEAD_BATCHES);
+                let (batches_in, batches) = sync_channel::<Vec<Located<File>>>(READ_AHEAD_BATCHES);
                 let (loaded_in, loaded) = sync_channel(READ_AHEAD_BATCHES);
                 scope.spawn(move || {
                     let mut buffer = Vec::new();
-                    let mut load = |batch| {
-                        let records = self.values.resolve(batch, &mut buffer);
-                        loaded_in.send(records.map(|records| (records, buffer.len() as u64))).is_ok()
-                    };
-                    batches.into_iter().all(&mut load)
+                    batches
+                        .into_iter()
+                        .all(|batch| loaded_in.send(Located::load(&batch, &mut buffer)).is_ok())
                 });
                 (batches_in, loaded)
             };
             let (inputs, loaded): (Vec<_>, Vec<_>) = (0..count).map(start).unzip();
             let reading = scope.spawn(move || {
-                let (mut batch, mut value_bytes, mut turns) = (Vec::new(), 0, inputs.iter().cycle());
+                let mut turns = inputs.iter().cycle();
                 // Fails only if the caller has given up.
-                let mut deal = |batch| drop(turns.next().map(|loader| loader.send(batch)));
-                let read = self.read_blocks(0, u64::MAX, decode, &mut |item| {
-                    value_bytes += item.value_bytes();
-                    batch.push(item);
-                    if batch.len() == BATCH_RECORDS || value_bytes >= BATCH_VALUE_BYTES {
-                        value_bytes = 0;
-                        deal(std::mem::take(&mut batch));
-                    }
-                });
-                deal(batch);
-                read
+                self.read_batches(decode, &mut |batch| drop(turns.next().map(|loader| loader.send(batch))))
             });
             let mut batches = loaded.iter().cycle().map_while(|loader| loader.recv().ok());
-            let mut loaded_bytes = 0;
-            let taken = batches.try_for_each(|batch| {
-                let (records, value_bytes) = batch?;
-                loaded_bytes += value_bytes;
-                self.values.forget_cached_before(loaded_bytes);
-                records.into_iter().for_each(&mut *take);
-                Ok(())
-            });
+            let taken =
+                batches.try_for_each(|batch| batch.map(|records| records.into_iter().for_each(&mut *take)));
             drop(loaded);
             let read = reading.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))?;
             taken.map(|()| read)
         })
     }
 
+    /// Reads all blocks, finds the values of their stubs, and hands out the items in batches.
+    fn read_batches(
+        &self,
+        decode: DecodeRecord,
+        deal: &mut dyn FnMut(Vec<Located<File>>),
+    ) -> Result<BlockReader, StorageError> {
+        let mut values = self.values.reader()?;
+        let (mut batch, mut value_bytes) = (Vec::new(), 0);
+        let mut failure = None;
+        let read = self.read_blocks(0, u64::MAX, decode, &mut |item| {
+            if let Stored::Stub(stub) = &item {
+                self.values.note(stub);
+            }
+            let located = if failure.is_none() { values.locate(item) } else { Ok(None) };
+            let Ok(Some(located)) = located.map_err(|error| failure = Some(error)) else { return };
+            value_bytes += located.value_bytes();
+            batch.push(located);
+            if batch.len() == BATCH_RECORDS || value_bytes >= BATCH_VALUE_BYTES {
+                value_bytes = 0;
+                deal(std::mem::take(&mut batch));
+            }
+        })?;
+        deal(batch);
+        failure.map_or_else(|| values.finish(), Err).map(|()| read)
+    }
+
     pub(super) fn damaged(&self, what: &str) -> StorageError {
         StorageError::damaged(&self.path, what)
     }
 
-    /// Closes it; its directory is still there.
-    pub(super) fn close(self) -> Remains {
+    /// Closes it. Its directory and its value files are still there.
+    pub(super) fn close(self) -> (Remains, ValueFiles<OsFiles>) {
         let Self { path, database, blocks, values, .. } = self;
-        drop((database, blocks, values));
+        drop((database, blocks, values.single));
         wait_until_closed(&path);
-        Remains(path)
+        (Remains(path), values.files)
     }
 }
 

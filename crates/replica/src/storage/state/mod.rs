@@ -9,7 +9,7 @@
 //! ```text
 //! <data>/sled/              `current`: which generation counts, and the checkpoint it was made current with
 //! <data>/state-<number>/    blocks of records, and the newest checkpoint since
-//! <data>/state-<number>/values   the large values of those records
+//! <data>/values/<number>    the large values of those records: see `value_files`
 //! ```
 //! A generation grows by what was applied: rows, the history of the keys, and outcomes that are remembered for
 //! idempotency keys, in the order of the log. Another one takes its place when a snapshot was received, or when it
@@ -17,16 +17,22 @@
 //! `current`; then the old one is removed, bit by bit. Whenever a crash comes, exactly one is current, and the others are removed
 //! at the next start, as soon as log and state are known to fit together. Outcomes that no longer count are not taken
 //! out one by one: the store drops them again as it is restored, and rewriting leaves them out.
+//!
+//! Value files are collected one by one, and outlive a rewrite. `garbage` decides when either is due.
 
 mod blocks;
 mod database;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(super) mod fuzzing;
+mod garbage;
 mod generation;
+mod large_values;
 mod rewrite;
+mod rules;
 mod sled_state;
 #[cfg(test)]
 mod tests;
+mod value_files;
 mod values;
 
 use std::sync::Arc;
@@ -35,12 +41,45 @@ use serde::{Deserialize, Serialize};
 
 pub(super) use database::Database;
 pub(super) use generation::{list as generations, path as generation_path};
+pub(super) use large_values::ValueLayout;
 pub use sled_state::{SledStaging, SledState};
 #[doc(hidden)]
 pub use values::{Stored, Stub, ValueFile};
 
+/// What other crates of the workspace need of the state store. It is not part of the API.
+#[doc(hidden)]
+pub mod internal {
+    pub use super::garbage::{Garbage, StateBytes, Survey};
+    pub use super::rules::StateRules;
+    pub use super::value_files::{
+        Collection, CollectionGoal, CollectionPiece, Located, RecordedFile, ValueFiles, ValueReader,
+    };
+
+    /// How much the state's disk needs the space that a collection frees.
+    #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+    pub enum DiskPressure {
+        /// It can wait.
+        None,
+        /// Writes will soon be rejected, or are.
+        Short,
+        /// Even a checkpoint may not fit.
+        Exhausted,
+    }
+
+    /// Returns the size of value files for a disk reserve, which must have room for one of them in addition to the log's needs.
+    #[must_use]
+    pub fn value_file_bytes(reserve_bytes: u64) -> u64 {
+        // Smaller files would make the list long, which every checkpoint repeats.
+        const BYTES_MIN: u64 = 8 << 20;
+        let bytes = super::value_files::FILE_BYTES;
+        if reserve_bytes == 0 { bytes } else { (reserve_bytes / 3).clamp(BYTES_MIN, bytes) }
+    }
+}
+
+use self::internal::DiskPressure;
+use self::large_values::RecordedValues;
 use super::StorageError;
-use crate::kv::Record;
+use crate::kv::{Record, View};
 use crate::raft::Configuration;
 use crate::types::{LogIndex, LogPosition, LogTime, Revision};
 
@@ -93,7 +132,7 @@ pub trait StateStore: Send + 'static {
     fn size_bytes(&self) -> Result<u64, StorageError>;
 
     /// Hands out all records of the newest checkpoint, rows in rising order of revision and outcomes in rising order
-    /// of index, and verifies them. What `take` was given counts only if this returns without an error.
+    /// of index, and verifies them. Rows that a compaction among them makes unnecessary may be left out. What `take` was given counts only if this returns without an error.
     ///
     /// # Errors
     /// [`StorageError::Damaged`] if the records are not those that the checkpoint covers; [`StorageError::Disk`].
@@ -161,6 +200,35 @@ pub trait StateStore: Send + 'static {
     fn piece_bytes(&self) -> u64 {
         0
     }
+
+    /// As [`StateStore::begin_rewrite`], for the state `view`, but does only the work that the garbage is worth.
+    ///
+    /// # Errors
+    /// As [`StateStore::write`].
+    #[doc(hidden)]
+    fn begin_reclaim(&mut self, at: LogPosition, view: &View) -> Result<(), StorageError> {
+        if at == self.checkpoint().applied {
+            self.begin_rewrite(at, Box::new(view.records()))
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Sets the free space below which the node rejects writes, and the size of value files.
+    #[doc(hidden)]
+    fn set_disk_limits(&mut self, _reserve_bytes: u64, _file_bytes: u64) {}
+
+    /// Returns how urgent a rewrite is.
+    #[doc(hidden)]
+    fn pressure(&self) -> DiskPressure {
+        DiskPressure::None
+    }
+
+    /// Returns the disk space, beyond the reserve, that must stay free so that a state of `live_bytes` can be rewritten.
+    #[doc(hidden)]
+    fn rewrite_room_bytes(&self, _live_bytes: u64) -> u64 {
+        0
+    }
 }
 
 /// A generation that is not current.
@@ -200,6 +268,9 @@ struct Recorded {
     configuration_index: LogIndex,
     installed: bool,
     contents: Contents,
+    /// From format 7 on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    values: Option<RecordedValues>,
 }
 
 impl Recorded {
@@ -212,6 +283,7 @@ impl Recorded {
             configuration_index: checkpoint.configuration_index,
             installed: checkpoint.installed,
             contents,
+            values: None,
         }
     }
 
@@ -237,7 +309,7 @@ struct Contents {
     bytes: u64,
     /// Sum of the pieces' digests.
     digest: u64,
-    /// Of the value file.
+    /// Of the values that stubs stand for, collected or not.
     #[serde(default)]
     value_bytes: u64,
 }

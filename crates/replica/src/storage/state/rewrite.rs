@@ -1,16 +1,25 @@
 //! Rewriting the state: the live records, then what was committed meanwhile.
+//!
+//! In format 7, the new generation takes over the value files, so only stubs and small rows are copied.
 
 use super::generation::Generation;
+use super::large_values::ValueLayout;
 use super::sled_state::SledStaging;
+use super::values::{Stored, Stub, large_row};
 use super::{LiveRecords, Staging};
+use crate::kv::Record;
 use crate::storage::StorageError;
 
 /// What one piece writes: some milliseconds, which is how long writes and checkpoints may be held up.
 const PIECE_BYTES: u64 = 128 << 10;
+/// A stub costs the checksum of its value, which takes as long as writing this fraction of it to sled.
+const CHECKSUM_FRACTION: u64 = 128;
 
 /// A rewrite under way.
 pub(super) struct Rewrite {
     pub(super) staging: SledStaging,
+    /// The current generation's value files stay, and hold the values of the new one.
+    pub(super) keeps_files: bool,
     /// `None` once all are written.
     live: Option<LiveRecords>,
     /// The first block of the current generation that holds what was committed since.
@@ -18,34 +27,71 @@ pub(super) struct Rewrite {
 }
 
 impl Rewrite {
-    pub(super) fn new(staging: SledStaging, live: LiveRecords, next_block: u64) -> Self {
-        Self { staging, live: Some(live), next_block }
+    /// `live` is the state before block `next_block` of `current`.
+    pub(super) fn new(
+        staging: SledStaging,
+        live: LiveRecords,
+        current: &Generation,
+        next_block: u64,
+    ) -> Self {
+        Self {
+            staging,
+            keeps_files: current.values.layout == ValueLayout::Files,
+            live: Some(live),
+            next_block,
+        }
+    }
+
+    /// Returns the bytes that were written so far.
+    pub(super) fn written_bytes(&self) -> u64 {
+        let written = self.staging.written();
+        written.bytes + if self.keeps_files { 0 } else { written.value_bytes }
+    }
+
+    fn effort(&self) -> u64 {
+        let written = self.staging.written();
+        if self.keeps_files {
+            written.bytes + written.value_bytes / CHECKSUM_FRACTION
+        } else {
+            written.effort()
+        }
+    }
+
+    fn write_live(&mut self, record: Record, current: &Generation) -> Result<(), StorageError> {
+        if !self.keeps_files {
+            return self.staging.write(&[record]);
+        }
+        // A large value from before the first file is in a block of format 5, and stays in a block.
+        let first = current.values.files.first_revision();
+        let is_filed = |row: &&crate::kv::Row| first.is_some_and(|first| row.revision() >= first);
+        let stub = large_row(&record).filter(is_filed).map(Stub::by_revision);
+        self.staging.write_stored(&stub.map_or(Stored::Whole(record), Stored::Stub))
     }
 
     /// Writes the next piece. False if the new generation durably holds all that `current` has committed, which are the
     /// blocks below `end`.
     pub(super) fn write_piece(&mut self, current: &Generation, end: u64) -> Result<bool, StorageError> {
-        let before = self.staging.effort();
+        let before = self.effort();
         while let Some(live) = &mut self.live {
             match live.next() {
-                Some(record) => self.staging.write(&[record])?,
+                Some(record) => self.write_live(record, current)?,
                 None => self.live = None,
             }
-            if self.staging.effort() - before >= PIECE_BYTES {
+            if self.effort() - before >= PIECE_BYTES {
                 self.staging.flush()?;
                 return Ok(true);
             }
         }
-        if self.next_block < end {
-            let records;
-            (records, self.next_block) = current.read(self.next_block, PIECE_BYTES)?;
-            self.staging.write(&records)?;
-            self.staging.flush()?;
+        while self.next_block < end && self.effort() - before < PIECE_BYTES {
+            let items;
+            (items, self.next_block) = current.read(self.next_block, PIECE_BYTES)?;
+            if self.keeps_files {
+                items.iter().try_for_each(|item| self.staging.write_stored(item))?;
+            } else {
+                self.staging.write(&current.values.single.resolve(items, &mut Vec::new())?)?;
+            }
         }
         let has_more = self.next_block < end;
-        if !has_more {
-            self.staging.seal()?;
-        }
-        Ok(has_more)
+        if has_more { self.staging.flush() } else { self.staging.seal() }.map(|()| has_more)
     }
 }

@@ -1,27 +1,32 @@
 //! The state store on sled.
 
+mod reclaim;
+
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use self::reclaim::Reclaim;
 use super::blocks::{DecodeRecord, Last};
 use super::database::{Database, SEGMENT_BYTES};
-use super::generation::{self, Generation, Remains};
-use super::rewrite::Rewrite;
-use super::{Checkpoint, Contents, CurrentGeneration, LiveRecords, Recorded, Staging, StateStore};
-use crate::kv::Record;
+use super::generation::{self, Generation};
+use super::large_values::ValueLayout;
+use super::value_files::{self, ValueFiles};
+use super::values::Stored;
+use super::{
+    Checkpoint, Contents, CurrentGeneration, DiskPressure, LiveRecords, Recorded, Staging, StateStore,
+};
+use crate::kv::{Record, View};
 use crate::storage::StorageError;
-use crate::storage::data_dir::{allow_value_files, allows_value_files};
-use crate::storage::files::FREED_BYTES;
-use crate::storage::space::free_bytes;
+use crate::storage::data_dir::{raise_value_layout, value_layout};
+use crate::storage::files::OsFiles;
 use crate::types::{FeatureLevel, LogPosition};
 
 const CURRENT: &str = "current";
-/// A generation is rewritten when it holds this much more than the state, in bytes of records, and twice as much.
-const REWRITE_FLOOR_BYTES: u64 = 64 << 20;
-/// Every program of this feature level reads value files. Below it, a member can still go back to one that does not.
-const VALUE_FILES_LEVEL: FeatureLevel = FeatureLevel(3);
-/// What must stay free during a rewrite.
-const FREE_BYTES_MIN: u64 = 256 << 20;
+/// Dead records in sled's blocks that are not worth a rewrite, in bytes.
+const REWRITE_FLOOR_BYTES: u64 = 16 << 20;
+/// Every program of such a feature level reads that layout. Below it, a member can still go back to one that does not.
+const LAYOUT_LEVELS: [(FeatureLevel, ValueLayout); 2] =
+    [(FeatureLevel(4), ValueLayout::Files), (FeatureLevel(3), ValueLayout::Single)];
 /// A staged generation is flushed each time this much was written to it. Every log on the same disk waits for that flush.
 const FLUSH_BYTES: u64 = 512 << 10;
 
@@ -39,10 +44,7 @@ pub struct SledState {
     checkpoint: Checkpoint,
     /// Of what the newest checkpoint holds.
     committed: Contents,
-    rewrite: Option<Rewrite>,
-    /// The generation before this one.
-    remains: Option<Remains>,
-    piece_bytes: u64,
+    reclaim: Reclaim,
     pub(super) rewrite_floor_bytes: u64,
     /// Of the large values that the start found in the current generation's blocks.
     inline_value_bytes: AtomicU64,
@@ -60,7 +62,8 @@ pub struct SledStaging {
 impl SledState {
     /// Makes the empty state of a new data directory. Durable once `data` is.
     pub(in crate::storage) fn create(meta: &Database, data: &Path) -> Result<(), StorageError> {
-        let mut generation = Generation::create(data, 1)?;
+        let files = ValueFiles::open(OsFiles, &data.join(value_files::DIRECTORY), &[])?;
+        let mut generation = Generation::create(data, 1, ValueLayout::Inline, files)?;
         generation.seal()?;
         let since = Recorded::new(&Checkpoint::default(), Contents::default());
         meta.put(CURRENT, &CurrentGeneration { generation: generation.number, since })?;
@@ -69,9 +72,19 @@ impl SledState {
 
     /// Reads the newest checkpoint and removes what was written above it.
     pub(in crate::storage) fn open(meta: Database, data: &Path) -> Result<Self, StorageError> {
+        Self::open_copy(meta, data, data)
+    }
+
+    /// As [`SledState::open`], for a copy of the sled directories in `original`. The value files are read where they are.
+    pub(in crate::storage) fn open_copy(
+        meta: Database,
+        data: &Path,
+        original: &Path,
+    ) -> Result<Self, StorageError> {
         let current = Self::current(&meta)?;
-        let (mut generation, newest) = Generation::open(data, current.generation, &current.since)?;
-        generation.separates_values = allows_value_files(&meta)?;
+        let places = (data, &*original.join(value_files::DIRECTORY));
+        let (generation, newest) =
+            Generation::open(places, current.generation, value_layout(&meta)?, &current.since)?;
         let last = generation::list(data)?.last().copied().unwrap_or_default();
         Ok(Self {
             data: data.to_owned(),
@@ -79,9 +92,7 @@ impl SledState {
             generation,
             checkpoint: newest.checkpoint(),
             committed: newest.contents,
-            rewrite: None,
-            remains: None,
-            piece_bytes: 0,
+            reclaim: Reclaim::default(),
             rewrite_floor_bytes: REWRITE_FLOOR_BYTES,
             inline_value_bytes: AtomicU64::new(0),
             next: AtomicU64::new(last + 1),
@@ -101,25 +112,49 @@ impl SledState {
     /// Removes generations that a crash left unfinished, or not yet removed. Called once log and state are known to
     /// fit together, so that nothing is removed of a directory that is damaged.
     pub(in crate::storage) fn remove_others(&self) -> Result<(), StorageError> {
+        let values = &self.generation.values;
+        values.files.remove_others()?;
+        if values.layout == ValueLayout::Files {
+            values.trim_single(u64::MAX)?;
+        }
         generation::remove_others(&self.data, self.generation.number)
     }
 
-    /// Makes `generation` current, with one durable record, and removes the old one; if it is large, only a part now.
-    fn switch(&mut self, mut generation: Generation, checkpoint: Checkpoint) -> Result<(), StorageError> {
+    /// Makes `generation` current, with one durable record, and removes the old one; if it is large, only a part now. With
+    /// `keeps_files`, the old one's value files pass to the new one.
+    fn switch(
+        &mut self,
+        mut generation: Generation,
+        checkpoint: Checkpoint,
+        keeps_files: bool,
+    ) -> Result<(), StorageError> {
         generation.seal()?;
-        let since = Recorded::new(&checkpoint, generation.written);
+        // The layout may have been raised while it was written.
+        generation.values.layout = self.generation.values.layout;
+        if keeps_files {
+            std::mem::swap(&mut generation.values.files, &mut self.generation.values.files);
+        }
+        let since = Recorded {
+            values: generation.values.recorded(),
+            ..Recorded::new(&checkpoint, generation.written)
+        };
         generation.begin_behind(&since);
         self.committed = generation.written;
         self.meta.put(CURRENT, &CurrentGeneration { generation: generation.number, since })?;
         self.meta.flush()?;
         self.checkpoint = checkpoint;
-        generation.separates_values = self.generation.separates_values;
         *self.inline_value_bytes.get_mut() = 0;
-        if let Some(remains) = self.remains.take() {
-            remains.remove()?;
+        let (remains, files) = std::mem::replace(&mut self.generation, generation).close();
+        self.generation.values.files.discard(files);
+        self.reclaim.remove(remains)
+    }
+
+    /// Converts the directory to `layout`, unless it has that or a later one.
+    fn raise_layout(&mut self, layout: ValueLayout) -> Result<(), StorageError> {
+        // A rewrite under way copies the values as the old layout has them.
+        if self.generation.values.layout < layout && !self.reclaim.is_rewriting() {
+            self.generation.values.layout = raise_value_layout(&self.meta, layout)?;
         }
-        let mut remains = std::mem::replace(&mut self.generation, generation).close();
-        self.remains = remains.shrink()?.then_some(remains);
         Ok(())
     }
 
@@ -158,7 +193,7 @@ impl StateStore for SledState {
     }
 
     fn size_bytes(&self) -> Result<u64, StorageError> {
-        Ok(self.meta.size_bytes()? + self.generation.size_bytes()?)
+        Ok(self.meta.size_bytes()? + self.generation.sled_bytes()? + self.generation.values.size_bytes())
     }
 
     fn restore(&self, take: &mut dyn FnMut(Record)) -> Result<(), StorageError> {
@@ -166,9 +201,14 @@ impl StateStore for SledState {
     }
 
     fn make_room(&mut self, records: &[Record]) -> Result<bool, StorageError> {
-        let sizes = records.iter().map(|record| self.generation.sizes(record));
-        let (bytes, values) = sizes.fold((0, 0), |sum, size| (sum.0 + size.0 as u64, sum.1 + size.1 as u64));
-        self.generation.make_room(sled_bytes_max(bytes) + CHECKPOINT_FIXED_BYTES, values)
+        let (mut bytes, mut values, mut value_bytes) = (0, 0, 0);
+        for (in_block, in_file) in records.iter().map(|record| self.generation.sizes(record)) {
+            bytes += in_block as u64;
+            values += u64::from(in_file > 0);
+            value_bytes += in_file as u64;
+        }
+        Ok(self.generation.make_room(sled_bytes_max(bytes) + CHECKPOINT_FIXED_BYTES)?
+            && self.generation.values.make_room(values, value_bytes)?)
     }
 
     fn write(&mut self, records: &[Record]) -> Result<(), StorageError> {
@@ -198,11 +238,12 @@ impl StateStore for SledState {
         let recorded = self.generation.commit(Recorded::new(&checkpoint, self.committed))?;
         self.committed = recorded.contents;
         // A rewrite reads back what is committed while it runs.
-        if self.rewrite.is_none() {
+        if !self.reclaim.is_rewriting() {
             self.generation.forget_cached_values();
         }
-        if !self.generation.separates_values && checkpoint.configuration.feature_level >= VALUE_FILES_LEVEL {
-            self.generation.separates_values = allow_value_files(&self.meta)?;
+        let level = checkpoint.configuration.feature_level;
+        if let Some((_, layout)) = LAYOUT_LEVELS.into_iter().find(|(needed, _)| level >= *needed) {
+            self.raise_layout(layout)?;
         }
         self.checkpoint = checkpoint;
         Ok(())
@@ -210,8 +251,8 @@ impl StateStore for SledState {
 
     fn stage(&self) -> Result<SledStaging, StorageError> {
         let number = self.next.fetch_add(1, Ordering::Relaxed);
-        let mut generation = Generation::create(&self.data, number)?;
-        generation.separates_values = self.generation.separates_values;
+        let values = &self.generation.values;
+        let generation = Generation::create(&self.data, number, values.layout, values.files.sibling())?;
         Ok(SledStaging { generation: Some(generation), flushed_effort: 0 })
     }
 
@@ -223,53 +264,42 @@ impl StateStore for SledState {
             let what = format!("{last:?} as {checkpoint:?} in place of {:?}", self.checkpoint);
             return Err(StorageError::Disorder { path: staging.generation().path().to_owned(), what });
         }
-        self.rewrite = None;
-        self.switch(staging.into_generation(), Checkpoint { installed: true, ..checkpoint })
+        self.reclaim.cancel(&mut self.generation.values.files);
+        self.switch(staging.into_generation(), Checkpoint { installed: true, ..checkpoint }, false)
     }
 
     fn needs_rewrite(&self, live_bytes: u64) -> Result<bool, StorageError> {
-        let (Contents { bytes, value_bytes, .. }, floor) = (self.committed, self.rewrite_floor_bytes);
-        let is_at_work = self.rewrite.is_some() || self.remains.is_some();
-        let has_garbage = bytes + value_bytes > live_bytes + live_bytes.max(floor);
-        let is_unconverted =
-            self.generation.separates_values && self.inline_value_bytes.load(Ordering::Relaxed) > floor;
-        if is_at_work || !(has_garbage || is_unconverted) {
-            return Ok(false);
-        }
-        // At most as much again is written, and sled takes up to twice that.
-        Ok(free_bytes(&self.data)? > 2 * bytes + value_bytes + FREE_BYTES_MIN)
+        self.is_survey_due(live_bytes)
     }
 
     fn begin_rewrite(&mut self, at: LogPosition, live: LiveRecords) -> Result<(), StorageError> {
-        if self.rewrite.is_none() && at == self.checkpoint.applied {
-            let staging = self.stage().map(Some).or_else(unless_full)?;
-            self.rewrite = staging.map(|staging| Rewrite::new(staging, live, self.committed.blocks));
-        }
-        Ok(())
+        if self.may_begin_round(at) { self.begin_round(live, true) } else { Ok(()) }
     }
 
     fn continue_rewrite(&mut self) -> Result<bool, StorageError> {
-        if let Some(remains) = &mut self.remains {
-            self.piece_bytes = FREED_BYTES;
-            if !remains.shrink()? {
-                self.remains = None;
-            }
-            return Ok(self.remains.is_some() || self.rewrite.is_some());
-        }
-        let Some(mut rewrite) = self.rewrite.take() else { return Ok(false) };
-        let before = rewrite.staging.size_bytes();
-        let written = rewrite.write_piece(&self.generation, self.committed.blocks);
-        self.piece_bytes = rewrite.staging.size_bytes() - before;
-        match written.map(Some).or_else(unless_full)? {
-            Some(true) => self.rewrite = Some(rewrite),
-            Some(false) => self.switch(rewrite.staging.into_generation(), self.checkpoint.clone())?,
-            None => {}
-        }
-        Ok(self.rewrite.is_some() || self.remains.is_some())
+        self.continue_round()
     }
 
     fn piece_bytes(&self) -> u64 {
-        self.piece_bytes
+        self.reclaim.piece_bytes
+    }
+
+    fn begin_reclaim(&mut self, at: LogPosition, view: &View) -> Result<(), StorageError> {
+        if self.may_begin_round(at) { self.begin_round(Box::new(view.records()), false) } else { Ok(()) }
+    }
+
+    fn set_disk_limits(&mut self, reserve_bytes: u64, file_bytes: u64) {
+        self.reclaim.reserve_bytes = reserve_bytes;
+        self.reclaim.file_bytes = file_bytes;
+        self.generation.values.files.set_file_bytes(file_bytes);
+    }
+
+    fn pressure(&self) -> DiskPressure {
+        self.disk_pressure()
+    }
+
+    fn rewrite_room_bytes(&self, live_bytes: u64) -> u64 {
+        self.room_to_hold(live_bytes)
     }
 }
 
@@ -277,11 +307,6 @@ impl StateStore for SledState {
 /// up to 2.3 times as much.
 fn sled_bytes_max(record_bytes: u64) -> u64 {
     record_bytes.saturating_mul(5) / 2
-}
-
-/// A rewrite that fills the disk is cancelled, and its space is free again: nothing depends on it.
-fn unless_full<T>(error: StorageError) -> Result<Option<T>, StorageError> {
-    if error.is_full() { Ok(None) } else { Err(error) }
 }
 
 /// What to call a record in a message.
@@ -309,18 +334,32 @@ impl SledStaging {
         self.generation.take().expect("it is there until it is taken out")
     }
 
-    /// [`Contents::effort`] of what was written so far, whole blocks only.
-    pub(super) fn effort(&self) -> u64 {
-        self.generation().written.effort()
+    /// What was written so far, whole blocks only.
+    pub(super) fn written(&self) -> Contents {
+        self.generation().written
     }
 
-    fn size_bytes(&self) -> u64 {
-        self.generation().written.bytes + self.generation().written.value_bytes
+    /// Adds an item whose value is stored already.
+    pub(super) fn write_stored(&mut self, stored: &Stored) -> Result<(), StorageError> {
+        self.push(stored.record(), |generation| generation.push_stored(stored))
+    }
+
+    fn push(
+        &mut self,
+        record: &Record,
+        push: impl FnOnce(&mut Generation) -> Result<bool, StorageError>,
+    ) -> Result<(), StorageError> {
+        let before = self.generation().last;
+        if push(self.generation_mut())? {
+            return Ok(());
+        }
+        let what = format!("{} after {before:?}", place(record));
+        Err(StorageError::Disorder { path: self.generation().path().to_owned(), what })
     }
 
     /// Makes what was written durable, without the directory.
     pub(super) fn flush(&mut self) -> Result<(), StorageError> {
-        self.flushed_effort = self.effort();
+        self.flushed_effort = self.written().effort();
         self.generation_mut().flush()?;
         self.generation().forget_cached_values();
         Ok(())
@@ -334,13 +373,9 @@ impl Staging for SledStaging {
 
     fn write(&mut self, records: &[Record]) -> Result<(), StorageError> {
         for record in records {
-            let before = self.generation().last;
-            if !self.generation_mut().push(record)? {
-                let what = format!("{} after {before:?}", place(record));
-                return Err(StorageError::Disorder { path: self.generation().path().to_owned(), what });
-            }
+            self.push(record, |generation| generation.push(record))?;
         }
-        if self.effort() - self.flushed_effort >= FLUSH_BYTES { self.flush() } else { Ok(()) }
+        if self.written().effort() - self.flushed_effort >= FLUSH_BYTES { self.flush() } else { Ok(()) }
     }
 
     fn seal(&mut self) -> Result<(), StorageError> {
@@ -351,6 +386,8 @@ impl Staging for SledStaging {
 impl Drop for SledStaging {
     fn drop(&mut self) {
         // What cannot be removed now is removed at the next start.
-        let _ = self.generation.take().map(|generation| generation.close().remove());
+        if let Some((remains, files)) = self.generation.take().map(Generation::close) {
+            let _ = (remains.remove(), files.remove());
+        }
     }
 }

@@ -1,13 +1,13 @@
-//! A generation's value file: large values, one after the other, without any framing.
+//! Stubs, and the single value file of format 6.
 //!
 //! sled writes each byte up to 2.3 times, and reads its whole log at a start. So it keeps only a [`Stub`] of a large row: key,
-//! metadata, and the place and checksum of the value. The file is flushed before the checkpoint that records its length. What lies
-//! beyond that length was never committed, and is overwritten.
+//! metadata, and the length and checksum of the value. Values are in [`value_files`](super::value_files).
 //!
-//! All values are in memory anyway, so the file is evicted from the page cache as it is written and loaded. A second copy would
-//! double the node's footprint, and the kernel reuses a page faster than it provides a new one.
+//! Format 6 has one [`ValueFile`] for each generation instead, with the values one after the other, without any framing. It is
+//! flushed before the checkpoint that records its length. What lies beyond that length was never committed, and is overwritten.
 //!
-//! Stub: 1 byte [`STUB`], 8 offset, 4 length, 4 CRC32C of the value, all little-endian; then the row's record with an empty value.
+//! Stub: 1 byte [`STUB`], or 1 byte [`OFFSET_STUB`] and 8 offset in that file; 4 length, 4 CRC32C of the value, all little-endian;
+//! then the row's record with an empty value.
 
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
@@ -23,10 +23,10 @@ use crate::storage::files::{File, Files, OsFiles};
 /// The file's name in its generation.
 pub(super) const VALUES: &str = "values";
 /// Values of at least this size go to the file. Readers do not depend on it.
-const VALUE_BYTES_MIN: usize = 512;
-/// The first byte of a stub, which no record has.
-pub(super) const STUB: u8 = 0xff;
-const STUB_HEAD_BYTES: usize = 17;
+pub(super) const VALUE_BYTES_MIN: usize = 512;
+/// The first bytes of stubs, which no record has.
+pub(super) const STUB: u8 = 0xfe;
+pub(super) const OFFSET_STUB: u8 = 0xff;
 /// Values are written once this much has gathered.
 const BUFFER_BYTES: usize = 256 << 10;
 
@@ -42,43 +42,72 @@ fn with_value(row: &Row, value: &[u8]) -> Row {
     Row::put(row.revision(), row.key(), value, row.create_revision(), row.version(), row.lease())
 }
 
-/// A row whose value is in the file.
+/// A row whose value is in a file.
 #[derive(Clone, Debug)]
 pub struct Stub {
     /// A row with an empty value.
     pub(super) record: Record,
-    offset: u64,
+    /// In the single file of format 6.
+    pub(super) offset: Option<u64>,
     pub(super) length: u32,
     crc: u32,
 }
 
 impl Stub {
+    /// What a stub without an offset adds to its record.
+    pub(super) const HEAD_BYTES: usize = 9;
+
     /// The stub of `row`, whose value is at `offset`.
     pub(super) fn new(row: &Row, offset: u64) -> Self {
-        let length = u32::try_from(row.value().len()).expect("a row's value is below 4 GiB");
-        Self { record: Record::Row(with_value(row, &[])), offset, length, crc: crc32c(row.value()) }
+        Self { offset: Some(offset), ..Self::by_revision(row) }
     }
 
-    /// What the stub of `record` takes, if `value_bytes` of that record are in the file.
+    /// Returns the stub of `row`, whose value is found by its revision.
+    ///
+    /// # Panics
+    /// Never: no row has a value of 4 GiB.
+    #[must_use]
+    pub fn by_revision(row: &Row) -> Self {
+        let length = u32::try_from(row.value().len()).expect("a row's value is below 4 GiB");
+        Self { record: Record::Row(with_value(row, &[])), offset: None, length, crc: crc32c(row.value()) }
+    }
+
+    /// What the stub of `record` takes at most, if `value_bytes` of that record are in a file.
     pub(super) fn size_for(record: &Record, value_bytes: usize) -> usize {
-        STUB_HEAD_BYTES + record.size_bytes() - value_bytes
+        Self::HEAD_BYTES + size_of::<u64>() + record.size_bytes() - value_bytes
+    }
+
+    pub(super) fn row(&self) -> &Row {
+        let Record::Row(row) = &self.record else { unreachable!("a stub is made of a row") };
+        row
+    }
+
+    /// Returns the row with `value`, which was read from the file `path`, if the checksum agrees.
+    pub(super) fn whole(&self, value: &[u8], path: &Path) -> Result<Record, StorageError> {
+        if crc32c(value) != self.crc {
+            let what = format!("a bad checksum in the value of revision {}", self.row().revision());
+            return Err(StorageError::damaged(path, what));
+        }
+        Ok(Record::Row(with_value(self.row(), value)))
     }
 
     pub(super) fn encode(&self, out: &mut Vec<u8>) {
-        out.put_u8(STUB);
-        out.put_u64_le(self.offset);
+        out.put_u8(if self.offset.is_some() { OFFSET_STUB } else { STUB });
+        out.extend(self.offset.into_iter().flat_map(u64::to_le_bytes));
         out.put_u32_le(self.length);
         out.put_u32_le(self.crc);
         self.record.encode(out);
     }
 
-    /// Takes one off `rest`, which begins with [`STUB`].
+    /// Takes one off `rest`, which begins with [`STUB`] or [`OFFSET_STUB`].
     pub(super) fn decode(rest: &mut Bytes) -> Result<Self, &'static str> {
-        if rest.len() < STUB_HEAD_BYTES {
+        let has_offset = rest.first() == Some(&OFFSET_STUB);
+        if rest.len() < Self::HEAD_BYTES + if has_offset { size_of::<u64>() } else { 0 } {
             return Err("a truncated stub");
         }
         rest.advance(1);
-        let (offset, length, crc) = (rest.get_u64_le(), rest.get_u32_le(), rest.get_u32_le());
+        let offset = has_offset.then(|| rest.get_u64_le());
+        let (length, crc) = (rest.get_u32_le(), rest.get_u32_le());
         let record = Record::decode(rest)?;
         match &record {
             Record::Row(row) if !row.is_deletion() && row.value().is_empty() => {
@@ -168,6 +197,12 @@ impl<F: Files> ValueFile<F> {
         Ok(Self { file: Some(file), end: bytes, is_name_durable: true, ..empty })
     }
 
+    /// Lets the file end after `bytes`, and closes it. Nothing is pushed afterwards, and the caller frees the rest.
+    pub(super) fn cut(&mut self, bytes: u64) {
+        self.file = None;
+        self.end = self.end.min(bytes);
+    }
+
     /// Bytes of values, including those that are not written yet.
     pub fn size_bytes(&self) -> u64 {
         self.end + self.buffer.len() as u64
@@ -236,7 +271,7 @@ impl<F: Files> ValueFile<F> {
     pub fn resolve(&self, items: Vec<Stored>, buffer: &mut Vec<u8>) -> Result<Vec<Record>, StorageError> {
         let damaged = |what: String| StorageError::damaged(&self.path, what);
         let first = items.iter().find_map(|item| match item {
-            Stored::Stub(stub) => Some(stub.offset),
+            Stored::Stub(stub) => stub.offset,
             Stored::Whole(_) => None,
         });
         let (mut offset, bytes) = (first.unwrap_or(0), items.iter().map(Stored::value_bytes).sum::<u64>());
@@ -251,19 +286,14 @@ impl<F: Files> ValueFile<F> {
         }
         let mut rest = &buffer[..];
         let whole = |item| match item {
-            Stored::Stub(Stub { record: Record::Row(row), offset: at, length, crc }) => {
+            Stored::Stub(stub) if stub.offset == Some(offset) => {
                 let value;
-                (value, rest) = rest.split_at(length as usize);
-                if at != offset || crc32c(value) != crc {
-                    return Err(damaged(format!(
-                        "a bad checksum in the value of revision {}",
-                        row.revision()
-                    )));
-                }
-                offset += u64::from(length);
-                Ok(Record::Row(with_value(&row, value)))
+                (value, rest) = rest.split_at(stub.length as usize);
+                offset += u64::from(stub.length);
+                stub.whole(value, &self.path)
             }
-            Stored::Whole(record) | Stored::Stub(Stub { record, .. }) => Ok(record),
+            Stored::Stub(stub) => Err(damaged(format!("a bad offset of revision {}", stub.row().revision()))),
+            Stored::Whole(record) => Ok(record),
         };
         items.into_iter().map(whole).collect()
     }

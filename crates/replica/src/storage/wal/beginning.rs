@@ -60,6 +60,11 @@ impl<F: Files> Wal<F> {
         Ok(())
     }
 
+    /// The last entry before the segment that records are added to.
+    pub(crate) fn before_active(&self) -> LogIndex {
+        self.active().before.index
+    }
+
     /// The work of removing what was dropped, to be run outside the log thread: to delete a file of 64 MiB takes some
     /// 40 ms on ext4. One must have been run before the next one is. After a crash, or without it, opening finds a
     /// log that begins earlier.

@@ -1,5 +1,6 @@
 //! A checkpoint comes back whole, and only a whole one does; of several generations exactly one counts.
 
+mod collection;
 mod crash;
 mod values;
 

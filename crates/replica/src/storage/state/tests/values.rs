@@ -12,7 +12,7 @@ use super::*;
 use crate::storage::state::database::at_flush;
 use crate::types::FeatureLevel;
 
-fn of_format(format: u32) -> (tempfile::TempDir, SledState) {
+pub(super) fn of_format(format: u32) -> (tempfile::TempDir, SledState) {
     let directory = temporary();
     let (meta, node_id) = (meta(directory.path()), NodeId(1));
     meta.put("identity", &json!({"format": format, "node_id": node_id, "name": "a", "cluster_id": null}))

@@ -1,0 +1,28 @@
+//! The rules of the state on disk with a bug that is chosen when the program runs.
+
+use super::sound;
+use crate::plant::{Planted, StatePlant};
+use crate::types::LogPosition;
+
+/// The sound rules but for one bug, or none.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct StateRules {
+    planted: Planted,
+}
+
+impl From<Planted> for StateRules {
+    fn from(planted: Planted) -> Self {
+        Self { planted }
+    }
+}
+
+impl StateRules {
+    /// See the sound rule.
+    #[must_use]
+    pub fn may_collect(self, view: LogPosition, durable: LogPosition) -> bool {
+        if self.planted == Planted::in_state(StatePlant::CollectAheadOfCheckpoint) {
+            return view.index >= durable.index;
+        }
+        sound::StateRules {}.may_collect(view, durable)
+    }
+}

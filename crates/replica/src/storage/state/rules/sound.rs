@@ -1,0 +1,24 @@
+//! The rules of the state on disk. As in `raft/rules/sound.rs`, each is a small function that decides.
+
+use crate::plant::Planted;
+use crate::types::LogPosition;
+
+/// The rules of a correct state store. A value, so that a store can carry other ones.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct StateRules {}
+
+impl StateRules {
+    /// Whether what the state at `view` does not hold may be removed from the disk. Only if that is the state of the newest
+    /// `durable` checkpoint: after a crash, the node starts from there, and needs every value that this state holds.
+    #[must_use]
+    pub fn may_collect(self, view: LogPosition, durable: LogPosition) -> bool {
+        view == durable
+    }
+}
+
+impl From<Planted> for StateRules {
+    /// These are the only rules of this program, whose [`Planted`] can name no bug.
+    fn from(_: Planted) -> Self {
+        Self {}
+    }
+}

@@ -1,0 +1,131 @@
+//! Copies the live values of the emptiest files into new ones, a piece at a time.
+
+use std::collections::VecDeque;
+
+use super::ValueFiles;
+use super::group::{ENTRY_BYTES, FileWriter};
+use super::plan::{CollectionGoal, FileUse, plan};
+use crate::kv::Row;
+use crate::storage::StorageError;
+use crate::storage::files::Files;
+use crate::types::RowRevision;
+
+/// What one piece copies: some milliseconds, which is how long it may hold up the log's flush.
+const PIECE_BYTES: u64 = 512 << 10;
+
+/// One new file, or none, in place of some others.
+struct CopyJob {
+    replaces: Vec<u64>,
+    /// Those that are not copied yet.
+    rows: VecDeque<Row>,
+    /// These values date from an earlier format, and the file goes in front of all others.
+    is_adoption: bool,
+}
+
+/// A collection under way. Until it has ended, nothing else may replace files.
+pub struct Collection<F: Files> {
+    jobs: VecDeque<CopyJob>,
+    /// The first job's file.
+    output: Option<FileWriter<F>>,
+}
+
+/// What one piece of a collection did.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct CollectionPiece {
+    /// What it wrote.
+    pub bytes: u64,
+    /// The list of files has changed. It must be recorded durably before any file is removed.
+    pub has_switched: bool,
+}
+
+fn copied_bytes<'a>(rows: impl IntoIterator<Item = &'a Row>) -> u64 {
+    rows.into_iter().map(|row| (ENTRY_BYTES + row.value().len()) as u64).sum()
+}
+
+impl<F: Files> ValueFiles<F> {
+    /// Plans a collection. `live` are all rows, by revision, whose values the newest durable checkpoint needs from these files, and
+    /// nothing may have been pushed since that checkpoint. Those before the first file are adopted into new files.
+    pub fn begin_collection(&mut self, live: &[&Row], goal: CollectionGoal) -> Collection<F> {
+        let files: Vec<_> = self.listed().collect();
+        let start_of = |first: RowRevision| live.partition_point(|row| row.revision() < first);
+        let starts: Vec<usize> = files.iter().map(|file| start_of(file.first)).chain([live.len()]).collect();
+        let rows = |from: usize, to: usize| live[starts[from]..starts[to]].iter().copied();
+        let uses: Vec<FileUse> = (0..files.len())
+            .map(|at| FileUse { bytes: files[at].bytes, live_bytes: copied_bytes(rows(at, at + 1)) })
+            .collect();
+        let runs = plan(&uses, goal);
+        if runs.iter().any(|run| run.end == files.len()) {
+            self.close();
+        }
+        let job = |run: std::ops::Range<usize>| CopyJob {
+            replaces: files[run.clone()].iter().map(|file| file.number).collect(),
+            rows: rows(run.start, run.end).cloned().collect(),
+            is_adoption: false,
+        };
+        let mut jobs: VecDeque<CopyJob> = runs.into_iter().map(job).collect();
+        // The newest first, so that the single file of format 6 can be cut from its end after each job.
+        let mut earlier = live[..starts[0]].iter().rev().copied().peekable();
+        while earlier.peek().is_some() {
+            let (mut rows, mut bytes) = (VecDeque::new(), 0);
+            while let Some(row) = earlier.next_if(|_| bytes < goal.file_bytes_max.max(1)) {
+                bytes += copied_bytes([row]);
+                rows.push_front(row.clone());
+            }
+            jobs.push_back(CopyJob { replaces: Vec::new(), rows, is_adoption: true });
+        }
+        Collection { jobs, output: None }
+    }
+}
+
+impl<F: Files> Collection<F> {
+    /// Returns whether nothing is left to copy.
+    #[must_use]
+    pub fn is_done(&self) -> bool {
+        self.jobs.is_empty()
+    }
+
+    /// Returns the newest revision among the values of an earlier format that are yet to be adopted.
+    #[must_use]
+    pub fn last_unadopted(&self) -> Option<RowRevision> {
+        self.jobs.iter().find(|job| job.is_adoption).and_then(|job| job.rows.back()).map(Row::revision)
+    }
+
+    /// Returns the disk space that the current job still needs.
+    #[must_use]
+    pub fn needed_bytes(&self) -> u64 {
+        self.jobs.front().filter(|_| self.output.is_none()).map_or(0, |job| copied_bytes(&job.rows))
+    }
+
+    /// Gives up the current job, for lack of room. Returns whether the collection may go on. It must not after an adoption,
+    /// because each one relies on the one before.
+    pub fn skip(&mut self, files: &mut ValueFiles<F>) -> bool {
+        files.unlisted.extend(self.output.take().map(|output| output.number()));
+        self.jobs.pop_front().is_some_and(|job| !job.is_adoption)
+    }
+
+    /// Writes the next piece. After the last one of a job, it changes the list of `files`.
+    ///
+    /// # Errors
+    /// The write or the flush failed. No listed file is affected, so [`Collection::skip`] may follow.
+    pub fn write_piece(&mut self, files: &mut ValueFiles<F>) -> Result<CollectionPiece, StorageError> {
+        let mut piece = CollectionPiece { bytes: 0, has_switched: false };
+        let Some(job) = self.jobs.front_mut() else { return Ok(piece) };
+        while piece.bytes < PIECE_BYTES.min(files.file_bytes)
+            && let Some(row) = job.rows.pop_front()
+        {
+            self.output.get_or_insert_with(|| files.directory.new_writer()).push(&row)?;
+            piece.bytes += copied_bytes([&row]);
+        }
+        self.output.as_mut().map_or(Ok(()), FileWriter::flush)?;
+        // Files without a live value go together, because each switch costs a flush.
+        while let Some(job) = self.jobs.pop_front_if(|job| job.rows.is_empty()) {
+            let replaced = files.closed.extract_if(.., |file| job.replaces.contains(&file.number));
+            files.unlisted.extend(replaced.map(|file| file.number));
+            if let Some(new) = self.output.take().and_then(|output| output.listed()) {
+                files.closed.insert(files.closed.partition_point(|file| file.first < new.first), new);
+            }
+            piece.has_switched = true;
+        }
+        Ok(piece)
+    }
+}

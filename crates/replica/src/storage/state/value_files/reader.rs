@@ -1,0 +1,192 @@
+//! Turns the stubs of a checkpoint back into rows. One thread finds the values, and any number of threads read them.
+
+use std::collections::{HashSet, VecDeque};
+use std::path::Path;
+use std::sync::Arc;
+
+use super::group::{IndexEntry, OpenFile};
+use super::{ListedFile, ValueDirectory, ValueFiles};
+use crate::kv::Record;
+use crate::storage::StorageError;
+use crate::storage::files::{File, Files};
+use crate::storage::state::values::{Stored, Stub};
+use crate::types::Revision;
+
+/// Two values that are at most this far apart are read at once.
+const GAP_BYTES_MAX: u64 = 32 << 10;
+/// What stays in the page cache behind a read, because another thread may not have got so far.
+const CACHED_BYTES: u64 = 16 << 20;
+
+/// A record, or a stub with the place of its value.
+pub struct Located<H: File> {
+    stored: Stored,
+    place: Option<(Arc<OpenFile<H>>, u64)>,
+}
+
+/// Walks through the value files in step with the stubs, which must come in the order of their revisions.
+pub struct ValueReader<F: Files> {
+    directory: ValueDirectory<F>,
+    /// The one file of format 6, or what is left of it.
+    single: Option<Arc<OpenFile<F::File>>>,
+    later: VecDeque<ListedFile>,
+    current: Option<(u64, Arc<OpenFile<F::File>>)>,
+    /// What is left of the current group, and where its next value, or else the next group, begins.
+    index: VecDeque<IndexEntry>,
+    offset: u64,
+    /// Keys whose latest row so far was skipped.
+    skipped: HashSet<Box<[u8]>>,
+    /// The latest revision that has replaced a skipped row, and the latest compaction.
+    replaced_at: Revision,
+    compacted: Revision,
+}
+
+impl<F: Files> ValueFiles<F> {
+    /// Returns a reader of all that is flushed.
+    #[must_use]
+    pub fn reader(&self) -> ValueReader<F> {
+        ValueReader {
+            directory: self.directory.clone(),
+            single: None,
+            later: self.listed().collect(),
+            current: None,
+            index: VecDeque::new(),
+            offset: 0,
+            skipped: HashSet::new(),
+            replaced_at: Revision(0),
+            compacted: Revision(0),
+        }
+    }
+}
+
+impl<F: Files> ValueReader<F> {
+    /// Also reads the stubs whose offsets lie in the first `bytes` of the file `path`.
+    pub(in crate::storage::state) fn with_single(
+        mut self,
+        path: &Path,
+        bytes: u64,
+    ) -> Result<Self, StorageError> {
+        if bytes > 0 {
+            self.single = Some(Arc::new(OpenFile::open(&self.directory.files, path.to_owned(), bytes)?));
+        }
+        Ok(self)
+    }
+
+    /// Finds the value of the next item. Returns `None` for a row whose value was collected.
+    ///
+    /// # Errors
+    /// A file is damaged, or cannot be read.
+    pub fn locate(&mut self, stored: Stored) -> Result<Option<Located<F::File>>, StorageError> {
+        match stored.record() {
+            Record::Row(row) if !self.skipped.is_empty() && self.skipped.remove(row.key()) => {
+                self.replaced_at = row.mod_revision();
+            }
+            Record::Compaction(revision) => self.compacted = self.compacted.max(*revision),
+            _ => {}
+        }
+        let Stored::Stub(stub) = &stored else { return Ok(Some(Located { stored, place: None })) };
+        let place = self.find(stub)?;
+        if place.is_none() {
+            self.skipped.insert(stub.row().key().into());
+            return Ok(None);
+        }
+        Ok(Some(Located { stored, place }))
+    }
+
+    /// Checks that nothing was skipped that the state needs. A mistake of the collection must not pass for a missing key.
+    ///
+    /// # Errors
+    /// [`StorageError::Damaged`].
+    pub fn finish(self) -> Result<(), StorageError> {
+        if self.skipped.is_empty() && self.replaced_at <= self.compacted {
+            return Ok(());
+        }
+        Err(StorageError::damaged(&self.directory.path, "a value that was not compacted is missing"))
+    }
+
+    #[expect(clippy::type_complexity, reason = "the place of a `Located`")]
+    fn find(&mut self, stub: &Stub) -> Result<Option<(Arc<OpenFile<F::File>>, u64)>, StorageError> {
+        if let (Some(single), Some(offset)) = (&self.single, stub.offset)
+            && offset < single.bytes
+        {
+            return Ok(Some((Arc::clone(single), offset)));
+        }
+        let wanted = stub.row().revision();
+        while let Some(entry) = self.peek()?.filter(|entry| entry.revision <= wanted) {
+            let offset = self.offset;
+            self.index.pop_front();
+            self.offset += u64::from(entry.length);
+            if entry.revision == wanted {
+                return Ok(self.current.as_ref().map(|(_, file)| (Arc::clone(file), offset)));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Returns the next value of all files.
+    fn peek(&mut self) -> Result<Option<IndexEntry>, StorageError> {
+        while self.index.is_empty() {
+            if let Some((number, file)) = self.current.as_ref().filter(|(_, file)| self.offset < file.bytes) {
+                let (index, values_at) = file.read_index(*number, self.offset)?;
+                self.index = index.into();
+                self.offset = values_at;
+            } else if let Some(ListedFile { number, bytes, .. }) = self.later.pop_front() {
+                let file = OpenFile::open(&self.directory.files, self.directory.path_of(number), bytes)?;
+                self.current = Some((number, Arc::new(file)));
+                self.offset = 0;
+            } else {
+                break;
+            }
+        }
+        Ok(self.index.front().copied())
+    }
+}
+
+impl<H: File> Located<H> {
+    /// Returns the bytes that loading it reads.
+    #[must_use]
+    pub fn value_bytes(&self) -> u64 {
+        self.stored.value_bytes()
+    }
+
+    /// Returns the whole records of consecutive items. It reads their values through `buffer`, and verifies them.
+    ///
+    /// # Errors
+    /// A value is damaged, or cannot be read.
+    pub fn load(items: &[Self], buffer: &mut Vec<u8>) -> Result<Vec<Record>, StorageError> {
+        let mut records = Vec::with_capacity(items.len());
+        // What `buffer` holds: the values of the items before `buffered_until`, from the offset `buffered_at` on.
+        let (mut buffered_until, mut buffered_at) = (0, 0);
+        for (at, item) in items.iter().enumerate() {
+            let (Stored::Stub(stub), Some((file, offset))) = (&item.stored, &item.place) else {
+                records.push(item.stored.record().clone());
+                continue;
+            };
+            if at >= buffered_until {
+                let (count, end) = Self::run(&items[at..], file, *offset);
+                file.read(buffer, *offset, end - offset)?;
+                file.file.forget_cached_before(end.saturating_sub(CACHED_BYTES));
+                buffered_until = at + count;
+                buffered_at = *offset;
+            }
+            let start = usize::try_from(offset - buffered_at).unwrap_or(usize::MAX);
+            records.push(stub.whole(&buffer[start..][..stub.length as usize], &file.path)?);
+        }
+        Ok(records)
+    }
+
+    /// Returns how many of the first items one read of `file` from `offset` serves, and where that read ends.
+    fn run(items: &[Self], file: &Arc<OpenFile<H>>, offset: u64) -> (usize, u64) {
+        let mut end = offset;
+        let is_served = |item: &&Self| {
+            let Some((other, at)) = &item.place else { return true };
+            let is_near =
+                Arc::ptr_eq(file, other) && at.checked_sub(end).is_some_and(|gap| gap <= GAP_BYTES_MAX);
+            if is_near {
+                end = at + item.value_bytes();
+            }
+            is_near
+        };
+        let count = items.iter().take_while(is_served).count();
+        (count, end)
+    }
+}
