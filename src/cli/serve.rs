@@ -68,6 +68,7 @@ pub(super) fn run_with(
         may_form_cluster: further.may_form_cluster,
         access: further.access,
         log_retention_bytes: further.log_retention_bytes,
+        trailing_bytes: further.trailing_bytes,
         fairness_slack_percent: further.fairness_slack_percent,
         ..options
     };

@@ -277,7 +277,13 @@ pub struct Flags {
     )]
     pub(super) trailing_entries: u64,
 
-    /// Maximum number of additional entries to keep for nodes that lag or are receiving a snapshot
+    /// Maximum size of those entries, rounded up to whole log segments
+    #[arg(long, value_name = "SIZE", default_value = "64MiB", help_heading = "Storage")]
+    pub(super) trailing_bytes: Size,
+
+    /// Maximum number of additional entries to keep for a node that responds but makes no progress
+    ///
+    /// For a node that receives a snapshot or catches up, only free disk space limits the log.
     #[arg(
         long,
         value_name = "COUNT",

@@ -110,6 +110,7 @@ pub(crate) struct FurtherSettings {
     pub(crate) may_form_cluster: bool,
     pub(crate) access: AccessSettings,
     pub(crate) log_retention_bytes: u64,
+    pub(crate) trailing_bytes: u64,
     pub(crate) fairness_slack_percent: u16,
 }
 
@@ -348,6 +349,7 @@ impl Config {
             connections: flags.connections.settings()?,
             may_form_cluster: flags.form_cluster,
             log_retention_bytes: flags.retention.log_retention_bytes.0 as u64,
+            trailing_bytes: flags.trailing_bytes.0 as u64,
             fairness_slack_percent: flags.fairness_slack,
             access: flags.access.settings(flags.discovery == Discovery::Kube)?,
         };

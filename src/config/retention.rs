@@ -6,6 +6,8 @@ use super::ConfigError;
 use super::units::{Size, Span};
 use crate::replica::RetentionSettings;
 
+const DEFAULT_RETENTION: &str = "10m";
+
 /// By what history is forgotten.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 pub(super) enum CompactionMode {
@@ -42,9 +44,12 @@ pub(super) struct RetentionFlags {
     )]
     auto_compaction_mode: CompactionMode,
 
-    /// How much history to keep for watches and reads at earlier revisions; 0 keeps as much as fits
-    #[arg(long, value_name = "DURATION|COUNT", default_value = "10m", help_heading = "Storage")]
-    auto_compaction_retention: String,
+    /// How much history to keep for watches and reads at earlier revisions; 0 keeps as much as fits [default: 10m,
+    /// but no more than 64MiB or a third of the keys' size, whichever is larger]
+    ///
+    /// Only the quota cuts short a retention that is set.
+    #[arg(long, value_name = "DURATION|COUNT", help_heading = "Storage")]
+    auto_compaction_retention: Option<String>,
 }
 
 impl RetentionFlags {
@@ -53,14 +58,14 @@ impl RetentionFlags {
             return Err(ConfigError::Zero("quota-bytes"));
         }
         let quota_bytes = self.quota_bytes.map(|size| size.0 as u64);
-        let retention = &self.auto_compaction_retention;
+        let retention = self.auto_compaction_retention.as_deref().unwrap_or(DEFAULT_RETENTION);
         let kept = match self.auto_compaction_mode {
             CompactionMode::Periodic => {
                 retention.parse::<Span>().ok().and_then(|span| u64::try_from(span.0.as_micros()).ok())
             }
             CompactionMode::Revision => retention.parse().ok(),
         };
-        let kept = match kept.ok_or_else(|| ConfigError::Retention(retention.clone()))? {
+        let kept = match kept.ok_or_else(|| ConfigError::Retention(retention.to_owned()))? {
             0 => u64::MAX,
             kept => kept,
         };
@@ -68,7 +73,11 @@ impl RetentionFlags {
             CompactionMode::Periodic => (kept, u64::MAX),
             CompactionMode::Revision => (u64::MAX, kept),
         };
-        let bytes = if kept == u64::MAX { u64::MAX } else { RetentionSettings::default().bytes };
+        let bytes = if self.auto_compaction_retention.is_some() {
+            u64::MAX
+        } else {
+            RetentionSettings::default().bytes
+        };
         Ok(RetentionSettings { micros, revisions, bytes, quota_bytes })
     }
 }

@@ -251,7 +251,8 @@ impl Joining {
             .spawn("announcement", ready::announce(Arc::clone(service), config.advertise_peer_addr.clone()));
         let raising = versions::keep_raising(Arc::clone(service), directory.clone());
         let versions = tasks.spawn("feature level", raising);
-        Ok(Some((Serving { joined: self, lock, handle, versions, announcing }, running)))
+        let disks = tasks.spawn("followers' disks", super::disks::watch_followers(Arc::clone(service)));
+        Ok(Some((Serving { joined: self, lock, handle, versions, disks, announcing }, running)))
     }
 
     /// Closes the peer port, so that nothing answers under the old id, and stores the new one.
@@ -300,10 +301,12 @@ impl Joining {
         cluster_id: ClusterId,
     ) -> io::Result<(Handle, RunningReplica)> {
         let config = &self.listening.config;
-        let quota_bytes = config.retention.quota_bytes.or_else(|| Some(memory::quota_bytes()));
+        let quota_bytes = config.retention.quota_bytes.unwrap_or_else(memory::quota_bytes);
+        super::disks::check_volume(config, &self.listening.options, quota_bytes);
         let (mut apply, mut log) = (recovered.apply, recovered.log);
         log.retain(self.listening.options.log_retention_bytes);
-        apply.retain(RetentionSettings { quota_bytes, ..config.retention });
+        log.trail(self.listening.options.trailing_bytes);
+        apply.retain(RetentionSettings { quota_bytes: Some(quota_bytes), ..config.retention });
         let replica = driver::Replica {
             cluster_id,
             node_id: self.local.node_id,

@@ -13,6 +13,7 @@ mod bootstrap_store;
 mod clients;
 mod data;
 mod descriptors;
+mod disks;
 mod draining;
 mod elsewhere;
 mod error;

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use crate::api::http::ConnectionSettings;
 use crate::config::AccessSettings;
+use crate::replica::internal::TRAILING_BYTES;
 use crate::replica::turn::LaneLimits;
 use crate::service::RuleSettings;
 use crate::tls::PortSettings;
@@ -29,6 +30,8 @@ pub struct RunOptions {
     pub has_long_keys: bool,
     /// Bytes of the log that are kept for an archiver, while the disk has room.
     pub log_retention_bytes: u64,
+    /// Bytes of closed log segments that are kept for followers that return.
+    pub trailing_bytes: u64,
     /// By how much busy clients may raise the latency of other clients' writes, in percent.
     pub fairness_slack_percent: u16,
 }
@@ -81,6 +84,7 @@ impl Default for RunOptions {
             exits_when_removed: false,
             has_long_keys: false,
             log_retention_bytes: 0,
+            trailing_bytes: TRAILING_BYTES,
             fairness_slack_percent: LaneLimits::default().slack_percent,
         }
     }
@@ -95,5 +99,6 @@ mod tests {
     fn the_flag_and_the_library_have_the_same_default_slack() {
         let (_, further) = Config::load_all(Vec::new(), |_| None).unwrap();
         assert_eq!(further.fairness_slack_percent, LaneLimits::default().slack_percent);
+        assert_eq!(further.trailing_bytes, super::TRAILING_BYTES);
     }
 }

@@ -31,6 +31,8 @@ pub(super) struct Serving {
     pub(super) handle: Handle,
     /// Raises the cluster's feature level while this node leads.
     pub(super) versions: Spawned,
+    /// Asks followers about their disks while this node leads.
+    pub(super) disks: Spawned,
     /// Says once that clients are served.
     pub(super) announcing: Spawned,
 }
@@ -108,7 +110,7 @@ impl Serving {
 
     /// Ends the replica with its last flush, then the peer port. Nothing else uses the data directory then.
     pub(super) async fn stop(self, running: RunningReplica) -> Result<Lock, ServerError> {
-        drop((self.versions, self.announcing));
+        drop((self.versions, self.disks, self.announcing));
         // Blocks until the threads have flushed.
         let stopped = spawn_blocking(|| running.stop()).await;
         self.joined.listening.peers_stop.send_replace(true);

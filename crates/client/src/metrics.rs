@@ -81,6 +81,7 @@ metrics! {
     storage_flush_entries: Histogram = "kuberaft_storage_flush_entries", "Entries made durable by one flush";
     storage_bytes: IntGauge = "kuberaft_storage_bytes", "Size of the log and state files in the data directory";
     storage_free_bytes: IntGauge = "kuberaft_storage_free_bytes", "Free space on the data directory's disk";
+    storage_held_bytes: IntGauge = "kuberaft_storage_held_bytes", "Free space that is held for the next rewrite of small rows, in addition to the disk reserve";
     storage_scrubbed_bytes_total: IntCounter = "kuberaft_storage_scrubbed_bytes_total", "Bytes of older log segments scrubbed for corruption";
     storage_scrub_end_seconds: IntGauge = "kuberaft_storage_scrub_end_seconds", "Unix time of the last scrub that found all older log segments intact; 0 before the first";
     storage_damaged_segments: IntGauge = "kuberaft_storage_damaged_segments", "Older log segments found to be corrupt";
@@ -103,6 +104,7 @@ metrics! {
     kv_bytes: IntGauge = "kuberaft_kv_bytes", "Bytes of keys and leases in memory, as counted against the quota";
     kv_quota_bytes: IntGauge = "kuberaft_kv_quota_bytes", "Quota for keys and leases in bytes; 0 until a leader has set it";
     kv_history_bytes: IntGauge = "kuberaft_kv_history_bytes", "Bytes of MVCC history in memory";
+    kv_history_cuts_total: IntCounterVec = "kuberaft_kv_history_cuts_total", "Compactions of history ahead of its retention, by cause: `quota`, `size` or `disk`", ["cause"];
     kv_compact_revision: IntGauge = "kuberaft_kv_compact_revision", "Oldest revision that can still be read; 0 before the first compaction";
     kv_leases: IntGauge = "kuberaft_kv_leases", "Active leases";
     kv_watchers: IntGauge = "kuberaft_kv_watchers", "Active client watches";

@@ -186,7 +186,7 @@ fn a_node_without_room_for_a_snapshot_refuses_it_runs_on_and_takes_it_when_there
     std::fs::create_dir_all(&data).unwrap();
     let filler = data.join("filler");
     let at = data.display();
-    let fill = format!("head -c 90M /dev/zero > '{}'", filler.display());
+    let fill = format!("head -c 96M /dev/zero > '{}'", filler.display());
     let node = &mut cluster.nodes[later];
     node.wrapper = on_small_disk(120, &at.to_string(), &fill);
     node.start();

@@ -39,7 +39,7 @@ fn memory_is_bounded(cluster: &Cluster, away: usize) {
 }
 
 /// What all files below a directory take on disk, in bytes.
-fn disk_bytes(directory: &Path) -> u64 {
+pub(super) fn disk_bytes(directory: &Path) -> u64 {
     use std::os::unix::fs::MetadataExt;
     // Files come and go meanwhile.
     let entries = fs::read_dir(directory).into_iter().flatten().flatten();
@@ -62,7 +62,7 @@ fn caught_up(cluster: &Cluster, node: usize) {
 }
 
 /// Waits until all nodes hold the same state.
-fn agree(cluster: &Cluster) -> StatusReport {
+pub(super) fn agree(cluster: &Cluster) -> StatusReport {
     until("all nodes hold the same state", || {
         let statuses: Vec<_> = cluster.nodes.iter().filter_map(Node::status).collect();
         let state = |status: &StatusReport| (status.revision, status.state_hash.clone());

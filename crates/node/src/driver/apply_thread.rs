@@ -10,12 +10,14 @@ use super::core_thread::CoreSender;
 use super::messages::{Callers, Completion};
 use super::shutdown::ReplicaFailure;
 use super::snapshots::SendSnapshot;
+use super::space_thread::SharedRoom;
 use super::stamps::Stamps;
 use super::unix_ms;
 use crate::kv::View;
 use crate::metrics::{Metrics, MutexMeter};
 use crate::raft::ApplyInput;
 use crate::replica::archive::StateStamp;
+use crate::replica::internal::HistoryCut;
 use crate::replica::turn::ApplyJob;
 use crate::replica::{Apply, ApplyError, ApplyOutput};
 use crate::supervision::Beat;
@@ -31,6 +33,7 @@ pub(super) struct ApplyQueues {
     /// Announces each new revision of the store, and each loaded snapshot.
     pub(super) revision: watch::Sender<Revision>,
     pub(super) stamps: Stamps,
+    pub(super) room: SharedRoom,
 }
 
 /// An idle node frees what a compaction has left, until a job comes. A busy node frees a little with each batch.
@@ -68,6 +71,44 @@ fn show(state: &View, metrics: &Metrics, is_full: &mut bool) {
     }
 }
 
+/// Gives the retention of history its clock, and reports when history is cut short.
+struct HistoryWatch<'a> {
+    metrics: &'a Metrics,
+    last_entry_at: Instant,
+    logged_at: Option<Instant>,
+}
+
+impl<'a> HistoryWatch<'a> {
+    /// A busy node cuts every few seconds.
+    const LOG_INTERVAL: Duration = Duration::from_mins(10);
+
+    fn new(metrics: &'a Metrics) -> Self {
+        // An alert on the increase of a counter misses its first count unless the series starts at zero.
+        for cause in HistoryCut::ALL {
+            metrics.kv_history_cuts_total.with_label_values(&[cause.name()]);
+        }
+        Self { metrics, last_entry_at: Instant::now(), logged_at: None }
+    }
+
+    fn before_batch(&mut self, apply: &mut Apply, now: Instant, has_entries: bool, room: &SharedRoom) {
+        if has_entries {
+            self.last_entry_at = now;
+        }
+        apply.observe(now - self.last_entry_at, room.rejects_growth());
+    }
+
+    fn after_batch(&mut self, apply: &mut Apply, now: Instant) {
+        for cause in apply.take_history_cuts().into_iter().map(HistoryCut::name) {
+            self.metrics.kv_history_cuts_total.with_label_values(&[cause]).inc();
+            if self.logged_at.is_none_or(|at| now - at >= Self::LOG_INTERVAL) {
+                self.logged_at = Some(now);
+                let revision = apply.store().compact_revision().0;
+                tracing::info!(cause, revision, "history was compacted before its retention had passed");
+            }
+        }
+    }
+}
+
 fn stamp(apply: &Apply) -> StateStamp {
     let store = apply.store();
     StateStamp {
@@ -88,12 +129,15 @@ pub(super) fn run(
 ) -> Result<(), ReplicaFailure> {
     let (mut is_full, mut access_index) = (false, apply.store().access_index());
     show(&apply.store(), metrics, &mut is_full);
-    let ApplyQueues { jobs, done, mut changes, revision, stamps } = queues;
+    let ApplyQueues { jobs, done, mut changes, revision, stamps, room } = queues;
     stamps.note(stamp(&apply));
     let waiting = metrics.queue_length.with_label_values(&["checkpoint"]);
     let meter = MutexMeter::new(metrics, "store");
+    let mut history = HistoryWatch::new(metrics);
     while let Ok(job) = next_job(&mut apply, &jobs) {
         let started = Instant::now();
+        let has_entries = job.inputs.iter().any(|input| matches!(input, ApplyInput::Entries(_)));
+        history.before_batch(&mut apply, started, has_entries, &room);
         let loads = job.inputs.iter().any(|input| matches!(input, ApplyInput::Install { .. }));
         // The disk and the size of a snapshot decide how long it loads. A restart would not help.
         if loads {
@@ -101,14 +145,17 @@ pub(super) fn run(
         } else {
             beat.works(started);
         }
-        let mut out = ApplyOutput::default();
+        let (mut out, is_tick) = (ApplyOutput::default(), job.inputs.is_empty());
         let held = (!loads).then(|| meter.hold(()));
         apply.handle(job.inputs, &mut out).map_err(ApplyError::into_cause::<ReplicaFailure>)?;
         drop(held);
         if loads {
             tracing::info!(keys = apply.store().len(), took = ?started.elapsed(), "loaded a snapshot");
         }
-        metrics.raft_apply_duration_seconds.observe(started.elapsed().as_secs_f64());
+        if !is_tick {
+            metrics.raft_apply_duration_seconds.observe(started.elapsed().as_secs_f64());
+        }
+        history.after_batch(&mut apply, started);
         show(&apply.store(), metrics, &mut is_full);
         stamps.note(stamp(&apply));
         for (reply, answer) in out.answer(job.writers) {

@@ -8,6 +8,7 @@ use crossbeam_channel::{Receiver, RecvTimeoutError, Sender, TrySendError, bounde
 use super::clock::now;
 use super::messages::Completion;
 use super::shutdown::ReplicaFailure;
+use super::space_thread::SharedRoom;
 use crate::metrics::{IntGauge, Metrics};
 use crate::raft::Event;
 use crate::replica::{Changes, Checkpointer};
@@ -154,7 +155,7 @@ pub(super) fn run<S: StateStore>(
     mut checkpointer: Checkpointer,
     state: &SharedState<S>,
     changes: &ChangesOut,
-    done: &Sender<Completion>,
+    (done, room): (&Sender<Completion>, &SharedRoom),
     every_round: impl Fn(),
     metrics: &Metrics,
 ) -> Result<(), ReplicaFailure> {
@@ -167,7 +168,7 @@ pub(super) fn run<S: StateStore>(
         let is_last = changes.wait(checkpointer.next_at()) && changes.len() == 0;
         let written = {
             let state = &mut *state.lock().unwrap_or_else(PoisonError::into_inner);
-            let started = std::time::Instant::now();
+            let (started, before) = (std::time::Instant::now(), state.checkpoint().applied);
             let written = if is_last {
                 checkpointer.write(state)?
             } else {
@@ -175,9 +176,13 @@ pub(super) fn run<S: StateStore>(
             };
             let index = state.checkpoint().applied.index;
             metrics.raft_snapshot_index.set(i64::try_from(index.0).unwrap_or(i64::MAX));
-            if written.is_some() {
+            // The tick of an idle node commits nothing.
+            if written.is_some_and(|position| position != before) {
                 metrics.etcd_disk_backend_commit_duration_seconds.observe(started.elapsed().as_secs_f64());
+            }
+            if written.is_some() {
                 size.set(state.size_bytes()?);
+                room.set_rewrite_bytes(state.rewrite_room_bytes(checkpointer.live_bytes()));
             }
             written
         };

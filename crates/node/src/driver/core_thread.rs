@@ -15,6 +15,7 @@ use crossbeam_channel::{Receiver, Select, SendError, Sender, TrySendError, bound
 use super::messages::{Callers, Completion, Deliveries, FromPeer, LogJob, Receipt, Request};
 use super::observe::Observer;
 use super::shutdown::ReplicaFailure;
+use super::space_thread::SharedRoom;
 use super::{ReplicaStatus, Send, clock};
 use crate::metrics::MutexMeter;
 use crate::raft::{self, HaltReason, PeerStatus, RoleName};
@@ -213,6 +214,7 @@ pub(super) struct CoreQueues {
     pub(super) requests: Receiver<Request<Callers>>,
     pub(super) log: SyncSender<LogJob>,
     pub(super) apply: SyncSender<ApplyJob<Callers>>,
+    pub(super) room: SharedRoom,
 }
 
 /// Takes what waits, in order of urgency, steps the core, and passes its output on.
@@ -300,6 +302,12 @@ impl CoreTurns {
     /// Runs one turn. If it was the last one, returns how the core has ended.
     fn turn(&mut self, offered: Offered) -> Option<Result<(), ReplicaFailure>> {
         let CoreQueues { done, messages, requests, .. } = &self.queues;
+        if let Some((room, is_tick_due)) = self.queues.room.take() {
+            self.dispatcher.set_room(clock::now(), room);
+            if is_tick_due {
+                self.dispatcher.tick();
+            }
+        }
         self.dispatcher.on_delivered(self.deliveries.count.swap(0, Ordering::Acquire));
         self.dispatcher.take(
             clock::now,
@@ -364,6 +372,9 @@ impl CoreTurns {
         let now = clock::now();
         let raft = self.dispatcher.core().raft().status(now);
         self.election_timeout = raft.election_timeout;
+        self.queues
+            .room
+            .set_rejects_growth(raft::internal::rejects_growth(self.dispatcher.core().raft(), now));
         let observations = self.dispatcher.take_observations();
         self.observer.observe(now, self.dispatcher.core(), &raft, observations);
         let CoreQueues { done, messages, requests, .. } = &self.queues;

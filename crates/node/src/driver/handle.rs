@@ -55,6 +55,7 @@ pub(super) struct ReplicaFeeds {
     pub(super) events: Events,
     pub(super) samples: Samples,
     pub(super) stamps: Stamps,
+    pub(super) room: super::space_thread::SharedRoom,
 }
 
 /// A replica's state as of its latest turn.
@@ -143,6 +144,10 @@ impl Handle {
     ) -> Self {
         let (requests, gathering) = (requests.queue().clone(), Arc::new(Gathering::new(requests, metrics)));
         Self { gathering, requests, store, revision, status, feeds }
+    }
+
+    pub(super) fn room(&self) -> &super::space_thread::SharedRoom {
+        &self.feeds.room
     }
 
     /// Replicates an encoded command and returns what applying it answered.

@@ -12,6 +12,7 @@ use super::checkpoint::SizeGauge;
 use super::core_thread::CoreSender;
 use super::messages::{Completion, LogJob, SegmentJob};
 use super::shutdown::ReplicaFailure;
+use super::space_thread::SharedRoom;
 use crate::metrics::{IntGauge, Metrics};
 use crate::raft::Event;
 use crate::replica::{LogOutput, ReplicaLog};
@@ -21,7 +22,7 @@ use crate::supervision::Beat;
 
 /// Runs until the core drops the queue, or until the disk fails.
 pub(super) fn run<F: Files, S: StateStore>(
-    (mut log, reserve_bytes): (ReplicaLog<F, S>, u64),
+    (mut log, reserve_bytes, room): (ReplicaLog<F, S>, u64, SharedRoom),
     jobs: &Receiver<LogJob>,
     done: &CoreSender<Completion>,
     segments: &Sender<SegmentJob<F>>,
@@ -34,6 +35,7 @@ pub(super) fn run<F: Files, S: StateStore>(
     hand_out(&mut log, segments, &waiting);
     let mut size_bytes = SizeGauge::new(&metrics.storage_bytes);
     size_bytes.set(log.wal().size_bytes());
+    let mut surplus = None;
     while let Ok(first) = jobs.recv() {
         let (mut inputs, mut reads, mut count) = (Vec::new(), Vec::new(), 0);
         for job in once(first).chain(jobs.try_iter()) {
@@ -46,7 +48,9 @@ pub(super) fn run<F: Files, S: StateStore>(
         }
         // What is retained goes well before the node would have to refuse writes. Zero means that it is not known.
         let free_bytes = metrics.storage_free_bytes.get().unsigned_abs();
-        log.set_short_of_space((1..reserve_bytes.saturating_mul(2)).contains(&free_bytes));
+        let wanted_bytes =
+            reserve_bytes.saturating_mul(2).saturating_add(metrics.storage_held_bytes.get().unsigned_abs());
+        log.set_short_of_space((1..wanted_bytes).contains(&free_bytes));
         let started = Instant::now();
         let mut out = LogOutput::default();
         // A disk that does not answer is found out by the core, and no restart helps against it.
@@ -69,6 +73,10 @@ pub(super) fn run<F: Files, S: StateStore>(
                 Ok(page) => drop(read.reply.send(Ok(page))),
                 Err(error) => tracing::warn!(%error, "cannot read log entries for display"),
             }
+        }
+        let found = log.surplus();
+        if surplus.replace(found) != Some(found) {
+            room.change(|room| (room.surplus_through, room.closed_through) = found);
         }
         let mut events = out.events;
         for (to, message) in out.sends {

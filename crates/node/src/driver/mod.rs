@@ -34,15 +34,17 @@ mod scrub_thread;
 mod segments_thread;
 mod shutdown;
 mod snapshots;
+mod space_thread;
 mod stamps;
 
 use std::sync::mpsc::sync_channel;
-use std::sync::{Arc, Mutex, RwLock};
+use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::Duration;
 
-use crossbeam_channel::bounded;
+use crossbeam_channel::{Sender, bounded};
 use tokio::sync::watch;
 
+use self::shutdown::Threads;
 use crate::metrics::Metrics;
 use crate::raft::Message;
 use crate::replica::snapshot::{Receiving, Shelf};
@@ -52,6 +54,7 @@ use crate::storage::StateStore;
 use crate::storage::files::{Files, OsFiles};
 use crate::storage::space::Space;
 use crate::storage::state::SledState;
+use crate::storage::state::internal::value_file_bytes;
 use crate::storage::wal::Options;
 use crate::time_slice;
 use crate::types::{ClusterId, NodeId};
@@ -61,6 +64,7 @@ use core_thread::{CoreQueues, CoreTurns, SharedCore};
 use handle::ReplicaFeeds;
 use samples::Samples;
 use snapshots::SnapshotInbox;
+use space_thread::FreeSpaceWatch;
 
 pub use clock::now;
 #[cfg(any(test, feature = "fuzzing"))]
@@ -75,9 +79,9 @@ pub use handle::{
     Sample, SampleStream, Save, StoreGuard, StoreSummary, WriteOutcome, WriteSource, unix_ms,
 };
 pub use inbox::Inbox;
-pub use segments_thread::FreeBytes;
 pub use shutdown::{ReplicaFailure, RunningReplica};
 pub use snapshots::SendSnapshot;
+pub use space_thread::FreeBytes;
 
 /// Batches of changes that may wait for the checkpoint.
 const CHECKPOINT_QUEUE: usize = 1024;
@@ -192,6 +196,26 @@ pub fn start<F: Files, S: StateStore>(
     start_with(replica, (settings, LaneLimits::default()), connect)
 }
 
+/// Starts the thread that watches free space; it ends once what is returned is dropped.
+fn watch_space(
+    threads: &mut Threads,
+    watch: FreeSpaceWatch,
+    (state, apply): (&Mutex<impl StateStore>, &Apply),
+    reserve_bytes: u64,
+    done: Sender<messages::Completion>,
+) -> std::io::Result<Sender<()>> {
+    let mut state = state.lock().unwrap_or_else(PoisonError::into_inner);
+    state.set_disk_limits(reserve_bytes, value_file_bytes(reserve_bytes));
+    // Before the first look, which decides whether that room is held.
+    watch.room.set_rewrite_bytes(state.rewrite_room_bytes(apply.store().size_bytes()));
+    let (lives, stop) = bounded(0);
+    threads.spawn("space", move |_| {
+        watch.run(&stop, &done);
+        Ok(())
+    })?;
+    Ok(lives)
+}
+
 fn start_with<F: Files, S: StateStore>(
     replica: Replica<F, S>,
     (settings, lanes): (&DriverSettings, LaneLimits),
@@ -213,7 +237,7 @@ fn start_with<F: Files, S: StateStore>(
     let (begin, ids) = (clock::now(), (cluster_id, node_id));
     let status = core_thread::status(ids, core.applied(), core.raft().status(begin), Arc::default(), begin);
     let status = Arc::new(RwLock::new(status));
-    let mut threads = shutdown::Threads::default();
+    let mut threads = Threads::default();
     let snapshots = Arc::new(SnapshotInbox {
         receiving: Mutex::new(Receiving::new(shelf.clone(), settings.disk_reserve_bytes)),
         state: Arc::clone(&state),
@@ -227,43 +251,42 @@ fn start_with<F: Files, S: StateStore>(
     let inbox = Inbox::new(shared.sender(messages_in), waiting, done_in.clone(), snapshots.clone());
     let (revision, revisions) = watch::channel(apply.checkpoint().revision);
     let feeds = ReplicaFeeds { events: events.clone(), samples: samples.clone(), ..ReplicaFeeds::default() };
-    let (stamps, reserve_bytes) = (feeds.stamps.clone(), settings.disk_reserve_bytes);
+    let (stamps, room, reserve_bytes) =
+        (feeds.stamps.clone(), feeds.room.clone(), settings.disk_reserve_bytes);
     let to_core = shared.sender(requests_in.clone());
     let handle = Handle::new(to_core, store, revisions, Arc::clone(&status), feeds, &metrics);
     let Outlets { send, send_snapshot, on_configuration } = connect(&handle, &inbox);
     let (send, send_snapshot) = (samples.of_messages(send), samples.of_snapshots(send_snapshot));
     let interval = settings.log_scrub_interval;
     let scrub_lives = scrub_thread::start(&mut threads, log.wal().scrub(), &state, interval, &metrics)?;
+    let watch = FreeSpaceWatch::new(reserve_bytes, free_bytes, room.clone(), &metrics);
+    let space_lives = watch_space(&mut threads, watch, (&state, &apply), reserve_bytes, done_in.clone())?;
     threads.spawn("checkpoint", {
         let checkpointer = Checkpointer::new(now(), settings.checkpoint_interval, apply.view_wanted());
-        let (done, metrics) = (done_in.clone(), metrics.clone());
+        let (done, metrics, room) = (done_in.clone(), metrics.clone(), room.clone());
         let every_round = move || snapshots.expire();
         // All of its work is the disk's.
-        move |_| checkpoint::run(checkpointer, &state, &changes, &done, every_round, &metrics)
+        move |_| checkpoint::run(checkpointer, &state, &changes, (&done, &room), every_round, &metrics)
     })?;
-    threads.spawn("segments", {
-        let (space, gauge) = (Space::new(settings.disk_reserve_bytes), metrics.storage_free_bytes.clone());
-        let waiting = metrics.queue_length.with_label_values(&["segments"]);
-        let watch = segments_thread::FreeSpaceWatch { space, free_bytes, gauge, waiting, is_blind: false };
-        let done = done_in.clone();
-        // As of the checkpoint.
-        move |_| segments_thread::run(&segments, watch, &done)
-    })?;
+    let waiting = metrics.queue_length.with_label_values(&["segments"]);
+    threads.spawn("segments", move |_| segments_thread::run(&segments, &waiting))?;
     threads.spawn("apply", {
         let (metrics, done) = (metrics.clone(), shared.sender(done_in.clone()));
-        let queues = ApplyQueues { jobs: apply_jobs, done, changes: changes_in, revision, stamps };
+        let queues =
+            ApplyQueues { jobs: apply_jobs, done, changes: changes_in, revision, stamps, room: room.clone() };
         move |beat| apply_thread::run(apply, queues, &send_snapshot, &metrics, beat)
     })?;
     threads.spawn("log", {
         let (send, metrics, done) = (Arc::clone(&send), metrics.clone(), shared.sender(done_in));
+        let room = room.clone();
         move |beat| {
             time_slice::shorten();
-            let _ends_scrub = scrub_lives;
-            log_thread::run((log, reserve_bytes), &log_jobs, &done, &segments_in, &send, &metrics, beat)
+            let _ends_others = (scrub_lives, space_lives);
+            log_thread::run((log, reserve_bytes, room), &log_jobs, &done, &segments_in, &send, &metrics, beat)
         }
     })?;
     threads.spawn("core", {
-        let queues = CoreQueues { done, messages, requests, log: log_jobs_in, apply: apply_jobs_in };
+        let queues = CoreQueues { done, messages, requests, log: log_jobs_in, apply: apply_jobs_in, room };
         let observer = observe::Observer::new(node_id, metrics.clone(), on_configuration, events);
         let drop_snapshot = snapshots::dropper(shelf);
         move |beat| {

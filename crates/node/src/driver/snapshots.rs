@@ -7,8 +7,8 @@ use crossbeam_channel::Sender;
 use super::ReplicaStatus;
 use super::clock::now;
 use super::messages::Completion;
-use super::segments_thread::FreeBytes;
 use super::shutdown::{ReplicaFailure, Reporter};
+use super::space_thread::FreeBytes;
 use crate::metrics::Metrics;
 use crate::replica::snapshot::{Chunk, Cut, Header, Receive, Receiving, Shelf, SnapshotRefused};
 use crate::storage::StateStore;
@@ -68,7 +68,11 @@ impl<S: StateStore> Receive for SnapshotInbox<S> {
         let term = self.status.read().unwrap_or_else(PoisonError::into_inner).term;
         let free_bytes = self.free_bytes();
         let stage = || self.state.lock().unwrap_or_else(PoisonError::into_inner).stage();
-        let offered = self.receiving().offer(now(), term, free_bytes, from, header, stage);
+        let replaced_bytes =
+            self.state.lock().unwrap_or_else(PoisonError::into_inner).size_bytes().unwrap_or(0);
+        let mut receiving = self.receiving();
+        receiving.replaces(replaced_bytes);
+        let offered = receiving.offer(now(), term, free_bytes, from, header, stage);
         offered.map_err(|refused| self.refused(refused))
     }
 

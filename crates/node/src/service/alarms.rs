@@ -50,8 +50,8 @@ impl Service {
             Alarm { name: NO_SPACE, member: None, detail }
         });
         let disk = replica.status().is_space_low.then(|| {
-            let detail = "free disk space is below --disk-reserve: this member rejects writes. Enlarge the disk, or \
-                 delete other files";
+            let detail = "free disk space is below --disk-reserve: this member takes only deletes and \
+                 compactions. Delete keys and compact, enlarge the disk, or delete other files";
             Alarm { name: NO_SPACE, member: Some(self.node.name.clone()), detail: detail.into() }
         });
         quota.into_iter().chain(disk).collect()

@@ -151,8 +151,8 @@ impl From<Refusal> for ServiceError {
             RefusalReason::Overloaded => (ErrorCode::Overloaded, "too many requests are already queued"),
             RefusalReason::SpaceLow => (
                 ErrorCode::NoSpace,
-                "the leader's disk is nearly full: enlarge it, or delete other files. Writes are rejected \
-                 until then",
+                "the disk of the leader, or of its followers, is nearly full: only deletes and compactions are \
+                 accepted. Delete keys and compact, or enlarge the disks",
             ),
             RefusalReason::ClusterVersion => (
                 ErrorCode::ClusterVersion,

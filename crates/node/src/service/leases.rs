@@ -265,7 +265,9 @@ async fn count(replica: Handle, timer: Arc<Mutex<LeaseTimer>>, was_overloaded: A
                 // While a snapshot loads, the timer pauses. That can only make a lease end later.
                 let Some(view) = replica.store().map(|store| store.view()) else { break };
                 let mut timer = timer.lock().unwrap_or_else(PoisonError::into_inner);
-                let refuses = was_overloaded.swap(false, Ordering::Relaxed) || status.is_space_low;
+                let refuses = was_overloaded.swap(false, Ordering::Relaxed)
+                    || status.is_space_low
+                    || replica.rejects_growth();
                 let (commit_index, last_index) = (status.commit_index, status.last_log_index);
                 timer.observe(now, LogProgress { commit_index, last_index, refuses });
                 (timer.count(now, leader, &view), timer.is_behind())

@@ -2,12 +2,14 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
-use super::retention::{Retention, RetentionSettings};
+use super::retention::{HistoryCut, Retention, RetentionSettings};
 use super::shared_store::StoreWriter;
 use super::snapshot::{Cut, PendingLoads};
 use super::turn::Completion;
 use super::{Changes, SharedStore, StoreGuard};
+use crate::kv::internal::{holds_previous, release_previous};
 use crate::kv::{self, Action, BriefWork, Command, CommandError, Record, Submission, TxnResult, Work};
 use crate::raft::{ApplyInput, Committed, Configuration, Event, Payload, Snapshot};
 use crate::storage::{Checkpoint, StorageError};
@@ -114,6 +116,7 @@ impl Apply {
     /// `loads`.
     #[must_use]
     pub fn new(store: SharedStore, loads: PendingLoads, covered: &Checkpoint) -> Self {
+        store.change(|store| release_previous(store, covered.configuration.feature_level));
         Self {
             store,
             loads,
@@ -128,6 +131,18 @@ impl Apply {
     /// Sets how much the state may hold while this node leads.
     pub fn retain(&mut self, settings: RetentionSettings) {
         self.retention.settings = settings;
+    }
+
+    /// Tells the next batch how long ago the last entry was applied, and whether writes are rejected for lack of disk space.
+    #[doc(hidden)]
+    pub fn observe(&mut self, idle: Duration, is_disk_low: bool) {
+        self.retention.observe(idle, is_disk_low);
+    }
+
+    /// Returns what has cut history short since the last call.
+    #[doc(hidden)]
+    pub fn take_history_cuts(&mut self) -> Vec<HistoryCut> {
+        self.retention.take_cuts()
     }
 
     /// Last applied index.
@@ -267,6 +282,15 @@ impl Apply {
         Ok(())
     }
 
+    fn release_previous(&self, store: &mut StoreWriter<'_>) {
+        let level = self.configuration.1.feature_level;
+        if holds_previous(store, level) {
+            // One revision may have changed millions of keys.
+            store.release_readers();
+        }
+        release_previous(store, level);
+    }
+
     /// The state's position in the log.
     fn snapshot(&self) -> Snapshot {
         let (configuration_index, configuration) = self.configuration.clone();
@@ -321,7 +345,11 @@ impl Apply {
                         .compaction_observer()
                         .filter(|_| compacts)
                         .map(|observe| (observe, store.view()));
+                    let compacted = store.compact_revision();
                     let answer = store.submit(level, entry.index, entry.time, submission, &mut out.changes);
+                    if store.compact_revision() > compacted {
+                        self.retention.note_compaction(store.compact_revision(), compacts);
+                    }
                     if let Some((observe, before)) = observed
                         && before.compact_revision() < store.compact_revision()
                     {
@@ -334,6 +362,7 @@ impl Apply {
                 out.answers.push((id, answer));
             }
         }
+        self.release_previous(store);
         if sets_mark {
             out.marks.push((self.applied.index, store.digest()));
         }

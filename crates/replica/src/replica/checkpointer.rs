@@ -1,5 +1,5 @@
 //! Checkpoints: what was applied goes to the state store, behind the log, so that a start need not replay all of it. When
-//! most of what is stored is history, the live state is written again, in pieces between checkpoints.
+//! much of what is stored is dead, the store reclaims it, in pieces between checkpoints. This module calls all of that a rewrite.
 //!
 //! [`Checkpointer::work`] does one thing at a time, so that the state store is free in between for a snapshot to be
 //! installed.
@@ -11,6 +11,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use crate::kv::{Record, View};
+use crate::storage::state::internal::DiskPressure;
 use crate::storage::{Checkpoint, StateStore, StorageError};
 use crate::types::{Instant, LeaseId, LogPosition};
 
@@ -27,6 +28,8 @@ const PIECE_BYTES: u64 = 4 * BYTES_PER_PIECE as u64;
 /// Between two pieces, at most. A rewrite is not urgent, and every write waits for the disk that it uses: a node that
 /// wrote its pieces without a pause made the p99 of writes ten times as long.
 const PIECE_EVERY: Duration = Duration::from_millis(50);
+/// The same while no write would be delayed, or while writes are about to be rejected for lack of the space.
+const PIECE_EVERY_MIN: Duration = Duration::from_millis(1);
 
 /// What one batch changed, and what a checkpoint after it covers.
 pub struct Changes {
@@ -197,8 +200,12 @@ impl Checkpointer {
                 tracing::warn!("the disk is too full for a checkpoint; its entries stay in the log");
             }
         }
-        let Some(checkpoint) = self.checkpoint.take_if(|_| has_room) else { return Ok(None) };
-        let at = checkpoint.applied;
+        let Some(checkpoint) = self.checkpoint.take_if(|_| has_room) else {
+            // The store decides whether the view is of any use without its checkpoint.
+            let at = self.checkpoint.as_ref().map(|checkpoint| checkpoint.applied);
+            return at.zip(view).map_or(Ok(()), |(at, view)| self.begin(state, at, &view)).map(|()| None);
+        };
+        let (at, is_idle) = (checkpoint.applied, self.records.is_empty());
         // An installed snapshot covers late changes. Apply has yet to load it, so nothing may be added to it.
         if at.index > state.checkpoint().applied.index {
             state.write(&self.records)?;
@@ -208,14 +215,33 @@ impl Checkpointer {
         state.commit(checkpoint)?;
         let more = std::mem::take(&mut self.bytes) / BYTES_PER_PIECE;
         self.pieces_owed = u32::try_from(more).unwrap_or(u32::MAX).saturating_add(1);
-        self.piece_every = PIECE_EVERY.min(self.interval / self.pieces_owed);
+        let hurries =
+            (self.is_rewriting || view.is_some()) && (is_idle || state.pressure() != DiskPressure::None);
+        self.piece_every =
+            if hurries { PIECE_EVERY_MIN } else { PIECE_EVERY.min(self.interval / self.pieces_owed) };
         if let Some(view) = view {
-            state.begin_rewrite(at, Box::new(view.records()))?;
-            self.is_rewriting = true;
+            self.begin(state, at, &view)?;
         } else if !self.is_rewriting && state.needs_rewrite(self.live_bytes)? {
             self.view_wanted.store(true, Ordering::Relaxed);
         }
         Ok(Some(state.checkpoint().applied))
+    }
+
+    fn begin(
+        &mut self,
+        state: &mut impl StateStore,
+        at: LogPosition,
+        view: &View,
+    ) -> Result<(), StorageError> {
+        self.is_rewriting = true;
+        state.begin_reclaim(at, view)
+    }
+
+    /// Returns what the state's records took, as of the latest changes.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn live_bytes(&self) -> u64 {
+        self.live_bytes
     }
 }
 

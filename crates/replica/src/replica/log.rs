@@ -10,6 +10,9 @@ use crate::storage::wal::{FlushStats, Wal};
 use crate::storage::{Checkpoint, StateStore, StorageError};
 use crate::types::{IoId, LogIndex, NodeId, StagedId};
 
+/// Bytes of closed segments that are kept for followers that return, unless a setting says otherwise.
+pub const TRAILING_BYTES: u64 = 64 << 20;
+
 /// The write-ahead log's part. It shares the state store with the part that writes checkpoints.
 pub struct ReplicaLog<F: Files, S: StateStore> {
     wal: Wal<F>,
@@ -17,6 +20,8 @@ pub struct ReplicaLog<F: Files, S: StateStore> {
     shelf: Shelf<S::Staging>,
     /// Bytes of closed segments that are kept although the core does not need them.
     retained_bytes: u64,
+    /// Those beyond which the core keeps entries only for followers that are in touch.
+    trailing_bytes: u64,
     is_short_of_space: bool,
     /// The core needs no entry up to here, but some of them are retained.
     unneeded: Option<LogIndex>,
@@ -64,12 +69,34 @@ impl<F: Files, S: StateStore> ReplicaLog<F, S> {
     /// The part that writes to `wal`, and makes what is on `shelf` the state.
     #[must_use]
     pub fn new(wal: Wal<F>, state: Arc<Mutex<S>>, shelf: Shelf<S::Staging>) -> Self {
-        Self { wal, state, shelf, retained_bytes: 0, is_short_of_space: false, unneeded: None }
+        Self {
+            wal,
+            state,
+            shelf,
+            retained_bytes: 0,
+            trailing_bytes: TRAILING_BYTES,
+            is_short_of_space: false,
+            unneeded: None,
+        }
     }
 
     /// Keeps at least this many bytes of the log, so that an archiver can catch up after an interruption.
     pub fn retain(&mut self, bytes: u64) {
         self.retained_bytes = bytes;
+    }
+
+    /// Sets how many bytes of closed segments the trailing log may take.
+    #[doc(hidden)]
+    pub fn trail(&mut self, bytes: u64) {
+        self.trailing_bytes = bytes;
+    }
+
+    /// Returns the last entry that lies beyond those bytes, and the last one in a closed segment.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn surplus(&self) -> (LogIndex, LogIndex) {
+        let closed = self.wal.before_active();
+        (if self.trailing_bytes == 0 { closed } else { self.wal.before_newest(self.trailing_bytes) }, closed)
     }
 
     /// While space is short, nothing is retained.

@@ -14,6 +14,7 @@ mod lanes;
 mod log;
 pub mod recovery;
 mod retention;
+mod room;
 mod routing;
 mod shared_store;
 pub mod snapshot;
@@ -27,3 +28,11 @@ pub use log::{LogOutput, LogPage, ReplicaLog};
 pub use retention::RetentionSettings;
 pub use shared_store::{SharedStore, StoreGuard, StoreSummary};
 pub use turn::{Core, CoreOutput};
+
+/// What other crates of the workspace need of a replica. It is not part of the API.
+#[doc(hidden)]
+pub mod internal {
+    pub use super::log::TRAILING_BYTES;
+    pub use super::retention::HistoryCut;
+    pub use super::room::{RoomGauge, RoomReading, frees_space, volume_bytes};
+}

@@ -1,6 +1,7 @@
 //! How much the state may hold: the leader proposes the quota, and to forget history that is too old or too large.
 
 use std::collections::VecDeque;
+use std::time::Duration;
 
 use crate::kv::{Action, View};
 use crate::types::{LogTime, Revision, Term};
@@ -9,6 +10,35 @@ use crate::types::{LogTime, Revision, Term};
 const PROPOSAL_MICROS: u64 = 1_000_000;
 /// History is forgotten in steps: of what is kept, one part in so many at a time.
 const STEPS: u64 = 10;
+
+/// Less history than this would not help a disk that is low.
+const LOW_DISK_HISTORY_BYTES: u64 = 1 << 20;
+
+/// Why history was compacted before its retention had passed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum HistoryCut {
+    /// It took more than the keys leave of the quota.
+    Quota,
+    /// It exceeded [`RetentionSettings::bytes`].
+    Size,
+    /// Writes were rejected for lack of disk space.
+    Disk,
+}
+
+impl HistoryCut {
+    /// All causes.
+    pub const ALL: [Self; 3] = [Self::Quota, Self::Size, Self::Disk];
+
+    /// Returns the value of the metric's label.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Quota => "quota",
+            Self::Size => "size",
+            Self::Disk => "disk",
+        }
+    }
+}
 
 /// How much the state may hold while a node leads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,6 +59,13 @@ impl Default for RetentionSettings {
     }
 }
 
+impl RetentionSettings {
+    /// Whether this is an age or a number of revisions without a bound in bytes. Only the quota cuts that short.
+    fn is_promised(&self) -> bool {
+        self.bytes == u64::MAX && (self.micros, self.revisions) != (u64::MAX, u64::MAX)
+    }
+}
+
 /// Follows the store's revision, on each replica, so that any can continue as the leader.
 #[derive(Debug, Default)]
 pub(super) struct Retention {
@@ -38,16 +75,51 @@ pub(super) struct Retention {
     /// The latest proposal, in this term.
     proposed_at: Option<LogTime>,
     term: Term,
+    /// The log's clock only moves with entries, but an idle store must compact, too. This one also counts the time since the last.
+    now: LogTime,
+    idle_micros: u64,
+    /// By how much it is ahead of the log's clock, which does not count what was idle before an election.
+    ahead_micros: u64,
+    /// Writes are rejected for lack of disk space.
+    is_disk_low: bool,
+    /// The revision when that was first seen, or last acted on, and when. Watchers have time to receive it.
+    low_disk_mark: Option<(LogTime, Revision)>,
+    /// The compaction that was last proposed ahead of the retention.
+    early: Option<(Revision, HistoryCut)>,
+    /// What has cut history short since the last [`Retention::take_cuts`].
+    cuts: Vec<HistoryCut>,
 }
 
 impl Retention {
+    /// Takes the time since the last entry was applied, and whether the disks have room.
+    pub(super) fn observe(&mut self, idle: Duration, is_disk_low: bool) {
+        self.idle_micros = u64::try_from(idle.as_micros()).unwrap_or(u64::MAX);
+        self.is_disk_low = is_disk_low;
+    }
+
+    /// An entry has compacted to `revision`. Unless it `was_asked` to, the quota has.
+    pub(super) fn note_compaction(&mut self, revision: Revision, was_asked: bool) {
+        let proposed = self.early.filter(|(proposed, _)| *proposed == revision).map(|(_, cause)| cause);
+        let cause = if was_asked { proposed } else { Some(HistoryCut::Quota) };
+        // A replay has nobody to take them.
+        self.cuts.extend(cause.filter(|cause| !self.cuts.contains(cause)));
+    }
+
+    pub(super) fn take_cuts(&mut self) -> Vec<HistoryCut> {
+        std::mem::take(&mut self.cuts)
+    }
+
     /// What to propose now, if this node leads. To be called after each batch, with the last entry's term and time.
-    pub(super) fn due(&mut self, term: Term, now: LogTime, state: &View) -> Option<Action> {
-        self.mark(now, state);
+    pub(super) fn due(&mut self, term: Term, time: LogTime, state: &View) -> Option<Action> {
         if term != self.term {
             // Another leader may have proposed what this one has not.
             (self.term, self.proposed_at) = (term, None);
+            self.ahead_micros = self.now.0.saturating_sub(time.0);
         }
+        let now =
+            self.now.max(LogTime(time.0.saturating_add(self.ahead_micros).saturating_add(self.idle_micros)));
+        self.now = now;
+        self.mark(now, state);
         if self.proposed_at.is_some_and(|at| now.0.saturating_sub(at.0) < PROPOSAL_MICROS) {
             return None;
         }
@@ -69,18 +141,39 @@ impl Retention {
     }
 
     /// The revision to compact to, if there is too much history.
-    fn forgettable(&self, now: LogTime, state: &View) -> Option<Revision> {
+    fn forgettable(&mut self, now: LogTime, state: &View) -> Option<Revision> {
         let RetentionSettings { micros, revisions, bytes, .. } = self.settings;
         let compacted = state.compact_revision();
         let is_old = |(time, _): &&(LogTime, Revision)| now.0.saturating_sub(time.0) >= micros;
         let old = self.marks.iter().take_while(is_old).last().map(|(_, revision)| *revision);
         let surplus = Revision(state.revision().0.saturating_sub(revisions));
         let is_due = surplus.0 > compacted.0.saturating_add(revisions / STEPS);
-        let middle = Revision(compacted.0.midpoint(state.revision().0));
+        let expired = old.max(is_due.then_some(surplus));
+
+        // The last step reaches the newest revision, which may be a range delete that holds all of the history.
+        let middle =
+            Revision(compacted.0.midpoint(state.revision().0)).max(compacted.next()).min(state.revision());
         let rest_bytes = state.size_bytes() - state.history_bytes();
         let is_large = state.history_bytes() > bytes.max(rest_bytes / 3);
-        let revision = old.max(is_due.then_some(surplus)).max(is_large.then_some(middle))?;
-        (revision > compacted).then_some(revision)
+        let early = self.for_low_disk(now, state).map(|revision| (revision, HistoryCut::Disk));
+        let early = early.or(is_large.then_some((middle, HistoryCut::Size)));
+        let early = early.filter(|(revision, _)| Some(*revision) > expired.max(Some(compacted)));
+        self.early = early.or(self.early);
+        early.map(|(revision, _)| revision).or(expired).filter(|revision| *revision > compacted)
+    }
+
+    /// The revision to compact to, if history takes disk space that writes lack. Deleted keys are history, too.
+    fn for_low_disk(&mut self, now: LogTime, state: &View) -> Option<Revision> {
+        let helps =
+            state.history_bytes() > LOW_DISK_HISTORY_BYTES && state.revision() > state.compact_revision();
+        if !self.is_disk_low || self.settings.is_promised() || !helps {
+            self.low_disk_mark = None;
+            return None;
+        }
+        self.low_disk_mark.get_or_insert((now, state.revision()));
+        let has_waited =
+            |(since, _): &mut (LogTime, Revision)| now.0.saturating_sub(since.0) >= PROPOSAL_MICROS;
+        self.low_disk_mark.take_if(has_waited).map(|(_, revision)| revision)
     }
 }
 
@@ -127,6 +220,59 @@ mod tests {
             retention.settings.bytes = 0;
             write(&mut store, &mut retention, 0, replaced_bytes);
             assert_eq!(write(&mut store, &mut retention, 1, 10_000), due);
+        }
+    }
+
+    /// Lets the store be idle for so many seconds, and returns why its history was cut short meanwhile.
+    fn idle(
+        store: &mut Store,
+        retention: &mut Retention,
+        seconds: u64,
+        is_disk_low: bool,
+    ) -> Vec<HistoryCut> {
+        let time = retention.now;
+        for second in 1..=seconds {
+            retention.observe(Duration::from_secs(second), is_disk_low);
+            if let Some(due) = retention.due(Term(1), time, &store.view()) {
+                store.apply(LogIndex(1), time, due.into(), &mut Vec::new()).unwrap();
+                retention.note_compaction(store.compact_revision(), true);
+            }
+        }
+        retention.take_cuts()
+    }
+
+    fn overwritten(settings: RetentionSettings) -> (Store, Retention) {
+        let (mut store, mut retention) = (Store::default(), Retention { settings, ..Retention::default() });
+        for _ in 0..8 {
+            write(&mut store, &mut retention, 0, 1 << 20);
+        }
+        (store, retention)
+    }
+
+    #[test]
+    fn an_idle_store_compacts_by_age_and_by_size() {
+        let (mut store, mut retention) = overwritten(RetentionSettings::default());
+        assert_eq!(idle(&mut store, &mut retention, 700, false), []);
+        assert_eq!(store.compact_revision(), store.revision());
+
+        let (mut store, mut retention) = overwritten(RetentionSettings::default());
+        retention.settings.bytes = 2 << 20;
+        assert_eq!(idle(&mut store, &mut retention, 10, false), [HistoryCut::Size]);
+        assert!(store.history_bytes() <= 2 << 20);
+    }
+
+    #[test]
+    fn a_low_disk_cuts_history_short_unless_a_retention_was_set() {
+        let set = RetentionSettings { bytes: u64::MAX, ..RetentionSettings::default() };
+        let as_much_as_fits = RetentionSettings { micros: u64::MAX, ..set };
+        for (settings, cuts) in [
+            (RetentionSettings::default(), &[HistoryCut::Disk][..]),
+            (as_much_as_fits, &[HistoryCut::Disk]),
+            (set, &[]),
+        ] {
+            let (mut store, mut retention) = overwritten(settings);
+            assert_eq!(idle(&mut store, &mut retention, 10, true), cuts);
+            assert_eq!(store.compact_revision() == store.revision(), !cuts.is_empty());
         }
     }
 

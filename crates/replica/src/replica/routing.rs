@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 
 use super::admission;
+use crate::raft::internal::{DiskRoom, set_room};
 use crate::raft::{
     AdminRefusal, ApplyInput, Effect, Event, HaltReason, LogInput, Message, Observation, Raft, Refusal,
 };
@@ -87,6 +88,19 @@ impl Core {
         let event = admission::without_unappliable(event, self.raft.feature_level(), out);
         let mut effects = Vec::new();
         self.raft.step(now, event, &mut effects);
+        for effect in effects {
+            self.route(effect, out);
+        }
+    }
+
+    pub(super) fn set_room(&mut self, now: Instant, room: DiskRoom, out: &mut CoreOutput) {
+        let mut effects = Vec::new();
+        set_room(
+            &mut self.raft,
+            now,
+            DiskRoom { frees_space: super::room::frees_space, ..room },
+            &mut effects,
+        );
         for effect in effects {
             self.route(effect, out);
         }

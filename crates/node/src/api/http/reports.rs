@@ -33,6 +33,8 @@ struct StatusEvent {
     log_terms: Vec<TermStart>,
     /// At the leader: how it sees the others.
     peers: Vec<PeerReport>,
+    /// Its disk is below the reserve. The leader asks for this.
+    is_space_low: bool,
     /// What an archiver last reported to this node.
     #[serde(skip_serializing_if = "Option::is_none")]
     archive: Option<ArchiveState>,
@@ -93,10 +95,12 @@ pub(super) fn status_now(service: &Service) -> String {
         leader_silent_ms: None,
         log_terms: Vec::new(),
         peers: Vec::new(),
+        is_space_low: false,
         archive: service.archive_state(),
     };
     if let Ok(replica) = service.replica() {
         let status = replica.status();
+        event.is_space_low = status.is_space_low;
         event.election_timeout_ms = millis(status.election_timeout);
         event.leader_silent_ms = status.leader_silent_for().map(millis);
         let begin = |start: &_| {

@@ -13,6 +13,7 @@ use crate::raft::{
 };
 use crate::storage::files::{Files, OsFiles};
 use crate::storage::state::SledState;
+use crate::storage::state::internal::DiskPressure;
 use crate::storage::wal::{self, Wal};
 use crate::storage::{Checkpoint, Fit, StateStore, StorageError, check_fit};
 use crate::types::{FeatureLevel, Instant, LogIndex, LogPosition, NodeId};
@@ -121,6 +122,8 @@ pub fn recover<F: Files, S: StateStore>(
     let mut apply = Apply::new(store.clone(), shelf.loads(), state.checkpoint());
     let checkpoint = apply.applied();
     replay(&mut wal, &mut apply, found.commit_index, &mut state)?;
+    // Those were counted when they happened.
+    apply.take_history_cuts();
     let applied = apply.applied();
     let log = raft::RecoveredState {
         before: found.before,
@@ -205,6 +208,11 @@ fn replay<F: Files, S: StateStore>(
     state: &mut S,
 ) -> Result<(), RecoveryError> {
     while apply.applied() < through {
+        // On a full disk, the checkpoints of the replay may fit only in the space of dead records.
+        if state.pressure() == DiskPressure::Exhausted && state.needs_rewrite(apply.store().size_bytes())? {
+            state.begin_reclaim(apply.checkpoint().applied, &apply.view())?;
+            while state.continue_rewrite()? {}
+        }
         let entries = wal.read(apply.applied().next(), through, PIECE_BYTES)?;
         let committed = entries.into_iter().map(|entry| Committed { entry, proposal: None });
         let mut out = ApplyOutput::default();

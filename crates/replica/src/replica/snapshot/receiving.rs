@@ -12,6 +12,9 @@ use crate::types::{Instant, NodeId, Term};
 /// A snapshot of which nothing came for so long is discarded: nobody will continue it.
 const ABANDONED: Duration = Duration::from_mins(1);
 
+/// A state with this many bytes for each key is taken to consist of large values, which are stored only once.
+const LARGE_KEY_BYTES: u64 = 4 << 10;
+
 /// The snapshot that a node receives. Free space is passed in as bytes, `u64::MAX` if it is not known.
 pub struct Receiving<G> {
     shelf: Shelf<G>,
@@ -23,6 +26,10 @@ pub struct Receiving<G> {
     complete: Option<u64>,
     /// Want of room was logged, and no snapshot was begun since.
     is_short: bool,
+    /// What the present state takes on disk, and an installation frees.
+    replaced_bytes: u64,
+    /// A snapshot took more room than was expected, so only the worst case counts from now on.
+    has_misjudged: bool,
 }
 
 impl<G: Staging> Receiving<G> {
@@ -31,7 +38,23 @@ impl<G: Staging> Receiving<G> {
     #[must_use]
     pub fn new(shelf: Shelf<G>, reserve_bytes: u64) -> Self {
         let (incoming, touched, complete, is_short) = (None, Instant(0), None, false);
-        Self { shelf, reserve_bytes, incoming, touched, complete, is_short }
+        Self {
+            shelf,
+            reserve_bytes,
+            incoming,
+            touched,
+            complete,
+            is_short,
+            replaced_bytes: 0,
+            has_misjudged: false,
+        }
+    }
+
+    /// Sets what the present state takes on disk. A smaller snapshot may use most of the reserve: it is how a member with a full
+    /// disk learns of the deletes that have made room on the others.
+    #[doc(hidden)]
+    pub fn replaces(&mut self, bytes: u64) {
+        self.replaced_bytes = bytes;
     }
 
     /// Discards a snapshot that nobody continues. To be called now and then.
@@ -75,7 +98,7 @@ impl<G: Staging> Receiving<G> {
             return Err(SnapshotRefused::NotNow("another snapshot is waiting to be installed"));
         }
         self.incoming = None;
-        self.check_room(G::disk_bytes_max(header.bytes_max), free_bytes)?;
+        self.check_room(&header, G::disk_bytes_max(header.bytes_max), free_bytes)?;
         let staging = stage().map_err(|error| self.refused(error.into()))?;
         self.is_short = false;
         tracing::info!(%from, position = %header.snapshot.position, keys = header.keys, "receiving a snapshot");
@@ -103,7 +126,11 @@ impl<G: Staging> Receiving<G> {
         self.touched = now;
         match incoming.take(chunk) {
             Ok(true) => return self.finish(incoming).map(Some).map_err(|refused| self.refused(refused)),
-            Ok(false) => self.check_room(incoming.disk_bytes_left(), free_bytes)?,
+            Ok(false) => {
+                let checked = self.check_room(&incoming.header, incoming.disk_bytes_left(), free_bytes);
+                self.has_misjudged |= checked.is_err();
+                checked?;
+            }
             Err(again @ SnapshotRefused::NotNow(_)) => {
                 self.incoming = Some(incoming);
                 return Err(again);
@@ -123,8 +150,24 @@ impl<G: Staging> Receiving<G> {
         Ok(Event::SnapshotReceived { from, term, session, snapshot, staged })
     }
 
-    fn check_room(&mut self, needed_bytes: u64, free_bytes: u64) -> Result<(), SnapshotRefused> {
-        let checked = NoRoom::check(needed_bytes, self.reserve_bytes, free_bytes);
+    /// Checks that what is still to come of a snapshot fits. That takes `bytes_max` at most.
+    fn check_room(
+        &mut self,
+        header: &Header,
+        bytes_max: u64,
+        free_bytes: u64,
+    ) -> Result<(), SnapshotRefused> {
+        let whole_max = G::disk_bytes_max(header.bytes_max);
+        // The worst case is several times the usual one, and would shut a member out of a disk that has held the state before.
+        let has_large_values =
+            header.bytes_max / header.keys.max(1) >= LARGE_KEY_BYTES && !self.has_misjudged;
+        let likely =
+            G::disk_bytes_max(0).saturating_add(header.bytes_max).saturating_add(header.bytes_max / 8);
+        let whole = if has_large_values { likely.min(whole_max) } else { whole_max };
+        let needed = u128::from(bytes_max) * u128::from(whole) / u128::from(whole_max.max(1));
+        let reserve_bytes =
+            if whole < self.replaced_bytes { self.reserve_bytes / 8 } else { self.reserve_bytes };
+        let checked = NoRoom::check(u64::try_from(needed).unwrap_or(u64::MAX), reserve_bytes, free_bytes);
         checked.map_err(|no_room| self.refused(SnapshotRefused::NoRoom(no_room.to_string())))
     }
 

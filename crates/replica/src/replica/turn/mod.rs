@@ -7,6 +7,7 @@
 mod admitting;
 #[cfg(test)]
 mod tests;
+mod upkeep;
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::time::Duration;
@@ -225,6 +226,9 @@ pub struct Dispatcher<W: Waiters> {
     /// Peers to which a message was dropped since the last turn, and the forwarded writes in it.
     dropped: Vec<(NodeId, Vec<ProposalId>)>,
     stopping: Option<Instant>,
+    /// The log and apply are each owed a job, even an empty one.
+    is_log_tick_due: bool,
+    is_apply_tick_due: bool,
 }
 
 impl<W: Waiters> Dispatcher<W> {
@@ -253,6 +257,8 @@ impl<W: Waiters> Dispatcher<W> {
             apply_jobs: 0,
             dropped: Vec::new(),
             stopping: None,
+            is_log_tick_due: false,
+            is_apply_tick_due: false,
         }
     }
 
@@ -441,7 +447,8 @@ impl<W: Waiters> Dispatcher<W> {
 
     /// The next thing to do, the slowest first. What the queues of log and apply have no room for waits for another turn.
     pub fn next_task(&mut self) -> Option<Task<W>> {
-        if !self.out.log.is_empty() && self.log_jobs <= self.credits.log {
+        if (!self.out.log.is_empty() || self.is_log_tick_due) && self.log_jobs <= self.credits.log {
+            self.is_log_tick_due = false;
             self.log_jobs += 1;
             return Some(Task::Log(std::mem::take(&mut self.out.log)));
         }
@@ -454,8 +461,9 @@ impl<W: Waiters> Dispatcher<W> {
         if let Some((to, message)) = self.out.sends.pop_front() {
             return Some(Task::Send(to, message));
         }
-        let has_work = !self.out.apply.is_empty() || !self.cuts.is_empty();
+        let has_work = !self.out.apply.is_empty() || !self.cuts.is_empty() || self.is_apply_tick_due;
         if has_work && self.apply_jobs <= self.credits.apply {
+            self.is_apply_tick_due = false;
             self.apply_jobs += 1;
             return Some(Task::Apply(self.apply_job()));
         }

@@ -33,7 +33,8 @@ fn node() -> SnapshotReceiver {
     directory.join(ClusterId(7), None).unwrap();
     let state = directory.into_parts().unwrap().state;
     let shelf = Shelf::default();
-    let receiving = Receiving::new(shelf.clone(), RESERVE);
+    // It counts with the worst case, as it does for small values.
+    let receiving = Receiving { has_misjudged: true, ..Receiving::new(shelf.clone(), RESERVE) };
     SnapshotReceiver {
         receiving,
         state,
@@ -217,4 +218,28 @@ fn only_what_is_still_to_come_must_fit() {
         node.free_bytes = RESERVE + left - u64::from(!is_enough);
         assert_eq!(node.send(&cut, 7, 2, 3).is_ok(), is_enough);
     }
+}
+
+#[test]
+fn large_values_need_little_more_than_their_size_until_that_was_wrong_once() {
+    let mut node = node();
+    node.receiving.has_misjudged = false;
+    let cut = cut(5, 500);
+    node.free_bytes = RESERVE + SledStaging::disk_bytes_max(0) + cut.header(7).bytes_max * 9 / 8;
+    assert_eq!(node.offer(&cut, 7).unwrap(), Some(0));
+    let free_bytes = std::mem::replace(&mut node.free_bytes, RESERVE);
+    refused_for_room(node.send(&cut, 7, 0, u64::MAX));
+    node.free_bytes = free_bytes;
+    refused_for_room(node.offer(&cut, 7));
+}
+
+#[test]
+fn a_snapshot_that_is_smaller_than_the_state_may_use_the_reserve() {
+    let mut node = node();
+    let cut = cut(5, 500);
+    node.free_bytes = RESERVE / 2;
+    node.receiving.replaces(needed(&cut));
+    refused_for_room(node.offer(&cut, 7));
+    node.receiving.replaces(needed(&cut) + 1);
+    assert_eq!(node.offer(&cut, 7).unwrap(), Some(0));
 }

@@ -1,0 +1,91 @@
+//! The disks of a cluster: whether this node's volume fits its quota, and which followers of a leader have a low disk.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::StreamExt;
+use futures_util::future::join_all;
+use serde::Deserialize;
+use tokio::time::{Instant, sleep, timeout};
+
+use super::RunOptions;
+use crate::config::Config;
+use crate::driver::{PeerStatus, RoleName};
+use crate::replica::internal::volume_bytes;
+use crate::service::Service;
+use crate::types::{LogIndex, NodeId};
+
+/// A follower that takes no entry for this long is asked why. It must be well below two election timeouts, after which a follower
+/// with a low disk spends its reserve on what the leader cannot commit.
+const POLL_INTERVAL: Duration = Duration::from_millis(150);
+/// Between two questions to the same follower. Each one opens a connection.
+const QUESTION_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Warns if writes within the quota could fill the volume.
+pub(super) fn check_volume(config: &Config, options: &RunOptions, quota_bytes: u64) {
+    // If this fails, the watch over free space says so.
+    let Ok(volume) = rustix::fs::statvfs(&config.data_dir) else { return };
+    let size_bytes = volume.f_blocks.saturating_mul(volume.f_frsize);
+    let log_bytes = options.trailing_bytes.saturating_add(2 * u64::from(config.log_segment_bytes));
+    let needed_bytes = volume_bytes(quota_bytes, config.disk_reserve_bytes.saturating_add(log_bytes));
+    if size_bytes < needed_bytes {
+        tracing::warn!(
+            "the volume of {} has {} MiB, but a quota of {} MiB can need {} MiB: writes within the quota may be rejected for \
+             lack of disk space. Enlarge the volume, or lower the quota",
+            config.data_dir.display(),
+            size_bytes >> 20,
+            quota_bytes >> 20,
+            needed_bytes.div_ceil(1 << 20),
+        );
+    }
+}
+
+/// What is needed here of a member's report. One of an earlier release does not say.
+#[derive(Deserialize)]
+struct DiskReport {
+    #[serde(default)]
+    is_space_low: bool,
+}
+
+/// While this node leads, tells its core which followers have low disks. Runs until it is dropped.
+pub(super) async fn watch_followers(service: Arc<Service>) {
+    let mut low: BTreeSet<NodeId> = BTreeSet::new();
+    let mut matched: BTreeMap<NodeId, LogIndex> = BTreeMap::new();
+    let mut asked_at: BTreeMap<NodeId, Instant> = BTreeMap::new();
+    loop {
+        sleep(POLL_INTERVAL).await;
+        let Ok(replica) = service.replica() else { continue };
+        let status = replica.status();
+        let peers = if status.role == RoleName::Leader { &status.peers[..] } else { &[] };
+        let known = low.clone();
+        low.retain(|id| peers.iter().any(|peer| peer.id == *id));
+        asked_at.retain(|_, at| at.elapsed() < QUESTION_INTERVAL);
+
+        let is_stuck = |peer: &PeerStatus| {
+            peer.match_index < status.last_log_index && matched.get(&peer.id) == Some(&peer.match_index)
+        };
+        let due = peers.iter().filter(|peer| peer.active && (is_stuck(peer) || low.contains(&peer.id)));
+        let due: Vec<NodeId> = due.map(|peer| peer.id).filter(|id| !asked_at.contains_key(id)).collect();
+        matched = peers.iter().map(|peer| (peer.id, peer.match_index)).collect();
+
+        let answers = join_all(due.iter().map(|id| is_space_low(&service, *id))).await;
+        for (id, answer) in due.into_iter().zip(answers) {
+            asked_at.insert(id, Instant::now());
+            match answer {
+                Some(true) => low.insert(id),
+                Some(false) => low.remove(&id),
+                None => continue,
+            };
+        }
+        if low != known {
+            replica.set_low_peers(low.clone());
+        }
+    }
+}
+
+async fn is_space_low(service: &Service, member: NodeId) -> Option<bool> {
+    // A member's reports begin with its status.
+    let first = timeout(QUESTION_INTERVAL, service.reports_of(member).ok()?.next()).await.ok()??.ok()?;
+    serde_json::from_str::<DiskReport>(&first).ok().map(|report| report.is_space_low)
+}
