@@ -145,7 +145,7 @@ tls:
 persistence:
   # Use persistent volumes. If disabled, data is lost with the pod: for tests only
   enabled: true
-  # Size of each member's volume; changing it later requires a volume expansion (README)
+  # Size of each member's volume, at least 8 times the quota plus 1Gi; changing it later requires a volume expansion (README)
   size: 10Gi
   # Storage class; empty uses the cluster's default
   storageClassName: ""

@@ -64,6 +64,7 @@ tests:
       - { eval_time: 20m, alertname: KuberaftProposalsFailing }
       - { eval_time: 20m, alertname: KuberaftDiskFilling }
       - { eval_time: 20m, alertname: KuberaftNearQuota }
+      - { eval_time: 20m, alertname: KuberaftHistoryCutShort }
       - { eval_time: 20m, alertname: KuberaftClusterIdMismatch }
       - { eval_time: 20m, alertname: KuberaftMajorityOnOneNode }
       - { eval_time: 20m, alertname: KuberaftEvenVoters }
@@ -213,7 +214,7 @@ tests:
           - exp_labels: { severity: warning, namespace: NAMESPACE, release: RELEASE, persistentvolumeclaim: data-FULLNAME-0 }
             exp_annotations:
               summary: Volume NAMESPACE/data-FULLNAME-0 is full in less than six hours
-              description: Below its reserve a member takes no more entries; with a majority of members there, writes stop.
+              description: Below its reserve a member takes no new data; with a majority of members there, only deletes and compactions are accepted.
               runbook_url: RUNBOOKS/disk-filling.md
       - eval_time: 29m
         alertname: KuberaftNearQuota
@@ -438,8 +439,40 @@ tests:
           - exp_labels: { severity: critical, namespace: NAMESPACE, release: RELEASE, pod: kv-a }
             exp_annotations:
               summary: The disk of NAMESPACE/kv-a has 200MiB left
-              description: Below its reserve a member takes no more entries; with a majority of members there, writes stop.
+              description: Below its reserve a member takes no new data; with a majority of members there, only deletes and compactions are accepted.
               runbook_url: RUNBOOKS/disk-low.md
+
+  - name: a disk whose free space is mostly held for a rewrite
+    interval: 1m
+    input_series:
+      - { series: 'kuberaft_storage_free_bytes{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",pod="kv-a"}', values: '2147483648x10' }
+      - { series: 'kuberaft_storage_held_bytes{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",pod="kv-a"}', values: '1937768448x10' }
+    alert_rule_test:
+      - eval_time: 6m
+        alertname: KuberaftDiskLow
+        exp_alerts:
+          - exp_labels: { severity: critical, namespace: NAMESPACE, release: RELEASE, pod: kv-a }
+            exp_annotations:
+              summary: The disk of NAMESPACE/kv-a has 200MiB left
+              description: Below its reserve a member takes no new data; with a majority of members there, only deletes and compactions are accepted.
+              runbook_url: RUNBOOKS/disk-low.md
+
+  - name: history that the quota cuts short once
+    interval: 1m
+    input_series:
+      - { series: 'kuberaft_kv_history_cuts_total{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",pod="kv-a",cause="quota"}', values: '0x4 1x30' }
+      - { series: 'kuberaft_kv_history_cuts_total{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",pod="kv-a",cause="size"}', values: '0x35' }
+    alert_rule_test:
+      - { eval_time: 4m, alertname: KuberaftHistoryCutShort }
+      - eval_time: 7m
+        alertname: KuberaftHistoryCutShort
+        exp_alerts:
+          - exp_labels: { severity: warning, namespace: NAMESPACE, release: RELEASE, cause: quota }
+            exp_annotations:
+              summary: The history of NAMESPACE/RELEASE was cut short by its quota
+              description: Reads at revisions within the retention fail with compacted, and slow watchers must list their keys again.
+              runbook_url: RUNBOOKS/history-cut-short.md
+      - { eval_time: 25m, alertname: KuberaftHistoryCutShort }
 
   - name: a member close to its memory limit, next to a larger program
     interval: 1m

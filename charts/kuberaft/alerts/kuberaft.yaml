@@ -120,16 +120,22 @@ groups:
         labels: { severity: warning, namespace: "NAMESPACE", release: "RELEASE" }
         annotations:
           summary: Volume {{ $labels.namespace }}/{{ $labels.persistentvolumeclaim }} is full in less than six hours
-          description: Below its reserve a member takes no more entries; with a majority of members there, writes stop.
+          description: Below its reserve a member takes no new data; with a majority of members there, only deletes and compactions are accepted.
           runbook_url: RUNBOOKS/disk-filling.md
       # Local volumes have no statistics at the kubelet, and a disk that is full already shows no trend.
       - alert: KuberaftDiskLow
-        expr: min by (namespace, release, pod) (kuberaft_storage_free_bytes{namespace="NAMESPACE", service="FULLNAME-peers"}) < 1024 * 1024 * 512 # diskFreeMiB
+        # A member of an earlier release holds nothing back, and has no such metric.
+        expr: |
+          min by (namespace, release, pod) (
+            clamp_min(kuberaft_storage_free_bytes{namespace="NAMESPACE", service="FULLNAME-peers"}
+              - kuberaft_storage_held_bytes{namespace="NAMESPACE", service="FULLNAME-peers"}, 0)
+            or kuberaft_storage_free_bytes{namespace="NAMESPACE", service="FULLNAME-peers"})
+            < 1024 * 1024 * 512 # diskFreeMiB
         for: 5m
         labels: { severity: critical, namespace: "NAMESPACE", release: "RELEASE" }
         annotations:
           summary: The disk of {{ $labels.namespace }}/{{ $labels.pod }} has {{ $value | humanize1024 }}B left
-          description: Below its reserve a member takes no more entries; with a majority of members there, writes stop.
+          description: Below its reserve a member takes no new data; with a majority of members there, only deletes and compactions are accepted.
           runbook_url: RUNBOOKS/disk-low.md
       - alert: KuberaftMemoryHigh
         expr: |
@@ -152,6 +158,13 @@ groups:
           summary: The keys of {{ $labels.namespace }}/{{ $labels.release }} take {{ $value | humanizePercentage }} of their quota
           description: At 100% puts are refused with no_space until a tenth of the quota is free again.
           runbook_url: RUNBOOKS/near-quota.md
+      - alert: KuberaftHistoryCutShort
+        expr: max by (namespace, release, cause) (increase(kuberaft_kv_history_cuts_total{namespace="NAMESPACE", service="FULLNAME-peers"}[15m])) > 0
+        labels: { severity: warning, namespace: "NAMESPACE", release: "RELEASE" }
+        annotations:
+          summary: The history of {{ $labels.namespace }}/{{ $labels.release }} was cut short by its {{ $labels.cause }}
+          description: Reads at revisions within the retention fail with compacted, and slow watchers must list their keys again.
+          runbook_url: RUNBOOKS/history-cut-short.md
       - alert: KuberaftAccessNotApplied
         expr: max by (namespace, release) (kuberaft_auth_declaration_failing{namespace="NAMESPACE", service="FULLNAME-peers"}) > 0
         for: 5m
