@@ -184,7 +184,8 @@ mod tests {
         let mut watch = FreeSpaceWatch::new(100, free_bytes, SharedRoom::default(), &metrics);
         let told: Vec<_> = (0..5).filter_map(|_| watch.look()).collect();
         assert!(matches!(told[..], [Event::SpaceLow, Event::SpaceFreed]), "{told:?}");
-        watch.run(&bounded(0).1, &done_in);
+        let (_, stopped) = bounded(0);
+        watch.run(&stopped, &done_in);
         assert!(done.try_recv().is_err(), "500 free bytes are no change");
         assert_eq!(metrics.storage_free_bytes.get(), 500);
     }
@@ -193,6 +194,7 @@ mod tests {
     fn the_thread_ends_with_the_core() {
         let (_lives, stop) = bounded(0);
         let watch = FreeSpaceWatch::new(1, Arc::new(|| Ok(0)), SharedRoom::default(), &Metrics::new());
-        watch.run(&stop, &bounded(1).0);
+        let (done, _) = bounded(1);
+        watch.run(&stop, &done);
     }
 }

@@ -389,9 +389,10 @@ mod tests {
     use crate::kv::Row;
     use crate::types::{LeaseId, LogIndex, Revision, RowRevision, Term};
 
+    /// A row that stays out of the value files.
     fn row(revision: u64) -> Record {
         let at = RowRevision { main: Revision(revision + 1), sub: 0 };
-        Record::Row(Row::put(at, b"key", &[7; VALUE_BYTES_MIN], Revision(1), revision, LeaseId(0)))
+        Record::Row(Row::put(at, b"key", &[7; VALUE_BYTES_MIN - 1], Revision(1), revision, LeaseId(0)))
     }
 
     fn checkpoint(index: u64) -> Checkpoint {
