@@ -120,7 +120,7 @@ fn a_node_whose_small_values_fill_its_disk_recovers_when_half_are_deleted() {
         let key =
             |number| BASE64_STANDARD.encode(format!("{}-{batch}-{number}", ["key", "kept"][number % 2]));
         let puts: Vec<_> =
-            (0..128).map(|number| json!({"request_put": {"key": key(number), "value": value}})).collect();
+            (0..128_usize).map(|number| json!({"request_put": {"key": key(number), "value": value}})).collect();
         if call(node, "kv/txn", &json!({"success": puts})).is_none() {
             break;
         }
