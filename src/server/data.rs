@@ -96,8 +96,8 @@ fn warn_of_kept(root: &Path) {
         Ok(kept) => {
             for (path, bytes) in kept {
                 let path = path.display();
-                tracing::warn!(%path, bytes, "data that was set aside is still on disk; remove it once it \
-                    is no longer needed");
+                tracing::warn!(%path, bytes, "data that was set aside is still on disk; it may be the only copy \
+                    of some writes, so archive it before you remove it");
             }
         }
         Err(error) => tracing::warn!(%error, "cannot look for data that was set aside"),

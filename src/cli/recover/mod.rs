@@ -27,8 +27,8 @@ use report::RecoveryReport;
 
 const WHEN: &str = "Use this only when a majority of the voters is permanently lost, along with their \
     disks. If they can come back, start them instead. If several nodes survive, run this on each without \
-    --yes, and proceed on the one whose log ends at the highest term, then index. Empty the data \
-    directories of the others so that they join it.\n\n\
+    --yes, and proceed on the one whose log ends at the highest term, then index. Move the data \
+    directories of the others aside so that they join it.\n\n\
     --adopt is for a directory that was copied or moved from another namespace or StatefulSet. It keeps its \
     data and becomes a separate cluster with a new ID, so that it cannot be mistaken for the original.\n\n\
     --kube runs the whole procedure for a Helm release: it stops the pods, reads each volume, asks for \
@@ -266,12 +266,12 @@ fn announce(
     let data_dir = args.data_dir().display();
     say(&match args.place.place() {
         Some(place) => format!(
-            "Next: give the other pods of {place} empty volumes, then scale it up until it includes {name}. \
+            "Next: give the other pods of {place} new volumes and keep the old ones, then scale it up until it includes {name}. \
              The others join, and become voters once they have caught up.\n"
         ),
         None => format!(
-            "Next: kuberaft serve --name {name} --data-dir {data_dir}, with its other flags as before.\nThen start the \
-             others with empty directories: they join, and become voters once they have caught up.\n"
+            "Next: kuberaft serve --name {name} --data-dir {data_dir}, with its other flags as before.\nThen move the \
+             others' directories aside and start them: they join, and become voters once they have caught up.\n"
         ),
     });
     printed
@@ -310,7 +310,7 @@ fn check(args: &Recover, recovery: &Recovery, latch: Option<&LatchBefore<'_>>) -
         let latch = unfinished(args, recovery, latch).map(|latch| latch.told());
         return Err(CliError::Failed(format!(
             "nothing was changed: counting this node, a majority of the voters is available, so no recovery \
-             is needed. Restart this node, or give it an empty directory so that it rejoins. --force \
+             is needed. Restart this node, or move its directory aside so that it rejoins. --force \
              proceeds anyway: two clusters will then have the same data, and neither will see the other's \
              writes{}{}",
             if latch.is_some() { ". " } else { "" },

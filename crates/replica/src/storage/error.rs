@@ -52,8 +52,8 @@ pub enum StorageError {
     /// Something stored is not what was written. The log was not changed; sled may have tidied up as it opened.
     #[error(
         "data directory damaged: {0}. The log was not changed. Keep a copy; `kuberaft debug verify` shows \
-         what can be read. Restore an intact copy of the directory, or replace this member with one that \
-         has an empty directory"
+         what can be read. If the other members are healthy, move the directory aside and start this node again, \
+         so that it rejoins"
     )]
     Damaged(Damage),
     /// The disk refused an operation. What was not acknowledged may be lost; it is not tried again.
@@ -110,7 +110,7 @@ pub enum StorageError {
     },
     /// Another version of this program wrote the directory.
     #[error("{} has format {found}, but this version reads {supported}: use {}", path.display(),
-        if found > supported { "a newer version" } else { "the version that wrote it, or an empty directory" })]
+        if found > supported { "a newer version" } else { "the version that wrote it, or move the directory aside" })]
     Format {
         /// The file or directory.
         path: PathBuf,
