@@ -177,6 +177,7 @@ impl Administration {
 
     async fn join(&self, new: &NewMember, origin: &JoinOrigin, timeout: Duration) -> AdminOutcome {
         let deadline = Instant::now() + timeout;
+        let mut was_admitted = false;
         for _ in 0..JOIN_STEPS_MAX {
             let status = self.replica.status();
             if status.leader != Some(status.node_id) {
@@ -185,6 +186,9 @@ impl Administration {
             let silent: BTreeMap<NodeId, Duration> =
                 status.peers.iter().map(|peer| (peer.id, peer.silent_for)).collect();
             let (not_admitted, replace_after) = self.admission(&status.configuration, new, origin).await;
+            // A name that is admitted as a member's stays so when this request has removed that member.
+            was_admitted |= not_admitted.is_none();
+            let not_admitted = not_admitted.filter(|_| !was_admitted);
             let view = ClusterView {
                 own: status.node_id,
                 configuration: &status.configuration,
