@@ -50,7 +50,7 @@ impl Draining {
         let mut leaving = pin!(async {
             match departure {
                 Departure::Removed(index) => self.leave(ports, index).await,
-                Departure::Displaced(contacts) => self.make_way(ports, contacts).await,
+                Departure::Displaced(contacts) => Box::pin(self.make_way(ports, contacts)).await,
             }
         });
         tokio::select! {

@@ -152,7 +152,7 @@ async fn live(
 ) -> Result<NodeExit, ServerError> {
     let (listening, ports) = Listening::start(config, &listeners, process)?;
     let tasks = listening.tasks.clone();
-    let joining = async { listening.open(&listeners).await?.join().await };
+    let joining = Box::pin(async { Box::pin(listening.open(&listeners).await?.join()).await });
     let joined = tokio::select! {
         signal = signals.next() => {
             tracing::info!(signal, "stopping before this node was part of a cluster");

@@ -70,6 +70,7 @@ fn no_probe_passes_before_a_new_member_has_the_keys_and_votes() {
     until("the node listens", || node.status());
 
     let alarms = || response(send(node, "maintenance/alarm", IMPATIENT, &json!({})));
+    #[expect(clippy::type_complexity, reason = "a name and a closure")]
     let mut probes: Vec<(&str, Box<dyn Fn() -> bool>)> = vec![
         ("status", Box::new(|| node.status().is_some_and(|status| status.healthy))),
         ("log", Box::new(|| node.log().contains("ready to serve client requests"))),

@@ -101,7 +101,7 @@ fn a_cluster_whose_keys_fill_all_disks_elects_a_leader_takes_deletes_and_recover
     until("writes are rejected for lack of space", || {
         let node = &cluster.nodes[cluster.leader()];
         let mut results = numbers.by_ref().map(|number| node.put(&format!("key-{number}"), value(number)));
-        results.find(Result::is_err).filter(is_no_space)
+        results.find(Result::is_err).filter(is_no_space).map(drop)
     });
     cluster.nodes.iter_mut().for_each(Node::kill);
     cluster.nodes.iter_mut().for_each(Node::start);
@@ -119,8 +119,9 @@ fn a_node_whose_small_values_fill_its_disk_recovers_when_half_are_deleted() {
     for batch in 0.. {
         let key =
             |number| BASE64_STANDARD.encode(format!("{}-{batch}-{number}", ["key", "kept"][number % 2]));
-        let puts: Vec<_> =
-            (0..128_usize).map(|number| json!({"request_put": {"key": key(number), "value": value}})).collect();
+        let puts: Vec<_> = (0..128_usize)
+            .map(|number| json!({"request_put": {"key": key(number), "value": value}}))
+            .collect();
         if call(node, "kv/txn", &json!({"success": puts})).is_none() {
             break;
         }

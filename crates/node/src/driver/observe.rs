@@ -336,7 +336,7 @@ fn on_disk_trouble(observation: &Observation) {
         }
         Observation::DiskWorks => tracing::info!("the disk has recovered"),
         Observation::SpaceLow => {
-            tracing::error!("free space is below the reserve: no new entries but those that free space")
+            tracing::error!("free space is below the reserve: no new entries but those that free space");
         }
         Observation::SpaceFreed => tracing::info!("there is disk space for new entries again"),
         Observation::DataLost { match_index, last_index } => tracing::error!(

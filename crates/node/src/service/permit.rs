@@ -190,7 +190,14 @@ impl Service {
         if route == RouteNeed::Root {
             self.await_state(deadline).await?;
         }
-        match self.authenticate(&credentials, deadline).await {
+        let had_state = self.running.get().is_none_or(|running| running.catch_up.is_complete());
+        let mut identified = self.authenticate(&credentials, deadline).await;
+        // An empty state knows no user, and that failure would be returned after the real state has arrived.
+        if identified.is_err() && !had_state {
+            self.await_state(deadline).await?;
+            identified = Box::pin(self.authenticate(&credentials, deadline)).await;
+        }
+        match identified {
             Ok(identified) => (permit.principal, permit.method) = identified,
             Err(failure) => permit.failure = Some(Arc::new(failure)),
         }

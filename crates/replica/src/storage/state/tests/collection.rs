@@ -31,7 +31,9 @@ struct Node {
 
 fn hash_of(checkpoint: &Checkpoint, records: Vec<Record>) -> u64 {
     let mut store = Store::at(checkpoint.revision);
-    records.into_iter().for_each(|record| store.restore(record));
+    for record in records {
+        store.restore(record);
+    }
     release_previous(&mut store, checkpoint.configuration.feature_level);
     store.hash()
 }

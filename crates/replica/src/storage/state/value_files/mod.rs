@@ -214,6 +214,7 @@ impl<F: Files> ValueFiles<F> {
     }
 
     /// Has all files of `replaced`, a state that no record names, removed by [`ValueFiles::remove_part`].
+    #[expect(clippy::needless_pass_by_value, reason = "nobody may use those files afterwards")]
     pub fn discard(&mut self, replaced: Self) {
         self.unlisted.extend(replaced.numbers());
     }

@@ -52,7 +52,7 @@ pub(super) fn plan(files: &[FileUse], goal: CollectionGoal) -> Vec<Range<usize>>
         match copies.last_mut() {
             _ if !is_candidate => {}
             Some(run) if may_extend && live_bytes(run) + file.live_bytes <= goal.file_bytes_max => {
-                run.end = at + 1
+                run.end = at + 1;
             }
             _ => copies.push(at..at + 1),
         }
