@@ -164,7 +164,8 @@ added:
             severity: warning
         - alert: KuberaftDiskFilling
           annotations:
-            description: Below its reserve a member takes no more entries; with a majority of members there, writes stop.
+            description: Below its reserve a member takes no new data; with a majority of members there, only deletes and
+              compactions are accepted.
             runbook_url: https://github.com/kuberaft/kuberaft/blob/main/docs/runbooks/disk-filling.md
             summary: Volume {{ $labels.namespace }}/{{ $labels.persistentvolumeclaim }} is full in less than six hours
           expr: "predict_linear(kubelet_volume_stats_available_bytes{namespace=\"default\", persistentvolumeclaim=~\"data-kv-kuberaft-[0-9]+\"\
@@ -178,11 +179,14 @@ added:
             severity: warning
         - alert: KuberaftDiskLow
           annotations:
-            description: Below its reserve a member takes no more entries; with a majority of members there, writes stop.
+            description: Below its reserve a member takes no new data; with a majority of members there, only deletes and
+              compactions are accepted.
             runbook_url: https://github.com/kuberaft/kuberaft/blob/main/docs/runbooks/disk-low.md
             summary: The disk of {{ $labels.namespace }}/{{ $labels.pod }} has {{ $value | humanize1024 }}B left
-          expr: min by (namespace, release, pod) (kuberaft_storage_free_bytes{namespace="default", service="kv-kuberaft-peers"})
-            < 1024 * 1024 * 512
+          expr: "min by (namespace, release, pod) (\n  clamp_min(kuberaft_storage_free_bytes{namespace=\"default\", service=\"\
+            kv-kuberaft-peers\"}\n    - kuberaft_storage_held_bytes{namespace=\"default\", service=\"kv-kuberaft-peers\"},\
+            \ 0)\n  or kuberaft_storage_free_bytes{namespace=\"default\", service=\"kv-kuberaft-peers\"})\n  < 1024 * 1024\
+            \ * 512 # diskFreeMiB\n"
           for: 5m
           labels:
             namespace: default
@@ -209,6 +213,18 @@ added:
           expr: "max by (namespace, release) (kuberaft_kv_bytes{namespace=\"default\", service=\"kv-kuberaft-peers\"}\n  /\
             \ kuberaft_kv_quota_bytes{namespace=\"default\", service=\"kv-kuberaft-peers\"}) > 0.8 # quotaRatio\n"
           for: 5m
+          labels:
+            namespace: default
+            release: kv
+            severity: warning
+        - alert: KuberaftHistoryCutShort
+          annotations:
+            description: Reads at revisions within the retention fail with compacted, and slow watchers must list their keys
+              again.
+            runbook_url: https://github.com/kuberaft/kuberaft/blob/main/docs/runbooks/history-cut-short.md
+            summary: The history of {{ $labels.namespace }}/{{ $labels.release }} was cut short by its {{ $labels.cause }}
+          expr: max by (namespace, release, cause) (increase(kuberaft_kv_history_cuts_total{namespace="default", service="kv-kuberaft-peers"}[15m]))
+            > 0
           labels:
             namespace: default
             release: kv

@@ -21,10 +21,13 @@ changed:
       is: sum by (namespace, release, reason) (rate(kuberaft_raft_proposals_failed_total{namespace="default", service="kv-kuberaft-peers"}[5m]))
         > 0
     spec.groups[kuberaft].rules[12].expr:
-      was: min by (namespace, release, pod) (kuberaft_storage_free_bytes{namespace="default", service="kv-kuberaft-peers"})
-        < 1024 * 1024 * 512
-      is: min by (namespace, release, pod) (kuberaft_storage_free_bytes{namespace="default", service="kv-kuberaft-peers"})
-        < 1024 * 1024 * 2048
+      was: "min by (namespace, release, pod) (\n  clamp_min(kuberaft_storage_free_bytes{namespace=\"default\", service=\"\
+        kv-kuberaft-peers\"}\n    - kuberaft_storage_held_bytes{namespace=\"default\", service=\"kv-kuberaft-peers\"}, 0)\n\
+        \  or kuberaft_storage_free_bytes{namespace=\"default\", service=\"kv-kuberaft-peers\"})\n  < 1024 * 1024 * 512 #\
+        \ diskFreeMiB\n"
+      is: "min by (namespace, release, pod) (\n  clamp_min(kuberaft_storage_free_bytes{namespace=\"default\", service=\"kv-kuberaft-peers\"\
+        }\n    - kuberaft_storage_held_bytes{namespace=\"default\", service=\"kv-kuberaft-peers\"}, 0)\n  or kuberaft_storage_free_bytes{namespace=\"\
+        default\", service=\"kv-kuberaft-peers\"})\n  < 1024 * 1024 * 2048 # diskFreeMiB\n"
     spec.groups[kuberaft].rules[13].expr:
       was: "max by (namespace, release, pod) (process_resident_memory_bytes{namespace=\"default\", service=\"kv-kuberaft-peers\"\
         })\n  / 1073741824 # memoryLimitBytes\n  > 0.85 # memoryRatio\n"
@@ -35,7 +38,7 @@ changed:
         default\", service=\"kv-kuberaft-peers\"}) > 0.8 # quotaRatio\n"
       is: "max by (namespace, release) (kuberaft_kv_bytes{namespace=\"default\", service=\"kv-kuberaft-peers\"}\n  / kuberaft_kv_quota_bytes{namespace=\"\
         default\", service=\"kv-kuberaft-peers\"}) > 0.7 # quotaRatio\n"
-    spec.groups[kuberaft].rules[21].expr:
+    spec.groups[kuberaft].rules[22].expr:
       was: "min by (namespace, release, pod, use) (kuberaft_tls_certificate_expiry_seconds{namespace=\"default\", service=\"\
         kv-kuberaft-peers\", use!=\"peer_secret\"})\n    - time() < 86400 * 7 # certificateDays\n  or min by (namespace, release,\
         \ pod, use) (kuberaft_tls_certificate_expiry_seconds{namespace=\"default\", service=\"kv-kuberaft-peers\", use=\"\
