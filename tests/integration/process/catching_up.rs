@@ -23,6 +23,7 @@ fn the_log_is_kept_for_a_transfer_that_makes_progress() {
     load.progress(300);
 
     cluster.nodes[away].start();
+    until("it listens", || cluster.nodes[away].status());
     let received = || cluster.nodes[away].metric::<u64>("kuberaft_raft_snapshots_received_total");
     until("a snapshot has arrived", || received().filter(|count| *count > 0));
     let term = cluster.nodes[leader].status().unwrap().term;

@@ -121,10 +121,11 @@ impl Node {
     /// Takes what an append says of the leader's log: it reaches at least `last`, and is committed up to `commit_index`.
     pub(super) fn note_leader_log(&mut self, now: Instant, last: LogIndex, commit_index: LogIndex) {
         self.room.skipped_elections = 0;
-        if !self.is_space_low() || last <= commit_index {
-            self.room.stalled = None;
-        } else if self.room.stalled.is_none_or(|(stalled_at, _)| stalled_at != commit_index) {
-            self.room.stalled = Some((commit_index, now));
+        // Only a commit ends a stall. The probe that follows this node's request for the entries does not show them.
+        let is_low = self.is_space_low();
+        self.room.stalled.take_if(|(stalled_at, _)| !is_low || *stalled_at != commit_index);
+        if is_low && last > commit_index {
+            self.room.stalled.get_or_insert((commit_index, now));
         }
     }
 

@@ -20,7 +20,7 @@ const VALUE_BYTES: usize = 2_000;
 const KEYS: u64 = 200;
 
 /// A store and its state on disk, driven as apply and the checkpointer do it.
-struct Node {
+struct DrivenState {
     directory: tempfile::TempDir,
     state: SledState,
     store: Store,
@@ -38,7 +38,7 @@ fn hash_of(checkpoint: &Checkpoint, records: Vec<Record>) -> u64 {
     store.hash()
 }
 
-impl Node {
+impl DrivenState {
     fn new(format: u32, level: u64) -> Self {
         let (directory, mut state) = of_format(format);
         state.set_disk_limits(0, FILE_BYTES);
@@ -122,7 +122,7 @@ impl Node {
 
 #[test]
 fn under_random_overwrites_the_files_stay_in_proportion_to_the_live_bytes() {
-    let mut node = Node::new(7, 4);
+    let mut node = DrivenState::new(7, 4);
     let mut rounds = 0;
     for _ in 0..150 {
         node.overwrite(10);
@@ -140,7 +140,7 @@ fn under_random_overwrites_the_files_stay_in_proportion_to_the_live_bytes() {
 
 #[test]
 fn a_crash_at_any_flush_of_a_collection_and_of_a_rewrite_leaves_the_same_state() {
-    let mut node = Node::new(7, 4);
+    let mut node = DrivenState::new(7, 4);
     node.state.rewrite_floor_bytes = 1_000;
     node.overwrite(400);
     let before = node.value_bytes();
@@ -154,7 +154,7 @@ fn a_crash_at_any_flush_of_a_collection_and_of_a_rewrite_leaves_the_same_state()
 
 #[test]
 fn a_delete_of_everything_and_a_compaction_leave_no_value_file() {
-    let mut node = Node::new(7, RELEASE_LEVEL.0);
+    let mut node = DrivenState::new(7, RELEASE_LEVEL.0);
     let delete = Op::Delete(Keys::From(Bytes::from_static(b"k")));
     node.apply(
         Txn { success: [delete].into_iter().collect(), ..Txn::delete("k".into(), Condition::Always) }.into(),
@@ -169,7 +169,7 @@ fn a_delete_of_everything_and_a_compaction_leave_no_value_file() {
 
 #[test]
 fn a_view_that_no_checkpoint_covers_collects_nothing() {
-    let mut node = Node::new(7, 4);
+    let mut node = DrivenState::new(7, 4);
     let before = node.value_bytes();
     node.state.begin_reclaim(checkpoint(node.index + 1).applied, &Store::default().view()).unwrap();
     node.finish();
@@ -178,7 +178,7 @@ fn a_view_that_no_checkpoint_covers_collects_nothing() {
 
 #[test]
 fn a_live_value_that_is_missing_is_damage_and_not_a_missing_key() {
-    let mut node = Node::new(7, 4);
+    let mut node = DrivenState::new(7, 4);
     node.state.begin_reclaim(node.state.checkpoint().applied, &Store::default().view()).unwrap();
     node.finish();
     let error = node.state.restore(&mut |_| {}).unwrap_err();
@@ -187,7 +187,7 @@ fn a_live_value_that_is_missing_is_damage_and_not_a_missing_key() {
 
 #[test]
 fn a_flipped_bit_a_short_file_and_a_missing_one_are_damage() {
-    let Node { directory, state, .. } = Node::new(7, 4);
+    let DrivenState { directory, state, .. } = DrivenState::new(7, 4);
     drop(state);
     let path = directory.path().join("values/2");
     let whole = fs::read(&path).unwrap();
@@ -212,7 +212,7 @@ fn a_flipped_bit_a_short_file_and_a_missing_one_are_damage() {
 
 #[test]
 fn a_snapshot_replaces_all_files_and_one_that_is_dropped_leaves_none() {
-    let mut node = Node::new(7, 4);
+    let mut node = DrivenState::new(7, 4);
     node.overwrite(400);
     let before = node.value_bytes();
     let records: Vec<Record> = node.store.records().collect();
@@ -236,18 +236,18 @@ fn a_snapshot_replaces_all_files_and_one_that_is_dropped_leaves_none() {
 #[test]
 fn formats_5_and_6_stay_until_the_cluster_cannot_go_back_and_are_then_converted() {
     for (format, level) in [(5, 2), (6, 3)] {
-        let mut node = Node::new(format, level);
+        let mut node = DrivenState::new(format, level);
         node.state.rewrite_floor_bytes = 10_000;
         node.overwrite(800);
         assert!(!node.data().join("values").exists());
-        let Node { directory, state, store, index, random, .. } = node;
+        let DrivenState { directory, state, store, index, random, .. } = node;
         drop(state);
         let mut state = open(directory.path());
         state.set_disk_limits(0, FILE_BYTES);
         state.rewrite_floor_bytes = 10_000;
         restored(&state);
 
-        let mut node = Node { directory, state, store, index, level: RELEASE_LEVEL, random };
+        let mut node = DrivenState { directory, state, store, index, level: RELEASE_LEVEL, random };
         node.overwrite(3);
         assert!(node.begin());
         node.finish_with_crashes();
