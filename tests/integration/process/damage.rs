@@ -62,7 +62,7 @@ fn a_flipped_bit_in_log_or_state_is_refused_or_harmless() {
                     let log = node.log();
                     let error = log.lines().rfind(|line| line.starts_with("error: ")).unwrap_or_default();
                     assert_eq!(code, 3, "byte {offset} of {}: {error}", file.display());
-                    assert!(error.contains("Restore an intact copy"), "{error}");
+                    assert!(error.contains("move the directory aside"), "{error}");
                     refused += 1;
                 }
             }

@@ -122,7 +122,7 @@ fn a_damaged_record_is_named_with_what_to_do_ends_with_3_and_changes_nothing() {
     assert_eq!(node.ended().code(), Some(3));
     let log = node.log();
     let message = log.lines().find(|line| line.starts_with("error: ")).unwrap();
-    for part in ["data directory damaged", "wal/0000000000000001, byte ", "Restore an intact copy"] {
+    for part in ["data directory damaged", "wal/0000000000000001, byte ", "move the directory aside"] {
         assert!(message.contains(part), "{part:?} in {message}");
     }
     assert!(fs::read(&segment).unwrap() == damaged, "the log was changed");
