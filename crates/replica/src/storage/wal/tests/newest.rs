@@ -37,7 +37,7 @@ fn a_missing_last_segment_is_damage_that_names_it() {
             assert_eq!(error.exit_code(), 3);
             let text = error.to_string();
             assert!(text.contains("0000000000000003: this segment of the log is missing"), "{text}");
-            assert!(text.contains("replace this member"), "{text}");
+            assert!(text.contains("move the directory aside"), "{text}");
         }
         assert_eq!(notes(&files), NOTES[2..], "nothing was changed");
     }
