@@ -184,7 +184,9 @@ impl Cluster {
         };
         self.machines.iter().enumerate().all(|(node, machine)| {
             let knows = |status: Status| status.configuration.is_some();
-            self.status(node).is_some_and(knows) || self.is_lost(node) || !founders.is_voter(machine.id)
+            // The simulator itself holds back a node whose disk went back, and `must_settle_rollback` judges that one.
+            let is_excused = self.is_lost(node) || self.has_gone_back(node);
+            self.status(node).is_some_and(knows) || is_excused || !founders.is_voter(machine.id)
         })
     }
 
