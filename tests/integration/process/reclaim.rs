@@ -106,8 +106,10 @@ fn a_cluster_whose_keys_fill_all_disks_elects_a_leader_takes_deletes_and_recover
     cluster.nodes.iter_mut().for_each(Node::kill);
     cluster.nodes.iter_mut().for_each(Node::start);
     let node = &cluster.nodes[cluster.leader()];
-    delete_all(node);
+    let revision = delete_all(node);
     takes_writes(node);
+    // The leader compacts only while writes are rejected, but a member that ran low first may need a snapshot that fits.
+    call(node, "kv/compaction", &json!({"revision": revision}));
     agree(&cluster);
 }
 

@@ -55,11 +55,14 @@ impl Raft {
         let limits = node.drop_limits(covered);
         // What the followers can spare, and what is dropped so that one of them gets a snapshot.
         let (mut spared, mut forced) = (covered, LogIndex(0));
+        let before = node.log.before().index;
         if let Role::Leader(leader) = &mut self.role {
             for (id, progress) in &mut leader.progress {
                 progress.note_lag(now, covered, limits.trailing);
                 if node.room.disk.low_peers.contains(id) && progress.has_lagged_for(now, LOW_DISK_PATIENCE) {
                     // It has no room for the entries before the deletes that would make some. A snapshot skips them.
+                    // It drops what it is sent without a rejection, so only its acknowledgements say where it stands.
+                    progress.probe_from(progress.match_index.next(), before);
                     forced = forced.max(progress.next_index);
                 } else if let Some(spares) = progress.spares(now, node.election_timeout(), limits) {
                     spared = spared.min(spares);
@@ -68,7 +71,6 @@ impl Raft {
         }
         let unwanted = limits.trailing.max(forced).min(spared);
         let through = node.settings.rules.may_drop_through(&node.log, node.covered, unwanted);
-        let before = node.log.before().index;
         let is_pressing = node.is_space_low() || node.room.disk.surplus_through.max(forced) > before;
         let step = if is_pressing { 1 } else { (node.settings.trailing_entries / STEPS).max(1) };
         if through.0 < before.0.saturating_add(step) {

@@ -236,7 +236,7 @@ impl Node {
     /// Whether there is no room for new entries, on the disk or in memory. The leader is answered all the same, and sends
     /// them again with a later heartbeat.
     fn asks_for_nothing(&self, now: Instant) -> bool {
-        (self.is_space_low() && !self.is_needed_despite_disk(now)) || self.is_backlogged()
+        (self.is_space_low() && !self.may_use_reserve(now)) || self.is_backlogged()
     }
 
     /// Whether so much is committed and not yet applied, or not yet durable, that the log takes no new entries: apply or

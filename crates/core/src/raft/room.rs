@@ -2,11 +2,14 @@
 //!
 //! ```text
 //! leader     rejects other writes while its own disk is low, or while no majority has room for them
-//! follower   takes entries that free space; takes others only if the leader cannot commit without it
+//! follower   takes entries that free space; takes others only if the leader's commit index stands still
 //! ```
 //!
 //! The leader has to know of its followers' disks. Otherwise it would append puts that no majority takes, and every delete
 //! would wait behind them. The few that it appended before it knew are why a follower may take other entries at all.
+//!
+//! Disks of one size also run low a few entries apart. The first one would miss the deletes that follow those entries, and a
+//! snapshot may not fit next to its state. So it catches up once the others have stopped growing.
 
 use std::collections::BTreeSet;
 
@@ -17,7 +20,7 @@ use super::role::{Leader, Role};
 use super::{Effect, Entry, Payload, Raft};
 use crate::types::{Instant, LogIndex, NodeId};
 
-/// Election timeouts without a commit after which a follower with a low disk is needed. By then, the leader knows of that disk.
+/// Election timeouts without a commit after which a follower with a low disk uses its reserve. By then, the leader knows of that disk.
 const STALL_TIMEOUTS: u32 = 2;
 /// Elections that a node with a low disk leaves to the others.
 const ELECTIONS_SKIPPED: u32 = 2;
@@ -68,7 +71,7 @@ impl Default for DiskRoom {
 #[derive(Default)]
 pub(super) struct RoomState {
     pub(super) disk: DiskRoom,
-    /// The leader's commit index, and since when the leader has had later entries without committing one.
+    /// The leader's commit index, and since when it has stood still although entries were uncommitted, or missing here.
     stalled: Option<(LogIndex, Instant)>,
     /// Elections that were left to others since a leader was last known.
     skipped_elections: u32,
@@ -124,13 +127,13 @@ impl Node {
         // Only a commit ends a stall. The probe that follows this node's request for the entries does not show them.
         let is_low = self.is_space_low();
         self.room.stalled.take_if(|(stalled_at, _)| !is_low || *stalled_at != commit_index);
-        if is_low && last > commit_index {
+        if is_low && (last > commit_index || commit_index > self.log.last().index) {
             self.room.stalled.get_or_insert((commit_index, now));
         }
     }
 
-    /// Whether this follower's disk is low, but it has some reserve left and the leader cannot commit without it.
-    pub(super) fn is_needed_despite_disk(&self, now: Instant) -> bool {
+    /// Whether this follower's disk is low, but it has some reserve left, and the leader's commit index stands still.
+    pub(super) fn may_use_reserve(&self, now: Instant) -> bool {
         let patience = self.election_timeout() * STALL_TIMEOUTS;
         let has_stalled = self.room.stalled.is_some_and(|(_, since)| now.since(since) >= patience);
         has_stalled && !self.is_reserve_spent() && self.is_voter()
@@ -138,8 +141,8 @@ impl Node {
 
     /// Returns how many of the leader's `entries` this follower has room for.
     pub(super) fn room_for(&mut self, now: Instant, entries: &[Entry]) -> usize {
-        let is_needed = self.is_needed_despite_disk(now);
-        if !self.is_space_low() || (is_needed && self.room.disk.reserve == ReserveLeft::Ample) {
+        let may_use_reserve = self.may_use_reserve(now);
+        if !self.is_space_low() || (may_use_reserve && self.room.disk.reserve == ReserveLeft::Ample) {
             return entries.len();
         }
         if self.is_reserve_spent() {
@@ -150,7 +153,7 @@ impl Node {
             Payload::Noop | Payload::Configuration(_) => true,
         };
         let count = entries.iter().take_while(frees_space).count();
-        if is_needed && count < entries.len() {
+        if may_use_reserve && count < entries.len() {
             // Otherwise it would ask for the same entries with every heartbeat.
             self.room.stalled = None;
         }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
+use super::super::internal::{DiskRoom, set_room};
 use super::super::{
     ApplyInput, Committed, Configuration, Effect, Entry, Event, HaltReason, HardState, LogInput, Message,
     Proposal, Raft, RoleName, Settings,
@@ -168,6 +169,17 @@ impl TestCluster {
     /// One event at one node, and all that follows there without time passing.
     pub(super) fn step(&mut self, id: NodeId, event: Event) {
         self.work(id, Todo::from([(event, None)]));
+    }
+
+    pub(super) fn set_room(&mut self, id: NodeId, room: DiskRoom) {
+        let Some(raft) = self.nodes.get_mut(&id).and_then(|node| node.raft.as_mut()) else { return };
+        let (mut effects, mut todo) = (Vec::new(), Todo::new());
+        set_room(raft, self.now, room, &mut effects);
+        for effect in effects {
+            self.carry_out(id, effect, &mut todo);
+        }
+        self.check(id);
+        self.work(id, todo);
     }
 
     fn work(&mut self, id: NodeId, mut todo: Todo) {

@@ -22,6 +22,7 @@
 //! | `snapshot-received N from=N` | the latest snapshot that is under way between them arrives, and stays under way |
 //! | `snapshot-sent N N [failed=true]` | the first node learns that the second has that snapshot, or did not get it |
 //! | `space-low N…`, `space-freed N…` | free space falls below the reserve; there is room again |
+//! | `room N [reserve=ample] [low='N…']` | what the node's low disk has left (`spent`, `thin`, `ample`), and whose disks it knows to be low; writes that begin with `del` free space |
 //! | `lose-log N from=3` | of a node that is down: what its disk had flushed is gone from this entry on |
 //! | `send-dropped N N [unsent='1 2']` | tells the first node that a message for the second never left, with these forwarded writes |
 //! | `propose N x=1 y=2 [within=10s]` | clients ask the node for writes, all at once; `size=100` makes one of that many bytes |
@@ -38,6 +39,7 @@ use bytes::Bytes;
 use goldenscript::{Argument, ArgumentConsumer, Command, Context, Runner};
 use test_each_file::test_each_path;
 
+use super::super::internal::{DiskRoom, ReserveLeft};
 use super::super::{Entry, Event, HardState, Settings};
 use super::cluster::{Envelope, InitialNode, TestCluster};
 use super::parse::{self, Result};
@@ -188,6 +190,7 @@ fn disk_and_snapshots(cluster: &mut TestCluster, name: &str, args: &mut Argument
         }
         "space-low" => each_node(args, |id| cluster.step(id, Event::SpaceLow))?,
         "space-freed" => each_node(args, |id| cluster.step(id, Event::SpaceFreed))?,
+        "room" => set_room(cluster, args)?,
         "lose-log" => {
             let id = parse::node(args.next_pos().ok_or("which node?")?)?;
             let from = LogIndex(args.take_key("from").ok_or("from=?")?.parse()?);
@@ -200,6 +203,20 @@ fn disk_and_snapshots(cluster: &mut TestCluster, name: &str, args: &mut Argument
         }
         other => return Err(format!("no command is called {other}").into()),
     }
+    Ok(())
+}
+
+fn set_room(cluster: &mut TestCluster, args: &mut ArgumentConsumer) -> Result<()> {
+    let id = parse::node(args.next_pos().ok_or("which node?")?)?;
+    let reserve = match args.take_key("reserve") {
+        None | Some("spent") => ReserveLeft::Spent,
+        Some("thin") => ReserveLeft::Thin,
+        Some("ample") => ReserveLeft::Ample,
+        Some(other) => return Err(format!("no reserve is called {other}").into()),
+    };
+    let low_peers = args.take_key("low").map_or(Ok(Vec::new()), parse::nodes)?.into_iter().collect();
+    let frees_space = |command: &Bytes| command.starts_with(b"del");
+    cluster.set_room(id, DiskRoom { reserve, low_peers, frees_space, ..DiskRoom::default() });
     Ok(())
 }
 
