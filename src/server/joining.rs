@@ -84,7 +84,7 @@ impl Listening {
         let kubernetes = self.connect_kubernetes(&standing).await?;
         let member_of = data.identity().cluster_id;
         if let Some(cluster_id) = member_of {
-            overtaken::check_not_superseded(&self.config.data_dir, cluster_id)?;
+            overtaken::check_not_overtaken(&self.config.data_dir, cluster_id)?;
         }
         let waits = |why| self.service.set_waiting(Some(why));
         let (metrics, tasks) = (&self.metrics, &self.tasks);

@@ -19,15 +19,17 @@ use super::kubernetes;
 use crate::config::Config;
 use crate::driver::{Handle, ReplicaFailure};
 use crate::membership::internal::{
-    Lineage, LogSummary, Testimony, Verdict, on_answer, on_call, on_list, on_start,
+    LeaderCheck, Lineage, LogSummary, Testimony, Verdict, on_answer, on_call, on_list, on_start,
 };
 use crate::membership::{Astray, HelloAnswer, InitialCluster, Local};
 use crate::raft::Status;
 use crate::raft::internal::{Caution, Promised};
-use crate::storage::data_dir::internal::{displace, record_successor, recorded_successor, successor_path};
+use crate::storage::data_dir::internal::{
+    displace, fork_path, record_fork, record_successor, recorded_fork, recorded_successor, successor_path,
+};
 use crate::storage::{AuditRecord, Cause, Lock, StorageError};
 use crate::transport::internal::Witness;
-use crate::types::ClusterId;
+use crate::types::{ClusterId, LogIndex};
 
 /// Longest delay of a start by members that neither respond nor refuse the connection, or that still read their logs.
 const START_TIMEOUT: Duration = Duration::from_secs(2);
@@ -94,6 +96,7 @@ impl Inquiry {
             lineage: self.lineage.clone(),
             log: None,
             promised: Promised::default(),
+            reached_at: None,
         };
         self.witness.testify(Arc::new(move || Testimony { log: log(), ..fixed.clone() }));
     }
@@ -213,6 +216,7 @@ impl Joining {
         let mut asked = FuturesUnordered::new();
         let mut awaited = BTreeSet::<String>::new();
         let mut round = 0_usize;
+        let mut leaders = LeaderCheck::new(self.inquiry.own());
         loop {
             tokio::select! {
                 Some((answer, name)) = asked.next() => {
@@ -226,10 +230,15 @@ impl Joining {
                         return verdict;
                     }
                     known().insert(name, answer);
+                    let answers: Vec<_> = known().values().cloned().collect();
+                    if let Some(verdict) = leaders.judge(&answers) {
+                        return verdict;
+                    }
                 }
                 _ = ticks.tick() => {
                     let own = self.inquiry.own();
-                    let names = self.names_to_ask(&own);
+                    let mut names = self.names_to_ask(&own);
+                    names.extend(leaders.observe(&own));
                     known().retain(|name, _| names.contains(name));
                     for name in names {
                         // A pod finds its peers by itself, so it need not be called in a hurry.
@@ -298,11 +307,14 @@ impl Joining {
                 Err(ReplicaFailure::DataLost.into())
             }
             Verdict::Forked { witness, committed } => {
-                tracing::error!(
-                    "the leader, {witness}, lacks the committed entry {committed} of this node: a majority of the members \
-                     went back to earlier copies, and this data directory may hold the only copy of later writes"
-                );
-                Err(ReplicaFailure::Diverged.into())
+                tracing::error!(witness, "another member's log lacks entries that this node has committed");
+                let error = forked(&root, committed);
+                // Once the others have trimmed their logs, nothing shows the loss, and a snapshot would replace this data.
+                let recorded = spawn_blocking(move || record_fork(&root, committed)).await;
+                if let Err(error) = recorded.map_err(io::Error::other)? {
+                    tracing::warn!(%error, "cannot record the loss in the data directory");
+                }
+                Err(error)
             }
         }
     }
@@ -312,9 +324,21 @@ fn is_member(own: &Testimony, name: &str) -> bool {
     own.log.iter().any(|log| log.configuration.members().values().any(|member| member.name == name))
 }
 
-/// Refuses a directory whose node has learned of a successor in an earlier run.
-pub(super) fn check_not_superseded(root: &Path, own: ClusterId) -> Result<(), ServerError> {
-    recorded_successor(root)?.map_or(Ok(()), |successor| Err(superseded(root, own, successor)))
+/// Refuses a directory whose node has learned in an earlier run that it must not go on.
+pub(super) fn check_not_overtaken(root: &Path, own: ClusterId) -> Result<(), ServerError> {
+    recorded_successor(root)?.map_or(Ok(()), |successor| Err(superseded(root, own, successor)))?;
+    recorded_fork(root)?.map_or(Ok(()), |committed| Err(forked(root, committed)))
+}
+
+fn forked(root: &Path, committed: LogIndex) -> ServerError {
+    let what = format!(
+        "the cluster lacks its committed entry {committed}, because a majority of the members went back to earlier copies. \
+         The data is untouched, and may hold the only copy of later writes. To keep those, stop the other members and run \
+         `kuberaft recover` here. To join the others instead, move the directory aside. No node starts on it while the \
+         marker file {} exists",
+        fork_path(root).display()
+    );
+    StorageError::Identity { path: root.to_owned(), what }.into()
 }
 
 fn superseded(root: &Path, own: ClusterId, successor: ClusterId) -> ServerError {

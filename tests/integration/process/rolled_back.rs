@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use kuberaft::client::Consistency;
 
-use crate::harness::{Cluster, Node, copy, until};
+use crate::harness::{Cluster, Node, copy, succeed, until};
 
 const QUICKLY_REPLACED: &str = "--replace-after=2s";
 
@@ -99,6 +99,42 @@ fn a_majority_that_goes_back_elects_the_member_that_did_not() {
     for node in &cluster.nodes {
         assert!(holds(node, "later"), "node {}", node.name);
     }
+}
+
+#[test]
+fn a_member_whose_majority_went_back_and_wrote_on_stops_and_keeps_its_data() {
+    let mut cluster = Cluster::start(3);
+    let copies = [0, 1].map(|at| (at, take_copy(&mut cluster.nodes[at])));
+    cluster.nodes[..2].iter_mut().for_each(Node::start);
+    // The majority will be in an earlier term, like a leader that was deposed.
+    for at in [0, 1, 2, 0, 1, 2, 0, 1] {
+        lead(&cluster, at);
+    }
+    for key in ["only", "last"] {
+        write(&cluster.nodes[2], key);
+    }
+    cluster.nodes[2].stop();
+    for (at, copy) in copies {
+        put_back(&mut cluster.nodes[at], copy);
+    }
+    cluster.nodes[..2].iter_mut().for_each(Node::start);
+    for number in 0..30 {
+        write(&cluster.nodes[0], &format!("other-{number}"));
+    }
+
+    cluster.nodes[2].start();
+    assert_eq!(cluster.nodes[2].ended().code(), Some(5));
+    assert!(cluster.nodes[2].log().contains("may hold the only copy of later writes"));
+    assert!(!holds(&cluster.nodes[0], "only"));
+
+    // It needs no witness to stop again.
+    cluster.nodes[..2].iter_mut().for_each(Node::kill);
+    let node = &mut cluster.nodes[2];
+    node.start();
+    assert_eq!(node.ended().code(), Some(5));
+    succeed(node.home(), &["recover", &format!("--data-dir={}", node.data().display()), "--yes", "--force"]);
+    node.start();
+    assert!(holds(node, "only"));
 }
 
 /// One node that lists only itself, and holds a key.

@@ -61,6 +61,6 @@ pub use workload::{MemberHealth, Pod, Workload, is_majority_on_one_node};
 #[doc(hidden)]
 pub mod internal {
     pub use super::testimony::{Lineage, LogSummary, Testimony};
-    pub use super::verdict::{Verdict, on_answer, on_call, on_list, on_start};
-    pub use super::voting::awaits_promotion;
+    pub use super::verdict::{LeaderCheck, Verdict, on_answer, on_call, on_list, on_start};
+    pub use super::voting::{awaits_promotion, replacement};
 }

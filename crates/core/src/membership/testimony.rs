@@ -26,6 +26,8 @@ pub struct Testimony {
     pub log: Option<LogSummary>,
     /// What the receiver of this testimony has promised to this process.
     pub promised: Promised,
+    /// In a call, the address at which the receiver was reached.
+    pub reached_at: Option<String>,
 }
 
 /// The clusters that a directory's data belonged to before. Only the member that was recovered or restored knows them.
@@ -83,6 +85,12 @@ impl LogSummary {
         self.last < other.commit || terms.is_some_and(|(own, theirs)| own != theirs)
     }
 
+    /// Whether both logs have committed an entry at one index, and those certainly differ. Raft never leads to that.
+    pub(super) fn contradicts(&self, other: &Self) -> bool {
+        let index = self.commit.min(other.commit);
+        self.term_at(index).zip(other.term_at(index)).is_some_and(|(own, theirs)| own != theirs)
+    }
+
     pub(super) fn has_sole_voter(&self, id: NodeId) -> bool {
         self.configuration.is_voter(id) && self.configuration.other_voters(id).next().is_none()
     }
@@ -111,6 +119,11 @@ impl Testimony {
     #[must_use]
     pub fn decode(bytes: &[u8]) -> Option<Self> {
         serde_json::from_slice(bytes).ok()
+    }
+
+    /// Whether `other` is another node of the same cluster.
+    pub(super) fn is_peer_of(&self, other: &Self) -> bool {
+        self.cluster_id == other.cluster_id && self.node_id != other.node_id
     }
 
     /// Whether this node's cluster was recovered or restored from the cluster of `old`, directly or through others.
@@ -158,7 +171,8 @@ impl Testimony {
     pub(super) fn stands_in_for_member_of(&self, other: &Self) -> bool {
         let (Some(own), Some(theirs)) = (&self.log, &other.log) else { return false };
         let is_at_own_address = |address: &Option<String>| match (address, &self.peer_addr) {
-            (Some(recorded), Some(advertised)) => recorded == advertised,
+            // One address has many spellings, but the call shows where the recorded one leads.
+            (Some(recorded), Some(advertised)) => recorded == advertised || *address == other.reached_at,
             _ => true,
         };
         let members = theirs.configuration.members();

@@ -6,16 +6,16 @@
 //! | was empty, and founded a cluster in a member's place | that member's cluster calls | rejoin |
 //! | is a copy from when it was the only voter | a member that has committed more | rejoin |
 //! | is any other earlier copy | a member to which it promised more | stop |
-//! | has committed entries that the cluster has lost | the leader lacks them | stop |
+//! | has committed entries that the cluster has lost | the leader lacks them, or a majority has committed others | stop |
 //!
 //! No verdict deletes data. A cluster that merely responds at this node's addresses proves nothing.
 
 use std::collections::BTreeMap;
 
-use super::testimony::{Lineage, Testimony};
+use super::testimony::{Lineage, LogSummary, Testimony};
 use super::{Astray, HelloAnswer, InitialCluster, astray};
 use crate::raft::internal::{Caution, Promised};
-use crate::types::{ClusterId, LogIndex};
+use crate::types::{ClusterId, LogIndex, Term};
 
 /// Why a member must not serve from its directory. `witness` is the name of the node whose testimony proves it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -27,7 +27,7 @@ pub enum Verdict {
     Displaced { witness: String, cluster_id: ClusterId, contacts: BTreeMap<String, String> },
     /// Its disk `holds` less than it has `promised`, so it may have forgotten votes and acknowledged entries.
     WentBack { witness: String, promised: Promised, holds: Promised },
-    /// The leader lacks its entry `committed`: a majority of the disks went back, and this one did not.
+    /// The cluster lacks its entry `committed`: a majority of the disks went back, and this one did not.
     Forked { witness: String, committed: LogIndex },
 }
 
@@ -43,29 +43,89 @@ pub fn on_start(own: &Testimony, answers: &[Testimony]) -> Result<Caution, Verdi
     let mut caution = Caution::default();
     let Some(log) = &own.log else { return Ok(caution) };
     let holds = Promised { term: log.term, index: log.last };
-    let is_peer = |answer: &&Testimony| answer.cluster_id == own.cluster_id && answer.node_id != own.node_id;
-    for peer in answers.iter().filter(is_peer) {
-        let witness = peer.name.clone();
+    for peer in answers.iter().filter(|answer| own.is_peer_of(answer)) {
         if holds < peer.promised {
-            return Err(Verdict::WentBack { witness, promised: peer.promised, holds });
+            return Err(Verdict::WentBack { witness: peer.name.clone(), promised: peer.promised, holds });
         }
-        let Some(theirs) = &peer.log else { continue };
-        // A sole voter that went back has elected itself, and may have committed a history of its own.
-        let is_stray = theirs.has_sole_voter(peer.node_id) && !theirs.has_heard_of(own.node_id);
-        if is_stray || peer.is_outgrown_by(own) {
-            continue;
-        }
-        // A leader holds all that was committed up to its term (paper, 5.4).
-        let is_later_leader = theirs.leader == Some(peer.node_id) && theirs.term >= log.term;
-        if is_later_leader && theirs.lacks_commit_of(log) {
-            return Err(Verdict::Forked { witness, committed: log.commit });
-        }
+        let Some(theirs) = cluster_log(own, peer) else { continue };
         caution.term = caution.term.max(theirs.term);
         if let Some(committed) = theirs.committed().filter(|at| at.index > caution.committed.index) {
             caution.committed = committed;
         }
     }
-    Ok(caution)
+    on_fork(own, answers, log.term).map_or(Ok(caution), Err)
+}
+
+/// Returns the log of `peer`, if it says anything about the cluster of `own`.
+fn cluster_log<'a>(own: &Testimony, peer: &'a Testimony) -> Option<&'a LogSummary> {
+    let theirs = peer.log.as_ref().filter(|_| own.is_peer_of(peer))?;
+    // A sole voter that went back has elected itself, and may have committed a history of its own.
+    let is_stray = theirs.has_sole_voter(peer.node_id) && !theirs.has_heard_of(own.node_id);
+    (!is_stray && !peer.is_outgrown_by(own)).then_some(theirs)
+}
+
+/// Decides whether the cluster has lost entries that `own` has committed. A leader of `from_term` or later must have had those in
+/// its log when it answered.
+fn on_fork(own: &Testimony, answers: &[Testimony], from_term: Term) -> Option<Verdict> {
+    let log = own.log.as_ref()?;
+    let peers: Vec<_> = answers.iter().filter_map(|peer| Some((peer, cluster_log(own, peer)?))).collect();
+    // The disks that went back have forgotten terms, too. So their leader may look like one that was deposed, or they may be about
+    // to elect this node, which would leave them no way to follow it.
+    let contradicts = |id| peers.iter().any(|(peer, theirs)| peer.node_id == id && theirs.contradicts(log));
+    let is_outvoted = log.configuration.has_quorum(contradicts);
+    let (witness, _) = peers.iter().find(|(peer, theirs)| {
+        let leads = theirs.leader == Some(peer.node_id);
+        // A leader holds all that was committed up to its term (paper, 5.4).
+        let lacks = leads && theirs.term >= from_term && theirs.lacks_commit_of(log);
+        lacks || ((leads || is_outvoted) && theirs.contradicts(log))
+    })?;
+    Some(Verdict::Forked { witness: witness.name.clone(), committed: log.commit })
+}
+
+/// Holds each new leader to what a running member had committed before that leader's term. The others may have gone back while
+/// this member was cut off from them, or elect a leader only after it has started.
+pub struct LeaderCheck {
+    /// The member's last testimony of an earlier term than `latest`, if there is one. Later commits are of no use: the leader's
+    /// testimony may be older than they are.
+    before: Testimony,
+    latest: Testimony,
+    /// The last term whose leader has answered.
+    checked: Term,
+}
+
+fn term_of(testimony: &Testimony) -> Term {
+    testimony.log.as_ref().map_or(Term(0), |log| log.term)
+}
+
+impl LeaderCheck {
+    /// Begins with the member's testimony at its start.
+    #[must_use]
+    pub fn new(own: Testimony) -> Self {
+        Self { checked: term_of(&own), before: own.clone(), latest: own }
+    }
+
+    /// Takes the member's testimony as of now. Returns the name of a leader that has yet to be asked.
+    pub fn observe(&mut self, own: &Testimony) -> Option<String> {
+        let earlier = std::mem::replace(&mut self.latest, own.clone());
+        if term_of(&earlier) < term_of(own) {
+            self.before = earlier;
+        }
+        let log = own.log.as_ref().filter(|log| log.term > self.checked)?;
+        let leader = log.leader.filter(|leader| *leader != own.node_id)?;
+        Some(log.configuration.member(leader)?.name.clone())
+    }
+
+    /// Judges the latest answer of each node that is being asked.
+    pub fn judge(&mut self, answers: &[Testimony]) -> Option<Verdict> {
+        let leads = |peer: &&Testimony| {
+            cluster_log(&self.latest, peer).is_some_and(|log| log.leader == Some(peer.node_id))
+        };
+        // The leader of a term that this member has yet to observe is asked again, and held to later commits.
+        let term =
+            answers.iter().filter(leads).map(term_of).filter(|term| *term <= term_of(&self.latest)).max();
+        self.checked = self.checked.max(term.unwrap_or_default());
+        on_fork(&self.before, answers, Term(term_of(&self.before).0.saturating_add(1)))
+    }
 }
 
 /// Judges the answer of a node that this one asked at an address that it knows. `own` must not be older than `answer`.

@@ -1,6 +1,6 @@
 //! Whether a member already counts as what it was added to be.
 
-use crate::raft::Configuration;
+use crate::raft::{Configuration, NewMember};
 use crate::types::NodeId;
 
 /// Returns whether `id` was added to become a voter, and cannot stand in for another voter yet.
@@ -12,6 +12,14 @@ pub fn awaits_promotion(configuration: &Configuration, id: NodeId) -> bool {
         return configuration.is_joint() && !configuration.outgoing.contains_key(&id);
     }
     configuration.learners.get(&id).is_some_and(|learner| !learner.stays_learner)
+}
+
+/// Returns `new` in the role of the member whose name it takes. A lost disk must not turn a permanent learner into a voter.
+#[must_use]
+pub fn replacement(configuration: &Configuration, new: &NewMember) -> NewMember {
+    let was_learner =
+        configuration.learners.values().any(|learner| learner.name == new.name && learner.stays_learner);
+    NewMember { stays_learner: new.stays_learner || was_learner, ..new.clone() }
 }
 
 #[cfg(test)]

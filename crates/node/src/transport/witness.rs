@@ -114,7 +114,7 @@ impl Witness {
         let question = proto::HelloRequest {
             route: Some(proto::Route::new(ClusterId(0), local.node_id, NodeId(0))),
             sender: Some(dial::introduction(local, settings.feature_level)),
-            testimony: self.own()?.encode().into(),
+            testimony: Testimony { reached_at: Some(address.clone()), ..self.own()? }.encode().into(),
             ..proto::HelloRequest::default()
         };
         let answer = dial::ask(&address, settings, client.hello(question)).await.ok()?;

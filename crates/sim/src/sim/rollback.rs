@@ -222,6 +222,7 @@ impl Cluster {
             name: format!("n{}", node + 1),
             peer_addr: None,
             home: None,
+            reached_at: None,
             lineage: Lineage::default(),
             log: Some(status.into()),
             promised: promised.copied().unwrap_or_default(),

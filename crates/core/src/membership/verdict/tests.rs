@@ -50,6 +50,7 @@ fn node(cluster_id: ClusterId, id: u64, voters: &[u64], removed: &[u64]) -> Test
         lineage: Lineage::default(),
         log: Some(log),
         promised: Promised::default(),
+        reached_at: None,
     }
 }
 
@@ -116,6 +117,9 @@ fn a_founder_that_was_wiped_rejoins_and_no_other_single_node_does() {
     assert_eq!(on_call(&founder, &member, false), None);
     check_both_stay(&member, &node(Y, 14, &[14], &[]));
     check_both_stay(&member, &Testimony { peer_addr: Some("elsewhere:1".into()), ..founder.clone() });
+    let respelled = Testimony { peer_addr: Some("n1.example:1".into()), ..founder.clone() };
+    let call = Testimony { reached_at: Some("n1:1".into()), ..member.clone() };
+    assert_eq!(on_call(&respelled, &call, true), Some(displaced_by(&member)));
     check_both_stay(&member, &recovered(&[Z], founder));
 }
 
@@ -159,6 +163,50 @@ fn a_member_that_lags_starts_with_caution_and_one_that_the_leader_lags_stops() {
     let forked = Err(Verdict::Forked { witness: "n2".into(), committed: LogIndex(10) });
     assert_eq!(on_start(&own, &[leader(20, 8)]), forked);
     assert_eq!(on_start(&own, &[leader(9, 8)]), forked);
+}
+
+#[test]
+fn a_member_stops_for_a_majority_that_went_back_to_an_earlier_term_and_wrote_on() {
+    let own = with_log(node(X, 3, &[1, 2, 3], &[]), |log| {
+        log.term = Term(4);
+        log.terms.push(at(6, 4));
+    });
+    let other = |id: u64, leader: Option<u64>, commit: u64| {
+        with_log(node(X, id, &[1, 2, 3], &[]), |log| {
+            (log.leader, log.commit) = (leader.map(NodeId), LogIndex(commit))
+        })
+    };
+    let forked = Err(Verdict::Forked { witness: "n1".into(), committed: LogIndex(10) });
+    assert_eq!(on_start(&own, &[other(1, Some(1), 7)]), forked);
+    assert_eq!(on_start(&own, &[other(1, None, 7), other(2, None, 10)]), forked);
+    assert!(
+        on_start(&own, &[other(1, Some(1), 5)]).is_ok(),
+        "a deposed leader has entries that it never committed"
+    );
+    assert!(on_start(&other(1, None, 7), &[own, other(2, None, 10)]).is_ok(), "the majority stays");
+}
+
+#[test]
+fn a_running_member_holds_each_new_leader_to_its_earlier_commits() {
+    let in_term = |id: u64, term: u64, commit: u64| {
+        with_log(node(X, id, &[1, 2, 3], &[]), |log| {
+            (log.term, log.leader) = (Term(term), Some(NodeId(1)));
+            (log.last, log.commit) = (LogIndex(commit), LogIndex(commit));
+        })
+    };
+    let mut check = LeaderCheck::new(in_term(3, 2, 10));
+    assert_eq!(check.observe(&in_term(3, 2, 20)), None);
+    assert_eq!(
+        check.judge(&[in_term(1, 2, 5)]),
+        None,
+        "an answer may be older than the commits of its own term"
+    );
+    assert_eq!(check.observe(&in_term(3, 3, 30)), Some("n1".into()));
+    assert_eq!(check.judge(&[in_term(1, 3, 20)]), None);
+    assert_eq!(check.observe(&in_term(3, 3, 40)), None, "it has answered");
+    assert_eq!(check.observe(&in_term(3, 4, 40)), Some("n1".into()));
+    let forked = Verdict::Forked { witness: "n1".into(), committed: LogIndex(40) };
+    assert_eq!(check.judge(&[in_term(1, 4, 39)]), Some(forked));
 }
 
 fn among(own: &Testimony, listed: &[u64], others: &[Testimony]) -> Astray {

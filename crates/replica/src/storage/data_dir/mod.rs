@@ -57,7 +57,8 @@ pub use set_aside::{Tombstone, kept_aside, set_aside};
 #[doc(hidden)]
 pub mod internal {
     pub use super::overtaken::{
-        displace, record_successor, recorded_contacts, recorded_successor, successor_path,
+        displace, fork_path, record_fork, record_successor, recorded_contacts, recorded_fork,
+        recorded_successor, successor_path,
     };
 }
 

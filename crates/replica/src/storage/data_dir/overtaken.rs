@@ -2,12 +2,13 @@
 //!
 //! ```text
 //! <data-dir>/data/superseded    the cluster that replaces this one; while it is there, no node runs on the data
+//! <data-dir>/data/forked        a committed entry that the cluster has lost; the same
 //! <data-dir>/data/contacts      of a displaced node: the members of the cluster that it is to join
 //! <data-dir>/data.rejoining/    the displaced node's new directory, whole: it is to become `data`
 //! <data-dir>/data.displaced/    its old one; see `set_aside.rs` for what was there before
 //! ```
 //!
-//! Both files are inside `data`, so a recovery leaves them behind with the data that they are about.
+//! These files are inside `data`, so a recovery leaves them behind with the data that they are about.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -20,11 +21,12 @@ use serde::de::DeserializeOwned;
 use super::super::{Lock, StorageError};
 use super::set_aside::{finish, rename};
 use super::{Identity, prepare, sync};
-use crate::types::ClusterId;
+use crate::types::{ClusterId, LogIndex};
 
 pub(super) const WHOLE: &str = "data.rejoining";
 pub(super) const DISPLACED: &str = "data.displaced";
 const SUPERSEDED: &str = "superseded";
+const FORKED: &str = "forked";
 const CONTACTS: &str = "contacts";
 
 /// Returns the file that records the successor of the data in `root`.
@@ -47,6 +49,28 @@ pub fn record_successor(root: &Path, successor: ClusterId) -> Result<(), Storage
 /// [`StorageError::Disk`], [`StorageError::Damaged`].
 pub fn recorded_successor(root: &Path) -> Result<Option<ClusterId>, StorageError> {
     read(&successor_path(root))
+}
+
+/// Returns the file that records that the cluster has lost entries of the data in `root`.
+#[must_use]
+pub fn fork_path(root: &Path) -> PathBuf {
+    root.join("data").join(FORKED)
+}
+
+/// Records durably that the cluster has lost the entry `committed` of the data in `root`.
+///
+/// # Errors
+/// [`StorageError::Disk`].
+pub fn record_fork(root: &Path, committed: LogIndex) -> Result<(), StorageError> {
+    write(&root.join("data"), FORKED, &committed)
+}
+
+/// Returns the entry of the data in `root` that its cluster has lost, if one was recorded.
+///
+/// # Errors
+/// [`StorageError::Disk`], [`StorageError::Damaged`].
+pub fn recorded_fork(root: &Path) -> Result<Option<LogIndex>, StorageError> {
+    read(&fork_path(root))
 }
 
 /// Sets the data in `root` aside, and puts the directory of a new node `name` in its place, which remembers `contacts`. Nothing
