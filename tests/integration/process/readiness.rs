@@ -6,12 +6,14 @@ use std::net::TcpStream;
 use std::ops::ControlFlow;
 use std::process::Stdio;
 
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
 use kuberaft::client::Consistency;
 use kuberaft::storage::DataDir;
 use kuberaft::storage::wal::Options;
 use serde_json::{Value, json};
 
-use crate::harness::{Cluster, Node, PATIENCE, Process, program, until};
+use crate::harness::{Cluster, Node, PATIENCE, Process, program, succeed, until};
 
 /// "key", as etcd's JSON API spells it.
 const KEY: &str = "a2V5";
@@ -93,10 +95,8 @@ fn no_probe_passes_before_a_new_member_has_the_keys_and_votes() {
     });
 }
 
-#[test]
-fn a_replaced_member_serves_nothing_before_it_has_the_state() {
-    let mut cluster = Cluster::start_with(3, &["--replace-after=2s"]);
-    cluster.nodes[0].put("key", "value").unwrap();
+/// Kills all members, and starts only a replacement for the last one.
+fn start_lone_replacement(cluster: &mut Cluster) {
     let cluster_id = cluster.nodes[0].status().unwrap().cluster_id.unwrap();
     cluster.nodes.iter_mut().for_each(Node::kill);
 
@@ -109,12 +109,55 @@ fn a_replaced_member_serves_nothing_before_it_has_the_state() {
     drop(data);
     node.start();
     has_replica(node);
-    assert_serves_nothing(node);
+}
+
+#[test]
+fn a_replaced_member_serves_nothing_before_it_has_the_state() {
+    let mut cluster = Cluster::start_with(3, &["--replace-after=2s"]);
+    cluster.nodes[0].put("key", "value").unwrap();
+    start_lone_replacement(&mut cluster);
+    assert_serves_nothing(&cluster.nodes[2]);
 
     cluster.nodes[..2].iter_mut().for_each(Node::start);
     let node = &mut cluster.nodes[2];
     node.ready();
     assert_eq!(node.get("key", Consistency::Stale).unwrap().unwrap().value, "value");
+}
+
+#[test]
+fn a_replaced_member_checks_credentials_against_the_state_that_it_receives() {
+    let mut cluster = Cluster::start_with(3, &["--replace-after=2s", "--request-timeout=30s"]);
+    super::access::declare_tenants(&cluster);
+    start_lone_replacement(&mut cluster);
+    let mut waiting = TcpStream::connect(cluster.nodes[2].client.address()).unwrap();
+    waiting.set_read_timeout(Some(PATIENCE)).unwrap();
+    let credentials = BASE64_STANDARD.encode("ann:ann-sesame");
+    write!(
+        waiting,
+        "GET /v1/kv/a/1 HTTP/1.0\r\nHost: 127.0.0.1\r\nAuthorization: Basic {credentials}\r\n\r\n"
+    )
+    .unwrap();
+
+    cluster.nodes[..2].iter_mut().for_each(Node::start);
+    let response = response(waiting);
+    assert!(response.ends_with("private-value"), "{response}");
+}
+
+#[test]
+fn a_member_that_was_added_by_hand_is_readmitted_after_it_lost_its_data() {
+    let mut cluster = Cluster::start_with(2, &["--replace-after=2s"]);
+    let added = cluster.prepare_later(&[0, 1], &["--join=auto"]);
+    let node = &mut cluster.nodes[added];
+    node.start();
+    let (id, address) = (until("it has an id", || node.status()?.node_id).to_string(), node.peer.address());
+    cluster.insist(&["member", "add", "3", "--id", &id, "--peer-addr", &address], &["is already a member"]);
+    cluster.settled(&["1", "2", "3"]);
+
+    let node = &mut cluster.nodes[added];
+    node.kill_and_empty();
+    node.start();
+    node.ready();
+    assert_ne!(node.status().unwrap().node_id.unwrap().to_string(), id);
 }
 
 #[test]
@@ -135,6 +178,34 @@ fn a_permanent_learner_is_ready_and_serves_stale_reads_after_a_restart_without_a
     assert_eq!(node.call_etcd("maintenance/status", &json!({})).0, 200);
     assert_eq!(node.fetch("/readyz?exclude=linearizable_read").0, 200);
     assert_eq!(node.fetch("/readyz").0, 503);
+}
+
+#[test]
+fn a_permanent_learner_that_lost_its_data_stays_a_learner() {
+    let mut cluster = Cluster::start_with(3, &["--replace-after=2s"]);
+    cluster.insist(&["member", "demote", "3"], &["already"]);
+    let node = &mut cluster.nodes[2];
+    node.kill_and_empty();
+    node.start();
+    // One that is to be promoted is ready only as a voter.
+    node.ready();
+    assert_eq!(node.status().unwrap().voters.len(), 2);
+}
+
+#[test]
+fn members_that_were_each_restored_on_their_own_fail_etcds_health_check() {
+    let mut cluster = Cluster::start(3);
+    cluster.insist(&["snapshot", "save", "backup"], &[]);
+    cluster.nodes.iter_mut().for_each(Node::kill_and_empty);
+    for node in &mut cluster.nodes {
+        let data = format!("--data-dir={}", node.data().display());
+        succeed(cluster.directory.path(), &["snapshot", "restore", "backup", "--name", &node.name, &data]);
+        node.start();
+    }
+    let node = &cluster.nodes[0];
+    let reason = node.gives_reason("cluster");
+    until("the check fails", || (node.call_etcd("maintenance/alarm", &json!({})).0 != 200).then_some(()));
+    assert_eq!(node.fetch("/readyz").0, 503, "{reason}");
 }
 
 #[test]

@@ -116,6 +116,11 @@ impl Service {
         Ok(())
     }
 
+    /// Fails if this node is not ready because it has found itself in the wrong cluster.
+    pub(crate) fn check_place(&self) -> Result<(), ServiceError> {
+        self.known().astray.clone().map_or(Ok(()), |why| Err(not_yet(why)))
+    }
+
     /// Returns whether calls of etcd's API must wait for [`Service::await_start`].
     pub(crate) fn is_starting(&self) -> bool {
         self.rules.waits_until_ready && !*self.has_started.borrow()

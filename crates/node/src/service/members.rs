@@ -9,6 +9,7 @@ use tokio::time::{Instant, sleep};
 use super::time::left;
 use super::{ErrorCode, Service, ServiceError};
 use crate::driver::{Configuration, Handle, NewMember};
+use crate::membership::internal::replacement;
 use crate::membership::{
     AdminError, AdminFuture, AdminOutcome, AdminReason, AdminRequest, Administrator, Admission, ClusterView,
     JoinOrigin, JoinStep, PodCheck, RemovedBy, ToLeader, check_new_member, check_peer_addr, is_done, on_join,
@@ -178,6 +179,7 @@ impl Administration {
     async fn join(&self, new: &NewMember, origin: &JoinOrigin, timeout: Duration) -> AdminOutcome {
         let deadline = Instant::now() + timeout;
         let mut was_admitted = false;
+        let new = &replacement(&self.replica.status().configuration, new);
         for _ in 0..JOIN_STEPS_MAX {
             let status = self.replica.status();
             if status.leader != Some(status.node_id) {

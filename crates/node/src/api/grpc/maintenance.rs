@@ -39,6 +39,7 @@ impl Maintenance for EtcdApi {
         }
         // `etcdctl endpoint health` is a linearizable read and this call. Its user may stop the next voter afterwards.
         self.service.await_promotion(self.deadline()).await?;
+        self.service.check_place()?;
         let (Ok(action), Ok(wanted)) = (AlarmAction::try_from(action), AlarmType::try_from(wanted)) else {
             return Err(Status::invalid_argument("unknown alarm action or type"));
         };
