@@ -158,6 +158,19 @@ fn a_leader_with_room_takes_only_deletes_while_its_followers_have_none() {
 }
 
 #[test]
+fn a_user_logs_in_to_delete_at_a_member_whose_disk_is_low() {
+    let Some((cluster, disks)) = on_small_disks(1, 192 * MIB, &[]) else { return };
+    let node = &cluster.nodes[0];
+    super::access::declare_tenants(&cluster);
+    disks[0].fill_but(RESERVE_BYTES * 3 / 4);
+    until("the disk is low", || {
+        node.log().contains("no new entries but those that free space").then_some(())
+    });
+    let login = node.call_etcd("auth/authenticate", &json!({"name": "ann", "password": "ann-sesame"}));
+    assert!(login.1.contains("\"token\""), "{login:?}");
+}
+
+#[test]
 fn a_full_disk_with_the_single_value_file_of_format_6_is_freed_in_place() {
     // At feature level 3, the directory keeps its format. Less than half of its values are dead, so it is not rewritten.
     let flags = [&SMALL[..], &["--feature-level=3", "--auto-compaction-retention=0"]].concat();

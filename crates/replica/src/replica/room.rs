@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
+use crate::kv::access::AccessChange;
 use crate::kv::{Action, Command, Op, Submission, Txn, Work};
 use crate::raft::internal::ReserveLeft;
 
@@ -20,7 +21,7 @@ const FILL_RATE_MAX: u64 = 1 << 20;
 const LOOK_INTERVAL_MIN: Duration = Duration::from_millis(25);
 const LOOK_INTERVAL_MAX: Duration = Duration::from_secs(1);
 
-/// Returns whether a command adds no keys or leases, whatever its compares say.
+/// Returns whether a command adds no keys or leases, whatever its compares say, or is needed before somebody can send such a one.
 #[must_use]
 pub fn frees_space(command: &Bytes) -> bool {
     fn has_no_put(txn: &Txn) -> bool {
@@ -30,9 +31,21 @@ pub fn frees_space(command: &Bytes) -> bool {
             Op::Delete(_) | Op::Range(_) => true,
         })
     }
-    let Ok(Submission { work: Work::Command(Command { action, .. }), .. }) = Submission::decode(command)
-    else {
-        return false;
+    let action = match Submission::decode(command).map(|submission| submission.work) {
+        Ok(Work::Command(Command { action, .. })) => action,
+        // A member registers its key before it issues its first token, and etcd's clients delete nothing without a token.
+        Ok(Work::Access(change)) => {
+            return matches!(
+                change,
+                AccessChange::TrustSigner(_)
+                    | AccessChange::ClearAlarm(_)
+                    | AccessChange::DeleteUser(_)
+                    | AccessChange::DeleteRole(_)
+                    | AccessChange::RevokeRole(..)
+                    | AccessChange::RevokePermission(..)
+            );
+        }
+        Err(_) => return false,
     };
     match action {
         Action::Txn(txn) => has_no_put(&txn),
