@@ -447,15 +447,12 @@ impl Planted {
     #[doc(hidden)]
     #[must_use]
     pub fn in_state(plant: StatePlant) -> Self {
+        #[cfg(feature = "planted-bugs")]
+        return Self { state: Some(plant), ..Self::NONE };
         #[cfg(not(feature = "planted-bugs"))]
-        let _ = plant;
-        Self {
-            #[cfg(feature = "planted-bugs")]
-            plant: None,
-            #[cfg(feature = "planted-bugs")]
-            access: None,
-            #[cfg(feature = "planted-bugs")]
-            state: Some(plant),
+        {
+            let _ = plant;
+            Self::NONE
         }
     }
 

@@ -24,12 +24,11 @@ use super::state::SharedStateDisk;
 use super::trace::{Happening, Trace};
 use super::watchers::SimWatchers;
 use crate::kv::Row;
-use crate::kv::access::ACCESS_LEVEL;
 use crate::membership::founding_record;
 use crate::raft::{AppendEntries, Configuration, Member, RoleName, Status};
 use crate::random::Random;
 use crate::storage::wal::{Options, Owner, Wal};
-use crate::types::{ClusterId, FeatureLevel, Instant, LogIndex, NodeId, Session};
+use crate::types::{ClusterId, Instant, LogIndex, NodeId, Session};
 
 /// Where a node keeps its log.
 pub(super) const DIRECTORY: &str = "/wal";
@@ -89,7 +88,7 @@ impl Cluster {
     pub fn new(setup: Setup) -> Self {
         let seed = setup.seed;
         let ids: Vec<NodeId> = (1..=setup.nodes as u64).map(NodeId).collect();
-        let feature_level = if setup.has_tenants { ACCESS_LEVEL } else { FeatureLevel(0) };
+        let feature_level = setup.feature_level();
         let first = (!setup.founds)
             .then(|| founding_record(&Configuration { feature_level, ..founders(&ids[..setup.voters]) }));
         let machines = ids.iter().map(|id| new_machine(*id, &setup, first.as_ref())).collect();
@@ -101,7 +100,7 @@ impl Cluster {
             network: Network::new(setup.nodes, Random::new(seed, 2), setup.network),
             clients: Clients::new(setup.clients, setup.workload, Random::new(seed, 3)),
             watchers: SimWatchers::new(setup.watchers, Random::new(seed, 60)),
-            invariants: Invariants::new(ids, first.as_ref()),
+            invariants: Invariants::new(ids, first.as_ref()).at_level(feature_level),
             trace: Trace::default(),
             random: Random::new(seed, 4),
             access_random: Random::new(seed, 71),

@@ -6,10 +6,13 @@ use super::disk::DiskTraits;
 use super::network::NetworkTraits;
 use super::tenants::has_tenants;
 use super::workload::{CROWDED_LEASES, ClientWorkload};
+use crate::kv::access::ACCESS_LEVEL;
+use crate::kv::internal::RELEASE_LEVEL;
 use crate::plant::Planted;
 use crate::raft;
 use crate::random::Random;
 use crate::replica::turn::Credits;
+use crate::types::FeatureLevel;
 
 /// A cluster to be.
 #[derive(Clone, Debug)]
@@ -70,6 +73,17 @@ fn lease_share(seed: u64) -> u32 {
 }
 
 impl Setup {
+    /// Returns the cluster's feature level. Nothing here raises it, so a cluster that founds itself stays at 0.
+    pub(super) fn feature_level(&self) -> FeatureLevel {
+        if !self.founds && Random::new(self.seed, 72).chance(500) {
+            RELEASE_LEVEL
+        } else if self.has_tenants {
+            ACCESS_LEVEL
+        } else {
+            FeatureLevel(0)
+        }
+    }
+
     /// A calm cluster for scripts: nothing is lost, no client asks by itself, nothing is restarted.
     #[must_use]
     pub fn calm(seed: u64, nodes: usize) -> Self {

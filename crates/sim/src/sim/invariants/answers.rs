@@ -15,15 +15,16 @@ use crate::kv::{self, Action, Command, Model, OpResult, Submission, TxnResult, W
 use crate::raft::{Entry, Payload};
 use crate::sim::clients::{ClientAnswer, ClientCall, Ending};
 use crate::sim::marks::{command_digest, place};
-use crate::types::{Instant, LeaseId, LogIndex, Revision};
+use crate::types::{FeatureLevel, Instant, LeaseId, LogIndex, Revision};
 
 /// The model, and what clients may still be told.
 #[derive(Default)]
 pub(super) struct Replay {
     pub(super) model: Model,
     pub(super) permissions: PermissionHistory,
+    pub(super) level: FeatureLevel,
     /// The store's revision and its compact revision after each entry.
-    revisions: Vec<(Revision, Revision)>,
+    pub(super) revisions: Vec<(Revision, Revision)>,
     /// The model's answer to each command that no client was answered, with the command's digest.
     answers: BTreeMap<LogIndex, (u64, kv::Answer)>,
     /// How many more entries there may be of a command, by its digest.

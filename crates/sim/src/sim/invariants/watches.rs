@@ -8,13 +8,29 @@
 //! | resumable | the same, behind a connection that broke; or a watch is refused although nothing was compacted |
 //! | bookmarkable | a delivery covers a revision whose changes are not in it, or less than the one before |
 
+use super::answers::Replay;
 use super::{CheckResult, Invariants, broken};
+use crate::kv::internal::RELEASE_LEVEL;
 use crate::kv::{Delivery, Keys, RowChange};
-use crate::types::Revision;
+use crate::types::{FeatureLevel, Revision};
 
 const RULE: &str = "a watch keeps its promises";
 
 impl Invariants {
+    /// Sets the cluster's feature level.
+    pub(in crate::sim) fn at_level(mut self, level: FeatureLevel) -> Self {
+        self.replay.level = level;
+        self
+    }
+
+    /// Whether a node may have forgotten the previous values of this revision's changes.
+    fn may_release(&self, revision: Revision) -> bool {
+        let Replay { model, level, revisions, .. } = &self.replay;
+        *level >= RELEASE_LEVEL
+            && model.changes(revision, revision).len() > 1
+            && revisions.iter().any(|(_, compacted)| *compacted == revision)
+    }
+
     /// A watcher of these keys, which had received everything up to `after`, receives this.
     ///
     /// # Errors
@@ -27,8 +43,11 @@ impl Invariants {
         let made = self.replay.model.changes(after.next(), *through).iter();
         let made = made.filter(|change| keys.contains(change.row().key()));
         // The row before may be a deletion, or forgotten: that is the same to a watcher.
-        let seen = |change: &RowChange| (change.row().clone(), change.previous().cloned());
-        if made.clone().map(seen).eq(changes.iter().map(seen)) {
+        let agree = |(made, seen): (&RowChange, &RowChange)| {
+            let is_released = || seen.previous().is_none() && self.may_release(made.row().mod_revision());
+            made.row() == seen.row() && (made.previous() == seen.previous() || is_released())
+        };
+        if made.clone().count() == changes.len() && made.clone().zip(changes).all(agree) {
             return Ok(());
         }
         let (made, changes) = (format!("{:?}", made.collect::<Vec<_>>()), format!("{changes:?}"));
