@@ -19,6 +19,9 @@ pub struct StateBytes {
     pub blocks: u64,
 }
 
+/// The floor of a collection is this part of a value file.
+pub(super) const FLOORS_PER_FILE: u64 = 8;
+
 /// What is stored and what is live, and what follows from that.
 #[derive(Clone, Copy, Debug)]
 pub struct Garbage {
@@ -41,6 +44,13 @@ impl Garbage {
         StateBytes { values: live_bytes - blocks, blocks }
     }
 
+    /// Returns the dead bytes of values that a roomy disk keeps on top of their share: up to one file. A state of a few files would
+    /// otherwise have to copy ones that are still nearly full. One that fits a single file is cheap to copy anyway.
+    fn slack_bytes(self) -> u64 {
+        let file_bytes = self.floor.values * FLOORS_PER_FILE;
+        if self.is_short { 0 } else { self.live.values.saturating_sub(file_bytes).min(file_bytes) }
+    }
+
     /// Whether value files are to be collected: from 1.4 times the live bytes on, which leaves a margin to the promised 1.6.
     #[must_use]
     pub fn needs_collection(self) -> bool {
@@ -49,7 +59,7 @@ impl Garbage {
         } else {
             (self.live.values / 5 * 2).max(self.floor.values)
         };
-        self.stored.values > self.live.values + allowed
+        self.stored.values > self.live.values + allowed + self.slack_bytes()
     }
 
     /// Returns the goal of a collection. One that is not needed only drops empty files and merges small ones.
@@ -57,7 +67,8 @@ impl Garbage {
     pub fn goal(self, file_bytes_max: u64) -> CollectionGoal {
         // The lower the goal, the fuller the files that have to be copied for it.
         let fraction = if self.is_short { 16 } else { 4 };
-        let dead_bytes_max = if self.needs_collection() { self.live.values / fraction } else { u64::MAX };
+        let dead_bytes_max =
+            if self.needs_collection() { self.live.values / fraction + self.slack_bytes() } else { u64::MAX };
         CollectionGoal { dead_bytes_max, file_bytes_max }
     }
 
@@ -140,8 +151,8 @@ mod tests {
 
     #[test]
     fn each_side_is_due_by_its_own_garbage_and_sooner_on_a_short_disk() {
-        assert_eq!(garbage((1400, 100), 1100, 100, false), (false, false));
-        assert_eq!(garbage((1401, 100), 1100, 100, false), (true, false));
+        assert_eq!(garbage((1464, 100), 1100, 100, false), (false, false));
+        assert_eq!(garbage((1465, 100), 1100, 100, false), (true, false));
         assert_eq!(garbage((1000, 201), 1100, 100, false), (false, true));
         assert_eq!(garbage((1126, 113), 1100, 100, true), (true, true));
         assert_eq!(garbage((8, 16), 0, 0, false), (false, false));

@@ -10,7 +10,7 @@ use super::{CHECKPOINT_FIXED_BYTES, STAGING_FIXED_BYTES, SledState, sled_bytes_m
 use crate::storage::StorageError;
 use crate::storage::files::{FREED_BYTES, OsFiles};
 use crate::storage::space::{Space, free_bytes};
-use crate::storage::state::garbage::{Garbage, StateBytes, Survey};
+use crate::storage::state::garbage::{FLOORS_PER_FILE, Garbage, StateBytes, Survey};
 use crate::storage::state::generation::Remains;
 use crate::storage::state::large_values::ValueLayout;
 use crate::storage::state::rewrite::Rewrite;
@@ -127,7 +127,10 @@ impl SledState {
     fn garbage(&self, stored: StateBytes, live: StateBytes, free_bytes: u64) -> Garbage {
         // A rewrite has to begin while there is still room for it, and for what is written meanwhile.
         let is_short = free_bytes < 2 * (self.reclaim.reserve_bytes + sled_bytes_max(live.blocks));
-        let floor = StateBytes { values: self.reclaim.file_bytes / 8, blocks: self.rewrite_floor_bytes };
+        let floor = StateBytes {
+            values: self.reclaim.file_bytes / FLOORS_PER_FILE,
+            blocks: self.rewrite_floor_bytes,
+        };
         Garbage { stored, live, floor, is_short }
     }
 
