@@ -173,7 +173,7 @@ fn a_member_stops_for_a_majority_that_went_back_to_an_earlier_term_and_wrote_on(
     });
     let other = |id: u64, leader: Option<u64>, commit: u64| {
         with_log(node(X, id, &[1, 2, 3], &[]), |log| {
-            (log.leader, log.commit) = (leader.map(NodeId), LogIndex(commit))
+            (log.leader, log.commit) = (leader.map(NodeId), LogIndex(commit));
         })
     };
     let forked = Err(Verdict::Forked { witness: "n1".into(), committed: LogIndex(10) });
