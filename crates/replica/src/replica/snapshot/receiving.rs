@@ -50,9 +50,8 @@ impl<G: Staging> Receiving<G> {
         }
     }
 
-    /// Sets what the present state takes on disk. A snapshot may borrow that much of the reserve, since its installation pays it
-    /// back. A smaller one may use most of the reserve: it is how a member with a full disk learns of the deletes that have made
-    /// room on the others.
+    /// Sets what the present state takes on disk. A smaller snapshot may use most of the reserve: it is how a member with a full
+    /// disk learns of the deletes that have made room on the others.
     #[doc(hidden)]
     pub fn replaces(&mut self, bytes: u64) {
         self.replaced_bytes = bytes;
@@ -166,8 +165,8 @@ impl<G: Staging> Receiving<G> {
             G::disk_bytes_max(0).saturating_add(header.bytes_max).saturating_add(header.bytes_max / 8);
         let whole = if has_large_values { likely.min(whole_max) } else { whole_max };
         let needed = u128::from(bytes_max) * u128::from(whole) / u128::from(whole_max.max(1));
-        let borrowed_bytes = if whole < self.replaced_bytes { u64::MAX } else { self.replaced_bytes };
-        let reserve_bytes = self.reserve_bytes.saturating_sub(borrowed_bytes).max(self.reserve_bytes / 8);
+        let reserve_bytes =
+            if whole < self.replaced_bytes { self.reserve_bytes / 8 } else { self.reserve_bytes };
         let checked = NoRoom::check(u64::try_from(needed).unwrap_or(u64::MAX), reserve_bytes, free_bytes);
         checked.map_err(|no_room| self.refused(SnapshotRefused::NoRoom(no_room.to_string())))
     }

@@ -243,14 +243,3 @@ fn a_snapshot_that_is_smaller_than_the_state_may_use_the_reserve() {
     node.receiving.replaces(needed(&cut) + 1);
     assert_eq!(node.offer(&cut, 7).unwrap(), Some(0));
 }
-
-#[test]
-fn a_snapshot_may_borrow_as_much_of_the_reserve_as_its_installation_frees() {
-    let mut node = node();
-    let cut = cut(5, 500);
-    node.free_bytes = RESERVE + needed(&cut) - 1000;
-    node.receiving.replaces(999);
-    refused_for_room(node.offer(&cut, 7));
-    node.receiving.replaces(1000);
-    assert_eq!(node.offer(&cut, 7).unwrap(), Some(0));
-}
