@@ -2,6 +2,7 @@
 
 #[cfg(feature = "planted-bugs")]
 mod planted;
+#[cfg_attr(feature = "planted-bugs", allow(unreachable_pub))] // only `planted` is exported then
 mod sound;
 
 #[cfg(feature = "planted-bugs")]
