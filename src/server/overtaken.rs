@@ -278,7 +278,7 @@ impl Joining {
         match verdict {
             Verdict::Displaced { witness, cluster_id, contacts } => {
                 let what = if cluster_id == own {
-                    "this data directory is an earlier copy, from when this node was the only voter"
+                    "this data directory is an earlier copy, from when this node knew no other voter"
                 } else {
                     "this node runs a cluster of its own in the place of a member that lost its data"
                 };

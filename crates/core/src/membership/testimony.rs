@@ -182,6 +182,13 @@ impl Testimony {
         self.cluster_id != other.cluster_id && own.configuration.members().len() == 1 && is_expected
     }
 
+    /// Whether this node's log is empty, although `other` counts it as a voter. A member is promoted only after it has caught up,
+    /// so the directory is a copy from the moment when it was added.
+    pub(super) fn is_blank_voter_of(&self, other: &Self) -> bool {
+        let (Some(own), Some(theirs)) = (&self.log, &other.log) else { return false };
+        self.is_peer_of(other) && own.last == LogIndex(0) && theirs.configuration.is_voter(self.node_id)
+    }
+
     /// Whether its cluster began empty and has never lost a member.
     pub(super) fn has_no_past(&self) -> bool {
         let has_removed_nobody = self.log.as_ref().is_some_and(|log| log.configuration.removed.is_empty());

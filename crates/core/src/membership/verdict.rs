@@ -5,6 +5,7 @@
 //! | is of a cluster that was recovered or restored elsewhere | the successor, at an address that this node knows | stop |
 //! | was empty, and founded a cluster in a member's place | that member's cluster calls | rejoin |
 //! | is a copy from when it was the only voter | a member that has committed more | rejoin |
+//! | is a copy from before its first entry, and knows nobody | a member that counts it as a voter calls | rejoin |
 //! | is any other earlier copy | a member to which it promised more | stop |
 //! | has committed entries that the cluster has lost | the leader lacks them, or a majority has committed others | stop |
 //!
@@ -145,7 +146,9 @@ pub fn on_answer(own: &Testimony, answer: &Testimony) -> Option<Verdict> {
 pub fn on_call(own: &Testimony, caller: &Testimony, is_listed_alone: bool) -> Option<Verdict> {
     let is_later = own.has_no_past() || caller.succeeds(own);
     let is_in_the_way = is_listed_alone && is_later && own.stands_in_for_member_of(caller);
-    (is_in_the_way || own.is_outgrown_by(caller)).then(|| displaced_by(caller))
+    // It knows nobody who could vouch for the members, so it would refuse their streams for ever.
+    let is_lost = is_listed_alone && own.is_blank_voter_of(caller);
+    (is_in_the_way || is_lost || own.is_outgrown_by(caller)).then(|| displaced_by(caller))
 }
 
 fn displaced_by(other: &Testimony) -> Verdict {

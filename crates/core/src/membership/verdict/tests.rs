@@ -139,6 +139,15 @@ fn a_sole_voter_rejoins_if_its_cluster_has_grown_however_much_it_wrote_since() {
 }
 
 #[test]
+fn a_voter_without_a_log_rejoins_if_it_has_nobody_to_ask() {
+    let blank = with_log(node(X, 1, &[], &[]), |log| *log = LogSummary::default());
+    let member = node(X, 2, &[1, 2, 3], &[]);
+    assert_eq!(on_call(&blank, &member, true), Some(displaced_by(&member)));
+    assert_eq!(on_call(&blank, &member, false), None, "a founder that was away gets its first entry later");
+    check_both_stay(&blank, &node(X, 2, &[2, 3], &[]));
+}
+
+#[test]
 fn a_member_starts_only_with_all_that_it_promised() {
     let own = node(X, 1, &[1, 2, 3], &[]);
     let starts = |term, index| {
