@@ -1,6 +1,6 @@
 //! What other crates of the workspace need of the state machine. It is not part of the API.
 
-use super::{Store, View};
+use super::{Model, Store, View};
 use crate::types::FeatureLevel;
 
 /// From this level on, a compaction releases previous values: see [`release_previous`].
@@ -23,6 +23,13 @@ pub fn holds_previous(view: &View, level: FeatureLevel) -> bool {
 pub fn release_previous(store: &mut Store, level: FeatureLevel) {
     if level >= RELEASE_LEVEL {
         store.now.release_previous();
+    }
+}
+
+/// Does the same to a model, whose quota would otherwise compact at other entries than a store's.
+pub fn release_in_model(model: &mut Model, level: FeatureLevel) {
+    if level >= RELEASE_LEVEL {
+        model.release_previous();
     }
 }
 

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use super::codec::{LEASE_BYTES, row_bytes};
+use super::history::RowSum;
 use super::lease::new_lease_id;
 use super::outcomes::REMEMBERED_MICROS;
 use super::{
@@ -30,6 +31,8 @@ pub struct Model {
     /// What the keys take, encoded, and what is only there to read earlier revisions.
     key_bytes: u64,
     history_bytes: u64,
+    /// What the previous values of the compact revision took, once they are released.
+    released_bytes: u64,
     /// Most bytes of keys and leases, and whether nothing can be added.
     quota: Option<(u64, bool)>,
 }
@@ -46,6 +49,7 @@ impl Default for Model {
             remembered_at: LogTime(0),
             key_bytes: 0,
             history_bytes: 0,
+            released_bytes: 0,
             quota: None,
         }
     }
@@ -229,8 +233,21 @@ impl Model {
 
     fn forget(&mut self, revision: Revision) {
         let forgotten = self.changes(self.compacted, revision.prev()).iter().map(|change| change.sum().bytes);
-        self.history_bytes -= forgotten.sum::<u64>();
-        self.compacted = revision;
+        self.history_bytes -= forgotten.sum::<u64>() - self.released_bytes;
+        (self.compacted, self.released_bytes) = (revision, 0);
+    }
+
+    /// As [`release_previous`](super::internal::release_previous). The model keeps the rows, and only stops counting them.
+    pub(super) fn release_previous(&mut self) {
+        let changes = self.changes(self.compacted, self.compacted);
+        if changes.len() > 1 && self.released_bytes == 0 {
+            let previous = changes
+                .iter()
+                .filter_map(RowChange::previous)
+                .filter(|row| row.mod_revision() < self.compacted);
+            self.released_bytes = previous.map(|row| RowSum::of(row).bytes).sum();
+            self.history_bytes -= self.released_bytes;
+        }
     }
 
     fn is_full(&self) -> bool {

@@ -238,7 +238,9 @@ impl Cluster {
         let own = self.testimony(node, core.raft().status(self.machines[node].clock.local(self.now)), id);
         let reached = self.reached_by(node).into_iter().filter(|(other, _)| !self.has_gone_back(*other));
         let answers: Vec<_> = reached.map(|(other, status)| self.testimony(other, status, id)).collect();
-        if let Some(verdict) = answers.iter().find_map(|called| on_call(called, &own, true)) {
+        // Nodes that found a cluster together list each other. For all others, this is the stricter case.
+        let is_listed_alone = !self.setup.founds;
+        if let Some(verdict) = answers.iter().find_map(|called| on_call(called, &own, is_listed_alone)) {
             self.report(SOUND_DISK, format!("the call of n{} leads to {verdict:?}", node + 1));
         }
         match on_start(&own, &answers) {

@@ -11,6 +11,7 @@ use std::collections::BTreeMap;
 use super::permissions::{self, PermissionHistory};
 use super::{CheckResult, Invariants, broken};
 use crate::kv::access::{AccessError, Principal};
+use crate::kv::internal::release_in_model;
 use crate::kv::{self, Action, Command, Model, OpResult, Submission, TxnResult, Work};
 use crate::raft::{Entry, Payload};
 use crate::sim::clients::{ClientAnswer, ClientCall, Ending};
@@ -70,7 +71,8 @@ impl Invariants {
             Payload::Command(data) => self.replay.apply(node, entry, data, self.now),
             Payload::Noop | Payload::Configuration(_) => Ok(()),
         };
-        let Replay { model, revisions, .. } = &mut self.replay;
+        let Replay { model, revisions, level, .. } = &mut self.replay;
+        release_in_model(model, *level);
         revisions.push((model.revision(), model.compact_revision()));
         checked
     }
