@@ -108,10 +108,17 @@ def wipe(cluster: Cluster, random: Random) -> None:
 
 
 def put_back(cluster: Cluster, random: Random) -> None:
-    if not any(node in cluster.members for node, _ in cluster.copies):
+    # A sole voter of a cluster that this one does not descend from cannot know that it is unwanted, as the manual says.
+    related = {None, cluster.history.cluster_id, *cluster.history.ancestors}
+
+    def candidates() -> list[tuple[Node, Copy]]:
+        return [(node, earlier) for node, earlier in cluster.copies
+                if node in cluster.members and (earlier.cluster_id in related or not earlier.was_alone)]
+
+    if not candidates():
         copy(cluster, random)
     members.grow(cluster, random, 3)
-    node, earlier = random.choice([(node, earlier) for node, earlier in cluster.copies if node in cluster.members])
+    node, earlier = random.choice(candidates())
     cluster.client.write_some()
     if random.random() < 0.5:
         members.lead(cluster, random.choice(cluster.sound()))

@@ -30,6 +30,8 @@ class History:
     writes: list[Write] = field(default_factory=list)
     # Whether authentication is enabled, by the revision after which it was set. Setting it takes no revision.
     auth: dict[int, bool] = field(default_factory=lambda: {0: False})
+    # The clusters that this one was recovered or restored from, directly or through others.
+    ancestors: frozenset[str | None] = frozenset()
 
     @property
     def revision(self) -> int:
@@ -48,7 +50,8 @@ class History:
     def until(self, revision: int) -> "History":
         """Returns a copy that ends at this revision."""
         writes = [write for write in self.writes if write.revision <= revision]
-        return History(self.cluster_id, writes, {after: on for after, on in self.auth.items() if after <= revision})
+        auth = {after: on for after, on in self.auth.items() if after <= revision}
+        return History(self.cluster_id, writes, auth, self.ancestors)
 
     def revision_of(self, found: State) -> int | None:
         """Returns the last revision at which the cluster had exactly this state."""

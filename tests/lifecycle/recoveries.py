@@ -37,6 +37,7 @@ def continue_with(cluster: Cluster, node: Node, history: History) -> None:
     cluster_id = cluster.waiter.until(f"{node} reports its cluster", lambda: node.status().get("cluster_id"))
     if cluster_id in (history.cluster_id, cluster.history.cluster_id):
         raise Violation(Promise.EXIT_CODE, f"the new cluster of {node} has the old ID {cluster_id}")
+    history.ancestors |= {history.cluster_id}
     history.cluster_id = cluster_id
     if history.revision in history.auth:
         # Authentication was changed after the last write, and the revision does not show whether that is included.
@@ -119,6 +120,8 @@ def recover(cluster: Cluster, random: Random) -> None:
     if revision is None or revision < survivor.revision_served:
         expected = cluster.history.until(survivor.revision_served).state()
         raise Violation(Promise.NOTHING_LOST, f"the recovered {survivor} has {difference(expected, state)}")
+    # The manual has the operator keep the old data only until the new is checked. Three copies would fill the volume.
+    survivor.volume.remove_set_aside("data.before-recovery.*")
     continue_with(cluster, survivor, cluster.history.until(revision))
     if random.random() < 0.6:
         return_lost(cluster, lost)

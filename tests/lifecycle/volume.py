@@ -30,6 +30,10 @@ class Volume:
         if self.data_dir.exists():
             shutil.rmtree(self.data_dir)
 
+    def remove_set_aside(self, pattern: str) -> None:
+        for path in self.data_dir.glob(pattern):
+            shutil.rmtree(path)
+
     def copy_to(self, target: Path) -> None:
         """Copies the data directory, which nothing may write to meanwhile."""
         copy_tree(self.data_dir, target)
