@@ -51,7 +51,7 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::plant::{AccessPlant, Plant, Planted, StatePlant};
+    use crate::plant::{AccessPlant, Plant, Planted};
     use crate::sim::lies::WireCodec;
 
     /// Those that few seeds catch; `kuberaft sim --plant all` hunts for all.
@@ -97,10 +97,7 @@ mod tests {
             AccessPlant::AccessForgotten,
             AccessPlant::WatchOutlivesPermission,
         ];
-        let in_state = [Planted::in_state(StatePlant::CollectAheadOfCheckpoint)];
-        for planted in
-            in_state.into_iter().chain(in_access.map(Planted::in_access)).chain(plants.map(Planted::new))
-        {
+        for planted in in_access.map(Planted::in_access).into_iter().chain(plants.map(Planted::new)) {
             let plan = |seed| RunPlan {
                 seed,
                 nodes: 3,
