@@ -7,30 +7,17 @@
 //! crate holds which.
 
 #[doc(hidden)]
-pub mod chaos;
-#[doc(hidden)]
 pub mod cli;
-#[doc(hidden)]
-pub mod config;
-mod declared;
-#[cfg(any(test, feature = "fuzzing"))]
-#[doc(hidden)]
-pub mod fuzzing;
-#[doc(hidden)]
-pub mod k8s;
-#[doc(hidden)]
-pub mod recovery;
-#[doc(hidden)]
-pub mod server;
 
 #[doc(hidden)]
 pub use kuberaft_bench::bench;
+#[doc(hidden)]
+pub use kuberaft_chaos::chaos;
 use kuberaft_client::input;
 #[doc(hidden)]
 pub use kuberaft_client::metrics;
 #[doc(inline)]
 pub use kuberaft_client::{client, tls, types};
-use kuberaft_core::random;
 #[doc(hidden)]
 pub use kuberaft_core::{kv, membership, plant, raft};
 #[doc(hidden)]
@@ -39,5 +26,10 @@ pub use kuberaft_node::{
 };
 #[doc(hidden)]
 pub use kuberaft_replica::{replica, storage};
+#[cfg(feature = "fuzzing")]
+#[doc(hidden)]
+pub use kuberaft_server::fuzzing;
+#[doc(hidden)]
+pub use kuberaft_server::{config, k8s, recovery, server};
 #[doc(hidden)]
 pub use kuberaft_sim::{linearizability, scenario, sim};

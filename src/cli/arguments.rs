@@ -5,7 +5,8 @@ use std::ffi::{OsStr, OsString};
 use clap::{Command, CommandFactory, FromArgMatches};
 
 use super::{Cli, CliCommand, CliError, context, etcd, help, ui, variables};
-use crate::config::{ConfigError, expand_home_in_paths};
+use crate::config::ConfigError;
+use kuberaft_server::internal::expand_home_in_paths;
 
 /// The flags that may come before the command, besides those that a context holds. Each takes a value.
 const OTHER_CONNECTION_FLAGS: [&str; 3] = ["context", "password", "timeout"];

@@ -8,8 +8,8 @@ use clap::Args;
 
 use super::CliError;
 use crate::client::Credentials;
-use crate::declared;
 use crate::types::Password;
+use kuberaft_server::internal as declared;
 
 /// The flags of commands that talk to nodes which may ask for a user.
 #[derive(Clone, Debug, Args)]

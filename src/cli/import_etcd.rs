@@ -7,8 +7,9 @@ use clap::Args;
 use super::CliError;
 use super::snapshot::{RestoreTarget, restore_backup};
 use crate::config::Size;
-use crate::recovery::{BackupReader, EtcdSnapshot, Restoration};
+use crate::recovery::{BackupReader, EtcdSnapshot};
 use crate::service::ServiceSettings;
+use kuberaft_server::internal::Restoration;
 
 const STEPS: &str = "Example:
   etcdctl snapshot save etcd.db

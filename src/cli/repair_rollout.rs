@@ -9,7 +9,7 @@ use super::CliError;
 use super::client::{block_on, unless_interrupted};
 use super::forwarding::find;
 use crate::config::Span;
-use crate::k8s::{RepairStep, RolloutRepair};
+use kuberaft_server::internal::{RepairStep, RolloutRepair};
 
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
 

@@ -63,15 +63,13 @@ pub(super) fn run_with(
     for warning in &notices.warnings {
         tracing::warn!("{warning}");
     }
-    let options = RunOptions {
-        connections: further.connections,
-        may_form_cluster: further.may_form_cluster,
-        access: further.access,
-        log_retention_bytes: further.log_retention_bytes,
-        trailing_bytes: further.trailing_bytes,
-        fairness_slack_percent: further.fairness_slack_percent,
-        ..options
-    };
+    let mut options = options;
+    options.connections = further.connections;
+    options.may_form_cluster = further.may_form_cluster;
+    options.access = further.access;
+    options.log_retention_bytes = further.log_retention_bytes;
+    options.trailing_bytes = further.trailing_bytes;
+    options.fairness_slack_percent = further.fairness_slack_percent;
     let done = server::run_with(&config, &options, &lines);
     if let Err(error) = &done {
         // Through the queue of the log: a reader of standard error that is gone must not keep the process from ending.

@@ -4,8 +4,8 @@ use std::ffi::OsString;
 
 use clap::Command;
 
-use crate::config;
 use crate::input::{is_service_link, nearest};
+use kuberaft_server::internal as config;
 
 const PREFIX: &str = "KUBERAFT_";
 

@@ -499,7 +499,7 @@ def check_rights(name, documents):
 
 
 def check_verbs(default):
-    """The members' Role has exactly the verbs that src/k8s uses. A watcher lists before it watches."""
+    """The members' Role has exactly the verbs that crates/server/src/k8s uses. A watcher lists before it watches."""
     used = {
         "statefulsets": {"get", "list", "watch"},
         "pods": {"get", "patch", "delete"},

@@ -9,7 +9,7 @@ use serde_json::json;
 use super::{AccessArgument, AccessFlags, RangeFlags, access_name, keys_name};
 use crate::cli::CliError;
 use crate::client::wire::{AccessRequest, AuthReport};
-use crate::declared::AccessDocument;
+use kuberaft_server::internal::AccessDocument;
 
 const DOCUMENT: &str = "Example of a document:
   enabled: true

@@ -13,16 +13,16 @@ use tempfile::TempDir;
 use tokio::net::TcpSocket;
 use tokio::time::timeout;
 
-use crate::chaos::faults::{Direction, StrikeKind};
-use crate::chaos::health::ClusterHealth;
-use crate::chaos::relays::{RelayMode, Relays};
-use crate::chaos::target::{FaultError, FaultTarget};
-use crate::chaos::under_tls::UnderTls;
 use crate::chaos::{Names, Reach};
 use crate::cli::CliError;
-use crate::cli::dev::{LocalNode, NodeProcess, STOP_TIMEOUT, secret_flags};
 use crate::cli::endpoints::TlsFlags;
 use crate::config::Config;
+use kuberaft_chaos::internal::ClusterHealth;
+use kuberaft_chaos::internal::UnderTls;
+use kuberaft_chaos::internal::{Direction, StrikeKind};
+use kuberaft_chaos::internal::{FaultError, FaultTarget};
+use kuberaft_chaos::internal::{LocalNode, NodeProcess, STOP_TIMEOUT, secret_flags};
+use kuberaft_chaos::internal::{RelayMode, Relays};
 
 /// What can be done to it. The first is what is done to whom alone is named.
 pub(super) const KINDS: [StrikeKind; 8] = [
@@ -353,7 +353,7 @@ mod tests {
     use tokio::net::TcpStream;
 
     use super::*;
-    use crate::chaos::faults::parse;
+    use kuberaft_chaos::internal::parse_fault as parse;
 
     #[test]
     fn the_default_faults_are_faults() {

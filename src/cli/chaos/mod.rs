@@ -9,7 +9,7 @@ mod watch;
 use clap::{Args, Subcommand};
 
 use super::CliError;
-use crate::chaos::statefulset::FindError;
+use kuberaft_chaos::internal::FindError;
 
 /// The arguments of `chaos`.
 #[derive(Clone, Debug, Args)]

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use serde::Serialize;
 
-use crate::chaos::faults::Fault;
 use crate::chaos::{FinalReport, RoundReport};
+use kuberaft_chaos::internal::Fault;
 
 /// One round.
 #[derive(Clone, Debug)]
@@ -259,8 +259,8 @@ fn aligned(headings: &[&str], rows: &[Vec<String>]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::chaos::faults::parse;
     use crate::cli::chaos::dev::KINDS;
+    use kuberaft_chaos::internal::parse_fault as parse;
 
     fn row(number: usize, fault: &str, gap_ms: u64) -> RoundRow {
         let report = RoundReport {

@@ -6,9 +6,9 @@ use tokio::time::{Instant, sleep};
 
 use super::report::{RoundRow, round_line};
 use crate::chaos::Load;
-use crate::chaos::faults::{Fault, FaultPlan};
-use crate::chaos::target::{FaultError, FaultTarget};
 use crate::cli::progress::ProgressLine;
+use kuberaft_chaos::internal::{Fault, FaultPlan};
+use kuberaft_chaos::internal::{FaultError, FaultTarget};
 
 /// Load before the fault, and after full health is back.
 const LEAD_IN: Duration = Duration::from_millis(500);

@@ -11,12 +11,7 @@ use tokio::time::timeout;
 use super::dev::{self, DataFolder, DevCluster};
 use super::report::RunSummary;
 use super::run::{Rounds, settled};
-use crate::chaos::faults::{self, Fault, FaultPlan, StrikeKind};
-use crate::chaos::health::misunderstanding;
-use crate::chaos::statefulset::{self, CustomFault, KubeCluster, Via};
-use crate::chaos::target::{FaultError, FaultTarget};
 use crate::chaos::{FinalReport, Load, LoadSettings};
-use crate::cli::dev::{NODES_DEFAULT, NODES_MAX};
 use crate::cli::endpoints::TlsFlags;
 use crate::cli::list::{CommaSeparated, list};
 use crate::cli::output::Format;
@@ -24,6 +19,11 @@ use crate::cli::progress::ProgressLine;
 use crate::cli::signals::StopSignals;
 use crate::cli::{CliError, print};
 use crate::config::Span;
+use kuberaft_chaos::internal::misunderstanding;
+use kuberaft_chaos::internal::{CustomFault, KubeCluster, Via};
+use kuberaft_chaos::internal::{Fault, FaultPlan, StrikeKind};
+use kuberaft_chaos::internal::{FaultError, FaultTarget};
+use kuberaft_chaos::internal::{NODES_DEFAULT, NODES_MAX};
 
 /// How long full health is waited for unless told otherwise: Kubernetes takes minutes to notice that a node is dead, and
 /// as long to start a pod that crashed a few times.
@@ -185,8 +185,8 @@ fn commands(args: &StrikeFlags) -> Result<BTreeMap<String, CustomFault>, CliErro
     let mut commands = BTreeMap::new();
     for (name, strike) in &args.commands {
         let named = CustomFault { strike: strike.clone(), heal: None };
-        let is_taken = statefulset::KINDS.iter().any(|kind| kind.to_string() == *name)
-            || faults::is_whom(name)
+        let is_taken = kuberaft_chaos::internal::KUBE_KINDS.iter().any(|kind| kind.to_string() == *name)
+            || kuberaft_chaos::internal::is_whom(name)
             || commands.insert(name.clone(), named).is_some();
         if is_taken {
             return Err(CliError::Usage(format!("--command {name}: another fault has this name")));
@@ -205,16 +205,21 @@ fn commands(args: &StrikeFlags) -> Result<BTreeMap<String, CustomFault>, CliErro
 
 fn plan(args: &StrikeFlags, commands: &BTreeMap<String, CustomFault>) -> Result<FaultPlan, CliError> {
     let (kinds, defaults): (Vec<StrikeKind>, Vec<String>) = if args.kube {
-        let kinds = statefulset::KINDS.into_iter().chain(commands.keys().cloned().map(StrikeKind::Command));
+        let kinds = kuberaft_chaos::internal::KUBE_KINDS
+            .into_iter()
+            .chain(commands.keys().cloned().map(StrikeKind::Command));
         let named = commands.keys().flat_map(|name| [format!("{name}:leader"), format!("{name}:follower")]);
-        (kinds.collect(), statefulset::DEFAULT.into_iter().map(str::to_owned).chain(named).collect())
+        (
+            kinds.collect(),
+            kuberaft_chaos::internal::KUBE_DEFAULT.into_iter().map(str::to_owned).chain(named).collect(),
+        )
     } else {
         (dev::KINDS.into(), dev::DEFAULT.map(str::to_owned).into())
     };
     let given: Vec<String> = args.faults.iter().flat_map(|list| list.0.clone()).collect();
     let words = if given.is_empty() { &defaults } else { &given };
     let parsed: Result<Vec<Fault>, String> =
-        words.iter().map(|word| faults::parse(word.trim(), &kinds)).collect();
+        words.iter().map(|word| kuberaft_chaos::internal::parse_fault(word.trim(), &kinds)).collect();
     Ok(FaultPlan::new(args.seed, parsed.map_err(CliError::Usage)?))
 }
 
@@ -356,9 +361,9 @@ mod tests {
     fn faults_are_those_of_the_target() {
         assert_eq!(planned("").unwrap().turn(), dev::DEFAULT.len());
         assert_eq!(planned("--faults kill,pause,cut:leader").unwrap().turn(), 3);
-        assert_eq!(planned("--kube").unwrap().turn(), statefulset::DEFAULT.len());
+        assert_eq!(planned("--kube").unwrap().turn(), kuberaft_chaos::internal::KUBE_DEFAULT.len());
         let named = planned("--kube --command cable=down --heal cable=up").unwrap();
-        assert_eq!(named.turn(), statefulset::DEFAULT.len() + 2);
+        assert_eq!(named.turn(), kuberaft_chaos::internal::KUBE_DEFAULT.len() + 2);
         assert_eq!(planned("--kube --command cable=down --faults cable:leader,force").unwrap().turn(), 2);
     }
 

@@ -1,22 +1,16 @@
 //! `kuberaft dev`: a real cluster on this machine, each node a child process, all gone when this one ends.
 
-mod child;
-mod plan;
-mod secret;
-
-pub(super) use child::NodeProcess;
-pub(super) use plan::{LocalNode, NODES_DEFAULT, NODES_MAX};
-pub(super) use secret::flags as secret_flags;
-
 use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
+use kuberaft_chaos::internal::{
+    self as local, Folder, LocalError, LocalNode, NODES_MAX, NodeProcess, STOP_TIMEOUT, secret_flags,
+};
 use tokio::time::{Instant, sleep, timeout};
 
-use self::plan::Folder;
 use super::client::block_on;
 use super::progress::ProgressLine;
 use super::signals::StopSignals;
@@ -33,18 +27,22 @@ const REMOVED_PAUSE: Duration = Duration::from_secs(10);
 const LOOK_INTERVAL: Duration = Duration::from_millis(100);
 /// How long a node may take to answer a look.
 const LOOK_TIMEOUT: Duration = Duration::from_secs(1);
-/// How long the nodes have to stop: their own `--shutdown-timeout` and a little more.
-pub(super) const STOP_TIMEOUT: Duration = Duration::from_secs(15);
 
 const FLAGS: &str = "Flags after -- are passed to every node, for example: kuberaft dev -- --log-level \
     debug\nEach node uses two ports, one for peers and one for clients, starting at --base-port.";
+
+impl From<LocalError> for CliError {
+    fn from(error: LocalError) -> Self {
+        if error.is_usage() { Self::Usage(error.to_string()) } else { Self::Failed(error.to_string()) }
+    }
+}
 
 /// The flags of `dev`.
 #[derive(Clone, Debug, Args)]
 #[command(after_help = FLAGS)]
 pub(super) struct Dev {
     /// Number of nodes [default: 3, or the same as in the previous run]
-    #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u8).range(1..=i64::from(plan::NODES_MAX)))]
+    #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u8).range(1..=i64::from(NODES_MAX)))]
     nodes: Option<u8>,
 
     /// Do not restart a node that exits
@@ -74,10 +72,13 @@ pub(super) struct Dev {
 pub(super) fn run(args: &Dev) -> Result<(), CliError> {
     crate::storage::refuse_foreign(&args.data_dir)?;
     let folder = Folder::open(&args.data_dir)?;
-    let count =
-        if args.fresh { args.nodes.unwrap_or(plan::NODES_DEFAULT) } else { folder.node_count(args.nodes)? };
-    let nodes = plan::nodes(&args.data_dir, count, args.base_port)?;
-    plan::check_ports(&nodes)?;
+    let count = if args.fresh {
+        args.nodes.unwrap_or(local::NODES_DEFAULT)
+    } else {
+        folder.node_count(args.nodes)?
+    };
+    let nodes = local::nodes(&args.data_dir, count, args.base_port)?;
+    local::check_ports(&nodes)?;
     // Behind all that can be refused.
     if args.fresh {
         folder.clear()?;
@@ -112,7 +113,7 @@ fn due(restarts: &mut Vec<(Instant, String)>) -> Vec<String> {
 
 impl LocalCluster {
     fn start(nodes: Vec<LocalNode>, extra: &[OsString]) -> Result<Self, CliError> {
-        let members = plan::initial_cluster(&nodes);
+        let members = local::initial_cluster(&nodes);
         let start = |node: LocalNode| {
             let name = node.name.clone();
             NodeProcess::start(node, &members, extra)
@@ -295,4 +296,16 @@ enum Readiness {
 async fn look(client: &str) -> Option<StatusReport> {
     let ask = async { Client::connect(client).await?.status().await };
     timeout(LOOK_TIMEOUT, ask).await.ok()?.ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_default_ports_are_the_clients_default_endpoints() {
+        let nodes = local::nodes(std::path::Path::new("dir"), 3, BASE_PORT).unwrap();
+        let clients: Vec<_> = nodes.into_iter().map(|node| node.client).collect();
+        assert_eq!(clients.join(","), crate::cli::endpoints::DEFAULT);
+    }
 }

@@ -160,14 +160,15 @@ impl EtcdFlags {
             found.map(|(_, value)| value.clone())
         };
         let is_set = |flag: &str| {
-            flags.iter().any(|(set, _)| *set == flag) || variable(&config::variable(flag)).is_some()
+            flags.iter().any(|(set, _)| *set == flag)
+                || variable(&kuberaft_server::internal::variable(flag)).is_some()
         };
         let defaults: Vec<_> = defaults.into_iter().filter(|(flag, _)| !is_set(flag)).collect();
         let mut arguments = Vec::new();
         for (flag, value) in
             flags.into_iter().chain(defaults.into_iter().map(|(flag, value)| (flag, value.into())))
         {
-            let name = config::variable(flag);
+            let name = kuberaft_server::internal::variable(flag);
             if variable(&name).is_some_and(|other| other != value) {
                 let why = "etcd's flag for this setting, or its default, overrides it";
                 notices.warnings.push(format!("{name} has no effect: {why}"));

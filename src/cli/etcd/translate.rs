@@ -61,8 +61,9 @@ pub(super) struct Translation<'a> {
 
 impl<'a> Translation<'a> {
     pub(super) fn new(given: &'a GivenFlags) -> Result<Self, CliError> {
-        let mut options =
-            RunOptions { exits_when_removed: true, has_long_keys: true, ..RunOptions::default() };
+        let mut options = RunOptions::default();
+        options.exits_when_removed = true;
+        options.has_long_keys = true;
         wait_until_ready(&mut options.rules);
         let (warnings, flags, defaults) = (Vec::new(), Vec::new(), DEFAULTS.into());
         let mut translation = Self { given, warnings, flags, defaults, options, wants_peer_tls: None };

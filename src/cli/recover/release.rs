@@ -8,9 +8,10 @@ use super::super::forwarding::find;
 use super::super::{CliError, print};
 use super::volumes::{VolumeContent, choose};
 use super::{Recover, is_agreed};
-use crate::k8s::{Admin, KubeError, LatchMap, RecoveryRecord, RecoveryStepError, Release};
+use crate::k8s::{Admin, KubeError, LatchMap};
 use crate::membership::latch::Latch;
 use crate::types::ClusterId;
+use kuberaft_server::internal::{RecoveryRecord, RecoveryStepError, Release};
 
 /// A recovery of one release.
 struct ReleaseRecovery<'a> {

@@ -36,11 +36,12 @@ use super::output::{Layout, Output, utc};
 use super::place::PlaceFlags;
 use super::{CliError, invocation, print};
 use crate::membership::LONG_REVISION;
-use crate::recovery::{BackupReader, RefoundError, Restoration, Restored};
+use crate::recovery::{BackupReader, RefoundError, Restored};
 use crate::replica::snapshot::file::{About, FileError, Nowhere, SnapshotReader, Totals};
 use crate::storage::internal::abandon_restore;
 use crate::storage::is_empty;
 use crate::types::{ClusterId, Name, Revision};
+use kuberaft_server::internal::Restoration;
 
 /// The commands below `snapshot`.
 #[derive(Clone, Debug, Subcommand)]

@@ -1,6 +1,6 @@
 //! A Kubernetes API server of a few hundred lines, for tests: the REST paths that this project uses, over real HTTP on
 //! loopback. It holds objects with resource versions, streams watches, merges patches, takes evictions, and fails on
-//! demand in the ways that real ones do. Used by the tests of `src/k8s` and by those on real processes.
+//! demand in the ways that real ones do. Used by the tests of `crates/server/src/k8s` and by those on real processes.
 
 #![allow(
     clippy::unwrap_used,

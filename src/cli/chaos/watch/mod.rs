@@ -9,8 +9,6 @@ use clap::Args;
 use tokio::net::TcpListener;
 
 use self::control::Control;
-use crate::chaos::health::misunderstanding;
-use crate::chaos::under_tls::UnderTls;
 use crate::chaos::{FinalReport, Load, LoadSettings, Names, PodNames, Reach, table};
 use crate::cli::client::block_on;
 use crate::cli::endpoints::{Given, TlsFlags};
@@ -20,6 +18,8 @@ use crate::cli::signals::StopSignals;
 use crate::cli::{CliError, endpoints, print};
 use crate::config::Span;
 use crate::types::Address;
+use kuberaft_chaos::internal::UnderTls;
+use kuberaft_chaos::internal::misunderstanding;
 
 const CONTROL: &str = "Rounds are marked over HTTP at --listen:
   POST /rounds/NAME  end the current round, return its report (204 if there was none), start NAME

@@ -1,0 +1,46 @@
+//! Load on a real cluster while faults are injected, and the judgement of what its clients saw.
+//!
+//! A [`Load`] runs rounds, one for each fault. In a round a few clients read and write a few keys, which the
+//! [`linearizability`](crate::linearizability) checker judges, and a pulse writes keys that nobody wrote before, one
+//! after the other: its longest silence is the write gap, and an acknowledged one that cannot be read later is lost.
+//! How members are reached is a trait ([`Reach`]), so that the same load runs against child processes, inside a
+//! Kubernetes cluster and through its API server.
+//!
+//! 1. [`Reach`], [`Names`]: where members are
+//! 2. `member_client`: one request at a time to whichever member answers
+//! 3. `registers`, `pulse`: the two kinds of load; `gaps`, `tally`: what is counted
+//! 4. `sweep`: reads everything back, deletes it
+//! 5. [`Load`]: rounds from begin to [`RoundReport`], and the [`FinalReport`]
+//! 6. `faults`: what is done to whom, drawn from a seed; `target`, `health`: a cluster that it is done to
+//! 7. `statefulset`, `relays`: how it is done in Kubernetes, and to connections between processes
+
+#[allow(missing_docs, reason = "internal")]
+pub(crate) mod faults;
+mod gaps;
+pub(crate) mod health;
+mod keys;
+mod load;
+mod member_client;
+mod names;
+mod pulse;
+mod reach;
+mod registers;
+pub(crate) mod relays;
+mod report;
+mod settings;
+#[allow(missing_docs, reason = "internal")]
+pub(crate) mod statefulset;
+mod sweep;
+mod tally;
+pub(crate) mod target;
+#[allow(missing_docs, reason = "internal")]
+pub(crate) mod under_tls;
+
+#[cfg(test)]
+mod scripted;
+
+pub use load::{ChaosError, Load};
+pub use names::{Names, NamesError, PodNames};
+pub use reach::{Connecting, Duplex, Reach, Stream, dial};
+pub use report::{FinalReport, RoundReport, table};
+pub use settings::LoadSettings;

@@ -1,0 +1,24 @@
+//! Load on a real cluster while faults are injected ([`chaos`]), and the local clusters of `kuberaft dev` and `kuberaft chaos`.
+
+pub mod chaos;
+#[allow(missing_docs, reason = "internal")]
+mod local;
+
+/// For the command line. Not part of the API: it may change in any release.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::chaos::faults::{Direction, Fault, FaultPlan, StrikeKind, is_whom, parse as parse_fault};
+    pub use crate::chaos::health::{ClusterHealth, misunderstanding};
+    pub use crate::chaos::relays::{RelayMode, Relays};
+    pub use crate::chaos::statefulset::{CustomFault, FindError, KubeCluster, Via};
+    pub use crate::chaos::statefulset::{DEFAULT as KUBE_DEFAULT, KINDS as KUBE_KINDS};
+    pub use crate::chaos::target::{FaultError, FaultTarget};
+    pub use crate::chaos::under_tls::{CertificateHost, UnderTls};
+    pub use crate::local::*;
+}
+
+use kuberaft_client::{client, tls};
+use kuberaft_core::random;
+use kuberaft_server::k8s;
+use kuberaft_sim::linearizability;
+use kuberaft_types::types;

@@ -1,0 +1,85 @@
+//! A StatefulSet of the chart, seen from outside its pods: what a repair and a recovery both read.
+
+use k8s_openapi::api::apps::v1::StatefulSet;
+use k8s_openapi::api::core::v1::{Container, Pod, PodSpec};
+use kube::Api;
+
+use super::admin::insist;
+use super::workload::wishes;
+use super::{Admin, KubeError};
+use crate::membership::Workload;
+
+/// The name of the members' container.
+const CONTAINER: &str = "kuberaft";
+const MEMBERS_MAX_DEFAULT: u32 = 9;
+
+/// A StatefulSet at one moment.
+pub struct Release {
+    pub(super) set: StatefulSet,
+    pub(super) workload: Workload,
+}
+
+impl Release {
+    pub(super) fn new(set: StatefulSet) -> Self {
+        Self { workload: wishes(&set), set }
+    }
+
+    pub(super) fn pod_spec(&self) -> Option<&PodSpec> {
+        self.set.spec.as_ref()?.template.spec.as_ref()
+    }
+
+    pub(super) fn container(&self) -> Option<&Container> {
+        self.pod_spec()?.containers.iter().find(|container| container.name == CONTAINER)
+    }
+
+    /// The literal value of an environment variable of the members.
+    pub(super) fn variable(&self, name: &str) -> Option<&str> {
+        self.container()?.env.iter().flatten().find(|variable| variable.name == name)?.value.as_deref()
+    }
+
+    /// The names of all pods that can be members. The chart's roles cover no others.
+    pub(super) fn member_names(&self) -> Vec<String> {
+        let given = self.variable("KUBERAFT_KUBE_MAX_MEMBERS").and_then(|text| text.parse().ok());
+        Workload { replicas: given.unwrap_or(MEMBERS_MAX_DEFAULT), ..self.workload.clone() }.pods()
+    }
+}
+
+impl Admin {
+    /// Reads a StatefulSet; `None` if there is none.
+    pub async fn release(&self, name: &str) -> Result<Option<Release>, KubeError> {
+        let sets: Api<StatefulSet> = self.api();
+        Ok(insist(|| sets.get_opt(name)).await?.map(Release::new))
+    }
+
+    /// Reads the pods by name, which needs no right to list them.
+    pub(super) async fn member_pods(&self, release: &Release) -> Result<Vec<Pod>, KubeError> {
+        let (pods, mut found): (Api<Pod>, _) = (self.api(), Vec::new());
+        for name in release.member_names() {
+            found.extend(insist(|| pods.get_opt(&name)).await?);
+        }
+        Ok(found)
+    }
+}
+
+/// What the kubelet last reported of a member's container.
+///
+/// The pod's `Ready` condition does not tell: the control plane clears it when it loses touch with a node, whose pods may
+/// well be serving.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum MemberProcess {
+    Down,
+    /// It runs, but does not pass the readiness probe, which needs a leader.
+    Started,
+    Serving,
+}
+
+impl MemberProcess {
+    pub(super) fn of(pod: &Pod) -> Self {
+        let mut statuses = pod.status.iter().flat_map(|status| status.container_statuses.iter().flatten());
+        match statuses.find(|status| status.name == CONTAINER) {
+            Some(status) if status.ready => Self::Serving,
+            Some(status) if status.started == Some(true) => Self::Started,
+            _ => Self::Down,
+        }
+    }
+}

@@ -1,0 +1,33 @@
+//! A whole kuberaft node: its settings ([`config`]), the order in which it starts and stops ([`server`]), its Kubernetes
+//! controller ([`k8s`]), and the recovery of a cluster that has lost its quorum ([`recovery`]).
+
+pub mod config;
+#[allow(missing_docs, reason = "internal")]
+mod declared;
+#[cfg(any(test, feature = "fuzzing"))]
+#[doc(hidden)]
+pub mod fuzzing;
+pub mod k8s;
+pub mod recovery;
+pub mod server;
+
+/// For the other crates of the workspace. Not part of the API: it may change in any release.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::config::home::expand_home_in_paths;
+    pub use crate::config::layers::{variable, variables};
+    pub use crate::declared::{AccessDocument, password, password_file};
+    pub use crate::k8s::quorum_recovery::{RecoveryRecord, RecoveryStepError};
+    pub use crate::k8s::release::Release;
+    pub use crate::k8s::repair::{RepairStep, RolloutRepair};
+    pub use crate::recovery::restoration::Restoration;
+}
+
+use kuberaft_client::{client, input, metrics, tls};
+#[cfg(test)]
+use kuberaft_core::random;
+use kuberaft_core::{kv, membership, raft};
+use kuberaft_node::{api, credentials, driver, etcd, logging, service, supervision, time_slice, transport};
+use kuberaft_replica::{replica, storage};
+use kuberaft_sim::scenario;
+use kuberaft_types::types;
