@@ -1,5 +1,7 @@
 //! `kuberaft dev`: a real cluster on this machine, each node a child process, all gone when this one ends.
 
+mod scripted;
+
 use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::path::PathBuf;
@@ -7,15 +9,15 @@ use std::time::Duration;
 
 use clap::Args;
 use kuberaft_chaos::internal::{
-    self as local, Folder, LocalError, LocalNode, NODES_MAX, NodeProcess, STOP_TIMEOUT, secret_flags,
+    self as local, ControlledCluster, Folder, LocalError, LocalNode, NODES_MAX, NodeProcess, STOP_TIMEOUT,
+    ask_status, secret_flags,
 };
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 
 use super::client::block_on;
 use super::progress::ProgressLine;
 use super::signals::StopSignals;
 use super::{CliError, browser, print};
-use crate::client::{Client, StatusReport};
 
 /// First port unless told otherwise.
 const BASE_PORT: u16 = 7000;
@@ -25,8 +27,6 @@ const RESTART_PAUSE: Duration = Duration::from_secs(10);
 const REMOVED_PAUSE: Duration = Duration::from_secs(10);
 /// How often the nodes are looked at.
 const LOOK_INTERVAL: Duration = Duration::from_millis(100);
-/// How long a node may take to answer a look.
-const LOOK_TIMEOUT: Duration = Duration::from_secs(1);
 
 const FLAGS: &str = "Flags after -- are passed to every node, for example: kuberaft dev -- --log-level \
     debug\nEach node uses two ports, one for peers and one for clients, starting at --base-port.";
@@ -63,6 +63,13 @@ pub(super) struct Dev {
     #[arg(long, value_name = "DIR", default_value = "./kuberaft-dev")]
     data_dir: PathBuf,
 
+    /// Let a script control the nodes, with JSON on standard input and output
+    ///
+    /// The nodes get free ports, start and stop only on command, and are killed when the input ends. See docs/cli.md for
+    /// the commands.
+    #[arg(long, conflicts_with_all = ["base_port", "no_restart"])]
+    scripted: bool,
+
     /// Flags passed to `serve` on every node
     #[arg(last = true, value_name = "SERVE FLAGS")]
     serve: Vec<OsString>,
@@ -78,7 +85,9 @@ pub(super) fn run(args: &Dev) -> Result<(), CliError> {
         folder.node_count(args.nodes)?
     };
     let nodes = local::nodes(&args.data_dir, count, args.base_port)?;
-    local::check_ports(&nodes)?;
+    if !args.scripted {
+        local::check_ports(&nodes)?;
+    }
     // Behind all that can be refused.
     if args.fresh {
         folder.clear()?;
@@ -86,6 +95,9 @@ pub(super) fn run(args: &Dev) -> Result<(), CliError> {
     folder.mark(count)?;
     let mut flags = secret_flags(&args.data_dir, &args.serve)?;
     flags.extend(args.serve.iter().cloned());
+    if args.scripted {
+        return block_on(scripted::run(ControlledCluster::new(args.data_dir.clone(), flags), count));
+    }
     block_on(async {
         let mut signals = StopSignals::new()?;
         let mut cluster = LocalCluster::start(nodes, &flags)?;
@@ -199,7 +211,7 @@ impl LocalCluster {
         let mut leader = None;
         let mut members = BTreeSet::new();
         for NodeProcess { node, .. } in self.running() {
-            match look(&node.client).await {
+            match ask_status(&node.client).await {
                 Some(status) if status.healthy => {
                     leader = leader.or(status.leader.and_then(|leader| leader.name));
                     members
@@ -290,12 +302,6 @@ Ctrl-C stops all nodes. The data stays in {dir} for the next time; --fresh delet
 enum Readiness {
     Over { leader: String, removed: Vec<String> },
     For(String),
-}
-
-/// What a node says of itself, if it answers.
-async fn look(client: &str) -> Option<StatusReport> {
-    let ask = async { Client::connect(client).await?.status().await };
-    timeout(LOOK_TIMEOUT, ask).await.ok()?.ok()
 }
 
 #[cfg(test)]

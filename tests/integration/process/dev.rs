@@ -25,7 +25,8 @@ impl Dev {
     fn start(directory: &Path, base_port: u16) -> Self {
         let mut command = program(&[], directory);
         command.args(["dev", "--base-port", &base_port.to_string()]);
-        Self(Process::start(command.stdout(Stdio::null()).stderr(Stdio::null())))
+        let output = fs::File::create(directory.join("output")).unwrap();
+        Self(Process::start(command.stdout(output).stderr(Stdio::null())))
     }
 
     /// Process ids of the nodes.
@@ -64,6 +65,9 @@ fn a_node_that_was_killed_is_started_again() {
     let dev = Dev::start(directory.path(), base);
     let ready = ["status", "--members", "--wait", "60s", "--endpoints", &endpoints];
     succeed(directory.path(), &ready);
+    let page = format!("look   http://127.0.0.1:{}/ui\n", base + 1);
+    let output = || fs::read_to_string(directory.path().join("output")).unwrap();
+    until("it prints the address of the web UI", || output().contains(&page).then_some(()));
     let before = dev.nodes();
     assert_eq!(before.len(), 3);
     kill_process(Pid::from_raw(before[0]).unwrap(), Signal::KILL).unwrap();

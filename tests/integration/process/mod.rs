@@ -17,6 +17,7 @@ mod damage;
 mod debug_log;
 mod descriptors;
 mod dev;
+mod dev_scripted;
 mod disk_fails;
 mod diverged;
 mod documented;

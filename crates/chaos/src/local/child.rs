@@ -4,11 +4,14 @@ use std::ffi::OsString;
 use std::fs::{File, OpenOptions};
 use std::io::{self, Read, Seek, SeekFrom};
 use std::process::{ExitStatus, Stdio};
+use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::process::{Child, Command};
+use tokio::time::timeout;
 
 use super::plan::LocalNode;
+use crate::client::{Client, StatusReport};
 
 /// How much of a dead node's log is shown, in bytes and lines.
 const TAIL_BYTES: u64 = 8 << 10;
@@ -24,9 +27,24 @@ pub struct NodeProcess {
 
 impl NodeProcess {
     /// Starts the node. Its output goes to its log file. It dies with this process, whatever ends that.
+    ///
+    /// # Errors
+    /// The log cannot be opened, or the program cannot be run.
     pub fn start(node: LocalNode, initial_cluster: &str, extra: &[OsString]) -> io::Result<Self> {
-        let log = OpenOptions::new().create(true).append(true).open(&node.log)?;
         let mut command = Command::new(std::env::current_exe()?);
+        // Ctrl-C goes to the terminal's whole group; the nodes are stopped in order instead.
+        command.process_group(0);
+        Self::start_with(command, node, initial_cluster, extra)
+    }
+
+    /// Starts the node by appending `serve` and its flags to `command`.
+    pub(super) fn start_with(
+        mut command: Command,
+        node: LocalNode,
+        initial_cluster: &str,
+        extra: &[OsString],
+    ) -> io::Result<Self> {
+        let log = OpenOptions::new().create(true).append(true).open(&node.log)?;
         command
             .args(["serve", "--name", &node.name, "--client-addr", &node.client, "--peer-addr", &node.peer])
             .args(["--initial-cluster", initial_cluster, "--data-dir"])
@@ -36,8 +54,6 @@ impl NodeProcess {
             .stdin(Stdio::null())
             .stdout(log.try_clone()?)
             .stderr(log)
-            // Ctrl-C goes to the terminal's whole group; the nodes are stopped in order instead.
-            .process_group(0)
             .kill_on_drop(true);
         // Settings of one node, such as an address, must not reach all of them.
         for (name, _) in std::env::vars_os() {
@@ -46,6 +62,11 @@ impl NodeProcess {
             }
         }
         Ok(Self { child: command.spawn()?, node, ended: None })
+    }
+
+    /// Returns the id of the process, until it is known to have ended.
+    pub(super) fn id(&self) -> Option<u32> {
+        self.child.id()
     }
 
     /// Whether it ended since the last look.
@@ -89,6 +110,7 @@ impl NodeProcess {
     }
 
     /// How it ended, with the end of its log; for people.
+    #[must_use]
     pub fn obituary(&self) -> String {
         use std::os::unix::process::ExitStatusExt;
         let how = match self.ended.map(|status| (status.code(), status.signal())) {
@@ -102,6 +124,12 @@ impl NodeProcess {
         let lines = tail.join("\n  | ");
         format!("node {} exited {how}; its log is {log}{colon}{lines}", self.node.name)
     }
+}
+
+/// Returns the status of the node at `address`, if it responds within a second.
+pub async fn ask_status(address: &str) -> Option<StatusReport> {
+    let ask = async { Client::connect(address).await?.status().await };
+    timeout(Duration::from_secs(1), ask).await.ok()?.ok()
 }
 
 /// The last lines of a file.

@@ -2,11 +2,12 @@
 
 use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io;
-use std::net::{Ipv4Addr, TcpListener};
+use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
+use tokio::net::TcpSocket;
 
 use super::LocalError;
 
@@ -32,14 +33,31 @@ pub struct LocalNode {
     pub log: PathBuf,
 }
 
+impl LocalNode {
+    /// Creates a node whose data and log are below `dir`.
+    #[must_use]
+    pub fn new(dir: &Path, name: String, client: SocketAddr, peer: SocketAddr) -> Self {
+        Self {
+            client: client.to_string(),
+            peer: peer.to_string(),
+            data: dir.join(&name),
+            log: dir.join(format!("{name}.log")),
+            name,
+        }
+    }
+}
+
 /// The marker's content.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Marker {
     nodes: u8,
 }
 
 /// Nodes below `dir`, each with two ports from `base_port` on: for peers, then for clients.
+///
+/// # Errors
+/// The ports do not fit.
 pub fn nodes(dir: &Path, count: u8, base_port: u16) -> Result<Vec<LocalNode>, LocalError> {
     let last = u32::from(base_port) + 2 * u32::from(count) - 1;
     if base_port == 0 || last > u32::from(u16::MAX) {
@@ -47,23 +65,22 @@ pub fn nodes(dir: &Path, count: u8, base_port: u16) -> Result<Vec<LocalNode>, Lo
     }
     let node = |number: u8| {
         let peer_port = base_port + 2 * u16::from(number - 1);
-        LocalNode {
-            name: number.to_string(),
-            client: format!("{}:{}", Ipv4Addr::LOCALHOST, peer_port + 1),
-            peer: format!("{}:{peer_port}", Ipv4Addr::LOCALHOST),
-            data: dir.join(number.to_string()),
-            log: dir.join(format!("{number}.log")),
-        }
+        let address = |port| SocketAddr::from((Ipv4Addr::LOCALHOST, port));
+        LocalNode::new(dir, number.to_string(), address(peer_port + 1), address(peer_port))
     };
     Ok((1..=count).map(node).collect())
 }
 
 /// The value of `--initial-cluster`.
+#[must_use]
 pub fn initial_cluster(nodes: &[LocalNode]) -> String {
     nodes.iter().map(|node| format!("{}/{}", node.name, node.peer)).collect::<Vec<_>>().join(",")
 }
 
 /// Checks that nothing listens where the nodes are to.
+///
+/// # Errors
+/// An address cannot be bound.
 pub fn check_ports(nodes: &[LocalNode]) -> Result<(), LocalError> {
     for address in nodes.iter().flat_map(|node| [&node.peer, &node.client]) {
         if let Err(error) = TcpListener::bind(address) {
@@ -77,6 +94,19 @@ pub fn check_ports(nodes: &[LocalNode]) -> Result<(), LocalError> {
     Ok(())
 }
 
+/// Returns a free loopback address, and a socket that keeps the system from giving it to others. A node can still listen there.
+///
+/// # Errors
+/// No port is free.
+pub fn reserve_port() -> io::Result<(TcpSocket, SocketAddr)> {
+    let socket = TcpSocket::new_v4()?;
+    // Linux lets two such sockets share a port as long as only one of them listens.
+    socket.set_reuseaddr(true)?;
+    socket.bind((Ipv4Addr::LOCALHOST, 0).into())?;
+    let address = socket.local_addr()?;
+    Ok((socket, address))
+}
+
 /// The folder of a local cluster, held by one `dev` at a time.
 pub struct Folder {
     dir: PathBuf,
@@ -86,6 +116,9 @@ pub struct Folder {
 
 impl Folder {
     /// Makes the folder if it is not there, and locks it.
+    ///
+    /// # Errors
+    /// The folder cannot be used, or another `dev` holds it.
     pub fn open(dir: &Path) -> Result<Self, LocalError> {
         fs::create_dir_all(dir).map_err(|error| failed("create", dir, error))?;
         let path = dir.join(MARKER);
@@ -99,6 +132,9 @@ impl Folder {
     }
 
     /// How many nodes to start: as many as the cluster in it was formed with, if there is one.
+    ///
+    /// # Errors
+    /// The marker is damaged, or has another number than `asked`.
     pub fn node_count(&self, asked: Option<u8>) -> Result<u8, LocalError> {
         let text = self.read()?;
         if text.is_empty() {
@@ -116,14 +152,20 @@ impl Folder {
     }
 
     /// Notes that a cluster of so many nodes is here.
+    ///
+    /// # Errors
+    /// The marker cannot be written.
     pub fn mark(&self, nodes: u8) -> Result<(), LocalError> {
-        let text = toml::to_string(&Marker { nodes }).expect("a number is TOML");
+        let text = format!("nodes = {nodes}\n");
         let written = self.marker.set_len(0).and_then(|()| self.marker.write_all_at(text.as_bytes(), 0));
         written.map_err(|error| failed("write", &self.dir.join(MARKER), error))
     }
 
     /// Deletes the data and logs of all nodes, and nothing else that may be there. Does so only in a folder that was
     /// marked.
+    ///
+    /// # Errors
+    /// The data is not that of `dev`, or cannot be deleted.
     pub fn clear(&self) -> Result<(), LocalError> {
         let marked = !self.read()?.is_empty();
         for node in nodes(&self.dir, NODES_MAX, 1)? {

@@ -18,6 +18,9 @@ const CHOICES: [&str; 3] = ["--peer-secret-file", "--peer-tls-", "--insecure-pee
 
 /// The flags that let the nodes of the cluster in `dir` talk under TLS, by a secret that is made if it is not there; none
 /// where `extra`, the user's flags, say how they identify themselves.
+///
+/// # Errors
+/// The secret cannot be created.
 pub fn flags(dir: &Path, extra: &[OsString]) -> Result<Vec<OsString>, LocalError> {
     let chooses = |flag: &OsString| {
         let flag = flag.to_string_lossy();
