@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Args, Command, Subcommand};
+use kuberaft_types::internal::{Column, Table};
 use serde::{Deserialize, Serialize};
 
 use super::list::list;
@@ -171,14 +172,13 @@ impl ContextFile {
     }
 
     fn lines(&self) -> String {
-        let width = self.contexts.keys().map(|name| name.chars().count()).max().unwrap_or(0);
         let line = |(name, settings): (&String, &ConnectionSettings)| {
             let mark = if self.current.as_ref() == Some(name) { '*' } else { ' ' };
             let flags: Vec<_> =
                 settings.flags().iter().map(|(flag, value)| format!("--{flag} {value}")).collect();
-            format!("{mark} {name:width$}  {}\n", flags.join(" "))
+            [format!("{mark} {name}"), flags.join(" ")]
         };
-        self.contexts.iter().map(line).collect()
+        Table::new(["", ""].map(Column::left), self.contexts.iter().map(line)).to_string()
     }
 }
 

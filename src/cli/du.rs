@@ -5,6 +5,7 @@ use std::os::unix::ffi::OsStrExt;
 
 use clap::{Args, value_parser};
 use indicatif::{BinaryBytes, HumanCount};
+use kuberaft_types::internal::{Column, Table};
 use serde::Serialize;
 
 use super::client::{ClientFlags, block_on};
@@ -60,10 +61,12 @@ pub(super) fn run(args: &DuFlags) -> Result<(), CliError> {
     if args.answer.output == Format::Json {
         return print::json(&usage);
     }
-    let mut lines = vec![format!("{:>11}  {:>11}  PREFIX\n", "SIZE", "KEYS")];
+    let columns =
+        [Column::right("SIZE").at_least(11), Column::right("KEYS").at_least(11), Column::left("PREFIX")];
+    let mut lines = Vec::new();
     add_lines(&usage, &mut lines);
     lines.push(line(&usage, "(total)"));
-    print::text(&lines.concat())
+    print::text(&Table::new(columns, lines).to_string())
 }
 
 async fn measure(cluster: &mut ClusterClient, prefix: Text, depth: u8) -> Result<PrefixUsage, ClientError> {
@@ -109,14 +112,13 @@ async fn download(cluster: &mut ClusterClient, prefix: Text) -> Result<PrefixUsa
     }
 }
 
-fn add_lines(usage: &PrefixUsage, lines: &mut Vec<String>) {
+fn add_lines(usage: &PrefixUsage, lines: &mut Vec<[String; 3]>) {
     for inner in &usage.prefixes {
         lines.push(line(inner, &shown(&inner.prefix.0)));
         add_lines(inner, lines);
     }
 }
 
-fn line(usage: &PrefixUsage, name: &str) -> String {
-    let (size, keys) = (BinaryBytes(usage.bytes).to_string(), HumanCount(usage.keys).to_string());
-    format!("{size:>11}  {keys:>11}  {name}\n")
+fn line(usage: &PrefixUsage, name: &str) -> [String; 3] {
+    [BinaryBytes(usage.bytes).to_string(), HumanCount(usage.keys).to_string(), name.to_owned()]
 }

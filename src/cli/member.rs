@@ -3,6 +3,7 @@
 use std::fmt::Write;
 
 use clap::{Args, Subcommand};
+use kuberaft_types::internal::{Column, Table};
 
 use super::client::{ClientFlags, block_on};
 use super::output::{Layout, Output};
@@ -189,7 +190,7 @@ fn list(args: &ListMembers) -> Result<(), CliError> {
 
 fn table(report: &MembersReport) -> String {
     const HEADINGS: [&str; 7] = ["NAME", "ID", "ROLE", "LAG", "SILENT", "CLIENTS", "PEERS"];
-    let mut rows = vec![HEADINGS.map(str::to_owned)];
+    let mut rows = Vec::new();
     let leader = report.leader.as_ref().map(|leader| leader.node_id);
     for voter in &report.voters {
         rows.push(row(voter, if leader == Some(voter.node_id) { "leader" } else { "voter" }));
@@ -197,16 +198,7 @@ fn table(report: &MembersReport) -> String {
     for learner in &report.learners {
         rows.push(row(learner, if learner.stays_learner { "learner, stays" } else { "learner" }));
     }
-    let widths: [usize; 7] =
-        std::array::from_fn(|column| rows.iter().map(|row| row[column].chars().count()).max().unwrap_or(0));
-    let mut text = String::new();
-    for row in &rows {
-        let mut line = String::new();
-        for (cell, width) in row.iter().zip(widths) {
-            write!(line, "{cell:width$}  ").expect("writing to a string cannot fail");
-        }
-        text.extend([line.trim_end(), "\n"]);
-    }
+    let mut text = Table::new(HEADINGS.map(Column::left), rows).to_string();
     let under_way = if report.joint { "; a voter change is in progress" } else { "" };
     writeln!(text, "configuration {}{under_way}", report.configuration_index)
         .expect("writing to a string cannot fail");

@@ -3,6 +3,7 @@
 use std::fmt::Write;
 
 use clap::Args;
+use kuberaft_types::internal::{Column, Table};
 
 use super::CliError;
 use super::output::Format;
@@ -155,15 +156,18 @@ fn wrap(out: &mut String, margin: &str, text: &str) {
 }
 
 fn table(out: &mut String, state: &[NodeState]) {
-    let indent = " ".repeat(MARGIN);
-    let _ = writeln!(out, "\n{indent}node  role           term  last entry  committed  applied");
-    for NodeState { node, role, term, last, commit, applied } in state {
-        let role = role.replace('_', "-");
-        let _ = if role == "down" {
-            writeln!(out, "{indent}n{node:<4} down")
-        } else {
-            writeln!(out, "{indent}n{node:<4} {role:<13} {term:>5} {last:>11} {commit:>10} {applied:>8}")
-        };
+    let text = [Column::left("node"), Column::left("role").at_least(13)];
+    let numbers = ["term", "last entry", "committed", "applied"].map(Column::right);
+    let row = |NodeState { node, role, term, last, commit, applied }: &NodeState| {
+        let mut cells = vec![format!("n{node}"), role.replace('_', "-")];
+        if *role != "down" {
+            cells.extend([term.to_string(), last.to_string(), commit.to_string(), applied.to_string()]);
+        }
+        cells
+    };
+    out.push('\n');
+    for line in Table::new(text.into_iter().chain(numbers), state.iter().map(row)).to_string().lines() {
+        let _ = writeln!(out, "{:MARGIN$}{line}", "");
     }
 }
 

@@ -5,8 +5,9 @@ use std::fmt::Write;
 use std::time::Duration;
 
 use clap::Args;
-use console::{Style, pad_str};
+use console::Style;
 use indicatif::{BinaryBytes, HumanCount};
+use kuberaft_types::internal::{Column, Table};
 use serde::Serialize;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
@@ -215,18 +216,11 @@ async fn ask(
 
 fn table(answers: &[EndpointStatus]) -> String {
     const HEADINGS: [&str; 8] = ["ENDPOINT", "NAME", "ROLE", "TERM", "LEADER", "COMMIT", "APPLIED", "HEALTH"];
-    let mut rows = vec![HEADINGS.map(|heading| Style::new().bold().apply_to(heading).to_string())];
-    rows.extend(answers.iter().filter_map(|answer| Some(row(&answer.endpoint, answer.status.as_ref()?))));
-    let widths: [usize; 8] = std::array::from_fn(|column| {
-        rows.iter().map(|row| console::measure_text_width(&row[column])).max().unwrap_or(0)
-    });
-    let mut text = String::new();
+    let columns = HEADINGS.map(|heading| Column::left(Style::new().bold().apply_to(heading).to_string()));
+    let rows: Vec<_> =
+        answers.iter().filter_map(|answer| Some(row(&answer.endpoint, answer.status.as_ref()?))).collect();
     // A table of no rows says nothing.
-    for row in rows.iter().filter(|_| rows.len() > 1) {
-        let cells =
-            row.iter().zip(widths).map(|(cell, width)| pad_str(cell, width, console::Alignment::Left, None));
-        text.extend([cells.collect::<Vec<_>>().join("  ").trim_end(), "\n"]);
-    }
+    let mut text = if rows.is_empty() { String::new() } else { Table::new(columns, rows).to_string() };
     for answer in answers {
         if let Some(error) = &answer.error {
             let error = styled(&Style::new().red(), error);

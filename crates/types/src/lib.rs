@@ -1,6 +1,15 @@
 //! What every kuberaft crate shares: identifiers, terms, indexes and revisions.
 
+mod backoff;
 #[cfg(feature = "fuzzing")]
 #[doc(hidden)]
 pub mod fuzz_input;
+mod table;
 pub mod types;
+
+/// For the other crates of the workspace. Not part of the API: it may change in any release.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::backoff::Backoff;
+    pub use crate::table::{Column, Table};
+}

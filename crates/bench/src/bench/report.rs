@@ -5,6 +5,7 @@ use std::fmt::Write;
 use std::time::Duration;
 
 use hdrhistogram::Histogram;
+use kuberaft_types::internal::{Column, Table};
 use serde::Serialize;
 
 use super::BenchSettings;
@@ -104,25 +105,19 @@ impl BenchReport {
                 self.op, self.protocol, self.clients, self.value_bytes, self.keys, self.elapsed_seconds
             ),
         );
-        line(
-            lines,
-            &format!(
-                "{:<8}{:>10}{:>11}{:>9}{:>9}{:>9}{:>9}{:>9}",
-                "", "count", "per second", "p50 ms", "p90", "p99", "p99.9", "max"
-            ),
-        );
-        for (name, operations) in [("writes", &self.writes), ("reads", &self.reads), ("events", &self.events)]
-        {
-            if let Some(Operations { count, per_second, latency_ms: l }) = operations {
-                line(
-                    lines,
-                    &format!(
-                        "{name:<8}{count:>10}{per_second:>11.0}{:>9.2}{:>9.2}{:>9.2}{:>9.2}{:>9.2}",
-                        l.p50, l.p90, l.p99, l.p999, l.max
-                    ),
-                );
-            }
-        }
+        let counts =
+            [Column::left("").at_least(8), Column::right("count").at_least(9), Column::right("per second")];
+        let latencies =
+            ["p50 ms", "p90", "p99", "p99.9", "max"].map(|heading| Column::right(heading).at_least(8));
+        let kinds = [("writes", &self.writes), ("reads", &self.reads), ("events", &self.events)];
+        let rows = kinds.into_iter().filter_map(|(name, operations)| {
+            let Operations { count, per_second, latency_ms: l } = operations.as_ref()?;
+            let latencies = [l.p50, l.p90, l.p99, l.p999, l.max].map(|millis| format!("{millis:.2}"));
+            Some(
+                [name.to_owned(), count.to_string(), format!("{per_second:.0}")].into_iter().chain(latencies),
+            )
+        });
+        lines.push_str(&Table::new(counts.into_iter().chain(latencies), rows).with_gap(1).to_string());
         if let Some(gap) = &self.longest_write_gap {
             line(
                 lines,

@@ -2,9 +2,10 @@
 
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex as StdMutex, PoisonError};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
+use kuberaft_types::internal::Backoff;
 use tokio::sync::{Mutex, watch};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant as Moment, sleep};
@@ -19,9 +20,6 @@ use super::{FinalReport, LoadSettings, Reach, RoundReport};
 use crate::client::ClientError;
 use crate::linearizability::Call;
 use crate::types::{Condition, Instant};
-
-/// Pause after a first write that failed.
-const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 /// Why there is no load.
 #[derive(Debug, thiserror::Error)]
@@ -114,11 +112,12 @@ impl Load {
         let deadline = Moment::now() + shared.settings.patience;
         let mut client = shared.member_client(0);
         let put = Call::Put { value: Bytes::from_static(b"1"), condition: Condition::Always };
+        let mut backoff = Backoff::ENDPOINTS;
         while let Err(error) = client.perform(&shared.speller.first(), &put).await {
             if Moment::now() >= deadline {
                 return Err(ChaosError::Unreachable(error));
             }
-            sleep(RETRY_PAUSE).await;
+            sleep(backoff.pause()).await;
         }
         Ok(Self { shared, state: Mutex::default(), reports: StdMutex::default() })
     }

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use kuberaft_types::internal::Backoff;
 use tokio::sync::watch;
 use tokio::task::{JoinHandle, JoinSet, spawn_blocking};
 use tokio::time::{Instant as Moment, sleep, sleep_until};
@@ -19,8 +20,6 @@ use crate::types::{Condition, Instant, Revision};
 
 /// How long keys that are left for others are read back; what cannot be read then says nothing.
 const CHAPTER_PATIENCE: Duration = Duration::from_secs(5);
-/// Pause after a read that failed.
-const RETRY_PAUSE: Duration = Duration::from_millis(20);
 /// Longest text of a violation that is kept.
 const VIOLATION_BYTES_MAX: usize = 16 << 10;
 
@@ -225,6 +224,7 @@ async fn read_back(
     let deadline = Moment::now() + patience;
     for register in 0..shared.settings.register_keys {
         let key = shared.speller.register(round, chapter, register);
+        let mut backoff = Backoff::LEADER;
         loop {
             let invoked_at = shared.clock.now();
             if let Ok(answer) = client.perform(&key, &Call::Get).await {
@@ -236,7 +236,7 @@ async fn read_back(
             if Moment::now() >= deadline {
                 return;
             }
-            sleep(RETRY_PAUSE).await;
+            sleep(backoff.pause()).await;
         }
     }
 }

@@ -3,8 +3,8 @@
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
-use std::time::Duration;
 
+use kuberaft_types::internal::Backoff;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Semaphore, watch};
@@ -14,8 +14,6 @@ use super::faults::Direction;
 
 /// Most connections of one relay; a pair of members needs three or four.
 const CONNECTIONS_MAX: usize = 64;
-/// Pause after the system gave no connection.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(10);
 /// Bytes that one direction of a connection holds.
 const BUFFER_BYTES: usize = 64 << 10;
 
@@ -107,12 +105,14 @@ impl Relay {
 
 async fn accept(listener: TcpListener, target: SocketAddr, flow: watch::Receiver<RelayMode>) {
     let room = Arc::new(Semaphore::new(CONNECTIONS_MAX));
+    let mut backoff = Backoff::LOCAL;
     loop {
         let Ok((connection, _)) = listener.accept().await else {
             // Too many open files, and the like: passes, or the members say that they cannot connect.
-            tokio::time::sleep(ACCEPT_PAUSE).await;
+            tokio::time::sleep(backoff.pause()).await;
             continue;
         };
+        backoff.reset();
         let Ok(place) = Arc::clone(&room).try_acquire_owned() else { continue };
         let flow = flow.clone();
         tokio::spawn(async move {
@@ -170,6 +170,8 @@ async fn passes(flow: &mut watch::Receiver<RelayMode>) {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use super::*;
 
     /// Answers every byte with the same byte.

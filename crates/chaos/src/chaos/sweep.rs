@@ -2,8 +2,8 @@
 
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::Duration;
 
+use kuberaft_types::internal::Backoff;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
@@ -11,8 +11,6 @@ use super::load::LoadContext;
 use crate::linearizability::{Call, CallOutcome};
 use crate::types::{Condition, Instant};
 
-/// Pause of a connection after a failure.
-const RETRY_PAUSE: Duration = Duration::from_millis(20);
 /// Lost keys that are named; the others are counted.
 const NAMED_MAX: usize = 10;
 
@@ -97,13 +95,14 @@ async fn sweep(
             };
             while let Some((key, expected)) = next() {
                 let mut answer = None;
+                let mut backoff = Backoff::LEADER;
                 while answer.is_none() && shared.clock.now().since(latest(None)) < shared.settings.patience {
                     match client.perform(&key, &call).await {
                         Ok(answered) => {
                             latest(Some(shared.clock.now()));
                             answer = Some(answered);
                         }
-                        Err(_) => sleep(RETRY_PAUSE).await,
+                        Err(_) => sleep(backoff.pause()).await,
                     }
                 }
                 shared.swept.fetch_add(1, Ordering::Relaxed);

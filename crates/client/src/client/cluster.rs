@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use hyper::Response;
+use kuberaft_types::internal::Backoff;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 use super::Credentials;
@@ -21,9 +22,6 @@ use super::connection::{
 use super::wire::{Consistency, StatusReport, WriteOutcome};
 use crate::tls::Connector;
 use crate::types::{Condition, IdempotencyKey, Revision};
-
-/// Pause after all endpoints failed, before the first is tried again.
-const ROUND_PAUSE: Duration = Duration::from_millis(100);
 
 /// A write with an idempotency key is not repeated for longer than this: well below the ten minutes for which its
 /// outcome is remembered.
@@ -240,7 +238,8 @@ impl ClusterClient {
         self.client = None;
         self.current = (self.current + 1) % self.endpoints.len();
         *failures += 1;
-        let pause = if failures.is_multiple_of(self.endpoints.len()) { ROUND_PAUSE } else { Duration::ZERO };
+        let is_round_over = failures.is_multiple_of(self.endpoints.len());
+        let pause = if is_round_over { Backoff::ENDPOINTS.first() } else { Duration::ZERO };
         let start = Instant::now() + pause;
         if !is_time_for_attempt(start, until, self.timeout) {
             return false;

@@ -16,6 +16,7 @@ use std::sync::{Arc, PoisonError, RwLock};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use kuberaft_types::internal::Backoff;
 use tracing_subscriber::fmt::MakeWriter;
 
 pub use filter::{FilterError, FilterSettings, filter, follow_filter, parse_filter, set_filter};
@@ -28,8 +29,6 @@ const LINES_MAX: usize = 8_192;
 const BYTES_MAX: usize = 4 << 20;
 /// Shortest time between two lines that say how many were dropped.
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
-/// Pause before a sink that is not ready (`O_NONBLOCK`) is tried again.
-const RETRY_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The queue of lines. Clones share it. As a [`MakeWriter`] it takes one line with each write, which never fails.
 #[derive(Clone)]
@@ -106,6 +105,7 @@ impl Lines {
         let deadline = Instant::now() + timeout;
         let (done, flushed) = sync_channel(1);
         let mut item = Item::Flushed(done);
+        let mut backoff = Backoff::LOCAL;
         loop {
             match self.queue.try_send(item) {
                 Ok(()) => break,
@@ -113,7 +113,7 @@ impl Lines {
                 Err(TrySendError::Full(_)) if Instant::now() >= deadline => return false,
                 Err(TrySendError::Full(back)) => item = back,
             }
-            thread::sleep(RETRY_INTERVAL);
+            thread::sleep(backoff.pause());
         }
         flushed.recv_timeout(deadline.saturating_duration_since(Instant::now())).is_ok()
     }
@@ -170,12 +170,16 @@ impl<W: Write> LogWriter<W> {
     }
 
     fn write(&mut self, mut line: &[u8]) -> io::Result<()> {
+        let mut backoff = Backoff::LOCAL;
         while !line.is_empty() {
             match self.sink.write(line) {
                 Ok(0) => return Err(ErrorKind::WriteZero.into()),
-                Ok(written) => line = &line[written..],
+                Ok(written) => {
+                    line = &line[written..];
+                    backoff.reset();
+                }
                 Err(error) if error.kind() == ErrorKind::Interrupted => {}
-                Err(error) if error.kind() == ErrorKind::WouldBlock => thread::sleep(RETRY_INTERVAL),
+                Err(error) if error.kind() == ErrorKind::WouldBlock => thread::sleep(backoff.pause()),
                 Err(error) => return Err(error),
             }
         }

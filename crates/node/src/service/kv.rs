@@ -1,8 +1,7 @@
 //! Reading and writing keys.
 
-use std::time::Duration;
-
 use bytes::Bytes;
+use kuberaft_types::internal::Backoff;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::audit::{AuditLevel, Subject};
@@ -23,8 +22,6 @@ use crate::types::{Consistency, Revision};
 pub const TXN_OPS_MAX: usize = 128;
 /// The largest entry that members from before feature level 3 accept.
 const EARLIER_ENTRY_BYTES_MAX: usize = 3 << 20;
-/// Pause before a write is proposed again whose feature level is not committed yet.
-const LEVEL_PAUSE: Duration = Duration::from_millis(5);
 
 impl Service {
     /// Has a command replicated and applied, and returns what it did. A transaction that only reads is not replicated.
@@ -175,7 +172,7 @@ impl Service {
                     outcome: WriteOutcome::NotApplied,
                     ..
                 }) if needed == ACCESS_LEVEL && replica.feature_level() >= needed => {
-                    Box::pin(sleep(LEVEL_PAUSE)).await;
+                    Box::pin(sleep(Backoff::LEADER.first())).await;
                 }
                 answer => break answer?,
             }

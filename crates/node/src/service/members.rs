@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use kuberaft_types::internal::Backoff;
 use tokio::time::{Instant, sleep};
 
 use super::time::left;
@@ -17,8 +18,6 @@ use crate::membership::{
 };
 use crate::types::{FeatureLevel, LogIndex, NodeId};
 
-/// Pause before a refused attempt is repeated.
-const RETRY_PAUSE: Duration = Duration::from_millis(50);
 /// Changes that joining may take: the old node out, the new one in; once more if others change the members meanwhile.
 const JOIN_STEPS_MAX: usize = 4;
 
@@ -116,6 +115,7 @@ impl Administrator for Administration {
             let deadline = Instant::now() + timeout;
             // Joining nodes ask again by themselves, and know better what has changed.
             let is_join = matches!(request, AdminRequest::Join { .. });
+            let mut backoff = Backoff::LEADER;
             let mut again = false;
             loop {
                 let left = deadline.saturating_duration_since(Instant::now());
@@ -123,13 +123,14 @@ impl Administrator for Administration {
                     Ok(index) => return Ok(index),
                     Err(error) => error,
                 };
-                let is_over = is_join || Instant::now() + RETRY_PAUSE >= deadline;
+                let pause = backoff.pause();
+                let is_over = is_join || Instant::now() + pause >= deadline;
                 if is_over || !error.reason.is_retryable() {
                     // What is refused now says nothing of an attempt before.
                     return Err(if again { error.after_unknown() } else { error });
                 }
                 again |= error.reason.may_be_done();
-                sleep(RETRY_PAUSE).await;
+                sleep(pause).await;
             }
         })
     }

@@ -6,8 +6,8 @@
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::Duration;
 
+use kuberaft_types::internal::Backoff;
 use tokio::time::{Instant, sleep};
 
 use super::audit::{AuditLevel, Subject};
@@ -21,8 +21,6 @@ use crate::types::Consistency;
 
 /// Characters of a path that the audit log shows.
 const CALL_CHARS_MAX: usize = 256;
-/// Pause before a leader is looked for again.
-const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
 /// Who may use a route or a gRPC method.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -255,10 +253,12 @@ impl Service {
     /// A member that has just joined has an empty state, in which authentication is disabled. Waits through an election.
     async fn catch_up_as_follower(&self, deadline: Instant) -> Result<(), ServiceError> {
         let replica = self.replica()?;
+        let mut backoff = Backoff::LEADER;
         while replica.status().role != RoleName::Leader {
+            let pause = backoff.pause();
             match self.catch_up(deadline).await {
                 Ok(()) => break,
-                Err(_) if Instant::now() + RETRY_PAUSE < deadline => sleep(RETRY_PAUSE).await,
+                Err(_) if Instant::now() + pause < deadline => sleep(pause).await,
                 Err(error) => return Err(AdminError::new(AdminReason::NoLeader, error.detail).into()),
             }
         }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use kuberaft_types::internal::Backoff;
 use tokio::time::Instant;
 
 use super::audit::{AuditLevel, Subject};
@@ -127,8 +128,9 @@ impl Service {
     async fn await_access_level(&self, deadline: Instant) {
         let Ok(replica) = self.replica() else { return };
         let until = Instant::now() + deadline.saturating_duration_since(Instant::now()) / 2;
+        let mut backoff = Backoff::LEADER;
         while replica.feature_level() < ACCESS_LEVEL && Instant::now() < until {
-            tokio::time::sleep(Duration::from_millis(20)).await;
+            tokio::time::sleep(backoff.pause()).await;
         }
     }
 

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use hyper_util::rt::TokioIo;
+use kuberaft_types::internal::Backoff;
 use tokio::net::TcpStream;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
@@ -333,6 +334,7 @@ impl DialOrder {
 /// Keeps a stream to the peer until the task is aborted.
 pub(super) async fn keep_connected(target: DialTarget) {
     let settings = &target.context.settings;
+    let mut backoff = Backoff::between(settings.reconnect_min, settings.reconnect_max);
     let mut pause = Duration::ZERO;
     let mut order = DialOrder::new(&target);
     let log = LogLimit::default();
@@ -343,18 +345,20 @@ pub(super) async fn keep_connected(target: DialTarget) {
             tracing::warn!(peer = target.name, node_id = %target.id, "no stream to peer: {error}");
         }
         if started.elapsed() > settings.reconnect_max {
+            backoff.reset();
             pause = Duration::ZERO;
         }
         tokio::select! {
-            biased;
-            () = order.sign_of_life(&target) => {
-                order.restart();
-                pause = settings.reconnect_min;
-            }
-            () = tokio::time::sleep(jittered(pause)) => {
-                pause = (pause * 2).clamp(settings.reconnect_min, settings.reconnect_max);
-            }
-        }
+                    biased;
+                    () = order.sign_of_life(&target) => {
+                        order.restart();
+                        backoff.reset();
+        pause = backoff.pause();
+                    }
+                    () = tokio::time::sleep(jittered(pause)) => {
+                        pause = backoff.pause();
+                    }
+                }
     }
 }
 

@@ -11,6 +11,7 @@ use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
 use futures_util::StreamExt;
+use kuberaft_types::internal::Backoff;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{mpsc, oneshot};
@@ -25,8 +26,6 @@ use crate::tls::{Acceptor, ConnectionSlot, Idle, PeerCertificate, PeerTls, Slots
 const UNPROVEN_MAX: usize = 32;
 /// For how long a connection may be so.
 const UNPROVEN_TIME: Duration = Duration::from_secs(10);
-/// Pause after a failed accept (no file descriptors left), so that the loop does not spin.
-const ACCEPT_RETRY: Duration = Duration::from_millis(50);
 /// Shortest time between two warnings that connections cannot be accepted.
 const WARN_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -212,6 +211,7 @@ async fn accept_all(
     slots: Slots,
     ready: mpsc::Sender<Guarded>,
 ) {
+    let mut backoff = Backoff::LOCAL;
     let mut warned: Option<Instant> = None;
     let unproven = Arc::new(Unproven::default());
     loop {
@@ -225,6 +225,7 @@ async fn accept_all(
         };
         match accepted {
             Ok((tcp, from, slot)) => {
+                backoff.reset();
                 let connection = PeerConnection { from: Some(from), ..PeerConnection::default() };
                 let evicted = unproven.enter(connection.clone());
                 tokio::spawn(prepare(
@@ -241,7 +242,7 @@ async fn accept_all(
                     warned = Some(Instant::now());
                     tracing::warn!(%error, "cannot accept peer connections; retrying");
                 }
-                sleep(ACCEPT_RETRY).await;
+                sleep(backoff.pause()).await;
             }
         }
     }

@@ -5,9 +5,9 @@ use std::io;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use kuberaft_types::internal::Backoff;
 use rustix::io::Errno;
 
-const RETRY_INTERVAL: Duration = Duration::from_millis(20);
 const WARN_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Whether an error says that no file descriptors are left.
@@ -21,6 +21,7 @@ pub fn are_used_up(error: &io::Error) -> bool {
 /// # Errors
 /// As `open`, but never for want of descriptors.
 pub fn wait_for<T>(path: &Path, mut open: impl FnMut() -> io::Result<T>) -> io::Result<T> {
+    let mut backoff = Backoff::LOCAL;
     let mut warned: Option<Instant> = None;
     loop {
         match open() {
@@ -29,7 +30,7 @@ pub fn wait_for<T>(path: &Path, mut open: impl FnMut() -> io::Result<T>) -> io::
                     warned = Some(Instant::now());
                     tracing::warn!(path = %path.display(), %error, "waiting for a file descriptor; raise the limit (ulimit -n)");
                 }
-                std::thread::sleep(RETRY_INTERVAL);
+                std::thread::sleep(backoff.pause());
             }
             opened => return opened,
         }

@@ -9,6 +9,7 @@ use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod as KubePod};
 use kube::api::{DeleteParams, ListParams, Preconditions};
 use kube::{Api, Client, ResourceExt};
+use kuberaft_types::internal::Backoff;
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use super::KubeError;
@@ -26,7 +27,6 @@ const CLIENT_TLS_CERT: &str = "KUBERAFT_CLIENT_TLS_CERT";
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
 /// A request that got no answer, or one that says "later", is sent so often, after a pause each time.
 const TRIES: u32 = 6;
-const TRY_PAUSE: Duration = Duration::from_millis(500);
 
 /// The API server with the rights of its user, and a namespace.
 #[derive(Clone)]
@@ -238,6 +238,7 @@ pub(super) async fn insist<T, F>(request: impl Fn() -> F) -> Result<T, KubeError
 where
     F: Future<Output = kube::Result<T>>,
 {
+    let mut backoff = Backoff::REQUEST;
     let mut tries = 0;
     loop {
         let error = match tokio::time::timeout(ANSWER_TIMEOUT, request()).await {
@@ -249,7 +250,7 @@ where
         if tries == TRIES || error.code().is_some_and(|code| code < 500 && code != 429) {
             return Err(error);
         }
-        tokio::time::sleep(TRY_PAUSE).await;
+        tokio::time::sleep(backoff.pause()).await;
     }
 }
 

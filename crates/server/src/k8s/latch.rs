@@ -1,11 +1,10 @@
 //! The latch as a ConfigMap that the chart renders empty. Filled by a patch with its resource version, so that of two
 //! who try at once one finds out. Only `kuberaft recover` and `kuberaft snapshot restore` write over what it holds.
 
-use std::time::Duration;
-
 use k8s_openapi::api::core::v1::ConfigMap;
 use kube::api::{Patch, PatchParams};
 use kube::{Api, Client};
+use kuberaft_types::internal::Backoff;
 
 use super::{FIELD_MANAGER, Kube, KubeError, answer};
 use crate::membership::latch::Latch;
@@ -15,8 +14,6 @@ use crate::types::ClusterId;
 const KEY: &str = "cluster-id";
 /// So often the latch is read again because it changed in between; then the caller tries later.
 const CONFLICTS_MAX: u32 = 10;
-/// Pause before a latch that changed meanwhile is read again.
-const CONFLICT_PAUSE: Duration = Duration::from_millis(100);
 
 /// The latch of a cluster: a ConfigMap.
 #[derive(Clone)]
@@ -97,6 +94,7 @@ impl LatchMap {
     /// Writes the id into an empty latch. Returns what the latch says afterwards: `Filled(id)` if it holds this id,
     /// also if another node wrote it; `Empty` if it changes all the time.
     pub async fn fill(&self, id: ClusterId) -> Latch {
+        let mut backoff = Backoff::CONFLICT;
         for _ in 0..CONFLICTS_MAX {
             let (latch, version) = match self.read().await {
                 Ok(found) => found,
@@ -107,7 +105,7 @@ impl LatchMap {
             }
             match self.write(id, version).await {
                 Ok(()) => return Latch::Filled(id),
-                Err(error) if error.code() == Some(409) => tokio::time::sleep(CONFLICT_PAUSE).await,
+                Err(error) if error.code() == Some(409) => tokio::time::sleep(backoff.pause()).await,
                 Err(error) => {
                     // The patch may have been done: the next look tells.
                     tracing::debug!(%error, "the latch cannot be filled");

@@ -2,7 +2,6 @@
 //! version, so that of two who try at once one finds the other's.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -10,6 +9,7 @@ use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Secret;
 use kube::Api;
 use kube::api::{Patch, PatchParams};
+use kuberaft_types::internal::Backoff;
 
 use super::{FIELD_MANAGER, Kube, KubeError, answer};
 
@@ -17,8 +17,6 @@ use super::{FIELD_MANAGER, Kube, KubeError, answer};
 const KEY: &str = "secret";
 /// So often the Secret is read again because it changed in between.
 const CONFLICTS_MAX: u32 = 10;
-/// Pause before it is read again then.
-const CONFLICT_PAUSE: Duration = Duration::from_millis(100);
 
 impl Kube {
     /// The text of the members' secret in the Secret called `name`; fills an empty one with 32 random bytes, in base64.
@@ -29,6 +27,7 @@ impl Kube {
     pub async fn peer_secret(&self, name: &str) -> Result<Vec<u8>, String> {
         let secrets: Api<Secret> = Api::namespaced(self.client.clone(), &self.settings.namespace);
         let failed = |error: KubeError| format!("cannot read the peer secret from Secret {name}: {error}");
+        let mut backoff = Backoff::CONFLICT;
         for _ in 0..CONFLICTS_MAX {
             let Some(found) = answer(secrets.get_opt(name)).await.map_err(failed)? else {
                 return Err(format!("there is no Secret {name}, which must hold the peer secret"));
@@ -44,7 +43,7 @@ impl Kube {
                     tracing::info!(secret = name, "filled the members' secret");
                     return Ok(text);
                 }
-                Err(error) if error.code() == Some(409) => tokio::time::sleep(CONFLICT_PAUSE).await,
+                Err(error) if error.code() == Some(409) => tokio::time::sleep(backoff.pause()).await,
                 // The patch may have been done: the next look tells.
                 Err(error) => return Err(format!("cannot write Secret {name}: {error}")),
             }

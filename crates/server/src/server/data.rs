@@ -6,6 +6,7 @@ use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
+use kuberaft_types::internal::Backoff;
 use tokio::sync::oneshot;
 use tokio::task::spawn_blocking;
 
@@ -17,8 +18,6 @@ use crate::storage::space;
 use crate::storage::wal::Options;
 use crate::storage::{Ballast, DataDir, StorageError, kept_aside};
 
-/// Pause between two tries to take the data directory's lock.
-const LOCK_RETRY: Duration = Duration::from_millis(50);
 /// Pause between two looks at a disk that is too full to start on.
 const ROOM_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -33,6 +32,7 @@ impl Listening {
         let service = Arc::clone(&self.service);
         let mut reported = false;
         let (waits, is_waited_for) = oneshot::channel::<()>();
+        let mut backoff = Backoff::LOCAL;
         let mut wait = move |holder: &str| {
             if waits.is_closed() || lock_timeout.is_some_and(|longest| begun.elapsed() >= longest) {
                 return ControlFlow::Break(());
@@ -43,7 +43,7 @@ impl Listening {
                     "waiting for the data directory, which is locked by {holder}"
                 )));
             }
-            std::thread::sleep(LOCK_RETRY);
+            std::thread::sleep(backoff.pause());
             ControlFlow::Continue(())
         };
         let options = Options { segment_bytes: self.config.log_segment_bytes, ..Options::default() };

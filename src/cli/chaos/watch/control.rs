@@ -16,6 +16,7 @@ use hyper::service::service_fn;
 use hyper::{Method, Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
 use hyper_util::server::graceful::GracefulShutdown;
+use kuberaft_types::internal::Backoff;
 use percent_encoding::percent_decode_str;
 use serde::Serialize;
 use tokio::net::TcpListener;
@@ -24,8 +25,6 @@ use tokio::time::{sleep, timeout};
 
 use crate::chaos::{FinalReport, Load, RoundReport, table};
 
-/// Pause after a failed accept (no file descriptors left), so that the loop does not spin.
-const ACCEPT_RETRY: Duration = Duration::from_millis(50);
 /// How long the client that asked to finish may take to read the answer.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 /// How often it is said how far finishing is.
@@ -145,15 +144,17 @@ impl Control {
 pub(super) async fn serve(listener: TcpListener, control: &Control) {
     let connections = GracefulShutdown::new();
     let mut finished = control.is_finished.subscribe();
+    let mut backoff = Backoff::LOCAL;
     loop {
         let accepted = tokio::select! {
             accepted = listener.accept() => accepted,
             _ = finished.wait_for(|finished| *finished) => break,
         };
         let Ok((stream, _)) = accepted else {
-            sleep(ACCEPT_RETRY).await;
+            sleep(backoff.pause()).await;
             continue;
         };
+        backoff.reset();
         let control = control.clone();
         let service = service_fn(move |request| {
             let control = control.clone();

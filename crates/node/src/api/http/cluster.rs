@@ -13,6 +13,7 @@ use axum::response::IntoResponse;
 use axum::response::sse::{Event, KeepAlive, Sse};
 use futures_util::future::join_all;
 use futures_util::stream::{self, BoxStream, SelectAll, StreamExt};
+use kuberaft_types::internal::Backoff;
 use serde_json::{Map, Value, json};
 use tokio::time::{Instant, Interval, interval, sleep, timeout};
 
@@ -27,8 +28,6 @@ use crate::types::NodeId;
 
 /// A member that says nothing for so long is silent: its status comes four times a second.
 const SILENCE_MAX: Duration = Duration::from_secs(2);
-/// Pause before a silent member is asked again.
-const RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// Time between two looks at the list of members.
 const MEMBERS_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -164,7 +163,7 @@ impl HeardMember {
     /// What it says next, or that it is silent and why; `None` once it is no member.
     async fn next(&mut self) -> Option<String> {
         if std::mem::take(&mut self.is_silent) {
-            sleep(RETRY_PAUSE).await;
+            sleep(Backoff::OUTAGE.first()).await;
         }
         if !others(&self.service).iter().any(|(id, _)| *id == self.id) {
             return None;

@@ -21,6 +21,7 @@ use hyper::service::{Service as _, service_fn};
 use hyper_util::rt::TokioIo;
 use hyper_util::server::conn::auto;
 use hyper_util::service::TowerToHyperService;
+use kuberaft_types::internal::Backoff;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream, UnixListener};
 use tokio::sync::watch;
@@ -42,8 +43,6 @@ use crate::api::request::kind::RequestKind;
 use crate::service::{Service, ServiceError};
 use crate::tls::{Acceptor, ConnectionSlot, Idle, Slots, Watched, Wire};
 
-/// Pause after a failed accept (no file descriptors left), so that the loop does not spin.
-const ACCEPT_RETRY: Duration = Duration::from_millis(50);
 /// Shortest time between two warnings that connections cannot be accepted.
 const WARN_INTERVAL: Duration = Duration::from_secs(1);
 /// A request's target and headers, in either protocol. HTTP/2 counts 32 bytes more for each header.
@@ -184,10 +183,12 @@ async fn accept(
     slots: &Slots,
     phase: &watch::Sender<ServePhase>,
 ) {
+    let mut backoff = Backoff::LOCAL;
     let mut warned: Option<Instant> = None;
     loop {
         match listener.accept().await {
             Ok((tcp, from)) => {
+                backoff.reset();
                 let slot = slots.take().await;
                 let (checked, mut phase, idle) = (checked.clone(), phase.subscribe(), settings.idle_timeout);
                 let tls = tls.cloned();
@@ -217,7 +218,7 @@ async fn accept(
                     warned = Some(Instant::now());
                     tracing::warn!(%error, "cannot accept connections; retrying");
                 }
-                sleep(ACCEPT_RETRY).await;
+                sleep(backoff.pause()).await;
             }
         }
     }

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use crc32c::{crc32c, crc32c_append};
+use kuberaft_types::internal::Backoff;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -183,9 +184,8 @@ fn remove_unfinished(path: &Path) -> Result<(), StorageError> {
 /// it can still be held when a directory that was just made is opened again. Other processes are kept out by
 /// the data directory's lock.
 fn open_free(path: &Path, config: &sled::Config) -> Result<sled::Db, StorageError> {
-    const PAUSE: Duration = Duration::from_millis(5);
-    const PAUSES_MAX: usize = 2000;
-    for _ in 0..PAUSES_MAX {
+    const PATIENCE: Duration = Duration::from_secs(10);
+    for pause in Backoff::LOCAL.within(PATIENCE) {
         let is_held = |error: &sled::Error| match error {
             sled::Error::Io(error) => error.to_string().starts_with("could not acquire lock"),
             _ => false,
@@ -195,7 +195,7 @@ fn open_free(path: &Path, config: &sled::Config) -> Result<sled::Db, StorageErro
             opened => opened.map(Some),
         })? {
             Some(db) => return Ok(db),
-            None => std::thread::sleep(PAUSE),
+            None => std::thread::sleep(pause),
         }
     }
     Err(StorageError::Locked { path: path.to_owned(), holder: "another process".into() })

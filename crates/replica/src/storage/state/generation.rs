@@ -11,6 +11,8 @@ use std::path::{Path, PathBuf};
 use std::sync::mpsc::sync_channel;
 use std::time::Duration;
 
+use kuberaft_types::internal::Backoff;
+
 use super::blocks::{Block, BlockReader, DecodeRecord, Last, first_key};
 use super::database::{Database, guarded, trim_cache};
 use super::large_values::{LargeValues, ValueLayout};
@@ -357,12 +359,11 @@ impl Remains {
 /// sled's threads write to the directory until a moment after the last handle is dropped, and release their lock
 /// then. If they take long, what they leave is removed at the next start.
 fn wait_until_closed(path: &Path) {
-    const PAUSE: Duration = Duration::from_millis(2);
-    const PAUSES_MAX: usize = 500;
+    const PATIENCE: Duration = Duration::from_secs(1);
     let Ok(file) = wait_for(&path.join("db"), || File::open(path.join("db"))) else { return };
-    for _ in 0..PAUSES_MAX {
+    for pause in Backoff::LOCAL.within(PATIENCE) {
         match file.try_lock() {
-            Err(TryLockError::WouldBlock) => std::thread::sleep(PAUSE),
+            Err(TryLockError::WouldBlock) => std::thread::sleep(pause),
             Ok(()) | Err(TryLockError::Error(_)) => return,
         }
     }

@@ -7,6 +7,8 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use kuberaft_types::internal::Backoff;
+
 use super::Kubernetes;
 use crate::config::Config;
 use crate::metrics::Metrics;
@@ -15,8 +17,6 @@ use crate::server::tls::SecretTls;
 use crate::supervision::{Spawned, Tasks};
 use crate::tls::{HeldSecret, PeerSource, PeerTls, SecretSettings, SecretSource};
 
-/// Pause before the API server is asked again.
-const RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// For how long a certificate is valid that one run of a command makes for itself.
 const ONE_COMMAND: Duration = Duration::from_hours(24);
 /// The copy's name, next to the folder with the data.
@@ -53,6 +53,7 @@ impl PodSecret {
         let SecretSettings { source: SecretSource::Kubernetes(name), .. } = secret else { return Ok(None) };
         let Some(kubernetes) = kubernetes else { return Err(ServerError::Ended("the peers' secret")) };
         let copy = config.data_dir.with_file_name(COPY);
+        let mut backoff = Backoff::OUTAGE;
         let text = loop {
             match kubernetes.peer_secret(name).await {
                 Ok(text) => break text,
@@ -64,7 +65,7 @@ impl PodSecret {
                     _ => waits(why),
                 },
             }
-            tokio::time::sleep(RETRY_PAUSE).await;
+            tokio::time::sleep(backoff.pause()).await;
         };
         let held = HeldSecret::new(text.clone());
         let tls = SecretTls::new(config, secret, held.clone(), metrics, tasks)?;
