@@ -19,6 +19,7 @@ mod elect;
 mod endpoints;
 mod etcd;
 mod export;
+#[path = "../../crates/archiver/src/file.rs"]
 mod file;
 mod forwarding;
 mod help;

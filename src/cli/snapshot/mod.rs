@@ -1,18 +1,32 @@
 //! `kuberaft snapshot`: backups. `save` asks a running cluster, `inspect` and `restore` need none.
 
+#[path = "../../../crates/archiver/src/archive_metrics.rs"]
 mod archive_metrics;
+#[path = "../../../crates/archiver/src/archiver.rs"]
 mod archiver;
+#[path = "../../../crates/archiver/src/bases.rs"]
 mod bases;
+#[path = "../../../crates/archiver/src/bucket.rs"]
 mod bucket;
+#[path = "../../../crates/archiver/src/folder.rs"]
 mod folder;
+#[path = "../../../crates/backup/src/keyring.rs"]
 mod keyring;
+#[path = "../../../crates/archiver/src/log_shelf.rs"]
 mod log_objects;
+#[path = "../../../crates/backup/src/names.rs"]
 mod names;
+#[path = "../../../crates/archiver/src/point.rs"]
 mod point;
+#[path = "../../../crates/archiver/src/save.rs"]
 mod save;
+#[path = "../../../crates/archiver/src/shelf.rs"]
 mod shelf;
+#[path = "../../../crates/archiver/src/sink.rs"]
 mod sink;
+#[path = "../../../crates/archiver/src/slow_uploads.rs"]
 mod slow_uploads;
+#[path = "../../../crates/archiver/src/source.rs"]
 mod source;
 
 use std::collections::BTreeMap;

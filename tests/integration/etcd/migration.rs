@@ -161,8 +161,7 @@ fn a_data_directory_is_imported_only_if_its_database_has_all_that_its_log_has() 
 /// Lays out a data directory of etcd, with a real database and without the checksum that only a snapshot has.
 fn lay_out_etcd(root: &Path) {
     let saved =
-        fs::read(Path::new(env!("CARGO_MANIFEST_DIR")).join("crates/server/src/recovery/etcd/saved.db"))
-            .unwrap();
+        fs::read(Path::new(env!("CARGO_MANIFEST_DIR")).join("crates/backup/src/etcd/saved.db")).unwrap();
     for (name, content) in
         [("snap/db", &saved[..saved.len() - 32]), ("wal/0000000000000000-0000000000000000.wal", &[])]
     {

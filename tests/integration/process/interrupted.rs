@@ -175,7 +175,7 @@ fn an_import_from_etcd_is_killed_at_each_step() {
     }
     let mut cluster = Cluster::prepare(1, &[]);
     let node = &mut cluster.nodes[0];
-    let saved = Path::new(env!("CARGO_MANIFEST_DIR")).join("crates/server/src/recovery/etcd/saved.db");
+    let saved = Path::new(env!("CARGO_MANIFEST_DIR")).join("crates/backup/src/etcd/saved.db");
     fs::copy(saved, node.home().join("etcd.db")).unwrap();
     let about = succeed(node.home(), &["snapshot", "inspect", "etcd.db", "-o", "json"]);
     let keys = serde_json::from_str::<Value>(&about).unwrap()["keys"].clone();

@@ -3,8 +3,11 @@
 //! in [`NewData`].
 
 mod alive;
+#[path = "../../../backup/src/etcd/import.rs"]
 mod etcd;
+#[path = "../../../backup/src/restore/ownership.rs"]
 mod ownership;
+#[path = "../../../backup/src/restore/restoration.rs"]
 pub(crate) mod restoration;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,5 +1,6 @@
 //! The state as the file that etcd's `Snapshot` call sends: a bbolt database in etcd's schema, and its SHA-256.
 
+#[path = "bolt/writer.rs"]
 mod bolt;
 
 use std::ops::ControlFlow;

@@ -2,6 +2,7 @@
 //!
 //! It becomes a backup of kuberaft, so that from there on it is verified and restored as any other one. Alarms are left out.
 
+#[path = "bolt/reader.rs"]
 mod bolt;
 mod limits;
 mod member;

@@ -1,0 +1,1 @@
+//! kuberaft's backups: names, retention, encryption, restore, and etcd's files.
