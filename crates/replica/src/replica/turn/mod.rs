@@ -10,6 +10,7 @@ mod tests;
 mod upkeep;
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::sync::Mutex;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -198,6 +199,8 @@ struct ApplyingWrites {
     awaits_delivery: bool,
 }
 
+type WriteObserver = Box<dyn Fn(WriteStages) + Send>;
+
 /// A core, those who wait for its answers, and the credits for the queues that it fills.
 pub struct Dispatcher<W: Waiters> {
     core: Core,
@@ -212,7 +215,8 @@ pub struct Dispatcher<W: Waiters> {
     deliveries: usize,
     /// A failed write has made room in a lane since the last admission.
     has_new_room: bool,
-    on_applied: Option<Box<dyn Fn(WriteStages) + Send>>,
+    /// The mutex is never locked. It keeps this type `Sync`, and with it the released `sim::cluster::Cluster`.
+    on_applied: Option<Mutex<WriteObserver>>,
     /// The time of the current turn.
     now: Instant,
     readers: HashMap<ReadId, W::Read>,
@@ -271,7 +275,7 @@ impl<W: Waiters> Dispatcher<W> {
     /// Calls `observe` for each write of this node that is applied.
     #[must_use]
     pub fn with_observer(self, observe: Box<dyn Fn(WriteStages) + Send>) -> Self {
-        Self { on_applied: Some(observe), ..self }
+        Self { on_applied: Some(Mutex::new(observe)), ..self }
     }
 
     /// Returns how many writes wait for admission.
