@@ -13,6 +13,6 @@ mod events;
 mod harness;
 mod parity;
 mod process;
-mod public_paths;
+mod released;
 mod skipping;
 mod tidy;

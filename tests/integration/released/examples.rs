@@ -1,0 +1,42 @@
+//! The examples of every release run unchanged. They are today's files, so a checksum stands in for a copy.
+
+use std::path::Path;
+use std::process::Command;
+
+use crate::harness::skip;
+
+/// As `sha256sum` prints them, for `c044eec` and `68e99d8` alike.
+const CHECKSUMS: &str =
+    "bf140b7302a9ea86fba0e272f90c19b93b6eaf1936203e9c0bfb619e5d94adc5  examples/state_store.rs\n";
+
+fn stdout(command: &mut Command) -> String {
+    let output = command.output().unwrap();
+    assert!(output.status.success(), "{command:?}: {}", String::from_utf8_lossy(&output.stderr));
+    String::from_utf8(output.stdout).unwrap()
+}
+
+#[test]
+fn the_released_examples_are_unchanged() {
+    let files = CHECKSUMS.lines().map(|line| line.split_once("  ").unwrap().1);
+    let found = stdout(Command::new("sha256sum").args(files).current_dir(env!("CARGO_MANIFEST_DIR")));
+    assert_eq!(found, CHECKSUMS, "keep the released file as an example, and change a copy");
+}
+
+#[test]
+fn the_state_store_example_runs() {
+    let example = Path::new(env!("CARGO_BIN_EXE_kuberaft")).with_file_name("examples").join("state_store");
+    if !example.exists() {
+        return skip("needs the examples, which `cargo test` builds unless `--test` selects a target");
+    }
+    let folder = tempfile::tempdir().unwrap();
+    let run = |arguments: [&str; 3]| {
+        stdout(Command::new(&example).args(arguments).arg(folder.path().join(arguments[0])))
+    };
+
+    let started = run(["start", "1000", "128"]);
+    assert!(started.starts_with("1000 keys of 128 bytes: "), "{started}");
+    assert_eq!(started.matches(", 1000 keys restored ").count(), 3, "{started}");
+
+    let rewritten = run(["rewrite", "1000", "100"]);
+    assert_eq!(rewritten.lines().filter(|line| line.starts_with("round ")).count(), 8, "{rewritten}");
+}
