@@ -9,7 +9,7 @@ use super::CliError;
 use super::client::{block_on, unless_interrupted};
 use super::forwarding::find;
 use crate::config::Span;
-use kuberaft_server::internal::{RepairStep, RolloutRepair};
+use kuberaft_server::internal::{Release, RepairStep, RolloutRepair};
 
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -34,7 +34,7 @@ pub(super) fn run(args: &RepairRolloutFlags) -> Result<(), CliError> {
         let (admin, name) = find(&args.kube).await?;
         let (mut repair, began, mut said) = (RolloutRepair::default(), Instant::now(), String::new());
         loop {
-            let step = match admin.release(&name).await {
+            let step = match Release::read(&admin, &name).await {
                 Ok(Some(release)) => repair.step(&admin, &release, began.elapsed()).await,
                 Ok(None) => return Err(CliError::Failed(format!("there is no StatefulSet {name}"))),
                 Err(error) => Err(error),

@@ -17,7 +17,7 @@ pub mod internal {
     pub use crate::config::home::expand_home_in_paths;
     pub use crate::config::layers::{variable, variables};
     pub use crate::declared::{AccessDocument, password, password_file};
-    pub use crate::k8s::quorum_recovery::{RecoveryRecord, RecoveryStepError};
+    pub use crate::k8s::quorum_recovery::{RecoveryAdmin, RecoveryRecord, RecoveryStepError};
     pub use crate::k8s::release::Release;
     pub use crate::k8s::repair::{RepairStep, RolloutRepair};
     pub use crate::recovery::restoration::Restoration;

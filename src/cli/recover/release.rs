@@ -8,15 +8,15 @@ use super::super::forwarding::find;
 use super::super::{CliError, print};
 use super::volumes::{VolumeContent, choose};
 use super::{Recover, is_agreed};
-use crate::k8s::{Admin, KubeError, LatchMap};
+use crate::k8s::{KubeError, LatchMap};
 use crate::membership::latch::Latch;
 use crate::types::ClusterId;
-use kuberaft_server::internal::{RecoveryRecord, RecoveryStepError, Release};
+use kuberaft_server::internal::{RecoveryAdmin, RecoveryRecord, RecoveryStepError, Release};
 
 /// A recovery of one release.
 struct ReleaseRecovery<'a> {
     args: &'a Recover,
-    admin: Admin,
+    admin: RecoveryAdmin,
     release: Release,
     latch: LatchMap,
 }
@@ -32,13 +32,13 @@ fn unchanged(why: &str) -> CliError {
 /// Recovers the StatefulSet `[NAMESPACE/]NAME`.
 pub(super) async fn run(args: &Recover, name: &str) -> Result<(), CliError> {
     let (admin, name) = find(name).await?;
-    let release = admin.release(&name).await.map_err(failed)?;
+    let release = Release::read(&admin, &name).await.map_err(failed)?;
     let release = release.ok_or_else(|| unchanged(&format!("there is no StatefulSet {name}")))?;
     let latch =
         release.latch().ok_or_else(|| unchanged(&format!("{name} was not created by the Helm chart")))?;
     let latch = LatchMap::connect(admin.namespace(), latch).await.map_err(failed)?;
-    let recovery = ReleaseRecovery { args, admin, release, latch };
-    let mut record = match recovery.release.recovery().map_err(|why| unchanged(&why))? {
+    let recovery = ReleaseRecovery { args, admin: RecoveryAdmin(admin), release, latch };
+    let mut record = match recovery.release.recovery().map_err(|why| unchanged(&why.to_string()))? {
         Some(record) if record.is_done && args.cluster == Some(record.cluster) => {
             return print::text(&format!("Cluster {} was already recovered.\n", record.cluster));
         }

@@ -45,6 +45,8 @@ pub enum RecoveryStepError {
     Kube(#[from] KubeError),
     #[error("{0}")]
     Stuck(String),
+    #[error("the StatefulSet's annotation {RECORD} is malformed ({0}); fix or remove it")]
+    MalformedRecord(serde_json::Error),
 }
 
 impl Release {
@@ -68,11 +70,9 @@ impl Release {
     }
 
     /// Fails if the record is malformed: starting over could then choose among volumes that a recovery has already changed.
-    pub fn recovery(&self) -> Result<Option<RecoveryRecord>, String> {
+    pub fn recovery(&self) -> Result<Option<RecoveryRecord>, RecoveryStepError> {
         let record = self.set.annotations().get(RECORD).map(|text| serde_json::from_str(text)).transpose();
-        record.map_err(|error| {
-            format!("the StatefulSet's annotation {RECORD} is malformed ({error}); fix or remove it")
-        })
+        record.map_err(RecoveryStepError::MalformedRecord)
     }
 
     /// Whether the members' data outlives a replica count of zero.
@@ -134,10 +134,13 @@ fn claim_of(member: &str) -> String {
     format!("{VOLUME}-{member}")
 }
 
-impl Admin {
+/// An administrator who takes the steps of a recovery.
+pub struct RecoveryAdmin(pub Admin);
+
+impl RecoveryAdmin {
     /// A member that serves, which shows that the cluster has a quorum.
     pub async fn serving_member(&self, release: &Release) -> Result<Option<String>, KubeError> {
-        let pods = self.member_pods(release).await?;
+        let pods = self.0.member_pods(release).await?;
         Ok(pods
             .iter()
             .find(|pod| MemberProcess::of(pod) == MemberProcess::Serving)
@@ -157,14 +160,14 @@ impl Admin {
             "spec": { "replicas": replicas },
         }));
         let parameters = PatchParams { field_manager: Some(FIELD_MANAGER.into()), ..PatchParams::default() };
-        let sets: Api<StatefulSet> = self.api();
+        let sets: Api<StatefulSet> = self.0.api();
         insist(|| sets.patch(release.name(), &parameters, &patch)).await.map(drop)
     }
 
     /// Waits until no member's pod is left. One on an unreachable node stays, because it may still be running.
     pub async fn await_no_members(&self, release: &Release) -> Result<(), RecoveryStepError> {
         let deadline = Instant::now() + PATIENCE;
-        while let Some(pod) = self.member_pods(release).await?.first() {
+        while let Some(pod) = self.0.member_pods(release).await?.first() {
             if Instant::now() > deadline {
                 return Err(RecoveryStepError::Stuck(format!(
                     "pod {} has not stopped and may still be running. If its node is permanently lost, \
@@ -179,7 +182,7 @@ impl Admin {
 
     /// The members that have a claim which is not being deleted.
     pub async fn members_with_volumes(&self, release: &Release) -> Result<Vec<String>, KubeError> {
-        let (claims, mut found): (Api<PersistentVolumeClaim>, _) = (self.api(), Vec::new());
+        let (claims, mut found): (Api<PersistentVolumeClaim>, _) = (self.0.api(), Vec::new());
         for member in release.member_names() {
             let name = claim_of(&member);
             let claim = insist(|| claims.get_opt(&name)).await?;
@@ -195,7 +198,7 @@ impl Admin {
         survivor: &str,
     ) -> Result<(), RecoveryStepError> {
         for member in release.member_names().iter().filter(|member| *member != survivor) {
-            self.delete_volume(VOLUME, member).await?;
+            self.0.delete_volume(VOLUME, member).await?;
             self.await_gone::<PersistentVolumeClaim>(&claim_of(member)).await?;
         }
         Ok(())
@@ -211,7 +214,7 @@ impl Admin {
         let foreign =
             || RecoveryStepError::Stuck(format!("{} was not created by the Helm chart", release.name()));
         let pod = release.recovery_pod(member, flags).ok_or_else(foreign)?;
-        let (pods, name): (Api<Pod>, _) = (self.api(), pod.name_any());
+        let (pods, name): (Api<Pod>, _) = (self.0.api(), pod.name_any());
         // An interrupted run may have left it.
         self.remove_pod(&name).await?;
         answer(pods.create(&PostParams::default(), &pod)).await?;
@@ -222,7 +225,7 @@ impl Admin {
 
     /// Waits for a pod to end, and returns its log.
     async fn output_of(&self, name: &str) -> Result<String, RecoveryStepError> {
-        let (pods, deadline): (Api<Pod>, _) = (self.api(), Instant::now() + PATIENCE);
+        let (pods, deadline): (Api<Pod>, _) = (self.0.api(), Instant::now() + PATIENCE);
         loop {
             let status = insist(|| pods.get(name)).await?.status.unwrap_or_default();
             let state = status.container_statuses.into_iter().flatten().find_map(|container| container.state);
@@ -244,9 +247,9 @@ impl Admin {
     }
 
     async fn remove_pod(&self, name: &str) -> Result<(), RecoveryStepError> {
-        let pods: Api<Pod> = self.api();
+        let pods: Api<Pod> = self.0.api();
         if let Some(uid) = insist(|| pods.get_opt(name)).await?.and_then(|pod| pod.uid()) {
-            self.delete_pod(name, &uid, Deletion::Graceful).await?;
+            self.0.delete_pod(name, &uid, Deletion::Graceful).await?;
             self.await_gone::<Pod>(name).await?;
         }
         Ok(())
@@ -257,7 +260,7 @@ impl Admin {
         K: kube::Resource<DynamicType = (), Scope = k8s_openapi::NamespaceResourceScope>,
         K: Clone + std::fmt::Debug + serde::de::DeserializeOwned,
     {
-        let (objects, deadline): (Api<K>, _) = (self.api(), Instant::now() + PATIENCE);
+        let (objects, deadline): (Api<K>, _) = (self.0.api(), Instant::now() + PATIENCE);
         while insist(|| objects.get_opt(name)).await?.is_some() {
             if Instant::now() > deadline {
                 return Err(RecoveryStepError::Stuck(format!(

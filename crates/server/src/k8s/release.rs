@@ -44,13 +44,15 @@ impl Release {
     }
 }
 
-impl Admin {
+impl Release {
     /// Reads a StatefulSet; `None` if there is none.
-    pub async fn release(&self, name: &str) -> Result<Option<Release>, KubeError> {
-        let sets: Api<StatefulSet> = self.api();
-        Ok(insist(|| sets.get_opt(name)).await?.map(Release::new))
+    pub async fn read(admin: &Admin, name: &str) -> Result<Option<Self>, KubeError> {
+        let sets: Api<StatefulSet> = admin.api();
+        Ok(insist(|| sets.get_opt(name)).await?.map(Self::new))
     }
+}
 
+impl Admin {
     /// Reads the pods by name, which needs no right to list them.
     pub(super) async fn member_pods(&self, release: &Release) -> Result<Vec<Pod>, KubeError> {
         let (pods, mut found): (Api<Pod>, _) = (self.api(), Vec::new());
