@@ -1,15 +1,22 @@
 //! Load on a real cluster while faults are injected ([`chaos`]), and the local clusters of `kuberaft dev` and `kuberaft chaos`.
 
 pub mod chaos;
+#[cfg_attr(clippy, deprecated = "kept for released programs; the product uses the internal item")]
+mod compat;
 #[allow(missing_docs, reason = "internal")]
 mod local;
 
 /// For the command line. Not part of the API: it may change in any release.
 #[doc(hidden)]
 pub mod internal {
-    pub use crate::chaos::faults::{Direction, Fault, FaultPlan, StrikeKind, is_whom, parse as parse_fault};
-    pub use crate::chaos::health::{ClusterHealth, misunderstanding};
-    pub use crate::chaos::relays::{RelayMode, Relays};
+    pub use crate::chaos::control::{Control, IsFinished, WatchProgress, serve as serve_control};
+    pub use crate::chaos::dev::{
+        DEFAULT as DEV_DEFAULT, DataFolder, DevCluster, KINDS as DEV_KINDS, PrepareError,
+    };
+    pub use crate::chaos::faults::{Fault, FaultPlan, PlanError, StrikeKind, is_whom, parse as parse_fault};
+    pub use crate::chaos::health::{ClusterHealth, Misunderstanding, misunderstanding};
+    pub use crate::chaos::report::{JudgedRound, JudgedRun, Verdict, rounds_table};
+    pub use crate::chaos::rounds::{RoundRow, Rounds, StrikeOutcome, StrikeProgress};
     pub use crate::chaos::statefulset::{CustomFault, FindError, KubeCluster, Via};
     pub use crate::chaos::statefulset::{DEFAULT as KUBE_DEFAULT, KINDS as KUBE_KINDS};
     pub use crate::chaos::target::{FaultError, FaultTarget};

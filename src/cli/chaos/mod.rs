@@ -1,15 +1,13 @@
 //! `kuberaft chaos`: load on a real cluster while faults are injected, judged.
 
-mod dev;
 mod report;
-mod run;
 mod strike;
 mod watch;
 
 use clap::{Args, Subcommand};
+use kuberaft_chaos::internal::{FindError, PrepareError};
 
 use super::CliError;
-use kuberaft_chaos::internal::FindError;
 
 /// The arguments of `chaos`.
 #[derive(Clone, Debug, Args)]
@@ -35,6 +33,15 @@ pub(super) fn run(args: &Chaos) -> Result<(), CliError> {
     match &args.command {
         Some(ChaosCommand::Watch(args)) => watch::run(args),
         None => strike::run(&args.strike),
+    }
+}
+
+impl From<PrepareError> for CliError {
+    fn from(error: PrepareError) -> Self {
+        match error {
+            PrepareError::FolderNotEmpty { .. } => Self::Usage(error.to_string()),
+            _ => Self::Failed(error.to_string()),
+        }
     }
 }
 

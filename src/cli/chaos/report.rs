@@ -4,32 +4,11 @@ use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::time::Duration;
 
+use kuberaft_chaos::internal::{Fault, RoundRow};
+use kuberaft_types::internal::{Column, Table};
 use serde::Serialize;
 
 use crate::chaos::{FinalReport, RoundReport};
-use kuberaft_chaos::internal::Fault;
-
-/// One round.
-#[derive(Clone, Debug)]
-pub(super) struct RoundRow {
-    /// From 1.
-    pub(super) number: usize,
-    pub(super) fault: Fault,
-    pub(super) victims: Vec<String>,
-    /// How long the fault lasted, until it was healed; none for those that are over at once.
-    pub(super) held: Option<Duration>,
-    /// From the fault to full health; none if that did not come back.
-    pub(super) healthy_after: Option<Duration>,
-    /// What the load saw; none if no load ran.
-    pub(super) report: Option<RoundReport>,
-}
-
-impl RoundRow {
-    /// Whether something was lost or read wrongly, which further rounds might cover up.
-    pub(super) fn is_broken(&self) -> bool {
-        self.report.as_ref().is_some_and(|report| report.lost_writes > 0 || verdict(report) == "NO")
-    }
-}
 
 /// All rounds.
 pub(super) struct RunSummary<'a> {
@@ -95,7 +74,7 @@ impl RunSummary<'_> {
                 victims: &row.victims,
                 held_ms: row.held.map(millis),
                 healthy_after_ms: row.healthy_after.map(millis),
-                load: row.report.as_ref(),
+                load: row.load.as_ref().map(|load| &load.report),
             })
         };
         let mut last = serde_json::json!(self.last);
@@ -158,7 +137,7 @@ impl RunSummary<'_> {
             kinds.entry(&row.fault).or_default().push(row);
         }
         let figures = |(fault, rows): (&Fault, Vec<&RoundRow>)| {
-            let reports = || rows.iter().filter_map(|row| row.report.as_ref());
+            let reports = || rows.iter().filter_map(|row| row.load.as_ref().map(|load| &load.report));
             Some(KindFigures {
                 fault: fault.to_string(),
                 rounds: rows.len(),
@@ -192,7 +171,7 @@ fn cells(row: &RoundRow) -> Vec<String> {
     let seconds =
         |time: Option<Duration>| time.map_or_else(none, |time| format!("{:.1}", time.as_secs_f64()));
     let whole = |time: Duration| format!("{:.0}", millis(time));
-    let report = row.report.as_ref();
+    let report = row.load.as_ref().map(|load| &load.report);
     vec![
         row.number.to_string(),
         row.fault.to_string(),
@@ -203,16 +182,8 @@ fn cells(row: &RoundRow) -> Vec<String> {
         report.map_or_else(none, |report| report.lost_writes.to_string()),
         report.map_or_else(none, |report| whole(report.longest_write_gap)),
         report.and_then(|report| report.longest_write_gap_by_service).map_or_else(none, whole),
-        report.map_or_else(none, |report| verdict(report).to_owned()),
+        row.load.as_ref().map_or_else(none, |load| load.verdict.answer().to_owned()),
     ]
-}
-
-fn verdict(report: &RoundReport) -> &'static str {
-    match &report.linearizable {
-        Ok(()) => "yes",
-        Err(why) if why.starts_with("undecided") => "undecided",
-        Err(_) => "NO",
-    }
 }
 
 /// What is said of a round as soon as it is over. `width` is that of the widest fault.
@@ -232,35 +203,20 @@ pub(super) fn round_line(row: &RoundRow, count: usize, width: usize) -> String {
     )
 }
 
-/// Columns as wide as their widest cell; the first three of text to the left, numbers to the right.
+/// Aligns columns of words to the left, and all others to the right.
 fn aligned(headings: &[&str], rows: &[Vec<String>]) -> String {
-    let headings: Vec<String> = headings.iter().map(|heading| (*heading).to_owned()).collect();
-    let is_text: Vec<bool> = (0..headings.len())
-        .map(|column| rows.iter().all(|row| row[column].starts_with(|c: char| c.is_alphabetic())))
-        .collect();
-    let widths: Vec<usize> = (0..headings.len())
-        .map(|column| {
-            let cells = rows.iter().chain([&headings]).map(|row| row[column].chars().count());
-            cells.max().unwrap_or(0)
-        })
-        .collect();
-    let mut text = String::new();
-    for row in std::iter::once(&headings).chain(rows) {
-        let cells = row.iter().zip(&widths).zip(&is_text).map(|((cell, width), is_text)| match is_text {
-            true => format!("{cell:<width$}"),
-            false => format!("{cell:>width$}"),
-        });
-        let line = cells.collect::<Vec<_>>().join("  ");
-        text.extend([line.trim_end(), "\n"]);
-    }
-    text
+    let columns = headings.iter().enumerate().map(|(column, heading)| {
+        let is_text = rows.iter().all(|row| row[column].starts_with(char::is_alphabetic));
+        if is_text { Column::left(*heading) } else { Column::right(*heading) }
+    });
+    Table::new(columns, rows.iter().cloned()).to_string()
 }
 
 #[cfg(test)]
 mod tests {
+    use kuberaft_chaos::internal::{DEV_KINDS as KINDS, JudgedRound, Verdict, parse_fault as parse};
+
     use super::*;
-    use crate::cli::chaos::dev::KINDS;
-    use kuberaft_chaos::internal::parse_fault as parse;
 
     fn row(number: usize, fault: &str, gap_ms: u64) -> RoundRow {
         let report = RoundReport {
@@ -287,7 +243,7 @@ mod tests {
             victims: vec!["1".to_owned(), "3".to_owned()],
             held: None,
             healthy_after: Some(Duration::from_millis(1_250)),
-            report: Some(report),
+            load: Some(JudgedRound { report, verdict: Verdict::Linearizable }),
         }
     }
 
@@ -339,14 +295,14 @@ cut:random       1     0         812  812  812               -     -     -
 
     #[test]
     fn only_a_loss_or_a_violation_breaks_a_round() {
-        let with = |change: fn(&mut RoundReport)| {
+        let with = |change: fn(&mut JudgedRound)| {
             let mut row = row(1, "kill", 90);
-            change(row.report.as_mut().unwrap());
+            change(row.load.as_mut().unwrap());
             row.is_broken()
         };
         assert!(!with(|_| {}));
-        assert!(!with(|report| report.linearizable = Err("undecided: stopped".to_owned())));
-        assert!(with(|report| report.linearizable = Err("no order".to_owned())));
-        assert!(with(|report| report.lost_writes = 1));
+        assert!(!with(|load| load.verdict = Verdict::Undecided));
+        assert!(with(|load| load.verdict = Verdict::Violated));
+        assert!(with(|load| load.report.lost_writes = 1));
     }
 }

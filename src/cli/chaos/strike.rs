@@ -5,32 +5,27 @@ use std::ffi::OsString;
 use std::path::PathBuf;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use clap::Args;
-use tokio::time::timeout;
+use clap::{Args, ValueEnum};
+use kuberaft_chaos::internal::{
+    CustomFault, DEV_DEFAULT, DEV_KINDS, DataFolder, DevCluster, Fault, FaultPlan, FaultTarget, KUBE_DEFAULT,
+    KUBE_KINDS, KubeCluster, NODES_DEFAULT, NODES_MAX, Rounds, StrikeKind, StrikeOutcome, StrikeProgress,
+    Via, is_whom, parse_fault,
+};
 
-use super::dev::{self, DataFolder, DevCluster};
-use super::report::RunSummary;
-use super::run::{Rounds, settled};
-use crate::chaos::{FinalReport, Load, LoadSettings};
+use super::report::{RunSummary, round_line};
+use crate::chaos::LoadSettings;
 use crate::cli::endpoints::TlsFlags;
 use crate::cli::list::{CommaSeparated, list};
 use crate::cli::output::Format;
 use crate::cli::progress::ProgressLine;
 use crate::cli::signals::StopSignals;
 use crate::cli::{CliError, print};
-use crate::config::Span;
-use kuberaft_chaos::internal::misunderstanding;
-use kuberaft_chaos::internal::{CustomFault, KubeCluster, Via};
-use kuberaft_chaos::internal::{Fault, FaultPlan, StrikeKind};
-use kuberaft_chaos::internal::{FaultError, FaultTarget};
-use kuberaft_chaos::internal::{NODES_DEFAULT, NODES_MAX};
+use crate::config::{Config, Span};
 
 /// How long full health is waited for unless told otherwise: Kubernetes takes minutes to notice that a node is dead, and
 /// as long to start a pod that crashed a few times.
 const SETTLE_DEV: Duration = Duration::from_mins(2);
 const SETTLE_KUBE: Duration = Duration::from_mins(10);
-/// How long the last reading may take once something went wrong: the cluster may be beyond answering.
-const LAST_READING_TIMEOUT: Duration = Duration::from_mins(1);
 
 const HELP: &str = "\
 A fault is KIND:WHOM. KIND alone targets a random member; WHOM alone uses the first kind.
@@ -122,7 +117,7 @@ pub(super) struct StrikeFlags {
         requires = "kube",
         help_heading = "Kubernetes"
     )]
-    via: Option<Via>,
+    via: Option<ViaFlag>,
 
     /// Define a custom fault as a shell command (repeatable)
     ///
@@ -148,6 +143,12 @@ pub(super) struct StrikeFlags {
 
     #[command(flatten)]
     tls: TlsFlags,
+}
+
+#[derive(Clone, Copy, Debug, ValueEnum)]
+enum ViaFlag {
+    Pods,
+    Forward,
 }
 
 /// `NAME=SHELL`; the name can be used in a list of faults.
@@ -185,8 +186,8 @@ fn commands(args: &StrikeFlags) -> Result<BTreeMap<String, CustomFault>, CliErro
     let mut commands = BTreeMap::new();
     for (name, strike) in &args.commands {
         let named = CustomFault { strike: strike.clone(), heal: None };
-        let is_taken = kuberaft_chaos::internal::KUBE_KINDS.iter().any(|kind| kind.to_string() == *name)
-            || kuberaft_chaos::internal::is_whom(name)
+        let is_taken = KUBE_KINDS.iter().any(|kind| kind.to_string() == *name)
+            || is_whom(name)
             || commands.insert(name.clone(), named).is_some();
         if is_taken {
             return Err(CliError::Usage(format!("--command {name}: another fault has this name")));
@@ -205,22 +206,16 @@ fn commands(args: &StrikeFlags) -> Result<BTreeMap<String, CustomFault>, CliErro
 
 fn plan(args: &StrikeFlags, commands: &BTreeMap<String, CustomFault>) -> Result<FaultPlan, CliError> {
     let (kinds, defaults): (Vec<StrikeKind>, Vec<String>) = if args.kube {
-        let kinds = kuberaft_chaos::internal::KUBE_KINDS
-            .into_iter()
-            .chain(commands.keys().cloned().map(StrikeKind::Command));
+        let kinds = KUBE_KINDS.into_iter().chain(commands.keys().cloned().map(StrikeKind::Command));
         let named = commands.keys().flat_map(|name| [format!("{name}:leader"), format!("{name}:follower")]);
-        (
-            kinds.collect(),
-            kuberaft_chaos::internal::KUBE_DEFAULT.into_iter().map(str::to_owned).chain(named).collect(),
-        )
+        (kinds.collect(), KUBE_DEFAULT.into_iter().map(str::to_owned).chain(named).collect())
     } else {
-        (dev::KINDS.into(), dev::DEFAULT.map(str::to_owned).into())
+        (DEV_KINDS.into(), DEV_DEFAULT.map(str::to_owned).into())
     };
     let given: Vec<String> = args.faults.iter().flat_map(|list| list.0.clone()).collect();
     let words = if given.is_empty() { &defaults } else { &given };
-    let parsed: Result<Vec<Fault>, String> =
-        words.iter().map(|word| kuberaft_chaos::internal::parse_fault(word.trim(), &kinds)).collect();
-    Ok(FaultPlan::new(args.seed, parsed.map_err(CliError::Usage)?))
+    let parsed: Result<Vec<Fault>, _> = words.iter().map(|word| parse_fault(word.trim(), &kinds)).collect();
+    Ok(FaultPlan::new(args.seed, parsed.map_err(|error| CliError::Usage(error.to_string()))?))
 }
 
 /// A cluster of its own.
@@ -228,12 +223,20 @@ async fn on_dev(args: &StrikeFlags, plan: &FaultPlan, signals: &mut StopSignals)
     let folder = DataFolder::open(args.dir.as_deref())?;
     let count = args.nodes.unwrap_or(NODES_DEFAULT);
     note!("starting {count} {}", if count == 1 { "node" } else { "nodes" });
-    let mut cluster = DevCluster::start(count, folder, args.serve.clone(), &args.tls).await?;
+    let tls = has_client_tls(&args.serve).then(|| args.tls.connector()).transpose()?;
+    let mut cluster = DevCluster::start(count, folder, args.serve.clone(), tls).await?;
     let done = strike(args, plan, &mut cluster, &format!("{count} nodes on this machine"), signals).await;
     if let Some(folder) = cluster.end(done.is_err(), signals.next()).await {
         note!("data and logs of the nodes are in {}", folder.display());
     }
     done
+}
+
+/// Whether these flags of `serve` turn TLS on for clients. Of flags that make no sense the nodes will tell.
+fn has_client_tls(flags: &[OsString]) -> bool {
+    let node = ["--name=1", "--initial-cluster=1/127.0.0.1:1"].map(OsString::from);
+    let config = Config::load(node.into_iter().chain(flags.iter().cloned()), |_| None);
+    config.is_ok_and(|config| config.tls.client.is_some())
 }
 
 /// A StatefulSet.
@@ -244,7 +247,11 @@ async fn on_kubernetes(
     signals: &mut StopSignals,
 ) -> Result<(), CliError> {
     let is_inside = std::env::var_os("KUBERNETES_SERVICE_HOST").is_some();
-    let via = args.via.unwrap_or(if is_inside { Via::Pods } else { Via::Forward });
+    let via = match args.via {
+        Some(ViaFlag::Pods) => Via::Pods,
+        None if is_inside => Via::Pods,
+        Some(ViaFlag::Forward) | None => Via::Forward,
+    };
     let (namespace, set) = (args.namespace.as_deref(), args.statefulset.as_deref());
     let tls = |is_client_tls: bool| -> Result<_, CliError> {
         (is_client_tls || args.tls.are_given()).then(|| args.tls.connector()).transpose()
@@ -272,40 +279,9 @@ async fn strike<T: FaultTarget>(
         hold: args.hold.0,
         settle: args.settle.map_or(if args.kube { SETTLE_KUBE } else { SETTLE_DEV }, |span| span.0),
     };
-    let (mut rows, mut problems) = (Vec::new(), Vec::new());
-    let mut load = None;
-    let work = async {
-        let (reach, mut progress) = (target.reach(), ProgressLine::new());
-        tokio::select! {
-            healthy = settled(target, rounds.settle, &mut progress) => drop(healthy?),
-            why = misunderstanding(reach) => return Err(FaultError(why)),
-        }
-        let started = Load::start(target.reach(), target.service(), load_settings(args.seed)).await;
-        let load = load.insert(started.map_err(|error| FaultError(error.to_string()))?);
-        rounds.run(target, load, &mut rows).await
-    };
-    let is_interrupted = tokio::select! {
-        done = work => {
-            problems.extend(done.err().map(|trouble| trouble.0));
-            false
-        }
-        () = signals.next() => {
-            note!("interrupted: healing active faults");
-            problems.push(format!("interrupted after {} of {} rounds", rows.len(), rounds.count));
-            true
-        }
-    };
-    if let Err(trouble) = target.heal().await {
-        problems.push(format!("not healed: {trouble}"));
-    }
-    let last = match load {
-        None => None,
-        Some(load) => last_reading(load, !problems.is_empty(), is_interrupted, signals).await,
-    };
-    match &last {
-        Some(last) => problems.extend(last.problems()),
-        None => problems.push("the writes were not read back at the end".to_owned()),
-    }
+    let mut observe = progress(&rounds);
+    let StrikeOutcome { rows, last, problems } =
+        rounds.strike(target, load_settings(args.seed), async || signals.next().await, &mut observe).await;
     let summary =
         RunSummary { target: name, seed: args.seed, rows: &rows, last: last.as_ref(), problems: &problems };
     let printed = match args.output {
@@ -315,20 +291,24 @@ async fn strike<T: FaultTarget>(
     if problems.is_empty() { printed } else { Err(CliError::Failed(problems.join("\n       "))) }
 }
 
-/// Reads all acknowledged writes once more. After trouble the cluster may be beyond answering: then not for long.
-async fn last_reading(
-    load: Load,
-    is_troubled: bool,
-    is_interrupted: bool,
-    signals: &mut StopSignals,
-) -> Option<FinalReport> {
-    let limit = if is_troubled { LAST_READING_TIMEOUT } else { Duration::MAX };
-    if is_interrupted {
-        note!("reading back the acknowledged writes; press Ctrl-C again to skip");
-    }
-    tokio::select! {
-        read = timeout(limit, load.finish()) => read.ok(),
-        () = signals.next() => None,
+/// Returns what shows a run's progress on standard error.
+fn progress(rounds: &Rounds<'_>) -> impl FnMut(StrikeProgress<'_>) {
+    let count = rounds.count;
+    let width = (0..count).map(|round| rounds.plan.fault(round).to_string().len()).max().unwrap_or(0);
+    let mut line = ProgressLine::new();
+    move |progress| match progress {
+        StrikeProgress::Settling => line = ProgressLine::new(),
+        StrikeProgress::Unhealthy { lacking } => line.waiting_for(&format!("full health ({lacking})")),
+        StrikeProgress::Striking { round, fault, victims } => {
+            line = ProgressLine::new();
+            line.show(&format!("round {round}: {fault} strikes {}", victims.join(", ")));
+        }
+        StrikeProgress::Ended => line.clear(),
+        StrikeProgress::Judged(row) => note!("{}", round_line(row, count, width)),
+        StrikeProgress::Interrupted => note!("interrupted: healing active faults"),
+        StrikeProgress::ReadingBack => {
+            note!("reading back the acknowledged writes; press Ctrl-C again to skip")
+        }
     }
 }
 
@@ -359,12 +339,19 @@ mod tests {
 
     #[test]
     fn faults_are_those_of_the_target() {
-        assert_eq!(planned("").unwrap().turn(), dev::DEFAULT.len());
+        assert_eq!(planned("").unwrap().turn(), DEV_DEFAULT.len());
         assert_eq!(planned("--faults kill,pause,cut:leader").unwrap().turn(), 3);
-        assert_eq!(planned("--kube").unwrap().turn(), kuberaft_chaos::internal::KUBE_DEFAULT.len());
+        assert_eq!(planned("--kube").unwrap().turn(), KUBE_DEFAULT.len());
         let named = planned("--kube --command cable=down --heal cable=up").unwrap();
-        assert_eq!(named.turn(), kuberaft_chaos::internal::KUBE_DEFAULT.len() + 2);
+        assert_eq!(named.turn(), KUBE_DEFAULT.len() + 2);
         assert_eq!(planned("--kube --command cable=down --faults cable:leader,force").unwrap().turn(), 2);
+    }
+
+    #[test]
+    fn clients_speak_tls_where_the_nodes_flags_say_so() {
+        let has = |flags: &[&str]| has_client_tls(&flags.iter().map(OsString::from).collect::<Vec<_>>());
+        assert!(has(&["--client-tls-cert=a", "--client-tls-key", "b"]));
+        assert!(!has(&["--log-level=warn"]) && !has(&["--client-tls-cert=a"]) && !has(&["--no-such-flag"]));
     }
 
     #[test]

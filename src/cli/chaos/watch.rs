@@ -1,15 +1,15 @@
 //! `kuberaft chaos watch`: the load only. Whoever injects faults marks rounds over HTTP.
 
-mod control;
-
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use clap::Args;
+use kuberaft_chaos::internal::{
+    Control, JudgedRun, UnderTls, WatchProgress, misunderstanding, rounds_table, serve_control,
+};
 use tokio::net::TcpListener;
 
-use self::control::Control;
-use crate::chaos::{FinalReport, Load, LoadSettings, Names, PodNames, Reach, table};
+use crate::chaos::{FinalReport, Load, LoadSettings, Names, PodNames, Reach};
 use crate::cli::client::block_on;
 use crate::cli::endpoints::{Given, TlsFlags};
 use crate::cli::list::{CommaSeparated, list};
@@ -18,8 +18,6 @@ use crate::cli::signals::StopSignals;
 use crate::cli::{CliError, endpoints, print};
 use crate::config::Span;
 use crate::types::Address;
-use kuberaft_chaos::internal::UnderTls;
-use kuberaft_chaos::internal::misunderstanding;
 
 const CONTROL: &str = "Rounds are marked over HTTP at --listen:
   POST /rounds/NAME  end the current round, return its report (204 if there was none), start NAME
@@ -220,7 +218,7 @@ fn local() -> Vec<MemberEndpoint> {
 /// Puts load on the cluster until told to finish.
 pub(super) fn run(args: &Watch) -> Result<(), CliError> {
     let settings = args.settings()?;
-    let report = block_on(async {
+    let run = block_on(async {
         let mut signals = StopSignals::new()?;
         let listener = listen(&args.listen).await?;
         let (members, service) = (args.members().await?, args.service().await?);
@@ -228,31 +226,41 @@ pub(super) fn run(args: &Watch) -> Result<(), CliError> {
         note!("run {run}: waiting for a member that accepts writes");
         let load = tokio::select! {
             load = Load::start(Arc::clone(&members), service, settings) => load,
-            why = misunderstanding(members) => return Err(CliError::Failed(why)),
+            why = misunderstanding(members) => return Err(CliError::Failed(why.to_string())),
             () = signals.next() => return Err(CliError::Failed("stopped before the load began".to_owned())),
         };
-        let control = Control::new(load.map_err(|error| CliError::Failed(error.to_string()))?);
+        let control = Control::new(load.map_err(|error| CliError::Failed(error.to_string()))?, show);
         // A load that has only begun is not finished.
         let _ = control.mark(Some(args.first_round.clone())).await;
         if let Ok(address) = listener.local_addr() {
             note!("load is running; rounds are marked at http://{address}/rounds");
         }
         tokio::select! {
-            () = control::serve(listener, &control) => {}
+            () = serve_control(listener, &control) => {}
             () = signals.next() => {}
         }
         tokio::select! {
-            report = control.finish() => Ok(report),
+            run = control.finish() => Ok(run),
             () = signals.next() => {
                 Err(CliError::Failed("stopped before everything was read back: nothing is proven".to_owned()))
             }
         }
     })?;
+    let report = &run.report;
     let printed = match args.output {
-        Layout::Table => print::text(&summary(&report)),
-        Layout::Json => print::json(&*report),
+        Layout::Table => print::text(&summary(&run)),
+        Layout::Json => print::json(report),
     };
     if report.is_clean() { printed } else { Err(CliError::Failed(report.problems().join("\n"))) }
+}
+
+fn show(progress: WatchProgress<'_>) {
+    match progress {
+        WatchProgress::Judged(round) => note_part!("{}", rounds_table(std::slice::from_ref(round))),
+        WatchProgress::Begins(round) => note!("round {round} begins"),
+        WatchProgress::Finishing => note!("finishing: reading back every acknowledged write"),
+        WatchProgress::Swept(keys) => note!("  {keys} keys read or deleted"),
+    }
 }
 
 async fn listen(address: &Address) -> Result<TcpListener, CliError> {
@@ -261,8 +269,8 @@ async fn listen(address: &Address) -> Result<TcpListener, CliError> {
 }
 
 /// The final report for people.
-fn summary(report: &FinalReport) -> String {
-    let FinalReport { rounds, found_writes, lost_writes, unread_writes, .. } = report;
+fn summary(JudgedRun { report, rounds }: &JudgedRun) -> String {
+    let FinalReport { found_writes, lost_writes, unread_writes, .. } = report;
     let verdict = if report.is_clean() { "linearizable, nothing lost" } else { "FAILED" };
     let keys = match report.keys_left {
         None => format!("; the keys below chaos/{}/ are kept", report.run),
@@ -272,7 +280,7 @@ fn summary(report: &FinalReport) -> String {
     format!(
         "{}\n{verdict}: {} acknowledged writes; of those that were written once, {found_writes} read at the end, \
          {lost_writes} lost, {unread_writes} not readable{keys}\n",
-        table(rounds),
+        rounds_table(rounds),
         report.acknowledged_writes
     )
 }

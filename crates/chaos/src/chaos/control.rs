@@ -23,7 +23,8 @@ use tokio::net::TcpListener;
 use tokio::sync::{RwLock, watch};
 use tokio::time::{sleep, timeout};
 
-use crate::chaos::{FinalReport, Load, RoundReport, table};
+use super::report::{JudgedRound, JudgedRun};
+use super::{Load, RoundReport};
 
 /// How long the client that asked to finish may take to read the answer.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
@@ -34,53 +35,71 @@ const NAME_BYTES_MAX: usize = 200;
 
 type HttpResponse = Response<Full<Bytes>>;
 
+/// What the load has got to, for a caller that shows progress.
+#[derive(Clone, Copy)]
+pub enum WatchProgress<'a> {
+    /// A round is over.
+    Judged(&'a JudgedRound),
+    /// A round of this name begins.
+    Begins(&'a str),
+    /// The last reading begins.
+    Finishing,
+    /// It has read or deleted so many keys.
+    Swept(u64),
+}
+
 /// The load as the interface sees it. Clones share it.
 #[derive(Clone)]
-pub(super) struct Control {
+pub struct Control {
     /// Written only to finish.
     phase: Arc<RwLock<LoadPhase>>,
     is_finished: watch::Sender<bool>,
+    observe: fn(WatchProgress<'_>),
 }
 
 enum LoadPhase {
     Load(Load),
     Finishing,
-    Finished(Arc<FinalReport>),
+    Finished(Arc<JudgedRun>),
 }
 
 /// The load is finished: there are no rounds any more.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct IsFinished;
+pub struct IsFinished;
 
 impl Control {
-    pub(super) fn new(load: Load) -> Self {
-        Self { phase: Arc::new(RwLock::new(LoadPhase::Load(load))), is_finished: watch::channel(false).0 }
+    pub fn new(load: Load, observe: fn(WatchProgress<'_>)) -> Self {
+        Self {
+            phase: Arc::new(RwLock::new(LoadPhase::Load(load))),
+            is_finished: watch::channel(false).0,
+            observe,
+        }
     }
 
     /// Ends the round that runs and begins another one, if it is given a name.
-    pub(super) async fn mark(&self, round: Option<String>) -> Result<Option<RoundReport>, IsFinished> {
+    pub async fn mark(&self, round: Option<String>) -> Result<Option<RoundReport>, IsFinished> {
         let control = self.clone();
         // Whoever asked may go away; the round must be ended in order nevertheless.
         to_its_end(async move {
             let phase = control.phase.read().await;
             let LoadPhase::Load(load) = &*phase else { return Err(IsFinished) };
             let report = match &round {
-                Some(round) => load.begin(round).await,
-                None => load.end().await,
+                Some(round) => load.begin_round(round).await,
+                None => load.end_round().await,
             };
             if let Some(report) = &report {
-                note_part!("{}", table(std::slice::from_ref(report)));
+                (control.observe)(WatchProgress::Judged(report));
             }
             if let Some(round) = &round {
-                note!("round {round} begins");
+                (control.observe)(WatchProgress::Begins(round));
             }
-            Ok(report)
+            Ok(report.map(|round| round.report))
         })
         .await
     }
 
     /// Ends the load and reads everything back; the same report to all who ask.
-    pub(super) async fn finish(&self) -> Arc<FinalReport> {
+    pub async fn finish(&self) -> Arc<JudgedRun> {
         let control = self.clone();
         to_its_end(async move {
             let mut phase = control.phase.write().await;
@@ -90,15 +109,15 @@ impl Control {
             let LoadPhase::Load(load) = std::mem::replace(&mut *phase, LoadPhase::Finishing) else {
                 unreachable!("the lock is held from the begin of finishing to its end");
             };
-            note!("finishing: reading back every acknowledged write");
+            (control.observe)(WatchProgress::Finishing);
             let swept = load.swept();
             let before = swept.load(Ordering::Relaxed);
-            let mut finishing = pin!(load.finish());
+            let mut finishing = pin!(load.finish_run());
             let report = loop {
                 tokio::select! {
                     report = &mut finishing => break Arc::new(report),
                     () = sleep(PROGRESS_INTERVAL) => {
-                        note!("  {} keys read or deleted", swept.load(Ordering::Relaxed) - before);
+                        (control.observe)(WatchProgress::Swept(swept.load(Ordering::Relaxed) - before));
                     }
                 }
             };
@@ -111,8 +130,8 @@ impl Control {
 
     async fn reports(&self) -> Vec<RoundReport> {
         match &*self.phase.read().await {
-            LoadPhase::Load(load) => load.reports(),
-            LoadPhase::Finished(report) => report.rounds.clone(),
+            LoadPhase::Load(load) => load.rounds().into_iter().map(|round| round.report).collect(),
+            LoadPhase::Finished(run) => run.report.rounds.clone(),
             LoadPhase::Finishing => Vec::new(),
         }
     }
@@ -123,7 +142,7 @@ impl Control {
             (&Method::GET, "/livez") => text(StatusCode::OK, "ok\n"),
             (&Method::GET, "/rounds") => json(&self.reports().await),
             (&Method::POST, "/rounds") => marked(self.mark(None).await),
-            (&Method::POST, "/finish") => json(&*self.finish().await),
+            (&Method::POST, "/finish") => json(&self.finish().await.report),
             (_, "/livez") => not_allowed("GET"),
             (_, "/rounds") => not_allowed("GET, POST"),
             (_, "/finish") => not_allowed("POST"),
@@ -141,7 +160,7 @@ impl Control {
 }
 
 /// Answers requests until the load is finished, then lets those under way end.
-pub(super) async fn serve(listener: TcpListener, control: &Control) {
+pub async fn serve(listener: TcpListener, control: &Control) {
     let connections = GracefulShutdown::new();
     let mut finished = control.is_finished.subscribe();
     let mut backoff = Backoff::LOCAL;

@@ -13,19 +13,17 @@ use tempfile::TempDir;
 use tokio::net::TcpSocket;
 use tokio::time::timeout;
 
-use crate::chaos::{Names, Reach};
-use crate::cli::CliError;
-use crate::cli::endpoints::TlsFlags;
-use crate::config::Config;
-use kuberaft_chaos::internal::ClusterHealth;
-use kuberaft_chaos::internal::UnderTls;
-use kuberaft_chaos::internal::{Direction, StrikeKind};
-use kuberaft_chaos::internal::{FaultError, FaultTarget};
-use kuberaft_chaos::internal::{LocalNode, NodeProcess, STOP_TIMEOUT, secret_flags};
-use kuberaft_chaos::internal::{RelayMode, Relays};
+use super::faults::{Direction, StrikeKind};
+use super::health::ClusterHealth;
+use super::relays::{RelayMode, Relays};
+use super::target::{FaultError, FaultTarget};
+use super::under_tls::UnderTls;
+use super::{Names, NamesError, Reach};
+use crate::local::{LocalError, LocalNode, NodeProcess, STOP_TIMEOUT, secret_flags};
+use crate::tls::Connector;
 
 /// What can be done to it. The first is what is done to whom alone is named.
-pub(super) const KINDS: [StrikeKind; 8] = [
+pub const KINDS: [StrikeKind; 8] = [
     StrikeKind::Kill,
     StrikeKind::Stop,
     StrikeKind::Pause,
@@ -37,7 +35,7 @@ pub(super) const KINDS: [StrikeKind; 8] = [
 ];
 
 /// What is done unless told otherwise.
-pub(super) const DEFAULT: [&str; 14] = [
+pub const DEFAULT: [&str; 14] = [
     "kill:leader",
     "kill:follower",
     "kill:two",
@@ -54,8 +52,27 @@ pub(super) const DEFAULT: [&str; 14] = [
     "wipe:random",
 ];
 
+/// Why there is no local cluster to strike.
+#[derive(Debug, thiserror::Error)]
+pub enum PrepareError {
+    #[error("cannot create a temporary directory: {0}; specify one with --dir")]
+    NoTemporaryFolder(io::Error),
+    #[error("cannot use {}: {error}", path.display())]
+    Folder { path: PathBuf, error: io::Error },
+    #[error("{} is not empty: specify a new directory, because its nodes will be killed and wiped", path.display())]
+    FolderNotEmpty { path: PathBuf },
+    #[error("cannot prepare the cluster: {0}")]
+    Ports(io::Error),
+    #[error(transparent)]
+    Names(#[from] NamesError),
+    #[error(transparent)]
+    Secret(#[from] LocalError),
+    #[error(transparent)]
+    Start(#[from] FaultError),
+}
+
 /// The folder that holds data and logs.
-pub(super) enum DataFolder {
+pub enum DataFolder {
     /// Deleted at the end, unless it is needed to find out what went wrong.
     Temporary(TempDir),
     /// The user's; stays.
@@ -65,24 +82,15 @@ pub(super) enum DataFolder {
 impl DataFolder {
     /// # Errors
     /// It cannot be made, or something is in it.
-    pub(super) fn open(given: Option<&Path>) -> Result<Self, CliError> {
+    pub fn open(given: Option<&Path>) -> Result<Self, PrepareError> {
         let Some(path) = given else {
             let made = tempfile::Builder::new().prefix("kuberaft-chaos-").tempdir();
-            let failed = |error| {
-                CliError::Failed(format!(
-                    "cannot create a temporary directory: {error}; specify one with --dir"
-                ))
-            };
-            return made.map(Self::Temporary).map_err(failed);
+            return made.map(Self::Temporary).map_err(PrepareError::NoTemporaryFolder);
         };
-        let failed = |error: io::Error| CliError::Failed(format!("cannot use {}: {error}", path.display()));
+        let failed = |error| PrepareError::Folder { path: path.to_owned(), error };
         fs::create_dir_all(path).map_err(failed)?;
         if fs::read_dir(path).map_err(failed)?.next().is_some() {
-            let message = format!(
-                "{} is not empty: specify a new directory, because its nodes will be killed and wiped",
-                path.display()
-            );
-            return Err(CliError::Usage(message));
+            return Err(PrepareError::FolderNotEmpty { path: path.to_owned() });
         }
         Ok(Self::Given(path.to_owned()))
     }
@@ -107,7 +115,7 @@ impl DataFolder {
 const REPLACE_AFTER: &str = "--replace-after=10s";
 
 /// The cluster. Its nodes end with it.
-pub(super) struct DevCluster {
+pub struct DevCluster {
     members: Vec<DevMember>,
     relays: Relays,
     folder: DataFolder,
@@ -131,14 +139,14 @@ impl DevCluster {
     /// verified.
     ///
     /// # Errors
-    /// No port, no process; files of `tls` that cannot be used.
-    pub(super) async fn start(
+    /// No port, no process.
+    pub async fn start(
         count: u8,
         folder: DataFolder,
         flags: Vec<OsString>,
-        tls: &TlsFlags,
-    ) -> Result<Self, CliError> {
-        let failed = |error: io::Error| CliError::Failed(format!("cannot prepare the cluster: {error}"));
+        tls: Option<Connector>,
+    ) -> Result<Self, PrepareError> {
+        let failed = PrepareError::Ports;
         let names: Vec<String> = (1..=count).map(|number| number.to_string()).collect();
         let mut ports = Vec::new();
         for name in &names {
@@ -147,11 +155,11 @@ impl DevCluster {
         }
         let peers: Vec<_> = ports.iter().map(|(name, _, (_, peer))| (name.clone(), *peer)).collect();
         let clients = ports.iter().map(|(name, (_, client), _)| (name.clone(), client.to_string())).collect();
-        let names_of = Names::fixed(clients).await.map_err(|error| CliError::Failed(error.to_string()))?;
+        let names_of = Names::fixed(clients).await?;
         let mut reach: Arc<dyn Reach> = Arc::new(names_of);
-        if has_client_tls(&flags) {
+        if let Some(tls) = tls {
             let host_of = Box::new(|_: &str| Some(Ipv4Addr::LOCALHOST.to_string()));
-            reach = Arc::new(UnderTls::new(reach, tls.connector()?, host_of));
+            reach = Arc::new(UnderTls::new(reach, tls, host_of));
         }
         let relays = Relays::start(&peers).await.map_err(failed)?;
         let directory = folder.path().to_owned();
@@ -177,13 +185,13 @@ impl DevCluster {
         let own = std::iter::once("--hide-peer-addr".into()).chain(replace);
         let flags = own.chain(secret).chain(flags).collect();
         let mut cluster = Self { members, relays, folder, reach, flags };
-        cluster.start_those_down().map_err(|trouble| CliError::Failed(trouble.0))?;
+        cluster.start_those_down()?;
         Ok(cluster)
     }
 
     /// Ends all nodes, those that do not within [`STOP_TIMEOUT`] or once `hurry` completes by force. Returns where data
     /// and logs are left, if they are.
-    pub(super) async fn end(mut self, keep: bool, hurry: impl Future<Output = ()>) -> Option<PathBuf> {
+    pub async fn end(mut self, keep: bool, hurry: impl Future<Output = ()>) -> Option<PathBuf> {
         let mut running: Vec<NodeProcess> =
             self.members.iter_mut().filter_map(|member| member.running.take()).collect();
         for node in &running {
@@ -216,7 +224,7 @@ impl DevCluster {
     fn start_those_down(&mut self) -> Result<(), FaultError> {
         for member in self.members.iter_mut().filter(|member| member.running.is_none()) {
             let started = NodeProcess::start(member.node.clone(), &member.list, &self.flags);
-            let failed = |error| FaultError(format!("cannot start node {}: {error}", member.node.name));
+            let failed = |error| FaultError::Start { node: member.node.name.clone(), error };
             member.running = Some(started.map_err(failed)?);
         }
         Ok(())
@@ -243,11 +251,10 @@ impl DevCluster {
         for member in self.struck(victims) {
             let Some(running) = &mut member.running else { continue };
             if timeout(STOP_TIMEOUT, running.wait()).await.is_err() {
-                let seconds = STOP_TIMEOUT.as_secs();
-                return Err(FaultError(format!("node {} did not stop within {seconds} s", member.node.name)));
+                return Err(FaultError::DidNotStop { node: member.node.name.clone(), limit: STOP_TIMEOUT });
             }
             if !running.ended.is_some_and(|status| status.success()) {
-                return Err(FaultError(running.obituary()));
+                return Err(FaultError::Exited { obituary: running.obituary() });
             }
             member.running = None;
         }
@@ -264,9 +271,8 @@ impl DevCluster {
     async fn wipe(&mut self, victims: &[String]) -> Result<(), FaultError> {
         self.kill(victims).await;
         for member in self.struck(victims) {
-            fs::remove_dir_all(&member.node.data).map_err(|error| {
-                FaultError(format!("cannot delete {}: {error}", member.node.data.display()))
-            })?;
+            fs::remove_dir_all(&member.node.data)
+                .map_err(|error| FaultError::Wipe { path: member.node.data.clone(), error })?;
         }
         Ok(())
     }
@@ -296,7 +302,7 @@ impl FaultTarget for DevCluster {
     async fn look(&mut self) -> Result<ClusterHealth, FaultError> {
         for running in self.members.iter_mut().filter_map(|member| member.running.as_mut()) {
             if running.has_just_ended() || running.ended.is_some() {
-                return Err(FaultError(running.obituary()));
+                return Err(FaultError::Exited { obituary: running.obituary() });
             }
         }
         Ok(ClusterHealth::ask(&self.reach, self.reach.members()).await)
@@ -311,7 +317,7 @@ impl FaultTarget for DevCluster {
             StrikeKind::Cut(direction) => self.relays.set(victims, *direction, RelayMode::Silent),
             StrikeKind::Refuse => self.relays.set(victims, Direction::Both, RelayMode::Refused),
             StrikeKind::Delete | StrikeKind::Force | StrikeKind::Command(_) => {
-                return Err(FaultError(format!("fault `{kind}` is not supported for local processes")));
+                return Err(FaultError::Unsupported { kind: kind.clone(), target: "local processes" });
             }
         }
         self.start_those_down()
@@ -331,13 +337,6 @@ impl FaultTarget for DevCluster {
     }
 }
 
-/// Whether these flags of `serve` turn TLS on for clients. Of flags that make no sense the nodes will tell.
-fn has_client_tls(flags: &[OsString]) -> bool {
-    let node = ["--name=1", "--initial-cluster=1/127.0.0.1:1"].map(OsString::from);
-    let config = Config::load(node.into_iter().chain(flags.iter().cloned()), |_| None);
-    config.is_ok_and(|config| config.tls.client.is_some())
-}
-
 /// A port that nobody else is given as long as the socket is there.
 fn reserve() -> io::Result<(TcpSocket, SocketAddr)> {
     let socket = TcpSocket::new_v4()?;
@@ -353,7 +352,7 @@ mod tests {
     use tokio::net::TcpStream;
 
     use super::*;
-    use kuberaft_chaos::internal::parse_fault as parse;
+    use crate::chaos::faults::parse;
 
     #[test]
     fn the_default_faults_are_faults() {
@@ -381,13 +380,6 @@ mod tests {
         let (path, left) = temporary(true);
         assert!(path.exists() && left.as_ref() == Some(&path));
         fs::remove_dir(path).unwrap();
-    }
-
-    #[test]
-    fn clients_speak_tls_where_the_nodes_flags_say_so() {
-        let has = |flags: &[&str]| has_client_tls(&flags.iter().map(OsString::from).collect::<Vec<_>>());
-        assert!(has(&["--client-tls-cert=a", "--client-tls-key", "b"]));
-        assert!(!has(&["--log-level=warn"]) && !has(&["--client-tls-cert=a"]) && !has(&["--no-such-flag"]));
     }
 
     #[tokio::test]

@@ -117,13 +117,26 @@ impl fmt::Display for Fault {
     }
 }
 
+/// Why a list of faults cannot be used.
+#[derive(Debug, thiserror::Error)]
+pub enum PlanError {
+    #[error(
+        "--faults: unknown fault `{text}`; expected KIND:WHOM, KIND or WHOM, where KIND is one of {} and WHOM is one of {}",
+        kinds.iter().map(ToString::to_string).collect::<Vec<_>>().join(", "),
+        WHOM.map(|(_, name)| name).join(", ")
+    )]
+    UnknownFault { text: String, kinds: Vec<StrikeKind> },
+    #[error("--faults: wipe:{whom} would destroy a majority of the disks, which no cluster survives")]
+    WipesMajority { whom: &'static str },
+}
+
 /// Whether this names whom a fault strikes.
 pub fn is_whom(text: &str) -> bool {
     Whom::parse(text).is_some()
 }
 
 /// Reads `kind:whom`, a kind alone (of a random member), or whom alone (the first of `kinds`).
-pub fn parse(text: &str, kinds: &[StrikeKind]) -> Result<Fault, String> {
+pub fn parse(text: &str, kinds: &[StrikeKind]) -> Result<Fault, PlanError> {
     let kind_named = |name: &str| kinds.iter().find(|kind| kind.to_string() == name).cloned();
     let fault = match text.split_once(':') {
         Some((kind, whom)) => {
@@ -135,19 +148,10 @@ pub fn parse(text: &str, kinds: &[StrikeKind]) -> Result<Fault, String> {
         },
     };
     match fault {
-        None => {
-            let kinds: Vec<_> = kinds.iter().map(ToString::to_string).collect();
-            let whom = WHOM.map(|(_, name)| name).join(", ");
-            Err(format!(
-                "--faults: unknown fault `{text}`; expected KIND:WHOM, KIND or WHOM, where KIND is one of \
-                 {} and WHOM is one of {whom}",
-                kinds.join(", ")
-            ))
+        None => Err(PlanError::UnknownFault { text: text.to_owned(), kinds: kinds.to_vec() }),
+        Some(Fault { kind: StrikeKind::Wipe, whom: whom @ (Whom::Two | Whom::All) }) => {
+            Err(PlanError::WipesMajority { whom: whom.name() })
         }
-        Some(Fault { kind: StrikeKind::Wipe, whom: whom @ (Whom::Two | Whom::All) }) => Err(format!(
-            "--faults: wipe:{} would destroy a majority of the disks, which no cluster survives",
-            whom.name()
-        )),
         Some(fault) => Ok(fault),
     }
 }
@@ -211,7 +215,7 @@ mod tests {
             assert_eq!(fault(text).to_string(), shown);
         }
         let refused = |text: &str, part: &str| {
-            let message = parse(text, &KINDS).unwrap_err();
+            let message = parse(text, &KINDS).unwrap_err().to_string();
             assert!(message.contains(part), "{message}");
         };
         refused(

@@ -52,15 +52,23 @@ impl ClusterHealth {
     }
 }
 
+/// A member cannot be talked to with these TLS settings.
+#[derive(Debug, thiserror::Error)]
+#[error("{member}: {}", told(error))]
+pub struct Misunderstanding {
+    member: String,
+    error: Box<ClientError>,
+}
+
 /// Ends if a member is found that does not understand what it is asked in, TLS or plain, or whose certificate or ours is
 /// not accepted; says which and why. Waiting for health does not help then.
-pub async fn misunderstanding(reach: Arc<dyn Reach>) -> String {
+pub async fn misunderstanding(reach: Arc<dyn Reach>) -> Misunderstanding {
     loop {
         for member in reach.members() {
             if let Ok(Err(error)) = timeout(LOOK_TIMEOUT, status(&*reach, &member)).await
                 && error.is_misunderstanding()
             {
-                return format!("{member}: {}", told(&error));
+                return Misunderstanding { member, error: Box::new(error) };
             }
         }
         sleep(LOOK_INTERVAL).await;

@@ -13,7 +13,8 @@ use tokio::time::{Instant as Moment, sleep};
 use super::keys::{RoundKeys, Speller};
 use super::member_client::MemberClient;
 use super::pulse::{Pulse, PulseResult};
-use super::registers::{self, RegistersResult};
+use super::registers::{self, Objection, RegistersResult};
+use super::report::{JudgedRound, JudgedRun, Verdict};
 use super::sweep::{self, ReadBack};
 use super::tally::FailureTally;
 use super::{FinalReport, LoadSettings, Reach, RoundReport};
@@ -69,7 +70,7 @@ impl LoadContext {
 pub struct Load {
     shared: Arc<LoadContext>,
     state: Mutex<LoadState>,
-    reports: StdMutex<Vec<RoundReport>>,
+    reports: StdMutex<Vec<JudgedRound>>,
 }
 
 #[derive(Default)]
@@ -123,7 +124,7 @@ impl Load {
     }
 
     /// Ends the round that runs, if any, and returns its report; then begins a round with keys of its own.
-    pub async fn begin(&self, round: &str) -> Option<RoundReport> {
+    pub(crate) async fn begin_round(&self, round: &str) -> Option<JudgedRound> {
         let mut state = self.state.lock().await;
         let report = self.end_running(&mut state).await;
         let number = state.keys.len() as u64;
@@ -133,14 +134,13 @@ impl Load {
 
     /// Ends the round that runs: stops its clients, reads its acknowledged keys back, judges what was seen. `None` if no
     /// round runs.
-    pub async fn end(&self) -> Option<RoundReport> {
+    pub(crate) async fn end_round(&self) -> Option<JudgedRound> {
         let mut state = self.state.lock().await;
         self.end_running(&mut state).await
     }
 
     /// Reports of the rounds that are over.
-    #[must_use]
-    pub fn reports(&self) -> Vec<RoundReport> {
+    pub(crate) fn rounds(&self) -> Vec<JudgedRound> {
         self.reports.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
@@ -152,8 +152,8 @@ impl Load {
 
     /// Ends the round that runs, if any, reads every acknowledged key of every round once more, and deletes all keys
     /// unless they are to be kept.
-    pub async fn finish(self) -> FinalReport {
-        self.end().await;
+    pub(crate) async fn finish_run(self) -> JudgedRun {
+        self.end_round().await;
         let keys = self.state.into_inner().keys;
         let shared = self.shared;
         let rounds = self.reports.into_inner().unwrap_or_else(PoisonError::into_inner);
@@ -163,19 +163,20 @@ impl Load {
         } else {
             Some(sweep::delete(&shared, shared.speller.all(keys, shared.settings.register_keys)).await)
         };
-        FinalReport {
+        let report = FinalReport {
             run: shared.settings.run.clone(),
-            acknowledged_writes: rounds.iter().map(|round| round.acknowledged_writes).sum(),
-            rounds,
+            acknowledged_writes: rounds.iter().map(|round| round.report.acknowledged_writes).sum(),
+            rounds: rounds.iter().map(|round| round.report.clone()).collect(),
             found_writes: read.found,
             lost_writes: read.lost,
             lost_keys: read.lost_keys,
             unread_writes: read.unread,
             keys_left,
-        }
+        };
+        JudgedRun { report, rounds }
     }
 
-    async fn end_running(&self, state: &mut LoadState) -> Option<RoundReport> {
+    async fn end_running(&self, state: &mut LoadState) -> Option<JudgedRound> {
         let running = state.running.take()?;
         let (report, keys) = running.end(&self.shared).await;
         state.keys.push(keys);
@@ -213,7 +214,7 @@ impl RunningRound {
         }
     }
 
-    async fn end(self, shared: &Arc<LoadContext>) -> (RoundReport, RoundKeys) {
+    async fn end(self, shared: &Arc<LoadContext>) -> (JudgedRound, RoundKeys) {
         const JOINED: &str = "the load's tasks are never cancelled and do not panic";
         let ended_at = shared.clock.now();
         self.end.send_replace(Some(ended_at));
@@ -247,7 +248,7 @@ fn summarize(
     pulses: Vec<PulseResult>,
     registers: RegistersResult,
     read: ReadBack,
-) -> RoundReport {
+) -> JudgedRound {
     let written: u64 = pulses.iter().map(|pulse| pulse.keys.acknowledged.count()).sum();
     let tried: u64 = pulses.iter().map(|pulse| pulse.keys.tried).sum();
     let contradiction = pulses.iter().find_map(|pulse| pulse.contradiction.clone());
@@ -256,7 +257,10 @@ fn summarize(
     let (gap, mut tally) = pulses.next().map(|pulse| (pulse.gap, pulse.tally)).unwrap_or_default();
     tally.merge(registers.tally);
     let (by_service, service) = pulses.next().map(|pulse| (pulse.gap.length, pulse.tally)).unzip();
-    RoundReport {
+    let objection =
+        registers.violation.or(contradiction.map(|text| Objection { verdict: Verdict::Violated, text }));
+    let verdict = objection.as_ref().map_or(Verdict::Linearizable, |objection| objection.verdict);
+    let report = RoundReport {
         round: began.name,
         started_unix_ms: began.unix_ms,
         duration: ended_at.since(began.at),
@@ -269,9 +273,10 @@ fn summarize(
         lost_writes: read.lost,
         lost_keys: read.lost_keys,
         unread_writes: read.unread,
-        linearizable: registers.violation.or(contradiction).map_or(Ok(()), Err),
+        linearizable: objection.map_or(Ok(()), |objection| Err(objection.text)),
         longest_write_gap: gap.length,
         longest_write_gap_at: gap.from.since(began.at),
         longest_write_gap_by_service: by_service,
-    }
+    };
+    JudgedRound { report, verdict }
 }

@@ -12,8 +12,13 @@
 //! 4. `sweep`: reads everything back, deletes it
 //! 5. [`Load`]: rounds from begin to [`RoundReport`], and the [`FinalReport`]
 //! 6. `faults`: what is done to whom, drawn from a seed; `target`, `health`: a cluster that it is done to
-//! 7. `statefulset`, `relays`: how it is done in Kubernetes, and to connections between processes
+//! 7. `statefulset`, `dev`, `relays`: how it is done in Kubernetes, to processes, and to their connections
+//! 8. `rounds`, `control`: a run that injects its own faults, and one whose rounds are marked over HTTP
 
+#[allow(missing_docs, reason = "internal")]
+pub(crate) mod control;
+#[allow(missing_docs, reason = "internal")]
+pub(crate) mod dev;
 #[allow(missing_docs, reason = "internal")]
 pub(crate) mod faults;
 mod gaps;
@@ -25,13 +30,16 @@ mod names;
 mod pulse;
 mod reach;
 mod registers;
-pub(crate) mod relays;
-mod report;
+mod relays;
+pub(crate) mod report;
+#[allow(missing_docs, reason = "internal")]
+pub(crate) mod rounds;
 mod settings;
 #[allow(missing_docs, reason = "internal")]
 pub(crate) mod statefulset;
 mod sweep;
 mod tally;
+#[allow(missing_docs, reason = "internal")]
 pub(crate) mod target;
 #[allow(missing_docs, reason = "internal")]
 pub(crate) mod under_tls;
@@ -42,5 +50,8 @@ mod scripted;
 pub use load::{ChaosError, Load};
 pub use names::{Names, NamesError, PodNames};
 pub use reach::{Connecting, Duplex, Reach, Stream, dial};
-pub use report::{FinalReport, RoundReport, table};
+pub use report::{FinalReport, RoundReport};
 pub use settings::LoadSettings;
+
+#[cfg_attr(clippy, expect(deprecated))]
+pub use crate::compat::table;

@@ -13,8 +13,9 @@ use tokio::time::{Instant as Moment, sleep, sleep_until};
 
 use super::load::{LoadClock, LoadContext};
 use super::member_client::MemberClient;
+use super::report::Verdict;
 use super::tally::FailureTally;
-use crate::linearizability::{self, Call, CallOutcome, Operation, Returned};
+use crate::linearizability::{self, Call, CallOutcome, Operation, Reason, Returned};
 use crate::random::Random;
 use crate::types::{Condition, Instant, Revision};
 
@@ -22,6 +23,13 @@ use crate::types::{Condition, Instant, Revision};
 const CHAPTER_PATIENCE: Duration = Duration::from_secs(5);
 /// Longest text of a violation that is kept.
 const VIOLATION_BYTES_MAX: usize = 16 << 10;
+
+/// Why a history does not count as linearizable.
+#[derive(Debug, PartialEq)]
+pub(super) struct Objection {
+    pub(super) verdict: Verdict,
+    pub(super) text: String,
+}
 
 /// What the register clients of one round saw.
 #[derive(Default)]
@@ -31,7 +39,7 @@ pub(super) struct RegistersResult {
     pub(super) tally: FailureTally,
     pub(super) chapters: u64,
     /// The first one.
-    pub(super) violation: Option<String>,
+    pub(super) violation: Option<Objection>,
 }
 
 /// Runs the clients until `end` is set or its sender has gone, and judges all they saw. A long round is judged in
@@ -42,7 +50,7 @@ pub(super) async fn run(
     end: watch::Receiver<Option<Instant>>,
 ) -> RegistersResult {
     let mut result = RegistersResult::default();
-    let mut judging: Option<JoinHandle<Option<String>>> = None;
+    let mut judging: Option<JoinHandle<Option<Objection>>> = None;
     loop {
         let chapter = result.chapters;
         result.chapters += 1;
@@ -53,34 +61,38 @@ pub(super) async fn run(
         read_back(&shared, round, chapter, patience, &mut history).await;
         // At most one history waits to be judged while the next one is recorded.
         if let Some(judged) = judging.take() {
-            note(&mut result, judged.await.unwrap_or_else(|_| Some(NOT_JUDGED.to_owned())));
+            note(&mut result, judged.await.unwrap_or_else(|_| Some(not_judged())));
         }
         let judged = spawn_blocking(move || judge(&history));
         if is_over {
-            note(&mut result, judged.await.unwrap_or_else(|_| Some(NOT_JUDGED.to_owned())));
+            note(&mut result, judged.await.unwrap_or_else(|_| Some(not_judged())));
             return result;
         }
         judging = Some(judged);
     }
 }
 
-const NOT_JUDGED: &str = "not checked: the checker itself failed";
+fn not_judged() -> Objection {
+    Objection { verdict: Verdict::Violated, text: "not checked: the checker itself failed".to_owned() }
+}
 
-fn note(result: &mut RegistersResult, violation: Option<String>) {
+fn note(result: &mut RegistersResult, violation: Option<Objection>) {
     if result.violation.is_none() {
         result.violation = violation;
     }
 }
 
 /// What is wrong with a history, if anything.
-fn judge(history: &[Operation]) -> Option<String> {
-    let mut text = linearizability::check(history).err()?.to_string();
+fn judge(history: &[Operation]) -> Option<Objection> {
+    let violation = linearizability::check(history).err()?;
+    let verdict = if violation.reason == Reason::Undecided { Verdict::Undecided } else { Verdict::Violated };
+    let mut text = violation.to_string();
     if text.len() > VIOLATION_BYTES_MAX {
         let end = (0..=VIOLATION_BYTES_MAX).rev().find(|end| text.is_char_boundary(*end)).unwrap_or(0);
         text.truncate(end);
         text.push('…');
     }
-    Some(text)
+    Some(Objection { verdict, text })
 }
 
 async fn run_chapter(
@@ -303,7 +315,8 @@ mod tests {
         let written = operation(put, 0, 10, CallOutcome::Written { mod_revision: Some(Revision(1)) });
         let missed = operation(Call::Get, 20, 30, CallOutcome::Missing);
         assert_eq!(judge(std::slice::from_ref(&written)), None);
-        let text = judge(&[written, missed]).unwrap();
+        let Objection { verdict, text } = judge(&[written, missed]).unwrap();
+        assert_eq!(verdict, Verdict::Violated);
         assert!(text.contains("not linearizable") && text.contains("chaos/x/0/r0/0"), "{text}");
     }
 }

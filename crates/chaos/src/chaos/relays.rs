@@ -19,7 +19,7 @@ const BUFFER_BYTES: usize = 64 << 10;
 
 /// What a relay does with bytes and connections.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum RelayMode {
+pub(crate) enum RelayMode {
     /// All passes.
     Open,
     /// Nothing passes and nothing is refused, as if a cable had been pulled.
@@ -29,7 +29,7 @@ pub enum RelayMode {
 }
 
 /// The relays of a cluster.
-pub struct Relays {
+pub(crate) struct Relays {
     pairs: Vec<Pair>,
 }
 
@@ -57,7 +57,7 @@ impl Relays {
     ///
     /// # Errors
     /// No port is free.
-    pub async fn start(members: &[(String, SocketAddr)]) -> io::Result<Self> {
+    pub(crate) async fn start(members: &[(String, SocketAddr)]) -> io::Result<Self> {
         let mut pairs = Vec::new();
         for (from, _) in members {
             for (to, address) in members.iter().filter(|(to, _)| to != from) {
@@ -69,13 +69,13 @@ impl Relays {
     }
 
     /// Where `from` is to connect in order to reach `to`; `None` for a pair that there is not.
-    pub fn address(&self, from: &str, to: &str) -> Option<SocketAddr> {
+    pub(crate) fn address(&self, from: &str, to: &str) -> Option<SocketAddr> {
         let pair = self.pairs.iter().find(|pair| pair.from == from && pair.to == to)?;
         Some(pair.relay.address)
     }
 
     /// Changes the ways of each of the victims, in these directions.
-    pub fn set(&self, victims: &[String], direction: Direction, flow: RelayMode) {
+    pub(crate) fn set(&self, victims: &[String], direction: Direction, flow: RelayMode) {
         for pair in &self.pairs {
             let is_out = direction != Direction::In && victims.contains(&pair.from);
             let is_in = direction != Direction::Out && victims.contains(&pair.to);
@@ -86,7 +86,7 @@ impl Relays {
     }
 
     /// All passes again.
-    pub fn heal(&self) {
+    pub(crate) fn heal(&self) {
         for pair in &self.pairs {
             pair.relay.flow.send_replace(RelayMode::Open);
         }

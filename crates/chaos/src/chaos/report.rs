@@ -1,9 +1,9 @@
 //! What became of rounds, for people and for programs.
 
 use std::collections::BTreeMap;
-use std::fmt::Write;
 use std::time::Duration;
 
+use kuberaft_types::internal::{Column, Table};
 use serde::Serialize;
 
 /// One round.
@@ -52,6 +52,47 @@ impl RoundReport {
     pub fn is_clean(&self) -> bool {
         self.linearizable.is_ok() && self.lost_writes == 0
     }
+}
+
+/// What the checker made of a round's history.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Verdict {
+    /// One order explains all that clients saw.
+    Linearizable,
+    /// The checker stopped its search.
+    Undecided,
+    /// No order does, or the checker failed.
+    Violated,
+}
+
+impl Verdict {
+    /// Returns the answer to "linearizable?".
+    #[must_use]
+    pub fn answer(self) -> &'static str {
+        match self {
+            Self::Linearizable => "yes",
+            Self::Undecided => "undecided",
+            Self::Violated => "NO",
+        }
+    }
+}
+
+/// A round that is over.
+#[derive(Clone, Debug)]
+pub struct JudgedRound {
+    /// Its figures, and the checker's explanation for people.
+    pub report: RoundReport,
+    /// What decisions go by.
+    pub verdict: Verdict,
+}
+
+/// A run that is over.
+#[derive(Clone, Debug)]
+pub struct JudgedRun {
+    /// What the last reading found.
+    pub report: FinalReport,
+    /// In the order of time.
+    pub rounds: Vec<JudgedRound>,
 }
 
 /// All rounds, and what the last reading found.
@@ -197,46 +238,36 @@ fn millis(duration: Duration) -> f64 {
 
 /// Rounds as a table for people.
 #[must_use]
-pub fn table(rounds: &[RoundReport]) -> String {
-    let width = rounds.iter().map(|round| round.round.chars().count()).chain([5]).max().unwrap_or_default();
-    let mut text = format!(
-        "{:<width$}  {:>8}  {:>9}  {:>9}  {:>6}  {:>7}  {:>5}  {:>10}  {:>10}  {}\n",
-        "ROUND",
-        "TIME s",
-        "REQUESTS",
-        "WRITTEN",
-        "FAILED",
-        "UNKNOWN",
-        "LOST",
-        "GAP ms",
-        "SERVICE ms",
-        "LINEARIZABLE"
-    );
-    for round in rounds {
-        let failed: u64 = round.failed_requests.values().sum();
-        let service =
-            round.longest_write_gap_by_service.map_or("-".to_owned(), |gap| format!("{:.0}", millis(gap)));
-        let verdict = match &round.linearizable {
-            Ok(()) => "yes",
-            Err(why) if why.starts_with("undecided") => "undecided",
-            Err(_) => "NO",
-        };
-        let _ = writeln!(
-            text,
-            "{:<width$}  {:>8.1}  {:>9}  {:>9}  {:>6}  {:>7}  {:>5}  {:>10.0}  {:>10}  {}",
-            round.round,
-            round.duration.as_secs_f64(),
-            round.operations,
-            round.acknowledged_writes,
-            failed,
-            round.unknown,
-            round.lost_writes,
-            millis(round.longest_write_gap),
-            service,
-            verdict
-        );
-    }
-    text
+pub fn rounds_table(rounds: &[JudgedRound]) -> String {
+    // `chaos watch` prints a table after each round.
+    let numbers = [
+        ("TIME s", 8),
+        ("REQUESTS", 9),
+        ("WRITTEN", 9),
+        ("FAILED", 6),
+        ("UNKNOWN", 7),
+        ("LOST", 5),
+        ("GAP ms", 10),
+        ("SERVICE ms", 10),
+    ];
+    let numbers = numbers.map(|(heading, width)| Column::right(heading).at_least(width));
+    let columns = [Column::left("ROUND")].into_iter().chain(numbers).chain([Column::left("LINEARIZABLE")]);
+    let whole = |gap: Duration| format!("{:.0}", millis(gap));
+    let row = |JudgedRound { report, verdict }: &JudgedRound| {
+        [
+            report.round.clone(),
+            format!("{:.1}", report.duration.as_secs_f64()),
+            report.operations.to_string(),
+            report.acknowledged_writes.to_string(),
+            report.failed_requests.values().sum::<u64>().to_string(),
+            report.unknown.to_string(),
+            report.lost_writes.to_string(),
+            whole(report.longest_write_gap),
+            report.longest_write_gap_by_service.map_or("-".to_owned(), whole),
+            verdict.answer().to_owned(),
+        ]
+    };
+    Table::new(columns, rounds.iter().map(row)).to_string()
 }
 
 #[cfg(test)]
@@ -307,14 +338,15 @@ mod tests {
     }
 
     #[test]
-    fn the_table_has_a_row_for_each_round() {
-        let text = table(&[round(), RoundReport { linearizable: Err("undecided: x".to_owned()), ..round() }]);
-        let rows: Vec<_> = text.lines().collect();
-        assert_eq!(rows.len(), 3);
-        assert!(
-            rows[1].starts_with("leader") && rows[1].contains("812") && rows[1].ends_with("yes"),
-            "{text}"
-        );
-        assert!(rows[2].ends_with("undecided"), "{text}");
+    #[cfg_attr(clippy, expect(deprecated))]
+    fn the_released_table_has_a_row_for_each_round() {
+        let failed = |why: &str| RoundReport { linearizable: Err(why.to_owned()), ..round() };
+        let expected = "\
+ROUND     TIME s   REQUESTS    WRITTEN  FAILED  UNKNOWN   LOST      GAP ms  SERVICE ms  LINEARIZABLE
+leader      20.0        100         90       3        1      0         812           -  yes
+leader      20.0        100         90       3        1      0         812           -  undecided
+leader      20.0        100         90       3        1      0         812           -  NO
+";
+        assert_eq!(crate::chaos::table(&[round(), failed("undecided: x"), failed("no order")]), expected);
     }
 }

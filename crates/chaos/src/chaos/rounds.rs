@@ -2,49 +2,160 @@
 
 use std::time::Duration;
 
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
-use super::report::{RoundRow, round_line};
-use crate::chaos::Load;
-use crate::cli::progress::ProgressLine;
-use kuberaft_chaos::internal::{Fault, FaultPlan};
-use kuberaft_chaos::internal::{FaultError, FaultTarget};
+use super::faults::{Fault, FaultPlan};
+use super::health::misunderstanding;
+use super::report::{JudgedRound, Verdict};
+use super::target::{FaultError, FaultTarget};
+use super::{FinalReport, Load, LoadSettings};
 
 /// Load before the fault, and after full health is back.
 const LEAD_IN: Duration = Duration::from_millis(500);
 const TAIL: Duration = Duration::from_millis(500);
+/// How long the last reading may take once something went wrong: the cluster may be beyond answering.
+const LAST_READING_TIMEOUT: Duration = Duration::from_mins(1);
+
+/// One round.
+#[derive(Clone, Debug)]
+pub struct RoundRow {
+    /// From 1.
+    pub number: usize,
+    pub fault: Fault,
+    pub victims: Vec<String>,
+    /// How long the fault lasted, until it was healed; none for those that are over at once.
+    pub held: Option<Duration>,
+    /// From the fault to full health; none if that did not come back.
+    pub healthy_after: Option<Duration>,
+    /// What the load saw; none if no load ran.
+    pub load: Option<JudgedRound>,
+}
+
+impl RoundRow {
+    /// Whether something was lost or read wrongly, which further rounds might cover up.
+    #[must_use]
+    pub fn is_broken(&self) -> bool {
+        self.load
+            .as_ref()
+            .is_some_and(|load| load.report.lost_writes > 0 || load.verdict == Verdict::Violated)
+    }
+}
+
+/// What a run has got to, for a caller that shows progress.
+pub enum StrikeProgress<'a> {
+    /// A wait for full health begins.
+    Settling,
+    /// That wait goes on.
+    Unhealthy { lacking: &'a str },
+    /// A fault begins. Rounds count from 1.
+    Striking { round: usize, fault: &'a Fault, victims: &'a [String] },
+    /// The wait or the fault is over, for better or worse.
+    Ended,
+    /// A round is over.
+    Judged(&'a RoundRow),
+    /// The run was told to stop, and heals its faults.
+    Interrupted,
+    /// An interrupted run reads its writes back, unless it is told to stop once more.
+    ReadingBack,
+}
+
+/// What a run came to.
+pub struct StrikeOutcome {
+    /// The rounds that got as far as being judged.
+    pub rows: Vec<RoundRow>,
+    /// None if the run was cut short before all was read once more.
+    pub last: Option<FinalReport>,
+    /// What ended the run early, and what is wrong, for people.
+    pub problems: Vec<String>,
+}
+
+type Observer<'a> = &'a mut dyn FnMut(StrikeProgress<'_>);
 
 /// What the rounds are like.
-pub(super) struct Rounds<'a> {
-    pub(super) count: usize,
-    pub(super) plan: &'a FaultPlan,
+pub struct Rounds<'a> {
+    pub count: usize,
+    pub plan: &'a FaultPlan,
     /// How long a fault that lasts does.
-    pub(super) hold: Duration,
+    pub hold: Duration,
     /// Longest wait for full health.
-    pub(super) settle: Duration,
+    pub settle: Duration,
 }
 
 impl Rounds<'_> {
+    /// Runs the rounds, heals, and reads all back. Each completion of `stop` skips a step: first the remaining rounds, then the
+    /// reading.
+    pub async fn strike<T: FaultTarget>(
+        &self,
+        target: &mut T,
+        settings: LoadSettings,
+        mut stop: impl AsyncFnMut(),
+        observe: Observer<'_>,
+    ) -> StrikeOutcome {
+        let (mut rows, mut problems) = (Vec::new(), Vec::new());
+        let mut load = None;
+        let work = async {
+            let reach = target.reach();
+            observe(StrikeProgress::Settling);
+            tokio::select! {
+                healthy = settled(target, self.settle, observe) => drop(healthy?),
+                why = misunderstanding(reach) => return Err(why.into()),
+            }
+            let load = load.insert(Load::start(target.reach(), target.service(), settings).await?);
+            self.run(target, load, &mut rows, observe).await
+        };
+        let done = tokio::select! {
+            done = work => Some(done),
+            () = stop() => None,
+        };
+        let is_interrupted = done.is_none();
+        if let Some(done) = done {
+            problems.extend(done.err().map(|trouble| trouble.to_string()));
+        } else {
+            observe(StrikeProgress::Interrupted);
+            problems.push(format!("interrupted after {} of {} rounds", rows.len(), self.count));
+        }
+        if let Err(trouble) = target.heal().await {
+            problems.push(format!("not healed: {trouble}"));
+        }
+        let mut last = None;
+        if let Some(load) = load {
+            let limit = if problems.is_empty() { Duration::MAX } else { LAST_READING_TIMEOUT };
+            if is_interrupted {
+                observe(StrikeProgress::ReadingBack);
+            }
+            tokio::select! {
+                read = timeout(limit, load.finish_run()) => last = read.ok().map(|run| run.report),
+                () = stop() => {}
+            }
+        }
+        match &last {
+            Some(last) => problems.extend(last.problems()),
+            None => problems.push("the writes were not read back at the end".to_owned()),
+        }
+        StrikeOutcome { rows, last, problems }
+    }
+
     /// Runs all rounds. Adds a row for each that got as far as being judged. May be dropped; the target is to be healed
     /// then.
-    pub(super) async fn run<T: FaultTarget>(
+    async fn run<T: FaultTarget>(
         &self,
         target: &mut T,
         load: &Load,
         rows: &mut Vec<RoundRow>,
+        observe: Observer<'_>,
     ) -> Result<(), FaultError> {
-        let width = (0..self.count).map(|round| self.plan.fault(round).to_string().len()).max().unwrap_or(0);
         for number in 0..self.count {
             let fault = self.plan.fault(number);
-            settled(target, self.settle, &mut ProgressLine::new()).await?;
-            load.begin(&format!("{}-{fault}", number + 1)).await;
-            let (row, trouble) = self.round(target, load, number, fault).await?;
-            note!("{}", round_line(&row, self.count, width));
+            observe(StrikeProgress::Settling);
+            settled(target, self.settle, observe).await?;
+            load.begin_round(&format!("{}-{fault}", number + 1)).await;
+            let (row, trouble) = self.round(target, load, number, fault, observe).await?;
+            observe(StrikeProgress::Judged(&row));
             let is_broken = row.is_broken();
             rows.push(row);
             trouble.map_or(Ok(()), Err)?;
             if is_broken {
-                return Err(FaultError("stopped early, so that the failure can be inspected".to_owned()));
+                return Err(FaultError::Broken);
             }
         }
         Ok(())
@@ -57,12 +168,13 @@ impl Rounds<'_> {
         load: &Load,
         number: usize,
         fault: Fault,
+        observe: Observer<'_>,
     ) -> Result<(RoundRow, Option<FaultError>), FaultError> {
         sleep(LEAD_IN).await;
-        let (members, leader) = settled(target, self.settle, &mut ProgressLine::new()).await?;
+        observe(StrikeProgress::Settling);
+        let (members, leader) = settled(target, self.settle, observe).await?;
         let victims = self.plan.victims(number, &members, &leader);
-        let mut progress = ProgressLine::new();
-        progress.show(&format!("round {}: {fault} strikes {}", number + 1, victims.join(", ")));
+        observe(StrikeProgress::Striking { round: number + 1, fault: &fault, victims: &victims });
         let struck_at = Instant::now();
         let mut held = None;
         let ended = async {
@@ -72,26 +184,26 @@ impl Rounds<'_> {
                 target.heal().await?;
                 held = Some(struck_at.elapsed());
             }
-            settled(target, self.settle, &mut progress).await
+            settled(target, self.settle, observe).await
         }
         .await;
         let healthy_after = struck_at.elapsed();
-        progress.clear();
+        observe(StrikeProgress::Ended);
         if ended.is_ok() {
             sleep(TAIL).await;
         }
-        let report = load.end().await;
+        let load = load.end_round().await;
         let healthy_after = ended.is_ok().then_some(healthy_after);
-        let row = RoundRow { number: number + 1, fault, victims, held, healthy_after, report };
+        let row = RoundRow { number: number + 1, fault, victims, held, healthy_after, load };
         Ok((row, ended.err()))
     }
 }
 
 /// Waits for full health: names of the members and of the leader.
-pub(super) async fn settled<T: FaultTarget>(
+async fn settled<T: FaultTarget>(
     target: &mut T,
     limit: Duration,
-    progress: &mut ProgressLine,
+    observe: Observer<'_>,
 ) -> Result<(Vec<String>, String), FaultError> {
     let deadline = Instant::now() + limit;
     loop {
@@ -99,11 +211,10 @@ pub(super) async fn settled<T: FaultTarget>(
         match health.leader {
             Ok(leader) => return Ok((health.members, leader)),
             Err(lacking) if Instant::now() >= deadline => {
-                progress.clear();
-                let seconds = limit.as_secs();
-                return Err(FaultError(format!("no full health within {seconds} s: {lacking}")));
+                observe(StrikeProgress::Ended);
+                return Err(FaultError::Unhealthy { limit, lacking });
             }
-            Err(lacking) => progress.waiting_for(&format!("full health ({lacking})")),
+            Err(lacking) => observe(StrikeProgress::Unhealthy { lacking: &lacking }),
         }
         sleep(target.look_interval()).await;
     }

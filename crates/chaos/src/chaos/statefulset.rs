@@ -42,7 +42,7 @@ pub const DEFAULT: [&str; 8] = [
 ];
 
 /// How pods are reached.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Via {
     /// Connect to pod IPs, from inside the cluster.
     Pods,
@@ -204,8 +204,8 @@ impl KubeCluster {
     async fn see(&self) -> Result<ObservedStatefulSet, FaultError> {
         match self.admin.look(&self.set).await {
             Ok(Some(seen)) => Ok(seen),
-            Ok(None) => Err(FaultError(format!("{} is gone", self.name()))),
-            Err(error) => Err(FaultError(error.to_string())),
+            Ok(None) => Err(FaultError::Gone { set: self.name() }),
+            Err(error) => Err(error.into()),
         }
     }
 
@@ -213,7 +213,7 @@ impl KubeCluster {
     async fn delete(&self, kind: &StrikeKind, victims: &[String]) -> Result<(), FaultError> {
         let seen = self.see().await?;
         if *kind == StrikeKind::Wipe && seen.volumes.is_empty() {
-            return Err(FaultError(format!("{} has no volumes to wipe; use `delete` instead", self.name())));
+            return Err(FaultError::NoVolumes { set: self.name() });
         }
         let deletion = if *kind == StrikeKind::Force { Deletion::Forced } else { Deletion::Graceful };
         let volumes = if *kind == StrikeKind::Wipe { seen.volumes } else { Vec::new() };
@@ -230,12 +230,12 @@ impl KubeCluster {
             });
         }
         let deleted: Result<(), KubeError> = deleting.join_all().await.into_iter().collect();
-        deleted.map_err(|error| FaultError(error.to_string()))
+        Ok(deleted?)
     }
 
     async fn command(&mut self, name: &str, victims: &[String]) -> Result<(), FaultError> {
         let named = self.commands.get(name).cloned();
-        let named = named.ok_or_else(|| FaultError(format!("there is no --command {name}")))?;
+        let named = named.ok_or_else(|| FaultError::NoSuchCommand { name: name.to_owned() })?;
         let seen = self.see().await?;
         let mut running = JoinSet::new();
         for pod in victims {
@@ -265,7 +265,7 @@ impl FaultTarget for KubeCluster {
     async fn look(&mut self) -> Result<ClusterHealth, FaultError> {
         let seen = match self.admin.look(&self.set).await {
             Ok(Some(seen)) => seen,
-            Ok(None) => return Err(FaultError(format!("{} is gone", self.name()))),
+            Ok(None) => return Err(FaultError::Gone { set: self.name() }),
             // It may be away for a while.
             Err(error) => return Ok(ClusterHealth::lacking(self.pods.members(), error.to_string())),
         };
@@ -284,7 +284,7 @@ impl FaultTarget for KubeCluster {
             | StrikeKind::Stop
             | StrikeKind::Pause
             | StrikeKind::Cut(_)
-            | StrikeKind::Refuse => Err(FaultError(format!("fault `{kind}` is not supported for pods"))),
+            | StrikeKind::Refuse => Err(FaultError::Unsupported { kind: kind.clone(), target: "pods" }),
         }
     }
 
@@ -352,18 +352,15 @@ async fn shell(command: String) -> Result<(), FaultError> {
     shell.arg("-c").arg(&command).stdin(Stdio::null()).process_group(0).kill_on_drop(true);
     let output = match timeout(COMMAND_TIMEOUT, shell.output()).await {
         Ok(Ok(output)) => output,
-        Ok(Err(error)) => return Err(FaultError(format!("cannot run `{command}`: {error}"))),
-        Err(_elapsed) => {
-            let seconds = COMMAND_TIMEOUT.as_secs();
-            return Err(FaultError(format!("`{command}` did not finish within {seconds} s")));
-        }
+        Ok(Err(error)) => return Err(FaultError::CommandNotRun { command, error }),
+        Err(_elapsed) => return Err(FaultError::CommandTimedOut { command, limit: COMMAND_TIMEOUT }),
     };
     if output.status.success() {
         return Ok(());
     }
     let said = [output.stdout, output.stderr].concat();
     let said = String::from_utf8_lossy(&said[said.len().saturating_sub(OUTPUT_BYTES)..]).trim().to_owned();
-    Err(FaultError(format!("`{command}` failed, {}: {said}", output.status)))
+    Err(FaultError::CommandFailed { command, status: output.status, output: said })
 }
 
 #[cfg(test)]
@@ -393,8 +390,8 @@ mod tests {
     #[tokio::test]
     async fn a_command_gets_the_names_and_its_failure_is_shown() {
         let command = filled("test {pod}/{node}/{namespace} = kv-0/node-1/ns", "kv-0", "node-1", "ns");
-        assert_eq!(shell(command).await, Ok(()));
+        shell(command).await.unwrap();
         let trouble = shell("echo no cable; exit 3".to_owned()).await.unwrap_err();
-        assert!(trouble.0.contains("exit status: 3: no cable"), "{trouble}");
+        assert!(trouble.to_string().contains("exit status: 3: no cable"), "{trouble}");
     }
 }

@@ -1,21 +1,53 @@
 //! A cluster that faults are done to.
 
-use std::fmt;
+use std::io;
+use std::path::PathBuf;
+use std::process::ExitStatus;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::Reach;
 use super::faults::StrikeKind;
-use super::health::ClusterHealth;
+use super::health::{ClusterHealth, Misunderstanding};
+use super::{ChaosError, Reach};
+use crate::k8s::KubeError;
 
 /// A fault could not be done or undone, or something happened that no fault explains.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct FaultError(pub String);
-
-impl fmt::Display for FaultError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
-    }
+#[derive(Debug, thiserror::Error)]
+pub enum FaultError {
+    #[error("cannot start node {node}: {error}")]
+    Start { node: String, error: io::Error },
+    #[error("node {node} did not stop within {} s", limit.as_secs())]
+    DidNotStop { node: String, limit: Duration },
+    /// A node has ended without being told to, or with an error.
+    #[error("{obituary}")]
+    Exited { obituary: String },
+    #[error("cannot delete {}: {error}", path.display())]
+    Wipe { path: PathBuf, error: io::Error },
+    #[error("fault `{kind}` is not supported for {target}")]
+    Unsupported { kind: StrikeKind, target: &'static str },
+    #[error(transparent)]
+    Kube(#[from] KubeError),
+    #[error("{set} is gone")]
+    Gone { set: String },
+    #[error("{set} has no volumes to wipe; use `delete` instead")]
+    NoVolumes { set: String },
+    #[error("there is no --command {name}")]
+    NoSuchCommand { name: String },
+    #[error("cannot run `{command}`: {error}")]
+    CommandNotRun { command: String, error: io::Error },
+    #[error("`{command}` did not finish within {} s", limit.as_secs())]
+    CommandTimedOut { command: String, limit: Duration },
+    #[error("`{command}` failed, {status}: {output}")]
+    CommandFailed { command: String, status: ExitStatus, output: String },
+    #[error("no full health within {} s: {lacking}", limit.as_secs())]
+    Unhealthy { limit: Duration, lacking: String },
+    #[error(transparent)]
+    Misunderstanding(#[from] Misunderstanding),
+    #[error(transparent)]
+    Load(#[from] ChaosError),
+    /// A round has lost a write, or is not linearizable.
+    #[error("stopped early, so that the failure can be inspected")]
+    Broken,
 }
 
 /// A cluster that faults are done to. Any of its futures may be dropped; [`FaultTarget::heal`] then undoes what was begun.
