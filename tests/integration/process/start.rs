@@ -80,3 +80,13 @@ fn a_script_can_check_a_value_and_ask_every_member_through_one() {
     let error = String::from_utf8_lossy(&status.stderr).into_owned();
     assert!(error.contains(&cluster.nodes[gone].client.address()), "{error}");
 }
+
+#[test]
+fn filters_and_log_lines_name_a_module_by_its_public_path_whichever_crate_holds_it() {
+    let mut cluster =
+        Cluster::start_with(1, &["--log-level=off,kuberaft::server=info,kuberaft::driver=info"]);
+    cluster.nodes[0].stop();
+    let log = cluster.nodes[0].log();
+    assert!(log.contains("kuberaft::server::") && log.contains("kuberaft::driver::"), "{log}");
+    assert!(!log.contains("kuberaft_"), "{log}");
+}

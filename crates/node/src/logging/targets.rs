@@ -2,7 +2,7 @@
 
 const PUBLIC: &str = "kuberaft::";
 /// The crates below the root that log.
-const CRATES: [&str; 3] = ["kuberaft_client::", "kuberaft_node::", "kuberaft_replica::"];
+const CRATES: [&str; 4] = ["kuberaft_client::", "kuberaft_node::", "kuberaft_replica::", "kuberaft_server::"];
 
 /// Repeats each directive for a public path for the crates that may hold the module.
 pub(super) fn for_all_crates(filter: &str) -> String {
