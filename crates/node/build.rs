@@ -25,6 +25,10 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     std::fs::write(out.join("etcd.bin"), etcd.encode_file_descriptor_set())?;
     let generate = |has_stubs| {
         let generator = tonic_prost_build::configure().bytes(".").generate_default_stubs(has_stubs);
+        // etcd's database holds these messages too, so `kuberaft-backup` generates them.
+        let generator = generator
+            .extern_path(".mvccpb", "crate::etcd::mvccpb")
+            .extern_path(".authpb", "crate::etcd::authpb");
         generator.skip_debug(SECRET).compile_fds(etcd.file_descriptor_set())?;
         std::fs::read_to_string(out.join(SERVICES))
     };

@@ -3,13 +3,12 @@
 use std::path::PathBuf;
 
 use clap::Args;
+use kuberaft_backup::internal::{EtcdSnapshot, Restoration};
 
 use super::CliError;
 use super::snapshot::{RestoreTarget, restore_backup};
 use crate::config::Size;
-use crate::recovery::{BackupReader, EtcdSnapshot};
 use crate::service::ServiceSettings;
-use kuberaft_server::internal::Restoration;
 
 const STEPS: &str = "Example:
   etcdctl snapshot save etcd.db
@@ -51,9 +50,7 @@ pub(super) fn import_etcd(args: &ImportEtcdFlags) -> Result<(), CliError> {
 
 fn convert(args: &ImportEtcdFlags, restoration: &Restoration) -> Result<(), CliError> {
     let file = &args.file;
-    let databases = ["member/snap/db", "snap/db"].map(|database| file.join(database));
-    let file_bytes = std::fs::metadata(databases.iter().find(|database| database.is_file()).unwrap_or(file))
-        .map_or(0, |metadata| metadata.len());
+    let file_bytes = EtcdSnapshot::file_bytes(file);
     let snapshot = EtcdSnapshot::open(file, args.skip_hash_check)?;
     check_keys(&snapshot, args)?;
     if let Some(warning) = &snapshot.history_warning {
@@ -64,7 +61,7 @@ fn convert(args: &ImportEtcdFlags, restoration: &Restoration) -> Result<(), CliE
     }
     let failed = |error| CliError::Failed(format!("{} cannot be converted: {error}", file.display()));
     let from = snapshot.into_backup().map_err(failed)?;
-    restore_backup(restoration, BackupReader { file, from }, &args.target, || file_bytes)
+    restore_backup(restoration, file, Box::new(from), &args.target, || file_bytes)
 }
 
 fn default_key_bytes() -> Size {

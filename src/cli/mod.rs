@@ -19,7 +19,6 @@ mod elect;
 mod endpoints;
 mod etcd;
 mod export;
-#[path = "../../crates/archiver/src/file.rs"]
 mod file;
 mod forwarding;
 mod help;
@@ -63,6 +62,8 @@ use std::io;
 use std::process::ExitCode;
 
 use clap::{CommandFactory, Parser, Subcommand};
+use kuberaft_archiver::internal::{ReadError, SaveError, StoreError};
+use kuberaft_backup::internal::RestoreError;
 
 use crate::config::{ConfigError, Flags};
 use crate::recovery::RefoundError;
@@ -208,6 +209,18 @@ enum CliError {
     /// A cluster could not be made of what there is.
     #[error(transparent)]
     Refound(#[from] RefoundError),
+    /// A file or an object store cannot be used.
+    #[error(transparent)]
+    Store(#[from] StoreError),
+    /// A backup could not be saved.
+    #[error(transparent)]
+    Save(#[from] SaveError),
+    /// A backup or an archive cannot be read.
+    #[error(transparent)]
+    Read(#[from] ReadError),
+    /// A backup could not be restored.
+    #[error(transparent)]
+    Restore(#[from] RestoreError),
     /// A node ended with an error.
     #[error(transparent)]
     Server(#[from] ServerError),
@@ -228,6 +241,10 @@ impl CliError {
             Self::Refused(_) => 5,
             Self::Storage(error) => error.exit_code(),
             Self::Refound(error) => error.exit_code(),
+            Self::Store(error) => error.exit_code(),
+            Self::Save(error) => error.exit_code(),
+            Self::Read(error) => error.exit_code(),
+            Self::Restore(error) => error.exit_code(),
             Self::Server(error) => error.exit_code(),
         }
     }

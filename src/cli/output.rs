@@ -3,7 +3,7 @@
 use std::io::{IsTerminal, stdout};
 
 use clap::{Args, ValueEnum};
-use jiff::Timestamp;
+pub(super) use kuberaft_backup::internal::{stamp, utc};
 
 /// For people or for programs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
@@ -64,35 +64,5 @@ impl Output {
     pub(super) fn layout(self) -> Layout {
         let suitable = if stdout().is_terminal() { Layout::Table } else { Layout::Json };
         self.layout.unwrap_or(suitable)
-    }
-}
-
-/// A moment, as `2026-01-31 12:00:00 UTC`.
-pub(super) fn utc(unix_ms: u64) -> String {
-    timestamp(unix_ms).strftime("%Y-%m-%d %H:%M:%S UTC").to_string()
-}
-
-/// The same moment as a part of file names, in the order of time: `20260131T120000Z`.
-pub(super) fn stamp(unix_ms: u64) -> String {
-    timestamp(unix_ms).strftime("%Y%m%dT%H%M%SZ").to_string()
-}
-
-/// A file may hold any number; the calendar ends with the year 9999.
-fn timestamp(unix_ms: u64) -> Timestamp {
-    i64::try_from(unix_ms).ok().and_then(|ms| Timestamp::from_millisecond(ms).ok()).unwrap_or(Timestamp::MAX)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn moments_are_shown_as_dates() {
-        assert_eq!(utc(0), "1970-01-01 00:00:00 UTC");
-        assert_eq!(utc(951_782_399_999), "2000-02-28 23:59:59 UTC");
-        assert_eq!(utc(951_782_400_000), "2000-02-29 00:00:00 UTC");
-        assert_eq!(utc(1_767_225_600_000), "2026-01-01 00:00:00 UTC");
-        assert_eq!(stamp(1_767_225_600_000), "20260101T000000Z");
-        assert!(utc(u64::MAX).starts_with("9999-12-"));
     }
 }

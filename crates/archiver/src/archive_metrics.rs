@@ -1,7 +1,7 @@
 //! The archiver's metrics, and the port that serves them.
 
 use std::convert::Infallible;
-use std::io::ErrorKind;
+use std::io::{self, ErrorKind};
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -15,14 +15,13 @@ use hyper_util::rt::TokioIo;
 use tokio::net::TcpListener;
 use tokio::time::{sleep, timeout};
 
-use super::super::CliError;
-use super::log_objects::LogObject;
+use crate::backup::LogObject;
 
 /// A scrape that takes longer is dropped.
 const SCRAPE_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Default)]
-pub(super) struct ArchiveMetrics {
+pub(crate) struct ArchiveMetrics {
     archived_through_ms: AtomicU64,
     base_ms: AtomicU64,
     last_index: AtomicU64,
@@ -32,32 +31,32 @@ pub(super) struct ArchiveMetrics {
 }
 
 impl ArchiveMetrics {
-    pub(super) fn archived_through(&self) -> u64 {
+    pub(crate) fn archived_through(&self) -> u64 {
         self.archived_through_ms.load(Ordering::Relaxed)
     }
 
-    pub(super) fn set_archived_through(&self, unix_ms: u64) {
+    pub(crate) fn set_archived_through(&self, unix_ms: u64) {
         self.archived_through_ms.store(unix_ms, Ordering::Relaxed);
     }
 
-    pub(super) fn base(&self) -> Option<u64> {
+    pub(crate) fn base(&self) -> Option<u64> {
         Some(self.base_ms.load(Ordering::Relaxed)).filter(|unix_ms| *unix_ms > 0)
     }
 
-    pub(super) fn set_base(&self, unix_ms: Option<u64>) {
+    pub(crate) fn set_base(&self, unix_ms: Option<u64>) {
         self.base_ms.store(unix_ms.unwrap_or(0), Ordering::Relaxed);
     }
 
-    pub(super) fn count_object(&self, object: LogObject) {
+    pub(crate) fn count_object(&self, object: LogObject) {
         self.last_index.store(object.last.0, Ordering::Relaxed);
         self.log_bytes.fetch_add(object.bytes, Ordering::Relaxed);
     }
 
-    pub(super) fn count_gap(&self) {
+    pub(crate) fn count_gap(&self) {
         self.gaps.fetch_add(1, Ordering::Relaxed);
     }
 
-    pub(super) fn count_error(&self) {
+    pub(crate) fn count_error(&self) {
         self.errors.fetch_add(1, Ordering::Relaxed);
     }
 
@@ -99,16 +98,14 @@ impl ArchiveMetrics {
     }
 
     /// Serves the metrics at every path, in the background.
-    pub(super) async fn serve(self: Arc<Self>, address: SocketAddr) -> Result<(), CliError> {
+    pub(crate) async fn serve(self: Arc<Self>, address: SocketAddr) -> io::Result<()> {
         let listener = match TcpListener::bind(address).await {
             // All addresses of a machine whose kernel has no IPv6 are those of IPv4.
             Err(error) if address.ip() == Ipv6Addr::UNSPECIFIED && error.kind() != ErrorKind::AddrInUse => {
                 TcpListener::bind((Ipv4Addr::UNSPECIFIED, address.port())).await
             }
             bound => bound,
-        };
-        let listener =
-            listener.map_err(|error| CliError::Failed(format!("cannot listen on {address}: {error}")))?;
+        }?;
         tokio::spawn(async move {
             loop {
                 let Ok((tcp, _)) = listener.accept().await else {

@@ -1,80 +1,67 @@
-//! `kuberaft archive`: copies the applied log to a folder or an object store, for as long as it runs.
+//! The archiver: copies the applied log to a folder or an object store, for as long as it runs.
 //!
 //! It keeps no state of its own. After a start or an error, it resumes behind the newest object. Objects are named by their
 //! entries, and committed entries never change, so a second archiver only writes some of them twice.
 
+use std::io;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use bytes::{Buf, BytesMut};
-use clap::Args;
-use http_body_util::{BodyExt, Full};
-use hyper::body::Incoming;
+use http_body_util::Full;
 use hyper::{Request, header};
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 
-use super::super::CliError;
-use super::super::client::{ClientFlags, block_on, unless_interrupted};
-use super::archive_metrics::ArchiveMetrics;
-use super::bases::Bases;
-use super::keyring::{KeyFlags, Keyring};
-use super::log_objects::{LogObject, LogShelf};
-use super::save::{OBJECT_STORES, connect};
-use super::shelf::Shelf;
+use crate::archive_metrics::ArchiveMetrics;
+use crate::backup::{Keyring, LogObject};
+use crate::bases::Bases;
 use crate::client::Endpoint;
-use crate::config::Span;
-use crate::driver::unix_ms;
+use crate::connection::{ClusterAccess, Reconnect};
+use crate::error::{ArchiverError, StoreError, StreamError};
+use crate::log_shelf::LogShelf;
+use crate::observer::{ArchiveNotice, ArchiveObserver};
+use crate::page_stream::{PageStream, SILENCE};
 use crate::replica::archive::PageHead;
+use crate::runtime::unix_ms;
+use crate::shelf::Shelf;
 use crate::types::{ClusterId, LogIndex};
 
 /// An object is written before its time once it is this large.
 const OBJECT_BYTES: usize = 16 << 20;
-/// A member sends a page several times a second, if only an empty one.
-const SILENCE: Duration = Duration::from_secs(3);
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
-/// The least time between two progress reports, however short `--interval` is.
+/// The least time between two progress reports, however short the interval is.
 const REPORT_PAUSE: Duration = Duration::from_secs(1);
 /// Attempts to find missing entries, in addition to one for each endpoint. An endpoint may be a load balancer.
 const GAP_ATTEMPTS: usize = 12;
 
-/// The flags of `archive`.
-#[derive(Clone, Debug, Args)]
-#[command(after_help = OBJECT_STORES)]
-pub(in crate::cli) struct ArchiveFlags {
-    /// Folder, or part of an object store, for the base backups and the log
-    #[arg(long, value_name = "DIR|URL")]
-    pub(super) to: PathBuf,
-
-    /// Longest time between two uploads; a disaster loses at most the writes of this time and of one upload
-    #[arg(long, value_name = "DURATION", default_value = "5s")]
-    interval: Span,
-
-    /// Longest time between two base backups; one is also taken when the log outgrows the last one
-    #[arg(long, value_name = "DURATION", default_value = "24h")]
-    pub(super) base_interval: Span,
-
-    /// How far back the archive stays restorable; what is not needed for that is removed [default: nothing is removed]
-    #[arg(long, value_name = "DURATION")]
-    pub(super) keep_for: Option<Span>,
-
-    /// Serve Prometheus metrics at this address, such as 0.0.0.0:9090
-    #[arg(long, value_name = "IP:PORT")]
-    metrics_addr: Option<SocketAddr>,
-
-    #[command(flatten)]
-    keys: KeyFlags,
-
-    #[command(flatten)]
-    pub(super) client: ClientFlags,
+/// What is archived where, and how often.
+pub struct ArchiverSettings {
+    /// The place for the base backups and the log. It must exist.
+    pub shelf: Shelf,
+    /// What notices call that place.
+    pub to: PathBuf,
+    /// The longest time between two uploads.
+    pub interval: Duration,
+    /// The longest time between two base backups.
+    pub base_interval: Duration,
+    /// How far back the archive stays restorable; `None` removes nothing.
+    pub keep_for: Option<Duration>,
+    /// Encrypts what is written, and decrypts the heads of earlier base backups.
+    pub keyring: Keyring,
+    /// The members to follow, one after the other.
+    pub endpoints: Vec<Endpoint>,
+    /// How they are reached.
+    pub reconnect: Reconnect,
+    /// Receives the failures that are retried, among other notices.
+    pub observer: Arc<dyn ArchiveObserver>,
 }
 
-/// The pages that one member streams.
-struct PageStream {
-    body: Incoming,
-    received: BytesMut,
+impl ArchiverSettings {
+    pub(crate) fn access(&self) -> Result<ClusterAccess, ArchiverError> {
+        (self.reconnect)().map_err(ArchiverError::Access)
+    }
 }
 
 /// The archive of one cluster, and the pages that are not in it yet.
@@ -89,12 +76,10 @@ struct Archive {
     written_at: Instant,
 }
 
-struct Archiver<'a> {
-    flags: &'a ArchiveFlags,
-    shelf: Shelf,
-    keyring: Keyring,
+/// Archives a cluster: [`run`](Self::run) it until it is to end, then [`finish`](Self::finish).
+pub struct Archiver {
+    settings: Arc<ArchiverSettings>,
     metrics: Arc<ArchiveMetrics>,
-    endpoints: Vec<Endpoint>,
     /// The member whose stream is being read.
     following: Option<Endpoint>,
     archive: Option<Archive>,
@@ -104,43 +89,33 @@ struct Archiver<'a> {
     report: Option<JoinHandle<()>>,
 }
 
-/// Runs until a signal ends it. Other failures are logged and retried.
-pub(in crate::cli) fn archive(flags: &ArchiveFlags) -> Result<(), CliError> {
-    if flags.interval.0.is_zero() || flags.base_interval.0.is_zero() {
-        return Err(CliError::Usage("--interval and --base-interval must be above zero".into()));
-    }
-    let (shelf, keyring, endpoints) =
-        (Shelf::at(&flags.to)?, flags.keys.read()?, flags.client.endpoints.all()?);
-    // Mistakes in these would otherwise be retried for ever.
-    flags.client.cluster()?;
-    shelf.create()?;
-    let metrics = Arc::<ArchiveMetrics>::default();
-    block_on(async {
-        if let Some(address) = flags.metrics_addr {
-            Arc::clone(&metrics).serve(address).await?;
-        }
-        let mut archiver = Archiver {
-            flags,
-            shelf,
-            keyring,
-            metrics,
-            endpoints,
+impl Archiver {
+    /// Creates an archiver that has not contacted anything yet.
+    #[must_use]
+    pub fn new(settings: ArchiverSettings) -> Self {
+        Self {
+            settings: Arc::new(settings),
+            metrics: Arc::default(),
             following: None,
             archive: None,
             gap_attempts: 0,
             report: None,
-        };
-        match unless_interrupted(archiver.run()).await {
-            Err(CliError::Interrupted(_)) => unless_interrupted(archiver.finish()).await,
-            ended => ended,
         }
-    })
-}
+    }
 
-impl Archiver<'_> {
-    async fn run(&mut self) -> Result<(), CliError> {
+    /// Serves its Prometheus metrics in the background.
+    ///
+    /// # Errors
+    /// The address cannot be bound.
+    pub async fn serve_metrics(&self, address: SocketAddr) -> io::Result<()> {
+        Arc::clone(&self.metrics).serve(address).await
+    }
+
+    /// Runs until it is cancelled. Failures are reported and retried.
+    pub async fn run(&mut self) {
+        let settings = Arc::clone(&self.settings);
         let mut logged = Vec::new();
-        for endpoint in self.endpoints.clone().iter().cycle() {
+        for endpoint in settings.endpoints.iter().cycle() {
             let before = self.metrics.archived_through();
             let Err(error) = self.follow(endpoint).await;
             self.following = None;
@@ -150,71 +125,79 @@ impl Archiver<'_> {
             if self.metrics.archived_through() != before {
                 logged.clear();
             }
-            for line in [Some(error), uploaded.err()].into_iter().flatten().map(|error| error.to_string()) {
+            for error in [Some(error), uploaded.err().map(ArchiverError::Store)].into_iter().flatten() {
+                let line = error.to_string();
                 if !logged.contains(&line) {
-                    note!("warning: {line}; trying again");
-                    logged.truncate(self.endpoints.len() + 2);
+                    settings.observer.notice(ArchiveNotice::Retrying(&error));
+                    logged.truncate(settings.endpoints.len() + 2);
                     logged.insert(0, line);
                 }
             }
             sleep(RETRY_PAUSE).await;
         }
-        Ok(())
     }
 
     /// Uploads what was received, and what the member has applied but not streamed yet.
-    async fn finish(&mut self) -> Result<(), CliError> {
+    ///
+    /// # Errors
+    /// The last upload has failed.
+    pub async fn finish(&mut self) -> Result<(), StoreError> {
         if let Some(endpoint) = self.following.take() {
-            let late = || Err(CliError::Failed(format!("no response within {SILENCE:?}")));
+            let late = || Err(StreamError::Late(SILENCE).into());
             if let Err(error) = timeout(SILENCE, self.catch_up(&endpoint)).await.unwrap_or_else(|_| late()) {
-                note!("warning: the latest writes may be missing from the archive: {endpoint}: {error}");
+                self.settings
+                    .observer
+                    .notice(ArchiveNotice::NotCaughtUp { endpoint: &endpoint, error: &error });
             }
         }
         self.upload().await
     }
 
-    async fn catch_up(&mut self, endpoint: &Endpoint) -> Result<(), CliError> {
-        let mut stream = PageStream::open(self.flags, endpoint, None).await.map_err(CliError::Failed)?;
-        let end = stream.next().await.map_err(CliError::Failed)?.0.first;
+    async fn open(&self, endpoint: &Endpoint, from: Option<LogIndex>) -> Result<PageStream, ArchiverError> {
+        Ok(PageStream::open(&self.settings.access()?, endpoint, from).await?)
+    }
+
+    /// Returns the head of a member's next page.
+    async fn latest(&self, endpoint: &Endpoint) -> Result<PageHead, ArchiverError> {
+        Ok(self.open(endpoint, None).await?.next().await?.0)
+    }
+
+    async fn catch_up(&mut self, endpoint: &Endpoint) -> Result<(), ArchiverError> {
+        let end = self.latest(endpoint).await?.first;
         let from = self.archive.as_ref().map(|archive| archive.next);
-        let mut stream = PageStream::open(self.flags, endpoint, from).await.map_err(CliError::Failed)?;
+        let mut stream = self.open(endpoint, from).await?;
         while self.archive.as_ref().is_some_and(|archive| archive.next < end) {
             if self.archive.as_ref().is_some_and(|archive| archive.pages.len() >= OBJECT_BYTES) {
                 self.upload().await?;
             }
-            let (head, page) = stream.next().await.map_err(CliError::Failed)?;
+            let (head, page) = stream.next().await?;
             self.take(head, &page).await?;
         }
         Ok(())
     }
 
     /// Archives what one member streams, until something fails.
-    async fn follow(&mut self, endpoint: &Endpoint) -> Result<std::convert::Infallible, CliError> {
-        let failed = |what: String| CliError::Failed(format!("{endpoint}: {what}"));
-        let (head, _) = PageStream::open(self.flags, endpoint, None)
-            .await
-            .map_err(failed)?
-            .next()
-            .await
-            .map_err(failed)?;
+    async fn follow(&mut self, endpoint: &Endpoint) -> Result<std::convert::Infallible, ArchiverError> {
+        let failed = |error| ArchiverError::Following { endpoint: endpoint.clone(), error: Box::new(error) };
+        let head = self.latest(endpoint).await.map_err(failed)?;
         if self.archive.as_ref().is_none_or(|archive| archive.cluster_id != head.cluster_id) {
             self.upload().await?;
             self.archive = Some(self.resume(head).await?);
         }
         let from = self.archive.as_ref().map(|archive| archive.next);
-        let mut stream = PageStream::open(self.flags, endpoint, from).await.map_err(failed)?;
+        let mut stream = self.open(endpoint, from).await.map_err(failed)?;
         self.following = Some(endpoint.clone());
         loop {
             // While the store is away, no more is fetched than one object.
             if self.archive.as_ref().is_some_and(|archive| {
-                archive.pages.len() >= OBJECT_BYTES || archive.written_at.elapsed() >= self.flags.interval.0
+                archive.pages.len() >= OBJECT_BYTES || archive.written_at.elapsed() >= self.settings.interval
             }) {
                 self.upload().await?;
                 self.metrics.set_archived_through(unix_ms());
                 self.report_progress(endpoint);
             }
-            let (head, page) = stream.next().await.map_err(failed)?;
-            self.take(head, &page).await.map_err(|error| failed(error.to_string()))?;
+            let (head, page) = stream.next().await.map_err(|error| failed(error.into()))?;
+            self.take(head, &page).await.map_err(failed)?;
         }
     }
 
@@ -227,31 +210,31 @@ impl Archiver<'_> {
             "cluster_id": archive.cluster_id,
             "last_index": archive.first.prev(),
             "base_time_ms": self.metrics.base(),
-            "interval_ms": u64::try_from(self.flags.interval.0.as_millis()).unwrap_or(u64::MAX),
+            "interval_ms": u64::try_from(self.settings.interval.as_millis()).unwrap_or(u64::MAX),
         });
         let request = Request::put("/v1/archive/progress").header(header::CONTENT_TYPE, "application/json");
         let request =
             request.body(Full::from(progress.to_string())).expect("the path and header are constant");
-        let (flags, endpoint) = (self.flags.client.clone(), endpoint.clone());
+        let (settings, endpoint) = (Arc::clone(&self.settings), endpoint.clone());
         self.report = Some(tokio::spawn(async move {
-            let send = async {
-                let mut client = connect(&flags, &endpoint).await.ok()?;
-                client.request(request).await.ok()
-            };
-            let _ = timeout(flags.timeout.0, send).await;
+            if let Ok(access) = settings.access() {
+                let send = async { access.connect(&endpoint).await?.request(request).await };
+                let _ = timeout(access.timeout, send).await;
+            }
             sleep(REPORT_PAUSE).await;
         }));
     }
 
     /// Finds the end of a cluster's archive. A new one begins with the entry that `head` names.
-    async fn resume(&self, head: PageHead) -> Result<Archive, CliError> {
+    async fn resume(&self, head: PageHead) -> Result<Archive, ArchiverError> {
         let PageHead { cluster_id, first, .. } = head;
-        let log = LogShelf::open(&self.shelf, cluster_id, &self.keyring)?;
+        let log = LogShelf::open(&self.settings.shelf, cluster_id, &self.settings.keyring)?;
         let objects = log.list().await?;
-        let bases = Bases::resume(self.flags, &self.keyring, &self.metrics, cluster_id, &objects).await?;
-        let end = objects.iter().map(|object| object.last).max().or(bases.newest_index());
+        let bases = Bases::resume(&self.settings, &self.metrics, cluster_id, &objects).await?;
+        let end =
+            objects.iter().map(|object| object.last).max().or(bases.schedule.newest().map(|base| base.index));
         let next = end.map_or(first, LogIndex::next);
-        note!("archiving cluster {cluster_id} to {}, from entry {next}", self.flags.to.display());
+        self.settings.observer.notice(ArchiveNotice::Archiving { cluster_id, to: &self.settings.to, next });
         Ok(Archive {
             cluster_id,
             log,
@@ -263,29 +246,25 @@ impl Archiver<'_> {
         })
     }
 
-    async fn take(&mut self, head: PageHead, page: &[u8]) -> Result<(), CliError> {
+    async fn take(&mut self, head: PageHead, page: &[u8]) -> Result<(), ArchiverError> {
         let expected = self.archive.as_ref().filter(|archive| archive.cluster_id == head.cluster_id);
         let expected = expected.map(|archive| archive.next).filter(|expected| *expected <= head.first);
-        let expected =
-            expected.ok_or_else(|| CliError::Failed("it streams another log than before".into()))?;
+        let expected = expected.ok_or(StreamError::OtherLog)?;
         let is_gap = head.first > expected;
         if is_gap {
             self.gap_attempts += 1;
-            if self.gap_attempts < GAP_ATTEMPTS + self.endpoints.len() {
-                return Err(CliError::Failed(format!("its log no longer has entry {expected}")));
+            if self.gap_attempts < GAP_ATTEMPTS + self.settings.endpoints.len() {
+                return Err(StreamError::EntryGone(expected).into());
             }
             self.upload().await?;
             self.metrics.count_gap();
-            let last = head.first.prev();
-            note!(
-                "warning: the archive has a gap, entries {expected} to {last}; raise the members' --log-retention-bytes"
-            );
+            self.settings.observer.notice(ArchiveNotice::Gap { first: expected, last: head.first.prev() });
         }
         self.gap_attempts = 0;
         let archive = self.archive.as_mut().expect("it was checked above");
         if is_gap {
             archive.first = head.first;
-            archive.bases.require_from(head.first.prev());
+            archive.bases.schedule.require_from(head.first.prev());
         }
         if head.next > head.first {
             archive.pages.extend_from_slice(page);
@@ -296,7 +275,7 @@ impl Archiver<'_> {
     }
 
     /// Writes the pages that were received as one object.
-    async fn upload(&mut self) -> Result<(), CliError> {
+    async fn upload(&mut self) -> Result<(), StoreError> {
         let Some(archive) = &mut self.archive else { return Ok(()) };
         if !archive.pages.is_empty() {
             let object = LogObject {
@@ -305,38 +284,12 @@ impl Archiver<'_> {
                 bytes: archive.pages.len() as u64,
             };
             archive.log.put(object, &archive.pages).await?;
-            archive.bases.count_log(object.bytes);
+            archive.bases.schedule.count_log(object.bytes);
             self.metrics.count_object(object);
             archive.pages.clear();
             archive.first = archive.next;
         }
         archive.written_at = Instant::now();
         Ok(())
-    }
-}
-
-impl PageStream {
-    async fn open(flags: &ArchiveFlags, endpoint: &Endpoint, from: Option<LogIndex>) -> Result<Self, String> {
-        let opening = async {
-            let mut client = connect(&flags.client, endpoint).await.map_err(|error| error.to_string())?;
-            client.archive(from.map(|from| from.0)).await.map_err(|error| error.to_string())
-        };
-        let response =
-            timeout(flags.client.timeout.0, opening).await.map_err(|_| "no response in time")??;
-        Ok(Self { body: response.into_body(), received: BytesMut::new() })
-    }
-
-    async fn next(&mut self) -> Result<(PageHead, bytes::Bytes), String> {
-        loop {
-            if let Some(head) =
-                PageHead::parse(&self.received).map_err(|error| format!("bad stream: {error}"))?
-            {
-                return Ok((head, self.received.copy_to_bytes(head.size_bytes)));
-            }
-            let frame = timeout(SILENCE, self.body.frame()).await.map_err(|_| "the stream is silent")?;
-            let frame =
-                frame.ok_or("the stream has ended")?.map_err(|error| format!("the stream broke: {error}"))?;
-            self.received.extend_from_slice(&frame.into_data().unwrap_or_default());
-        }
     }
 }

@@ -1,147 +1,115 @@
-//! The base backups of an archive: when the next one is taken, and what is removed afterwards.
+//! Takes the base backups of an archive, and removes what has expired afterwards.
 
 use std::sync::Arc;
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
-use super::super::CliError;
-use super::super::client::block_on;
-use super::archive_metrics::ArchiveMetrics;
-use super::archiver::ArchiveFlags;
-use super::keyring::Keyring;
-use super::log_objects::{LogObject, LogShelf, chain};
-use super::save::save_to;
-use super::shelf::Shelf;
-use super::source;
-use crate::driver::unix_ms;
-use crate::replica::snapshot::file::About;
-use crate::types::{ClusterId, LogIndex};
+use crate::archive_metrics::ArchiveMetrics;
+use crate::archiver::ArchiverSettings;
+use crate::backup::{ArchiveWindow, BaseBackup, BaseSchedule, Keyring, LogObject};
+use crate::error::{ArchiverError, ReadError};
+use crate::log_shelf::LogShelf;
+use crate::observer::ArchiveNotice;
+use crate::runtime::{block_on, unix_ms};
+use crate::save::{Saved, download, finish};
+use crate::shelf::Shelf;
+use crate::sink::SnapshotSink;
+use crate::source;
+use crate::types::ClusterId;
 
-/// A log of this size is replayed quickly, however small its base is.
-const LOG_BYTES_MIN: u64 = 64 << 20;
 /// The least time between two attempts. Backups of the same second would also have the same name.
 const ATTEMPT_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Takes base backups on a thread of their own, so that the log keeps flowing.
-pub(super) struct Bases {
-    flags: ArchiveFlags,
-    keyring: Keyring,
+pub(crate) struct Bases {
+    settings: Arc<ArchiverSettings>,
     metrics: Arc<ArchiveMetrics>,
-    /// The newest one, and its size.
-    newest: Option<(About, u64)>,
-    /// The log is continuous only after this entry, so a base must include it.
-    required: LogIndex,
-    /// Bytes of log since the newest one began.
-    log_bytes: u64,
-    running: Option<JoinHandle<Result<(About, u64), CliError>>>,
+    pub(crate) schedule: BaseSchedule,
+    running: Option<JoinHandle<Result<BaseBackup, ArchiverError>>>,
     attempted_at: Option<Instant>,
 }
 
 impl Bases {
     /// Finds the newest base of a cluster, and whether `objects` continue it.
-    pub(super) async fn resume(
-        flags: &ArchiveFlags,
-        keyring: &Keyring,
+    pub(crate) async fn resume(
+        settings: &Arc<ArchiverSettings>,
         metrics: &Arc<ArchiveMetrics>,
         cluster_id: ClusterId,
         objects: &[LogObject],
-    ) -> Result<Self, CliError> {
-        let shelf = Shelf::at(&flags.to)?;
+    ) -> Result<Self, ReadError> {
+        let ArchiverSettings { shelf, keyring, .. } = &**settings;
         let newest = match shelf.backups().await?.into_iter().find(|backup| backup.is_of(cluster_id)) {
-            Some(backup) => Some((source::about(&shelf.join(&backup.name), keyring)?, backup.bytes)),
+            Some(backup) => {
+                Some(BaseBackup::new(&source::about(&shelf.join(&backup.name), keyring)?, backup.bytes))
+            }
             None => None,
         };
-        let index = newest.as_ref().map_or(LogIndex(0), |(about, _)| about.position.index);
-        let chain = chain(objects, index);
-        let end = objects.iter().map(|object| object.last).max().unwrap_or_default();
-        let is_continued = chain.last().map_or(index, |object| object.last) >= end;
         Ok(Self {
-            flags: flags.clone(),
-            keyring: keyring.clone(),
+            settings: Arc::clone(settings),
             metrics: Arc::clone(metrics),
-            newest,
-            required: if is_continued { LogIndex(0) } else { end },
-            log_bytes: chain.iter().map(|object| object.bytes).sum(),
+            schedule: BaseSchedule::resume(newest, objects),
             running: None,
             attempted_at: None,
         })
     }
 
-    pub(super) fn newest_index(&self) -> Option<LogIndex> {
-        self.newest.as_ref().map(|(about, _)| about.position.index)
-    }
-
-    pub(super) fn require_from(&mut self, index: LogIndex) {
-        self.required = index;
-    }
-
-    pub(super) fn count_log(&mut self, bytes: u64) {
-        self.log_bytes += bytes;
-    }
-
     /// Collects a backup that has finished, and starts one that is due.
-    pub(super) fn advance(&mut self) {
+    pub(crate) fn advance(&mut self) {
         match self.running.take_if(|running| running.is_finished()).map(JoinHandle::join) {
-            Some(Ok(Ok(saved))) => (self.newest, self.log_bytes) = (Some(saved), 0),
+            Some(Ok(Ok(base))) => self.schedule.replace_base(base),
             Some(Ok(Err(error))) => {
                 self.metrics.count_error();
-                note!("warning: the base backup failed: {error}; retrying");
+                self.settings.observer.notice(ArchiveNotice::BaseFailed(&error));
             }
             Some(Err(panic)) => std::panic::resume_unwind(panic),
             None => {}
         }
-        let usable = self.newest.as_ref().filter(|(about, _)| about.position.index >= self.required);
-        self.metrics.set_base(usable.map(|(about, _)| about.taken_unix_ms));
-        let is_due = usable.is_none_or(|(about, bytes)| {
-            let age = Duration::from_millis(unix_ms().saturating_sub(about.taken_unix_ms));
-            age >= self.flags.base_interval.0 || self.log_bytes > LOG_BYTES_MIN.max(*bytes)
-        });
-        if is_due
+        self.metrics.set_base(self.schedule.usable().map(|base| base.taken_unix_ms));
+        if self.schedule.is_due(self.settings.base_interval, unix_ms())
             && self.running.is_none()
             && self.attempted_at.is_none_or(|at| at.elapsed() >= ATTEMPT_INTERVAL)
         {
-            let (flags, keyring, metrics) =
-                (self.flags.clone(), self.keyring.clone(), Arc::clone(&self.metrics));
-            self.running = Some(thread::spawn(move || block_on(take(&flags, &keyring, &metrics))));
+            let (settings, metrics) = (Arc::clone(&self.settings), Arc::clone(&self.metrics));
+            self.running = Some(thread::spawn(move || block_on(take(&settings, &metrics))));
             self.attempted_at = Some(Instant::now());
         }
     }
 }
 
-async fn take(
-    flags: &ArchiveFlags,
-    keyring: &Keyring,
-    metrics: &ArchiveMetrics,
-) -> Result<(About, u64), CliError> {
-    let shelf = Shelf::at(&flags.to)?;
-    let saved = save_to(&flags.client, &shelf, keyring).await?;
-    note!("saved the base backup {}, at revision {}", saved.path.display(), saved.about.revision);
-    if let Some(keep_for) = flags.keep_for
-        && let Err(error) = prune(&shelf, keyring, saved.about.cluster_id, keep_for.0).await
+async fn take(settings: &ArchiverSettings, metrics: &ArchiveMetrics) -> Result<BaseBackup, ArchiverError> {
+    let ArchiverSettings { shelf, keyring, observer, .. } = settings;
+    let mut sink = SnapshotSink::on(shelf)?;
+    if let Err(error) = download(&settings.access()?, &mut sink, keyring, &**observer).await {
+        sink.abort(&**observer).await;
+        return Err(error.into());
+    }
+    let Saved { path, about, bytes, .. } = finish(None, Some(shelf), sink, keyring, &**observer).await?;
+    observer.notice(ArchiveNotice::BaseSaved { path: &path, revision: about.revision });
+    if let Some(keep_for) = settings.keep_for
+        && let Err(error) = prune(shelf, keyring, about.cluster_id, keep_for).await
     {
         metrics.count_error();
-        note!("warning: cannot remove old objects: {error}");
+        observer.notice(ArchiveNotice::NotPruned(&error));
     }
-    Ok((saved.about, saved.bytes))
+    Ok(BaseBackup::new(&about, bytes))
 }
 
-/// Keeps the newest base that is older than `keep_for`, because the window begins in its log. Removes all before it.
+/// Removes all that precedes the [`ArchiveWindow`].
 async fn prune(
     shelf: &Shelf,
     keyring: &Keyring,
     cluster_id: ClusterId,
     keep_for: Duration,
-) -> Result<(), CliError> {
-    let begin_ms = unix_ms().saturating_sub(u64::try_from(keep_for.as_millis()).unwrap_or(u64::MAX));
+) -> Result<(), ArchiverError> {
+    let now_unix_ms = unix_ms();
     let backups = shelf.backups().await?;
-    let mut old = backups.iter().filter(|backup| backup.is_of(cluster_id) && backup.is_before(begin_ms));
-    let Some(oldest_kept) = old.next() else { return Ok(()) };
-    let index = source::about(&shelf.join(&oldest_kept.name), keyring)?.position.index;
-    for backup in old {
+    let Some(window) = ArchiveWindow::of(&backups, cluster_id, keep_for, now_unix_ms) else { return Ok(()) };
+    let index = source::about(&shelf.join(&window.first_base.name), keyring)?.position.index;
+    for backup in window.expired {
         shelf.remove(&backup.name).await?;
     }
     let log = LogShelf::open(shelf, cluster_id, keyring)?;
-    for object in log.list().await?.into_iter().filter(|object| object.last <= index) {
+    for object in log.list().await?.into_iter().filter(|object| object.is_covered_by(index)) {
         log.remove(object).await?;
     }
     Ok(())

@@ -8,6 +8,7 @@ use std::ffi::OsString;
 use std::io::{self, Read};
 use std::iter;
 use std::path::{Path, PathBuf};
+use std::sync::Weak;
 use std::sync::mpsc::{Receiver, sync_channel};
 use std::thread;
 use std::time::Duration;
@@ -23,10 +24,11 @@ use object_store::{
 };
 use reqwest::Url;
 
-use super::super::CliError;
-use super::super::client::block_on;
-use super::names::Backup;
-use super::slow_uploads::SlowUploads;
+use crate::backup::Backup;
+use crate::error::StoreError;
+use crate::observer::{ArchiveNotice, ArchiveObserver, ByteProgress};
+use crate::runtime::block_on;
+use crate::slow_uploads::SlowUploads;
 use crate::tls::use_ring;
 
 /// A part of an upload. S3 allows 10,000 of them, at least 5 MiB each.
@@ -40,7 +42,7 @@ const SILENCE: Duration = Duration::from_secs(30);
 
 /// A part of an object store: all objects whose names begin with the path of its URL, or one of them.
 #[derive(Clone, Debug)]
-pub(super) struct Bucket {
+pub struct Bucket {
     url: Url,
 }
 
@@ -49,9 +51,9 @@ impl Bucket {
     ///
     /// # Errors
     /// It is a URL of something else.
-    pub(super) fn at(path: &Path) -> Result<Option<Self>, CliError> {
+    pub(crate) fn at(path: &Path) -> Result<Option<Self>, StoreError> {
         let Some(text) = path.to_str().filter(|text| text.contains("://")) else { return Ok(None) };
-        let url: Url = text.parse().map_err(|error| CliError::Usage(format!("{text}: {error}")))?;
+        let url: Url = text.parse().map_err(|error| invalid_url(text, error))?;
         match ObjectStoreScheme::parse(&url) {
             Ok((
                 ObjectStoreScheme::AmazonS3
@@ -59,28 +61,25 @@ impl Bucket {
                 | ObjectStoreScheme::MicrosoftAzure,
                 _,
             )) => Ok(Some(Self { url })),
-            _ => Err(CliError::Usage(format!(
-                "{text} is not a supported object store URL: use s3://BUCKET/…, gs://BUCKET/… or \
-                 az://CONTAINER/…"
-            ))),
+            _ => Err(StoreError::UnsupportedUrl(text.to_owned())),
         }
     }
 
     /// Whether it is the URL of one backup.
-    pub(super) fn is_backup(&self) -> bool {
+    pub(crate) fn is_backup(&self) -> bool {
         Path::new(self.url.path()).extension().is_some_and(|extension| extension == "snapshot")
     }
 
     /// URL of what is called `name` there.
-    pub(super) fn join(&self, name: &str) -> PathBuf {
+    pub(crate) fn join(&self, name: &str) -> PathBuf {
         format!("{}/{name}", self.url.as_str().trim_end_matches('/')).into()
     }
 
     /// The store, and the path of the URL in it.
-    fn open(&self) -> Result<(Box<dyn ObjectStore>, ObjectPath), CliError> {
+    fn open(&self) -> Result<(Box<dyn ObjectStore>, ObjectPath), StoreError> {
         use_ring();
-        let (scheme, path) = ObjectStoreScheme::parse(&self.url)
-            .map_err(|error| CliError::Usage(format!("{}: {error}", self.url)))?;
+        let (scheme, path) =
+            ObjectStoreScheme::parse(&self.url).map_err(|error| invalid_url(self.url.as_str(), error))?;
         let prefix = match scheme {
             ObjectStoreScheme::GoogleCloudStorage => "GOOGLE_",
             ObjectStoreScheme::MicrosoftAzure => "AZURE_",
@@ -104,54 +103,54 @@ impl Bucket {
                 builder.with_client_options(client).build().map(|store| Box::new(store) as _)
             }
         };
-        Ok((store.map_err(|error| self.failed("open", &error))?, path))
+        Ok((store.map_err(|error| self.failed("open", error))?, path))
     }
 
     /// Opens the objects in a folder below this one.
-    pub(super) fn below(&self, folder: &str) -> Result<OpenBucket, CliError> {
+    pub(crate) fn below(&self, folder: &str) -> Result<OpenBucket, StoreError> {
         let (store, path) = self.open()?;
         Ok(OpenBucket { bucket: self.clone(), store, path: folder.split('/').fold(path, ObjectPath::join) })
     }
 
-    fn failed(&self, what: &str, error: &object_store::Error) -> CliError {
-        CliError::Failed(format!("cannot {what} {}: {}", self.url, reason(error)))
+    fn failed(&self, action: &str, error: object_store::Error) -> StoreError {
+        StoreError::Object { action: action.to_owned(), url: self.url.to_string(), error: Box::new(error) }
     }
 
     /// All backups there, in any order.
-    pub(super) async fn list(&self) -> Result<Vec<Backup>, CliError> {
+    pub(crate) async fn list(&self) -> Result<Vec<Backup>, StoreError> {
         let (store, path) = self.open()?;
         // Not what is in folders below: that belongs to others.
         let found =
-            store.list_with_delimiter(Some(&path)).await.map_err(|error| self.failed("list", &error))?;
+            store.list_with_delimiter(Some(&path)).await.map_err(|error| self.failed("list", error))?;
         let backup =
             |object: &object_store::ObjectMeta| Backup::new(object.location.filename()?, object.size);
         Ok(found.objects.iter().filter_map(backup).collect())
     }
 
-    pub(super) async fn remove(&self, name: &str) -> Result<(), CliError> {
+    pub(crate) async fn remove(&self, name: &str) -> Result<(), StoreError> {
         let (store, path) = self.open()?;
-        store.delete(&path.join(name)).await.map_err(|error| self.failed("remove a backup in", &error))
+        store.delete(&path.join(name)).await.map_err(|error| self.failed("remove a backup in", error))
     }
 
     /// Begins an object that is called `name` there.
-    pub(super) async fn upload(&self, name: &str) -> Result<Upload, CliError> {
+    pub(crate) async fn upload(&self, name: &str) -> Result<Upload, StoreError> {
         let (store, path) = self.open()?;
         let begun = store.put_multipart(&path.join(name)).await;
-        let begun = begun.map_err(|error| self.failed("write to", &error))?;
+        let begun = begun.map_err(|error| self.failed("write to", error))?;
         Ok(Upload { bucket: self.clone(), parts: WriteMultipart::new_with_chunk_size(begun, PART_BYTES) })
     }
 
-    /// Reads the object of the URL, and sets the length of `bar` to its size.
-    pub(super) fn read(self, bar: indicatif::WeakProgressBar) -> ObjectReader {
+    /// Reads the object of the URL, and reports its size to `progress`.
+    pub(crate) fn read(self, progress: Option<Weak<dyn ByteProgress>>) -> ObjectReader {
         let (pieces, received) = sync_channel(PIECES_MAX);
         // Restoring is not asynchronous, and takes its time between two pieces.
         thread::spawn(move || {
-            let read = block_on(async {
+            let read: Result<(), StoreError> = block_on(async {
                 let (store, path) = self.open()?;
-                let failed = |error| self.failed("read", &error);
+                let failed = |error| self.failed("read", error);
                 let object = store.get(&path).await.map_err(failed)?;
-                if let Some(bar) = bar.upgrade() {
-                    bar.set_length(object.meta.size);
+                if let Some(progress) = progress.as_ref().and_then(Weak::upgrade) {
+                    progress.set_total(object.meta.size);
                 }
                 let mut object = object.into_stream().map_err(failed).boxed();
                 while let Some(piece) = object.next().await {
@@ -162,11 +161,15 @@ impl Bucket {
                 Ok(())
             });
             if let Err(error) = read {
-                let _ = pieces.send(Err(io::Error::other(error.to_string())));
+                let _ = pieces.send(Err(io::Error::other(error)));
             }
         });
         ObjectReader { pieces: received, piece: Bytes::new() }
     }
+}
+
+fn invalid_url(url: &str, error: impl Error + Send + Sync + 'static) -> StoreError {
+    StoreError::InvalidUrl { url: url.to_owned(), error: Box::new(error) }
 }
 
 /// The options of the HTTP client. They replace what the library has read from the environment, so that is read again here.
@@ -182,7 +185,7 @@ fn client_options(prefix: &str, environment: impl Iterator<Item = (OsString, OsS
 }
 
 /// A folder of small objects, with connections that stay open.
-pub(super) struct OpenBucket {
+pub(crate) struct OpenBucket {
     bucket: Bucket,
     store: Box<dyn ObjectStore>,
     path: ObjectPath,
@@ -190,33 +193,33 @@ pub(super) struct OpenBucket {
 
 impl OpenBucket {
     /// Names and sizes, in any order.
-    pub(super) async fn list(&self) -> Result<Vec<(String, u64)>, CliError> {
+    pub(crate) async fn list(&self) -> Result<Vec<(String, u64)>, StoreError> {
         let found = self.store.list_with_delimiter(Some(&self.path)).await;
-        let objects = found.map_err(|error| self.bucket.failed("list", &error))?.objects;
+        let objects = found.map_err(|error| self.bucket.failed("list", error))?.objects;
         Ok(objects
             .iter()
             .filter_map(|object| Some((object.location.filename()?.to_owned(), object.size)))
             .collect())
     }
 
-    pub(super) async fn put(&self, name: &str, bytes: Vec<u8>) -> Result<(), CliError> {
+    pub(crate) async fn put(&self, name: &str, bytes: Vec<u8>) -> Result<(), StoreError> {
         let put = self.store.put(&self.path.clone().join(name), bytes.into()).await;
-        put.map(drop).map_err(|error| self.bucket.failed("write to", &error))
+        put.map(drop).map_err(|error| self.bucket.failed("write to", error))
     }
 
-    pub(super) async fn get(&self, name: &str) -> Result<Bytes, CliError> {
+    pub(crate) async fn get(&self, name: &str) -> Result<Bytes, StoreError> {
         let got = async { self.store.get(&self.path.clone().join(name)).await?.bytes().await };
-        got.await.map_err(|error| self.bucket.failed(&format!("read {name} in"), &error))
+        got.await.map_err(|error| self.bucket.failed(&format!("read {name} in"), error))
     }
 
-    pub(super) async fn remove(&self, name: &str) -> Result<(), CliError> {
+    pub(crate) async fn remove(&self, name: &str) -> Result<(), StoreError> {
         let removed = self.store.delete(&self.path.clone().join(name)).await;
-        removed.map_err(|error| self.bucket.failed(&format!("remove {name} in"), &error))
+        removed.map_err(|error| self.bucket.failed(&format!("remove {name} in"), error))
     }
 }
 
 /// What the store says, in its own words, or what kept it from being asked. The library adds the whole exchange.
-fn reason(error: &object_store::Error) -> String {
+pub(crate) fn reason(error: &object_store::Error) -> String {
     let causes: Vec<&dyn Error> =
         iter::successors(Some(error as &dyn Error), |&cause| cause.source()).collect();
     let told = |cause: &&dyn Error| {
@@ -229,35 +232,38 @@ fn reason(error: &object_store::Error) -> String {
 }
 
 /// An object that is being written. Unless it is finished or aborted, its parts stay in the store, unseen, until that removes them.
-pub(super) struct Upload {
+pub(crate) struct Upload {
     bucket: Bucket,
     parts: WriteMultipart,
 }
 
 impl Upload {
-    pub(super) async fn write(&mut self, bytes: &[u8]) -> Result<(), CliError> {
+    pub(crate) async fn write(&mut self, bytes: &[u8]) -> Result<(), StoreError> {
         let sent = self.parts.wait_for_capacity(PARTS_MAX).await;
-        sent.map_err(|error| self.bucket.failed("write to", &error))?;
+        sent.map_err(|error| self.bucket.failed("write to", error))?;
         self.parts.write(bytes);
         Ok(())
     }
 
     /// Gives the object its name.
-    pub(super) async fn finish(self) -> Result<(), CliError> {
+    pub(crate) async fn finish(self) -> Result<(), StoreError> {
         let finished = self.parts.finish().await;
-        finished.map(drop).map_err(|error| self.bucket.failed("write to", &error))
+        finished.map(drop).map_err(|error| self.bucket.failed("write to", error))
     }
 
     /// Removes what was sent.
-    pub(super) async fn abort(self) {
+    pub(crate) async fn abort(self, observer: &dyn ArchiveObserver) {
         if let Err(error) = self.parts.abort().await {
-            note!("parts of an unfinished backup remain in {}: {}", self.bucket.url, reason(&error));
+            observer.notice(ArchiveNotice::PartsRemain {
+                url: self.bucket.url.as_str(),
+                reason: &reason(&error),
+            });
         }
     }
 }
 
 /// An object that is read piece by piece.
-pub(super) struct ObjectReader {
+pub(crate) struct ObjectReader {
     pieces: Receiver<io::Result<Bytes>>,
     piece: Bytes,
 }

@@ -1,14 +1,14 @@
-//! Files that commands write and read. What is written is for its owner alone and replaces what was there only once it is
-//! whole and on the disk; links are followed; `-`, pipes and devices are written to as they are.
+//! Files of this machine. What is written is for its owner alone and replaces what was there only once it is whole and on
+//! the disk; links are followed; pipes and devices are written to as they are.
 
 use std::ffi::OsString;
 use std::fs::{self, File, OpenOptions, Permissions};
-use std::io::{self, IsTerminal, Read, Write, stdin, stdout};
+use std::io::{self, IsTerminal, Read, Write, stdin};
 use std::os::unix::fs::{FileTypeExt, MetadataExt, OpenOptionsExt, PermissionsExt, fchown};
 use std::path::{Path, PathBuf};
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use super::CliError;
+use crate::error::StoreError;
 
 /// Links that are followed one after the other, as the system does.
 const LINKS_MAX: usize = 40;
@@ -18,45 +18,41 @@ const MODE_NEW: u32 = 0o600;
 /// would stall the log of a node on the same disk.
 const CACHED_BYTES_MAX: usize = 16 << 20;
 
-/// Where a command writes a file to.
-pub(super) enum Destination {
+/// Where a file is written to.
+pub enum FileTarget {
     /// A regular file, or one that is not there yet; links are resolved.
     Regular(PathBuf),
-    /// Standard output.
-    Output,
     /// A pipe or a device.
     Special(PathBuf),
 }
 
-impl Destination {
+impl FileTarget {
     /// What `path` stands for.
     ///
     /// # Errors
-    /// It is a folder or a socket, or standard output and that is a terminal.
-    pub(super) fn of(path: &Path) -> Result<Self, CliError> {
-        if is_named(path, "stdout", "1") {
-            if stdout().is_terminal() {
-                return Err(CliError::Usage(
-                    "standard output is a terminal: redirect it to a file or a program".to_owned(),
-                ));
-            }
-            return Ok(Self::Output);
-        }
+    /// It is a folder or a socket, or cannot be accessed.
+    pub fn of(path: &Path) -> Result<Self, StoreError> {
         let kind = match fs::metadata(path) {
             Ok(metadata) => metadata.file_type(),
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
                 return Ok(Self::Regular(resolved(path)?));
             }
-            Err(error) => return Err(failed("access", path, &error)),
+            Err(error) => return Err(StoreError::file("access", path, error)),
         };
         if kind.is_dir() {
-            return Err(CliError::Usage(format!("{} is a directory: specify a file", path.display())));
+            return Err(StoreError::IsDirectory(path.to_owned()));
         }
         if kind.is_socket() {
-            return Err(CliError::Usage(format!("{} is a socket: specify a file", path.display())));
+            return Err(StoreError::IsSocket(path.to_owned()));
         }
         if kind.is_file() { Ok(Self::Regular(resolved(path)?)) } else { Ok(Self::Special(path.to_owned())) }
     }
+}
+
+/// Whether `path` is `-`, or a name that the system has for standard output.
+#[must_use]
+pub fn is_standard_output(path: &Path) -> bool {
+    is_named(path, "stdout", "1")
 }
 
 /// `-`, or one of the names that the system has for a standard stream.
@@ -66,7 +62,7 @@ fn is_named(path: &Path, name: &str, number: &str) -> bool {
 }
 
 /// Follows links, also to a file that is not there yet.
-fn resolved(path: &Path) -> Result<PathBuf, CliError> {
+fn resolved(path: &Path) -> Result<PathBuf, StoreError> {
     let mut path = path.to_owned();
     for _ in 0..LINKS_MAX {
         match fs::read_link(&path) {
@@ -76,66 +72,75 @@ fn resolved(path: &Path) -> Result<PathBuf, CliError> {
             Err(_) => break,
         }
     }
-    Err(CliError::Usage(format!("{} is not a valid file name", path.display())))
+    Err(StoreError::InvalidName(path))
 }
 
 /// Writes a small file whole.
-pub(super) fn write(path: &Path, bytes: &[u8]) -> Result<(), CliError> {
-    let mut file = FileWriter::open(Destination::of(path)?)?;
+pub(crate) fn write(path: &Path, bytes: &[u8]) -> Result<(), StoreError> {
+    let mut file = TargetWriter::open(FileTarget::of(path)?)?;
     file.write(bytes)?;
     file.finish()
 }
 
 /// A file that is written piece by piece.
-pub(super) enum FileWriter {
+pub enum TargetWriter {
     /// Replaces the regular file of this name when it is complete.
     Replaces(PathBuf, Partial),
     /// A pipe or a device, and its name.
     Special(PathBuf, File),
-    /// Standard output.
-    Output,
 }
 
-impl FileWriter {
-    pub(super) fn open(target: Destination) -> Result<Self, CliError> {
+impl TargetWriter {
+    /// Creates or opens the file.
+    ///
+    /// # Errors
+    /// [`StoreError::File`].
+    pub fn open(target: FileTarget) -> Result<Self, StoreError> {
         Ok(match target {
-            Destination::Output => Self::Output,
-            Destination::Special(path) => {
+            FileTarget::Special(path) => {
                 let file = open_special(&path)?;
                 Self::Special(path, file)
             }
-            Destination::Regular(path) => {
+            FileTarget::Regular(path) => {
                 let partial = Partial::create(&path)?;
                 Self::Replaces(path, partial)
             }
         })
     }
 
-    pub(super) fn write(&mut self, bytes: &[u8]) -> Result<(), CliError> {
+    /// Appends to the file.
+    ///
+    /// # Errors
+    /// [`StoreError::File`].
+    pub fn write(&mut self, bytes: &[u8]) -> Result<(), StoreError> {
         match self {
-            Self::Output => super::print::bytes(bytes),
-            Self::Special(path, file) => file.write_all(bytes).map_err(|error| failed("write", path, &error)),
+            Self::Special(path, file) => {
+                file.write_all(bytes).map_err(|error| StoreError::file("write", path, error))
+            }
             Self::Replaces(_, partial) => partial.write(bytes),
         }
     }
 
     /// Gives a regular file its name.
-    pub(super) fn finish(self) -> Result<(), CliError> {
+    ///
+    /// # Errors
+    /// [`StoreError::File`].
+    pub fn finish(self) -> Result<(), StoreError> {
         match self {
             Self::Replaces(path, partial) => partial.publish(&path),
-            Self::Special(..) | Self::Output => Ok(()),
+            Self::Special(..) => Ok(()),
         }
     }
 }
 
 /// Opens a pipe or a device to write to it. A pipe waits for its reader.
-pub(super) fn open_special(path: &Path) -> Result<File, CliError> {
-    OpenOptions::new().write(true).open(path).map_err(|error| failed("open", path, &error))
+pub(crate) fn open_special(path: &Path) -> Result<File, StoreError> {
+    OpenOptions::new().write(true).open(path).map_err(|error| StoreError::file("open", path, error))
 }
 
 /// A file that is being written next to the one that it is to replace. Removed when dropped, unless published.
-pub(super) struct Partial {
-    pub(super) path: PathBuf,
+pub struct Partial {
+    pub(crate) path: PathBuf,
     file: File,
     /// Bytes written since the last flush.
     unflushed_bytes: usize,
@@ -143,10 +148,10 @@ pub(super) struct Partial {
 
 impl Partial {
     /// Between the name that the file is to have and what tells writers apart.
-    pub(super) const MARK: &str = ".partial-";
+    pub(crate) const MARK: &str = ".partial-";
 
     /// For the file `target`, a resolved path.
-    pub(super) fn create(target: &Path) -> Result<Self, CliError> {
+    pub(crate) fn create(target: &Path) -> Result<Self, StoreError> {
         // In a container every process has the number 1.
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_nanos();
         let mut name = OsString::from(".");
@@ -154,42 +159,44 @@ impl Partial {
         name.push(format!("{}{}-{now}", Self::MARK, std::process::id()));
         let path = target.with_file_name(name);
         let file = OpenOptions::new().read(true).write(true).create_new(true).mode(MODE_NEW).open(&path);
-        let file = file.map_err(|error| failed("create", &path, &error))?;
+        let file = file.map_err(|error| StoreError::file("create", &path, error))?;
         // Says that it is being written. Where files cannot be locked, what is left behind stays there.
         let _ = file.try_lock();
         Ok(Self { path, file, unflushed_bytes: 0 })
     }
 
-    pub(super) fn write(&mut self, bytes: &[u8]) -> Result<(), CliError> {
-        self.file.write_all(bytes).map_err(|error| failed("write", &self.path, &error))?;
+    pub(crate) fn write(&mut self, bytes: &[u8]) -> Result<(), StoreError> {
+        self.file.write_all(bytes).map_err(|error| StoreError::file("write", &self.path, error))?;
         self.unflushed_bytes += bytes.len();
         if self.unflushed_bytes >= CACHED_BYTES_MAX {
             self.unflushed_bytes = 0;
-            self.file.sync_data().map_err(|error| failed("flush", &self.path, &error))?;
+            self.file.sync_data().map_err(|error| StoreError::file("flush", &self.path, error))?;
             crate::storage::files::File::forget_cached(&self.file);
         }
         Ok(())
     }
 
     /// Reads back what was written.
-    pub(super) fn reread(&self) -> io::Result<impl Read + Send + 'static> {
-        Ok(ReadOnce { file: File::open(&self.path)?, read_bytes: 0, evicted_bytes: 0 })
+    pub(crate) fn reread(&self) -> io::Result<Box<dyn Read + Send>> {
+        Ok(Box::new(ReadOnce { file: File::open(&self.path)?, read_bytes: 0, evicted_bytes: 0 }))
     }
 
     /// Gives it its name once it is on the disk, with mode and owner of the file that it replaces.
-    pub(super) fn publish(self, target: &Path) -> Result<(), CliError> {
+    pub(crate) fn publish(self, target: &Path) -> Result<(), StoreError> {
         if let Ok(before) = fs::metadata(target) {
             // Only root may give files away; for others it is their own already.
             let _ = fchown(&self.file, Some(before.uid()), Some(before.gid()));
             let mode = Permissions::from_mode(before.mode() & 0o7777);
-            self.file.set_permissions(mode).map_err(|error| failed("set the mode of", &self.path, &error))?;
+            self.file
+                .set_permissions(mode)
+                .map_err(|error| StoreError::file("set the mode of", &self.path, error))?;
         }
-        self.file.sync_all().map_err(|error| failed("flush", &self.path, &error))?;
-        fs::rename(&self.path, target).map_err(|error| failed("rename", &self.path, &error))?;
+        self.file.sync_all().map_err(|error| StoreError::file("flush", &self.path, error))?;
+        fs::rename(&self.path, target).map_err(|error| StoreError::file("rename", &self.path, error))?;
         let parent = target.parent().filter(|parent| !parent.as_os_str().is_empty());
         let parent = parent.unwrap_or(Path::new("."));
         let flushed = File::open(parent).and_then(|parent| parent.sync_all());
-        flushed.map_err(|error| failed("flush", parent, &error))
+        flushed.map_err(|error| StoreError::file("flush", parent, error))
     }
 }
 
@@ -219,8 +226,11 @@ impl Read for ReadOnce {
     }
 }
 
-/// Opens what a command reads: a file, a pipe, or standard input for `-`.
-pub(super) fn open(path: &Path) -> io::Result<Box<dyn Read + Send>> {
+/// Opens a file, a pipe, or standard input for `-`.
+///
+/// # Errors
+/// It cannot be opened, or it is standard input and that is a terminal.
+pub fn open_input(path: &Path) -> io::Result<Box<dyn Read + Send>> {
     if !is_named(path, "stdin", "0") {
         return Ok(Box::new(File::open(path)?));
     }
@@ -228,15 +238,6 @@ pub(super) fn open(path: &Path) -> io::Result<Box<dyn Read + Send>> {
         return Err(io::Error::other("standard input is a terminal: redirect it from a file or a program"));
     }
     Ok(Box::new(stdin()))
-}
-
-/// What messages call the input that [`open`] opens.
-pub(super) fn input_name(path: &Path) -> String {
-    if path.as_os_str() == "-" { "standard input".to_owned() } else { path.display().to_string() }
-}
-
-pub(super) fn failed(what: &str, path: &Path, error: &io::Error) -> CliError {
-    CliError::Failed(format!("cannot {what} {}: {error}", path.display()))
 }
 
 #[cfg(test)]

@@ -4,32 +4,32 @@ use std::ffi::OsStr;
 use std::fs::{self, File};
 use std::path::Path;
 
-use super::super::CliError;
-use super::super::file::{Partial, failed};
-use super::names::Backup;
+use crate::backup::Backup;
+use crate::error::StoreError;
+use crate::file::Partial;
 
 /// What a backup is called while it is written, before it is known when it was taken.
 const UNNAMED: &str = "kuberaft.snapshot";
 
 /// A file for the next backup, under a temporary name. Those that killed writers left behind are removed.
-pub(super) fn begin(folder: &Path) -> Result<Partial, CliError> {
-    let entries = fs::read_dir(folder).map_err(|error| failed("read", folder, &error))?;
+pub(crate) fn begin(folder: &Path) -> Result<Partial, StoreError> {
+    let entries = fs::read_dir(folder).map_err(|error| StoreError::file("read", folder, error))?;
     for path in entries.filter_map(|entry| Some(entry.ok()?.path())) {
         let file_name = path.file_name().and_then(OsStr::to_str).unwrap_or_default();
         // Its writer, if there still is one, holds its lock.
         let is_left = || File::open(&path).is_ok_and(|file| file.try_lock().is_ok());
         if file_name.starts_with(&format!(".{UNNAMED}{}", Partial::MARK)) && is_left() {
-            fs::remove_file(&path).map_err(|error| failed("remove", &path, &error))?;
+            fs::remove_file(&path).map_err(|error| StoreError::file("remove", &path, error))?;
         }
     }
     Partial::create(&folder.join(UNNAMED))
 }
 
 /// All backups in the folder, in any order. Other files do not count.
-pub(super) fn list(folder: &Path) -> Result<Vec<Backup>, CliError> {
+pub(crate) fn list(folder: &Path) -> Result<Vec<Backup>, StoreError> {
     let mut backups = Vec::new();
-    for entry in fs::read_dir(folder).map_err(|error| failed("read", folder, &error))? {
-        let entry = entry.map_err(|error| failed("read", folder, &error))?;
+    for entry in fs::read_dir(folder).map_err(|error| StoreError::file("read", folder, error))? {
+        let entry = entry.map_err(|error| StoreError::file("read", folder, error))?;
         let file = entry.metadata().ok().filter(fs::Metadata::is_file);
         let name = entry.file_name();
         backups.extend(file.and_then(|file| Backup::new(name.to_str()?, file.len())));

@@ -1,1 +1,45 @@
-//! Moves kuberaft's backups and its archived log to and from object stores.
+//! Moves kuberaft's backups and its archived log between a cluster and a directory or an object store.
+//!
+//! The formats and the decisions are in `kuberaft-backup`. This crate adds the I/O, which is mostly waiting for the network:
+//! a release build does not optimize it, and neither a node nor the simulator depends on it.
+
+mod archive_metrics;
+mod archiver;
+mod bases;
+mod bucket;
+mod connection;
+mod error;
+mod file;
+mod folder;
+mod listing;
+mod log_shelf;
+mod observer;
+mod page_stream;
+mod point;
+mod runtime;
+mod save;
+mod shelf;
+mod sink;
+mod slow_uploads;
+mod source;
+
+/// For the other crates of the workspace. Not part of the API.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::archiver::{Archiver, ArchiverSettings};
+    pub use crate::connection::{ClusterAccess, Reconnect};
+    pub use crate::error::{ArchiverError, ReadError, SaveError, SnapshotRefusal, StoreError, StreamError};
+    pub use crate::file::{FileTarget, TargetWriter, is_standard_output, open_input};
+    pub use crate::listing::{ListedBackup, ListingError, list};
+    pub use crate::observer::{ArchiveNotice, ArchiveObserver, ByteProgress, ReplayProgress, TransferKind};
+    pub use crate::point::{Restorable, RestorePoint};
+    pub use crate::save::{Saved, download, finish, prune};
+    pub use crate::shelf::{Shelf, resolve};
+    pub use crate::sink::SnapshotSink;
+    pub use crate::source::{BytesRead, open_either};
+}
+
+use kuberaft_backup::internal as backup;
+use kuberaft_client::{client, tls, types};
+use kuberaft_core::kv;
+use kuberaft_replica::{replica, storage};

@@ -3,33 +3,40 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use super::super::CliError;
-use super::super::client::block_on;
-use super::super::file::failed;
-use super::bucket::Bucket;
-use super::folder;
-use super::names::{Backup, newest, sort};
+use crate::backup::{Backup, newest, sort};
+use crate::bucket::Bucket;
+use crate::error::{ReadError, StoreError};
+use crate::folder;
 
 /// A place for backups.
-pub(super) enum Shelf {
+#[derive(Clone, Debug)]
+pub enum Shelf {
+    /// A directory of this machine.
     Folder(PathBuf),
+    /// A part of an object store.
     Bucket(Bucket),
 }
 
 impl Shelf {
     /// The place of this path or URL.
-    pub(super) fn at(path: &Path) -> Result<Self, CliError> {
+    ///
+    /// # Errors
+    /// It is a URL, but not that of an object store.
+    pub fn at(path: &Path) -> Result<Self, StoreError> {
         Ok(Bucket::at(path)?.map_or_else(|| Self::Folder(path.to_owned()), Self::Bucket))
     }
 
     /// Creates a folder that is not there yet.
-    pub(super) fn create(&self) -> Result<(), CliError> {
+    ///
+    /// # Errors
+    /// [`StoreError::File`].
+    pub fn create(&self) -> Result<(), StoreError> {
         let Self::Folder(folder) = self else { return Ok(()) };
-        fs::create_dir_all(folder).map_err(|error| failed("create", folder, &error))
+        fs::create_dir_all(folder).map_err(|error| StoreError::file("create", folder, error))
     }
 
     /// Path or URL of what is called `name` there.
-    pub(super) fn join(&self, name: &str) -> PathBuf {
+    pub(crate) fn join(&self, name: &str) -> PathBuf {
         match self {
             Self::Folder(folder) => folder.join(name),
             Self::Bucket(bucket) => bucket.join(name),
@@ -37,7 +44,7 @@ impl Shelf {
     }
 
     /// All backups there, the newest first. Other files do not count.
-    pub(super) async fn backups(&self) -> Result<Vec<Backup>, CliError> {
+    pub(crate) async fn backups(&self) -> Result<Vec<Backup>, StoreError> {
         let mut backups = match self {
             Self::Folder(folder) => folder::list(folder)?,
             Self::Bucket(bucket) => bucket.list().await?,
@@ -46,11 +53,11 @@ impl Shelf {
         Ok(backups)
     }
 
-    pub(super) async fn remove(&self, name: &str) -> Result<(), CliError> {
+    pub(crate) async fn remove(&self, name: &str) -> Result<(), StoreError> {
         match self {
             Self::Folder(folder) => {
                 let path = folder.join(name);
-                fs::remove_file(&path).map_err(|error| failed("remove", &path, &error))
+                fs::remove_file(&path).map_err(|error| StoreError::file("remove", &path, error))
             }
             Self::Bucket(bucket) => bucket.remove(name).await,
         }
@@ -58,7 +65,7 @@ impl Shelf {
 }
 
 /// The place that `path` names; `None` if it names one file or object.
-pub(super) fn place_of(path: &Path) -> Result<Option<Shelf>, CliError> {
+pub(crate) fn place_of(path: &Path) -> Result<Option<Shelf>, StoreError> {
     Ok(Some(Shelf::at(path)?).filter(|shelf| match shelf {
         Shelf::Folder(folder) => folder.is_dir(),
         Shelf::Bucket(bucket) => !bucket.is_backup(),
@@ -66,8 +73,11 @@ pub(super) fn place_of(path: &Path) -> Result<Option<Shelf>, CliError> {
 }
 
 /// The file or object itself, or the newest backup of a place.
-pub(super) fn resolve(path: &Path) -> Result<PathBuf, CliError> {
+///
+/// # Errors
+/// The place cannot be listed, or does not hold the backups of exactly one cluster.
+pub async fn resolve(path: &Path) -> Result<PathBuf, ReadError> {
     let Some(shelf) = place_of(path)? else { return Ok(path.to_owned()) };
-    let backups = block_on(shelf.backups())?;
+    let backups = shelf.backups().await?;
     Ok(shelf.join(&newest(&backups, path)?.name))
 }

@@ -1,22 +1,24 @@
-//! Where `snapshot save` puts what comes: a file that is checked before it gets its name, or a stream that is checked while
+//! Where a backup goes while it is saved: a file that is checked before it gets its name, or a stream that is checked while
 //! it passes, such as standard output, a pipe or an object.
 
-use std::io::{BufReader, PipeWriter, Write, pipe, stdout};
+use std::io::{BufReader, PipeWriter, Write, pipe};
 use std::path::{Path, PathBuf};
 use std::thread::JoinHandle;
 
-use super::super::CliError;
-use super::super::file::{Destination, Partial, failed, open_special};
-use super::bucket::{Bucket, Upload};
-use super::names::Backup;
-use super::read;
-use crate::replica::snapshot::file::{About, FileError, SnapshotReader, Totals};
+use crate::backup::{Backup, describe, verify_chunks};
+use crate::bucket::{Bucket, Upload};
+use crate::error::{SaveError, StoreError};
+use crate::file::{FileTarget, Partial, open_special};
+use crate::folder;
+use crate::observer::ArchiveObserver;
+use crate::replica::snapshot::file::{About, FileError, Totals};
+use crate::shelf::Shelf;
 
 /// The head of a snapshot, which has its time and cluster, is shorter: it lists the members.
 const HEAD_BYTES_MAX: usize = 17 << 20;
 
 /// What a snapshot is written to.
-pub(super) enum SnapshotSink {
+pub enum SnapshotSink {
     /// A regular file, which it will replace.
     Replaces(Partial),
     /// Something that takes bytes as they come.
@@ -26,17 +28,15 @@ pub(super) enum SnapshotSink {
 }
 
 /// A snapshot that passes through.
-pub(super) struct SnapshotStream {
+pub struct SnapshotStream {
     /// For messages.
     path: PathBuf,
     to: Box<dyn Write + Send>,
-    /// Whether it goes to standard output.
-    pub(super) is_output: bool,
     check: Check,
 }
 
 /// A snapshot on its way to an object store. The object has no name there before the check has seen all of it.
-pub(super) struct SnapshotUpload {
+pub struct SnapshotUpload {
     bucket: Bucket,
     /// What came before the head was complete.
     begin: Vec<u8>,
@@ -53,19 +53,35 @@ struct Check {
 }
 
 impl SnapshotSink {
-    pub(super) fn open(target: Destination) -> Result<Self, CliError> {
+    /// A sink for a file, a pipe or a device.
+    ///
+    /// # Errors
+    /// It cannot be created or opened.
+    pub fn file(target: FileTarget) -> Result<Self, StoreError> {
         match target {
-            Destination::Regular(path) => Ok(Self::Replaces(Partial::create(&path)?)),
-            Destination::Output => {
-                SnapshotStream::new(Path::new("-"), Box::new(stdout()), true).map(Self::Streams)
-            }
-            Destination::Special(path) => {
-                SnapshotStream::new(&path, Box::new(open_special(&path)?), false).map(Self::Streams)
-            }
+            FileTarget::Regular(path) => Ok(Self::Replaces(Partial::create(&path)?)),
+            FileTarget::Special(path) => Self::stream(&path, Box::new(open_special(&path)?)),
         }
     }
 
-    pub(super) fn upload(bucket: Bucket) -> Result<Self, CliError> {
+    /// A sink that passes the bytes on to `to`, which messages call `path`.
+    ///
+    /// # Errors
+    /// The system has no pipe or thread left.
+    pub fn stream(path: &Path, to: Box<dyn Write + Send>) -> Result<Self, StoreError> {
+        Ok(Self::Streams(SnapshotStream { path: path.to_owned(), to, check: Check::begin(path)? }))
+    }
+
+    /// A sink for a backup that gets a name of its own on `shelf`.
+    ///
+    /// # Errors
+    /// The folder cannot be created or written to.
+    pub fn on(shelf: &Shelf) -> Result<Self, StoreError> {
+        shelf.create()?;
+        let bucket = match shelf {
+            Shelf::Folder(folder) => return folder::begin(folder).map(Self::Replaces),
+            Shelf::Bucket(bucket) => bucket.clone(),
+        };
         let check = Check::begin(&bucket.join(""))?;
         let upload =
             SnapshotUpload { bucket, begin: Vec::new(), stored_begin: Vec::new(), object: None, check };
@@ -73,72 +89,71 @@ impl SnapshotSink {
     }
 
     /// Takes the next bytes of the snapshot, and `stored`, which are to be written for them: the same, or their ciphertext.
-    pub(super) async fn write(&mut self, bytes: &[u8], stored: &[u8]) -> Result<(), CliError> {
+    pub(crate) async fn write(&mut self, bytes: &[u8], stored: &[u8]) -> Result<(), SaveError> {
         match self {
-            Self::Replaces(partial) => partial.write(stored),
+            Self::Replaces(partial) => Ok(partial.write(stored)?),
             Self::Streams(stream) => stream.write(bytes, stored),
             Self::Uploads(upload) => upload.write(bytes, stored).await,
         }
     }
 
     /// Cleans up after a failure.
-    pub(super) async fn abort(self) {
+    pub async fn abort(self, observer: &dyn ArchiveObserver) {
         if let Self::Uploads(upload) = self
             && let Some(object) = upload.object
         {
-            object.abort().await;
+            object.abort(observer).await;
         }
     }
 }
 
 impl SnapshotStream {
-    fn new(path: &Path, to: Box<dyn Write + Send>, is_output: bool) -> Result<Self, CliError> {
-        Ok(Self { path: path.to_owned(), to, is_output, check: Check::begin(path)? })
-    }
-
-    fn write(&mut self, bytes: &[u8], stored: &[u8]) -> Result<(), CliError> {
-        self.to.write_all(stored).map_err(|error| failed("write", &self.path, &error))?;
+    fn write(&mut self, bytes: &[u8], stored: &[u8]) -> Result<(), SaveError> {
+        self.to.write_all(stored).map_err(|error| StoreError::file("write", &self.path, error))?;
         self.check.write(bytes);
         Ok(())
     }
 
     /// What the snapshot says of itself, if it is whole, and its size in bytes.
-    pub(super) fn finish(mut self) -> Result<(About, Totals, u64), CliError> {
-        self.to.flush().map_err(|error| failed("write", &self.path, &error))?;
-        self.check.finish("what was written cannot be used")
+    pub(crate) fn finish(mut self) -> Result<(About, Totals, u64), SaveError> {
+        self.to.flush().map_err(|error| StoreError::file("write", &self.path, error))?;
+        self.check.finish(SaveError::InvalidStream)
     }
 }
 
 impl SnapshotUpload {
-    async fn write(&mut self, bytes: &[u8], stored: &[u8]) -> Result<(), CliError> {
+    async fn write(&mut self, bytes: &[u8], stored: &[u8]) -> Result<(), SaveError> {
         self.check.write(bytes);
         if let Some(object) = &mut self.object {
-            return object.write(stored).await;
+            return Ok(object.write(stored).await?);
         }
         self.stored_begin.extend_from_slice(stored);
         self.begin.extend_from_slice(bytes);
-        match SnapshotReader::open(&self.begin[..]) {
-            Ok(reader) => {
-                let mut object = self.bucket.upload(&Backup::name_of(reader.about())).await?;
+        match describe(Box::new(&self.begin[..])) {
+            Ok(about) => {
+                let mut object = self.bucket.upload(&Backup::name_of(&about)).await?;
                 let written = object.write(&self.stored_begin).await;
                 (self.begin, self.stored_begin) = (Vec::new(), Vec::new());
                 self.object = Some(object);
-                written
+                Ok(written?)
             }
             // The rest of the head comes with the next piece; if it is damaged, the check says how.
             Err(_) if self.begin.len() <= HEAD_BYTES_MAX => Ok(()),
-            Err(error) => Err(CliError::Failed(format!("the snapshot {error}; nothing was saved"))),
+            Err(error) => Err(SaveError::Invalid(error)),
         }
     }
 
     /// As [`SnapshotStream::finish`].
-    pub(super) async fn finish(self) -> Result<(About, Totals, u64), CliError> {
-        match (self.check.finish("nothing was saved"), self.object) {
-            (Ok(checked), Some(object)) => object.finish().await.map(|()| checked),
-            (Ok(_), None) => Err(CliError::Failed("the node sent no snapshot".to_owned())),
+    pub(crate) async fn finish(
+        self,
+        observer: &dyn ArchiveObserver,
+    ) -> Result<(About, Totals, u64), SaveError> {
+        match (self.check.finish(SaveError::Invalid), self.object) {
+            (Ok(checked), Some(object)) => Ok(object.finish().await.map(|()| checked)?),
+            (Ok(_), None) => Err(SaveError::Empty),
             (Err(error), object) => {
                 if let Some(object) = object {
-                    object.abort().await;
+                    object.abort(observer).await;
                 }
                 Err(error)
             }
@@ -148,16 +163,11 @@ impl SnapshotUpload {
 
 impl Check {
     /// `path` is for messages.
-    fn begin(path: &Path) -> Result<Self, CliError> {
-        let failed = |error| failed("check what is written to", path, &error);
+    fn begin(path: &Path) -> Result<Self, StoreError> {
+        let failed = |error| StoreError::file("check what is written to", path, error);
         let (from, to) = pipe().map_err(failed)?;
         // The pipe is read up to the end, or to the damage: what is written after that goes nowhere.
-        let check = move || {
-            read(BufReader::with_capacity(1 << 20, from), |reader| {
-                while reader.next_chunk()?.is_some() {}
-                Ok(())
-            })
-        };
+        let check = move || verify_chunks(Box::new(BufReader::with_capacity(1 << 20, from)));
         let result = std::thread::Builder::new().name("check".to_owned()).spawn(check).map_err(failed)?;
         Ok(Self { to, bytes: 0, result })
     }
@@ -168,14 +178,11 @@ impl Check {
         let _ = self.to.write_all(bytes);
     }
 
-    /// What the snapshot says of itself and its size, if it is whole; `if_not` is what to say otherwise.
-    fn finish(self, if_not: &str) -> Result<(About, Totals, u64), CliError> {
+    /// What the snapshot says of itself and its size, if it is whole; `invalid` makes the error otherwise.
+    fn finish(self, invalid: fn(FileError) -> SaveError) -> Result<(About, Totals, u64), SaveError> {
         drop(self.to);
-        let result = self.result.join();
-        let checked =
-            result.map_err(|_| CliError::Failed("the check of the snapshot panicked".to_owned()))?;
-        let (about, totals) =
-            checked.map_err(|error| CliError::Failed(format!("the snapshot {error}; {if_not}")))?;
+        let checked = self.result.join().map_err(|_| SaveError::CheckPanicked)?;
+        let (about, totals) = checked.map_err(invalid)?;
         Ok((about, totals, self.bytes))
     }
 }

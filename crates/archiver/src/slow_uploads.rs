@@ -18,7 +18,7 @@ const PART_TIMEOUT: Duration = Duration::from_mins(30);
 
 /// Makes the clients, from the options that the user gave.
 #[derive(Debug)]
-pub(super) struct SlowUploads;
+pub(crate) struct SlowUploads;
 
 impl HttpConnector for SlowUploads {
     fn connect(&self, options: &ClientOptions) -> object_store::Result<HttpClient> {

@@ -1,5 +1,4 @@
-//! What `snapshot inspect` and `snapshot restore` read: a file, an object, or standard input, of which the size is known at the
-//! end.
+//! Opens a backup for reading: a file, an object, or standard input, of which the size is known at the end.
 
 use std::fs::File;
 use std::io::{self, BufReader, Cursor, Read};
@@ -7,91 +6,107 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use indicatif::ProgressBar;
 use tempfile::NamedTempFile;
 
-use super::super::progress::{self, ProgressUnit};
-use super::super::{CliError, file};
-use super::bucket::Bucket;
-use super::keyring::Keyring;
-use crate::recovery::{EtcdSnapshot, RefoundError};
-use crate::replica::snapshot::file::{About, FileError, SnapshotReader};
-use crate::service::ServiceSettings;
+use crate::backup::{EtcdSnapshot, Keyring, RestoreError, describe};
+use crate::bucket::Bucket;
+use crate::error::ReadError;
+use crate::file::open_input;
+use crate::observer::{ArchiveNotice, ArchiveObserver, ByteProgress, TransferKind};
+use crate::replica::snapshot::file::{About, FileError};
 
-/// Bytes that were read.
+/// Bytes of plaintext that were read.
 #[derive(Clone, Default)]
-pub(super) struct Bytes(Arc<AtomicU64>);
+pub struct BytesRead(Arc<AtomicU64>);
 
-impl Bytes {
-    pub(super) fn so_far(&self) -> u64 {
+impl BytesRead {
+    /// The size of the backup, once it is read to its end.
+    #[must_use]
+    pub fn so_far(&self) -> u64 {
         self.0.load(Ordering::Relaxed)
     }
 }
 
-/// Counts what is read.
-pub(super) struct Counted {
+/// Reports the length of each read.
+struct Counted<F> {
     from: Box<dyn Read + Send>,
-    bytes: Bytes,
+    count: F,
 }
 
-impl Read for Counted {
+impl<F: Fn(u64)> Read for Counted<F> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let count = self.from.read(buffer)?;
-        self.bytes.0.fetch_add(count as u64, Ordering::Relaxed);
+        (self.count)(count as u64);
         Ok(count)
     }
 }
 
 /// Opens a snapshot.
-pub(super) fn open(path: &Path, keyring: &Keyring) -> Result<(BufReader<Counted>, Bytes), CliError> {
-    open_with(path, keyring, &ProgressBar::hidden())
+pub(crate) fn open(path: &Path, keyring: &Keyring) -> Result<Box<dyn Read>, ReadError> {
+    Ok(open_with(path, keyring, None)?.0)
 }
 
-/// Opens a snapshot that will be read to its end, with a progress bar until the reader is dropped.
-pub(super) fn open_whole(path: &Path, keyring: &Keyring) -> Result<(BufReader<Counted>, Bytes), CliError> {
-    let bar = match Bucket::at(path)? {
-        Some(_) => progress::bar("Downloading", ProgressUnit::Bytes, true),
-        None => progress::file_bar("Reading", path),
+/// Opens a snapshot that will be read to its end. The transfer lasts until the reader is dropped.
+pub(crate) fn open_whole(
+    path: &Path,
+    keyring: &Keyring,
+    observer: &dyn ArchiveObserver,
+) -> Result<(Box<dyn Read>, BytesRead), ReadError> {
+    let kind = match Bucket::at(path)? {
+        Some(_) => TransferKind::Downloading,
+        None => TransferKind::Reading(path),
     };
-    open_with(path, keyring, &bar)
+    open_with(path, keyring, Some(observer.transfer(kind)))
 }
 
 fn open_with(
     path: &Path,
     keyring: &Keyring,
-    bar: &ProgressBar,
-) -> Result<(BufReader<Counted>, Bytes), CliError> {
-    let failed = |error| RefoundError::File { path: path.to_owned(), error: FileError::Io(error) };
-    let from: Box<dyn Read + Send> = match Bucket::at(path)? {
-        Some(bucket) => Box::new(bucket.read(bar.downgrade())),
-        None => file::open(path).map_err(failed)?,
+    progress: Option<Arc<dyn ByteProgress>>,
+) -> Result<(Box<dyn Read>, BytesRead), ReadError> {
+    let failed = |error| RestoreError::file(path, FileError::Io(error));
+    let mut from: Box<dyn Read + Send> = match Bucket::at(path)? {
+        // Weak, because the download's thread may outlive the reader.
+        Some(bucket) => Box::new(bucket.read(progress.as_ref().map(Arc::downgrade))),
+        None => open_input(path).map_err(failed)?,
     };
-    let (from, bytes) = (keyring.open(bar.wrap_read(from)).map_err(failed)?, Bytes::default());
-    Ok((BufReader::with_capacity(1 << 20, Counted { from, bytes: bytes.clone() }), bytes))
+    if let Some(progress) = progress {
+        from = Box::new(Counted { from, count: move |count| progress.advance(count) });
+    }
+    let bytes = BytesRead::default();
+    let total = Arc::clone(&bytes.0);
+    let count = move |count| {
+        total.fetch_add(count, Ordering::Relaxed);
+    };
+    let from = Counted { from: keyring.open(from).map_err(failed)?, count };
+    Ok((Box::new(BufReader::with_capacity(1 << 20, from)), bytes))
 }
 
 /// Reads the description with which a backup begins.
-pub(super) fn about(path: &Path, keyring: &Keyring) -> Result<About, CliError> {
-    let reader = SnapshotReader::open(open(path, keyring)?.0);
-    Ok(reader.map_err(|error| RefoundError::File { path: path.to_owned(), error })?.about().clone())
+pub(crate) fn about(path: &Path, keyring: &Keyring) -> Result<About, ReadError> {
+    Ok(describe(open(path, keyring)?).map_err(|error| RestoreError::file(path, error))?)
 }
 
-/// As [`open_whole`], but converts a snapshot in etcd's format. That needs random access, so one that is not a regular file is copied
-/// to `spare` first, or else to the folder for temporary files.
-pub(super) fn open_either(
+/// Opens a snapshot that will be read to its end, and converts one in etcd's format. That needs random access, so one that is
+/// not a regular file is copied to `spare` first, or else to the folder for temporary files.
+///
+/// # Errors
+/// It cannot be opened or decrypted, or it is etcd's and cannot be converted.
+pub fn open_either(
     path: &Path,
     spare: Option<&Path>,
     keyring: &Keyring,
-) -> Result<(Box<dyn Read>, Bytes), CliError> {
-    let failed = |error| RefoundError::File { path: path.to_owned(), error: FileError::Io(error) };
-    let ((mut from, bytes), mut head) = (open_whole(path, keyring)?, Vec::new());
-    from.by_ref().take(20).read_to_end(&mut head).map_err(failed)?;
+    observer: &dyn ArchiveObserver,
+) -> Result<(Box<dyn Read>, BytesRead), ReadError> {
+    let failed = |error| RestoreError::file(path, FileError::Io(error));
+    let ((mut from, bytes), mut head) = (open_whole(path, keyring, observer)?, Vec::new());
+    from.by_ref().take(EtcdSnapshot::HEAD_BYTES as u64).read_to_end(&mut head).map_err(failed)?;
     let is_etcd = EtcdSnapshot::begins_with(&head);
     let mut from = Cursor::new(head).chain(from);
     if !is_etcd {
         return Ok((Box::new(from), bytes));
     }
-    let mut stored = [0; 20];
+    let mut stored = [0; EtcdSnapshot::HEAD_BYTES];
     let is_plain_file =
         path.is_file() && File::open(path).and_then(|mut file| file.read_exact(&mut stored)).is_ok();
     let snapshot = if is_plain_file && EtcdSnapshot::begins_with(&stored) {
@@ -100,20 +115,13 @@ pub(super) fn open_either(
     } else {
         let copy =
             spare.and_then(|spare| NamedTempFile::new_in(spare).ok()).map_or_else(NamedTempFile::new, Ok);
-        let mut copy = copy.map_err(|error| {
-            CliError::Failed(format!("cannot make a temporary copy of the snapshot: {error}"))
-        })?;
+        let mut copy = copy.map_err(ReadError::TemporaryCopy)?;
         io::copy(&mut from, &mut copy).map_err(failed)?;
         EtcdSnapshot::open(copy.path(), false).map_err(|error| match error {
-            RefoundError::File { error, .. } => RefoundError::File { path: path.to_owned(), error },
+            RestoreError::File { error, .. } => RestoreError::file(path, error),
             other => other,
         })?
     };
-    if let Some(warning) = &snapshot.history_warning {
-        note!("warning: {warning}");
-    }
-    if let Some(keys) = snapshot.long_keys(ServiceSettings::default().key_bytes_max) {
-        note!("warning: these keys are longer than the default --key-bytes-max of `kuberaft serve`:{keys}");
-    }
+    observer.notice(ArchiveNotice::Converting(&snapshot));
     Ok((Box::new(snapshot.into_backup().map_err(failed)?), bytes))
 }

@@ -1,34 +1,48 @@
 //! Encryption of backups and of the archived log, in the format of [age](https://age-encryption.org).
 
-use std::fs::{self, OpenOptions};
+use std::fs::OpenOptions;
 use std::io::{self, BufReader, Cursor, Read, Write};
 use std::os::unix::fs::OpenOptionsExt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use age::secrecy::ExposeSecret;
 use age::stream::StreamWriter;
 use age::{DecryptError, Decryptor, Encryptor, Identity, Recipient, pq, x25519};
-use clap::Args;
-
-use super::super::CliError;
-use super::super::file::failed;
 
 const MAGIC: &[u8] = b"age-encryption.org/";
 
-/// The flag that names the keys.
-#[derive(Clone, Debug, Args)]
-pub(in crate::cli) struct KeyFlags {
-    /// File with age keys, as written by `snapshot keygen` or age-keygen
-    ///
-    /// The first key encrypts; any of them can decrypt.
-    #[arg(long, value_name = "FILE", env = "KUBERAFT_ENCRYPTION_KEY_FILE", hide_env_values = true)]
-    encryption_key_file: Option<PathBuf>,
+/// Why a key file cannot be used. It never shows a line, which may be a key with a typo.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub enum KeyFileError {
+    /// The line with this number, counted from 1, is neither a key nor a comment.
+    #[error("line {0} is not a key of the form AGE-SECRET-KEY-…")]
+    NotAKey(usize),
+    /// It has only comments and empty lines.
+    #[error("it has no key; generate one with `kuberaft snapshot keygen`")]
+    Empty,
+}
+
+/// Why something cannot be decrypted. It travels inside an [`io::Error`], because a reader reports it.
+#[derive(Debug, thiserror::Error)]
+pub enum UnsealError {
+    /// The keyring is empty.
+    #[error("it is encrypted; pass its key with --encryption-key-file")]
+    NoKey,
+    /// It was encrypted with another key.
+    #[error("wrong key: none of the keys in --encryption-key-file decrypts it")]
+    WrongKey,
+    /// Its header is damaged.
+    #[error("its encryption header is damaged: {0}")]
+    Header(DecryptError),
+    /// Its content is damaged.
+    #[error("it is damaged: its encrypted content was truncated or altered")]
+    Content,
 }
 
 /// The keys of a command. Without any, it writes plaintext.
 #[derive(Clone, Default)]
-pub(super) struct Keyring(Vec<AgeKey>);
+pub struct Keyring(Vec<AgeKey>);
 
 #[derive(Clone)]
 struct AgeKey {
@@ -47,47 +61,41 @@ impl AgeKey {
 }
 
 /// Encrypts a stream piece by piece, or passes it on if there is no key.
-pub(super) struct Sealer(Option<(StreamWriter<Sealed>, Sealed)>);
+pub struct Sealer(Option<(StreamWriter<Sealed>, Sealed)>);
 
 /// Ciphertext that was not handed out yet.
 #[derive(Clone, Default)]
 struct Sealed(Arc<Mutex<Vec<u8>>>);
 
-impl KeyFlags {
-    pub(super) fn read(&self) -> Result<Keyring, CliError> {
-        let Some(path) = &self.encryption_key_file else { return Ok(Keyring::default()) };
-        let bytes = fs::read(path).map_err(|error| failed("read", path, &error))?;
-        Keyring::parse(&String::from_utf8_lossy(&bytes))
-            .map_err(|what| CliError::Usage(format!("--encryption-key-file {}: {what}", path.display())))
-    }
-}
-
 /// Writes a new key. It never replaces a file, which may be the only way to read a backup.
-pub(super) fn generate(path: &Path) -> Result<(), CliError> {
+///
+/// # Errors
+/// The file exists, or cannot be written.
+pub fn generate_key(path: &Path) -> io::Result<()> {
     let text = format!("{}\n", pq::Identity::generate().to_string().expose_secret());
-    let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(path);
-    let written = file.and_then(|mut file| file.write_all(text.as_bytes()).and_then(|()| file.sync_all()));
-    written.map_err(|error| failed("create", path, &error))
+    let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(path)?;
+    file.write_all(text.as_bytes())?;
+    file.sync_all()
 }
 
 impl Keyring {
-    /// The error never shows a line, which may be a key with a typo.
-    fn parse(text: &str) -> Result<Self, String> {
+    /// Parses a key file, as [`generate_key`] and age-keygen write it. Its first key encrypts.
+    ///
+    /// # Errors
+    /// [`KeyFileError`].
+    pub fn parse(text: &str) -> Result<Self, KeyFileError> {
         let lines = text.trim_start_matches('\u{feff}').lines().map(str::trim).zip(1..);
-        let keys =
-            lines.filter(|(line, _)| !line.is_empty() && !line.starts_with('#')).map(|(line, number)| {
-                AgeKey::parse(line)
-                    .ok_or_else(|| format!("line {number} is not a key of the form AGE-SECRET-KEY-…"))
-            });
+        let keys = lines
+            .filter(|(line, _)| !line.is_empty() && !line.starts_with('#'))
+            .map(|(line, number)| AgeKey::parse(line).ok_or(KeyFileError::NotAKey(number)));
         let keys: Vec<AgeKey> = keys.collect::<Result<_, _>>()?;
-        if keys.is_empty() {
-            Err("it has no key; generate one with `kuberaft snapshot keygen`".into())
-        } else {
-            Ok(Self(keys))
-        }
+        if keys.is_empty() { Err(KeyFileError::Empty) } else { Ok(Self(keys)) }
     }
 
-    pub(super) fn sealer(&self) -> Sealer {
+    /// Begins an encrypted stream.
+    #[must_use]
+    #[expect(clippy::missing_panics_doc, reason = "it has a recipient, and writes to memory")]
+    pub fn sealer(&self) -> Sealer {
         Sealer(self.0.first().map(|key| {
             let (recipient, sealed) = (&*key.recipient, Sealed::default());
             let encryptor =
@@ -97,7 +105,10 @@ impl Keyring {
     }
 
     /// Returns the plaintext of `from`, whether that is encrypted or not.
-    pub(super) fn open(&self, mut from: impl Read + Send + 'static) -> io::Result<Box<dyn Read + Send>> {
+    ///
+    /// # Errors
+    /// Those of `from`, or an [`UnsealError`].
+    pub fn open(&self, mut from: Box<dyn Read + Send>) -> io::Result<Box<dyn Read + Send>> {
         let mut head = Vec::new();
         from.by_ref().take(MAGIC.len() as u64).read_to_end(&mut head)?;
         let (is_encrypted, from) = (head == MAGIC, Cursor::new(head).chain(from));
@@ -105,16 +116,14 @@ impl Keyring {
             return Ok(Box::new(from));
         }
         if self.0.is_empty() {
-            return Err(io::Error::other("it is encrypted; pass its key with --encryption-key-file"));
+            return Err(io::Error::other(UnsealError::NoKey));
         }
         let decryptor = Decryptor::new_buffered(BufReader::new(from));
         match decryptor.and_then(|decryptor| decryptor.decrypt(self.0.iter().map(|key| &*key.identity as _)))
         {
             Ok(plaintext) => Ok(Box::new(Plaintext(plaintext))),
-            Err(DecryptError::NoMatchingKeys) => {
-                Err(io::Error::other("wrong key: none of the keys in --encryption-key-file decrypts it"))
-            }
-            Err(error) => Err(io::Error::other(format!("its encryption header is damaged: {error}"))),
+            Err(DecryptError::NoMatchingKeys) => Err(io::Error::other(UnsealError::WrongKey)),
+            Err(error) => Err(io::Error::other(UnsealError::Header(error))),
         }
     }
 }
@@ -126,7 +135,7 @@ impl<R: Read> Read for Plaintext<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         self.0.read(buffer).map_err(|error| match error.kind() {
             io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof => {
-                io::Error::other("it is damaged: its encrypted content was truncated or altered")
+                io::Error::other(UnsealError::Content)
             }
             _ => error,
         })
@@ -135,14 +144,17 @@ impl<R: Read> Read for Plaintext<R> {
 
 impl Sealer {
     /// Returns the bytes to write for the next piece of plaintext.
-    pub(super) fn seal(&mut self, plaintext: &[u8]) -> Vec<u8> {
+    #[expect(clippy::missing_panics_doc, reason = "it writes to memory")]
+    pub fn seal(&mut self, plaintext: &[u8]) -> Vec<u8> {
         let Some((writer, sealed)) = &mut self.0 else { return plaintext.to_vec() };
         writer.write_all(plaintext).expect("memory takes every write");
         sealed.take()
     }
 
     /// Returns the bytes that end the stream.
-    pub(super) fn finish(self) -> Vec<u8> {
+    #[must_use]
+    #[expect(clippy::missing_panics_doc, reason = "it writes to memory")]
+    pub fn finish(self) -> Vec<u8> {
         self.0
             .map(|(writer, _)| writer.finish().expect("memory takes every write").take())
             .unwrap_or_default()
@@ -172,8 +184,9 @@ mod tests {
 
     fn opened(keys: &[&AgeKey], bytes: &[u8]) -> Result<Vec<u8>, String> {
         let (keyring, mut plaintext) = (Keyring(keys.iter().copied().cloned().collect()), Vec::new());
-        let read =
-            keyring.open(Cursor::new(bytes.to_vec())).and_then(|mut from| from.read_to_end(&mut plaintext));
+        let read = keyring
+            .open(Box::new(Cursor::new(bytes.to_vec())))
+            .and_then(|mut from| from.read_to_end(&mut plaintext));
         read.map(|_| plaintext).map_err(|error| error.to_string())
     }
 
@@ -198,8 +211,8 @@ mod tests {
         let key = x25519::Identity::generate().to_string();
         let keyring = Keyring::parse(&format!("\u{feff}# made today\r\n\r\n {} \r\n", key.expose_secret()));
         assert_eq!(keyring.ok().map(|keyring| keyring.0.len()), Some(1));
-        assert!(Keyring::parse("# nothing\n").err().unwrap().contains("no key"));
-        let refused = Keyring::parse(&format!("\n{}X", key.expose_secret())).err().unwrap();
+        assert!(Keyring::parse("# nothing\n").err().unwrap().to_string().contains("no key"));
+        let refused = Keyring::parse(&format!("\n{}X", key.expose_secret())).err().unwrap().to_string();
         assert!(
             refused.starts_with("line 2") && !refused.contains(&key.expose_secret()[20..30]),
             "{refused}"

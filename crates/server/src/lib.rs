@@ -1,6 +1,8 @@
 //! A whole kuberaft node: its settings ([`config`]), the order in which it starts and stops ([`server`]), its Kubernetes
 //! controller ([`k8s`]), and the recovery of a cluster that has lost its quorum ([`recovery`]).
 
+#[cfg_attr(clippy, deprecated = "kept for released programs; the product uses the internal item")]
+mod compat;
 pub mod config;
 #[allow(missing_docs, reason = "internal")]
 mod declared;
@@ -20,14 +22,14 @@ pub mod internal {
     pub use crate::k8s::quorum_recovery::{RecoveryAdmin, RecoveryRecord, RecoveryStepError};
     pub use crate::k8s::release::Release;
     pub use crate::k8s::repair::{RepairStep, RolloutRepair};
-    pub use crate::recovery::restoration::Restoration;
+    pub use crate::recovery::interruption::InterruptibleRecovery;
 }
 
 use kuberaft_client::{client, input, metrics, tls};
 #[cfg(test)]
 use kuberaft_core::random;
 use kuberaft_core::{kv, membership, raft};
-use kuberaft_node::{api, credentials, driver, etcd, logging, service, supervision, time_slice, transport};
+use kuberaft_node::{api, credentials, driver, logging, service, supervision, time_slice, transport};
 use kuberaft_replica::{replica, storage};
 use kuberaft_sim::scenario;
 use kuberaft_types::types;

@@ -10,6 +10,7 @@ use std::io::{self, IsTerminal};
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use kuberaft_server::internal::InterruptibleRecovery;
 
 use super::client::block_on;
 use super::output::{AnswerFormat, Format};

@@ -1,61 +1,34 @@
 //! `kuberaft snapshot`: backups. `save` asks a running cluster, `inspect` and `restore` need none.
 
-#[path = "../../../crates/archiver/src/archive_metrics.rs"]
-mod archive_metrics;
-#[path = "../../../crates/archiver/src/archiver.rs"]
-mod archiver;
-#[path = "../../../crates/archiver/src/bases.rs"]
-mod bases;
-#[path = "../../../crates/archiver/src/bucket.rs"]
-mod bucket;
-#[path = "../../../crates/archiver/src/folder.rs"]
-mod folder;
-#[path = "../../../crates/backup/src/keyring.rs"]
-mod keyring;
-#[path = "../../../crates/archiver/src/log_shelf.rs"]
-mod log_objects;
-#[path = "../../../crates/backup/src/names.rs"]
-mod names;
-#[path = "../../../crates/archiver/src/point.rs"]
+mod archive;
+mod keys;
+mod notices;
 mod point;
-#[path = "../../../crates/archiver/src/save.rs"]
 mod save;
-#[path = "../../../crates/archiver/src/shelf.rs"]
-mod shelf;
-#[path = "../../../crates/archiver/src/sink.rs"]
-mod sink;
-#[path = "../../../crates/archiver/src/slow_uploads.rs"]
-mod slow_uploads;
-#[path = "../../../crates/archiver/src/source.rs"]
-mod source;
 
-use std::collections::BTreeMap;
-use std::collections::btree_map::Entry;
 use std::fmt::Write as _;
 use std::io::Read;
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
+use kuberaft_archiver::internal::{self as archiver, ListedBackup, Restorable, Shelf, open_either, resolve};
+use kuberaft_backup::internal::{OpenBackup, Restoration, RestoreError, Restored, as_backup, verify_state};
 use serde::Serialize;
 
-pub(super) use self::archiver::{ArchiveFlags, archive};
-use self::keyring::{KeyFlags, Keyring};
-use self::log_objects::LogShelf;
+pub(super) use self::archive::{ArchiveFlags, archive};
+use self::keys::KeyFlags;
+use self::notices::StderrObserver;
 pub(super) use self::point::PointFlags;
-use self::point::Restorable;
 use self::save::SaveSnapshot;
-use self::shelf::{Shelf, resolve};
 use super::client::block_on;
 use super::output::{Layout, Output, utc};
 use super::place::PlaceFlags;
 use super::{CliError, invocation, print};
 use crate::membership::LONG_REVISION;
-use crate::recovery::{BackupReader, RefoundError, Restored};
-use crate::replica::snapshot::file::{About, FileError, Nowhere, SnapshotReader, Totals};
+use crate::replica::snapshot::file::{About, Totals};
 use crate::storage::internal::abandon_restore;
 use crate::storage::is_empty;
 use crate::types::{ClusterId, Name, Revision};
-use kuberaft_server::internal::Restoration;
 
 /// The commands below `snapshot`.
 #[derive(Clone, Debug, Subcommand)]
@@ -165,7 +138,7 @@ struct SnapshotReport<'a> {
     removed: Vec<PathBuf>,
 }
 
-/// One backup of a folder; its first bytes are read, not all.
+/// What is told of one backup of a folder.
 #[derive(Debug, Serialize)]
 struct Listed {
     file: PathBuf,
@@ -206,43 +179,22 @@ pub(super) fn run(args: &SnapshotCommand) -> Result<(), CliError> {
         SnapshotCommand::List(args) => list(args),
         SnapshotCommand::Inspect(args) => inspect(args),
         SnapshotCommand::Restore(args) => restore_file(args),
-        SnapshotCommand::Keygen { file } => keyring::generate(file),
+        SnapshotCommand::Keygen { file } => keys::generate(file),
     }
 }
 
-/// Reads the head of each backup, and the last object of the log that continues it.
-async fn listed(shelf: &Shelf, keyring: &Keyring) -> Result<Vec<Listed>, CliError> {
-    let (mut listed, mut logs) = (Vec::new(), BTreeMap::new());
-    for backup in shelf.backups().await? {
-        let file = shelf.join(&backup.name);
-        let mut one =
-            Listed { file, file_bytes: backup.bytes, about: None, error: None, restorable_to: None };
-        let begun = source::open(&one.file, keyring).map_err(|error| error.to_string());
-        match begun.and_then(|(from, _)| read(from, |_| Ok(())).map_err(|error| error.to_string())) {
-            Err(error) => one.error = Some(error),
-            Ok((about, _)) => {
-                if let Entry::Vacant(vacant) = logs.entry(about.cluster_id) {
-                    let log = LogShelf::open(shelf, about.cluster_id, keyring)?;
-                    vacant.insert((log.list().await?, log));
-                }
-                let (objects, log) = &logs[&about.cluster_id];
-                match point::reach(log, objects, &about).await {
-                    Ok(end) => {
-                        one.restorable_to =
-                            end.map(|end| RestorableTo { revision: end.revision, unix_ms: end.unix_ms });
-                    }
-                    Err(error) => one.error = Some(error.to_string()),
-                }
-                one.about = Some(about);
-            }
-        }
-        listed.push(one);
+impl From<ListedBackup> for Listed {
+    fn from(ListedBackup { file, file_bytes, about, error, restorable_to }: ListedBackup) -> Self {
+        let restorable_to =
+            restorable_to.map(|end| RestorableTo { revision: end.revision, unix_ms: end.unix_ms });
+        Self { file, file_bytes, about, error: error.map(|error| error.to_string()), restorable_to }
     }
-    Ok(listed)
 }
 
 fn list(args: &ListSnapshots) -> Result<(), CliError> {
-    let listed = block_on(listed(&Shelf::at(&args.place)?, &args.keys.read()?))?;
+    let (shelf, keyring) = (Shelf::at(&args.place)?, args.keys.read()?);
+    let listed = block_on(async { Ok(archiver::list(&shelf, &keyring).await?) })?;
+    let listed: Vec<Listed> = listed.into_iter().map(Listed::from).collect();
     let lines = listed.iter().map(|Listed { file, file_bytes, about, error, restorable_to }| match about {
         Some(about) => {
             let (taken, revision, keys) = (utc(about.taken_unix_ms), about.revision, about.keys);
@@ -263,21 +215,10 @@ fn list(args: &ListSnapshots) -> Result<(), CliError> {
 }
 
 fn inspect(args: &Inspect) -> Result<(), CliError> {
-    let file = resolve(&args.file)?;
-    let (from, bytes) = source::open_either(&file, None, &args.keys.read()?)?;
-    let read = read(from, |reader| reader.restore(Nowhere).map(drop));
-    let (about, totals) = read.map_err(|error| RefoundError::File { path: file.clone(), error })?;
+    let file = block_on(async { Ok(resolve(&args.file).await?) })?;
+    let (from, bytes) = open_either(&file, None, &args.keys.read()?, &StderrObserver)?;
+    let (about, totals) = verify_state(from).map_err(|error| RestoreError::file(&file, error))?;
     report(&SnapshotReport::new(&file, bytes.so_far(), &about, totals), args.output)
-}
-
-/// Opens a snapshot and reads of it what `to_end` does.
-fn read<R: Read>(
-    from: R,
-    to_end: impl FnOnce(&mut SnapshotReader<R>) -> Result<(), FileError>,
-) -> Result<(About, Totals), FileError> {
-    let mut reader = SnapshotReader::open(from)?;
-    to_end(&mut reader)?;
-    Ok((reader.about().clone(), reader.totals()))
 }
 
 fn restore_file(args: &Restore) -> Result<(), CliError> {
@@ -292,14 +233,14 @@ fn restore_file(args: &Restore) -> Result<(), CliError> {
         let keyring = args.point.keys.read()?;
         match args.point.find(&args.file, &keyring)? {
             Restorable::File(file) => {
-                let (from, bytes) = source::open_either(&file, args.target.data_dir.parent(), &keyring)?;
-                let backup = BackupReader { file: &file, from };
-                restore_backup(restoration, backup, &args.target, || bytes.so_far())
+                let (from, bytes) =
+                    open_either(&file, args.target.data_dir.parent(), &keyring, &StderrObserver)?;
+                restore_backup(restoration, &file, from, &args.target, || bytes.so_far())
             }
             Restorable::Replayed(file, bytes, replayed) => {
                 let (base, replayed) = *replayed;
-                let from = point::as_backup(&base, replayed).map_err(RefoundError::System)?;
-                restore_backup(restoration, BackupReader { file: &file, from }, &args.target, || bytes)
+                let from = as_backup(&base, replayed).map_err(RestoreError::System)?;
+                restore_backup(restoration, &file, Box::new(from), &args.target, || bytes)
             }
         }
     })
@@ -329,20 +270,23 @@ impl RestoreTarget {
     }
 }
 
-/// Makes a new cluster of a backup, and prints what was made. `file_bytes` is asked once all is read.
+/// Makes a new cluster of the backup `from`, and prints what was made. `file_bytes` is asked once all is read.
 pub(super) fn restore_backup(
     restoration: &Restoration,
-    backup: BackupReader<'_, impl Read>,
+    file: &Path,
+    from: Box<dyn Read>,
     args: &RestoreTarget,
     file_bytes: impl FnOnce() -> u64,
 ) -> Result<(), CliError> {
     let latch = args.place.latch();
     // An interrupted attempt may have got as far as the latch. No node has run in the cluster that it wrote there.
     let is_own = latch.as_ref().zip(restoration.earlier_cluster()).is_some_and(|(latch, id)| latch.names(id));
-    let may_replace = |of| latch.as_ref().map_or(Ok(()), |latch| latch.check(of, args.force || is_own));
-    let (file, place) = (backup.file, args.place.place());
+    let backup = OpenBackup::new(file, from)?;
+    if let Some(latch) = &latch {
+        latch.check(backup.cluster_id(), args.force || is_own)?;
+    }
     let issued = Revision(args.above_revision.unwrap_or_default());
-    let restored = restoration.restore::<CliError>(issued, backup, args.name.as_str(), place, may_replace)?;
+    let restored = backup.restore(restoration.directory(), issued, args.name.as_str(), args.place.place())?;
     let Restored { about, totals, cluster_id, node_id, revision, warning } = restored;
     if let Some(warning) = warning {
         note!("warning: {warning}");

@@ -1,33 +1,29 @@
 //! The state as the file that etcd's `Snapshot` call sends: a bbolt database in etcd's schema, and its SHA-256.
 
-#[path = "bolt/writer.rs"]
-mod bolt;
-
 use std::ops::ControlFlow;
 
 use bytes::Bytes;
 use prost::Message;
 use ring::digest::{Context, SHA256};
 
-use self::bolt::{BoltWriter, Item};
-use super::auth::permission_message;
-use super::keys::{key_value, signed};
-use crate::driver::Save;
-use crate::etcd::mvccpb::KeyValue;
-use crate::etcd::{authpb, extras, leasepb};
+use super::bolt::{BoltLayout, BoltWriter, Item};
+use super::messages::mvccpb::KeyValue;
+use super::messages::{authpb, key_value, leasepb, permission_message, signed};
+use super::schema::{self, KEY_BUCKET, extras, revision_key};
 use crate::kv::access::{Access, Role, User};
 use crate::kv::{LeaseRecord, Record, Row, View};
+use crate::replica::snapshot::file::Save;
 use crate::types::Revision;
 
 /// Bytes that are handed out at a time.
 const PIECE_BYTES: usize = 256 << 10;
-const KEY_BUCKET: &[u8] = b"key";
 
 /// All buckets but that of the keys, which is too large to be encoded at once. Each has its items by key.
 type SmallBuckets = Vec<(&'static [u8], Vec<Item>)>;
 
 /// Hands out the file, until its end or until `take` breaks. True if it was the end.
-pub(super) fn write(save: Save, take: &mut dyn FnMut(Bytes) -> ControlFlow<()>) -> bool {
+#[expect(clippy::missing_panics_doc, reason = "a description has only string keys")]
+pub fn write_etcd_snapshot(save: Save, take: &mut dyn FnMut(Bytes) -> ControlFlow<()>) -> bool {
     let (about, view) = save.into_parts();
     let mut buckets = small_buckets(&view, (about.position.index.0, about.position.term.0));
     let about = serde_json::to_vec(&about).expect("a description has only string keys");
@@ -41,7 +37,7 @@ pub(super) fn write(save: Save, take: &mut dyn FnMut(Bytes) -> ControlFlow<()>) 
 
     // The file begins with the place of its last page, so a first pass lays it out.
     let mut discard = |_: &[u8]| ControlFlow::Continue(());
-    let layout = write_buckets(BoltWriter::new(&mut discard), rows.iter().map(stored), &buckets);
+    let layout = write_buckets(BoltWriter::new(&mut discard), rows.iter().map(stored_row), &buckets);
     let ControlFlow::Continue(layout) = layout else { unreachable!("nothing breaks this pass") };
 
     let (mut digest, mut piece) = (Context::new(&SHA256), Vec::new());
@@ -56,7 +52,7 @@ pub(super) fn write(save: Save, take: &mut dyn FnMut(Bytes) -> ControlFlow<()>) 
         ControlFlow::Continue(())
     };
     let is_sent = send(&layout.first_pages()).is_continue()
-        && write_buckets(BoltWriter::new(&mut send), rows.into_iter().map(|row| stored(&row)), &buckets)
+        && write_buckets(BoltWriter::new(&mut send), rows.into_iter().map(|row| stored_row(&row)), &buckets)
             .is_continue();
     piece.extend_from_slice(digest.finish().as_ref());
     is_sent && take(piece.into()).is_continue()
@@ -66,7 +62,7 @@ fn write_buckets(
     mut file: BoltWriter<'_>,
     rows: impl Iterator<Item = Item>,
     buckets: &SmallBuckets,
-) -> ControlFlow<(), bolt::BoltLayout> {
+) -> ControlFlow<(), BoltLayout> {
     file.bucket(KEY_BUCKET, rows)?;
     for (name, items) in buckets {
         file.bucket(name, items.iter().cloned())?;
@@ -74,13 +70,9 @@ fn write_buckets(
     file.finish()
 }
 
-/// 8 main revision, `_`, 8 sub revision, big-endian.
-fn revision_key(Revision(main): Revision, sub: u32) -> Vec<u8> {
-    [main.to_be_bytes(), u64::from(sub).to_be_bytes()].join(&b'_')
-}
-
 /// A row as etcd stores it.
-pub(super) fn stored(row: &Row) -> Item {
+#[must_use]
+pub fn stored_row(row: &Row) -> Item {
     let mut name = revision_key(row.revision().main, row.revision().sub);
     let mut content = key_value(row, false);
     if row.is_deletion() {
@@ -95,26 +87,25 @@ fn small_buckets(view: &View, (index, term): (u64, u64)) -> SmallBuckets {
     // With these three and no `storageVersion`, it is the schema of etcd 3.5, which later versions read, too.
     let mut meta: Vec<Item> = vec![
         (b"confState".into(), br#"{"voters":[1],"auto_leave":false}"#.into()),
-        (b"consistent_index".into(), number(index)),
+        (schema::CONSISTENT_INDEX.into(), number(index)),
         (b"term".into(), number(term)),
     ];
     if view.compact_revision() > Revision(0) {
-        let names = [&b"finishedCompactRev"[..], b"scheduledCompactRev"];
-        meta.extend(names.map(|name| (name.into(), revision_key(view.compact_revision(), 0))));
+        meta.extend(schema::COMPACTIONS.map(|name| (name.into(), revision_key(view.compact_revision(), 0))));
     }
     let access: &Access = view.access();
     let auth = vec![
-        (b"authEnabled".into(), vec![access.is_enabled().into()]),
-        (b"authRevision".into(), number(access.revision())),
+        (schema::AUTH_ENABLED.into(), vec![access.is_enabled().into()]),
+        (schema::AUTH_REVISION.into(), number(access.revision())),
     ];
     let mut buckets: SmallBuckets = vec![
-        (b"meta", meta),
-        (b"lease", view.leases().map(|found| lease(found.record())).collect()),
-        (b"auth", auth),
-        (b"authUsers", access.users().iter().map(user).collect()),
-        (b"authRoles", access.roles().iter().map(role).collect()),
+        (schema::META_BUCKET, meta),
+        (schema::LEASE_BUCKET, view.leases().map(|found| lease(found.record())).collect()),
+        (schema::AUTH_BUCKET, auth),
+        (schema::USERS_BUCKET, access.users().iter().map(user).collect()),
+        (schema::ROLES_BUCKET, access.roles().iter().map(role).collect()),
         // `etcdutl snapshot restore` fills in the members.
-        (b"members", Vec::new()),
+        (schema::MEMBERS_BUCKET, Vec::new()),
         (b"members_removed", Vec::new()),
         (b"cluster", Vec::new()),
         (b"alarm", Vec::new()),

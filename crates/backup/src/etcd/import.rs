@@ -2,30 +2,25 @@
 //!
 //! It becomes a backup of kuberaft, so that from there on it is verified and restored as any other one. Alarms are left out.
 
-#[path = "bolt/reader.rs"]
-mod bolt;
-mod limits;
-mod member;
-mod users;
-
 use std::fs::File;
-use std::io::{self, PipeReader, Read, Write};
-use std::ops::ControlFlow;
+use std::io::{self, PipeReader, Read};
 use std::path::Path;
-use std::thread;
 
 use prost::Message;
 use ring::digest::{Context, SHA256, SHA256_OUTPUT_LEN};
 
-use self::bolt::Bolt;
-use super::RefoundError;
-use crate::etcd::mvccpb::KeyValue;
-use crate::etcd::{extras, leasepb};
+use super::bolt::{self, Bolt};
+use super::messages::leasepb;
+use super::messages::mvccpb::KeyValue;
+use super::schema::{self, KEY_BUCKET, REVISION_BYTES, extras, revision};
+use super::{limits, member, users};
 use crate::kv::access::{ACCESS_LEVEL, Access};
 use crate::kv::{LeaseRecord, Record, Row, Store, View};
 use crate::raft::{Configuration, Snapshot};
 use crate::replica::snapshot::Cut;
 use crate::replica::snapshot::file::{About, FileError, Save};
+use crate::restore::error::RestoreError;
+use crate::stream::piped;
 use crate::types::{
     ClusterId, FeatureLevel, LeaseId, LogIndex, LogPosition, LogTime, NodeId, Revision, RowRevision, Session,
     Term,
@@ -38,7 +33,7 @@ const SECTOR_BYTES: u64 = 512;
 
 /// What was found in a snapshot of etcd.
 pub struct EtcdSnapshot {
-    view: View,
+    pub(super) view: View,
     /// If kuberaft wrote it.
     origin: Option<About>,
     /// Authentication is enabled.
@@ -48,18 +43,29 @@ pub struct EtcdSnapshot {
 }
 
 impl EtcdSnapshot {
-    /// Whether a file that begins with these 20 bytes is a database of etcd.
+    /// Bytes at the beginning of a file that [`Self::begins_with`] needs.
+    pub const HEAD_BYTES: usize = bolt::HEAD_BYTES;
+
+    /// Whether a file that begins with these bytes is a database of etcd.
     #[must_use]
     pub fn begins_with(head: &[u8]) -> bool {
-        head.get(16..20) == Some(&bolt::MAGIC.to_le_bytes())
+        bolt::begins_with(head)
+    }
+
+    /// The size of a snapshot, or of the database in a data directory; 0 if it is not known.
+    #[must_use]
+    pub fn file_bytes(path: &Path) -> u64 {
+        let databases = ["member/snap/db", "snap/db"].map(|database| path.join(database));
+        let database = databases.iter().find(|database| database.is_file());
+        database.map_or(path, |database| database).metadata().map_or(0, |metadata| metadata.len())
     }
 
     /// Reads a snapshot, or a stopped member's data directory. A copy of a member's database has no checksum, and is taken only
     /// if `unchecked` is set.
     ///
     /// # Errors
-    /// [`RefoundError::File`]; [`RefoundError::System`] names the keys whose values are too large.
-    pub fn open(path: &Path, unchecked: bool) -> Result<Self, RefoundError> {
+    /// [`RestoreError::File`]; [`RestoreError::TooLarge`] names the keys whose values are too large.
+    pub fn open(path: &Path, unchecked: bool) -> Result<Self, RestoreError> {
         let (member, is_folder) = (member::folder_of(path), path.is_dir());
         let open = || {
             let database = match &member {
@@ -80,9 +86,14 @@ impl EtcdSnapshot {
             }
             read(&bolt)
         };
-        let (view, origin) = open().map_err(|error| RefoundError::File { path: path.to_owned(), error })?;
-        limits::check_values(&view)
-            .map_err(|why| io::Error::other(format!("{} cannot be imported: {why}", path.display())))?;
+        let (view, origin) = open().map_err(|error| RestoreError::file(path, error))?;
+        if let Some(keys) = limits::large_values(&view) {
+            return Err(RestoreError::TooLarge {
+                path: path.to_owned(),
+                keys,
+                bytes_max: limits::ROW_BYTES_MAX,
+            });
+        }
         let (view, history_warning) = limits::without_large_history(view);
         Ok(Self { has_users: view.access().is_enabled(), view, origin, history_warning })
     }
@@ -98,7 +109,6 @@ impl EtcdSnapshot {
     /// # Errors
     /// The system has no pipe or thread left.
     pub fn into_backup(self) -> io::Result<PipeReader> {
-        let (backup, mut backup_in) = io::pipe()?;
         let is_recent = self.view.access_index() > LogIndex(0) || limits::has_large_rows(&self.view);
         let feature_level = if is_recent { ACCESS_LEVEL } else { FeatureLevel(0) };
         let mut snapshot = Snapshot {
@@ -120,15 +130,7 @@ impl EtcdSnapshot {
             snapshot,
             view: self.view,
         };
-        let save = Save::new(cut, cluster_id, node_id, 1, taken_unix_ms);
-        thread::Builder::new().name("etcd-backup".into()).spawn(move || {
-            // Whoever reads it notices if it is not whole.
-            save.write(|piece| match backup_in.write_all(&piece) {
-                Ok(()) => ControlFlow::Continue(()),
-                Err(_) => ControlFlow::Break(()),
-            });
-        })?;
-        Ok(backup)
+        piped(Save::new(cut, cluster_id, node_id, 1, taken_unix_ms))
     }
 }
 
@@ -166,7 +168,7 @@ fn read_extras(bolt: &Bolt) -> Result<Option<(About, Access)>, FileError> {
         return Ok(None);
     };
     let mut has_members = false;
-    if let Some(members) = bolt.bucket(b"members")? {
+    if let Some(members) = bolt.bucket(schema::MEMBERS_BUCKET)? {
         bolt.each(&members, &mut |_, _| {
             has_members = true;
             Ok(())
@@ -183,18 +185,18 @@ fn read_extras(bolt: &Bolt) -> Result<Option<(About, Access)>, FileError> {
 fn read(bolt: &Bolt) -> Result<(View, Option<About>), FileError> {
     let (origin, access) = read_extras(bolt)?.unzip();
     let missing = |name: &str| FileError::Damaged { at: 0, what: format!("bucket `{name}` is missing") };
-    let keys = bolt.bucket(b"key")?.ok_or_else(|| missing("key"))?;
+    let keys = bolt.bucket(KEY_BUCKET)?.ok_or_else(|| missing("key"))?;
     let (mut compacted, mut leases) = (Revision(0), Vec::new());
-    if let Some(meta) = bolt.bucket(b"meta")? {
+    if let Some(meta) = bolt.bucket(schema::META_BUCKET)? {
         bolt.each(&meta, &mut |key, value| {
             // A compaction that was only scheduled has hidden the earlier revisions, too.
-            if [&b"finishedCompactRev"[..], b"scheduledCompactRev"].contains(&key) {
+            if schema::COMPACTIONS.contains(&key) {
                 compacted = compacted.max(revision(value).ok_or("a compaction without a revision")?.main);
             }
             Ok(())
         })?;
     }
-    if let Some(bucket) = bolt.bucket(b"lease")? {
+    if let Some(bucket) = bolt.bucket(schema::LEASE_BUCKET)? {
         bolt.each(&bucket, &mut |_, value| {
             leases.extend(lease(value)?);
             Ok(())
@@ -234,15 +236,6 @@ fn read(bolt: &Bolt) -> Result<(View, Option<About>), FileError> {
 }
 
 const NO_REVISION: &str = "a change without a revision";
-/// 8 main revision, `_`, 8 sub revision, big-endian; `t` follows for a deletion.
-const REVISION_BYTES: usize = 17;
-
-fn revision(bytes: &[u8]) -> Option<RowRevision> {
-    let number = |at: usize| Some(u64::from_be_bytes(*bytes.get(at..)?.first_chunk()?));
-    // Those of kuberaft have room to count on from there.
-    let main = number(0).filter(|main| *main < 1 << 62)?;
-    Some(RowRevision { main: Revision(main), sub: u32::try_from(number(9)?).ok()? })
-}
 
 fn row(at: RowRevision, is_deletion: bool, value: &[u8]) -> Result<Row, String> {
     let found = KeyValue::decode(value).map_err(|error| error.to_string())?;
@@ -267,6 +260,3 @@ fn lease(value: &[u8]) -> Result<Option<LeaseRecord>, String> {
     let remaining_seconds = seconds(remaining_ttl).unwrap_or(ttl_seconds).min(ttl_seconds);
     Ok(Some(LeaseRecord { index: FIRST.index, id: LeaseId(id), ttl_seconds, remaining_seconds }))
 }
-
-#[cfg(test)]
-mod tests;

@@ -4,7 +4,7 @@ use crate::kv::{Record, Row, RowChange, Store, View};
 use crate::replica::snapshot::CHUNK_BYTES_MAX;
 
 /// Bytes of key and value together. A row of this size fits into one chunk of a snapshot, as it must to reach a new member.
-const ROW_BYTES_MAX: usize = CHUNK_BYTES_MAX - 128;
+pub(super) const ROW_BYTES_MAX: usize = CHUNK_BYTES_MAX - 128;
 /// Keys that a message names, and bytes of each.
 const NAMED_KEYS_MAX: usize = 10;
 const NAMED_BYTES_MAX: usize = 200;
@@ -22,13 +22,9 @@ pub(super) fn has_large_rows(state: &View) -> bool {
     state.records().any(|record| matches!(record, Record::Row(row) if row_bytes(&row) > 3 << 20))
 }
 
-/// Refuses a state in which a key now has a value that is too large.
-pub(super) fn check_values(state: &View) -> Result<(), String> {
-    let Some(keys) = name_keys(state, row_bytes, ROW_BYTES_MAX) else { return Ok(()) };
-    Err(format!(
-        "a key and its value may total at most {ROW_BYTES_MAX} bytes, and these are larger:{keys}\n\
-         Delete or shorten them in etcd, and save another snapshot"
-    ))
+/// Lists the keys whose current values are too large, one on each line; `None` if there are none.
+pub(super) fn large_values(state: &View) -> Option<String> {
+    name_keys(state, row_bytes, ROW_BYTES_MAX)
 }
 
 /// Lists the keys that are longer than `bytes_max`, one on each line; `None` if there are none.

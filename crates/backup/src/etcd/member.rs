@@ -13,6 +13,7 @@ use crc32c::crc32c_append;
 use prost::Message;
 
 use super::bolt::Bolt;
+use super::schema;
 use crate::replica::snapshot::file::FileError;
 
 const ENTRY: i64 = 2;
@@ -75,7 +76,9 @@ pub(super) fn lock(database: &File) -> Result<(), FileError> {
 
 /// Refuses a member whose log has requests that its database lacks.
 pub(super) fn check_log(member: &Path, database: &Bolt) -> Result<(), FileError> {
-    let applied = database.value(b"meta", b"consistent_index")?.and_then(|index| index.try_into().ok());
+    let applied = database
+        .value(schema::META_BUCKET, schema::CONSISTENT_INDEX)?
+        .and_then(|index| index.try_into().ok());
     let mut log = LogScan { applied: applied.map_or(0, u64::from_be_bytes), ..LogScan::default() };
     let found =
         fs::read_dir(member.join("wal")).into_iter().flatten().map(|entry| entry.map(|entry| entry.path()));

@@ -2,14 +2,16 @@
 
 use std::io::Read as _;
 
-use super::*;
-use crate::kv::{Keys, RangeRequest};
+use super::import::EtcdSnapshot;
+use crate::kv::{Keys, RangeRequest, Row};
 use crate::replica::snapshot::file::SnapshotReader;
+use crate::restore::error::RestoreError;
+use crate::types::Revision;
 
 /// What `etcdctl snapshot save` wrote of an etcd 3.7.3 with leases, deletions and a compaction.
 const SAVED: &[u8] = include_bytes!("saved.db");
 
-fn open(content: &[u8], unchecked: bool) -> Result<EtcdSnapshot, RefoundError> {
+fn open(content: &[u8], unchecked: bool) -> Result<EtcdSnapshot, RestoreError> {
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(file.path(), content).unwrap();
     EtcdSnapshot::open(file.path(), unchecked)

@@ -3,7 +3,8 @@
 use prost::Message;
 
 use super::bolt::Bolt;
-use crate::etcd::authpb::{self, permission::Type};
+use super::messages::authpb::{self, permission::Type};
+use super::schema;
 use crate::kv::Keys;
 use crate::kv::access::{Access, Declaration, DeclaredUser, Permission, Rights};
 use crate::replica::snapshot::file::FileError;
@@ -15,10 +16,10 @@ pub(super) fn read(bolt: &Bolt) -> Result<Access, FileError> {
     let each = |bucket: &[u8], take: &mut Take<'_>| {
         bolt.bucket(bucket)?.map_or(Ok(()), |bucket| bolt.each(&bucket, take))
     };
-    each(b"auth", &mut |key, value| {
+    each(schema::AUTH_BUCKET, &mut |key, value| {
         match key {
-            b"authEnabled" => found.is_enabled = Some(value == [1]),
-            b"authRevision" => {
+            schema::AUTH_ENABLED => found.is_enabled = Some(value == [1]),
+            schema::AUTH_REVISION => {
                 let stored = value.try_into().map(u64::from_be_bytes).ok().filter(|stored| *stored < 1 << 62);
                 revision = stored.ok_or("an auth revision that is not a number")?.max(1);
             }
@@ -26,7 +27,7 @@ pub(super) fn read(bolt: &Bolt) -> Result<Access, FileError> {
         }
         Ok(())
     })?;
-    each(b"authUsers", &mut |key, value| {
+    each(schema::USERS_BUCKET, &mut |key, value| {
         let user = authpb::User::decode(value).map_err(|error| error.to_string())?;
         let has_password = !user.options.is_some_and(|options| options.no_password);
         let user = DeclaredUser {
@@ -36,7 +37,7 @@ pub(super) fn read(bolt: &Bolt) -> Result<Access, FileError> {
         found.users.insert(name(key)?, user);
         Ok(())
     })?;
-    each(b"authRoles", &mut |key, value| {
+    each(schema::ROLES_BUCKET, &mut |key, value| {
         let role = authpb::Role::decode(value).map_err(|error| error.to_string())?;
         found.roles.insert(name(key)?, role.key_permission.into_iter().filter_map(permission).collect());
         Ok(())

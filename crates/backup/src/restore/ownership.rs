@@ -9,7 +9,7 @@ use rustix::process::geteuid;
 
 /// The user and the group that a directory belongs to.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Ownership {
+pub struct Ownership {
     root: PathBuf,
     uid: u32,
     gid: u32,
@@ -18,7 +18,8 @@ pub(super) struct Ownership {
 impl Ownership {
     /// That of `root`, or of the nearest folder above it that is there; before anything is written. `None` unless this
     /// process is root and `root` is another user's: then what it writes is that user's anyway.
-    pub(super) fn of(root: &Path) -> Option<Self> {
+    #[must_use]
+    pub fn of(root: &Path) -> Option<Self> {
         let found = root.ancestors().find_map(|path| {
             let path = if path.as_os_str().is_empty() { Path::new(".") } else { path };
             fs::metadata(path).ok()
@@ -28,7 +29,8 @@ impl Ownership {
     }
 
     /// Gives everything in the directory to its owner. Says what is left to be done if that fails.
-    pub(super) fn restore(&self) -> Option<String> {
+    #[must_use]
+    pub fn restore(&self) -> Option<String> {
         let error = self.give(&self.root).err()?;
         let (root, uid, gid) = (self.root.display(), self.uid, self.gid);
         Some(format!(

@@ -45,5 +45,6 @@ pub use state::{Checkpoint, Staging, StateStore};
 /// For the other crates of the workspace. Not part of the API.
 #[doc(hidden)]
 pub mod internal {
+    pub use super::data_dir::foreign::BOLT_MAGIC;
     pub use super::data_dir::unfinished::{Invocation, Marker, abandon_recovery, abandon_restore};
 }

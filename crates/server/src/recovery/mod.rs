@@ -1,47 +1,35 @@
-//! A new cluster out of what one directory or one backup holds, while no node runs: `kuberaft recover` and
-//! `kuberaft snapshot restore`. What that means is decided in [`membership`](crate::membership); how it survives a crash,
-//! in [`NewData`].
+//! A new cluster out of what one directory holds, while no node runs: `kuberaft recover`. What that means is decided in
+//! [`membership`](crate::membership); `kuberaft-backup` writes the new data, as it does for a restore.
 
 mod alive;
-#[path = "../../../backup/src/etcd/import.rs"]
-mod etcd;
-#[path = "../../../backup/src/restore/ownership.rs"]
-mod ownership;
-#[path = "../../../backup/src/restore/restoration.rs"]
-pub(crate) mod restoration;
+pub(crate) mod interruption;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::{self, Read};
+use std::io;
 use std::path::{Path, PathBuf};
-use std::time::{SystemTime, UNIX_EPOCH};
 
+use kuberaft_backup::internal::{Ownership, RestoreError, Succession, new_cluster_id};
 use serde::Serialize;
 
 use crate::k8s;
-use crate::kv::Record;
-use crate::membership::{
-    InitialClusterError, Refounding, RefoundingSource, WasRemoved, first_revision, refound,
-};
+use crate::membership::{InitialClusterError, Refounding, RefoundingSource, WasRemoved, refound};
 use crate::raft::Snapshot;
 use crate::replica::Unappliable;
 use crate::replica::recovery::{StoredReplica, Survivor, SurvivorError, survivor};
-use crate::replica::snapshot::file::{About, FileError, SnapshotReader, Totals};
-use crate::storage::internal::{Invocation, Marker, abandon_recovery};
+use crate::replica::snapshot::file::FileError;
 use crate::storage::wal::Options;
 use crate::storage::{
-    AuditRecord, Cause, Checkpoint, DataDir, Identity, Lock, NewData, Opened, Place, PlaceMismatch, Remake,
-    Staging, StorageError, claim_empty,
+    AuditRecord, Cause, DataDir, Identity, Lock, Opened, Place, PlaceMismatch, Remake, StorageError,
 };
 use crate::tls::TlsError;
-use crate::types::{ClusterId, LogIndex, LogPosition, NodeId, Revision};
+use crate::types::{ClusterId, LogIndex, NodeId};
 
+#[cfg_attr(clippy, expect(deprecated))]
+pub use crate::compat::recovery::{BackupReader, EtcdSnapshot, restore, restore_above};
 use alive::ask;
 pub use alive::{OtherMember, PeerPods, PeerSources, Presence};
-pub use etcd::EtcdSnapshot;
-use ownership::Ownership;
-
-/// Records are written to the new state so many at a time.
-const RECORDS_AT_ONCE: usize = 1024;
+#[doc(inline)]
+pub use kuberaft_backup::internal::Restored;
 
 /// Why no cluster was made.
 #[derive(Debug, thiserror::Error)]
@@ -99,6 +87,18 @@ impl RefoundError {
             | Self::Members(_)
             | Self::Tls(_)
             | Self::System(_) => 1,
+        }
+    }
+}
+
+impl From<RestoreError> for RefoundError {
+    fn from(error: RestoreError) -> Self {
+        match error {
+            RestoreError::Storage(error) => Self::Storage(error),
+            RestoreError::File { path, error } => Self::File { path, error },
+            RestoreError::WasRemoved(error) => Self::WasRemoved(error),
+            RestoreError::System(error) => Self::System(error),
+            RestoreError::TooLarge { .. } => Self::System(io::Error::other(error)),
         }
     }
 }
@@ -285,209 +285,23 @@ impl Recovery {
         found.map(|(id, other)| (*id, other.name.clone())).collect()
     }
 
-    /// Marks the directory, so that no node starts on it if this process is killed.
-    #[doc(hidden)]
-    pub fn mark(&self, invocation: Invocation) -> Result<Marker, StorageError> {
-        Marker::for_locked_recovery(&self.root, &self.lock, invocation)
-    }
-
-    /// Lets a node start on the old data again, also after an interrupted recovery.
-    #[doc(hidden)]
-    pub fn abandon(&self) -> Result<(), StorageError> {
-        abandon_recovery(&self.root, &self.lock)
-    }
-
-    /// Does what is left of a recovery that was interrupted after it had replaced the data, which this one has surveyed.
-    #[doc(hidden)]
-    pub fn conclude(self) -> RecoveryOutcome {
-        let before = Some(self.root.join("data.before-recovery")).filter(|before| before.exists());
-        RecoveryOutcome { before, warning: Ownership::of(&self.root).and_then(|owner| owner.restore()) }
-    }
-
     /// Does it.
     ///
     /// # Errors
     /// As any write, whereupon the directory is as it was.
     pub fn carry_out(self) -> Result<RecoveryOutcome, RefoundError> {
-        let Self { root, lock, identity, name, place, cause, survivor, plan, mut audit, .. } = self;
-        let (old_cluster_id, cluster_id) = (self.old_cluster_id, self.cluster_id);
-        let record = record(cause, old_cluster_id, cluster_id, survivor.snapshot.position, &plan)?;
-        audit.push(AuditRecord { from: identity.place, to: place.clone(), ..record });
-        let remake = Remake { node_id: identity.node_id, name, cluster_id, place, audit };
+        let Self { root, lock, identity, name, place, cause, survivor, plan, audit, .. } = self;
+        let remake = Remake { node_id: identity.node_id, name, cluster_id: self.cluster_id, place, audit };
+        let succession = Succession {
+            cause,
+            old_cluster_id: self.old_cluster_id,
+            old_place: identity.place,
+            plan,
+            remake,
+        };
         let ownership = Ownership::of(&root);
-        let new = NewData::begin(&root, &lock, remake, Options::default())?;
-        let mut staging = new.stage()?;
-        let revision = raised(survivor.view.revision(), None)?;
-        // The old cluster may have replaced uncommitted entries, and shown watchers other changes with the same revisions.
-        // No position in such a history is safe to resume from.
-        let may_have_forked = survivor.uncommitted() > 0 && !plan.dropped.is_empty();
-        let mut batch = Vec::with_capacity(RECORDS_AT_ONCE);
-        for record in survivor.view.records().chain(may_have_forked.then_some(Record::Compaction(revision))) {
-            batch.push(record);
-            if batch.len() == RECORDS_AT_ONCE {
-                staging.write(&batch)?;
-                batch.clear();
-            }
-        }
-        staging.write(&batch)?;
-        staging.seal()?;
-        let before = new.install(staging, checkpoint(survivor.snapshot, revision, &plan), &plan.record())?;
+        let before = succession.install(&root, &lock, survivor)?;
         Ok(RecoveryOutcome { before, warning: ownership.and_then(|owner| owner.restore()) })
-    }
-}
-
-/// What `snapshot restore` did.
-#[derive(Clone, Debug)]
-pub struct Restored {
-    /// What the file said of itself.
-    pub about: About,
-    /// What it held.
-    pub totals: Totals,
-    /// The new cluster.
-    pub cluster_id: ClusterId,
-    /// Its only voter.
-    pub node_id: NodeId,
-    /// The revision that it begins with.
-    pub revision: Revision,
-    /// What is left to be done about the owner of the files.
-    pub warning: Option<String>,
-}
-
-/// A backup that is read from its beginning to its end.
-pub struct BackupReader<'a, R> {
-    /// What it is called in messages.
-    pub file: &'a Path,
-    /// Its bytes.
-    pub from: R,
-}
-
-/// Makes the directory `root`, which must be empty, the data of a new node `name`: the only voter of a new cluster whose
-/// state is that of the snapshot `backup`, at home in `place`, if that is in Kubernetes. `may_replace` is asked with the
-/// snapshot's cluster before anything is written.
-///
-/// # Errors
-/// [`RefoundError`]; the directory is as it was then.
-pub fn restore<E: From<RefoundError>>(
-    backup: BackupReader<'_, impl Read>,
-    root: &Path,
-    name: &str,
-    place: Option<Place>,
-    may_replace: impl FnOnce(ClusterId) -> Result<(), E>,
-) -> Result<Restored, E> {
-    restore_above(Revision(0), backup, root, name, place, may_replace)
-}
-
-/// As [`restore`]; the new cluster also begins above `issued`, a revision that the backup does not know of.
-///
-/// # Errors
-/// As [`restore`].
-pub fn restore_above<E: From<RefoundError>>(
-    issued: Revision,
-    backup: BackupReader<'_, impl Read>,
-    root: &Path,
-    name: &str,
-    place: Option<Place>,
-    may_replace: impl FnOnce(ClusterId) -> Result<(), E>,
-) -> Result<Restored, E> {
-    let BackupReader { file, from } = backup;
-    let reader =
-        SnapshotReader::open(from).map_err(|error| RefoundError::File { path: file.to_owned(), error })?;
-    may_replace(reader.about().cluster_id)?;
-    let ownership = Ownership::of(root);
-    let lock = claim_empty(root).map_err(RefoundError::from)?;
-    Ok(restore_from(reader, issued, file, ClaimedDirectory { root, lock: &lock, ownership }, name, place)?)
-}
-
-/// A directory that was taken for a restore.
-struct ClaimedDirectory<'a> {
-    root: &'a Path,
-    lock: &'a Lock,
-    ownership: Option<Ownership>,
-}
-
-fn restore_from(
-    mut reader: SnapshotReader<impl Read>,
-    issued: Revision,
-    file: &Path,
-    ClaimedDirectory { root, lock, ownership }: ClaimedDirectory<'_>,
-    name: &str,
-    place: Option<Place>,
-) -> Result<Restored, RefoundError> {
-    let failed = |error| RefoundError::File { path: file.to_owned(), error };
-    let about = reader.about().clone();
-    let (node_id, cluster_id) = (NodeId(random()?), new_cluster_id()?);
-    let plan = refound(&RefoundingSource {
-        node_id,
-        name: name.to_owned(),
-        configuration: about.configuration.clone(),
-        last: about.position,
-        time: about.time,
-    })?;
-    let record = record(Cause::Restored, about.cluster_id, cluster_id, about.position, &plan)?;
-    let audit = vec![AuditRecord { to: place.clone(), ..record }];
-    let remake = Remake { node_id, name: name.to_owned(), cluster_id, place, audit };
-    let new = NewData::begin(root, lock, remake, Options::default())?;
-    let content = reader.restore(new.stage()?).map_err(failed)?;
-    // An import has no time.
-    let saved_us = Some(about.taken_unix_ms.saturating_mul(1_000)).filter(|saved_us| *saved_us > 0);
-    let revision = raised(content.revision.max(issued), saved_us)?;
-    new.install(content.staging, checkpoint(content.snapshot, revision, &plan), &plan.record())?;
-    let warning = ownership.and_then(|owner| owner.restore());
-    Ok(Restored { about, totals: reader.totals(), cluster_id, node_id, revision, warning })
-}
-
-/// A revision above every one that clients may have seen before. A revision or an `ETag` from before then never fits a
-/// key that the new cluster writes.
-fn raised(last: Revision, saved_us: Option<u64>) -> Result<Revision, RefoundError> {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).map_err(io::Error::other)?;
-    let now_us = u64::try_from(now.as_micros()).unwrap_or(u64::MAX);
-    Ok(first_revision(last, saved_us, now_us, random()?))
-}
-
-fn checkpoint(snapshot: Snapshot, revision: Revision, plan: &Refounding) -> Checkpoint {
-    let Snapshot { position: _, time, configuration, configuration_index } = snapshot;
-    Checkpoint {
-        applied: plan.covered(),
-        time,
-        revision,
-        configuration,
-        configuration_index,
-        installed: true,
-    }
-}
-
-fn record(
-    cause: Cause,
-    old_cluster_id: ClusterId,
-    cluster_id: ClusterId,
-    last: LogPosition,
-    plan: &Refounding,
-) -> Result<AuditRecord, RefoundError> {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).map_err(io::Error::other)?;
-    Ok(AuditRecord {
-        unix_ms: u64::try_from(now.as_millis()).unwrap_or(u64::MAX),
-        version: env!("CARGO_PKG_VERSION").to_owned(),
-        cause,
-        old_cluster_id,
-        cluster_id,
-        last,
-        dropped: plan.dropped.iter().map(|(id, name)| (*id, name.clone())).collect(),
-        from: None,
-        to: None,
-    })
-}
-
-fn random() -> io::Result<u64> {
-    getrandom::u64().map_err(|error| io::Error::other(error.to_string()))
-}
-
-/// Zero stands for no cluster.
-fn new_cluster_id() -> io::Result<ClusterId> {
-    loop {
-        match random()? {
-            0 => {}
-            id => return Ok(ClusterId(id)),
-        }
     }
 }
 
@@ -495,7 +309,7 @@ fn new_cluster_id() -> io::Result<ClusterId> {
 mod tests {
     use super::*;
     use crate::kv::CommandError;
-    use crate::types::Term;
+    use crate::types::{LogPosition, Term};
 
     #[test]
     fn every_cause_has_its_exit_code() {

@@ -1,33 +1,21 @@
-//! Reads bbolt's file format, in which etcd keeps its data: a B+tree of buckets, which are B+trees themselves.
+//! Reads a bbolt file.
 //!
 //! The file may be damaged or made up, so every offset is checked. That is why this is no library: those that there are map the
-//! file into memory and trust it. Integers are little-endian.
-//!
-//! | part | bytes |
-//! | --- | --- |
-//! | page | 8 id, 2 kind: branch (1), leaf (2) or meta (4), 2 count of items, 4 further pages that it takes |
-//! | meta, in pages 0 and 1 | 4 magic, 4 version (2), 4 size of a page, 4 flags, 8 root, 8 sequence, 8 freelist, 8 end of the pages, 8 transaction, 8 FNV-1a of all that |
-//! | item of a branch | 4 position from here, 4 length of the key, 8 page |
-//! | item of a leaf | 4 kind: value (0) or bucket (1), 4 position from here, 4 length of the key, 4 length of the value |
-//! | bucket | 8 root or, if that is 0, a page behind these 16 bytes, 8 sequence |
+//! file into memory and trust it.
 
 use std::fs::File;
 use std::os::unix::fs::FileExt;
 
+use super::{BRANCH, ELEMENT_BYTES, HEADER_BYTES, LEAF, MAGIC, VERSION, checksum};
 use crate::replica::snapshot::file::FileError;
 
-pub(super) const MAGIC: u32 = 0xed0c_daed;
-const VERSION: u32 = 2;
-const HEADER_BYTES: usize = 16;
 const META_BYTES: usize = 64;
-const BRANCH: u16 = 1;
-const LEAF: u16 = 2;
 const BUCKET: u32 = 1;
 /// Pages below one another. Even with two items in each, that is far more than a file has.
 const DEPTH_MAX: usize = 64;
 
 /// An open file.
-pub(super) struct Bolt {
+pub(crate) struct Bolt {
     file: File,
     file_bytes: u64,
     page_bytes: u64,
@@ -38,7 +26,7 @@ pub(super) struct Bolt {
 
 /// Where the items of a bucket are.
 #[derive(Clone, Debug)]
-pub(super) enum Bucket {
+pub(crate) enum Bucket {
     Page(u64),
     /// A small one, in the item that names it.
     Inline(Vec<u8>),
@@ -47,7 +35,7 @@ pub(super) enum Bucket {
 /// What is done with an item: its kind, key and value.
 type Take<'a> = &'a mut dyn FnMut(u32, &[u8], &[u8]) -> Result<(), String>;
 /// What is done with a key and its value.
-pub(super) type TakeValue<'a> = &'a mut dyn FnMut(&[u8], &[u8]) -> Result<(), String>;
+pub(crate) type TakeValue<'a> = &'a mut dyn FnMut(&[u8], &[u8]) -> Result<(), String>;
 
 struct Meta {
     page_bytes: u64,
@@ -58,7 +46,7 @@ struct Meta {
 
 impl Bolt {
     /// Reads the newer of the two metas that is whole.
-    pub(super) fn open(file: File) -> Result<Self, FileError> {
+    pub(crate) fn open(file: File) -> Result<Self, FileError> {
         let first = meta(&file, 0)?;
         // If the first one is damaged, the size of a page is not known: it is one of these.
         let sizes = match &first {
@@ -76,7 +64,7 @@ impl Bolt {
     }
 
     /// A bucket of the file.
-    pub(super) fn bucket(&self, name: &[u8]) -> Result<Option<Bucket>, FileError> {
+    pub(crate) fn bucket(&self, name: &[u8]) -> Result<Option<Bucket>, FileError> {
         let mut found = None;
         self.walk(&self.root, &mut |kind, key, value| {
             if kind == BUCKET && key == name {
@@ -90,7 +78,7 @@ impl Bolt {
     }
 
     /// One value of a small bucket.
-    pub(super) fn value(&self, bucket: &[u8], wanted: &[u8]) -> Result<Option<Vec<u8>>, FileError> {
+    pub(crate) fn value(&self, bucket: &[u8], wanted: &[u8]) -> Result<Option<Vec<u8>>, FileError> {
         let (Some(bucket), mut found) = (self.bucket(bucket)?, None) else { return Ok(None) };
         self.each(&bucket, &mut |key, value| {
             if key == wanted {
@@ -102,7 +90,7 @@ impl Bolt {
     }
 
     /// Hands out keys and values of a bucket, by key.
-    pub(super) fn each(&self, bucket: &Bucket, take: TakeValue<'_>) -> Result<(), FileError> {
+    pub(crate) fn each(&self, bucket: &Bucket, take: TakeValue<'_>) -> Result<(), FileError> {
         self.walk(bucket, &mut |kind, key, value| if kind == 0 { take(key, value) } else { Ok(()) })
     }
 
@@ -161,7 +149,7 @@ const OUTSIDE: &str = "an item outside its page";
 /// Where the items of a page begin.
 fn items(page: &[u8]) -> impl Iterator<Item = usize> + use<> {
     let count = usize::from(u16_at(page, 10).unwrap_or_default());
-    (0..count).map(|item| HEADER_BYTES + item * 16)
+    (0..count).map(|item| HEADER_BYTES + item * ELEMENT_BYTES)
 }
 
 fn walk_leaf(page: &[u8], take: Take<'_>) -> Result<(), String> {
@@ -184,11 +172,9 @@ fn meta(file: &File, at: u64) -> Result<Option<Meta>, FileError> {
         read => read?,
     }
     let content = &page[HEADER_BYTES..];
-    let fnv = |hash: u64, byte: &u8| (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3);
-    let checksum = content[..META_BYTES - 8].iter().fold(0xcbf2_9ce4_8422_2325, fnv);
     let is_whole = u32_at(content, 0) == Some(MAGIC)
         && u32_at(content, 4) == Some(VERSION)
-        && u64_at(content, META_BYTES - 8) == Some(checksum);
+        && u64_at(content, META_BYTES - 8) == Some(checksum(&content[..META_BYTES - 8]));
     let number = |at| u64_at(content, at).unwrap_or_default();
     let page_bytes = u64::from(u32_at(content, 8).unwrap_or_default());
     let meta = Meta { page_bytes, root: number(16), end: number(40), transaction: number(48) };

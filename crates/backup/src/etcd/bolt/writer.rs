@@ -1,24 +1,21 @@
 //! Writes a bbolt file from front to back, with one page in memory and the first key of each leaf.
 //!
-//! The pages of each bucket's B+tree follow each other, leaves first. The page that lists the buckets is the last one. The reader
-//! of `import-etcd` describes the format.
+//! The pages of each bucket's B+tree follow each other, leaves first. The page that lists the buckets is the last one.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 
 use bytes::BufMut;
 
+use super::{BRANCH, ELEMENT_BYTES, HEADER_BYTES, LEAF, MAGIC, VERSION, checksum};
+
 /// A key and its value.
-pub(in crate::api::grpc) type Item = (Vec<u8>, Vec<u8>);
+pub(crate) type Item = (Vec<u8>, Vec<u8>);
 
 const PAGE_BYTES: usize = 4096;
-const HEADER_BYTES: usize = 16;
-const ELEMENT_BYTES: usize = 16;
 /// Items fill a leaf up to this size. Leaves of several pages waste less on padding, and bbolt splits one when it writes to it.
 const LEAF_BYTES: usize = 8 * PAGE_BYTES;
 const BRANCH_CHILDREN_MAX: usize = 120;
-const BRANCH: u16 = 1;
-const LEAF: u16 = 2;
 const META: u16 = 4;
 const FREELIST: u16 = 16;
 /// Two metas and an empty freelist come first.
@@ -28,14 +25,14 @@ const FIRST_DATA_PAGE: u64 = 3;
 type Child = (Vec<u8>, u64);
 
 /// Writes all pages behind the first three.
-pub(super) struct BoltWriter<'a> {
+pub(crate) struct BoltWriter<'a> {
     out: &'a mut dyn FnMut(&[u8]) -> ControlFlow<()>,
     next_page: u64,
     roots: BTreeMap<&'static [u8], u64>,
 }
 
 /// What the first pages say.
-pub(super) struct BoltLayout {
+pub(crate) struct BoltLayout {
     root: u64,
     pages: u64,
 }
@@ -61,12 +58,12 @@ fn page(id: u64, kind: u16, count: usize, content: &[&[u8]]) -> Vec<u8> {
 }
 
 impl<'a> BoltWriter<'a> {
-    pub(super) fn new(out: &'a mut dyn FnMut(&[u8]) -> ControlFlow<()>) -> Self {
+    pub(crate) fn new(out: &'a mut dyn FnMut(&[u8]) -> ControlFlow<()>) -> Self {
         Self { out, next_page: FIRST_DATA_PAGE, roots: BTreeMap::new() }
     }
 
     /// Writes a bucket, whose items come by key.
-    pub(super) fn bucket(
+    pub(crate) fn bucket(
         &mut self,
         name: &'static [u8],
         items: impl Iterator<Item = Item>,
@@ -96,7 +93,7 @@ impl<'a> BoltWriter<'a> {
     }
 
     /// Writes the list of the buckets.
-    pub(super) fn finish(mut self) -> ControlFlow<(), BoltLayout> {
+    pub(crate) fn finish(mut self) -> ControlFlow<(), BoltLayout> {
         let item = |(name, root): (&&[u8], &u64)| (name.to_vec(), [root.to_le_bytes(), [0; 8]].concat());
         let buckets: Vec<Item> = self.roots.iter().map(item).collect();
         let (_, root) = self.leaf(&buckets, true)?;
@@ -146,18 +143,16 @@ impl<'a> BoltWriter<'a> {
 
 impl BoltLayout {
     /// Both metas, and the freelist.
-    pub(super) fn first_pages(&self) -> Vec<u8> {
+    pub(crate) fn first_pages(&self) -> Vec<u8> {
         let meta = |id: u64| {
             let mut meta = Vec::new();
-            for field in [0xed0c_daed, 2, length(PAGE_BYTES), 0] {
+            for field in [MAGIC, VERSION, length(PAGE_BYTES), 0] {
                 meta.put_u32_le(field);
             }
             for field in [self.root, 0, FIRST_DATA_PAGE - 1, self.pages, id] {
                 meta.put_u64_le(field);
             }
-            let fnv = |hash: u64, byte: &u8| (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3);
-            let checksum = meta.iter().fold(0xcbf2_9ce4_8422_2325, fnv);
-            page(id, META, 0, &[&meta, &checksum.to_le_bytes()])
+            page(id, META, 0, &[&meta, &checksum(&meta).to_le_bytes()])
         };
         [meta(0), meta(1), page(FIRST_DATA_PAGE - 1, FREELIST, 0, &[])].concat()
     }

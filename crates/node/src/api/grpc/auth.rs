@@ -3,6 +3,7 @@
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
+use kuberaft_backup::internal::permission_message;
 use tokio::time::Instant;
 use tonic::{Request, Response, Status};
 
@@ -49,20 +50,6 @@ fn permission(given: Option<authpb::Permission>) -> Result<Permission, Status> {
         Err(_) => return Err(Status::invalid_argument("unknown permission type")),
     };
     Ok(Permission { rights, keys: keys::keys(&given.key, &given.range_end) })
-}
-
-pub(super) fn permission_message(Permission { rights, keys }: &Permission) -> authpb::Permission {
-    let perm_type = match rights {
-        Rights::Read => Type::Read,
-        Rights::Write => Type::Write,
-        Rights::ReadWrite => Type::Readwrite,
-    };
-    let range_end = match keys {
-        Keys::One(_) => Bytes::new(),
-        Keys::Range { to, .. } => to.clone(),
-        Keys::From(_) => Bytes::from_static(&[0]),
-    };
-    authpb::Permission { perm_type: perm_type.into(), key: keys.first().clone(), range_end }
 }
 
 #[tonic::async_trait]

@@ -2,13 +2,10 @@
 //! migration can be checked.
 
 use crc32c::crc32c_append;
+use kuberaft_backup::internal::{KEY_BUCKET, stored_row};
 
-use super::snapshot::stored;
 use crate::kv::{Keys, RangeRequest, RevisionError, Row, RowChange, View};
 use crate::types::Revision;
-
-/// What is hashed before the rows: the name of etcd's table.
-const TABLE: &[u8] = b"key";
 
 /// The hash of all rows up to the revision `at`, by revision, as etcd computes it (`server/storage/mvcc/hash.go`). Of what the
 /// compaction left, only the rows that are still there at `at` count; but all of them if there is no key at `at`.
@@ -28,12 +25,12 @@ pub(super) fn hash(view: &View, at: Revision) -> Result<u32, RevisionError> {
         base.retain(|row| row.mod_revision() <= compacted);
         base.sort_unstable_by_key(Row::revision);
     }
-    let hash = base.iter().fold(crc32c_append(0, TABLE), append);
+    let hash = base.iter().fold(crc32c_append(0, KEY_BUCKET), append);
     let later = view.changes(compacted.next())?.map(RowChange::row);
     Ok(later.take_while(|row| row.mod_revision() <= at).fold(hash, append))
 }
 
 fn append(hash: u32, row: &Row) -> u32 {
-    let (name, content) = stored(row);
+    let (name, content) = stored_row(row);
     crc32c_append(crc32c_append(hash, &name), &content)
 }

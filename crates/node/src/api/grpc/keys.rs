@@ -1,6 +1,7 @@
 //! Keys, ranges and transactions: between etcd's messages and the store's types.
 
 use bytes::Bytes;
+pub(super) use kuberaft_backup::internal::{key_value, signed};
 use tonic::Status;
 
 use super::late::LateMessage;
@@ -9,7 +10,6 @@ use crate::etcd::etcdserverpb::compare::{CompareResult, CompareTarget as Target,
 use crate::etcd::etcdserverpb::range_request::{SortOrder, SortTarget};
 use crate::etcd::etcdserverpb::request_op::Request;
 use crate::etcd::etcdserverpb::{self as pb, ResponseHeader};
-use crate::etcd::mvccpb::KeyValue;
 use crate::kv::{
     Compare, CompareTarget, Filter, Keys, Op, OpResult, Ops, RangeRequest, RangeResult, Relation, Row, Sort,
     SortBy, Txn, TxnResult,
@@ -25,11 +25,6 @@ const OP_RANGE: u32 = 1;
 const OP_PUT: u32 = 2;
 const OP_DELETE: u32 = 3;
 const OP_TXN: u32 = 4;
-
-/// A revision, a version or a count as etcd's messages have it.
-pub(super) fn signed(number: u64) -> i64 {
-    i64::try_from(number).unwrap_or(i64::MAX)
-}
 
 /// What a client asks for, where 0 and less have the same meaning.
 fn unsigned(number: i64) -> u64 {
@@ -193,18 +188,6 @@ pub(super) fn is_serializable(request: &pb::TxnRequest) -> bool {
         Some(Request::RequestTxn(txn)) => is_serializable(txn),
         _ => false,
     })
-}
-
-/// A key as etcd's messages have it. It shares the store's memory.
-pub(super) fn key_value(row: &Row, keys_only: bool) -> KeyValue {
-    KeyValue {
-        key: row.shared_key(),
-        create_revision: signed(row.create_revision().0),
-        mod_revision: signed(row.mod_revision().0),
-        version: signed(row.version()),
-        value: if keys_only { Bytes::new() } else { row.shared_value() },
-        lease: row.lease().0.cast_signed(),
-    }
 }
 
 pub(super) fn range_response(

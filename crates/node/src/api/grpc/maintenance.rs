@@ -5,11 +5,12 @@ use std::pin::Pin;
 use std::time::Duration;
 
 use futures_util::{Stream, StreamExt};
+use kuberaft_backup::internal::write_etcd_snapshot;
 use tokio::time::Instant;
 use tonic::{Request, Response, Status};
 
 use super::status::{BAD_TRANSFEREE, NO_LEADER, NOT_LEADER, refuse};
-use super::{EtcdApi, hash, keys, permitted, snapshot};
+use super::{EtcdApi, hash, keys, permitted};
 use crate::driver::RoleName;
 use crate::etcd::etcdserverpb::alarm_request::AlarmAction;
 use crate::etcd::etcdserverpb::maintenance_server::Maintenance;
@@ -153,7 +154,7 @@ impl Maintenance for EtcdApi {
         request: Request<SnapshotRequest>,
     ) -> Result<Response<Self::SnapshotStream>, Status> {
         let backup =
-            self.service.snapshot_as(&permitted(request).0, snapshot::write, self.deadline()).await?;
+            self.service.snapshot_as(&permitted(request).0, write_etcd_snapshot, self.deadline()).await?;
         let (header, version) = (self.header(backup.revision)?, self.service.settings.etcd_version.clone());
         let responses = backup.pieces.map(move |piece| match piece {
             Ok(blob) => Ok(SnapshotResponse { header, blob, version: version.clone(), ..Default::default() }),

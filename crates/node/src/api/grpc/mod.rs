@@ -20,8 +20,6 @@ mod memory;
 mod needs;
 mod probes;
 mod sending;
-#[path = "../../../../backup/src/etcd/export.rs"]
-mod snapshot;
 mod status;
 mod terms;
 #[cfg(test)]

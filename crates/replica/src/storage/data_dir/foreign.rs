@@ -13,8 +13,9 @@ use crate::storage::wal::{StoredEntry, inspect};
 use crate::storage::{StateStore, StorageError};
 use crate::types::Revision;
 
-/// What bbolt's first page has behind its 16-byte header.
-const BOLT_MAGIC: [u8; 4] = 0xed0c_daed_u32.to_le_bytes();
+/// What bbolt's first page has behind its 16-byte header, little-endian. That is all that this crate knows of the format:
+/// `kuberaft-backup` reads and writes it.
+pub const BOLT_MAGIC: u32 = 0xed0c_daed;
 /// Entries of one directory that are examined. Any data directory has far fewer.
 const ENTRIES_MAX: usize = 1_000;
 /// Names that a node, a file system or a volume puts into an unused directory. Hidden names count, too.
@@ -182,7 +183,7 @@ fn is_bolt(path: &Path) -> bool {
     // Opening a pipe would block.
     path.is_file()
         && File::open(path).and_then(|file| file.read_exact_at(&mut magic, 16)).is_ok()
-        && magic == BOLT_MAGIC
+        && magic == BOLT_MAGIC.to_le_bytes()
 }
 
 /// Lists a directory in order. One that cannot be listed counts as empty: opening it reports why.

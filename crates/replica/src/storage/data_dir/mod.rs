@@ -21,7 +21,7 @@
 //! the state, which is damage.) A recorded id without a log is damage.
 
 mod audit;
-mod foreign;
+pub(super) mod foreign;
 mod migration;
 mod overtaken;
 mod place;

@@ -1,0 +1,36 @@
+//! How the members of a cluster are reached.
+
+use std::error::Error;
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::client::{Client, ClientError, Credentials, Endpoint};
+use crate::tls::Connector;
+
+/// Returns the access with the certificates and credentials that their files hold now. The archiver calls it for each
+/// connection, because it runs for longer than they are valid.
+pub type Reconnect = Arc<dyn Fn() -> Result<ClusterAccess, Box<dyn Error + Send + Sync>> + Send + Sync>;
+
+/// The members to ask, and as whom.
+pub struct ClusterAccess {
+    /// In the order in which they are tried.
+    pub endpoints: Vec<Endpoint>,
+    /// For the endpoints that speak TLS.
+    pub tls: Option<Connector>,
+    /// Sent with each request.
+    pub credentials: Option<Credentials>,
+    /// The limit for the beginning of a response.
+    pub timeout: Duration,
+}
+
+impl ClusterAccess {
+    /// Connects without credentials.
+    pub(crate) async fn dial(&self, endpoint: &Endpoint) -> Result<Client, ClientError> {
+        let tls = self.tls.as_ref().filter(|_| endpoint.is_tls);
+        Client::connect_with(&endpoint.address.to_string(), tls).await
+    }
+
+    pub(crate) async fn connect(&self, endpoint: &Endpoint) -> Result<Client, ClientError> {
+        Ok(self.dial(endpoint).await?.with_credentials(self.credentials.clone()))
+    }
+}

@@ -1,0 +1,16 @@
+//! etcd's files: its bbolt database, the snapshots made of it, and a member's data directory.
+//!
+//! `import` reads them, and `export` writes the snapshot that etcd's `Snapshot` call sends. Both go through `bolt` for the pages
+//! and `schema` for the buckets.
+
+mod bolt;
+pub(crate) mod export;
+pub(crate) mod import;
+mod limits;
+mod member;
+pub(crate) mod messages;
+pub(crate) mod schema;
+mod users;
+
+#[cfg(test)]
+mod tests;

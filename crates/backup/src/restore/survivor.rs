@@ -1,0 +1,63 @@
+//! Replaces the data of a node that has survived its cluster by that of a new cluster with the same state.
+
+use std::path::{Path, PathBuf};
+
+use super::error::RestoreError;
+use super::{checkpoint, raised, record};
+use crate::kv::Record;
+use crate::membership::Refounding;
+use crate::replica::recovery::Survivor;
+use crate::storage::wal::Options;
+use crate::storage::{AuditRecord, Cause, Lock, NewData, Place, Remake, Staging};
+use crate::types::ClusterId;
+
+/// Records are written to the new state so many at a time.
+const RECORDS_AT_ONCE: usize = 1024;
+
+/// How a new cluster succeeds the one that a surviving node was a member of.
+pub struct Succession {
+    /// Why, for the directory's audit records.
+    pub cause: Cause,
+    /// The cluster that the node was of.
+    pub old_cluster_id: ClusterId,
+    /// Where in Kubernetes it was at home.
+    pub old_place: Option<Place>,
+    /// What becomes of the members.
+    pub plan: Refounding,
+    /// Who the node will be, with the audit records from before.
+    pub remake: Remake,
+}
+
+impl Succession {
+    /// Replaces the data in `root`, and returns where the old data is kept.
+    ///
+    /// # Errors
+    /// As any write, whereupon the directory is as it was.
+    pub fn install(
+        self,
+        root: &Path,
+        lock: &Lock,
+        survivor: Survivor,
+    ) -> Result<Option<PathBuf>, RestoreError> {
+        let Self { cause, old_cluster_id, old_place, plan, mut remake } = self;
+        let record = record(cause, old_cluster_id, remake.cluster_id, survivor.snapshot.position, &plan)?;
+        remake.audit.push(AuditRecord { from: old_place, to: remake.place.clone(), ..record });
+        let new = NewData::begin(root, lock, remake, Options::default())?;
+        let mut staging = new.stage()?;
+        let revision = raised(survivor.view.revision(), None)?;
+        // The old cluster may have replaced uncommitted entries, and shown watchers other changes with the same revisions.
+        // No position in such a history is safe to resume from.
+        let may_have_forked = survivor.uncommitted() > 0 && !plan.dropped.is_empty();
+        let mut batch = Vec::with_capacity(RECORDS_AT_ONCE);
+        for record in survivor.view.records().chain(may_have_forked.then_some(Record::Compaction(revision))) {
+            batch.push(record);
+            if batch.len() == RECORDS_AT_ONCE {
+                staging.write(&batch)?;
+                batch.clear();
+            }
+        }
+        staging.write(&batch)?;
+        staging.seal()?;
+        Ok(new.install(staging, checkpoint(survivor.snapshot, revision, &plan), &plan.record())?)
+    }
+}
