@@ -47,6 +47,7 @@ pub(crate) struct Process(
 );
 
 impl Process {
+    #[expect(clippy::disallowed_methods, reason = "dropping this ends the process")]
     pub(crate) fn start(command: &mut Command) -> Self {
         Self(Some(command.spawn().unwrap()))
     }

@@ -29,6 +29,7 @@ impl SmallDisk {
         let script = format!("mount -t tmpfs -o size={bytes} tmpfs \"$0\" && echo mounted && exec cat");
         let mut command = Command::new("unshare");
         command.args(["--mount", "--propagation", "private", "sh", "-c", &script]).arg(&place);
+        #[expect(clippy::disallowed_methods, reason = "the holder ends when its input closes")]
         let spawned = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null()).spawn();
         let mounted = spawned.ok().and_then(|mut holder| {
             let mut line = String::new();

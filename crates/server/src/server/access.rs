@@ -29,6 +29,7 @@ pub(super) fn audit_log(settings: &AccessSettings, metrics: &Metrics) -> io::Res
     let failed = format!("cannot open the audit log {}", path.display());
     let open = move || -> io::Result<Box<dyn Write>> {
         if path.as_os_str() == "-" {
+            #[expect(clippy::disallowed_methods, reason = "the setting asks for it")]
             return Ok(Box::new(io::stdout()));
         }
         Ok(Box::new(OpenOptions::new().create(true).append(true).mode(0o600).open(&path)?))

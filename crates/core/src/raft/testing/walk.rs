@@ -45,6 +45,7 @@ fn with_neither_pre_vote_nor_check_quorum() {
 
 /// `WALK_SEEDS=1000..2000` walks other seeds than the usual ones.
 fn walk_all(pre_vote: bool, check_quorum: bool) {
+    #[expect(clippy::disallowed_methods, reason = "it only selects the seeds")]
     let range = std::env::var("WALK_SEEDS").ok().and_then(|range| {
         let (from, to) = range.split_once("..")?;
         Some(from.parse().ok()?..to.parse().ok()?)

@@ -1,0 +1,218 @@
+//! Rules on the text of the source files.
+
+use std::fs;
+use std::path::Path;
+
+/// Words that only some files may have. A file is selected by a part of its path.
+struct Rule {
+    reason: &'static str,
+    words: &'static [&'static str],
+    within: &'static [&'static str],
+    except: &'static [&'static str],
+    applies_to_tests: bool,
+}
+
+const RULES: &[Rule] = &[
+    Rule {
+        reason: "`api`, `service` and `k8s` reach a replica only through the handle of `driver`",
+        words: &[
+            "Inbox",
+            "RunningReplica",
+            "driver::start",
+            "kuberaft_replica",
+            "raft::",
+            "replica::",
+            "start_on_disk",
+            "storage::",
+            "transport::",
+        ],
+        within: &["crates/node/src/api/", "crates/node/src/service/", "crates/server/src/k8s/"],
+        except: &[],
+        applies_to_tests: false,
+    },
+    Rule {
+        reason: "the lower layers of `node` do not know the upper ones",
+        words: &["api::", "service::"],
+        within: &["crates/node/src/credentials/", "crates/node/src/driver/"],
+        except: &[],
+        applies_to_tests: false,
+    },
+    Rule {
+        reason: "`service` does not know the protocols",
+        words: &["api::", "axum", "hyper", "prost", "tonic"],
+        within: &["crates/node/src/service/"],
+        except: &[],
+        applies_to_tests: false,
+    },
+    Rule {
+        reason: "bugs are planted only in `rules`",
+        words: &["Plant", "plant", "planted"],
+        within: &["crates/core/src/kv/", "crates/core/src/raft/", "crates/replica/src/storage/"],
+        except: &["/rules/"],
+        applies_to_tests: false,
+    },
+    Rule {
+        reason: "only `backup` knows bbolt's format",
+        words: &["0xED0C_DAED", "0xed0c_daed", "0xed0c_daed_u32", "BOLT_MAGIC", "bolt::", "mod bolt"],
+        within: &[".rs"],
+        except: &["crates/backup/"],
+        applies_to_tests: false,
+    },
+    Rule {
+        reason: "CONTRIBUTING.md lists the files that may have `unsafe`",
+        words: &["unsafe_code"],
+        within: &[".rs"],
+        except: &["/allocator.rs", "/power_loss/hooks.rs", "/sync_file_range.rs", "/time_slice.rs"],
+        applies_to_tests: true,
+    },
+    Rule {
+        reason: "simulated nodes share a process, so state is passed in; CONTRIBUTING.md lists the statics",
+        words: &["pub static", "pub(crate) static", "pub(super) static", "\nstatic", "thread_local"],
+        within: &[".rs"],
+        except: &[
+            "/allocator.rs",
+            "/cli/progress.rs",
+            "/logging/filter.rs",
+            "/server/mod.rs",
+            "/storage/files.rs",
+            "/sync_file_range.rs",
+        ],
+        applies_to_tests: false,
+    },
+    Rule {
+        reason: "a process is ended by its id, because a name can match somebody else's",
+        words: &["killall", "pkill"],
+        within: &[""],
+        except: &[],
+        applies_to_tests: true,
+    },
+];
+
+/// With `-D warnings`, this makes clippy fail wherever the product uses an item of the module.
+const COMPAT_ATTRIBUTE: &str =
+    r#"#[cfg_attr(clippy, deprecated = "kept for released programs; the product uses the internal item")]"#;
+
+/// Files that allow `deprecated` for other items than those of `compat`: the old paths of the client, and a key type of age.
+const OTHER_DEPRECATIONS: &[&str] = &["/api/client.rs", "/api/cluster.rs", "/keyring.rs"];
+
+/// Returns the files below `folder` that are text, with their paths from the root.
+fn read(folder: &str) -> Vec<(String, String)> {
+    let mut files = Vec::new();
+    for entry in fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join(folder)).unwrap() {
+        let entry = entry.unwrap();
+        let name = entry.file_name().into_string().unwrap();
+        let path = format!("{folder}/{name}");
+        if !entry.file_type().unwrap().is_dir() {
+            files.extend(fs::read_to_string(entry.path()).map(|text| (path, text)));
+        } else if !["node_modules", "target", "tidy"].contains(&&*name) {
+            files.extend(read(&path));
+        }
+    }
+    files
+}
+
+/// Returns whether `line` has `word`, other than as a part of a longer name. A line break stands for the start of the line.
+fn mentions(line: &str, word: &str) -> bool {
+    let is_name = |c: char| c.is_alphanumeric() || c == '_';
+    let line = format!("\n{line}");
+    line.match_indices(word).any(|(at, _)| {
+        let continues = word.ends_with(is_name) && line[at + word.len()..].starts_with(is_name);
+        !continues && !line[..at].ends_with(is_name)
+    })
+}
+
+/// Returns how many of the first lines are the product's. Inline tests come last in a file, which clippy checks.
+fn product_lines(path: &str, lines: &[&str]) -> usize {
+    if ["tests/", "/tests.rs", "/testing", "/fuzzing"].iter().any(|part| path.contains(part)) {
+        return 0;
+    }
+    let starts_tests =
+        |pair: &[&str]| pair[0] == "#[cfg(test)]" && mentions(pair[1], "mod") && pair[1].ends_with('{');
+    lines.windows(2).position(starts_tests).unwrap_or(lines.len())
+}
+
+fn compat_violation(path: &str, lines: &[&str], at: usize) -> Option<&'static str> {
+    let line = lines[at];
+    if mentions(line, "mod compat") {
+        let is_declared =
+            path.ends_with("/lib.rs") && line == "mod compat;" && lines[at - 1] == COMPAT_ATTRIBUTE;
+        return (!is_declared).then_some("`compat` is a private module of lib.rs, below `COMPAT_ATTRIBUTE`");
+    }
+    // rustfmt puts the lints of a long attribute on lines of their own.
+    let is_in_attribute = line.starts_with('#') || line == "deprecated,";
+    let names_lint =
+        ["deprecated)", "deprecated,", "warnings)", "warnings,"].iter().any(|lint| mentions(line, lint));
+    let is_outer = !line.starts_with("#!");
+    let item = lines[at..].iter().find(|line| !line.starts_with(['#', '/']));
+    let is_allowed = is_outer && item.is_some_and(|item| item.starts_with("pub use "))
+        || line.contains("test")
+        || path.contains("/compat")
+        || OTHER_DEPRECATIONS.iter().any(|part| path.contains(part));
+    (is_in_attribute && names_lint && !is_allowed)
+        .then_some("only re-exports and tests may allow `deprecated`")
+}
+
+fn violations(path: &str, text: &str) -> Vec<String> {
+    let lines: Vec<&str> = text.lines().map(str::trim).collect();
+    let is_rust = Path::new(path).extension().is_some_and(|extension| extension == "rs");
+    let product_lines = if is_rust { product_lines(path, &lines) } else { 0 };
+    let is_in = |parts: &[&str]| parts.iter().any(|part| path.contains(part));
+    let rules: Vec<&Rule> = RULES.iter().filter(|rule| is_in(rule.within) && !is_in(rule.except)).collect();
+    let mut found = Vec::new();
+    if is_rust && path.contains("src/") && !text.starts_with("//!") {
+        found.push(format!("{path}:1: a module starts with `//!` and its purpose"));
+    }
+    for (at, line) in lines.iter().enumerate().filter(|(_, line)| !line.starts_with("//")) {
+        let is_product = at < product_lines;
+        let broken = rules
+            .iter()
+            .filter(|rule| is_product || rule.applies_to_tests)
+            .filter(|rule| rule.words.iter().any(|word| line.contains(word.trim()) && mentions(line, word)));
+        let compat = is_product.then(|| compat_violation(path, &lines, at)).flatten();
+        found.extend(
+            broken.map(|rule| rule.reason).chain(compat).map(|reason| format!("{path}:{}: {reason}", at + 1)),
+        );
+    }
+    found
+}
+
+#[test]
+fn the_source_follows_the_rules() {
+    let files: Vec<_> =
+        ["bench", "crates", "scripts", "src", "tests", "ui"].into_iter().flat_map(read).collect();
+    // A move must not switch a rule off.
+    for part in RULES.iter().flat_map(|rule| rule.within.iter().chain(rule.except)).chain(OTHER_DEPRECATIONS)
+    {
+        assert!(files.iter().any(|(path, _)| path.contains(part)), "no path has `{part}`");
+    }
+    let found: Vec<String> = files.iter().flat_map(|(path, text)| violations(path, text)).collect();
+    assert!(found.is_empty(), "\n{}", found.join("\n"));
+}
+
+#[test]
+fn each_rule_tells_a_bad_snippet_from_a_good_one() {
+    let compat = format!("{COMPAT_ATTRIBUTE}\nmod compat;");
+    for (path, bad, good) in [
+        ("crates/node/src/api/a.rs", "use crate::{kv, raft::Raft};", "use kuberaft::kv; \n// raft::Raft"),
+        ("crates/node/src/service/a.rs", "use crate::driver::Inbox;", "use crate::driver::Handle;"),
+        ("crates/node/src/service/a.rs", "use tonic::Code;", "#[cfg(test)]\nmod tests {\nuse tonic::Code;"),
+        ("crates/node/src/driver/a.rs", "crate::service::f();", "peer_service::f();"),
+        ("crates/core/src/raft/a.rs", "if plant::is_on() {}", "transplant();"),
+        ("src/cli/a.rs", "magic == 0xed0c_daed", "\"there is no bbolt database\""),
+        ("crates/sim/tests/a.rs", "#![allow(unsafe_code)]", "#![allow(dead_code)]"),
+        ("crates/sim/src/a.rs", "    static A: u8 = 0;", "const A: &'static str = \"a static list\";"),
+        ("tests/e2e/run", "pkill kuberaft", "kill $pid"),
+        ("crates/core/src/lib.rs", "mod compat;", &compat),
+        ("src/cli/a.rs", "#[expect(deprecated)]\nfn f() {}", "#[expect(deprecated)]\npub use a::B;"),
+        ("src/cli/a.rs", "#![allow(deprecated)]\npub use a::B;", "#![cfg_attr(test, allow(deprecated))]"),
+        (
+            "src/cli/a.rs",
+            "#[allow(\n    deprecated,\n)]\nfn f() {}",
+            "#[deprecated(note = \"a\")]\nfn f() {}",
+        ),
+    ] {
+        assert_eq!(violations(path, &format!("//! A.\n{bad}")).len(), 1, "{bad}");
+        assert_eq!(violations(path, &format!("//! A.\n{good}")), [""; 0], "{good}");
+    }
+    assert_eq!(violations("src/cli/a.rs", "fn f() {}").len(), 1);
+}
