@@ -17,6 +17,8 @@ import time
 import urllib.request
 from pathlib import Path
 
+from dev import Dev, DevError
+
 ROOT = Path(__file__).resolve().parent.parent
 NODES = 3
 READY_TIMEOUT_S = 30
@@ -32,45 +34,134 @@ def progress(text):
 
 
 class System:
-    """Three servers of one kind: how they are started, asked and counted."""
+    """Three servers of one kind. A subclass has `start`, `stop`, `leader`, `add_member`, `clients` and `pids`."""
 
-    def __init__(self, binary, flags=()):
+    def __init__(self, binary):
         self.binary = str(binary)
-        self.flags = list(flags)
         self.folder = None
-        self.servers = []
-        self.clients = []
-        self.peers = []
 
     @contextlib.contextmanager
     def running(self, parent):
         """Within it the servers run, on fresh data below `parent`."""
-        folder = Path(tempfile.mkdtemp(prefix="kuberaft-bench-", dir=parent))
+        self.folder = Path(tempfile.mkdtemp(prefix="kuberaft-bench-", dir=parent))
         try:
-            self.start(folder)
+            self.start()
             yield self
         finally:
             with uninterrupted():
                 self.stop()
-                shutil.rmtree(folder, ignore_errors=True)
+                shutil.rmtree(self.folder, ignore_errors=True)
 
-    def spawn(self, i, *flags):
+    def mib(self):
+        """Resident memory of the largest node."""
+        return max(resident_mib(pid) for pid in self.pids)
+
+    def written_bytes(self):
+        """Bytes that the servers have sent to the disk so far."""
+        counts = (Path(f"/proc/{pid}/io").read_text() for pid in self.pids)
+        return sum(int(re.search(r"^write_bytes: (\d+)", text, re.MULTILINE)[1]) for text in counts)
+
+    def cpu_s(self):
+        """Seconds of CPU, user and system, that the servers have used so far."""
+        total = 0
+        for pid in self.pids:
+            # The name, in parentheses, may hold spaces; utime and stime are fields 14 and 15.
+            fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
+            total += int(fields[11]) + int(fields[12])
+        return total / TICKS_PER_S
+
+
+class Kuberaft(System):
+    """Nodes of `binary`'s `kuberaft dev`. They run `other` instead if that is given, which may be any release."""
+
+    name = "kuberaft"
+
+    def __init__(self, binary, flags=(), other=None):
+        super().__init__(binary)
+        self.flags = list(flags)
+        # A session for each node, as for etcd's: Linux shares the processors out among sessions first (autogroup).
+        self.program = ["setsid", str(other or binary)]
+        self.cleanup = contextlib.ExitStack()
+
+    @property
+    def clients(self):
+        return [node["client_addr"] for node in self.dev.nodes]
+
+    @property
+    def pids(self):
+        return [node["pid"] for node in self.dev.nodes if node["pid"]]
+
+    def start(self):
+        # No TLS between the members, as with etcd.
+        flags = ["--insecure-peers", "--log-level", "warn", *self.flags]
+        self.dev = self.cleanup.enter_context(Dev(self.binary, self.folder, NODES, flags))
+        self.prepare()
+        self.dev.send("start", program=self.program)
+        self.dev.send("wait")
+
+    def prepare(self):
+        """Runs when the nodes have their addresses, before they start."""
+
+    def stop(self):
+        self.cleanup.close()
+
+    def start_node(self, i):
+        self.dev.send("start", node=self.dev.nodes[i]["name"], program=self.program)
+
+    def stop_node(self, i):
+        self.dev.send("stop", node=self.dev.nodes[i]["name"])
+
+    def node_is_ready(self, client):
+        with fetch(f"http://{client}/readyz") as answer:
+            return answer.status == 200
+
+    def leader(self):
+        for client in self.clients:
+            with fetch(f"http://{client}/v1/status") as answer:
+                if json.load(answer)["role"] == "leader":
+                    return client
+        return None
+
+    def add_member(self):
+        """Starts a fourth server. It joins by itself."""
+        self.dev.send("add")
+        self.start_node(-1)
+
+
+class Etcd(System):
+    name = "etcd"
+
+    def __init__(self, binary):
+        super().__init__(binary)
+        self.servers = []
+        self.clients = []
+        self.peers = []
+
+    @property
+    def pids(self):
+        return [server.pid for server in self.servers]
+
+    def spawn(self, i, state):
+        cluster = ",".join(f"n{n}=http://{peer}" for n, peer in enumerate(self.peers))
+        client, peer = f"http://{self.clients[i]}", f"http://{self.peers[i]}"
+        command = [self.binary, "--name", f"n{i}", "--data-dir", str(self.folder / f"{i}.data"), "--log-level", "error",
+                   "--listen-client-urls", client, "--advertise-client-urls", client,
+                   "--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer,
+                   "--initial-cluster", cluster, "--initial-cluster-state", state]  # fmt: skip
         with open(self.folder / f"{i}.log", "ab") as log:
-            command = [*self.command(i, self.peers, self.folder / f"{i}.data"), *self.flags, *flags]
             # A session of its own, so that Ctrl-C reaches only this script, which then stops the server.
             return subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, start_new_session=True)
 
-    def start(self, folder):
-        self.folder = folder
+    def start(self):
         self.clients = free_addresses(NODES)
         self.peers = free_addresses(NODES, self.clients)
         for i in range(NODES):
-            self.servers.append(self.spawn(i))
+            self.servers.append(self.spawn(i, "new"))
         deadline = time.monotonic() + READY_TIMEOUT_S
         while not self.is_ready():
             for i, server in enumerate(self.servers):
                 if server.poll() is not None:
-                    end = (folder / f"{i}.log").read_text(errors="replace")[-2000:]
+                    end = (self.folder / f"{i}.log").read_text(errors="replace")[-2000:]
                     raise Failed(f"{self.name} node {i} ended with {server.returncode}:\n{end}")
             if time.monotonic() > deadline:
                 raise Failed(f"{self.name} is not ready after {READY_TIMEOUT_S} s")
@@ -89,68 +180,6 @@ class System:
         except (OSError, http.client.HTTPException, ValueError):
             return False
 
-    def reserve_addresses(self):
-        """Addresses for one more server; its number."""
-        client, peer = free_addresses(2)
-        self.clients.append(client)
-        self.peers.append(peer)
-        return len(self.peers) - 1
-
-    def mib(self):
-        """Resident memory of the largest node."""
-        return max(resident_mib(server.pid) for server in self.servers)
-
-    def written_bytes(self):
-        """Bytes that the servers have sent to the disk so far."""
-        counts = (Path(f"/proc/{server.pid}/io").read_text() for server in self.servers)
-        return sum(int(re.search(r"^write_bytes: (\d+)", text, re.MULTILINE)[1]) for text in counts)
-
-    def cpu_s(self):
-        """Seconds of CPU, user and system, that the servers have used so far."""
-        total = 0
-        for server in self.servers:
-            # The name, in parentheses, may hold spaces; utime and stime are fields 14 and 15.
-            fields = Path(f"/proc/{server.pid}/stat").read_text().rpartition(")")[2].split()
-            total += int(fields[11]) + int(fields[12])
-        return total / TICKS_PER_S
-
-
-class Kuberaft(System):
-    name = "kuberaft"
-
-    def command(self, i, peers, data):
-        cluster = ",".join(f"n{n}/{peer}" for n, peer in enumerate(peers))
-        return [self.binary, "serve", "--name", f"n{i}", "--client-addr", self.clients[i],
-                "--peer-addr", peers[i], "--initial-cluster", cluster, "--data-dir", str(data),
-                "--log-level", "warn"]  # fmt: skip
-
-    def node_is_ready(self, client):
-        with fetch(f"http://{client}/readyz") as answer:
-            return answer.status == 200
-
-    def leader(self):
-        for client in self.clients:
-            with fetch(f"http://{client}/v1/status") as answer:
-                if json.load(answer)["role"] == "leader":
-                    return client
-        return None
-
-    def add_member(self):
-        """Starts a fourth server. It joins by itself."""
-        self.servers.append(self.spawn(self.reserve_addresses()))
-
-
-class Etcd(System):
-    name = "etcd"
-
-    def command(self, i, peers, data):
-        cluster = ",".join(f"n{n}=http://{peer}" for n, peer in enumerate(peers))
-        client, peer = f"http://{self.clients[i]}", f"http://{peers[i]}"
-        return [self.binary, "--name", f"n{i}", "--data-dir", str(data), "--log-level", "error",
-                "--listen-client-urls", client, "--advertise-client-urls", client,
-                "--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer,
-                "--initial-cluster", cluster, "--initial-cluster-state", "new"]  # fmt: skip
-
     def node_is_ready(self, client):
         with fetch(f"http://{client}/health") as answer:
             return json.load(answer)["health"] == "true"
@@ -164,9 +193,11 @@ class Etcd(System):
         return None
 
     def add_member(self):
-        leader, i = self.leader(), self.reserve_addresses()
-        call(leader, "cluster/member/add", peerURLs=[f"http://{self.peers[i]}"], isLearner=True)
-        self.servers.append(self.spawn(i, "--initial-cluster-state", "existing"))
+        client, peer = free_addresses(2)
+        call(self.leader(), "cluster/member/add", peerURLs=[f"http://{peer}"], isLearner=True)
+        self.clients.append(client)
+        self.peers.append(peer)
+        self.servers.append(self.spawn(len(self.peers) - 1, "existing"))
 
 
 def call(client, path, **request):
@@ -327,7 +358,7 @@ def run(parser, measure):
         if file_system(options.dir) in ("tmpfs", "ramfs"):
             raise Failed(f"{options.dir} is in memory, where a flush costs nothing; name a disk with --dir")
         measure(options)
-    except Failed as error:
+    except (Failed, DevError) as error:
         sys.exit(f"bench/{parser.prog}: {error}")
     except KeyboardInterrupt:
         sys.exit(f"bench/{parser.prog}: interrupted; all servers stopped")
