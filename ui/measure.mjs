@@ -6,7 +6,7 @@ import { writeFileSync } from 'node:fs';
 import { cpus } from 'node:os';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { chromium } from 'playwright-core';
-import { Dev } from './tests/cluster.mjs';
+import { Cluster } from './tests/cluster.mjs';
 
 const MINUTES = Number(process.argv[2] ?? 10);
 
@@ -32,7 +32,7 @@ async function measure(url, view) {
   }
 }
 
-const dev = await Dev.start(3);
+const dev = await Cluster.start(3);
 const load = spawn(process.env.KUBERAFT, ['bench', `--endpoints=${dev.url}`, '--rate=200', '--keys=200', '--clients=8', `--duration=${60 * MINUTES + 300}s`], { stdio: 'ignore' });
 try {
   console.error(`measuring for ${MINUTES} minutes`);

@@ -1,23 +1,30 @@
 """A cluster of real nodes, a load on it, and a Prometheus that scrapes it, all on loopback addresses.
 
-Every process is ended by its own id when the `with` block of `Processes` ends, also by Ctrl-C or SIGTERM.
+Every process is ended by its own id when the `with` blocks of `Cluster` and `Processes` end, also by Ctrl-C or SIGTERM.
 """
 
+import contextlib
 import json
 import os
 import re
 import signal
 import socket
 import subprocess
+import sys
 import threading
 import time
 import urllib.error
 import urllib.parse
 import urllib.request
+from pathlib import Path
+
+sys.path.append(str(Path(__file__).resolve().parents[2] / "bench"))
+from dev import Dev, DevError
 
 NAMESPACE = "default"
 RELEASE = "kv"
-PODS = [f"{RELEASE}-kuberaft-{ordinal}" for ordinal in range(3)]
+# As in the chart, a pod and its node have the same name.
+PODS = ["1", "2", "3"]
 WAIT_S = 120
 SCRAPE_S = 1
 
@@ -50,20 +57,13 @@ def get(url, timeout=10):
         return None, str(error)
 
 
-def free_ports(count):
-    """Ports that were free just now, each another."""
-    sockets = [socket.socket() for _ in range(count)]
-    try:
-        for each in sockets:
-            each.bind(("127.0.0.1", 0))
-        return [each.getsockname()[1] for each in sockets]
-    finally:
-        for each in sockets:
-            each.close()
+def free_port():
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        return listener.getsockname()[1]
 
 
 class Processes:
-    """The processes that this test has started."""
+    """The load and Prometheus."""
 
     def __init__(self, folder):
         self.folder = folder
@@ -126,49 +126,42 @@ class Processes:
 
 
 class Cluster:
-    """Three nodes, called as the chart's pods would be."""
+    """Three nodes of `kuberaft dev`, which end with the `with` block."""
 
     def __init__(self, processes, binary, folder):
-        self.processes, self.binary, self.folder = processes, binary, folder
-        self.secret = os.path.join(folder, "peer-secret")
-        ports = iter(free_ports(3 * len(PODS)))
-        self.ports = {pod: {use: next(ports) for use in ("client", "peer", "ops")} for pod in PODS}
+        self.processes, self.binary = processes, binary
+        # What fails without a majority fails soon.
+        self.dev = Dev(binary, folder, len(PODS), ["--request-timeout", "2s"])
+        self.nodes = {node["name"]: node for node in self.dev.nodes}
+
+    def __enter__(self):
+        return self
+
+    def __exit__(self, kind, *_):
+        self.dev.close()
+        if kind in (Failed, DevError):
+            for pod, node in self.nodes.items():
+                with contextlib.suppress(FileNotFoundError):
+                    print(f"-- the end of node {pod}'s log:\n{Path(node['log']).read_text(errors='replace')[-2000:]}")
 
     def start(self):
-        with open(os.open(self.secret, os.O_WRONLY | os.O_CREAT, 0o600), "w", encoding="utf-8") as file:
-            file.write(os.urandom(32).hex())
-        for pod in PODS:
-            self.start_node(pod)
-        self.wait_ready()
-
-    def start_node(self, pod):
-        address = lambda of, use: f"127.0.0.1:{self.ports[of][use]}"
-        members = ",".join(f"{of}/{address(of, 'peer')}" for of in PODS)
-        command = [self.binary, "serve", "--name", pod, "--initial-cluster", members, "--peer-secret-file", self.secret]
-        command += [flag for use in ("client", "peer", "ops") for flag in (f"--{use}-addr", address(pod, use))]
-        # What fails without a majority fails soon.
-        command += ["--data-dir", os.path.join(self.folder, pod), "--request-timeout", "2s"]
-        self.processes.start(pod, command)
+        """Starts the nodes that are down, and waits until all are ready."""
+        self.dev.send("start")
+        self.dev.send("wait")
+        self.processes.check()
 
     def kill(self, pod):
-        self.processes.end(pod, signal.SIGKILL)
+        self.dev.send("kill", node=pod)
 
     def ops(self, pod, path):
-        return get(f"http://127.0.0.1:{self.ports[pod]['ops']}{path}")
-
-    def wait_ready(self):
-        def ready():
-            self.processes.check()
-            return all(self.ops(pod, "/readyz")[0] == 200 for pod in PODS)
-
-        wait("all nodes are ready", ready)
+        return get(f"http://{self.nodes[pod]['ops_addr']}{path}")
 
     def status(self):
         """The status of each node."""
         return [json.loads(self.ops(pod, "/v1/status")[1]) for pod in PODS]
 
     def endpoints(self):
-        return ",".join(f"127.0.0.1:{self.ports[pod]['client']}" for pod in PODS)
+        return ",".join(self.nodes[pod]["client_addr"] for pod in PODS)
 
     def transfer(self, to):
         command = [self.binary, "transfer-leader", "--to", to, "--endpoints", self.endpoints()]
@@ -193,7 +186,7 @@ class Cluster:
 
     def request_fails(self, pod):
         """A write and a read at a node without a majority."""
-        url = f"http://127.0.0.1:{self.ports[pod]['client']}/v1/kv/refused"
+        url = f"http://{self.nodes[pod]['client_addr']}/v1/kv/refused"
         for request in (urllib.request.Request(url, data=b"x", method="PUT"), url):
             get(request, timeout=30)
 
@@ -220,12 +213,12 @@ class Prometheus:
     def __init__(self, processes, folder, cluster, rule_files):
         self.processes, self.folder, self.cluster = processes, folder, cluster
         self.rule_files = rule_files
-        self.url = f"http://127.0.0.1:{free_ports(1)[0]}"
+        self.url = f"http://127.0.0.1:{free_port()}"
 
     def start(self):
         targets = [
             {
-                "targets": [f"127.0.0.1:{self.cluster.ports[pod]['ops']}"],
+                "targets": [self.cluster.nodes[pod]["ops_addr"]],
                 "labels": {
                     "namespace": NAMESPACE,
                     "service": f"{RELEASE}-kuberaft-peers",

@@ -17,7 +17,7 @@ import time
 import dashboard as file
 import expectations
 import metrics_page
-from cluster import PODS, RELEASE, NAMESPACE, SCRAPE_S, Cluster, Failed, Processes, Prometheus, wait
+from cluster import PODS, RELEASE, NAMESPACE, SCRAPE_S, Cluster, DevError, Failed, Processes, Prometheus, wait
 
 CHART = os.path.join(file.ROOT, "charts", "kuberaft")
 # What `helm template` puts into the alerts' files.
@@ -42,9 +42,8 @@ def main():
         sys.exit(__doc__)
     began = time.monotonic()
     with tempfile.TemporaryDirectory(prefix="kuberaft-dashboard-") as folder, Processes(folder) as processes:
-        cluster = Cluster(processes, os.path.abspath(sys.argv[1]), folder)
-        prometheus = Prometheus(processes, folder, cluster, alert_files(folder))
-        run(cluster, prometheus)
+        with Cluster(processes, os.path.abspath(sys.argv[1]), folder) as cluster:
+            run(cluster, Prometheus(processes, folder, cluster, alert_files(folder)))
     print(f"ok: the dashboard on a real cluster and a real Prometheus, in {time.monotonic() - began:.0f} s")
 
 
@@ -91,8 +90,7 @@ def lag(cluster, prometheus, pod):
     """Stops a follower until its lag is scraped. At this load, a scrape catches a running one behind only by luck."""
     cluster.kill(pod)
     wait(f"Prometheus sees that {pod} lags", lambda: prometheus.instant(f'kuberaft_raft_peer_lag_entries{{peer="{pod}"}} > 10'))
-    cluster.start_node(pod)
-    cluster.wait_ready()
+    cluster.start()
 
 
 def elections(cluster, prometheus, start):
@@ -116,8 +114,7 @@ def elections(cluster, prometheus, start):
 
     leader, term = wait("Prometheus sees another leader", elected)
     wait("the alerts see that a member is down", lambda: WITHOUT_ONE <= holding(prometheus), lambda: holding(prometheus))
-    cluster.start_node(to)
-    cluster.wait_ready()
+    cluster.start()
     print(f"election 2: {to} killed, {leader} elected, term {term:.0f}")
 
 
@@ -135,9 +132,7 @@ def majority_lost(cluster, prometheus, start):
         return positive(prometheus, rate) and WITHOUT_MAJORITY <= holding(prometheus)
 
     wait("Prometheus sees refused requests and no leader", failing)
-    for pod in (leader, others[0]):
-        cluster.start_node(pod)
-    cluster.wait_ready()
+    cluster.start()
     wait("Prometheus sees one leader", lambda: leader_seen(prometheus, start))
     print("majority lost and found again: requests were refused meanwhile")
 
@@ -258,5 +253,5 @@ def names(cluster, dashboard, prometheus):
 if __name__ == "__main__":
     try:
         main()
-    except Failed as failure:
+    except (Failed, DevError) as failure:
         sys.exit(f"tests/dashboard/live.py: {failure}")

@@ -1,11 +1,11 @@
-// Real clusters for the tests of the page, on free ports of loopback.
+// Real clusters for the tests of the page, run by `kuberaft dev --scripted` (docs/cli.md).
 import { execFileSync, spawn } from 'node:child_process';
-import { randomBytes, randomInt } from 'node:crypto';
 import { once } from 'node:events';
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdtempSync, rmSync } from 'node:fs';
 import net from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { createInterface } from 'node:readline';
 
 const PROGRAM = process.env.KUBERAFT;
 const START_MS = 60_000;
@@ -19,21 +19,6 @@ export async function until(what, look, limitMs = START_MS) {
     if (found) return found;
   }
   throw new Error(`${what}: not within ${limitMs} ms`);
-}
-
-/** Below the ephemeral range, where a relay or a connection could take a port before its node has bound it. */
-let nextPort = 12_000 + randomInt(16_000);
-
-/** The first of `count` free ports in a row. */
-async function freePorts(count) {
-  for (;;) {
-    const first = nextPort;
-    nextPort += count;
-    const servers = Array.from({ length: count }, (_, at) => net.createServer().listen(first + at, '127.0.0.1'));
-    const opened = await Promise.allSettled(servers.map((server) => once(server, 'listening')));
-    await Promise.all(servers.map((server) => once(server.close(), 'close')));
-    if (opened.every((result) => result.status === 'fulfilled')) return first;
-  }
 }
 
 export async function status(url) {
@@ -77,101 +62,77 @@ class Relay {
 /** Forwards a port to one node, as `kubectl port-forward` does. */
 export const forward = (url) => Relay.start(Number(new URL(url).port));
 
-/** Nodes as processes of their own. Between any two of them is a relay in each direction. */
+/** Nodes with TLS between them. With `hasRelays`, each reaches each other one through a relay, which `cut` needs. */
 export class Cluster {
-  static async start(count, flags = [], { hasPeerTls = false } = {}) {
+  #relays = new Map();
+  #processes = [];
+  #dev;
+  #responses;
+
+  static async start(count, flags = [], { hasRelays = false } = {}) {
     const cluster = new Cluster();
-    cluster.folder = mkdtempSync(join(tmpdir(), 'kuberaft-page-'));
-    cluster.relays = new Map();
-    cluster.nodes = [];
-    cluster.processes = [];
-    if (hasPeerTls) {
-      const secret = join(cluster.folder, 'peer-secret');
-      writeFileSync(secret, randomBytes(32).toString('hex'), { mode: 0o600 });
-      flags = [...flags, `--peer-secret-file=${secret}`];
-    }
-    for (let at = 0; at < count; at++) {
-      const client = await freePorts(3);
-      const [peer, ops] = [client + 1, client + 2];
-      cluster.nodes.push({ name: String(at + 1), client, peer, ops, url: `http://127.0.0.1:${client}`, opsUrl: `http://127.0.0.1:${ops}` });
-    }
-    for (const node of cluster.nodes) await cluster.#run(node, flags);
-    await cluster.leader().catch(async (error) => {
+    try {
+      await cluster.#start(count, flags, hasRelays);
+    } catch (error) {
       await cluster.stop();
       throw error;
-    });
+    }
     return cluster;
   }
 
-  async #run(node, flags) {
-    const list = [];
-    for (const other of this.nodes) {
-      let port = other.peer;
-      if (other !== node) {
-        const relay = await Relay.start(other.peer);
-        this.relays.set(`${node.name}-${other.name}`, relay);
-        port = relay.port;
+  async #start(count, flags, hasRelays) {
+    this.folder = mkdtempSync(join(tmpdir(), 'kuberaft-page-'));
+    this.#dev = this.spawn(['dev', '--scripted', `--nodes=${count}`, `--data-dir=${this.folder}`, '--', ...flags], ['pipe', 'pipe', 'inherit']);
+    this.#responses = createInterface(this.#dev.stdout)[Symbol.asyncIterator]();
+    const planned = (await this.#receive()).nodes;
+    for (const node of hasRelays ? planned : []) {
+      for (const peer of planned.filter((other) => other !== node)) {
+        const relay = await forward(`http://${peer.peer_addr}`);
+        this.#relays.set(`${node.name}-${peer.name}`, relay);
+        await this.#send({ command: 'proxy', node: node.name, peer: peer.name, addr: `127.0.0.1:${relay.port}` });
       }
-      list.push(`${other.name}/127.0.0.1:${port}`);
     }
-    const address = (port) => `127.0.0.1:${port}`;
-    node.process = this.spawn([
-      'serve', `--name=${node.name}`, `--initial-cluster=${list.join(',')}`, '--hide-peer-addr', `--data-dir=${join(this.folder, node.name)}`,
-      `--client-addr=${address(node.client)}`, `--peer-addr=${address(node.peer)}`, `--ops-addr=${address(node.ops)}`, ...flags,
-    ]);
+    await this.#send({ command: 'start' });
+    const { nodes, leader } = await this.#send({ command: 'wait' });
+    this.nodes = nodes.map(({ name, pid, client_addr: client, ops_addr: ops }) => ({ name, pid, url: `http://${client}`, opsUrl: `http://${ops}` }));
+    this.firstLeader = this.nodes.find((node) => node.name === leader);
+    this.url = this.nodes[0].url;
+  }
+
+  #send(command) {
+    this.#dev.stdin.write(`${JSON.stringify(command)}\n`);
+    return this.#receive();
+  }
+
+  async #receive() {
+    const response = JSON.parse((await this.#responses.next()).value ?? '{"error": "kuberaft dev has exited"}');
+    if (response.error) throw new Error(response.error);
+    return response;
   }
 
   /** Runs a command of kuberaft, at most until the cluster stops. */
-  spawn(words) {
-    this.processes.push(spawn(PROGRAM, words, { stdio: 'ignore' }));
-    return this.processes.at(-1);
-  }
-
-  /** The node that leads, once those that run follow one. */
-  leader(nodes = this.nodes.filter((node) => node.process.exitCode === null && !node.process.killed)) {
-    return until('a leader', async () => {
-      const found = await Promise.all(nodes.map((node) => status(node.opsUrl)));
-      const leader = found[0].leader?.name;
-      return found.every((one) => leader && one.leader?.name === leader) && nodes.find((node) => node.name === leader);
-    });
+  spawn(words, stdio = 'ignore') {
+    this.#processes.push(spawn(PROGRAM, words, { stdio }));
+    return this.#processes.at(-1);
   }
 
   /** Cuts two nodes off from each other. */
   cut(a, b) {
-    for (const way of [`${a.name}-${b.name}`, `${b.name}-${a.name}`]) this.relays.get(way).cut();
+    for (const way of [`${a.name}-${b.name}`, `${b.name}-${a.name}`]) this.#relays.get(way).cut();
   }
 
-  kill(node) {
-    node.process.kill('SIGKILL');
+  kill(node, signal = 'SIGKILL') {
+    process.kill(node.pid, signal);
   }
 
   async stop() {
-    for (const process of this.processes) {
-      if (process.exitCode !== null || process.signalCode !== null) continue;
-      process.kill('SIGKILL');
-      await once(process, 'exit');
+    for (const child of this.#processes.toReversed()) {
+      if (child.exitCode !== null || child.signalCode !== null) continue;
+      // On SIGTERM, dev exits only when its nodes are gone, so that none writes to the folder any more.
+      child.kill(child === this.#dev ? 'SIGTERM' : 'SIGKILL');
+      await once(child, 'exit');
     }
-    for (const relay of this.relays.values()) relay.stop();
-    rmSync(this.folder, { recursive: true, force: true });
-  }
-}
-
-/** What `kuberaft dev` runs. */
-export class Dev {
-  static async start(count) {
-    const dev = new Dev();
-    dev.folder = mkdtempSync(join(tmpdir(), 'kuberaft-page-'));
-    dev.process = spawn(PROGRAM, ['dev', `--nodes=${count}`, '--no-restart', `--base-port=${await freePorts(2 * count)}`, `--data-dir=${dev.folder}`], { stdio: ['ignore', 'pipe', 'inherit'] });
-    dev.process.stdout.setEncoding('utf8');
-    let told = '';
-    dev.process.stdout.on('data', (text) => { told += text; });
-    dev.url = (await until('the page’s address', () => /look +(http\S+)\/ui/.exec(told)))[1];
-    return dev;
-  }
-
-  async stop() {
-    this.process.kill('SIGINT');
-    await once(this.process, 'exit');
+    for (const relay of this.#relays.values()) relay.stop();
     rmSync(this.folder, { recursive: true, force: true });
   }
 }

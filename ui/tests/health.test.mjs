@@ -6,9 +6,9 @@ import { Cluster } from './cluster.mjs';
 
 /** Runs a test on three members with TLS between them. `here` and `other` are the followers. */
 const withCluster = (body) => async () => {
-  const cluster = await Cluster.start(3, [], { hasPeerTls: true });
+  const cluster = await Cluster.start(3, [], { hasRelays: true });
   try {
-    const leader = await cluster.leader();
+    const leader = cluster.firstLeader;
     const [here, other] = cluster.nodes.filter((node) => node !== leader);
     await body({ cluster, leader, here, other });
   } finally {
@@ -18,11 +18,11 @@ const withCluster = (body) => async () => {
 
 describe('health', () => {
   for (const [name, signal] of [['killed', 'SIGKILL'], ['frozen', 'SIGSTOP']]) {
-    test(`the banner never counts a ${name} leader as responding to its successor`, withCluster(async ({ leader, here }) => {
+    test(`the banner never counts a ${name} leader as responding to its successor`, withCluster(async ({ cluster, leader, here }) => {
       const page = await open(here.url, 'cluster', { prepare: record('.sentence') });
       await says(page, new RegExp(`Node ${leader.name} .*3 of 3`));
       await page.evaluate(() => globalThis.texts.clear());
-      leader.process.kill(signal);
+      cluster.kill(leader, signal);
       const successor = `Node (?!${leader.name})\\d (?!follows)`;
       await says(page, new RegExp(`${successor}.*2 of 3`));
       assert.deepEqual((await recorded(page)).filter((text) => new RegExp(`${successor}.*3 of 3`).test(text)), []);

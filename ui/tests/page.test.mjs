@@ -3,11 +3,11 @@ import assert from 'node:assert/strict';
 import { createServer } from 'node:http';
 import { after, before, describe, test } from 'node:test';
 import { assertStripsAreLegible, browser, button, close, inEveryLook, open, region, row, says } from './browser.mjs';
-import { Cluster, Dev, certificate, forward, status, until } from './cluster.mjs';
+import { Cluster, certificate, forward, status, until } from './cluster.mjs';
 
 describe('three nodes of kuberaft dev', () => {
   let dev;
-  before(async () => { dev = await Dev.start(3); });
+  before(async () => { dev = await Cluster.start(3); });
   after(() => dev?.stop());
 
   test('the live views pass in every look, and no view talks to another node', async () => {
@@ -87,7 +87,7 @@ describe('three nodes of kuberaft dev', () => {
 
 describe('five nodes of kuberaft dev', () => {
   let dev;
-  before(async () => { dev = await Dev.start(5); });
+  before(async () => { dev = await Cluster.start(5); });
   after(() => dev?.stop());
 
   test('all five are seen through the forwarded port of one', async () => {
