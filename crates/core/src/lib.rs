@@ -1,6 +1,8 @@
 //! The parts of kuberaft that only decide: consensus ([`raft`]), the state machine ([`kv`]) and who is a member
 //! ([`membership`]). They use no clock, no I/O and no threads.
 
+#[cfg_attr(clippy, deprecated = "kept for released programs; the product uses the internal item")]
+mod compat;
 pub mod kv;
 pub mod membership;
 pub mod plant;

@@ -4,7 +4,7 @@
 use bytes::BufMut;
 
 use super::codec::{LEASE_BYTES, QUOTA_BYTES, encode_action, encode_lease, encode_outcome, outcome_bytes};
-use super::{Action, LeaseRecord, QuotaRecord, Record, Remembered};
+use super::{Action, LeaseRecord, QuotaRecord, Remembered, StateRecord};
 use crate::types::Revision;
 
 /// Names what is computed here. Another one when a state's digest changes, so that versions side by side do not take
@@ -19,22 +19,25 @@ pub struct RecordDigest {
 }
 
 impl RecordDigest {
-    /// Adds a record.
-    pub fn add(&mut self, record: &Record) {
-        let digest = match record {
-            Record::Row(row) => row.digest(),
-            Record::Compaction(revision) => return self.compact_revision = *revision,
-            Record::Quota(quota) => digest_quota(*quota),
-            Record::Lease(lease) => digest_lease(lease),
-            Record::Outcome(outcome) => digest_outcome(outcome),
-        };
-        self.sum = self.sum.wrapping_add(digest);
-    }
-
-    /// The [`hash`](super::View::hash) of the state at `revision` whose [`records`](super::View::records) were added.
+    /// The [`hash`](super::View::hash) of the state at `revision` whose records were added.
     #[must_use]
     pub fn hash(&self, revision: Revision) -> u64 {
         digest_state(self.sum, revision, self.compact_revision)
+    }
+}
+
+impl StateRecord {
+    /// Adds this record to the digest of its state.
+    pub fn add_to(&self, state: &mut RecordDigest) {
+        let digest = match self {
+            Self::Row(row) => row.digest(),
+            Self::Compaction(revision) => return state.compact_revision = *revision,
+            Self::Quota(quota) => digest_quota(*quota),
+            Self::Lease(lease) => digest_lease(lease),
+            Self::Outcome(outcome) => digest_outcome(outcome),
+            Self::Access(access) => access.digest(),
+        };
+        state.sum = state.sum.wrapping_add(digest);
     }
 }
 
@@ -70,7 +73,7 @@ pub(super) fn digest_lease(lease: &LeaseRecord) -> u64 {
 /// Digest of the quota and its alarm.
 pub(super) fn digest_quota(quota: QuotaRecord) -> u64 {
     let mut bytes = Vec::with_capacity(QUOTA_BYTES);
-    Record::Quota(quota).encode(&mut bytes);
+    StateRecord::Quota(quota).encode(&mut bytes);
     digest_bytes(0, &bytes)
 }
 
@@ -216,7 +219,7 @@ mod tests {
             put(b"b", b"3", Condition::ModRevision(Revision(3))).into(),
         ];
         for (index, command) in (1..).zip(commands) {
-            store.apply(LogIndex(index), LogTime(index + 5), command, &mut Vec::new()).unwrap();
+            store.execute_command(LogIndex(index), LogTime(index + 5), command, &mut Vec::new()).unwrap();
         }
         // The key `b`, the outcome of the deletion, and the revision.
         assert_eq!((store.revision(), store.hash()), (Revision(5), 0x5dee_1aa8_4998_126b));

@@ -260,7 +260,7 @@ mod tests {
         fn apply(&mut self, action: Action) {
             self.entries += 1;
             let command = Command { action, idempotency_key: None };
-            self.store.apply(LogIndex(self.entries), LogTime(0), command, &mut Vec::new()).unwrap();
+            self.store.execute_command(LogIndex(self.entries), LogTime(0), command, &mut Vec::new()).unwrap();
             self.timer.learn(&self.store.view());
         }
 
@@ -375,7 +375,7 @@ mod tests {
         // It is cut off with five seconds left. Meanwhile the lease is renewed, and half of its time passes.
         node.count(97, KnownLeader::Nobody);
         let renewal = Action::Renew(vec![LEASE]).into();
-        node.store.apply(LogIndex(2), LogTime(0), renewal, &mut Vec::new()).unwrap();
+        node.store.execute_command(LogIndex(2), LogTime(0), renewal, &mut Vec::new()).unwrap();
         node.entries = 2;
         node.apply(note(2, 51).remove(0));
         assert_eq!(node.lead(2, 150), []);

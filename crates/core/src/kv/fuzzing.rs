@@ -6,8 +6,8 @@ use bytes::Bytes;
 
 use super::outcomes::REMEMBERED_MICROS;
 use super::{
-    Action, Command, Compare, CompareTarget, Filter, IdempotencyKey, Keys, Model, Op, RangeRequest, Record,
-    Relation, RowChange, Sort, SortBy, Store, Txn,
+    Action, Command, Compare, CompareTarget, Filter, IdempotencyKey, Keys, Model, Op, RangeRequest, Relation,
+    RowChange, Sort, SortBy, StateRecord, Store, Txn,
 };
 use crate::types::{LeaseId, LogIndex, LogTime, Revision, Term};
 use kuberaft_types::fuzz_input::Input;
@@ -150,9 +150,9 @@ fn command(input: &mut Input<'_>) -> Option<Command> {
     Some(command)
 }
 
-fn restored(revision: Revision, records: impl IntoIterator<Item = Record>) -> Store {
+fn restored(revision: Revision, records: impl IntoIterator<Item = StateRecord>) -> Store {
     let mut store = Store::at(revision);
-    records.into_iter().for_each(|record| store.restore(record));
+    records.into_iter().for_each(|record| store.load(record));
     store
 }
 
@@ -168,21 +168,21 @@ pub fn commands(data: &[u8]) {
         time += if input.below(16) == 0 { REMEMBERED_MICROS / 2 } else { 1000 };
         let Some(command) = command(&mut input) else { continue };
         let expected = model.apply(LogIndex(index), LogTime(time), &command);
-        let answer = store.apply(LogIndex(index), LogTime(time), command.clone(), &mut records);
+        let answer = store.execute_command(LogIndex(index), LogTime(time), command.clone(), &mut records);
         assert_eq!(answer, expected, "{command:?}");
-        assert_eq!(replica.apply(LogIndex(index), LogTime(time), command, &mut Vec::new()), answer);
+        assert_eq!(replica.execute_command(LogIndex(index), LogTime(time), command, &mut Vec::new()), answer);
         assert_eq!((replica.hash(), replica.history_bytes()), (store.hash(), store.history_bytes()));
         if index % 3 == 0 {
-            replica = restored(replica.revision(), replica.records());
+            replica = restored(replica.revision(), replica.state_records());
         }
         if input.is_set() {
             store.sweep();
         }
     }
-    let bytes: usize = store.records().map(|record| record.size_bytes()).sum();
+    let bytes: usize = store.state_records().map(|record| record.size_bytes()).sum();
     assert_eq!(store.size_bytes(), bytes as u64);
     // What a snapshot holds is the state, and so is what a checkpoint wrote.
-    for records in [store.records().collect(), records] {
+    for records in [store.state_records().collect(), records] {
         let again = restored(store.revision(), records);
         assert_eq!((again.hash(), again.size_bytes()), (store.hash(), store.size_bytes()));
         check(&model, &again, &mut Input::new(data));

@@ -68,7 +68,7 @@ mod tests {
     use crate::types::{LogIndex, LogTime};
 
     fn apply(store: &mut Store, action: impl Into<Action>) {
-        store.apply(LogIndex(1), LogTime(1), action.into().into(), &mut Vec::new()).unwrap();
+        store.execute_command(LogIndex(1), LogTime(1), action.into().into(), &mut Vec::new()).unwrap();
     }
 
     fn put(store: &mut Store) {
@@ -77,7 +77,7 @@ mod tests {
 
     fn restored(old: &Store, base: u64) -> Store {
         let mut store = Store::at(Revision(base));
-        old.records().for_each(|record| store.restore(record));
+        old.state_records().for_each(|record| store.load(record));
         store
     }
 

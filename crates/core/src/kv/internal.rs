@@ -1,7 +1,105 @@
 //! What other crates of the workspace need of the state machine. It is not part of the API.
 
-use super::{Model, Store, View};
-use crate::types::FeatureLevel;
+pub use super::codec::{AccessRecord, check_decodable};
+pub use super::record::StateRecord;
+pub use super::submission::{SubmitError, SubmitResult};
+use super::{Answer, Command, MigratedState, Model, Store, Submission, View};
+#[cfg_attr(clippy, expect(deprecated))]
+pub use crate::compat::{released_answer, released_record};
+use crate::types::{FeatureLevel, LogIndex, LogTime};
+
+/// Changes a [`Store`]. Each method is documented at the store's private method of the same name, and appends the records of
+/// what it changed to `changes`.
+#[expect(clippy::missing_errors_doc, reason = "an error says why nothing was done")]
+pub trait StateMachine {
+    /// Applies a submission if its principal may make it, with the limits of `level`.
+    fn execute(
+        &mut self,
+        level: FeatureLevel,
+        at: LogIndex,
+        time: LogTime,
+        submission: Submission,
+        changes: &mut Vec<StateRecord>,
+    ) -> SubmitResult;
+
+    /// Applies a command without checking a permission, with the limits of feature level 0.
+    fn execute_command(
+        &mut self,
+        at: LogIndex,
+        time: LogTime,
+        command: Command,
+        changes: &mut Vec<StateRecord>,
+    ) -> Answer;
+
+    /// Applies a command of a migrated log, and forgets the history before it.
+    fn execute_migrated(
+        &mut self,
+        at: LogIndex,
+        time: LogTime,
+        command: Command,
+        changes: &mut Vec<StateRecord>,
+    ) -> Answer;
+
+    /// Takes a record of a checkpoint or a snapshot, in the order of [`StateView::state_records`].
+    fn load(&mut self, record: StateRecord);
+}
+
+impl StateMachine for Store {
+    fn execute(
+        &mut self,
+        level: FeatureLevel,
+        at: LogIndex,
+        time: LogTime,
+        submission: Submission,
+        changes: &mut Vec<StateRecord>,
+    ) -> SubmitResult {
+        Self::execute(self, level, at, time, submission, changes)
+    }
+
+    fn execute_command(
+        &mut self,
+        at: LogIndex,
+        time: LogTime,
+        command: Command,
+        changes: &mut Vec<StateRecord>,
+    ) -> Answer {
+        Self::execute_command(self, at, time, command, changes)
+    }
+
+    fn execute_migrated(
+        &mut self,
+        at: LogIndex,
+        time: LogTime,
+        command: Command,
+        changes: &mut Vec<StateRecord>,
+    ) -> Answer {
+        Self::execute_migrated(self, at, time, command, changes)
+    }
+
+    fn load(&mut self, record: StateRecord) {
+        Self::load(self, record);
+    }
+}
+
+/// Takes a [`View`] apart.
+pub trait StateView {
+    /// Returns the records that make a new store of this revision equal to this one.
+    fn state_records(&self) -> impl Iterator<Item = StateRecord> + Send + use<Self>;
+}
+
+impl StateView for View {
+    fn state_records(&self) -> impl Iterator<Item = StateRecord> + Send + use<> {
+        Self::state_records(self)
+    }
+}
+
+/// Adds the next record of an old checkpoint or backup to `state`.
+///
+/// # Errors
+/// Why no old state has that record.
+pub fn add_migrated(state: &mut MigratedState, record: StateRecord) -> Result<(), &'static str> {
+    state.add_record(record)
+}
 
 /// From this level on, a compaction releases previous values: see [`release_previous`].
 pub const RELEASE_LEVEL: FeatureLevel = FeatureLevel(4);
@@ -38,14 +136,14 @@ mod tests {
     use bytes::Bytes;
 
     use super::*;
-    use crate::kv::{Action, Condition, Keys, Op, Record, Txn};
-    use crate::types::{LogIndex, LogTime, Revision};
+    use crate::kv::{Action, Condition, Keys, Op, Txn};
+    use crate::types::Revision;
 
     /// A store whose `keys` keys of 1,000 bytes were deleted at once, and which was then compacted at that revision.
-    fn deleted_and_compacted(keys: u8) -> (Store, Vec<Record>) {
+    fn deleted_and_compacted(keys: u8) -> (Store, Vec<StateRecord>) {
         let (mut store, mut records) = (Store::default(), Vec::new());
         let mut apply = |store: &mut Store, action: Action| {
-            store.apply(LogIndex(1), LogTime(0), action.into(), &mut records).unwrap();
+            store.execute_command(LogIndex(1), LogTime(0), action.into(), &mut records).unwrap();
         };
         for key in 0..keys {
             let put = Txn::put(vec![b'k', key].into(), vec![7; 1000].into(), Condition::Always);
@@ -61,9 +159,9 @@ mod tests {
         (store, records)
     }
 
-    fn restored(revision: Revision, records: impl Iterator<Item = Record>) -> Store {
+    fn restored(revision: Revision, records: impl Iterator<Item = StateRecord>) -> Store {
         let mut store = Store::at(revision);
-        records.for_each(|record| store.restore(record));
+        records.for_each(|record| store.load(record));
         release_previous(&mut store, RELEASE_LEVEL);
         store
     }
@@ -83,8 +181,9 @@ mod tests {
             assert_eq!(changes.len(), usize::from(keys));
             assert!(changes.iter().all(|change| change.previous().is_none()));
 
-            let is_needed = |record: &Record| !matches!(record, Record::Row(row) if !row.is_deletion());
-            let from_snapshot = restored(store.revision(), store.records());
+            let is_needed =
+                |record: &StateRecord| !matches!(record, StateRecord::Row(row) if !row.is_deletion());
+            let from_snapshot = restored(store.revision(), store.state_records());
             let from_checkpoints = restored(store.revision(), records.iter().cloned());
             let after_collection = restored(store.revision(), records.into_iter().filter(is_needed));
             for other in [from_snapshot, from_checkpoints, after_collection] {

@@ -11,7 +11,8 @@ use super::lease::new_lease_id;
 use super::txn::{CHANGES_MAX, ROWS_MAX, SCAN_LIMIT_LEVEL, SCANNED_MAX};
 use super::{
     Action, Answer, Command, Compare, CompareTarget, Keys, LeaseRecord, Op, OpResult, RangeRequest,
-    RangeResult, Record, Remembered, RevisionError, Row, RowChange, Store, Txn, TxnError, TxnResult, View,
+    RangeResult, Remembered, RevisionError, Row, RowChange, StateRecord, Store, Txn, TxnError, TxnResult,
+    View,
 };
 use crate::types::{FeatureLevel, LeaseId, LogIndex, LogTime, Revision, RowRevision};
 
@@ -19,7 +20,7 @@ impl Store {
     /// Applies a command, which came with the entry at `at` and was made at `time`, and says what it did; pushes the
     /// changes, if there were any, to `changes`. They share the state's rows.
     ///
-    /// The limits are those of feature level 0; see [`Store::apply_at_level`].
+    /// The limits are those of feature level 0; see [`Store::execute_at_level`].
     ///
     /// All changes of a transaction have one revision. A transaction that changes nothing takes none.
     ///
@@ -31,28 +32,28 @@ impl Store {
     ///
     /// # Panics
     /// Entries with idempotency keys whose indexes do not rise.
-    pub fn apply(
+    pub(crate) fn execute_command(
         &mut self,
         at: LogIndex,
         time: LogTime,
         command: Command,
-        changes: &mut Vec<Record>,
+        changes: &mut Vec<StateRecord>,
     ) -> Answer {
-        self.apply_at_level(FeatureLevel(0), at, time, command, changes)
+        self.execute_at_level(FeatureLevel(0), at, time, command, changes)
     }
 
-    /// As [`Store::apply`], with the limits of `level`: the cluster's feature level at this place of the log. Neither checks
-    /// a permission; [`Store::submit`] does.
+    /// As [`Store::execute_command`], with the limits of `level`: the cluster's feature level at this place of the log. Neither checks
+    /// a permission; [`Store::execute`] does.
     ///
     /// # Errors
     /// Why nothing was done.
-    pub fn apply_at_level(
+    pub(crate) fn execute_at_level(
         &mut self,
         level: FeatureLevel,
         at: LogIndex,
         time: LogTime,
         command: Command,
-        changes: &mut Vec<Record>,
+        changes: &mut Vec<StateRecord>,
     ) -> Answer {
         let answer = self.apply_once(Bounds::of_entry(level), at, time, command, changes);
         self.keep_quota(at, changes);
@@ -65,7 +66,7 @@ impl Store {
         at: LogIndex,
         time: LogTime,
         command: Command,
-        changes: &mut Vec<Record>,
+        changes: &mut Vec<StateRecord>,
     ) -> Answer {
         let Command { action, idempotency_key } = command;
         let Some(idempotency_key) = idempotency_key else { return self.act(bounds, at, &action, changes) };
@@ -89,7 +90,7 @@ impl Store {
         let (key, remembered) = (Bytes::copy_from_slice(key), result.without_rows());
         let outcome = Arc::new(Remembered { index: at, time, key, request_hash, result: remembered });
         self.now.outcomes.add(Arc::clone(&outcome));
-        changes.push(Record::Outcome(outcome));
+        changes.push(StateRecord::Outcome(outcome));
         Ok(result)
     }
 
@@ -98,7 +99,7 @@ impl Store {
         bounds: Bounds<'_>,
         at: LogIndex,
         action: &Action,
-        changes: &mut Vec<Record>,
+        changes: &mut Vec<StateRecord>,
     ) -> Answer {
         let mut results = SmallVec::new();
         match *action {
@@ -112,7 +113,7 @@ impl Store {
             Action::Compact(revision) => {
                 self.check_revision(revision)?;
                 self.now.compact(revision);
-                changes.push(Record::Compaction(revision));
+                changes.push(StateRecord::Compaction(revision));
             }
             Action::SetQuota(bytes) => self.set_quota(at, bytes, changes),
             Action::Grant { lease, .. } if self.lease(lease).is_some() => return Err(TxnError::LeaseExists),
@@ -148,20 +149,20 @@ impl Store {
     }
 
     /// Sets how long a lease still lives, if it is there: at most its whole time.
-    fn set_remaining(&mut self, index: LogIndex, id: LeaseId, seconds: u64, changes: &mut Vec<Record>) {
+    fn set_remaining(&mut self, index: LogIndex, id: LeaseId, seconds: u64, changes: &mut Vec<StateRecord>) {
         let Some(lease) = self.lease(id) else { return };
         let ttl_seconds = lease.record().ttl_seconds;
         let remaining_seconds = seconds.min(ttl_seconds);
         self.change_lease(LeaseRecord { index, id, ttl_seconds, remaining_seconds }, changes);
     }
 
-    fn change_lease(&mut self, record: LeaseRecord, changes: &mut Vec<Record>) {
+    fn change_lease(&mut self, record: LeaseRecord, changes: &mut Vec<StateRecord>) {
         self.now.leases.change(record.clone());
-        changes.push(Record::Lease(record));
+        changes.push(StateRecord::Lease(record));
     }
 
     /// Ends a lease, if it is there. Its keys are deleted in their order, with one revision.
-    fn end_lease(&mut self, index: LogIndex, id: LeaseId, changes: &mut Vec<Record>) -> OpResult {
+    fn end_lease(&mut self, index: LogIndex, id: LeaseId, changes: &mut Vec<StateRecord>) -> OpResult {
         let Some(lease) = self.lease(id) else {
             return OpResult::Delete { deleted: 0, previous: Vec::new() };
         };
@@ -172,7 +173,7 @@ impl Store {
         result
     }
 
-    fn carry_out(&mut self, bounds: Bounds<'_>, txn: &Txn, changes: &mut Vec<Record>) -> Answer {
+    fn carry_out(&mut self, bounds: Bounds<'_>, txn: &Txn, changes: &mut Vec<StateRecord>) -> Answer {
         let mut plan = TxnPlan::default();
         self.plan(bounds, txn, &mut plan)?;
         if plan.changes > bounds.changes_max {
@@ -191,7 +192,7 @@ impl Store {
         index: LogIndex,
         ttl_seconds: u64,
         txn: &Txn,
-        changes: &mut Vec<Record>,
+        changes: &mut Vec<StateRecord>,
     ) -> Answer {
         let id = new_lease_id(index, |id| self.lease(id).is_some());
         let (place, remaining_seconds) = (changes.len(), ttl_seconds);
@@ -270,7 +271,7 @@ impl Store {
         txn: &Txn,
         unmet_compares: &mut impl Iterator<Item = Option<Revision>>,
         next: &mut RowRevision,
-        changes: &mut Vec<Record>,
+        changes: &mut Vec<StateRecord>,
     ) -> TxnResult {
         let before = unmet_compares.next().expect("one for each transaction that is carried out");
         let unmet =
@@ -303,7 +304,12 @@ impl Store {
     }
 
     /// Deletes keys, of which these are the newest rows.
-    fn delete(&mut self, previous: Vec<Row>, next: &mut RowRevision, changes: &mut Vec<Record>) -> OpResult {
+    fn delete(
+        &mut self,
+        previous: Vec<Row>,
+        next: &mut RowRevision,
+        changes: &mut Vec<StateRecord>,
+    ) -> OpResult {
         for row in &previous {
             let at = *next;
             let change = self.now.change(row.key(), |_| Row::deletion(at, row.key()));
@@ -312,10 +318,10 @@ impl Store {
         OpResult::Delete { deleted: previous.len() as u64, previous }
     }
 
-    fn note(&mut self, change: RowChange, next: &mut RowRevision, changes: &mut Vec<Record>) {
+    fn note(&mut self, change: RowChange, next: &mut RowRevision, changes: &mut Vec<StateRecord>) {
         self.now.revision = next.main;
         *next = next.next();
-        changes.push(Record::Row(change.row.clone()));
+        changes.push(StateRecord::Row(change.row.clone()));
         self.now.remember(change);
     }
 

@@ -13,8 +13,8 @@ use bytes::Bytes;
 
 use super::digest::mix;
 use super::{
-    Action, Answer, Command, CompareTarget, Condition, IdempotencyKey, Keys, Op, Record, Remembered, Row,
-    Store, Txn,
+    Action, Answer, Command, CompareTarget, Condition, IdempotencyKey, Keys, Op, Remembered, Row,
+    StateRecord, Store, Txn,
 };
 use crate::types::{FeatureLevel, LogIndex, LogTime, Revision, RowRevision};
 
@@ -25,7 +25,7 @@ pub(super) const MIGRATED: u8 = 0x80;
 const VERSION_END: u64 = 1 << 62;
 
 impl Command {
-    /// Encodes a command of an old log, which [`Store::apply_migrated`] is to apply.
+    /// Encodes a command of an old log, which is applied differently.
     #[doc(hidden)]
     pub fn encode_migrated(&self) -> Bytes {
         let mut bytes = self.encode().to_vec();
@@ -41,33 +41,33 @@ impl Command {
 }
 
 impl Store {
-    /// Applies a command of a migrated log as [`Store::apply`] does, and forgets the history before it.
+    /// Applies a command of a migrated log as [`Store::execute_command`] does, and forgets the history before it.
     ///
     /// # Errors
-    /// As [`Store::apply`].
-    pub fn apply_migrated(
+    /// As [`Store::execute_command`].
+    pub(crate) fn execute_migrated(
         &mut self,
         at: LogIndex,
         time: LogTime,
         command: Command,
-        changes: &mut Vec<Record>,
+        changes: &mut Vec<StateRecord>,
     ) -> Answer {
         let Some(request_hash) = legacy_request_hash(&command.action) else {
-            return self.apply(at, time, command, changes);
+            return self.execute_command(at, time, command, changes);
         };
         // The previous row must be gone before the new one is added, so a copy finds out what the command does.
         let mut made = Vec::new();
-        let answer = Self::of(self.view()).apply(at, time, command, &mut made);
+        let answer = Self::of(self.view()).execute_command(at, time, command, &mut made);
         for mut record in made {
             match &mut record {
-                Record::Row(row) => {
+                StateRecord::Row(row) => {
                     self.now.revision = row.mod_revision();
-                    self.take(Record::Compaction(row.mod_revision()), changes);
+                    self.take(StateRecord::Compaction(row.mod_revision()), changes);
                     if let Some(tombstone) = self.tombstone_before(row) {
                         self.take(tombstone, changes);
                     }
                 }
-                Record::Outcome(outcome) => {
+                StateRecord::Outcome(outcome) => {
                     let outcome = Arc::make_mut(outcome);
                     outcome.request_hash = request_hash;
                     // Format 2 did not note the store's revision with a failed condition.
@@ -75,22 +75,25 @@ impl Store {
                         outcome.result.revision = Revision(0);
                     }
                 }
-                Record::Compaction(_) | Record::Quota(_) | Record::Lease(_) => {}
+                StateRecord::Compaction(_)
+                | StateRecord::Quota(_)
+                | StateRecord::Lease(_)
+                | StateRecord::Access(_) => {}
             }
             self.take(record, changes);
         }
         answer
     }
 
-    fn take(&mut self, record: Record, changes: &mut Vec<Record>) {
-        self.restore(record.clone());
+    fn take(&mut self, record: StateRecord, changes: &mut Vec<StateRecord>) {
+        self.load(record.clone());
         changes.push(record);
     }
 
     /// Returns a deletion, just below the compact revision, that makes the store forget the row that `row` replaces.
-    fn tombstone_before(&self, row: &Row) -> Option<Record> {
+    fn tombstone_before(&self, row: &Row) -> Option<StateRecord> {
         let at = RowRevision { main: row.mod_revision().prev(), sub: u32::MAX };
-        self.get(row.key()).map(|_| Record::Row(Row::deletion(at, row.key())))
+        self.get(row.key()).map(|_| StateRecord::Row(Row::deletion(at, row.key())))
     }
 }
 
@@ -121,30 +124,32 @@ impl MigratedState {
     #[must_use]
     pub fn new(revision: Revision, index: LogIndex, time: LogTime) -> Self {
         let mut store = Store::at(revision);
-        store.restore(Record::Compaction(revision));
+        store.load(StateRecord::Compaction(revision));
         Self { store, index, time, last_row: Revision(0), last_outcome: LogIndex(0) }
     }
 
     /// Adds the next record, or returns why no old state has it.
-    #[doc(hidden)]
-    pub fn add(&mut self, record: Record) -> Result<(), &'static str> {
+    pub(crate) fn add_record(&mut self, record: StateRecord) -> Result<(), &'static str> {
         match &record {
-            Record::Row(row) => {
+            StateRecord::Row(row) => {
                 self.check_row(row)?;
                 self.last_row = row.mod_revision();
                 if self.last_row == self.store.revision()
                     && let Some(tombstone) = self.store.tombstone_before(row)
                 {
-                    self.store.restore(tombstone);
+                    self.store.load(tombstone);
                 }
             }
-            Record::Outcome(outcome) => {
+            StateRecord::Outcome(outcome) => {
                 self.check_outcome(outcome)?;
                 self.last_outcome = outcome.index;
             }
-            Record::Compaction(_) | Record::Quota(_) | Record::Lease(_) => return Err("unknown kind"),
+            StateRecord::Compaction(_)
+            | StateRecord::Quota(_)
+            | StateRecord::Lease(_)
+            | StateRecord::Access(_) => return Err("unknown kind"),
         }
-        self.store.restore(record);
+        self.store.load(record);
         Ok(())
     }
 
@@ -218,18 +223,4 @@ fn legacy_request_hash(action: &Action) -> Option<u64> {
         [Condition::Always, Condition::Absent, Condition::Present, Condition::ModRevision(revision)];
     let (condition, _) = (0..).zip(conditions).find(|(_, condition)| with(*condition) == *txn)?;
     Some(legacy_digest(&[kind, condition, revision.0], &[key, value.map_or(&[], |value| value)]))
-}
-
-/// The content of a key, as the client in `api::client` returns it.
-#[deprecated(note = "use `kuberaft::client::GetResult`")]
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct KeyValue {
-    /// The value.
-    pub value: Bytes,
-    /// Revision at which the key was created.
-    pub create_revision: Revision,
-    /// Revision of the last write to it.
-    pub mod_revision: Revision,
-    /// Writes since it was created, from 1.
-    pub version: u64,
 }

@@ -33,22 +33,26 @@ mod txn;
 mod view;
 mod watch;
 
+#[allow(deprecated)]
+pub use crate::compat::KeyValue;
+#[cfg_attr(clippy, expect(deprecated))]
+pub use crate::compat::Record;
 pub use crate::types::{Condition, IdempotencyKey, IdempotencyKeyError};
 pub use check::{ShapeError, TxnLimits};
 pub use codec::CommandError;
+pub(crate) use codec::{AccessRecord, Undecodable};
 pub use cost::BriefWork;
 pub use digest::RecordDigest;
 pub use expiry::{KnownLeader, LeaseTimer, LogProgress};
 pub use history::RowChange;
 pub use keys::Keys;
 pub use lease::Lease;
-#[allow(deprecated)]
-pub use migrated::KeyValue;
 #[doc(hidden)]
 pub use migrated::{MigratedState, legacy_digest};
 pub use model::Model;
 pub use range::{Filter, RangeRequest, RangeResult, Sort, SortBy};
-pub use record::{LeaseRecord, QuotaRecord, Record, Remembered};
+pub(crate) use record::StateRecord;
+pub use record::{LeaseRecord, QuotaRecord, Remembered};
 pub use row::Row;
 pub use rules::StoreRules;
 pub use store::Store;

@@ -1,6 +1,6 @@
 //! Keeps the state within its quota. This is decided while entries are applied, so all replicas decide the same.
 
-use super::{QuotaRecord, Record, Store};
+use super::{QuotaRecord, StateRecord, Store};
 use crate::types::{LogIndex, Revision};
 
 impl Store {
@@ -14,7 +14,7 @@ impl Store {
     }
 
     /// Sets the quota. [`Store::keep_quota`] must follow.
-    pub(super) fn set_quota(&mut self, index: LogIndex, bytes: u64, changes: &mut Vec<Record>) {
+    pub(super) fn set_quota(&mut self, index: LogIndex, bytes: u64, changes: &mut Vec<StateRecord>) {
         self.change_quota(QuotaRecord { index, bytes, is_exceeded: self.is_over_quota() }, changes);
     }
 
@@ -23,7 +23,7 @@ impl Store {
     /// Only keys and leases raise it, never history. So clients that overwrite a few keys are never refused, and a
     /// deletion counts at once, although watchers still need the deleted rows. A tenth of the quota is always left to
     /// history: otherwise nobody could watch, or list keys page by page to delete them, while the store is full.
-    pub(super) fn keep_quota(&mut self, index: LogIndex, changes: &mut Vec<Record>) {
+    pub(super) fn keep_quota(&mut self, index: LogIndex, changes: &mut Vec<StateRecord>) {
         let Some(quota) = self.quota() else { return };
         let (live_bytes, compacted) = (self.live_bytes(), self.compact_revision());
         let tenth = quota.bytes / 10;
@@ -34,7 +34,7 @@ impl Store {
             self.now.compact(Revision(first + (last - first).div_ceil(2)));
         }
         if self.compact_revision() > compacted {
-            changes.push(Record::Compaction(self.compact_revision()));
+            changes.push(StateRecord::Compaction(self.compact_revision()));
         }
         let is_exceeded =
             if quota.is_exceeded { live_bytes >= quota.bytes - tenth } else { live_bytes > quota.bytes };
@@ -43,9 +43,9 @@ impl Store {
         }
     }
 
-    fn change_quota(&mut self, quota: QuotaRecord, changes: &mut Vec<Record>) {
+    fn change_quota(&mut self, quota: QuotaRecord, changes: &mut Vec<StateRecord>) {
         self.now.quota = Some(quota);
-        changes.push(Record::Quota(quota));
+        changes.push(StateRecord::Quota(quota));
     }
 }
 

@@ -4,12 +4,12 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::{Row, TxnResult};
+use super::{AccessRecord, Row, TxnResult};
 use crate::types::{LeaseId, LogIndex, LogTime, Revision};
 
 /// One thing that a checkpoint or a snapshot stores.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Record {
+pub enum StateRecord {
     /// A change of a key.
     Row(Row),
     /// What is only needed to read revisions before this one was forgotten.
@@ -18,8 +18,10 @@ pub enum Record {
     Quota(QuotaRecord),
     /// A lease was granted, changed or ended.
     Lease(LeaseRecord),
-    /// What became of a request with an idempotency key, or the [state of access control](Remembered::is_access).
+    /// What became of a request with an idempotency key.
     Outcome(Arc<Remembered>),
+    /// The whole state of access control. It is stored among the outcomes, in the order of the entries.
+    Access(AccessRecord),
 }
 
 /// How much the state may hold.

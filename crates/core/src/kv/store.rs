@@ -3,7 +3,7 @@
 use std::ops::Deref;
 
 use super::digest::DIGEST_SCHEME;
-use super::{Command, Record, StoreRules, View};
+use super::{Command, StateRecord, StoreRules, View};
 use crate::types::{Revision, RowRevision, StateDigest, Term};
 
 /// The applied state.
@@ -57,9 +57,9 @@ impl Store {
     ///
     /// # Panics
     /// Records that do not rise, or a row above the store's revision.
-    pub fn restore(&mut self, record: Record) {
+    pub(crate) fn load(&mut self, record: StateRecord) {
         match record {
-            Record::Row(row) => {
+            StateRecord::Row(row) => {
                 let (at, last, revision) = (row.revision(), self.restored, self.revision());
                 assert!(at > last, "row of revision {at} after {last}");
                 assert!(at.main <= revision, "row of revision {at} at {revision}");
@@ -67,17 +67,17 @@ impl Store {
                 let change = self.now.change(row.clone().key(), |_| row);
                 self.now.remember(change);
             }
-            Record::Compaction(revision) => {
+            StateRecord::Compaction(revision) => {
                 // A checkpoint may have one again that a snapshot came with.
                 if revision > self.compact_revision() {
                     self.now.compact(revision);
                     while self.now.sweep() {}
                 }
             }
-            Record::Quota(quota) => self.now.quota = Some(quota),
-            Record::Lease(lease) => self.now.leases.change(lease),
-            Record::Outcome(record) if record.is_access() => self.restore_access(record),
-            Record::Outcome(outcome) => self.now.outcomes.add(outcome),
+            StateRecord::Quota(quota) => self.now.quota = Some(quota),
+            StateRecord::Lease(lease) => self.now.leases.change(lease),
+            StateRecord::Access(record) => self.restore_access(record),
+            StateRecord::Outcome(outcome) => self.now.outcomes.add(outcome),
         }
     }
 

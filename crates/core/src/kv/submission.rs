@@ -1,11 +1,11 @@
 //! What a log entry asks of the store, and on whose behalf.
 
-use std::sync::Arc;
-
-use super::access::{Access, AccessChange, AccessError, Need, Principal, Right};
+use super::access::{AccessChange, AccessError, Need, Principal, Right};
 use super::digest::digest_bytes;
-use super::{Action, Answer, Command, IdempotencyKey, Keys, Record, Store, TxnError, TxnResult, View};
-use crate::types::{FeatureLevel, LogIndex, LogTime};
+use super::{
+    AccessRecord, Action, Command, IdempotencyKey, Keys, StateRecord, Store, TxnError, TxnResult, View,
+};
+use crate::types::{FeatureLevel, LogIndex, LogTime, Revision};
 
 /// What the key of an outcome begins with if it belongs to one user. No client can send this byte in an idempotency key.
 const SCOPED: u8 = 0;
@@ -29,6 +29,25 @@ pub enum Work {
     Command(Command),
     /// Users, roles or tenant quotas.
     Access(AccessChange),
+}
+
+/// What a [`Submission`] did, or why it did nothing.
+pub type SubmitResult = Result<TxnResult, SubmitError>;
+
+/// Why a [`Submission`] did nothing.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum SubmitError {
+    /// Access control has denied it.
+    #[error("{refusal}")]
+    Denied {
+        /// Why.
+        refusal: AccessError,
+        /// The store's revision at that entry.
+        revision: Revision,
+    },
+    /// The state does not allow the command.
+    #[error(transparent)]
+    Txn(#[from] TxnError),
 }
 
 impl From<Command> for Submission {
@@ -65,58 +84,59 @@ impl View {
 }
 
 impl Store {
-    /// Applies a submission if its principal may make it. Otherwise as [`Store::apply_at_level`].
+    /// Applies a submission if its principal may make it. Otherwise as [`Store::execute_at_level`].
     ///
     /// # Errors
-    /// Why nothing was done. [`AccessError::of`] tells whether access control refused it.
-    pub fn submit(
+    /// Why nothing was done.
+    pub(crate) fn execute(
         &mut self,
         level: FeatureLevel,
         at: LogIndex,
         time: LogTime,
         submission: Submission,
-        changes: &mut Vec<Record>,
-    ) -> Answer {
+        changes: &mut Vec<StateRecord>,
+    ) -> SubmitResult {
+        let revision = self.revision();
+        let denied = |refusal| SubmitError::Denied { refusal, revision };
         // Before an outcome is looked up: a repeated request reads its ranges again.
-        if let Err(refusal) = self.authorize_submission(&submission) {
-            return Ok(refusal.into_result(self.revision()));
-        }
-        let refusal = match submission.work {
-            Work::Access(change) => self.change_access(at, &change, changes).err(),
+        self.authorize_submission(&submission).map_err(denied)?;
+        match submission.work {
+            Work::Access(change) => {
+                self.change_access(at, &change, changes).map_err(denied)?;
+                Ok(TxnResult { revision, ..TxnResult::default() })
+            }
             Work::Command(mut command) => {
                 if let Some(Principal::User { name, .. }) = &submission.principal {
                     command.idempotency_key = command.idempotency_key.map(|key| self.scope(name, key, time));
                 }
                 let was_full = self.is_full();
-                match self.apply_at_level(level, at, time, command, changes) {
-                    Err(TxnError::QuotaExceeded) if !was_full => Some(AccessError::OverQuota),
-                    answer => return answer,
-                }
+                self.execute_at_level(level, at, time, command, changes).map_err(|error| match error {
+                    // The store had room, so it was a tenant's quota.
+                    TxnError::QuotaExceeded if !was_full => denied(AccessError::OverQuota),
+                    error => error.into(),
+                })
             }
-        };
-        let revision = self.revision();
-        Ok(refusal
-            .map_or(TxnResult { revision, ..TxnResult::default() }, |refusal| refusal.into_result(revision)))
+        }
     }
 
     fn change_access(
         &mut self,
         at: LogIndex,
         change: &AccessChange,
-        changes: &mut Vec<Record>,
+        changes: &mut Vec<StateRecord>,
     ) -> Result<(), AccessError> {
         let access = self.access().changed(change)?;
         if access != *self.access() {
-            let record = Arc::new(access.to_remembered(at)?);
-            changes.push(Record::Outcome(Arc::clone(&record)));
+            let record = AccessRecord::new(&access, at)?;
+            changes.push(StateRecord::Access(record.clone()));
             self.now.set_access(access, record);
         }
         Ok(())
     }
 
-    /// Takes the record of [`Access`].
-    pub(super) fn restore_access(&mut self, record: Arc<super::Remembered>) {
-        let access = Access::from_remembered(&record).expect("it was checked when the record was decoded");
+    /// Takes the record of access control.
+    pub(super) fn restore_access(&mut self, record: AccessRecord) {
+        let access = record.decode_access().expect("it was checked when the record was decoded");
         if self.rules().restores_access() {
             self.now.set_access(access, record);
         }

@@ -18,7 +18,7 @@ fn delete(key: &str, condition: Condition) -> Txn {
 
 /// Applies and forgets the changes.
 fn apply(store: &mut Store, txn: Txn) -> TxnResult {
-    store.apply(LogIndex(1), LogTime(0), txn.into(), &mut Vec::new()).unwrap().without_rows()
+    store.execute_command(LogIndex(1), LogTime(0), txn.into(), &mut Vec::new()).unwrap().without_rows()
 }
 
 fn did(revision: u64, result: OpResult) -> TxnResult {
@@ -72,7 +72,7 @@ fn what_changes_nothing_uses_no_revision_and_leaves_no_row() {
     ];
     let mut changes = Vec::new();
     for (txn, result) in idle {
-        let answer = store.apply(LogIndex(2), LogTime(0), txn.clone().into(), &mut changes);
+        let answer = store.execute_command(LogIndex(2), LogTime(0), txn.clone().into(), &mut changes);
         assert_eq!(answer, Ok(result), "{txn:?}");
     }
     assert_eq!((store.revision(), store.len(), store.hash()), (Revision(2), 1, hash));
@@ -106,18 +106,19 @@ fn the_changes_of_a_transaction_share_its_revision_and_are_numbered() {
         put("a", "2", always),
     ]);
     let mut changes = Vec::new();
-    let result = store.apply(LogIndex(2), LogTime(0), txn.into(), &mut changes).unwrap().without_rows();
+    let result =
+        store.execute_command(LogIndex(2), LogTime(0), txn.into(), &mut changes).unwrap().without_rows();
     let set = OpResult::Put { create_revision: Revision(3), version: 1, previous: None };
     let deleted = |deleted| OpResult::Delete { deleted, previous: Vec::new() };
     assert_eq!((result.revision, result.unmet), (Revision(3), None));
     assert_eq!(result.results[..], [set.clone(), deleted(1), deleted(0), set]);
     let rows: Vec<String> = changes.iter().map(shown).collect();
     assert_eq!(rows, ["3.0 c", "3.1 no b", "3.2 a"]);
-    assert_eq!(store.view().records().skip(1).collect::<Vec<_>>(), changes);
+    assert_eq!(store.view().state_records().skip(1).collect::<Vec<_>>(), changes);
 }
 
-fn shown(record: &Record) -> String {
-    let Record::Row(row) = record else { panic!("{record:?}") };
+fn shown(record: &StateRecord) -> String {
+    let StateRecord::Row(row) = record else { panic!("{record:?}") };
     let what = if row.is_deletion() { "no " } else { "" };
     format!("{} {what}{}", row.revision(), row.key().escape_ascii())
 }
@@ -155,8 +156,8 @@ fn the_hash_is_the_same_in_every_build() {
 fn restore_twice(revision: Revision) {
     let mut store = Store::at(revision);
     let row = Row::deletion(RowRevision { main: Revision(3), sub: 1 }, b"k");
-    store.restore(Record::Row(row.clone()));
-    store.restore(Record::Row(row));
+    store.load(StateRecord::Row(row.clone()));
+    store.load(StateRecord::Row(row));
 }
 
 #[test]
@@ -172,7 +173,7 @@ fn rows_above_the_revision_are_not_taken() {
 }
 
 fn check_size(view: &View) {
-    let bytes = view.records().map(|record| record.size_bytes()).sum::<usize>();
+    let bytes = view.state_records().map(|record| record.size_bytes()).sum::<usize>();
     assert_eq!(view.size_bytes(), bytes as u64);
 }
 
@@ -182,7 +183,7 @@ fn a_compaction_gives_back_the_bytes_of_what_nobody_can_read_any_more() {
     const COMPACTION_BYTES: u64 = 9;
     let mut store = Store::default();
     let mut bytes_after = |action: Action| {
-        store.apply(LogIndex(1), LogTime(0), action.into(), &mut Vec::new()).unwrap();
+        store.execute_command(LogIndex(1), LogTime(0), action.into(), &mut Vec::new()).unwrap();
         check_size(&store.view());
         (store.size_bytes(), store.history_bytes())
     };
@@ -207,8 +208,8 @@ fn outcomes_count_as_long_as_they_are_remembered() {
         let command = Command { idempotency_key, action: put("key", "value", Condition::Always).into() };
         // The second comes when the first is forgotten.
         let time = LogTime(index * outcomes::REMEMBERED_MICROS);
-        store.apply(LogIndex(index), time, command, &mut Vec::new()).unwrap();
-        assert_eq!(store.view().records().count() as u64, index + 1);
+        store.execute_command(LogIndex(index), time, command, &mut Vec::new()).unwrap();
+        assert_eq!(store.view().state_records().count() as u64, index + 1);
         check_size(&store.view());
     }
 }
@@ -295,7 +296,7 @@ fn check_against_model(seed: u64) {
             None => Txn::delete(key.clone(), condition),
             Some(value) => Txn::put(key.clone(), value, condition),
         };
-        let answer = store.apply(LogIndex(1), LogTime(0), txn.into(), &mut rows);
+        let answer = store.execute_command(LogIndex(1), LogTime(0), txn.into(), &mut rows);
         assert_eq!(
             answer.map(|result| result.without_rows()),
             Ok(model.apply(&key, value, condition)),
@@ -307,7 +308,7 @@ fn check_against_model(seed: u64) {
     }
     let mut restored = Store::at(store.revision());
     for row in rows {
-        restored.restore(row);
+        restored.load(row);
     }
     assert_eq!(restored.hash(), store.hash(), "seed {seed}");
     assert_eq!((restored.revision(), restored.len()), (store.revision(), store.len()), "seed {seed}");

@@ -5,20 +5,20 @@ use std::sync::Arc;
 use smallvec::SmallVec;
 
 use super::access::InForce;
-use super::codec::{COMPACTION_BYTES, LEASE_BYTES, QUOTA_BYTES, outcome_bytes};
+use super::codec::{COMPACTION_BYTES, LEASE_BYTES, QUOTA_BYTES};
 use super::digest::{digest_bytes, digest_quota, digest_state};
 use super::history::{ChangeCounts, History, RowSum};
 use super::lease::Leases;
 use super::outcomes::Outcomes;
 use super::tree::{Keyed, Put, Tree};
-use super::{Keys, Lease, QuotaRecord, Record, Row, RowChange, StoreRules};
+use super::{AccessRecord, Keys, Lease, QuotaRecord, Row, RowChange, StateRecord, StoreRules};
 use crate::types::{LeaseId, LogIndex, Revision, RowRevision};
 
 /// The state at one moment. Taking one costs the same for any number of keys, and later writes do not change it:
 /// the trees share what is equal.
 ///
 /// Invariants: every key's `create_revision <= mod_revision <= revision`. `rows` is the sum of all rows that
-/// [`View::records`] has, whether or not the memory of others is free yet.
+/// [`View::state_records`] has, whether or not the memory of others is free yet.
 #[derive(Clone, Debug)]
 pub struct View {
     /// The newest row of each key. Of a deleted key, it stays until the deletion is forgotten.
@@ -238,23 +238,22 @@ impl View {
     /// What makes a new store of this revision equal to this one: compact revision, quota and leases, then what the keys
     /// held before it and all changes since, by rising revision, then the outcomes by rising index. Does not borrow the view, so that a
     /// checkpoint or a transfer can take its time over it. It releases each row that it has returned.
-    pub fn records(&self) -> impl Iterator<Item = Record> + Send + use<> {
+    pub(crate) fn state_records(&self) -> impl Iterator<Item = StateRecord> + Send + use<> {
         let compacted = self.compact_revision();
-        let compaction = (compacted > Revision(0)).then_some(Record::Compaction(compacted));
+        let compaction = (compacted > Revision(0)).then_some(StateRecord::Compaction(compacted));
         let rows = self.rows_by_revision().into_iter();
-        let mut outcomes: Vec<_> = self.outcomes.records().collect();
+        let mut outcomes: Vec<_> = self.outcomes.records().map(StateRecord::Outcome).collect();
         if let Some(access) = &self.in_force.record {
-            outcomes
-                .insert(outcomes.partition_point(|outcome| outcome.index < access.index), Arc::clone(access));
+            let is_earlier = |record: &_| matches!(record, StateRecord::Outcome(outcome) if outcome.index < access.index());
+            outcomes.insert(outcomes.partition_point(is_earlier), StateRecord::Access(access.clone()));
         }
-        let outcomes = outcomes.into_iter().map(Record::Outcome);
-        let leases: Vec<Record> =
-            self.leases.iter().map(|lease| Record::Lease(lease.record().clone())).collect();
-        let quota = self.quota.map(Record::Quota);
-        compaction.into_iter().chain(quota).chain(leases).chain(rows.map(Record::Row)).chain(outcomes)
+        let leases: Vec<StateRecord> =
+            self.leases.iter().map(|lease| StateRecord::Lease(lease.record().clone())).collect();
+        let quota = self.quota.map(StateRecord::Quota);
+        compaction.into_iter().chain(quota).chain(leases).chain(rows.map(StateRecord::Row)).chain(outcomes)
     }
 
-    /// The rows of [`View::records`]. A clone of the history would keep all of its rows in memory until the end.
+    /// The rows of [`View::state_records`]. A clone of the history would keep all of its rows in memory until the end.
     fn rows_by_revision(&self) -> Vec<Row> {
         let compacted = self.compact_revision();
         // Keys that did not change since, and what the others held before their first change since.
@@ -271,12 +270,12 @@ impl View {
         rows
     }
 
-    /// Bytes that [`View::records`] take, encoded. Costs nothing to ask for, as [`View::hash`].
+    /// Bytes that [`View::state_records`] take, encoded. Costs nothing to ask for, as [`View::hash`].
     #[must_use]
     pub fn size_bytes(&self) -> u64 {
         let compaction = if self.compact_revision() > Revision(0) { COMPACTION_BYTES as u64 } else { 0 };
         let quota = if self.quota.is_some() { QUOTA_BYTES as u64 } else { 0 };
-        let access = self.in_force.record.as_deref().map_or(0, outcome_bytes) as u64;
+        let access = self.in_force.record.as_ref().map_or(0, AccessRecord::size_bytes) as u64;
         compaction + quota + access + self.rows.bytes + self.leases.bytes() + self.outcomes.bytes()
     }
 

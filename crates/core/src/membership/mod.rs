@@ -26,6 +26,7 @@ mod removal;
 mod reservation;
 pub mod rollout;
 mod senders;
+mod silence;
 mod stranded;
 mod testimony;
 mod verdict;
@@ -60,6 +61,7 @@ pub use workload::{MemberHealth, Pod, Workload, is_majority_on_one_node};
 /// For the other crates of the workspace. Not part of the API.
 #[doc(hidden)]
 pub mod internal {
+    pub use super::silence::{MemberSilence, SilenceCause};
     pub use super::testimony::{Lineage, LogSummary, Testimony};
     pub use super::verdict::{LeaderCheck, Verdict, on_answer, on_call, on_list, on_start};
     pub use super::voting::{awaits_promotion, replacement};

@@ -1,8 +1,5 @@
 //! Why access control refuses a request.
 
-use crate::kv::{Answer, TxnResult};
-use crate::types::Revision;
-
 /// Why access control refuses a request. Nothing was done.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
@@ -129,20 +126,4 @@ impl AccessError {
         Self::QuotaNotFound,
         Self::OverQuota,
     ];
-
-    /// The refusal that an answer of [`Store::submit`](crate::kv::Store::submit) stands for, if it is one.
-    ///
-    /// [`TxnError`](crate::kv::TxnError) is a released enum and cannot gain variants. So a refusal travels as a transaction
-    /// that did nothing, because a compare failed at a revision that no store reaches. It never leaves the process.
-    #[must_use]
-    pub fn of(answer: &Answer) -> Option<Self> {
-        let unmet = answer.as_ref().ok()?.unmet?;
-        Self::ALL.get(usize::try_from(u64::MAX - unmet.0).ok()?).copied()
-    }
-
-    /// The reverse of [`AccessError::of`].
-    #[must_use]
-    pub fn into_result(self, revision: Revision) -> TxnResult {
-        TxnResult { revision, unmet: Some(Revision(u64::MAX - self as u64)), ..TxnResult::default() }
-    }
 }

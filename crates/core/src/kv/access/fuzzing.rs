@@ -5,7 +5,7 @@ use bytes::Bytes;
 use super::{
     ACCESS_LEVEL, AccessChange, Declaration, DeclaredUser, Permission, Principal, ROOT, Rights, TenantQuota,
 };
-use crate::kv::{Command, Condition, Keys, Record, Store, Submission, Txn, Work};
+use crate::kv::{Command, Condition, Keys, StateRecord, Store, Submission, Txn, Work};
 use crate::types::{LogIndex, LogTime};
 
 /// What decodes has one encoding, applies without a panic, and leaves a state that its records restore.
@@ -21,15 +21,15 @@ pub fn submissions(data: &[u8]) {
     let (mut store, mut written) = (Store::default(), Vec::new());
     let earlier = examples().into_iter().take(3);
     for (index, submission) in (1..).zip(earlier.chain([submission])) {
-        let _ = store.submit(ACCESS_LEVEL, LogIndex(index), LogTime(index), submission, &mut written);
+        let _ = store.execute(ACCESS_LEVEL, LogIndex(index), LogTime(index), submission, &mut written);
     }
-    for records in [written, store.records().collect()] {
+    for records in [written, store.state_records().collect()] {
         let (mut again, mut bytes) = (Store::at(store.revision()), Vec::new());
         for record in records {
             record.encode(&mut bytes);
         }
-        for record in Record::decode_all(bytes.into()).expect("it was just encoded") {
-            again.restore(record);
+        for record in StateRecord::decode_all(bytes.into()).expect("it was just encoded") {
+            again.load(record);
         }
         assert_eq!((again.hash(), again.access()), (store.hash(), store.access()));
         assert!(again.tenant_usage().eq(store.tenant_usage()));

@@ -2,13 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
-use std::sync::Arc;
 
 use bytes::Bytes;
 
 use super::Role;
-use crate::kv::Remembered;
-use crate::kv::digest::digest_outcome;
+use crate::kv::AccessRecord;
 use crate::types::{FeatureLevel, LogIndex};
 
 /// The feature level that access control needs.
@@ -168,21 +166,21 @@ impl fmt::Debug for User {
 pub(in crate::kv) struct InForce {
     pub(in crate::kv) access: Access,
     /// Its record; `None` until it is changed for the first time, so that earlier states keep their digests.
-    pub(in crate::kv) record: Option<Arc<Remembered>>,
+    pub(in crate::kv) record: Option<AccessRecord>,
     pub(in crate::kv) digest: u64,
     /// The quotas with their names, by prefix.
     pub(super) tenants: Vec<(String, TenantQuota)>,
 }
 
 impl InForce {
-    pub(super) fn new(access: Access, record: Arc<Remembered>) -> Self {
+    pub(super) fn new(access: Access, record: AccessRecord) -> Self {
         let mut tenants: Vec<_> = access.quotas.clone().into_iter().collect();
         tenants.sort_by(|a, b| a.1.prefix.cmp(&b.1.prefix));
-        Self { digest: digest_outcome(&record), access, record: Some(record), tenants }
+        Self { digest: record.digest(), access, record: Some(record), tenants }
     }
 
     /// The entry that last changed it; 0 if none has.
     pub(in crate::kv) fn index(&self) -> LogIndex {
-        self.record.as_ref().map_or(LogIndex(0), |record| record.index)
+        self.record.as_ref().map_or(LogIndex(0), AccessRecord::index)
     }
 }

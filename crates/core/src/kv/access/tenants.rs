@@ -5,7 +5,7 @@ use std::sync::Arc;
 use smallvec::SmallVec;
 
 use super::{Access, InForce, TenantQuota};
-use crate::kv::{Keys, Remembered, Row, View};
+use crate::kv::{AccessRecord, Keys, Row, View};
 use crate::types::LogIndex;
 
 /// What the keys of a quota take.
@@ -83,7 +83,7 @@ impl View {
     }
 
     /// Puts `access` in force. Scans the keys of each prefix that had no quota before.
-    pub(in crate::kv) fn set_access(&mut self, access: Access, record: Arc<Remembered>) {
+    pub(in crate::kv) fn set_access(&mut self, access: Access, record: AccessRecord) {
         let in_force = InForce::new(access, record);
         let bytes = in_force.tenants.iter().map(|(_, TenantQuota { prefix, .. })| {
             match self.in_force.tenant_of(prefix).filter(|old| self.in_force.tenants[*old].1.prefix == prefix)

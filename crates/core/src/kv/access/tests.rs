@@ -9,8 +9,9 @@ use smallvec::smallvec;
 use super::AccessChange as Change;
 use super::AccessError::{self, *};
 use super::*;
+use crate::kv::internal::SubmitError;
 use crate::kv::{
-    Action, Command, Condition, IdempotencyKey, Keys, Op, RangeRequest, Record, RecordDigest, Store,
+    Action, Command, Condition, IdempotencyKey, Keys, Op, RangeRequest, RecordDigest, StateRecord, Store,
     Submission, Txn, TxnResult, WatchHub, Work,
 };
 use crate::types::{LeaseId, LogIndex, LogTime};
@@ -20,7 +21,7 @@ use crate::types::{LeaseId, LogIndex, LogTime};
 struct Guarded {
     store: Store,
     index: u64,
-    written: Vec<Record>,
+    written: Vec<StateRecord>,
 }
 
 fn user(name: &str) -> Principal {
@@ -66,14 +67,14 @@ impl Guarded {
     fn submit(&mut self, submission: &Submission) -> Result<TxnResult, AccessError> {
         self.index += 1;
         let (decoded, before) = (Submission::decode(&submission.encode()).unwrap(), self.store.hash());
-        let answer = self.store.submit(
+        let answer = self.store.execute(
             ACCESS_LEVEL,
             LogIndex(self.index),
             LogTime(self.index),
             decoded,
             &mut self.written,
         );
-        let Some(refusal) = AccessError::of(&answer) else { return Ok(answer.unwrap()) };
+        let Err(SubmitError::Denied { refusal, .. }) = answer else { return Ok(answer.unwrap()) };
         assert_eq!(self.store.hash(), before, "a refusal changes nothing");
         Err(refusal)
     }
@@ -91,14 +92,6 @@ impl Guarded {
     fn usage(&self) -> Vec<(u64, u64)> {
         self.store.tenant_usage().map(|usage| (usage.bytes, usage.keys)).collect()
     }
-}
-
-#[test]
-fn every_refusal_survives_its_way_through_an_answer() {
-    for refusal in AccessError::ALL {
-        assert_eq!(AccessError::of(&Ok(refusal.into_result(Store::default().revision()))), Some(*refusal));
-    }
-    assert_eq!(AccessError::ALL.len(), OverQuota as usize + 1);
 }
 
 #[test]
@@ -243,13 +236,16 @@ fn checkpoints_and_snapshots_restore_users_usage_and_digest() {
     let last = tenants.by("a", named("after")).unwrap().revision;
     tenants.by(ROOT, Action::Compact(last)).unwrap();
     let (store, mut digest) = (&tenants.store, RecordDigest::default());
-    store.records().for_each(|record| digest.add(&record));
+    store.state_records().for_each(|record| record.add_to(&mut digest));
     assert_eq!(digest.hash(store.revision()), store.hash());
-    assert_eq!(store.records().map(|record| record.size_bytes() as u64).sum::<u64>(), store.size_bytes());
-    for records in [tenants.written.clone(), store.records().collect()] {
+    assert_eq!(
+        store.state_records().map(|record| record.size_bytes() as u64).sum::<u64>(),
+        store.size_bytes()
+    );
+    for records in [tenants.written.clone(), store.state_records().collect()] {
         let mut again = Store::at(store.revision());
         for record in records {
-            again.restore(record);
+            again.load(record);
         }
         assert_eq!((again.hash(), again.access()), (store.hash(), store.access()));
         assert_eq!(again.tenant_usage().map(|usage| usage.bytes).collect::<Vec<_>>(), [8]);

@@ -14,20 +14,23 @@
 //! | keys | 1 kind: one key (0), all from a key on (1), or those from one key to before another (2); the keys |
 //! | text, hash, key, prefix; list; optional | 4 length, bytes; 4 count, items; 1 absent (0) or present (1), item |
 //!
-//! The state is stored as an outcome whose key is [`STATE_TAG`] and then the state: see [`Remembered::is_access`].
+//! The record of the state is spelled like an outcome whose key is [`STATE_TAG`] and then the state, with all other fields zero.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use bytes::{BufMut, Bytes};
 
 use super::{
-    CommandError, UNKNOWN_KIND, VERSION, decode_command, length, take, take_bytes, take_u32, take_u64,
+    CommandError, Malformed, Undecodable, UnknownKind, VERSION, decode_command, length, outcome_bytes, take,
+    take_bytes, take_u32, take_u64,
 };
 use crate::kv::access::{
     Access, AccessChange, AccessError, Declaration, DeclaredUser, Permission, Principal, RaisedAlarms,
     Rights, Role, SignerKey, TenantQuota, User,
 };
-use crate::kv::{IdempotencyKey, Keys, Record, Remembered, Submission, TxnResult, Work};
+use crate::kv::digest::digest_outcome;
+use crate::kv::{IdempotencyKey, Keys, Remembered, StateRecord, Submission, TxnResult, Work};
 use crate::types::{LogIndex, LogTime};
 
 pub(super) const SUBMISSION: u8 = 3;
@@ -38,7 +41,7 @@ const STATE_TAG: &[u8; IdempotencyKey::BYTES_MAX + 1] =
 /// The state is one record, which must fit into a chunk of a snapshot.
 const STATE_BYTES_MAX: usize = 2 << 20;
 
-type Decoded<T> = Result<T, &'static str>;
+type Decoded<T> = Result<T, Undecodable>;
 
 impl Submission {
     /// As carried by log entries. A command without a principal is encoded as by [`Command::encode`](crate::kv::Command::encode).
@@ -68,7 +71,18 @@ impl Submission {
     /// # Errors
     /// Bytes that nothing encodes to.
     pub fn decode(data: &Bytes) -> Result<Self, CommandError> {
-        decode_submission(data.clone()).map_err(CommandError)
+        decode_submission(data.clone()).map_err(|error| CommandError(error.text()))
+    }
+}
+
+/// Checks that some version of this program, this one or a later one, may be able to apply `data`.
+///
+/// # Errors
+/// Bytes that no version writes.
+pub fn check_decodable(data: &Bytes) -> Result<(), CommandError> {
+    match decode_submission(data.clone()) {
+        Ok(_) | Err(UnknownKind | Undecodable::UnknownVersion) => Ok(()),
+        Err(Malformed(what)) => Err(CommandError(what)),
     }
 }
 
@@ -81,36 +95,77 @@ fn decode_submission(mut rest: Bytes) -> Decoded<Submission> {
     let work = match rest.first().copied() {
         Some(VERSION) => Work::Command(decode_command(rest)?),
         _ if take(&mut rest)? == [CHANGE] => Work::Access(whole(rest)?),
-        _ => return Err(UNKNOWN_KIND),
+        _ => return Err(UnknownKind),
     };
     Ok(Submission { principal, shown, work })
 }
 
 fn whole<T: Field>(mut rest: Bytes) -> Decoded<T> {
     let value = T::read(&mut rest)?;
-    if rest.is_empty() { Ok(value) } else { Err("trailing bytes after the change") }
+    if rest.is_empty() { Ok(value) } else { Err(Malformed("trailing bytes after the change")) }
 }
 
-impl Remembered {
-    /// Whether this is no request's outcome, but the whole state of access control after the entry at `index`.
+/// The whole state of access control after one entry.
+///
+/// It keeps the outcome that spells it, so that its size and digest are those of the stored bytes.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct AccessRecord(Arc<Remembered>);
+
+impl AccessRecord {
+    /// Returns the record of `access`, as set by the entry at `index`.
     ///
-    /// [`Record`] is a released enum and cannot gain variants. Like an outcome, the state belongs to one entry and is stored
-    /// in the order of the entries, so every state store and snapshot carries it in this form.
+    /// # Errors
+    /// The state is too large.
+    pub fn new(access: &Access, index: LogIndex) -> Result<Self, AccessError> {
+        let mut key = STATE_TAG.to_vec();
+        access.write(&mut key);
+        if key.len() > STATE_BYTES_MAX {
+            return Err(AccessError::TooLarge);
+        }
+        let result = TxnResult::default();
+        Ok(Self(Arc::new(Remembered { index, time: LogTime(0), key: key.into(), request_hash: 0, result })))
+    }
+
+    /// Returns the entry that set this state.
     #[must_use]
-    pub fn is_access(&self) -> bool {
-        self.key.starts_with(STATE_TAG)
+    pub fn index(&self) -> LogIndex {
+        self.0.index
+    }
+
+    pub(in crate::kv) fn decode_access(&self) -> Decoded<Access> {
+        whole(self.0.key.slice(STATE_TAG.len()..))
+    }
+
+    pub(in crate::kv) fn digest(&self) -> u64 {
+        digest_outcome(&self.0)
+    }
+
+    pub(in crate::kv) fn size_bytes(&self) -> usize {
+        outcome_bytes(&self.0)
+    }
+
+    /// Returns the outcome that has the same bytes.
+    pub(crate) fn spelling(&self) -> &Arc<Remembered> {
+        &self.0
+    }
+
+    pub(crate) fn is_spelled_by(outcome: &Remembered) -> bool {
+        outcome.key.starts_with(STATE_TAG)
+    }
+}
+
+impl StateRecord {
+    /// Returns the record that the bytes of `outcome` stand for.
+    pub(crate) fn spelled_by(outcome: Arc<Remembered>) -> Self {
+        if AccessRecord::is_spelled_by(&outcome) {
+            Self::Access(AccessRecord(outcome))
+        } else {
+            Self::Outcome(outcome)
+        }
     }
 }
 
 impl Access {
-    /// The record of this state, as set by the entry at `index`.
-    ///
-    /// # Errors
-    /// It is too large.
-    pub fn to_record(&self, index: LogIndex) -> Result<Record, AccessError> {
-        Ok(Record::Outcome(self.to_remembered(index)?.into()))
-    }
-
     /// All of it as bytes, for a file that is not made of records.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
@@ -124,26 +179,7 @@ impl Access {
     /// # Errors
     /// Bytes that nothing encodes to.
     pub fn decode(bytes: Bytes) -> Result<Self, &'static str> {
-        whole(bytes)
-    }
-
-    pub(in crate::kv) fn to_remembered(&self, index: LogIndex) -> Result<Remembered, AccessError> {
-        let mut key = STATE_TAG.to_vec();
-        self.write(&mut key);
-        if key.len() > STATE_BYTES_MAX {
-            return Err(AccessError::TooLarge);
-        }
-        Ok(Remembered {
-            index,
-            time: LogTime(0),
-            key: key.into(),
-            request_hash: 0,
-            result: TxnResult::default(),
-        })
-    }
-
-    pub(in crate::kv) fn from_remembered(record: &Remembered) -> Decoded<Self> {
-        whole(record.key.slice(STATE_TAG.len()..))
+        whole(bytes).map_err(Undecodable::text)
     }
 }
 
@@ -189,7 +225,7 @@ macro_rules! variants {
                         $($(let $field = Field::read(rest)?;)+)?
                         Ok(Self::$variant $(($($item),+))? $({ $($field),+ })?)
                     })+
-                    [_] => Err(UNKNOWN_KIND),
+                    [_] => Err(UnknownKind),
                 }
             }
         }
@@ -250,7 +286,11 @@ impl Field for RaisedAlarms {
         }
         let members: Vec<u64> = Field::read(rest)?;
         let is_canonical = !members.is_empty() && members.is_sorted_by(|a, b| a < b);
-        if is_canonical { Ok(Self(members.into_iter().collect())) } else { Err("alarms out of order") }
+        if is_canonical {
+            Ok(Self(members.into_iter().collect()))
+        } else {
+            Err(Malformed("alarms out of order"))
+        }
     }
 }
 
@@ -263,7 +303,7 @@ impl Field for Role {
     fn read(rest: &mut Bytes) -> Decoded<Self> {
         let permissions: Vec<Permission> = Field::read(rest)?;
         if !permissions.is_sorted_by_key(|permission| permission.keys.first()) {
-            return Err("permissions out of order");
+            return Err(Malformed("permissions out of order"));
         }
         Ok(Self::new(permissions, Field::read(rest)?))
     }
@@ -277,7 +317,7 @@ impl Field for bool {
     fn read(rest: &mut Bytes) -> Decoded<Self> {
         match take(rest)? {
             [flag @ (0 | 1)] => Ok(flag == 1),
-            [_] => Err("a flag that is neither 0 nor 1"),
+            [_] => Err(Malformed("a flag that is neither 0 nor 1")),
         }
     }
 }
@@ -312,7 +352,7 @@ fn take_sized(rest: &mut Bytes) -> Decoded<Bytes> {
 }
 
 fn take_text<T: for<'a> From<&'a str>>(rest: &mut Bytes) -> Decoded<T> {
-    std::str::from_utf8(&take_sized(rest)?).map(T::from).map_err(|_| "a name that is not UTF-8")
+    std::str::from_utf8(&take_sized(rest)?).map(T::from).map_err(|_| Malformed("a name that is not UTF-8"))
 }
 
 impl Field for Bytes {
@@ -336,7 +376,7 @@ impl Field for String {
     }
 }
 
-impl Field for std::sync::Arc<str> {
+impl Field for Arc<str> {
     fn write(&self, out: &mut Vec<u8>) {
         put_sized(self.as_bytes(), out);
     }
@@ -388,7 +428,7 @@ impl<T: Field> Field for Vec<T> {
     }
 }
 
-const UNSORTED: &str = "names out of order";
+const UNSORTED: Undecodable = Malformed("names out of order");
 
 impl Field for BTreeSet<String> {
     fn write(&self, out: &mut Vec<u8>) {

@@ -33,6 +33,7 @@
 //! | quota | 1 kind (5), 8 index, 8 bytes, 1 exceeded (1) or not (0) |
 //! | lease | 1 kind (4), 8 index, 8 lease, 8 seconds to live (0: it has ended), 8 remaining seconds |
 //! | outcome | 1 kind (2), 8 index, 8 time, 8 digest of the transaction, 4 length of the key, key, result |
+//! | access | see `access.rs` |
 //! | result | 8 revision, compares, results of operations, 0 |
 //! | compares | 1 kind: all held (0), or one did not (1): 8 `mod_revision` of its key |
 //! | result of an operation | 1 kind; put (1): 8 `create_revision`, 8 version; delete (2): 8 deleted keys; range (3): nothing; transaction (4): result |
@@ -45,12 +46,15 @@ mod txn;
 use bytes::{Buf, BufMut, Bytes};
 use smallvec::SmallVec;
 
+use self::Undecodable::{Malformed, UnknownKind, UnknownVersion};
+pub use self::access::{AccessRecord, check_decodable};
 use self::txn::{decode_txn, encode_txn};
-use super::access::{ACCESS_LEVEL, Access};
+use super::access::ACCESS_LEVEL;
 use super::check::DEPTH_MAX;
 use super::migrated::{MIGRATED, MigratedState};
 use super::{
-    Action, Command, LeaseRecord, Op, OpResult, QuotaRecord, RangeResult, Record, Remembered, Row, TxnResult,
+    Action, Command, LeaseRecord, Op, OpResult, QuotaRecord, RangeResult, Remembered, Row, StateRecord,
+    TxnResult,
 };
 use crate::types::{FeatureLevel, IdempotencyKey, LeaseId, LogIndex, LogTime, Revision, Term};
 
@@ -92,20 +96,31 @@ const UNMET: u8 = 1;
 #[error("not a command: {0}")]
 pub struct CommandError(pub &'static str);
 
-const UNKNOWN_VERSION: &str = "unknown version";
-const UNKNOWN_KIND: &str = "unknown kind";
-const CUT_SHORT: &str = "cut short";
-const NO_LEASE: &str = "no lease";
-const NO_QUOTA: &str = "a quota of zero";
-const TOO_DEEP: &str = "transactions are nested too deeply";
+/// Why bytes cannot be decoded.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Undecodable {
+    /// A later version of this program may know it.
+    UnknownVersion,
+    /// The same.
+    UnknownKind,
+    /// No version writes this.
+    Malformed(&'static str),
+}
 
-impl CommandError {
-    /// Whether a later version of this program may know the command.
-    #[must_use]
-    pub fn is_unknown(&self) -> bool {
-        self.0 == UNKNOWN_VERSION || self.0 == UNKNOWN_KIND
+impl Undecodable {
+    pub(crate) fn text(self) -> &'static str {
+        match self {
+            Self::UnknownVersion => "unknown version",
+            Self::UnknownKind => "unknown kind",
+            Self::Malformed(what) => what,
+        }
     }
 }
+
+const CUT_SHORT: Undecodable = Malformed("cut short");
+const NO_LEASE: Undecodable = Malformed("no lease");
+const NO_QUOTA: Undecodable = Malformed("a quota of zero");
+const TOO_DEEP: Undecodable = Malformed("transactions are nested too deeply");
 
 impl Command {
     /// As carried by log entries.
@@ -152,24 +167,24 @@ impl Command {
     /// # Errors
     /// Bytes that no command encodes to.
     pub fn decode(data: &Bytes) -> Result<Self, CommandError> {
-        decode_command(data.clone()).map_err(CommandError)
+        decode_command(data.clone()).map_err(|error| CommandError(error.text()))
     }
 }
 
-fn decode_command(mut rest: Bytes) -> Result<Command, &'static str> {
+fn decode_command(mut rest: Bytes) -> Result<Command, Undecodable> {
     match take(&mut rest)? {
         [VERSION | MIGRATED] => {}
         [VERSION_2] => match take(&mut rest)? {
             [0] => {}
-            [_] => return Err(UNKNOWN_VERSION),
+            [_] => return Err(UnknownVersion),
         },
-        [_] => return Err(UNKNOWN_VERSION),
+        [_] => return Err(UnknownVersion),
     }
     let idempotency_key = match take(&mut rest)? {
         [0] => None,
         [length] => {
             let key = IdempotencyKey::new(take_bytes(&mut rest, length.into())?);
-            Some(key.map_err(|_| "an idempotency key of an invalid length")?)
+            Some(key.map_err(|_| Malformed("an idempotency key of an invalid length"))?)
         }
     };
     let action = match take(&mut rest)? {
@@ -205,12 +220,12 @@ fn decode_command(mut rest: Bytes) -> Result<Command, &'static str> {
             Action::Renew(leases)
         }
         [SET_QUOTA] => Action::SetQuota(take_quota(&mut rest)?),
-        [_] => return Err(UNKNOWN_KIND),
+        [_] => return Err(UnknownKind),
     };
     if rest.is_empty() {
         Ok(Command { action, idempotency_key })
     } else {
-        Err("trailing bytes after the command")
+        Err(Malformed("trailing bytes after the command"))
     }
 }
 
@@ -279,7 +294,7 @@ pub(super) fn encode_action(action: &Action, out: &mut Vec<u8>, put_value: &dyn 
     }
 }
 
-impl Record {
+impl StateRecord {
     /// Bytes that it takes, encoded.
     #[must_use]
     pub fn size_bytes(&self) -> usize {
@@ -289,6 +304,7 @@ impl Record {
             Self::Quota(_) => QUOTA_BYTES,
             Self::Lease(_) => LEASE_BYTES,
             Self::Outcome(outcome) => outcome_bytes(outcome),
+            Self::Access(access) => access.size_bytes(),
         }
     }
 
@@ -314,6 +330,7 @@ impl Record {
             }
             Self::Lease(lease) => encode_lease(lease, out),
             Self::Outcome(outcome) => encode_outcome(outcome, out),
+            Self::Access(access) => encode_outcome(access.spelling(), out),
         }
     }
 
@@ -322,24 +339,28 @@ impl Record {
     /// # Errors
     /// What is wrong; `bytes` is then of no more use.
     pub fn decode(bytes: &mut Bytes) -> Result<Self, &'static str> {
+        Self::take_off(bytes).map_err(Undecodable::text)
+    }
+
+    fn take_off(bytes: &mut Bytes) -> Result<Self, Undecodable> {
         match take(bytes)? {
             [ROW] => {
-                let row = Row::decode(bytes)?;
+                let row = Row::decode(bytes).map_err(Malformed)?;
                 bytes.advance(row.encoded_bytes());
                 Ok(Self::Row(row))
             }
             [COMPACTION] => take_u64(bytes).map(|revision| Self::Compaction(Revision(revision))),
             [QUOTA] => decode_quota(bytes).map(Self::Quota),
             [LEASE] => decode_lease(bytes).map(Self::Lease),
-            [OUTCOME] => decode_outcome(bytes).map(|outcome| Self::Outcome(outcome.into())),
-            [_] => Err(UNKNOWN_KIND),
+            [OUTCOME] => decode_outcome_or_access(bytes),
+            [_] => Err(UnknownKind),
         }
     }
 
     /// All records in `bytes`.
     ///
     /// # Errors
-    /// As [`Record::decode`].
+    /// As [`StateRecord::decode`].
     pub fn decode_all(mut bytes: Bytes) -> Result<Vec<Self>, &'static str> {
         let mut records = Vec::new();
         while !bytes.is_empty() {
@@ -361,21 +382,21 @@ pub(super) fn encode_lease(lease: &LeaseRecord, out: &mut Vec<u8>) {
     out.put_slice([index.0, id.0, *ttl_seconds, *remaining_seconds].map(u64::to_le_bytes).as_flattened());
 }
 
-fn decode_quota(rest: &mut Bytes) -> Result<QuotaRecord, &'static str> {
+fn decode_quota(rest: &mut Bytes) -> Result<QuotaRecord, Undecodable> {
     let (index, bytes) = (LogIndex(take_u64(rest)?), take_quota(rest)?);
     let is_exceeded = match take(rest)? {
         [0] => false,
         [1] => true,
-        [_] => return Err(UNKNOWN_KIND),
+        [_] => return Err(UnknownKind),
     };
     Ok(QuotaRecord { index, bytes, is_exceeded })
 }
 
-fn take_quota(rest: &mut Bytes) -> Result<u64, &'static str> {
+fn take_quota(rest: &mut Bytes) -> Result<u64, Undecodable> {
     Some(take_u64(rest)?).filter(|bytes| *bytes > 0).ok_or(NO_QUOTA)
 }
 
-fn decode_lease(bytes: &mut Bytes) -> Result<LeaseRecord, &'static str> {
+fn decode_lease(bytes: &mut Bytes) -> Result<LeaseRecord, Undecodable> {
     let (index, id) = (LogIndex(take_u64(bytes)?), take_lease(bytes)?.ok_or(NO_LEASE)?);
     Ok(LeaseRecord { index, id, ttl_seconds: take_u64(bytes)?, remaining_seconds: take_u64(bytes)? })
 }
@@ -437,24 +458,25 @@ fn encode_result(TxnResult { revision, unmet, results }: &TxnResult, out: &mut V
     out.put_u8(END);
 }
 
-fn decode_outcome(bytes: &mut Bytes) -> Result<Remembered, &'static str> {
+fn decode_outcome_or_access(bytes: &mut Bytes) -> Result<StateRecord, Undecodable> {
     let (index, time) = (LogIndex(take_u64(bytes)?), LogTime(take_u64(bytes)?));
     let (request_hash, key_bytes) = (take_u64(bytes)?, take_u32(bytes)?);
     let key = Bytes::copy_from_slice(&take_bytes(bytes, key_bytes)?);
     let outcome = Remembered { index, time, key, request_hash, result: decode_result(bytes, DEPTH_MAX)? };
-    if outcome.is_access() {
-        Access::from_remembered(&outcome)?;
+    let record = StateRecord::spelled_by(outcome.into());
+    if let StateRecord::Access(access) = &record {
+        access.decode_access()?;
     }
-    Ok(outcome)
+    Ok(record)
 }
 
-fn decode_result(bytes: &mut Bytes, depth_max: usize) -> Result<TxnResult, &'static str> {
+fn decode_result(bytes: &mut Bytes, depth_max: usize) -> Result<TxnResult, Undecodable> {
     let depth_left = depth_max.checked_sub(1).ok_or(TOO_DEEP)?;
     let revision = Revision(take_u64(bytes)?);
     let unmet = match take(bytes)? {
         [ALL_HELD] => None,
         [UNMET] => Some(Revision(take_u64(bytes)?)),
-        [_] => return Err(UNKNOWN_KIND),
+        [_] => return Err(UnknownKind),
     };
     let mut results = SmallVec::new();
     loop {
@@ -467,7 +489,7 @@ fn decode_result(bytes: &mut Bytes, depth_max: usize) -> Result<TxnResult, &'sta
             [DELETE] => OpResult::Delete { deleted: take_u64(bytes)?, previous: Vec::new() },
             [RANGE] => OpResult::Range(RangeResult::default()),
             [NESTED] => OpResult::Txn(Box::new(decode_result(bytes, depth_left)?)),
-            [_] => return Err(UNKNOWN_KIND),
+            [_] => return Err(UnknownKind),
         });
     }
 }
@@ -477,34 +499,34 @@ fn length(bytes: &[u8]) -> u32 {
 }
 
 /// Takes `N` bytes off the front.
-fn take<const N: usize>(bytes: &mut Bytes) -> Result<[u8; N], &'static str> {
+fn take<const N: usize>(bytes: &mut Bytes) -> Result<[u8; N], Undecodable> {
     let array = bytes.first_chunk::<N>().copied().ok_or(CUT_SHORT)?;
     bytes.advance(N);
     Ok(array)
 }
 
 /// `None`: the list ends.
-fn take_lease(bytes: &mut Bytes) -> Result<Option<LeaseId>, &'static str> {
+fn take_lease(bytes: &mut Bytes) -> Result<Option<LeaseId>, Undecodable> {
     Ok(Some(LeaseId(take_u64(bytes)?)).filter(|lease| *lease != LeaseId(0)))
 }
 
 /// How long a lease lives.
-fn take_ttl(bytes: &mut Bytes) -> Result<u64, &'static str> {
+fn take_ttl(bytes: &mut Bytes) -> Result<u64, Undecodable> {
     match take_u64(bytes)? {
-        0 => Err("a lease that expires before it starts"),
+        0 => Err(Malformed("a lease that expires before it starts")),
         seconds => Ok(seconds),
     }
 }
 
-fn take_u64(bytes: &mut Bytes) -> Result<u64, &'static str> {
+fn take_u64(bytes: &mut Bytes) -> Result<u64, Undecodable> {
     take(bytes).map(u64::from_le_bytes)
 }
 
-fn take_u32(bytes: &mut Bytes) -> Result<u32, &'static str> {
+fn take_u32(bytes: &mut Bytes) -> Result<u32, Undecodable> {
     take(bytes).map(u32::from_le_bytes)
 }
 
-fn take_bytes(bytes: &mut Bytes, count: u32) -> Result<Bytes, &'static str> {
+fn take_bytes(bytes: &mut Bytes, count: u32) -> Result<Bytes, Undecodable> {
     let count = usize::try_from(count).map_err(|_| CUT_SHORT)?;
     if count > bytes.len() { Err(CUT_SHORT) } else { Ok(bytes.split_to(count)) }
 }

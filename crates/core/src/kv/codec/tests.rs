@@ -74,10 +74,10 @@ fn transactions_are_within_each_other_up_to_a_limit() {
     for depth in [DEPTH_MAX + 1, 100_000] {
         // Only the start of many.
         let deep = [&b"\x01\0\x01"[..], &b"\0\x04".repeat(depth)].concat();
-        assert_eq!(Command::decode(&deep.into()), Err(CommandError(TOO_DEEP)));
+        assert_eq!(Command::decode(&deep.into()), Err(CommandError(TOO_DEEP.text())));
     }
     let command = Command::from(nested(DEPTH_MAX + 1));
-    assert_eq!(Command::decode(&command.encode()), Err(CommandError(TOO_DEEP)));
+    assert_eq!(Command::decode(&command.encode()), Err(CommandError(TOO_DEEP.text())));
 }
 
 fn commands() -> Vec<Command> {
@@ -153,7 +153,7 @@ fn whatever_decodes_is_the_encoding_of_what_it_decodes_to() {
     for record in records() {
         hostile(&encoded(&record), |data| {
             let mut rest = data.clone();
-            if let Ok(record) = Record::decode(&mut rest) {
+            if let Ok(record) = StateRecord::decode(&mut rest) {
                 assert_eq!(encoded(&record), data[..data.len() - rest.len()]);
             }
         });
@@ -181,13 +181,13 @@ fn what_is_wrong_with_a_command_is_named() {
     check(&long, "an idempotency key of an invalid length");
 }
 
-fn encoded(record: &Record) -> Vec<u8> {
+fn encoded(record: &StateRecord) -> Vec<u8> {
     let mut bytes = Vec::new();
     record.encode(&mut bytes);
     bytes
 }
 
-fn records() -> Vec<Record> {
+fn records() -> Vec<StateRecord> {
     let at = RowRevision { main: Revision(7), sub: 1 };
     let row = Row::put(at, b"key", b"value", Revision(3), 2, LeaseId(9));
     let deleted = Row::deletion(at, b"key");
@@ -207,14 +207,19 @@ fn records() -> Vec<Record> {
     ];
     let outcomes = (1..).zip(results).map(|(index, result)| {
         let (index, time, key) = (LogIndex(index), LogTime(5), Bytes::from_static(b"once"));
-        Record::Outcome(Remembered { index, time, key, request_hash: 11, result }.into())
+        StateRecord::Outcome(Remembered { index, time, key, request_hash: 11, result }.into())
     });
     let quota = QuotaRecord { index: LogIndex(1), bytes: 2, is_exceeded: true };
-    [Record::Row(row), Record::Row(deleted), Record::Compaction(Revision(7)), Record::Lease(lease)]
-        .into_iter()
-        .chain(outcomes)
-        .chain([Record::Quota(quota)])
-        .collect()
+    [
+        StateRecord::Row(row),
+        StateRecord::Row(deleted),
+        StateRecord::Compaction(Revision(7)),
+        StateRecord::Lease(lease),
+    ]
+    .into_iter()
+    .chain(outcomes)
+    .chain([StateRecord::Quota(quota)])
+    .collect()
 }
 
 #[test]
@@ -223,7 +228,7 @@ fn records_survive_the_round_trip_and_say_how_long_they_are() {
         assert_eq!(encoded(&record).len(), record.size_bytes(), "{record:?}");
     }
     let together: Vec<u8> = records().iter().flat_map(encoded).collect();
-    assert_eq!(Record::decode_all(together.into()), Ok(records()));
+    assert_eq!(StateRecord::decode_all(together.into()), Ok(records()));
 }
 
 #[test]
@@ -257,9 +262,9 @@ fn a_record_that_is_cut_off_anywhere_or_of_unknown_kind_is_refused() {
     for record in records() {
         let whole = encoded(&record);
         for end in 0..whole.len() {
-            let cut = Record::decode(&mut Bytes::copy_from_slice(&whole[..end]));
-            assert_eq!(cut, Err(CUT_SHORT), "{record:?} cut at {end}");
+            let cut = StateRecord::decode(&mut Bytes::copy_from_slice(&whole[..end]));
+            assert_eq!(cut, Err(CUT_SHORT.text()), "{record:?} cut at {end}");
         }
     }
-    assert_eq!(Record::decode(&mut Bytes::from_static(b"\x09")), Err(UNKNOWN_KIND));
+    assert_eq!(StateRecord::decode(&mut Bytes::from_static(b"\x09")), Err(UnknownKind.text()));
 }

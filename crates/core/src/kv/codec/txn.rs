@@ -4,7 +4,8 @@ use bytes::{BufMut, Bytes};
 use smallvec::SmallVec;
 
 use super::{
-    DELETE, END, NESTED, PUT, RANGE, TOO_DEEP, UNKNOWN_KIND, length, take, take_bytes, take_u32, take_u64,
+    DELETE, END, Malformed, NESTED, PUT, RANGE, TOO_DEEP, Undecodable, UnknownKind, length, take, take_bytes,
+    take_u32, take_u64,
 };
 use crate::kv::check::DEPTH_MAX;
 use crate::kv::{Compare, CompareTarget, Filter, Keys, Op, Ops, RangeRequest, Relation, Sort, SortBy, Txn};
@@ -22,7 +23,7 @@ pub(super) fn encode_txn(txn: &Txn, out: &mut Vec<u8>, put_value: &dyn Fn(&mut V
 }
 
 /// Takes a transaction off the front; shares the bytes.
-pub(super) fn decode_txn(rest: &mut Bytes) -> Result<Txn, &'static str> {
+pub(super) fn decode_txn(rest: &mut Bytes) -> Result<Txn, Undecodable> {
     TxnReader { rest, last_key: Bytes::new() }.txn(DEPTH_MAX)
 }
 
@@ -138,9 +139,9 @@ fn place_in<T: PartialEq>(all: &[T], one: &T) -> u8 {
     u8::try_from(place + 1).expect("there are few")
 }
 
-fn take_from<T: Copy>(all: &[T], number: u8) -> Result<T, &'static str> {
+fn take_from<T: Copy>(all: &[T], number: u8) -> Result<T, Undecodable> {
     let place = usize::from(number).checked_sub(1);
-    place.and_then(|place| all.get(place)).copied().ok_or(UNKNOWN_KIND)
+    place.and_then(|place| all.get(place)).copied().ok_or(UnknownKind)
 }
 
 struct TxnReader<'a> {
@@ -149,7 +150,7 @@ struct TxnReader<'a> {
 }
 
 impl TxnReader<'_> {
-    fn txn(&mut self, depth_max: usize) -> Result<Txn, &'static str> {
+    fn txn(&mut self, depth_max: usize) -> Result<Txn, Undecodable> {
         let depth_left = depth_max.checked_sub(1).ok_or(TOO_DEEP)?;
         let mut compares = SmallVec::new();
         loop {
@@ -161,7 +162,7 @@ impl TxnReader<'_> {
         Ok(Txn { compares, success: self.ops(depth_left)?, failure: self.ops(depth_left)? })
     }
 
-    fn compare(&mut self, kind: u8) -> Result<Compare, &'static str> {
+    fn compare(&mut self, kind: u8) -> Result<Compare, Undecodable> {
         let [relation] = take(self.rest)?;
         let (relation, keys) = (take_from(&RELATIONS, relation)?, self.keys()?);
         let target = match kind {
@@ -169,13 +170,13 @@ impl TxnReader<'_> {
             2 => CompareTarget::ModRevision(Revision(take_u64(self.rest)?)),
             3 => CompareTarget::CreateRevision(Revision(take_u64(self.rest)?)),
             4 => CompareTarget::Lease(LeaseId(take_u64(self.rest)?)),
-            5 => CompareTarget::Value(self.value()?.ok_or("a compare with no value")?),
-            _ => return Err(UNKNOWN_KIND),
+            5 => CompareTarget::Value(self.value()?.ok_or(Malformed("a compare with no value"))?),
+            _ => return Err(UnknownKind),
         };
         Ok(Compare { keys, relation, target })
     }
 
-    fn ops(&mut self, depth_left: usize) -> Result<Ops, &'static str> {
+    fn ops(&mut self, depth_left: usize) -> Result<Ops, Undecodable> {
         let mut ops = Ops::new();
         loop {
             ops.push(match take(self.rest)? {
@@ -186,22 +187,22 @@ impl TxnReader<'_> {
                         [0] => Some(LeaseId(0)),
                         [1] => None,
                         [2] => match take_u64(self.rest)? {
-                            0 => return Err("an invalid lease id"),
+                            0 => return Err(Malformed("an invalid lease id")),
                             lease => Some(LeaseId(lease)),
                         },
-                        [_] => return Err(UNKNOWN_KIND),
+                        [_] => return Err(UnknownKind),
                     };
                     Op::Put { key, value, lease }
                 }
                 [DELETE] => Op::Delete(self.keys()?),
                 [RANGE] => Op::Range(Box::new(self.range()?)),
                 [NESTED] => Op::Txn(Box::new(self.txn(depth_left)?)),
-                [_] => return Err(UNKNOWN_KIND),
+                [_] => return Err(UnknownKind),
             });
         }
     }
 
-    fn range(&mut self) -> Result<RangeRequest, &'static str> {
+    fn range(&mut self) -> Result<RangeRequest, Undecodable> {
         let (keys, at, limit) = (self.keys()?, Revision(take_u64(self.rest)?), take_u64(self.rest)?);
         let count_only = self.flag()?;
         let mut bound = || take_u64(self.rest).map(Revision);
@@ -214,15 +215,15 @@ impl TxnReader<'_> {
         Ok(RangeRequest { keys, at, limit, count_only, filter, sort })
     }
 
-    fn flag(&mut self) -> Result<bool, &'static str> {
+    fn flag(&mut self) -> Result<bool, Undecodable> {
         match take(self.rest)? {
             [0] => Ok(false),
             [1] => Ok(true),
-            [_] => Err(UNKNOWN_KIND),
+            [_] => Err(UnknownKind),
         }
     }
 
-    fn keys(&mut self) -> Result<Keys, &'static str> {
+    fn keys(&mut self) -> Result<Keys, Undecodable> {
         let first = self.key()?;
         match take(self.rest)? {
             [0] => Ok(Keys::One(first)),
@@ -231,25 +232,25 @@ impl TxnReader<'_> {
                 let length = take_u32(self.rest)?;
                 Ok(Keys::Range { from: first, to: take_bytes(self.rest, length)? })
             }
-            [_] => Err(UNKNOWN_KIND),
+            [_] => Err(UnknownKind),
         }
     }
 
-    fn key(&mut self) -> Result<Bytes, &'static str> {
+    fn key(&mut self) -> Result<Bytes, Undecodable> {
         let length = take_u32(self.rest)?;
         if length > 0 {
             let key = take_bytes(self.rest, length)?;
             if key == self.last_key {
-                return Err("a key that is encoded twice");
+                return Err(Malformed("a key that is encoded twice"));
             }
             self.last_key = key;
         } else if self.last_key.is_empty() {
-            return Err("empty key");
+            return Err(Malformed("empty key"));
         }
         Ok(self.last_key.clone())
     }
 
-    fn value(&mut self) -> Result<Option<Bytes>, &'static str> {
+    fn value(&mut self) -> Result<Option<Bytes>, Undecodable> {
         match take_u32(self.rest)? {
             KEEP => Ok(None),
             length => take_bytes(self.rest, length).map(Some),

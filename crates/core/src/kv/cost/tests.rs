@@ -11,7 +11,7 @@ use crate::types::{FeatureLevel, LogIndex, LogTime};
 
 fn apply(store: &mut Store, level: u64, action: impl Into<Action>) -> Answer {
     let command = action.into().into();
-    store.apply_at_level(FeatureLevel(level), LogIndex(1), LogTime(1), command, &mut Vec::new())
+    store.execute_at_level(FeatureLevel(level), LogIndex(1), LogTime(1), command, &mut Vec::new())
 }
 
 fn put(key: impl Into<Bytes>) -> Op {
@@ -96,7 +96,7 @@ fn an_estimate_is_the_same_before_a_sweep_after_it_and_after_a_restore() {
     assert!(!store.is_swept());
     while store.sweep() {}
     let mut restored = Store::at(store.revision());
-    store.records().for_each(|record| restored.restore(record));
+    store.state_records().for_each(|record| restored.load(record));
     assert_eq!((costs(&store), costs(&restored)), (unswept.clone(), unswept));
 
     let (since, remembered) = store.history_counts(Revision(700));

@@ -3,12 +3,12 @@
 use bytes::Bytes;
 
 use super::*;
-use crate::kv::{Action, Condition, Record, RevisionError, Store, Txn, TxnError};
+use crate::kv::{Action, Condition, RevisionError, StateRecord, Store, Txn, TxnError};
 use crate::types::{LogIndex, LogTime};
 
 fn apply(store: &mut Store, action: impl Into<Action>) -> Result<Revision, TxnError> {
     let command = action.into().into();
-    store.apply(LogIndex(1), LogTime(0), command, &mut Vec::new()).map(|result| result.revision)
+    store.execute_command(LogIndex(1), LogTime(0), command, &mut Vec::new()).map(|result| result.revision)
 }
 
 fn put(key: &str, value: &str) -> Txn {
@@ -91,11 +91,11 @@ fn what_the_state_says_does_not_depend_on_the_memory_that_is_free_already() {
             let facts =
                 |store: &Store| (store.hash(), store.len(), store.size_bytes(), store.history_bytes());
             assert_eq!(facts(&swept), facts(&other), "compacted to {compacted}");
-            let records: Vec<Record> = swept.records().collect();
-            assert_eq!(records, other.records().collect::<Vec<_>>(), "compacted to {compacted}");
+            let records: Vec<StateRecord> = swept.state_records().collect();
+            assert_eq!(records, other.state_records().collect::<Vec<_>>(), "compacted to {compacted}");
             let mut restored = Store::at(swept.revision());
             for record in records {
-                restored.restore(record);
+                restored.load(record);
             }
             assert_eq!(facts(&restored), facts(&swept), "compacted to {compacted}");
             assert_eq!(changes(&restored, compacted), changes(&swept, compacted));

@@ -3,14 +3,17 @@
 use bytes::Bytes;
 
 use super::*;
-use crate::kv::{Action, Command, IdempotencyKey, Op, OpResult, Record, Store, Txn, TxnError, TxnResult};
+use crate::kv::{
+    Action, Command, IdempotencyKey, Op, OpResult, StateRecord, Store, Txn, TxnError, TxnResult,
+};
 use crate::types::{Condition, LogIndex, LogTime, Revision, Term};
 
 /// Applies, and returns the rows that were made.
 fn apply(store: &mut Store, action: impl Into<Action>) -> Result<(TxnResult, Vec<String>), TxnError> {
     let mut changes = Vec::new();
-    let result = store.apply(LogIndex(1), LogTime(0), Command::from(action.into()), &mut changes)?;
-    let row = |record| if let Record::Row(row) = record { Some(row) } else { None };
+    let result =
+        store.execute_command(LogIndex(1), LogTime(0), Command::from(action.into()), &mut changes)?;
+    let row = |record| if let StateRecord::Row(row) = record { Some(row) } else { None };
     let rows = changes.into_iter().filter_map(row);
     Ok((result, rows.map(|row| format!("{} {}", row.revision(), row.key().escape_ascii())).collect()))
 }
@@ -98,13 +101,16 @@ fn a_transaction_gets_a_lease_only_if_it_sets_a_key() {
         action: action.clone(),
         idempotency_key: Some(IdempotencyKey::new(Bytes::from_static(b"once")).unwrap()),
     };
-    let first = store.apply(LogIndex(1), LogTime(0), command.clone(), &mut records).unwrap();
+    let first = store.execute_command(LogIndex(1), LogTime(0), command.clone(), &mut records).unwrap();
     // The same request in a later entry has the same answer and no second lease.
-    assert_eq!(store.apply(LogIndex(2), LogTime(0), command, &mut records), Ok(first));
+    assert_eq!(store.execute_command(LogIndex(2), LogTime(0), command, &mut records), Ok(first));
     let leases: Vec<_> = store.leases().map(|lease| lease.record().clone()).collect();
     let [LeaseRecord { id, ttl_seconds: 60, .. }] = leases[..] else { panic!("{leases:?}") };
     assert_eq!(keys(&store, id.0), Some("a".into()));
-    assert!(matches!(records[..], [Record::Lease(_), Record::Row(_), Record::Outcome(_)]), "{records:?}");
+    assert!(
+        matches!(records[..], [StateRecord::Lease(_), StateRecord::Row(_), StateRecord::Outcome(_)]),
+        "{records:?}"
+    );
     let before = store.hash();
     let (unmet, rows) = apply(&mut store, action).unwrap();
     assert_eq!((unmet.unmet, rows.len(), store.hash()), (Some(Revision(2)), 0, before));
@@ -127,12 +133,12 @@ fn restored_leases_have_the_keys_that_they_have_now() {
         Action::NoteRemaining(vec![(LeaseId(1), LogIndex(6), 12), (LeaseId(2), LogIndex(6), 12)]),
     ];
     for (index, action) in (1..).zip(actions) {
-        store.apply(LogIndex(index), LogTime(0), action.into(), &mut records).unwrap();
+        store.execute_command(LogIndex(index), LogTime(0), action.into(), &mut records).unwrap();
     }
-    for records in [records, store.records().collect()] {
+    for records in [records, store.state_records().collect()] {
         let mut restored = Store::at(store.revision());
         for record in records {
-            restored.restore(record);
+            restored.load(record);
         }
         assert_eq!((restored.hash(), keys(&restored, 1)), (store.hash(), Some("c".into())));
         let record =

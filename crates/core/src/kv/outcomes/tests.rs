@@ -3,7 +3,7 @@
 use super::*;
 use crate::kv::digest::mix;
 use crate::kv::{
-    Answer, Command, Condition, IdempotencyKey, OpResult, Record, Store, Txn, TxnError, TxnResult,
+    Answer, Command, Condition, IdempotencyKey, OpResult, StateRecord, Store, Txn, TxnError, TxnResult,
 };
 use crate::types::{LogIndex, Revision};
 
@@ -41,13 +41,13 @@ fn unmet(found: u64) -> Answer {
 struct Journal {
     store: Store,
     at: LogIndex,
-    records: Vec<Record>,
+    records: Vec<StateRecord>,
 }
 
 impl Journal {
     fn apply(&mut self, time: u64, command: impl Into<Command>) -> Answer {
         self.at = self.at.next();
-        let answer = self.store.apply(self.at, LogTime(time), command.into(), &mut self.records);
+        let answer = self.store.execute_command(self.at, LogTime(time), command.into(), &mut self.records);
         answer.map(|result| result.without_rows())
     }
 
@@ -57,9 +57,9 @@ impl Journal {
 }
 
 /// A store of this revision made of records.
-fn restored(revision: Revision, records: impl IntoIterator<Item = Record>) -> Store {
+fn restored(revision: Revision, records: impl IntoIterator<Item = StateRecord>) -> Store {
     let mut store = Store::at(revision);
-    records.into_iter().for_each(|record| store.restore(record));
+    records.into_iter().for_each(|record| store.load(record));
     store
 }
 
@@ -132,14 +132,14 @@ fn outcomes_past_the_limit_push_out_the_oldest() {
     let again = REMEMBERED_MAX as u64 + 2;
     assert_eq!(journal.apply(REMEMBERED_MAX as u64, request(0)), written(again + 1, again));
     let view = journal.store.view();
-    assert_eq!(restored(view.revision(), view.records()).hash(), view.hash());
+    assert_eq!(restored(view.revision(), view.state_records()).hash(), view.hash());
 }
 
 #[test]
 fn the_hash_tells_outcomes_apart() {
     let hash = |at, time, name: &str, txn| {
         let mut store = Store::default();
-        store.apply(LogIndex(at), LogTime(time), named(name, txn), &mut Vec::new()).unwrap();
+        store.execute_command(LogIndex(at), LogTime(time), named(name, txn), &mut Vec::new()).unwrap();
         store.hash()
     };
     let put = || put("a", "1", Condition::Present);
@@ -161,7 +161,7 @@ fn the_hash_tells_outcomes_apart() {
 fn outcomes_out_of_order_are_not_taken() {
     let mut journal = Journal::default();
     journal.apply(0, named("n", delete("a"))).unwrap();
-    journal.store.restore(journal.records[0].clone());
+    journal.store.load(journal.records[0].clone());
 }
 
 /// Random writes and repetitions; at random moments a view is taken and looked at much later.
@@ -189,22 +189,26 @@ fn check_views(seed: u64) {
         let _ = journal.apply(time, Command { action: txn.into(), idempotency_key });
         if draw(20) == 0 {
             let view = journal.store.view();
-            let records: Vec<Record> = view.records().collect();
+            let records: Vec<StateRecord> = view.state_records().collect();
             views.push((view, journal.store.hash(), records, journal.records.len(), (journal.at, time)));
         }
     }
     assert!(views.len() > 5, "seed {seed}");
     for (view, hash, records, written, (at, time)) in views {
-        assert_eq!((view.hash(), view.records().collect::<Vec<_>>()), (hash, records.clone()), "seed {seed}");
+        assert_eq!(
+            (view.hash(), view.state_records().collect::<Vec<_>>()),
+            (hash, records.clone()),
+            "seed {seed}"
+        );
         // From what the view hands out, and from all records that led there, whatever they have in excess.
         let everything = journal.records[..written].iter().cloned();
         let revision = view.revision();
         for mut store in [restored(revision, records.clone()), restored(revision, everything)] {
             assert_eq!(store.hash(), hash, "seed {seed}");
             assert_eq!((store.revision(), store.len()), (view.revision(), view.len()), "seed {seed}");
-            assert_eq!(store.view().records().collect::<Vec<_>>(), records, "seed {seed}");
+            assert_eq!(store.view().state_records().collect::<Vec<_>>(), records, "seed {seed}");
             // It continues as the first one would.
-            let answer = store.apply(
+            let answer = store.execute_command(
                 at.next(),
                 LogTime(time),
                 named("name-1", put("key-1", "new", Condition::Always)),
@@ -212,7 +216,7 @@ fn check_views(seed: u64) {
             );
             let mut first = restored(revision, records.clone());
             let request = named("name-1", put("key-1", "new", Condition::Always));
-            assert_eq!(answer, first.apply(at.next(), LogTime(time), request, &mut Vec::new()));
+            assert_eq!(answer, first.execute_command(at.next(), LogTime(time), request, &mut Vec::new()));
             assert_eq!(store.hash(), first.hash(), "seed {seed}");
         }
     }
@@ -228,13 +232,14 @@ fn records_come_in_the_order_in_which_they_are_restored() {
     let shown: Vec<String> = journal
         .store
         .view()
-        .records()
+        .state_records()
         .map(|record| match record {
-            Record::Row(row) => format!("put {:?} at {}", row.shared_key(), row.revision()),
-            Record::Compaction(revision) => format!("compacted to {revision}"),
-            Record::Quota(quota) => format!("{quota:?}"),
-            Record::Lease(lease) => format!("lease {}", lease.id),
-            Record::Outcome(outcome) => format!("outcome {:?} at {}", outcome.key, outcome.index),
+            StateRecord::Row(row) => format!("put {:?} at {}", row.shared_key(), row.revision()),
+            StateRecord::Compaction(revision) => format!("compacted to {revision}"),
+            StateRecord::Quota(quota) => format!("{quota:?}"),
+            StateRecord::Lease(lease) => format!("lease {}", lease.id),
+            StateRecord::Outcome(outcome) => format!("outcome {:?} at {}", outcome.key, outcome.index),
+            StateRecord::Access(access) => format!("access at {}", access.index()),
         })
         .collect();
     let rows = ["put b\"b\" at 2.0", "put b\"a\" at 3.0", "put b\"b\" at 4.0", "put b\"a\" at 5.0"];

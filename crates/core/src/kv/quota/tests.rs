@@ -3,8 +3,8 @@
 use bytes::Bytes;
 
 use crate::kv::{
-    Action, Answer, Command, Condition, IdempotencyKey, Keys, Op, QuotaRecord, Record, RevisionError, Store,
-    Txn, TxnError,
+    Action, Answer, Command, Condition, IdempotencyKey, Keys, Op, QuotaRecord, RevisionError, StateRecord,
+    Store, Txn, TxnError,
 };
 use crate::types::{LeaseId, LogIndex, LogTime, Revision};
 
@@ -17,7 +17,7 @@ const LEASE: LeaseId = LeaseId(7);
 struct Replica {
     store: Store,
     entries: u64,
-    records: Vec<Record>,
+    records: Vec<StateRecord>,
 }
 
 impl Replica {
@@ -29,7 +29,12 @@ impl Replica {
 
     fn apply(&mut self, action: impl Into<Action>) -> Answer {
         self.entries += 1;
-        self.store.apply(LogIndex(self.entries), LogTime(0), Command::from(action), &mut self.records)
+        self.store.execute_command(
+            LogIndex(self.entries),
+            LogTime(0),
+            Command::from(action),
+            &mut self.records,
+        )
     }
 
     fn alarm(&self) -> bool {
@@ -56,7 +61,7 @@ fn above_the_quota_nothing_is_added_until_a_tenth_of_it_is_free() {
     }
     // With the lease, this is too much.
     assert!(replica.alarm());
-    assert_eq!(replica.records.last(), Some(&Record::Quota(replica.store.quota().unwrap())));
+    assert_eq!(replica.records.last(), Some(&StateRecord::Quota(replica.store.quota().unwrap())));
 
     let (hash, records) = (replica.store.hash(), replica.records.len());
     assert_eq!(replica.apply(put(1)), Err(TxnError::QuotaExceeded));
@@ -84,7 +89,7 @@ fn a_repeated_request_gets_its_answer_although_the_store_is_full() {
     let mut replica = Replica::with_quota(ROW_BYTES - 1);
     let command = Command { action: put(1).into(), idempotency_key: IdempotencyKey::new("once").ok() };
     let mut apply =
-        |index| replica.store.apply(LogIndex(index), LogTime(0), command.clone(), &mut Vec::new());
+        |index| replica.store.execute_command(LogIndex(index), LogTime(0), command.clone(), &mut Vec::new());
     let first = apply(2).unwrap();
     assert_eq!(apply(3).unwrap(), first.without_rows());
     assert_eq!(replica.apply(put(1)), Err(TxnError::QuotaExceeded));
@@ -100,7 +105,8 @@ fn a_client_that_overwrites_a_few_keys_is_never_refused() {
             assert!(live + history <= 20 * ROW_BYTES, "{live} and {history} in round {round}");
         }
     }
-    let compactions = replica.records.iter().filter(|record| matches!(record, Record::Compaction(_))).count();
+    let compactions =
+        replica.records.iter().filter(|record| matches!(record, StateRecord::Compaction(_))).count();
     assert!((50..500).contains(&compactions), "{compactions} compactions");
 }
 
@@ -130,10 +136,10 @@ fn the_latest_quota_counts_and_restored_replicas_know_it() {
     replica.apply(Action::SetQuota(10 * ROW_BYTES)).unwrap();
     let quota = QuotaRecord { index: LogIndex(22), bytes: 10 * ROW_BYTES, is_exceeded: true };
     assert_eq!(replica.store.quota(), Some(quota));
-    for records in [replica.store.view().records().collect(), replica.records.clone()] {
+    for records in [replica.store.view().state_records().collect(), replica.records.clone()] {
         let mut restored = Store::at(replica.store.revision());
         for record in records {
-            restored.restore(record);
+            restored.load(record);
         }
         assert_eq!((restored.quota(), restored.hash()), (Some(quota), replica.store.hash()));
     }

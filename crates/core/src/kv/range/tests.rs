@@ -7,7 +7,7 @@ use crate::kv::{Action, Condition, Store, Txn};
 use crate::types::{LogIndex, LogTime};
 
 fn apply(store: &mut Store, action: impl Into<Action>) {
-    store.apply(LogIndex(1), LogTime(0), action.into().into(), &mut Vec::new()).unwrap();
+    store.execute_command(LogIndex(1), LogTime(0), action.into().into(), &mut Vec::new()).unwrap();
 }
 
 fn put(key: &[u8], value: &str) -> Txn {

@@ -24,7 +24,9 @@ impl Watched {
     fn apply(&mut self, action: impl Into<Action>) {
         self.entries += 1;
         let command = Command { action: action.into(), idempotency_key: None };
-        self.store.apply(LogIndex(self.entries), LogTime(self.entries), command, &mut Vec::new()).unwrap();
+        self.store
+            .execute_command(LogIndex(self.entries), LogTime(self.entries), command, &mut Vec::new())
+            .unwrap();
     }
 
     fn put(&mut self, key: &str, bytes: usize) {
@@ -237,7 +239,7 @@ fn a_watcher_crosses_the_revisions_that_a_restore_skipped_but_cannot_begin_among
     let mut old = Watched::default();
     old.put("a", 1);
     let mut store = Store::at(Revision(100));
-    old.store.records().for_each(|record| store.restore(record));
+    old.store.state_records().for_each(|record| store.load(record));
     let mut watched = Watched { hub: WatchHub::new(&store), store, entries: old.entries };
     watched.put("a", 1);
     watched.publish();
