@@ -8,9 +8,9 @@ use tokio::signal::unix::{SignalKind, signal};
 
 use super::CliError;
 use super::endpoints::Endpoints;
+use crate::client::wire::NO_CREDENTIALS;
 use crate::client::{self, ClientError, ClusterClient, WriteOutcome};
 use crate::config::Span;
-use crate::kv::access::AccessError;
 
 /// The flags that client commands share.
 #[derive(Clone, Debug, Args)]
@@ -74,7 +74,7 @@ impl ClientFlags {
                 "no node is reachable at {} ({error}); check --endpoints, or start a local cluster with `kuberaft dev`",
                 self.endpoints.names()
             )),
-            ClientError::Problem(problem) if problem.detail == AccessError::NoCredentials.to_string() => {
+            ClientError::Problem(problem) if problem.reason.as_deref() == Some(NO_CREDENTIALS) => {
                 CliError::Failed(format!("{error}; pass --user, --token-file or --peer-secret-file"))
             }
             _ => CliError::Failed(error.to_string()),

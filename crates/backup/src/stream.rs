@@ -7,7 +7,8 @@ use std::ops::ControlFlow;
 use std::thread;
 
 use crate::replica::archive::Replayed;
-use crate::replica::snapshot::file::{About, FileError, Nowhere, Save, SnapshotReader, Totals};
+use crate::replica::internal::NoStaging;
+use crate::replica::snapshot::file::{About, FileError, Save, SnapshotReader, Totals};
 
 /// Reads the description with which a backup begins.
 ///
@@ -33,7 +34,7 @@ pub fn verify_chunks(from: Box<dyn Read + '_>) -> Result<(About, Totals), FileEr
 /// It cannot be read, or is damaged.
 pub fn verify_state(from: Box<dyn Read + '_>) -> Result<(About, Totals), FileError> {
     let mut reader = SnapshotReader::open(from)?;
-    reader.restore(Nowhere)?;
+    reader.restore(NoStaging)?;
     Ok((reader.about().clone(), reader.totals()))
 }
 

@@ -2,6 +2,8 @@
 //! ([`service`]), and its translation to HTTP and etcd's API ([`api`]).
 
 pub mod api;
+#[cfg_attr(clippy, deprecated = "kept for released programs; the product uses the internal item")]
+mod compat;
 pub mod credentials;
 pub mod driver;
 pub mod etcd;

@@ -11,7 +11,8 @@ use super::messages::mvccpb::KeyValue;
 use super::messages::{authpb, key_value, leasepb, permission_message, signed};
 use super::schema::{self, KEY_BUCKET, extras, revision_key};
 use crate::kv::access::{Access, Role, User};
-use crate::kv::{LeaseRecord, Record, Row, View};
+use crate::kv::internal::{StateRecord, StateView};
+use crate::kv::{LeaseRecord, Row, View};
 use crate::replica::snapshot::file::Save;
 use crate::types::Revision;
 
@@ -29,8 +30,9 @@ pub fn write_etcd_snapshot(save: Save, take: &mut dyn FnMut(Bytes) -> ControlFlo
     let about = serde_json::to_vec(&about).expect("a description has only string keys");
     let own = vec![(extras::ABOUT.into(), about), (extras::ACCESS.into(), view.access().encode())];
     buckets.push((extras::BUCKET, own));
-    let rows =
-        view.records().filter_map(|record| if let Record::Row(row) = record { Some(row) } else { None });
+    let rows = view
+        .state_records()
+        .filter_map(|record| if let StateRecord::Row(row) = record { Some(row) } else { None });
     let rows: Vec<Row> = rows.collect();
     // Each row is released as it is sent, so a slow client holds less and less of a state that has moved on.
     drop(view);

@@ -15,7 +15,8 @@ use super::messages::mvccpb::KeyValue;
 use super::schema::{self, KEY_BUCKET, REVISION_BYTES, extras, revision};
 use super::{limits, member, users};
 use crate::kv::access::{ACCESS_LEVEL, Access};
-use crate::kv::{LeaseRecord, Record, Row, Store, View};
+use crate::kv::internal::{AccessRecord, StateMachine, StateRecord};
+use crate::kv::{LeaseRecord, Row, Store, View};
 use crate::raft::{Configuration, Snapshot};
 use crate::replica::snapshot::Cut;
 use crate::replica::snapshot::file::{About, FileError, Save};
@@ -210,10 +211,10 @@ fn read(bolt: &Bolt) -> Result<(View, Option<About>), FileError> {
     })?;
     let mut store = Store::at(last);
     if compacted > Revision(0) {
-        store.restore(Record::Compaction(compacted));
+        store.load(StateRecord::Compaction(compacted));
     }
     for lease in leases {
-        store.restore(Record::Lease(lease));
+        store.load(StateRecord::Lease(lease));
     }
     let mut before = RowRevision::default();
     bolt.each(&keys, &mut |key, value| {
@@ -224,13 +225,15 @@ fn read(bolt: &Bolt) -> Result<(View, Option<About>), FileError> {
         before = at;
         // `etcdutl snapshot restore --bump-revision` stores a revision without a change.
         if !value.is_empty() {
-            store.restore(Record::Row(row(at, key.len() > REVISION_BYTES, value)?));
+            store.load(StateRecord::Row(row(at, key.len() > REVISION_BYTES, value)?));
         }
         Ok(())
     })?;
     let access = access.map_or_else(|| users::read(bolt), Ok)?;
     if access != Access::default() {
-        store.restore(access.to_record(FIRST.index).map_err(|error| FileError::Io(io::Error::other(error)))?);
+        let record = AccessRecord::new(&access, FIRST.index)
+            .map_err(|error| FileError::Io(io::Error::other(error)))?;
+        store.load(StateRecord::Access(record));
     }
     Ok((store.view(), origin))
 }

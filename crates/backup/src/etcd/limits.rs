@@ -1,6 +1,7 @@
 //! What a sound etcd may hold and kuberaft cannot: very large values, and very long keys.
 
-use crate::kv::{Record, Row, RowChange, Store, View};
+use crate::kv::internal::{StateMachine, StateRecord, StateView};
+use crate::kv::{Row, RowChange, Store, View};
 use crate::replica::snapshot::CHUNK_BYTES_MAX;
 
 /// Bytes of key and value together. A row of this size fits into one chunk of a snapshot, as it must to reach a new member.
@@ -19,7 +20,7 @@ fn is_too_large(row: &Row) -> bool {
 
 /// Whether there is a row that members from before feature level 3 could not receive.
 pub(super) fn has_large_rows(state: &View) -> bool {
-    state.records().any(|record| matches!(record, Record::Row(row) if row_bytes(&row) > 3 << 20))
+    state.state_records().any(|record| matches!(record, StateRecord::Row(row) if row_bytes(&row) > 3 << 20))
 }
 
 /// Lists the keys whose current values are too large, one on each line; `None` if there are none.
@@ -34,8 +35,8 @@ pub(super) fn long_keys(state: &View, bytes_max: usize) -> Option<String> {
 
 fn name_keys(state: &View, bytes: fn(&Row) -> usize, bytes_max: usize) -> Option<String> {
     let is_live = |row: &Row| state.get(row.key()).is_some_and(|live| live.revision() == row.revision());
-    let mut rows = state.records().filter_map(|record| match record {
-        Record::Row(row) if bytes(&row) > bytes_max && is_live(&row) => Some(row),
+    let mut rows = state.state_records().filter_map(|record| match record {
+        StateRecord::Row(row) if bytes(&row) > bytes_max && is_live(&row) => Some(row),
         _ => None,
     });
     let line = |row: Row| format!("\n  {} ({} bytes)", name(&row), bytes(&row));
@@ -58,8 +59,8 @@ pub(super) fn without_large_history(state: View) -> (View, Option<String>) {
     let changes = state.changes(state.compact_revision()).into_iter().flatten();
     let Some((first_kept, row)) = changes.filter_map(large).last() else { return (state, None) };
     let mut store = Store::at(state.revision().max(first_kept));
-    for record in state.records().chain([Record::Compaction(first_kept)]) {
-        store.restore(record);
+    for record in state.state_records().chain([StateRecord::Compaction(first_kept)]) {
+        store.load(record);
     }
     let warning = format!(
         "the history before revision {first_kept} is not imported: at revision {}, key {} and its value had {} bytes, and the \

@@ -15,6 +15,7 @@ use self::ownership::Ownership;
 use crate::membership::{Refounding, RefoundingSource, first_revision, refound};
 use crate::raft::Snapshot;
 use crate::replica::snapshot::file::{About, SnapshotReader, Totals};
+use crate::storage::internal::NewState;
 use crate::storage::wal::Options;
 use crate::storage::{AuditRecord, Cause, Checkpoint, Lock, NewData, Place, Remake};
 use crate::types::{ClusterId, LogPosition, NodeId, Revision};
@@ -96,11 +97,11 @@ impl<'a> OpenBackup<'a> {
         let audit = vec![AuditRecord { to: place.clone(), ..record }];
         let remake = Remake { node_id, name: name.to_owned(), cluster_id, place, audit };
         let new = NewData::begin(root, lock, remake, Options::default())?;
-        let content = reader.restore(new.stage()?).map_err(failed)?;
+        let content = reader.restore(new.stage_state()?).map_err(failed)?;
         // An import has no time.
         let saved_us = Some(about.taken_unix_ms.saturating_mul(1_000)).filter(|saved_us| *saved_us > 0);
         let revision = raised(content.revision.max(issued), saved_us)?;
-        new.install(content.staging, checkpoint(content.snapshot, revision, &plan), &plan.record())?;
+        new.install_state(content.staging, checkpoint(content.snapshot, revision, &plan), &plan.record())?;
         let warning = ownership.and_then(|owner| owner.restore());
         Ok(Restored { about, totals: reader.totals(), cluster_id, node_id, revision, warning })
     }

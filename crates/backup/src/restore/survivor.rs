@@ -4,11 +4,12 @@ use std::path::{Path, PathBuf};
 
 use super::error::RestoreError;
 use super::{checkpoint, raised, record};
-use crate::kv::Record;
+use crate::kv::internal::{StateRecord, StateView};
 use crate::membership::Refounding;
 use crate::replica::recovery::Survivor;
+use crate::storage::internal::{NewState, StagingArea};
 use crate::storage::wal::Options;
-use crate::storage::{AuditRecord, Cause, Lock, NewData, Place, Remake, Staging};
+use crate::storage::{AuditRecord, Cause, Lock, NewData, Place, Remake};
 use crate::types::ClusterId;
 
 /// Records are written to the new state so many at a time.
@@ -43,13 +44,15 @@ impl Succession {
         let record = record(cause, old_cluster_id, remake.cluster_id, survivor.snapshot.position, &plan)?;
         remake.audit.push(AuditRecord { from: old_place, to: remake.place.clone(), ..record });
         let new = NewData::begin(root, lock, remake, Options::default())?;
-        let mut staging = new.stage()?;
+        let mut staging = new.stage_state()?;
         let revision = raised(survivor.view.revision(), None)?;
         // The old cluster may have replaced uncommitted entries, and shown watchers other changes with the same revisions.
         // No position in such a history is safe to resume from.
         let may_have_forked = survivor.uncommitted() > 0 && !plan.dropped.is_empty();
         let mut batch = Vec::with_capacity(RECORDS_AT_ONCE);
-        for record in survivor.view.records().chain(may_have_forked.then_some(Record::Compaction(revision))) {
+        for record in
+            survivor.view.state_records().chain(may_have_forked.then_some(StateRecord::Compaction(revision)))
+        {
             batch.push(record);
             if batch.len() == RECORDS_AT_ONCE {
                 staging.write(&batch)?;
@@ -58,6 +61,6 @@ impl Succession {
         }
         staging.write(&batch)?;
         staging.seal()?;
-        Ok(new.install(staging, checkpoint(survivor.snapshot, revision, &plan), &plan.record())?)
+        Ok(new.install_state(staging, checkpoint(survivor.snapshot, revision, &plan), &plan.record())?)
     }
 }

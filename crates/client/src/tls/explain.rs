@@ -9,12 +9,36 @@ use tokio_rustls::rustls::{self, AlertDescription, CertificateError};
 /// TLS.
 #[must_use]
 pub fn explain(cause: &(dyn Error + 'static)) -> Option<String> {
-    let inner = cause.downcast_ref::<io::Error>().and_then(io::Error::get_ref);
-    let error = match inner {
-        Some(inner) => inner.downcast_ref::<rustls::Error>()?,
-        None => cause.downcast_ref::<rustls::Error>()?,
-    };
-    Some(sentence(error))
+    tls_error(cause).map(sentence)
+}
+
+/// Returns whether a connection has failed because one side rejects the other's certificate, or misses it.
+#[must_use]
+pub fn is_about_certificate(cause: &(dyn Error + 'static)) -> bool {
+    use AlertDescription as Alert;
+    matches!(
+        tls_error(cause),
+        Some(
+            rustls::Error::InvalidCertificate(_)
+                | rustls::Error::NoCertificatesPresented
+                | rustls::Error::AlertReceived(
+                    Alert::UnknownCA
+                        | Alert::CertificateRequired
+                        | Alert::CertificateExpired
+                        | Alert::BadCertificate
+                        | Alert::UnsupportedCertificate
+                        | Alert::CertificateUnknown
+                        | Alert::AccessDenied
+                )
+        )
+    )
+}
+
+fn tls_error<'a>(cause: &'a (dyn Error + 'static)) -> Option<&'a rustls::Error> {
+    match cause.downcast_ref::<io::Error>().and_then(io::Error::get_ref) {
+        Some(inner) => inner.downcast_ref(),
+        None => cause.downcast_ref(),
+    }
 }
 
 fn sentence(error: &rustls::Error) -> String {
@@ -107,6 +131,7 @@ mod tests {
         let inner = rustls::Error::InvalidCertificate(CertificateError::UnknownIssuer);
         let error = io::Error::new(io::ErrorKind::InvalidData, inner);
         assert!(explain(&error).unwrap().contains("--peer-tls-ca"));
+        assert!(is_about_certificate(&error) && !is_about_certificate(&rustls::Error::DecryptError));
         assert_eq!(explain(&io::Error::other("else")), None);
     }
 }

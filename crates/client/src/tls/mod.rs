@@ -39,5 +39,11 @@ pub use settings::{
 pub use slots::{ConnectionSlot, Idle, Slots};
 pub use wire::{PeerCertificate, Wire};
 
+/// For the other crates of the workspace. Not part of the API.
+#[doc(hidden)]
+pub mod internal {
+    pub use super::explain::is_about_certificate;
+}
+
 #[cfg(test)]
 mod tests;

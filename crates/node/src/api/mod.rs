@@ -3,9 +3,19 @@
 //! [`client`], [`cluster`] and the types here are deprecated paths of [`crate::client`].
 
 #[deprecated(note = "use `kuberaft::client`")]
-pub mod client;
+pub mod client {
+    //! The earlier paths of [`crate::client`], for programs that were written against them.
+
+    #[allow(deprecated)]
+    pub use crate::compat::client::*;
+}
 #[deprecated(note = "use `kuberaft::client`")]
-pub mod cluster;
+pub mod cluster {
+    //! The earlier path of [`ClusterClient`](crate::client::ClusterClient), for programs that were written against it.
+
+    #[allow(deprecated)]
+    pub use crate::compat::cluster::*;
+}
 mod grpc;
 pub mod http;
 mod request;

@@ -17,9 +17,9 @@ use crate::kv::View;
 use crate::metrics::{Metrics, MutexMeter};
 use crate::raft::ApplyInput;
 use crate::replica::archive::StateStamp;
-use crate::replica::internal::HistoryCut;
+use crate::replica::internal::{BatchApply, BatchOutput, HistoryCut};
 use crate::replica::turn::ApplyJob;
-use crate::replica::{Apply, ApplyError, ApplyOutput};
+use crate::replica::{Apply, ApplyError};
 use crate::supervision::Beat;
 use crate::types::Revision;
 
@@ -145,9 +145,9 @@ pub(super) fn run(
         } else {
             beat.works(started);
         }
-        let (mut out, is_tick) = (ApplyOutput::default(), job.inputs.is_empty());
+        let (mut out, is_tick) = (BatchOutput::default(), job.inputs.is_empty());
         let held = (!loads).then(|| meter.hold(()));
-        apply.handle(job.inputs, &mut out).map_err(ApplyError::into_cause::<ReplicaFailure>)?;
+        apply.apply_batch(job.inputs, &mut out).map_err(ApplyError::into_cause::<ReplicaFailure>)?;
         drop(held);
         if loads {
             tracing::info!(keys = apply.store().len(), took = ?started.elapsed(), "loaded a snapshot");
@@ -167,11 +167,11 @@ pub(super) fn run(
         for reply in job.cuts {
             let _ = reply.send(Ok(apply.cut()));
         }
-        if done.send(apply.report(&mut out)).is_err() {
+        if done.send(apply.report_batch(&mut out)).is_err() {
             return Ok(());
         }
         out.cuts.into_iter().for_each(|cut| send_snapshot(cut));
-        let change = apply.changes(out.changes, out.installed);
+        let change = apply.batch_changes(out.changes, out.installed);
         // Watches are checked again when access changes.
         let wakes =
             std::mem::replace(&mut access_index, apply.store().access_index()) != access_index || loads;

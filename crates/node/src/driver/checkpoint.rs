@@ -11,8 +11,9 @@ use super::shutdown::ReplicaFailure;
 use super::space_thread::SharedRoom;
 use crate::metrics::{IntGauge, Metrics};
 use crate::raft::Event;
-use crate::replica::{Changes, Checkpointer};
-use crate::storage::StateStore;
+use crate::replica::Checkpointer;
+use crate::replica::internal::{BatchChanges, CheckpointWork};
+use crate::storage::internal::CheckpointStore;
 use crate::time_slice;
 use crate::types::Instant;
 
@@ -58,7 +59,7 @@ pub(super) fn queue(batches: usize) -> (ChangesIn, ChangesOut) {
 
 /// Apply's end of the queue.
 pub(super) struct ChangesIn {
-    changes: Sender<Changes>,
+    changes: Sender<BatchChanges>,
     wake: Sender<()>,
     /// Told after some were taken.
     room: Receiver<()>,
@@ -71,7 +72,7 @@ pub(super) struct ChangesIn {
 impl ChangesIn {
     /// Waits for room. False once the checkpoint's thread has ended.
     #[must_use]
-    pub(super) fn send(&mut self, change: Changes) -> bool {
+    pub(super) fn send(&mut self, change: BatchChanges) -> bool {
         let bytes = change.size_bytes();
         // Apply waits only while so much is queued that the checkpoint's thread does not sleep.
         while self.waiting.load(Ordering::Relaxed) >= WAKE_BYTES
@@ -115,7 +116,7 @@ impl ChangesIn {
 
 /// The checkpoint's end of the queue.
 pub(super) struct ChangesOut {
-    changes: Receiver<Changes>,
+    changes: Receiver<BatchChanges>,
     woken: Receiver<()>,
     room: Sender<()>,
     waiting: Arc<AtomicUsize>,
@@ -133,7 +134,7 @@ impl ChangesOut {
     }
 
     /// What waits now, at most so much that new batches cannot keep the caller from its other work.
-    fn take(&self) -> impl Iterator<Item = Changes> {
+    fn take(&self) -> impl Iterator<Item = BatchChanges> {
         self.changes.try_iter().take(TAKEN_MAX).inspect(|change| {
             self.waiting.fetch_sub(change.size_bytes(), Ordering::Relaxed);
             // If that is known already, it is enough.
@@ -151,7 +152,7 @@ impl ChangesOut {
 pub(super) type SharedState<S> = Arc<Mutex<S>>;
 
 /// Runs until apply drops the queue; then writes what is left.
-pub(super) fn run<S: StateStore>(
+pub(super) fn run<S: CheckpointStore>(
     mut checkpointer: Checkpointer,
     state: &SharedState<S>,
     changes: &ChangesOut,
@@ -172,7 +173,7 @@ pub(super) fn run<S: StateStore>(
             let written = if is_last {
                 checkpointer.write(state)?
             } else {
-                checkpointer.work(now(), changes.take(), state)?
+                checkpointer.work_on(now(), changes.take(), state)?
             };
             let index = state.checkpoint().applied.index;
             metrics.raft_snapshot_index.set(i64::try_from(index.0).unwrap_or(i64::MAX));

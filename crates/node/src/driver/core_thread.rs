@@ -19,8 +19,7 @@ use super::space_thread::SharedRoom;
 use super::{ReplicaStatus, Send, clock};
 use crate::metrics::MutexMeter;
 use crate::raft::{self, HaltReason, PeerStatus, RoleName};
-use crate::replica::Core;
-use crate::replica::turn::{ApplyJob, Credits, Dispatcher, End, LaneLimits, Task};
+use crate::replica::turn::{ApplyJob, Dispatcher, End, Task};
 use crate::supervision::Beat;
 use crate::time_slice;
 use crate::types::{ClusterId, Instant, LogIndex, NodeId, StagedId};
@@ -273,23 +272,21 @@ pub(super) fn status(
 
 impl CoreTurns {
     pub(super) fn new(
-        (core, lanes): (Core, LaneLimits),
+        dispatcher: Dispatcher<Callers>,
         queues: CoreQueues,
         send: Send,
         drop_snapshot: Box<dyn Fn(StagedId) + std::marker::Send>,
         observer: Observer,
         status: Arc<RwLock<ReplicaStatus>>,
     ) -> Self {
-        let usual_timeout = core.raft().status(clock::now()).election_timeout;
+        let usual_timeout = dispatcher.core().raft().status(clock::now()).election_timeout;
         let (wake, woken) = bounded(1);
         Self {
             deliveries: Arc::new(Deliveries { count: 0.into(), wake }),
             woken,
             usual_timeout,
             election_timeout: usual_timeout,
-            dispatcher: Dispatcher::new(core, getrandom::u64().unwrap_or(clock::now().0), Credits::default())
-                .with_lanes(lanes)
-                .with_observer(observer.of_writes()),
+            dispatcher: dispatcher.with_observer(observer.of_writes()),
             queues,
             send,
             drop_snapshot,

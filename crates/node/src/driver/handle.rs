@@ -19,6 +19,7 @@ use super::samples::Samples;
 pub use super::samples::{Sample, SampleStream};
 use super::stamps::Stamps;
 use crate::kv;
+use crate::kv::internal::SubmitResult;
 use crate::metrics::Metrics;
 use crate::raft::LatestTerms;
 // What a handle's users need of the core.
@@ -150,24 +151,14 @@ impl Handle {
         &self.feeds.room
     }
 
-    /// Replicates an encoded command and returns what applying it answered.
-    ///
-    /// # Errors
-    /// The reason and whether the write may still take effect. Returns within `timeout` and half a second.
-    pub async fn propose(&self, command: Bytes, timeout: Duration) -> Result<kv::Answer, Refusal> {
-        self.propose_from(WriteSource::default(), command, timeout).await
-    }
-
-    /// As [`Handle::propose`], within the fair share of `source`.
-    ///
-    /// # Errors
-    /// As [`Handle::propose`].
-    pub async fn propose_from(
+    /// Replicates an encoded submission within the fair share of `source`, and returns what applying it did. A refusal says
+    /// whether the write may still take effect. Returns within `timeout` and half a second.
+    pub(crate) async fn submit(
         &self,
         source: WriteSource,
         command: Bytes,
         timeout: Duration,
-    ) -> Result<kv::Answer, Refusal> {
+    ) -> Result<SubmitResult, Refusal> {
         let (sender, answer) = oneshot::channel();
         self.gathering.add(Request::Write { command, timeout, reply: WriteReply::new(source, sender) });
         await_answer(answer, timeout).await.map(|(answer, _receipt)| answer)
@@ -434,7 +425,7 @@ mod tests {
         // Nobody takes anything from the queue, which has no room at all.
         let (handle, _requests, metrics) = handle(0);
         let refusal = Refusal::not_applied(RefusalReason::Overloaded);
-        assert_eq!(handle.propose(Bytes::new(), SECOND).await.unwrap_err(), refusal);
+        assert_eq!(handle.submit(WriteSource::default(), Bytes::new(), SECOND).await.unwrap_err(), refusal);
         assert_eq!(handle.read_barrier(SECOND).await.unwrap_err(), refusal);
         let counted = metrics.raft_proposals_failed_total.with_label_values(&["overloaded"]).get();
         assert_eq!(counted, 1, "a read is no proposal");
@@ -448,7 +439,7 @@ mod tests {
         let (handle, requests, _) = handle(1);
         drop(requests);
         let refusal = Refusal::not_applied(RefusalReason::NoLeader);
-        assert_eq!(handle.propose(Bytes::new(), SECOND).await.unwrap_err(), refusal);
+        assert_eq!(handle.submit(WriteSource::default(), Bytes::new(), SECOND).await.unwrap_err(), refusal);
         assert_eq!(handle.read_barrier(SECOND).await.unwrap_err(), refusal);
         assert_eq!(handle.snapshot(SECOND).await.err(), Some(refusal));
         let refusal = AdminRefusal::NotLeader { leader: None };
@@ -461,7 +452,7 @@ mod tests {
     async fn the_outcome_of_a_request_that_was_taken_and_not_answered_is_unknown() {
         let (handle, requests, _) = handle(1);
         let unknown = Refusal::unknown(RefusalReason::NoLeader);
-        let write = handle.propose(Bytes::new(), SECOND);
+        let write = handle.submit(WriteSource::default(), Bytes::new(), SECOND);
         assert_eq!(answer_to(write, &requests, drop).await.unwrap_err(), unknown);
         let read = handle.read_barrier(SECOND);
         assert_eq!(answer_to(read, &requests, drop).await.unwrap_err(), unknown);
@@ -492,7 +483,7 @@ mod tests {
         let (handle, requests, _) = handle(4);
         let late = Refusal::unknown(RefusalReason::Timeout);
         let (write, read, change, transfer) = tokio::join!(
-            handle.propose(Bytes::new(), Duration::ZERO),
+            handle.submit(WriteSource::default(), Bytes::new(), Duration::ZERO),
             handle.read_barrier(Duration::ZERO),
             handle.change_members(Change::default(), None, Duration::ZERO),
             handle.transfer_leadership(None, Duration::ZERO),
@@ -509,7 +500,7 @@ mod tests {
         for refusal in
             [Refusal::not_applied(RefusalReason::NoQuorum), Refusal::unknown(RefusalReason::NoQuorum)]
         {
-            let write = handle.propose(Bytes::new(), SECOND);
+            let write = handle.submit(WriteSource::default(), Bytes::new(), SECOND);
             let refuse = |request: Request<Callers>| match request {
                 Request::Write { reply, .. } => reply.respond(Err(refusal)),
                 _ => panic!("a write was asked for"),

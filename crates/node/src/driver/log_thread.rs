@@ -16,12 +16,12 @@ use super::space_thread::SharedRoom;
 use crate::metrics::{IntGauge, Metrics};
 use crate::raft::Event;
 use crate::replica::{LogOutput, ReplicaLog};
-use crate::storage::StateStore;
 use crate::storage::files::Files;
+use crate::storage::internal::CheckpointStore;
 use crate::supervision::Beat;
 
 /// Runs until the core drops the queue, or until the disk fails.
-pub(super) fn run<F: Files, S: StateStore>(
+pub(super) fn run<F: Files, S: CheckpointStore>(
     (mut log, reserve_bytes, room): (ReplicaLog<F, S>, u64, SharedRoom),
     jobs: &Receiver<LogJob>,
     done: &CoreSender<Completion>,
@@ -96,7 +96,7 @@ pub(super) fn run<F: Files, S: StateStore>(
 }
 
 /// Hands out the work of the segments thread, if there is some and that thread is free; otherwise later.
-fn hand_out<F: Files, S: StateStore>(
+fn hand_out<F: Files, S: CheckpointStore>(
     log: &mut ReplicaLog<F, S>,
     segments: &Sender<SegmentJob<F>>,
     waiting: &IntGauge,

@@ -16,6 +16,7 @@ use super::messages::{Callers, LogRead, Request, WriteReply};
 use super::{
     Configuration, Entry, Events, Handle, LogPage, Member, Payload, Refusal, ReplicaStatus, RoleName,
 };
+use crate::kv::internal::StateMachine;
 use crate::kv::{Store, Submission};
 use crate::metrics::Metrics;
 use crate::raft::Snapshot;
@@ -173,7 +174,7 @@ impl MemoryReplica {
         let level = self.handle.feature_level();
         let at = LogIndex(self.applied.fetch_add(1, Ordering::SeqCst) + 1);
         let answer =
-            self.store.change(|store| store.submit(level, at, LogTime(at.0), submission, &mut Vec::new()));
+            self.store.change(|store| store.execute(level, at, LogTime(at.0), submission, &mut Vec::new()));
         self.revision.send_replace(self.store.summary().revision);
         reply.respond(Ok(answer));
     }

@@ -7,7 +7,7 @@ use crossbeam_channel::Sender;
 use tokio::sync::oneshot;
 
 use super::inbox::Room;
-use crate::kv;
+use crate::kv::internal::SubmitResult;
 use crate::raft::{AdminRefusal, Event, LogInput, Refusal};
 use crate::replica::LogPage;
 use crate::replica::snapshot::Cut;
@@ -39,7 +39,7 @@ pub(super) struct WriteReply {
     pub(super) receipt: Option<Receipt>,
 }
 
-pub(super) type WriteResponse = Result<(kv::Answer, Option<Receipt>), Refusal>;
+pub(super) type WriteResponse = Result<(SubmitResult, Option<Receipt>), Refusal>;
 
 impl WriteReply {
     pub(super) fn new(source: WriteSource, sender: oneshot::Sender<WriteResponse>) -> Self {
@@ -47,7 +47,7 @@ impl WriteReply {
     }
 
     /// Responds, unless the caller has gone.
-    pub(super) fn respond(self, outcome: Result<kv::Answer, Refusal>) {
+    pub(super) fn respond(self, outcome: Result<SubmitResult, Refusal>) {
         let _ = self.sender.send(outcome.map(|answer| (answer, self.receipt)));
     }
 }

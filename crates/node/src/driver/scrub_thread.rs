@@ -13,16 +13,17 @@ use crossbeam_channel::{Receiver, RecvTimeoutError, Sender, bounded};
 
 use super::shutdown::{ReplicaFailure, Threads};
 use crate::metrics::Metrics;
+use crate::storage::StorageError;
 use crate::storage::files::Files;
+use crate::storage::internal::CheckpointStore;
 use crate::storage::wal::{DamagedSegment, Scrub};
-use crate::storage::{StateStore, StorageError};
 use crate::types::LogIndex;
 
 /// Most bytes that are read in a second.
 const BYTES_PER_SECOND: u32 = 4 << 20;
 
 /// Starts the thread; it ends once what is returned is dropped.
-pub(super) fn start<F: Files, S: StateStore + 'static>(
+pub(super) fn start<F: Files, S: CheckpointStore + 'static>(
     threads: &mut Threads,
     scrub: Scrub<F>,
     state: &Arc<Mutex<S>>,
@@ -36,7 +37,7 @@ pub(super) fn start<F: Files, S: StateStore + 'static>(
 }
 
 /// Reads all closed segments once in each `interval`, until the other side of `stop` is gone.
-fn run<F: Files, S: StateStore>(
+fn run<F: Files, S: CheckpointStore>(
     scrub: &Scrub<F>,
     state: &Mutex<S>,
     interval: Duration,

@@ -11,7 +11,7 @@ use super::shutdown::{ReplicaFailure, Reporter};
 use super::space_thread::FreeBytes;
 use crate::metrics::Metrics;
 use crate::replica::snapshot::{Chunk, Cut, Header, Receive, Receiving, Shelf, SnapshotRefused};
-use crate::storage::StateStore;
+use crate::storage::internal::CheckpointStore;
 use crate::types::{NodeId, StagedId};
 
 /// Hands a snapshot to the transport, from apply's thread. Its end must be told to [`Inbox::snapshot_sent`], once.
@@ -20,7 +20,7 @@ use crate::types::{NodeId, StagedId};
 pub type SendSnapshot = Arc<dyn Fn(Cut) + std::marker::Send + Sync>;
 
 /// What the transport passes snapshots to.
-pub(super) struct SnapshotInbox<S: StateStore> {
+pub(super) struct SnapshotInbox<S: CheckpointStore> {
     pub(super) receiving: Mutex<Receiving<S::Staging>>,
     pub(super) state: Arc<Mutex<S>>,
     pub(super) status: Arc<RwLock<ReplicaStatus>>,
@@ -30,7 +30,7 @@ pub(super) struct SnapshotInbox<S: StateStore> {
     pub(super) metrics: Metrics,
 }
 
-impl<S: StateStore> SnapshotInbox<S> {
+impl<S: CheckpointStore> SnapshotInbox<S> {
     /// Discards a snapshot whose sender has gone for good. To be called now and then.
     pub(super) fn expire(&self) {
         // Locked: something of it comes right now.
@@ -63,7 +63,7 @@ impl<S: StateStore> SnapshotInbox<S> {
     }
 }
 
-impl<S: StateStore> Receive for SnapshotInbox<S> {
+impl<S: CheckpointStore> Receive for SnapshotInbox<S> {
     fn offer(&self, from: NodeId, header: Header) -> Result<Option<u64>, SnapshotRefused> {
         let term = self.status.read().unwrap_or_else(PoisonError::into_inner).term;
         let free_bytes = self.free_bytes();

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use clap::ValueEnum;
 
-use super::{ErrorCode, Service, ServiceError};
+use super::{ErrorCode, RequestError, Service};
 
 /// Where requests of administrators are taken from.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
@@ -48,7 +48,7 @@ impl Service {
     ///
     /// # Errors
     /// `Forbidden`, or `Unauthenticated` if the caller has a token that is not an administrator's.
-    pub fn check_administrator(&self, caller: Caller<'_>) -> Result<(), ServiceError> {
+    pub(crate) fn require_administrator(&self, caller: Caller<'_>) -> Result<(), RequestError> {
         let is_open = self.settings.admin_access == AdminAccess::Network;
         if is_open || caller.is_local || caller.is_certified {
             return Ok(());
@@ -58,13 +58,13 @@ impl Service {
                  --kube, kubectl exec, kubectl port-forward) and to administrators with a client \
                  certificate or the peer secret (--peer-secret-file); --admin-access network on the nodes \
                  opens it to all clients";
-            return Err(ServiceError::new(ErrorCode::Forbidden, detail));
+            return Err(RequestError::new(ErrorCode::Forbidden, detail));
         };
         match &self.known().verify_token {
             Some(verify) if verify(token) => Ok(()),
             _ => {
                 let detail = "the bearer token is not an administrator token";
-                Err(ServiceError::new(ErrorCode::Unauthenticated, detail))
+                Err(RequestError::new(ErrorCode::Unauthenticated, detail))
             }
         }
     }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::Service;
+use super::{ReasonCode, Service};
 use crate::driver::StoreSummary;
 
 /// As in etcd.
@@ -26,19 +26,28 @@ impl Service {
     /// The alarms of the cluster and of this node.
     #[must_use]
     pub fn alarms(&self) -> Vec<Alarm> {
+        self.coded_alarms().map(|(alarm, _)| alarm).collect()
+    }
+
+    /// As [`Service::alarms`], each with its cause.
+    pub(crate) fn coded_alarms(&self) -> impl Iterator<Item = (Alarm, ReasonCode)> + use<> {
         let is_raised = !self.raised_alarms().is_empty();
         let raised = is_raised.then(|| Alarm { name: NO_SPACE, member: None, detail: RAISED.into() });
-        self.space_alarms().into_iter().chain(raised).collect()
+        self.coded_space_alarms().into_iter().chain(raised.map(|alarm| (alarm, ReasonCode::AlarmRaised)))
     }
 
     /// The member IDs for which a client has raised the alarm.
     pub(crate) fn raised_alarms(&self) -> BTreeSet<u64> {
-        self.replica().map(|replica| replica.access().access().alarms().clone()).unwrap_or_default()
+        self.handle().map(|replica| replica.access().access().alarms().clone()).unwrap_or_default()
     }
 
     /// The alarms that follow from the quota and the disk.
     pub(crate) fn space_alarms(&self) -> Vec<Alarm> {
-        let Ok(replica) = self.replica() else { return Vec::new() };
+        self.coded_space_alarms().into_iter().map(|(alarm, _)| alarm).collect()
+    }
+
+    fn coded_space_alarms(&self) -> Vec<(Alarm, ReasonCode)> {
+        let Ok(replica) = self.handle() else { return Vec::new() };
         let StoreSummary { quota, live_bytes, .. } = replica.summary();
         let quota = quota.filter(|quota| quota.is_exceeded).map(|quota| {
             let detail = format!(
@@ -47,12 +56,15 @@ impl Service {
                 live_bytes >> 20,
                 quota.bytes >> 20,
             );
-            Alarm { name: NO_SPACE, member: None, detail }
+            (Alarm { name: NO_SPACE, member: None, detail }, ReasonCode::QuotaExceeded)
         });
         let disk = replica.status().is_space_low.then(|| {
             let detail = "free disk space is below --disk-reserve: this member takes only deletes and \
                  compactions. Delete keys and compact, enlarge the disk, or delete other files";
-            Alarm { name: NO_SPACE, member: Some(self.node.name.clone()), detail: detail.into() }
+            (
+                Alarm { name: NO_SPACE, member: Some(self.node.name.clone()), detail: detail.into() },
+                ReasonCode::DiskLow,
+            )
         });
         quota.into_iter().chain(disk).collect()
     }

@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep};
 
 use super::kv::read_refused;
 use super::time::left;
-use super::{ErrorCode, Permit, Service, ServiceError};
+use super::{ErrorCode, Permit, RequestError, Service};
 use crate::types::{ClusterId, LogIndex};
 
 /// The pause between two pages once the reader has caught up. Empty pages tell it that the member is in touch.
@@ -38,12 +38,12 @@ pub(crate) struct ArchiveState {
 
 impl Service {
     /// Keeps an archiver's report in this node's memory. It is not replicated, because the archiver would then have to archive it.
-    pub(crate) fn note_archive(&self, progress: ArchiveProgress) -> Result<(), ServiceError> {
-        let (cluster_id, ..) = self.replica()?.identity();
+    pub(crate) fn note_archive(&self, progress: ArchiveProgress) -> Result<(), RequestError> {
+        let (cluster_id, ..) = self.handle()?.identity();
         if progress.cluster_id != cluster_id {
             let detail =
                 format!("the report is about cluster {}, but this is {cluster_id}", progress.cluster_id);
-            return Err(ServiceError::new(ErrorCode::Invalid, detail));
+            return Err(RequestError::new(ErrorCode::Invalid, detail));
         }
         *self.archive_progress.lock().unwrap_or_else(PoisonError::into_inner) =
             Some((progress, Instant::now()));
@@ -63,7 +63,7 @@ impl Service {
         permit: Permit,
         from: Option<LogIndex>,
         deadline: Instant,
-    ) -> Result<impl Stream<Item = Bytes> + Send + use<>, ServiceError> {
+    ) -> Result<impl Stream<Item = Bytes> + Send + use<>, RequestError> {
         let (first, next, has_more) = self.archive_page(&permit, from, deadline).await?;
         let state = (Arc::clone(&self), permit, next, has_more);
         let rest = stream::unfold(state, |(service, permit, next, has_more)| async move {
@@ -74,7 +74,7 @@ impl Service {
             let (page, next, has_more) = service.archive_page(&permit, Some(next), deadline).await.ok()?;
             Some((page, (service, permit, next, has_more)))
         });
-        self.as_event_stream(stream::iter([first]).chain(rest))
+        self.limit_event_stream(stream::iter([first]).chain(rest))
     }
 
     async fn archive_page(
@@ -82,9 +82,9 @@ impl Service {
         permit: &Permit,
         from: Option<LogIndex>,
         deadline: Instant,
-    ) -> Result<(Bytes, LogIndex, bool), ServiceError> {
-        self.catch_up(deadline).await?;
-        let page = self.replica()?.archive_page(from, left(deadline)?).await.map_err(read_refused)?;
+    ) -> Result<(Bytes, LogIndex, bool), RequestError> {
+        self.read_barrier(deadline).await?;
+        let page = self.handle()?.archive_page(from, left(deadline)?).await.map_err(read_refused)?;
         // The page may hold the entry that enables authentication, or that revokes the role.
         self.require_root(permit, deadline).await.map(|()| page)
     }

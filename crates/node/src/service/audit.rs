@@ -11,7 +11,7 @@ use clap::ValueEnum;
 use serde_json::{Map, Value, json};
 
 use super::permit::Permit;
-use super::{ErrorCode, Service, ServiceError};
+use super::{ErrorCode, RequestError, RequestFailure, Service};
 use crate::driver::WriteOutcome;
 use crate::kv::access::{AccessError, Principal, Requirement, Right, requirements};
 use crate::kv::{Action, Keys, Submission, Txn, Work};
@@ -212,7 +212,7 @@ pub(crate) struct AuditLine<'a> {
 }
 
 impl AuditLine<'_> {
-    pub(super) fn end(mut self, result: Result<Option<Revision>, &ServiceError>) {
+    pub(super) fn end(mut self, result: Result<Option<Revision>, &RequestError>) {
         let line = self.line.take();
         self.service.finish(self.permit, self.level, line, Subject::None, result);
     }
@@ -265,7 +265,7 @@ impl Service {
         permit: &Permit,
         level: AuditLevel,
         subject: Subject<'_>,
-        result: Result<Option<Revision>, &ServiceError>,
+        result: Result<Option<Revision>, &RequestError>,
     ) {
         self.finish(permit, level, None, subject, result);
     }
@@ -276,12 +276,12 @@ impl Service {
         level: AuditLevel,
         begun: Option<Map<String, Value>>,
         subject: Subject<'_>,
-        result: Result<Option<Revision>, &ServiceError>,
+        result: Result<Option<Revision>, &RequestError>,
     ) {
-        let refusal = result.err().and_then(|error| match error.code {
+        let refusal = result.err().and_then(|error| match error.code() {
             ErrorCode::Forbidden => Some("denied"),
             ErrorCode::Unauthenticated => Some("unauthenticated"),
-            _ => (error.refusal() == Some(AccessError::OverQuota)).then_some("over_quota"),
+            _ => (error.failure == RequestFailure::Denied(AccessError::OverQuota)).then_some("over_quota"),
         });
         if let Some(reason) = refusal {
             self.metrics.auth_refusals_total.with_label_values(&[reason]).inc();

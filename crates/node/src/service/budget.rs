@@ -7,7 +7,7 @@ use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, sleep, sleep_until};
 
-use super::{ErrorCode, ServiceError};
+use super::{ErrorCode, RequestError};
 use crate::metrics::{Histogram, Metrics, MutexMeter};
 use crate::types::SMALL_REQUEST_BYTES;
 
@@ -65,22 +65,27 @@ impl Budget {
     ///
     /// # Errors
     /// There was nothing left before `deadline`.
-    pub async fn take(&self, bytes: usize, deadline: Instant) -> Result<Share, ServiceError> {
+    pub(crate) async fn acquire(&self, bytes: usize, deadline: Instant) -> Result<Share, RequestError> {
         let mut share = Share::default();
-        self.grow(&mut share, bytes, deadline).await?;
+        self.enlarge(&mut share, bytes, deadline).await?;
         Ok(share)
     }
 
-    /// As [`Budget::take`], until a share of this budget has `bytes` in all.
+    /// As [`Budget::acquire`], until a share of this budget has `bytes` in all.
     ///
     /// # Errors
     /// There was nothing left before `deadline`.
-    pub async fn grow(&self, share: &mut Share, bytes: usize, deadline: Instant) -> Result<(), ServiceError> {
+    pub(crate) async fn enlarge(
+        &self,
+        share: &mut Share,
+        bytes: usize,
+        deadline: Instant,
+    ) -> Result<(), RequestError> {
         self.grow_until(share, bytes, || sleep_until(deadline)).await
     }
 
-    /// As [`Budget::take`], but waits for as long as the queue advances at least once in each `patience`.
-    pub(crate) async fn take_in_turn(&self, bytes: usize, patience: Duration) -> Result<Share, ServiceError> {
+    /// As [`Budget::acquire`], but waits for as long as the queue advances at least once in each `patience`.
+    pub(crate) async fn take_in_turn(&self, bytes: usize, patience: Duration) -> Result<Share, RequestError> {
         let stands_still = || async move {
             loop {
                 let before = self.turns.load(Ordering::Relaxed);
@@ -100,7 +105,7 @@ impl Budget {
         share: &mut Share,
         bytes: usize,
         too_late: impl FnOnce() -> F,
-    ) -> Result<(), ServiceError> {
+    ) -> Result<(), RequestError> {
         let held = share.units.iter().chain(&share.reserved).map(OwnedSemaphorePermit::num_permits);
         let held = u32::try_from(held.sum::<usize>()).unwrap_or(u32::MAX);
         let more = units(bytes).min(self.units_max).saturating_sub(held);
@@ -123,7 +128,7 @@ impl Budget {
                     (&mut share.units, permit)
                 }
                 Ok(permit) = turn(&self.reserve), if bytes <= SMALL_REQUEST_BYTES => (&mut share.reserved, permit),
-                () = too_late() => return Err(ServiceError::new(ErrorCode::Overloaded, self.refusal)),
+                () = too_late() => return Err(RequestError::new(ErrorCode::Overloaded, self.refusal)),
             }
         };
         match held {

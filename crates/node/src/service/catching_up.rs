@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 use super::kv::read_refused;
 use super::readiness::{Currency, Obstacle};
 use super::time::left;
-use super::{ErrorCode, Service, ServiceError};
+use super::{ErrorCode, RequestError, Service};
 use crate::driver::Handle;
 use crate::membership::internal::awaits_promotion;
 
@@ -83,7 +83,7 @@ impl CatchUp {
 impl Service {
     /// Waits until this node's state may be read. Before that it would deny that keys exist, or that authentication is
     /// enabled. Without a replica there is no state to misread, and the request fails where it needs one.
-    pub(crate) async fn await_state(&self, deadline: Instant) -> Result<(), ServiceError> {
+    pub(crate) async fn await_state(&self, deadline: Instant) -> Result<(), RequestError> {
         let Some(running) = self.running.get().filter(|running| !running.catch_up.is_complete()) else {
             return Ok(());
         };
@@ -94,19 +94,19 @@ impl Service {
     }
 
     /// Fails unless this node serves stale reads.
-    pub(crate) fn check_state(&self) -> Result<(), ServiceError> {
+    pub(crate) fn check_state(&self) -> Result<(), RequestError> {
         let is_complete = self.running()?.catch_up.is_complete();
         is_complete.then_some(()).ok_or_else(|| not_yet(Obstacle::Incomplete.to_string()))
     }
 
     /// Returns whether this node was added as a voter, and does not vote yet.
     pub(crate) fn awaits_promotion(&self) -> bool {
-        let status = self.replica().map(Handle::status);
+        let status = self.handle().map(Handle::status);
         status.is_ok_and(|status| awaits_promotion(&status.configuration, status.node_id))
     }
 
     /// Waits until this node votes, if it was added to.
-    pub(crate) async fn await_promotion(&self, deadline: Instant) -> Result<(), ServiceError> {
+    pub(crate) async fn await_promotion(&self, deadline: Instant) -> Result<(), RequestError> {
         while self.awaits_promotion() {
             if Instant::now() + POLL_INTERVAL >= deadline {
                 return Err(not_yet(Obstacle::NotVoting.to_string()));
@@ -117,7 +117,7 @@ impl Service {
     }
 
     /// Fails if this node is not ready because it has found itself in the wrong cluster.
-    pub(crate) fn check_place(&self) -> Result<(), ServiceError> {
+    pub(crate) fn check_place(&self) -> Result<(), RequestError> {
         self.known().astray.clone().map_or(Ok(()), |why| Err(not_yet(why)))
     }
 
@@ -127,7 +127,7 @@ impl Service {
     }
 
     /// Waits until this node has been ready once. Fails at `deadline`, or when the node stops.
-    pub(crate) async fn await_start(&self, deadline: Instant) -> Result<(), ServiceError> {
+    pub(crate) async fn await_start(&self, deadline: Instant) -> Result<(), RequestError> {
         let mut has_started = self.has_started.subscribe();
         let is_open = tokio::select! {
             started = timeout_at(deadline, has_started.wait_for(|has| *has)) => started.is_ok(),
@@ -151,6 +151,6 @@ pub fn complete_start(service: &Service) {
 }
 
 /// Clients retry after this code, here or at another member.
-fn not_yet(why: String) -> ServiceError {
-    ServiceError::new(ErrorCode::Timeout, why)
+fn not_yet(why: String) -> RequestError {
+    RequestError::new(ErrorCode::Timeout, why)
 }

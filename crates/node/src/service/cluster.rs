@@ -8,24 +8,25 @@ use tokio::time::Instant;
 
 use super::kv::read_refused;
 use super::time::left;
-use super::{ErrorCode, Permit, Service, ServiceError};
+use super::{ErrorCode, Permit, RequestError, Service};
 use crate::driver::{Entry, LogPage, Payload};
 use crate::kv::Command;
 use crate::kv::access::{ACCESS_LEVEL, Principal};
+use crate::membership::internal::MemberSilence;
 use crate::types::{LogIndex, NodeId};
 
 /// What another member says of itself from now on: JSON objects, then the reason why nothing more comes.
-pub type MemberReports = BoxStream<'static, Result<String, String>>;
+pub type HeardReports = BoxStream<'static, Result<String, MemberSilence>>;
 
 /// How other members are listened to.
-pub type ListenTo = Arc<dyn Fn(NodeId) -> MemberReports + Send + Sync>;
+pub type ListenToMember = Arc<dyn Fn(NodeId) -> HeardReports + Send + Sync>;
 
 impl Service {
     /// What another member says of itself from now on.
     ///
     /// # Errors
     /// No replica runs yet.
-    pub fn reports_of(&self, member: NodeId) -> Result<MemberReports, ServiceError> {
+    pub(crate) fn listen_to_member(&self, member: NodeId) -> Result<HeardReports, RequestError> {
         Ok((self.running()?.listen_to)(member))
     }
 
@@ -33,31 +34,31 @@ impl Service {
     ///
     /// # Errors
     /// No replica runs yet, or it does not answer in time.
-    pub async fn log(
+    pub(crate) async fn log_page(
         &self,
         from: LogIndex,
         entries_max: usize,
         deadline: Instant,
-    ) -> Result<LogPage, ServiceError> {
-        let replica = self.replica()?;
+    ) -> Result<LogPage, RequestError> {
+        let replica = self.handle()?;
         // One at a time: the thread that reads them has the writes to flush.
         let turn = tokio::time::timeout(left(deadline)?, self.log_reader.lock()).await;
         let _turn =
-            turn.map_err(|_| ServiceError::new(ErrorCode::Timeout, "other requests are reading the log"))?;
+            turn.map_err(|_| RequestError::new(ErrorCode::Timeout, "other requests are reading the log"))?;
         replica.log(from, entries_max, left(deadline)?).await.map_err(read_refused)
     }
 
-    /// As [`Service::log`], for root. The entries name keys.
+    /// As [`Service::log_page`], for root. The entries name keys.
     pub(crate) async fn log_as(
         &self,
         permit: &Permit,
         from: LogIndex,
         entries_max: usize,
         deadline: Instant,
-    ) -> Result<LogPage, ServiceError> {
-        let replica = self.replica()?;
+    ) -> Result<LogPage, RequestError> {
+        let replica = self.handle()?;
         let applied = replica.status().applied_index;
-        let mut page = self.log(from, entries_max, deadline).await?;
+        let mut page = self.log_page(from, entries_max, deadline).await?;
         let (is_open, is_member) = (!self.is_auth_enabled(), *permit.principal() == Principal::Member);
         self.require_root(permit, deadline).await?;
         if is_open && !is_member && replica.feature_level() >= ACCESS_LEVEL {
@@ -74,9 +75,9 @@ impl Service {
     }
 
     /// A place among the event streams, kept as long as the stream.
-    fn event_stream(&self) -> Result<OwnedSemaphorePermit, ServiceError> {
+    fn event_stream(&self) -> Result<OwnedSemaphorePermit, RequestError> {
         Arc::clone(&self.event_streams).try_acquire_owned().map_err(|_| {
-            ServiceError::new(ErrorCode::Overloaded, "this node has reached its limit of event streams")
+            RequestError::new(ErrorCode::Overloaded, "this node has reached its limit of event streams")
         })
     }
 
@@ -84,10 +85,10 @@ impl Service {
     ///
     /// # Errors
     /// There are too many such streams.
-    pub fn as_event_stream<S: Stream + Send + 'static>(
+    pub(crate) fn limit_event_stream<S: Stream + Send + 'static>(
         &self,
         events: S,
-    ) -> Result<impl Stream<Item = S::Item> + Send + use<S>, ServiceError> {
+    ) -> Result<impl Stream<Item = S::Item> + Send + use<S>, RequestError> {
         let turn = self.event_stream()?;
         let mut draining = self.draining.subscribe();
         let stopped = async move {

@@ -66,7 +66,7 @@ impl Service {
     /// Does nothing until both the hash function and the replica are there.
     pub(super) fn follow_compactions(&self) {
         if let (true, Some(hash_state), Ok(replica)) =
-            (self.rules.hashes_compactions, self.hash_state.get(), self.replica())
+            (self.rules.hashes_compactions, self.hash_state.get(), self.handle())
         {
             self.compaction_hashes.follow(replica, *hash_state);
         }

@@ -6,6 +6,7 @@ use std::time::Duration;
 use crate::credentials::Busy;
 use crate::driver::{Refusal, RefusalReason, WriteOutcome};
 use crate::kv::access::AccessError;
+use crate::kv::internal::SubmitError;
 use crate::kv::{RevisionError, TxnError};
 use crate::membership::{AdminError, AdminReason};
 
@@ -15,15 +16,24 @@ const RETRY_AFTER: Duration = Duration::from_secs(1);
 /// Why a request was not done.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{detail}")]
-pub struct ServiceError {
+pub struct RequestError {
     /// For programs.
-    pub code: ErrorCode,
+    pub failure: RequestFailure,
     /// Whether the request may still take effect.
     pub outcome: WriteOutcome,
     /// After which time the same request may succeed; `None`: waiting alone does not help.
     pub retry_after: Option<Duration>,
     /// For people.
     pub detail: Cow<'static, str>,
+}
+
+/// What has kept a request from being done.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RequestFailure {
+    /// Access control.
+    Denied(AccessError),
+    /// Anything else.
+    Failed(ErrorCode),
 }
 
 /// What kind of error it is. Each protocol has its own names and numbers for them.
@@ -71,7 +81,7 @@ pub enum ErrorCode {
     Administration(AdminReason),
 }
 
-impl ServiceError {
+impl RequestError {
     /// Nothing was done, and nothing will be.
     pub fn new(code: ErrorCode, detail: impl Into<Cow<'static, str>>) -> Self {
         let passes = match code {
@@ -99,7 +109,27 @@ impl ServiceError {
             _ => true,
         };
         let retry_after = passes.then_some(RETRY_AFTER);
-        Self { code, outcome: WriteOutcome::NotApplied, retry_after, detail: detail.into() }
+        Self {
+            failure: RequestFailure::Failed(code),
+            outcome: WriteOutcome::NotApplied,
+            retry_after,
+            detail: detail.into(),
+        }
+    }
+
+    /// Returns the kind of error. Many denials share one.
+    #[must_use]
+    pub fn code(&self) -> ErrorCode {
+        match self.failure {
+            RequestFailure::Denied(refusal) => code_of(refusal),
+            RequestFailure::Failed(code) => code,
+        }
+    }
+
+    /// Returns whether access control has refused the request.
+    #[must_use]
+    pub fn is_denial(&self) -> bool {
+        matches!(self.failure, RequestFailure::Denied(_))
     }
 
     /// A write was carried out, but no memory for its answer became free in time. Its client must not hear "overloaded",
@@ -116,18 +146,6 @@ impl ServiceError {
         Self { detail: format!("{refusal}: {why}").into(), ..refusal.into() }
     }
 
-    /// The refusal by access control that this error was made of. [`ErrorCode`] is released, and has fewer kinds.
-    #[must_use]
-    pub fn refusal(&self) -> Option<AccessError> {
-        AccessError::ALL.iter().copied().find(|refusal| {
-            code_of(*refusal) == self.code
-                && self
-                    .detail
-                    .strip_prefix(&refusal.to_string())
-                    .is_some_and(|rest| rest.is_empty() || rest.starts_with(':'))
-        })
-    }
-
     /// What is longer than `bytes_max`.
     #[must_use]
     pub fn too_large(what: &str, bytes_max: usize) -> Self {
@@ -135,7 +153,7 @@ impl ServiceError {
     }
 }
 
-impl From<Refusal> for ServiceError {
+impl From<Refusal> for RequestError {
     fn from(Refusal { reason, outcome }: Refusal) -> Self {
         let (code, detail) = match reason {
             RefusalReason::NoLeader => (ErrorCode::NoLeader, "no leader is known at this node"),
@@ -180,21 +198,22 @@ fn code_of(refusal: AccessError) -> ErrorCode {
     }
 }
 
-impl From<AccessError> for ServiceError {
+impl From<AccessError> for RequestError {
     fn from(refusal: AccessError) -> Self {
         let error = Self::new(code_of(refusal), refusal.to_string());
         // Waiting does not lift a tenant's quota.
-        if refusal == AccessError::OverQuota { Self { retry_after: None, ..error } } else { error }
+        let retry_after = error.retry_after.filter(|_| refusal != AccessError::OverQuota);
+        Self { failure: RequestFailure::Denied(refusal), retry_after, ..error }
     }
 }
 
-impl From<Busy> for ServiceError {
+impl From<Busy> for RequestError {
     fn from(Busy: Busy) -> Self {
         Self::new(ErrorCode::Overloaded, "too many password checks are queued")
     }
 }
 
-impl From<RevisionError> for ServiceError {
+impl From<RevisionError> for RequestError {
     fn from(error: RevisionError) -> Self {
         let code = match error {
             RevisionError::Compacted => ErrorCode::Compacted,
@@ -204,7 +223,7 @@ impl From<RevisionError> for ServiceError {
     }
 }
 
-impl From<TxnError> for ServiceError {
+impl From<TxnError> for RequestError {
     fn from(error: TxnError) -> Self {
         let code = match error {
             TxnError::Revision(error) => return error.into(),
@@ -219,7 +238,16 @@ impl From<TxnError> for ServiceError {
     }
 }
 
-impl From<AdminError> for ServiceError {
+impl From<SubmitError> for RequestError {
+    fn from(error: SubmitError) -> Self {
+        match error {
+            SubmitError::Denied { refusal, .. } => refusal.into(),
+            SubmitError::Txn(error) => error.into(),
+        }
+    }
+}
+
+impl From<AdminError> for RequestError {
     fn from(AdminError { reason, detail, .. }: AdminError) -> Self {
         let outcome = if reason.may_be_done() { WriteOutcome::Unknown } else { WriteOutcome::NotApplied };
         Self { outcome, ..Self::new(ErrorCode::Administration(reason), detail) }

@@ -5,7 +5,7 @@
 use bytes::Bytes;
 use tokio::time::Instant;
 
-use super::{Permit, Service, ServiceError};
+use super::{Permit, RequestError, Service};
 use crate::kv::{Keys, RangeRequest, Row, View};
 use crate::types::{Consistency, Revision};
 
@@ -46,12 +46,12 @@ impl Service {
         limit: usize,
         consistency: Consistency,
         deadline: Instant,
-    ) -> Result<FolderPage, ServiceError> {
+    ) -> Result<FolderPage, RequestError> {
         let view = self.reading(permit, &Keys::prefix(&prefix), consistency, deadline).await?.view();
         let list = move |is_cancelled: &dyn Fn() -> bool| {
             FolderScan { view: &view, rows_left: SCANNED_ROWS_MAX, is_cancelled }.page(&prefix, from, limit)
         };
-        self.read_long(deadline, list).await
+        self.run_long_read(deadline, list).await
     }
 }
 
@@ -145,7 +145,7 @@ mod tests {
             let put = Txn::put(key.into(), "v".into(), Condition::Always);
             service.write_as(&Permit::default(), put.into(), deadline).await.unwrap();
         }
-        let view = service.store(deadline).await.unwrap().view();
+        let view = service.loaded_store(deadline).await.unwrap().view();
         let page =
             |is_cancelled| FolderScan { view: &view, rows_left: 3, is_cancelled }.page(b"", Bytes::new(), 9);
         let usage: Vec<_> =

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{PoisonError, RwLockReadGuard, RwLockWriteGuard};
 use std::time::{Duration, Instant};
 
-use super::readiness::{Currency, Obstacle, ReadinessFacts, obstacles};
+use super::readiness::{CodedReason, Currency, Obstacle, ReadinessFacts, obstacles};
 use super::{MemberAddress, Service, VerifyToken};
 use crate::driver::{Handle, ReplicaStatus};
 use crate::kv::access::AccessError;
@@ -89,7 +89,7 @@ impl Service {
     /// What a ready leader waits for.
     #[must_use]
     pub fn mentioned(&self) -> Option<String> {
-        let is_closed = self.auth.settings.is_required && self.replica().is_ok() && !self.is_auth_enabled();
+        let is_closed = self.auth.settings.is_required && self.handle().is_ok() && !self.is_auth_enabled();
         self.known().mentioned.clone().or_else(|| is_closed.then(|| AccessError::NotEnabledYet.to_string()))
     }
 
@@ -101,7 +101,7 @@ impl Service {
 
     /// Whether this node knows a leader now.
     pub(crate) fn has_leader(&self) -> bool {
-        let has_leader = self.replica().is_ok_and(|replica| replica.status().leader.is_some());
+        let has_leader = self.handle().is_ok_and(|replica| replica.status().leader.is_some());
         if has_leader {
             self.establish();
         }
@@ -150,7 +150,7 @@ impl Service {
 
     /// As [`Service::reasons`], with the replica's present status.
     pub(crate) fn reasons_now(&self) -> Vec<String> {
-        let status = self.replica().ok().map(Handle::status);
+        let status = self.handle().ok().map(Handle::status);
         self.reasons(status.as_ref())
     }
 
@@ -171,6 +171,19 @@ impl Service {
         status: Option<&ReplicaStatus>,
         is_wanted: impl Fn(&Obstacle<'_>) -> bool,
     ) -> Vec<String> {
+        self.coded_reasons_where(status, is_wanted).into_iter().map(|(text, _)| text).collect()
+    }
+
+    /// As [`Service::reasons`], each with its code.
+    pub(crate) fn coded_reasons(&self, status: Option<&ReplicaStatus>) -> Vec<CodedReason> {
+        self.coded_reasons_where(status, |_| true)
+    }
+
+    fn coded_reasons_where(
+        &self,
+        status: Option<&ReplicaStatus>,
+        is_wanted: impl Fn(&Obstacle<'_>) -> bool,
+    ) -> Vec<CodedReason> {
         // The replica may start at this moment: after the caller found no status, and before `waiting` is read. That would
         // leave no reason at all. `running` is set before `waiting` is cleared, so it is read afterwards.
         let waiting = self.known().waiting.clone();
@@ -188,9 +201,9 @@ impl Service {
         };
         let mut reasons = Vec::new();
         for obstacle in obstacles(&facts).into_iter().filter(is_wanted) {
-            reasons.push(obstacle.to_string());
+            reasons.push((obstacle.to_string(), obstacle.code()));
             if obstacle == Obstacle::NoLeader {
-                reasons.extend(known.advice.iter().chain(&known.lost).cloned());
+                reasons.extend(known.advice.iter().chain(&known.lost).map(|text| (text.clone(), None)));
             }
         }
         reasons

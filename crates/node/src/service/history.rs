@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use tokio::time::Instant;
 
-use super::{Permit, Service, ServiceError};
+use super::{Permit, RequestError, Service};
 use crate::kv::{Keys, Row, RowChange, View};
 use crate::types::{Consistency, Revision};
 
@@ -33,12 +33,12 @@ impl Service {
         key: Bytes,
         since: Option<Revision>,
         deadline: Instant,
-    ) -> Result<KeyHistory, ServiceError> {
-        self.check_key(&key)?;
+    ) -> Result<KeyHistory, RequestError> {
+        self.validate_key(&key)?;
         let view =
             self.reading(permit, &Keys::One(key.clone()), Consistency::Linearizable, deadline).await?.view();
         let scan = move |is_cancelled: &dyn Fn() -> bool| page(&view, &key, since, is_cancelled).transpose();
-        self.read_long(deadline, scan).await?
+        self.run_long_read(deadline, scan).await?
     }
 }
 
@@ -48,7 +48,7 @@ fn page(
     key: &[u8],
     since: Option<Revision>,
     is_cancelled: &dyn Fn() -> bool,
-) -> Result<Option<KeyHistory>, ServiceError> {
+) -> Result<Option<KeyHistory>, RequestError> {
     let floor = view.compact_revision();
     let mut page = KeyHistory { revision: view.revision(), compact_revision: floor, ..KeyHistory::default() };
     if since.is_none() && floor > Revision(0) {

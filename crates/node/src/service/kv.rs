@@ -9,12 +9,13 @@ use super::health::LOADING;
 use super::leases::check_ttl;
 use super::permit::Permit;
 use super::time::left;
-use super::{ErrorCode, Service, ServiceError};
+use super::{ErrorCode, RequestError, Service};
 use crate::driver::{Refusal, RefusalReason, StoreGuard, WriteOutcome};
-use crate::kv::access::{ACCESS_LEVEL, AccessError, Need, Principal, Right};
+use crate::kv::access::{ACCESS_LEVEL, Need, Principal, Right};
+use crate::kv::internal::SubmitError;
 use crate::kv::{
-    Action, Command, Keys, RangeRequest, RangeResult, Row, ShapeError, Submission, Txn, TxnLimits, TxnResult,
-    Work,
+    Action, Command, Keys, RangeRequest, RangeResult, Row, ShapeError, Submission, Txn, TxnError, TxnLimits,
+    TxnResult, Work,
 };
 use crate::types::{Consistency, Revision};
 
@@ -30,7 +31,7 @@ impl Service {
         permit: &Permit,
         command: Command,
         deadline: Instant,
-    ) -> impl Future<Output = Result<TxnResult, ServiceError>> {
+    ) -> impl Future<Output = Result<TxnResult, RequestError>> {
         self.write_showing(permit, command, Vec::new(), deadline)
     }
 
@@ -41,7 +42,7 @@ impl Service {
         command: Command,
         shown: Vec<Keys>,
         deadline: Instant,
-    ) -> Result<TxnResult, ServiceError> {
+    ) -> Result<TxnResult, RequestError> {
         if let Action::TxnWithLease { ttl_seconds, .. } = &command.action {
             check_ttl(*ttl_seconds)?;
         }
@@ -55,7 +56,7 @@ impl Service {
             if matches!(command.action, Action::Compact(_)) { AuditLevel::Admin } else { AuditLevel::Writes };
         // An entry without a principal counts as anonymous, except for a compaction, which then counts as a member's.
         let is_named = permit.principal != Principal::Anonymous || level == AuditLevel::Admin;
-        let is_named = is_named && self.replica()?.feature_level() >= ACCESS_LEVEL;
+        let is_named = is_named && self.handle()?.feature_level() >= ACCESS_LEVEL;
         let submission = Submission {
             principal: is_named.then(|| permit.principal.clone()),
             shown,
@@ -89,25 +90,25 @@ impl Service {
     }
 
     /// Keeps a write out of the log that apply would refuse. Only apply knows the keys of leases.
-    fn judge_submission(&self, permit: &Permit, submission: &Submission) -> Result<(), ServiceError> {
-        let view = self.replica()?.access();
+    fn judge_submission(&self, permit: &Permit, submission: &Submission) -> Result<(), RequestError> {
+        let view = self.handle()?.access();
         permit.judge(&view, self.auth.settings.is_required, |_| view.authorize_submission(submission))
     }
 
-    fn check_txn(&self, txn: &Txn) -> Result<(), ServiceError> {
+    fn check_txn(&self, txn: &Txn) -> Result<(), RequestError> {
         let (key_bytes, value_bytes) = (self.settings.key_bytes_max, self.settings.value_bytes_max);
         let ops = self.rules.txn_ops_max;
         let limits = TxnLimits { ops, key_bytes, value_bytes };
         txn.check(&limits).map_err(|error| match error {
-            ShapeError::LongKey => ServiceError::too_large("key", key_bytes),
-            ShapeError::LongValue => ServiceError::too_large("value", value_bytes),
-            ShapeError::EmptyKey => ServiceError::new(ErrorCode::EmptyKey, error.to_string()),
-            ShapeError::DuplicateKey => ServiceError::new(ErrorCode::DuplicateKey, error.to_string()),
-            ShapeError::TooManyOps => ServiceError::new(
+            ShapeError::LongKey => RequestError::too_large("key", key_bytes),
+            ShapeError::LongValue => RequestError::too_large("value", value_bytes),
+            ShapeError::EmptyKey => RequestError::new(ErrorCode::EmptyKey, error.to_string()),
+            ShapeError::DuplicateKey => RequestError::new(ErrorCode::DuplicateKey, error.to_string()),
+            ShapeError::TooManyOps => RequestError::new(
                 ErrorCode::TooManyOps,
                 format!("{error}: the limit is {ops} compares, and as many operations in each branch"),
             ),
-            ShapeError::TooDeep => ServiceError::new(ErrorCode::Invalid, error.to_string()),
+            ShapeError::TooDeep => RequestError::new(ErrorCode::Invalid, error.to_string()),
         })
     }
 
@@ -118,7 +119,7 @@ impl Service {
         txn: &Txn,
         consistency: Consistency,
         deadline: Instant,
-    ) -> Result<TxnResult, ServiceError> {
+    ) -> Result<TxnResult, RequestError> {
         self.check_txn(txn)?;
         let view =
             self.readable(permit, Need::Txn(txn), consistency, deadline).await.map(|store| store.view());
@@ -134,7 +135,7 @@ impl Service {
             return Ok(view.read(txn)?);
         }
         let txn = txn.clone();
-        Ok(self.read_long(deadline, move |is_cancelled| view.read_unless(&txn, is_cancelled)).await??)
+        Ok(self.run_long_read(deadline, move |is_cancelled| view.read_unless(&txn, is_cancelled)).await??)
     }
 
     /// Runs a read that scans many rows off the I/O threads. `read` may poll its argument, and return `None` once that is
@@ -142,11 +143,11 @@ impl Service {
     ///
     /// # Errors
     /// It did not finish before `deadline`.
-    pub async fn read_long<T: Send + 'static>(
+    pub(crate) async fn run_long_read<T: Send + 'static>(
         &self,
         deadline: Instant,
         read: impl FnOnce(&dyn Fn() -> bool) -> Option<T> + Send + 'static,
-    ) -> Result<T, ServiceError> {
+    ) -> Result<T, RequestError> {
         // The box keeps the future of each brief read small.
         Box::pin(self.long_reads.run(deadline, read)).await
     }
@@ -157,15 +158,15 @@ impl Service {
         permit: &Permit,
         encoded: Bytes,
         deadline: Instant,
-    ) -> Result<TxnResult, ServiceError> {
-        if encoded.len() > EARLIER_ENTRY_BYTES_MAX && self.replica()?.feature_level() < ACCESS_LEVEL {
+    ) -> Result<TxnResult, RequestError> {
+        if encoded.len() > EARLIER_ENTRY_BYTES_MAX && self.handle()?.feature_level() < ACCESS_LEVEL {
             let detail =
                 "a member runs a version that accepts at most 3 MiB per request: upgrade all members first";
-            return Err(ServiceError::new(ErrorCode::ClusterVersion, detail));
+            return Err(RequestError::new(ErrorCode::ClusterVersion, detail));
         }
-        let (replica, needed) = (self.replica()?, Command::feature_level(&encoded));
+        let (replica, needed) = (self.handle()?, Command::feature_level(&encoded));
         let answer = loop {
-            match replica.propose_from(permit.source(), encoded.clone(), left(deadline)?).await {
+            match replica.submit(permit.source(), encoded.clone(), left(deadline)?).await {
                 // The entry that raises the level is in this node's log, and is about to be committed.
                 Err(Refusal {
                     reason: RefusalReason::ClusterVersion,
@@ -177,10 +178,13 @@ impl Service {
                 answer => break answer?,
             }
         };
-        if matches!(answer, Err(crate::kv::TxnError::QuotaExceeded)) && !self.raised_alarms().is_empty() {
-            return Err(ServiceError::new(ErrorCode::NoSpace, super::alarms::RAISED));
-        }
-        AccessError::of(&answer).map_or(Ok(answer?), |refusal| Err(permit.explain(refusal)))
+        answer.map_err(|error| match error {
+            SubmitError::Denied { refusal, .. } => permit.explain(refusal),
+            SubmitError::Txn(TxnError::QuotaExceeded) if !self.raised_alarms().is_empty() => {
+                RequestError::new(ErrorCode::NoSpace, super::alarms::RAISED)
+            }
+            SubmitError::Txn(error) => error.into(),
+        })
     }
 
     /// The state from which `permit` may read `keys`. The guard makes apply wait.
@@ -190,7 +194,7 @@ impl Service {
         keys: &Keys,
         consistency: Consistency,
         deadline: Instant,
-    ) -> Result<StoreGuard<'_>, ServiceError> {
+    ) -> Result<StoreGuard<'_>, RequestError> {
         let store = self.readable(permit, Need::Keys(Right::Read, keys), consistency, deadline).await;
         self.note(
             permit,
@@ -209,8 +213,8 @@ impl Service {
         at: Option<Revision>,
         consistency: Consistency,
         deadline: Instant,
-    ) -> Result<(Option<Row>, Revision), ServiceError> {
-        self.check_key(&key)?;
+    ) -> Result<(Option<Row>, Revision), RequestError> {
+        self.validate_key(&key)?;
         let keys = Keys::One(key);
         // The guard makes apply wait, so nothing happens under it but sharing the row.
         let (store, key) = (self.reading(permit, &keys, consistency, deadline).await?, keys.first());
@@ -228,7 +232,7 @@ impl Service {
         request: &RangeRequest,
         consistency: Consistency,
         deadline: Instant,
-    ) -> Result<(RangeResult, Revision), ServiceError> {
+    ) -> Result<(RangeResult, Revision), RequestError> {
         let view = {
             let store = self.reading(permit, &request.keys, consistency, deadline).await?;
             if matches!(request.keys, Keys::One(_)) && request.at == Revision(0) {
@@ -243,14 +247,14 @@ impl Service {
             return Ok((view.range(request)?, revision));
         }
         let request = request.clone();
-        Ok((self.read_long(deadline, move |_| Some(view.range(&request))).await??, revision))
+        Ok((self.run_long_read(deadline, move |_| Some(view.range(&request))).await??, revision))
     }
 
     /// Waits until this node holds all that was acknowledged before.
     ///
     /// # Errors
     /// No leader has confirmed it.
-    pub async fn catch_up(&self, deadline: Instant) -> Result<(), ServiceError> {
+    pub(crate) async fn read_barrier(&self, deadline: Instant) -> Result<(), RequestError> {
         self.fresh(Consistency::Linearizable, deadline).await.map(drop)
     }
 
@@ -259,28 +263,28 @@ impl Service {
         &self,
         consistency: Consistency,
         deadline: Instant,
-    ) -> Result<StoreGuard<'_>, ServiceError> {
+    ) -> Result<StoreGuard<'_>, RequestError> {
         if consistency == Consistency::Linearizable {
-            self.replica()?.read_barrier(left(deadline)?).await.map_err(read_refused)?;
+            self.handle()?.read_barrier(left(deadline)?).await.map_err(read_refused)?;
         } else {
             self.await_state(deadline).await?;
         }
-        self.store(deadline).await
+        self.loaded_store(deadline).await
     }
 
     /// The state of this node, which may be stale. Waits while a snapshot loads. Apply waits for the guard.
     ///
     /// # Errors
     /// No replica runs yet, or the snapshot is not loaded by `deadline`.
-    pub async fn store(&self, deadline: Instant) -> Result<StoreGuard<'_>, ServiceError> {
-        let replica = self.replica()?;
+    pub(crate) async fn loaded_store(&self, deadline: Instant) -> Result<StoreGuard<'_>, RequestError> {
+        let replica = self.handle()?;
         loop {
             if let Some(store) = replica.store() {
                 return Ok(store);
             }
             // This is rare. The box keeps the future of each read small.
             let loaded = Box::pin(timeout_at(deadline, replica.loaded())).await;
-            loaded.map_err(|_| ServiceError::new(ErrorCode::Timeout, LOADING))?;
+            loaded.map_err(|_| RequestError::new(ErrorCode::Timeout, LOADING))?;
         }
     }
 
@@ -288,18 +292,18 @@ impl Service {
     ///
     /// # Errors
     /// Which of them.
-    pub fn check_key(&self, key: &[u8]) -> Result<(), ServiceError> {
+    pub(crate) fn validate_key(&self, key: &[u8]) -> Result<(), RequestError> {
         if key.is_empty() {
-            return Err(ServiceError::new(ErrorCode::EmptyKey, "the key is empty"));
+            return Err(RequestError::new(ErrorCode::EmptyKey, "the key is empty"));
         }
         if key.len() > self.settings.key_bytes_max {
-            return Err(ServiceError::too_large("key", self.settings.key_bytes_max));
+            return Err(RequestError::too_large("key", self.settings.key_bytes_max));
         }
         Ok(())
     }
 }
 
 /// A read never applies anything.
-pub(super) fn read_refused(refusal: Refusal) -> ServiceError {
+pub(super) fn read_refused(refusal: Refusal) -> RequestError {
     Refusal { outcome: WriteOutcome::NotApplied, ..refusal }.into()
 }

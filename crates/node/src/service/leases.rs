@@ -9,7 +9,7 @@ use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout_at};
 
 use super::audit::{AuditLevel, Subject};
 use super::permit::Permit;
-use super::{ErrorCode, Service, ServiceError, random_id};
+use super::{ErrorCode, RequestError, Service, random_id};
 use crate::driver::{Handle, Refusal, RefusalReason, WriteSource};
 use crate::kv::access::{Need, Right};
 use crate::kv::{Action, Command, KnownLeader, Lease, LeaseTimer, LogProgress, OpResult};
@@ -42,7 +42,7 @@ pub(super) struct LeaseKeeper {
 /// Leases to be renewed, and who waits for them.
 struct Renewal {
     leases: Vec<LeaseId>,
-    done: oneshot::Sender<Result<(), ServiceError>>,
+    done: oneshot::Sender<Result<(), RequestError>>,
 }
 
 impl Service {
@@ -53,7 +53,7 @@ impl Service {
         wanted: Option<LeaseId>,
         ttl_seconds: u64,
         deadline: Instant,
-    ) -> Result<LeaseId, ServiceError> {
+    ) -> Result<LeaseId, RequestError> {
         check_ttl(ttl_seconds)?;
         let lease = match wanted {
             Some(wanted) if wanted != LeaseId::NONE => wanted,
@@ -70,7 +70,7 @@ impl Service {
         permit: &Permit,
         lease: LeaseId,
         deadline: Instant,
-    ) -> Result<u64, ServiceError> {
+    ) -> Result<u64, RequestError> {
         self.renew_leases_as(permit, &[lease], deadline).await.swap_remove(0)
     }
 
@@ -80,7 +80,7 @@ impl Service {
         permit: &Permit,
         leases: &[LeaseId],
         deadline: Instant,
-    ) -> Vec<Result<u64, ServiceError>> {
+    ) -> Vec<Result<u64, RequestError>> {
         let need = |lease| Need::LeaseKeys(Right::Write, lease);
         let mut results: Vec<_> = leases.iter().map(|lease| check_id(*lease).map(|()| 0)).collect();
         // The entry is shared with other clients and names none, so apply cannot check it.
@@ -96,7 +96,7 @@ impl Service {
             let renewing = async {
                 self.running()?.leases.renew(allowed, deadline).await?;
                 // The entry is applied here.
-                self.store(deadline).await
+                self.loaded_store(deadline).await
             };
             let store = renewing.await;
             for (lease, result) in leases.iter().zip(&mut results).filter(|(_, result)| result.is_ok()) {
@@ -118,7 +118,7 @@ impl Service {
         permit: &Permit,
         lease: LeaseId,
         deadline: Instant,
-    ) -> Result<(Revision, u64), ServiceError> {
+    ) -> Result<(Revision, u64), RequestError> {
         check_id(lease)?;
         let result = self.write_as(permit, Action::Revoke(lease).into(), deadline).await?;
         let deleted = match result.results.first() {
@@ -135,7 +135,7 @@ impl Service {
         lease: LeaseId,
         shows_keys: bool,
         deadline: Instant,
-    ) -> Result<Option<(Lease, Duration)>, ServiceError> {
+    ) -> Result<Option<(Lease, Duration)>, RequestError> {
         let need = if shows_keys { Need::LeaseKeys(Right::Read, lease) } else { Need::AnyUser };
         let view = self.fresh(Consistency::Linearizable, deadline).await?.view();
         let checked = self.judge(&view, permit, need);
@@ -155,7 +155,7 @@ impl Service {
         &self,
         permit: &Permit,
         deadline: Instant,
-    ) -> Result<Vec<Lease>, ServiceError> {
+    ) -> Result<Vec<Lease>, RequestError> {
         let view = self.fresh(Consistency::Linearizable, deadline).await?.view();
         let checked = self.judge(&view, permit, Need::AllLeases);
         self.note(permit, AuditLevel::All, Subject::None, checked.as_ref().map(|()| Some(view.revision())));
@@ -164,20 +164,20 @@ impl Service {
 }
 
 /// Refuses a time to live that is out of range.
-pub(super) fn check_ttl(ttl_seconds: u64) -> Result<(), ServiceError> {
+pub(super) fn check_ttl(ttl_seconds: u64) -> Result<(), RequestError> {
     if (1..=LEASE_SECONDS_MAX).contains(&ttl_seconds) {
         return Ok(());
     }
     let what = format!("a lease TTL must be 1 to {LEASE_SECONDS_MAX} seconds");
-    Err(ServiceError::new(ErrorCode::Invalid, what))
+    Err(RequestError::new(ErrorCode::Invalid, what))
 }
 
-pub(crate) fn no_lease() -> ServiceError {
-    ServiceError::new(ErrorCode::LeaseNotFound, "no such lease")
+pub(crate) fn no_lease() -> RequestError {
+    RequestError::new(ErrorCode::LeaseNotFound, "no such lease")
 }
 
 /// No log entry can name the lease that is none. One that did would fail all renewals that it holds.
-fn check_id(lease: LeaseId) -> Result<(), ServiceError> {
+fn check_id(lease: LeaseId) -> Result<(), RequestError> {
     if lease == LeaseId::NONE { Err(no_lease()) } else { Ok(()) }
 }
 
@@ -199,17 +199,17 @@ impl LeaseKeeper {
     }
 
     /// Renews leases, together with others for which this is asked at the same time.
-    async fn renew(&self, leases: Vec<LeaseId>, deadline: Instant) -> Result<(), ServiceError> {
+    async fn renew(&self, leases: Vec<LeaseId>, deadline: Instant) -> Result<(), RequestError> {
         let (done, is_done) = oneshot::channel();
         let outcome = match self.renewals.try_send(Renewal { leases, done }) {
-            Err(_) => Err(ServiceError::new(ErrorCode::Overloaded, "too many lease renewals are queued")),
+            Err(_) => Err(RequestError::new(ErrorCode::Overloaded, "too many lease renewals are queued")),
             Ok(()) => match timeout_at(deadline, is_done).await {
                 Ok(Ok(outcome)) => outcome,
                 Ok(Err(_stopped)) => Err(Refusal::unknown(RefusalReason::NoLeader).into()),
                 Err(_elapsed) => Err(Refusal::unknown(RefusalReason::Timeout).into()),
             },
         };
-        if outcome.as_ref().is_err_and(|error| error.code == ErrorCode::Overloaded) {
+        if outcome.as_ref().is_err_and(|error| error.code() == ErrorCode::Overloaded) {
             self.was_overloaded.store(true, Ordering::Relaxed);
         }
         outcome
@@ -240,8 +240,8 @@ async fn renew(
         leases.sort_unstable();
         leases.dedup();
         let command = Command::from(Action::Renew(leases)).encode();
-        let outcome = match replica.propose_from(WriteSource::System, command, timeout).await {
-            Ok(answer) => answer.map(drop).map_err(ServiceError::from),
+        let outcome = match replica.submit(WriteSource::System, command, timeout).await {
+            Ok(answer) => answer.map(drop).map_err(RequestError::from),
             Err(refusal) => Err(refusal.into()),
         };
         for done in waiters.drain(..) {
@@ -274,9 +274,8 @@ async fn count(replica: Handle, timer: Arc<Mutex<LeaseTimer>>, was_overloaded: A
             };
             for action in actions {
                 // If it fails, the timer returns it again.
-                let _ = replica
-                    .propose_from(WriteSource::System, Command::from(action).encode(), EXPIRY_TIMEOUT)
-                    .await;
+                let _ =
+                    replica.submit(WriteSource::System, Command::from(action).encode(), EXPIRY_TIMEOUT).await;
             }
             if !is_behind {
                 break;

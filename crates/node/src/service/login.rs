@@ -8,7 +8,7 @@ use tokio::time::Instant;
 
 use super::audit::{AuditLevel, Subject};
 use super::permit::{AuthMethod, Permit};
-use super::{Caller, ErrorCode, Service, ServiceError};
+use super::{Caller, ErrorCode, RequestError, Service};
 use crate::credentials::{AccountRefusal, Jws, Login, SignedToken, TokenKind, unix_seconds};
 use crate::kv::access::{AccessChange, AccessError, Principal, User};
 use crate::types::Password;
@@ -33,10 +33,10 @@ pub(crate) enum Presented<'a> {
     Malformed(&'static str),
 }
 
-type Identified = Result<(Principal, AuthMethod), ServiceError>;
+type Identified = Result<(Principal, AuthMethod), RequestError>;
 
-fn invalid_token(why: impl std::fmt::Display) -> ServiceError {
-    ServiceError::refused(AccessError::InvalidToken, why)
+fn invalid_token(why: impl std::fmt::Display) -> RequestError {
+    RequestError::refused(AccessError::InvalidToken, why)
 }
 
 fn identity_of(Login { name, kind, revision, .. }: Login) -> (Principal, AuthMethod) {
@@ -78,15 +78,15 @@ impl Service {
         Ok(identity_of(login))
     }
 
-    async fn verify_token(&self, token: &str, deadline: Instant) -> Result<Login, ServiceError> {
+    async fn verify_token(&self, token: &str, deadline: Instant) -> Result<Login, RequestError> {
         if token.len() > TOKEN_BYTES_MAX {
             return Err(invalid_token("it is longer than 16 KiB"));
         }
         if let Some(token) = SignedToken::parse(token) {
-            let replica = self.replica()?;
+            let replica = self.handle()?;
             // Another member may have registered its key just now.
             if !replica.access().access().trusts(&token.signer) && self.has_quorum() {
-                self.catch_up(deadline).await?;
+                self.read_barrier(deadline).await?;
             }
             if !replica.access().access().trusts(&token.signer) {
                 return Err(invalid_token("it was not signed by a member of this cluster"));
@@ -105,7 +105,7 @@ impl Service {
             accounts.ok_or_else(|| invalid_token("this node runs without --service-account-audience"))?;
         accounts.verify(token, &parsed, unix_seconds()).await.map_err(|refusal| match refusal {
             AccountRefusal::Invalid(why) => invalid_token(why),
-            AccountRefusal::Unavailable(why) => ServiceError::new(ErrorCode::Timeout, why),
+            AccountRefusal::Unavailable(why) => RequestError::new(ErrorCode::Timeout, why),
         })
     }
 
@@ -117,11 +117,11 @@ impl Service {
         address: Option<SocketAddr>,
         deadline: Instant,
     ) -> Identified {
-        let replica = self.replica()?;
+        let replica = self.handle()?;
         let mut verified = self.verify_password(name, password, address, deadline).await;
         if verified.is_err() && self.has_quorum() {
             let before = replica.access().access_index();
-            if self.catch_up(deadline).await.is_ok() && replica.access().access_index() != before {
+            if self.read_barrier(deadline).await.is_ok() && replica.access().access_index() != before {
                 verified = self.verify_password(name, password, address, deadline).await;
             }
         }
@@ -135,8 +135,8 @@ impl Service {
         password: &Password,
         address: Option<SocketAddr>,
         deadline: Instant,
-    ) -> Result<u64, ServiceError> {
-        let view = self.replica()?.access();
+    ) -> Result<u64, RequestError> {
+        let view = self.handle()?.access();
         if !view.access().is_enabled() {
             return Err(AccessError::NotEnabled.into());
         }
@@ -156,7 +156,7 @@ impl Service {
         name: &str,
         password: &Password,
         deadline: Instant,
-    ) -> Result<String, ServiceError> {
+    ) -> Result<String, RequestError> {
         let issuing = async {
             self.latest_access(deadline).await?;
             let revision = self.verify_password(name, password, permit.address(), deadline).await?;
@@ -164,8 +164,7 @@ impl Service {
         };
         let issued = issuing.await;
         // An unknown name may be a password that was typed into the wrong field.
-        let is_user =
-            self.replica().is_ok_and(|replica| replica.access().access().users().contains_key(name));
+        let is_user = self.handle().is_ok_and(|replica| replica.access().access().users().contains_key(name));
         let subject = if is_user { Subject::Login(name) } else { Subject::None };
         self.note(permit, AuditLevel::All, subject, issued.as_ref().map(|_| None));
         issued
@@ -176,7 +175,7 @@ impl Service {
         name: &str,
         revision: u64,
         deadline: Instant,
-    ) -> Result<String, ServiceError> {
+    ) -> Result<String, RequestError> {
         if let Some(jwt) = self.auth.settings.jwt.clone() {
             // An RSA signature takes a millisecond.
             let name = name.to_owned();
@@ -184,7 +183,7 @@ impl Service {
                 spawn_blocking(move || jwt.issue(&name, revision, unix_seconds())).await.ok().flatten();
             return Ok(token.ok_or(AccessError::VerifyOnly)?);
         }
-        let (replica, key) = (self.replica()?, self.auth.signer.key());
+        let (replica, key) = (self.handle()?, self.auth.signer.key());
         let is_registered = || replica.access().access().trusts(&key);
         if !is_registered() {
             let _alone = self.auth.registering.lock().await;

@@ -8,7 +8,7 @@ use tokio::sync::{Semaphore, oneshot};
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, timeout_at};
 
-use super::{ErrorCode, ServiceError};
+use super::{ErrorCode, RequestError};
 use crate::time_slice::in_background;
 
 /// Even on a single core, one costly read must not queue all the others behind it.
@@ -32,7 +32,7 @@ impl LongReads {
         &self,
         deadline: Instant,
         read: impl FnOnce(&dyn Fn() -> bool) -> Option<T> + Send + 'static,
-    ) -> Result<T, ServiceError> {
+    ) -> Result<T, RequestError> {
         let running = async {
             let permit = Arc::clone(&self.0).acquire_owned().await.ok()?;
             let (result_in, result) = oneshot::channel();
@@ -49,7 +49,7 @@ impl LongReads {
             .await
             .ok()
             .flatten()
-            .ok_or(ServiceError::new(ErrorCode::Timeout, detail))
+            .ok_or(RequestError::new(ErrorCode::Timeout, detail))
     }
 }
 
@@ -70,7 +70,7 @@ mod tests {
         };
         // The runtime has one thread. The deadline fires only because the read runs on another.
         let error = reads.run(Instant::now() + Duration::from_millis(20), endless).await.unwrap_err();
-        assert_eq!(error.code, ErrorCode::Timeout);
+        assert_eq!(error.code(), ErrorCode::Timeout);
         assert_eq!(reads.run(Instant::now() + Duration::from_hours(1), |_| Some(7)).await.unwrap(), 7);
     }
 }

@@ -13,7 +13,7 @@ use tokio::time::Instant;
 use super::kv::read_refused;
 use super::snapshot_slots::DownloadSlot;
 use super::time::left;
-use super::{ErrorCode, Permit, Service, ServiceError};
+use super::{ErrorCode, Permit, RequestError, Service};
 use crate::driver::{NextEvent, Save};
 use crate::logging;
 use crate::time_slice::in_background;
@@ -50,18 +50,18 @@ impl Service {
     ///
     /// # Errors
     /// The level is malformed.
-    pub fn set_log_level(level: &str) -> Result<(), ServiceError> {
-        logging::set_filter(level).map_err(|error| ServiceError::new(ErrorCode::Invalid, error.to_string()))
+    pub(crate) fn change_log_level(level: &str) -> Result<(), RequestError> {
+        logging::set_filter(level).map_err(|error| RequestError::new(ErrorCode::Invalid, error.to_string()))
     }
 
     /// A linearizable snapshot, streamed while the cluster continues to serve.
     ///
     /// # Errors
     /// Too many are sent already, or no leader has confirmed the read.
-    pub async fn snapshot(
+    pub(crate) async fn native_snapshot(
         &self,
         deadline: Instant,
-    ) -> Result<Backup<impl Stream<Item = io::Result<Bytes>> + use<>>, ServiceError> {
+    ) -> Result<Backup<impl Stream<Item = io::Result<Bytes>> + use<>>, RequestError> {
         self.snapshot_by(NATIVE_FORMAT, deadline).await
     }
 
@@ -69,8 +69,8 @@ impl Service {
         &self,
         format: WriteBackup,
         deadline: Instant,
-    ) -> Result<Backup<impl Stream<Item = io::Result<Bytes>> + use<>>, ServiceError> {
-        let replica = self.replica()?;
+    ) -> Result<Backup<impl Stream<Item = io::Result<Bytes>> + use<>>, RequestError> {
+        let replica = self.handle()?;
         let turn = self.snapshots.take(self.settings.snapshot_pace_time, deadline).await?;
         let save = replica.snapshot(left(deadline)?).await.map_err(read_refused)?;
         let (cluster_id, revision) = (save.about().cluster_id, save.about().revision);
@@ -96,13 +96,13 @@ impl Service {
         Ok(Backup { cluster_id, revision, pieces })
     }
 
-    /// As [`Service::snapshot`], if `permit` holds the role `root` in a state that is no older than the snapshot.
+    /// As [`Service::native_snapshot`], if `permit` holds the role `root` in a state that is no older than the snapshot.
     pub(crate) async fn snapshot_as(
         &self,
         permit: &Permit,
         format: WriteBackup,
         deadline: Instant,
-    ) -> Result<Backup<impl Stream<Item = io::Result<Bytes>> + use<>>, ServiceError> {
+    ) -> Result<Backup<impl Stream<Item = io::Result<Bytes>> + use<>>, RequestError> {
         let backup = self.snapshot_by(format, deadline).await?;
         self.require_root(permit, deadline).await.map(|()| backup)
     }
@@ -111,12 +111,12 @@ impl Service {
     ///
     /// # Errors
     /// There are too many such streams, or no replica runs yet.
-    pub fn events(
+    pub(crate) fn follow_events(
         &self,
         after: Option<u64>,
-    ) -> Result<impl Stream<Item = NextEvent> + Send + use<>, ServiceError> {
-        let events = self.replica()?.events(after);
-        self.as_event_stream(stream::unfold(events, |mut events| async move {
+    ) -> Result<impl Stream<Item = NextEvent> + Send + use<>, RequestError> {
+        let events = self.handle()?.events(after);
+        self.limit_event_stream(stream::unfold(events, |mut events| async move {
             let next = events.next().await?;
             Some((next, events))
         }))

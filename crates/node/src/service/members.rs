@@ -8,7 +8,7 @@ use kuberaft_types::internal::Backoff;
 use tokio::time::{Instant, sleep};
 
 use super::time::left;
-use super::{ErrorCode, Service, ServiceError};
+use super::{ErrorCode, RequestError, Service};
 use crate::driver::{Configuration, Handle, NewMember};
 use crate::membership::internal::replacement;
 use crate::membership::{
@@ -48,13 +48,13 @@ impl Service {
     ///
     /// # Errors
     /// Why it was not done, or that this is not known.
-    pub async fn administer(
+    pub(crate) async fn change_cluster(
         &self,
         request: AdminRequest,
         deadline: Instant,
-    ) -> Result<LogIndex, ServiceError> {
+    ) -> Result<LogIndex, RequestError> {
         if let AdminRequest::Change { change, .. } = &request {
-            let invalid = |error| ServiceError::new(ErrorCode::Invalid, format!("{error}"));
+            let invalid = |error| RequestError::new(ErrorCode::Invalid, format!("{error}"));
             change.add.iter().try_for_each(check_new_member).map_err(invalid)?;
             change.addresses.iter().try_for_each(|(_, address)| check_peer_addr(address)).map_err(invalid)?;
         }
@@ -62,15 +62,15 @@ impl Service {
         Ok(administrator.anywhere(request, left(deadline)?).await?)
     }
 
-    /// As [`Service::administer`], once and only while this node leads: for what a leader does by itself.
+    /// As [`Service::change_cluster`], once and only while this node leads: for what a leader does by itself.
     ///
     /// # Errors
     /// Why it was not done, or that this is not known.
-    pub async fn administer_here(
+    pub(crate) async fn change_cluster_here(
         &self,
         request: AdminRequest,
         timeout: Duration,
-    ) -> Result<LogIndex, ServiceError> {
+    ) -> Result<LogIndex, RequestError> {
         let administrator = &self.running()?.administrator;
         Ok(administrator.at_leader(request, false, timeout).await?)
     }
@@ -79,8 +79,8 @@ impl Service {
     ///
     /// # Errors
     /// No member is called so, or no replica runs yet.
-    pub fn find_member(&self, text: &str) -> Result<NodeId, ServiceError> {
-        let configuration = self.replica()?.status().configuration;
+    pub(crate) fn resolve_member(&self, text: &str) -> Result<NodeId, RequestError> {
+        let configuration = self.handle()?.status().configuration;
         let members = configuration.members();
         let named = members.iter().find(|(_, member)| member.name == text).map(|(id, _)| *id);
         named.or_else(|| text.parse().ok()).ok_or_else(|| {

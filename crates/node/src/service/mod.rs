@@ -1,11 +1,10 @@
 //! What clients may ask of a node, whatever protocol they speak. It owns limits, deadlines, the read barrier, proposing,
 //! changes of members, snapshots, and the question of who asks. `api` only translates.
 //!
-//! A [`Service`] answers from the first moment, and serves keys once [`Service::start`] has given it a replica.
+//! A [`Service`] answers from the first moment, and serves keys once it has been given a replica.
 
 mod access;
 mod alarms;
-mod anonymous;
 mod archive;
 mod audit;
 mod auth_settings;
@@ -25,6 +24,7 @@ mod long_reads;
 mod maintenance;
 mod members;
 mod permit;
+mod process_calls;
 mod queue;
 mod readiness;
 mod reservations;
@@ -44,14 +44,25 @@ use std::sync::{Arc, Mutex, OnceLock, RwLock};
 
 use tokio::sync::Semaphore;
 
+#[cfg_attr(clippy, expect(deprecated))]
+pub use crate::compat::{ListenTo, MemberReports};
 pub use access::{AdminAccess, Caller, VerifyToken};
 pub use alarms::Alarm;
 pub(crate) use archive::{ArchiveProgress, ArchiveState};
 pub use audit::{AuditLevel, AuditLog};
 pub use auth_settings::AuthSettings;
 pub use budget::{Budget, Share};
-pub use cluster::{ListenTo, MemberReports};
-pub use error::{ErrorCode, ServiceError};
+pub(crate) use cluster::{HeardReports, ListenToMember};
+
+#[cfg_attr(clippy, expect(deprecated))]
+pub use crate::compat::ServiceError;
+pub use error::ErrorCode;
+pub(crate) use error::{RequestError, RequestFailure};
+
+#[cfg(any(test, feature = "fuzzing"))]
+#[doc(hidden)]
+#[cfg_attr(clippy, expect(deprecated))]
+pub use crate::compat::nobody;
 pub(crate) use folders::FolderUsage;
 pub use kv::TXN_OPS_MAX;
 pub use leases::LEASE_SECONDS_MAX;
@@ -63,10 +74,10 @@ pub(crate) use maintenance::NATIVE_FORMAT;
 pub use members::{Administration, JoinRules};
 pub(crate) use permit::{Permit, RouteNeed};
 pub(crate) use queue::{ElectionObserver, QueueError, QueuePlace};
+pub(crate) use readiness::ReasonCode;
 pub use rule_settings::{ConnectedFor, RuleSettings};
 #[cfg(any(test, feature = "fuzzing"))]
-#[doc(hidden)]
-pub use sample::nobody;
+pub(crate) use sample::no_members;
 pub use settings::ServiceSettings;
 pub use time::Time;
 pub use users::DesiredAccess;
@@ -76,6 +87,9 @@ pub use watch::{Watch, WatchStream};
 #[doc(hidden)]
 pub mod internal {
     pub use super::catching_up::{complete_start, until_ready};
+    pub use super::cluster::{HeardReports, ListenToMember};
+    pub use super::error::{RequestError, RequestFailure};
+    pub use super::process_calls::ProcessCalls;
 
     /// Has calls of etcd's API wait until [`complete_start`], and trusts no state from before the start, as etcd does.
     pub fn wait_until_ready(rules: &mut super::RuleSettings) {
@@ -114,7 +128,7 @@ pub type MemberLookup = Arc<dyn Fn(NodeId) -> Option<MemberAddress> + Send + Syn
 struct Running {
     replica: Handle,
     administrator: Arc<dyn Administrator>,
-    listen_to: ListenTo,
+    listen_to: ListenToMember,
     watchers: Arc<Watchers>,
     leases: LeaseKeeper,
     catch_up: Arc<CatchUp>,
@@ -210,7 +224,12 @@ impl Service {
     ///
     /// # Panics
     /// Outside of a tokio runtime.
-    pub fn start(&self, replica: Handle, administrator: Arc<dyn Administrator>, listen_to: ListenTo) {
+    pub(crate) fn serve_from(
+        &self,
+        replica: Handle,
+        administrator: Arc<dyn Administrator>,
+        listen_to: ListenToMember,
+    ) {
         self.start_with(replica, administrator, listen_to, |replica| {
             let is_complete = !self.rules.waits_until_ready && readiness::was_complete(&replica.status());
             CatchUp::follow(replica, is_complete)
@@ -221,7 +240,7 @@ impl Service {
         &self,
         replica: Handle,
         administrator: Arc<dyn Administrator>,
-        listen_to: ListenTo,
+        listen_to: ListenToMember,
         catch_up: impl FnOnce(&Handle) -> Arc<CatchUp>,
     ) {
         self.running.get_or_init(|| {
@@ -239,14 +258,14 @@ impl Service {
     ///
     /// # Errors
     /// What this node waits for before it has one.
-    pub fn replica(&self) -> Result<&Handle, ServiceError> {
+    pub(crate) fn handle(&self) -> Result<&Handle, RequestError> {
         Ok(&self.running()?.replica)
     }
 
-    fn running(&self) -> Result<&Running, ServiceError> {
+    fn running(&self) -> Result<&Running, RequestError> {
         self.running.get().ok_or_else(|| {
             let waiting = self.known().waiting.clone();
-            ServiceError::new(ErrorCode::NoLeader, waiting.unwrap_or_default())
+            RequestError::new(ErrorCode::NoLeader, waiting.unwrap_or_default())
         })
     }
 
@@ -266,8 +285,8 @@ impl Service {
 }
 
 /// Bits for an id that nobody can guess.
-fn random_id() -> Result<u64, ServiceError> {
+fn random_id() -> Result<u64, RequestError> {
     getrandom::u64().map_err(|error| {
-        ServiceError::new(ErrorCode::Overloaded, format!("cannot generate a random id: {error}"))
+        RequestError::new(ErrorCode::Overloaded, format!("cannot generate a random id: {error}"))
     })
 }

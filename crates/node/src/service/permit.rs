@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep};
 
 use super::audit::{AuditLevel, Subject};
 use super::login::Credentials;
-use super::{Caller, Service, ServiceError};
+use super::{Caller, RequestError, Service};
 use crate::driver::{RoleName, StoreGuard, WriteSource};
 use crate::kv::View;
 use crate::kv::access::{AccessError, Need, Principal};
@@ -96,7 +96,7 @@ pub(crate) struct Permit {
     pub(super) principal: Principal,
     pub(super) method: AuthMethod,
     /// Why the credentials are not valid. It counts only once a check needs a user.
-    failure: Option<Arc<ServiceError>>,
+    failure: Option<Arc<RequestError>>,
     address: Option<SocketAddr>,
     /// The method and path, if there is an audit log.
     pub(super) call: Option<Arc<str>>,
@@ -133,20 +133,20 @@ impl Permit {
     }
 
     /// Why the credentials that came are not valid.
-    pub(crate) fn failure(&self) -> Option<&ServiceError> {
+    pub(crate) fn failure(&self) -> Option<&RequestError> {
         self.failure.as_deref()
     }
 
     /// Puts a refusal of this permit into the words that help its client most.
-    pub(crate) fn explain(&self, refusal: AccessError) -> ServiceError {
+    pub(crate) fn explain(&self, refusal: AccessError) -> RequestError {
         match (refusal, &self.principal, self.failure()) {
             (AccessError::NoCredentials, _, Some(failure)) => failure.clone(),
             (AccessError::InvalidToken, ..) if self.method == AuthMethod::Jwt => AccessError::OldToken.into(),
             (AccessError::InvalidToken, ..) => {
-                ServiceError::refused(refusal, "its user has changed since the login: log in again")
+                RequestError::refused(refusal, "its user has changed since the login: log in again")
             }
             (AccessError::PermissionDenied, Principal::User { name, .. }, _) => {
-                ServiceError::refused(refusal, format_args!("the roles of user {name:?} do not allow this"))
+                RequestError::refused(refusal, format_args!("the roles of user {name:?} do not allow this"))
             }
             _ => refusal.into(),
         }
@@ -158,7 +158,7 @@ impl Permit {
         view: &View,
         is_required: bool,
         check: impl FnOnce(&Principal) -> Result<(), AccessError>,
-    ) -> Result<(), ServiceError> {
+    ) -> Result<(), RequestError> {
         if is_required && !view.access().is_enabled() && self.principal != Principal::Member {
             return Err(AccessError::NotEnabledYet.into());
         }
@@ -174,7 +174,7 @@ impl Service {
         call: (&str, &str),
         route: RouteNeed,
         deadline: Instant,
-    ) -> Result<Permit, ServiceError> {
+    ) -> Result<Permit, RequestError> {
         let named = || format!("{} {:.CALL_CHARS_MAX$}", call.0, call.1).trim_start().into();
         let mut permit = Permit {
             address: credentials.address,
@@ -209,13 +209,13 @@ impl Service {
     }
 
     /// Records a refusal, and returns it.
-    pub(crate) fn refuse(&self, permit: &Permit, refusal: ServiceError) -> ServiceError {
+    pub(crate) fn refuse(&self, permit: &Permit, refusal: RequestError) -> RequestError {
         self.note(permit, AuditLevel::All, Subject::None, Err(&refusal));
         refusal
     }
 
     /// A certificate or a service account that names no user passes, so that it can learn who it is taken for.
-    async fn check_credentials(&self, permit: &Permit, deadline: Instant) -> Result<(), ServiceError> {
+    async fn check_credentials(&self, permit: &Permit, deadline: Instant) -> Result<(), RequestError> {
         if permit.failure.is_none() && !matches!(permit.principal, Principal::User { login: Some(_), .. }) {
             return Ok(());
         }
@@ -229,18 +229,18 @@ impl Service {
         caller: Caller<'_>,
         route: RouteNeed,
         deadline: Instant,
-    ) -> Result<(), ServiceError> {
+    ) -> Result<(), RequestError> {
         let is_member = permit.principal == Principal::Member;
         if self.is_auth_enabled() {
             if !is_member && self.has_quorum() && route != RouteNeed::Change {
-                self.catch_up(deadline).await?;
+                self.read_barrier(deadline).await?;
             }
         } else if route != RouteNeed::Root
-            && let Err(refusal) = self.check_administrator(caller)
+            && let Err(refusal) = self.require_administrator(caller)
         {
             // A user's credentials may be ahead of this member's state.
             let may_be_ahead = matches!(permit.principal, Principal::User { .. }) && self.has_quorum();
-            if !may_be_ahead || self.catch_up(deadline).await.is_err() || !self.is_auth_enabled() {
+            if !may_be_ahead || self.read_barrier(deadline).await.is_err() || !self.is_auth_enabled() {
                 return Err(refusal);
             }
         }
@@ -251,12 +251,12 @@ impl Service {
     }
 
     /// A member that has just joined has an empty state, in which authentication is disabled. Waits through an election.
-    async fn catch_up_as_follower(&self, deadline: Instant) -> Result<(), ServiceError> {
-        let replica = self.replica()?;
+    async fn catch_up_as_follower(&self, deadline: Instant) -> Result<(), RequestError> {
+        let replica = self.handle()?;
         let mut backoff = Backoff::LEADER;
         while replica.status().role != RoleName::Leader {
             let pause = backoff.pause();
-            match self.catch_up(deadline).await {
+            match self.read_barrier(deadline).await {
                 Ok(()) => break,
                 Err(_) if Instant::now() + pause < deadline => sleep(pause).await,
                 Err(error) => return Err(AdminError::new(AdminReason::NoLeader, error.detail).into()),
@@ -266,23 +266,23 @@ impl Service {
     }
 
     pub(super) fn has_quorum(&self) -> bool {
-        self.replica().is_ok_and(|replica| replica.status().has_quorum)
+        self.handle().is_ok_and(|replica| replica.status().has_quorum)
     }
 
     /// Whether requests need a user, as far as this node has applied.
     pub(crate) fn is_auth_enabled(&self) -> bool {
-        self.replica().is_ok_and(|replica| replica.access().access().is_enabled())
+        self.handle().is_ok_and(|replica| replica.access().access().is_enabled())
     }
 
     /// Whether the sender of a request may change members and leaders, as far as this node knows.
     pub(crate) fn may_administer(&self, permit: &Permit, caller: Caller<'_>) -> bool {
         let is_root = |view: Arc<View>| self.judge(&view, permit, Need::Root).is_ok();
-        (self.is_auth_enabled() || self.check_administrator(caller).is_ok())
-            && self.replica().ok().is_none_or(|replica| is_root(replica.access()))
+        (self.is_auth_enabled() || self.require_administrator(caller).is_ok())
+            && self.handle().ok().is_none_or(|replica| is_root(replica.access()))
     }
 
     /// Checks a permit against `view`.
-    pub(super) fn judge(&self, view: &View, permit: &Permit, need: Need<'_>) -> Result<(), ServiceError> {
+    pub(super) fn judge(&self, view: &View, permit: &Permit, need: Need<'_>) -> Result<(), RequestError> {
         permit.judge(view, self.auth.settings.is_required, |principal| view.authorize(principal, need))
     }
 
@@ -292,7 +292,7 @@ impl Service {
         permit: &Permit,
         need: Need<'_>,
         deadline: Instant,
-    ) -> Result<(), ServiceError> {
+    ) -> Result<(), RequestError> {
         // Without a replica, there is only the log level to protect. Whatever else has passed is checked again.
         let Some(running) = self.running.get() else { return Ok(()) };
         match self.judge(&running.replica.access(), permit, need) {
@@ -307,10 +307,10 @@ impl Service {
     /// This node may not have applied a grant yet that its client already knows of. Without a quorum, its own state decides.
     pub(super) async fn catch_up_before(
         &self,
-        refusal: ServiceError,
+        refusal: RequestError,
         deadline: Instant,
-    ) -> Result<(), ServiceError> {
-        if self.has_quorum() { self.catch_up(deadline).await } else { Err(refusal) }
+    ) -> Result<(), RequestError> {
+        if self.has_quorum() { self.read_barrier(deadline).await } else { Err(refusal) }
     }
 
     /// The state, once it is as fresh as `consistency` asks, if the permit meets `need` in that very state.
@@ -320,13 +320,13 @@ impl Service {
         need: Need<'_>,
         consistency: Consistency,
         deadline: Instant,
-    ) -> Result<StoreGuard<'_>, ServiceError> {
+    ) -> Result<StoreGuard<'_>, RequestError> {
         let checked = |store| self.judge(&store as &StoreGuard<'_>, permit, need).map(|()| store);
         let refusal = match checked(self.fresh(consistency, deadline).await?) {
             Err(refusal) if consistency == Consistency::Stale => refusal,
             decided => return decided,
         };
         Box::pin(self.catch_up_before(refusal, deadline)).await?;
-        checked(self.store(deadline).await?)
+        checked(self.loaded_store(deadline).await?)
     }
 }

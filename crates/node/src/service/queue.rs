@@ -8,7 +8,7 @@ use bytes::Bytes;
 use smallvec::smallvec;
 use tokio::time::Instant;
 
-use super::{Permit, Service, ServiceError, Watch};
+use super::{Permit, RequestError, Service, Watch};
 use crate::kv::{
     Compare, CompareTarget, Filter, Keys, Op, OpResult, Ops, RangeRequest, Relation, Row, Sort, SortBy, Txn,
     TxnResult,
@@ -36,11 +36,11 @@ pub(crate) enum QueueError {
     /// The node stops.
     Stopped,
     /// A read or a write failed.
-    Failed(ServiceError),
+    Failed(RequestError),
 }
 
-impl From<ServiceError> for QueueError {
-    fn from(error: ServiceError) -> Self {
+impl From<RequestError> for QueueError {
+    fn from(error: RequestError) -> Self {
         Self::Failed(error)
     }
 }
@@ -118,7 +118,7 @@ impl Service {
         name: &[u8],
         lease: LeaseId,
         value: Bytes,
-    ) -> Result<QueuePlace, ServiceError> {
+    ) -> Result<QueuePlace, RequestError> {
         let key = Bytes::from([name, b"/", format!("{:x}", lease.0).as_bytes()].concat());
         let put = Op::Put { key: key.clone(), value: Some(value), lease: Some(lease) };
         let txn = Txn {
@@ -141,7 +141,7 @@ impl Service {
         permit: &Permit,
         name: &[u8],
         created: Revision,
-    ) -> Result<Option<(Bytes, Revision)>, ServiceError> {
+    ) -> Result<Option<(Bytes, Revision)>, RequestError> {
         let request = RangeRequest {
             limit: 1,
             filter: Filter { create_max: created.prev(), ..Filter::default() },
@@ -160,7 +160,7 @@ impl Service {
         since: Revision,
     ) -> Result<(), QueueError> {
         let mut watch = self.watch_as(permit, Keys::One(key), Some(since), self.step_deadline()).await?;
-        while let Some(delivery) = watch.next().await? {
+        while let Some(delivery) = watch.next_changes().await? {
             if delivery.changes.iter().any(|change| change.row().is_deletion()) {
                 return Ok(());
             }
@@ -169,7 +169,7 @@ impl Service {
     }
 
     /// Leaves the queue; the next client has the lock.
-    pub(crate) async fn leave(&self, permit: &Permit, place: &QueuePlace) -> Result<Revision, ServiceError> {
+    pub(crate) async fn leave(&self, permit: &Permit, place: &QueuePlace) -> Result<Revision, RequestError> {
         let delete = Op::Delete(Keys::One(place.key.clone()));
         let compares = smallvec![is_created_at(&place.key, place.created)];
         let txn = Txn { compares, success: smallvec![delete], failure: Ops::new() };
@@ -215,7 +215,7 @@ impl Service {
         permit: &Permit,
         name: &[u8],
         limit: u64,
-    ) -> Result<(Vec<Row>, Revision), ServiceError> {
+    ) -> Result<(Vec<Row>, Revision), RequestError> {
         let sort = Some(Sort { by: SortBy::CreateRevision, descending: false });
         let request = RangeRequest { limit, sort, ..RangeRequest::new(queue(name)) };
         let (found, revision) =
@@ -228,7 +228,7 @@ impl Service {
         &self,
         permit: &Permit,
         name: &[u8],
-    ) -> Result<ElectionObserver, ServiceError> {
+    ) -> Result<ElectionObserver, RequestError> {
         let (found, revision) = self.candidates(permit, name, 0).await?;
         let watch = self.watch_as(permit, queue(name), Some(revision), self.step_deadline()).await?;
         let candidates = found.into_iter().map(|row| (row.create_revision(), row)).collect();
@@ -265,7 +265,7 @@ impl ElectionObserver {
             if let Some(leader) = self.leaders.pop_front() {
                 return Ok(leader);
             }
-            let delivery = self.watch.next().await?.ok_or(QueueError::Stopped)?;
+            let delivery = self.watch.next_changes().await?.ok_or(QueueError::Stopped)?;
             for change in &delivery.changes {
                 if let Some(previous) = change.previous() {
                     self.candidates.remove(&previous.create_revision());

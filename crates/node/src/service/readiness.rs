@@ -4,6 +4,8 @@
 use std::fmt;
 use std::time::Duration;
 
+use serde::Serialize;
+
 use crate::driver::{ReplicaStatus, RoleName};
 use crate::membership::internal::awaits_promotion;
 use crate::types::LogIndex;
@@ -52,6 +54,24 @@ pub(super) enum Obstacle<'a> {
     Behind,
 }
 
+/// What a reason in a node's status is about. The serialized names are part of the HTTP API.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum ReasonCode {
+    NoLeader,
+    NoQuorum,
+    Unheard,
+    NotCaughtUp,
+    NotVoting,
+    Unapplied,
+    QuotaExceeded,
+    DiskLow,
+    AlarmRaised,
+}
+
+/// A reason for people, and its code if it has one.
+pub(crate) type CodedReason = (String, Option<ReasonCode>);
+
 /// Returns why the node is not ready; nothing if it is.
 pub(super) fn obstacles<'a>(facts: &ReadinessFacts<'a>) -> Vec<Obstacle<'a>> {
     let mut found = Vec::from_iter(facts.waiting.map(Obstacle::Waiting));
@@ -93,6 +113,18 @@ pub(super) fn was_complete(status: &ReplicaStatus) -> bool {
 }
 
 impl Obstacle<'_> {
+    pub(super) fn code(self) -> Option<ReasonCode> {
+        Some(match self {
+            Self::Waiting(_) | Self::Astray(_) | Self::Loading => return None,
+            Self::Incomplete | Self::Behind => ReasonCode::NotCaughtUp,
+            Self::Unapplied(_) => ReasonCode::Unapplied,
+            Self::NotVoting => ReasonCode::NotVoting,
+            Self::NoLeader => ReasonCode::NoLeader,
+            Self::NoQuorum => ReasonCode::NoQuorum,
+            Self::Unheard => ReasonCode::Unheard,
+        })
+    }
+
     /// Returns whether it only keeps reads from being confirmed by the cluster: etcd's check `linearizable_read`.
     pub(super) fn is_about_cluster(self) -> bool {
         matches!(self, Self::NoLeader | Self::NoQuorum | Self::Unheard | Self::Behind)

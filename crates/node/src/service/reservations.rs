@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::{Service, ServiceError, random_id};
+use super::{RequestError, Service, random_id};
 use crate::driver::Change;
 use crate::membership::{AdminError, AdminReason, AdminRequest, Reservation};
 use crate::types::{LogIndex, NodeId};
@@ -20,15 +20,15 @@ impl Service {
     /// Reserves a new id for the node that will start at `peer_addr`.
     ///
     /// # Errors
-    /// A member has this address, or as [`Service::administer`].
-    pub async fn reserve_member(
+    /// A member has this address, or as [`Service::change_cluster`].
+    pub(crate) async fn add_reservation(
         &self,
         peer_addr: String,
         stays_learner: bool,
         deadline: Instant,
-    ) -> Result<NodeId, ServiceError> {
+    ) -> Result<NodeId, RequestError> {
         self.check_health(None)?;
-        self.catch_up(deadline).await?;
+        self.read_barrier(deadline).await?;
         let index = self.check_address_is_free(&peer_addr, None)?;
         let id = NodeId(random_id()?.max(1));
         let add = vec![Reservation(id).placeholder(peer_addr, stays_learner)];
@@ -39,8 +39,8 @@ impl Service {
     /// Removes a member or a reservation.
     ///
     /// # Errors
-    /// As [`Service::administer`].
-    pub async fn remove_member(&self, id: NodeId, deadline: Instant) -> Result<(), ServiceError> {
+    /// As [`Service::change_cluster`].
+    pub(crate) async fn remove_by_id(&self, id: NodeId, deadline: Instant) -> Result<(), RequestError> {
         self.check_health(Some(id))?;
         let remove = vec![self.configured_id(id, deadline).await?];
         self.change_members(Change { remove, ..Change::default() }, None).await
@@ -49,13 +49,13 @@ impl Service {
     /// Changes the address of a member or a reservation.
     ///
     /// # Errors
-    /// Another member has this address, or as [`Service::administer`].
-    pub async fn move_member(
+    /// Another member has this address, or as [`Service::change_cluster`].
+    pub(crate) async fn move_by_id(
         &self,
         id: NodeId,
         peer_addr: String,
         deadline: Instant,
-    ) -> Result<(), ServiceError> {
+    ) -> Result<(), RequestError> {
         let id = self.configured_id(id, deadline).await?;
         let index = self.check_address_is_free(&peer_addr, Some(id))?;
         self.change_members(Change { addresses: vec![(id, peer_addr)], ..Change::default() }, Some(index))
@@ -65,8 +65,8 @@ impl Service {
     /// Makes a learner a voter.
     ///
     /// # Errors
-    /// Its node has not started, or as [`Service::administer`].
-    pub async fn promote_member(&self, id: NodeId, deadline: Instant) -> Result<(), ServiceError> {
+    /// Its node has not started, or as [`Service::change_cluster`].
+    pub(crate) async fn promote_by_id(&self, id: NodeId, deadline: Instant) -> Result<(), RequestError> {
         if self.configured_id(id, deadline).await? != id {
             // Callers repeat the request after this error.
             return Err(AdminError::new(AdminReason::NotCaughtUp, "the node has not started").into());
@@ -75,8 +75,8 @@ impl Service {
     }
 
     /// Refuses at once to add a member, or to remove `leaving`, if too few voters are connected for that.
-    fn check_health(&self, leaving: Option<NodeId>) -> Result<(), ServiceError> {
-        let (Some(connected_for), status) = (&self.connected_for, self.replica()?.status()) else {
+    fn check_health(&self, leaving: Option<NodeId>) -> Result<(), RequestError> {
+        let (Some(connected_for), status) = (&self.connected_for, self.handle()?.status()) else {
             return Ok(());
         };
         let voters = &status.configuration.voters;
@@ -101,20 +101,21 @@ impl Service {
     }
 
     /// Returns when this node knows of the change, too, unless the change has removed this node.
-    async fn change_members(&self, change: Change, expected: Option<LogIndex>) -> Result<(), ServiceError> {
-        let stays = !change.remove.contains(&self.replica()?.status().node_id);
-        self.administer(AdminRequest::Change { change, expected }, Instant::now() + CHANGE_TIMEOUT).await?;
+    async fn change_members(&self, change: Change, expected: Option<LogIndex>) -> Result<(), RequestError> {
+        let stays = !change.remove.contains(&self.handle()?.status().node_id);
+        self.change_cluster(AdminRequest::Change { change, expected }, Instant::now() + CHANGE_TIMEOUT)
+            .await?;
         if stays {
             // The change is made. A failure only means that this node's list of members may be old.
-            let _ = self.catch_up(Instant::now() + CATCH_UP_TIMEOUT).await;
+            let _ = self.read_barrier(Instant::now() + CATCH_UP_TIMEOUT).await;
         }
         Ok(())
     }
 
     /// The id that the configuration has for what clients know as member `id`.
-    async fn configured_id(&self, id: NodeId, deadline: Instant) -> Result<NodeId, ServiceError> {
-        self.catch_up(deadline).await?;
-        let configuration = self.replica()?.status().configuration;
+    async fn configured_id(&self, id: NodeId, deadline: Instant) -> Result<NodeId, RequestError> {
+        self.read_barrier(deadline).await?;
+        let configuration = self.handle()?.status().configuration;
         let placeholder = Reservation(id).placeholder_id();
         Ok(Reservation::held_by(&configuration, placeholder).map_or(id, |_| placeholder))
     }
@@ -124,8 +125,8 @@ impl Service {
         &self,
         peer_addr: &str,
         owner: Option<NodeId>,
-    ) -> Result<LogIndex, ServiceError> {
-        let status = self.replica()?.status();
+    ) -> Result<LogIndex, RequestError> {
+        let status = self.handle()?.status();
         let mut others = status.configuration.members().into_iter().filter(|(id, _)| Some(*id) != owner);
         if others.any(|(_, member)| member.peer_addr.as_deref() == Some(peer_addr)) {
             return Err(

@@ -6,15 +6,14 @@ use std::time::Duration;
 use futures_util::StreamExt;
 
 use super::catching_up::CatchUp;
-use super::{Administration, JoinRules, ListenTo, MemberAddress, Service, ServiceSettings};
+use super::{Administration, JoinRules, ListenToMember, MemberAddress, Service, ServiceSettings};
 use crate::driver::MemoryReplica;
 use crate::membership::{AdminError, AdminFuture, AdminReason, AdminRequest, ToLeader};
 use crate::metrics::Metrics;
 use crate::types::NodeId;
 
 /// Nobody else says anything.
-#[must_use]
-pub fn nobody() -> ListenTo {
+pub(crate) fn no_members() -> ListenToMember {
     Arc::new(|_| futures_util::stream::empty().boxed())
 }
 
@@ -53,7 +52,7 @@ impl Service {
     /// Serves from `replica`, which is to be kept.
     pub fn start_on(&self, replica: &MemoryReplica) {
         let administrator = Arc::new(Administration::alone(replica));
-        self.start_with(replica.handle.clone(), administrator, nobody(), |_| CatchUp::sample());
+        self.start_with(replica.handle.clone(), administrator, no_members(), |_| CatchUp::sample());
     }
 }
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, timeout_at};
 
-use super::{ErrorCode, ServiceError};
+use super::{ErrorCode, RequestError};
 
 /// At one time.
 const SLOTS: usize = 2;
@@ -56,7 +56,7 @@ impl SnapshotSlots {
         self: &Arc<Self>,
         over: Duration,
         deadline: Instant,
-    ) -> Result<DownloadSlot, ServiceError> {
+    ) -> Result<DownloadSlot, RequestError> {
         loop {
             let freed = self.freed.notified();
             if let Some(turn) = self.try_take(over) {
@@ -65,7 +65,7 @@ impl SnapshotSlots {
             let is_ending = self.end_slow_one();
             if !is_ending || timeout_at(deadline, freed).await.is_err() {
                 let detail = "this node has reached its limit of concurrent snapshots";
-                return Err(ServiceError::new(ErrorCode::Overloaded, detail));
+                return Err(RequestError::new(ErrorCode::Overloaded, detail));
             }
         }
     }
@@ -168,7 +168,7 @@ mod tests {
         let soon = || Instant::now() + Duration::from_millis(50);
         let fast = slots.take(HOUR, soon()).await.unwrap();
         let slow = slots.take(HOUR, soon()).await.unwrap();
-        assert_eq!(slots.take(HOUR, soon()).await.unwrap_err().code, ErrorCode::Overloaded);
+        assert_eq!(slots.take(HOUR, soon()).await.unwrap_err().code(), ErrorCode::Overloaded);
         drop(slow);
         // As if hours had passed without a byte.
         let slow = slots.take(MS, soon()).await.unwrap();

@@ -13,6 +13,7 @@ use super::*;
 use crate::driver::{
     Change, Member, MemoryReplica, NewMember, Refusal, RefusalReason, ReplicaStatus, WriteOutcome,
 };
+use crate::kv::internal::StateMachine;
 use crate::kv::{Action, Command, Condition, Keys, OpResult, Store, Txn};
 use crate::membership::{
     AdminError, AdminFuture, AdminOutcome, AdminReason, AdminRequest, JoinOrigin, ToLeader,
@@ -39,7 +40,7 @@ fn put(key: impl Into<Bytes>, value: impl Into<Bytes>) -> Command {
 async fn limits_hold_at_the_edge_and_what_is_too_large_is_not_proposed() {
     let limits = ServiceSettings { key_bytes_max: 3, value_bytes_max: 10, ..ServiceSettings::default() };
     let (service, replica) = started(limits);
-    let written = service.write(put("key", "0123456789"), soon()).await;
+    let written = service.write_as(&Permit::default(), put("key", "0123456789"), soon()).await;
     assert!(matches!(written.unwrap().results[..], [OpResult::Put { .. }]));
     let delete = Txn::delete("long".into(), Condition::Always).into();
     for (command, code) in [
@@ -48,14 +49,18 @@ async fn limits_hold_at_the_edge_and_what_is_too_large_is_not_proposed() {
         (put("key", "0123456789a"), ErrorCode::TooLarge),
         (delete, ErrorCode::TooLarge),
     ] {
-        let error = service.write(command, soon()).await.unwrap_err();
-        assert_eq!((error.code, error.outcome, error.retry_after), (code, WriteOutcome::NotApplied, None));
+        let error = service.write_as(&Permit::default(), command, soon()).await.unwrap_err();
+        assert_eq!((error.code(), error.outcome, error.retry_after), (code, WriteOutcome::NotApplied, None));
     }
     assert_eq!(replica.proposals.load(Ordering::SeqCst), 1);
-    let read = async |key: &[u8]| service.read(key, None, Consistency::Linearizable, soon()).await;
+    let read = async |key: &[u8]| {
+        service
+            .read_as(&Permit::default(), Bytes::copy_from_slice(key), None, Consistency::Linearizable, soon())
+            .await
+    };
     assert_eq!(read(b"key").await.unwrap().0.unwrap().value(), b"0123456789");
-    assert_eq!(read(b"").await.unwrap_err().code, ErrorCode::EmptyKey);
-    assert_eq!(read(b"keys").await.unwrap_err().code, ErrorCode::TooLarge);
+    assert_eq!(read(b"").await.unwrap_err().code(), ErrorCode::EmptyKey);
+    assert_eq!(read(b"keys").await.unwrap_err().code(), ErrorCode::TooLarge);
     assert_eq!(replica.barriers.load(Ordering::SeqCst), 1);
 }
 
@@ -75,20 +80,26 @@ async fn a_refusal_says_what_is_wrong_whether_it_may_be_done_and_when_to_come_ag
         for outcome in [WriteOutcome::NotApplied, WriteOutcome::Unknown] {
             replica.refuse(Some(Refusal { reason, outcome }));
             let retry_after = passes.then_some(SECOND);
-            let write = service.write(put("a", "1"), soon()).await.unwrap_err();
-            assert_eq!((write.code, write.outcome, write.retry_after), (code, outcome, retry_after));
+            let write = service.write_as(&Permit::default(), put("a", "1"), soon()).await.unwrap_err();
+            assert_eq!((write.code(), write.outcome, write.retry_after), (code, outcome, retry_after));
             // A read never applies anything.
-            let read = service.read(b"a", None, Consistency::Linearizable, soon()).await.unwrap_err();
+            let read = service
+                .read_as(&Permit::default(), "a".into(), None, Consistency::Linearizable, soon())
+                .await
+                .unwrap_err();
             assert_eq!(
-                (read.code, read.outcome, read.retry_after),
+                (read.code(), read.outcome, read.retry_after),
                 (code, WriteOutcome::NotApplied, retry_after)
             );
-            let snapshot = service.snapshot(soon()).await.err().unwrap();
-            assert_eq!((snapshot.code, snapshot.outcome), (code, WriteOutcome::NotApplied));
+            let snapshot = service.native_snapshot(soon()).await.err().unwrap();
+            assert_eq!((snapshot.code(), snapshot.outcome), (code, WriteOutcome::NotApplied));
         }
     }
     // Whoever takes what this node has needs no leader.
-    assert_eq!(service.read(b"a", None, Consistency::Stale, soon()).await.unwrap().0, None);
+    assert_eq!(
+        service.read_as(&Permit::default(), "a".into(), None, Consistency::Stale, soon()).await.unwrap().0,
+        None
+    );
 }
 
 #[tokio::test]
@@ -116,10 +127,14 @@ async fn a_client_can_only_shorten_its_time_and_what_is_late_is_not_proposed() {
         [deadline(None), deadline(Some(SECOND)), deadline(Some(9 * SECOND))],
         [5, 1, 5].map(|n| n * SECOND)
     );
-    let late = service.write(put("a", "1"), now).await.unwrap_err();
-    assert_eq!((late.code, late.outcome), (ErrorCode::Timeout, WriteOutcome::NotApplied));
+    let late = service.write_as(&Permit::default(), put("a", "1"), now).await.unwrap_err();
+    assert_eq!((late.code(), late.outcome), (ErrorCode::Timeout, WriteOutcome::NotApplied));
     assert_eq!(
-        service.read(b"a", None, Consistency::Linearizable, now).await.unwrap_err().code,
+        service
+            .read_as(&Permit::default(), "a".into(), None, Consistency::Linearizable, now)
+            .await
+            .unwrap_err()
+            .code(),
         ErrorCode::Timeout
     );
     assert_eq!(replica.proposals.load(Ordering::SeqCst) + replica.barriers.load(Ordering::SeqCst), 0);
@@ -131,14 +146,14 @@ async fn before_a_replica_runs_every_request_learns_what_the_node_waits_for() {
     service.set_waiting(Some("2 of 3 peers have not answered".into()));
     let transfer = AdminRequest::Transfer { to: None };
     for error in [
-        service.write(put("a", "1"), soon()).await.unwrap_err(),
-        service.read(b"a", None, Consistency::Stale, soon()).await.unwrap_err(),
-        service.administer(transfer.clone(), soon()).await.unwrap_err(),
-        service.administer_here(transfer, SECOND).await.unwrap_err(),
-        service.snapshot(soon()).await.err().unwrap(),
-        service.events(None).err().unwrap(),
+        service.write_as(&Permit::default(), put("a", "1"), soon()).await.unwrap_err(),
+        service.read_as(&Permit::default(), "a".into(), None, Consistency::Stale, soon()).await.unwrap_err(),
+        service.change_cluster(transfer.clone(), soon()).await.unwrap_err(),
+        service.change_cluster_here(transfer, SECOND).await.unwrap_err(),
+        service.native_snapshot(soon()).await.err().unwrap(),
+        service.follow_events(None).err().unwrap(),
     ] {
-        assert_eq!((error.code, error.outcome), (ErrorCode::NoLeader, WriteOutcome::NotApplied));
+        assert_eq!((error.code(), error.outcome), (ErrorCode::NoLeader, WriteOutcome::NotApplied));
         assert_eq!(error.detail, "2 of 3 peers have not answered");
     }
 }
@@ -147,39 +162,41 @@ async fn before_a_replica_runs_every_request_learns_what_the_node_waits_for() {
 async fn streams_of_events_and_snapshots_are_bounded() {
     let (service, _replica) = started(ServiceSettings::default());
     let streams: Vec<_> =
-        (0..maintenance::EVENT_STREAMS_MAX).map(|_| service.events(None).unwrap()).collect();
-    assert_eq!(service.events(None).err().unwrap().code, ErrorCode::Overloaded);
+        (0..maintenance::EVENT_STREAMS_MAX).map(|_| service.follow_events(None).unwrap()).collect();
+    assert_eq!(service.follow_events(None).err().unwrap().code(), ErrorCode::Overloaded);
     drop(streams);
-    assert!(service.events(None).is_ok());
+    assert!(service.follow_events(None).is_ok());
     // Nobody takes their pieces, so both are on their way.
-    let backups =
-        [service.snapshot(soon()).await.ok().unwrap(), service.snapshot(soon()).await.ok().unwrap()];
+    let backups = [
+        service.native_snapshot(soon()).await.ok().unwrap(),
+        service.native_snapshot(soon()).await.ok().unwrap(),
+    ];
     assert_eq!(backups[0].cluster_id.0, 0xc1);
-    assert_eq!(service.snapshot(soon()).await.err().unwrap().code, ErrorCode::Overloaded);
+    assert_eq!(service.native_snapshot(soon()).await.err().unwrap().code(), ErrorCode::Overloaded);
 }
 
 #[tokio::test]
 async fn a_request_waits_for_memory_until_its_deadline() {
     let settings = ServiceSettings { request_memory_bytes: 4 << 10, ..ServiceSettings::default() };
     let memory = &Service::sample(settings).request_memory;
-    let all = memory.take(1 << 20, soon()).await.unwrap();
-    let error = memory.take(1, Instant::now()).await.unwrap_err();
+    let all = memory.acquire(1 << 20, soon()).await.unwrap();
+    let error = memory.acquire(1, Instant::now()).await.unwrap_err();
     assert_eq!(
-        (error.code, error.outcome, error.retry_after),
+        (error.code(), error.outcome, error.retry_after),
         (ErrorCode::Overloaded, WriteOutcome::NotApplied, Some(SECOND))
     );
     drop(all);
-    assert!(memory.take(1, Instant::now()).await.is_ok());
+    assert!(memory.acquire(1, Instant::now()).await.is_ok());
 }
 
 #[tokio::test]
 async fn small_requests_do_not_wait_behind_large_ones() {
     let settings = ServiceSettings { request_memory_bytes: 1 << 20, ..ServiceSettings::default() };
     let memory = &Service::sample(settings).request_memory;
-    let _all = memory.take(1 << 20, soon()).await.unwrap();
-    assert!(memory.take(17 << 10, Instant::now()).await.is_err());
+    let _all = memory.acquire(1 << 20, soon()).await.unwrap();
+    assert!(memory.acquire(17 << 10, Instant::now()).await.is_err());
     let mut small = Vec::new();
-    while let Ok(share) = memory.take(16 << 10, Instant::now()).await {
+    while let Ok(share) = memory.acquire(16 << 10, Instant::now()).await {
         small.push(share);
     }
     assert_eq!(small.len(), 4);
@@ -206,17 +223,17 @@ fn a_node_is_ready_with_a_leader_a_majority_and_few_entries_to_apply() {
 #[tokio::test]
 async fn a_member_is_found_by_its_name_and_any_node_by_its_id() {
     let (service, _replica) = started(ServiceSettings::default());
-    assert_eq!(service.find_member("kuberaft-1"), Ok(NodeId(2)));
-    assert_eq!(service.find_member("0000000000000009"), Ok(NodeId(9)));
-    let error = service.find_member("nobody").unwrap_err();
-    assert_eq!(error.code, ErrorCode::Administration(AdminReason::NotAMember));
+    assert_eq!(service.resolve_member("kuberaft-1"), Ok(NodeId(2)));
+    assert_eq!(service.resolve_member("0000000000000009"), Ok(NodeId(9)));
+    let error = service.resolve_member("nobody").unwrap_err();
+    assert_eq!(error.code(), ErrorCode::Administration(AdminReason::NotAMember));
 }
 
 #[test]
 fn administrators_are_local_certified_or_have_a_token() {
     let service = Service::sample(ServiceSettings::default());
     let nobody = Caller { is_local: false, is_certified: false, token: None };
-    let check = |caller| service.check_administrator(caller).map_err(|error| error.code);
+    let check = |caller| service.require_administrator(caller).map_err(|error| error.code());
     assert_eq!(check(Caller { is_local: true, ..nobody }), Ok(()));
     assert_eq!(check(Caller { is_certified: true, ..nobody }), Ok(()));
     assert_eq!(check(nobody), Err(ErrorCode::Forbidden));
@@ -226,7 +243,7 @@ fn administrators_are_local_certified_or_have_a_token() {
     assert_eq!(check(secret), Ok(()));
     assert_eq!(check(Caller { token: Some("other"), ..nobody }), Err(ErrorCode::Unauthenticated));
     let open = ServiceSettings { admin_access: AdminAccess::Network, ..ServiceSettings::default() };
-    assert_eq!(Service::sample(open).check_administrator(nobody), Ok(()));
+    assert_eq!(Service::sample(open).require_administrator(nobody), Ok(()));
 }
 
 /// The leader, which gives these answers, the last one first, and remembers whether an attempt came before.
@@ -243,16 +260,16 @@ impl ToLeader for FakeLeader {
 }
 
 /// What a follower tells an administrator whose leader gives these answers, and what the leader was asked.
-async fn through_a_follower(mut answers: Vec<AdminOutcome>) -> (Result<LogIndex, ServiceError>, Vec<bool>) {
+async fn through_a_follower(mut answers: Vec<AdminOutcome>) -> (Result<LogIndex, RequestError>, Vec<bool>) {
     let (service, replica) = (Service::sample(ServiceSettings::default()), MemoryReplica::leader());
     replica.status.write().unwrap().leader = Some(NodeId(2));
     answers.reverse();
     let leader = Arc::new(FakeLeader(Mutex::new((answers, Vec::new()))));
     let to_leader = Arc::clone(&leader) as _;
     let administration = Administration { to_leader, ..Administration::alone(&replica) };
-    service.start(replica.handle.clone(), Arc::new(administration), sample::nobody());
+    service.serve_from(replica.handle.clone(), Arc::new(administration), sample::no_members());
     let change = Change { remove: vec![NodeId(3)], ..Change::default() };
-    let outcome = service.administer(AdminRequest::Change { change, expected: None }, soon()).await;
+    let outcome = service.change_cluster(AdminRequest::Change { change, expected: None }, soon()).await;
     let asked = leader.0.lock().unwrap().1.clone();
     (outcome, asked)
 }
@@ -268,7 +285,7 @@ async fn a_follower_asks_its_leader_again_while_that_may_help() {
     let (outcome, asked) = through_a_follower(vec![refused(AdminReason::NoVoters)]).await;
     let error = outcome.unwrap_err();
     assert_eq!(
-        (error.code, error.outcome),
+        (error.code(), error.outcome),
         (ErrorCode::Administration(AdminReason::NoVoters), WriteOutcome::NotApplied)
     );
     assert_eq!(asked, [false]);
@@ -276,7 +293,7 @@ async fn a_follower_asks_its_leader_again_while_that_may_help() {
     let unclear = vec![refused(AdminReason::Timeout), refused(AdminReason::NotAMember)];
     let error = through_a_follower(unclear).await.0.unwrap_err();
     assert_eq!(
-        (error.code, error.outcome),
+        (error.code(), error.outcome),
         (ErrorCode::Administration(AdminReason::Unknown), WriteOutcome::Unknown)
     );
 }
@@ -286,8 +303,8 @@ async fn a_leader_changes_its_members_itself_and_does_nothing_twice() {
     let (service, replica) = started(ServiceSettings::default());
     let change = |change| AdminRequest::Change { change, expected: None };
     let remove = change(Change { remove: vec![NodeId(3)], ..Change::default() });
-    assert_eq!(service.administer(remove.clone(), soon()).await, Ok(LogIndex(12)));
-    assert_eq!(service.administer_here(remove, SECOND).await, Ok(LogIndex(12)));
+    assert_eq!(service.change_cluster(remove.clone(), soon()).await, Ok(LogIndex(12)));
+    assert_eq!(service.change_cluster_here(remove, SECOND).await, Ok(LogIndex(12)));
     let promote = change(Change { promote: vec![NodeId(2)], ..Change::default() });
     let administration = Administration::alone(&replica);
     let again = administration.at_leader(promote.clone(), true, SECOND).await;
@@ -295,7 +312,7 @@ async fn a_leader_changes_its_members_itself_and_does_nothing_twice() {
     assert_eq!(administration.at_leader(promote, false, SECOND).await, Ok(LogIndex(12)));
     let nameless = NewMember { id: NodeId(9), name: String::new(), peer_addr: None, stays_learner: false };
     let add = change(Change { add: vec![nameless], ..Change::default() });
-    assert_eq!(service.administer(add, soon()).await.unwrap_err().code, ErrorCode::Invalid);
+    assert_eq!(service.change_cluster(add, soon()).await.unwrap_err().code(), ErrorCode::Invalid);
 }
 
 #[tokio::test]
@@ -320,7 +337,7 @@ async fn a_node_joins_unless_its_name_is_in_use() {
 fn state_of(values: &[&'static str]) -> Store {
     let mut store = Store::default();
     for (index, value) in (1..).zip(values) {
-        store.apply(LogIndex(index), LogTime(index), put("key", *value), &mut Vec::new()).unwrap();
+        store.execute_command(LogIndex(index), LogTime(index), put("key", *value), &mut Vec::new()).unwrap();
     }
     store
 }
@@ -328,19 +345,25 @@ fn state_of(values: &[&'static str]) -> Store {
 #[tokio::test]
 async fn a_read_waits_while_a_snapshot_loads_and_the_node_is_not_ready() {
     let (service, replica) = started(ServiceSettings::default());
-    service.write(put("key", "old"), soon()).await.unwrap();
+    service.write_as(&Permit::default(), put("key", "old"), soon()).await.unwrap();
     let load = replica.begin_load().await;
     let reasons = || service.reasons(Some(&replica.handle.status()));
     assert_eq!(reasons(), [health::LOADING]);
     for consistency in [Consistency::Stale, Consistency::Linearizable] {
         let deadline = Instant::now() + Duration::from_millis(20);
         assert_eq!(
-            service.read(b"key", None, consistency, deadline).await.unwrap_err().code,
+            service
+                .read_as(&Permit::default(), "key".into(), None, consistency, deadline)
+                .await
+                .unwrap_err()
+                .code(),
             ErrorCode::Timeout
         );
     }
 
-    let mut read = pin!(service.read(b"key", None, Consistency::Stale, Instant::now() + 600 * SECOND));
+    let permit = Permit::default();
+    let mut read =
+        pin!(service.read_as(&permit, "key".into(), None, Consistency::Stale, Instant::now() + 600 * SECOND));
     assert!(read.as_mut().now_or_never().is_none());
     load.send(state_of(&["old", "new"])).unwrap();
     assert_eq!(read.await.unwrap().0.unwrap().value(), b"new");
@@ -350,21 +373,23 @@ async fn a_read_waits_while_a_snapshot_loads_and_the_node_is_not_ready() {
 #[tokio::test]
 async fn watches_continue_without_a_gap_after_a_snapshot_is_loaded() {
     let (service, replica) = started(ServiceSettings::default());
-    let watch = |after| service.watch(Keys::prefix(b""), after).unwrap();
+    let watch = |after| {
+        Watch::new(service.watch_stream_as(Permit::default()).unwrap(), Keys::prefix(b""), after).unwrap()
+    };
     let before = watch(None);
-    service.write(put("key", "a"), soon()).await.unwrap();
+    service.write_as(&Permit::default(), put("key", "a"), soon()).await.unwrap();
     let load = replica.begin_load().await;
     let all: &[&str] = &["a", "b", "c"];
     let mut watches = [(before, all), (watch(Some(Revision(1))), all), (watch(None), &all[1..])];
     for (watch, _) in &mut watches {
-        assert!(watch.next().now_or_never().is_none());
+        assert!(watch.next_changes().now_or_never().is_none());
     }
 
     load.send(state_of(all)).unwrap();
     for (mut watch, expected) in watches {
         let mut values = Vec::new();
         while values.len() < expected.len() {
-            let changes = watch.next().await.unwrap().unwrap().changes;
+            let changes = watch.next_changes().await.unwrap().unwrap().changes;
             values.extend(changes.iter().map(|change| change.row().shared_value()));
         }
         assert_eq!(values, expected);
@@ -374,11 +399,13 @@ async fn watches_continue_without_a_gap_after_a_snapshot_is_loaded() {
 #[tokio::test]
 async fn a_watch_ends_if_the_loaded_snapshot_lacks_its_history_or_the_server_stops() {
     let (service, replica) = started(ServiceSettings::default());
-    let watch = || service.watch(Keys::prefix(b""), None).unwrap();
+    let watch =
+        || Watch::new(service.watch_stream_as(Permit::default()).unwrap(), Keys::prefix(b""), None).unwrap();
     let (mut behind, mut new) = (watch(), state_of(&["a", "b", "c"]));
-    new.apply(LogIndex(4), LogTime(4), Action::Compact(Revision(4)).into(), &mut Vec::new()).unwrap();
+    new.execute_command(LogIndex(4), LogTime(4), Action::Compact(Revision(4)).into(), &mut Vec::new())
+        .unwrap();
     replica.begin_load().await.send(new).unwrap();
-    assert_eq!(behind.next().await.unwrap_err().code, ErrorCode::Compacted);
+    assert_eq!(behind.next_changes().await.unwrap_err().code(), ErrorCode::Compacted);
 
     let (mut waiting, _load) = (watch(), replica.begin_load().await);
     let mut next = pin!(waiting.next());

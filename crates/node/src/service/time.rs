@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::{ErrorCode, Service, ServiceError};
+use super::{ErrorCode, RequestError, Service};
 
 /// How long a request may take.
 #[derive(Clone, Copy, Debug)]
@@ -46,10 +46,10 @@ impl Time {
 }
 
 /// The time until `deadline`.
-pub(super) fn left(deadline: Instant) -> Result<Duration, ServiceError> {
+pub(super) fn left(deadline: Instant) -> Result<Duration, RequestError> {
     match deadline.saturating_duration_since(Instant::now()) {
         Duration::ZERO => {
-            Err(ServiceError::new(ErrorCode::Timeout, "the deadline passed while reading the request"))
+            Err(RequestError::new(ErrorCode::Timeout, "the deadline passed while reading the request"))
         }
         left => Ok(left),
     }

@@ -10,7 +10,7 @@ use tokio::time::Instant;
 
 use super::audit::{AuditLevel, Subject};
 use super::permit::Permit;
-use super::{ErrorCode, Service, ServiceError};
+use super::{ErrorCode, RequestError, Service};
 use crate::credentials::is_bcrypt;
 use crate::driver::Handle;
 use crate::kv::access::{
@@ -80,18 +80,18 @@ impl Service {
         &self,
         password: &Password,
         deadline: Instant,
-    ) -> Result<Bytes, ServiceError> {
+    ) -> Result<Bytes, RequestError> {
         if password.expose().len() > Password::BYTES_MAX {
             let detail = format!("a password can be at most {} bytes long", Password::BYTES_MAX);
-            return Err(ServiceError::new(ErrorCode::Invalid, detail));
+            return Err(RequestError::new(ErrorCode::Invalid, detail));
         }
         Ok(self.auth.passwords.hash(password, deadline).await?)
     }
 
     /// Checks a hash that a client has made by itself.
-    pub(crate) fn given_hash(hash: Option<Vec<u8>>) -> Result<Bytes, ServiceError> {
+    pub(crate) fn given_hash(hash: Option<Vec<u8>>) -> Result<Bytes, RequestError> {
         let invalid = || {
-            ServiceError::new(ErrorCode::Invalid, "the hashed password is not a base64-encoded bcrypt hash")
+            RequestError::new(ErrorCode::Invalid, "the hashed password is not a base64-encoded bcrypt hash")
         };
         hash.filter(|hash| is_bcrypt(hash)).map(Bytes::from).ok_or_else(invalid)
     }
@@ -102,7 +102,7 @@ impl Service {
         permit: &Permit,
         change: AccessChange,
         deadline: Instant,
-    ) -> Result<Revision, ServiceError> {
+    ) -> Result<Revision, RequestError> {
         let line = self.begin(permit, AuditLevel::Admin, Subject::Change(&change.to_string()));
         let changed = self.propose_change(permit, change, deadline).await;
         line.end(changed.as_ref().map(|revision| Some(*revision)));
@@ -114,7 +114,7 @@ impl Service {
         permit: &Permit,
         change: AccessChange,
         deadline: Instant,
-    ) -> Result<Revision, ServiceError> {
+    ) -> Result<Revision, RequestError> {
         let submission = Submission {
             principal: Some(permit.principal.clone()),
             shown: Vec::new(),
@@ -126,7 +126,7 @@ impl Service {
 
     /// A new cluster raises its feature level just after its first election, and set-up scripts are quicker than that.
     async fn await_access_level(&self, deadline: Instant) {
-        let Ok(replica) = self.replica() else { return };
+        let Ok(replica) = self.handle() else { return };
         let until = Instant::now() + deadline.saturating_duration_since(Instant::now()) / 2;
         let mut backoff = Backoff::LEADER;
         while replica.feature_level() < ACCESS_LEVEL && Instant::now() < until {
@@ -136,11 +136,11 @@ impl Service {
 
     /// Users and roles as of now or, without a quorum, as this node has them. Clients must be able to log in and see a
     /// node's status during an outage.
-    pub(crate) async fn latest_access(&self, deadline: Instant) -> Result<Arc<View>, ServiceError> {
+    pub(crate) async fn latest_access(&self, deadline: Instant) -> Result<Arc<View>, RequestError> {
         if self.has_quorum() {
-            self.catch_up(deadline).await?;
+            self.read_barrier(deadline).await?;
         }
-        Ok(self.replica()?.access())
+        Ok(self.handle()?.access())
     }
 
     /// What `permit` may see of users, roles and quotas as of now.
@@ -148,18 +148,18 @@ impl Service {
         &self,
         permit: &Permit,
         deadline: Instant,
-    ) -> Result<VisibleAccess, ServiceError> {
+    ) -> Result<VisibleAccess, RequestError> {
         let view = self.readable(permit, Need::AnyUser, Consistency::Linearizable, deadline).await?.view();
         Ok(VisibleAccess { view, principal: permit.principal.clone() })
     }
 
     /// Refuses a request that its handler found to be outside of what `permit` may see.
-    pub(crate) fn deny(&self, permit: &Permit) -> ServiceError {
+    pub(crate) fn deny(&self, permit: &Permit) -> RequestError {
         self.refuse(permit, permit.explain(AccessError::PermissionDenied))
     }
 
     /// Refuses `permit` unless it holds the role `root`.
-    pub(crate) async fn require_root(&self, permit: &Permit, deadline: Instant) -> Result<(), ServiceError> {
+    pub(crate) async fn require_root(&self, permit: &Permit, deadline: Instant) -> Result<(), RequestError> {
         self.check(permit, Need::Root, deadline).await.map_err(|refusal| self.refuse(permit, refusal))
     }
 
@@ -170,7 +170,7 @@ impl Service {
         user: Option<&str>,
         (rights, keys): (&[Right], &Keys),
         deadline: Instant,
-    ) -> Result<bool, ServiceError> {
+    ) -> Result<bool, RequestError> {
         let visible = self.visible_access(permit, deadline).await?;
         let view = &visible.view;
         let principal = match user {
@@ -188,7 +188,10 @@ impl Service {
     ///
     /// # Errors
     /// The declaration is refused or was not applied, or that is not known.
-    pub async fn declare(&self, desired: &DesiredAccess) -> Result<Vec<String>, ServiceError> {
+    pub(crate) async fn apply_declaration(
+        &self,
+        desired: &DesiredAccess,
+    ) -> Result<Vec<String>, RequestError> {
         self.reconcile(&Permit::member(), desired, false).await
     }
 
@@ -198,11 +201,11 @@ impl Service {
         permit: &Permit,
         desired: &DesiredAccess,
         is_dry_run: bool,
-    ) -> Result<Vec<String>, ServiceError> {
+    ) -> Result<Vec<String>, RequestError> {
         if self.auth.settings.has_own_declaration {
             let detail =
                 "this cluster's access control is declared in its Helm values, which would undo the change";
-            return Err(ServiceError::new(ErrorCode::Invalid, detail));
+            return Err(RequestError::new(ErrorCode::Invalid, detail));
         }
         self.reconcile(permit, desired, is_dry_run).await
     }
@@ -212,11 +215,11 @@ impl Service {
         permit: &Permit,
         DesiredAccess { declaration, passwords }: &DesiredAccess,
         is_dry_run: bool,
-    ) -> Result<Vec<String>, ServiceError> {
+    ) -> Result<Vec<String>, RequestError> {
         let hashing = TIME_PER_PASSWORD.saturating_mul(u32::try_from(passwords.len()).unwrap_or(u32::MAX));
         let deadline = Instant::now() + self.settings.request_timeout + hashing;
-        self.catch_up(deadline).await?;
-        let (view, mut declaration) = (self.replica()?.access(), declaration.clone());
+        self.read_barrier(deadline).await?;
+        let (view, mut declaration) = (self.handle()?.access(), declaration.clone());
         self.judge(&view, permit, Need::Root)?;
         for (name, user) in &mut declaration.users {
             let Some(password) = passwords.get(name) else { continue };
@@ -235,7 +238,7 @@ impl Service {
         {
             let detail = "the cluster would have no administrator: declare a user with the role `root`, or give the \
                  members a secret with --peer-secret-file";
-            return Err(ServiceError::new(ErrorCode::Invalid, detail));
+            return Err(RequestError::new(ErrorCode::Invalid, detail));
         }
         if next != *view.access() && !is_dry_run {
             self.change_access(permit, change, deadline).await?;
@@ -245,7 +248,7 @@ impl Service {
 
     /// Sets the gauges of authentication and of each tenant quota.
     pub fn measure_access(&self) {
-        let Some(view) = self.replica().ok().and_then(Handle::store).map(|store| store.view()) else {
+        let Some(view) = self.handle().ok().and_then(Handle::store).map(|store| store.view()) else {
             return;
         };
         let metrics = &self.metrics;

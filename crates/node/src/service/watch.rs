@@ -10,7 +10,7 @@ use tokio::time::{Instant, timeout};
 
 use super::audit::{AuditLevel, Subject};
 use super::permit::Permit;
-use super::{ErrorCode, Service, ServiceError};
+use super::{ErrorCode, RequestError, Service};
 use crate::driver::Handle;
 use crate::kv::access::Need;
 use crate::kv::{Delivery, Keys, RevisionError, Store, WatchHub, WatcherId};
@@ -82,10 +82,10 @@ pub struct Watch {
 
 impl Service {
     /// A stream without watchers yet. Each delivery checks `permit` again.
-    pub(crate) fn watch_stream_as(&self, permit: Permit) -> Result<WatchStream, ServiceError> {
+    pub(crate) fn watch_stream_as(&self, permit: Permit) -> Result<WatchStream, RequestError> {
         let running = self.running()?;
         let turn = Arc::clone(&self.watch_streams).try_acquire_owned().map_err(|_| {
-            ServiceError::new(ErrorCode::Overloaded, "this node has reached its limit of watch streams")
+            RequestError::new(ErrorCode::Overloaded, "this node has reached its limit of watch streams")
         })?;
         Ok(WatchStream {
             watchers: Arc::clone(&running.watchers),
@@ -108,7 +108,7 @@ impl Service {
         permit: &Permit,
         keys: &Keys,
         deadline: Instant,
-    ) -> Result<(), ServiceError> {
+    ) -> Result<(), RequestError> {
         self.await_state(deadline).await?;
         let checked = self.check(permit, Need::Watch(keys), deadline).await;
         self.note(permit, AuditLevel::All, Subject::Read(keys), checked.as_ref().map(|()| None));
@@ -122,7 +122,7 @@ impl Service {
         keys: Keys,
         after: Option<Revision>,
         deadline: Instant,
-    ) -> Result<Watch, ServiceError> {
+    ) -> Result<Watch, RequestError> {
         self.check_watch(permit, &keys, deadline).await?;
         Watch::new(self.watch_stream_as(permit.clone())?, keys, after)
     }
@@ -152,7 +152,7 @@ impl Watchers {
     }
 
     /// What a watcher of `stream` has to deliver next. `None` while a snapshot loads.
-    fn take(&self, id: WatcherId, stream: &WatchStream) -> Option<Result<Delivery, ServiceError>> {
+    fn take(&self, id: WatcherId, stream: &WatchStream) -> Option<Result<Delivery, RequestError>> {
         let mut state = self.state();
         // The hub is locked already: nothing that this view lacks can be published to it.
         let view = stream.replica.store()?.view();
@@ -211,7 +211,11 @@ impl WatchStream {
     ///
     /// # Errors
     /// The history from there on was compacted, or the node has no memory for more watchers.
-    pub fn watch(&mut self, keys: Keys, from: Option<Revision>) -> Result<WatcherId, ServiceError> {
+    pub(crate) fn add_watcher(
+        &mut self,
+        keys: Keys,
+        from: Option<Revision>,
+    ) -> Result<WatcherId, RequestError> {
         let from = from.unwrap_or_else(|| self.revision().next());
         if self.first_available(from) > from {
             return Err(RevisionError::Compacted.into());
@@ -220,7 +224,7 @@ impl WatchStream {
         let mut state = self.watchers.state();
         if state.bytes + bytes > WATCHERS_BYTES_MAX {
             let detail = "the memory for watchers is exhausted";
-            return Err(ServiceError::new(ErrorCode::Overloaded, detail));
+            return Err(RequestError::new(ErrorCode::Overloaded, detail));
         }
         if state.hub.is_empty() {
             state.publish(&self.replica);
@@ -252,15 +256,10 @@ impl WatchStream {
         is_here
     }
 
-    /// Waits for the next delivery of any watcher. It may have no changes: [`WatchStream::progress`] may be known then.
-    /// `None` when the server stops. A watcher whose history was compacted
-    /// before it was delivered ends with an error, and so does one that may not read its keys. Dropping the future loses nothing.
-    pub async fn next(&mut self) -> Option<(WatcherId, Result<Delivery, RevisionError>)> {
-        self.next_or_why().await.map(|(id, delivery)| (id, delivery.map_err(|_| RevisionError::Compacted)))
-    }
-
-    /// As [`WatchStream::next`], and tells why a watcher ends.
-    pub(crate) async fn next_or_why(&mut self) -> Option<(WatcherId, Result<Delivery, ServiceError>)> {
+    /// Waits for the next delivery of any watcher. It may have no changes: [`WatchStream::progress`] may be known then. `None` when
+    /// the server stops. A watcher ends with an error if its history was compacted before it was delivered, or if it may not read
+    /// its keys. Dropping the future loses nothing.
+    pub(crate) async fn next_or_why(&mut self) -> Option<(WatcherId, Result<Delivery, RequestError>)> {
         loop {
             if *self.draining.borrow() {
                 return None;
@@ -361,14 +360,14 @@ impl Drop for WatchStream {
 }
 
 impl Watch {
-    pub(super) fn new(
+    pub(crate) fn new(
         mut stream: WatchStream,
         keys: Keys,
         after: Option<Revision>,
-    ) -> Result<Self, ServiceError> {
+    ) -> Result<Self, RequestError> {
         // The last revision of all has none behind it.
         let through = after.unwrap_or_else(|| stream.revision()).min(Revision(u64::MAX - 1));
-        stream.watch(keys, Some(through.next()))?;
+        stream.add_watcher(keys, Some(through.next()))?;
         Ok(Self { stream, through })
     }
 
@@ -376,7 +375,7 @@ impl Watch {
     ///
     /// # Errors
     /// The history that this watch had yet to receive was compacted, or it may not read its keys any more.
-    pub async fn next(&mut self) -> Result<Option<Delivery>, ServiceError> {
+    pub(crate) async fn next_changes(&mut self) -> Result<Option<Delivery>, RequestError> {
         while let Some((_, delivery)) = self.stream.next_or_why().await {
             let delivery = delivery?;
             if !delivery.changes.is_empty() {

@@ -22,6 +22,8 @@ use super::peers::PeersContext;
 use super::proto::{self, peer_client::PeerClient};
 use super::settings::TransportSettings;
 use crate::membership::Local;
+use crate::membership::internal::{MemberSilence, SilenceCause};
+use crate::tls::internal::is_about_certificate;
 use crate::tls::{self, PeerTls, Wire};
 use crate::types::{ClusterId, FeatureLevel, NodeId};
 
@@ -135,6 +137,31 @@ impl DialError {
             }
             _ => self.to_string(),
         }
+    }
+
+    /// The explanation, with the cause for programs.
+    pub(super) fn silence(&self) -> MemberSilence {
+        let is_refused = |cause: &(dyn std::error::Error + 'static)| {
+            cause
+                .downcast_ref::<io::Error>()
+                .is_some_and(|error| error.kind() == io::ErrorKind::ConnectionRefused)
+        };
+        let cause = match self {
+            Self::NoAddress(_) | Self::Lookup { .. } | Self::NoIpAddress(_) => Some(SilenceCause::Unresolved),
+            Self::Timeout(_) | Self::Unanswered(_) => Some(SilenceCause::Timeout),
+            Self::WrongNode { .. } | Self::WrongCluster { .. } => Some(SilenceCause::Stranger),
+            Self::Status(status) if is_of_no_member(status) => Some(SilenceCause::Stranger),
+            // These two are how a peer refuses a route that is not to it, and a certificate that names another member.
+            Self::Status(status) if status.code() == tonic::Code::FailedPrecondition => {
+                Some(SilenceCause::Stranger)
+            }
+            Self::Status(status) if status.code() == tonic::Code::PermissionDenied => {
+                Some(SilenceCause::Certificate)
+            }
+            _ if is_refused(innermost(self)) => Some(SilenceCause::Refused),
+            _ => is_about_certificate(innermost(self)).then_some(SilenceCause::Certificate),
+        };
+        MemberSilence { cause, why: self.explain() }
     }
 
     /// Of the errors at two addresses of one member the one that leaves it more open whether the member runs; the later

@@ -13,6 +13,7 @@ use super::incoming::PeerConnection;
 use super::peers::Peers;
 use super::proto;
 use super::service::PeerService;
+use crate::membership::internal::MemberSilence;
 use crate::types::NodeId;
 
 /// Longest report, in bytes.
@@ -55,21 +56,24 @@ impl PeerService {
     }
 }
 
-impl Peers {
-    /// What another member says of itself from now on. The stream ends with the reason why nothing more comes.
-    #[must_use]
-    pub fn reports(&self, of: NodeId) -> BoxStream<'static, Result<String, String>> {
-        let peers = self.clone();
-        stream::once(async move { peers.listen(of).await })
-            .map(|opened| match opened {
-                Ok(reports) => reports,
-                Err(error) => stream::iter([Err(error.explain())]).boxed(),
-            })
-            .flatten()
-            .boxed()
-    }
+/// Returns what another member says of itself from now on. The stream ends with the reason why nothing more comes.
+#[must_use]
+pub fn member_reports(peers: &Peers, of: NodeId) -> BoxStream<'static, Result<String, MemberSilence>> {
+    let peers = peers.clone();
+    stream::once(async move { peers.listen(of).await })
+        .map(|opened| match opened {
+            Ok(reports) => reports,
+            Err(error) => stream::iter([Err(error.silence())]).boxed(),
+        })
+        .flatten()
+        .boxed()
+}
 
-    async fn listen(&self, of: NodeId) -> Result<BoxStream<'static, Result<String, String>>, DialError> {
+impl Peers {
+    async fn listen(
+        &self,
+        of: NodeId,
+    ) -> Result<BoxStream<'static, Result<String, MemberSilence>>, DialError> {
         let context = self.context();
         let name = self.name(of).ok_or_else(|| DialError::NoAddress(of.to_string()))?;
         let (mut client, address) = dial::connect(&name, &context.resolver, 0, &context.settings).await?;
@@ -79,8 +83,8 @@ impl Peers {
         Ok(reports
             .map(|report| match report {
                 Ok(report) if report.json.len() <= REPORT_BYTES_MAX => Ok(report.json),
-                Ok(_) => Err("it sent a report that is too long".to_owned()),
-                Err(status) => Err(DialError::from(status).explain()),
+                Ok(_) => Err(MemberSilence::unexplained("it sent a report that is too long")),
+                Err(status) => Err(DialError::from(status).silence()),
             })
             .boxed())
     }

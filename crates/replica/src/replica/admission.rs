@@ -4,6 +4,7 @@
 use bytes::Bytes;
 
 use super::CoreOutput;
+use crate::kv::internal::check_decodable;
 use crate::kv::{Command, CommandError, Submission};
 use crate::raft::{Entry, Event, Message, Payload, Refusal, RefusalReason, Signal, Snapshot, Unfit};
 use crate::types::{FeatureLevel, LogIndex};
@@ -91,10 +92,7 @@ pub fn check_snapshot(snapshot: &Snapshot, understood: FeatureLevel) -> Result<(
 
 /// A command that only a later version knows passes: the core refuses that one write, and not all that came with it.
 fn check_forwarded(data: &Bytes) -> Result<(), MessageRefused> {
-    match Submission::decode(data) {
-        Err(error) if !error.is_unknown() => Err(MessageRefused::Forwarded(error)),
-        Ok(_) | Err(_) => Ok(()),
-    }
+    check_decodable(data).map_err(MessageRefused::Forwarded)
 }
 
 /// Takes out of an event the writes that not every replica could apply, and refuses them: once such a command is

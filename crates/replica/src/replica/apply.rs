@@ -8,9 +8,9 @@ use super::retention::{HistoryCut, Retention, RetentionSettings};
 use super::shared_store::StoreWriter;
 use super::snapshot::{Cut, PendingLoads};
 use super::turn::Completion;
-use super::{Changes, SharedStore, StoreGuard};
-use crate::kv::internal::{holds_previous, release_previous};
-use crate::kv::{self, Action, BriefWork, Command, CommandError, Record, Submission, TxnResult, Work};
+use super::{BatchChanges, SharedStore, StoreGuard};
+use crate::kv::internal::{StateMachine, StateRecord, SubmitResult, holds_previous, release_previous};
+use crate::kv::{self, Action, BriefWork, Command, CommandError, Submission, TxnResult, Work};
 use crate::raft::{ApplyInput, Committed, Configuration, Event, Payload, Snapshot};
 use crate::storage::{Checkpoint, StorageError};
 use crate::types::{LogIndex, LogPosition, LogTime, NodeId, ProposalId, Session, StagedId, StateDigest};
@@ -79,11 +79,11 @@ impl ApplyError {
 
 /// What the apply part did.
 #[derive(Debug, Default)]
-pub struct ApplyOutput {
+pub struct BatchOutput {
     /// What the transactions of this node's clients did, in the order of the entries.
-    pub answers: Vec<(ProposalId, kv::Answer)>,
+    pub answers: Vec<(ProposalId, SubmitResult)>,
     /// All changes of the state, in the order of the entries. Those of a transaction are never split.
-    pub changes: Vec<Record>,
+    pub changes: Vec<StateRecord>,
     /// The state was replaced: earlier changes than these are of no use to a checkpoint.
     pub installed: bool,
     /// Snapshots for peers.
@@ -97,13 +97,13 @@ pub struct ApplyOutput {
     pub upkeep: Option<Box<Action>>,
 }
 
-impl ApplyOutput {
+impl BatchOutput {
     /// Pairs those who wait for writes with their answers. Both are in the order of the entries. Nobody may wait for an
     /// answer any more, but whatever is waited for has one.
     pub fn answer<T>(
         &mut self,
         writers: Vec<(ProposalId, T)>,
-    ) -> impl Iterator<Item = (T, kv::Answer)> + use<T> {
+    ) -> impl Iterator<Item = (T, SubmitResult)> + use<T> {
         let mut answers = std::mem::take(&mut self.answers).into_iter();
         writers.into_iter().filter_map(move |(id, writer)| {
             answers.find(|(answered, _)| *answered == id).map(|(_, answer)| (writer, answer))
@@ -133,29 +133,10 @@ impl Apply {
         self.retention.settings = settings;
     }
 
-    /// Tells the next batch how long ago the last entry was applied, and whether writes are rejected for lack of disk space.
-    #[doc(hidden)]
-    pub fn observe(&mut self, idle: Duration, is_disk_low: bool) {
-        self.retention.observe(idle, is_disk_low);
-    }
-
-    /// Returns what has cut history short since the last call.
-    #[doc(hidden)]
-    pub fn take_history_cuts(&mut self) -> Vec<HistoryCut> {
-        self.retention.take_cuts()
-    }
-
     /// Last applied index.
     #[must_use]
     pub fn applied(&self) -> LogIndex {
         self.applied.index
-    }
-
-    /// What the core is told of a batch.
-    pub fn report(&self, out: &mut ApplyOutput) -> Completion {
-        let marks = std::mem::take(&mut out.marks);
-        let event = Event::Applied { index: self.applied(), digest: Some(out.digest), marks };
-        Completion::Apply { event, upkeep: out.upkeep.take() }
     }
 
     /// Frees some memory of what a compaction made the store forget. False if there is no more to do.
@@ -187,18 +168,10 @@ impl Apply {
         }
     }
 
-    /// Set by the checkpointer when it wants a view of the state with the next [`Changes`].
+    /// Set by the checkpointer when it wants a view of the state with the next changes.
     #[must_use]
     pub fn view_wanted(&self) -> Arc<AtomicBool> {
         Arc::clone(&self.view_wanted)
-    }
-
-    /// What [`Apply::handle`] just changed, for the checkpointer.
-    #[must_use]
-    pub fn changes(&self, records: Vec<Record>, installed: bool) -> Changes {
-        let view = self.view_wanted.swap(false, Ordering::Relaxed).then(|| self.view());
-        let live_bytes = self.store().size_bytes();
-        Changes { records, checkpoint: self.checkpoint(), installed, live_bytes, view }
     }
 
     /// The state as of [`Apply::checkpoint`].
@@ -214,30 +187,12 @@ impl Apply {
         Cut { to, session, term, snapshot: self.snapshot(), view: self.view() }
     }
 
-    /// Applies a batch.
-    ///
-    /// # Errors
-    /// A committed command does not parse, or an installed snapshot cannot be read. What came before it is applied, and in
-    /// `out`. The process must stop.
-    ///
-    /// # Panics
-    /// A gap between entries.
-    pub fn handle(&mut self, inputs: Vec<ApplyInput>, out: &mut ApplyOutput) -> Result<(), ApplyError> {
-        let (shared, mut inputs) = (self.store.clone(), inputs.into_iter());
-        while let Some((snapshot, staged)) =
-            shared.change(|store| self.until_install(store, &mut inputs, out))?
-        {
-            self.install(snapshot, staged, out)?;
-        }
-        Ok(())
-    }
-
     /// Takes inputs up to the next snapshot, which it returns. An install must not hold the lock of the store.
     fn until_install(
         &mut self,
         store: &mut StoreWriter<'_>,
         inputs: impl Iterator<Item = ApplyInput>,
-        out: &mut ApplyOutput,
+        out: &mut BatchOutput,
     ) -> Result<Option<(Snapshot, StagedId)>, Unappliable> {
         let mut work = BriefWork::default();
         for input in inputs {
@@ -266,7 +221,7 @@ impl Apply {
         &mut self,
         snapshot: Snapshot,
         staged: StagedId,
-        out: &mut ApplyOutput,
+        out: &mut BatchOutput,
     ) -> Result<(), StorageError> {
         let Snapshot { position, time, configuration, configuration_index } = snapshot;
         assert!(
@@ -302,7 +257,7 @@ impl Apply {
         store: &mut StoreWriter<'_>,
         work: &mut BriefWork,
         committed: Committed,
-        out: &mut ApplyOutput,
+        out: &mut BatchOutput,
     ) -> Result<(), Unappliable> {
         let Committed { entry, proposal } = committed;
         assert!(
@@ -330,9 +285,9 @@ impl Apply {
                 Work::Command(command) if store.ignores(&command, entry.term) => {
                     Ok(TxnResult { revision: store.revision(), ..TxnResult::default() })
                 }
-                Work::Command(command) if is_migrated => {
-                    store.apply_migrated(entry.index, entry.time, command, &mut out.changes)
-                }
+                Work::Command(command) if is_migrated => store
+                    .execute_migrated(entry.index, entry.time, command, &mut out.changes)
+                    .map_err(Into::into),
                 _ => {
                     if !work.add_work(store, &submission.work) {
                         store.release_readers();
@@ -346,7 +301,7 @@ impl Apply {
                         .filter(|_| compacts)
                         .map(|observe| (observe, store.view()));
                     let compacted = store.compact_revision();
-                    let answer = store.submit(level, entry.index, entry.time, submission, &mut out.changes);
+                    let answer = store.execute(level, entry.index, entry.time, submission, &mut out.changes);
                     if store.compact_revision() > compacted {
                         self.retention.note_compaction(store.compact_revision(), compacts);
                     }
@@ -367,5 +322,63 @@ impl Apply {
             out.marks.push((self.applied.index, store.digest()));
         }
         Ok(())
+    }
+}
+
+/// Runs [`Apply`], a batch at a time.
+pub trait BatchApply {
+    /// Tells the next batch how long ago the last entry was applied, and whether writes are rejected for lack of disk space.
+    fn observe(&mut self, idle: Duration, is_disk_low: bool);
+
+    /// Applies a batch.
+    ///
+    /// # Errors
+    /// A committed command does not parse, or an installed snapshot cannot be read. What came before it is applied, and in
+    /// `out`. The process must stop.
+    ///
+    /// # Panics
+    /// A gap between entries.
+    fn apply_batch(&mut self, inputs: Vec<ApplyInput>, out: &mut BatchOutput) -> Result<(), ApplyError>;
+
+    /// Returns what has cut history short since the last call.
+    fn take_history_cuts(&mut self) -> Vec<HistoryCut>;
+
+    /// What the core is told of a batch.
+    fn report_batch(&self, out: &mut BatchOutput) -> Completion;
+
+    /// What [`BatchApply::apply_batch`] just changed, for the checkpointer.
+    #[must_use]
+    fn batch_changes(&self, records: Vec<StateRecord>, installed: bool) -> BatchChanges;
+}
+
+impl BatchApply for Apply {
+    fn observe(&mut self, idle: Duration, is_disk_low: bool) {
+        self.retention.observe(idle, is_disk_low);
+    }
+
+    fn apply_batch(&mut self, inputs: Vec<ApplyInput>, out: &mut BatchOutput) -> Result<(), ApplyError> {
+        let (shared, mut inputs) = (self.store.clone(), inputs.into_iter());
+        while let Some((snapshot, staged)) =
+            shared.change(|store| self.until_install(store, &mut inputs, out))?
+        {
+            self.install(snapshot, staged, out)?;
+        }
+        Ok(())
+    }
+
+    fn take_history_cuts(&mut self) -> Vec<HistoryCut> {
+        self.retention.take_cuts()
+    }
+
+    fn report_batch(&self, out: &mut BatchOutput) -> Completion {
+        let marks = std::mem::take(&mut out.marks);
+        let event = Event::Applied { index: self.applied(), digest: Some(out.digest), marks };
+        Completion::Apply { event, upkeep: out.upkeep.take() }
+    }
+
+    fn batch_changes(&self, records: Vec<StateRecord>, installed: bool) -> BatchChanges {
+        let view = self.view_wanted.swap(false, Ordering::Relaxed).then(|| self.view());
+        let live_bytes = self.store().size_bytes();
+        BatchChanges { records, checkpoint: self.checkpoint(), installed, live_bytes, view }
     }
 }

@@ -1,7 +1,7 @@
 //! Checkpoints: what was applied goes to the state store, behind the log, so that a start need not replay all of it. When
 //! much of what is stored is dead, the store reclaims it, in pieces between checkpoints. This module calls all of that a rewrite.
 //!
-//! [`Checkpointer::work`] does one thing at a time, so that the state store is free in between for a snapshot to be
+//! [`CheckpointWork::work_on`] does one thing at a time, so that the state store is free in between for a snapshot to be
 //! installed.
 
 use std::collections::HashMap;
@@ -10,9 +10,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use crate::kv::{Record, View};
+use crate::kv::View;
+use crate::kv::internal::StateRecord;
 use crate::storage::state::internal::DiskPressure;
-use crate::storage::{Checkpoint, StateStore, StorageError};
+use crate::storage::{Checkpoint, CheckpointStore, StorageError};
 use crate::types::{Instant, LeaseId, LogPosition};
 
 /// Most changes of one checkpoint. Further ones stay in the queue.
@@ -32,9 +33,9 @@ const PIECE_EVERY: Duration = Duration::from_millis(50);
 const PIECE_EVERY_MIN: Duration = Duration::from_millis(1);
 
 /// What one batch changed, and what a checkpoint after it covers.
-pub struct Changes {
+pub struct BatchChanges {
     /// In the order of the log.
-    pub records: Vec<Record>,
+    pub records: Vec<StateRecord>,
     /// The state after the batch.
     pub checkpoint: Checkpoint,
     /// The state was replaced by a snapshot, which is stored already: what changed before is of no use.
@@ -45,11 +46,11 @@ pub struct Changes {
     pub view: Option<View>,
 }
 
-impl Changes {
+impl BatchChanges {
     /// Of keys, values and the like.
     #[must_use]
     pub fn size_bytes(&self) -> usize {
-        self.records.iter().map(Record::size_bytes).sum()
+        self.records.iter().map(StateRecord::size_bytes).sum()
     }
 }
 
@@ -58,7 +59,7 @@ impl Changes {
 pub struct Checkpointer {
     interval: Duration,
     due_at: Instant,
-    records: Vec<Record>,
+    records: Vec<StateRecord>,
     /// The place in `records` of each lease that has not ended since.
     lease_places: HashMap<LeaseId, usize>,
     /// What `records` hold.
@@ -92,7 +93,7 @@ impl Checkpointer {
         Self { interval, due_at: now.after(interval), view_wanted, ..Self::default() }
     }
 
-    /// When [`Checkpointer::work`] has something to do, if nothing changes before.
+    /// When [`CheckpointWork::work_on`] has something to do, if nothing changes before.
     #[must_use]
     pub fn next_at(&self) -> Instant {
         match () {
@@ -121,40 +122,7 @@ impl Checkpointer {
         self.is_full() || (self.bytes >= Self::DUE_BYTES && !self.is_short)
     }
 
-    /// Takes `changes`, in the order of the log, as many as fit before the next checkpoint. Then does one thing, if there
-    /// is one to do: writes a piece of a rewrite, or a checkpoint, whose position it returns.
-    ///
-    /// # Errors
-    /// The state could not be written: the process must stop.
-    pub fn work(
-        &mut self,
-        now: Instant,
-        mut changes: impl Iterator<Item = Changes>,
-        state: &mut impl StateStore,
-    ) -> Result<Option<LogPosition>, StorageError> {
-        while !self.is_full()
-            && let Some(changes) = changes.next()
-        {
-            self.take(changes);
-        }
-        let is_due = now >= self.due_at || self.is_due_early();
-        let piece_is_due = if is_due { self.pieces_owed > 0 } else { now >= self.piece_at };
-        if self.is_rewriting && piece_is_due {
-            self.is_rewriting = state.continue_rewrite()?;
-            // A large piece counts as several. Otherwise apply would stand still during a rewrite of large values.
-            let pieces = u32::try_from(state.piece_bytes() / PIECE_BYTES).unwrap_or(u32::MAX).max(1);
-            self.pieces_owed = self.pieces_owed.saturating_sub(pieces);
-            self.piece_at = now.after(self.piece_every.saturating_mul(pieces).min(PIECE_EVERY));
-            return Ok(None);
-        }
-        if !is_due {
-            return Ok(None);
-        }
-        self.due_at = now.after(self.interval);
-        self.write(state)
-    }
-
-    fn take(&mut self, changes: Changes) {
+    fn take(&mut self, changes: BatchChanges) {
         if changes.installed {
             self.records.clear();
             self.lease_places.clear();
@@ -170,10 +138,10 @@ impl Checkpointer {
     }
 
     /// A renewal replaces its lease's earlier record. That place lies before the rows of the lease's keys, as a restore needs it.
-    fn push(&mut self, record: Record) {
+    fn push(&mut self, record: StateRecord) {
         match &record {
-            Record::Lease(lease) if lease.ttl_seconds == 0 => drop(self.lease_places.remove(&lease.id)),
-            Record::Lease(lease) => match self.lease_places.entry(lease.id) {
+            StateRecord::Lease(lease) if lease.ttl_seconds == 0 => drop(self.lease_places.remove(&lease.id)),
+            StateRecord::Lease(lease) => match self.lease_places.entry(lease.id) {
                 Entry::Occupied(place) => return self.records[*place.get()] = record,
                 Entry::Vacant(place) => drop(place.insert(self.records.len())),
             },
@@ -186,8 +154,8 @@ impl Checkpointer {
     /// Writes a checkpoint of all that was taken, if the disk has room for it. Else it waits: the log has its entries.
     ///
     /// # Errors
-    /// As [`Checkpointer::work`].
-    pub fn write(&mut self, state: &mut impl StateStore) -> Result<Option<LogPosition>, StorageError> {
+    /// As [`CheckpointWork::work_on`].
+    pub fn write(&mut self, state: &mut impl CheckpointStore) -> Result<Option<LogPosition>, StorageError> {
         let view = self.view.take();
         if self.checkpoint.is_none() {
             return Ok(None);
@@ -229,18 +197,64 @@ impl Checkpointer {
 
     fn begin(
         &mut self,
-        state: &mut impl StateStore,
+        state: &mut impl CheckpointStore,
         at: LogPosition,
         view: &View,
     ) -> Result<(), StorageError> {
         self.is_rewriting = true;
         state.begin_reclaim(at, view)
     }
+}
+
+/// Runs a [`Checkpointer`].
+pub trait CheckpointWork {
+    /// Takes `changes`, in the order of the log, as many as fit before the next checkpoint. Then does one thing, if there
+    /// is one to do: writes a piece of a rewrite, or a checkpoint, whose position it returns.
+    ///
+    /// # Errors
+    /// The state could not be written: the process must stop.
+    fn work_on(
+        &mut self,
+        now: Instant,
+        changes: impl Iterator<Item = BatchChanges>,
+        state: &mut impl CheckpointStore,
+    ) -> Result<Option<LogPosition>, StorageError>;
 
     /// Returns what the state's records took, as of the latest changes.
-    #[doc(hidden)]
     #[must_use]
-    pub fn live_bytes(&self) -> u64 {
+    fn live_bytes(&self) -> u64;
+}
+
+impl CheckpointWork for Checkpointer {
+    fn work_on(
+        &mut self,
+        now: Instant,
+        mut changes: impl Iterator<Item = BatchChanges>,
+        state: &mut impl CheckpointStore,
+    ) -> Result<Option<LogPosition>, StorageError> {
+        while !self.is_full()
+            && let Some(changes) = changes.next()
+        {
+            self.take(changes);
+        }
+        let is_due = now >= self.due_at || self.is_due_early();
+        let piece_is_due = if is_due { self.pieces_owed > 0 } else { now >= self.piece_at };
+        if self.is_rewriting && piece_is_due {
+            self.is_rewriting = state.continue_rewrite()?;
+            // A large piece counts as several. Otherwise apply would stand still during a rewrite of large values.
+            let pieces = u32::try_from(state.piece_bytes() / PIECE_BYTES).unwrap_or(u32::MAX).max(1);
+            self.pieces_owed = self.pieces_owed.saturating_sub(pieces);
+            self.piece_at = now.after(self.piece_every.saturating_mul(pieces).min(PIECE_EVERY));
+            return Ok(None);
+        }
+        if !is_due {
+            return Ok(None);
+        }
+        self.due_at = now.after(self.interval);
+        self.write(state)
+    }
+
+    fn live_bytes(&self) -> u64 {
         self.live_bytes
     }
 }

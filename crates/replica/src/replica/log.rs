@@ -7,14 +7,14 @@ use super::snapshot::Shelf;
 use crate::raft::{AppendEntries, Entry, Event, HardState, LogInput, Message, Snapshot};
 use crate::storage::files::Files;
 use crate::storage::wal::{FlushStats, Wal};
-use crate::storage::{Checkpoint, StateStore, StorageError};
+use crate::storage::{Checkpoint, CheckpointStore, StorageError};
 use crate::types::{IoId, LogIndex, NodeId, StagedId};
 
 /// Bytes of closed segments that are kept for followers that return, unless a setting says otherwise.
 pub const TRAILING_BYTES: u64 = 64 << 20;
 
 /// The write-ahead log's part. It shares the state store with the part that writes checkpoints.
-pub struct ReplicaLog<F: Files, S: StateStore> {
+pub struct ReplicaLog<F: Files, S: CheckpointStore> {
     wal: Wal<F>,
     state: Arc<Mutex<S>>,
     shelf: Shelf<S::Staging>,
@@ -65,7 +65,7 @@ struct LoadRequest {
     bytes_max: usize,
 }
 
-impl<F: Files, S: StateStore> ReplicaLog<F, S> {
+impl<F: Files, S: CheckpointStore> ReplicaLog<F, S> {
     /// The part that writes to `wal`, and makes what is on `shelf` the state.
     #[must_use]
     pub fn new(wal: Wal<F>, state: Arc<Mutex<S>>, shelf: Shelf<S::Staging>) -> Self {

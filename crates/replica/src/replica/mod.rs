@@ -18,12 +18,18 @@ mod room;
 mod routing;
 mod shared_store;
 pub mod snapshot;
+mod start;
 #[cfg(test)]
 mod tests;
 pub mod turn;
 
-pub use apply::{Apply, ApplyError, ApplyOutput, Unappliable};
-pub use checkpointer::{Changes, Checkpointer};
+#[cfg_attr(clippy, expect(deprecated))]
+pub use crate::compat::{ApplyOutput, Changes};
+pub(crate) use apply::BatchOutput;
+pub use apply::{Apply, ApplyError, Unappliable};
+
+pub(crate) use checkpointer::BatchChanges;
+pub use checkpointer::Checkpointer;
 pub use log::{LogOutput, LogPage, ReplicaLog};
 pub use retention::RetentionSettings;
 pub use shared_store::{SharedStore, StoreGuard, StoreSummary};
@@ -32,7 +38,11 @@ pub use turn::{Core, CoreOutput};
 /// What other crates of the workspace need of a replica. It is not part of the API.
 #[doc(hidden)]
 pub mod internal {
+    pub use super::apply::{BatchApply, BatchOutput};
+    pub use super::checkpointer::{BatchChanges, CheckpointWork};
     pub use super::log::TRAILING_BYTES;
     pub use super::retention::HistoryCut;
     pub use super::room::{RoomGauge, RoomReading, frees_space, volume_bytes};
+    pub use super::snapshot::incoming::NoStaging;
+    pub use super::start::{ReplicaParts, StartSettings, recover_on_disk, start_replica};
 }

@@ -182,6 +182,7 @@ mod tests {
     use bytes::Bytes;
 
     use super::*;
+    use crate::kv::internal::StateMachine;
     use crate::kv::{Condition, Store, Txn};
     use crate::types::LogIndex;
 
@@ -189,9 +190,11 @@ mod tests {
     fn write(store: &mut Store, retention: &mut Retention, seconds: u64, bytes: usize) -> Option<u64> {
         let (key, value) = (Bytes::from_static(b"key"), Bytes::from(vec![0; bytes]));
         let (at, now) = (LogIndex(seconds + 1), LogTime(seconds * 1_000_000));
-        store.apply(at, now, Txn::put(key, value, Condition::Always).into(), &mut Vec::new()).unwrap();
+        store
+            .execute_command(at, now, Txn::put(key, value, Condition::Always).into(), &mut Vec::new())
+            .unwrap();
         let due = retention.due(Term(1), now, &store.view())?;
-        store.apply(at, now, due.clone().into(), &mut Vec::new()).unwrap();
+        store.execute_command(at, now, due.clone().into(), &mut Vec::new()).unwrap();
         let Action::Compact(revision) = due else { panic!("{due:?}") };
         Some(revision.0)
     }
@@ -234,7 +237,7 @@ mod tests {
         for second in 1..=seconds {
             retention.observe(Duration::from_secs(second), is_disk_low);
             if let Some(due) = retention.due(Term(1), time, &store.view()) {
-                store.apply(LogIndex(1), time, due.into(), &mut Vec::new()).unwrap();
+                store.execute_command(LogIndex(1), time, due.into(), &mut Vec::new()).unwrap();
                 retention.note_compaction(store.compact_revision(), true);
             }
         }
@@ -293,10 +296,12 @@ mod tests {
         let wanted = Some(Action::SetQuota(1000));
         assert_eq!((due(1, 5), due(1, 6), due(1, 1_000_005)), (wanted.clone(), None, wanted.clone()));
         assert_eq!((due(2, 1_000_006), due(2, 1_000_007)), (wanted.clone(), None));
-        store.apply(LogIndex(1), LogTime(0), Action::SetQuota(1000).into(), &mut Vec::new()).unwrap();
+        store
+            .execute_command(LogIndex(1), LogTime(0), Action::SetQuota(1000).into(), &mut Vec::new())
+            .unwrap();
         assert_eq!(retention.due(Term(3), LogTime(9_000_000), &store.view()), None);
         // That of a restored backup, or of an earlier leader.
-        store.apply(LogIndex(2), LogTime(0), Action::SetQuota(7).into(), &mut Vec::new()).unwrap();
+        store.execute_command(LogIndex(2), LogTime(0), Action::SetQuota(7).into(), &mut Vec::new()).unwrap();
         assert_eq!(retention.due(Term(3), LogTime(9_000_001), &store.view()), wanted);
     }
 }

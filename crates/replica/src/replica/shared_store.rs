@@ -9,8 +9,9 @@
 use std::ops::{Deref, DerefMut};
 use std::sync::{Arc, OnceLock, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
+use crate::kv::internal::StateMachine;
 use crate::kv::{QuotaRecord, Store, View};
-use crate::storage::{StateStore, StorageError};
+use crate::storage::{CheckpointStore, StorageError};
 use crate::types::Revision;
 
 /// Receives the state before a compaction, and the revision of that compaction.
@@ -211,9 +212,9 @@ impl StoreSummary {
 }
 
 /// Reads the newest checkpoint into memory.
-pub(super) fn read_store(state: &impl StateStore) -> Result<Store, StorageError> {
+pub(super) fn read_store(state: &impl CheckpointStore) -> Result<Store, StorageError> {
     let mut store = Store::at(state.checkpoint().revision);
-    state.restore(&mut |record| store.restore(record))?;
+    state.restore(&mut |record| store.load(record))?;
     Ok(store)
 }
 
@@ -222,7 +223,8 @@ mod tests {
     use std::path::Path;
 
     use super::*;
-    use crate::kv::{Command, Condition, IdempotencyKey, Record, Txn};
+    use crate::kv::internal::StateRecord;
+    use crate::kv::{Command, Condition, IdempotencyKey, Txn};
     use crate::types::{LogIndex, LogTime};
 
     #[test]
@@ -230,8 +232,8 @@ mod tests {
         let (shared, mut changes) = (SharedStore::default(), Vec::new());
         let action = Txn::put("key".into(), "value".into(), Condition::Always).into();
         let command = Command { action, idempotency_key: IdempotencyKey::new("once").ok() };
-        shared.change(|store| store.apply(LogIndex(1), LogTime(1), command, &mut changes)).unwrap();
-        let Some(Record::Outcome(outcome)) = changes.last() else { panic!("{changes:?}") };
+        shared.change(|store| store.execute_command(LogIndex(1), LogTime(1), command, &mut changes)).unwrap();
+        let Some(StateRecord::Outcome(outcome)) = changes.last() else { panic!("{changes:?}") };
         let before = shared.summary();
         assert!(Arc::strong_count(outcome) > 1);
 
@@ -251,7 +253,7 @@ mod tests {
         let shared = SharedStore::default();
         let put = |store: &mut Store, key: &'static str| {
             let command = Txn::put(key.into(), "value".into(), Condition::Always).into();
-            store.apply(LogIndex(1), LogTime(1), command, &mut Vec::new()).unwrap();
+            store.execute_command(LogIndex(1), LogTime(1), command, &mut Vec::new()).unwrap();
         };
         shared.change(|store| {
             put(store, "before");

@@ -10,15 +10,17 @@ use super::recovery::{RecoveredReplica, StoredReplica, recover};
 use super::snapshot::{Chunk, Cut, IncomingSnapshot, Shelf};
 use super::turn::Completion;
 use super::*;
-use crate::kv::{Command, Condition, Record, Store, Txn};
+use crate::kv::internal::{StateMachine, StateRecord};
+use crate::kv::{Command, Condition, Store, Txn};
 use crate::raft::{
     self, Append, AppendEntries, ApplyInput, Committed, Configuration, Entry, Event, HardState, LogInput,
     Member, Message, Payload, Promise, Proposal, Refusal, RefusalReason, Signal, Snapshot,
 };
+use crate::replica::internal::{BatchApply, CheckpointWork};
 use crate::storage::files::OsFiles;
-use crate::storage::state::SledState;
+use crate::storage::state::SledStore;
 use crate::storage::wal::Options;
-use crate::storage::{Checkpoint, DataDir, Opened, StateStore};
+use crate::storage::{Checkpoint, CheckpointStore, DataDir, OpenedData};
 use crate::types::{
     ClusterId, Instant, IoId, LogIndex, LogPosition, LogTime, NodeId, ProposalId, ReadId, Revision, Session,
     Term,
@@ -28,7 +30,7 @@ const LEADER: NodeId = NodeId(1);
 const TERM: Term = Term(5);
 const POSITION: LogPosition = LogPosition { index: LogIndex(900), term: Term(4) };
 
-type TestReplica = RecoveredReplica<OsFiles, SledState>;
+type TestReplica = RecoveredReplica<OsFiles, SledStore>;
 
 fn configuration() -> Arc<Configuration> {
     let member = |name: &str| Member { name: name.into(), session: Session(1), ..Member::default() };
@@ -66,7 +68,8 @@ fn new_member(root: &Path) {
 }
 
 fn start(root: &Path) -> TestReplica {
-    let Opened { identity, wal, recovered: found, state, lock: _lock } = open(root).into_parts().unwrap();
+    let OpenedData { identity, wal, recovered: found, state, lock: _lock } =
+        OpenedData::of(open(root)).unwrap();
     let disk = StoredReplica { node_id: identity.node_id, wal, found, state };
     recover(disk, raft::Settings::default(), 1, Instant(0)).unwrap()
 }
@@ -76,7 +79,9 @@ fn leader_cut() -> (Cut, Store) {
     let mut store = Store::default();
     for index in 1..=50 {
         let Payload::Command(data) = put(index, "new") else { continue };
-        store.apply(LogIndex(index), LogTime(1), Command::decode(&data).unwrap(), &mut Vec::new()).unwrap();
+        store
+            .execute_command(LogIndex(index), LogTime(1), Command::decode(&data).unwrap(), &mut Vec::new())
+            .unwrap();
     }
     let snapshot = Snapshot {
         position: POSITION,
@@ -149,10 +154,12 @@ fn settle(replica: &mut TestReplica, out: &mut CoreOutput) -> Vec<(NodeId, Messa
 }
 
 /// Applies what waits, and tells the core.
-fn apply(replica: &mut TestReplica, out: &mut CoreOutput) -> ApplyOutput {
-    let mut applied = ApplyOutput::default();
-    replica.apply.handle(std::mem::take(&mut out.apply), &mut applied).unwrap();
-    let Completion::Apply { event, .. } = replica.apply.report(&mut applied) else { panic!("a job is done") };
+fn apply(replica: &mut TestReplica, out: &mut CoreOutput) -> BatchOutput {
+    let mut applied = BatchOutput::default();
+    replica.apply.apply_batch(std::mem::take(&mut out.apply), &mut applied).unwrap();
+    let Completion::Apply { event, .. } = replica.apply.report_batch(&mut applied) else {
+        panic!("a job is done")
+    };
     replica.core.handle(Instant(0), event, out);
     applied
 }
@@ -275,11 +282,11 @@ fn a_cut_is_of_what_is_applied_when_its_turn_comes() {
     new_member(root.path());
     let mut replica = start(root.path());
     let committed = |index| Committed { entry: entry(index, 3, put(index, "old")), proposal: None };
-    let mut out = ApplyOutput::default();
+    let mut out = BatchOutput::default();
     let send = ApplyInput::SendSnapshot { to: NodeId(3), session: Session(2), term: TERM };
     replica
         .apply
-        .handle(
+        .apply_batch(
             vec![ApplyInput::Entries(vec![committed(5)]), send, ApplyInput::Entries(vec![committed(6)])],
             &mut out,
         )
@@ -330,8 +337,9 @@ fn an_entry_that_cannot_be_applied_ends_apply_behind_the_one_before() {
     let good = Committed { entry: entry(5, 3, put(5, "value")), proposal: None };
     let poison = Payload::Command(bytes::Bytes::from_static(b"\xff"));
     let poison = Committed { entry: entry(6, 3, poison), proposal: None };
-    let mut out = ApplyOutput::default();
-    let error = replica.apply.handle(vec![ApplyInput::Entries(vec![good, poison])], &mut out).unwrap_err();
+    let mut out = BatchOutput::default();
+    let error =
+        replica.apply.apply_batch(vec![ApplyInput::Entries(vec![good, poison])], &mut out).unwrap_err();
     let ApplyError::Unappliable(error) = error else { panic!("{error}") };
     assert_eq!(error.position, LogPosition { index: LogIndex(6), term: Term(3) });
     assert!(error.to_string().contains("--skip 6"), "{error}");
@@ -449,7 +457,7 @@ fn an_installation_is_reported_after_earlier_appends_and_is_durable_then() {
         .collect();
     assert_eq!(told, [1, 2]);
     drop(replica);
-    let found = open(root.path()).into_parts().unwrap().recovered;
+    let found = OpenedData::of(open(root.path())).unwrap().recovered;
     assert_eq!((found.hard_state, found.last.index), (voted(2), LogIndex(11)));
     assert_eq!(found.commit_index, LogIndex(7), "what the snapshot covers is committed");
 }
@@ -464,14 +472,14 @@ fn changes_of_a_state_that_a_snapshot_replaces_are_not_for_the_checkpoint() {
     replica.log.handle(vec![on_disk], &mut LogOutput::default()).unwrap();
     let Event::SnapshotReceived { snapshot, staged, .. } = received else { panic!("{received:?}") };
     let committed = |index| Committed { entry: entry(index, 3, put(index, "old")), proposal: None };
-    let mut out = ApplyOutput::default();
+    let mut out = BatchOutput::default();
     let inputs = vec![
         ApplyInput::Entries(vec![committed(5)]),
         ApplyInput::Install { snapshot, staged },
         ApplyInput::Entries(vec![committed(8)]),
     ];
-    replica.apply.handle(inputs, &mut out).unwrap();
-    let [Record::Row(row)] = &out.changes[..] else { panic!("{:?} instead of one row", out.changes) };
+    replica.apply.apply_batch(inputs, &mut out).unwrap();
+    let [StateRecord::Row(row)] = &out.changes[..] else { panic!("{:?} instead of one row", out.changes) };
     assert_eq!((out.installed, row.revision().main, row.key()), (true, Revision(52), &b"key-8"[..]));
 }
 
@@ -507,9 +515,9 @@ fn late_changes_do_not_damage_a_snapshot_that_is_not_loaded_yet() {
     settle(&mut replica, &mut out);
 
     // They fill more than one block, so they would reach the disk without a commit.
-    let late = replica.apply.changes(vec![Record::Compaction(Revision(2)); 10_000], false);
+    let late = replica.apply.batch_changes(vec![StateRecord::Compaction(Revision(2)); 10_000], false);
     let mut checkpointer = Checkpointer::default();
-    checkpointer.work(Instant(0), [late].into_iter(), &mut *replica.state.lock().unwrap()).unwrap();
+    checkpointer.work_on(Instant(0), [late].into_iter(), &mut *replica.state.lock().unwrap()).unwrap();
     apply(&mut replica, &mut out);
     assert_eq!(replica.store.summary().hash, leader.hash());
 }

@@ -9,10 +9,10 @@ use std::path::{Path, PathBuf};
 use super::data_dir::{AuditRecord, Identity, exists, read_audit, read_identity};
 use super::files::OsFiles;
 use super::lock::Lock;
-use super::state::{Checkpoint, Database, SledState, StateStore, generation_path, generations};
+use super::state::{Checkpoint, CheckpointStore, Database, SledStore, generation_path, generations};
 use super::wal::{Inspected, LogRecord, Owner, inspect};
 use super::{StorageError, legacy};
-use crate::kv::Record;
+use crate::kv::internal::StateRecord;
 
 /// What a data directory holds.
 #[derive(Debug)]
@@ -80,16 +80,19 @@ pub fn verify(root: &Path) -> Result<DataDirReport, StorageError> {
             Some(inspect_any(&data.join("wal"), Some(owner), &mut |_| {})?)
         }
     };
-    let generation = SledState::current_generation(&database)?;
+    let generation = SledStore::current_generation(&database)?;
     let others = generations(&data)?.into_iter().filter(|other| *other != generation).collect();
     copy.take(&generation_path(&data, generation))?;
-    let state = SledState::open_copy(database, &copy.path, &data)?;
+    let state = SledStore::open_copy(database, &copy.path, &data)?;
     let (mut rows, mut outcomes) = (0, 0);
-    let decode = if identity.is_legacy() { legacy::decode_stored } else { Record::decode };
+    let decode = if identity.is_legacy() { legacy::decode_stored } else { StateRecord::decode };
     state.restore_with(decode, &mut |record| match record {
-        Record::Row(_) => rows += 1,
-        Record::Compaction(_) | Record::Quota(_) | Record::Lease(_) => {}
-        Record::Outcome(outcome) => outcomes += u64::from(!outcome.is_access()),
+        StateRecord::Row(_) => rows += 1,
+        StateRecord::Compaction(_)
+        | StateRecord::Quota(_)
+        | StateRecord::Lease(_)
+        | StateRecord::Access(_) => {}
+        StateRecord::Outcome(_) => outcomes += 1,
     })?;
     let checkpoint = state.checkpoint().clone();
     if let Some(log) = &log {

@@ -7,9 +7,9 @@
 //! # A start, in order
 //! 1. [`DataDir::open`]: lock, identity; an empty directory gets one, and one of an earlier format is migrated.
 //! 2. Not in a cluster yet: [`DataDir::record_intent`], [`DataDir::join`].
-//! 3. [`DataDir::into_parts`]: the log is read forward and its torn tail cut; the state's newest checkpoint found.
+//! 3. [`OpenedData::of`]: the log is read forward and its torn tail cut; the state's newest checkpoint found.
 //!    [`check_fit`] says whether they belong together, and whether the log must restart behind the state first.
-//! 4. [`StateStore::restore`] into the state machine, then the entries above the checkpoint up to the known
+//! 4. [`CheckpointStore::restore`] into the state machine, then the entries above the checkpoint up to the known
 //!    commit index from [`wal::Wal::read`].
 //!
 //! Whatever is wrong is a [`StorageError`], whose [`StorageError::exit_code`] tells damage (3), a failed disk (4)
@@ -32,19 +32,25 @@ pub mod state;
 mod sync_file_range;
 pub mod wal;
 
+#[cfg_attr(clippy, expect(deprecated))]
+pub use crate::compat::{Opened, Staging, StateStore};
 pub use ballast::Ballast;
+pub(crate) use data_dir::OpenedData;
 pub use data_dir::{
-    AuditRecord, BootstrapIntent, Cause, DataDir, Identity, NewData, Opened, Place, Remake, Tombstone,
-    claim_empty, is_empty, kept_aside, refuse_foreign, set_aside,
+    AuditRecord, BootstrapIntent, Cause, DataDir, Identity, NewData, Place, Remake, Tombstone, claim_empty,
+    is_empty, kept_aside, refuse_foreign, set_aside,
 };
 pub use error::{Damage, PlaceMismatch, StorageError};
 pub use fit::{Fit, check_fit};
 pub use lock::Lock;
-pub use state::{Checkpoint, Staging, StateStore};
+pub use state::Checkpoint;
+pub(crate) use state::{CheckpointStore, StagingArea};
 
 /// For the other crates of the workspace. Not part of the API.
 #[doc(hidden)]
 pub mod internal {
     pub use super::data_dir::foreign::BOLT_MAGIC;
+    pub use super::data_dir::internal::{NewState, OpenedData};
     pub use super::data_dir::unfinished::{Invocation, Marker, abandon_recovery, abandon_restore};
+    pub use super::state::internal::{CheckpointStore, StagingArea};
 }

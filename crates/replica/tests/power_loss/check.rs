@@ -6,8 +6,9 @@ use kuberaft_core::plant::Planted;
 use kuberaft_core::raft::{self, AppendEntries, Entry, HardState, Payload};
 use kuberaft_replica::replica::recovery::{RecoveredReplica, StoredReplica, recover};
 use kuberaft_replica::storage::files::OsFiles;
-use kuberaft_replica::storage::state::SledState;
-use kuberaft_replica::storage::{Opened, StateStore, wal};
+use kuberaft_replica::storage::internal::{CheckpointStore, OpenedData};
+use kuberaft_replica::storage::state::internal::SledStore;
+use kuberaft_replica::storage::wal;
 use kuberaft_types::types::{Instant, IoId, LogIndex, LogPosition, LogTime};
 
 use super::run::{CLUSTER, Model, open};
@@ -50,10 +51,10 @@ pub(crate) fn check(
             return Err("it is no member any more".into());
         }
         directory.join(CLUSTER, None).map_err(text)?;
-        drop(directory.into_parts().map_err(text)?);
+        drop(OpenedData::of(directory).map_err(text)?);
         return Ok(Vec::new());
     }
-    let opened = directory.into_parts().map_err(text)?;
+    let opened = OpenedData::of(directory).map_err(text)?;
     let (mut found, covered) = (opened.recovered.clone(), opened.state.checkpoint().applied);
     let mut replica = start(opened)?;
     let begin = replica.log.wal().first_index().prev();
@@ -79,9 +80,7 @@ pub(crate) fn check(
     let last = go_on(&mut replica, found.hard_state)?;
     drop(replica);
     if reopen {
-        let opened = open(root, Planted::NONE)
-            .and_then(kuberaft_replica::storage::DataDir::into_parts)
-            .map_err(text)?;
+        let opened = open(root, Planted::NONE).and_then(OpenedData::of).map_err(text)?;
         let again = &opened.recovered;
         if again.torn_tail.is_some() || again.last != last || again.hard_state != found.hard_state {
             return Err(format!("after going on to {last} a second start finds {again:?}"));
@@ -103,15 +102,15 @@ fn generations(root: &Path) -> usize {
     names.filter(|entry| entry.file_name().as_encoded_bytes().starts_with(b"state-")).count()
 }
 
-fn start(opened: Opened) -> Result<RecoveredReplica<OsFiles, SledState>, String> {
-    let Opened { identity, wal, recovered: found, state, lock: _lock } = opened;
+fn start(opened: OpenedData) -> Result<RecoveredReplica<OsFiles, SledStore>, String> {
+    let OpenedData { identity, wal, recovered: found, state, lock: _lock } = opened;
     let disk = StoredReplica { node_id: identity.node_id, wal, found, state };
     recover(disk, raft::Settings::default(), 1, Instant(0)).map_err(|error| error.to_string())
 }
 
 /// Whether log and checkpoint are those of the model.
 fn holds(
-    replica: &mut RecoveredReplica<OsFiles, SledState>,
+    replica: &mut RecoveredReplica<OsFiles, SledStore>,
     found: &wal::RecoveredLog,
     covered: LogPosition,
     model: &Model,
@@ -142,7 +141,7 @@ fn holds(
 
 /// Whether what was applied is what the log says.
 fn check_state(
-    replica: &RecoveredReplica<OsFiles, SledState>,
+    replica: &RecoveredReplica<OsFiles, SledStore>,
     after: &Model,
     hashes: &[u64],
 ) -> Result<(), String> {
@@ -160,7 +159,7 @@ fn check_state(
 
 /// Writes one entry more.
 fn go_on(
-    replica: &mut RecoveredReplica<OsFiles, SledState>,
+    replica: &mut RecoveredReplica<OsFiles, SledStore>,
     hard_state: HardState,
 ) -> Result<LogPosition, String> {
     let index = replica.log.wal().last().index.next();

@@ -11,7 +11,8 @@ use std::sync::PoisonError;
 use flate2::read::GzDecoder;
 use kuberaft_core::plant::Planted;
 use kuberaft_replica::replica::recovery::{StoredReplica, survivor};
-use kuberaft_replica::storage::{DataDir, Opened};
+use kuberaft_replica::storage::DataDir;
+use kuberaft_replica::storage::internal::OpenedData;
 
 use super::disk::{Disk, Luck};
 use super::recorder::{self, Operation};
@@ -49,7 +50,8 @@ fn open(root: &Path) -> DataDir {
 
 /// Starts on the directory, and describes all that a member must keep.
 fn content(root: &Path) -> String {
-    let Opened { identity, wal, recovered: found, state, lock: _lock } = open(root).into_parts().unwrap();
+    let OpenedData { identity, wal, recovered: found, state, lock: _lock } =
+        OpenedData::of(open(root)).unwrap();
     let all =
         survivor(StoredReplica { node_id: identity.node_id, wal, found, state }, &BTreeSet::new()).unwrap();
     assert_eq!(all.view.get(b"late").unwrap().value(), b"in-the-log");

@@ -1,7 +1,7 @@
 //! A node's life as its disk sees it: a list of steps at random, and what must be on the disk after each.
 //!
 //! What a log thread, a checkpoint's thread and a start do to the directory is done by their own code: the log and its
-//! installations by [`ReplicaLog`], checkpoints and rewrites by [`SledState`], what they remove included.
+//! installations by [`ReplicaLog`], checkpoints and rewrites by [`SledStore`], what they remove included.
 //!
 //! To add a step: a variant, its weight in [`Step::draw`], and what it does in [`Node::step`].
 
@@ -12,15 +12,18 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use bytes::Bytes;
-use kuberaft_core::kv::{Action, Command, Condition, Record, Txn};
+use kuberaft_core::kv::internal::{StateRecord, StateView};
+use kuberaft_core::kv::{Action, Command, Condition, Txn};
 use kuberaft_core::plant::Planted;
 use kuberaft_core::raft::{AppendEntries, ApplyInput, Committed, Entry, HardState, LogInput, Payload};
+use kuberaft_replica::replica::internal::{BatchApply, BatchOutput};
 use kuberaft_replica::replica::snapshot::{PendingLoads, Shelf};
-use kuberaft_replica::replica::{Apply, ApplyOutput, LogOutput, ReplicaLog, SharedStore};
+use kuberaft_replica::replica::{Apply, LogOutput, ReplicaLog, SharedStore};
 use kuberaft_replica::storage::files::OsFiles;
-use kuberaft_replica::storage::state::{SledStaging, SledState};
+use kuberaft_replica::storage::internal::{CheckpointStore, NewState, OpenedData, StagingArea};
+use kuberaft_replica::storage::state::internal::{SledStagingArea, SledStore};
 use kuberaft_replica::storage::wal::Options;
-use kuberaft_replica::storage::{Checkpoint, DataDir, Lock, NewData, Opened, Remake, Staging, StateStore};
+use kuberaft_replica::storage::{Checkpoint, DataDir, Lock, NewData, Remake};
 use kuberaft_types::types::{ClusterId, IoId, LogIndex, LogPosition, LogTime, NodeId, Term};
 
 use super::random::Random;
@@ -154,14 +157,14 @@ pub(crate) fn run(root: &Path, seed: u64, steps: usize, planted: Planted) -> Run
 
 /// What is open while the process runs.
 struct Parts {
-    log: ReplicaLog<OsFiles, SledState>,
-    state: Arc<Mutex<SledState>>,
-    shelf: Shelf<SledStaging>,
+    log: ReplicaLog<OsFiles, SledStore>,
+    state: Arc<Mutex<SledStore>>,
+    shelf: Shelf<SledStagingArea>,
     _lock: Lock,
 }
 
 impl Parts {
-    fn state(&self) -> MutexGuard<'_, SledState> {
+    fn state(&self) -> MutexGuard<'_, SledStore> {
         self.state.lock().unwrap()
     }
 
@@ -188,9 +191,9 @@ struct Node {
     apply: Apply,
     hashes: Vec<u64>,
     /// Changes that no checkpoint covers yet.
-    records: Vec<Record>,
+    records: Vec<StateRecord>,
     /// What a killed process would leave: the next start removes it.
-    left: Vec<SledStaging>,
+    left: Vec<SledStagingArea>,
     /// Some values are so large that the state is rewritten in several pieces.
     has_large: bool,
 }
@@ -229,7 +232,7 @@ impl Node {
     }
 
     fn start(&mut self) {
-        match open(&self.root, self.planted).and_then(DataDir::into_parts) {
+        match open(&self.root, self.planted).and_then(OpenedData::of) {
             Ok(mut opened) => {
                 // Files of a few values each, so that a collection drops, copies and merges some.
                 opened.state.set_disk_limits(0, 8 << 10);
@@ -325,7 +328,7 @@ impl Node {
             Step::Discard => self.discard(),
             Step::Rewrite => {
                 self.checkpoint();
-                let (at, live) = (self.model.checkpoint, Box::new(self.apply.view().records()));
+                let (at, live) = (self.model.checkpoint, Box::new(self.apply.view().state_records()));
                 self.parts().state().begin_rewrite(at, live).unwrap();
             }
             Step::Piece => {
@@ -369,17 +372,17 @@ impl Node {
 
     fn apply(&mut self, entries: Vec<Entry>) {
         for entry in entries {
-            let mut out = ApplyOutput::default();
+            let mut out = BatchOutput::default();
             let committed = vec![Committed { entry, proposal: None }];
             self.apply
-                .handle(vec![ApplyInput::Entries(committed)], &mut out)
+                .apply_batch(vec![ApplyInput::Entries(committed)], &mut out)
                 .expect("only commands are committed");
             self.records.extend(out.changes);
             self.hashes.push(self.apply.store().hash());
         }
     }
 
-    fn commit(&mut self, records: &[Record], checkpoint: Checkpoint) {
+    fn commit(&mut self, records: &[StateRecord], checkpoint: Checkpoint) {
         self.model.checkpoint = checkpoint.applied;
         let mut state = self.parts().state();
         state.write(records).unwrap();
@@ -390,8 +393,8 @@ impl Node {
     fn remake(&mut self) {
         drop(self.parts.take());
         let options = options(self.planted);
-        let opened = DataDir::open_existing(&self.root, options).and_then(DataDir::into_parts);
-        let Opened { lock, wal, state, .. } = match opened {
+        let opened = DataDir::open_existing(&self.root, options).and_then(OpenedData::of);
+        let OpenedData { lock, wal, state, .. } = match opened {
             Ok(opened) => opened,
             Err(error) => return self.broken = Some(error.to_string()),
         };
@@ -418,11 +421,11 @@ impl Node {
         let (node_id, cluster_id) = (self.model.node_id.unwrap(), ClusterId(CLUSTER.0 + 1));
         let remake = Remake { node_id, name: "one".to_owned(), cluster_id, place: None, audit: Vec::new() };
         let new = NewData::begin(&self.root, &lock, remake, options).unwrap();
-        let mut staging = new.stage().unwrap();
-        let live: Vec<Record> = self.apply.view().records().collect();
+        let mut staging = new.stage_state().unwrap();
+        let live: Vec<StateRecord> = self.apply.view().state_records().collect();
         staging.write(&live).unwrap();
         staging.seal().unwrap();
-        new.install(staging, self.apply.checkpoint(), &first).unwrap();
+        new.install_state(staging, self.apply.checkpoint(), &first).unwrap();
         drop(lock);
         self.model.hard_state = first.hard_state;
         (self.model.before, self.model.checkpoint) = (before, before);

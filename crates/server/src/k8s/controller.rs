@@ -22,7 +22,8 @@ use crate::membership::rollout::{self, RolloutStep};
 use crate::membership::{
     AdminRequest, MemberHealth, Pod, Reconciliation, Workload, is_majority_on_one_node, reconcile,
 };
-use crate::service::{Service, ServiceError};
+use crate::service::Service;
+use crate::service::internal::{ProcessCalls, RequestError};
 use crate::types::{ClusterId, LogIndex, NodeId};
 
 /// Time between looks while nothing happens.
@@ -110,7 +111,7 @@ impl Controller {
                 () = wake.notified() => {}
                 Some(_) = changes.next() => {}
             }
-            let status = self.service.replica().map(Handle::status);
+            let status = self.service.handle().map(Handle::status);
             let busy = if let Some(led) = status.ok().and_then(Led::new) {
                 self.try_to_look(&led).await
             } else {
@@ -252,7 +253,7 @@ impl Controller {
                 let members = configuration.members();
                 let names: Vec<_> = change.remove.iter().map(|id| members[id].name.clone()).collect();
                 let request = AdminRequest::Change { change, expected: Some(*index) };
-                match self.service.administer_here(request, CHANGE_TIMEOUT).await {
+                match self.service.change_cluster_here(request, CHANGE_TIMEOUT).await {
                     Ok(_) => {
                         let note =
                             format!("removed {}: scaled to {} replicas", names.join(", "), workload.replicas);
@@ -327,7 +328,7 @@ impl Controller {
 
     async fn hand_over(&self, what: &'static str, to: NodeId) {
         let request = AdminRequest::Transfer { to: Some(to) };
-        if let Err(error) = self.service.administer_here(request, CHANGE_TIMEOUT).await {
+        if let Err(error) = self.service.change_cluster_here(request, CHANGE_TIMEOUT).await {
             report(what, &error);
         }
     }
@@ -354,7 +355,7 @@ impl Controller {
     }
 }
 
-fn report(what: &'static str, error: &ServiceError) {
+fn report(what: &'static str, error: &RequestError) {
     tracing::info!(what, %error, "not done; trying again");
 }
 

@@ -17,9 +17,10 @@ use crate::raft::Snapshot;
 use crate::replica::Unappliable;
 use crate::replica::recovery::{StoredReplica, Survivor, SurvivorError, survivor};
 use crate::replica::snapshot::file::FileError;
+use crate::storage::internal::OpenedData;
 use crate::storage::wal::Options;
 use crate::storage::{
-    AuditRecord, Cause, DataDir, Identity, Lock, Opened, Place, PlaceMismatch, Remake, StorageError,
+    AuditRecord, Cause, DataDir, Identity, Lock, Place, PlaceMismatch, Remake, StorageError,
 };
 use crate::tls::TlsError;
 use crate::types::{ClusterId, LogIndex, NodeId};
@@ -199,7 +200,7 @@ pub fn survey(root: &Path, target: RecoveryTarget, peers: PeerSources) -> Result
     let old_cluster_id =
         data.identity().cluster_id.ok_or_else(|| nothing("its node has not joined a cluster yet"))?;
     let audit = data.audit()?;
-    let Opened { lock, identity, wal, recovered: found, state } = data.into_parts()?;
+    let OpenedData { lock, identity, wal, recovered: found, state } = OpenedData::of(data)?;
     let survivor = survivor(StoredReplica { node_id: identity.node_id, wal, found, state }, &skip)?;
     let Snapshot { position, time, configuration, .. } = &survivor.snapshot;
     if position.index.0 == 0 || configuration.members().is_empty() {

@@ -14,6 +14,7 @@ use crate::config::Config;
 use crate::driver::{PeerStatus, RoleName};
 use crate::replica::internal::volume_bytes;
 use crate::service::Service;
+use crate::service::internal::ProcessCalls;
 use crate::types::{LogIndex, NodeId};
 
 /// A follower that takes no entry for this long is asked why. It must be well below two election timeouts, after which a follower
@@ -55,7 +56,7 @@ pub(super) async fn watch_followers(service: Arc<Service>) {
     let mut asked_at: BTreeMap<NodeId, Instant> = BTreeMap::new();
     loop {
         sleep(POLL_INTERVAL).await;
-        let Ok(replica) = service.replica() else { continue };
+        let Ok(replica) = service.handle() else { continue };
         let status = replica.status();
         let peers = if status.role == RoleName::Leader { &status.peers[..] } else { &[] };
         let known = low.clone();
@@ -86,6 +87,7 @@ pub(super) async fn watch_followers(service: Arc<Service>) {
 
 async fn is_space_low(service: &Service, member: NodeId) -> Option<bool> {
     // A member's reports begin with its status.
-    let first = timeout(QUESTION_INTERVAL, service.reports_of(member).ok()?.next()).await.ok()??.ok()?;
+    let first =
+        timeout(QUESTION_INTERVAL, service.listen_to_member(member).ok()?.next()).await.ok()??.ok()?;
     serde_json::from_str::<DiskReport>(&first).ok().map(|report| report.is_space_low)
 }

@@ -16,6 +16,7 @@ use super::serving::Serving;
 use super::{ServerError, access, clients, data, memory, ready, recovery, told, versions};
 use crate::api::http::own_reports;
 use crate::config::{Admit, Join};
+use crate::driver::internal::{ReplicaHost, launch_on_disk};
 use crate::driver::{self, Configuration, Handle, Inbox, RunningReplica};
 use crate::membership::{
     Bootstrap, Entrance, Formed, InitialCluster, JoinPolicy, Local, Permission, Standing,
@@ -24,12 +25,13 @@ use crate::membership::{
 use crate::replica::RetentionSettings;
 use crate::replica::recovery::RecoveredReplica;
 use crate::replica::turn::LaneLimits;
+use crate::service::internal::ProcessCalls;
 use crate::service::{Administration, JoinRules};
 use crate::storage::data_dir::internal::recorded_contacts;
 use crate::storage::files::OsFiles;
-use crate::storage::state::SledState;
+use crate::storage::state::internal::SledStore;
 use crate::supervision::Spawned;
-use crate::transport::internal::Witness;
+use crate::transport::internal::{Witness, member_reports};
 use crate::transport::{
     self, BootstrapError, Neighbours, PeerService, Peers, PeersContext, ReplicaPort, Surroundings,
     SurroundingsFuture, bootstrap,
@@ -297,28 +299,16 @@ impl Joining {
     /// Connects a recovered replica with its peers and its clients, and starts it.
     fn run_replica(
         &self,
-        recovered: RecoveredReplica<OsFiles, SledState>,
+        mut recovered: RecoveredReplica<OsFiles, SledStore>,
         cluster_id: ClusterId,
     ) -> io::Result<(Handle, RunningReplica)> {
         let config = &self.listening.config;
         let quota_bytes = config.retention.quota_bytes.unwrap_or_else(memory::quota_bytes);
         super::disks::check_volume(config, &self.listening.options, quota_bytes);
-        let (mut apply, mut log) = (recovered.apply, recovered.log);
+        let (apply, log) = (&mut recovered.apply, &mut recovered.log);
         log.retain(self.listening.options.log_retention_bytes);
         log.trail(self.listening.options.trailing_bytes);
         apply.retain(RetentionSettings { quota_bytes: Some(quota_bytes), ..config.retention });
-        let replica = driver::Replica {
-            cluster_id,
-            node_id: self.local.node_id,
-            core: recovered.core,
-            log,
-            apply,
-            store: recovered.store,
-            state: recovered.state,
-            free_bytes: data::free_bytes(config),
-            shelf: recovered.shelf,
-            metrics: self.listening.metrics.clone(),
-        };
         let limits = driver::DriverSettings {
             checkpoint_interval: config.checkpoint_interval,
             disk_reserve_bytes: config.disk_reserve_bytes,
@@ -327,9 +317,14 @@ impl Joining {
         };
         let mut lanes = LaneLimits::default();
         lanes.slack_percent = self.listening.options.fairness_slack_percent;
-        driver::start_on_disk_with(replica, &limits, lanes, &|handle, inbox| {
-            self.connect(cluster_id, handle, inbox)
-        })
+        let host = ReplicaHost {
+            cluster_id,
+            node_id: self.local.node_id,
+            free_bytes: data::free_bytes(config),
+            metrics: self.listening.metrics.clone(),
+            lanes,
+        };
+        launch_on_disk(recovered, host, &limits, &|handle, inbox| self.connect(cluster_id, handle, inbox))
     }
 
     fn connect(&self, cluster_id: ClusterId, handle: &Handle, inbox: &Inbox) -> driver::Outlets {
@@ -376,7 +371,11 @@ impl Joining {
             },
         });
         let others = peers.clone();
-        service.start(handle.clone(), administration, Arc::new(move |member| others.reports(member)));
+        service.serve_from(
+            handle.clone(),
+            administration,
+            Arc::new(move |member| member_reports(&others, member)),
+        );
         let snapshots = peers.clone();
         driver::Outlets {
             send: Arc::new(move |to, message| peers.send(to, message).is_ok()),

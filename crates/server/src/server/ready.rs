@@ -9,7 +9,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use crate::service::Service;
-use crate::service::internal::{complete_start, until_ready};
+use crate::service::internal::{ProcessCalls, complete_start, until_ready};
 use crate::types::Address;
 
 /// Longest wait for the read with which a change of the address begins.
@@ -33,7 +33,7 @@ pub(super) async fn announce(service: Arc<Service>, peer_addr: Option<Address>) 
 
 /// The only member of a restored or imported cluster has no address yet. The next member would need it.
 async fn record_address(service: &Service, address: &Address) {
-    let Ok(status) = service.replica().map(crate::driver::Handle::status) else { return };
+    let Ok(status) = service.handle().map(crate::driver::Handle::status) else { return };
     let members = status.configuration.members();
     if members.len() == 1
         && members.get(&status.node_id).is_some_and(|own| own.peer_addr.is_none())

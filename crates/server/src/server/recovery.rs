@@ -5,31 +5,32 @@ use std::io;
 use super::ServerError;
 use crate::driver;
 use crate::raft;
-use crate::replica::recovery::{self, RecoveredReplica, RecoveryError, StoredReplica};
+use crate::replica::internal::recover_on_disk;
+use crate::replica::recovery::{RecoveredReplica, RecoveryError, StoredReplica};
 use crate::storage::files::OsFiles;
-use crate::storage::state::SledState;
+use crate::storage::internal::OpenedData;
+use crate::storage::state::internal::SledStore;
 use crate::storage::wal::TornTail;
-use crate::storage::{DataDir, Lock, Opened};
+use crate::storage::{DataDir, Lock};
 
 /// The replica, and what keeps other processes out of its data directory.
 pub(super) fn recover(
     data: DataDir,
     settings: raft::Settings,
-) -> Result<(RecoveredReplica<OsFiles, SledState>, Lock), ServerError> {
-    let Opened { lock, identity, wal, recovered: found, state } = data.into_parts()?;
+) -> Result<(RecoveredReplica<OsFiles, SledStore>, Lock), ServerError> {
+    let OpenedData { lock, identity, wal, recovered: found, state } = OpenedData::of(data)?;
     if let Some(torn) = &found.torn_tail {
         report_torn_tail(torn);
     }
     let (term, last) = (found.hard_state.term, found.last);
     let seed = getrandom::u64().map_err(|error| io::Error::other(error.to_string()))?;
     let disk = StoredReplica { node_id: identity.node_id, wal, found, state };
-    let replica =
-        recovery::recover_from_disk(disk, settings, seed, driver::now()).map_err(|error| match error {
-            RecoveryError::Storage(error) => ServerError::Storage(error),
-            RecoveryError::Outdated(error) => ServerError::Outdated(error),
-            RecoveryError::Unappliable(error) => ServerError::Unappliable(error),
-            RecoveryError::Settings(error) => ServerError::System(io::Error::other(error)),
-        })?;
+    let replica = recover_on_disk(disk, settings, seed, driver::now()).map_err(|error| match error {
+        RecoveryError::Storage(error) => ServerError::Storage(error),
+        RecoveryError::Outdated(error) => ServerError::Outdated(error),
+        RecoveryError::Unappliable(error) => ServerError::Unappliable(error),
+        RecoveryError::Settings(error) => ServerError::System(io::Error::other(error)),
+    })?;
     tracing::info!(
         term = term.0,
         %last,

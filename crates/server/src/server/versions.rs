@@ -6,6 +6,7 @@ use std::time::Duration;
 use crate::driver::{Change, Handle, ReplicaStatus, RoleName};
 use crate::membership::AdminRequest;
 use crate::service::Service;
+use crate::service::internal::ProcessCalls;
 use crate::transport::PeerDirectory;
 use crate::types::{FeatureLevel, NodeId};
 
@@ -20,7 +21,7 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 pub(super) async fn keep_raising(service: Arc<Service>, directory: PeerDirectory) {
     loop {
         tokio::time::sleep(INTERVAL).await;
-        let Ok(status) = service.replica().map(Handle::status) else { continue };
+        let Ok(status) = service.handle().map(Handle::status) else { continue };
         let of_peer = |id| directory.get(id).map(|peer| peer.feature_level);
         let own = service.settings.feature_level;
         let Some(level) = level_to_raise_to(&status, own, of_peer) else {
@@ -31,7 +32,7 @@ pub(super) async fn keep_raising(service: Arc<Service>, directory: PeerDirectory
         };
         let change = Change { feature_level: Some(level), ..Change::default() };
         let request = AdminRequest::Change { change, expected: Some(status.configuration_index) };
-        match service.administer_here(request, TIMEOUT).await {
+        match service.change_cluster_here(request, TIMEOUT).await {
             Ok(index) => tracing::info!(%level, index = index.0, "raised the cluster's feature level"),
             Err(error) => tracing::debug!(%error, "the feature level is not raised now"),
         }

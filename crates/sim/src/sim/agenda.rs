@@ -6,7 +6,7 @@ use std::collections::BinaryHeap;
 use bytes::Bytes;
 
 use super::churn::Ask;
-use super::clients::{Ending, Token};
+use super::clients::{Reply, Token};
 use super::founding::{FounderEvent, Rpc};
 use super::snapshots::{Heard, SnapshotMessage};
 use crate::raft::Message;
@@ -120,7 +120,7 @@ pub(super) enum SimEvent {
     },
     Reply {
         token: Token,
-        ending: Ending,
+        reply: Reply,
     },
     GiveUp {
         token: Token,

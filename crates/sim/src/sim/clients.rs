@@ -7,10 +7,11 @@ use bytes::Bytes;
 
 use super::workload::{ClientWorkload, Drawing, Seen};
 use crate::kv::access::AccessError;
+use crate::kv::internal::{SubmitError, SubmitResult};
 use crate::kv::{self, Action, Command, Keys, Op, OpResult, RangeRequest, TxnResult};
 use crate::raft::{Refusal, WriteOutcome};
 use crate::random::Random;
-use crate::types::LogIndex;
+use crate::types::{LogIndex, Revision};
 
 /// A client's question: whose, and the how-manieth.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -55,6 +56,37 @@ pub enum Ending {
     NotApplied,
     /// Nobody knows.
     Unknown,
+}
+
+/// What a client is told.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Reply {
+    /// Access control let the question pass, or did not get to see it.
+    Ended(Ending),
+    /// Access control denied it, in the state after the entry `place`.
+    Denied { place: LogIndex, refusal: AccessError, revision: Revision },
+}
+
+impl Reply {
+    /// The reply to a question that had this result after the entry `place`.
+    pub(super) fn to_call(place: LogIndex, result: SubmitResult) -> Self {
+        let answer = match result {
+            Ok(result) => Ok(result),
+            Err(SubmitError::Txn(error)) => Err(error),
+            Err(SubmitError::Denied { refusal, revision }) => {
+                return Self::Denied { place, refusal, revision };
+            }
+        };
+        Self::Ended(Ending::Answered(Box::new(ClientAnswer { place, answer })))
+    }
+
+    /// How the question ended, for a trace.
+    pub(super) fn into_ending(self) -> Ending {
+        match self {
+            Self::Ended(ending) => ending,
+            Self::Denied { .. } => Ending::NotApplied,
+        }
+    }
 }
 
 /// What telling a client how its question ended came to.
@@ -208,12 +240,23 @@ impl Clients {
     }
 
     /// Notes how a question ended.
-    pub(super) fn end(&mut self, token: Token, ending: &Ending) -> ClientReaction {
+    pub(super) fn end(&mut self, token: Token, reply: &Reply) -> ClientReaction {
         let client = &mut self.all[token.client];
         if client.number != token.number {
             return ClientReaction::Late;
         }
         let Some(mut asking) = client.asking.take() else { return ClientReaction::Late };
+        let ending = match reply {
+            Reply::Ended(ending) => ending,
+            // Only the clients that ask by themselves have a user, so nobody waits for this ending.
+            Reply::Denied { revision, .. } => {
+                client.is_unanswered = false;
+                client.served += 1;
+                client.seen.note_revision(*revision);
+                client.looks_at = None;
+                return ClientReaction::Done;
+            }
+        };
         // That this attempt had no effect says nothing of an earlier one.
         let is_unsure = asking.is_unsure && *ending == Ending::NotApplied;
         let ending = if is_unsure { &Ending::Unknown } else { ending };
@@ -292,7 +335,6 @@ impl fmt::Display for Ending {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Answered(answer) => match &answer.answer {
-                refused if let Some(refusal) = AccessError::of(refused) => write!(f, "{refusal}"),
                 Ok(TxnResult { unmet: Some(_), results, .. }) if results.is_empty() => {
                     f.write_str("condition not met")
                 }

@@ -9,7 +9,7 @@ use std::path::Path;
 
 use super::agenda::{Agenda, SimEvent};
 use super::churn::Churn;
-use super::clients::{Clients, Ending};
+use super::clients::{Clients, Ending, Reply};
 use super::clock::Clock;
 use super::disk::SimDisk;
 use super::files::SimFiles;
@@ -200,8 +200,8 @@ impl Cluster {
         match event {
             SimEvent::Deliver { from, to, ids, message } => self.deliver(from, to, ids, message),
             SimEvent::Request { node, token } => self.on_request(node, token),
-            SimEvent::Reply { token, ending } => self.on_reply(token, ending),
-            SimEvent::GiveUp { token } => self.on_reply(token, Ending::Unknown),
+            SimEvent::Reply { token, reply } => self.on_reply(token, reply),
+            SimEvent::GiveUp { token } => self.on_reply(token, Reply::Ended(Ending::Unknown)),
             SimEvent::Think { client } => self.on_think(client),
             SimEvent::Watch { watcher, step } => self.on_watch(watcher, step),
             SimEvent::Administer => self.administer(),

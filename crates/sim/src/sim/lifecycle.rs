@@ -3,17 +3,19 @@
 use std::path::Path;
 
 use super::agenda::SimEvent;
-use super::clients::Ending;
+use super::clients::{Ending, Reply};
 use super::cluster::{Cluster, DIRECTORY, options};
 use super::disk::Crash;
 use super::invariants::RestartState;
 use super::node::{MachineState, Process};
 use super::snapshots::RESERVE_BYTES;
 use super::trace::Happening;
+use crate::kv::internal::StateView;
 use crate::raft::{self, HardState};
 use crate::replica::recovery::{RecoveryError, StoredReplica, recover};
+use crate::storage::internal::CheckpointStore;
 use crate::storage::wal::{Owner, RecoveredLog, Wal};
-use crate::storage::{Fit, StateStore, StorageError, check_fit};
+use crate::storage::{Fit, StorageError, check_fit};
 use crate::types::{Instant, LogPosition};
 
 /// From an opened log to a process that runs.
@@ -115,8 +117,8 @@ impl Cluster {
             applied,
         });
         let view = recovered.apply.view();
-        let found: Vec<_> = view.records().collect();
-        let checked = self.invariants.applied(node, &found);
+        let found: Vec<_> = view.state_records().collect();
+        let checked = self.invariants.check_records(node, &found);
         let checked = checked.and_then(|()| self.invariants.stands_at(node, applied, view.hash()));
         self.check(checked);
         let may_start = self.ask_before_start(node, &mut recovered.core);
@@ -196,7 +198,7 @@ impl Cluster {
         for token in process.waiting {
             // A broken connection is seen at once; a machine without power is only silent.
             if crash == Crash::Killed && self.random.chance(700) {
-                self.reply(token, Ending::Unknown);
+                self.reply(token, Reply::Ended(Ending::Unknown));
             }
         }
     }

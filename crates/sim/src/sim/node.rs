@@ -8,26 +8,29 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::clients::{ClientAnswer, Token};
+use super::clients::{Reply, Token};
 use super::clock::Clock;
 use super::files::SimFiles;
 use super::founding::{Founder, SimDirectory};
 use super::setup::Setup;
-use super::snapshots::Snapshots;
+use super::snapshots::{RESERVE_BYTES, Snapshots};
 use super::state::{SharedStateDisk, SimStaging, SimState};
 use crate::kv::access::{Need, Principal, Right};
+use crate::kv::internal::{StateMachine, StateRecord, SubmitError, SubmitResult};
 use crate::kv::{
-    self, Delivery, LeaseTimer, OpResult, RangeRequest, Record, RevisionError, TxnResult, WatchHub, WatcherId,
+    self, Delivery, LeaseTimer, OpResult, RangeRequest, RevisionError, TxnResult, WatchHub, WatcherId,
 };
 use crate::raft::{ApplyInput, Event, LogInput, Raft};
 use crate::random::Random;
+use crate::replica::internal::{
+    BatchApply, BatchChanges, BatchOutput, ReplicaParts, StartSettings, start_replica,
+};
 use crate::replica::recovery::RecoveredReplica;
 use crate::replica::snapshot::{Cut, Shelf};
 pub(super) use crate::replica::turn::Completion;
 use crate::replica::turn::{ApplyJob, Dispatcher, LaneLimits, Request, Task, Waiters, WriteSource};
 use crate::replica::{
-    Apply, ApplyOutput, Changes, Checkpointer, LogOutput, ReplicaLog, RetentionSettings, SharedStore,
-    StoreGuard,
+    Apply, Checkpointer, LogOutput, ReplicaLog, RetentionSettings, SharedStore, StoreGuard,
 };
 use crate::storage::{Checkpoint, StorageError};
 use crate::types::{Instant, LogIndex, NodeId, ProposalId, RequestId};
@@ -112,10 +115,10 @@ fn lane_limits(setup: &Setup) -> LaneLimits {
 
 /// What applying a job led to.
 pub(super) struct AppliedJob {
-    pub(super) written: Vec<(Token, ClientAnswer)>,
+    pub(super) written: Vec<(Token, Reply)>,
     /// Reads that may be served now.
     pub(super) ready: Vec<Token>,
-    pub(super) changes: Vec<Record>,
+    pub(super) changes: Vec<StateRecord>,
     pub(super) cuts: Vec<Cut>,
 }
 
@@ -145,7 +148,7 @@ pub(super) struct Process {
     pub(super) log_job: Option<LogJob>,
     pub(super) apply_queue: VecDeque<ApplyJob<Tokens>>,
     pub(super) apply_job: Option<ApplyJob<Tokens>>,
-    pub(super) changes: VecDeque<Changes>,
+    pub(super) changes: VecDeque<BatchChanges>,
     pub(super) checkpointer: Checkpointer,
     /// Clients that it has not answered.
     pub(super) waiting: BTreeSet<Token>,
@@ -165,19 +168,25 @@ pub(super) struct Process {
 
 impl Process {
     pub(super) fn new(
-        recovered: RecoveredReplica<SimFiles, SimState>,
+        mut recovered: RecoveredReplica<SimFiles, SimState>,
         first_id: u64,
         now: Instant,
         setup: &Setup,
     ) -> Self {
-        let RecoveredReplica { core, log, mut apply, store, state, shelf, .. } = recovered;
-        apply.retain(retention(setup, first_id));
-        let interval = Duration::from_micros(setup.checkpoint_interval);
-        let checkpointer = Checkpointer::new(now, interval, apply.view_wanted());
-        let snapshots = Snapshots::new(shelf.clone());
+        recovered.apply.retain(retention(setup, first_id));
+        let settings = StartSettings {
+            first_id,
+            credits: setup.credits,
+            lanes: lane_limits(setup),
+            checkpoint_interval: Duration::from_micros(setup.checkpoint_interval),
+            disk_reserve_bytes: RESERVE_BYTES,
+        };
+        let ReplicaParts { dispatcher, log, apply, checkpointer, receiving, store, state, shelf } =
+            start_replica(recovered, settings, now);
+        let snapshots = Snapshots::new(receiving);
         let hub = WatchHub::new(&apply.store());
         Self {
-            dispatcher: Dispatcher::new(core, first_id, setup.credits).with_lanes(lane_limits(setup)),
+            dispatcher,
             log,
             apply,
             store,
@@ -211,17 +220,20 @@ impl Process {
     }
 
     /// Reads the state as it is now.
-    pub(super) fn read(&self, who: &Principal, request: &RangeRequest) -> ClientAnswer {
+    pub(super) fn read(&self, who: &Principal, request: &RangeRequest) -> Reply {
         let store = self.store();
         if let Err(refusal) = store.authorize(who, Need::Keys(Right::Read, &request.keys)) {
-            return ClientAnswer { place: self.applied(), answer: Ok(refusal.into_result(store.revision())) };
+            return Reply::to_call(
+                self.applied(),
+                Err(SubmitError::Denied { refusal, revision: store.revision() }),
+            );
         }
         let result = |found| {
             let results = [OpResult::Range(found)].into_iter().collect();
             TxnResult { revision: store.revision(), unmet: None, results }
         };
-        let answer = store.range(request).map(result).map_err(Into::into);
-        ClientAnswer { place: self.applied(), answer }
+        let answer = store.range(request).map(result).map_err(|error| SubmitError::Txn(error.into()));
+        Reply::to_call(self.applied(), answer)
     }
 
     /// Offers new changes to the watchers. Returns those who have something to take.
@@ -313,17 +325,17 @@ impl Process {
         });
         let places: BTreeMap<ProposalId, LogIndex> =
             entries.flatten().filter_map(|entry| Some((entry.proposal?, entry.entry.index))).collect();
-        let mut out = ApplyOutput::default();
-        let applied = self.apply.handle(job.inputs, &mut out);
+        let mut out = BatchOutput::default();
+        let applied = self.apply.apply_batch(job.inputs, &mut out);
         applied.unwrap_or_else(|error| panic!("{error}"));
         let writers = job.writers.into_iter().map(|(id, token)| (id, (token, places.get(&id).copied())));
         let answers = out.answer(writers.collect());
-        let told = |((token, place), answer): ((Token, Option<LogIndex>), kv::Answer)| {
-            (token, ClientAnswer { place: place.unwrap_or_default(), answer })
+        let told = |((token, place), answer): ((Token, Option<LogIndex>), SubmitResult)| {
+            (token, Reply::to_call(place.unwrap_or_default(), answer))
         };
         let written = answers.map(told).collect();
-        self.changes.push_back(self.apply.changes(out.changes.clone(), out.installed));
-        self.done.push_back(self.apply.report(&mut out));
+        self.changes.push_back(self.apply.batch_changes(out.changes.clone(), out.installed));
+        self.done.push_back(self.apply.report_batch(&mut out));
         AppliedJob { written, ready: job.readers, changes: out.changes, cuts: out.cuts }
     }
 
@@ -334,7 +346,7 @@ impl Process {
         let result = kv::TxnResult { revision, ..kv::TxnResult::default() };
         let key = Bytes::from_static(b"nobody");
         let outcome = kv::Remembered { index: applied.index, time, key, request_hash: 0, result };
-        self.store.change(|store| store.restore(Record::Outcome(outcome.into())));
+        self.store.change(|store| store.load(StateRecord::Outcome(outcome.into())));
     }
 
     pub(super) fn done(&mut self, done: Completion) {

@@ -4,7 +4,7 @@
 use std::path::Path;
 
 use super::agenda::SimEvent;
-use super::clients::{Ending, Token};
+use super::clients::{Reply, Token};
 use super::cluster::Cluster;
 use super::disk::Crash;
 use super::lies::LieVerdict;
@@ -233,7 +233,7 @@ impl Cluster {
             Task::AnswerRead(token, Err(refusal)) | Task::RefuseWrite(token, refusal) => {
                 let words = [13, node as u64, refusal.reason as u64];
                 self.trace.note(self.now, words, || Happening::Refused { node, refusal });
-                self.answer(node, token, refusal.into());
+                self.answer(node, token, Reply::Ended(refusal.into()));
             }
         }
     }
@@ -451,7 +451,7 @@ impl Cluster {
         }
         let applied = process.finish_apply_job();
         let index = process.applied();
-        checked = checked.and_then(|()| self.invariants.applied(node, &applied.changes));
+        checked = checked.and_then(|()| self.invariants.check_records(node, &applied.changes));
         let digest = self.state_hash(node).unwrap_or_default();
         if !self.machines[node].spoiled {
             checked = checked.and_then(|()| self.invariants.stands_at(node, index, digest));
@@ -463,7 +463,7 @@ impl Cluster {
             if !self.lives_on(node) {
                 return;
             }
-            self.answer(node, token, Ending::Answered(Box::new(answer)));
+            self.answer(node, token, answer);
         }
         for token in applied.ready {
             if !self.lives_on(node) {

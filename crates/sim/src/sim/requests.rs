@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::agenda::SimEvent;
-use super::clients::{Asking, ClientCall, ClientReaction, Ending, Token};
+use super::clients::{Asking, ClientCall, ClientReaction, Ending, Reply, Token};
 use super::cluster::Cluster;
 use super::trace::Happening;
 use crate::replica::turn::Request;
@@ -63,7 +63,7 @@ impl Cluster {
         let Some(process) = self.machines[node].process.as_mut().filter(|process| process.runs) else {
             // The connection is refused, or nobody answers.
             if self.random.chance(800) {
-                self.reply(token, Ending::NotApplied);
+                self.reply(token, Reply::Ended(Ending::NotApplied));
             }
             return;
         };
@@ -72,7 +72,7 @@ impl Cluster {
             return;
         }
         if process.requests.len() >= limit {
-            self.reply(token, Ending::NotApplied);
+            self.reply(token, Reply::Ended(Ending::NotApplied));
             return;
         }
         process.waiting.insert(token);
@@ -91,40 +91,43 @@ impl Cluster {
         let answer = process
             .expect("only a running process is asked")
             .read(&self.client_principal(token.client), request);
-        self.answer(node, token, Ending::Answered(Box::new(answer)));
+        self.answer(node, token, answer);
     }
 
     /// A node answers one of those who wait for it.
-    pub(super) fn answer(&mut self, node: usize, token: Token, ending: Ending) {
+    pub(super) fn answer(&mut self, node: usize, token: Token, reply: Reply) {
         self.process(node).waiting.remove(&token);
-        self.reply(token, ending);
+        self.reply(token, reply);
     }
 
     /// Sends an answer on its way.
-    pub(super) fn reply(&mut self, token: Token, ending: Ending) {
+    pub(super) fn reply(&mut self, token: Token, reply: Reply) {
         if self.random.chance(self.lost_replies) {
             return;
         }
         let wait = 20 + self.random.around(100);
-        self.add_in(wait, SimEvent::Reply { token, ending });
+        self.add_in(wait, SimEvent::Reply { token, reply });
     }
 
-    pub(super) fn on_reply(&mut self, token: Token, ending: Ending) {
+    pub(super) fn on_reply(&mut self, token: Token, reply: Reply) {
         let (client, who) = (token.client, self.client_principal(token.client));
         if let Some(asking) = self.clients.asking(token) {
-            let checked = self.invariants.told_to(&who, &asking.question, asking.known, &ending);
+            let checked = self.invariants.told_to(&who, &asking.question, asking.known, &reply);
             self.check(checked);
         }
-        let told = self.clients.end(token, &ending);
+        let told = self.clients.end(token, &reply);
         if told == ClientReaction::Late {
             return;
         }
-        let kind = match &ending {
-            Ending::Answered(_) => 0,
-            Ending::NotApplied => 1,
-            Ending::Unknown => 2,
+        let kind = match &reply {
+            Reply::Ended(Ending::Answered(_)) | Reply::Denied { .. } => 0,
+            Reply::Ended(Ending::NotApplied) => 1,
+            Reply::Ended(Ending::Unknown) => 2,
         };
-        self.trace.note(self.now, [12, client as u64, kind], || Happening::Answered { client, ending });
+        self.trace.note(self.now, [12, client as u64, kind], || Happening::Answered {
+            client,
+            ending: reply.into_ending(),
+        });
         if told == ClientReaction::AsksAgain {
             if let Some((token, node, wait, question)) = self.clients.ask_again(client, self.machines.len()) {
                 let node = self.reachable(node);

@@ -28,8 +28,8 @@ use crate::raft::internal::Promised;
 use crate::raft::{Message, Status};
 use crate::random::Random;
 use crate::replica::Core;
-use crate::storage::StateStore;
 use crate::storage::files::{File, Files};
+use crate::storage::internal::CheckpointStore;
 use crate::types::{Instant, LogIndex, NodeId};
 
 /// Pause before a node that went back tries again to reach the others, in microseconds.

@@ -13,9 +13,9 @@ use super::state::SimStaging;
 use super::trace::Happening;
 use crate::raft::internal::DiskRoom;
 use crate::raft::{Event, RoleName};
-use crate::replica::internal::RoomGauge;
-use crate::replica::snapshot::{Chunk, Cut, Header, Receiving, Sending, Shelf, SnapshotRefused};
-use crate::storage::StateStore;
+use crate::replica::internal::{CheckpointWork, RoomGauge};
+use crate::replica::snapshot::{Chunk, Cut, Header, Receiving, Sending, SnapshotRefused};
+use crate::storage::internal::CheckpointStore;
 use crate::types::{Instant, LogPosition, NodeId};
 
 /// How long an answer is waited for in addition to two round trips, in microseconds.
@@ -59,8 +59,8 @@ pub(super) struct Snapshots {
 }
 
 impl Snapshots {
-    pub(super) fn new(shelf: Shelf<SimStaging>) -> Self {
-        Self { outgoing: BTreeMap::new(), receiving: Receiving::new(shelf, RESERVE_BYTES) }
+    pub(super) fn new(receiving: Receiving<SimStaging>) -> Self {
+        Self { outgoing: BTreeMap::new(), receiving }
     }
 }
 
@@ -76,7 +76,7 @@ impl Cluster {
         let waiting = std::iter::from_fn(|| changes.pop_front());
         let written = {
             let mut state = state.lock().unwrap_or_else(PoisonError::into_inner);
-            checkpointer.work(now, waiting, &mut *state)
+            checkpointer.work_on(now, waiting, &mut *state)
         };
         let next_at = checkpointer.next_at();
         match written {

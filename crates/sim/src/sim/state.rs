@@ -10,14 +10,16 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use super::disk::{Crash, DiskTraits, SimDisk};
 use super::files::SimFiles;
-use crate::kv::{Record, Row, View};
+use crate::kv::internal::{StateRecord, StateView};
+use crate::kv::{Row, View};
 use crate::plant::Planted;
 use crate::random::Random;
+use crate::storage::internal::{CheckpointStore, StagingArea};
 use crate::storage::state::internal::{
-    Collection, Garbage, Located, RecordedFile, StateBytes, StateRules, Survey, ValueFiles,
+    BlockItem, Collection, Garbage, LiveState, Located, RecordedFile, RowStub, StateBytes, StateRules,
+    Survey, ValueFiles,
 };
-use crate::storage::state::{LiveRecords, Stored, Stub};
-use crate::storage::{Checkpoint, Staging, StateStore, StorageError};
+use crate::storage::{Checkpoint, StorageError};
 use crate::types::{Instant, LogPosition, RowRevision};
 
 /// Dead bytes that are not worth any work: few, so that collections and rewrites happen often.
@@ -42,7 +44,7 @@ struct Committed {
 /// What is kept of a node's state when its process ends.
 pub(super) struct StateDisk {
     files: SimFiles,
-    records: Vec<Stored>,
+    records: Vec<BlockItem>,
     current: Committed,
     /// A checkpoint under way: its records are behind those of `current`.
     pending: Option<PendingCheckpoint>,
@@ -62,15 +64,16 @@ impl Default for StateDisk {
     }
 }
 
-fn large(record: &Record) -> Option<&Row> {
+fn large(record: &StateRecord) -> Option<&Row> {
     match record {
-        Record::Row(row) if row.value().len() >= VALUE_BYTES_MIN => Some(row),
+        StateRecord::Row(row) if row.value().len() >= VALUE_BYTES_MIN => Some(row),
         _ => None,
     }
 }
 
-fn store(values: &mut ValueFiles<SimFiles>, record: &Record) -> Result<Stored, StorageError> {
-    large(record).map_or_else(|| Ok(Stored::Whole(record.clone())), |row| values.push(row).map(Stored::Stub))
+fn store(values: &mut ValueFiles<SimFiles>, record: &StateRecord) -> Result<BlockItem, StorageError> {
+    large(record)
+        .map_or_else(|| Ok(BlockItem::Whole(record.clone())), |row| values.push(row).map(BlockItem::Stub))
 }
 
 /// What is there again if the checkpoint under way is lost.
@@ -85,7 +88,7 @@ enum Before {
     /// The first ones of the records that are there now.
     First(usize),
     /// Those of another generation.
-    Generation(Vec<Stored>),
+    Generation(Vec<BlockItem>),
 }
 
 /// The state store of one process.
@@ -106,8 +109,8 @@ pub(super) struct SimState {
 
 /// A rewrite under way.
 struct SimRewrite {
-    live: LiveRecords,
-    written: Vec<Stored>,
+    live: LiveState,
+    written: Vec<BlockItem>,
     /// The first of the current generation's records that was committed since and is not written yet.
     next: usize,
 }
@@ -115,7 +118,7 @@ struct SimRewrite {
 /// A generation next to the current one; a crash leaves nothing of it.
 pub(super) struct SimStaging {
     disk: Arc<Mutex<StateDisk>>,
-    records: Vec<Stored>,
+    records: Vec<BlockItem>,
     values: ValueFiles<SimFiles>,
 }
 
@@ -183,7 +186,7 @@ impl SharedStateDisk {
 
 impl StateDisk {
     /// The records of another generation take the place of the current ones.
-    fn switch(&mut self, records: Vec<Stored>) {
+    fn switch(&mut self, records: Vec<BlockItem>) {
         let old = mem::replace(&mut self.records, records);
         if let Some(pending) = &mut self.pending
             && let Before::First(count) = pending.records
@@ -210,7 +213,7 @@ impl SimState {
         Garbage { stored, live: live(stored), floor: FLOOR, is_short: false }
     }
 
-    fn begin_round(&mut self, at: LogPosition, live: LiveRecords, always_rewrites: bool) {
+    fn begin_round(&mut self, at: LogPosition, live: LiveState, always_rewrites: bool) {
         if !self.rules.may_collect(at, self.checkpoint.applied) {
             return;
         }
@@ -228,8 +231,8 @@ impl SimState {
     }
 
     fn rewrite_piece(&mut self, mut rewrite: SimRewrite) {
-        let stub = |record: Record| {
-            large(&record).map(Stub::by_revision).map_or(Stored::Whole(record), Stored::Stub)
+        let stub = |record: StateRecord| {
+            large(&record).map(RowStub::by_revision).map_or(BlockItem::Whole(record), BlockItem::Stub)
         };
         let count = rewrite.written.len();
         rewrite.written.extend(rewrite.live.by_ref().take(PIECE_RECORDS).map(stub));
@@ -254,7 +257,7 @@ impl SimState {
     }
 }
 
-impl StateStore for SimState {
+impl CheckpointStore for SimState {
     type Staging = SimStaging;
 
     fn checkpoint(&self) -> &Checkpoint {
@@ -266,7 +269,7 @@ impl StateStore for SimState {
         Ok(stored.values + stored.blocks)
     }
 
-    fn restore(&self, take: &mut dyn FnMut(Record)) -> Result<(), StorageError> {
+    fn restore(&self, take: &mut dyn FnMut(StateRecord)) -> Result<(), StorageError> {
         let (stored, mut reader) = (self.disk().records.clone(), self.values.reader());
         let located = stored.into_iter().filter_map(|stored| reader.locate(stored).transpose());
         let located: Vec<_> = located.collect::<Result<_, _>>()?;
@@ -275,21 +278,22 @@ impl StateStore for SimState {
         Ok(())
     }
 
-    fn make_room(&mut self, _: &[Record]) -> Result<bool, StorageError> {
+    fn make_room(&mut self, _: &[StateRecord]) -> Result<bool, StorageError> {
         let is_due = self.is_due.take();
         self.due_checkpoints += u64::from(is_due);
         let is_crowded = is_due && self.due_checkpoints.is_multiple_of(CROWDED_EVERY);
         Ok(!self.disk().is_full && !is_crowded)
     }
 
-    fn write(&mut self, records: &[Record]) -> Result<(), StorageError> {
+    fn write(&mut self, records: &[StateRecord]) -> Result<(), StorageError> {
         let Checkpoint { revision, applied, .. } = self.checkpoint;
-        let is_late = |record: &&Record| match record {
-            Record::Row(row) => row.revision().main <= revision,
-            Record::Compaction(_) => false,
-            Record::Quota(quota) => quota.index <= applied.index,
-            Record::Lease(lease) => lease.index <= applied.index,
-            Record::Outcome(outcome) => outcome.index <= applied.index,
+        let is_late = |record: &&StateRecord| match record {
+            StateRecord::Row(row) => row.revision().main <= revision,
+            StateRecord::Compaction(_) => false,
+            StateRecord::Quota(quota) => quota.index <= applied.index,
+            StateRecord::Lease(lease) => lease.index <= applied.index,
+            StateRecord::Outcome(outcome) => outcome.index <= applied.index,
+            StateRecord::Access(access) => access.index() <= applied.index,
         };
         for record in records.iter().filter(|record| !is_late(record)) {
             let stored = store(&mut self.values, record)?;
@@ -336,13 +340,13 @@ impl StateStore for SimState {
         Ok(self.is_due.get())
     }
 
-    fn begin_rewrite(&mut self, at: LogPosition, live: LiveRecords) -> Result<(), StorageError> {
+    fn begin_rewrite(&mut self, at: LogPosition, live: LiveState) -> Result<(), StorageError> {
         self.begin_round(at, live, true);
         Ok(())
     }
 
     fn begin_reclaim(&mut self, at: LogPosition, view: &View) -> Result<(), StorageError> {
-        self.begin_round(at, Box::new(view.records()), false);
+        self.begin_round(at, Box::new(view.state_records()), false);
         Ok(())
     }
 
@@ -363,12 +367,12 @@ impl StateStore for SimState {
     }
 }
 
-impl Staging for SimStaging {
+impl StagingArea for SimStaging {
     fn disk_bytes_max(record_bytes: u64) -> u64 {
         record_bytes
     }
 
-    fn write(&mut self, records: &[Record]) -> Result<(), StorageError> {
+    fn write(&mut self, records: &[StateRecord]) -> Result<(), StorageError> {
         for record in records {
             self.records.push(store(&mut self.values, record)?);
         }
@@ -390,9 +394,9 @@ mod tests {
     use crate::types::{LeaseId, LogIndex, Revision, RowRevision, Term};
 
     /// A row that stays out of the value files.
-    fn row(revision: u64) -> Record {
+    fn row(revision: u64) -> StateRecord {
         let at = RowRevision { main: Revision(revision + 1), sub: 0 };
-        Record::Row(Row::put(at, b"key", &[7; VALUE_BYTES_MIN - 1], Revision(1), revision, LeaseId(0)))
+        StateRecord::Row(Row::put(at, b"key", &[7; VALUE_BYTES_MIN - 1], Revision(1), revision, LeaseId(0)))
     }
 
     fn checkpoint(index: u64) -> Checkpoint {

@@ -64,7 +64,7 @@ pub(super) struct Seen {
 impl Seen {
     /// Takes note of an answer.
     pub(super) fn note(&mut self, call: &ClientCall, result: &TxnResult) {
-        self.newest = self.newest.max(result.revision);
+        self.note_revision(result.revision);
         for result in &result.results {
             let OpResult::Range(found) = result else { continue };
             for row in &found.rows {
@@ -74,6 +74,10 @@ impl Seen {
         if let Some(key) = call.written().filter(|_| result.unmet.is_none()) {
             self.keys.insert(key.clone(), result.revision);
         }
+    }
+
+    pub(super) fn note_revision(&mut self, revision: Revision) {
+        self.newest = self.newest.max(revision);
     }
 
     /// A revision near the newest one, mostly an earlier one.

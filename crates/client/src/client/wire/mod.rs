@@ -4,6 +4,7 @@
 mod access;
 mod inspection;
 mod keys;
+mod older_members;
 #[cfg(feature = "axum")]
 mod response;
 mod text;
@@ -49,6 +50,9 @@ pub const MEMBERS_PREFIX: &str = "/v1/members/";
 /// Names a request, so that repeating it does nothing more (IETF draft "The Idempotency-Key HTTP Header Field").
 pub const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
 
+/// The [`Problem::reason`] of a request that needs credentials and came without any.
+pub const NO_CREDENTIALS: &str = "no_credentials";
+
 /// Why a request was refused; what the server sends and the client gets.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Problem {
@@ -60,7 +64,7 @@ pub struct Problem {
     pub detail: Cow<'static, str>,
     /// With 503 and 504: whether a write may still take effect.
     pub outcome: Option<WriteOutcome>,
-    /// Of a refused change of members or leader: why, as a stable name for programs.
+    /// Tells the cases of one `code` apart, by a stable name: why a change of members or leader was refused, or [`NO_CREDENTIALS`].
     pub reason: Option<Cow<'static, str>>,
     /// After which time the same request may succeed, if the server has said.
     pub retry_after: Option<Duration>,
@@ -90,13 +94,14 @@ impl Problem {
         let document: ProblemDocument<'_> = serde_json::from_slice(body)?;
         let seconds =
             head.headers.get(header::RETRY_AFTER).and_then(|value| value.to_str().ok()?.parse().ok());
+        let reason = document.reason.map(|reason| reason.into_owned().into());
         Ok(Self {
+            reason: reason.or_else(|| older_members::reason(&document.detail).map(Cow::from)),
             retry_after: seconds.map(Duration::from_secs),
             status: head.status.as_u16(),
             code: document.code.into_owned().into(),
             detail: document.detail.into_owned().into(),
             outcome: document.outcome,
-            reason: document.reason.map(|reason| reason.into_owned().into()),
         })
     }
 }

@@ -14,7 +14,7 @@ use crate::etcd::etcdserverpb::auth_server::Auth;
 use crate::etcd::{authpb, etcdserverpb as pb};
 use crate::kv::Keys;
 use crate::kv::access::{AccessChange, AccessError, Permission, ROOT, Rights};
-use crate::service::{Permit, Service, ServiceError};
+use crate::service::{Permit, RequestError, Service};
 use crate::types::Password;
 
 type Reply<M> = Result<Response<M>, Status>;
@@ -97,7 +97,7 @@ impl Auth for EtcdApi {
             return Err(self.service.deny(&permit).into());
         }
         let user =
-            visible.view.access().users().get(&name).ok_or(ServiceError::from(AccessError::UserNotFound))?;
+            visible.view.access().users().get(&name).ok_or(RequestError::from(AccessError::UserNotFound))?;
         let roles = user.roles().iter().cloned().collect();
         Ok(Response::new(pb::AuthUserGetResponse { header: self.header(visible.view.revision())?, roles }))
     }
@@ -165,7 +165,7 @@ impl Auth for EtcdApi {
             return Err(self.service.deny(&permit).into());
         }
         let role =
-            visible.view.access().roles().get(&name).ok_or(ServiceError::from(AccessError::RoleNotFound))?;
+            visible.view.access().roles().get(&name).ok_or(RequestError::from(AccessError::RoleNotFound))?;
         let everything = [Permission { rights: Rights::ReadWrite, keys: Keys::From(Bytes::new()) }];
         let permissions = if name == ROOT { &everything } else { role.permissions() };
         let perm = permissions.iter().map(permission_message).collect();

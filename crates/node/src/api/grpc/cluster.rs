@@ -10,13 +10,13 @@ use crate::etcd::etcdserverpb::{
     MemberUpdateResponse, ResponseHeader,
 };
 use crate::membership::{AdminError, AdminReason, Reservation, check_peer_addr};
-use crate::service::ServiceError;
+use crate::service::RequestError;
 use crate::types::{Address, NodeId, Revision};
 
 impl EtcdApi {
     /// All members. etcd names them by URLs. Those for clients have the scheme by which the request came.
     fn members(&self, Scheme(scheme): Scheme) -> Result<Vec<Member>, Status> {
-        let status = self.service.replica()?.status();
+        let status = self.service.handle()?.status();
         let url = |address: &str| format!("{scheme}://{address}");
         let peer_scheme = if self.service.settings.has_peer_tls { "https" } else { "http" };
         let members = status.configuration.members().into_iter().map(|(id, member)| {
@@ -58,7 +58,7 @@ impl EtcdApi {
 }
 
 /// The `host:port` of the first URL, as a node at that URL reports it.
-fn peer_addr(urls: &[String]) -> Result<String, ServiceError> {
+fn peer_addr(urls: &[String]) -> Result<String, RequestError> {
     urls.first()
         .and_then(|url| url.strip_prefix("http://").or_else(|| url.strip_prefix("https://")))
         .and_then(|address| Some(address.parse::<Address>().ok()?.to_string()))
@@ -78,7 +78,7 @@ impl Cluster for EtcdApi {
     ) -> Result<Response<MemberAddResponse>, Status> {
         let (address, is_learner) =
             (self.only_peer_addr(&request.get_ref().peer_ur_ls)?, request.get_ref().is_learner);
-        let NodeId(id) = self.service.reserve_member(address, is_learner, self.deadline()).await?;
+        let NodeId(id) = self.service.add_reservation(address, is_learner, self.deadline()).await?;
         let members = self.members(scheme(&request))?;
         let peer_ur_ls = request.into_inner().peer_ur_ls;
         let member = Some(Member { id, peer_ur_ls, is_learner, ..Member::default() });
@@ -89,7 +89,7 @@ impl Cluster for EtcdApi {
         &self,
         request: Request<MemberRemoveRequest>,
     ) -> Result<Response<MemberRemoveResponse>, Status> {
-        self.service.remove_member(NodeId(request.get_ref().id), self.deadline()).await?;
+        self.service.remove_by_id(NodeId(request.get_ref().id), self.deadline()).await?;
         let members = self.members(scheme(&request))?;
         Ok(Response::new(MemberRemoveResponse { header: self.members_header()?, members }))
     }
@@ -99,7 +99,7 @@ impl Cluster for EtcdApi {
         request: Request<MemberUpdateRequest>,
     ) -> Result<Response<MemberUpdateResponse>, Status> {
         let address = self.only_peer_addr(&request.get_ref().peer_ur_ls)?;
-        self.service.move_member(NodeId(request.get_ref().id), address, self.deadline()).await?;
+        self.service.move_by_id(NodeId(request.get_ref().id), address, self.deadline()).await?;
         let members = self.members(scheme(&request))?;
         Ok(Response::new(MemberUpdateResponse { header: self.members_header()?, members }))
     }
@@ -109,7 +109,7 @@ impl Cluster for EtcdApi {
         request: Request<MemberListRequest>,
     ) -> Result<Response<MemberListResponse>, Status> {
         if request.get_ref().linearizable {
-            self.service.catch_up(self.deadline()).await?;
+            self.service.read_barrier(self.deadline()).await?;
         }
         let members = self.members(scheme(&request))?;
         Ok(Response::new(MemberListResponse { header: self.members_header()?, members }))
@@ -119,7 +119,7 @@ impl Cluster for EtcdApi {
         &self,
         request: Request<MemberPromoteRequest>,
     ) -> Result<Response<MemberPromoteResponse>, Status> {
-        self.service.promote_member(NodeId(request.get_ref().id), self.deadline()).await?;
+        self.service.promote_by_id(NodeId(request.get_ref().id), self.deadline()).await?;
         let members = self.members(scheme(&request))?;
         Ok(Response::new(MemberPromoteResponse { header: self.members_header()?, members }))
     }

@@ -124,7 +124,7 @@ impl KeepAliveCall {
         for (lease, renewed) in leases.iter().zip(renewed) {
             let ttl = match renewed {
                 Ok(seconds) => keys::signed(seconds),
-                Err(error) if error.code == ErrorCode::LeaseNotFound => 0,
+                Err(error) if error.code() == ErrorCode::LeaseNotFound => 0,
                 Err(error) => {
                     self.failure = Some(error.into());
                     break;

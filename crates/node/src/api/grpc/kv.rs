@@ -21,7 +21,7 @@ use crate::etcd::etcdserverpb::{
     CompactionRequest, CompactionResponse, DeleteRangeRequest, PutRequest, RangeRequest, TxnRequest,
 };
 use crate::kv::{Action, Filter, Keys, Op, OpResult, RangeResult, Txn, TxnResult};
-use crate::service::{Permit, ServiceError};
+use crate::service::{Permit, RequestError};
 use crate::types::{Consistency, Revision};
 
 /// What the paths of all calls begin with.
@@ -59,7 +59,7 @@ impl EtcdApi {
         match self.frames(answer, SMALL_BYTES, deadline).await {
             Ok(frames) => Ok(sending::response(frames.chain(sending::trailers(None)))),
             Err(error) if matches!(method, "Range" | "RangeStream") => Err(error.into()),
-            Err(_) => Err(ServiceError::unanswered().into()),
+            Err(_) => Err(RequestError::unanswered().into()),
         }
     }
 
@@ -175,10 +175,10 @@ impl EtcdApi {
         // Everything before revision 1 is compacted from the start.
         let revision = Revision(u64::try_from(request.revision).unwrap_or(0));
         let result = self.service.write_as(permit, Action::Compact(revision).into(), deadline).await?;
-        let replica = self.service.replica()?;
+        let replica = self.service.handle()?;
         while request.physical && replica.store().is_some_and(|store| !store.is_swept()) {
             if Instant::now() >= deadline {
-                return Err(ServiceError::from(Refusal::unknown(RefusalReason::Timeout)).into());
+                return Err(RequestError::from(Refusal::unknown(RefusalReason::Timeout)).into());
             }
             sleep(SWEEP_INTERVAL).await;
         }

@@ -22,7 +22,7 @@ use crate::etcd::etcdserverpb::{
 use crate::kv::RevisionError;
 use crate::kv::access::AccessChange;
 use crate::membership::AdminRequest;
-use crate::service::ServiceError;
+use crate::service::RequestError;
 use crate::types::{NodeId, Revision};
 
 /// How long another node may take to become the leader.
@@ -56,7 +56,7 @@ impl Maintenance for EtcdApi {
             }
             (_, AlarmType::Corrupt) | (AlarmAction::Activate, AlarmType::None) => BTreeSet::new(),
             (AlarmAction::Get, _) => {
-                members.extend(own.and(Some(self.service.replica()?.status().node_id.0)));
+                members.extend(own.and(Some(self.service.handle()?.status().node_id.0)));
                 members
             }
             (AlarmAction::Activate, AlarmType::Nospace) => {
@@ -81,7 +81,7 @@ impl Maintenance for EtcdApi {
     }
 
     async fn status(&self, _: Request<StatusRequest>) -> Result<Response<StatusResponse>, Status> {
-        let replica = self.service.replica()?;
+        let replica = self.service.handle()?;
         let (status, bytes) = (replica.status(), keys::signed(replica.summary().size_bytes));
         let no_leader = status.leader.is_none().then(|| refuse(NO_LEADER).message().to_owned());
         let alarms = self.service.alarms().into_iter().map(|alarm| format!("alarm:{}", alarm.name));
@@ -111,30 +111,30 @@ impl Maintenance for EtcdApi {
     }
 
     async fn hash(&self, _: Request<HashRequest>) -> Result<Response<HashResponse>, Status> {
-        let hash = self.service.replica()?.summary().hash;
+        let hash = self.service.handle()?.summary().hash;
         // The lower half is as good as the whole.
         let hash = u32::try_from(hash & u64::from(u32::MAX)).unwrap_or_default();
         Ok(Response::new(HashResponse { header: self.header_now()?, hash }))
     }
 
     async fn hash_kv(&self, request: Request<HashKvRequest>) -> Result<Response<HashKvResponse>, Status> {
-        let view = self.service.store(self.deadline()).await?.view();
+        let view = self.service.loaded_store(self.deadline()).await?.view();
         let (now, compacted) = (view.revision(), view.compact_revision());
         let (at, named) = match u64::try_from(request.into_inner().revision) {
             Ok(0) | Err(_) => (now, false),
             Ok(at) => (Revision(at), true),
         };
         if at > now {
-            return Err(ServiceError::from(RevisionError::Future).into());
+            return Err(RequestError::from(RevisionError::Future).into());
         }
         let (hash, compacted) = match self.service.compaction_hash(at).await {
             Some(cached) if named => cached,
-            _ if at < compacted => return Err(ServiceError::from(RevisionError::Compacted).into()),
+            _ if at < compacted => return Err(RequestError::from(RevisionError::Compacted).into()),
             _ => {
                 // It visits every key.
                 let hashing = move |_: &dyn Fn() -> bool| Some(hash::hash(&view, at));
-                let hash = self.service.read_long(Instant::now() + HASH_TIMEOUT, hashing).await?;
-                (hash.map_err(ServiceError::from)?, compacted)
+                let hash = self.service.run_long_read(Instant::now() + HASH_TIMEOUT, hashing).await?;
+                (hash.map_err(RequestError::from)?, compacted)
             }
         };
         Ok(Response::new(HashKvResponse {
@@ -170,7 +170,7 @@ impl Maintenance for EtcdApi {
         &self,
         request: Request<MoveLeaderRequest>,
     ) -> Result<Response<MoveLeaderResponse>, Status> {
-        let (status, to) = (self.service.replica()?.status(), NodeId(request.into_inner().target_id));
+        let (status, to) = (self.service.handle()?.status(), NodeId(request.into_inner().target_id));
         if status.role != RoleName::Leader {
             return Err(refuse(NOT_LEADER));
         }
@@ -179,7 +179,7 @@ impl Maintenance for EtcdApi {
         }
         if to != status.node_id {
             let transfer = AdminRequest::Transfer { to: Some(to) };
-            self.service.administer(transfer, Instant::now() + TRANSFER_TIMEOUT).await?;
+            self.service.change_cluster(transfer, Instant::now() + TRANSFER_TIMEOUT).await?;
         }
         Ok(Response::new(MoveLeaderResponse { header: None }))
     }

@@ -58,7 +58,7 @@ use crate::etcd::etcdserverpb::lease_server::LeaseServer;
 use crate::etcd::etcdserverpb::maintenance_server::MaintenanceServer;
 use crate::etcd::v3electionpb::election_server::ElectionServer;
 use crate::etcd::v3lockpb::lock_server::LockServer;
-use crate::service::{Permit, RouteNeed, Service, ServiceError};
+use crate::service::{Permit, RequestError, RouteNeed, Service};
 use crate::types::Revision;
 
 /// What gRPC puts in front of a message: whether it is compressed, and its length.
@@ -269,7 +269,7 @@ impl EtcdApi {
 
     /// What answers begin with. `revision` is the store's.
     fn header(&self, revision: Revision) -> Result<Option<ResponseHeader>, Status> {
-        let (cluster_id, node_id, term) = self.service.replica()?.identity();
+        let (cluster_id, node_id, term) = self.service.handle()?.identity();
         Ok(Some(ResponseHeader {
             cluster_id: cluster_id.0,
             member_id: node_id.0,
@@ -280,7 +280,7 @@ impl EtcdApi {
 
     /// As [`EtcdApi::header`], with the store's revision now.
     fn header_now(&self) -> Result<Option<ResponseHeader>, Status> {
-        let revision = self.service.replica()?.summary().revision;
+        let revision = self.service.handle()?.summary().revision;
         self.header(revision)
     }
 
@@ -289,7 +289,7 @@ impl EtcdApi {
         let bytes = message.encoded_len();
         let mut response = tonic::Response::new(message);
         if bytes > SMALL_BYTES {
-            let share = self.service.answer_memory.take(bytes, deadline).await?;
+            let share = self.service.answer_memory.acquire(bytes, deadline).await?;
             response.extensions_mut().insert(HeldAnswer::new(share));
         }
         Ok(response)
@@ -302,8 +302,8 @@ fn permitted<M>(request: tonic::Request<M>) -> (Permit, M) {
     (extensions.remove().unwrap_or_default(), message)
 }
 
-impl From<ServiceError> for Status {
-    fn from(error: ServiceError) -> Self {
+impl From<RequestError> for Status {
+    fn from(error: RequestError) -> Self {
         status(&error)
     }
 }

@@ -21,14 +21,14 @@ use tonic::Status;
 
 use super::EtcdApi;
 use super::late::{LateMessage, PIECE_BYTES};
-use crate::service::{Service, ServiceError, Share};
+use crate::service::{RequestError, Service, Share};
 use crate::types::Revision;
 
 /// Between two checks whether the history was compacted.
 const COMPACTION_INTERVAL: Duration = Duration::from_millis(500);
 
 /// An error resets the stream. That is the only way to end it within a message.
-pub(super) type BodyFrame = Result<Frame<Bytes>, ServiceError>;
+pub(super) type BodyFrame = Result<Frame<Bytes>, RequestError>;
 
 impl EtcdApi {
     /// The frames of a message. One above `free_bytes` waits for memory, until `deadline` at most.
@@ -37,14 +37,14 @@ impl EtcdApi {
         message: LateMessage,
         free_bytes: usize,
         deadline: Instant,
-    ) -> Result<impl Stream<Item = BodyFrame> + Send + use<>, ServiceError> {
+    ) -> Result<impl Stream<Item = BodyFrame> + Send + use<>, RequestError> {
         if message.size_bytes() <= free_bytes {
             return Ok(Either::Left(stream::iter(message.map(|piece| Ok(Frame::data(piece))))));
         }
-        let compacted = self.service.replica()?.summary().compact_revision;
+        let compacted = self.service.handle()?.summary().compact_revision;
         // The connection has one piece, and the next one waits for it.
         let bytes = message.own_bytes() + message.size_bytes().min(2 * PIECE_BYTES);
-        let share = self.service.answer_memory.take(bytes, deadline).await?;
+        let share = self.service.answer_memory.acquire(bytes, deadline).await?;
         let (frames_in, mut frames) = mpsc::channel(1);
         // A body is not polled while its client does not read, so only a task can release the rows then.
         tokio::spawn(feed(Arc::clone(&self.service), (message, compacted), share, frames_in));
@@ -68,7 +68,7 @@ async fn send_all(
     service: &Service,
     (mut message, compacted): (LateMessage, Revision),
     frames: &mpsc::Sender<BodyFrame>,
-) -> Result<(), ServiceError> {
+) -> Result<(), RequestError> {
     let mut kept = pin!(share_after_compaction(service, compacted, message.size_bytes()));
     let (mut share, mut piece) = (None, Bytes::new());
     loop {
@@ -91,13 +91,13 @@ async fn share_after_compaction(
     service: &Service,
     before: Revision,
     bytes: usize,
-) -> Result<Share, ServiceError> {
-    let replica = service.replica()?;
+) -> Result<Share, RequestError> {
+    let replica = service.handle()?;
     let compacted = || replica.summary().compact_revision;
     while compacted() == before {
         sleep(COMPACTION_INTERVAL).await;
     }
-    service.compacted_memory.take(bytes, service.time(Instant::now(), None).deadline()).await
+    service.compacted_memory.acquire(bytes, service.time(Instant::now(), None).deadline()).await
 }
 
 /// The last frame of a call.

@@ -6,7 +6,7 @@ use tonic::{Code, Status};
 use crate::driver::WriteOutcome;
 use crate::kv::access::AccessError;
 use crate::membership::AdminReason;
-use crate::service::{ErrorCode, QueueError, ServiceError};
+use crate::service::{ErrorCode, QueueError, RequestError, RequestFailure};
 
 /// The key of a request is empty.
 pub(super) const EMPTY_KEY: (Code, &str) = (Code::InvalidArgument, "key is not provided");
@@ -52,12 +52,13 @@ impl From<QueueError> for Status {
 }
 
 /// An error as etcd would name it. What etcd does not know keeps its own words.
-pub(super) fn status(error: &ServiceError) -> Status {
-    if let Some(refusal) = error.refusal() {
-        return access(refusal, &error.detail);
-    }
+pub(super) fn status(error: &RequestError) -> Status {
+    let code = match error.failure {
+        RequestFailure::Denied(refusal) => return access(refusal, &error.detail),
+        RequestFailure::Failed(code) => code,
+    };
     let is_unknown = error.outcome == WriteOutcome::Unknown;
-    refuse(match error.code {
+    refuse(match code {
         ErrorCode::EmptyKey => EMPTY_KEY,
         ErrorCode::KeyNotFound => KEY_NOT_FOUND,
         ErrorCode::DuplicateKey => (Code::InvalidArgument, "duplicate key given in txn request"),
@@ -153,7 +154,7 @@ mod tests {
     #[test]
     fn clients_continue_after_an_election_and_after_the_end_of_a_server() {
         for code in [ErrorCode::NoLeader, ErrorCode::NoQuorum, ErrorCode::Timeout] {
-            assert_eq!(status(&ServiceError::new(code, "")).code(), Code::Unavailable, "{code:?}");
+            assert_eq!(status(&RequestError::new(code, "")).code(), Code::Unavailable, "{code:?}");
         }
         assert_eq!([refuse(NO_LEADER), refuse(STOPPED)].map(|status| status.code()), [Code::Unavailable; 2]);
     }

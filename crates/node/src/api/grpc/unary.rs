@@ -6,7 +6,7 @@ use prost::{Message, decode_length_delimiter};
 use tonic::Status;
 
 use crate::etcd::etcdserverpb::TxnRequest;
-use crate::service::{ErrorCode, ServiceError};
+use crate::service::{ErrorCode, RequestError};
 
 /// Compares and operations of a transaction, those of all inner ones included. An empty operation takes two bytes in the
 /// request and a hundred times as much once it is decoded, so they are counted first.
@@ -21,7 +21,7 @@ pub(super) fn decode<M: Message + Default>(body: Bytes) -> Result<M, Status> {
 
 pub(super) fn decode_txn(body: Bytes) -> Result<TxnRequest, Status> {
     if has_too_many_parts(&only_message(body.clone())?) {
-        return Err(ServiceError::new(
+        return Err(RequestError::new(
             ErrorCode::TooManyOps,
             format!("the transaction has more than {TXN_PARTS_MAX} parts"),
         )

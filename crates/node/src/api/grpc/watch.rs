@@ -21,7 +21,7 @@ use crate::etcd::etcdserverpb::watch_create_request::FilterType;
 use crate::etcd::etcdserverpb::watch_request::RequestUnion;
 use crate::etcd::etcdserverpb::{WatchCreateRequest, WatchRequest, WatchResponse};
 use crate::kv::{Delivery, Keys, RevisionError, RowChange, WatcherId};
-use crate::service::{ErrorCode, Permit, ServiceError, WatchStream};
+use crate::service::{ErrorCode, Permit, RequestError, WatchStream};
 use crate::types::Revision;
 
 /// Id of a watcher that was refused, and of an answer that is about all watchers of the stream.
@@ -37,7 +37,7 @@ impl EtcdApi {
         let stream = match self.service.watch_stream_as(permit.clone()) {
             Ok(stream) => stream,
             // etcd's Go client ends a watch for good on the text "no leader". It tries again after any other text.
-            Err(error) if error.code == ErrorCode::NoLeader => {
+            Err(error) if error.code() == ErrorCode::NoLeader => {
                 return GrpcRoutes::refuse(body, Status::unavailable("this node does not serve watches yet"));
             }
             Err(error) => return GrpcRoutes::refuse(body, error),
@@ -239,7 +239,7 @@ impl WatchCall {
         keys: Keys,
         now: Revision,
     ) -> Result<(i64, Option<WatcherId>), String> {
-        let reason = |error: ServiceError| status(&error).message().to_owned();
+        let reason = |error: RequestError| status(&error).message().to_owned();
         let from = match u64::try_from(request.start_revision) {
             Err(_below_zero) => return Err(reason(RevisionError::Compacted.into())),
             Ok(0) => now.next(),
@@ -254,8 +254,8 @@ impl WatchCall {
         if let Some(unknown) = request.filters.iter().find(|filter| FilterType::try_from(**filter).is_err()) {
             return Err(format!("unknown watch filter {unknown}"));
         }
-        let begun = match self.stream.watch(keys, Some(from)) {
-            Err(error) if error.code != ErrorCode::Compacted => return Err(reason(error)),
+        let begun = match self.stream.add_watcher(keys, Some(from)) {
+            Err(error) if error.code() != ErrorCode::Compacted => return Err(reason(error)),
             begun => begun.ok(),
         };
         let watch_id = self.choose_id(request.watch_id);
@@ -301,10 +301,10 @@ impl WatchCall {
     }
 
     /// A watcher's history was compacted, or it may not read its keys any more.
-    fn end(&mut self, id: WatcherId, watch_id: i64, error: ServiceError) -> Result<(), Status> {
+    fn end(&mut self, id: WatcherId, watch_id: i64, error: RequestError) -> Result<(), Status> {
         self.ids.remove(&id);
         let next = self.watchers.remove(&watch_id).map_or(Revision(0), |watcher| watcher.next);
-        if error.refusal().is_none() {
+        if !error.is_denial() {
             return self.end_compacted(watch_id, next);
         }
         let cancel_reason = refusal_reason(&self.api.service.refuse(&self.permit, error))?;
@@ -312,7 +312,7 @@ impl WatchCall {
         Ok(())
     }
 
-    fn deliver(&mut self, id: WatcherId, delivery: Result<Delivery, ServiceError>) -> Result<(), Status> {
+    fn deliver(&mut self, id: WatcherId, delivery: Result<Delivery, RequestError>) -> Result<(), Status> {
         let Some(watch_id) = self.ids.get(&id).copied() else { return Ok(()) };
         let delivery = match delivery {
             Ok(delivery) => delivery,
@@ -378,8 +378,8 @@ fn watched_keys(request: &WatchCreateRequest) -> Keys {
 
 /// A refusal as Go prints a status, which is what clients look for. If the check itself failed, the stream ends, and its
 /// client resumes.
-fn refusal_reason(error: &ServiceError) -> Result<String, Status> {
-    if !matches!(error.code, ErrorCode::Forbidden | ErrorCode::Unauthenticated) {
+fn refusal_reason(error: &RequestError) -> Result<String, Status> {
+    if !matches!(error.code(), ErrorCode::Forbidden | ErrorCode::Unauthenticated) {
         return Err(Status::unavailable(format!("the watch cannot be authorized now: {error}")));
     }
     let status = status(error);

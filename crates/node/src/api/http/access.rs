@@ -5,7 +5,7 @@ use axum::http::request::Parts;
 use tokio::time::Instant;
 
 use crate::api::request::caller::credentials;
-use crate::service::{Permit, RouteNeed, Service, ServiceError};
+use crate::service::{Permit, RequestError, RouteNeed, Service};
 
 /// Checks a request, and leaves its permit in it.
 pub(super) async fn admit(
@@ -13,7 +13,7 @@ pub(super) async fn admit(
     request: &mut Parts,
     need: RouteNeed,
     started: Instant,
-) -> Result<(), ServiceError> {
+) -> Result<(), RequestError> {
     let credentials = credentials(&request.headers, request.extensions.get());
     let call = (request.method.as_str(), request.uri.path());
     let permit = service.admit(credentials, call, need, service.time(started, None).deadline()).await?;

@@ -23,7 +23,8 @@ use super::query::Parameters;
 use super::reports::{own_reports, status_now};
 use super::{HttpResult, access};
 use crate::driver::unix_ms;
-use crate::service::{MemberReports, Service};
+use crate::membership::internal::{MemberSilence, SilenceCause};
+use crate::service::{HeardReports, Service};
 use crate::types::NodeId;
 
 /// A member that says nothing for so long is silent: its status comes four times a second.
@@ -41,9 +42,9 @@ pub(super) async fn cluster(service: Arc<Service>, request: Request, has_keys: b
     let others = join_all(others(&service).into_iter().map(|(id, name)| {
         let service = &service;
         async move {
-            let told = match service.reports_of(id) {
+            let told = match service.listen_to_member(id) {
                 Ok(mut reports) => next_of(&mut reports).await,
-                Err(error) => Err(error.to_string()),
+                Err(error) => Err(MemberSilence::unexplained(error.detail)),
             };
             (Some(id), name, told, Instant::now())
         }
@@ -52,11 +53,12 @@ pub(super) async fn cluster(service: Arc<Service>, request: Request, has_keys: b
     let members: Vec<Value> = std::iter::once(own)
         .chain(others)
         .map(|(node_id, name, told, at)| {
-            let told = told.and_then(|told| parsed(&told).ok_or_else(|| NO_REPORT.to_owned()));
+            let told =
+                told.and_then(|told| parsed(&told).ok_or_else(|| MemberSilence::unexplained(NO_REPORT)));
             let age_ms = u64::try_from(at.elapsed().as_millis()).unwrap_or(u64::MAX);
             match told {
                 Ok(status) => json!({ "node_id": node_id, "name": name, "age_ms": age_ms, "status": status }),
-                Err(why) => json!({ "node_id": node_id, "name": name, "silent": why }),
+                Err(silence) => json!({ "node_id": node_id, "name": name, "silent": silence.why }),
             }
         })
         .collect();
@@ -69,14 +71,14 @@ pub(super) fn events(service: &Arc<Service>, request: &Request) -> HttpResult {
     Parameters::parse(request.uri().query(), &[])?;
     let reports = ClusterReports::new(Arc::clone(service));
     let next = |mut reports: ClusterReports| async move { Some((reports.next().await, reports)) };
-    let events = service.as_event_stream(stream::unfold(reports, next))?;
+    let events = service.limit_event_stream(stream::unfold(reports, next))?;
     let events = events.map(|report| Ok::<_, Infallible>(Event::default().data(report)));
     Ok(Sse::new(events).keep_alive(KeepAlive::new().interval(KEEP_ALIVE)).into_response())
 }
 
 /// The other members, as far as this node knows them.
 fn others(service: &Service) -> Vec<(NodeId, String)> {
-    let Ok(replica) = service.replica() else { return Vec::new() };
+    let Ok(replica) = service.handle() else { return Vec::new() };
     let status = replica.status();
     let members = status.configuration.members();
     let others = members.iter().filter(|(id, _)| **id != status.node_id);
@@ -86,11 +88,14 @@ fn others(service: &Service) -> Vec<(NodeId, String)> {
 const NO_REPORT: &str = "it sent an invalid report";
 
 /// The next report of a member, or why there is none.
-async fn next_of(reports: &mut MemberReports) -> Result<String, String> {
+async fn next_of(reports: &mut HeardReports) -> Result<String, MemberSilence> {
     match timeout(SILENCE_MAX, reports.next()).await {
         Ok(Some(told)) => told,
-        Ok(None) => Err("it closed the connection".to_owned()),
-        Err(_elapsed) => Err("it did not respond in time".to_owned()),
+        Ok(None) => Err(MemberSilence::unexplained("it closed the connection")),
+        Err(_elapsed) => Err(MemberSilence {
+            cause: Some(SilenceCause::Timeout),
+            why: "it did not respond in time".to_owned(),
+        }),
     }
 }
 
@@ -155,7 +160,7 @@ struct HeardMember {
     service: Arc<Service>,
     id: NodeId,
     name: String,
-    reports: Option<MemberReports>,
+    reports: Option<HeardReports>,
     is_silent: bool,
 }
 
@@ -170,13 +175,13 @@ impl HeardMember {
         }
         let reports = match &mut self.reports {
             Some(reports) => reports,
-            None => self.reports.insert(self.service.reports_of(self.id).ok()?),
+            None => self.reports.insert(self.service.listen_to_member(self.id).ok()?),
         };
         let told = next_of(reports).await;
-        let report = told.and_then(|told| parsed(&told).ok_or_else(|| NO_REPORT.to_owned()));
-        let report = report.unwrap_or_else(|why| {
+        let report = told.and_then(|told| parsed(&told).ok_or_else(|| MemberSilence::unexplained(NO_REPORT)));
+        let report = report.unwrap_or_else(|MemberSilence { cause, why }| {
             (self.reports, self.is_silent) = (None, true);
-            let silent = json!({ "kind": "silent", "time_ms": unix_ms(), "why": why });
+            let silent = json!({ "kind": "silent", "time_ms": unix_ms(), "why": why, "cause": cause });
             silent.as_object().cloned().unwrap_or_default()
         });
         Some(signed(report, Some(self.id), &self.name))

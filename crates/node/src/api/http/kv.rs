@@ -15,7 +15,7 @@ use super::{HttpResult, Problem, leases};
 use crate::api::request::body::{Framing, ReceivedBody, body_of, is_empty, receive};
 use crate::client::wire::{KV_PREFIX, X_CREATE_REVISION, X_REVISION, X_VERSION};
 use crate::kv::{Action, Command, Condition, OpResult, Txn, TxnResult};
-use crate::service::{Service, ServiceError};
+use crate::service::{RequestError, Service};
 use crate::types::{LeaseId, Revision};
 
 const TEXT: HeaderValue = HeaderValue::from_static("text/plain; charset=utf-8");
@@ -80,7 +80,7 @@ pub(super) async fn kv_put(service: Arc<Service>, request: Request, started: Ins
     let parameters = Parameters::parse(request.uri().query(), &["timeout", "encoding", "lease", "ttl"])?;
     let key = key_of(&request)?;
     // Before the body is read.
-    service.check_key(&key)?;
+    service.validate_key(&key)?;
     let condition = parse_condition(request.headers())?;
     let idempotency_key = parse_idempotency_key(request.headers())?;
     let time = service.time(started, parameters.timeout);
@@ -149,7 +149,7 @@ fn key_of(request: &Request) -> Result<Bytes, Problem> {
 fn check_target(service: &Service, request: &Request) -> Result<usize, Problem> {
     let target = request.uri().path_and_query().map_or(0, |target| target.as_str().len());
     let bytes_max = service.settings.request_bytes_max;
-    bytes_max.checked_sub(target).ok_or_else(|| ServiceError::too_large("request", bytes_max).into())
+    bytes_max.checked_sub(target).ok_or_else(|| RequestError::too_large("request", bytes_max).into())
 }
 
 /// The revision and what the operation did, if the transaction of one operation took effect.

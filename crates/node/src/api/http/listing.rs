@@ -21,7 +21,7 @@ use super::{HttpResult, Problem};
 use crate::api::request::body::body_of;
 use crate::client::wire::{DeletedReport, KeyPage, X_REVISION};
 use crate::kv::{Command, Keys, Op, OpResult, RangeRequest, RangeResult, Row, Txn};
-use crate::service::{Permit, Service, ServiceError, Time};
+use crate::service::{Permit, RequestError, Service, Time};
 use crate::types::{Consistency, Revision};
 
 /// Keys on a page if the client does not say how many.
@@ -118,7 +118,7 @@ impl Selection {
         limit: u64,
         consistency: Consistency,
         deadline: Instant,
-    ) -> Result<FoundPage, ServiceError> {
+    ) -> Result<FoundPage, RequestError> {
         let wanted = RangeRequest {
             at: from.revision,
             limit: limit.clamp(1, PAGE_KEYS_MAX),
@@ -152,7 +152,7 @@ struct Lines {
 
 impl Lines {
     /// The lines of the next page. An error breaks the connection, so that the client knows that keys are missing.
-    async fn read(mut self) -> Result<Option<(Body, Self)>, ServiceError> {
+    async fn read(mut self) -> Result<Option<(Body, Self)>, RequestError> {
         let deadline = Instant::now() + self.time.request_timeout;
         let page = match (self.first.take(), self.next.take()) {
             (Some(first), _) => first,

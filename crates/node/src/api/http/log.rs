@@ -56,10 +56,10 @@ pub(super) async fn log(service: Arc<Service>, request: Request, started: Instan
     let parameters = Parameters::parse(request.uri().query(), &["from", "limit", "timeout"])?;
     let deadline = service.time(started, parameters.timeout).deadline();
     let limit = parameters.limit.unwrap_or(ENTRIES).min(ENTRIES_MAX);
-    let last = service.replica()?.status().last_log_index;
+    let last = service.handle()?.status().last_log_index;
     let from = parameters.from.unwrap_or(LogIndex((last.0 + 1).saturating_sub(limit)));
     let page = service.log_as(&permit, from, usize::try_from(limit).unwrap_or(usize::MAX), deadline).await?;
-    let status = service.replica()?.status();
+    let status = service.handle()?.status();
     Ok(json(&LogReport {
         first_index: page.first,
         last_index: status.last_log_index,

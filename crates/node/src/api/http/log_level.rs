@@ -24,7 +24,7 @@ pub(super) async fn log_level(service: Arc<Service>, request: Request, started: 
         let time = service.time(started, parameters.timeout);
         let ReceivedBody { bytes, .. } = read_json(&service, request, BODY_BYTES_MAX, time).await?;
         let LogLevel { level } = parse(&bytes)?;
-        Service::set_log_level(&level)?;
+        Service::change_log_level(&level)?;
     }
     let level =
         Service::log_level().ok_or_else(|| Problem::not_found("logging is not enabled in this process"))?;

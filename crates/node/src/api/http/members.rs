@@ -26,7 +26,7 @@ const BODY_BYTES_MAX: usize = 64 << 10;
 /// `GET /v1/members`.
 pub(super) fn list(service: &Service, request: &Request) -> HttpResult {
     Parameters::parse(request.uri().query(), &[])?;
-    Ok(json(&report(service, &service.replica()?.status())))
+    Ok(json(&report(service, &service.handle()?.status())))
 }
 
 fn report(service: &Service, status: &ReplicaStatus) -> MembersReport {
@@ -84,7 +84,7 @@ pub(super) async fn change(service: Arc<Service>, request: Request, started: Ins
     let (member, action) = path.split_once('/').unwrap_or((path, ""));
     let member = decode_key(member)?;
     let member = std::str::from_utf8(&member).map_err(|_| Problem::bad_request("the path is not UTF-8"))?;
-    let ids = vec![service.find_member(member)?];
+    let ids = vec![service.resolve_member(member)?];
     let change = match (request.method(), action) {
         (&Method::DELETE, "") => Change { remove: ids, ..Change::default() },
         (&Method::POST, "promote") => Change { promote: ids, ..Change::default() },
@@ -101,10 +101,10 @@ pub(super) async fn transfer(service: Arc<Service>, request: Request, started: I
     let ReceivedBody { bytes: body, deadline, .. } =
         read_json(&service, request, BODY_BYTES_MAX, service.time(started, timeout)).await?;
     let TransferTo { to } = if body.is_empty() { TransferTo::default() } else { parse(&body)? };
-    let to = to.map(|member| service.find_member(&member)).transpose()?;
+    let to = to.map(|member| service.resolve_member(&member)).transpose()?;
     carry_out(&service, AdminRequest::Transfer { to }, deadline).await
 }
 
 async fn carry_out(service: &Service, request: AdminRequest, deadline: Instant) -> HttpResult {
-    Ok(json(&ChangeResult { index: service.administer(request, deadline).await? }))
+    Ok(json(&ChangeResult { index: service.change_cluster(request, deadline).await? }))
 }

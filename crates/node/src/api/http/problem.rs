@@ -4,10 +4,10 @@ use std::borrow::Cow;
 
 use axum::http::StatusCode;
 
-use crate::client::wire::Problem;
+use crate::client::wire::{NO_CREDENTIALS, Problem};
 use crate::kv::access::AccessError;
 use crate::membership::AdminReason;
-use crate::service::{ErrorCode, ServiceError};
+use crate::service::{ErrorCode, RequestError, RequestFailure};
 
 fn problem(status: StatusCode, code: &'static str, detail: impl Into<Cow<'static, str>>) -> Problem {
     Problem {
@@ -84,10 +84,10 @@ pub(in crate::api) trait ProblemKinds {
     }
 }
 
-impl From<ServiceError> for Problem {
-    fn from(error: ServiceError) -> Self {
-        let own_kind = error.refusal().and_then(access);
-        let ServiceError { code, outcome, retry_after, detail } = error;
+impl From<RequestError> for Problem {
+    fn from(error: RequestError) -> Self {
+        let code = error.code();
+        let RequestError { failure, outcome, retry_after, detail } = error;
         let (status, name) = match code {
             ErrorCode::Invalid
             | ErrorCode::EmptyKey
@@ -110,10 +110,14 @@ impl From<ServiceError> for Problem {
             ErrorCode::ClusterVersion => (StatusCode::SERVICE_UNAVAILABLE, "cluster_version"),
             ErrorCode::Administration(reason) => administration(reason),
         };
-        let (status, name) = own_kind.unwrap_or((status, name));
-        let reason = match code {
-            ErrorCode::Administration(reason) => Some(reason.code().into()),
-            _ => None,
+        let (status, name) = match failure {
+            RequestFailure::Denied(refusal) => access(refusal).unwrap_or((status, name)),
+            RequestFailure::Failed(_) => (status, name),
+        };
+        let reason = match failure {
+            RequestFailure::Denied(AccessError::NoCredentials) => Some(NO_CREDENTIALS.into()),
+            RequestFailure::Failed(ErrorCode::Administration(reason)) => Some(reason.code().into()),
+            RequestFailure::Denied(_) | RequestFailure::Failed(_) => None,
         };
         let outcome = status.is_server_error().then_some(outcome);
         Self { outcome, reason, retry_after, ..problem(status, name, detail) }

@@ -12,7 +12,7 @@ use tokio::time::{Interval, MissedTickBehavior, interval};
 use super::status::report;
 use crate::client::wire::StatusReport;
 use crate::driver::{EventStream, NextEvent, Sample, SampleStream, unix_ms};
-use crate::service::{ArchiveState, LoadSample, Service};
+use crate::service::{ArchiveState, LoadSample, ReasonCode, Service};
 use crate::types::{LogIndex, NodeId, Term};
 
 /// Time between two reports of the status.
@@ -25,6 +25,8 @@ struct StatusEvent {
     time_ms: u64,
     #[serde(flatten)]
     status: StatusReport,
+    /// For each of the status's `reasons`, in the same order.
+    reason_codes: Vec<Option<ReasonCode>>,
     /// The election timeout in force.
     election_timeout_ms: u64,
     /// For how long the leader has not been heard; null at a candidate, 0 at the leader.
@@ -87,10 +89,12 @@ pub fn own_reports(service: Arc<Service>) -> BoxStream<'static, String> {
 
 /// The status of a node as it is now.
 pub(super) fn status_now(service: &Service) -> String {
+    let (status, reason_codes) = report(service);
     let mut event = StatusEvent {
         kind: "status",
         time_ms: unix_ms(),
-        status: report(service),
+        status,
+        reason_codes,
         election_timeout_ms: 0,
         leader_silent_ms: None,
         log_terms: Vec::new(),
@@ -98,7 +102,7 @@ pub(super) fn status_now(service: &Service) -> String {
         is_space_low: false,
         archive: service.archive_state(),
     };
-    if let Ok(replica) = service.replica() {
+    if let Ok(replica) = service.handle() {
         let status = replica.status();
         event.is_space_low = status.is_space_low;
         event.election_timeout_ms = millis(status.election_timeout);
@@ -133,7 +137,7 @@ impl OwnReports {
         tokio::select! {
             biased;
             _ = self.ticks.tick() => {
-                if self.followed.is_none() && let Ok(replica) = self.service.replica() {
+                if self.followed.is_none() && let Ok(replica) = self.service.handle() {
                     self.followed = Some((replica.events(Some(0)), replica.samples()));
                 }
                 Some(status_now(&self.service))

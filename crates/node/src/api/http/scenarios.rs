@@ -15,7 +15,7 @@ use tokio::task::spawn_blocking;
 use super::problem::ProblemKinds;
 use super::query::Parameters;
 use super::{HttpResult, Problem};
-use crate::service::{ErrorCode, ServiceError};
+use crate::service::{ErrorCode, RequestError};
 
 /// Path before a scenario's name.
 pub(super) const SCENARIOS_PREFIX: &str = "/v1/scenarios/";
@@ -57,7 +57,7 @@ impl Scenarios {
         let name = request.uri().path().strip_prefix(SCENARIOS_PREFIX).unwrap_or_default().to_owned();
         let _turn =
             self.0.waiting.try_acquire().map_err(|_| {
-                ServiceError::new(ErrorCode::Overloaded, "too many concurrent scenario requests")
+                RequestError::new(ErrorCode::Overloaded, "too many concurrent scenario requests")
             })?;
         let (state, mut told) = (Arc::clone(&self.0), Arc::clone(&self.0.told).lock_owned().await);
         // The lock is kept until the story is told, also if its client is gone by then.

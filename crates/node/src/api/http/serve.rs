@@ -40,7 +40,7 @@ use super::{ConnectionSettings, HttpSettings, resets};
 use crate::api::grpc::{Gateway, GrpcRoutes};
 use crate::api::request::caller::ClientOrigin;
 use crate::api::request::kind::RequestKind;
-use crate::service::{Service, ServiceError};
+use crate::service::{RequestError, Service};
 use crate::tls::{Acceptor, ConnectionSlot, Idle, Slots, Watched, Wire};
 
 /// Shortest time between two warnings that connections cannot be accepted.
@@ -267,7 +267,7 @@ impl CheckedRoutes {
         mut request: Request<Body>,
         origin: ClientOrigin,
         has_fragment: bool,
-        refusal: Option<ServiceError>,
+        refusal: Option<RequestError>,
     ) -> Result<Response<Body>, Infallible> {
         request.extensions_mut().insert(origin);
         let mut response = match self.gate.admit(request, has_fragment, refusal) {

@@ -16,7 +16,7 @@ use super::query::Parameters;
 use super::{HttpResult, Problem};
 use crate::client::wire::{AlarmEntry, AlarmsReport, LeaderReport, MemberReport, StatusReport, StoreUsage};
 use crate::driver::{Handle, Member, ReplicaStatus};
-use crate::service::{Alarm, Service, ServiceError};
+use crate::service::{Alarm, ReasonCode, RequestError, Service};
 use crate::types::{FeatureLevel, LogIndex, NodeId, Revision, Term};
 
 /// `GET /v1/status`.
@@ -32,7 +32,7 @@ pub(super) fn status(service: &Service, request: &Request) -> HttpResult {
     [usage.keys, usage.bytes, usage.history_bytes, usage.quota_bytes] =
         [&metrics.kv_keys, &metrics.kv_bytes, &metrics.kv_history_bytes, &metrics.kv_quota_bytes]
             .map(|gauge| gauge.get().unsigned_abs());
-    Ok(json(&StatusAndUsage { status: report(service), usage }))
+    Ok(json(&StatusAndUsage { status: report(service).0, usage }))
 }
 
 /// `GET /v1/alarms`.
@@ -44,7 +44,7 @@ pub(super) fn alarms(service: &Service, request: &Request) -> HttpResult {
 
 /// `GET /readyz`: whether requests should be sent here.
 pub(super) fn readyz(service: &Service, request: &Request) -> Response<Body> {
-    let status = service.replica().ok().map(Handle::status);
+    let status = service.handle().ok().map(Handle::status);
     let checks = [
         (SERIALIZABLE_READ, service.own_reasons(status.as_ref())),
         (LINEARIZABLE_READ, service.cluster_reasons(status.as_ref())),
@@ -59,7 +59,7 @@ pub(super) fn livez(service: &Service, request: &Request) -> Response<Body> {
 
 /// `GET /readyz/NAME` and `GET /livez/NAME`: one of etcd's checks.
 pub(super) fn check(service: &Service, request: &Request) -> HttpResult {
-    let status = service.replica().ok().map(Handle::status);
+    let status = service.handle().ok().map(Handle::status);
     let reason = |is_so: bool, why: &str| Vec::from_iter(is_so.then(|| why.to_owned()));
     let (kind, name) = request.uri().path().rsplit_once('/').unwrap_or_default();
     let reasons = match (kind, name) {
@@ -97,13 +97,13 @@ pub(super) async fn health(service: Arc<Service>, request: Request, started: Ins
     let has = |wanted: &str| query.split('&').any(|parameter| parameter == wanted);
     let excluded = |alarm: &Alarm| has(&format!("exclude={}", alarm.name));
     let alarm = service.alarms().into_iter().find(|alarm| !excluded(alarm));
-    let failure = |error: ServiceError| format!("RANGE ERROR:{}", error.detail);
+    let failure = |error: RequestError| format!("RANGE ERROR:{}", error.detail);
     let reason = match alarm {
         Some(alarm) => format!("ALARM {}", alarm.name),
         None if has("serializable=true") => service.check_state().err().map_or_else(String::new, failure),
         None if !service.has_leader() => "RAFT NO LEADER".into(),
         None => {
-            let read = service.catch_up(service.time(started, None).deadline()).await;
+            let read = service.read_barrier(service.time(started, None).deadline()).await;
             read.map_or_else(failure, |()| service.reasons_now().join("; "))
         }
     };
@@ -138,11 +138,15 @@ fn probe(request: &Request, checks: &[(&str, Vec<String>)]) -> Response<Body> {
     (StatusCode::SERVICE_UNAVAILABLE, text).into_response()
 }
 
-pub(super) fn report(service: &Service) -> StatusReport {
-    let replica = service.replica().ok();
+/// Returns the status, and the code of each of its reasons.
+pub(super) fn report(service: &Service) -> (StatusReport, Vec<Option<ReasonCode>>) {
+    let replica = service.handle().ok();
     let status = replica.map(Handle::status);
-    let reasons = service.reasons(status.as_ref());
-    let alarms = service.alarms().into_iter().map(|alarm| alarm.detail);
+    let obstacles = service.coded_reasons(status.as_ref());
+    let healthy = obstacles.is_empty();
+    let alarms = service.coded_alarms().map(|(alarm, code)| (alarm.detail, Some(code)));
+    let mentioned = service.mentioned().map(|text| (text, None));
+    let (reasons, codes) = obstacles.into_iter().chain(alarms).chain(mentioned).unzip();
     let mut report = StatusReport {
         cluster_id: None,
         node_id: service.node_id(),
@@ -161,8 +165,8 @@ pub(super) fn report(service: &Service) -> StatusReport {
         state_hash: format!("{:016x}", 0),
         voters: Vec::new(),
         learners: Vec::new(),
-        healthy: reasons.is_empty(),
-        reasons: reasons.into_iter().chain(alarms).chain(service.mentioned()).collect(),
+        healthy,
+        reasons,
     };
     if let Some(status) = status {
         report.cluster_id = Some(status.cluster_id);
@@ -182,7 +186,7 @@ pub(super) fn report(service: &Service) -> StatusReport {
         report.revision = store.revision;
         report.state_hash = format!("{:016x}", store.hash);
     }
-    report
+    (report, codes)
 }
 
 fn members(

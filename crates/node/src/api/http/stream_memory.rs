@@ -19,7 +19,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use super::gate::is_grpc;
 use crate::api::request::body::{FREE_BYTES, Framing, UNANNOUNCED_BYTES};
 use crate::api::request::kind::RequestKind;
-use crate::service::{ErrorCode, ServiceError};
+use crate::service::{ErrorCode, RequestError};
 
 /// What a client may send on one stream before the node has read it.
 pub(super) const STREAM_WINDOW_BYTES: u32 = 128 << 10;
@@ -83,7 +83,7 @@ impl StreamMemory {
         self: &Arc<Self>,
         request: Request<Incoming>,
         kind: RequestKind,
-    ) -> (Request<Body>, Result<StreamPermit, ServiceError>) {
+    ) -> (Request<Body>, Result<StreamPermit, RequestError>) {
         let headers = request.headers().iter().map(|(name, value)| name.as_str().len() + value.len());
         let target = request.uri().path_and_query().map_or(0, |target| target.as_str().len());
         let permit = self.take(STREAM_BYTES + target + headers.sum::<usize>());
@@ -101,13 +101,13 @@ impl StreamMemory {
         }
     }
 
-    fn take(&self, bytes: usize) -> Result<StreamPermit, ServiceError> {
+    fn take(&self, bytes: usize) -> Result<StreamPermit, RequestError> {
         try_take(&self.own, bytes).or_else(|| try_take(&self.pool.0, bytes)).ok_or_else(|| {
-            ServiceError::new(ErrorCode::Overloaded, "stream memory (--stream-memory) is exhausted")
+            RequestError::new(ErrorCode::Overloaded, "stream memory (--stream-memory) is exhausted")
         })
     }
 
-    fn take_for_body(&self, announced: Option<usize>) -> Result<Option<[StreamPermit; 2]>, ServiceError> {
+    fn take_for_body(&self, announced: Option<usize>) -> Result<Option<[StreamPermit; 2]>, RequestError> {
         let window_and_frame = STREAM_WINDOW_BYTES as usize + FRAME_BYTES;
         let bytes = match announced {
             // The stream's own charge covers it.
@@ -116,7 +116,7 @@ impl StreamMemory {
             None => window_and_frame + UNANNOUNCED_BYTES,
         };
         let window = try_take(&self.window, bytes).ok_or_else(|| {
-            ServiceError::new(ErrorCode::Overloaded, "too many large requests are queued on this connection")
+            RequestError::new(ErrorCode::Overloaded, "too many large requests are queued on this connection")
         })?;
         Ok(Some([window, self.take(bytes)?]))
     }

@@ -19,7 +19,7 @@ use crate::client::wire::{
 use crate::kv::{
     Command, Compare, CompareTarget, Keys, Op, OpResult, Ops, RangeRequest, Relation, Row, Txn, TxnResult,
 };
-use crate::service::{Service, ServiceError};
+use crate::service::{RequestError, Service};
 use crate::types::{LeaseId, Revision};
 
 /// `POST /v1/txn`.
@@ -35,7 +35,7 @@ pub(super) async fn txn(service: Arc<Service>, request: Request, started: Instan
     let command = Command { action: parse_txn(&wanted)?.into(), idempotency_key };
     let result = service.write_as(&permit, command, deadline).await?;
     let answer = json_held(&service, &report(&wanted, &result, &mut 0), deadline).await;
-    answer.map_err(|_| ServiceError::unanswered().into())
+    answer.map_err(|_| RequestError::unanswered().into())
 }
 
 fn parse_txn(TxnRequest { compare, then, otherwise }: &TxnRequest) -> Result<Txn, Problem> {

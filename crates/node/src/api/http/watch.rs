@@ -37,7 +37,7 @@ pub(super) async fn watch(service: Arc<Service>, request: Request, started: Inst
     let parameters = Parameters::parse(request.uri().query(), &["key", "prefix", "since"])?;
     let keys = match (parameters.key, parameters.prefix) {
         (Some(key), None) => {
-            service.check_key(&key)?;
+            service.validate_key(&key)?;
             Keys::One(key)
         }
         (None, prefix) => Keys::prefix(&prefix.unwrap_or_default()),
@@ -63,11 +63,11 @@ pub(super) async fn watch(service: Arc<Service>, request: Request, started: Inst
 
 /// The next events with their share of the memory for answers, and the watch if it continues.
 async fn next(service: &Service, mut watch: Watch) -> Option<(Vec<Event>, Share, Option<Watch>)> {
-    let changes = match timeout(PROGRESS_INTERVAL, watch.next()).await {
+    let changes = match timeout(PROGRESS_INTERVAL, watch.next_changes()).await {
         Err(_elapsed) => return Some((vec![progress(&watch)], Share::default(), Some(watch))),
         Ok(Ok(delivery)) => delivery?.changes,
         Ok(Err(error)) => {
-            let kind = if error.refusal().is_some() { "denied" } else { "compacted" };
+            let kind = if error.is_denial() { "denied" } else { "compacted" };
             let end = Event::default().event(kind).data(error.to_string());
             return Some((vec![end], Share::default(), None));
         }
@@ -89,7 +89,7 @@ async fn share_for(service: &Service, changes: &[RowChange]) -> Share {
     }
     loop {
         let deadline = Instant::now() + service.settings.request_timeout;
-        if let Ok(share) = service.answer_memory.take(bytes, deadline).await {
+        if let Ok(share) = service.answer_memory.acquire(bytes, deadline).await {
             return share;
         }
     }

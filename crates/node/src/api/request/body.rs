@@ -11,7 +11,7 @@ use http_body_util::BodyExt;
 use hyper::body::{Frame, SizeHint};
 use tokio::time::{Instant, timeout_at};
 
-use crate::service::{Budget, ErrorCode, Service, ServiceError, Share, Time};
+use crate::service::{Budget, ErrorCode, RequestError, Service, Share, Time};
 
 /// How much of a refused body is still taken, so that the client reads the answer instead of a reset.
 const DISCARD_BYTES_MAX: usize = 8 << 20;
@@ -64,9 +64,9 @@ pub(in crate::api) async fn receive(
     bytes_max: usize,
     time: Time,
     budget: &Budget,
-) -> Result<ReceivedBody, ServiceError> {
+) -> Result<ReceivedBody, RequestError> {
     let received = if body.size_hint().lower() > bytes_max as u64 {
-        Err(ServiceError::too_large("body", bytes_max))
+        Err(RequestError::too_large("body", bytes_max))
     } else {
         read_shared(&mut body, framing, bytes_max, time, budget).await
     };
@@ -85,10 +85,10 @@ async fn read_shared(
     bytes_max: usize,
     time: Time,
     budget: &Budget,
-) -> Result<(Bytes, Share), ServiceError> {
+) -> Result<(Bytes, Share), RequestError> {
     let exact = body.size_hint().exact().and_then(|exact| usize::try_from(exact).ok());
     let mut share = match exact {
-        Some(bytes) => Some((budget.take(bytes, time.deadline()).await?, bytes)),
+        Some(bytes) => Some((budget.acquire(bytes, time.deadline()).await?, bytes)),
         None => None,
     };
     let mut content = BodyBuffer { expected: exact.unwrap_or(0), ..BodyBuffer::default() };
@@ -105,7 +105,7 @@ async fn read_shared(
         due.progressed(data.len());
         content.add(data);
         if content.bytes > bytes_max {
-            return Err(ServiceError::too_large("body", bytes_max));
+            return Err(RequestError::too_large("body", bytes_max));
         }
         if content.bytes > share.as_ref().map_or(FREE_BYTES, |(_, bytes)| *bytes) {
             // Bodies that wait for more memory while they hold some can use it up with none complete. So each takes
@@ -137,11 +137,11 @@ async fn take_share(
     bytes: usize,
     framing: Framing,
     time: Time,
-) -> Result<Share, ServiceError> {
+) -> Result<Share, RequestError> {
     match framing {
         // gRPC clients send all their calls at once, have their own deadline, and do not repeat a call that is refused.
         Framing::Grpc if !time.is_asked() => budget.take_in_turn(bytes, time.request_timeout).await,
-        _ => budget.take(bytes, time.deadline_from_now()).await,
+        _ => budget.acquire(bytes, time.deadline_from_now()).await,
     }
 }
 
@@ -206,20 +206,20 @@ impl BodyBuffer {
     }
 }
 
-fn broken(error: axum::Error) -> ServiceError {
+fn broken(error: axum::Error) -> RequestError {
     match error.into_inner().downcast() {
         // The connection has no room for this body.
         Ok(refusal) => *refusal,
-        Err(error) => ServiceError::new(ErrorCode::Invalid, format!("the body ended early: {error}")),
+        Err(error) => RequestError::new(ErrorCode::Invalid, format!("the body ended early: {error}")),
     }
 }
 
-fn late() -> ServiceError {
-    ServiceError::new(ErrorCode::Timeout, "the body did not arrive before the deadline")
+fn late() -> RequestError {
+    RequestError::new(ErrorCode::Timeout, "the body did not arrive before the deadline")
 }
 
 /// Whether the body has nothing in it, announced or not.
-pub(in crate::api) async fn is_empty(body: Body, deadline: Instant) -> Result<bool, ServiceError> {
+pub(in crate::api) async fn is_empty(body: Body, deadline: Instant) -> Result<bool, RequestError> {
     if body.is_end_stream() {
         return Ok(true);
     }
@@ -247,11 +247,11 @@ pub(in crate::api) async fn body_of(
     service: &Service,
     value: Bytes,
     deadline: Instant,
-) -> Result<Body, ServiceError> {
+) -> Result<Body, RequestError> {
     if value.len() <= SMALL_BYTES {
         return Ok(value.into());
     }
-    let share = service.answer_memory.take(value.len(), deadline).await?;
+    let share = service.answer_memory.acquire(value.len(), deadline).await?;
     Ok(held(value, share))
 }
 

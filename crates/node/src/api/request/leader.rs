@@ -7,7 +7,7 @@ use axum::http::{HeaderMap, HeaderName};
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 
-use crate::service::{ErrorCode, Service, ServiceError};
+use crate::service::{ErrorCode, RequestError, Service};
 
 /// The gRPC metadata, and the header by which etcd's gateway receives it.
 const NAMES: [HeaderName; 2] =
@@ -15,17 +15,17 @@ const NAMES: [HeaderName; 2] =
 const LAST_EVENT: &[u8] = b"event: no_leader\ndata: no leader is known at this node\n\n";
 
 /// Returns whether the request requires a leader. Fails if it does and there is none, or if the header is malformed.
-pub(in crate::api) fn check_leader(service: &Service, headers: &HeaderMap) -> Result<bool, ServiceError> {
+pub(in crate::api) fn check_leader(service: &Service, headers: &HeaderMap) -> Result<bool, RequestError> {
     let mut is_required = false;
     for value in NAMES.iter().flat_map(|name| headers.get_all(name)) {
         if value.as_bytes().eq_ignore_ascii_case(b"true") {
             is_required = true;
         } else if !value.as_bytes().eq_ignore_ascii_case(b"false") {
-            return Err(ServiceError::new(ErrorCode::Invalid, "`hasleader` must be `true` or `false`"));
+            return Err(RequestError::new(ErrorCode::Invalid, "`hasleader` must be `true` or `false`"));
         }
     }
     if is_required && !service.has_leader() {
-        return Err(ServiceError::new(ErrorCode::NoLeader, "no leader is known at this node"));
+        return Err(RequestError::new(ErrorCode::NoLeader, "no leader is known at this node"));
     }
     Ok(is_required)
 }

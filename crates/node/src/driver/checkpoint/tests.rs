@@ -7,7 +7,9 @@ use bytes::Bytes;
 use crossbeam_channel::unbounded;
 
 use super::*;
-use crate::kv::{Condition, Record, Row, Store, Txn};
+use crate::kv::internal::{StateMachine, StateRecord};
+use crate::kv::{Condition, Row, Store, Txn};
+use crate::storage::internal::OpenedData;
 use crate::storage::wal::Options;
 use crate::storage::{Checkpoint, DataDir};
 use crate::types::{ClusterId, LogIndex, LogPosition, LogTime, Term};
@@ -16,20 +18,20 @@ use crate::types::{ClusterId, LogIndex, LogPosition, LogTime, Term};
 const CHANGES: usize = 1_000;
 
 /// One write of the same key, as apply passes it on.
-fn change(store: &mut Store) -> Changes {
+fn change(store: &mut Store) -> BatchChanges {
     let (key, value) = (Bytes::from_static(b"key"), Bytes::from_static(b"value"));
     let put = Txn::put(key, value, Condition::Always);
     let index = LogIndex(store.revision().next().0);
     let mut records = Vec::new();
-    store.apply(index, LogTime(0), put.into(), &mut records).unwrap();
+    store.execute_command(index, LogTime(0), put.into(), &mut records).unwrap();
     let applied = LogPosition { index, term: Term(1) };
     let checkpoint = Checkpoint { applied, revision: store.revision(), ..Checkpoint::default() };
-    Changes { records, checkpoint, installed: false, live_bytes: store.size_bytes(), view: None }
+    BatchChanges { records, checkpoint, installed: false, live_bytes: store.size_bytes(), view: None }
 }
 
 /// The change with a value of so many bytes.
-fn with_value(mut change: Changes, bytes: usize) -> Changes {
-    if let [Record::Row(row)] = &mut change.records[..] {
+fn with_value(mut change: BatchChanges, bytes: usize) -> BatchChanges {
+    if let [StateRecord::Row(row)] = &mut change.records[..] {
         let (revision, created) = (row.revision(), row.create_revision());
         *row = Row::put(revision, row.key(), &vec![1; bytes], created, row.version(), row.lease());
     }
@@ -42,7 +44,7 @@ fn what_is_left_when_apply_ends_is_written_and_the_core_hears_of_it() {
     let options = Options { segment_bytes: 64 << 10, ..Options::default() };
     let mut directory = DataDir::open(root.path(), "one", options, &mut |_| ControlFlow::Break(())).unwrap();
     directory.join(ClusterId(7), None).unwrap();
-    let state = Arc::new(Mutex::new(directory.into_parts().unwrap().state));
+    let state = Arc::new(Mutex::new(OpenedData::of(directory).unwrap().state));
     let (mut changes_in, changes) = queue(CHANGES);
     let (done_in, done) = unbounded();
     let mut store = Store::default();
@@ -75,10 +77,10 @@ fn the_thread_is_woken_early_only_for_much_or_for_what_cannot_wait() {
     assert!(woken(), "many batches");
     assert_eq!(changes.take().count(), WAKE_BATCHES);
 
-    assert!(changes_in.send(Changes { installed: true, ..change(&mut store) }));
+    assert!(changes_in.send(BatchChanges { installed: true, ..change(&mut store) }));
     assert!(woken(), "a snapshot was installed");
     let view = Some(store.view());
-    assert!(changes_in.send(Changes { view, ..change(&mut store) }));
+    assert!(changes_in.send(BatchChanges { view, ..change(&mut store) }));
     assert!(woken(), "a view of the state");
     assert!(changes_in.send(with_value(change(&mut store), WAKE_BYTES)));
     assert!(woken(), "many bytes");

@@ -8,6 +8,7 @@ use super::*;
 use crate::driver::shutdown;
 use crate::raft::Event;
 use crate::storage::DataDir;
+use crate::storage::internal::OpenedData;
 use crate::storage::wal::Options;
 use crate::types::{ClusterId, LogIndex, LogPosition, Term};
 
@@ -20,7 +21,7 @@ fn the_core_hears_of_a_whole_snapshot_and_metrics_of_all() {
     let (done_in, done) = bounded(1);
     let mut inbox = SnapshotInbox {
         receiving: Mutex::new(Receiving::new(Shelf::default(), 100)),
-        state: Arc::new(Mutex::new(directory.into_parts().unwrap().state)),
+        state: Arc::new(Mutex::new(OpenedData::of(directory).unwrap().state)),
         status: Arc::new(RwLock::new(ReplicaStatus { term: Term(5), ..ReplicaStatus::sample() })),
         done: done_in,
         failures: shutdown::Threads::default().reporter(),

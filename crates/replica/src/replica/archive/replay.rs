@@ -5,12 +5,14 @@ use std::io::Read;
 use bytes::Bytes;
 
 use super::{ArchiveError, ArchivePage, StateStamp};
-use crate::kv::{Record, Store};
+use crate::kv::Store;
+use crate::kv::internal::{StateMachine, StateRecord};
 use crate::raft::{ApplyInput, Committed, Entry, FEATURE_LEVEL};
+use crate::replica::internal::BatchApply;
 use crate::replica::snapshot::file::{FileError, SnapshotReader};
 use crate::replica::snapshot::{Cut, PendingLoads};
-use crate::replica::{Apply, ApplyError, ApplyOutput, SharedStore};
-use crate::storage::{Checkpoint, Staging, StorageError};
+use crate::replica::{Apply, ApplyError, BatchOutput, SharedStore};
+use crate::storage::{Checkpoint, StagingArea, StorageError};
 use crate::types::{ClusterId, LogIndex, Revision};
 
 /// Where a replay stops.
@@ -48,14 +50,14 @@ pub struct Replay {
 
 struct InMemory(Store);
 
-impl Staging for InMemory {
+impl StagingArea for InMemory {
     fn disk_bytes_max(_: u64) -> u64 {
         0
     }
 
-    fn write(&mut self, records: &[Record]) -> Result<(), StorageError> {
+    fn write(&mut self, records: &[StateRecord]) -> Result<(), StorageError> {
         for record in records {
-            self.0.restore(record.clone());
+            self.0.load(record.clone());
         }
         Ok(())
     }
@@ -175,9 +177,10 @@ impl Replay {
 
 fn apply_batch(apply: &mut Apply, entries: Vec<Entry>) -> Result<(), ArchiveError> {
     let entries = entries.into_iter().map(|entry| Committed { entry, proposal: None }).collect();
-    apply.handle(vec![ApplyInput::Entries(entries)], &mut ApplyOutput::default()).map_err(|error| match error
-    {
-        ApplyError::Unappliable(entry) => ArchiveError::Unappliable(entry),
-        ApplyError::Load(error) => unreachable!("a replay installs no snapshot, but: {error}"),
+    apply.apply_batch(vec![ApplyInput::Entries(entries)], &mut BatchOutput::default()).map_err(|error| {
+        match error {
+            ApplyError::Unappliable(entry) => ArchiveError::Unappliable(entry),
+            ApplyError::Load(error) => unreachable!("a replay installs no snapshot, but: {error}"),
+        }
     })
 }

@@ -7,9 +7,10 @@ use bytes::Bytes;
 use super::*;
 use crate::kv::{Action, Command, Condition, Txn};
 use crate::raft::{ApplyInput, Committed, Entry, Payload};
+use crate::replica::internal::BatchApply;
 use crate::replica::snapshot::PendingLoads;
 use crate::replica::snapshot::file::Save;
-use crate::replica::{Apply, ApplyOutput, SharedStore};
+use crate::replica::{Apply, BatchOutput, SharedStore};
 use crate::storage::Checkpoint;
 use crate::types::{LeaseId, LogTime, NodeId, Revision, Term};
 
@@ -32,7 +33,7 @@ fn history() -> RecordedLog {
         let (index, payload) = (LogIndex(number), Payload::Command(Command::from(action).encode()));
         let entry = Entry { term: Term(1), index, time: LogTime(number), payload };
         let committed = Committed { entry: entry.clone(), proposal: None };
-        apply.handle(vec![ApplyInput::Entries(vec![committed])], &mut ApplyOutput::default()).unwrap();
+        apply.apply_batch(vec![ApplyInput::Entries(vec![committed])], &mut BatchOutput::default()).unwrap();
         let digest = apply.store().digest();
         let revision = apply.store().revision();
         history.states.push((revision, digest.value));

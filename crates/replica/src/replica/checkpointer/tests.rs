@@ -5,9 +5,10 @@ use std::iter;
 use bytes::Bytes;
 
 use super::*;
+use crate::kv::internal::StateMachine;
 use crate::kv::{Condition, Store, Txn};
-use crate::storage::Staging;
-use crate::storage::state::LiveRecords;
+use crate::storage::StagingArea;
+use crate::storage::state::LiveState;
 use crate::types::{LogIndex, LogTime, Term};
 
 /// Says what it was asked for.
@@ -22,7 +23,7 @@ struct RecordingStore {
     /// How often there was none.
     refusals: usize,
     /// Entry and records of a rewrite.
-    begun: Vec<(u64, Vec<Record>)>,
+    begun: Vec<(u64, Vec<StateRecord>)>,
     /// Pieces of a rewrite, beyond the first three.
     more_pieces: usize,
     pieces_left: usize,
@@ -32,12 +33,12 @@ struct RecordingStore {
 
 struct Nothing;
 
-impl Staging for Nothing {
+impl StagingArea for Nothing {
     fn disk_bytes_max(record_bytes: u64) -> u64 {
         record_bytes
     }
 
-    fn write(&mut self, _: &[Record]) -> Result<(), StorageError> {
+    fn write(&mut self, _: &[StateRecord]) -> Result<(), StorageError> {
         Ok(())
     }
 
@@ -46,7 +47,7 @@ impl Staging for Nothing {
     }
 }
 
-impl StateStore for RecordingStore {
+impl CheckpointStore for RecordingStore {
     type Staging = Nothing;
 
     fn checkpoint(&self) -> &Checkpoint {
@@ -57,16 +58,16 @@ impl StateStore for RecordingStore {
         Ok(self.records as u64)
     }
 
-    fn restore(&self, _: &mut dyn FnMut(Record)) -> Result<(), StorageError> {
+    fn restore(&self, _: &mut dyn FnMut(StateRecord)) -> Result<(), StorageError> {
         Ok(())
     }
 
-    fn make_room(&mut self, _: &[Record]) -> Result<bool, StorageError> {
+    fn make_room(&mut self, _: &[StateRecord]) -> Result<bool, StorageError> {
         self.refusals += usize::from(self.is_full);
         Ok(!self.is_full)
     }
 
-    fn write(&mut self, records: &[Record]) -> Result<(), StorageError> {
+    fn write(&mut self, records: &[StateRecord]) -> Result<(), StorageError> {
         self.records += records.len();
         Ok(())
     }
@@ -88,7 +89,7 @@ impl StateStore for RecordingStore {
         Ok(self.records >= self.records_max)
     }
 
-    fn begin_rewrite(&mut self, at: LogPosition, live: LiveRecords) -> Result<(), StorageError> {
+    fn begin_rewrite(&mut self, at: LogPosition, live: LiveState) -> Result<(), StorageError> {
         assert_eq!(at, self.checkpoint.applied, "what the view shows is committed");
         assert!(self.begun.is_empty(), "one is under way");
         self.begun.push((at.index.0, live.collect()));
@@ -118,19 +119,25 @@ struct Writes {
 }
 
 impl Iterator for Writes {
-    type Item = Changes;
+    type Item = BatchChanges;
 
     /// One write, as apply passes it on.
-    fn next(&mut self) -> Option<Changes> {
+    fn next(&mut self) -> Option<BatchChanges> {
         let (key, value) = (Bytes::from_static(b"key"), Bytes::from(vec![1; self.value_bytes]));
         let put = Txn::put(key, value, Condition::Always);
         let index = LogIndex(self.store.revision().0);
         let mut records = Vec::new();
-        self.store.apply(index, LogTime(0), put.into(), &mut records).unwrap();
+        self.store.execute_command(index, LogTime(0), put.into(), &mut records).unwrap();
         let applied = LogPosition { index, term: Term(1) };
         let checkpoint = Checkpoint { applied, revision: self.store.revision(), ..Checkpoint::default() };
         let view = self.view_wanted.swap(false, Ordering::Relaxed).then(|| self.store.view());
-        Some(Changes { records, checkpoint, installed: false, live_bytes: self.store.size_bytes(), view })
+        Some(BatchChanges {
+            records,
+            checkpoint,
+            installed: false,
+            live_bytes: self.store.size_bytes(),
+            view,
+        })
     }
 }
 
@@ -148,11 +155,11 @@ fn a_state_of_mostly_history_is_rewritten_between_checkpoints() {
     let mut now = Instant(0);
     while state.begun.is_empty() {
         now = now.after(SECOND);
-        let written = checkpointer.work(now, writes.by_ref().take(1), &mut state).unwrap();
+        let written = checkpointer.work_on(now, writes.by_ref().take(1), &mut state).unwrap();
         assert_eq!(written, Some(state.checkpoint.applied), "a checkpoint is due");
     }
     let [(at, live)] = &state.begun[..] else { panic!("{:?}", state.begun) };
-    let Some(Record::Row(row)) = live.last() else { panic!("a row, not {live:?}") };
+    let Some(StateRecord::Row(row)) = live.last() else { panic!("a row, not {live:?}") };
     assert_eq!((row.revision().main.0, *at), (12, 11), "the batch behind the checkpoint that wanted a view");
 
     // Another view was on its way.
@@ -161,12 +168,12 @@ fn a_state_of_mostly_history_is_rewritten_between_checkpoints() {
     for _ in 0..2 {
         // However late it is: a piece comes first, then the checkpoint.
         now = now.after(SECOND);
-        assert_eq!(checkpointer.work(now, writes.by_ref().take(1), &mut state).unwrap(), None);
-        assert!(checkpointer.work(now, writes.by_ref().take(1), &mut state).unwrap().is_some());
+        assert_eq!(checkpointer.work_on(now, writes.by_ref().take(1), &mut state).unwrap(), None);
+        assert!(checkpointer.work_on(now, writes.by_ref().take(1), &mut state).unwrap().is_some());
     }
     let next = checkpointer.next_at();
     assert_eq!(next, now.after(PIECE_EVERY));
-    assert_eq!(checkpointer.work(next, iter::empty(), &mut state).unwrap(), None);
+    assert_eq!(checkpointer.work_on(next, iter::empty(), &mut state).unwrap(), None);
     assert_eq!((&state.pieces[..], state.begun.len()), (&[11, 13, 15][..], 1));
     assert_eq!(checkpointer.next_at(), now.after(SECOND), "it is complete");
 }
@@ -179,16 +186,16 @@ fn the_pieces_of_a_rewrite_are_spread_over_the_time_between_checkpoints() {
         let mut checkpointer = writes.checkpointer(SECOND);
         (state.begun, state.records_max) = (Vec::new(), 1);
         while state.begun.is_empty() {
-            checkpointer.work(checkpointer.next_at(), writes.by_ref().take(1), &mut state).unwrap();
+            checkpointer.work_on(checkpointer.next_at(), writes.by_ref().take(1), &mut state).unwrap();
         }
         let before = state.pieces.len();
         let begun = Instant(3 * 1_000_000);
-        checkpointer.work(begun, iter::empty(), &mut state).unwrap();
+        checkpointer.work_on(begun, iter::empty(), &mut state).unwrap();
         let mut last = begun;
         while checkpointer.next_at() < begun.after(SECOND) {
             let now = checkpointer.next_at();
             assert!(now.since(last) <= PIECE_EVERY, "{now:?} after {last:?}");
-            checkpointer.work(now, iter::empty(), &mut state).unwrap();
+            checkpointer.work_on(now, iter::empty(), &mut state).unwrap();
             last = now;
         }
         let pieces = state.pieces.len() - before;
@@ -203,7 +210,7 @@ fn a_rewrite_keeps_up_with_writes_that_come_without_a_pause() {
     // No checkpoint is due by time.
     let mut checkpointer = writes.checkpointer(Duration::from_hours(1));
     while state.pieces.len() < 153 {
-        checkpointer.work(Instant(0), writes.by_ref(), &mut state).unwrap();
+        checkpointer.work_on(Instant(0), writes.by_ref(), &mut state).unwrap();
     }
     let (begun, last) = (state.begun[0].0, state.checkpoint.applied.index.0);
     assert!(last - begun <= 64, "150 MiB were rewritten while {} MiB were written", last - begun);
@@ -217,7 +224,7 @@ fn a_write_waits_only_for_its_share_of_a_rewrite() {
     let mut waited = 0;
     while state.pieces.len() < 1500 {
         waited += 1;
-        checkpointer.work(Instant(0), writes.by_ref().inspect(|_| waited = 0), &mut state).unwrap();
+        checkpointer.work_on(Instant(0), writes.by_ref().inspect(|_| waited = 0), &mut state).unwrap();
         assert!(waited <= 10, "no write was taken during {waited} steps");
     }
 }
@@ -229,7 +236,7 @@ fn what_changed_before_a_snapshot_took_its_place_is_not_written() {
     let mut checkpointer = writes.checkpointer(SECOND);
     let mut changes: Vec<_> = writes.by_ref().take(4).collect();
     changes[3].installed = true;
-    assert_eq!(checkpointer.work(Instant(0), changes.into_iter(), &mut state).unwrap(), None);
+    assert_eq!(checkpointer.work_on(Instant(0), changes.into_iter(), &mut state).unwrap(), None);
     assert!(checkpointer.write(&mut state).unwrap().is_some());
     assert_eq!(state.records, 1);
     assert_eq!(checkpointer.write(&mut state).unwrap(), None, "nothing came since");
@@ -240,17 +247,20 @@ fn a_checkpoint_waits_for_room_and_holds_all_that_came_meanwhile() {
     let mut state = RecordingStore { records_max: usize::MAX, is_full: true, ..RecordingStore::default() };
     let mut writes = Writes { value_bytes: RECORDS_BYTES_MAX, ..Writes::default() };
     let mut checkpointer = writes.checkpointer(SECOND);
-    assert_eq!(checkpointer.work(Instant(0), writes.by_ref(), &mut state).unwrap(), None);
+    assert_eq!(checkpointer.work_on(Instant(0), writes.by_ref(), &mut state).unwrap(), None);
     assert_eq!((state.refusals, writes.store.revision().0), (1, 2));
     // Apply must not wait for room.
     let due_at = checkpointer.next_at();
-    assert_eq!(checkpointer.work(Instant(due_at.0 - 1), writes.by_ref().take(2), &mut state).unwrap(), None);
+    assert_eq!(
+        checkpointer.work_on(Instant(due_at.0 - 1), writes.by_ref().take(2), &mut state).unwrap(),
+        None
+    );
     assert_eq!((state.refusals, writes.store.revision().0), (1, 4));
-    assert_eq!(checkpointer.work(due_at, iter::empty(), &mut state).unwrap(), None);
+    assert_eq!(checkpointer.work_on(due_at, iter::empty(), &mut state).unwrap(), None);
     assert_eq!((state.refusals, state.records), (2, 0));
     state.is_full = false;
     // Without another change, once the interval has passed.
-    let written = checkpointer.work(checkpointer.next_at(), iter::empty(), &mut state).unwrap();
+    let written = checkpointer.work_on(checkpointer.next_at(), iter::empty(), &mut state).unwrap();
     assert_eq!((written.unwrap().index.0, state.records), (3, 3));
 }
 
@@ -260,7 +270,7 @@ fn a_checkpoint_comes_early_so_that_it_stays_small() {
     let mut writes = Writes { value_bytes: Checkpointer::DUE_BYTES / 2, ..Writes::default() };
     let mut checkpointer = writes.checkpointer(SECOND);
     for records in [0, 2, 2, 4] {
-        checkpointer.work(Instant(0), writes.by_ref().take(1), &mut state).unwrap();
+        checkpointer.work_on(Instant(0), writes.by_ref().take(1), &mut state).unwrap();
         assert_eq!(state.records, records);
     }
 }
@@ -277,15 +287,15 @@ fn renewals_of_a_lease_take_one_record_and_restore_to_the_same_state() {
     let actions =
         [grant(5), put("a"), renew(), renew(), Action::Revoke(lease), grant(9), renew(), put("b"), renew()];
     for (index, action) in (1..).zip(actions) {
-        store.apply(LogIndex(index), LogTime(index), action.into(), &mut records).unwrap();
+        store.execute_command(LogIndex(index), LogTime(index), action.into(), &mut records).unwrap();
     }
     let mut checkpointer = Checkpointer::default();
     for record in records {
         checkpointer.push(record);
     }
-    let leases = checkpointer.records.iter().filter(|record| matches!(record, Record::Lease(_)));
+    let leases = checkpointer.records.iter().filter(|record| matches!(record, StateRecord::Lease(_)));
     assert_eq!(leases.count(), 3, "two grants, and the end between them");
     let mut restored = Store::at(store.revision());
-    checkpointer.records.into_iter().for_each(|record| restored.restore(record));
+    checkpointer.records.into_iter().for_each(|record| restored.load(record));
     assert_eq!((restored.hash(), restored.lease(lease).unwrap().key_count()), (store.hash(), 1));
 }

@@ -5,19 +5,22 @@ mod survivor;
 use std::sync::{Arc, Mutex};
 
 use super::snapshot::Shelf;
-use super::{Apply, ApplyError, ApplyOutput, Core, ReplicaLog, SharedStore, Unappliable};
-use crate::kv::{Record, Store};
+use super::{Apply, ApplyError, BatchOutput, Core, ReplicaLog, SharedStore, Unappliable};
+use crate::kv::Store;
+use crate::kv::internal::{StateMachine, StateRecord};
 use crate::plant::{Plant, Planted};
 use crate::raft::{
     self, ApplyInput, Committed, Entry, HardState, IndexedConfigurations, Raft, SettingsError,
 };
-use crate::storage::files::{Files, OsFiles};
-use crate::storage::state::SledState;
+use crate::replica::internal::BatchApply;
+use crate::storage::files::Files;
 use crate::storage::state::internal::DiskPressure;
 use crate::storage::wal::{self, Wal};
-use crate::storage::{Checkpoint, Fit, StateStore, StorageError, check_fit};
+use crate::storage::{Checkpoint, CheckpointStore, Fit, StorageError, check_fit};
 use crate::types::{FeatureLevel, Instant, LogIndex, LogPosition, NodeId};
 
+#[cfg_attr(clippy, expect(deprecated))]
+pub use crate::compat::recover_from_disk;
 pub use survivor::{Survivor, SurvivorError, survivor};
 
 /// Entries are read from the log in pieces of this size.
@@ -53,7 +56,7 @@ pub enum RecoveryError {
     Settings(#[from] SettingsError),
 }
 
-/// What is on disk, opened: see [`DataDir::into_parts`](crate::storage::DataDir::into_parts).
+/// What is on disk, opened: see [`OpenedData::of`](crate::storage::OpenedData::of).
 pub struct StoredReplica<F: Files, S> {
     /// Whose it is.
     pub node_id: NodeId,
@@ -66,7 +69,7 @@ pub struct StoredReplica<F: Files, S> {
 }
 
 /// The parts of a replica, up to date with the disk.
-pub struct RecoveredReplica<F: Files, S: StateStore> {
+pub struct RecoveredReplica<F: Files, S: CheckpointStore> {
     /// Part one.
     pub core: Core,
     /// Part two.
@@ -93,7 +96,7 @@ pub struct RecoveredReplica<F: Files, S: StateStore> {
 ///
 /// # Errors
 /// The disk failed or is damaged, or the settings cannot work.
-pub fn recover<F: Files, S: StateStore>(
+pub fn recover<F: Files, S: CheckpointStore>(
     disk: StoredReplica<F, S>,
     settings: raft::Settings,
     seed: u64,
@@ -113,8 +116,8 @@ pub fn recover<F: Files, S: StateStore>(
     let mut store = Store::at(state.checkpoint().revision).with_rules(planted.into());
     let forgets = planted.is(Plant::ForgetOutcomes);
     state.restore(&mut |record| {
-        if !(forgets && matches!(&record, Record::Outcome(outcome) if !outcome.is_access())) {
-            store.restore(record);
+        if !(forgets && matches!(record, StateRecord::Outcome(_))) {
+            store.load(record);
         }
     })?;
     let store = SharedStore::new(store);
@@ -148,20 +151,6 @@ pub fn recover<F: Files, S: StateStore>(
         checkpoint,
         applied,
     })
-}
-
-/// As [`recover`], from the real disk. It is not generic, so it is compiled in this crate, which is optimized.
-///
-/// # Errors
-/// As [`recover`].
-#[inline(never)]
-pub fn recover_from_disk(
-    disk: StoredReplica<OsFiles, SledState>,
-    settings: raft::Settings,
-    seed: u64,
-    now: Instant,
-) -> Result<RecoveredReplica<OsFiles, SledState>, RecoveryError> {
-    recover(disk, settings, seed, now)
 }
 
 /// Finishes the installation of a snapshot that a crash cut short. The term that the installation would have recorded may
@@ -201,7 +190,7 @@ fn with_covered(
 }
 
 /// Applies entries up to `through`, and brings the checkpoint up to there.
-fn replay<F: Files, S: StateStore>(
+fn replay<F: Files, S: CheckpointStore>(
     wal: &mut Wal<F>,
     apply: &mut Apply,
     through: LogIndex,
@@ -215,9 +204,9 @@ fn replay<F: Files, S: StateStore>(
         }
         let entries = wal.read(apply.applied().next(), through, PIECE_BYTES)?;
         let committed = entries.into_iter().map(|entry| Committed { entry, proposal: None });
-        let mut out = ApplyOutput::default();
+        let mut out = BatchOutput::default();
         apply
-            .handle(vec![ApplyInput::Entries(committed.collect())], &mut out)
+            .apply_batch(vec![ApplyInput::Entries(committed.collect())], &mut out)
             .map_err(ApplyError::into_cause::<RecoveryError>)?;
         state.write(&out.changes)?;
         state.commit(apply.checkpoint())?;
@@ -240,7 +229,7 @@ fn read_all<F: Files>(
     }
 }
 
-impl<F: Files, S: StateStore> RecoveredReplica<F, S> {
+impl<F: Files, S: CheckpointStore> RecoveredReplica<F, S> {
     /// Keys that the recovered state holds.
     #[must_use]
     pub fn keys(&self) -> usize {

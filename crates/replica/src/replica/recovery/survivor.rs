@@ -5,11 +5,12 @@ use std::collections::BTreeSet;
 use super::{PIECE_BYTES, StoredReplica};
 use crate::kv::{Submission, View};
 use crate::raft::{ApplyInput, Committed, Entry, HardState, Payload, Snapshot};
+use crate::replica::internal::BatchApply;
 use crate::replica::shared_store::read_store;
 use crate::replica::snapshot::PendingLoads;
-use crate::replica::{Apply, ApplyError, ApplyOutput, SharedStore, Unappliable};
+use crate::replica::{Apply, ApplyError, BatchOutput, SharedStore, Unappliable};
 use crate::storage::files::Files;
-use crate::storage::{Fit, StateStore, StorageError, check_fit};
+use crate::storage::{CheckpointStore, Fit, StorageError, check_fit};
 use crate::types::LogIndex;
 
 /// Why nothing could be made of a disk.
@@ -55,7 +56,7 @@ impl Survivor {
 ///
 /// # Errors
 /// [`SurvivorError`]
-pub fn survivor<F: Files, S: StateStore>(
+pub fn survivor<F: Files, S: CheckpointStore>(
     disk: StoredReplica<F, S>,
     skip: &BTreeSet<LogIndex>,
 ) -> Result<Survivor, SurvivorError> {
@@ -78,7 +79,7 @@ pub fn survivor<F: Files, S: StateStore>(
         let entries = entries.map(|entry| Ok(Committed { entry: entry?, proposal: None }));
         let entries = entries.collect::<Result<_, SurvivorError>>()?;
         apply
-            .handle(vec![ApplyInput::Entries(entries)], &mut ApplyOutput::default())
+            .apply_batch(vec![ApplyInput::Entries(entries)], &mut BatchOutput::default())
             .map_err(ApplyError::into_cause::<SurvivorError>)?;
     }
     let cut = apply.cut();

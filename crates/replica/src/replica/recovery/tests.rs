@@ -13,9 +13,9 @@ use crate::raft::{
 };
 use crate::replica::{CoreOutput, LogOutput};
 use crate::storage::files::OsFiles;
-use crate::storage::state::SledState;
+use crate::storage::state::SledStore;
 use crate::storage::wal::Options;
-use crate::storage::{DataDir, Opened};
+use crate::storage::{DataDir, OpenedData};
 use crate::types::{ClusterId, IoId, LogTime, ProposalId, Session, Term};
 
 const VOTE: HardState = HardState { term: Term(3), voted_for: Some(NodeId(9)) };
@@ -48,12 +48,12 @@ fn configuration() -> Arc<Configuration> {
 }
 
 /// A member with `last` entries, the first of them a configuration.
-fn member(root: &Path, last: u64) -> Opened {
+fn member(root: &Path, last: u64) -> OpenedData {
     let mut directory = open(root);
     let payload = Payload::Configuration(configuration());
     let first = Entry { term: Term(3), index: LogIndex(1), time: LogTime(1), payload };
     directory.join(ClusterId(7), Some(&append(vec![first], 1))).unwrap();
-    let mut opened = directory.into_parts().unwrap();
+    let mut opened = OpenedData::of(directory).unwrap();
     for index in 2..=last {
         opened.wal.append(&append(vec![put(index)], index));
         opened.wal.flush().unwrap();
@@ -61,8 +61,8 @@ fn member(root: &Path, last: u64) -> Opened {
     opened
 }
 
-fn start(opened: Opened) -> Result<RecoveredReplica<OsFiles, SledState>, RecoveryError> {
-    let Opened { identity, wal, recovered: found, state, lock: _lock } = opened;
+fn start(opened: OpenedData) -> Result<RecoveredReplica<OsFiles, SledStore>, RecoveryError> {
+    let OpenedData { identity, wal, recovered: found, state, lock: _lock } = opened;
     let disk = StoredReplica { node_id: identity.node_id, wal, found, state };
     recover(disk, raft::Settings::default(), 1, Instant(0))
 }
@@ -71,7 +71,7 @@ fn start(opened: Opened) -> Result<RecoveredReplica<OsFiles, SledState>, Recover
 fn a_compacted_log_continues_from_the_checkpoint() {
     let root = tempfile::tempdir().unwrap();
     drop(member(root.path(), 60));
-    let mut replica = start(open(root.path()).into_parts().unwrap()).unwrap();
+    let mut replica = start(OpenedData::of(open(root.path())).unwrap()).unwrap();
     let checkpoint = replica.checkpoint;
     assert_eq!((checkpoint, replica.applied), (LogIndex(0), LogIndex(60)));
     replica.log.wal().compact(replica.applied).unwrap();
@@ -79,7 +79,7 @@ fn a_compacted_log_continues_from_the_checkpoint() {
     assert!(first > LogIndex(30), "begins at {first}");
     drop(replica);
 
-    let mut replica = start(open(root.path()).into_parts().unwrap()).unwrap();
+    let mut replica = start(OpenedData::of(open(root.path())).unwrap()).unwrap();
     assert_eq!((replica.checkpoint, replica.applied), (LogIndex(60), LogIndex(60)));
     assert_eq!((replica.log.wal().first_index(), replica.keys()), (first, 59));
     let status = replica.core.raft().status(Instant(0));
@@ -117,7 +117,7 @@ fn an_installation_that_a_crash_cut_short_is_finished() {
 /// The snapshot's last entry is of `term`.
 fn check_cut_short(term: u64, expected: HardState) {
     let root = tempfile::tempdir().unwrap();
-    let Opened { lock, wal, mut state, .. } = member(root.path(), 20);
+    let OpenedData { lock, wal, mut state, .. } = member(root.path(), 20);
     let before = LogPosition { index: LogIndex(400), term: Term(term) };
     let checkpoint = Checkpoint {
         applied: before,
@@ -130,30 +130,30 @@ fn check_cut_short(term: u64, expected: HardState) {
     drop((lock, wal, state));
 
     for _ in 0..2 {
-        let mut replica = start(open(root.path()).into_parts().unwrap()).unwrap();
+        let mut replica = start(OpenedData::of(open(root.path())).unwrap()).unwrap();
         assert_eq!((replica.applied, replica.log.wal().last()), (LogIndex(400), before));
         assert_eq!(replica.log.wal().first_index(), LogIndex(401));
         assert_eq!(replica.core.raft().status(Instant(0)).configuration, Some(configuration()));
     }
-    let opened = open(root.path()).into_parts().unwrap();
+    let opened = OpenedData::of(open(root.path())).unwrap();
     assert_eq!(opened.recovered.hard_state, expected);
 
     // The same state, had it not been installed, would mean that the log lost its end.
     let root = tempfile::tempdir().unwrap();
-    let Opened { lock, wal, mut state, .. } = member(root.path(), 20);
+    let OpenedData { lock, wal, mut state, .. } = member(root.path(), 20);
     state.commit(Checkpoint { installed: false, ..checkpoint }).unwrap();
     drop((lock, wal, state));
-    let error = open(root.path()).into_parts().map(drop).unwrap_err();
+    let error = OpenedData::of(open(root.path())).map(drop).unwrap_err();
     assert!(error.exit_code() == 3 && error.to_string().contains("the log is truncated"), "{error}");
 }
 
 #[test]
 fn a_log_that_begins_above_the_state_is_damage() {
     let root = tempfile::tempdir().unwrap();
-    let Opened { lock, mut wal, state, .. } = member(root.path(), 60);
+    let OpenedData { lock, mut wal, state, .. } = member(root.path(), 60);
     wal.compact(LogIndex(60)).unwrap();
     drop((lock, wal, state));
-    let error = open(root.path()).into_parts().map(drop).unwrap_err();
+    let error = OpenedData::of(open(root.path())).map(drop).unwrap_err();
     assert!(error.exit_code() == 3 && error.to_string().contains("the state is truncated"), "{error}");
 }
 
@@ -173,7 +173,7 @@ fn alone(root: &Path, times: &[u64]) -> Arc<Configuration> {
 }
 
 /// Handles an event, and lets the log work until the core appends an entry; that entry.
-fn next_entry(replica: &mut RecoveredReplica<OsFiles, SledState>, now: Instant, event: Event) -> Entry {
+fn next_entry(replica: &mut RecoveredReplica<OsFiles, SledStore>, now: Instant, event: Event) -> Entry {
     let mut out = CoreOutput::default();
     replica.core.handle(now, event, &mut out);
     loop {
@@ -196,7 +196,7 @@ fn next_entry(replica: &mut RecoveredReplica<OsFiles, SledState>, now: Instant, 
 
 /// Starts the only voter, and lets it win an election: its first entry, and one of a write five seconds later.
 fn entries_of_the_next_term(root: &Path) -> [Entry; 2] {
-    let mut replica = start(open(root).into_parts().unwrap()).unwrap();
+    let mut replica = start(OpenedData::of(open(root)).unwrap()).unwrap();
     let now = replica.core.raft().next_deadline();
     let first = next_entry(&mut replica, now, Event::Timeout);
     let later = now.after(Duration::from_secs(5));
@@ -218,7 +218,7 @@ fn the_logs_clock_continues_from_the_later_of_log_and_checkpoint() {
     for begins_anew in [true, false] {
         let root = tempfile::tempdir().unwrap();
         let configuration = alone(root.path(), &[20, 30]);
-        let Opened { lock, mut wal, mut state, .. } = open(root.path()).into_parts().unwrap();
+        let OpenedData { lock, mut wal, mut state, .. } = OpenedData::of(open(root.path())).unwrap();
         let applied = LogPosition { index: LogIndex(400), term: Term(3) };
         let checkpoint = Checkpoint {
             applied,
@@ -244,7 +244,7 @@ fn the_logs_clock_continues_from_the_later_of_log_and_checkpoint() {
 #[test]
 fn a_start_in_a_cluster_of_a_later_feature_level_is_refused() {
     let later = Arc::new(Configuration { feature_level: FeatureLevel(99), ..(*configuration()).clone() });
-    let needs_later = |root: &Path| match start(open(root).into_parts().unwrap()) {
+    let needs_later = |root: &Path| match start(OpenedData::of(open(root)).unwrap()) {
         Err(RecoveryError::Outdated(outdated)) => outdated,
         Err(other) => panic!("{other}"),
         Ok(_) => panic!("it started"),
@@ -252,7 +252,7 @@ fn a_start_in_a_cluster_of_a_later_feature_level_is_refused() {
     let outdated = Outdated { needed: FeatureLevel(99), understood: crate::raft::FEATURE_LEVEL };
     // The level of a configuration in the log, and of one that only the state covers.
     let root = tempfile::tempdir().unwrap();
-    let Opened { lock, mut wal, .. } = member(root.path(), 5);
+    let OpenedData { lock, mut wal, .. } = member(root.path(), 5);
     let payload = Payload::Configuration(Arc::clone(&later));
     wal.append(&append(vec![Entry { payload, ..put(6) }], 5));
     wal.flush().unwrap();
@@ -260,7 +260,7 @@ fn a_start_in_a_cluster_of_a_later_feature_level_is_refused() {
     assert_eq!(needs_later(root.path()), outdated);
 
     let root = tempfile::tempdir().unwrap();
-    let Opened { lock, wal, mut state, .. } = member(root.path(), 5);
+    let OpenedData { lock, wal, mut state, .. } = member(root.path(), 5);
     let applied = LogPosition { index: LogIndex(400), term: Term(3) };
     let covered = Checkpoint {
         applied,

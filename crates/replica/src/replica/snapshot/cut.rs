@@ -6,7 +6,8 @@ use std::ops::ControlFlow;
 use bytes::Bytes;
 
 use super::{CHUNK_BYTES, Chunk, Header};
-use crate::kv::{Record, View};
+use crate::kv::View;
+use crate::kv::internal::{StateMachine, StateRecord, StateView};
 use crate::raft::Snapshot;
 use crate::types::{NodeId, Session, Term};
 
@@ -55,19 +56,19 @@ impl Cut {
         first: u64,
         take: impl FnMut(Chunk) -> ControlFlow<()>,
     ) {
-        pack(self.view.records(), bytes_max, id, first, take);
+        pack(self.view.state_records(), bytes_max, id, first, take);
     }
 
     /// All chunks, once. The view is released first: it would keep everything in memory that is overwritten meanwhile.
     pub(super) fn into_chunks(self, id: u64, take: impl FnMut(Chunk) -> ControlFlow<()>) {
-        let records = self.view.records();
+        let records = self.view.state_records();
         drop(self);
         pack(records, CHUNK_BYTES, id, 0, take);
     }
 }
 
 fn pack(
-    records: impl Iterator<Item = Record>,
+    records: impl Iterator<Item = StateRecord>,
     bytes_max: usize,
     id: u64,
     first: u64,
@@ -117,7 +118,9 @@ impl Cut {
         for index in 1..=keys {
             let (key, value) = (Bytes::from(format!("key-{index}")), Bytes::from(vec![7; 60_000]));
             let put = Txn::put(key, value, Condition::Always);
-            store.apply(LogIndex(index), LogTime(index), put.into(), &mut Vec::new()).expect("a put");
+            store
+                .execute_command(LogIndex(index), LogTime(index), put.into(), &mut Vec::new())
+                .expect("a put");
         }
         let snapshot = Snapshot {
             position,

@@ -22,10 +22,13 @@ use super::{
     CHUNK_BYTES_MAX, Chunk, Cut, Header, IncomingSnapshot, ReceivedSnapshot, SNAPSHOT_BYTES_MAX,
     SnapshotRefused,
 };
-use crate::kv::{MigratedState, Record, View};
+#[cfg_attr(clippy, expect(deprecated))]
+pub use crate::compat::Nowhere;
+use crate::kv::internal::{StateRecord, StateView};
+use crate::kv::{MigratedState, View};
 use crate::raft::{Configuration, Snapshot};
 use crate::storage::legacy::{BACKUP_FORMAT, LegacyBackup};
-use crate::storage::{Staging, StorageError};
+use crate::storage::{StagingArea, StorageError};
 use crate::types::{ClusterId, LogIndex, LogPosition, LogTime, NodeId, Revision, Session};
 
 /// What a snapshot file begins with.
@@ -324,7 +327,7 @@ impl<R: Read> SnapshotReader<R> {
     ///
     /// # Errors
     /// [`FileError`]; [`FileError::Storage`] if the staging failed.
-    pub fn restore<G: Staging>(&mut self, staging: G) -> Result<ReceivedSnapshot<G>, FileError> {
+    pub fn restore<G: StagingArea>(&mut self, staging: G) -> Result<ReceivedSnapshot<G>, FileError> {
         let header = self.about.header().map_err(|what| self.from.damaged(what))?;
         if self.is_legacy {
             return self.restore_legacy(header, staging);
@@ -342,7 +345,7 @@ impl<R: Read> SnapshotReader<R> {
         incoming.finish().map_err(content(self.from.at))
     }
 
-    fn restore_legacy<G: Staging>(
+    fn restore_legacy<G: StagingArea>(
         &mut self,
         header: Header,
         mut staging: G,
@@ -358,7 +361,7 @@ impl<R: Read> SnapshotReader<R> {
                 .from
                 .damaged(format!("a state with digest {found:016x} instead of {hash:016x}")));
         }
-        let written = store.records().try_for_each(|record| staging.write(&[record]));
+        let written = store.state_records().try_for_each(|record| staging.write(&[record]));
         written.and_then(|()| staging.seal()).map_err(FileError::Storage)?;
         Ok(ReceivedSnapshot { snapshot, revision, staging })
     }
@@ -378,7 +381,7 @@ impl<R: Read> SnapshotReader<R> {
         let count = if self.is_legacy {
             LegacyBackup::count(records.clone())
         } else {
-            Record::decode_all(records.clone()).map(|records| records.len())
+            StateRecord::decode_all(records.clone()).map(|records| records.len())
         };
         let count = count.map_err(|what| self.from.damaged(what))?;
         self.totals.chunks += 1;
@@ -457,24 +460,6 @@ impl<R: Read> ChecksumReader<R> {
         })?;
         self.at += bytes.len() as u64;
         self.crc = crc32c_append(self.crc, bytes);
-        Ok(())
-    }
-}
-
-/// A staging that keeps nothing: a file is only to be verified.
-#[derive(Debug)]
-pub struct Nowhere;
-
-impl Staging for Nowhere {
-    fn disk_bytes_max(_record_bytes: u64) -> u64 {
-        0
-    }
-
-    fn write(&mut self, _: &[Record]) -> Result<(), StorageError> {
-        Ok(())
-    }
-
-    fn seal(&mut self) -> Result<(), StorageError> {
         Ok(())
     }
 }

@@ -7,21 +7,22 @@ use crc32c::crc32c;
 
 use super::file::{FileError, Save, SnapshotReader};
 use super::{Chunk, Cut, Header, IncomingSnapshot, ReceivedSnapshot};
-use crate::kv::{Command, Condition, IdempotencyKey, Record, Store, Txn};
+use crate::kv::internal::{StateMachine, StateRecord, StateView};
+use crate::kv::{Command, Condition, IdempotencyKey, Store, Txn};
 use crate::raft::Snapshot;
-use crate::storage::{Staging, StorageError};
+use crate::storage::{StagingArea, StorageError};
 use crate::types::{ClusterId, LogIndex, LogPosition, LogTime, NodeId, Session, Term};
 use kuberaft_types::fuzz_input::Input;
 
 /// Builds the state that a node would load from the staging.
-impl Staging for Store {
+impl StagingArea for Store {
     fn disk_bytes_max(_record_bytes: u64) -> u64 {
         0
     }
 
-    fn write(&mut self, records: &[Record]) -> Result<(), StorageError> {
+    fn write(&mut self, records: &[StateRecord]) -> Result<(), StorageError> {
         for record in records {
-            self.restore(record.clone());
+            self.load(record.clone());
         }
         Ok(())
     }
@@ -62,10 +63,14 @@ pub fn take(header: &Header, chunks: &[Chunk]) {
 fn go_on(mut store: Store, snapshot: &Snapshot) {
     let keys: Vec<Bytes> = store
         .view()
-        .records()
+        .state_records()
         .filter_map(|record| match record {
-            Record::Row(row) => Some(row.shared_key()),
-            Record::Compaction(_) | Record::Quota(_) | Record::Lease(_) | Record::Outcome(_) => None,
+            StateRecord::Row(row) => Some(row.shared_key()),
+            StateRecord::Compaction(_)
+            | StateRecord::Quota(_)
+            | StateRecord::Lease(_)
+            | StateRecord::Outcome(_)
+            | StateRecord::Access(_) => None,
         })
         .take(8)
         .collect();
@@ -76,10 +81,15 @@ fn go_on(mut store: Store, snapshot: &Snapshot) {
         let txn = Txn::put(key.clone(), value, Condition::Present);
         let idempotency_key = IdempotencyKey::new(key).ok();
         // The state may remember another request with that key.
-        let _ = store.apply(index, time, Command { action: txn.into(), idempotency_key }, &mut Vec::new());
+        let _ = store.execute_command(
+            index,
+            time,
+            Command { action: txn.into(), idempotency_key },
+            &mut Vec::new(),
+        );
     }
     let mut again = Store::at(store.revision());
-    store.view().records().for_each(|record| again.restore(record));
+    store.view().state_records().for_each(|record| again.load(record));
     assert_eq!(again.hash(), store.hash());
 }
 
@@ -137,7 +147,7 @@ pub fn cut() -> Cut {
         let idempotency_key = (index % 2 == 0).then(|| IdempotencyKey::new(vec![index])).and_then(Result::ok);
         let (at, time) = (LogIndex(u64::from(index) + 1), LogTime(u64::from(index)));
         store
-            .apply(at, time, Command { action: txn.into(), idempotency_key }, &mut Vec::new())
+            .execute_command(at, time, Command { action: txn.into(), idempotency_key }, &mut Vec::new())
             .expect("a new request");
     }
     let position = LogPosition { index: LogIndex(9), term: Term(2) };

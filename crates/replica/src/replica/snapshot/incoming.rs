@@ -7,8 +7,9 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 
 use super::{CHUNK_BYTES_MAX, Chunk, Header, ReceivedSnapshot, SnapshotRefused};
-use crate::kv::{IdempotencyKey, LeaseRecord, MigratedState, Record, RecordDigest, Remembered, Row};
-use crate::storage::Staging;
+use crate::kv::internal::StateRecord;
+use crate::kv::{IdempotencyKey, LeaseRecord, MigratedState, RecordDigest, Remembered, Row};
+use crate::storage::{StagingArea, StorageError};
 use crate::types::{LogIndex, LogTime, NodeId, Revision, RowRevision};
 
 /// No key is written so often; counting on from less cannot overflow.
@@ -30,7 +31,7 @@ pub struct IncomingSnapshot<G> {
     outcomes: BTreeSet<Bytes>,
 }
 
-impl<G: Staging> IncomingSnapshot<G> {
+impl<G: StagingArea> IncomingSnapshot<G> {
     /// Nothing is there yet.
     #[must_use]
     pub fn new(from: NodeId, header: Header, staging: G) -> Self {
@@ -75,11 +76,11 @@ impl<G: Staging> IncomingSnapshot<G> {
             let what = format!("more than the {} bytes that were offered", self.header.bytes_max);
             return Err(SnapshotRefused::Malformed(what));
         }
-        let decoded = Record::decode_all(chunk.records.clone());
+        let decoded = StateRecord::decode_all(chunk.records.clone());
         let records = decoded.map_err(|what| SnapshotRefused::Malformed(format!("not a record: {what}")))?;
         for record in &records {
             self.check(record)?;
-            self.digest.add(record);
+            record.add_to(&mut self.digest);
         }
         self.staging.write(&records)?;
         self.records += records.len() as u64;
@@ -92,17 +93,18 @@ impl<G: Staging> IncomingSnapshot<G> {
         }
     }
 
-    /// What [`Store::restore`](crate::kv::Store::restore) and the state store take for granted.
-    fn check(&mut self, record: &Record) -> Result<(), SnapshotRefused> {
+    /// What [`StateMachine::load`](crate::kv::internal::StateMachine::load) and the state store take for granted.
+    fn check(&mut self, record: &StateRecord) -> Result<(), SnapshotRefused> {
         let checked = match record {
-            Record::Row(row) => self.check_row(row),
-            Record::Compaction(revision) => self.check_compaction(*revision),
-            Record::Quota(quota) if quota.index > self.header.snapshot.position.index => {
+            StateRecord::Row(row) => self.check_row(row),
+            StateRecord::Compaction(revision) => self.check_compaction(*revision),
+            StateRecord::Quota(quota) if quota.index > self.header.snapshot.position.index => {
                 Err("a quota that was set after the snapshot")
             }
-            Record::Quota(_) => Ok(()),
-            Record::Lease(lease) => self.check_lease(lease),
-            Record::Outcome(outcome) => self.check_outcome(outcome),
+            StateRecord::Quota(_) => Ok(()),
+            StateRecord::Lease(lease) => self.check_lease(lease),
+            StateRecord::Outcome(outcome) => self.check_outcome(outcome),
+            StateRecord::Access(access) => self.check_entry_order(access.index()),
         };
         checked.map_err(|what| SnapshotRefused::Malformed(what.into()))
     }
@@ -146,16 +148,18 @@ impl<G: Staging> IncomingSnapshot<G> {
         Ok(())
     }
 
-    fn check_outcome(&mut self, outcome: &Remembered) -> Result<(), &'static str> {
-        let (index, time) = self.last_outcome;
-        if outcome.index <= index || outcome.index > self.header.snapshot.position.index {
+    /// Outcomes and the state of access control are in the order of their entries.
+    fn check_entry_order(&mut self, index: LogIndex) -> Result<(), &'static str> {
+        if index <= self.last_outcome.0 || index > self.header.snapshot.position.index {
             return Err("an outcome out of order");
         }
-        if outcome.is_access() {
-            self.last_outcome.0 = outcome.index;
-            return Ok(());
-        }
-        if outcome.time < time || outcome.time > self.header.snapshot.time {
+        self.last_outcome.0 = index;
+        Ok(())
+    }
+
+    fn check_outcome(&mut self, outcome: &Remembered) -> Result<(), &'static str> {
+        self.check_entry_order(outcome.index)?;
+        if outcome.time < self.last_outcome.1 || outcome.time > self.header.snapshot.time {
             return Err("an outcome with an invalid time");
         }
         if outcome.key.is_empty() || outcome.key.len() > IdempotencyKey::BYTES_MAX {
@@ -164,7 +168,7 @@ impl<G: Staging> IncomingSnapshot<G> {
         if !self.outcomes.insert(Bytes::copy_from_slice(&outcome.key)) {
             return Err("two outcomes for one request");
         }
-        self.last_outcome = (outcome.index, outcome.time);
+        self.last_outcome.1 = outcome.time;
         Ok(())
     }
 
@@ -186,5 +190,23 @@ impl<G: Staging> IncomingSnapshot<G> {
         }
         self.staging.seal()?;
         Ok(ReceivedSnapshot { snapshot, revision, staging: self.staging })
+    }
+}
+
+/// A staging that keeps nothing: a file is only to be verified.
+#[derive(Debug)]
+pub struct NoStaging;
+
+impl StagingArea for NoStaging {
+    fn disk_bytes_max(_record_bytes: u64) -> u64 {
+        0
+    }
+
+    fn write(&mut self, _: &[StateRecord]) -> Result<(), StorageError> {
+        Ok(())
+    }
+
+    fn seal(&mut self) -> Result<(), StorageError> {
+        Ok(())
     }
 }

@@ -4,7 +4,7 @@
 //! 1. [`Cut`]: the leader's state as of one entry, and the chunks it is sent in
 //! 2. [`Sending`]: which chunk is next, and what follows a break
 //! 3. [`Receiving`]: which snapshot is taken in, and whether there is room for it; [`IncomingSnapshot`]: its chunks, into a
-//!    [`Staging`](crate::storage::Staging)
+//!    [`StagingArea`](crate::storage::StagingArea)
 //! 4. [`Shelf`]: holds a complete snapshot until it is installed and loaded
 //!
 //! [`mod@file`] is the same as a file, for backups.
@@ -14,7 +14,7 @@ pub mod file;
 #[cfg(any(test, feature = "fuzzing"))]
 #[doc(hidden)]
 pub mod fuzzing;
-mod incoming;
+pub(super) mod incoming;
 mod receiving;
 mod sending;
 mod shelf;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::{Chunk, Header, IncomingSnapshot, Shelf, SnapshotRefused};
 use crate::raft::Event;
 use crate::storage::space::NoRoom;
-use crate::storage::{Staging, StorageError};
+use crate::storage::{StagingArea, StorageError};
 use crate::types::{Instant, NodeId, Term};
 
 /// A snapshot of which nothing came for so long is discarded: nobody will continue it.
@@ -32,7 +32,7 @@ pub struct Receiving<G> {
     has_misjudged: bool,
 }
 
-impl<G: Staging> Receiving<G> {
+impl<G: StagingArea> Receiving<G> {
     /// Puts on `shelf` what came whole. `reserve_bytes` of the disk are left to the log and to checkpoints, which cannot
     /// wait as a snapshot can.
     #[must_use]

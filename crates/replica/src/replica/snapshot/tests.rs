@@ -6,12 +6,12 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::*;
+use crate::kv::internal::{StateMachine, StateRecord, StateView};
 use crate::kv::{
-    Action, Command, Condition, IdempotencyKey, QuotaRecord, Record, RecordDigest, Remembered, Row, Store,
-    Txn,
+    Action, Command, Condition, IdempotencyKey, QuotaRecord, RecordDigest, Remembered, Row, Store, Txn,
 };
 use crate::raft::Configuration;
-use crate::storage::{Staging, StorageError};
+use crate::storage::{StagingArea, StorageError};
 use crate::types::{LeaseId, LogIndex, LogPosition, LogTime, RowRevision};
 
 const SENDER: NodeId = NodeId(1);
@@ -20,16 +20,16 @@ const ID: u64 = 77;
 /// A staging in memory.
 #[derive(Default)]
 struct MemoryStaging {
-    records: Vec<Record>,
+    records: Vec<StateRecord>,
     sealed: bool,
 }
 
-impl Staging for MemoryStaging {
+impl StagingArea for MemoryStaging {
     fn disk_bytes_max(record_bytes: u64) -> u64 {
         record_bytes
     }
 
-    fn write(&mut self, records: &[Record]) -> Result<(), StorageError> {
+    fn write(&mut self, records: &[StateRecord]) -> Result<(), StorageError> {
         self.records.extend_from_slice(records);
         Ok(())
     }
@@ -49,7 +49,7 @@ fn store(keys: u64) -> Store {
         index += 1;
         let idempotency_key = key.map(|key| IdempotencyKey::new(key).unwrap());
         let command = Command { action: txn.into(), idempotency_key };
-        store.apply(LogIndex(index), LogTime(index * 10), command, &mut records).unwrap();
+        store.execute_command(LogIndex(index), LogTime(index * 10), command, &mut records).unwrap();
     };
     for number in 0..keys {
         let value = Bytes::from(vec![b'v'; if number == 3 { 700_000 } else { 40_000 }]);
@@ -105,7 +105,7 @@ fn a_state_arrives_as_it_was_cut_whatever_is_written_meanwhile() {
     let cut = cut(&store);
     let hash = store.hash();
     let put = Txn::put(Bytes::from_static(b"later"), Bytes::new(), Condition::Always);
-    store.apply(LogIndex(2_000), LogTime(200_000), put.into(), &mut Vec::new()).unwrap();
+    store.execute_command(LogIndex(2_000), LogTime(200_000), put.into(), &mut Vec::new()).unwrap();
 
     let chunks = chunks(&cut, 0);
     assert!(chunks.len() > 4, "only {} chunks", chunks.len());
@@ -114,7 +114,7 @@ fn a_state_arrives_as_it_was_cut_whatever_is_written_meanwhile() {
     let content = incoming.finish().unwrap();
     assert_eq!((loaded(&content).hash(), loaded(&content).len()), (hash, 34));
     assert!(content.staging.sealed);
-    assert_eq!(content.staging.records, cut.view.records().collect::<Vec<_>>());
+    assert_eq!(content.staging.records, cut.view.state_records().collect::<Vec<_>>());
 }
 
 #[test]
@@ -122,18 +122,21 @@ fn the_digest_covers_history_leases_quota_and_compaction() {
     let mut store = store(40);
     let actions = [Action::Grant { lease: LeaseId(5), ttl_seconds: 60 }, Action::Compact(Revision(38))];
     for (index, action) in (100..).zip(actions) {
-        store.apply(LogIndex(index), LogTime(1_000), action.into(), &mut Vec::new()).unwrap();
+        store.execute_command(LogIndex(index), LogTime(1_000), action.into(), &mut Vec::new()).unwrap();
     }
-    store.restore(Record::Quota(QuotaRecord { index: LogIndex(102), bytes: 1 << 30, is_exceeded: false }));
+    store.load(StateRecord::Quota(QuotaRecord { index: LogIndex(102), bytes: 1 << 30, is_exceeded: false }));
     let cut = cut(&store);
     let mut whole = incoming(&cut);
     take_all(&mut whole, &chunks(&cut, 0));
     assert_eq!(loaded(&whole.finish().unwrap()).hash(), store.hash());
 
-    let records: Vec<Record> = store.records().collect();
+    let records: Vec<StateRecord> = store.state_records().collect();
     for left_out in 0..records.len() {
         let mut digest = RecordDigest::default();
-        records[..left_out].iter().chain(&records[left_out + 1..]).for_each(|record| digest.add(record));
+        records[..left_out]
+            .iter()
+            .chain(&records[left_out + 1..])
+            .for_each(|record| record.add_to(&mut digest));
         assert_ne!(digest.hash(store.revision()), store.hash(), "record {left_out}");
     }
 }
@@ -152,7 +155,7 @@ fn an_empty_state_is_one_chunk() {
 fn chunks_hold_to_their_limit_unless_one_record_is_larger() {
     let store = store(40);
     for chunk in chunks(&cut(&store), 0) {
-        let records = Record::decode_all(chunk.records.clone()).unwrap();
+        let records = StateRecord::decode_all(chunk.records.clone()).unwrap();
         assert!(chunk.records.len() <= CHUNK_BYTES || records.len() == 1, "{} bytes", chunk.records.len());
     }
 }
@@ -205,7 +208,7 @@ fn a_chunk_that_is_missing_changed_or_of_another_snapshot_is_refused_and_what_ca
 }
 
 /// A chunk with these records, as a malicious sender would make it.
-fn forged(number: u64, content: &[Record], total: Option<u64>) -> Chunk {
+fn forged(number: u64, content: &[StateRecord], total: Option<u64>) -> Chunk {
     let mut bytes = Vec::new();
     for record in content {
         record.encode(&mut bytes);
@@ -217,34 +220,37 @@ fn forged(number: u64, content: &[Record], total: Option<u64>) -> Chunk {
 fn records_that_no_state_consists_of_are_refused_without_a_panic() {
     let store = store(40);
     let cut = cut(&store);
-    let good: Vec<Record> = cut.view.records().collect();
+    let good: Vec<StateRecord> = cut.view.state_records().collect();
     let (mut rows, mut outcomes) = (Vec::new(), Vec::new());
     for record in &good {
         match record {
-            Record::Row(row) => rows.push(row.clone()),
-            Record::Compaction(_) | Record::Quota(_) | Record::Lease(_) => panic!("{record:?}"),
-            Record::Outcome(outcome) => outcomes.push(outcome.clone()),
+            StateRecord::Row(row) => rows.push(row.clone()),
+            StateRecord::Compaction(_)
+            | StateRecord::Quota(_)
+            | StateRecord::Lease(_)
+            | StateRecord::Access(_) => panic!("{record:?}"),
+            StateRecord::Outcome(outcome) => outcomes.push(outcome.clone()),
         }
     }
     let (row, outcome) = (&rows[0], &outcomes[0]);
     let put = |main, sub, key: &[u8], created| {
-        Record::Row(Row::put(RowRevision { main, sub }, key, b"value", created, 1, LeaseId(0)))
+        StateRecord::Row(Row::put(RowRevision { main, sub }, key, b"value", created, 1, LeaseId(0)))
     };
     let (main, created) = (row.revision().main, row.create_revision());
-    let bad: [Vec<Record>; 10] = [
-        vec![Record::Row(row.clone()), Record::Row(row.clone())],
-        vec![put(main, 1, b"key", created), Record::Row(row.clone())],
+    let bad: [Vec<StateRecord>; 10] = [
+        vec![StateRecord::Row(row.clone()), StateRecord::Row(row.clone())],
+        vec![put(main, 1, b"key", created), StateRecord::Row(row.clone())],
         vec![put(cut.view.revision().next(), 0, b"key", created)],
         vec![put(main, 0, b"key", main.next())],
         vec![put(main, 0, b"", created)],
-        vec![Record::Row(row.clone()), Record::Compaction(main)],
-        vec![Record::Outcome(outcome.clone()), Record::Row(row.clone())],
-        vec![Record::Outcome(outcome.clone()), Record::Outcome(outcome.clone())],
+        vec![StateRecord::Row(row.clone()), StateRecord::Compaction(main)],
+        vec![StateRecord::Outcome(outcome.clone()), StateRecord::Row(row.clone())],
+        vec![StateRecord::Outcome(outcome.clone()), StateRecord::Outcome(outcome.clone())],
         vec![
-            Record::Outcome(outcome.clone()),
-            Record::Outcome(Remembered { index: outcome.index.next(), ..(**outcome).clone() }.into()),
+            StateRecord::Outcome(outcome.clone()),
+            StateRecord::Outcome(Remembered { index: outcome.index.next(), ..(**outcome).clone() }.into()),
         ],
-        vec![Record::Outcome(Remembered { time: LogTime(u64::MAX), ..(**outcome).clone() }.into())],
+        vec![StateRecord::Outcome(Remembered { time: LogTime(u64::MAX), ..(**outcome).clone() }.into())],
     ];
     for records in bad {
         let error = incoming(&cut).take(&forged(0, &records, None)).unwrap_err();
@@ -307,7 +313,7 @@ fn rows_that_no_write_makes_are_refused() {
     ];
     let taken = |row| {
         let mut encoded = Vec::new();
-        Record::Row(row).encode(&mut encoded);
+        StateRecord::Row(row).encode(&mut encoded);
         let records = Bytes::from(encoded);
         let chunk = Chunk { number: 0, crc: Chunk::checksum(ID, 0, &records), records, total: None };
         incoming(&cut).take(&chunk)

@@ -145,7 +145,7 @@ pub enum Completion {
     Apply {
         /// An [`Event::Applied`].
         event: Event,
-        /// See [`ApplyOutput::upkeep`](super::ApplyOutput::upkeep).
+        /// See [`BatchOutput::upkeep`](super::BatchOutput::upkeep).
         upkeep: Option<Box<Action>>,
     },
     /// From checkpoints, transfers of snapshots, and whatever watches the disk.
@@ -156,7 +156,7 @@ pub enum Completion {
 pub struct ApplyJob<W: Waiters> {
     /// In order.
     pub inputs: Vec<ApplyInput>,
-    /// In the order of the entries; see [`ApplyOutput::answer`](super::ApplyOutput::answer).
+    /// In the order of the entries; see [`BatchOutput::answer`](super::BatchOutput::answer).
     pub writers: Vec<(ProposalId, W::Write)>,
     /// Reads that may be served after the job.
     pub readers: Vec<W::Read>,

@@ -8,9 +8,9 @@ use super::DataDir;
 use crate::kv::{Action, Command};
 use crate::raft::EntryKind;
 use crate::storage::files::OsFiles;
-use crate::storage::state::SledState;
+use crate::storage::state::SledStore;
 use crate::storage::wal::{StoredEntry, inspect};
-use crate::storage::{StateStore, StorageError};
+use crate::storage::{CheckpointStore, StorageError};
 use crate::types::Revision;
 
 /// What bbolt's first page has behind its 16-byte header, little-endian. That is all that this crate knows of the format:
@@ -82,7 +82,7 @@ impl DataDir {
         if self.identity.cluster_id.is_none() {
             return Ok(false);
         }
-        if SledState::open(self.database.clone(), &self.data)?.checkpoint().revision != Revision::EMPTY_STORE
+        if SledStore::open(self.database.clone(), &self.data)?.checkpoint().revision != Revision::EMPTY_STORE
         {
             return Ok(true);
         }

@@ -15,12 +15,13 @@ use std::path::{Path, PathBuf};
 
 use super::set_aside::{finish, rename};
 use super::{BootstrapIntent, FORMAT, INTENT, Identity, audit, exists, prepare, sync};
+use crate::kv::internal::StateView;
 use crate::raft::AppendEntries;
 use crate::storage::files::OsFiles;
 use crate::storage::legacy::{LegacyMember, read_member};
-use crate::storage::state::{Database, SledState};
+use crate::storage::state::{Database, SledStore};
 use crate::storage::wal::{Options, Owner, Wal};
-use crate::storage::{Staging, StateStore, StorageError};
+use crate::storage::{CheckpointStore, StagingArea, StorageError};
 use crate::types::{IoId, LogIndex};
 
 pub(super) const WHOLE: &str = "data.migrated";
@@ -76,7 +77,7 @@ fn convert(
         (Some(owner), false) => {
             return Err(StorageError::damaged(&wal, format!("the log of {owner} is missing")));
         }
-        (_, true) => Some(read_member(&SledState::open(old, &data)?, &wal, owner)?),
+        (_, true) => Some(read_member(&SledStore::open(old, &data)?, &wal, owner)?),
     };
     let new = prepare(root, &Identity { format: FORMAT, ..identity.clone() }, &audit)?;
     let database = Database::open_existing(&new.join("sled"))?;
@@ -85,20 +86,20 @@ fn convert(
         database.flush()?;
     }
     if let Some(member) = member {
-        write_state(SledState::open(database, &new)?, &member)?;
+        write_state(SledStore::open(database, &new)?, &member)?;
         write_log(&new.join("wal"), member, options)?;
     }
     sync(&new)?;
     Ok(new)
 }
 
-fn write_state(mut state: SledState, member: &LegacyMember) -> Result<(), StorageError> {
+fn write_state(mut state: SledStore, member: &LegacyMember) -> Result<(), StorageError> {
     // A member that has received nothing keeps the empty state, and gets a snapshot.
     if member.checkpoint.applied.index == LogIndex(0) {
         return Ok(());
     }
     let mut staging = state.stage()?;
-    for record in member.store.records() {
+    for record in member.store.state_records() {
         staging.write(&[record])?;
     }
     state.install(staging, member.checkpoint.clone())

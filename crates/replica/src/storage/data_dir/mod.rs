@@ -23,6 +23,7 @@
 mod audit;
 pub(super) mod foreign;
 mod migration;
+mod opened;
 mod overtaken;
 mod place;
 mod remade;
@@ -39,16 +40,18 @@ use serde::{Deserialize, Serialize};
 
 use super::descriptors::wait_for;
 use super::files::OsFiles;
-use super::fit::check_fit;
-use super::state::{Database, SledState, StateStore, ValueLayout};
-use super::wal::{Options, Owner, RecoveredLog, Wal};
+use super::state::{Database, SledStore, ValueLayout};
+use super::wal::{Options, Owner, Wal};
 use super::{Lock, StorageError, legacy};
 use crate::raft::{AppendEntries, Configuration};
 use crate::types::{ClusterId, NodeId};
 
+#[cfg_attr(clippy, expect(deprecated))]
+pub use crate::compat::Opened;
 pub(super) use audit::read as read_audit;
 pub use audit::{AuditRecord, Cause};
 pub use foreign::refuse_foreign;
+pub(crate) use opened::OpenedData;
 pub use place::Place;
 pub use remade::{NewData, Remake, claim_empty, is_empty};
 pub use set_aside::{Tombstone, kept_aside, set_aside};
@@ -56,10 +59,12 @@ pub use set_aside::{Tombstone, kept_aside, set_aside};
 /// For the other crates of the workspace; not part of the API.
 #[doc(hidden)]
 pub mod internal {
+    pub use super::opened::OpenedData;
     pub use super::overtaken::{
         displace, fork_path, record_fork, record_successor, recorded_contacts, recorded_fork,
         recorded_successor, successor_path,
     };
+    pub use super::remade::NewState;
 }
 
 /// The layout of the directory that this version reads and writes.
@@ -106,20 +111,6 @@ pub struct DataDir {
     identity: Identity,
     intent: Option<BootstrapIntent>,
     options: Options,
-}
-
-/// The parts of a member's data directory, for the threads that own them.
-pub struct Opened {
-    /// Keep it as long as any of the others.
-    pub lock: Lock,
-    /// Who this is.
-    pub identity: Identity,
-    /// The log.
-    pub wal: Wal<OsFiles>,
-    /// What the log holds.
-    pub recovered: RecoveredLog,
-    /// The applied state as of its newest checkpoint, not yet read.
-    pub state: SledState,
 }
 
 impl DataDir {
@@ -278,23 +269,6 @@ impl DataDir {
         self.record_cluster(cluster_id)
     }
 
-    /// Opens log and state of a member.
-    ///
-    /// # Errors
-    /// Any [`StorageError`]; [`StorageError::Damaged`] also if log and state do not fit together.
-    ///
-    /// # Panics
-    /// If the node does not belong to a cluster yet: see [`Identity::cluster_id`].
-    pub fn into_parts(self) -> Result<Opened, StorageError> {
-        let cluster_id = self.identity.cluster_id.expect("only a member has a log");
-        let owner = Owner { node_id: self.identity.node_id, cluster_id };
-        let state = SledState::open(self.database.clone(), &self.data)?;
-        let (wal, recovered) = Wal::open(OsFiles, &self.wal_path(), owner, self.options)?;
-        check_fit(&self.data, &recovered, state.checkpoint())?;
-        state.remove_others()?;
-        Ok(Opened { lock: self.lock, identity: self.identity, wal, recovered, state })
-    }
-
     fn wal_path(&self) -> PathBuf {
         self.data.join("wal")
     }
@@ -395,7 +369,7 @@ fn prepare(root: &Path, identity: &Identity, audit: &[AuditRecord]) -> Result<Pa
     let database = Database::open(&sled)?;
     database.put(IDENTITY, identity)?;
     audit::write(&database, audit)?;
-    SledState::create(&database, &new)?;
+    SledStore::create(&database, &new)?;
     drop(database);
     // sled itself never flushes `conf`, without which it cannot read the rest.
     for file in ["conf", "db"].map(|name| sled.join(name)) {

@@ -16,7 +16,7 @@ use std::path::{Path, PathBuf};
 
 use super::super::descriptors::wait_for;
 use super::super::files::OsFiles;
-use super::super::state::{Checkpoint, Database, SledStaging, SledState, StateStore};
+use super::super::state::{Checkpoint, CheckpointStore, Database, SledStagingArea, SledStore};
 use super::super::wal::{Options, Owner, Wal};
 use super::super::{Lock, StorageError};
 use super::set_aside::{finish, rename};
@@ -47,7 +47,7 @@ pub struct NewData {
     root: PathBuf,
     new: PathBuf,
     owner: Owner,
-    state: Option<SledState>,
+    state: Option<SledStore>,
     options: Options,
 }
 
@@ -101,11 +101,14 @@ impl NewData {
             Identity { format: FORMAT, node_id, name, cluster_id: Some(cluster_id), retired: None, place };
         unfinished::note_cluster(root, cluster_id)?;
         let new = prepare(root, &identity, &audit)?;
-        let state = SledState::open(Database::open_existing(&new.join("sled"))?, &new)?;
+        let state = SledStore::open(Database::open_existing(&new.join("sled"))?, &new)?;
         let owner = Owner { node_id, cluster_id };
         Ok(Self { root: root.to_owned(), new, owner, state: Some(state), options })
     }
+}
 
+/// Gives [`NewData`] its state.
+pub trait NewState {
     /// Where the state is to be written.
     ///
     /// # Errors
@@ -113,9 +116,7 @@ impl NewData {
     ///
     /// # Panics
     /// Never: the state is there until it is installed.
-    pub fn stage(&self) -> Result<SledStaging, StorageError> {
-        self.state.as_ref().expect("it is there until it is installed").stage()
-    }
+    fn stage_state(&self) -> Result<SledStagingArea, StorageError>;
 
     /// Makes it the node's data: `staging` is the state as of `checkpoint`, behind which the log begins with `first`.
     /// Durable. Returns where the data is that was there before.
@@ -125,9 +126,22 @@ impl NewData {
     ///
     /// # Panics
     /// Never: the state is there until it is installed, here.
-    pub fn install(
+    fn install_state(
+        self,
+        staging: SledStagingArea,
+        checkpoint: Checkpoint,
+        first: &AppendEntries,
+    ) -> Result<Option<PathBuf>, StorageError>;
+}
+
+impl NewState for NewData {
+    fn stage_state(&self) -> Result<SledStagingArea, StorageError> {
+        self.state.as_ref().expect("it is there until it is installed").stage()
+    }
+
+    fn install_state(
         mut self,
-        staging: SledStaging,
+        staging: SledStagingArea,
         checkpoint: Checkpoint,
         first: &AppendEntries,
     ) -> Result<Option<PathBuf>, StorageError> {

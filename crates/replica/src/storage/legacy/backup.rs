@@ -3,7 +3,8 @@
 use bytes::Bytes;
 
 use super::records::decode_chunk;
-use crate::kv::{MigratedState, OpResult, Record, Remembered, Store, View, legacy_digest};
+use crate::kv::internal::{StateRecord, StateView, add_migrated};
+use crate::kv::{MigratedState, OpResult, Remembered, Store, View, legacy_digest};
 use crate::raft::Snapshot;
 use crate::types::Revision;
 
@@ -26,7 +27,7 @@ impl LegacyBackup {
 
     /// Adds the records of the next chunk.
     pub(crate) fn add(&mut self, chunk: Bytes) -> Result<(), &'static str> {
-        decode_chunk(chunk)?.into_iter().try_for_each(|record| self.0.add(record))
+        decode_chunk(chunk)?.into_iter().try_for_each(|record| add_migrated(&mut self.0, record))
     }
 
     /// Returns the converted state, and the digest that the old release had for it.
@@ -39,13 +40,17 @@ impl LegacyBackup {
 
 /// It is computed from the converted state, so that it also proves the conversion.
 fn state_digest(state: &View) -> u64 {
-    let digests = state.records().map(|record| match record {
-        Record::Row(row) if !row.is_deletion() => {
+    let digests = state.state_records().map(|record| match record {
+        StateRecord::Row(row) if !row.is_deletion() => {
             let numbers = [row.create_revision().0, row.mod_revision().0, row.version()];
             legacy_digest(&numbers, &[row.key(), row.value()])
         }
-        Record::Outcome(outcome) => outcome_digest(&outcome),
-        Record::Row(_) | Record::Compaction(_) | Record::Quota(_) | Record::Lease(_) => 0,
+        StateRecord::Outcome(outcome) => outcome_digest(&outcome),
+        StateRecord::Row(_)
+        | StateRecord::Compaction(_)
+        | StateRecord::Quota(_)
+        | StateRecord::Lease(_)
+        | StateRecord::Access(_) => 0,
     });
     legacy_digest(&[state.revision().0, digests.fold(0, u64::wrapping_add)], &[])
 }

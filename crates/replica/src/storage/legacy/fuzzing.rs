@@ -6,6 +6,7 @@ use crc32c::crc32c;
 use super::backup::LegacyBackup;
 use super::log::{HEADER_BYTES, decode_command, decode_header};
 use super::records::decode_stored;
+use crate::kv::internal::{StateMachine, StateView, add_migrated};
 use crate::kv::{Command, MigratedState, Store};
 use crate::raft::Snapshot;
 use crate::types::{LogIndex, LogPosition, LogTime, Revision, Term};
@@ -38,7 +39,7 @@ pub fn legacy(data: &[u8]) {
 fn from_checkpoint(mut records: Bytes, revision: Revision) -> Result<Store, &'static str> {
     let mut state = MigratedState::new(revision, LogIndex(COVERED), LogTime(COVERED));
     while !records.is_empty() {
-        state.add(decode_stored(&mut records)?)?;
+        add_migrated(&mut state, decode_stored(&mut records)?)?;
     }
     state.finish()
 }
@@ -57,15 +58,15 @@ fn from_backup(records: Bytes, revision: Revision) -> Result<Store, &'static str
 
 /// A state that was accepted takes migrated commands, and its checkpoint and its snapshot restore it.
 fn go_on(mut store: Store, commands: &[Command]) {
-    let mut checkpoint: Vec<_> = store.records().collect();
+    let mut checkpoint: Vec<_> = store.state_records().collect();
     for (index, command) in (COVERED + 1..).zip(commands) {
         assert_eq!(Command::decode(&command.encode_migrated()).as_ref(), Ok(command));
-        let _ = store.apply_migrated(LogIndex(index), LogTime(index), command.clone(), &mut checkpoint);
+        let _ = store.execute_migrated(LogIndex(index), LogTime(index), command.clone(), &mut checkpoint);
     }
-    for records in [checkpoint, store.records().collect()] {
+    for records in [checkpoint, store.state_records().collect()] {
         let mut again = Store::at(store.revision());
         for record in records {
-            again.restore(record);
+            again.load(record);
         }
         assert_eq!(again.hash(), store.hash());
     }

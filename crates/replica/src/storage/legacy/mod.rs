@@ -20,9 +20,10 @@ pub(super) use log::{inspect_log, is_legacy_log};
 pub(super) use records::decode_stored;
 
 use super::files::OsFiles;
-use super::state::SledState;
+use super::state::SledStore;
 use super::wal::{Owner, read_entries};
-use super::{Checkpoint, Fit, StateStore, StorageError, check_fit};
+use super::{Checkpoint, CheckpointStore, Fit, StorageError, check_fit};
+use crate::kv::internal::add_migrated;
 use crate::kv::{MigratedState, Store};
 use crate::raft::{Configuration, Entry, HardState, Payload};
 use crate::types::LogIndex;
@@ -43,7 +44,7 @@ pub(super) struct LegacyMember {
 
 /// Reads and verifies the state and the log in `wal`, which must be `owner`'s if that is known.
 pub(super) fn read_member(
-    state: &SledState,
+    state: &SledStore,
     wal: &Path,
     owner: Option<Owner>,
 ) -> Result<LegacyMember, StorageError> {
@@ -80,11 +81,13 @@ pub(super) fn read_member(
     Ok(LegacyMember { owner: inspected.owner, hard_state, commit_index, checkpoint, store, entries })
 }
 
-fn read_store(state: &SledState, data: &Path) -> Result<Store, StorageError> {
+fn read_store(state: &SledStore, data: &Path) -> Result<Store, StorageError> {
     let Checkpoint { revision, applied, time, .. } = *state.checkpoint();
     let mut migrated = MigratedState::new(revision, applied.index, time);
     let mut added = Ok(());
-    state.restore_with(decode_stored, &mut |record| added = added.and_then(|()| migrated.add(record)))?;
+    state.restore_with(decode_stored, &mut |record| {
+        added = added.and_then(|()| add_migrated(&mut migrated, record))
+    })?;
     added.and_then(|()| migrated.finish()).map_err(|what| StorageError::damaged(data, what))
 }
 

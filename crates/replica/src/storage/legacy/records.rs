@@ -11,7 +11,8 @@
 
 use bytes::{Buf, Bytes};
 
-use crate::kv::{OpResult, Record, Remembered, Row, TxnResult};
+use crate::kv::internal::StateRecord;
+use crate::kv::{OpResult, Remembered, Row, TxnResult};
 use crate::types::{LeaseId, LogIndex, LogTime, Revision, RowRevision};
 
 pub(super) const CUT_SHORT: &str = "cut short";
@@ -24,12 +25,12 @@ enum RecordSource {
 }
 
 /// Takes the first record off a block of a checkpoint.
-pub(in crate::storage) fn decode_stored(bytes: &mut Bytes) -> Result<Record, &'static str> {
+pub(in crate::storage) fn decode_stored(bytes: &mut Bytes) -> Result<StateRecord, &'static str> {
     decode(bytes, RecordSource::Checkpoint)
 }
 
 /// Decodes a chunk of a backup.
-pub(super) fn decode_chunk(mut bytes: Bytes) -> Result<Vec<Record>, &'static str> {
+pub(super) fn decode_chunk(mut bytes: Bytes) -> Result<Vec<StateRecord>, &'static str> {
     let mut records = Vec::new();
     while !bytes.is_empty() {
         records.push(decode(&mut bytes, RecordSource::Backup)?);
@@ -37,10 +38,10 @@ pub(super) fn decode_chunk(mut bytes: Bytes) -> Result<Vec<Record>, &'static str
     Ok(records)
 }
 
-fn decode(bytes: &mut Bytes, source: RecordSource) -> Result<Record, &'static str> {
+fn decode(bytes: &mut Bytes, source: RecordSource) -> Result<StateRecord, &'static str> {
     match take_u8(bytes)? {
-        1 => decode_row(bytes).map(Record::Row),
-        2 => decode_outcome(bytes, source).map(|outcome| Record::Outcome(outcome.into())),
+        1 => decode_row(bytes).map(StateRecord::Row),
+        2 => decode_outcome(bytes, source).map(|outcome| StateRecord::Outcome(outcome.into())),
         _ => Err(UNKNOWN_KIND),
     }
 }

@@ -3,7 +3,8 @@
 use bytes::Bytes;
 
 use super::log::decode_command;
-use crate::kv::{Command, Condition, IdempotencyKey, MigratedState, Record, Store, Txn, TxnError};
+use crate::kv::internal::{StateMachine, StateRecord, StateView, add_migrated};
+use crate::kv::{Command, Condition, IdempotencyKey, MigratedState, Store, Txn, TxnError};
 use crate::random::Random;
 use crate::types::{LogIndex, LogTime, Revision};
 
@@ -25,15 +26,15 @@ fn random_command(random: &mut Random, revision: Revision) -> Command {
 }
 
 /// Builds the state from an old checkpoint of these records.
-fn migrate(records: impl Iterator<Item = Record>, revision: Revision, index: u64) -> Store {
+fn migrate(records: impl Iterator<Item = StateRecord>, revision: Revision, index: u64) -> Store {
     let mut state = MigratedState::new(revision, LogIndex(index), LogTime(index));
     for record in records {
         let is_old = match &record {
-            Record::Row(row) => row.revision().sub == 0,
-            record => matches!(record, Record::Outcome(_)),
+            StateRecord::Row(row) => row.revision().sub == 0,
+            record => matches!(record, StateRecord::Outcome(_)),
         };
         if is_old {
-            state.add(record).unwrap();
+            add_migrated(&mut state, record).unwrap();
         }
     }
     state.finish().unwrap()
@@ -44,16 +45,16 @@ fn the_state_after_an_entry_does_not_depend_on_where_the_checkpoint_was() {
     let (mut random, mut store, mut changes) = (Random::from_seed(1), empty(), Vec::new());
     for index in 1..=400 {
         let command = random_command(&mut random, store.revision());
-        let _ = store.apply_migrated(LogIndex(index), LogTime(index), command, &mut changes);
+        let _ = store.execute_migrated(LogIndex(index), LogTime(index), command, &mut changes);
         // An old checkpoint holds all changes, or only the live rows once it was rewritten.
         let grown = migrate(changes.iter().cloned(), store.revision(), index);
-        let rewritten = migrate(store.records(), store.revision(), index);
+        let rewritten = migrate(store.state_records(), store.revision(), index);
         let mut restarted = Store::at(store.revision());
         for record in &changes {
-            restarted.restore(record.clone());
+            restarted.load(record.clone());
         }
         for other in [grown, rewritten, restarted] {
-            assert!(other.records().eq(store.records()), "entry {index}");
+            assert!(other.state_records().eq(store.state_records()), "entry {index}");
             assert_eq!(
                 (other.hash(), other.size_bytes()),
                 (store.hash(), store.size_bytes()),
@@ -68,13 +69,13 @@ fn the_state_after_an_entry_does_not_depend_on_where_the_checkpoint_was() {
 fn a_request_from_before_the_migration_is_recognised() {
     let old = Bytes::from_static(b"\x01\x81\x01\x04once\x03\0\0\0keyvalue");
     let (mut store, command) = (empty(), decode_command(old).unwrap());
-    let first = store.apply_migrated(LogIndex(2), LogTime(2), command.clone(), &mut Vec::new()).unwrap();
+    let first = store.execute_migrated(LogIndex(2), LogTime(2), command.clone(), &mut Vec::new()).unwrap();
     assert_eq!((first.revision, first.unmet), (Revision(1), None));
-    assert_eq!(store.apply(LogIndex(3), LogTime(3), command.clone(), &mut Vec::new()), Ok(first));
+    assert_eq!(store.execute_command(LogIndex(3), LogTime(3), command.clone(), &mut Vec::new()), Ok(first));
     let other = Txn::put(Bytes::from_static(b"key"), Bytes::from_static(b"value"), Condition::Always);
     let other = Command { action: other.into(), ..command };
     assert_eq!(
-        store.apply(LogIndex(4), LogTime(4), other, &mut Vec::new()),
+        store.execute_command(LogIndex(4), LogTime(4), other, &mut Vec::new()),
         Err(TxnError::IdempotencyConflict)
     );
 }

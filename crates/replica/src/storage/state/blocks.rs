@@ -9,14 +9,14 @@
 //! segment into files that it never flushes.
 //!
 //! Key: the block's number, from 0 without a gap, then the piece's, big-endian. Value: CRC32C over key and rest,
-//! number of pieces, then the piece; little-endian. Block: one [record](Record::encode) or [`Stub`] after the other.
+//! number of pieces, then the piece; little-endian. Block: one [record](StateRecord::encode) or [`RowStub`] after the other.
 
 use bytes::Bytes;
 use crc32c::{crc32c, crc32c_append};
 
 use super::Contents;
-use super::values::{OFFSET_STUB, STUB, Stored, Stub, large_row};
-use crate::kv::Record;
+use super::values::{BlockItem, OFFSET_STUB, RowStub, STUB, large_row};
+use crate::kv::internal::StateRecord;
 use crate::types::{LogIndex, Revision, RowRevision};
 
 /// A block is closed before it grows beyond this. With its headers, it fits the allocator's size class of 5 KiB.
@@ -45,23 +45,25 @@ impl Last {
     }
 
     /// Whether `record` may follow; it is the last one then.
-    pub(super) fn advance(&mut self, record: &Record) -> bool {
+    pub(super) fn advance(&mut self, record: &StateRecord) -> bool {
         let rises = !self.covers(record);
         match record {
-            Record::Row(row) => self.revision = row.revision(),
-            Record::Compaction(_) | Record::Quota(_) | Record::Lease(_) => {}
-            Record::Outcome(outcome) => self.outcome = outcome.index,
+            StateRecord::Row(row) => self.revision = row.revision(),
+            StateRecord::Compaction(_) | StateRecord::Quota(_) | StateRecord::Lease(_) => {}
+            StateRecord::Outcome(outcome) => self.outcome = outcome.index,
+            StateRecord::Access(access) => self.outcome = access.index(),
         }
         rises
     }
 
     /// Whether `record` belongs at or before these.
-    pub(super) fn covers(&self, record: &Record) -> bool {
+    pub(super) fn covers(&self, record: &StateRecord) -> bool {
         match record {
-            Record::Row(row) => row.revision() <= self.revision,
+            StateRecord::Row(row) => row.revision() <= self.revision,
             // They may come in any order.
-            Record::Compaction(_) | Record::Quota(_) | Record::Lease(_) => false,
-            Record::Outcome(outcome) => outcome.index <= self.outcome,
+            StateRecord::Compaction(_) | StateRecord::Quota(_) | StateRecord::Lease(_) => false,
+            StateRecord::Outcome(outcome) => outcome.index <= self.outcome,
+            StateRecord::Access(access) => access.index() <= self.outcome,
         }
     }
 }
@@ -88,17 +90,17 @@ impl Block {
             && (self.content.len() + bytes > BLOCK_BYTES || self.value_bytes >= BLOCK_VALUE_BYTES)
     }
 
-    pub(super) fn push_stub(&mut self, stub: &Stub) {
+    pub(super) fn push_stub(&mut self, stub: &RowStub) {
         self.rows += 1;
         self.value_bytes += u64::from(stub.length);
         stub.encode(&mut self.content);
     }
 
-    pub(super) fn push(&mut self, record: &Record) {
+    pub(super) fn push(&mut self, record: &StateRecord) {
         match record {
-            Record::Row(_) => self.rows += 1,
-            Record::Compaction(_) | Record::Quota(_) | Record::Lease(_) => {}
-            Record::Outcome(_) => self.outcomes += 1,
+            StateRecord::Row(_) => self.rows += 1,
+            StateRecord::Compaction(_) | StateRecord::Quota(_) | StateRecord::Lease(_) => {}
+            StateRecord::Outcome(_) | StateRecord::Access(_) => self.outcomes += 1,
         }
         record.encode(&mut self.content);
     }
@@ -157,7 +159,7 @@ fn mix(mut word: u64) -> u64 {
 }
 
 /// Takes the first record, in some format, off a block.
-pub(in crate::storage) type DecodeRecord = fn(&mut Bytes) -> Result<Record, &'static str>;
+pub(in crate::storage) type DecodeRecord = fn(&mut Bytes) -> Result<StateRecord, &'static str>;
 
 /// Puts blocks together again from pieces in the order of their keys.
 pub(super) struct BlockReader {
@@ -195,7 +197,7 @@ impl BlockReader {
         &mut self,
         key: &[u8],
         value: &[u8],
-        take: &mut dyn FnMut(Stored),
+        take: &mut dyn FnMut(BlockItem),
     ) -> Result<(), &'static str> {
         let (head, part) = value.split_at_checked(PIECE_HEADER_BYTES).ok_or("a value that is too short")?;
         let (crc, count) = (read_u32(&head[..4]), read_u32(&head[4..]));
@@ -230,11 +232,11 @@ impl BlockReader {
         self.next_piece == 0
     }
 
-    fn take_records(&mut self, mut rest: Bytes, take: &mut dyn FnMut(Stored)) -> Result<(), &'static str> {
+    fn take_records(&mut self, mut rest: Bytes, take: &mut dyn FnMut(BlockItem)) -> Result<(), &'static str> {
         while !rest.is_empty() {
             let stored = match rest[0] {
-                STUB | OFFSET_STUB => Stored::Stub(Stub::decode(&mut rest)?),
-                _ => Stored::Whole((self.decode)(&mut rest)?),
+                STUB | OFFSET_STUB => BlockItem::Stub(RowStub::decode(&mut rest)?),
+                _ => BlockItem::Whole((self.decode)(&mut rest)?),
             };
             let record = stored.record();
             self.contents.value_bytes += stored.value_bytes();
@@ -243,9 +245,9 @@ impl BlockReader {
                 return Err("records out of order");
             }
             match record {
-                Record::Row(_) => self.contents.rows += 1,
-                Record::Compaction(_) | Record::Quota(_) | Record::Lease(_) => {}
-                Record::Outcome(_) => self.contents.outcomes += 1,
+                StateRecord::Row(_) => self.contents.rows += 1,
+                StateRecord::Compaction(_) | StateRecord::Quota(_) | StateRecord::Lease(_) => {}
+                StateRecord::Outcome(_) | StateRecord::Access(_) => self.contents.outcomes += 1,
             }
             take(stored);
         }

@@ -7,8 +7,9 @@ use crc32c::{crc32c, crc32c_append};
 use super::Contents;
 use super::blocks::{Block, BlockReader};
 use super::value_files::decode_index;
-use super::values::Stub;
-use crate::kv::{LeaseRecord, OpResult, QuotaRecord, RangeResult, Record, Remembered, Row, TxnResult};
+use super::values::RowStub;
+use crate::kv::internal::StateRecord;
+use crate::kv::{LeaseRecord, OpResult, QuotaRecord, RangeResult, Remembered, Row, TxnResult};
 use crate::types::{LeaseId, LogIndex, LogTime, Revision, RowRevision};
 use kuberaft_types::fuzz_input::Input;
 
@@ -19,7 +20,7 @@ pub fn blocks(data: &[u8]) {
     if input.is_set() {
         return records(input.rest());
     }
-    let mut reader = BlockReader::from_block(0, Record::decode);
+    let mut reader = BlockReader::from_block(0, StateRecord::decode);
     let mut taken = 0;
     while !input.is_empty() {
         let is_sealed = input.below(8) != 0;
@@ -50,7 +51,7 @@ fn records(data: &[u8]) {
     let mut rest = whole.clone();
     while !rest.is_empty() {
         let from = whole.len() - rest.len();
-        let Ok(record) = Record::decode(&mut rest) else { return };
+        let Ok(record) = StateRecord::decode(&mut rest) else { return };
         let mut again = Vec::new();
         record.encode(&mut again);
         assert_eq!(again, whole[from..whole.len() - rest.len()], "{record:?}");
@@ -58,10 +59,11 @@ fn records(data: &[u8]) {
     }
 }
 
-fn all_kinds() -> Vec<Record> {
+fn all_kinds() -> Vec<StateRecord> {
     let (revision, create_revision) = (Revision(4), Revision(2));
     let at = |main| RowRevision { main: Revision(main), sub: 0 };
-    let put = |main, value| Record::Row(Row::put(at(main), b"key", value, create_revision, 2, LeaseId(7)));
+    let put =
+        |main, value| StateRecord::Row(Row::put(at(main), b"key", value, create_revision, 2, LeaseId(7)));
     let did = |result| TxnResult { revision, unmet: None, results: [result].into_iter().collect() };
     let inner = did(OpResult::Range(RangeResult::default()));
     let did_nothing = |found| TxnResult { revision, unmet: Some(found), ..TxnResult::default() };
@@ -74,7 +76,7 @@ fn all_kinds() -> Vec<Record> {
     ];
     let outcomes = (1..).zip(results).map(|(index, result)| {
         let key = Bytes::from(vec![b'a' + u8::try_from(index).unwrap_or(0)]);
-        Record::Outcome(
+        StateRecord::Outcome(
             Remembered { index: LogIndex(index), time: LogTime(9), key, request_hash: 7, result }.into(),
         )
     });
@@ -82,10 +84,10 @@ fn all_kinds() -> Vec<Record> {
     let rows = [
         put(3, b"value"),
         put(4, b""),
-        Record::Row(Row::deletion(at(5), b"key")),
-        Record::Compaction(Revision(4)),
-        Record::Quota(QuotaRecord { index: LogIndex(1), bytes: 1000, is_exceeded: false }),
-        Record::Lease(lease),
+        StateRecord::Row(Row::deletion(at(5), b"key")),
+        StateRecord::Compaction(Revision(4)),
+        StateRecord::Quota(QuotaRecord { index: LogIndex(1), bytes: 1000, is_exceeded: false }),
+        StateRecord::Lease(lease),
     ];
     rows.into_iter().chain(outcomes).collect()
 }
@@ -100,9 +102,9 @@ pub fn samples() -> Vec<Vec<u8>> {
         block.push(&record);
     }
     let at = RowRevision { main: Revision(9), sub: 0 };
-    block.push_stub(&Stub::new(&Row::put(at, b"key", b"value", Revision(9), 1, LeaseId(0)), 0));
+    block.push_stub(&RowStub::new(&Row::put(at, b"key", b"value", Revision(9), 1, LeaseId(0)), 0));
     let at = RowRevision { main: Revision(10), sub: 0 };
-    block.push_stub(&Stub::by_revision(&Row::put(at, b"key", b"value", Revision(9), 2, LeaseId(0))));
+    block.push_stub(&RowStub::by_revision(&Row::put(at, b"key", b"value", Revision(9), 2, LeaseId(0))));
     let pieces = block.take_pieces(&mut Contents::default());
     let mut sealed = vec![0];
     for piece in pieces {

@@ -4,10 +4,11 @@
 //! records finds out, which takes time in proportion to their number. Between surveys, the last result serves as an estimate. An
 //! error on one side makes the other side look dead, so it leads to the next survey.
 
-use super::LiveRecords;
+use super::LiveState;
 use super::value_files::CollectionGoal;
-use super::values::Stub;
-use crate::kv::{Record, Row};
+use super::values::RowStub;
+use crate::kv::Row;
+use crate::kv::internal::StateRecord;
 use crate::types::RowRevision;
 
 /// Bytes in value files, and bytes of records in sled's blocks.
@@ -89,17 +90,17 @@ pub struct Survey {
     /// A row takes a fifth of a record's memory, and nearly all records are rows.
     rows: Vec<Row>,
     /// Each with the number of rows before it.
-    others: Vec<(usize, Record)>,
+    others: Vec<(usize, StateRecord)>,
 }
 
 impl Survey {
     /// Takes the records, in their order.
     #[must_use]
-    pub fn new(live: impl Iterator<Item = Record>) -> Self {
+    pub fn new(live: impl Iterator<Item = StateRecord>) -> Self {
         let (mut rows, mut others) = (Vec::new(), Vec::new());
         for record in live {
             match record {
-                Record::Row(row) => rows.push(row),
+                StateRecord::Row(row) => rows.push(row),
                 other => others.push((rows.len(), other)),
             }
         }
@@ -117,23 +118,23 @@ impl Survey {
     #[must_use]
     pub fn bytes(&self, large: &[&Row]) -> StateBytes {
         let values: usize = large.iter().map(|row| row.value().len()).sum();
-        let rows = self.rows.iter().map(|row| Record::Row(row.clone()).size_bytes());
+        let rows = self.rows.iter().map(|row| StateRecord::Row(row.clone()).size_bytes());
         let records: usize = rows.chain(self.others.iter().map(|(_, record)| record.size_bytes())).sum();
         StateBytes {
             values: values as u64,
-            blocks: (records - values + large.len() * Stub::HEAD_BYTES) as u64,
+            blocks: (records - values + large.len() * RowStub::HEAD_BYTES) as u64,
         }
     }
 
     /// Hands the records out again.
     #[must_use]
-    pub fn into_records(self) -> LiveRecords {
+    pub fn into_records(self) -> LiveState {
         let mut rows = self.rows.into_iter().enumerate().peekable();
         let mut others = self.others.into_iter().peekable();
         Box::new(std::iter::from_fn(move || {
             let next_row = rows.peek().map_or(usize::MAX, |(at, _)| *at);
             let other = others.next_if(|(rows_before, _)| *rows_before <= next_row);
-            other.map(|(_, record)| record).or_else(|| rows.next().map(|(_, row)| Record::Row(row)))
+            other.map(|(_, record)| record).or_else(|| rows.next().map(|(_, row)| StateRecord::Row(row)))
         }))
     }
 }

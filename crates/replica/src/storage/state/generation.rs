@@ -17,9 +17,9 @@ use super::blocks::{Block, BlockReader, DecodeRecord, Last, first_key};
 use super::database::{Database, guarded, trim_cache};
 use super::large_values::{LargeValues, ValueLayout};
 use super::value_files::{Located, ValueFiles};
-use super::values::{Stored, Stub, VALUES, large_row};
+use super::values::{BlockItem, RowStub, VALUES, large_row};
 use super::{Contents, Recorded};
-use crate::kv::Record;
+use crate::kv::internal::StateRecord;
 use crate::storage::StorageError;
 use crate::storage::data_dir::sync;
 use crate::storage::descriptors::wait_for;
@@ -138,9 +138,9 @@ impl Generation {
     }
 
     /// What `record` adds to the blocks, and to the large values.
-    pub(super) fn sizes(&self, record: &Record) -> (usize, usize) {
+    pub(super) fn sizes(&self, record: &StateRecord) -> (usize, usize) {
         match large_row(record).filter(|_| self.values.layout != ValueLayout::Inline) {
-            Some(row) => (Stub::size_for(record, row.value().len()), row.value().len()),
+            Some(row) => (RowStub::size_for(record, row.value().len()), row.value().len()),
             None => (record.size_bytes(), 0),
         }
     }
@@ -151,7 +151,7 @@ impl Generation {
     }
 
     /// Adds a record, in rising order; says whether it was in order.
-    pub(super) fn push(&mut self, record: &Record) -> Result<bool, StorageError> {
+    pub(super) fn push(&mut self, record: &StateRecord) -> Result<bool, StorageError> {
         if !self.last.advance(record) {
             return Ok(false);
         }
@@ -160,16 +160,16 @@ impl Generation {
     }
 
     /// As [`Generation::push`], for an item whose value is stored already.
-    pub(super) fn push_stored(&mut self, stored: &Stored) -> Result<bool, StorageError> {
+    pub(super) fn push_stored(&mut self, stored: &BlockItem) -> Result<bool, StorageError> {
         if !self.last.advance(stored.record()) {
             return Ok(false);
         }
-        let stub = if let Stored::Stub(stub) = stored { Some(stub) } else { None };
+        let stub = if let BlockItem::Stub(stub) = stored { Some(stub) } else { None };
         self.add_to_block(stored.record(), stub).map(|()| true)
     }
 
-    fn add_to_block(&mut self, record: &Record, stub: Option<&Stub>) -> Result<(), StorageError> {
-        let bytes = stub.map_or(record.size_bytes(), |stub| Stub::size_for(&stub.record, 0));
+    fn add_to_block(&mut self, record: &StateRecord, stub: Option<&RowStub>) -> Result<(), StorageError> {
+        let bytes = stub.map_or(record.size_bytes(), |stub| RowStub::size_for(&stub.record, 0));
         if self.block.is_full_for(bytes) {
             self.write_block()?;
         }
@@ -227,9 +227,9 @@ impl Generation {
 
     /// Returns the items from block `from` on, until they have at least `effort_max` of [`Contents::effort`], and the number
     /// of the next block.
-    pub(super) fn read(&self, from: u64, effort_max: u64) -> Result<(Vec<Stored>, u64), StorageError> {
+    pub(super) fn read(&self, from: u64, effort_max: u64) -> Result<(Vec<BlockItem>, u64), StorageError> {
         let mut items = Vec::new();
-        let reader = self.read_blocks(from, effort_max, Record::decode, &mut |item| items.push(item))?;
+        let reader = self.read_blocks(from, effort_max, StateRecord::decode, &mut |item| items.push(item))?;
         Ok((items, reader.contents.blocks))
     }
 
@@ -239,7 +239,7 @@ impl Generation {
         from: u64,
         effort_max: u64,
         decode: DecodeRecord,
-        take: &mut dyn FnMut(Stored),
+        take: &mut dyn FnMut(BlockItem),
     ) -> Result<BlockReader, StorageError> {
         let mut reader = BlockReader::from_block(from, decode);
         let mut pieces = self.blocks.range(first_key(from)..);
@@ -258,7 +258,7 @@ impl Generation {
     pub(super) fn read_all(
         &self,
         decode: DecodeRecord,
-        take: &mut dyn FnMut(Record),
+        take: &mut dyn FnMut(StateRecord),
     ) -> Result<BlockReader, StorageError> {
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         let count = if self.values.size_bytes() == 0 { 1 } else { LOADERS_MAX.min(cores * LOADERS_PER_CORE) };
@@ -299,7 +299,7 @@ impl Generation {
         let (mut batch, mut value_bytes) = (Vec::new(), 0);
         let mut failure = None;
         let read = self.read_blocks(0, u64::MAX, decode, &mut |item| {
-            if let Stored::Stub(stub) = &item {
+            if let BlockItem::Stub(stub) = &item {
                 self.values.note(stub);
             }
             let located = if failure.is_none() { values.locate(item) } else { Ok(None) };

@@ -12,7 +12,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use serde::{Deserialize, Serialize};
 
 use super::value_files::{RecordedFile, ValueFiles, ValueReader};
-use super::values::{Stub, VALUES, ValueFile};
+use super::values::{RowStub, SingleValueFile, VALUES};
 use crate::kv::Row;
 use crate::storage::StorageError;
 use crate::storage::descriptors::wait_for;
@@ -44,7 +44,7 @@ pub(super) struct RecordedValues {
 /// The large values of one generation.
 pub(super) struct LargeValues {
     pub(super) layout: ValueLayout,
-    pub(super) single: ValueFile<OsFiles>,
+    pub(super) single: SingleValueFile<OsFiles>,
     single_path: PathBuf,
     /// Where some values in the single file begin, the first one included. Loading finds them.
     marks: Mutex<Vec<(RowRevision, u64)>>,
@@ -59,7 +59,7 @@ impl LargeValues {
         single_bytes: u64,
         files: ValueFiles<OsFiles>,
     ) -> Result<Self, StorageError> {
-        let single = ValueFile::open(OsFiles, directory, single_bytes)?;
+        let single = SingleValueFile::open(OsFiles, directory, single_bytes)?;
         Ok(Self { layout, single, single_path: directory.join(VALUES), marks: Mutex::default(), files })
     }
 
@@ -76,7 +76,7 @@ impl LargeValues {
     }
 
     /// Stores the value of a large row. Returns `None` if it stays in its block.
-    pub(super) fn push(&mut self, row: &Row) -> Result<Option<Stub>, StorageError> {
+    pub(super) fn push(&mut self, row: &Row) -> Result<Option<RowStub>, StorageError> {
         match self.layout {
             ValueLayout::Inline => Ok(None),
             ValueLayout::Single => self.single.push(row).inspect(|stub| self.note(stub)).map(Some),
@@ -105,7 +105,7 @@ impl LargeValues {
     }
 
     /// Takes note of a stub that was written or loaded, as a place where the single file can be cut.
-    pub(super) fn note(&self, stub: &Stub) {
+    pub(super) fn note(&self, stub: &RowStub) {
         let Some(offset) = stub.offset else { return };
         let mut marks = self.marks();
         if marks.last().map_or(offset == 0, |(_, last)| offset >= last + MARK_BYTES) {

@@ -30,6 +30,7 @@ mod large_values;
 mod rewrite;
 mod rules;
 mod sled_state;
+mod store;
 #[cfg(test)]
 mod tests;
 mod value_files;
@@ -39,21 +40,29 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+#[cfg_attr(clippy, expect(deprecated))]
+pub use crate::compat::{LiveRecords, SledStaging, SledState, Staging, StateStore};
+#[doc(hidden)]
+#[cfg_attr(clippy, expect(deprecated))]
+pub use crate::compat::{Stored, Stub, ValueFile};
 pub(super) use database::Database;
 pub(super) use generation::{list as generations, path as generation_path};
 pub(super) use large_values::ValueLayout;
-pub use sled_state::{SledStaging, SledState};
-#[doc(hidden)]
-pub use values::{Stored, Stub, ValueFile};
+pub(crate) use sled_state::{SledStagingArea, SledStore};
+pub(crate) use store::{CheckpointStore, LiveState, StagingArea};
+pub(crate) use values::{BlockItem, RowStub, SingleValueFile};
 
 /// What other crates of the workspace need of the state store. It is not part of the API.
 #[doc(hidden)]
 pub mod internal {
     pub use super::garbage::{Garbage, StateBytes, Survey};
     pub use super::rules::StateRules;
+    pub use super::sled_state::{SledStagingArea, SledStore};
+    pub use super::store::{CheckpointStore, LiveState, StagingArea};
     pub use super::value_files::{
         Collection, CollectionGoal, CollectionPiece, Located, RecordedFile, ValueFiles, ValueReader,
     };
+    pub use super::values::{BlockItem, RowStub};
 
     /// How much the state's disk needs the space that a collection frees.
     #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -78,8 +87,6 @@ pub mod internal {
 
 use self::internal::DiskPressure;
 use self::large_values::RecordedValues;
-use super::StorageError;
-use crate::kv::{Record, View};
 use crate::raft::Configuration;
 use crate::types::{LogIndex, LogPosition, LogTime, Revision};
 
@@ -112,142 +119,6 @@ impl Default for Checkpoint {
             installed: false,
         }
     }
-}
-
-/// What a rewritten state consists of, see [`StateStore::begin_rewrite`].
-pub type LiveRecords = Box<dyn Iterator<Item = Record> + Send>;
-
-/// Holds the state as of a checkpoint. The simulator has its own.
-pub trait StateStore: Send + 'static {
-    /// A generation that is written next to the current one.
-    type Staging: Staging;
-
-    /// The newest checkpoint that is durable.
-    fn checkpoint(&self) -> &Checkpoint;
-
-    /// What the state takes on disk, in bytes.
-    ///
-    /// # Errors
-    /// As [`StateStore::write`].
-    fn size_bytes(&self) -> Result<u64, StorageError>;
-
-    /// Hands out all records of the newest checkpoint, rows in rising order of revision and outcomes in rising order
-    /// of index, and verifies them. Rows that a compaction among them makes unnecessary may be left out. What `take` was given counts only if this returns without an error.
-    ///
-    /// # Errors
-    /// [`StorageError::Damaged`] if the records are not those that the checkpoint covers; [`StorageError::Disk`].
-    fn restore(&self, take: &mut dyn FnMut(Record)) -> Result<(), StorageError>;
-
-    /// Takes the disk space of a checkpoint with these records before it is begun. False if there is not so much: the
-    /// checkpoint must wait then, which it can, since the log has its entries.
-    ///
-    /// # Errors
-    /// [`StorageError::Disk`].
-    fn make_room(&mut self, records: &[Record]) -> Result<bool, StorageError>;
-
-    /// Adds records in the order of the log. Those that the newest checkpoint covers are ignored: they are late changes
-    /// of a generation that another one took the place of. Durable after [`StateStore::commit`], which must follow
-    /// before anything else is done; what was not committed is gone after a restart.
-    ///
-    /// # Errors
-    /// [`StorageError::Disk`] or [`StorageError::Damaged`], after which the process must end.
-    fn write(&mut self, records: &[Record]) -> Result<(), StorageError>;
-
-    /// Makes the records written so far, and what they are a checkpoint of, durable: one flush. Ignored if the newest
-    /// checkpoint covers as much.
-    ///
-    /// # Errors
-    /// As [`StateStore::write`].
-    fn commit(&mut self, checkpoint: Checkpoint) -> Result<(), StorageError>;
-
-    /// Begins a generation next to the current one. If it is dropped and not installed, nothing is left of it.
-    ///
-    /// # Errors
-    /// As [`StateStore::write`].
-    fn stage(&self) -> Result<Self::Staging, StorageError>;
-
-    /// Makes a staged generation current, as the checkpoint `checkpoint`, which covers more than the present one: all of
-    /// it or, if a crash comes in between, nothing. The old generation is removed; a rewrite under way is cancelled.
-    ///
-    /// # Errors
-    /// As [`StateStore::write`]; [`StorageError::Disorder`] if the checkpoint does not cover what was staged, or less
-    /// than the present one: then nothing has changed.
-    fn install(&mut self, staging: Self::Staging, checkpoint: Checkpoint) -> Result<(), StorageError>;
-
-    /// Whether the store has forgotten so much of what is stored that the state, whose records take `live_bytes`, should
-    /// be written again.
-    ///
-    /// # Errors
-    /// As [`StateStore::write`].
-    fn needs_rewrite(&self, live_bytes: u64) -> Result<bool, StorageError>;
-
-    /// Begins to rewrite the state, which is `live` as of the entry `at`. Ignored if that is not what the newest
-    /// checkpoint covers.
-    ///
-    /// # Errors
-    /// As [`StateStore::write`].
-    fn begin_rewrite(&mut self, at: LogPosition, live: LiveRecords) -> Result<(), StorageError>;
-
-    /// Does the next piece of a rewrite, of some milliseconds: writes live records, then what was committed since it began;
-    /// switches to the new generation; removes the old one, which a snapshot's installation leaves behind, too. Returns
-    /// whether there is more to do.
-    ///
-    /// # Errors
-    /// As [`StateStore::write`].
-    fn continue_rewrite(&mut self) -> Result<bool, StorageError>;
-
-    /// Returns the bytes that the last piece of a rewrite wrote or freed, if that is known. A large value makes a large piece.
-    fn piece_bytes(&self) -> u64 {
-        0
-    }
-
-    /// As [`StateStore::begin_rewrite`], for the state `view`, but does only the work that the garbage is worth.
-    ///
-    /// # Errors
-    /// As [`StateStore::write`].
-    #[doc(hidden)]
-    fn begin_reclaim(&mut self, at: LogPosition, view: &View) -> Result<(), StorageError> {
-        if at == self.checkpoint().applied {
-            self.begin_rewrite(at, Box::new(view.records()))
-        } else {
-            Ok(())
-        }
-    }
-
-    /// Sets the free space below which the node rejects writes, and the size of value files.
-    #[doc(hidden)]
-    fn set_disk_limits(&mut self, _reserve_bytes: u64, _file_bytes: u64) {}
-
-    /// Returns how urgent a rewrite is.
-    #[doc(hidden)]
-    fn pressure(&self) -> DiskPressure {
-        DiskPressure::None
-    }
-
-    /// Returns the disk space, beyond the reserve, that must stay free so that a state of `live_bytes` can be rewritten.
-    #[doc(hidden)]
-    fn rewrite_room_bytes(&self, _live_bytes: u64) -> u64 {
-        0
-    }
-}
-
-/// A generation that is not current.
-pub trait Staging: Send {
-    /// The disk space that one with so many bytes of records takes, at most.
-    fn disk_bytes_max(record_bytes: u64) -> u64;
-
-    /// Adds records, rows in rising order of revision and outcomes in rising order of index. What memory they take does
-    /// not grow with their number.
-    ///
-    /// # Errors
-    /// [`StorageError::Disorder`] if they do not rise; [`StorageError::Disk`], [`StorageError::Damaged`].
-    fn write(&mut self, records: &[Record]) -> Result<(), StorageError>;
-
-    /// Makes what was written durable.
-    ///
-    /// # Errors
-    /// [`StorageError::Disk`], [`StorageError::Damaged`].
-    fn seal(&mut self) -> Result<(), StorageError>;
 }
 
 /// The item `current` of the node's tree `meta`: which generation counts.

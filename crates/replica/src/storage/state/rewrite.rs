@@ -4,10 +4,10 @@
 
 use super::generation::Generation;
 use super::large_values::ValueLayout;
-use super::sled_state::SledStaging;
-use super::values::{Stored, Stub, large_row};
-use super::{LiveRecords, Staging};
-use crate::kv::Record;
+use super::sled_state::SledStagingArea;
+use super::values::{BlockItem, RowStub, large_row};
+use super::{LiveState, StagingArea};
+use crate::kv::internal::StateRecord;
 use crate::storage::StorageError;
 
 /// What one piece writes: some milliseconds, which is how long writes and checkpoints may be held up.
@@ -17,11 +17,11 @@ const CHECKSUM_FRACTION: u64 = 128;
 
 /// A rewrite under way.
 pub(super) struct Rewrite {
-    pub(super) staging: SledStaging,
+    pub(super) staging: SledStagingArea,
     /// The current generation's value files stay, and hold the values of the new one.
     pub(super) keeps_files: bool,
     /// `None` once all are written.
-    live: Option<LiveRecords>,
+    live: Option<LiveState>,
     /// The first block of the current generation that holds what was committed since.
     next_block: u64,
 }
@@ -29,8 +29,8 @@ pub(super) struct Rewrite {
 impl Rewrite {
     /// `live` is the state before block `next_block` of `current`.
     pub(super) fn new(
-        staging: SledStaging,
-        live: LiveRecords,
+        staging: SledStagingArea,
+        live: LiveState,
         current: &Generation,
         next_block: u64,
     ) -> Self {
@@ -57,15 +57,15 @@ impl Rewrite {
         }
     }
 
-    fn write_live(&mut self, record: Record, current: &Generation) -> Result<(), StorageError> {
+    fn write_live(&mut self, record: StateRecord, current: &Generation) -> Result<(), StorageError> {
         if !self.keeps_files {
             return self.staging.write(&[record]);
         }
         // A large value from before the first file is in a block of format 5, and stays in a block.
         let first = current.values.files.first_revision();
         let is_filed = |row: &&crate::kv::Row| first.is_some_and(|first| row.revision() >= first);
-        let stub = large_row(&record).filter(is_filed).map(Stub::by_revision);
-        self.staging.write_stored(&stub.map_or(Stored::Whole(record), Stored::Stub))
+        let stub = large_row(&record).filter(is_filed).map(RowStub::by_revision);
+        self.staging.write_stored(&stub.map_or(BlockItem::Whole(record), BlockItem::Stub))
     }
 
     /// Writes the next piece. False if the new generation durably holds all that `current` has committed, which are the
@@ -88,7 +88,7 @@ impl Rewrite {
             if self.keeps_files {
                 items.iter().try_for_each(|item| self.staging.write_stored(item))?;
             } else {
-                self.staging.write(&current.values.single.resolve(items, &mut Vec::new())?)?;
+                self.staging.write(&current.values.single.whole_records(items, &mut Vec::new())?)?;
             }
         }
         let has_more = self.next_block < end;

@@ -1,9 +1,9 @@
 //! Stubs, and the single value file of format 6.
 //!
-//! sled writes each byte up to 2.3 times, and reads its whole log at a start. So it keeps only a [`Stub`] of a large row: key,
+//! sled writes each byte up to 2.3 times, and reads its whole log at a start. So it keeps only a [`RowStub`] of a large row: key,
 //! metadata, and the length and checksum of the value. Values are in [`value_files`](super::value_files).
 //!
-//! Format 6 has one [`ValueFile`] for each generation instead, with the values one after the other, without any framing. It is
+//! Format 6 has one [`SingleValueFile`] for each generation instead, with the values one after the other, without any framing. It is
 //! flushed before the checkpoint that records its length. What lies beyond that length was never committed, and is overwritten.
 //!
 //! Stub: 1 byte [`STUB`], or 1 byte [`OFFSET_STUB`] and 8 offset in that file; 4 length, 4 CRC32C of the value, all little-endian;
@@ -16,7 +16,8 @@ use bytes::{Buf, BufMut, Bytes};
 use crc32c::crc32c;
 
 use super::database::reserve;
-use crate::kv::{Record, Row};
+use crate::kv::Row;
+use crate::kv::internal::StateRecord;
 use crate::storage::StorageError;
 use crate::storage::files::{File, Files, OsFiles};
 
@@ -31,9 +32,9 @@ pub(super) const OFFSET_STUB: u8 = 0xff;
 const BUFFER_BYTES: usize = 256 << 10;
 
 /// The row of `record`, if its value belongs into the file.
-pub(super) fn large_row(record: &Record) -> Option<&Row> {
+pub(super) fn large_row(record: &StateRecord) -> Option<&Row> {
     match record {
-        Record::Row(row) if row.value().len() >= VALUE_BYTES_MIN => Some(row),
+        StateRecord::Row(row) if row.value().len() >= VALUE_BYTES_MIN => Some(row),
         _ => None,
     }
 }
@@ -44,16 +45,16 @@ fn with_value(row: &Row, value: &[u8]) -> Row {
 
 /// A row whose value is in a file.
 #[derive(Clone, Debug)]
-pub struct Stub {
+pub struct RowStub {
     /// A row with an empty value.
-    pub(super) record: Record,
+    pub(super) record: StateRecord,
     /// In the single file of format 6.
     pub(super) offset: Option<u64>,
     pub(super) length: u32,
     crc: u32,
 }
 
-impl Stub {
+impl RowStub {
     /// What a stub without an offset adds to its record.
     pub(super) const HEAD_BYTES: usize = 9;
 
@@ -69,26 +70,31 @@ impl Stub {
     #[must_use]
     pub fn by_revision(row: &Row) -> Self {
         let length = u32::try_from(row.value().len()).expect("a row's value is below 4 GiB");
-        Self { record: Record::Row(with_value(row, &[])), offset: None, length, crc: crc32c(row.value()) }
+        Self {
+            record: StateRecord::Row(with_value(row, &[])),
+            offset: None,
+            length,
+            crc: crc32c(row.value()),
+        }
     }
 
     /// What the stub of `record` takes at most, if `value_bytes` of that record are in a file.
-    pub(super) fn size_for(record: &Record, value_bytes: usize) -> usize {
+    pub(super) fn size_for(record: &StateRecord, value_bytes: usize) -> usize {
         Self::HEAD_BYTES + size_of::<u64>() + record.size_bytes() - value_bytes
     }
 
-    pub(super) fn row(&self) -> &Row {
-        let Record::Row(row) = &self.record else { unreachable!("a stub is made of a row") };
+    pub(crate) fn row(&self) -> &Row {
+        let StateRecord::Row(row) = &self.record else { unreachable!("a stub is made of a row") };
         row
     }
 
     /// Returns the row with `value`, which was read from the file `path`, if the checksum agrees.
-    pub(super) fn whole(&self, value: &[u8], path: &Path) -> Result<Record, StorageError> {
+    pub(super) fn whole(&self, value: &[u8], path: &Path) -> Result<StateRecord, StorageError> {
         if crc32c(value) != self.crc {
             let what = format!("a bad checksum in the value of revision {}", self.row().revision());
             return Err(StorageError::damaged(path, what));
         }
-        Ok(Record::Row(with_value(self.row(), value)))
+        Ok(StateRecord::Row(with_value(self.row(), value)))
     }
 
     pub(super) fn encode(&self, out: &mut Vec<u8>) {
@@ -108,9 +114,9 @@ impl Stub {
         rest.advance(1);
         let offset = has_offset.then(|| rest.get_u64_le());
         let (length, crc) = (rest.get_u32_le(), rest.get_u32_le());
-        let record = Record::decode(rest)?;
+        let record = StateRecord::decode(rest)?;
         match &record {
-            Record::Row(row) if !row.is_deletion() && row.value().is_empty() => {
+            StateRecord::Row(row) if !row.is_deletion() && row.value().is_empty() => {
                 Ok(Self { record, offset, length, crc })
             }
             _ => Err("a stub for a record that has no value"),
@@ -120,19 +126,19 @@ impl Stub {
 
 /// What a block holds.
 #[derive(Clone, Debug)]
-pub enum Stored {
+pub enum BlockItem {
     /// A record with all of its content.
-    Whole(Record),
+    Whole(StateRecord),
     /// A row whose value is in the file.
-    Stub(Stub),
+    Stub(RowStub),
 }
 
-impl Stored {
+impl BlockItem {
     /// The record, without a value that is in the file.
     #[must_use]
-    pub fn record(&self) -> &Record {
+    pub fn record(&self) -> &StateRecord {
         match self {
-            Self::Whole(record) | Self::Stub(Stub { record, .. }) => record,
+            Self::Whole(record) | Self::Stub(RowStub { record, .. }) => record,
         }
     }
 
@@ -147,7 +153,7 @@ impl Stored {
 }
 
 /// The value file of one generation. It is created for the first value.
-pub struct ValueFile<F: Files> {
+pub(crate) struct SingleValueFile<F: Files> {
     files: F,
     path: PathBuf,
     file: Option<F::File>,
@@ -158,7 +164,7 @@ pub struct ValueFile<F: Files> {
     is_name_durable: bool,
 }
 
-impl ValueFile<OsFiles> {
+impl SingleValueFile<OsFiles> {
     /// Takes the disk space of the next `bytes`. Returns whether there is so much.
     pub(super) fn make_room(&mut self, bytes: u64) -> Result<bool, StorageError> {
         if bytes == 0 {
@@ -169,9 +175,9 @@ impl ValueFile<OsFiles> {
     }
 }
 
-impl<F: Files> ValueFile<F> {
+impl<F: Files> SingleValueFile<F> {
     /// The one of the generation `directory`, which has no values yet.
-    pub fn empty(files: F, directory: &Path) -> Self {
+    pub(crate) fn empty(files: F, directory: &Path) -> Self {
         let path = directory.join(VALUES);
         Self { files, path, file: None, end: 0, buffer: Vec::new(), is_flushed: true, is_name_durable: false }
     }
@@ -180,7 +186,7 @@ impl<F: Files> ValueFile<F> {
     ///
     /// # Errors
     /// The file is missing, too short, or cannot be opened.
-    pub fn open(files: F, directory: &Path, bytes: u64) -> Result<Self, StorageError> {
+    pub(crate) fn open(files: F, directory: &Path, bytes: u64) -> Result<Self, StorageError> {
         let empty = Self::empty(files, directory);
         if bytes == 0 {
             return Ok(empty);
@@ -204,7 +210,7 @@ impl<F: Files> ValueFile<F> {
     }
 
     /// Bytes of values, including those that are not written yet.
-    pub fn size_bytes(&self) -> u64 {
+    pub(crate) fn size_bytes(&self) -> u64 {
         self.end + self.buffer.len() as u64
     }
 
@@ -213,12 +219,12 @@ impl<F: Files> ValueFile<F> {
         Ok(self.file.insert(file))
     }
 
-    /// Appends the value of `row`. Durable after [`ValueFile::flush`].
+    /// Appends the value of `row`. Durable after [`SingleValueFile::flush`].
     ///
     /// # Errors
     /// The write failed.
-    pub fn push(&mut self, row: &Row) -> Result<Stub, StorageError> {
-        let stub = Stub::new(row, self.size_bytes());
+    pub(crate) fn push(&mut self, row: &Row) -> Result<RowStub, StorageError> {
+        let stub = RowStub::new(row, self.size_bytes());
         self.buffer.extend_from_slice(row.value());
         self.is_flushed = false;
         if self.buffer.len() >= BUFFER_BYTES {
@@ -242,7 +248,7 @@ impl<F: Files> ValueFile<F> {
     ///
     /// # Errors
     /// The write or the flush failed.
-    pub fn flush(&mut self) -> Result<(), StorageError> {
+    pub(crate) fn flush(&mut self) -> Result<(), StorageError> {
         if self.is_flushed {
             return Ok(());
         }
@@ -268,13 +274,17 @@ impl<F: Files> ValueFile<F> {
     ///
     /// # Errors
     /// The file is damaged, or cannot be read.
-    pub fn resolve(&self, items: Vec<Stored>, buffer: &mut Vec<u8>) -> Result<Vec<Record>, StorageError> {
+    pub(crate) fn whole_records(
+        &self,
+        items: Vec<BlockItem>,
+        buffer: &mut Vec<u8>,
+    ) -> Result<Vec<StateRecord>, StorageError> {
         let damaged = |what: String| StorageError::damaged(&self.path, what);
         let first = items.iter().find_map(|item| match item {
-            Stored::Stub(stub) => stub.offset,
-            Stored::Whole(_) => None,
+            BlockItem::Stub(stub) => stub.offset,
+            BlockItem::Whole(_) => None,
         });
-        let (mut offset, bytes) = (first.unwrap_or(0), items.iter().map(Stored::value_bytes).sum::<u64>());
+        let (mut offset, bytes) = (first.unwrap_or(0), items.iter().map(BlockItem::value_bytes).sum::<u64>());
         let is_within = offset.checked_add(bytes).is_some_and(|end| end <= self.end);
         let length = usize::try_from(bytes).ok().filter(|_| is_within);
         buffer.resize(
@@ -286,14 +296,16 @@ impl<F: Files> ValueFile<F> {
         }
         let mut rest = &buffer[..];
         let whole = |item| match item {
-            Stored::Stub(stub) if stub.offset == Some(offset) => {
+            BlockItem::Stub(stub) if stub.offset == Some(offset) => {
                 let value;
                 (value, rest) = rest.split_at(stub.length as usize);
                 offset += u64::from(stub.length);
                 stub.whole(value, &self.path)
             }
-            Stored::Stub(stub) => Err(damaged(format!("a bad offset of revision {}", stub.row().revision()))),
-            Stored::Whole(record) => Ok(record),
+            BlockItem::Stub(stub) => {
+                Err(damaged(format!("a bad offset of revision {}", stub.row().revision())))
+            }
+            BlockItem::Whole(record) => Ok(record),
         };
         items.into_iter().map(whole).collect()
     }

@@ -1,18 +1,19 @@
 //! Snapshots that a node takes over, as its log thread does it, and those that it discards.
 
-use kuberaft_core::kv::Record;
+use kuberaft_core::kv::internal::{StateRecord, StateView};
 use kuberaft_core::raft::{Entry, HardState, LogInput, Snapshot};
 use kuberaft_replica::replica::LogOutput;
 use kuberaft_replica::replica::snapshot::ReceivedSnapshot;
-use kuberaft_replica::storage::state::SledStaging;
-use kuberaft_replica::storage::{Checkpoint, Staging, StateStore};
+use kuberaft_replica::storage::Checkpoint;
+use kuberaft_replica::storage::internal::{CheckpointStore, StagingArea};
+use kuberaft_replica::storage::state::internal::SledStagingArea;
 use kuberaft_types::types::{IoId, LogIndex, NodeId, StagedId};
 
 use super::{Model, Node, recorder};
 
 /// What this node applied before the snapshot came, and has not written yet.
 struct Late {
-    records: Vec<Record>,
+    records: Vec<StateRecord>,
     checkpoint: Checkpoint,
 }
 
@@ -67,7 +68,7 @@ impl Node {
 
     /// The state comes piece by piece, while the log and the checkpoint's thread continue.
     fn receive(&mut self, late: &Late) -> StagedId {
-        let records: Vec<Record> = self.apply.view().records().collect();
+        let records: Vec<StateRecord> = self.apply.view().state_records().collect();
         let mut staging = self.parts().state().stage().unwrap();
         let mut rest = &records[..];
         let mut is_asked = false;
@@ -136,8 +137,8 @@ impl Node {
 
     /// A snapshot comes that is of no use by the time it is there, or that a killed process leaves behind.
     pub(super) fn discard(&mut self) {
-        let records: Vec<Record> = self.apply.view().records().collect();
-        let mut staging: SledStaging = self.parts().state().stage().unwrap();
+        let records: Vec<StateRecord> = self.apply.view().state_records().collect();
+        let mut staging: SledStagingArea = self.parts().state().stage().unwrap();
         let count = self.below(records.len() + 1);
         staging.write(&records[..count]).unwrap();
         if self.random.below(2) == 0 {

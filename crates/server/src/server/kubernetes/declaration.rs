@@ -13,6 +13,7 @@ use crate::driver::{Handle, RoleName};
 use crate::k8s::{Announcement, Announcer, Kube};
 use crate::kv::access::{ACCESS_LEVEL, ROOT};
 use crate::service::Service;
+use crate::service::internal::ProcessCalls;
 
 /// Between two checks whether this node leads.
 const LEADER_INTERVAL: Duration = Duration::from_millis(250);
@@ -78,5 +79,5 @@ async fn apply(kube: &Kube, name: &str, replica: &Handle, service: &Service) -> 
             roles: vec![ROOT.into()],
         });
     }
-    service.declare(&desired_access(&declaration)?).await.map_err(|error| error.to_string())
+    service.apply_declaration(&desired_access(&declaration)?).await.map_err(|error| error.to_string())
 }

@@ -10,11 +10,11 @@ use std::collections::BTreeMap;
 
 use super::permissions::{self, PermissionHistory};
 use super::{CheckResult, Invariants, broken};
-use crate::kv::access::{AccessError, Principal};
-use crate::kv::internal::release_in_model;
-use crate::kv::{self, Action, Command, Model, OpResult, Submission, TxnResult, Work};
+use crate::kv::access::Principal;
+use crate::kv::internal::{SubmitError, SubmitResult, release_in_model};
+use crate::kv::{Action, Command, Model, OpResult, Submission, TxnResult, Work};
 use crate::raft::{Entry, Payload};
-use crate::sim::clients::{ClientAnswer, ClientCall, Ending};
+use crate::sim::clients::{ClientCall, Ending, Reply};
 use crate::sim::marks::{command_digest, place};
 use crate::types::{FeatureLevel, Instant, LeaseId, LogIndex, Revision};
 
@@ -27,7 +27,7 @@ pub(super) struct Replay {
     /// The store's revision and its compact revision after each entry.
     pub(super) revisions: Vec<(Revision, Revision)>,
     /// The model's answer to each command that no client was answered, with the command's digest.
-    answers: BTreeMap<LogIndex, (u64, kv::Answer)>,
+    answers: BTreeMap<LogIndex, (u64, SubmitResult)>,
     /// How many more entries there may be of a command, by its digest.
     asked: BTreeMap<u64, u64>,
     /// The last entry of whose effect a client knows.
@@ -82,7 +82,7 @@ impl Invariants {
     /// # Errors
     /// It is not what was done, or not what the store held, or a state that is too old.
     pub fn told(&mut self, call: &ClientCall, known: LogIndex, ending: &Ending) -> CheckResult {
-        self.told_to(&Principal::Member, call, known, ending)
+        self.told_to(&Principal::Member, call, known, &Reply::Ended(ending.clone()))
     }
 
     /// The same for a client that may lack permission.
@@ -91,11 +91,20 @@ impl Invariants {
         who: &Principal,
         call: &ClientCall,
         known: LogIndex,
-        ending: &Ending,
+        reply: &Reply,
     ) -> CheckResult {
-        match (call, ending) {
-            (_, Ending::Answered(answer)) => self.replay.answered(who, call, known, answer),
-            (ClientCall::Write(command), Ending::NotApplied) => {
+        match (call, reply) {
+            (_, Reply::Ended(Ending::Answered(told))) => {
+                let answer = told.answer.clone().map_err(SubmitError::Txn);
+                self.replay.answered(who, call, known, (&told.place, &answer))
+            }
+            (_, &Reply::Denied { place, refusal, revision }) => self.replay.answered(
+                who,
+                call,
+                known,
+                (&place, &Err(SubmitError::Denied { refusal, revision })),
+            ),
+            (ClientCall::Write(command), Reply::Ended(Ending::NotApplied)) => {
                 if self.replay.expects(command) {
                     return Ok(());
                 }
@@ -129,14 +138,14 @@ impl Replay {
         let answer = if command.is_void(entry.term) {
             Ok(TxnResult { revision: self.model.revision(), ..TxnResult::default() })
         } else if let Some(refusal) = refusal {
-            Ok(refusal.into_result(self.model.revision()))
+            Err(SubmitError::Denied { refusal, revision: self.model.revision() })
         } else {
             now.map_or(Ok(()), |now| self.check_leases(&command.action, now))?;
             let answer = self.model.apply(entry.index, entry.time, &command);
             if let Some(now) = now {
                 self.note_leases(entry.index, now);
             }
-            answer
+            answer.map_err(SubmitError::Txn)
         };
         self.answers.insert(entry.index, (digest, answer));
         if self.expects(&command) {
@@ -170,9 +179,8 @@ impl Replay {
         who: &Principal,
         call: &ClientCall,
         known: LogIndex,
-        told: &ClientAnswer,
+        (at, answer): (&LogIndex, &SubmitResult),
     ) -> CheckResult {
-        let ClientAnswer { place: at, answer } = told;
         let (expected, earliest) = match call {
             ClientCall::Read { request, is_stale } => {
                 let (now, compacted) = match *at {
@@ -183,9 +191,10 @@ impl Replay {
                 let results = |found| [OpResult::Range(found)].into_iter().collect();
                 let result = |found| TxnResult { revision: now, unmet: None, results: results(found) };
                 let refused = self.permissions.refusal_to_read(*at, who, &request.keys);
-                let allowed = || found.map(result).map_err(Into::into);
+                let allowed = || found.map(result).map_err(|error| SubmitError::Txn(error.into()));
                 (
-                    refused.map_or_else(allowed, |refusal| Ok(refusal.into_result(now))),
+                    refused
+                        .map_or_else(allowed, |refusal| Err(SubmitError::Denied { refusal, revision: now })),
                     if *is_stale { LogIndex(0) } else { known },
                 )
             }
@@ -203,7 +212,10 @@ impl Replay {
             let what = format!("clients knew of entry {known}, and one is told of entry {at}: {call}");
             return broken("linearizable", what);
         }
-        let refusals = [answer, &expected].map(AccessError::of);
+        let refusals = [answer, &expected].map(|result| match result {
+            Err(SubmitError::Denied { refusal, .. }) => Some(*refusal),
+            Ok(_) | Err(SubmitError::Txn(_)) => None,
+        });
         if refusals[0] != refusals[1] {
             let what =
                 format!("after entry {at}, {who:?} meets {:?}, not {:?}: {call}", refusals[0], refusals[1]);

@@ -3,29 +3,31 @@
 use std::collections::BTreeMap;
 
 use super::{CheckResult, Invariants, broken};
-use crate::kv::{Record, Remembered, RowChange};
+use crate::kv::RowChange;
+use crate::kv::internal::StateRecord;
 use crate::types::LogIndex;
 
 /// What has been made of the log so far.
 #[derive(Default)]
 pub(super) struct States {
-    outcomes: BTreeMap<LogIndex, Remembered>,
+    outcomes: BTreeMap<LogIndex, StateRecord>,
     /// Digest of the whole state by the last entry applied.
     digests: BTreeMap<LogIndex, u64>,
 }
 
 impl Invariants {
     /// A node's state changed by these records, or a start found them.
-    ///
-    /// # Errors
-    /// The model made another row of the same revision, or another node another outcome at the same index.
-    pub fn applied(&mut self, node: usize, records: &[Record]) -> CheckResult {
+    pub(crate) fn check_records(&mut self, node: usize, records: &[StateRecord]) -> CheckResult {
         for record in records {
             let row = match record {
-                Record::Row(row) => row,
-                Record::Compaction(_) | Record::Quota(_) | Record::Lease(_) => continue,
-                Record::Outcome(outcome) => {
-                    self.remembered(node, outcome)?;
+                StateRecord::Row(row) => row,
+                StateRecord::Compaction(_) | StateRecord::Quota(_) | StateRecord::Lease(_) => continue,
+                StateRecord::Outcome(outcome) => {
+                    self.remembered(node, outcome.index, record)?;
+                    continue;
+                }
+                StateRecord::Access(access) => {
+                    self.remembered(node, access.index(), record)?;
                     continue;
                 }
             };
@@ -38,12 +40,12 @@ impl Invariants {
         Ok(())
     }
 
-    fn remembered(&mut self, node: usize, outcome: &Remembered) -> CheckResult {
-        let known = self.states.outcomes.entry(outcome.index).or_insert_with(|| outcome.clone());
+    fn remembered(&mut self, node: usize, index: LogIndex, outcome: &StateRecord) -> CheckResult {
+        let known = self.states.outcomes.entry(index).or_insert_with(|| outcome.clone());
         if known == outcome {
             return Ok(());
         }
-        let what = format!("n{} remembers another outcome of entry {}", node + 1, outcome.index);
+        let what = format!("n{} remembers another outcome of entry {index}", node + 1);
         broken("one state", what)
     }
 

@@ -292,7 +292,7 @@ impl Answers {
         }
         // It may be the result of a write or the changes of a watch, so it is not given up easily.
         let deadline = Instant::now() + TRANSLATION_TIMEOUT;
-        self.service.read_long(deadline, move |_| Some(to_json(kind, &message))).await?
+        self.service.run_long_read(deadline, move |_| Some(to_json(kind, &message))).await?
     }
 
     /// The messages, a line for each; the last line may be an error.

@@ -45,7 +45,7 @@ impl Gateway {
             ));
         }
         // The connection leaves the port's count, so it counts as a stream of events. That also ends it when the node stops.
-        let turn = self.service.as_event_stream(stream::pending::<()>())?;
+        let turn = self.service.limit_event_stream(stream::pending::<()>())?;
         let accept = derive_accept_key(key.as_bytes());
         let headers = [
             (header::CONNECTION, "Upgrade"),

@@ -21,7 +21,7 @@ use super::problem::ProblemKinds;
 use super::request_metrics::{RequestMetrics, Route};
 use crate::api::grpc::GrpcRoutes;
 use crate::api::request::body::discard;
-use crate::service::ServiceError;
+use crate::service::RequestError;
 use crate::tls::Acceptor;
 
 const NOSNIFF: HeaderValue = HeaderValue::from_static("nosniff");
@@ -48,7 +48,7 @@ impl Gate {
         &self,
         request: Request<Body>,
         has_fragment: bool,
-        refusal: Option<ServiceError>,
+        refusal: Option<RequestError>,
     ) -> Result<Request<Body>, Box<Response<Body>>> {
         let checked = if has_fragment { Err(fragment()) } else { self.check(&request) };
         let problem = match checked.map(|()| refusal.or_else(|| promises::check(&request).err())) {

@@ -5,12 +5,12 @@ use axum::body::{Body, HttpBody};
 use axum::http::{Method, Request};
 
 use crate::client::wire::KV_PREFIX;
-use crate::service::{ErrorCode, ServiceError};
+use crate::service::{ErrorCode, RequestError};
 
-pub(super) fn check(request: &Request<Body>) -> Result<(), ServiceError> {
+pub(super) fn check(request: &Request<Body>) -> Result<(), RequestError> {
     let (path, is_change) = (request.uri().path(), super::is_change(request));
     let is_key_write = is_change && path.starts_with(KV_PREFIX);
-    let refuse = |detail: String| Err(ServiceError::new(ErrorCode::Invalid, detail));
+    let refuse = |detail: String| Err(RequestError::new(ErrorCode::Invalid, detail));
     for name in request.headers().keys() {
         let hint = match name.as_str() {
             "if-match" if !is_key_write => "it applies only to `PUT` and `DELETE` of a single key",

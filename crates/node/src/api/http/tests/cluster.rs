@@ -8,20 +8,25 @@ use serde_json::json;
 
 use super::*;
 use crate::api::http::Scenarios;
-use crate::service::{Administration, ListenTo};
+use crate::membership::internal::{MemberSilence, SilenceCause};
+use crate::service::{Administration, ListenToMember};
 
 /// Node 2 says this of itself; nobody else says anything.
-fn node_2_says(report: &'static str) -> ListenTo {
+fn node_2_says(report: &'static str) -> ListenToMember {
     Arc::new(move |id| match id {
         NodeId(2) => stream::iter([Ok(report.to_owned())]).chain(stream::pending()).boxed(),
-        _ => stream::iter([Err("connection refused".to_owned())]).boxed(),
+        _ => stream::iter([Err(MemberSilence {
+            cause: Some(SilenceCause::Refused),
+            why: "connection refused".to_owned(),
+        })])
+        .boxed(),
     })
 }
 
-async fn among(others: ListenTo, access: Access) -> TestServer {
+async fn among(others: ListenToMember, access: Access) -> TestServer {
     let server = TestServer::start_as(TestSettings::default(), access).await;
     let administration = Arc::new(Administration::alone(&server.replica));
-    server.service.start(server.replica.handle.clone(), administration, others);
+    server.service.serve_from(server.replica.handle.clone(), administration, others);
     server
 }
 
@@ -59,13 +64,24 @@ async fn the_reports_of_all_members_come_in_one_stream() {
     let wanted = [
         r#""kind":"status""#,
         r#"{"kind":"sent","name":"kuberaft-1","node_id":"0000000000000002"}"#,
-        r#""kind":"silent","name":"kuberaft-2","node_id":"0000000000000003""#,
+        r#"{"cause":"refused","kind":"silent","name":"kuberaft-2","node_id":"0000000000000003""#,
     ];
     while !wanted.iter().all(|part| text.contains(part)) {
         let count = stream.read(&mut buffer).await.unwrap();
         assert_ne!(count, 0, "the stream has ended: {text}");
         text.push_str(&String::from_utf8_lossy(&buffer[..count]));
     }
+}
+
+#[tokio::test]
+async fn each_reason_of_a_status_report_has_its_code() {
+    let server = TestServer::start().await;
+    server.replica.status.write().unwrap().leader = None;
+    server.service.advise(Some("start the others".into()));
+    let report = crate::api::http::own_reports(Arc::clone(&server.service)).next().await.unwrap();
+    let report: Value = serde_json::from_str(&report).unwrap();
+    assert_eq!(report["reasons"], json!(["no leader is known", "start the others"]));
+    assert_eq!(report["reason_codes"], json!(["no_leader", null]));
 }
 
 #[tokio::test]

@@ -10,7 +10,7 @@ use crate::driver::{Change, Member, NewMember, PeerStatus};
 use crate::membership::{
     AdminError, AdminFuture, AdminOutcome, AdminReason, AdminRequest, Administrator, RemovedBy,
 };
-use crate::service::nobody;
+use crate::service::no_members;
 use crate::types::LogIndex;
 
 const JSON: [&str; 1] = ["Content-Type: application/json"];
@@ -39,7 +39,7 @@ impl Administrator for Clerk {
 async fn administered(answer: AdminOutcome) -> (TestServer, Arc<Clerk>) {
     let server = TestServer::start_without_replica(TestSettings::default()).await;
     let clerk = Arc::new(Clerk { asked: Mutex::default(), answer });
-    server.service.start(server.replica.handle.clone(), clerk.clone(), nobody());
+    server.service.serve_from(server.replica.handle.clone(), clerk.clone(), no_members());
     (server, clerk)
 }
 

@@ -4,6 +4,7 @@ use std::time::Instant;
 
 use super::*;
 use crate::driver::RoleName;
+use crate::service::Permit;
 use crate::types::LogIndex;
 
 #[tokio::test]
@@ -67,7 +68,11 @@ async fn an_alarm_stands_while_the_quota_or_the_disk_keeps_clients_from_writing(
     };
     assert_eq!(alarms().await, serde_json::json!([]));
     let deadline = tokio::time::Instant::now() + std::time::Duration::from_secs(5);
-    server.service.write(crate::kv::Action::SetQuota(1 << 20).into(), deadline).await.unwrap();
+    server
+        .service
+        .write_as(&Permit::default(), crate::kv::Action::SetQuota(1 << 20).into(), deadline)
+        .await
+        .unwrap();
     assert_eq!(write("PUT", "a", &vec![b'v'; 1 << 20]).await.status, 200);
     let refused = write("PUT", "b", b"1").await;
     let (code, detail) = refused.problem(503);

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use super::*;
 use crate::client::wire::{ChangeEntry, WatchEvent};
 use crate::client::{ClientError, ClusterClient, KeyWatch};
+use crate::service::{Permit, Watch};
 use crate::types::{Condition, Revision};
 
 fn cluster(server: &TestServer) -> ClusterClient {
@@ -72,7 +73,12 @@ async fn a_watch_continues_at_another_node_where_it_broke() {
 #[tokio::test]
 async fn a_watch_from_the_last_revision_of_all_waits() {
     let server = TestServer::start().await;
-    let watch = server.service.watch(crate::kv::Keys::prefix(b""), Some(Revision(u64::MAX))).unwrap();
+    let watch = Watch::new(
+        server.service.watch_stream_as(Permit::default()).unwrap(),
+        crate::kv::Keys::prefix(b""),
+        Some(Revision(u64::MAX)),
+    )
+    .unwrap();
     assert_eq!(watch.through(), Revision(u64::MAX - 1));
 }
 

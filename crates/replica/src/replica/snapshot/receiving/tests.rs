@@ -6,9 +6,9 @@ use tempfile::TempDir;
 
 use super::*;
 use crate::replica::snapshot::Cut;
-use crate::storage::state::{SledStaging, SledState};
+use crate::storage::state::{SledStagingArea, SledStore};
 use crate::storage::wal::Options;
-use crate::storage::{DataDir, StateStore};
+use crate::storage::{CheckpointStore, DataDir, OpenedData};
 use crate::types::{ClusterId, LogIndex, LogPosition, Session};
 
 const ONE: NodeId = NodeId(1);
@@ -16,9 +16,9 @@ const ONE: NodeId = NodeId(1);
 const RESERVE: u64 = 100 << 20;
 
 struct SnapshotReceiver {
-    receiving: Receiving<SledStaging>,
-    state: SledState,
-    shelf: Shelf<SledStaging>,
+    receiving: Receiving<SledStagingArea>,
+    state: SledStore,
+    shelf: Shelf<SledStagingArea>,
     now: Instant,
     term: Term,
     free_bytes: u64,
@@ -31,7 +31,7 @@ fn node() -> SnapshotReceiver {
     let options = Options { segment_bytes: 64 << 10, ..Options::default() };
     let mut directory = DataDir::open(root.path(), "two", options, &mut wait).unwrap();
     directory.join(ClusterId(7), None).unwrap();
-    let state = directory.into_parts().unwrap().state;
+    let state = OpenedData::of(directory).unwrap().state;
     let shelf = Shelf::default();
     // It counts with the worst case, as it does for small values.
     let receiving = Receiving { has_misjudged: true, ..Receiving::new(shelf.clone(), RESERVE) };
@@ -156,7 +156,7 @@ fn a_snapshot_that_nobody_continues_is_discarded() {
 
 /// What a snapshot of this cut takes on the disk.
 fn needed(cut: &Cut) -> u64 {
-    SledStaging::disk_bytes_max(cut.header(7).bytes_max)
+    SledStagingArea::disk_bytes_max(cut.header(7).bytes_max)
 }
 
 #[track_caller]
@@ -213,7 +213,7 @@ fn only_what_is_still_to_come_must_fit() {
             bytes += chunk.records.len() as u64;
             if chunk.number < 2 { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
         });
-        let needed = SledStaging::disk_bytes_max;
+        let needed = SledStagingArea::disk_bytes_max;
         let left = needed(cut.header(7).bytes_max - bytes) - needed(0);
         node.free_bytes = RESERVE + left - u64::from(!is_enough);
         assert_eq!(node.send(&cut, 7, 2, 3).is_ok(), is_enough);
@@ -225,7 +225,7 @@ fn large_values_need_little_more_than_their_size_until_that_was_wrong_once() {
     let mut node = node();
     node.receiving.has_misjudged = false;
     let cut = cut(5, 500);
-    node.free_bytes = RESERVE + SledStaging::disk_bytes_max(0) + cut.header(7).bytes_max * 9 / 8;
+    node.free_bytes = RESERVE + SledStagingArea::disk_bytes_max(0) + cut.header(7).bytes_max * 9 / 8;
     assert_eq!(node.offer(&cut, 7).unwrap(), Some(0));
     let free_bytes = std::mem::replace(&mut node.free_bytes, RESERVE);
     refused_for_room(node.send(&cut, 7, 0, u64::MAX));

@@ -5,10 +5,11 @@ mod remade;
 use bytes::Bytes;
 
 use super::*;
-use crate::kv::{Record, Row};
+use crate::kv::Row;
+use crate::kv::internal::StateRecord;
 use crate::raft::{Entry, HardState, Payload};
 use crate::storage::wal::Rules;
-use crate::storage::{Checkpoint, Staging, inspect};
+use crate::storage::{Checkpoint, CheckpointStore, StagingArea, inspect};
 use crate::types::{IoId, LeaseId, LogIndex, LogPosition, LogTime, Revision, RowRevision, Term};
 
 const CLUSTER: ClusterId = ClusterId(0xc1);
@@ -45,9 +46,16 @@ fn entry(index: u64) -> Entry {
 }
 
 /// What applying [`entry`] gives.
-fn row(index: u64) -> Record {
+fn row(index: u64) -> StateRecord {
     let (main, key) = (Revision(index + 1), format!("key-{index}"));
-    Record::Row(Row::put(RowRevision { main, sub: 0 }, key.as_bytes(), &value(index), main, 1, LeaseId(0)))
+    StateRecord::Row(Row::put(
+        RowRevision { main, sub: 0 },
+        key.as_bytes(),
+        &value(index),
+        main,
+        1,
+        LeaseId(0),
+    ))
 }
 
 fn checkpoint(index: u64) -> Checkpoint {
@@ -63,11 +71,11 @@ fn member(root: &Path, last: u64) -> NodeId {
     let mut directory = open(root).unwrap();
     directory.join(CLUSTER, Some(&append(vec![entry(1)]))).unwrap();
     let node_id = directory.identity().node_id;
-    let Opened { mut wal, mut state, .. } = directory.into_parts().unwrap();
+    let OpenedData { mut wal, mut state, .. } = OpenedData::of(directory).unwrap();
     wal.append(&append((2..=last).map(entry).collect()));
     wal.flush().unwrap();
     for end in (30..last).step_by(30) {
-        let rows: Vec<Record> = (end - 29..=end).map(row).collect();
+        let rows: Vec<StateRecord> = (end - 29..=end).map(row).collect();
         state.write(&rows).unwrap();
         state.commit(checkpoint(end)).unwrap();
     }
@@ -75,8 +83,8 @@ fn member(root: &Path, last: u64) -> NodeId {
 }
 
 /// What a start would make of the directory: the rows of the checkpoint and, from the log, those above it.
-fn start(root: &Path) -> Result<(NodeId, HardState, Vec<Record>), StorageError> {
-    let opened = open(root)?.into_parts()?;
+fn start(root: &Path) -> Result<(NodeId, HardState, Vec<StateRecord>), StorageError> {
+    let opened = OpenedData::of(open(root)?)?;
     let mut rows = Vec::new();
     opened.state.restore(&mut |row| rows.push(row))?;
     let from = opened.state.checkpoint().applied.index.next();
@@ -283,8 +291,8 @@ fn a_flipped_bit_next_to_unfinished_generations_is_found_or_harmless() {
     let whole = temporary();
     let node_id = member(whole.path(), 200);
     // A second generation is current, and a third one was left by a crash.
-    let Opened { mut state, .. } = open(whole.path()).unwrap().into_parts().unwrap();
-    let records: Vec<Record> = (1..=180).map(row).collect();
+    let OpenedData { mut state, .. } = OpenedData::of(open(whole.path()).unwrap()).unwrap();
+    let records: Vec<StateRecord> = (1..=180).map(row).collect();
     state.begin_rewrite(state.checkpoint().applied, Box::new(records.into_iter())).unwrap();
     while state.continue_rewrite().unwrap() {}
     let mut staging = state.stage().unwrap();
@@ -298,7 +306,7 @@ fn a_flipped_bit_next_to_unfinished_generations_is_found_or_harmless() {
 
 /// Flips some `flips` bits, one at a time, all over each of sled's files, and starts.
 fn check_flips(whole: &Path, node_id: NodeId, flips: usize) {
-    let expected: Vec<Record> = (1..=200).map(row).collect();
+    let expected: Vec<StateRecord> = (1..=200).map(row).collect();
     let place = temporary();
     let root = place.path().join("copy");
     let (mut tried, mut found) = (0, 0);
@@ -342,8 +350,8 @@ fn a_removed_nodes_data_is_set_aside_and_a_new_node_takes_its_place() {
     let root = temporary();
     let root = root.path();
     let before = member(root, 40);
-    let opened = open(root).unwrap().into_parts().unwrap();
-    let Opened { lock, wal, state, .. } = opened;
+    let opened = OpenedData::of(open(root).unwrap()).unwrap();
+    let OpenedData { lock, wal, state, .. } = opened;
     drop((wal, state));
     let aside = set_aside(root, &lock, LogIndex(77)).unwrap();
     drop(lock);
@@ -371,7 +379,7 @@ fn setting_aside_is_finished_after_a_crash_at_any_step() {
         let root = temporary();
         let root = root.path();
         let before = member(root, 10);
-        let Opened { lock, wal, state, .. } = open(root).unwrap().into_parts().unwrap();
+        let OpenedData { lock, wal, state, .. } = OpenedData::of(open(root).unwrap()).unwrap();
         drop((wal, state));
         set_aside(root, &lock, LogIndex(77)).unwrap();
         drop(lock);
@@ -391,7 +399,7 @@ fn of_one_cluster_only_the_newest_removed_data_is_kept() {
         let mut directory = open(root).unwrap();
         directory.join(CLUSTER, None).unwrap();
         let id = directory.identity().node_id;
-        let Opened { lock, wal, state, .. } = directory.into_parts().unwrap();
+        let OpenedData { lock, wal, state, .. } = OpenedData::of(directory).unwrap();
         drop((wal, state));
         set_aside(root, &lock, LogIndex(round)).unwrap();
         drop(lock);
@@ -411,7 +419,7 @@ fn of_one_cluster_only_the_newest_removed_data_is_kept() {
 fn removed_from(root: &Path, cluster_id: ClusterId) {
     let mut directory = open(root).unwrap();
     directory.join(cluster_id, None).unwrap();
-    let Opened { lock, wal, state, .. } = directory.into_parts().unwrap();
+    let OpenedData { lock, wal, state, .. } = OpenedData::of(directory).unwrap();
     drop((wal, state));
     set_aside(root, &lock, LogIndex(1)).unwrap();
 }

@@ -1,7 +1,8 @@
 //! Data made again from a state, in place of what was there.
 
 use super::*;
-use crate::storage::{Fit, StateStore, check_fit};
+use crate::storage::internal::NewState;
+use crate::storage::{CheckpointStore, Fit, check_fit};
 
 const NEW_CLUSTER: ClusterId = ClusterId(0xc2);
 
@@ -23,13 +24,13 @@ fn remake(node_id: NodeId) -> Remake {
 /// A state of so many rows, and a log that begins behind it in term 3.
 fn install(root: &Path, lock: &Lock, node_id: NodeId, rows: u64) -> Option<PathBuf> {
     let new = NewData::begin(root, lock, remake(node_id), OPTIONS).unwrap();
-    let mut staging = new.stage().unwrap();
+    let mut staging = new.stage_state().unwrap();
     staging.write(&(1..=rows).map(row).collect::<Vec<_>>()).unwrap();
     staging.seal().unwrap();
     let first = Entry { term: Term(3), ..entry(rows + 1) };
     let first =
         AppendEntries { hard_state: HardState { term: Term(3), voted_for: None }, ..append(vec![first]) };
-    new.install(staging, checkpoint(rows), &first).unwrap()
+    new.install_state(staging, checkpoint(rows), &first).unwrap()
 }
 
 fn assert_remade(root: &Path, node_id: NodeId, rows: u64) {
@@ -37,7 +38,7 @@ fn assert_remade(root: &Path, node_id: NodeId, rows: u64) {
     assert_eq!(directory.identity().node_id, node_id);
     assert_eq!(directory.identity().cluster_id, Some(NEW_CLUSTER));
     assert_eq!(directory.audit().unwrap(), remake(node_id).audit);
-    let Opened { wal, recovered, state, .. } = directory.into_parts().unwrap();
+    let OpenedData { wal, recovered, state, .. } = OpenedData::of(directory).unwrap();
     assert_eq!(check_fit(root, &recovered, state.checkpoint()).unwrap(), Fit::Joined);
     assert_eq!(recovered.hard_state, HardState { term: Term(3), voted_for: None });
     assert_eq!((wal.first_index(), wal.last().index), (LogIndex(rows + 1), LogIndex(rows + 1)));
@@ -52,8 +53,8 @@ fn assert_remade(root: &Path, node_id: NodeId, rows: u64) {
 /// The directory of a member, ready to be made again.
 fn lock(root: &Path) -> (Lock, NodeId) {
     let node_id = member(root, 40);
-    let Opened { lock, wal, state, .. } =
-        DataDir::open_existing(root, OPTIONS).unwrap().into_parts().unwrap();
+    let OpenedData { lock, wal, state, .. } =
+        OpenedData::of(DataDir::open_existing(root, OPTIONS).unwrap()).unwrap();
     drop((wal, state));
     (lock, node_id)
 }
@@ -68,8 +69,8 @@ fn the_new_data_takes_the_place_of_the_old_which_is_kept() {
     assert!(before.join("wal").is_dir());
     assert_remade(root, node_id, 40);
     // Once more: only the newest is kept.
-    let Opened { lock, wal, state, .. } =
-        DataDir::open_existing(root, OPTIONS).unwrap().into_parts().unwrap();
+    let OpenedData { lock, wal, state, .. } =
+        OpenedData::of(DataDir::open_existing(root, OPTIONS).unwrap()).unwrap();
     drop((wal, state));
     assert_eq!(install(root, &lock, node_id, 50), Some(before));
     drop(lock);
@@ -82,7 +83,7 @@ fn what_is_not_whole_changes_nothing() {
     let root = root.path();
     let (lock, node_id) = lock(root);
     let new = NewData::begin(root, &lock, remake(NodeId(9)), OPTIONS).unwrap();
-    let mut staging = new.stage().unwrap();
+    let mut staging = new.stage_state().unwrap();
     staging.write(&[row(1)]).unwrap();
     drop((staging, new));
     assert!(!root.join("data.new").exists());

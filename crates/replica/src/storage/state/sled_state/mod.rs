@@ -11,11 +11,12 @@ use super::database::{Database, SEGMENT_BYTES};
 use super::generation::{self, Generation};
 use super::large_values::ValueLayout;
 use super::value_files::{self, ValueFiles};
-use super::values::Stored;
+use super::values::BlockItem;
 use super::{
-    Checkpoint, Contents, CurrentGeneration, DiskPressure, LiveRecords, Recorded, Staging, StateStore,
+    Checkpoint, CheckpointStore, Contents, CurrentGeneration, DiskPressure, LiveState, Recorded, StagingArea,
 };
-use crate::kv::{Record, View};
+use crate::kv::View;
+use crate::kv::internal::{StateRecord, StateView};
 use crate::storage::StorageError;
 use crate::storage::data_dir::{raise_value_layout, value_layout};
 use crate::storage::files::OsFiles;
@@ -36,7 +37,7 @@ const STAGING_FIXED_BYTES: u64 = 2 * SEGMENT_BYTES as u64;
 const CHECKPOINT_FIXED_BYTES: u64 = SEGMENT_BYTES as u64;
 
 /// The state store on sled.
-pub struct SledState {
+pub struct SledStore {
     /// The directory that holds the generations.
     data: PathBuf,
     meta: Database,
@@ -52,14 +53,14 @@ pub struct SledState {
     next: AtomicU64,
 }
 
-/// A staged generation of [`SledState`]. Dropping it removes it.
-pub struct SledStaging {
+/// A staged generation of [`SledStore`]. Dropping it removes it.
+pub struct SledStagingArea {
     /// `None` once it is on its way to be current.
     generation: Option<Generation>,
     flushed_effort: u64,
 }
 
-impl SledState {
+impl SledStore {
     /// Makes the empty state of a new data directory. Durable once `data` is.
     pub(in crate::storage) fn create(meta: &Database, data: &Path) -> Result<(), StorageError> {
         let files = ValueFiles::open(OsFiles, &data.join(value_files::DIRECTORY), &[])?;
@@ -75,7 +76,7 @@ impl SledState {
         Self::open_copy(meta, data, data)
     }
 
-    /// As [`SledState::open`], for a copy of the sled directories in `original`. The value files are read where they are.
+    /// As [`SledStore::open`], for a copy of the sled directories in `original`. The value files are read where they are.
     pub(in crate::storage) fn open_copy(
         meta: Database,
         data: &Path,
@@ -158,11 +159,11 @@ impl SledState {
         Ok(())
     }
 
-    /// As [`StateStore::restore`], for records that `decode` reads.
+    /// As [`CheckpointStore::restore`], for records that `decode` reads.
     pub(in crate::storage) fn restore_with(
         &self,
         decode: DecodeRecord,
-        take: &mut dyn FnMut(Record),
+        take: &mut dyn FnMut(StateRecord),
     ) -> Result<(), StorageError> {
         let reader = self.generation.read_all(decode, take)?;
         let (last, checkpoint) = (reader.last, &self.checkpoint);
@@ -185,8 +186,8 @@ impl SledState {
     }
 }
 
-impl StateStore for SledState {
-    type Staging = SledStaging;
+impl CheckpointStore for SledStore {
+    type Staging = SledStagingArea;
 
     fn checkpoint(&self) -> &Checkpoint {
         &self.checkpoint
@@ -196,11 +197,11 @@ impl StateStore for SledState {
         Ok(self.meta.size_bytes()? + self.generation.sled_bytes()? + self.generation.values.size_bytes())
     }
 
-    fn restore(&self, take: &mut dyn FnMut(Record)) -> Result<(), StorageError> {
-        self.restore_with(Record::decode, take)
+    fn restore(&self, take: &mut dyn FnMut(StateRecord)) -> Result<(), StorageError> {
+        self.restore_with(StateRecord::decode, take)
     }
 
-    fn make_room(&mut self, records: &[Record]) -> Result<bool, StorageError> {
+    fn make_room(&mut self, records: &[StateRecord]) -> Result<bool, StorageError> {
         let (mut bytes, mut values, mut value_bytes) = (0, 0, 0);
         for (in_block, in_file) in records.iter().map(|record| self.generation.sizes(record)) {
             bytes += in_block as u64;
@@ -211,16 +212,17 @@ impl StateStore for SledState {
             && self.generation.values.make_room(values, value_bytes)?)
     }
 
-    fn write(&mut self, records: &[Record]) -> Result<(), StorageError> {
+    fn write(&mut self, records: &[StateRecord]) -> Result<(), StorageError> {
         let Checkpoint { revision, applied, .. } = self.checkpoint;
         for record in records {
             let is_late = match record {
-                Record::Row(_) => Last::of_checkpoint(revision, applied.index).covers(record),
+                StateRecord::Row(_) => Last::of_checkpoint(revision, applied.index).covers(record),
                 // One that comes again does nothing.
-                Record::Compaction(_) => false,
-                Record::Quota(quota) => quota.index <= applied.index,
-                Record::Lease(lease) => lease.index <= applied.index,
-                Record::Outcome(outcome) => outcome.index <= applied.index,
+                StateRecord::Compaction(_) => false,
+                StateRecord::Quota(quota) => quota.index <= applied.index,
+                StateRecord::Lease(lease) => lease.index <= applied.index,
+                StateRecord::Outcome(outcome) => outcome.index <= applied.index,
+                StateRecord::Access(access) => access.index() <= applied.index,
             };
             let in_order = is_late || self.generation.push(record)?;
             assert!(in_order, "{} after {:?}", place(record), self.generation.last);
@@ -249,14 +251,14 @@ impl StateStore for SledState {
         Ok(())
     }
 
-    fn stage(&self) -> Result<SledStaging, StorageError> {
+    fn stage(&self) -> Result<SledStagingArea, StorageError> {
         let number = self.next.fetch_add(1, Ordering::Relaxed);
         let values = &self.generation.values;
         let generation = Generation::create(&self.data, number, values.layout, values.files.sibling())?;
-        Ok(SledStaging { generation: Some(generation), flushed_effort: 0 })
+        Ok(SledStagingArea { generation: Some(generation), flushed_effort: 0 })
     }
 
-    fn install(&mut self, staging: SledStaging, checkpoint: Checkpoint) -> Result<(), StorageError> {
+    fn install(&mut self, staging: SledStagingArea, checkpoint: Checkpoint) -> Result<(), StorageError> {
         let last = staging.generation().last;
         let is_covered =
             last.revision.main <= checkpoint.revision && last.outcome <= checkpoint.applied.index;
@@ -272,7 +274,7 @@ impl StateStore for SledState {
         self.is_survey_due(live_bytes)
     }
 
-    fn begin_rewrite(&mut self, at: LogPosition, live: LiveRecords) -> Result<(), StorageError> {
+    fn begin_rewrite(&mut self, at: LogPosition, live: LiveState) -> Result<(), StorageError> {
         if self.may_begin_round(at) { self.begin_round(live, true) } else { Ok(()) }
     }
 
@@ -285,7 +287,11 @@ impl StateStore for SledState {
     }
 
     fn begin_reclaim(&mut self, at: LogPosition, view: &View) -> Result<(), StorageError> {
-        if self.may_begin_round(at) { self.begin_round(Box::new(view.records()), false) } else { Ok(()) }
+        if self.may_begin_round(at) {
+            self.begin_round(Box::new(view.state_records()), false)
+        } else {
+            Ok(())
+        }
     }
 
     fn set_disk_limits(&mut self, reserve_bytes: u64, file_bytes: u64) {
@@ -310,17 +316,18 @@ fn sled_bytes_max(record_bytes: u64) -> u64 {
 }
 
 /// What to call a record in a message.
-fn place(record: &Record) -> String {
+fn place(record: &StateRecord) -> String {
     match record {
-        Record::Row(row) => format!("row of revision {}", row.revision()),
-        Record::Compaction(revision) => format!("compaction to {revision}"),
-        Record::Quota(quota) => format!("quota of entry {}", quota.index),
-        Record::Lease(lease) => format!("lease {}", lease.id),
-        Record::Outcome(outcome) => format!("outcome of entry {}", outcome.index),
+        StateRecord::Row(row) => format!("row of revision {}", row.revision()),
+        StateRecord::Compaction(revision) => format!("compaction to {revision}"),
+        StateRecord::Quota(quota) => format!("quota of entry {}", quota.index),
+        StateRecord::Lease(lease) => format!("lease {}", lease.id),
+        StateRecord::Outcome(outcome) => format!("outcome of entry {}", outcome.index),
+        StateRecord::Access(access) => format!("access control of entry {}", access.index()),
     }
 }
 
-impl SledStaging {
+impl SledStagingArea {
     fn generation(&self) -> &Generation {
         self.generation.as_ref().expect("it is there until it is taken out")
     }
@@ -340,13 +347,13 @@ impl SledStaging {
     }
 
     /// Adds an item whose value is stored already.
-    pub(super) fn write_stored(&mut self, stored: &Stored) -> Result<(), StorageError> {
+    pub(super) fn write_stored(&mut self, stored: &BlockItem) -> Result<(), StorageError> {
         self.push(stored.record(), |generation| generation.push_stored(stored))
     }
 
     fn push(
         &mut self,
-        record: &Record,
+        record: &StateRecord,
         push: impl FnOnce(&mut Generation) -> Result<bool, StorageError>,
     ) -> Result<(), StorageError> {
         let before = self.generation().last;
@@ -366,12 +373,12 @@ impl SledStaging {
     }
 }
 
-impl Staging for SledStaging {
+impl StagingArea for SledStagingArea {
     fn disk_bytes_max(record_bytes: u64) -> u64 {
         sled_bytes_max(record_bytes).saturating_add(STAGING_FIXED_BYTES)
     }
 
-    fn write(&mut self, records: &[Record]) -> Result<(), StorageError> {
+    fn write(&mut self, records: &[StateRecord]) -> Result<(), StorageError> {
         for record in records {
             self.push(record, |generation| generation.push(record))?;
         }
@@ -383,7 +390,7 @@ impl Staging for SledStaging {
     }
 }
 
-impl Drop for SledStaging {
+impl Drop for SledStagingArea {
     fn drop(&mut self) {
         // What cannot be removed now is removed at the next start.
         if let Some((remains, files)) = self.generation.take().map(Generation::close) {

@@ -6,7 +6,7 @@
 
 use std::sync::atomic::Ordering;
 
-use super::{CHECKPOINT_FIXED_BYTES, STAGING_FIXED_BYTES, SledState, sled_bytes_max};
+use super::{CHECKPOINT_FIXED_BYTES, STAGING_FIXED_BYTES, SledStore, sled_bytes_max};
 use crate::storage::StorageError;
 use crate::storage::files::{FREED_BYTES, OsFiles};
 use crate::storage::space::{Space, free_bytes};
@@ -17,7 +17,7 @@ use crate::storage::state::rewrite::Rewrite;
 use crate::storage::state::rules::StateRules;
 use crate::storage::state::value_files::{Collection, FILE_BYTES, ValueFiles};
 use crate::storage::state::values::VALUE_BYTES_MIN;
-use crate::storage::state::{DiskPressure, LiveRecords, Recorded, StateStore};
+use crate::storage::state::{CheckpointStore, DiskPressure, LiveState, Recorded};
 use crate::storage::wal::Options;
 use crate::types::{LogPosition, RowRevision};
 
@@ -35,7 +35,7 @@ pub(super) struct Reclaim {
     pub(super) piece_bytes: u64,
     collection: Option<Collection<OsFiles>>,
     /// For the rewrite that follows the collection, with the first block that these records do not cover.
-    next_rewrite: Option<(LiveRecords, u64)>,
+    next_rewrite: Option<(LiveState, u64)>,
     rewrite: Option<Rewrite>,
     /// The generation before this one.
     remains: Option<Remains>,
@@ -104,7 +104,7 @@ fn unless_full<T>(result: Result<T, StorageError>) -> Result<Option<T>, StorageE
     result.map(Some).or_else(|error| if error.is_full() { Ok(None) } else { Err(error) })
 }
 
-impl SledState {
+impl SledStore {
     fn is_removing(&self) -> bool {
         self.reclaim.remains.is_some()
             || self.reclaim.is_trimming
@@ -194,11 +194,7 @@ impl SledState {
     }
 
     /// Plans a round from the live records of the newest checkpoint. With `always_rewrites`, sled's garbage does not matter.
-    pub(super) fn begin_round(
-        &mut self,
-        live: LiveRecords,
-        always_rewrites: bool,
-    ) -> Result<(), StorageError> {
+    pub(super) fn begin_round(&mut self, live: LiveState, always_rewrites: bool) -> Result<(), StorageError> {
         let free_bytes = free_bytes(&self.data)?;
         if self.generation.values.layout != ValueLayout::Files {
             let copy_bytes = sled_bytes_max(self.committed.bytes) + self.committed.value_bytes;
@@ -227,7 +223,7 @@ impl SledState {
         Ok(())
     }
 
-    fn begin_copy(&mut self, live: LiveRecords, next_block: u64) -> Result<(), StorageError> {
+    fn begin_copy(&mut self, live: LiveState, next_block: u64) -> Result<(), StorageError> {
         let staging = unless_full(self.stage())?;
         self.reclaim.rewrite =
             staging.map(|staging| Rewrite::new(staging, live, &self.generation, next_block));

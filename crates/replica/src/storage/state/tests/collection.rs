@@ -9,7 +9,7 @@ use bytes::Bytes;
 use super::crash::after_a_crash;
 use super::values::of_format;
 use super::*;
-use crate::kv::internal::{RELEASE_LEVEL, release_previous};
+use crate::kv::internal::{RELEASE_LEVEL, StateMachine, StateView, release_previous};
 use crate::kv::{Action, Condition, Keys, Op, Store, Txn};
 use crate::random::Random;
 use crate::storage::state::database::at_flush;
@@ -22,17 +22,17 @@ const KEYS: u64 = 200;
 /// A store and its state on disk, driven as apply and the checkpointer do it.
 struct DrivenState {
     directory: tempfile::TempDir,
-    state: SledState,
+    state: SledStore,
     store: Store,
     index: u64,
     level: FeatureLevel,
     random: Random,
 }
 
-fn hash_of(checkpoint: &Checkpoint, records: Vec<Record>) -> u64 {
+fn hash_of(checkpoint: &Checkpoint, records: Vec<StateRecord>) -> u64 {
     let mut store = Store::at(checkpoint.revision);
     for record in records {
-        store.restore(record);
+        store.load(record);
     }
     release_previous(&mut store, checkpoint.configuration.feature_level);
     store.hash()
@@ -55,7 +55,7 @@ impl DrivenState {
     fn apply(&mut self, action: Action) {
         self.index += 1;
         let mut records = Vec::new();
-        self.store.apply(LogIndex(self.index), LogTime(0), action.into(), &mut records).unwrap();
+        self.store.execute_command(LogIndex(self.index), LogTime(0), action.into(), &mut records).unwrap();
         release_previous(&mut self.store, self.level);
         let configuration = Arc::new(Configuration { feature_level: self.level, ..Configuration::default() });
         assert!(self.state.make_room(&records).unwrap());
@@ -215,8 +215,8 @@ fn a_snapshot_replaces_all_files_and_one_that_is_dropped_leaves_none() {
     let mut node = DrivenState::new(7, 4);
     node.overwrite(400);
     let before = node.value_bytes();
-    let records: Vec<Record> = node.store.records().collect();
-    let stage = |state: &SledState| {
+    let records: Vec<StateRecord> = node.store.state_records().collect();
+    let stage = |state: &SledStore| {
         let mut staging = state.stage().unwrap();
         staging.write(&records).unwrap();
         staging.seal().unwrap();

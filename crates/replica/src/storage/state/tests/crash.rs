@@ -19,7 +19,7 @@ pub(super) fn copy(from: &Path, to: &Path) {
 }
 
 /// What a start would find if the process ended now. Nothing is written meanwhile, so that a copy is what a crash leaves.
-pub(super) fn after_a_crash(data: &Path) -> (Checkpoint, Vec<Record>) {
+pub(super) fn after_a_crash(data: &Path) -> (Checkpoint, Vec<StateRecord>) {
     let place = temporary();
     let copied = place.path().join("data");
     copy(data, &copied);
@@ -95,8 +95,8 @@ fn between_the_steps_of_a_rewrite() {
 /// A crash right before or after any flush of `step` leaves the old state or, from one flush on, the new one.
 fn check_flushes(
     data: &Path,
-    old: &(Checkpoint, Vec<Record>),
-    new: &(Checkpoint, Vec<Record>),
+    old: &(Checkpoint, Vec<StateRecord>),
+    new: &(Checkpoint, Vec<StateRecord>),
     step: impl FnOnce(),
 ) {
     let found = Rc::new(RefCell::new(Vec::new()));
@@ -146,8 +146,8 @@ fn between_the_steps_of_making_a_directory() {
     // The data directory appears whole; until then, a start makes it from the beginning.
     let directory = temporary();
     let meta = meta(directory.path());
-    assert_eq!(SledState::open(meta.clone(), directory.path()).err().unwrap().exit_code(), 3);
-    SledState::create(&meta, directory.path()).unwrap();
+    assert_eq!(SledStore::open(meta.clone(), directory.path()).err().unwrap().exit_code(), 3);
+    SledStore::create(&meta, directory.path()).unwrap();
     drop(meta);
     assert_eq!(after_a_crash(directory.path()), (Checkpoint::default(), Vec::new()));
 }

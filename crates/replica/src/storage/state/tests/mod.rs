@@ -9,23 +9,24 @@ use std::path::Path;
 
 use super::database::has_blobs;
 use super::*;
+use crate::kv::internal::StateRecord;
 use crate::kv::{Remembered, Row, TxnResult};
 use crate::raft::Member;
-use crate::storage::sync_file_range;
+use crate::storage::{StorageError, sync_file_range};
 use crate::types::{LeaseId, NodeId, RowRevision, Session, Term};
 
-fn row(revision: u64, bytes: usize) -> Record {
+fn row(revision: u64, bytes: usize) -> StateRecord {
     let value: Vec<u8> = (0..bytes).map(|i| u8::try_from((i * 31 + bytes) % 253).unwrap()).collect();
     let (at, key) = (RowRevision { main: Revision(revision + 1), sub: 0 }, format!("key-{}", revision % 50));
-    Record::Row(if revision.is_multiple_of(7) {
+    StateRecord::Row(if revision.is_multiple_of(7) {
         Row::deletion(at, key.as_bytes())
     } else {
         Row::put(at, key.as_bytes(), &value, Revision(revision / 2), revision, LeaseId(0))
     })
 }
 
-fn outcome(index: u64) -> Record {
-    Record::Outcome(
+fn outcome(index: u64) -> StateRecord {
+    StateRecord::Outcome(
         Remembered {
             index: LogIndex(index),
             time: LogTime(index * 1000),
@@ -38,7 +39,7 @@ fn outcome(index: u64) -> Record {
 }
 
 /// What entries of a log lead to: each a row, every third one an outcome, too.
-fn applied(entries: std::ops::RangeInclusive<u64>) -> Vec<Record> {
+fn applied(entries: std::ops::RangeInclusive<u64>) -> Vec<StateRecord> {
     let of_entry = |index: u64| [Some(row(index, 120)), index.is_multiple_of(3).then(|| outcome(index))];
     entries.flat_map(of_entry).flatten().collect()
 }
@@ -66,34 +67,34 @@ fn meta(data: &Path) -> Database {
     Database::open(&data.join("sled")).unwrap()
 }
 
-fn try_open(data: &Path) -> Result<SledState, StorageError> {
-    let state = SledState::open(meta(data), data)?;
+fn try_open(data: &Path) -> Result<SledStore, StorageError> {
+    let state = SledStore::open(meta(data), data)?;
     state.remove_others()?;
     Ok(state)
 }
 
-fn open(data: &Path) -> SledState {
+fn open(data: &Path) -> SledStore {
     if !data.join("sled").exists() {
-        SledState::create(&meta(data), data).unwrap();
+        SledStore::create(&meta(data), data).unwrap();
     }
     try_open(data).unwrap()
 }
 
-fn restored(state: &SledState) -> Vec<Record> {
+fn restored(state: &SledStore) -> Vec<StateRecord> {
     let mut records = Vec::new();
     state.restore(&mut |record| records.push(record)).unwrap();
     records
 }
 
 /// Writes what entries lead to as one checkpoint.
-fn commit(state: &mut SledState, entries: std::ops::RangeInclusive<u64>) {
+fn commit(state: &mut SledStore, entries: std::ops::RangeInclusive<u64>) {
     let end = *entries.end();
     state.write(&applied(entries)).unwrap();
     state.commit(checkpoint(end)).unwrap();
 }
 
 /// Checks what is current, now and after the next start.
-fn check(state: SledState, data: &Path, current: &Checkpoint, records: &[Record]) -> SledState {
+fn check(state: SledStore, data: &Path, current: &Checkpoint, records: &[StateRecord]) -> SledStore {
     assert_eq!((state.checkpoint(), &restored(&state)[..]), (current, records));
     drop(state);
     let state = open(data);
@@ -137,10 +138,10 @@ fn large_values_are_cut_into_pieces_and_never_become_blobs() {
     let directory = temporary();
     let mut state = open(directory.path());
     let sizes = [0, 16 << 10, 32 << 10, (32 << 10) + 1, 100_000, 3 << 19];
-    let mut all: Vec<Record> = (8..).zip(sizes).map(|(revision, bytes)| row(revision, bytes)).collect();
+    let mut all: Vec<StateRecord> = (8..).zip(sizes).map(|(revision, bytes)| row(revision, bytes)).collect();
     state.write(&all).unwrap();
     state.commit(checkpoint(20)).unwrap();
-    let many: Vec<Record> = (21..70).map(|revision| row(revision, 400_000)).collect();
+    let many: Vec<StateRecord> = (21..70).map(|revision| row(revision, 400_000)).collect();
     state.write(&many).unwrap();
     state.commit(checkpoint(70)).unwrap();
     all.extend(many);
@@ -237,7 +238,7 @@ fn an_older_block_of_equal_size_instead_of_a_newer_one_is_damage() {
         let mut state = open(directory.path());
         let records = (1..=400).map(|revision| {
             let (created, at) = (Revision(revision), RowRevision { main: Revision(revision + 1), sub: 0 });
-            Record::Row(Row::put(at, b"key", &[fill; 100], created, revision, LeaseId(0)))
+            StateRecord::Row(Row::put(at, b"key", &[fill; 100], created, revision, LeaseId(0)))
         });
         state.write(&records.collect::<Vec<_>>()).unwrap();
         state.commit(checkpoint(400)).unwrap();
@@ -302,7 +303,7 @@ fn every_part_of_a_checkpoint_comes_back() {
     };
     let directory = temporary();
     let mut state = open(directory.path());
-    let records: Vec<Record> = (1..=20).map(|revision| row(revision, 10)).collect();
+    let records: Vec<StateRecord> = (1..=20).map(|revision| row(revision, 10)).collect();
     state.write(&records).unwrap();
     state.commit(all(30)).unwrap();
     let mut state = check(state, directory.path(), &all(30), &records);
@@ -321,7 +322,8 @@ fn an_installed_generation_takes_the_place_of_the_old_one() {
     let mut state = open(directory.path());
     commit(&mut state, 1..=50);
     let mut staging = state.stage().unwrap();
-    let snapshot: Vec<Record> = (80..=120).map(|revision| row(revision, 100)).chain([outcome(119)]).collect();
+    let snapshot: Vec<StateRecord> =
+        (80..=120).map(|revision| row(revision, 100)).chain([outcome(119)]).collect();
     staging.write(&snapshot).unwrap();
     commit(&mut state, 51..=60);
     staging.seal().unwrap();
@@ -423,7 +425,7 @@ fn a_generation_that_is_gone_or_older_than_recorded_is_damage() {
 }
 
 /// The live state of these tests: the last row of each key, and the last outcomes.
-fn live(index: u64) -> Vec<Record> {
+fn live(index: u64) -> Vec<StateRecord> {
     let rows = (index - 49..=index).map(|revision| row(revision, 120));
     let outcomes = (index - 20..=index).filter(|index| index.is_multiple_of(3)).map(outcome);
     rows.chain(outcomes).collect()

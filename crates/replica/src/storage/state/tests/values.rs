@@ -12,13 +12,13 @@ use super::*;
 use crate::storage::state::database::at_flush;
 use crate::types::FeatureLevel;
 
-pub(super) fn of_format(format: u32) -> (tempfile::TempDir, SledState) {
+pub(super) fn of_format(format: u32) -> (tempfile::TempDir, SledStore) {
     let directory = temporary();
     let (meta, node_id) = (meta(directory.path()), NodeId(1));
     meta.put("identity", &json!({"format": format, "node_id": node_id, "name": "a", "cluster_id": null}))
         .unwrap();
-    SledState::create(&meta, directory.path()).unwrap();
-    let state = SledState::open(meta, directory.path()).unwrap();
+    SledStore::create(&meta, directory.path()).unwrap();
+    let state = SledStore::open(meta, directory.path()).unwrap();
     (directory, state)
 }
 
@@ -27,17 +27,18 @@ fn file(data: &Path) -> PathBuf {
 }
 
 /// Rows on both sides of the threshold, deletions and outcomes.
-fn mixed(entries: std::ops::RangeInclusive<u64>) -> Vec<Record> {
+fn mixed(entries: std::ops::RangeInclusive<u64>) -> Vec<StateRecord> {
     let bytes = |index: u64| [0, 511, 512, 4096, 70_000][usize::try_from(index % 5).unwrap()];
     entries.flat_map(|index| [row(index, bytes(index)), outcome(index)]).collect()
 }
 
-fn value_bytes(records: &[Record]) -> u64 {
-    let length = |record: &Record| if let Record::Row(row) = record { row.value().len() as u64 } else { 0 };
+fn value_bytes(records: &[StateRecord]) -> u64 {
+    let length =
+        |record: &StateRecord| if let StateRecord::Row(row) = record { row.value().len() as u64 } else { 0 };
     records.iter().map(length).filter(|bytes| *bytes >= 512).sum()
 }
 
-fn write(state: &mut SledState, records: &[Record], checkpoint: Checkpoint) {
+fn write(state: &mut SledStore, records: &[StateRecord], checkpoint: Checkpoint) {
     assert!(state.make_room(records).unwrap());
     state.write(records).unwrap();
     state.commit(checkpoint).unwrap();

@@ -37,7 +37,7 @@ pub use plan::CollectionGoal;
 pub use reader::{Located, ValueReader};
 
 use self::group::{FileWriter, OpenFile};
-use super::values::Stub;
+use super::values::RowStub;
 use crate::kv::Row;
 use crate::storage::StorageError;
 use crate::storage::files::{File, Files, OsFiles};
@@ -189,8 +189,8 @@ impl<F: Files> ValueFiles<F> {
     ///
     /// # Errors
     /// The write failed.
-    pub fn push(&mut self, row: &Row) -> Result<Stub, StorageError> {
-        self.writer().push(row).map(|()| Stub::by_revision(row))
+    pub fn push(&mut self, row: &Row) -> Result<RowStub, StorageError> {
+        self.writer().push(row).map(|()| RowStub::by_revision(row))
     }
 
     /// Makes all values durable, and the names of their files.

@@ -6,10 +6,10 @@ use std::sync::Arc;
 
 use super::group::{IndexEntry, OpenFile};
 use super::{ListedFile, ValueDirectory, ValueFiles};
-use crate::kv::Record;
+use crate::kv::internal::StateRecord;
 use crate::storage::StorageError;
 use crate::storage::files::{File, Files};
-use crate::storage::state::values::{Stored, Stub};
+use crate::storage::state::values::{BlockItem, RowStub};
 use crate::types::Revision;
 
 /// Two values that are at most this far apart are read at once.
@@ -19,7 +19,7 @@ const CACHED_BYTES: u64 = 16 << 20;
 
 /// A record, or a stub with the place of its value.
 pub struct Located<H: File> {
-    stored: Stored,
+    stored: BlockItem,
     place: Option<(Arc<OpenFile<H>>, u64)>,
 }
 
@@ -75,15 +75,15 @@ impl<F: Files> ValueReader<F> {
     ///
     /// # Errors
     /// A file is damaged, or cannot be read.
-    pub fn locate(&mut self, stored: Stored) -> Result<Option<Located<F::File>>, StorageError> {
+    pub fn locate(&mut self, stored: BlockItem) -> Result<Option<Located<F::File>>, StorageError> {
         match stored.record() {
-            Record::Row(row) if !self.skipped.is_empty() && self.skipped.remove(row.key()) => {
+            StateRecord::Row(row) if !self.skipped.is_empty() && self.skipped.remove(row.key()) => {
                 self.replaced_at = row.mod_revision();
             }
-            Record::Compaction(revision) => self.compacted = self.compacted.max(*revision),
+            StateRecord::Compaction(revision) => self.compacted = self.compacted.max(*revision),
             _ => {}
         }
-        let Stored::Stub(stub) = &stored else { return Ok(Some(Located { stored, place: None })) };
+        let BlockItem::Stub(stub) = &stored else { return Ok(Some(Located { stored, place: None })) };
         let place = self.find(stub)?;
         if place.is_none() {
             self.skipped.insert(stub.row().key().into());
@@ -104,7 +104,7 @@ impl<F: Files> ValueReader<F> {
     }
 
     #[expect(clippy::type_complexity, reason = "the place of a `Located`")]
-    fn find(&mut self, stub: &Stub) -> Result<Option<(Arc<OpenFile<F::File>>, u64)>, StorageError> {
+    fn find(&mut self, stub: &RowStub) -> Result<Option<(Arc<OpenFile<F::File>>, u64)>, StorageError> {
         if let (Some(single), Some(offset)) = (&self.single, stub.offset)
             && offset < single.bytes
         {
@@ -152,12 +152,12 @@ impl<H: File> Located<H> {
     ///
     /// # Errors
     /// A value is damaged, or cannot be read.
-    pub fn load(items: &[Self], buffer: &mut Vec<u8>) -> Result<Vec<Record>, StorageError> {
+    pub fn load(items: &[Self], buffer: &mut Vec<u8>) -> Result<Vec<StateRecord>, StorageError> {
         let mut records = Vec::with_capacity(items.len());
         // What `buffer` holds: the values of the items before `buffered_until`, from the offset `buffered_at` on.
         let (mut buffered_until, mut buffered_at) = (0, 0);
         for (at, item) in items.iter().enumerate() {
-            let (Stored::Stub(stub), Some((file, offset))) = (&item.stored, &item.place) else {
+            let (BlockItem::Stub(stub), Some((file, offset))) = (&item.stored, &item.place) else {
                 records.push(item.stored.record().clone());
                 continue;
             };

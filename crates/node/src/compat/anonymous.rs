@@ -6,9 +6,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::time::Instant;
 
-use super::permit::Permit;
-use super::{Service, ServiceError, Watch, WatchStream};
+use super::ServiceError;
+use super::error::released;
 use crate::kv::{Command, Keys, Lease, RangeRequest, RangeResult, Row, Txn, TxnResult};
+use crate::service::{Permit, Service, Watch, WatchStream};
 use crate::types::{Consistency, LeaseId, Revision};
 
 impl Service {
@@ -17,7 +18,7 @@ impl Service {
     /// # Errors
     /// It is malformed or too large, or it was not applied, or that is not known.
     pub async fn write(&self, command: Command, deadline: Instant) -> Result<TxnResult, ServiceError> {
-        self.write_as(&Permit::default(), command, deadline).await
+        self.write_as(&Permit::default(), command, deadline).await.map_err(released)
     }
 
     /// As [`Service::write`], for a command that is encoded and within the limits.
@@ -25,7 +26,7 @@ impl Service {
     /// # Errors
     /// It was not applied, or that is not known.
     pub async fn propose(&self, command: Bytes, deadline: Instant) -> Result<TxnResult, ServiceError> {
-        self.propose_as(&Permit::default(), command, deadline).await
+        self.propose_as(&Permit::default(), command, deadline).await.map_err(released)
     }
 
     /// What a transaction reads that changes nothing. It needs no entry of the log.
@@ -38,7 +39,7 @@ impl Service {
         consistency: Consistency,
         deadline: Instant,
     ) -> Result<TxnResult, ServiceError> {
-        self.read_txn_as(&Permit::default(), txn, consistency, deadline).await
+        self.read_txn_as(&Permit::default(), txn, consistency, deadline).await.map_err(released)
     }
 
     /// What a key holds at a revision, or now, and the revision of the store.
@@ -52,7 +53,9 @@ impl Service {
         consistency: Consistency,
         deadline: Instant,
     ) -> Result<(Option<Row>, Revision), ServiceError> {
-        self.read_as(&Permit::default(), Bytes::copy_from_slice(key), at, consistency, deadline).await
+        self.read_as(&Permit::default(), Bytes::copy_from_slice(key), at, consistency, deadline)
+            .await
+            .map_err(released)
     }
 
     /// The keys of a range, and the revision of the store.
@@ -65,7 +68,7 @@ impl Service {
         consistency: Consistency,
         deadline: Instant,
     ) -> Result<(RangeResult, Revision), ServiceError> {
-        self.range_as(&Permit::default(), request, consistency, deadline).await
+        self.range_as(&Permit::default(), request, consistency, deadline).await.map_err(released)
     }
 
     /// Grants a lease for `ttl_seconds`, and returns its id: the `wanted` one, or one that nobody can guess.
@@ -78,7 +81,7 @@ impl Service {
         ttl_seconds: u64,
         deadline: Instant,
     ) -> Result<LeaseId, ServiceError> {
-        self.grant_lease_as(&Permit::default(), wanted, ttl_seconds, deadline).await
+        self.grant_lease_as(&Permit::default(), wanted, ttl_seconds, deadline).await.map_err(released)
     }
 
     /// Renews a lease: its time begins again. Returns how many seconds it lives.
@@ -86,7 +89,7 @@ impl Service {
     /// # Errors
     /// The lease has ended, or it was not renewed, or that is not known.
     pub async fn renew_lease(&self, lease: LeaseId, deadline: Instant) -> Result<u64, ServiceError> {
-        self.renew_lease_as(&Permit::default(), lease, deadline).await
+        self.renew_lease_as(&Permit::default(), lease, deadline).await.map_err(released)
     }
 
     /// Ends a lease. Returns the revision of the store after that, and how many keys were deleted.
@@ -98,7 +101,7 @@ impl Service {
         lease: LeaseId,
         deadline: Instant,
     ) -> Result<(Revision, u64), ServiceError> {
-        self.revoke_lease_as(&Permit::default(), lease, deadline).await
+        self.revoke_lease_as(&Permit::default(), lease, deadline).await.map_err(released)
     }
 
     /// A lease, and how long it still lives; `None` if there is none with this id.
@@ -110,7 +113,7 @@ impl Service {
         lease: LeaseId,
         deadline: Instant,
     ) -> Result<Option<(Lease, Duration)>, ServiceError> {
-        self.lease_as(&Permit::default(), lease, true, deadline).await
+        self.lease_as(&Permit::default(), lease, true, deadline).await.map_err(released)
     }
 
     /// All leases, by id.
@@ -118,7 +121,7 @@ impl Service {
     /// # Errors
     /// No leader has confirmed the read.
     pub async fn leases(&self, deadline: Instant) -> Result<Vec<Lease>, ServiceError> {
-        self.leases_as(&Permit::default(), deadline).await
+        self.leases_as(&Permit::default(), deadline).await.map_err(released)
     }
 
     /// A stream without watchers yet.
@@ -126,7 +129,7 @@ impl Service {
     /// # Errors
     /// There are too many, or no replica runs yet.
     pub fn watch_stream(&self) -> Result<WatchStream, ServiceError> {
-        self.watch_stream_as(Permit::default())
+        self.watch_stream_as(Permit::default()).map_err(released)
     }
 
     /// Watches keys, from behind the revision `after` on or, without it, from now on.
@@ -134,6 +137,6 @@ impl Service {
     /// # Errors
     /// As [`Service::watch_stream`] and [`WatchStream::watch`].
     pub fn watch(&self, keys: Keys, after: Option<Revision>) -> Result<Watch, ServiceError> {
-        Watch::new(self.watch_stream()?, keys, after)
+        Watch::new(self.watch_stream()?, keys, after).map_err(released)
     }
 }

@@ -1,0 +1,171 @@
+//! Gives the parts of a replica their threads, and connects them with queues.
+
+use std::sync::mpsc::sync_channel;
+use std::sync::{Arc, Mutex, PoisonError, RwLock};
+
+use crossbeam_channel::{Sender, bounded};
+use tokio::sync::watch;
+
+use super::apply_thread::{self, ApplyQueues};
+use super::core_thread::{self, CoreQueues, CoreTurns, SharedCore};
+use super::handle::ReplicaFeeds;
+use super::samples::Samples;
+use super::shutdown::Threads;
+use super::snapshots::{self, SnapshotInbox};
+use super::space_thread::FreeSpaceWatch;
+use super::{
+    DriverSettings, Events, FreeBytes, Handle, Inbox, Outlets, RunningReplica, checkpoint, clock, inbox,
+    log_thread, messages, observe, scrub_thread, segments_thread,
+};
+use crate::metrics::Metrics;
+use crate::replica::Apply;
+use crate::replica::internal::{ReplicaParts, StartSettings, start_replica};
+use crate::replica::recovery::RecoveredReplica;
+use crate::replica::turn::{Credits, LaneLimits};
+use crate::storage::files::{Files, OsFiles};
+use crate::storage::internal::CheckpointStore;
+use crate::storage::state::internal::SledStore;
+use crate::time_slice;
+use crate::types::{ClusterId, NodeId};
+
+/// Batches of changes that may wait for the checkpoint.
+const CHECKPOINT_QUEUE: usize = 1024;
+
+/// The node on which a replica runs.
+pub struct ReplicaHost {
+    /// The cluster.
+    pub cluster_id: ClusterId,
+    /// This node.
+    pub node_id: NodeId,
+    /// How much room its disk has left.
+    pub free_bytes: FreeBytes,
+    /// What to count in.
+    pub metrics: Metrics,
+    /// Limits of admission control.
+    pub lanes: LaneLimits,
+}
+
+/// Runs a replica on the real disk. It is not generic, so the threads are compiled in this crate, which is optimized, and not in
+/// the caller's.
+///
+/// # Errors
+/// The system gives no more threads.
+#[inline(never)]
+pub fn launch_on_disk(
+    replica: RecoveredReplica<OsFiles, SledStore>,
+    host: ReplicaHost,
+    settings: &DriverSettings,
+    connect: &dyn Fn(&Handle, &Inbox) -> Outlets,
+) -> std::io::Result<(Handle, RunningReplica)> {
+    launch(replica, host, settings, connect)
+}
+
+fn start_settings(settings: &DriverSettings, lanes: LaneLimits) -> StartSettings {
+    StartSettings {
+        first_id: getrandom::u64().unwrap_or(clock::now().0),
+        credits: Credits::default(),
+        lanes,
+        checkpoint_interval: settings.checkpoint_interval,
+        disk_reserve_bytes: settings.disk_reserve_bytes,
+    }
+}
+
+/// Starts the thread that watches free space; it ends once what is returned is dropped.
+fn watch_space(
+    threads: &mut Threads,
+    watch: FreeSpaceWatch,
+    (state, apply): (&Mutex<impl CheckpointStore>, &Apply),
+    done: Sender<messages::Completion>,
+) -> std::io::Result<Sender<()>> {
+    let state = state.lock().unwrap_or_else(PoisonError::into_inner);
+    // Before the first look, which decides whether that room is held.
+    watch.room.set_rewrite_bytes(state.rewrite_room_bytes(apply.store().size_bytes()));
+    let (lives, stop) = bounded(0);
+    threads.spawn("space", move |_| {
+        watch.run(&stop, &done);
+        Ok(())
+    })?;
+    Ok(lives)
+}
+
+/// Makes the queues, has `connect` give them to clients and peers, and starts the threads.
+pub(crate) fn launch<F: Files, S: CheckpointStore>(
+    replica: RecoveredReplica<F, S>,
+    ReplicaHost { cluster_id, node_id, free_bytes, metrics, lanes }: ReplicaHost,
+    settings: &DriverSettings,
+    connect: impl FnOnce(&Handle, &Inbox) -> Outlets,
+) -> std::io::Result<(Handle, RunningReplica)> {
+    let (begin, start) = (clock::now(), start_settings(settings, lanes));
+    let (credits, (requests_in, requests)) = (start.credits, bounded(settings.request_queue));
+    let ReplicaParts { dispatcher, mut log, apply, checkpointer, receiving, store, state, shelf } =
+        start_replica(replica, start, begin);
+    let (messages_in, messages) = bounded(settings.message_queue);
+    // One for each job on its way; the log's thread may add one more when it fails, the segments' one now and then.
+    let (done_in, done) = bounded(2 * (credits.log + credits.apply));
+    // A receiver of the standard library sleeps at once. One of crossbeam spins and yields first, after each job.
+    let (log_jobs_in, log_jobs) = sync_channel(credits.log + 1);
+    let (apply_jobs_in, apply_jobs) = sync_channel(credits.apply + 1);
+    let (changes_in, changes) = checkpoint::queue(CHECKPOINT_QUEUE);
+    let (segments_in, segments) = bounded(2);
+
+    let (shared, events, samples) = (SharedCore::default(), Events::default(), Samples::default());
+    let (core, ids) = (dispatcher.core(), (cluster_id, node_id));
+    let status = core_thread::status(ids, core.applied(), core.raft().status(begin), Arc::default(), begin);
+    let status = Arc::new(RwLock::new(status));
+    let mut threads = Threads::default();
+    let snapshots = Arc::new(SnapshotInbox {
+        receiving: Mutex::new(receiving),
+        state: Arc::clone(&state),
+        status: Arc::clone(&status),
+        done: done_in.clone(),
+        failures: threads.reporter(),
+        free_bytes: Arc::clone(&free_bytes),
+        metrics: metrics.clone(),
+    });
+    let waiting = inbox::InboxBudget::new(settings.message_queue_bytes);
+    let inbox = Inbox::new(shared.sender(messages_in), waiting, done_in.clone(), snapshots.clone());
+    let (revision, revisions) = watch::channel(apply.checkpoint().revision);
+    let feeds = ReplicaFeeds { events: events.clone(), samples: samples.clone(), ..ReplicaFeeds::default() };
+    let (stamps, room, reserve_bytes) =
+        (feeds.stamps.clone(), feeds.room.clone(), settings.disk_reserve_bytes);
+    let to_core = shared.sender(requests_in.clone());
+    let handle = Handle::new(to_core, store, revisions, Arc::clone(&status), feeds, &metrics);
+    let Outlets { send, send_snapshot, on_configuration } = connect(&handle, &inbox);
+    let (send, send_snapshot) = (samples.of_messages(send), samples.of_snapshots(send_snapshot));
+    let interval = settings.log_scrub_interval;
+    let scrub_lives = scrub_thread::start(&mut threads, log.wal().scrub(), &state, interval, &metrics)?;
+    let watch = FreeSpaceWatch::new(reserve_bytes, free_bytes, room.clone(), &metrics);
+    let space_lives = watch_space(&mut threads, watch, (&state, &apply), done_in.clone())?;
+    threads.spawn("checkpoint", {
+        let (done, metrics, room) = (done_in.clone(), metrics.clone(), room.clone());
+        let every_round = move || snapshots.expire();
+        // All of its work is the disk's.
+        move |_| checkpoint::run(checkpointer, &state, &changes, (&done, &room), every_round, &metrics)
+    })?;
+    let waiting = metrics.queue_length.with_label_values(&["segments"]);
+    threads.spawn("segments", move |_| segments_thread::run(&segments, &waiting))?;
+    threads.spawn("apply", {
+        let (metrics, done) = (metrics.clone(), shared.sender(done_in.clone()));
+        let queues =
+            ApplyQueues { jobs: apply_jobs, done, changes: changes_in, revision, stamps, room: room.clone() };
+        move |beat| apply_thread::run(apply, queues, &send_snapshot, &metrics, beat)
+    })?;
+    threads.spawn("log", {
+        let (send, metrics, done) = (Arc::clone(&send), metrics.clone(), shared.sender(done_in));
+        let room = room.clone();
+        move |beat| {
+            time_slice::shorten();
+            let _ends_others = (scrub_lives, space_lives);
+            log_thread::run((log, reserve_bytes, room), &log_jobs, &done, &segments_in, &send, &metrics, beat)
+        }
+    })?;
+    threads.spawn("core", {
+        let queues = CoreQueues { done, messages, requests, log: log_jobs_in, apply: apply_jobs_in, room };
+        let observer = observe::Observer::new(node_id, metrics.clone(), on_configuration, events);
+        let drop_snapshot = snapshots::dropper(shelf);
+        move |beat| {
+            shared.run(CoreTurns::new(dispatcher, queues, send, drop_snapshot, observer, status), beat)
+        }
+    })?;
+    Ok((handle, threads.running(requests_in)))
+}

@@ -1,0 +1,40 @@
+//! A member's data directory, taken apart for the threads that own its parts.
+
+use super::{DataDir, Identity};
+use crate::storage::files::OsFiles;
+use crate::storage::state::{CheckpointStore, SledStore};
+use crate::storage::wal::{Owner, RecoveredLog, Wal};
+use crate::storage::{Lock, StorageError, check_fit};
+
+/// The parts of a member's data directory.
+pub struct OpenedData {
+    /// Keep it as long as any of the others.
+    pub lock: Lock,
+    /// Who this is.
+    pub identity: Identity,
+    /// The log.
+    pub wal: Wal<OsFiles>,
+    /// What the log holds.
+    pub recovered: RecoveredLog,
+    /// The applied state as of its newest checkpoint, not yet read.
+    pub state: SledStore,
+}
+
+impl OpenedData {
+    /// Opens log and state of a member.
+    ///
+    /// # Errors
+    /// Any [`StorageError`]; [`StorageError::Damaged`] also if log and state do not fit together.
+    ///
+    /// # Panics
+    /// If the node does not belong to a cluster yet: see [`Identity::cluster_id`].
+    pub fn of(directory: DataDir) -> Result<Self, StorageError> {
+        let cluster_id = directory.identity.cluster_id.expect("only a member has a log");
+        let owner = Owner { node_id: directory.identity.node_id, cluster_id };
+        let state = SledStore::open(directory.database.clone(), &directory.data)?;
+        let (wal, recovered) = Wal::open(OsFiles, &directory.wal_path(), owner, directory.options)?;
+        check_fit(&directory.data, &recovered, state.checkpoint())?;
+        state.remove_others()?;
+        Ok(Self { lock: directory.lock, identity: directory.identity, wal, recovered, state })
+    }
+}
