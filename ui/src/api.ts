@@ -26,6 +26,8 @@ export interface Status {
   learners: MemberName[];
   healthy: boolean;
   reasons: string[];
+  /** For each of the reasons. Older members do not send them. */
+  reason_codes?: (string | null)[];
   election_timeout_ms: number;
   /** Null at a candidate. */
   leader_silent_ms: number | null;
@@ -96,7 +98,7 @@ export interface From {
 }
 
 export type Report = From &
-  (({ kind: 'status' } & Status) | ({ kind: 'sent' } & Sent) | ({ kind: 'load' } & Load) | { kind: 'silent'; why: string } | Observed);
+  (({ kind: 'status' } & Status) | ({ kind: 'sent' } & Sent) | ({ kind: 'load' } & Load) | { kind: 'silent'; why: string; cause: string | null } | Observed);
 
 /** What this port and this visitor may do. */
 export interface Allows {

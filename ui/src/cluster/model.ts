@@ -12,7 +12,7 @@ export interface Member {
   /** What the member's clock shows less than the page's. */
   behindMs: number;
   /** Set while it sends no reports. `why` is empty until the node has given up on it too. */
-  silent: { since: number; noticedAt: number; why: string } | null;
+  silent: { since: number; noticedAt: number; why: string; cause: string | null } | null;
   /** When its latest status was taken, by the browser's clock. */
   statusAt: number;
 }
@@ -53,7 +53,8 @@ export function take(model: Model, report: Report, now: number): Model {
     return { ...model, here: model.here ?? id, members: current(members, model.here ?? id) };
   }
   if (report.kind === 'silent') {
-    const silent = { since: before.heardAt, noticedAt: now, ...before.silent, why: (report as { why: string }).why };
+    const { why, cause } = report as { why: string; cause: string | null };
+    const silent = { since: before.heardAt, noticedAt: now, ...before.silent, why, cause };
     return { ...model, members: new Map(model.members).set(id, { ...before, silent }) };
   }
   const happening = { ...(report as Observed & From), at: report.time_ms + before.behindMs };
@@ -68,7 +69,7 @@ export function take(model: Model, report: Report, now: number): Model {
  */
 function markOverdue(members: Map<string, Member>, at: number): void {
   for (const member of members.values()) {
-    if (!member.silent && at - member.heardAt > OVERDUE_MS) members.set(member.id, { ...member, silent: { since: member.heardAt, noticedAt: at, why: '' } });
+    if (!member.silent && at - member.heardAt > OVERDUE_MS) members.set(member.id, { ...member, silent: { since: member.heardAt, noticedAt: at, why: '', cause: null } });
   }
 }
 

@@ -4,6 +4,7 @@ import { type Member, type Model, called, isResponding, listed } from '../cluste
 import { capitalized, elapsed, joined, percent, size } from '../format';
 import { archiveOf } from '../overview/archive';
 import type { Samples } from '../overview/samples';
+import { codeOfOlderMember } from './older-members';
 
 export interface Problem {
   /** Stays the same while the figures in the text change, so that an open detail stays open. */
@@ -26,14 +27,14 @@ export function problemsOf(model: Model, samples: Samples): Problem[] {
   return [...found, ...(isFull ? [] : nearQuota(model, samples)), ...archiveProblems(model)];
 }
 
-/** The likely cause of a connection error. The first match counts. */
-const CAUSES: [RegExp, string][] = [
-  [/connection refused/i, 'It refuses connections, so its process is probably not running.'],
-  [/certificate/, 'The two nodes do not accept each other’s certificates.'],
-  [/does not resolve|no (IP )?address/, 'Its address cannot be resolved.'],
-  [/in time/, 'It does not respond in time. Its machine may be down, overloaded or cut off.'],
-  [/belongs to cluster|answers as node|is no member/, 'Something other than this member responds at its address.'],
-];
+/** Advice for each `cause` of a member's silence. */
+const CAUSES = new Map<string | null, string>([
+  ['refused', 'It refuses connections, so its process is probably not running.'],
+  ['certificate', 'The two nodes do not accept each other’s certificates.'],
+  ['unresolved', 'Its address cannot be resolved.'],
+  ['timeout', 'It does not respond in time. Its machine may be down, overloaded or cut off.'],
+  ['stranger', 'Something other than this member responds at its address.'],
+]);
 
 function unreachable(model: Model, { id, name, silent }: Member): Problem {
   const [who, detail] = [called(name), silent!.why || undefined];
@@ -41,39 +42,39 @@ function unreachable(model: Model, { id, name, silent }: Member): Problem {
     const here = called(model.members.get(model.here ?? '')?.name ?? 'this node');
     return { id, title: `${capitalized(here)} gets no status from ${who}`, advice: 'The leader still hears from it, so probably only the link between the two is down.', detail };
   }
-  const advice = CAUSES.find(([pattern]) => pattern.test(silent!.why))?.[1] ?? 'The connection to it was lost. Check its process and the network.';
+  const advice = CAUSES.get(silent!.cause) ?? 'The connection to it was lost. Check its process and the network.';
   return { id, title: `${capitalized(who)} is not responding`, advice, detail, runbook: 'member-down' };
 }
 
-/** What a reason in a member's status means: its pattern, a title, advice and a runbook. */
-const REASONS: [RegExp, (who: string) => string, string, string?][] = [
-  [/^no leader is known/, (who) => `There is no leader on ${who}`, 'Writes and consistent reads fail there until a majority elects one.', 'no-leader'],
-  [/^no majority/, (who) => `There is no quorum on ${who}`, 'Writes and consistent reads fail there until a majority responds.', 'no-leader'],
-  [/^the leader does not hear/, (who) => `The leader receives nothing from ${who}`, 'Check the network in that direction.', 'slow-peer'],
-  [/has not caught up/, (who) => `The data is not up to date on ${who}`, 'A member is not ready until it has caught up with the leader.'],
-  [/does not vote yet/, (who) => `The promotion to voter is pending for ${who}`, 'Do not stop another member until it is complete.'],
-  [/are not applied yet/, (who) => `Apply is behind on ${who}`, 'Reads there wait until it has caught up.', 'apply-stalled'],
-  [/--quota-bytes/, () => 'The store has reached its quota', 'New data is rejected. Delete keys, or raise --quota-bytes on all members.', 'near-quota'],
-  [/--disk-reserve/, (who) => `The disk is nearly full on ${who}`, 'Enlarge it, or delete other files.', 'disk-low'],
-  [/alarm NOSPACE/, () => 'An administrator has raised the NOSPACE alarm', 'New data is rejected until “etcdctl alarm disarm” clears it.'],
-];
+/** What a reason in a member's status means, by its code: a title, advice and a runbook. */
+const REASONS = new Map<string | null, [(who: string) => string, string, string?]>([
+  ['no_leader', [(who) => `There is no leader on ${who}`, 'Writes and consistent reads fail there until a majority elects one.', 'no-leader']],
+  ['no_quorum', [(who) => `There is no quorum on ${who}`, 'Writes and consistent reads fail there until a majority responds.', 'no-leader']],
+  ['unheard', [(who) => `The leader receives nothing from ${who}`, 'Check the network in that direction.', 'slow-peer']],
+  ['not_caught_up', [(who) => `The data is not up to date on ${who}`, 'A member is not ready until it has caught up with the leader.']],
+  ['not_voting', [(who) => `The promotion to voter is pending for ${who}`, 'Do not stop another member until it is complete.']],
+  ['unapplied', [(who) => `Apply is behind on ${who}`, 'Reads there wait until it has caught up.', 'apply-stalled']],
+  ['quota_exceeded', [() => 'The store has reached its quota', 'New data is rejected. Delete keys, or raise --quota-bytes on all members.', 'near-quota']],
+  ['disk_low', [(who) => `The disk is nearly full on ${who}`, 'Enlarge it, or delete other files.', 'disk-low']],
+  ['alarm_raised', [() => 'An administrator has raised the NOSPACE alarm', 'New data is rejected until “etcdctl alarm disarm” clears it.']],
+]);
 
 /** Errors of libraries, which some reasons quote. */
 const RAW_ERROR = /tls|https?:|os error|h2 |transport error/i;
 
 /** Members that report the same thing share one problem. */
 function reported(members: Member[]): Problem[] {
-  const groups = new Map<string, { reason: string; names: string[] }>();
-  const ruleOf = (reason: string) => REASONS.find(([pattern]) => pattern.test(reason));
+  const groups = new Map<string, { reason: string; code: string | null; names: string[] }>();
   for (const { name, status } of members.filter((member) => !member.silent)) {
-    for (const reason of status?.reasons ?? []) {
-      const id = ruleOf(reason)?.[0].source ?? reason.replaceAll(/\d+/g, '');
-      groups.set(id, { reason, names: [...(groups.get(id)?.names ?? []), called(name)] });
+    for (const [at, reason] of (status?.reasons ?? []).entries()) {
+      const code = status?.reason_codes ? (status.reason_codes[at] ?? null) : codeOfOlderMember(reason);
+      const id = code ?? reason.replaceAll(/\d+/g, '');
+      groups.set(id, { reason, code, names: [...(groups.get(id)?.names ?? []), called(name)] });
     }
   }
-  return [...groups].map(([id, { reason, names }]) => {
-    const [rule, who] = [ruleOf(reason), joined([...new Set(names)])];
-    if (rule) return { id, title: rule[1](who), advice: rule[2], detail: reason, runbook: rule[3] };
+  return [...groups].map(([id, { reason, code, names }]) => {
+    const [rule, who] = [REASONS.get(code), joined([...new Set(names)])];
+    if (rule) return { id, title: rule[0](who), advice: rule[1], detail: reason, runbook: rule[2] };
     if (RAW_ERROR.test(reason)) return { id, title: `An error was reported by ${who}`, advice: 'This is usually a failed connection to another member.', detail: reason };
     return { id, title: `A message from ${who}`, advice: `${capitalized(reason)}.` };
   });
