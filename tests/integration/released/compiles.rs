@@ -4,6 +4,7 @@
 //! Nothing here runs, so no code is generated for it. A generic item ends with `[parameters] [where clause]`.
 
 #![allow(warnings, reason = "it uses deprecated items, and nothing uses it")]
+#![deny(ambiguous_glob_imports, reason = "`paths!` relies on it")]
 
 use std::fmt::{Debug, Display};
 use std::hash::Hash;
