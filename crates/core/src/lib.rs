@@ -1,6 +1,9 @@
 //! The parts of kuberaft that only decide: consensus ([`raft`]), the state machine ([`kv`]) and who is a member
 //! ([`membership`]). They use no clock, no I/O and no threads.
 
+// The test runner names each test of `compat` here, so an attribute further down would not do.
+#![cfg_attr(all(clippy, test), allow(deprecated))]
+
 #[cfg_attr(clippy, deprecated = "kept for released programs; the product uses the internal item")]
 mod compat;
 pub mod kv;

@@ -1,6 +1,9 @@
 //! A running kuberaft node: threads around a replica ([`driver`]), gRPC between peers ([`transport`]), what clients may ask
 //! ([`service`]), and its translation to HTTP and etcd's API ([`api`]).
 
+// The test runner names each test of `compat` here, so an attribute further down would not do.
+#![cfg_attr(all(clippy, test), allow(deprecated))]
+
 pub mod api;
 #[cfg_attr(clippy, deprecated = "kept for released programs; the product uses the internal item")]
 mod compat;

@@ -1,6 +1,9 @@
 //! A whole kuberaft node: its settings ([`config`]), the order in which it starts and stops ([`server`]), its Kubernetes
 //! controller ([`k8s`]), and the recovery of a cluster that has lost its quorum ([`recovery`]).
 
+// The test runner names each test of `compat` here, so an attribute further down would not do.
+#![cfg_attr(all(clippy, test), allow(deprecated))]
+
 #[cfg_attr(clippy, deprecated = "kept for released programs; the product uses the internal item")]
 mod compat;
 pub mod config;

@@ -92,8 +92,8 @@ const RULES: &[Rule] = &[
 const COMPAT_ATTRIBUTE: &str =
     r#"#[cfg_attr(clippy, deprecated = "kept for released programs; the product uses the internal item")]"#;
 
-/// Files that allow `deprecated` for other items than those of `compat`: the old paths of the client, and a key type of age.
-const OTHER_DEPRECATIONS: &[&str] = &["/api/client.rs", "/api/cluster.rs", "/keyring.rs"];
+/// Files that allow `deprecated` for a dependency's items: a key type of age.
+const OTHER_DEPRECATIONS: &[&str] = &["/keyring.rs"];
 
 /// Returns the files below `folder` that are text, with their paths from the root.
 fn read(folder: &str) -> Vec<(String, String)> {
