@@ -19,7 +19,7 @@ use super::relays::{RelayMode, Relays};
 use super::target::{FaultError, FaultTarget};
 use super::under_tls::UnderTls;
 use super::{Names, NamesError, Reach};
-use crate::local::{LocalError, LocalNode, NodeProcess, STOP_TIMEOUT, secret_flags};
+use crate::local::{LocalError, LocalNode, NodeProcess, STOP_TIMEOUT, reserve_port, secret_flags};
 use crate::tls::Connector;
 
 /// What can be done to it. The first is what is done to whom alone is named.
@@ -150,7 +150,7 @@ impl DevCluster {
         let names: Vec<String> = (1..=count).map(|number| number.to_string()).collect();
         let mut ports = Vec::new();
         for name in &names {
-            let (client, peer) = (reserve().map_err(failed)?, reserve().map_err(failed)?);
+            let (client, peer) = (reserve_port().map_err(failed)?, reserve_port().map_err(failed)?);
             ports.push((name.clone(), client, peer));
         }
         let peers: Vec<_> = ports.iter().map(|(name, _, (_, peer))| (name.clone(), *peer)).collect();
@@ -167,13 +167,7 @@ impl DevCluster {
             let listed =
                 names.iter().map(|to| format!("{to}/{}", relays.address(&name, to).unwrap_or(peer.1)));
             let list = listed.collect::<Vec<_>>().join(",");
-            let node = LocalNode {
-                client: client.1.to_string(),
-                peer: peer.1.to_string(),
-                data: directory.join(&name),
-                log: directory.join(format!("{name}.log")),
-                name,
-            };
+            let node = LocalNode::new(&directory, name, client.1, peer.1);
             DevMember { node, list, running: None, is_paused: false, _ports: [client.0, peer.0] }
         };
         let members = ports.into_iter().map(member).collect();
@@ -337,16 +331,6 @@ impl FaultTarget for DevCluster {
     }
 }
 
-/// A port that nobody else is given as long as the socket is there.
-fn reserve() -> io::Result<(TcpSocket, SocketAddr)> {
-    let socket = TcpSocket::new_v4()?;
-    // So that the node can bind it, too.
-    socket.set_reuseaddr(true)?;
-    socket.bind((Ipv4Addr::LOCALHOST, 0).into())?;
-    let address = socket.local_addr()?;
-    Ok((socket, address))
-}
-
 #[cfg(test)]
 mod tests {
     use tokio::net::TcpStream;
@@ -384,7 +368,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_reserved_port_is_free_for_the_node_alone() {
-        let (socket, address) = reserve().unwrap();
+        let (socket, address) = reserve_port().unwrap();
         assert!(TcpStream::connect(address).await.is_err(), "nobody listens yet");
         let listener = tokio::net::TcpListener::bind(address).await.unwrap();
         TcpStream::connect(address).await.unwrap();
