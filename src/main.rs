@@ -3,6 +3,5 @@
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
-    let _ = kuberaft::server::OWN_ARENA.set(kuberaft_allocator::use_io_arena);
-    kuberaft::cli::run()
+    kuberaft::cli::internal::main(Some(kuberaft_allocator::use_io_arena))
 }

@@ -3,16 +3,15 @@
 use std::ffi::{OsStr, OsString};
 
 use clap::{Command, CommandFactory, FromArgMatches};
+use kuberaft_server::internal::expand_home_in_paths;
 
 use super::{Cli, CliCommand, CliError, context, etcd, help, ui, variables};
-use crate::config::ConfigError;
-use kuberaft_server::internal::expand_home_in_paths;
 
 /// The flags that may come before the command, besides those that a context holds. Each takes a value.
 const OTHER_CONNECTION_FLAGS: [&str; 3] = ["context", "password", "timeout"];
 
-/// Returns the command, and the arguments in the order in which they were parsed. Warns of misspelt variables.
-pub(super) fn parse() -> Result<(Cli, Vec<OsString>), CliError> {
+/// Returns the command. Warns of misspelt variables.
+pub(super) fn parse() -> Result<Cli, CliError> {
     let command = help::grouped(ui::optional_name(Cli::command()));
     let warnings = variables::warnings_for_command(&command, &std::env::vars_os().collect::<Vec<_>>());
     let command = without_empty_variables(command, &|name| std::env::var_os(name));
@@ -22,14 +21,14 @@ pub(super) fn parse() -> Result<(Cli, Vec<OsString>), CliError> {
     let (command, of_context) = context::apply(command, &arguments)?;
     arguments.splice(flags_at..flags_at, of_context);
     let cli = command.try_get_matches_from(&arguments).and_then(|matches| Cli::from_arg_matches(&matches));
-    let cli = cli.map_err(ConfigError::Flags)?;
+    let cli = cli.map_err(CliError::Flags)?;
     // A node writes its warnings to its log.
     if !matches!(cli.command, CliCommand::Serve(_) | CliCommand::Etcd(_)) {
         for warning in warnings {
             note!("warning: {warning}");
         }
     }
-    Ok((cli, arguments))
+    Ok(cli)
 }
 
 /// Moves connection flags from before the command to behind it, and returns where the command's name ends.

@@ -9,6 +9,8 @@ mod bench;
 mod browser;
 mod chaos;
 mod client;
+#[cfg_attr(clippy, deprecated = "kept for released programs; the product uses the internal item")]
+mod compat;
 mod context;
 mod credentials;
 mod debug;
@@ -57,18 +59,20 @@ mod ui;
 mod variables;
 mod watch;
 
-use std::ffi::OsString;
 use std::io;
 use std::process::ExitCode;
 
 use clap::{CommandFactory, Parser, Subcommand};
 use kuberaft_archiver::internal::{ReadError, SaveError, StoreError};
 use kuberaft_backup::internal::RestoreError;
+use kuberaft_server::internal::SettingError;
 
-use crate::config::{ConfigError, Flags};
+use crate::config::Flags;
 use crate::recovery::RefoundError;
 use crate::server::ServerError;
 use crate::storage::StorageError;
+#[cfg_attr(clippy, expect(deprecated))]
+pub use compat::run;
 
 /// A strongly consistent key-value store, replicated with Raft
 #[derive(Debug, Parser)]
@@ -203,9 +207,12 @@ enum CliError {
     /// A data directory cannot be read.
     #[error(transparent)]
     Storage(#[from] StorageError),
-    /// The settings of a node are wrong.
+    /// The command line is wrong; also carries `--help` and `--version`.
     #[error(transparent)]
-    Config(#[from] ConfigError),
+    Flags(clap::Error),
+    /// A setting of a node is wrong.
+    #[error(transparent)]
+    Setting(#[from] SettingError),
     /// A cluster could not be made of what there is.
     #[error(transparent)]
     Refound(#[from] RefoundError),
@@ -237,7 +244,7 @@ impl CliError {
         match self {
             Self::Failed(_) | Self::Interrupted(_) | Self::Output(_) => 1,
             Self::Reported(code) => *code,
-            Self::Usage(_) | Self::Config(_) => 2,
+            Self::Usage(_) | Self::Flags(_) | Self::Setting(_) => 2,
             Self::Refused(_) => 5,
             Self::Storage(error) => error.exit_code(),
             Self::Refound(error) => error.exit_code(),
@@ -250,26 +257,35 @@ impl CliError {
     }
 }
 
-/// Does what the process's arguments ask for and returns its exit code. Prints errors to standard error.
-#[must_use]
-pub fn run() -> ExitCode {
-    match arguments::parse().and_then(|(cli, arguments)| dispatch(cli.command, &arguments)) {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(CliError::Config(ConfigError::Flags(error))) => report_usage(&error),
-        Err(error) => {
-            if !matches!(error, CliError::Reported(_)) {
-                note!("error: {error}");
+/// For the binary. Not part of the API: it may change in any release.
+#[doc(hidden)]
+pub mod internal {
+    use std::process::ExitCode;
+
+    use super::{CliError, arguments, dispatch, report_usage};
+
+    /// Does what the process's arguments ask for and returns its exit code. Prints errors to standard error.
+    ///
+    /// A node calls `own_arena` to move a thread to another arena of the allocator, which only the binary links.
+    #[must_use]
+    pub fn main(own_arena: Option<fn()>) -> ExitCode {
+        match arguments::parse().and_then(|cli| dispatch(cli.command, own_arena)) {
+            Ok(()) => ExitCode::SUCCESS,
+            Err(CliError::Flags(error)) => report_usage(&error),
+            Err(error) => {
+                if !matches!(error, CliError::Reported(_)) {
+                    note!("error: {error}");
+                }
+                ExitCode::from(error.exit_code())
             }
-            ExitCode::from(error.exit_code())
         }
     }
 }
 
-/// `arguments` are the program, the command, and then all flags.
-fn dispatch(command: CliCommand, arguments: &[OsString]) -> Result<(), CliError> {
+fn dispatch(command: CliCommand, own_arena: Option<fn()>) -> Result<(), CliError> {
     match command {
-        CliCommand::Serve(_) => serve::run(arguments[2..].to_vec(), serve::Notices::default()),
-        CliCommand::Etcd(args) => etcd::etcd(&args),
+        CliCommand::Serve(args) => serve::serve(&args, own_arena),
+        CliCommand::Etcd(args) => etcd::etcd(&args, own_arena),
         CliCommand::Dev(args) => dev::run(&args),
         CliCommand::Put(args) => keys::put(*args),
         CliCommand::Get(args) => keys::get(*args),
@@ -329,6 +345,8 @@ fn report_usage(error: &clap::Error) -> ExitCode {
 
 #[cfg(test)]
 mod tests {
+    use std::ffi::OsString;
+
     use super::arguments::without_empty_variables;
     use super::*;
 

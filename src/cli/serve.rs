@@ -1,17 +1,16 @@
 //! `kuberaft serve`: reads the settings, sets up logging, hands over to the server.
 
-use std::ffi::OsString;
 use std::io::{self, IsTerminal};
 use std::time::Duration;
 
 use clap::CommandFactory;
+use kuberaft_server::internal::{NodeSettings, Program, Setting, load_settings, run_node};
 use rustix::process::{Pid, getppid};
 use tracing_subscriber::EnvFilter;
 
 use super::{Cli, CliError, variables};
-use crate::config::{Config, LogFormat, LogSettings};
+use crate::config::{Flags, LogFormat, LogSettings};
 use crate::logging::{self, Lines};
-use crate::server::{self, RunOptions};
 
 /// What a node logs about its settings, once it has a log.
 #[derive(Debug, Default)]
@@ -22,26 +21,24 @@ pub(super) struct Notices {
     pub(super) warnings: Vec<String>,
 }
 
-/// Runs a node; `arguments` are the flags of `serve`.
-pub(super) fn run(arguments: Vec<OsString>, notices: Notices) -> Result<(), CliError> {
-    run_with(arguments, notices, RunOptions::default(), str::to_owned)
-}
-
-/// As [`run`], with the options that have no flag. `reword` puts a failure of the node into the words of the user's command.
-pub(super) fn run_with(
-    arguments: Vec<OsString>,
-    mut notices: Notices,
-    options: RunOptions,
-    reword: fn(&str) -> String,
-) -> Result<(), CliError> {
-    let environment: Vec<_> = std::env::vars_os().collect();
-    notices.warnings.extend(variables::warnings_for_node(&Cli::command(), &environment));
-    let (config, further) = Config::load_all(arguments, |name| std::env::var_os(name)).inspect_err(|_| {
+/// Runs a node with the flags of `serve`.
+pub(super) fn serve(flags: &Flags, own_arena: Option<fn()>) -> Result<(), CliError> {
+    let settings = load_settings(flags, |name| std::env::var_os(name)).inspect_err(|_| {
         // A misspelt variable may be the cause.
-        for warning in &notices.warnings {
+        for warning in unknown_variables() {
             note!("warning: {warning}");
         }
     })?;
+    run(&settings, Notices::default(), Program { spell: Setting::flag, own_arena })
+}
+
+fn unknown_variables() -> Vec<String> {
+    variables::warnings_for_node(&Cli::command(), &std::env::vars_os().collect::<Vec<_>>())
+}
+
+/// Starts the log with `notices`, and runs a node until it ends.
+pub(super) fn run(config: &NodeSettings, mut notices: Notices, program: Program) -> Result<(), CliError> {
+    notices.warnings.extend(unknown_variables());
     if config.data_dir.starts_with("~") {
         let path = config.data_dir.display();
         notices.warnings.push(format!(
@@ -63,17 +60,10 @@ pub(super) fn run_with(
     for warning in &notices.warnings {
         tracing::warn!("{warning}");
     }
-    let mut options = options;
-    options.connections = further.connections;
-    options.may_form_cluster = further.may_form_cluster;
-    options.access = further.access;
-    options.log_retention_bytes = further.log_retention_bytes;
-    options.trailing_bytes = further.trailing_bytes;
-    options.fairness_slack_percent = further.fairness_slack_percent;
-    let done = server::run_with(&config, &options, &lines);
+    let done = run_node(config, &lines, program);
     if let Err(error) = &done {
         // Through the queue of the log: a reader of standard error that is gone must not keep the process from ending.
-        lines.push(format!("error: {}\n", reword(&error.to_string())).into_bytes());
+        lines.push(format!("error: {error}\n").into_bytes());
     }
     let _ = lines.flush(FLUSH_TIMEOUT);
     done.map_err(|error| CliError::Reported(error.exit_code()))

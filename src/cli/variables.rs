@@ -3,9 +3,9 @@
 use std::ffi::OsString;
 
 use clap::Command;
+use kuberaft_server::internal::Setting;
 
 use crate::input::{is_service_link, nearest};
-use kuberaft_server::internal as config;
 
 const PREFIX: &str = "KUBERAFT_";
 
@@ -47,7 +47,7 @@ pub(super) fn unknown(environment: &Environment, prefix: &str, known: &[String])
 /// Returns a warning for each unknown `KUBERAFT_` variable. The variables of client commands are known, too: a pod has them
 /// for `kubectl exec`.
 pub(super) fn warnings_for_node(cli: &Command, environment: &Environment) -> Vec<String> {
-    let known = [config::variables(), of_commands(cli)].concat();
+    let known = [of_settings(), of_commands(cli)].concat();
     unknown(environment, PREFIX, &known).iter().map(UnknownVariable::warning).collect()
 }
 
@@ -57,10 +57,14 @@ pub(super) fn warnings_for_command(cli: &Command, environment: &Environment) -> 
     let own = of_commands(cli);
     let mut unknown = unknown(environment, PREFIX, &own);
     if !unknown.is_empty() {
-        unknown = self::unknown(environment, PREFIX, &[config::variables(), own.clone()].concat());
+        unknown = self::unknown(environment, PREFIX, &[of_settings(), own.clone()].concat());
     }
     unknown.retain(|variable| variable.nearest.as_ref().is_some_and(|name| own.contains(name)));
     unknown.iter().map(UnknownVariable::warning).collect()
+}
+
+fn of_settings() -> Vec<String> {
+    Setting::ALL.iter().map(|setting| setting.variable()).collect()
 }
 
 fn of_commands(command: &Command) -> Vec<String> {

@@ -19,13 +19,21 @@ pub mod server;
 /// For the other crates of the workspace. Not part of the API: it may change in any release.
 #[doc(hidden)]
 pub mod internal {
+    pub use crate::config::builder::SettingsBuilder;
+    pub use crate::config::cluster::list_peers;
+    pub use crate::config::error::{SettingError, SettingProblem, Spelling, TomlError, ValueError};
+    pub use crate::config::flags::{load_settings, parse_flags};
     pub use crate::config::home::expand_home_in_paths;
-    pub use crate::config::layers::{variable, variables};
+    pub use crate::config::retention::{CompactionMode, GivenHistory};
+    pub use crate::config::settings::NodeSettings;
+    pub use crate::config::table::Setting;
+    pub use crate::config::tls::GivenPeerTls;
     pub use crate::declared::{AccessDocument, password, password_file};
     pub use crate::k8s::quorum_recovery::{RecoveryAdmin, RecoveryRecord, RecoveryStepError};
     pub use crate::k8s::release::Release;
     pub use crate::k8s::repair::{RepairStep, RolloutRepair};
     pub use crate::recovery::interruption::InterruptibleRecovery;
+    pub use crate::server::process::{Program, run_node};
 }
 
 use kuberaft_client::{client, input, metrics, tls};

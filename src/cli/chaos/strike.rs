@@ -11,6 +11,7 @@ use kuberaft_chaos::internal::{
     KUBE_KINDS, KubeCluster, NODES_DEFAULT, NODES_MAX, Rounds, StrikeKind, StrikeOutcome, StrikeProgress,
     Via, is_whom, parse_fault,
 };
+use kuberaft_server::internal as server;
 
 use super::report::{RunSummary, round_line};
 use crate::chaos::LoadSettings;
@@ -20,7 +21,7 @@ use crate::cli::output::Format;
 use crate::cli::progress::ProgressLine;
 use crate::cli::signals::StopSignals;
 use crate::cli::{CliError, print};
-use crate::config::{Config, Span};
+use crate::config::Span;
 
 /// How long full health is waited for unless told otherwise: Kubernetes takes minutes to notice that a node is dead, and
 /// as long to start a pod that crashed a few times.
@@ -235,8 +236,10 @@ async fn on_dev(args: &StrikeFlags, plan: &FaultPlan, signals: &mut StopSignals)
 /// Whether these flags of `serve` turn TLS on for clients. Of flags that make no sense the nodes will tell.
 fn has_client_tls(flags: &[OsString]) -> bool {
     let node = ["--name=1", "--initial-cluster=1/127.0.0.1:1"].map(OsString::from);
-    let config = Config::load(node.into_iter().chain(flags.iter().cloned()), |_| None);
-    config.is_ok_and(|config| config.tls.client.is_some())
+    let flags = server::parse_flags([&node[..], flags].concat(), None);
+    flags.is_ok_and(|flags| {
+        server::load_settings(&flags, |_| None).is_ok_and(|node| node.tls.client.is_some())
+    })
 }
 
 /// A StatefulSet.

@@ -1,10 +1,10 @@
 //! `kuberaft etcd`, and this program under the name `etcd`: a node for scripts, manifests and test suites that start an etcd. Its
-//! flags become those of `serve`.
+//! flags become the same settings as those of `serve`.
 
 mod config_file;
 mod given;
 mod ports;
-mod reword;
+mod spelling;
 mod table;
 mod translate;
 
@@ -12,17 +12,15 @@ use std::ffi::{OsStr, OsString};
 use std::path::Path;
 
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches};
+use kuberaft_server::internal::{NodeSettings, Program};
 
 use super::serve::{self, Notices};
 use super::variables::Environment;
 use super::{CliError, invocation, print};
-use crate::config::{self, Config};
 use crate::recovery::{PeerSources, Presence, RecoveryTarget, survey};
-use crate::server::RunOptions;
 use crate::storage::DataDir;
 use crate::storage::internal::Marker;
 use given::GivenFlags;
-use reword::reword;
 use table::{EtcdFlag, FLAGS};
 use translate::Translation;
 
@@ -78,13 +76,13 @@ pub(super) fn arguments(mut arguments: Vec<OsString>) -> Vec<OsString> {
 }
 
 /// Runs the node.
-pub(super) fn etcd(flags: &EtcdFlags) -> Result<(), CliError> {
+pub(super) fn etcd(flags: &EtcdFlags, own_arena: Option<fn()>) -> Result<(), CliError> {
     if flags.0.get_flag("version") {
         return print::text(&version());
     }
     let mut notices = Notices::default();
-    let Start { arguments, options, config, forces_new_cluster } =
-        flags.to_serve(&std::env::vars_os().collect::<Vec<_>>(), &mut notices)?;
+    let Start { config, forces_new_cluster } =
+        flags.start(&std::env::vars_os().collect::<Vec<_>>(), &mut notices)?;
     if forces_new_cluster {
         let marker = Marker::for_recovery(&config.data_dir, invocation::current())?;
         let forced = force_new_cluster(&config, &mut notices);
@@ -96,7 +94,7 @@ pub(super) fn etcd(flags: &EtcdFlags) -> Result<(), CliError> {
         }
         forced?;
     }
-    serve::run_with(arguments, notices, options, reword)
+    serve::run(&config, notices, Program { spell: spelling::etcd_flag, own_arena })
 }
 
 /// Programs read the first line, and some expect all four of etcd's.
@@ -115,7 +113,7 @@ fn version() -> String {
 }
 
 /// `kuberaft recover`, unless this member is alone already: the flag is often left on for further starts.
-fn force_new_cluster(config: &Config, notices: &mut Notices) -> Result<(), CliError> {
+fn force_new_cluster(config: &NodeSettings, notices: &mut Notices) -> Result<(), CliError> {
     let peers = PeerSources { tls: config.tls.peer.clone(), ..PeerSources::default() };
     let target = RecoveryTarget { name: Some(config.name.to_string()), ..RecoveryTarget::default() };
     let found =
@@ -141,44 +139,21 @@ fn force_new_cluster(config: &Config, notices: &mut Notices) -> Result<(), CliEr
 
 /// What etcd's flags come to.
 struct Start {
-    /// The flags of `serve`, and what they mean.
-    arguments: Vec<OsString>,
-    config: Config,
-    options: RunOptions,
+    config: NodeSettings,
     forces_new_cluster: bool,
 }
 
 impl EtcdFlags {
     /// Translates these flags, the `ETCD_` variables and the configuration file.
-    fn to_serve(&self, environment: &Environment, notices: &mut Notices) -> Result<Start, CliError> {
+    fn start(&self, environment: &Environment, notices: &mut Notices) -> Result<Start, CliError> {
         let given = GivenFlags::read(&self.0, environment, notices)?;
-        let Translation { flags, defaults, options, wants_peer_tls, warnings, .. } =
-            Translation::new(&given)?;
-        notices.warnings.extend(warnings);
         let variable = |wanted: &str| {
             let found = environment.iter().find(|(name, value)| name == wanted && !value.is_empty());
             found.map(|(_, value)| value.clone())
         };
-        let is_set = |flag: &str| {
-            flags.iter().any(|(set, _)| *set == flag)
-                || variable(&kuberaft_server::internal::variable(flag)).is_some()
-        };
-        let defaults: Vec<_> = defaults.into_iter().filter(|(flag, _)| !is_set(flag)).collect();
-        let mut arguments = Vec::new();
-        for (flag, value) in
-            flags.into_iter().chain(defaults.into_iter().map(|(flag, value)| (flag, value.into())))
-        {
-            let name = kuberaft_server::internal::variable(flag);
-            if variable(&name).is_some_and(|other| other != value) {
-                let why = "etcd's flag for this setting, or its default, overrides it";
-                notices.warnings.push(format!("{name} has no effect: {why}"));
-            }
-            arguments.push([OsStr::new(&format!("--{flag}")), &value].join(OsStr::new("=")));
-        }
-        let reworded = |error: config::ConfigError| {
-            CliError::Usage(reword(error.to_string().trim_start_matches("error: ").trim_end()))
-        };
-        let config = Config::load(&arguments, variable).map_err(reworded)?;
+        let Translation { builder, wants_peer_tls, warnings, .. } = Translation::new(&given, &variable)?;
+        notices.warnings.extend(warnings);
+        let config = builder.build(variable).map_err(|error| spelling::rejected(&error))?;
         // The variables of `serve` can turn on TLS among members, too.
         if let (Some(wanted_by), None) = (wants_peer_tls, &config.tls.peer) {
             return Err(CliError::Usage(format!(
@@ -194,7 +169,7 @@ impl EtcdFlags {
                 config.peer_addr
             ));
         }
-        Ok(Start { arguments, config, options, forces_new_cluster: given.is("force-new-cluster", "true") })
+        Ok(Start { config, forces_new_cluster: given.is("force-new-cluster", "true") })
     }
 }
 

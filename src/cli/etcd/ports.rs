@@ -2,9 +2,13 @@
 
 use std::str::FromStr;
 
-use super::given::entries;
-use super::translate::{RENAMED, Translation};
+use kuberaft_server::internal::{Setting, SettingProblem, ValueError, list_peers};
+
+use super::given::{GivenValue, entries};
+use super::spelling::{etcd_flag, rejected};
+use super::translate::{Store, Translation};
 use crate::cli::CliError;
+use crate::config::ListedPeer;
 use crate::server::{ClientListener, ListenPlace};
 use crate::tls::{PortSettings, TlsVersion};
 use crate::types::{Address, Name};
@@ -23,6 +27,20 @@ const NEEDS: [(&str, &str); 12] = [
     ("peer-crl-file", "peer-cert-file"),
     ("peer-cert-allowed-hostname", "peer-cert-file"),
     ("peer-cert-allowed-cn", "peer-cert-file"),
+];
+
+/// Settings of TLS and authentication whose values etcd's flags have as they are.
+const UNCHANGED: [Setting; 9] = [
+    Setting::ClientTlsCert,
+    Setting::ClientTlsKey,
+    // As in etcd, an authority is enough to demand certificates.
+    Setting::ClientTlsClientCa,
+    Setting::PeerTlsCert,
+    Setting::PeerTlsKey,
+    Setting::PeerTlsCa,
+    Setting::PreVote,
+    Setting::AuthToken,
+    Setting::BcryptCost,
 ];
 
 /// An address as etcd's flags have it.
@@ -66,6 +84,10 @@ impl Url {
     }
 }
 
+fn localhost(port: u16) -> Address {
+    Address { host: "localhost".into(), port }
+}
+
 fn usage(what: &str) -> CliError {
     CliError::Usage(what.into())
 }
@@ -85,19 +107,41 @@ impl Translation<'_> {
         }
     }
 
-    /// Sets `flag` to the first of the addresses in etcd's flag `name`, which has `urls` of them.
-    fn set_first(&mut self, (flag, name): (&'static str, &str), first: Option<Address>, urls: usize) {
+    /// Sets `setting` to the first of the addresses in etcd's flag for it, which has `urls` of them.
+    fn set_first(&mut self, setting: Setting, first: Option<Address>, urls: usize, store: Store<Address>) {
+        let flag = etcd_flag(setting);
         match &first {
             Some(first) if urls > 1 => {
-                self.warnings.push(format!("only the first URL of --{name} is used: {first}"));
+                self.warnings.push(format!("only the first URL of {flag} is used: {first}"));
             }
             None if urls > 0 => {
-                self.warnings.push(format!("--{name} has no effect: a Unix socket is not advertised"));
+                self.warnings.push(format!("{flag} has no effect: a Unix socket is not advertised"));
             }
             _ => {}
         }
         if let Some(first) = first {
-            self.set(flag, first.to_string());
+            self.set(setting, first, store);
+        }
+    }
+
+    /// Makes the first two TCP addresses with the client port's TLS the node's own, and the others further listeners.
+    fn listen_for_clients(&mut self, urls: Vec<Url>, has_tls: bool) {
+        let client_addr: Store<Address> = |s, address| s.node.client_addr = address;
+        let mut own_count = 0;
+        for url in urls {
+            match (url.tcp().filter(|_| url.0.is_tls == has_tls).cloned(), own_count) {
+                (Some(address), 0) => self.set(Setting::ClientAddr, address, client_addr),
+                (Some(address), 1) => self.set(Setting::EtcdAddr, address, |s, a| s.node.etcd_addr = Some(a)),
+                _ => {
+                    self.builder.node.ports.listeners.push(url.0);
+                    continue;
+                }
+            }
+            own_count += 1;
+        }
+        if own_count == 0 {
+            self.builder.node.ports.skips_client_addr = true;
+            self.set(Setting::ClientAddr, localhost(0), client_addr);
         }
     }
 
@@ -115,32 +159,17 @@ impl Translation<'_> {
                 "--listen-client-urls need https:// with --cert-file, and https:// needs --cert-file or --auto-tls",
             ));
         }
-        self.options.ports.self_signs_for_clients = has_tls && !has_files;
-        if self_signs && !self.options.ports.self_signs_for_clients {
+        self.builder.node.ports.self_signs_for_clients = has_tls && !has_files;
+        if self_signs && !self.builder.node.ports.self_signs_for_clients {
             self.warnings
                 .push("--auto-tls has no effect: --cert-file is set, or no URL uses https://".into());
         }
-        let mut flags = ["client-addr", "etcd-addr"].into_iter();
-        for url in urls {
-            match url
-                .tcp()
-                .filter(|_| url.0.is_tls == has_tls)
-                .and_then(|address| Some((flags.next()?, address)))
-            {
-                Some((flag, address)) => self.set(flag, address.to_string()),
-                None => self.options.ports.listeners.push(url.0),
-            }
-        }
-        if flags.next() == Some("client-addr") {
-            self.options.ports.skips_client_addr = true;
-            self.set("client-addr", "localhost:0");
-        }
+        self.listen_for_clients(urls, has_tls);
         let told = self.urls("advertise-client-urls")?;
-        self.set_first(
-            ("advertise-client-addr", "advertise-client-urls"),
-            told.iter().find_map(Url::dialled),
-            told.len(),
-        );
+        let first = told.iter().find_map(Url::dialled);
+        self.set_first(Setting::AdvertiseClientAddr, first, told.len(), |s, a| {
+            s.advertise_client_addr = Some(a)
+        });
         let metrics = self.tcp_urls("listen-metrics-urls")?;
         if metrics.first().is_some_and(|url| url.0.is_tls) {
             return Err(usage(
@@ -148,11 +177,8 @@ impl Translation<'_> {
                  port",
             ));
         }
-        self.set_first(
-            ("ops-addr", "listen-metrics-urls"),
-            metrics.iter().find_map(Url::tcp).cloned(),
-            metrics.len(),
-        );
+        let first = metrics.iter().find_map(Url::tcp).cloned();
+        self.set_first(Setting::OpsAddr, first, metrics.len(), |s, a| s.node.ops_addr = Some(a));
         Ok(())
     }
 
@@ -165,41 +191,49 @@ impl Translation<'_> {
                  addresses",
             ));
         }
-        self.set(
-            "peer-addr",
-            listening.iter().find_map(Url::tcp).map_or("localhost:2380".into(), Address::to_string),
-        );
-        self.set_first(
-            ("advertise-peer-addr", "initial-advertise-peer-urls"),
-            told.iter().find_map(Url::dialled),
-            told.len(),
-        );
+        let address = listening.iter().find_map(Url::tcp).cloned().unwrap_or_else(|| localhost(2380));
+        self.set(Setting::PeerAddr, address, |s, a| s.node.peer_addr = a);
+        let first = told.iter().find_map(Url::dialled);
+        self.set_first(Setting::AdvertisePeerAddr, first, told.len(), |s, a| s.advertise_peer_addr = Some(a));
         let mut is_tls = listening.iter().chain(&told).any(|url| url.0.is_tls);
         if let Some(given) = self.given.get("initial-cluster") {
-            let (mut members, malformed) = (Vec::new(), || given.invalid("expected name=http://host:port"));
-            for member in entries(&given.text()) {
-                let (name, url) = member.split_once('=').ok_or_else(malformed)?;
-                let name: Name = name.parse().map_err(|error| given.invalid(error))?;
-                let url: Url = url.parse().map_err(|error| given.invalid(error))?;
-                is_tls |= url.0.is_tls;
-                members.push(format!("{name}/{}", url.dialled().ok_or_else(malformed)?));
-            }
-            self.set("initial-cluster", members.join(","));
+            is_tls |= self.initial_cluster(given)?;
         }
         let self_signs = self.given.is("peer-auto-tls", "true");
-        self.options.ports.self_signs_for_peers = is_tls && self_signs;
+        self.builder.node.ports.self_signs_for_peers = is_tls && self_signs;
         if self_signs && (!is_tls || self.given.get("peer-cert-file").is_some()) {
             self.warnings.push(
                 "--peer-auto-tls has no effect: --peer-cert-file is set, or no URL uses https://".into(),
             );
         }
         self.wants_peer_tls = (is_tls && !self_signs).then(|| "a peer URL with https://".to_owned());
-        if let Some(may_form) =
-            self.choice("initial-cluster-state", &[("new", "true"), ("existing", "false")])?
-        {
-            self.set("form-cluster", may_form);
+        if let Some(may_form) = self.choice("initial-cluster-state", &[("new", true), ("existing", false)])? {
+            self.set(Setting::FormCluster, may_form, |s, may_form| s.node.may_form_cluster = may_form);
         }
         Ok(())
+    }
+
+    /// Sets the first members, and returns whether one of their URLs has TLS.
+    fn initial_cluster(&mut self, given: &GivenValue) -> Result<bool, CliError> {
+        let malformed = || given.invalid("expected name=http://host:port");
+        let mut peers = Vec::new();
+        let mut is_tls = false;
+        for member in entries(&given.text()) {
+            let (name, url) = member.split_once('=').ok_or_else(malformed)?;
+            let name: Name = name.parse().map_err(|error| given.invalid(error))?;
+            let url: Url = url.parse().map_err(|error| given.invalid(error))?;
+            is_tls |= url.0.is_tls;
+            peers.push(ListedPeer { name, address: url.dialled().ok_or_else(malformed)? });
+        }
+        let shown: Vec<_> = peers.iter().map(|peer| format!("{}/{}", peer.name, peer.address)).collect();
+        let shown = shown.join(",");
+        let cluster = list_peers(peers.into_iter().map(Ok)).map_err(|error| {
+            rejected(
+                &SettingProblem::Flag(ValueError::new(shown.clone(), &error)).of(Setting::InitialCluster),
+            )
+        })?;
+        self.claim(Setting::InitialCluster, shown).initial_cluster = Some(cluster);
+        Ok(is_tls)
     }
 
     pub(super) fn tls(&mut self) -> Result<(), CliError> {
@@ -214,19 +248,17 @@ impl Translation<'_> {
         if let Some(flag) = demand("peer-client-cert-auth") {
             self.wants_peer_tls = Some(flag.origin.clone());
         }
-        for (name, flag) in RENAMED {
-            if let Some(given) = given.get(name) {
-                self.set(flag, &given.value);
-            }
+        for setting in UNCHANGED {
+            self.pass_on(setting)?;
         }
         let file = |name| given.get(name).map(|given| given.value.clone().into());
-        let peer = &mut self.options.ports.peer_tls;
+        let peer = &mut self.builder.node.ports.peer_tls;
         (peer.crl, peer.allowed_names) = (file("peer-crl-file"), given.list("peer-cert-allowed-hostname"));
         peer.allowed_common_names = given.list("peer-cert-allowed-cn");
         let mut client = self.protocol()?;
         (client.crl, client.allowed_names) =
             (file("client-crl-file"), given.list("client-cert-allowed-hostname"));
-        self.options.ports.client_tls = client;
+        self.builder.node.ports.client_tls = client;
         Ok(())
     }
 

@@ -3,13 +3,14 @@
 use std::collections::BTreeSet;
 
 use clap::Parser;
+use kuberaft_server::internal::{Setting, load_settings, parse_flags};
 
 use super::super::{Cli, CliCommand};
 use super::table::Support;
 use super::*;
 
-/// The flags of `serve` and the notices for a line as a shell takes it: variables, then the command.
-fn start(line: &str) -> Result<(String, Notices), String> {
+/// The settings and the notices for a line as a shell takes it: variables, then the command.
+fn start(line: &str) -> Result<(Start, Notices), String> {
     let words: Vec<&str> = line.split_whitespace().collect();
     let (variables, command) = words.split_at(words.iter().take_while(|word| word.contains('=')).count());
     let variables = variables.iter().filter_map(|word| word.split_once('='));
@@ -17,19 +18,27 @@ fn start(line: &str) -> Result<(String, Notices), String> {
     let cli = Cli::try_parse_from(arguments(command.iter().map(OsString::from).collect()));
     let CliCommand::Etcd(flags) = cli.map_err(|error| error.to_string())?.command else { panic!("{line}") };
     let mut notices = Notices::default();
-    let Start { arguments, options, forces_new_cluster, .. } =
-        flags.to_serve(&environment, &mut notices).map_err(|error| error.to_string())?;
-    let flags = arguments.join(OsStr::new(" ")).into_string().unwrap();
-    Ok((format!("{flags}\n{options:?} forced: {forces_new_cluster}"), notices))
+    let start = flags.start(&environment, &mut notices).map_err(|error| error.to_string())?;
+    Ok((start, notices))
 }
 
-/// The flags, and on a second line the options that have no flag.
 fn settings(line: &str) -> Result<String, String> {
-    start(line).map(|(settings, _)| settings)
+    start(line).map(|(start, _)| format!("{:?} forced: {}", start.config, start.forces_new_cluster))
 }
 
-fn serve(line: &str) -> Result<String, String> {
-    settings(line).map(|settings| settings.lines().next().unwrap().to_owned())
+/// Asserts that `line` and these flags of `serve` give the same settings, apart from those that `serve` has no flag for.
+#[track_caller]
+fn assert_means(line: &str, serve_flags: &str) {
+    let words = serve_flags.split_whitespace().chain(DEFAULTS.split_whitespace());
+    let flags = parse_flags(words.map(Into::into).collect(), None).unwrap();
+    let found = start(line).unwrap().0.config;
+    let expected = NodeSettings {
+        rules: found.rules,
+        exits_when_removed: true,
+        has_long_keys: true,
+        ..load_settings(&flags, |_| None).unwrap()
+    };
+    assert_eq!(found, expected);
 }
 
 const DEFAULTS: &str = " --heartbeat-interval=100ms --election-timeout=1s --log-format=json --insecure-peers=true \
@@ -37,11 +46,11 @@ const DEFAULTS: &str = " --heartbeat-interval=100ms --election-timeout=1s --log-
 const TLS: &str = "--cert-file=s.crt --key-file=s.key --listen-client-urls=https://a:1";
 
 #[test]
-fn the_flags_of_etcd_become_those_of_serve() {
+fn the_flags_of_etcd_mean_what_those_of_serve_mean() {
     let alone = "--name=default --data-dir=default.etcd --log-level=info --client-addr=localhost:2379 \
                  --peer-addr=localhost:2380 --auto-compaction-mode=periodic --auto-compaction-retention=0h";
-    assert_eq!(serve("/usr/bin/etcd").unwrap(), [alone, DEFAULTS].concat());
-    assert_eq!(serve("kuberaft etcd -name default").unwrap(), [alone, DEFAULTS].concat());
+    assert_means("/usr/bin/etcd", alone);
+    assert_means("kuberaft etcd -name default", alone);
     let kubeadm = "etcd --advertise-client-urls=https://10.0.0.1:2379 --cert-file=s.crt --client-cert-auth=true \
                    --data-dir=/var/lib/etcd --feature-gates=InitialCorruptCheck=true \
                    --experimental-initial-corrupt-check=true \
@@ -57,11 +66,11 @@ fn the_flags_of_etcd_become_those_of_serve() {
                     --initial-cluster=n1/10.0.0.1:2380 --client-tls-cert=s.crt --client-tls-key=s.key \
                     --client-tls-client-ca=ca.crt --peer-tls-cert=p.crt --peer-tls-key=p.key --peer-tls-ca=ca.crt \
                     --auto-compaction-mode=periodic --auto-compaction-retention=0h --watch-progress-interval=5s";
-    assert_eq!(serve(kubeadm).unwrap(), [expected, DEFAULTS].concat());
-    assert!(!serve("KUBERAFT_ADMIN_ACCESS=loopback etcd").unwrap().contains("--admin-access"));
+    assert_means(kubeadm, expected);
+    assert!(settings("KUBERAFT_ADMIN_ACCESS=loopback etcd").unwrap().contains("admin_access: Loopback"));
     let everywhere = "etcd --advertise-client-urls=http://0.0.0.0:1 --listen-peer-urls=http://0.0.0.0:2 \
                       --initial-advertise-peer-urls=http://0.0.0.0:2 --initial-cluster=default=http://0.0.0.0:2";
-    assert!(serve(everywhere).unwrap().contains("--advertise-client-addr=127.0.0.1:1"));
+    assert_eq!(start(everywhere).unwrap().0.config.advertise_client_addr, "127.0.0.1:1".parse().ok());
 }
 
 const PEERS: &str = "--peer-cert-file=c --peer-key-file=k --peer-trusted-ca-file=a";
@@ -70,43 +79,68 @@ const MUTUAL: &str =
 
 /// A flag, a value, the flags that it needs, and a part of the settings that they come to.
 const APPLIED: &[(&str, &str, &str, &str)] = &[
-    ("name", "n", "", "--name=n"),
-    ("data-dir", "d", "", "--data-dir=d"),
-    ("listen-client-urls", "http://:1", "", "--client-addr=[::]:1"),
-    ("advertise-client-urls", "http://a:1", "", "--advertise-client-addr=a:1"),
-    ("listen-peer-urls", "http://localhost:1", "", "--peer-addr=localhost:1"),
-    ("initial-advertise-peer-urls", "http://a:1", "", "--advertise-peer-addr=a:1"),
-    ("listen-metrics-urls", "http://a:1", "", "--ops-addr=a:1"),
-    ("initial-cluster", "default=http://a:1,b=http://b:1", "", "--initial-cluster=default/a:1,b/b:1"),
-    ("initial-cluster-state", "existing", "", "--form-cluster=false"),
-    ("heartbeat-interval", "100", "", "--heartbeat-interval=100ms"),
-    ("election-timeout", "1.5s", "", "--election-timeout=1500ms"),
-    ("pre-vote", "False", "", "--pre-vote=false"),
-    ("snapshot-catchup-entries", "7", "", "--trailing-entries=7"),
-    ("cert-file", "c", "--key-file=k --listen-client-urls=https://a:1", "--client-tls-cert=c"),
-    ("key-file", "k", "--cert-file=c --listen-client-urls=https://a:1", "--client-tls-key=k"),
-    ("trusted-ca-file", "a", TLS, "--client-tls-client-ca=a"),
-    ("client-cert-auth", "0", MUTUAL, "--client-tls-client-ca=a"),
-    ("peer-cert-file", "c", "--peer-key-file=k --peer-trusted-ca-file=a", "--peer-tls-cert=c"),
-    ("peer-key-file", "k", "--peer-cert-file=c --peer-trusted-ca-file=a", "--peer-tls-key=k"),
-    ("peer-trusted-ca-file", "a", "--peer-cert-file=c --peer-key-file=k", "--peer-tls-ca=a"),
-    ("peer-client-cert-auth", "1", PEERS, "--peer-tls-ca=a"),
+    ("name", "n", "", r#"name: Name("n")"#),
+    ("data-dir", "d", "", r#"data_dir: "d""#),
+    ("listen-client-urls", "http://:1", "", r#" client_addr: Address { host: "::", port: 1 }"#),
+    (
+        "advertise-client-urls",
+        "http://a:1",
+        "",
+        r#"advertise_client_addr: Some(Address { host: "a", port: 1 }"#,
+    ),
+    ("listen-peer-urls", "http://localhost:1", "", r#" peer_addr: Address { host: "localhost", port: 1 }"#),
+    (
+        "initial-advertise-peer-urls",
+        "http://a:1",
+        "",
+        r#"advertise_peer_addr: Some(Address { host: "a", port: 1 }"#,
+    ),
+    ("listen-metrics-urls", "http://a:1", "", r#"ops_addr: Some(Address { host: "a", port: 1 }"#),
+    (
+        "initial-cluster",
+        "default=http://a:1,b=http://b:1",
+        "",
+        r#"Name("b"), address: Address { host: "b", port: 1 }"#,
+    ),
+    ("initial-cluster-state", "existing", "", "may_form_cluster: false"),
+    ("heartbeat-interval", "120", "", "heartbeat_interval: 120ms"),
+    ("election-timeout", "1.5s", "", "election_timeout: 1.5s"),
+    ("pre-vote", "False", "", "pre_vote: false"),
+    ("snapshot-catchup-entries", "7", "", "trailing_entries: 7,"),
+    (
+        "cert-file",
+        "c",
+        "--key-file=k --listen-client-urls=https://a:1",
+        r#"ClientPortSettings { identity: IdentitySettings { cert: "c""#,
+    ),
+    ("key-file", "k", "--cert-file=c --listen-client-urls=https://a:1", r#"key: "k" }, client_ca"#),
+    ("trusted-ca-file", "a", TLS, r#"client_ca: Some("a")"#),
+    ("client-cert-auth", "0", MUTUAL, r#"client_ca: Some("a")"#),
+    (
+        "peer-cert-file",
+        "c",
+        "--peer-key-file=k --peer-trusted-ca-file=a",
+        r#"PeerSettings { identity: IdentitySettings { cert: "c""#,
+    ),
+    ("peer-key-file", "k", "--peer-cert-file=c --peer-trusted-ca-file=a", r#"key: "k" }, ca"#),
+    ("peer-trusted-ca-file", "a", "--peer-cert-file=c --peer-key-file=k", r#" ca: "a""#),
+    ("peer-client-cert-auth", "1", PEERS, r#" ca: "a""#),
     ("peer-cert-allowed-hostname", "n", PEERS, r#"allowed_names: ["n"]"#),
-    ("auth-token", "simple", "", "--auth-token=simple"),
-    ("auth-token-ttl", "60", "", "--auth-token-ttl=60s"),
-    ("bcrypt-cost", "5", "", "--bcrypt-cost=5"),
-    ("max-request-bytes", "1048576", "", "--value-bytes-max=1MiB --request-bytes-max=1536KiB"),
-    ("max-concurrent-streams", "0", "", "--streams-max=4294967295"),
-    ("grpc-keepalive-interval", "2h0m0s", "", "--keepalive-interval=2h"),
-    ("grpc-keepalive-timeout", "0", "", "--keepalive-timeout=0s"),
-    ("watch-progress-notify-interval", "0.5s", "", "--watch-progress-interval=500ms"),
-    ("quota-backend-bytes", "8Gi", "", "--quota-bytes=8GiB"),
-    ("auto-compaction-mode", "revision", "", "=revision --auto-compaction-retention=0"),
-    ("auto-compaction-retention", "1h0m0s", "", "--auto-compaction-retention=1h0m0s"),
-    ("log-level", "fatal", "", "--log-level=error"),
-    ("log-format", "json", "", "--log-format=json"),
-    ("warning-unary-request-duration", "300ms", "", "--slow-request=300ms"),
-    ("listen-client-http-urls", "http://a:2", "", "--etcd-addr=a:2"),
+    ("auth-token", "simple", "", "jwt: None"),
+    ("auth-token-ttl", "60", "", "token_ttl: 60s"),
+    ("bcrypt-cost", "5", "", "bcrypt_cost: 5"),
+    ("max-request-bytes", "1048576", "", "value_bytes_max: 1048576, request_bytes_max: 1572864"),
+    ("max-concurrent-streams", "0", "", "streams_max: 4294967295"),
+    ("grpc-keepalive-interval", "2h0m0s", "", "keepalive_interval: 7200s"),
+    ("grpc-keepalive-timeout", "0", "", "keepalive_timeout: 0ns"),
+    ("watch-progress-notify-interval", "0.5s", "", "watch_progress_interval: 500ms"),
+    ("quota-backend-bytes", "8Gi", "", "quota_bytes: Some(8589934592)"),
+    ("auto-compaction-mode", "revision", "--auto-compaction-retention=7", "revisions: 7,"),
+    ("auto-compaction-retention", "1h0m0s", "", "micros: 3600000000,"),
+    ("log-level", "fatal", "", r#"FilterSettings("error")"#),
+    ("log-format", "console", "", "format: Text"),
+    ("warning-unary-request-duration", "300ms", "", "slow_request: 300ms"),
+    ("listen-client-http-urls", "http://a:2", "", r#"etcd_addr: Some(Address { host: "a", port: 2 }"#),
     ("strict-reconfig-check", "false", "", "settle_time: None"),
     ("force-new-cluster", "True", "", "forced: true"),
     ("auto-tls", "true", "--listen-client-urls=https://a:1", "self_signs_for_clients: true"),
@@ -118,7 +152,7 @@ const APPLIED: &[(&str, &str, &str, &str)] = &[
     ("tls-min-version", "TLS1.3", TLS, "version_min: Some(Tls13)"),
     ("tls-max-version", "TLS1.2", TLS, "version_max: Some(Tls12)"),
     ("cipher-suites", "TLS_AES_128_GCM_SHA256", TLS, r#"cipher_suites: ["TLS_AES_128_GCM_SHA256"]"#),
-    ("host-whitelist", "a.example", "", "--allowed-hosts=a.example"),
+    ("host-whitelist", "a.example", "", r#"allowed_hosts: [Name("a.example")]"#),
     ("max-txn-ops", "1024", "", "txn_ops_max: 1024"),
 ];
 
@@ -233,7 +267,7 @@ fn what_would_be_weakened_is_refused_with_the_reason() {
         (&format!("ETCD_TLS_MIN_VERSION=TLS1.1 etcd {TLS}"), "ETCD_TLS_MIN_VERSION"),
         (&format!("etcd --cipher-suites=TLS_MISSPELT {TLS}"), "--cipher-suites"),
     ] {
-        let error = serve(line).unwrap_err();
+        let error = settings(line).unwrap_err();
         assert!(error.contains(part), "{line}: {error}");
     }
 }
@@ -249,7 +283,7 @@ fn a_value_that_asks_for_nothing_more_is_accepted() {
         "KUBERAFT_PEER_SECRET_FILE=s etcd --peer-client-cert-auth --listen-peer-urls=https://a:1",
         &format!("etcd --tls-min-version=TLS1.2 --cipher-suites={} {TLS}", suites.join(",")),
     ] {
-        serve(line).unwrap_or_else(|error| panic!("{line}: {error}"));
+        settings(line).unwrap_or_else(|error| panic!("{line}: {error}"));
     }
 }
 
@@ -272,4 +306,32 @@ fn a_setting_that_does_not_count_gets_a_warning() {
     let (_, notices) =
         start("ETCD_VERSION=3.6.0 ETCD_SERVICE_HOST=10.0.0.1 ETCD_DISCOVERY_PASSWORD=hush etcd").unwrap();
     assert!(notices.warnings.is_empty() && !notices.remarks.concat().contains("hush"), "{notices:?}");
+}
+
+#[test]
+fn a_setting_is_spelled_as_a_flag_that_etcd_has() {
+    for &setting in Setting::ALL.iter().filter(|setting| spelling::etcd_flag(**setting) != setting.flag()) {
+        assert!(FLAGS.iter().any(|flag| flag.name == spelling::etcd_name(setting)), "{setting:?}");
+    }
+    for (line, message) in [
+        ("etcd --max-request-bytes=0", "--max-request-bytes must be greater than zero"),
+        ("KUBERAFT_CLIENT_TLS_KEY=k etcd", "--key-file also needs --cert-file"),
+        ("etcd --host-whitelist=a/b", "invalid value 'a/b' for '--host-whitelist <HOST,…>': invalid host"),
+    ] {
+        let error = settings(line).unwrap_err();
+        assert!(error.starts_with(message), "{line}: {error}");
+    }
+}
+
+#[test]
+fn the_defaults_of_etcd_rank_between_the_variables_and_the_file_of_serve() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, "election-timeout = '4s'\nrequest-timeout = '6s'").unwrap();
+    let seconds = |line: &str| {
+        let config = start(&format!("KUBERAFT_CONFIG={} {line}", file.path().display())).unwrap().0.config;
+        [config.raft.election_timeout, config.request_timeout].map(|timeout| timeout.as_secs())
+    };
+    assert_eq!(seconds("etcd"), [1, 6]);
+    assert_eq!(seconds("KUBERAFT_ELECTION_TIMEOUT=3s etcd"), [3, 6]);
+    assert_eq!(seconds("KUBERAFT_ELECTION_TIMEOUT=3s etcd --election-timeout=2000"), [2, 6]);
 }

@@ -1,13 +1,18 @@
-//! Turns the applied flags of etcd into flags of `serve`.
+//! Turns the applied flags of etcd into the settings of a node.
 
 use std::ffi::{OsStr, OsString};
+use std::fmt::Display;
 use std::str::FromStr;
 use std::time::Duration;
 
+use kuberaft_server::internal::{CompactionMode, Setting, SettingsBuilder};
+
 use super::given::{GivenFlags, GivenValue};
+use super::spelling::{etcd_name, rejected};
+use crate::api::http::AllowedHost;
 use crate::cli::CliError;
-use crate::config::{Size, Span};
-use crate::server::RunOptions;
+use crate::config::{LogFormat, Size, Span};
+use crate::service::AdminAccess;
 use crate::service::internal::wait_until_ready;
 use crate::types::Name;
 
@@ -21,79 +26,96 @@ const TXN_OPS_MAX: usize = 16_384;
 /// For how long etcd must have been connected to a member before it counts on it.
 const SETTLE_TIME: Duration = Duration::from_secs(5);
 
-/// etcd's defaults where those of `serve` differ. The variables of `serve` override them.
-const DEFAULTS: [(&str, &str); 6] = [
-    ("heartbeat-interval", "100ms"),
-    ("election-timeout", "1s"),
-    ("log-format", "json"),
-    ("insecure-peers", "true"),
-    ("admin-access", "network"),
-    ("allowed-hosts", "*"),
+/// Stores a value in its field.
+pub(super) type Store<T> = fn(&mut SettingsBuilder, T);
+
+/// etcd's defaults where those of `serve` differ. The variables of `serve` override them; its TOML file does not.
+const DEFAULTS: [(Setting, fn(&mut SettingsBuilder)); 6] = [
+    (Setting::HeartbeatInterval, |s| s.node.raft.heartbeat_interval = Duration::from_millis(100)),
+    (Setting::ElectionTimeout, |s| s.node.raft.election_timeout = Duration::from_secs(1)),
+    (Setting::LogFormat, |s| s.node.log.format = LogFormat::Json),
+    (Setting::InsecurePeers, |s| s.allows_insecure_peers = true),
+    (Setting::AdminAccess, |s| s.node.clients.admin_access = AdminAccess::Network),
+    (Setting::AllowedHosts, |s| s.node.clients.allowed_hosts.push(AllowedHost::Any)),
 ];
 
-/// Flags whose values `serve` takes as they are, with their names there.
-pub(super) const RENAMED: [(&str, &str); 9] = [
-    ("cert-file", "client-tls-cert"),
-    ("key-file", "client-tls-key"),
-    // As in etcd, an authority is enough to demand certificates.
-    ("trusted-ca-file", "client-tls-client-ca"),
-    ("peer-cert-file", "peer-tls-cert"),
-    ("peer-key-file", "peer-tls-key"),
-    ("peer-trusted-ca-file", "peer-tls-ca"),
-    ("pre-vote", "pre-vote"),
-    ("auth-token", "auth-token"),
-    ("bcrypt-cost", "bcrypt-cost"),
-];
-
-/// The flags of `serve` that mean the same.
+/// The settings that etcd's flags come to, before the variables and the file of `serve` are added.
 pub(super) struct Translation<'a> {
     pub(super) given: &'a GivenFlags,
+    pub(super) builder: SettingsBuilder,
     pub(super) warnings: Vec<String>,
-    /// Names and values.
-    pub(super) flags: Vec<(&'static str, OsString)>,
-    /// The same, for where neither these nor a variable say anything.
-    pub(super) defaults: Vec<(&'static str, &'static str)>,
-    /// What `serve` has no flag for.
-    pub(super) options: RunOptions,
     /// The flag or variable that asks for TLS among members, if one does.
     pub(super) wants_peer_tls: Option<String>,
+    /// What was set, with each value as a variable of `serve` would have it.
+    values: Vec<(Setting, OsString)>,
 }
 
 impl<'a> Translation<'a> {
-    pub(super) fn new(given: &'a GivenFlags) -> Result<Self, CliError> {
-        let mut options = RunOptions::default();
-        options.exits_when_removed = true;
-        options.has_long_keys = true;
-        wait_until_ready(&mut options.rules);
-        let (warnings, flags, defaults) = (Vec::new(), Vec::new(), DEFAULTS.into());
-        let mut translation = Self { given, warnings, flags, defaults, options, wants_peer_tls: None };
+    /// Translates `given`. `env` looks up an environment variable.
+    pub(super) fn new(
+        given: &'a GivenFlags,
+        env: &dyn Fn(&str) -> Option<OsString>,
+    ) -> Result<Self, CliError> {
+        let mut builder = SettingsBuilder::new(env("HOME"));
+        builder.node.exits_when_removed = true;
+        builder.node.has_long_keys = true;
+        wait_until_ready(&mut builder.node.rules);
+        let mut translation =
+            Self { given, builder, warnings: Vec::new(), wants_peer_tls: None, values: Vec::new() };
         translation.process()?;
         translation.client_addresses()?;
         translation.peer_addresses()?;
         translation.tls()?;
         translation.timing()?;
         translation.limits()?;
+        translation.meet_variables(env);
         Ok(translation)
     }
 
-    pub(super) fn set(&mut self, flag: &'static str, value: impl AsRef<OsStr>) {
-        self.flags.push((flag, value.as_ref().to_owned()));
+    /// Warns of each variable of `serve` that is overridden, and applies etcd's defaults where there is none.
+    fn meet_variables(&mut self, env: &dyn Fn(&str) -> Option<OsString>) {
+        for (setting, value) in &self.values {
+            let name = setting.variable();
+            if env(&name).is_some_and(|other| other != *value) {
+                let why = "etcd's flag for this setting, or its default, overrides it";
+                self.warnings.push(format!("{name} has no effect: {why}"));
+            }
+        }
+        for (setting, apply) in DEFAULTS {
+            let is_set = self.values.iter().any(|(set, _)| *set == setting);
+            if !is_set && env(&setting.variable()).is_none() {
+                apply(self.builder.claim(setting));
+            }
+        }
     }
 
-    pub(super) fn parsed<T: FromStr<Err: std::fmt::Display>>(
-        &self,
-        name: &str,
-    ) -> Result<Option<T>, CliError> {
+    /// Claims `setting` for a value that reads as `shown`, and returns the builder for the caller to assign it.
+    pub(super) fn claim(&mut self, setting: Setting, shown: impl Into<OsString>) -> &mut SettingsBuilder {
+        self.values.push((setting, shown.into()));
+        self.builder.claim(setting)
+    }
+
+    pub(super) fn set<T: Display>(&mut self, setting: Setting, value: T, store: Store<T>) {
+        store(self.claim(setting, value.to_string()), value);
+    }
+
+    /// Sets a setting whose flag in etcd has the syntax and the range of the one in `serve`, if it is given.
+    pub(super) fn pass_on(&mut self, setting: Setting) -> Result<(), CliError> {
+        self.given.get(etcd_name(setting)).map_or(Ok(()), |given| self.parse(setting, &given.value))
+    }
+
+    fn parse(&mut self, setting: Setting, text: &OsStr) -> Result<(), CliError> {
+        self.values.push((setting, text.into()));
+        self.builder.parse(setting, text).map_err(|error| rejected(&error))
+    }
+
+    pub(super) fn parsed<T: FromStr<Err: Display>>(&self, name: &str) -> Result<Option<T>, CliError> {
         let parse = |given: &GivenValue| given.text().parse().map_err(|error| given.invalid(error));
         self.given.get(name).map(parse).transpose()
     }
 
     /// Returns what the flag's value stands for among `choices`.
-    pub(super) fn choice(
-        &self,
-        name: &str,
-        choices: &[(&str, &'static str)],
-    ) -> Result<Option<&'static str>, CliError> {
+    pub(super) fn choice<T: Copy>(&self, name: &str, choices: &[(&str, T)]) -> Result<Option<T>, CliError> {
         let Some(given) = self.given.get(name) else { return Ok(None) };
         let chosen = choices.iter().find(|(value, _)| *value == given.text());
         let values = || choices.iter().map(|(value, _)| *value).collect::<Vec<_>>().join(", ");
@@ -103,81 +125,101 @@ impl<'a> Translation<'a> {
     }
 
     fn process(&mut self) -> Result<(), CliError> {
-        let name = self.parsed::<Name>("name")?.map_or_else(|| "default".to_owned(), |name| name.to_string());
-        let data_dir = self.given.get("data-dir").map(|given| given.value.clone());
-        self.set("name", &name);
-        self.set("data-dir", data_dir.unwrap_or_else(|| format!("{name}.etcd").into()));
+        let name: Name = self.parsed("name")?.unwrap_or_else(|| "default".parse().expect("it is a name"));
+        let data_dir = format!("{name}.etcd");
+        self.set(Setting::Name, name, |s, name| s.name = Some(name));
+        if self.given.get("data-dir").is_none() {
+            self.set(Setting::DataDir, data_dir, |s, path| s.data_dir = Some(path.into()));
+        }
+        self.pass_on(Setting::DataDir)?;
         let levels = ["debug", "info", "warn", "error"].map(|level| (level, level));
         let level =
             self.choice("log-level", &[&levels[..], &[("panic", "error"), ("fatal", "error")]].concat())?;
-        self.set("log-level", level.unwrap_or("info"));
-        if let Some(format) = self.choice("log-format", &[("json", "json"), ("console", "text")])? {
-            self.set("log-format", format);
+        self.set(Setting::LogLevel, level.unwrap_or("info"), |s, level| s.log_level = Some(level.into()));
+        let formats = [("json", ("json", LogFormat::Json)), ("console", ("text", LogFormat::Text))];
+        if let Some((shown, format)) = self.choice("log-format", &formats)? {
+            self.claim(Setting::LogFormat, shown).node.log.format = format;
         }
-        if let Some(hosts) = self.given.get("host-whitelist") {
-            self.set("allowed-hosts", &hosts.value);
+        self.pass_on(Setting::AllowedHosts)
+    }
+
+    fn timing(&mut self) -> Result<(), CliError> {
+        let in_milliseconds: [(Setting, Store<Span>); 2] = [
+            (Setting::HeartbeatInterval, |s, span| s.node.raft.heartbeat_interval = span.0),
+            (Setting::ElectionTimeout, |s, span| s.node.raft.election_timeout = span.0),
+        ];
+        for (setting, store) in in_milliseconds {
+            if let Some(given) = self.given.get(etcd_name(setting)) {
+                let span = with_unit(given.text(), "ms").parse().map_err(|error| given.invalid(error))?;
+                self.set(setting, span, store);
+            }
+        }
+        self.history()?;
+        // For the first two, zero stands for the default.
+        let with_units: [(Setting, bool, Store<Span>); 4] = [
+            (Setting::WatchProgressInterval, false, |s, span| {
+                s.node.clients.watch_progress_interval = span.0
+            }),
+            (Setting::SlowRequest, false, |s, span| s.node.clients.slow_request = span.0),
+            (Setting::KeepaliveInterval, true, |s, span| s.node.connections.keepalive_interval = span.0),
+            (Setting::KeepaliveTimeout, true, |s, span| s.node.connections.keepalive_timeout = span.0),
+        ];
+        for (setting, takes_zero, store) in with_units {
+            let span = self.parsed::<Span>(etcd_name(setting))?;
+            if let Some(span) = span.filter(|span| takes_zero || !span.0.is_zero()) {
+                self.set(setting, span, store);
+            }
         }
         Ok(())
     }
 
-    fn timing(&mut self) -> Result<(), CliError> {
-        for name in ["heartbeat-interval", "election-timeout"] {
-            if let Some(given) = self.given.get(name) {
-                let span: Span =
-                    with_unit(given.text(), "ms").parse().map_err(|error| given.invalid(error))?;
-                self.set(name, span.to_string());
-            }
-        }
-        let mode =
-            self.choice("auto-compaction-mode", &[("periodic", "periodic"), ("revision", "revision")])?;
+    fn history(&mut self) -> Result<(), CliError> {
+        let modes = [("periodic", CompactionMode::Periodic), ("revision", CompactionMode::Revision)];
+        let mode = self.choice("auto-compaction-mode", &modes)?.unwrap_or_default();
+        let (shown, unit) = match mode {
+            CompactionMode::Periodic => ("periodic", "h"),
+            CompactionMode::Revision => ("revision", ""),
+        };
+        self.claim(Setting::AutoCompactionMode, shown).history.mode = mode;
         let retention = self.given.get("auto-compaction-retention").map_or("0".into(), GivenValue::text);
-        self.set("auto-compaction-mode", mode.unwrap_or("periodic"));
-        self.set(
-            "auto-compaction-retention",
-            with_unit(retention, if mode == Some("revision") { "" } else { "h" }),
-        );
-        // For the first two, zero stands for the default.
-        for (name, flag, takes_zero) in [
-            ("watch-progress-notify-interval", "watch-progress-interval", false),
-            ("warning-unary-request-duration", "slow-request", false),
-            ("grpc-keepalive-interval", "keepalive-interval", true),
-            ("grpc-keepalive-timeout", "keepalive-timeout", true),
-        ] {
-            if let Some(span) = self.parsed::<Span>(name)?.filter(|span| takes_zero || !span.0.is_zero()) {
-                self.set(flag, span.to_string());
-            }
-        }
+        let retention = with_unit(retention, unit);
+        self.set(Setting::AutoCompactionRetention, retention, |s, text| s.history.retention = Some(text));
         Ok(())
     }
 
     fn limits(&mut self) -> Result<(), CliError> {
         if let Some(quota) = self.parsed::<Size>("quota-backend-bytes")?.filter(|quota| quota.0 > 0) {
-            self.set("quota-bytes", quota.to_string());
+            self.set(Setting::QuotaBytes, quota, |s, size| {
+                s.node.retention.quota_bytes = Some(size.0 as u64)
+            });
         }
-        let above = |name, most: &dyn std::fmt::Display| {
+        let above = |name, most: &dyn Display| {
             self.given.get(name).map(|given| given.invalid(format!("the limit is {most}")))
         };
         let (too_many, too_large) =
             (above("max-txn-ops", &TXN_OPS_MAX), above("max-request-bytes", &REQUEST_BYTES_MAX));
         if let Some((count, error)) = self.parsed::<usize>("max-txn-ops")?.zip(too_many) {
-            self.options.rules.txn_ops_max = (count <= TXN_OPS_MAX).then_some(count).ok_or(error)?;
+            self.builder.node.rules.txn_ops_max = (count <= TXN_OPS_MAX).then_some(count).ok_or(error)?;
         }
-        self.options.rules.hashes_compactions = true;
-        self.options.rules.settle_time =
+        self.builder.node.rules.hashes_compactions = true;
+        self.builder.node.rules.settle_time =
             (!self.given.is("strict-reconfig-check", "false")).then_some(SETTLE_TIME);
         if let Some((size, error)) = self.parsed::<Size>("max-request-bytes")?.zip(too_large) {
             let size = (size.0 <= REQUEST_BYTES_MAX).then_some(size).ok_or(error)?;
-            self.set("value-bytes-max", size.to_string());
-            self.set("request-bytes-max", Size(size.0.saturating_add(AROUND_REQUEST_BYTES)).to_string());
+            self.set(Setting::ValueBytesMax, size, |s, size| s.node.limits.value_bytes_max = size.0);
+            let request = Size(size.0.saturating_add(AROUND_REQUEST_BYTES));
+            self.set(Setting::RequestBytesMax, request, |s, size| s.node.limits.request_bytes_max = size.0);
         }
         if let Some(count) = self.parsed::<u32>("max-concurrent-streams")? {
-            self.set("streams-max", if count == 0 { u32::MAX } else { count }.to_string());
+            let count = if count == 0 { u32::MAX } else { count };
+            self.set(Setting::StreamsMax, count, |s, count| s.node.connections.streams_max = count);
         }
         if let Some(seconds) = self.parsed::<u64>("auth-token-ttl")?.filter(|seconds| *seconds > 0) {
-            self.set("auth-token-ttl", format!("{seconds}s"));
+            // The parser of durations refuses one that is too long to add to a time.
+            self.parse(Setting::AuthTokenTtl, format!("{seconds}s").as_ref())?;
         }
         if let Some(count) = self.parsed::<u64>("snapshot-catchup-entries")? {
-            self.set("trailing-entries", count.to_string());
+            self.set(Setting::TrailingEntries, count, |s, count| s.node.raft.trailing_entries = count);
         }
         Ok(())
     }

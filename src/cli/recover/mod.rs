@@ -10,7 +10,7 @@ use std::io::{self, IsTerminal};
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use kuberaft_server::internal::InterruptibleRecovery;
+use kuberaft_server::internal::{GivenPeerTls, InterruptibleRecovery};
 
 use super::client::block_on;
 use super::output::{AnswerFormat, Format};
@@ -127,7 +127,7 @@ pub(super) fn run(args: &Recover) -> Result<(), CliError> {
             return Err(CliError::Usage("--kube has no JSON output; use -o text".to_owned()));
         }
         // Not an error: an administrator's shell may have the secret's variable for other commands.
-        if args.tls.are_given() || args.kube_peer_port != PEER_PORT {
+        if GivenPeerTls::from(&args.tls).is_given() || args.kube_peer_port != PEER_PORT {
             note!(
                 "warning: --kube ignores the peer TLS settings and --kube-peer-port; it takes both from the release"
             );
@@ -204,7 +204,7 @@ fn look(args: &Recover) -> Result<Recovery, CliError> {
     let peers = PeerSources {
         listed: listed.collect(),
         pods,
-        tls: args.tls.settings()?.or_else(|| kept_secret(args.data_dir())),
+        tls: GivenPeerTls::from(&args.tls).source()?.or_else(|| kept_secret(args.data_dir())),
     };
     Ok(survey(args.data_dir(), target, peers)?)
 }

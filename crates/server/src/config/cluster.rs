@@ -55,8 +55,13 @@ impl FromStr for ListedPeer {
 
     fn from_str(text: &str) -> Result<Self, ClusterError> {
         let (name, address) = text.split_once('/').ok_or_else(|| ClusterError::Peer(text.to_owned()))?;
-        let peer = Self { name: name.parse()?, address: Address::parse_dial(address)? };
-        if peer.address.port == 0 { Err(ClusterError::PortZero(peer.name)) } else { Ok(peer) }
+        Self { name: name.parse()?, address: Address::parse_dial(address)? }.reachable()
+    }
+}
+
+impl ListedPeer {
+    fn reachable(self) -> Result<Self, ClusterError> {
+        if self.address.port == 0 { Err(ClusterError::PortZero(self.name)) } else { Ok(self) }
     }
 }
 
@@ -90,22 +95,32 @@ impl FromStr for InitialCluster {
     type Err = ClusterError;
 
     fn from_str(text: &str) -> Result<Self, ClusterError> {
-        let mut peers: Vec<ListedPeer> = Vec::new();
-        for entry in text.split(',').map(str::trim).filter(|entry| !entry.is_empty()) {
-            let peer: ListedPeer = entry.parse()?;
-            if peers.iter().any(|other| other.name == peer.name) {
-                return Err(ClusterError::NameTwice(peer.name));
-            }
-            if peers.iter().any(|other| other.address == peer.address) {
-                return Err(ClusterError::AddressTwice(peer.address));
-            }
-            peers.push(peer);
+        list_peers(text.split(',').map(str::trim).filter(|entry| !entry.is_empty()).map(str::parse))
+    }
+}
+
+/// Returns the cluster of these members, in their order.
+///
+/// # Errors
+/// The first entry that is an error or breaks a rule of [`InitialCluster`].
+pub fn list_peers(
+    entries: impl IntoIterator<Item = Result<ListedPeer, ClusterError>>,
+) -> Result<InitialCluster, ClusterError> {
+    let mut peers: Vec<ListedPeer> = Vec::new();
+    for entry in entries {
+        let peer = entry?.reachable()?;
+        if peers.iter().any(|other| other.name == peer.name) {
+            return Err(ClusterError::NameTwice(peer.name));
         }
-        match peers.len() {
-            0 => Err(ClusterError::Empty),
-            1..=MEMBERS_MAX => Ok(Self(peers)),
-            count => Err(ClusterError::TooMany(count)),
+        if peers.iter().any(|other| other.address == peer.address) {
+            return Err(ClusterError::AddressTwice(peer.address));
         }
+        peers.push(peer);
+    }
+    match peers.len() {
+        0 => Err(ClusterError::Empty),
+        1..=MEMBERS_MAX => Ok(InitialCluster(peers)),
+        count => Err(ClusterError::TooMany(count)),
     }
 }
 

@@ -5,7 +5,7 @@ use std::str::FromStr;
 
 use serde_json::{Map, Value};
 
-use super::Config;
+use super::flags::{load_settings, parse_flags};
 use super::units::{Size, Span};
 use crate::input::JsonRecords;
 use crate::types::{Address, ClusterId, Name, NodeId};
@@ -35,9 +35,15 @@ pub(crate) fn settings(data: &[u8]) {
     round_trip::<Size>(text);
     round_trip::<NodeId>(text);
     round_trip::<ClusterId>(text);
-    if let Err(error) = Config::load([format!("--initial-cluster={text}")], |_| None) {
-        assert!(!error.to_string().is_empty());
-    }
+    load(format!("--initial-cluster={text}"));
+}
+
+fn load(flag: String) {
+    let message = match parse_flags(vec![flag.into()], None) {
+        Ok(flags) => load_settings(&flags, |_| None).err().map(|error| error.to_string()),
+        Err(error) => Some(error.to_string()),
+    };
+    assert_ne!(message.as_deref(), Some(""));
 }
 
 /// Splitting ends, and an array that parses as a whole splits into its objects.
@@ -54,10 +60,7 @@ fn file(content: &[u8]) {
     let written = tempfile::NamedTempFile::new_in("/dev/shm").or_else(|_| tempfile::NamedTempFile::new());
     let Ok(mut file) = written else { return };
     if file.write_all(content).is_ok() {
-        let path = file.path().display().to_string();
-        if let Err(error) = Config::load(["--config".to_owned(), path], |_| None) {
-            assert!(!error.to_string().is_empty());
-        }
+        load(format!("--config={}", file.path().display()));
     }
 }
 

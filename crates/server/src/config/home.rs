@@ -8,15 +8,21 @@ use clap::Command;
 use clap::builder::{PathBufValueParser, TypedValueParser};
 
 /// Has every path argument of `command` and its subcommands expand `~` to `home`, the value of `HOME`.
+#[must_use]
 pub fn expand_home_in_paths(command: Command, home: Option<&OsString>) -> Command {
     let command = command.mut_args(|argument| {
         if argument.get_value_parser().type_id() != TypeId::of::<PathBuf>() {
             return argument;
         }
-        let home = home.filter(|home| !home.is_empty()).map(PathBuf::from);
-        argument.value_parser(PathBufValueParser::new().try_map(move |path| expand(path, home.as_deref())))
+        argument.value_parser(parser(home))
     });
     command.mut_subcommands(|command| expand_home_in_paths(command, home))
+}
+
+/// Returns a parser of paths that expands `~` to `home`.
+pub(super) fn parser(home: Option<&OsString>) -> impl TypedValueParser<Value = PathBuf> + use<> {
+    let home = home.filter(|home| !home.is_empty()).map(PathBuf::from);
+    PathBufValueParser::new().try_map(move |path| expand(path, home.as_deref()))
 }
 
 fn expand(path: PathBuf, home: Option<&Path>) -> Result<PathBuf, &'static str> {

@@ -1,11 +1,28 @@
 //! What the layers make of each other, and every refusal.
 
-use super::*;
-use crate::driver;
-use crate::tls::{PeerSource, SecretSource};
+use std::error::Error;
+use std::ffi::{OsStr, OsString};
+use std::path::PathBuf;
+use std::time::Duration;
 
-fn load(args: &str) -> Result<Config, ConfigError> {
-    Config::load(args.split_whitespace(), |_| None)
+use super::builder::SettingsBuilder;
+use super::error::{SettingError, SettingProblem};
+use super::flags::{load_settings, parse_flags};
+use super::settings::worker_threads;
+use super::*;
+use crate::api::http::{AllowedHost, ConnectionSettings};
+use crate::tls::{PeerSource, SecretSource};
+use crate::{driver, raft};
+
+type Loaded = Result<NodeSettings, Box<dyn Error>>;
+
+fn load_with(args: impl IntoIterator<Item: AsRef<OsStr>>, env: impl Fn(&str) -> Option<OsString>) -> Loaded {
+    let args = args.into_iter().map(|arg| arg.as_ref().into()).collect();
+    Ok(load_settings(&parse_flags(args, env("HOME").as_ref())?, env)?)
+}
+
+fn load(args: &str) -> Loaded {
+    load_with(args.split_whitespace(), |_| None)
 }
 
 fn refusal(args: &str) -> String {
@@ -18,13 +35,13 @@ fn file(text: impl AsRef<[u8]>) -> tempfile::NamedTempFile {
     file
 }
 
-fn load_file(text: impl AsRef<[u8]>) -> Result<Config, ConfigError> {
+fn load_file(text: impl AsRef<[u8]>) -> Loaded {
     let file = file(text);
-    Config::load(["--config".as_ref(), file.path().as_os_str()], |_| None)
+    load_with(["--config".as_ref(), file.path().as_os_str()], |_| None)
 }
 
-fn load_env(args: &str, name: &'static str, value: &str) -> Result<Config, ConfigError> {
-    Config::load(args.split_whitespace(), |wanted| (wanted == name).then(|| value.into()))
+fn load_env(args: &str, name: &'static str, value: &str) -> Loaded {
+    load_with(args.split_whitespace(), |wanted| (wanted == name).then(|| value.into()))
 }
 
 #[test]
@@ -96,7 +113,7 @@ fn leases_need_followers_that_ignore_other_candidates() {
 
 #[test]
 fn the_disk_reserve_is_a_size_from_any_layer() {
-    let bytes = |config: Result<Config, ConfigError>| config.unwrap().disk_reserve_bytes;
+    let bytes = |config: Loaded| config.unwrap().disk_reserve_bytes;
     assert_eq!(bytes(load("--disk-reserve=1GiB")), 1 << 30);
     assert_eq!(bytes(load("--disk-reserve=0")), 0);
     assert_eq!(bytes(load_env("", "KUBERAFT_DISK_RESERVE", "200000")), 200_000);
@@ -135,7 +152,7 @@ fn the_older_spellings_of_flags_work() {
 fn flag_wins_over_environment_over_file_over_default() {
     let file = file("request-timeout = '3s'\n");
     let path = file.path().display();
-    let timeout = |config: Config| config.request_timeout.as_secs();
+    let timeout = |config: NodeSettings| config.request_timeout.as_secs();
     let env = "KUBERAFT_REQUEST_TIMEOUT";
     assert_eq!(timeout(load("").unwrap()), 5);
     assert_eq!(timeout(load(&format!("--config {path}")).unwrap()), 3);
@@ -192,7 +209,7 @@ fn a_tilde_is_the_home_folder_in_every_layer() {
         "KUBERAFT_PEER_SECRET_FILE" => Some("~/secret".into()),
         _ => None,
     };
-    let peer = Config::load(["--name=a"], environment).unwrap().tls.peer;
+    let peer = load_with(["--name=a"], environment).unwrap().tls.peer;
     let Some(PeerSource::Secret(secret)) = peer else { panic!("{peer:?}") };
     assert_eq!(secret.source, SecretSource::File("/home/a/secret".into()));
 }
@@ -272,8 +289,7 @@ fn what_cannot_work_together_is_refused() {
 
 #[test]
 fn streams_and_keep_alive_can_be_set() {
-    let further =
-        |args: &str| Config::load_all(args.split_whitespace().map(Into::into).collect(), |_| None).unwrap().1;
+    let further = |args: &str| load(args).unwrap();
     assert!(further("").connections == ConnectionSettings::default() && further("").may_form_cluster);
     let set = further("--streams-max=7 --stream-memory=1Gi --keepalive-interval=0 --keepalive-timeout=1.5s")
         .connections;
@@ -405,16 +421,87 @@ fn members_identify_themselves_in_one_way() {
 
 #[test]
 fn io_threads_grow_with_the_cores_that_a_node_is_meant_to_use() {
-    assert_eq!([1, 2, 4, 8, 16, 128].map(|cores| super::worker_threads(cores, None)), [1, 2, 2, 4, 8, 16]);
-    assert_eq!([1, 8, 200].map(|cpus| super::worker_threads(24, Some(cpus))), [2, 4, 12]);
+    assert_eq!([1, 2, 4, 8, 16, 128].map(|cores| worker_threads(cores, None)), [1, 2, 2, 4, 8, 16]);
+    assert_eq!([1, 8, 200].map(|cpus| worker_threads(24, Some(cpus))), [2, 4, 12]);
 }
 
 #[test]
 fn the_fairness_slack_can_be_set_and_is_never_zero() {
-    let slack = |args: &[&str]| {
-        let loaded = Config::load_all(args.iter().map(Into::into).collect(), |_| None);
-        loaded.ok().map(|(_, further)| further.fairness_slack_percent)
-    };
+    let slack = |args: &[&str]| load_with(args, |_| None).ok().map(|node| node.fairness_slack_percent);
     assert_eq!(slack(&[]), Some(50));
     assert_eq!([slack(&["--fairness-slack=200"]), slack(&["--fairness-slack=0"])], [Some(200), None]);
+}
+
+#[test]
+fn the_help_shows_the_defaults_that_apply() {
+    assert_eq!(load("").unwrap(), NodeSettings::default());
+    // Some settings count only in a pod.
+    let pod = "--discovery=kube --name=kv-1 --kube-namespace=n --kube-statefulset=kv --kube-service=s --kube-latch=l";
+    for setting in Setting::ALL.iter().filter(|setting| **setting != Setting::Discovery) {
+        for default in setting.argument().get_default_values() {
+            let flag = format!("{}={}", setting.flag(), default.display());
+            assert_eq!(load(&format!("{pod} {flag}")).unwrap(), load(pod).unwrap(), "{flag}");
+        }
+    }
+}
+
+#[test]
+fn a_variable_that_clap_reads_is_that_of_its_setting() {
+    for setting in Setting::ALL {
+        if let Some(variable) = setting.argument().get_env() {
+            assert_eq!(variable, OsStr::new(&setting.variable()));
+        }
+    }
+}
+
+#[test]
+fn allowed_hosts_add_up_over_the_layers() {
+    let file = file("allowed-hosts = ['a', 'b']");
+    let args = format!("--config {} --allowed-hosts d,e --allowed-hosts f", file.path().display());
+    let hosts = load_env(&args, "KUBERAFT_ALLOWED_HOSTS", "c").unwrap().clients.allowed_hosts;
+    assert_eq!(hosts, ["a", "b", "c", "d", "e", "f"].map(|name| AllowedHost::Name(name.into())));
+}
+
+#[test]
+fn a_typed_value_wins_over_a_variable_once_it_is_claimed() {
+    let env = |name: &str| (name == "KUBERAFT_REQUEST_TIMEOUT").then(|| "2s".into());
+    let mut builder = SettingsBuilder::new(None);
+    builder.node.request_timeout = Duration::from_secs(1);
+    assert_eq!(builder.clone().build(env).unwrap().request_timeout, Duration::from_secs(2));
+    builder.claim(Setting::RequestTimeout);
+    assert_eq!(builder.build(env).unwrap().request_timeout, Duration::from_secs(1));
+}
+
+#[test]
+fn an_error_has_its_settings_as_fields() {
+    let error = |loaded: Loaded| *loaded.unwrap_err().downcast::<SettingError>().unwrap();
+    assert_eq!(error(load("--heartbeat-interval=1s")).setting, Setting::HeartbeatInterval);
+    assert_eq!(error(load_env("", "KUBERAFT_CPUS", "0")).setting, Setting::Cpus);
+    assert_eq!(error(load_file("pre-vote = 2")).setting, Setting::PreVote);
+    assert_eq!(error(load_file("zzz = 2")).setting, Setting::ConfigFile);
+
+    let clash = error(load("--ops-addr=127.0.0.1:7001"));
+    assert_eq!(clash.setting, Setting::ClientAddr);
+    assert!(matches!(clash.problem, SettingProblem::SameAddress { other: Setting::OpsAddr, .. }));
+    let message =
+        clash.message(|setting| if setting == Setting::OpsAddr { "--metrics" } else { setting.flag() });
+    assert!(message.starts_with("--client-addr and --metrics are both"), "{message}");
+}
+
+#[test]
+fn access_settings_that_lack_their_counterpart_are_refused() {
+    let keys = "--service-account-audience=a --service-account-keys=/nowhere";
+    for (args, message) in [
+        ("--auth-configmap=m", "--auth-configmap needs --discovery kube"),
+        (&format!("{POD} --token-review"), "--token-review needs --service-account-audience"),
+        ("--service-account-audience=a", "needs --service-account-keys or --discovery kube"),
+        (keys, "--service-account-keys and --service-account-issuer must be used together"),
+        (&format!("{keys} --service-account-issuer=i"), "--service-account-keys /nowhere: "),
+        (&format!("{POD} --service-account-audience="), "--service-account-audience is empty"),
+        ("--audit-level=all", "--audit-level needs --audit-log"),
+        ("--auth-token-ttl=1ms", "--auth-token-ttl must be at least a second"),
+        ("--auth-token=x", "--auth-token: expected `simple`"),
+    ] {
+        assert!(refusal(args).contains(message), "{args}: {}", refusal(args));
+    }
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, PoisonError, RwLock};
 
 use super::ServerError;
-use crate::config::Config;
+use crate::config::NodeSettings;
 use crate::k8s;
 use crate::membership::{InitialCluster, InitialMember};
 use crate::raft::{Configuration, Member};
@@ -94,7 +94,7 @@ impl AddressSources {
 }
 
 /// The list that this node was started with.
-pub(super) fn initial_cluster(config: &Config) -> Result<InitialCluster, ServerError> {
+pub(super) fn initial_cluster(config: &NodeSettings) -> Result<InitialCluster, ServerError> {
     let members = config
         .initial_cluster
         .peers()

@@ -4,9 +4,8 @@ use serde_json::json;
 
 use super::descriptors::Connections;
 use super::memory::part;
-use super::{PortOptions, RunOptions};
 use crate::api::http::{AllowedHost, ConnectionSettings, HttpSettings, Scenarios};
-use crate::config::Config;
+use crate::config::NodeSettings;
 use crate::raft;
 use crate::scenario::{SCENARIOS, Scenario};
 use crate::service::ServiceSettings;
@@ -15,11 +14,11 @@ use crate::service::ServiceSettings;
 const RESOLV_CONF: &str = "/etc/resolv.conf";
 
 /// Limits of requests.
-pub(super) fn service_settings(config: &Config, options: &RunOptions) -> ServiceSettings {
+pub(super) fn service_settings(config: &NodeSettings) -> ServiceSettings {
     let clients = &config.clients;
     ServiceSettings {
         request_timeout: config.request_timeout,
-        key_bytes_max: config.limits.key_bytes_max.max(if options.has_long_keys {
+        key_bytes_max: config.limits.key_bytes_max.max(if config.has_long_keys {
             config.limits.value_bytes_max
         } else {
             0
@@ -27,7 +26,7 @@ pub(super) fn service_settings(config: &Config, options: &RunOptions) -> Service
         value_bytes_max: config.limits.value_bytes_max,
         request_bytes_max: config.limits.request_bytes_max,
         feature_level: config.raft.feature_level,
-        has_peer_tls: config.tls.peer.is_some() || options.ports.self_signs_for_peers,
+        has_peer_tls: config.tls.peer.is_some() || config.ports.self_signs_for_peers,
         admin_access: clients.admin_access,
         // A leader's own clients and what two members forward ahead of its answers (4 MiB each) are below what it takes
         // that is not committed and applied yet (`raft_settings`).
@@ -42,16 +41,16 @@ pub(super) fn service_settings(config: &Config, options: &RunOptions) -> Service
 
 /// The core's settings, with what it may keep of entries that are not committed and applied yet: a member has as much again
 /// where apply or the disk is behind.
-pub(super) fn raft_settings(config: &Config) -> raft::Settings {
+pub(super) fn raft_settings(config: &NodeSettings) -> raft::Settings {
     raft::Settings { uncommitted_bytes_max: part(32, 32 << 20, 64 << 20), ..config.raft.clone() }
 }
 
 /// Limits of connections.
-pub(super) fn http_settings(config: &Config, ports: &PortOptions, connections: Connections) -> HttpSettings {
+pub(super) fn http_settings(config: &NodeSettings, connections: Connections) -> HttpSettings {
     // Each of them counts its own connections.
-    let client_ports = usize::from(!ports.skips_client_addr)
+    let client_ports = usize::from(!config.ports.skips_client_addr)
         + usize::from(config.etcd_addr.is_some())
-        + ports.listeners.len();
+        + config.ports.listeners.len();
     let client_ports = u32::try_from(client_ports.max(1)).unwrap_or(u32::MAX);
     HttpSettings {
         connections_max: connections.clients / client_ports,
@@ -83,7 +82,7 @@ fn scenarios() -> Scenarios {
 
 /// Hosts under which clients may reach this node: those that the administrator allows, those that it tells others,
 /// and the Services of the Kubernetes cluster that it runs in.
-fn allowed_hosts(config: &Config) -> Vec<AllowedHost> {
+fn allowed_hosts(config: &NodeSettings) -> Vec<AllowedHost> {
     let mut hosts = config.clients.allowed_hosts.clone();
     let own = [&config.client_addr, &config.peer_addr].into_iter();
     let further = [&config.ops_addr, &config.etcd_addr];

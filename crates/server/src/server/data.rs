@@ -12,7 +12,7 @@ use tokio::task::spawn_blocking;
 
 use super::listening::Listening;
 use super::{ServerError, kubernetes};
-use crate::config::Config;
+use crate::config::NodeSettings;
 use crate::driver::FreeBytes;
 use crate::storage::space;
 use crate::storage::wal::Options;
@@ -105,7 +105,7 @@ fn warn_of_kept(root: &Path) {
 }
 
 /// Looks at the space that the data directory's disk has left, and puts the ballast back when there is plenty.
-pub(super) fn free_bytes(config: &Config) -> FreeBytes {
+pub(super) fn free_bytes(config: &NodeSettings) -> FreeBytes {
     let (root, ballast) = (config.data_dir.clone(), ballast(config));
     let is_refused = Mutex::new(false);
     Arc::new(move || {
@@ -124,6 +124,6 @@ pub(super) fn free_bytes(config: &Config) -> FreeBytes {
     })
 }
 
-fn ballast(config: &Config) -> Ballast {
+fn ballast(config: &NodeSettings) -> Ballast {
     Ballast::new(&config.data_dir, config.disk_reserve_bytes)
 }

@@ -9,8 +9,7 @@ use futures_util::future::join_all;
 use serde::Deserialize;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::RunOptions;
-use crate::config::Config;
+use crate::config::NodeSettings;
 use crate::driver::{PeerStatus, RoleName};
 use crate::replica::internal::volume_bytes;
 use crate::service::Service;
@@ -24,11 +23,11 @@ const POLL_INTERVAL: Duration = Duration::from_millis(150);
 const QUESTION_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Warns if writes within the quota could fill the volume.
-pub(super) fn check_volume(config: &Config, options: &RunOptions, quota_bytes: u64) {
+pub(super) fn check_volume(config: &NodeSettings, quota_bytes: u64) {
     // If this fails, the watch over free space says so.
     let Ok(volume) = rustix::fs::statvfs(&config.data_dir) else { return };
     let size_bytes = volume.f_blocks.saturating_mul(volume.f_frsize);
-    let log_bytes = options.trailing_bytes.saturating_add(2 * u64::from(config.log_segment_bytes));
+    let log_bytes = config.trailing_bytes.saturating_add(2 * u64::from(config.log_segment_bytes));
     let needed_bytes = volume_bytes(quota_bytes, config.disk_reserve_bytes.saturating_add(log_bytes));
     if size_bytes < needed_bytes {
         tracing::warn!(

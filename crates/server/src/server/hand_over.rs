@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
-use crate::config::Config;
+use crate::config::NodeSettings;
 use crate::driver::{AdminRefusal, Handle, PeerStatus, ReplicaStatus};
 use crate::types::NodeId;
 
@@ -16,11 +16,11 @@ const LOOK_INTERVAL: Duration = Duration::from_millis(100);
 const ROUND_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Lets another node lead, if this one does and there is another.
-pub(super) async fn hand_over(handle: &Handle, config: &Config) {
+pub(super) async fn hand_over(handle: &Handle, config: &NodeSettings) {
     hand_over_to(None, handle, config).await;
 }
 
-async fn hand_over_to(to: Option<NodeId>, handle: &Handle, config: &Config) {
+async fn hand_over_to(to: Option<NodeId>, handle: &Handle, config: &NodeSettings) {
     let timeout = (config.raft.election_timeout * ELECTION_TIMEOUTS).min(config.shutdown_timeout);
     let give_up = Instant::now() + timeout;
     loop {
@@ -38,7 +38,7 @@ async fn hand_over_to(to: Option<NodeId>, handle: &Handle, config: &Config) {
 }
 
 /// Hands over whenever this node leads, until dropped. Two nodes that stop at the same time choose each other easily.
-pub(super) async fn keep_handing_over(handle: &Handle, config: &Config) {
+pub(super) async fn keep_handing_over(handle: &Handle, config: &NodeSettings) {
     let mut former = Vec::new();
     let mut leads_since = None;
     loop {

@@ -95,7 +95,7 @@ impl Listening {
             (self.peer_settings(secret.as_ref()), self.trust_service_accounts(kubernetes.as_ref()));
         // A node that was displaced knows of a cluster that its flags do not name.
         let contacts = recorded_contacts(&self.config.data_dir)?;
-        let may_form_cluster = self.options.may_form_cluster && contacts.is_none();
+        let may_form_cluster = self.config.may_form_cluster && contacts.is_none();
         let listed = initial_cluster(&self.config)?;
         let listed = contacts.map_or_else(|| listed.clone(), |contacts| listed.and(&contacts));
         let surroundings: Arc<dyn Surroundings> = match &kubernetes {
@@ -144,7 +144,7 @@ impl Listening {
     fn trust_service_accounts(&self, kubernetes: Option<&Kubernetes>) -> Option<Spawned> {
         let (kube, copy) =
             (kubernetes.map(Kubernetes::clone_kube), self.config.data_dir.with_file_name(access::KEYS_COPY));
-        let (accounts, following) = access::service_accounts(&self.access, kube, copy)?;
+        let (accounts, following) = access::service_accounts(&self.config.access, kube, copy)?;
         self.service.trust_service_accounts(accounts);
         Some(self.tasks.spawn("keys of service accounts", following))
     }
@@ -247,7 +247,7 @@ impl Joining {
         self.inquiry.testify_to(handle.clone());
         service.watch_threads(running.pulse());
         if let Some(kubernetes) = &mut self.kubernetes {
-            kubernetes.control(&handle, service, self.listening.access.config_map.clone());
+            kubernetes.control(&handle, service, config.access.config_map.clone());
         }
         let announcing = tasks
             .spawn("announcement", ready::announce(Arc::clone(service), config.advertise_peer_addr.clone()));
@@ -304,10 +304,10 @@ impl Joining {
     ) -> io::Result<(Handle, RunningReplica)> {
         let config = &self.listening.config;
         let quota_bytes = config.retention.quota_bytes.unwrap_or_else(memory::quota_bytes);
-        super::disks::check_volume(config, &self.listening.options, quota_bytes);
+        super::disks::check_volume(config, quota_bytes);
         let (apply, log) = (&mut recovered.apply, &mut recovered.log);
-        log.retain(self.listening.options.log_retention_bytes);
-        log.trail(self.listening.options.trailing_bytes);
+        log.retain(config.log_retention_bytes);
+        log.trail(config.trailing_bytes);
         apply.retain(RetentionSettings { quota_bytes: Some(quota_bytes), ..config.retention });
         let limits = driver::DriverSettings {
             checkpoint_interval: config.checkpoint_interval,
@@ -316,7 +316,7 @@ impl Joining {
             ..driver::DriverSettings::default()
         };
         let mut lanes = LaneLimits::default();
-        lanes.slack_percent = self.listening.options.fairness_slack_percent;
+        lanes.slack_percent = config.fairness_slack_percent;
         let host = ReplicaHost {
             cluster_id,
             node_id: self.local.node_id,

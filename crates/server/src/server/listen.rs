@@ -8,8 +8,9 @@ use std::path::Path;
 
 use tokio::net::{TcpListener, UnixListener};
 
-use super::{ClientListener, ListenPlace, PortOptions, ServerError};
-use crate::config::Config;
+use super::{ClientListener, ListenPlace, ServerError};
+use crate::config::error::Spelling;
+use crate::config::{NodeSettings, Setting};
 use crate::types::Address;
 
 /// Bound once. What listens are duplicates, so that connections made between two lives of a node wait.
@@ -30,16 +31,19 @@ pub(super) enum Socket<Tcp = TcpListener, Unix = UnixListener> {
 
 impl Listeners {
     /// Binds all, so that an address in use is known at once.
-    pub(super) async fn bind(config: &Config, options: &PortOptions) -> Result<Self, ServerError> {
-        let client =
-            listen_if("--client-addr", (!options.skips_client_addr).then_some(&config.client_addr)).await?;
-        let peer = listen("--peer-addr", &config.peer_addr).await?;
-        let ops = listen_if("--ops-addr", config.ops_addr.as_ref()).await?;
-        let etcd = listen_if("--etcd-addr", config.etcd_addr.as_ref()).await?;
+    pub(super) async fn bind(config: &NodeSettings, spell: Spelling) -> Result<Self, ServerError> {
+        let client = listen_if(
+            spell(Setting::ClientAddr),
+            (!config.ports.skips_client_addr).then_some(&config.client_addr),
+        )
+        .await?;
+        let peer = listen(spell(Setting::PeerAddr), &config.peer_addr).await?;
+        let ops = listen_if(spell(Setting::OpsAddr), config.ops_addr.as_ref()).await?;
+        let etcd = listen_if(spell(Setting::EtcdAddr), config.etcd_addr.as_ref()).await?;
         let mut further = Vec::new();
-        for ClientListener { place, is_tls } in &options.listeners {
+        for ClientListener { place, is_tls } in &config.ports.listeners {
             let socket = match place {
-                ListenPlace::Tcp(address) => Socket::Tcp(listen("--client-addr", address).await?),
+                ListenPlace::Tcp(address) => Socket::Tcp(listen(spell(Setting::ClientAddr), address).await?),
                 ListenPlace::Unix(path) => Socket::Unix(listen_unix(path)?),
             };
             further.push((socket, *is_tls));

@@ -13,7 +13,7 @@ use super::listen::{Listeners, Socket};
 use super::tls::Tls;
 use super::{ProcessContext, ServerError, access, clients, told};
 use crate::api::http::{self, Access};
-use crate::config::{AccessSettings, Config};
+use crate::config::NodeSettings;
 use crate::logging::Lines;
 use crate::metrics::Metrics;
 use crate::service::{MemberAddress, MemberLookup, Service};
@@ -25,9 +25,7 @@ const AUDIT_FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// What is up as soon as the process is, and stays so in every phase.
 pub(super) struct Listening {
-    pub(super) config: Config,
-    pub(super) options: super::RunOptions,
-    pub(super) access: AccessSettings,
+    pub(super) config: NodeSettings,
     /// Where everything between peers runs.
     pub(super) peer_io: runtime::Handle,
     /// What must not end by itself.
@@ -69,11 +67,11 @@ impl ClientPorts {
 impl Listening {
     /// Says "not ready" to clients from here on, and why.
     pub(super) fn start(
-        config: Config,
+        config: NodeSettings,
         listeners: &Listeners,
         process: &ProcessContext<'_>,
     ) -> Result<(Self, ClientPorts), ServerError> {
-        let (client_listener, options) = (listeners.client()?, process.options);
+        let client_listener = listeners.client()?;
         let client_addr = match (&config.advertise_client_addr, &client_listener) {
             (Some(address), _) => address.to_string(),
             (None, Some(listener)) => listener.local_addr()?.to_string(),
@@ -81,17 +79,16 @@ impl Listening {
         };
         let (metrics, connections) = (new_metrics(process.log)?, process.connections);
         let tasks = Tasks::default();
-        let tls = Tls::load(&config, &options.ports, &metrics, &tasks)?;
+        let tls = Tls::load(&config, &metrics, &tasks)?;
         let directory = PeerDirectory::default();
         let node = MemberAddress { name: config.name.to_string(), client_addr: Some(client_addr.clone()) };
-        let (settings, access, peers) =
-            (clients::service_settings(&config, options), options.access.clone(), directory.clone());
+        let settings = clients::service_settings(&config);
+        let peers = directory.clone();
         let service = Service::new(node, settings, metrics.clone(), peer_lookup(directory.clone()))
-            .with_rules(options.rules, Arc::new(move |id| peers.connected_for(id)))
-            .with_auth(access.auth.clone(), access::audit_log(&access, &metrics)?);
-        let (service, settings) =
-            (Arc::new(service), clients::http_settings(&config, &options.ports, connections));
-        let streams = clients::connection_settings(process.options.connections);
+            .with_rules(config.rules, Arc::new(move |id| peers.connected_for(id)))
+            .with_auth(config.access.auth.clone(), access::audit_log(&config.access, &metrics)?);
+        let (service, settings) = (Arc::new(service), clients::http_settings(&config, connections));
+        let streams = clients::connection_settings(config.connections);
         service.watch_threads(process.threads.clone());
         let http_stop = watch::Sender::new(false);
         let serve = |name, socket, access| {
@@ -130,8 +127,6 @@ impl Listening {
         let ports = ClientPorts { service: Arc::clone(&service), servers, stop: http_stop };
         let listening = Self {
             config,
-            options: options.clone(),
-            access,
             peer_io: process.peer_io.clone(),
             tasks,
             connections,

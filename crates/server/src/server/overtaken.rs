@@ -16,7 +16,7 @@ use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout_at};
 use super::ServerError;
 use super::joining::Joining;
 use super::kubernetes;
-use crate::config::Config;
+use crate::config::NodeSettings;
 use crate::driver::{Handle, ReplicaFailure};
 use crate::membership::internal::{
     LeaderCheck, Lineage, LogSummary, Testimony, Verdict, on_answer, on_call, on_list, on_start,
@@ -61,7 +61,7 @@ pub(super) struct Inquiry {
 }
 
 impl Inquiry {
-    pub(super) fn new(witness: Witness, local: Local, config: &Config, audit: &[AuditRecord]) -> Self {
+    pub(super) fn new(witness: Witness, local: Local, config: &NodeSettings, audit: &[AuditRecord]) -> Self {
         let mut lineage = Lineage::default();
         for record in audit {
             lineage.predecessors.push(record.old_cluster_id);
@@ -353,7 +353,7 @@ fn superseded(root: &Path, own: ClusterId, successor: ClusterId) -> ServerError 
 
 /// Sets the data of a displaced node aside. Nothing may use the directory any more.
 pub(super) async fn set_aside(
-    config: &Config,
+    config: &NodeSettings,
     lock: Lock,
     contacts: BTreeMap<String, String>,
 ) -> Result<(), ServerError> {

@@ -3,8 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::PortOptions;
-use crate::config::Config;
+use crate::config::NodeSettings;
 use crate::metrics::Metrics;
 use crate::supervision::{Spawned, Tasks};
 use crate::tls::{
@@ -21,13 +20,9 @@ pub(super) struct Tls {
 
 impl Tls {
     /// Reads the files, and looks at them from now on.
-    pub(super) fn load(
-        config: &Config,
-        options: &PortOptions,
-        metrics: &Metrics,
-        tasks: &Tasks,
-    ) -> Result<Self, TlsError> {
+    pub(super) fn load(config: &NodeSettings, metrics: &Metrics, tasks: &Tasks) -> Result<Self, TlsError> {
         let settings = &config.tls;
+        let options = &config.ports;
         let mut tls = Self::default();
         let mut ports = Vec::new();
         let mut interval = settings.reload_interval;
@@ -89,7 +84,7 @@ pub(super) struct SecretTls {
 
 impl SecretTls {
     pub(super) fn new(
-        config: &Config,
+        config: &NodeSettings,
         secret: &SecretSettings,
         held: HeldSecret,
         metrics: &Metrics,

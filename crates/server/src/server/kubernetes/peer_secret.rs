@@ -10,7 +10,7 @@ use std::time::Duration;
 use kuberaft_types::internal::Backoff;
 
 use super::Kubernetes;
-use crate::config::Config;
+use crate::config::NodeSettings;
 use crate::metrics::Metrics;
 use crate::server::ServerError;
 use crate::server::tls::SecretTls;
@@ -43,7 +43,7 @@ impl PodSecret {
     /// # Errors
     /// The secret cannot be used.
     pub(in crate::server) async fn wait(
-        config: &Config,
+        config: &NodeSettings,
         kubernetes: Option<&Kubernetes>,
         metrics: &Metrics,
         tasks: &Tasks,

@@ -1,0 +1,276 @@
+//! What can be wrong with a setting, and the message for it.
+
+use std::error::Error;
+use std::fmt;
+use std::io;
+use std::path::PathBuf;
+
+use super::limits::{KEY_BYTES_MAX, REQUEST_BYTES_MAX, REQUEST_OVERHEAD_BYTES};
+use super::{Setting, Size, Span};
+use crate::credentials::JwtError;
+use crate::logging::FilterError;
+use crate::raft;
+use crate::types::{Address, Name};
+
+/// Returns the flag, with its dashes, by which the user of a command knows a setting. For `serve` it is [`Setting::flag`].
+pub type Spelling = fn(Setting) -> &'static str;
+
+/// A setting that cannot work. It is a usage error. `Display` names the flags of `serve`.
+#[derive(Debug)]
+pub struct SettingError {
+    /// The setting to change.
+    pub setting: Setting,
+    /// What is wrong with it.
+    pub problem: SettingProblem,
+}
+
+/// What is wrong with a setting. A [`Setting`] in a variant is the other one that is involved.
+#[derive(Debug)]
+#[allow(missing_docs, reason = "`SettingError::message` explains each")]
+pub enum SettingProblem {
+    // A value is malformed.
+    Flag(ValueError),
+    Variable(ValueError),
+    FileRead {
+        path: PathBuf,
+        error: io::Error,
+    },
+    File {
+        path: PathBuf,
+        error: Box<TomlError>,
+    },
+
+    // A value is out of range.
+    Zero,
+    Empty,
+    BelowASecond,
+    ProgressInterval(Span),
+    KeyTooLarge(Size),
+    RequestTooLarge(Size),
+    RequestTooSmall {
+        request: Size,
+        key: Size,
+        value: Size,
+    },
+    SegmentBytes(Size),
+    Retention(String),
+    Raft(raft::SettingsError),
+    LogFilter(FilterError),
+    Jwt(JwtError),
+    /// With the message of [`IssuerSettings::read`](crate::credentials::IssuerSettings::read).
+    IssuerKeys(String),
+
+    // Names and addresses.
+    NeedsName {
+        members: String,
+    },
+    NotListed {
+        name: Name,
+        members: String,
+    },
+    PortZero(Address),
+    SameAddress {
+        other: Setting,
+        address: Address,
+    },
+    Undialable {
+        address: Address,
+        who: &'static str,
+    },
+    NotAdvertisable(Address),
+    InsecurePeers(Address),
+
+    // Settings that need or exclude each other.
+    Needs(Setting),
+    OnlyWith(Setting),
+    TlsPart(Setting),
+    PeersTwice(Setting),
+
+    // Kubernetes.
+    NeedsPod,
+    NeedsPodOr(Setting),
+    SecretOutsidePod,
+    RequiredInPod,
+    NotAPod {
+        name: Name,
+        stateful_set: String,
+    },
+    StatefulSetDecides,
+    LatchDecides,
+}
+
+impl SettingProblem {
+    /// Returns the error that `setting` has this problem.
+    #[must_use]
+    pub fn of(self, setting: Setting) -> SettingError {
+        SettingError { setting, problem: self }
+    }
+}
+
+impl SettingError {
+    /// Returns what is wrong and what to do about it, with the flags as `spell` names them.
+    #[must_use]
+    #[expect(clippy::too_many_lines, reason = "one message for each problem")]
+    pub fn message(&self, spell: Spelling) -> String {
+        use SettingProblem as P;
+        let flag = spell(self.setting);
+        let list = spell(Setting::InitialCluster);
+        let kube = format!("{} kube", spell(Setting::Discovery));
+        match &self.problem {
+            // As clap reports the same mistake on the command line of `serve`.
+            P::Flag(ValueError { value, reason }) => format!(
+                "invalid value '{value}' for '{flag} <{}>'{reason}\n\nFor more information, try '--help'.",
+                self.setting.definition().value_name
+            ),
+            P::Variable(error) => format!("environment variable {}: {error}", self.setting.variable()),
+            P::FileRead { path, error } => {
+                format!("cannot read the configuration file {}: {error}", path.display())
+            }
+            P::File { path, error } => format!("configuration file {}: {error}", path.display()),
+
+            P::Zero => format!("{flag} must be greater than zero"),
+            P::Empty => format!("{flag} is empty"),
+            P::BelowASecond => format!("{flag} must be at least a second"),
+            P::ProgressInterval(span) => format!("{flag} {span} is too short: the minimum is 100ms"),
+            P::KeyTooLarge(size) => format!(
+                "{flag} {size} exceeds {}: once percent-encoded, a larger key may not fit in the 64KiB request \
+                 target",
+                Size(KEY_BYTES_MAX)
+            ),
+            P::RequestTooLarge(size) => format!(
+                "{flag} {size} exceeds {}, the maximum size of a message between members",
+                Size(REQUEST_BYTES_MAX)
+            ),
+            P::RequestTooSmall { request, key, value } => format!(
+                "{flag} {request} is too small for the maximum key size ({key}) plus the maximum value size \
+                 ({value}) and {REQUEST_OVERHEAD_BYTES} bytes of overhead: raise it or lower the other limits"
+            ),
+            P::SegmentBytes(size) => format!("{flag} {size} is not between 64KiB and 1GiB"),
+            P::Retention(text) => format!(
+                "invalid {flag} `{text}`: expected a duration such as 10m or, with {} revision, a number of \
+                 revisions such as 10000",
+                spell(Setting::AutoCompactionMode)
+            ),
+            P::Raft(error) => format!("invalid Raft settings: {error}"),
+            P::LogFilter(error) => format!("{flag}: {error}"),
+            P::Jwt(error) => format!("{flag}: {error}"),
+            P::IssuerKeys(message) => message.clone(),
+
+            P::NeedsName { members } => format!(
+                "{flag} needs {}: specify which of its members this node is ({members})",
+                spell(Setting::Name)
+            ),
+            P::NotListed { name, members } => format!(
+                "{flag} {name} is not in {list}, which lists {members}: add {name}/host:port to it, correct the \
+                 name, or pass {} to add this node to that cluster",
+                spell(Setting::Join)
+            ),
+            P::PortZero(address) => {
+                format!("{flag} {address} has port 0: specify a port, or list this node's address in {list}")
+            }
+            P::SameAddress { other, address } => {
+                format!("{flag} and {} are both {address}: each needs its own port", spell(*other))
+            }
+            P::Undialable { address, who } => format!(
+                "{flag} {address} is a wildcard or has port 0: specify the address at which {who} reach this node"
+            ),
+            P::NotAdvertisable(address) => format!(
+                "{flag} {address} cannot be advertised: set {}, or list this node in {list}",
+                spell(Setting::AdvertisePeerAddr)
+            ),
+            P::InsecurePeers(address) => format!(
+                "{flag} {address} is reachable from other machines, and without TLS anyone who connects to it can \
+                 change or delete all data. Give all members the same secret with {} (generate one with `openssl \
+                 rand -base64 32`), or certificates with {}, {} and {}. Pass {} only if nobody else can connect to \
+                 this address",
+                spell(Setting::PeerSecretFile),
+                spell(Setting::PeerTlsCert),
+                spell(Setting::PeerTlsKey),
+                spell(Setting::PeerTlsCa),
+                spell(Setting::InsecurePeers)
+            ),
+
+            P::Needs(other) => format!("{flag} needs {}", spell(*other)),
+            P::OnlyWith(other) => format!("{flag} and {} must be used together", spell(*other)),
+            P::TlsPart(missing) => format!("{flag} also needs {}", spell(*missing)),
+            P::PeersTwice(other) => {
+                format!("{flag} cannot be used with {}: choose one way to authenticate peers", spell(*other))
+            }
+
+            P::NeedsPod => format!("{flag} needs {kube}"),
+            P::NeedsPodOr(other) => format!("{flag} needs {} or {kube}", spell(*other)),
+            P::SecretOutsidePod => {
+                format!("{flag} needs {kube}; outside Kubernetes, use {}", spell(Setting::PeerSecretFile))
+            }
+            P::RequiredInPod => format!("{kube} needs {flag}, which the Helm chart sets"),
+            P::NotAPod { name, stateful_set } => format!(
+                "{flag} {name} is not a pod of StatefulSet {stateful_set}: expected {stateful_set}-<ordinal>"
+            ),
+            P::StatefulSetDecides => {
+                format!("{kube} cannot be used with {flag}: the StatefulSet determines the members")
+            }
+            P::LatchDecides => format!(
+                "{flag}=false cannot be used with {kube}: the latch ConfigMap decides whether a cluster is formed"
+            ),
+        }
+    }
+}
+
+impl fmt::Display for SettingError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.message(Setting::flag))
+    }
+}
+
+impl Error for SettingError {}
+
+/// A text that is no value of its setting.
+#[derive(Debug, thiserror::Error)]
+#[error("invalid value `{value}`{reason}")]
+pub struct ValueError {
+    pub(super) value: String,
+    pub(super) reason: ValueReason,
+}
+
+impl ValueError {
+    /// Returns the error that `value` was rejected because of `cause`.
+    #[must_use]
+    pub fn new(value: String, cause: &dyn Error) -> Self {
+        Self { value, reason: ValueReason::Rejected(cause.to_string()) }
+    }
+}
+
+/// Its text continues that of the [`ValueError`].
+#[derive(Debug, thiserror::Error)]
+pub(super) enum ValueReason {
+    #[error(": {0}")]
+    Rejected(String),
+    #[error("; use one of {}", .0.join(", "))]
+    NotOneOf(Vec<String>),
+    #[error("")]
+    NotUnicode,
+}
+
+/// What is wrong in the TOML file.
+#[derive(Debug, thiserror::Error)]
+#[allow(missing_docs, reason = "the messages explain them")]
+pub enum TomlError {
+    #[error("it {0}")]
+    Encoding(Box<dyn Error + Send + Sync>),
+    #[error(transparent)]
+    Syntax(toml::de::Error),
+    #[error("unknown key `{0}`; tables are not supported: put each key at the top level")]
+    Table(String),
+    #[error("unknown key `{key}`; did you mean `{nearest}`?")]
+    Misspelt { key: String, nearest: String },
+    #[error("unknown key `{key}`; the keys are: {}", known.join(", "))]
+    Unknown { key: String, known: Vec<&'static str> },
+    #[error("`{}` must be a string or a list of strings", .0.name())]
+    NotAList(Setting),
+    #[error("`{}` must be a string, a number or a boolean", .0.name())]
+    NotAScalar(Setting),
+    #[error("`{}` must be in quotes, and a duration needs a unit", .0.name())]
+    Fraction(Setting),
+    #[error("`{}`: {}", .0.name(), .1)]
+    Value(Setting, ValueError),
+}

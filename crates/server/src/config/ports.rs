@@ -1,0 +1,43 @@
+//! Listeners and restrictions of TLS that only etcd's flags can ask for.
+
+use std::path::PathBuf;
+
+use crate::tls::PortSettings;
+use crate::types::Address;
+
+/// Further listeners, and restrictions of TLS.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct PortOptions {
+    /// Further places at which clients are served.
+    pub listeners: Vec<ClientListener>,
+    /// Clients are served only there, and not at the configured client address.
+    pub skips_client_addr: bool,
+    /// Restrictions of clients' TLS.
+    pub client_tls: PortSettings,
+    /// Restrictions of members' certificates that come from files.
+    pub peer_tls: PortSettings,
+    /// Without another certificate, clients get a self-signed one.
+    pub self_signs_for_clients: bool,
+    /// Without other TLS, members encrypt their connections and do not authenticate each other.
+    pub self_signs_for_peers: bool,
+}
+
+/// A further place at which clients are served.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ClientListener {
+    /// Where.
+    pub place: ListenPlace,
+    /// Whether it has the TLS of the client port.
+    pub is_tls: bool,
+}
+
+/// Where something listens.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum ListenPlace {
+    /// A TCP port.
+    Tcp(Address),
+    /// A Unix socket.
+    Unix(PathBuf),
+}

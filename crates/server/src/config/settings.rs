@@ -1,0 +1,253 @@
+//! What a node runs with, and the defaults.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::ValueEnum;
+
+use super::ports::PortOptions;
+use super::{AccessSettings, InitialCluster};
+use crate::api::http::{AllowedHost, ConnectionSettings};
+use crate::driver::DriverSettings;
+use crate::k8s;
+use crate::logging::FilterSettings;
+use crate::raft;
+use crate::replica::RetentionSettings;
+use crate::replica::internal::TRAILING_BYTES;
+use crate::replica::turn::LaneLimits;
+use crate::service::{AdminAccess, RuleSettings};
+use crate::tls::TlsSettings;
+use crate::types::{Address, Name};
+
+/// All settings of a node. A new setting is a field here, because the types of the groups are released and cannot grow.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NodeSettings {
+    /// This node's name.
+    pub name: Name,
+    /// The first members; the first of them forms the cluster. This node is among them, unless `join` is given.
+    pub initial_cluster: InitialCluster,
+    /// What to do without data when the others have a cluster.
+    pub join: Option<Join>,
+    /// Which nodes may join without an administrator, while this node leads.
+    pub admit: Admit,
+    /// For how long a member must have been silent before a new node under its name replaces it, outside Kubernetes.
+    pub replace_after: Duration,
+    /// Where this node keeps its data.
+    pub data_dir: PathBuf,
+    /// Where to listen for clients.
+    pub client_addr: Address,
+    /// Where to listen for peers. What others dial is this node's entry in `initial_cluster`.
+    pub peer_addr: Address,
+    /// Where to serve health and metrics besides.
+    pub ops_addr: Option<Address>,
+    /// Where to listen for clients besides: those of etcd expect port 2379.
+    pub etcd_addr: Option<Address>,
+    /// The client address to tell others; `None` means where `client_addr` came to be bound.
+    pub advertise_client_addr: Option<Address>,
+    /// The peer address to tell others; `None` for a node that was started alone on a wildcard.
+    pub advertise_peer_addr: Option<Address>,
+    /// Timing and limits of consensus; passed its own check.
+    pub raft: raft::Settings,
+    /// Longest time a client's request may take.
+    pub request_timeout: Duration,
+    /// Longest time to finish what is in flight after SIGTERM.
+    pub shutdown_timeout: Duration,
+    /// How long to continue to serve after SIGTERM.
+    pub shutdown_delay: Duration,
+    /// How long to wait for the data directory's lock; `None`: as long as it takes.
+    pub lock_timeout: Option<Duration>,
+    /// Time between checkpoints of the applied state.
+    pub checkpoint_interval: Duration,
+    /// Time between two times that the log's older files are read again; zero: never.
+    pub log_scrub_interval: Duration,
+    /// Free space below which no entries are taken, in bytes; 0: never.
+    pub disk_reserve_bytes: u64,
+    /// Size of the log's files.
+    pub log_segment_bytes: u32,
+    /// How much the state may hold. Without a quota, that depends on the memory that there is.
+    pub retention: RetentionSettings,
+    /// Largest key, value and request.
+    pub limits: Limits,
+    /// What clients may do, and how much.
+    pub clients: ClientSettings,
+    /// Which ports speak TLS, by which files.
+    pub tls: TlsSettings,
+    /// Threads that serve clients and peers, 1 or more.
+    pub worker_threads: usize,
+    /// How to log.
+    pub log: LogSettings,
+    /// Names and limits of a pod whose StatefulSet says who the members are; `initial_cluster` then holds itself alone.
+    pub kubernetes: Option<k8s::PodSettings>,
+    /// The process that this one must not outlive.
+    pub exit_with_parent: Option<u32>,
+    /// Limits of streams and times of keep-alive.
+    pub connections: ConnectionSettings,
+    /// Whether a node without data may form a new cluster with the listed members. If not, it only joins. Default true.
+    pub may_form_cluster: bool,
+    /// Authentication and the audit log.
+    pub access: AccessSettings,
+    /// Limits of transactions and of changes of members.
+    pub rules: RuleSettings,
+    /// Further listeners, and restrictions of TLS.
+    pub ports: PortOptions,
+    /// A removed member ends, and does not start again as a new node.
+    pub exits_when_removed: bool,
+    /// Only the limit of a value applies to a key. The HTTP API cannot name a key above 20 KiB.
+    pub has_long_keys: bool,
+    /// Bytes of the log that are kept for an archiver, while the disk has room.
+    pub log_retention_bytes: u64,
+    /// Bytes of closed log segments that are kept for followers that return.
+    pub trailing_bytes: u64,
+    /// By how much busy clients may raise the latency of other clients' writes, in percent.
+    pub fairness_slack_percent: u16,
+}
+
+impl Default for NodeSettings {
+    /// Returns what `kuberaft serve` runs with if nothing is set: a cluster of one, on loopback.
+    fn default() -> Self {
+        let name: Name = "1".parse().expect("a digit is a name");
+        let loopback = |port| Address { host: "127.0.0.1".into(), port };
+        let driver = DriverSettings::default();
+        Self {
+            initial_cluster: InitialCluster::single(name.clone(), loopback(7000)),
+            data_dir: data_dir(&name),
+            name,
+            join: None,
+            admit: Admit::default(),
+            replace_after: Duration::from_mins(1),
+            client_addr: loopback(7001),
+            peer_addr: loopback(7000),
+            ops_addr: None,
+            etcd_addr: None,
+            advertise_client_addr: Some(loopback(7001)),
+            advertise_peer_addr: Some(loopback(7000)),
+            raft: raft::Settings::default(),
+            request_timeout: Duration::from_secs(5),
+            shutdown_timeout: Duration::from_secs(10),
+            shutdown_delay: Duration::ZERO,
+            lock_timeout: Some(Duration::from_secs(10)),
+            checkpoint_interval: Duration::from_secs(5),
+            log_scrub_interval: driver.log_scrub_interval,
+            disk_reserve_bytes: driver.disk_reserve_bytes,
+            log_segment_bytes: 64 << 20,
+            retention: RetentionSettings::default(),
+            limits: Limits {
+                key_bytes_max: 4 << 10,
+                value_bytes_max: 1536 << 10,
+                request_bytes_max: 2 << 20,
+            },
+            clients: ClientSettings {
+                allowed_hosts: Vec::new(),
+                admin_access: AdminAccess::default(),
+                request_memory_bytes: None,
+                answer_memory_bytes: None,
+                watch_progress_interval: Duration::from_mins(10),
+                slow_request: Duration::from_secs(1),
+                etcd_version: "3.6.0".into(),
+            },
+            tls: TlsSettings { peer: None, client: None, reload_interval: Duration::from_secs(30) },
+            worker_threads: worker_threads(cores(), None),
+            log: LogSettings {
+                format: LogFormat::default(),
+                level: FilterSettings::new("info").expect("it is a level"),
+            },
+            kubernetes: None,
+            exit_with_parent: None,
+            connections: ConnectionSettings::default(),
+            may_form_cluster: true,
+            access: AccessSettings::default(),
+            rules: RuleSettings::default(),
+            ports: PortOptions::default(),
+            exits_when_removed: false,
+            has_long_keys: false,
+            log_retention_bytes: 0,
+            trailing_bytes: TRAILING_BYTES,
+            fairness_slack_percent: LaneLimits::default().slack_percent,
+        }
+    }
+}
+
+/// Returns the default data directory of the node `name`.
+pub(super) fn data_dir(name: &Name) -> PathBuf {
+    format!("./kuberaft-data/{name}").into()
+}
+
+pub(crate) fn cores() -> usize {
+    std::thread::available_parallelism().map_or(1, usize::from)
+}
+
+/// The default number of I/O threads on `cores`, of which the node is meant to use `cpus`. One thread saturates long before two cores
+/// do. Half of any further cores are left to peers, log and apply, and beyond 16 threads apply is the limit.
+pub(super) fn worker_threads(cores: usize, cpus: Option<u16>) -> usize {
+    (cpus.map_or(cores, usize::from).min(cores) / 2).clamp(2, 16).min(cores)
+}
+
+/// Largest sizes that are taken from clients, in bytes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Limits {
+    /// Of a key.
+    pub key_bytes_max: usize,
+    /// Of a value.
+    pub value_bytes_max: usize,
+    /// Of a whole request or entry; a largest key with a largest value fits.
+    pub request_bytes_max: usize,
+}
+
+/// How to log.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LogSettings {
+    /// Text or JSON.
+    pub format: LogFormat,
+    /// Which lines are logged.
+    pub level: FilterSettings,
+}
+
+/// What clients may do, and how much.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ClientSettings {
+    /// Hosts that requests may name, besides those that are always allowed.
+    pub allowed_hosts: Vec<AllowedHost>,
+    /// Where requests of administrators are taken from.
+    pub admin_access: AdminAccess,
+    /// Memory for bodies of requests in bytes; `None`: by the memory that there is.
+    pub request_memory_bytes: Option<usize>,
+    /// Memory for large answers in bytes; `None`: by the memory that there is.
+    pub answer_memory_bytes: Option<usize>,
+    /// After so much time without changes, a watcher of the etcd v3 API hears how far it is.
+    pub watch_progress_interval: Duration,
+    /// A request that takes as long is logged.
+    pub slow_request: Duration,
+    /// The version of etcd that clients are told.
+    pub etcd_version: String,
+}
+
+/// Which nodes may join without an administrator.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
+pub enum Admit {
+    /// Nodes in the member list; in Kubernetes, pods within the StatefulSet's replica count
+    #[default]
+    Names,
+    /// Any node that asks to join
+    Anyone,
+}
+
+/// What a node without data does when its peers have a cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum Join {
+    /// Ask to be added, unless previously removed
+    Auto,
+    /// Always ask to be added
+    Always,
+    /// Wait to be added
+    Wait,
+}
+
+/// How log lines look.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
+pub enum LogFormat {
+    /// Human-readable text
+    #[default]
+    Text,
+    /// One JSON object per line
+    Json,
+}

@@ -1,0 +1,77 @@
+//! What lasts as long as the process: its threads and its listeners. A node may live several times in it.
+
+use tokio::runtime;
+
+use super::listen::Listeners;
+use super::signals::Signals;
+use super::{NodeExit, ProcessContext, ServerError, descriptors, kubernetes, live};
+use crate::config::NodeSettings;
+use crate::config::error::Spelling;
+use crate::logging::Lines;
+use crate::supervision::ThreadMonitor;
+use crate::time_slice;
+
+/// What only the program that runs a node knows.
+#[derive(Clone, Copy, Debug)]
+pub struct Program {
+    /// Names the flag of an address that cannot be listened on.
+    pub spell: Spelling,
+    /// Moves the calling thread to another arena of the allocator that the program links.
+    pub own_arena: Option<fn()>,
+}
+
+/// Runs one node until SIGTERM or SIGINT. A second signal ends it at once: like a crash, which loses nothing that was
+/// acknowledged.
+///
+/// # Errors
+/// Why it could not start or continue.
+pub fn run_node(config: &NodeSettings, log: &Lines, program: Program) -> Result<(), ServerError> {
+    let connections = descriptors::raise_limit();
+    // With few threads, one arena has little contention and wastes the least memory.
+    let own_arena = program.own_arena.filter(|_| config.worker_threads > 2).unwrap_or(|| {});
+    let runtime = io_threads(config.worker_threads, "io").on_thread_start(own_arena).build()?;
+    // Peers have threads of their own: no load of clients holds up a heartbeat.
+    let peer_threads = config.worker_threads.min(PEER_THREADS_MAX).min(crate::config::cores().div_ceil(2));
+    let peers = io_threads(peer_threads, "peers")
+        .on_thread_start(move || {
+            own_arena();
+            time_slice::shorten();
+        })
+        .build()?;
+    let ended = runtime.block_on(async {
+        let mut signals = Signals::listen()?;
+        let threads = ThreadMonitor::default();
+        let _ticking = threads.ticking("io", &runtime::Handle::current());
+        let _ticking = threads.ticking("peers", peers.handle());
+        let mut listeners = Listeners::bind(config, program.spell).await?;
+        loop {
+            let process =
+                ProcessContext { log, connections, threads: &threads, peer_io: peers.handle().clone() };
+            match Box::pin(live(config.clone(), listeners, &process, &mut signals)).await {
+                Ok(NodeExit::Again(again)) => listeners = again,
+                Ok(ended) => return Ok(ended),
+                Err(error) => {
+                    if let Some(settings) = &config.kubernetes {
+                        kubernetes::announce_end(settings, &error).await;
+                    }
+                    return Err(error);
+                }
+            }
+        }
+    });
+    if matches!(ended, Ok(NodeExit::AtOnce) | Err(_)) {
+        // What still runs is not waited for: it may stand still.
+        runtime.shutdown_background();
+        peers.shutdown_background();
+    }
+    ended.map(|_| ())
+}
+
+/// Each peer has one stream in each direction, so more threads would find no work.
+const PEER_THREADS_MAX: usize = 4;
+
+fn io_threads(threads: usize, name: &'static str) -> runtime::Builder {
+    let mut builder = runtime::Builder::new_multi_thread();
+    builder.worker_threads(threads).thread_name(name).enable_all();
+    builder
+}
