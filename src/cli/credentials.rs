@@ -9,7 +9,7 @@ use clap::Args;
 use super::CliError;
 use crate::client::Credentials;
 use crate::types::Password;
-use kuberaft_server::internal as declared;
+use kuberaft_server::internal::{PasswordError, password, password_file};
 
 /// The flags of commands that talk to nodes which may ask for a user.
 #[derive(Clone, Debug, Args)]
@@ -111,13 +111,13 @@ fn prompt(question: &str, otherwise: &str) -> Result<String, CliError> {
 /// The password to set for `name`: from `file`, from standard input if that is no terminal, or else typed twice.
 pub(super) fn new_password(name: &str, file: Option<&Path>) -> Result<Password, CliError> {
     if let Some(path) = file {
-        return declared::password_file(path).map_err(CliError::Failed);
+        return password_file(path).map_err(|error| CliError::Failed(error.to_string()));
     }
     if !io::stdin().is_terminal() {
         let mut bytes = Vec::new();
-        let read = io::stdin().take(4 << 10).read_to_end(&mut bytes).map_err(|error| error.to_string());
-        let password = read.and_then(|_| declared::password(&bytes));
-        return password
+        let read = io::stdin().take(4 << 10).read_to_end(&mut bytes).map_err(PasswordError::Read);
+        return read
+            .and_then(|_| password(&bytes))
             .map_err(|error| CliError::Usage(format!("standard input holds no password: {error}")));
     }
     let advice = "use --new-password-file";

@@ -7,7 +7,6 @@
 #[cfg_attr(clippy, deprecated = "kept for released programs; the product uses the internal item")]
 mod compat;
 pub mod config;
-#[allow(missing_docs, reason = "internal")]
 mod declared;
 #[cfg(any(test, feature = "fuzzing"))]
 #[doc(hidden)]
@@ -28,7 +27,7 @@ pub mod internal {
     pub use crate::config::settings::NodeSettings;
     pub use crate::config::table::Setting;
     pub use crate::config::tls::GivenPeerTls;
-    pub use crate::declared::{AccessDocument, password, password_file};
+    pub use crate::declared::{AccessDocument, DocumentError, PasswordError, password, password_file};
     pub use crate::k8s::quorum_recovery::{RecoveryAdmin, RecoveryRecord, RecoveryStepError};
     pub use crate::k8s::release::Release;
     pub use crate::k8s::repair::{RepairStep, RolloutRepair};

@@ -1,5 +1,6 @@
 //! `kuberaft auth` and `kuberaft whoami`.
 
+use std::error::Error;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -102,10 +103,12 @@ pub(in crate::cli) fn run(command: AuthCommand) -> Result<(), CliError> {
 }
 
 fn apply(ApplyFlags { file, dry_run, mut common }: ApplyFlags) -> Result<(), CliError> {
-    let wrong = |error: String| CliError::Failed(format!("{}: {error}; nothing was changed", file.display()));
-    let bytes = std::fs::read(&file).map_err(|error| wrong(error.to_string()))?;
-    let document = AccessDocument::parse(&bytes).map_err(wrong)?;
-    let declaration = document.with_files(file.parent().unwrap_or(Path::new(""))).map_err(wrong)?;
+    let wrong =
+        |error: &dyn Error| CliError::Failed(format!("{}: {error}; nothing was changed", file.display()));
+    let bytes = std::fs::read(&file).map_err(|error| wrong(&error))?;
+    let document = AccessDocument::parse(&bytes).map_err(|error| wrong(&error))?;
+    let declaration =
+        document.with_files(file.parent().unwrap_or(Path::new(""))).map_err(|error| wrong(&error))?;
     // The node hashes one password at a time.
     common.client.timeout.0 += Duration::from_secs(declaration.users.len() as u64);
     let changes = common.ask(async |cluster| cluster.declare_access(&declaration, dry_run).await)?;

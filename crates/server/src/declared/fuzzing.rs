@@ -6,7 +6,7 @@ use super::AccessDocument;
 pub(crate) fn document(data: &[u8]) {
     let declared =
         AccessDocument::parse(data).and_then(|document| document.with_secrets(|_| Some(b"secret")));
-    assert!(declared.err().is_none_or(|error| !error.is_empty()));
+    assert!(declared.err().is_none_or(|error| !error.to_string().is_empty()));
 }
 
 /// Inputs to begin with.

@@ -2,6 +2,7 @@
 //!
 //! It never holds a password, only where one is: in a file for `kuberaft auth apply`, or in a Secret on Kubernetes.
 
+mod error;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) mod fuzzing;
 #[cfg(test)]
@@ -15,6 +16,7 @@ use crate::api::http::desired_access;
 use crate::client::wire::{AccessDeclaration, QuotaLimits, RoleDeclaration, Text, UserDeclaration};
 use crate::input;
 use crate::types::Password;
+pub use error::{DocumentError, PasswordError};
 
 /// A document that was parsed.
 #[derive(Debug, Default, Deserialize)]
@@ -70,19 +72,25 @@ struct DocumentQuota {
 }
 
 impl AccessDocument {
-    /// An error says where the mistake is, and never quotes a line: a password may have been written there.
-    pub fn parse(bytes: &[u8]) -> Result<Self, String> {
-        let text = input::text(bytes).map_err(|error| format!("it {error}"))?;
+    /// Parses YAML or JSON.
+    ///
+    /// # Errors
+    /// Says where the mistake is, and never quotes a line: a password may have been written there.
+    pub fn parse(bytes: &[u8]) -> Result<Self, DocumentError> {
+        let text = input::text(bytes).map_err(|error| DocumentError::Encoding(error.into()))?;
         let options = serde_saphyr::options! { with_snippet: false };
-        let parsed: Option<Self> =
-            serde_saphyr::from_str_with_options(&text, options).map_err(|error| error.to_string())?;
-        parsed.ok_or_else(|| "it is empty; to remove everything that was declared, write {}".into())
+        let parsed: Option<Self> = serde_saphyr::from_str_with_options(&text, options)
+            .map_err(|error| DocumentError::Syntax(error.into()))?;
+        parsed.ok_or(DocumentError::Empty)
     }
 
     /// The declaration, with the passwords from files. Their paths are relative to `folder`.
-    pub fn with_files(&self, folder: &Path) -> Result<AccessDeclaration, String> {
+    ///
+    /// # Errors
+    /// A password cannot be read, or the declaration is not valid.
+    pub fn with_files(&self, folder: &Path) -> Result<AccessDeclaration, DocumentError> {
         self.resolve(|user| match (&user.password_file, &user.password_secret) {
-            (_, Some(_)) => Err("`passwordSecret` works only in the Helm values; use `passwordFile`".into()),
+            (_, Some(_)) => Err(PasswordError::SecretOutsideChart),
             (file, None) => file.as_ref().map(|file| password_file(&folder.join(file))).transpose(),
         })
     }
@@ -93,30 +101,37 @@ impl AccessDocument {
     }
 
     /// The declaration, with the passwords that `read` finds in Secrets.
+    ///
+    /// # Errors
+    /// A password is missing, or the declaration is not valid.
     pub(crate) fn with_secrets<'a>(
         &self,
         read: impl Fn(&SecretKey) -> Option<&'a [u8]>,
-    ) -> Result<AccessDeclaration, String> {
+    ) -> Result<AccessDeclaration, DocumentError> {
         self.resolve(|user| match (&user.password_file, &user.password_secret) {
-            (Some(_), _) => {
-                Err("`passwordFile` works only with `kuberaft auth apply`; use `passwordSecret`".into())
-            }
+            (Some(_), _) => Err(PasswordError::FileInChart),
             (None, None) => Ok(None),
             (None, Some(secret @ SecretKey { name, key })) => {
-                let found = read(secret).ok_or_else(|| format!("Secret {name} has no key `{key}`"))?;
-                password(found).map(Some).map_err(|error| format!("key `{key}` of Secret {name}: {error}"))
+                let found = read(secret)
+                    .ok_or_else(|| PasswordError::NoKey { secret: name.clone(), key: key.clone() })?;
+                password(found).map(Some).map_err(|error| PasswordError::InSecret {
+                    secret: name.clone(),
+                    key: key.clone(),
+                    error: error.into(),
+                })
             }
         })
     }
 
     fn resolve(
         &self,
-        password_of: impl Fn(&DocumentUser) -> Result<Option<Password>, String>,
-    ) -> Result<AccessDeclaration, String> {
+        password_of: impl Fn(&DocumentUser) -> Result<Option<Password>, PasswordError>,
+    ) -> Result<AccessDeclaration, DocumentError> {
         let mut declaration = AccessDeclaration::default();
         (declaration.enabled, declaration.roles) = (self.enabled, self.roles.clone());
         for user in &self.users {
-            let password = password_of(user).map_err(|error| format!("user {:?}: {error}", user.name))?;
+            let password = password_of(user)
+                .map_err(|error| DocumentError::Password { user: user.name.clone(), error })?;
             declaration.users.push(UserDeclaration {
                 name: user.name.clone(),
                 password,
@@ -129,7 +144,7 @@ impl AccessDocument {
                     && part.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-' | b'.'))
             };
             if let Some(part) = [namespace, name].into_iter().find(|part| !is_name(part)) {
-                return Err(format!("service account: {part:?} is not a valid Kubernetes name"));
+                return Err(DocumentError::AccountName(part.clone()));
             }
             let name = format!("system:serviceaccount:{namespace}:{name}");
             declaration.users.push(UserDeclaration { name, password: None, roles: roles.clone() });
@@ -137,8 +152,7 @@ impl AccessDocument {
         for DocumentQuota { name, prefix, max_bytes, max_keys } in &self.quotas {
             let size = |given: &serde_json::Value| {
                 let text = given.as_str().map_or_else(|| given.to_string(), str::to_owned);
-                input::size(&text)
-                    .ok_or_else(|| format!("quota {name:?}: `maxBytes` is not a size such as 100MiB"))
+                input::size(&text).ok_or_else(|| DocumentError::QuotaSize(name.clone()))
             };
             declaration.quotas.push(QuotaLimits::new(
                 name,
@@ -147,22 +161,29 @@ impl AccessDocument {
                 *max_keys,
             ));
         }
-        desired_access(&declaration).map(|_| declaration)
+        desired_access(&declaration).map(|_| declaration).map_err(DocumentError::Rule)
     }
 }
 
 /// The password in a file or a Secret: one line, without its end.
-pub fn password(bytes: &[u8]) -> Result<Password, String> {
-    let text = input::text(bytes).map_err(|error| format!("it {error}"))?;
+///
+/// # Errors
+/// The bytes are not one line of text.
+pub fn password(bytes: &[u8]) -> Result<Password, PasswordError> {
+    let text = input::text(bytes).map_err(|error| PasswordError::Encoding(error.into()))?;
     match text.trim_end_matches(['\r', '\n']) {
-        "" => Err("it is empty".into()),
-        line if line.contains(['\r', '\n']) => Err("it has more than one line".into()),
+        "" => Err(PasswordError::Empty),
+        line if line.contains(['\r', '\n']) => Err(PasswordError::SeveralLines),
         line => Ok(Password::new(line)),
     }
 }
 
-pub fn password_file(path: &Path) -> Result<Password, String> {
-    let read = std::fs::read(path).map_err(|error| error.to_string());
+/// Reads the [`password`] in a file.
+///
+/// # Errors
+/// The file cannot be read, or is not one line of text.
+pub fn password_file(path: &Path) -> Result<Password, PasswordError> {
+    let read = std::fs::read(path).map_err(PasswordError::Read);
     read.and_then(|bytes| password(&bytes))
-        .map_err(|error| format!("cannot read a password from {}: {error}", path.display()))
+        .map_err(|error| PasswordError::InFile { path: path.into(), error: error.into() })
 }

@@ -2,7 +2,7 @@
 
 use super::*;
 
-fn declare(text: &str) -> Result<AccessDeclaration, String> {
+fn declare(text: &str) -> Result<AccessDeclaration, DocumentError> {
     AccessDocument::parse(text.as_bytes())?
         .with_secrets(|secret| (secret.key == "password").then_some(b"sesame\r\n"))
 }
@@ -57,7 +57,7 @@ fn a_mistake_is_named_and_no_password_is_quoted() {
             "overlaps that of quota \"a\"",
         ),
     ] {
-        let error = declare(text).err().unwrap_or_else(|| panic!("accepted: {text}"));
+        let error = declare(text).err().unwrap_or_else(|| panic!("accepted: {text}")).to_string();
         assert!(error.contains(expected) && !error.contains("sesame"), "{text}: {error}");
     }
 }

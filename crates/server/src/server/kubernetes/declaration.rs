@@ -61,14 +61,16 @@ pub(super) async fn keep_declared(
 }
 
 async fn apply(kube: &Kube, name: &str, replica: &Handle, service: &Service) -> Result<Vec<String>, String> {
-    let document = AccessDocument::parse(kube.access_document(name).await?.as_bytes())?;
+    let text = kube.access_document(name).await?;
+    let document = AccessDocument::parse(text.as_bytes()).map_err(|error| error.to_string())?;
     let mut secrets = BTreeMap::new();
     for name in document.secrets().map(|secret| secret.name.clone()).collect::<BTreeSet<_>>() {
         let data = kube.secret_data(&name).await?;
         secrets.insert(name, data);
     }
-    let mut declaration =
-        document.with_secrets(|secret| Some(&secrets.get(&secret.name)?.get(&secret.key)?[..]))?;
+    let mut declaration = document
+        .with_secrets(|secret| Some(&secrets.get(&secret.name)?.get(&secret.key)?[..]))
+        .map_err(|error| error.to_string())?;
     // Authentication needs a root. The members' secret administers a release, so its values need not declare one.
     let has_root = declaration.users.iter().any(|user| user.name == ROOT)
         || replica.access().access().users().get(ROOT).is_some_and(|root| !root.is_declared());

@@ -1,0 +1,51 @@
+//! Why a declaration or a password cannot be used. A message follows the name of the input, and never quotes a line: a
+//! password may have been written there.
+
+use std::error::Error;
+use std::io;
+use std::path::PathBuf;
+
+/// A mistake in the document that declares users, roles and quotas.
+#[derive(Debug, thiserror::Error)]
+#[allow(missing_docs, reason = "the messages explain them")]
+pub enum DocumentError {
+    #[error("it {0}")]
+    Encoding(Box<dyn Error + Send + Sync>),
+    #[error(transparent)]
+    Syntax(Box<serde_saphyr::Error>),
+    #[error("it is empty; to remove everything that was declared, write {{}}")]
+    Empty,
+    #[error("user {user:?}: {error}")]
+    Password { user: String, error: PasswordError },
+    #[error("service account: {0:?} is not a valid Kubernetes name")]
+    AccountName(String),
+    #[error("quota {0:?}: `maxBytes` is not a size such as 100MiB")]
+    QuotaSize(String),
+    /// It breaks a rule that the API has for every declaration; with the API's message.
+    #[error("{0}")]
+    Rule(String),
+}
+
+/// Why there is no password where one is expected.
+#[derive(Debug, thiserror::Error)]
+#[allow(missing_docs, reason = "the messages explain them")]
+pub enum PasswordError {
+    #[error("it {0}")]
+    Encoding(Box<dyn Error + Send + Sync>),
+    #[error("it is empty")]
+    Empty,
+    #[error("it has more than one line")]
+    SeveralLines,
+    #[error(transparent)]
+    Read(#[from] io::Error),
+    #[error("cannot read a password from {}: {error}", path.display())]
+    InFile { path: PathBuf, error: Box<Self> },
+    #[error("key `{key}` of Secret {secret}: {error}")]
+    InSecret { secret: String, key: String, error: Box<Self> },
+    #[error("Secret {secret} has no key `{key}`")]
+    NoKey { secret: String, key: String },
+    #[error("`passwordSecret` works only in the Helm values; use `passwordFile`")]
+    SecretOutsideChart,
+    #[error("`passwordFile` works only with `kuberaft auth apply`; use `passwordSecret`")]
+    FileInChart,
+}
