@@ -3,6 +3,8 @@
 //! `kv/rules/planted.rs`, which take the place of the sound rules with the cargo feature `planted-bugs`. The others ask [`Planted::is`] where they are. Without
 //! the feature that is false at compile time, and nothing of this is in the program.
 
+use self::internal::StatePlant;
+
 /// A bug of a class that others have shipped, or that is easily made.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Plant {
@@ -373,13 +375,23 @@ const ACCESS_BUGS: [(AccessPlant, &str, &str); 5] = [
     ),
 ];
 
-/// A bug in the state on disk.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
+/// For the other crates of the workspace. Not part of the API.
 #[doc(hidden)]
-pub enum StatePlant {
-    /// Values are collected by a view that no durable checkpoint covers.
-    CollectAheadOfCheckpoint,
+pub mod internal {
+    /// A bug in the state on disk.
+    #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+    pub enum StatePlant {
+        /// Values are collected by a view that no durable checkpoint covers.
+        CollectAheadOfCheckpoint,
+    }
+
+    impl StatePlant {
+        /// Plants this bug; nothing, if that is not [`Planted::POSSIBLE`](super::Planted::POSSIBLE).
+        #[must_use]
+        pub fn planted(self) -> super::Planted {
+            super::Planted::in_state(self)
+        }
+    }
 }
 
 const STATE_BUGS: [(StatePlant, &str, &str); 1] = [(
@@ -444,9 +456,7 @@ impl Planted {
     }
 
     /// The same for a bug in the state on disk.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn in_state(plant: StatePlant) -> Self {
+    fn in_state(plant: StatePlant) -> Self {
         #[cfg(feature = "planted-bugs")]
         return Self { state: Some(plant), ..Self::NONE };
         #[cfg(not(feature = "planted-bugs"))]

@@ -10,7 +10,6 @@ use crate::types::{FeatureLevel, LogIndex, LogTime};
 
 /// Changes a [`Store`]. Each method is documented at the store's private method of the same name, and appends the records of
 /// what it changed to `changes`.
-#[expect(clippy::missing_errors_doc, reason = "an error says why nothing was done")]
 pub trait StateMachine {
     /// Applies a submission if its principal may make it, with the limits of `level`.
     fn execute(

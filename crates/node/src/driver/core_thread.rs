@@ -19,6 +19,7 @@ use super::space_thread::SharedRoom;
 use super::{ReplicaStatus, Send, clock};
 use crate::metrics::MutexMeter;
 use crate::raft::{self, HaltReason, PeerStatus, RoleName};
+use crate::replica::internal::{request_upkeep, set_disk_room};
 use crate::replica::turn::{ApplyJob, Dispatcher, End, Task};
 use crate::supervision::Beat;
 use crate::time_slice;
@@ -300,9 +301,9 @@ impl CoreTurns {
     fn turn(&mut self, offered: Offered) -> Option<Result<(), ReplicaFailure>> {
         let CoreQueues { done, messages, requests, .. } = &self.queues;
         if let Some((room, is_tick_due)) = self.queues.room.take() {
-            self.dispatcher.set_room(clock::now(), room);
+            set_disk_room(&mut self.dispatcher, clock::now(), room);
             if is_tick_due {
-                self.dispatcher.tick();
+                request_upkeep(&mut self.dispatcher);
             }
         }
         self.dispatcher.on_delivered(self.deliveries.count.swap(0, Ordering::Acquire));

@@ -15,6 +15,7 @@ use super::shutdown::ReplicaFailure;
 use super::space_thread::SharedRoom;
 use crate::metrics::{IntGauge, Metrics};
 use crate::raft::Event;
+use crate::replica::internal::log_surplus;
 use crate::replica::{LogOutput, ReplicaLog};
 use crate::storage::files::Files;
 use crate::storage::internal::CheckpointStore;
@@ -74,7 +75,7 @@ pub(super) fn run<F: Files, S: CheckpointStore>(
                 Err(error) => tracing::warn!(%error, "cannot read log entries for display"),
             }
         }
-        let found = log.surplus();
+        let found = log_surplus(&log);
         if surplus.replace(found) != Some(found) {
             room.change(|room| (room.surplus_through, room.closed_through) = found);
         }

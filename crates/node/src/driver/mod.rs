@@ -70,6 +70,7 @@ pub use space_thread::FreeBytes;
 pub mod internal {
     pub(crate) use super::launch::launch;
     pub use super::launch::{ReplicaHost, launch_on_disk};
+    pub use super::space_thread::set_low_peers;
 }
 
 /// Limits and intervals of the driver.

@@ -10,6 +10,7 @@ use super::messages::Completion;
 use super::shutdown::{ReplicaFailure, Reporter};
 use super::space_thread::FreeBytes;
 use crate::metrics::Metrics;
+use crate::replica::internal::set_replaced_bytes;
 use crate::replica::snapshot::{Chunk, Cut, Header, Receive, Receiving, Shelf, SnapshotRefused};
 use crate::storage::internal::CheckpointStore;
 use crate::types::{NodeId, StagedId};
@@ -71,7 +72,7 @@ impl<S: CheckpointStore> Receive for SnapshotInbox<S> {
         let replaced_bytes =
             self.state.lock().unwrap_or_else(PoisonError::into_inner).size_bytes().unwrap_or(0);
         let mut receiving = self.receiving();
-        receiving.replaces(replaced_bytes);
+        set_replaced_bytes(&mut receiving, replaced_bytes);
         let offered = receiving.offer(now(), term, free_bytes, from, header, stage);
         offered.map_err(|refused| self.refused(refused))
     }

@@ -69,12 +69,6 @@ impl SharedRoom {
 }
 
 impl Handle {
-    /// Tells the core which members have low disks.
-    #[doc(hidden)]
-    pub fn set_low_peers(&self, peers: BTreeSet<NodeId>) {
-        self.room().change(|room| room.low_peers = peers);
-    }
-
     /// Returns whether only writes that free space are taken, because this node's disk is low, or those of a leader's followers.
     pub(crate) fn rejects_growth(&self) -> bool {
         self.room().rejects_growth()
@@ -164,6 +158,11 @@ impl FreeSpaceWatch {
             }
         }
     }
+}
+
+/// Tells the core which members have low disks.
+pub fn set_low_peers(replica: &Handle, peers: BTreeSet<NodeId>) {
+    replica.room().change(|room| room.low_peers = peers);
 }
 
 #[cfg(test)]

@@ -3,6 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use tokio::time::Instant;
+
 use super::cluster::{HeardReports, ListenToMember};
 use super::{DesiredAccess, RequestError, Service};
 use crate::driver::Handle;
@@ -27,6 +29,14 @@ pub trait ProcessCalls {
         request: AdminRequest,
         timeout: Duration,
     ) -> impl Future<Output = Result<LogIndex, RequestError>> + Send;
+
+    /// Records another peer address for a member.
+    fn move_by_id(
+        &self,
+        id: NodeId,
+        peer_addr: String,
+        deadline: Instant,
+    ) -> impl Future<Output = Result<(), RequestError>> + Send;
 
     /// Makes users, roles and quotas what `desired` declares, and returns what that changed.
     fn apply_declaration(
@@ -54,6 +64,10 @@ impl ProcessCalls for Service {
         timeout: Duration,
     ) -> Result<LogIndex, RequestError> {
         Self::change_cluster_here(self, request, timeout).await
+    }
+
+    async fn move_by_id(&self, id: NodeId, peer_addr: String, deadline: Instant) -> Result<(), RequestError> {
+        Self::move_by_id(self, id, peer_addr, deadline).await
     }
 
     async fn apply_declaration(&self, desired: &DesiredAccess) -> Result<Vec<String>, RequestError> {

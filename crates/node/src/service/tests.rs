@@ -408,7 +408,7 @@ async fn a_watch_ends_if_the_loaded_snapshot_lacks_its_history_or_the_server_sto
     assert_eq!(behind.next_changes().await.unwrap_err().code(), ErrorCode::Compacted);
 
     let (mut waiting, _load) = (watch(), replica.begin_load().await);
-    let mut next = pin!(waiting.next());
+    let mut next = pin!(waiting.next_changes());
     assert!(next.as_mut().now_or_never().is_none());
     service.drain();
     assert_eq!(next.await.unwrap(), None);

@@ -76,45 +76,13 @@ impl Asker<'_> {
         whom: impl AsyncFn() -> Option<MembershipQuery>,
         report: impl Fn(MembershipProblem) + Sync,
     ) -> Misplacement {
-        self.watch_with(
+        watch_with(
+            self,
             whom,
             |list, answers| astray(&self.local.name, self.cluster_id, list, answers),
             report,
         )
         .await
-    }
-
-    /// As [`Asker::watch`]; `judge_list` decides what the answers of the expected members mean.
-    #[doc(hidden)]
-    pub async fn watch_with(
-        &self,
-        whom: impl AsyncFn() -> Option<MembershipQuery>,
-        judge_list: impl Fn(&InitialCluster, &BTreeMap<String, HelloAnswer>) -> Astray + Sync,
-        report: impl Fn(MembershipProblem) + Sync,
-    ) -> Misplacement {
-        let claimed = Claimed::default();
-        let question = Question::new(self.local, false, &claimed.resolver(self.resolver), self.settings);
-        // Each round asks at the next of each member's addresses: what a foreign directory's configuration says of them
-        // is not where the expected ones are.
-        let mut round = 0;
-        let mut said = LoggedWarnings::default();
-        loop {
-            tokio::time::sleep(ELSEWHERE_INTERVAL).await;
-            let Some(asked) = whom().await else {
-                report(MembershipProblem::default());
-                continue;
-            };
-            let everyone = if asked.is_lost { claimed.and(&asked.everyone) } else { asked.expected.clone() };
-            let found = question.ask_all(&everyone, round).await;
-            round += 1;
-            let listed = judge_list(&asked.expected, &found.answers);
-            if let Some(elsewhere) = self.judge(&asked, &found, listed, &claimed, &mut said, &report) {
-                return elsewhere;
-            }
-            if asked.is_lost && asked.rejoins {
-                self.rejoin(&found.answers, &mut said).await;
-            }
-        }
     }
 
     /// What one round of questions shows.
@@ -205,5 +173,37 @@ impl Claimed {
             }
             addresses
         })
+    }
+}
+
+/// As [`Asker::watch`]; `judge_list` decides what the answers of the expected members mean.
+pub async fn watch_with(
+    asker: &Asker<'_>,
+    whom: impl AsyncFn() -> Option<MembershipQuery>,
+    judge_list: impl Fn(&InitialCluster, &BTreeMap<String, HelloAnswer>) -> Astray + Sync,
+    report: impl Fn(MembershipProblem) + Sync,
+) -> Misplacement {
+    let claimed = Claimed::default();
+    let question = Question::new(asker.local, false, &claimed.resolver(asker.resolver), asker.settings);
+    // Each round asks at the next of each member's addresses: what a foreign directory's configuration says of them
+    // is not where the expected ones are.
+    let mut round = 0;
+    let mut said = LoggedWarnings::default();
+    loop {
+        tokio::time::sleep(ELSEWHERE_INTERVAL).await;
+        let Some(query) = whom().await else {
+            report(MembershipProblem::default());
+            continue;
+        };
+        let everyone = if query.is_lost { claimed.and(&query.everyone) } else { query.expected.clone() };
+        let found = question.ask_all(&everyone, round).await;
+        round += 1;
+        let listed = judge_list(&query.expected, &found.answers);
+        if let Some(elsewhere) = asker.judge(&query, &found, listed, &claimed, &mut said, &report) {
+            return elsewhere;
+        }
+        if query.is_lost && query.rejoins {
+            asker.rejoin(&found.answers, &mut said).await;
+        }
     }
 }

@@ -55,6 +55,7 @@ pub use snapshot_sender::{OnSnapshotEnd, StillLeads};
 /// For the other crates of the workspace; not part of the API.
 #[doc(hidden)]
 pub mod internal {
+    pub use super::elsewhere::watch_with;
     pub use super::reports::member_reports;
     pub use super::witness::{Testify, Witness};
 }

@@ -85,20 +85,6 @@ impl<F: Files, S: CheckpointStore> ReplicaLog<F, S> {
         self.retained_bytes = bytes;
     }
 
-    /// Sets how many bytes of closed segments the trailing log may take.
-    #[doc(hidden)]
-    pub fn trail(&mut self, bytes: u64) {
-        self.trailing_bytes = bytes;
-    }
-
-    /// Returns the last entry that lies beyond those bytes, and the last one in a closed segment.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn surplus(&self) -> (LogIndex, LogIndex) {
-        let closed = self.wal.before_active();
-        (if self.trailing_bytes == 0 { closed } else { self.wal.before_newest(self.trailing_bytes) }, closed)
-    }
-
     /// While space is short, nothing is retained.
     pub fn set_short_of_space(&mut self, is_short: bool) {
         self.is_short_of_space = is_short;
@@ -220,4 +206,16 @@ impl<F: Files, S: CheckpointStore> ReplicaLog<F, S> {
         self.wal.flush()?;
         self.wal.compact_deferred(snapshot.position.index)
     }
+}
+
+/// Sets how many bytes of closed segments the trailing log may take.
+pub fn set_trailing_bytes<F: Files, S: CheckpointStore>(log: &mut ReplicaLog<F, S>, bytes: u64) {
+    log.trailing_bytes = bytes;
+}
+
+/// Returns the last entry that lies beyond those bytes, and the last one in a closed segment.
+#[must_use]
+pub fn log_surplus<F: Files, S: CheckpointStore>(log: &ReplicaLog<F, S>) -> (LogIndex, LogIndex) {
+    let closed = log.wal.before_active();
+    (if log.trailing_bytes == 0 { closed } else { log.wal.before_newest(log.trailing_bytes) }, closed)
 }

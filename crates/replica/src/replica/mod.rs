@@ -40,9 +40,12 @@ pub use turn::{Core, CoreOutput};
 pub mod internal {
     pub use super::apply::{BatchApply, BatchOutput};
     pub use super::checkpointer::{BatchChanges, CheckpointWork};
-    pub use super::log::TRAILING_BYTES;
+    pub use super::log::{TRAILING_BYTES, log_surplus, set_trailing_bytes};
     pub use super::retention::HistoryCut;
     pub use super::room::{RoomGauge, RoomReading, frees_space, volume_bytes};
+    pub use super::routing::heed;
     pub use super::snapshot::incoming::NoStaging;
+    pub use super::snapshot::receiving::set_replaced_bytes;
     pub use super::start::{ReplicaParts, StartSettings, recover_on_disk, start_replica};
+    pub use super::turn::upkeep::{request_upkeep, set_disk_room};
 }

@@ -57,12 +57,6 @@ impl Core {
         Self { raft, durable: IoId(0), applied, held: None }
     }
 
-    /// Makes the core vote with this caution. Call it before the first turn.
-    #[doc(hidden)]
-    pub fn heed(&mut self, caution: crate::raft::internal::Caution) {
-        caution.impose_on(&mut self.raft);
-    }
-
     /// The consensus state, to look at.
     #[must_use]
     pub fn raft(&self) -> &Raft {
@@ -146,4 +140,9 @@ impl Core {
             Effect::Halt(reason) => out.halt = Some(reason),
         }
     }
+}
+
+/// Makes the core vote with this caution. Call it before the first turn.
+pub fn heed(core: &mut Core, caution: crate::raft::internal::Caution) {
+    caution.impose_on(&mut core.raft);
 }

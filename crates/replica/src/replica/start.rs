@@ -16,6 +16,7 @@ use crate::storage::state::internal::value_file_bytes;
 use crate::types::Instant;
 
 /// How the parts of a replica are to run.
+#[derive(Clone, Copy)]
 pub struct StartSettings {
     /// The id of the first request. It must differ between starts, so that a late response finds no new request.
     pub first_id: u64,

@@ -10,6 +10,7 @@ use serde::Deserialize;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::config::NodeSettings;
+use crate::driver::internal::set_low_peers;
 use crate::driver::{PeerStatus, RoleName};
 use crate::replica::internal::volume_bytes;
 use crate::service::Service;
@@ -79,7 +80,7 @@ pub(super) async fn watch_followers(service: Arc<Service>) {
             };
         }
         if low != known {
-            replica.set_low_peers(low.clone());
+            set_low_peers(replica, low.clone());
         }
     }
 }

@@ -12,6 +12,7 @@ use super::ServerError;
 use super::joining::Joining;
 use super::kubernetes::{Kubernetes, StatefulSet};
 use super::serving::Serving;
+use crate::transport::internal::watch_with;
 use crate::transport::{Asker, MembershipProblem, MembershipQuery, Misplacement, Surroundings};
 use crate::types::LogIndex;
 
@@ -44,7 +45,7 @@ impl Serving {
         let rounds_led = AtomicU32::new(0);
         let report = |MembershipProblem { astray, lost }| listening.service.report_trouble(astray, lost);
         let whom = || self.whom(&rounds_led, rejoins);
-        match asker.watch_with(whom, |list, answers| inquiry.judge_list(list, answers), report).await {
+        match watch_with(&asker, whom, |list, answers| inquiry.judge_list(list, answers), report).await {
             Misplacement::Removed(index) => Ok(index),
             Misplacement::OtherCluster(other) => {
                 Err(ServerError::OtherCluster { path: listening.config.data_dir.clone(), own, other })

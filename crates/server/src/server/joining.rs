@@ -23,6 +23,7 @@ use crate::membership::{
     silent_before_replaced,
 };
 use crate::replica::RetentionSettings;
+use crate::replica::internal::{heed, set_trailing_bytes};
 use crate::replica::recovery::RecoveredReplica;
 use crate::replica::turn::LaneLimits;
 use crate::service::internal::ProcessCalls;
@@ -234,7 +235,7 @@ impl Joining {
             spawn_blocking(move || recovery::recover(data, raft)).await.map_err(io::Error::other)??;
         service.set_waiting(Some("asking the other members whether this node's data is up to date".into()));
         match self.ask_before_start(formed.cluster_id, recovered.core.raft().status(driver::now())).await {
-            Ok(caution) => recovered.core.heed(caution),
+            Ok(caution) => heed(&mut recovered.core, caution),
             Err(verdict) => {
                 let contacts = self.accept(verdict).await?;
                 drop(recovered);
@@ -307,7 +308,7 @@ impl Joining {
         super::disks::check_volume(config, quota_bytes);
         let (apply, log) = (&mut recovered.apply, &mut recovered.log);
         log.retain(config.log_retention_bytes);
-        log.trail(config.trailing_bytes);
+        set_trailing_bytes(log, config.trailing_bytes);
         apply.retain(RetentionSettings { quota_bytes: Some(quota_bytes), ..config.retention });
         let limits = driver::DriverSettings {
             checkpoint_interval: config.checkpoint_interval,

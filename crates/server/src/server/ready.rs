@@ -38,7 +38,7 @@ async fn record_address(service: &Service, address: &Address) {
     if members.len() == 1
         && members.get(&status.node_id).is_some_and(|own| own.peer_addr.is_none())
         && let Err(error) =
-            service.move_member(status.node_id, address.to_string(), Instant::now() + READ_TIMEOUT).await
+            service.move_by_id(status.node_id, address.to_string(), Instant::now() + READ_TIMEOUT).await
     {
         tracing::warn!(%error, %address, "cannot record this member's peer address");
     }

@@ -4,6 +4,7 @@ use super::Scenario;
 use super::narrator::name;
 use super::replicate_log_1::{after_heartbeat, answered, write};
 use super::stage::{NODES, Stage, StoryResult};
+use crate::kv::{OpResult, Row};
 use crate::raft::WriteOutcome;
 use crate::sim::clients::Ending;
 use crate::sim::cluster::Cluster;
@@ -119,7 +120,11 @@ fn read(stage: &mut Stage, node: usize, expected: &str) -> StoryResult {
     stage.run_until(3000, answered);
     let ending = stage.cluster.clients.take_ending(token);
     let found = ending.as_ref().map_or("nothing".to_owned(), ToString::to_string);
-    let holds = found.starts_with(&format!("{expected},"));
+    let results = match &ending {
+        Some(Ending::Answered(told)) => told.answer.as_ref().ok().map(|result| &result.results[..]),
+        _ => None,
+    };
+    let holds = matches!(results, Some([OpResult::Range(range)]) if range.rows.iter().map(Row::value).eq([expected.as_bytes()]));
     stage.check(&format!("a read returns x = {expected}"), holds, &found)
 }
 

@@ -28,6 +28,7 @@ use crate::raft::internal::Promised;
 use crate::raft::{Message, Status};
 use crate::random::Random;
 use crate::replica::Core;
+use crate::replica::internal::heed;
 use crate::storage::files::{File, Files};
 use crate::storage::internal::CheckpointStore;
 use crate::types::{Instant, LogIndex, NodeId};
@@ -245,7 +246,7 @@ impl Cluster {
         }
         match on_start(&own, &answers) {
             Ok(caution) => {
-                core.heed(caution);
+                heed(core, caution);
                 if self.has_gone_back(node) {
                     self.tell(|| format!("n{} went back, and starts with {caution:?}", node + 1));
                     self.invariants.let_in(node);

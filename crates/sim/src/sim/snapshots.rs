@@ -13,7 +13,7 @@ use super::state::SimStaging;
 use super::trace::Happening;
 use crate::raft::internal::DiskRoom;
 use crate::raft::{Event, RoleName};
-use crate::replica::internal::{CheckpointWork, RoomGauge};
+use crate::replica::internal::{CheckpointWork, RoomGauge, set_disk_room};
 use crate::replica::snapshot::{Chunk, Cut, Header, Receiving, Sending, SnapshotRefused};
 use crate::storage::internal::CheckpointStore;
 use crate::types::{Instant, LogPosition, NodeId};
@@ -286,7 +286,7 @@ impl Cluster {
             let room =
                 DiskRoom { reserve: reading.reserve, low_peers: low_peers.clone(), ..DiskRoom::default() };
             if let Some(process) = machine.process.as_mut().filter(|process| process.runs) {
-                process.dispatcher.set_room(machine.clock.local(now), room);
+                set_disk_room(&mut process.dispatcher, machine.clock.local(now), room);
             }
         }
         let low = self.machines[node].free_bytes < RESERVE_BYTES;

@@ -15,7 +15,7 @@ pub mod file;
 #[doc(hidden)]
 pub mod fuzzing;
 pub(super) mod incoming;
-mod receiving;
+pub(super) mod receiving;
 mod sending;
 mod shelf;
 #[cfg(test)]

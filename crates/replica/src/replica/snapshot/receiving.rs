@@ -50,13 +50,6 @@ impl<G: StagingArea> Receiving<G> {
         }
     }
 
-    /// Sets what the present state takes on disk. A smaller snapshot may use most of the reserve: it is how a member with a full
-    /// disk learns of the deletes that have made room on the others.
-    #[doc(hidden)]
-    pub fn replaces(&mut self, bytes: u64) {
-        self.replaced_bytes = bytes;
-    }
-
     /// Discards a snapshot that nobody continues. To be called now and then.
     pub fn expire(&mut self, now: Instant) {
         if now.since(self.touched) > ABANDONED {
@@ -185,6 +178,12 @@ impl<G: StagingArea> Receiving<G> {
         }
         refused
     }
+}
+
+/// Sets what the present state takes on disk. A smaller snapshot may use most of the reserve: it is how a member with a full
+/// disk learns of the deletes that have made room on the others.
+pub fn set_replaced_bytes<G>(receiving: &mut Receiving<G>, bytes: u64) {
+    receiving.replaced_bytes = bytes;
 }
 
 #[cfg(test)]

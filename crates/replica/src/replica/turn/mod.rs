@@ -7,7 +7,7 @@
 mod admitting;
 #[cfg(test)]
 mod tests;
-mod upkeep;
+pub(super) mod upkeep;
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::Mutex;

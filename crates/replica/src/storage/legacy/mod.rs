@@ -86,7 +86,7 @@ fn read_store(state: &SledStore, data: &Path) -> Result<Store, StorageError> {
     let mut migrated = MigratedState::new(revision, applied.index, time);
     let mut added = Ok(());
     state.restore_with(decode_stored, &mut |record| {
-        added = added.and_then(|()| add_migrated(&mut migrated, record))
+        added = added.and_then(|()| add_migrated(&mut migrated, record));
     })?;
     added.and_then(|()| migrated.finish()).map_err(|what| StorageError::damaged(data, what))
 }

@@ -204,7 +204,7 @@ async fn a_node_that_requires_authentication_serves_no_key_before_it_is_enabled(
     assert_eq!(server.get("/readyz").await.status, 200, "or a rolling upgrade could not finish");
     server
         .service
-        .declare(&crate::api::http::desired_access(&declaration(&["root", "a"])).unwrap())
+        .apply_declaration(&crate::api::http::desired_access(&declaration(&["root", "a"])).unwrap())
         .await
         .unwrap();
     put(&mut server.client_of("a"), "a/k").await.unwrap();

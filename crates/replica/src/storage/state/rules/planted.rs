@@ -1,7 +1,8 @@
 //! The rules of the state on disk with a bug that is chosen when the program runs.
 
 use super::sound;
-use crate::plant::{Planted, StatePlant};
+use crate::plant::Planted;
+use crate::plant::internal::StatePlant;
 use crate::types::LogPosition;
 
 /// The sound rules but for one bug, or none.
@@ -20,7 +21,7 @@ impl StateRules {
     /// See the sound rule.
     #[must_use]
     pub fn may_collect(self, view: LogPosition, durable: LogPosition) -> bool {
-        if self.planted == Planted::in_state(StatePlant::CollectAheadOfCheckpoint) {
+        if self.planted == StatePlant::CollectAheadOfCheckpoint.planted() {
             return view.index >= durable.index;
         }
         sound::StateRules {}.may_collect(view, durable)
