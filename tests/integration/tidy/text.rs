@@ -55,7 +55,8 @@ const RULES: &[Rule] = &[
         reason: "only `backup` knows bbolt's format",
         words: &["0xED0C_DAED", "0xed0c_daed", "0xed0c_daed_u32", "BOLT_MAGIC", "bolt::", "mod bolt"],
         within: &[".rs"],
-        except: &["crates/backup/"],
+        // A node recognizes etcd's file in its data directory by the magic number alone.
+        except: &["crates/backup/", "/data_dir/foreign.rs", "crates/replica/src/storage/mod.rs"],
         applies_to_tests: false,
     },
     Rule {
@@ -73,7 +74,7 @@ const RULES: &[Rule] = &[
             "/allocator.rs",
             "/cli/progress.rs",
             "/logging/filter.rs",
-            "/server/mod.rs",
+            "/compat/run.rs",
             "/storage/files.rs",
             "/sync_file_range.rs",
         ],
@@ -134,9 +135,8 @@ fn product_lines(path: &str, lines: &[&str]) -> usize {
 fn compat_violation(path: &str, lines: &[&str], at: usize) -> Option<&'static str> {
     let line = lines[at];
     if mentions(line, "mod compat") {
-        let is_declared =
-            path.ends_with("/lib.rs") && line == "mod compat;" && lines[at - 1] == COMPAT_ATTRIBUTE;
-        return (!is_declared).then_some("`compat` is a private module of lib.rs, below `COMPAT_ATTRIBUTE`");
+        let is_declared = line == "mod compat;" && lines[at - 1] == COMPAT_ATTRIBUTE;
+        return (!is_declared).then_some("`compat` is a private module, below `COMPAT_ATTRIBUTE`");
     }
     // rustfmt puts the lints of a long attribute on lines of their own.
     let is_in_attribute = line.starts_with('#') || line == "deprecated,";
