@@ -94,7 +94,7 @@ impl Keyring {
 
     /// Begins an encrypted stream.
     #[must_use]
-    #[expect(clippy::missing_panics_doc, reason = "it has a recipient, and writes to memory")]
+    #[allow(clippy::missing_panics_doc, reason = "it has a recipient, and writes to memory")]
     pub fn sealer(&self) -> Sealer {
         Sealer(self.0.first().map(|key| {
             let (recipient, sealed) = (&*key.recipient, Sealed::default());
@@ -144,7 +144,7 @@ impl<R: Read> Read for Plaintext<R> {
 
 impl Sealer {
     /// Returns the bytes to write for the next piece of plaintext.
-    #[expect(clippy::missing_panics_doc, reason = "it writes to memory")]
+    #[allow(clippy::missing_panics_doc, reason = "it writes to memory")]
     pub fn seal(&mut self, plaintext: &[u8]) -> Vec<u8> {
         let Some((writer, sealed)) = &mut self.0 else { return plaintext.to_vec() };
         writer.write_all(plaintext).expect("memory takes every write");
@@ -153,7 +153,7 @@ impl Sealer {
 
     /// Returns the bytes that end the stream.
     #[must_use]
-    #[expect(clippy::missing_panics_doc, reason = "it writes to memory")]
+    #[allow(clippy::missing_panics_doc, reason = "it writes to memory")]
     pub fn finish(self) -> Vec<u8> {
         self.0
             .map(|(writer, _)| writer.finish().expect("memory takes every write").take())

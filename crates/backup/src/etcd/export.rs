@@ -23,7 +23,7 @@ const PIECE_BYTES: usize = 256 << 10;
 type SmallBuckets = Vec<(&'static [u8], Vec<Item>)>;
 
 /// Hands out the file, until its end or until `take` breaks. True if it was the end.
-#[expect(clippy::missing_panics_doc, reason = "a description has only string keys")]
+#[allow(clippy::missing_panics_doc, reason = "a description has only string keys")]
 pub fn write_etcd_snapshot(save: Save, take: &mut dyn FnMut(Bytes) -> ControlFlow<()>) -> bool {
     let (about, view) = save.into_parts();
     let mut buckets = small_buckets(&view, (about.position.index.0, about.position.term.0));
