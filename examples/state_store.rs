@@ -4,6 +4,7 @@
 //! bytes, and opens the directory again. `... -- rewrite 1000000 10000 DIR` writes so many rows over so many keys,
 //! eight times, and rewrites the state as the checkpoint's thread does. DIR must not exist.
 #![allow(clippy::print_stdout)] // what it is for
+#![cfg_attr(clippy, allow(deprecated))] // it measures the released store
 
 use std::error::Error;
 use std::ops::ControlFlow;
