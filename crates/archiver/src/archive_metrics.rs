@@ -12,6 +12,7 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper::{Response, header};
 use hyper_util::rt::TokioIo;
+use kuberaft_types::internal::Backoff;
 use tokio::net::TcpListener;
 use tokio::time::{sleep, timeout};
 
@@ -107,11 +108,13 @@ impl ArchiveMetrics {
             bound => bound,
         }?;
         tokio::spawn(async move {
+            let mut backoff = Backoff::LOCAL;
             loop {
                 let Ok((tcp, _)) = listener.accept().await else {
-                    sleep(Duration::from_millis(100)).await;
+                    sleep(backoff.pause()).await;
                     continue;
                 };
+                backoff.reset();
                 let metrics = Arc::clone(&self);
                 let respond = service_fn(move |_| {
                     let mut response = Response::new(Full::new(bytes::Bytes::from(metrics.render())));

@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 
 use http_body_util::Full;
 use hyper::{Request, header};
+use kuberaft_types::internal::Backoff;
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 
@@ -30,7 +31,6 @@ use crate::types::{ClusterId, LogIndex};
 
 /// An object is written before its time once it is this large.
 const OBJECT_BYTES: usize = 16 << 20;
-const RETRY_PAUSE: Duration = Duration::from_millis(500);
 /// The least time between two progress reports, however short the interval is.
 const REPORT_PAUSE: Duration = Duration::from_secs(1);
 /// Attempts to find missing entries, in addition to one for each endpoint. An endpoint may be a load balancer.
@@ -133,7 +133,7 @@ impl Archiver {
                     logged.insert(0, line);
                 }
             }
-            sleep(RETRY_PAUSE).await;
+            sleep(Backoff::REQUEST.first()).await;
         }
     }
 

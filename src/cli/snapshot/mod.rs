@@ -13,6 +13,7 @@ use std::path::{Path, PathBuf};
 use clap::{Args, Subcommand};
 use kuberaft_archiver::internal::{self as archiver, ListedBackup, Restorable, Shelf, open_either, resolve};
 use kuberaft_backup::internal::{OpenBackup, Restoration, RestoreError, Restored, as_backup, verify_state};
+use kuberaft_types::internal::{Column, Table};
 use serde::Serialize;
 
 pub(super) use self::archive::{ArchiveFlags, archive};
@@ -342,11 +343,9 @@ fn table(report: &SnapshotReport) -> String {
         ("RECORDS", format!("{}, including history and leases", totals.records)),
         ("DIGEST", about.state_hash.clone()),
     ]);
-    let mut text: String =
-        rows.iter().flat_map(|(name, value)| [format!("{name:<9} "), value.clone(), "\n".into()]).collect();
-    for file in removed {
-        let _ = writeln!(text, "REMOVED   {}", file.display());
-    }
+    rows.extend(removed.iter().map(|file| ("REMOVED", file.display().to_string())));
+    let rows = rows.into_iter().map(|(name, value)| [name.to_owned(), value]);
+    let mut text = Table::new([Column::left(""), Column::left("")], rows).to_string();
     if let Some(New { cluster_id, node_id, name, data_dir, revision, latch }) = restored {
         let data_dir = data_dir.display();
         let _ = write!(
