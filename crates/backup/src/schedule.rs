@@ -96,7 +96,7 @@ mod tests {
     use super::*;
 
     const BASE: BaseBackup = BaseBackup { index: LogIndex(6), taken_unix_ms: 1_000, bytes: 10 };
-    const INTERVAL: Duration = Duration::from_secs(60);
+    const INTERVAL: Duration = Duration::from_mins(1);
 
     fn object(first: u64, last: u64) -> LogObject {
         LogObject { first: LogIndex(first), last: LogIndex(last), bytes: 1 }

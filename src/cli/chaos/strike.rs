@@ -148,7 +148,9 @@ pub(super) struct StrikeFlags {
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
 enum ViaFlag {
+    /// Connect to pod IPs, from inside the cluster.
     Pods,
+    /// Port-forward through the API server.
     Forward,
 }
 
@@ -310,7 +312,7 @@ fn progress(rounds: &Rounds<'_>) -> impl FnMut(StrikeProgress<'_>) {
         StrikeProgress::Judged(row) => note!("{}", round_line(row, count, width)),
         StrikeProgress::Interrupted => note!("interrupted: healing active faults"),
         StrikeProgress::ReadingBack => {
-            note!("reading back the acknowledged writes; press Ctrl-C again to skip")
+            note!("reading back the acknowledged writes; press Ctrl-C again to skip");
         }
     }
 }

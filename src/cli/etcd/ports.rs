@@ -168,7 +168,7 @@ impl Translation<'_> {
         let told = self.urls("advertise-client-urls")?;
         let first = told.iter().find_map(Url::dialled);
         self.set_first(Setting::AdvertiseClientAddr, first, told.len(), |s, a| {
-            s.advertise_client_addr = Some(a)
+            s.advertise_client_addr = Some(a);
         });
         let metrics = self.tcp_urls("listen-metrics-urls")?;
         if metrics.first().is_some_and(|url| url.0.is_tls) {

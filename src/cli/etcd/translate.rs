@@ -29,8 +29,11 @@ const SETTLE_TIME: Duration = Duration::from_secs(5);
 /// Stores a value in its field.
 pub(super) type Store<T> = fn(&mut SettingsBuilder, T);
 
+/// Sets a field to its default.
+type SetDefault = fn(&mut SettingsBuilder);
+
 /// etcd's defaults where those of `serve` differ. The variables of `serve` override them; its TOML file does not.
-const DEFAULTS: [(Setting, fn(&mut SettingsBuilder)); 6] = [
+const DEFAULTS: [(Setting, SetDefault); 6] = [
     (Setting::HeartbeatInterval, |s| s.node.raft.heartbeat_interval = Duration::from_millis(100)),
     (Setting::ElectionTimeout, |s| s.node.raft.election_timeout = Duration::from_secs(1)),
     (Setting::LogFormat, |s| s.node.log.format = LogFormat::Json),
@@ -158,7 +161,7 @@ impl<'a> Translation<'a> {
         // For the first two, zero stands for the default.
         let with_units: [(Setting, bool, Store<Span>); 4] = [
             (Setting::WatchProgressInterval, false, |s, span| {
-                s.node.clients.watch_progress_interval = span.0
+                s.node.clients.watch_progress_interval = span.0;
             }),
             (Setting::SlowRequest, false, |s, span| s.node.clients.slow_request = span.0),
             (Setting::KeepaliveInterval, true, |s, span| s.node.connections.keepalive_interval = span.0),
@@ -190,7 +193,7 @@ impl<'a> Translation<'a> {
     fn limits(&mut self) -> Result<(), CliError> {
         if let Some(quota) = self.parsed::<Size>("quota-backend-bytes")?.filter(|quota| quota.0 > 0) {
             self.set(Setting::QuotaBytes, quota, |s, size| {
-                s.node.retention.quota_bytes = Some(size.0 as u64)
+                s.node.retention.quota_bytes = Some(size.0 as u64);
             });
         }
         let above = |name, most: &dyn Display| {

@@ -46,7 +46,7 @@ impl ArchiveObserver for StderrObserver {
                 note!("replayed the archive to revision {revision}, at {time} or within a second after it");
             }
             ArchiveNotice::PartsRemain { url, reason } => {
-                note!("parts of an unfinished backup remain in {url}: {reason}")
+                note!("parts of an unfinished backup remain in {url}: {reason}");
             }
             ArchiveNotice::Archiving { cluster_id, to, next } => {
                 note!("archiving cluster {cluster_id} to {}, from entry {next}", to.display());

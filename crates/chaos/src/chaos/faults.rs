@@ -163,7 +163,10 @@ pub struct FaultPlan {
 }
 
 impl FaultPlan {
-    /// Rounds of these faults; there must be one.
+    /// Rounds of these faults.
+    ///
+    /// # Panics
+    /// There is none.
     pub fn new(seed: u64, faults: Vec<Fault>) -> Self {
         assert!(!faults.is_empty(), "a plan has faults");
         Self { seed, faults }

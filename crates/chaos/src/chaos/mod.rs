@@ -15,13 +15,14 @@
 //! 7. `statefulset`, `dev`, `relays`: how it is done in Kubernetes, to processes, and to their connections
 //! 8. `rounds`, `control`: a run that injects its own faults, and one whose rounds are marked over HTTP
 
-#[allow(missing_docs, reason = "internal")]
+#[allow(missing_docs, clippy::missing_errors_doc, reason = "internal")]
 pub(crate) mod control;
 #[allow(missing_docs, reason = "internal")]
 pub(crate) mod dev;
-#[allow(missing_docs, reason = "internal")]
+#[allow(missing_docs, clippy::missing_errors_doc, clippy::must_use_candidate, reason = "internal")]
 pub(crate) mod faults;
 mod gaps;
+#[allow(clippy::must_use_candidate, reason = "internal")]
 pub(crate) mod health;
 mod keys;
 mod load;
@@ -35,7 +36,7 @@ pub(crate) mod report;
 #[allow(missing_docs, reason = "internal")]
 pub(crate) mod rounds;
 mod settings;
-#[allow(missing_docs, reason = "internal")]
+#[allow(missing_docs, clippy::must_use_candidate, reason = "internal")]
 pub(crate) mod statefulset;
 mod sweep;
 mod tally;

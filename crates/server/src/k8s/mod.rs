@@ -16,10 +16,11 @@ mod latch;
 mod leader_zone;
 mod peer_secret;
 mod proxy;
-#[allow(missing_docs, reason = "internal")]
+#[allow(missing_docs, clippy::missing_errors_doc, clippy::must_use_candidate, reason = "internal")]
 pub(crate) mod quorum_recovery;
+#[allow(clippy::missing_errors_doc, reason = "internal")]
 pub(crate) mod release;
-#[allow(missing_docs, reason = "internal")]
+#[allow(missing_docs, clippy::missing_errors_doc, reason = "internal")]
 pub(crate) mod repair;
 mod role_label;
 mod rollout;
