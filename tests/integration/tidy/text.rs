@@ -67,7 +67,7 @@ const RULES: &[Rule] = &[
         applies_to_tests: true,
     },
     Rule {
-        reason: "simulated nodes share a process, so state is passed in; CONTRIBUTING.md lists the statics",
+        reason: "simulated nodes share a process, so state is passed in",
         words: &["pub static", "pub(crate) static", "pub(super) static", "\nstatic", "thread_local"],
         within: &[".rs"],
         except: &[
