@@ -7,7 +7,9 @@ use bytes::Bytes;
 
 use super::{CHUNK_BYTES, Chunk, Header};
 use crate::kv::View;
-use crate::kv::internal::{StateMachine, StateRecord, StateView};
+#[cfg(any(test, feature = "fuzzing"))]
+use crate::kv::internal::StateMachine;
+use crate::kv::internal::{StateRecord, StateView};
 use crate::raft::Snapshot;
 use crate::types::{NodeId, Session, Term};
 
