@@ -6,7 +6,7 @@ import re
 from dashboard import ROOT
 
 PAGE = os.path.join(ROOT, "docs", "metrics.md")
-ARCHIVER = os.path.join(ROOT, "src", "cli", "snapshot", "archive_metrics.rs")
+ARCHIVER = os.path.join(ROOT, "crates", "archiver", "src", "archive_metrics.rs")
 # What the text format adds to a histogram's name, and to its labels.
 HISTOGRAM_PARTS = ("_bucket", "_sum", "_count")
 
