@@ -46,11 +46,20 @@ tests:
       - { series: 'kuberaft_archive_success_timestamp_seconds{namespace="NAMESPACE",service="FULLNAME-archive",release="RELEASE",pod="archive-a"}', values: '0+15x81' }
       - { series: 'kuberaft_archive_base_timestamp_seconds{namespace="NAMESPACE",service="FULLNAME-archive",release="RELEASE",pod="archive-a"}', values: '0x3 60x77' }
       - { series: 'kuberaft_archive_gaps_total{namespace="NAMESPACE",service="FULLNAME-archive",release="RELEASE",pod="archive-a"}', values: '0x81' }
+      - { series: 'kuberaft_archive_last_index{namespace="NAMESPACE",service="FULLNAME-archive",release="RELEASE",pod="archive-a"}', values: '1+10x81' }
+      - { series: 'kuberaft_archive_rollbacks_total{namespace="NAMESPACE",service="FULLNAME-archive",release="RELEASE",pod="archive-a"}', values: '0x81' }
+      - { series: 'kuberaft_archive_damaged_objects_total{namespace="NAMESPACE",service="FULLNAME-archive",release="RELEASE",pod="archive-a"}', values: '0x81' }
+      - { series: 'kuberaft_archive_errors_total{namespace="NAMESPACE",service="FULLNAME-archive",release="RELEASE",pod="archive-a"}', values: '0x20 3x19 0x40' }
+      - { series: 'kuberaft_archive_clock_offset_seconds{namespace="NAMESPACE",service="FULLNAME-archive",release="RELEASE",pod="archive-a"}', values: '0x40 -1x40' }
       - { series: 'kuberaft_archive_log_bytes_total{namespace="NAMESPACE",service="FULLNAME-archive",release="RELEASE",pod="archive-a"}', values: '0+1000x40 0+1000x40' }
     alert_rule_test:
       - { eval_time: 20m, alertname: KuberaftArchiveStale }
       - { eval_time: 20m, alertname: KuberaftArchiveGap }
       - { eval_time: 20m, alertname: KuberaftArchiveWithoutBase }
+      - { eval_time: 20m, alertname: KuberaftArchiveRollback }
+      - { eval_time: 20m, alertname: KuberaftArchiveDamaged }
+      - { eval_time: 20m, alertname: KuberaftArchiveErrors }
+      - { eval_time: 20m, alertname: KuberaftArchiveClockSkew }
       - { eval_time: 20m, alertname: KuberaftAllMembersDown }
       - { eval_time: 20m, alertname: KuberaftNotScraped }
       - { eval_time: 20m, alertname: KuberaftNoLeader }
@@ -559,7 +568,8 @@ tests:
   - name: base backups fail for 40 minutes
     interval: 1m
     input_series:
-      - { series: 'kuberaft_archive_success_timestamp_seconds{namespace="NAMESPACE",service="FULLNAME-archive",release="RELEASE",pod="archive-a"}', values: '60+60x50' }
+      - { series: 'kuberaft_archive_success_timestamp_seconds{namespace="NAMESPACE",service="FULLNAME-archive",release="RELEASE",pod="archive-a"}', values: '0x40 2460+60x10' }
+      - { series: 'kuberaft_archive_last_index{namespace="NAMESPACE",service="FULLNAME-archive",release="RELEASE",pod="archive-a"}', values: '1+10x51' }
       - { series: 'kuberaft_archive_base_timestamp_seconds{namespace="NAMESPACE",service="FULLNAME-archive",release="RELEASE",pod="archive-a"}', values: '0x40 2400x10' }
     alert_rule_test:
       - { eval_time: 29m, alertname: KuberaftArchiveWithoutBase }
@@ -572,3 +582,138 @@ tests:
               description: The log is being archived, but it cannot be restored without a base backup to start from.
               runbook_url: RUNBOOKS/archive.md
       - { eval_time: 42m, alertname: KuberaftArchiveWithoutBase }
+
+  - name: an archiver that has stored no log needs no base
+    interval: 1m
+    input_series:
+      - { series: 'kuberaft_archive_last_index{namespace="NAMESPACE",service="FULLNAME-archive",release="RELEASE",pod="archive-a"}', values: '0x40' }
+      - { series: 'kuberaft_archive_base_timestamp_seconds{namespace="NAMESPACE",service="FULLNAME-archive",release="RELEASE",pod="archive-a"}', values: '0x40' }
+    alert_rule_test:
+      - { eval_time: 35m, alertname: KuberaftArchiveWithoutBase }
+
+  - name: the running archiver finds a rollback
+    interval: 1m
+    input_series:
+      - { series: 'kuberaft_archive_rollbacks_total{namespace="NAMESPACE",service="FULLNAME-archive",release="RELEASE",pod="archive-a"}', values: '0x70 1x70' }
+    alert_rule_test:
+      - { eval_time: 69m, alertname: KuberaftArchiveRollback }
+      - eval_time: 72m
+        alertname: KuberaftArchiveRollback
+        exp_alerts: &archive-rollback
+          - exp_labels: { severity: warning, namespace: NAMESPACE, release: RELEASE }
+            exp_annotations:
+              summary: The archive of NAMESPACE/FULLNAME has a new timeline
+              description: The cluster's log no longer continued the archive. Its volumes were rolled back, or a clone archives to the same place.
+              runbook_url: RUNBOOKS/archive.md
+      - { eval_time: 135m, alertname: KuberaftArchiveRollback }
+
+  - name: a new pod finds a rollback before its first scrape
+    interval: 1m
+    input_series:
+      - { series: 'kuberaft_archive_rollbacks_total{namespace="NAMESPACE",service="FULLNAME-archive",release="RELEASE",pod="archive-a"}', values: '_x10 1x70' }
+    alert_rule_test:
+      - { eval_time: 11m, alertname: KuberaftArchiveRollback, exp_alerts: *archive-rollback }
+      - { eval_time: 75m, alertname: KuberaftArchiveRollback }
+
+  - name: a restarted container finds a rollback again
+    interval: 1m
+    input_series:
+      - { series: 'kuberaft_archive_rollbacks_total{namespace="NAMESPACE",service="FULLNAME-archive",release="RELEASE",pod="archive-a"}', values: '1x80' }
+      - { series: 'kuberaft_archive_log_bytes_total{namespace="NAMESPACE",service="FULLNAME-archive",release="RELEASE",pod="archive-a"}', values: '0+1000x70 0+1000x9' }
+    alert_rule_test:
+      - { eval_time: 69m, alertname: KuberaftArchiveRollback }
+      - { eval_time: 72m, alertname: KuberaftArchiveRollback, exp_alerts: *archive-rollback }
+
+  - name: the running archiver finds damage
+    interval: 1m
+    input_series:
+      - { series: 'kuberaft_archive_damaged_objects_total{namespace="NAMESPACE",service="FULLNAME-archive",release="RELEASE",pod="archive-a"}', values: '0x70 1x70' }
+    alert_rule_test:
+      - { eval_time: 69m, alertname: KuberaftArchiveDamaged }
+      - eval_time: 72m
+        alertname: KuberaftArchiveDamaged
+        exp_alerts: &archive-damaged
+          - exp_labels: { severity: warning, namespace: NAMESPACE, release: RELEASE }
+            exp_annotations:
+              summary: The archive of NAMESPACE/FULLNAME has damaged objects
+              description: Objects in the store are corrupt, undecryptable or missing. Some points in time may not be restorable.
+              runbook_url: RUNBOOKS/archive.md
+      - { eval_time: 135m, alertname: KuberaftArchiveDamaged }
+
+  - name: a new pod finds damage before its first scrape
+    interval: 1m
+    input_series:
+      - { series: 'kuberaft_archive_damaged_objects_total{namespace="NAMESPACE",service="FULLNAME-archive",release="RELEASE",pod="archive-a"}', values: '_x10 1x70' }
+    alert_rule_test:
+      - { eval_time: 11m, alertname: KuberaftArchiveDamaged, exp_alerts: *archive-damaged }
+      - { eval_time: 75m, alertname: KuberaftArchiveDamaged }
+
+  - name: a restarted container finds damage again
+    interval: 1m
+    input_series:
+      - { series: 'kuberaft_archive_damaged_objects_total{namespace="NAMESPACE",service="FULLNAME-archive",release="RELEASE",pod="archive-a"}', values: '1x80' }
+      - { series: 'kuberaft_archive_log_bytes_total{namespace="NAMESPACE",service="FULLNAME-archive",release="RELEASE",pod="archive-a"}', values: '0+1000x70 0+1000x9' }
+    alert_rule_test:
+      - { eval_time: 69m, alertname: KuberaftArchiveDamaged }
+      - { eval_time: 72m, alertname: KuberaftArchiveDamaged, exp_alerts: *archive-damaged }
+
+  - name: retention fails every ten minutes for an hour
+    interval: 1m
+    input_series:
+      - { series: 'kuberaft_archive_errors_total{namespace="NAMESPACE",service="FULLNAME-archive",release="RELEASE",pod="archive-a"}', values: '0x4 1x9 2x9 3x9 4x9 5x9 6x9 7x20' }
+    alert_rule_test:
+      - { eval_time: 49m, alertname: KuberaftArchiveErrors }
+      - eval_time: 51m
+        alertname: KuberaftArchiveErrors
+        exp_alerts: &archive-errors
+          - exp_labels: { severity: warning, namespace: NAMESPACE, release: RELEASE }
+            exp_annotations:
+              summary: The archiver of NAMESPACE/FULLNAME keeps failing
+              description: Requests to the members or the store have been failing for at least 30 minutes. If deletions fail, the store will fill up.
+              runbook_url: RUNBOOKS/archive.md
+      - { eval_time: 64m, alertname: KuberaftArchiveErrors, exp_alerts: *archive-errors }
+      - { eval_time: 82m, alertname: KuberaftArchiveErrors }
+
+  - name: errors persist in a new archiver pod
+    interval: 1m
+    input_series:
+      - { series: 'kuberaft_archive_errors_total{namespace="NAMESPACE",service="FULLNAME-archive",release="RELEASE",pod="archive-a"}', values: '0+3x25 stale' }
+      - { series: 'kuberaft_archive_errors_total{namespace="NAMESPACE",service="FULLNAME-archive",release="RELEASE",pod="archive-b"}', values: '_x27 0+3x25' }
+    alert_rule_test:
+      - { eval_time: 47m, alertname: KuberaftArchiveErrors, exp_alerts: *archive-errors }
+
+  - name: a rolling restart of five members takes 25 minutes
+    interval: 1m
+    input_series:
+      - { series: 'kuberaft_archive_errors_total{namespace="NAMESPACE",service="FULLNAME-archive",release="RELEASE",pod="archive-a"}', values: '0x4 3x5 6x5 9x5 12x6 15x40' }
+    alert_rule_test:
+      - { eval_time: 30m, alertname: KuberaftArchiveErrors }
+      - { eval_time: 43m, alertname: KuberaftArchiveErrors }
+      - { eval_time: 51m, alertname: KuberaftArchiveErrors }
+      - { eval_time: 60m, alertname: KuberaftArchiveErrors }
+
+  - name: the cluster's clock is ahead of the archiver's, and later behind
+    interval: 1m
+    input_series:
+      - { series: 'kuberaft_archive_clock_offset_seconds{namespace="NAMESPACE",service="FULLNAME-archive",release="RELEASE",pod="archive-a"}', values: '5x9 0x9 -3600x9' }
+    alert_rule_test:
+      - { eval_time: 4m, alertname: KuberaftArchiveClockSkew }
+      - eval_time: 6m
+        alertname: KuberaftArchiveClockSkew
+        exp_alerts: &archive-skew
+          - exp_labels: { severity: warning, namespace: NAMESPACE, release: RELEASE }
+            exp_annotations:
+              summary: The clocks of NAMESPACE/FULLNAME and its archiver disagree
+              description: The clocks differ by 5 seconds or more. Restores to a time in this period may be refused.
+              runbook_url: RUNBOOKS/archive.md
+      - { eval_time: 11m, alertname: KuberaftArchiveClockSkew }
+      - { eval_time: 26m, alertname: KuberaftArchiveClockSkew, exp_alerts: *archive-skew }
+
+  - name: clocks differ slightly or briefly
+    interval: 1m
+    input_series:
+      - { series: 'kuberaft_archive_clock_offset_seconds{namespace="NAMESPACE",service="FULLNAME-archive",release="RELEASE",pod="archive-a"}', values: '4x9 60x2 -4x9' }
+    alert_rule_test:
+      - { eval_time: 9m, alertname: KuberaftArchiveClockSkew }
+      - { eval_time: 12m, alertname: KuberaftArchiveClockSkew }
+      - { eval_time: 22m, alertname: KuberaftArchiveClockSkew }
