@@ -440,6 +440,11 @@ restore:
   toRevision: ""
   # Time at which to stop instead, for example "2026-01-31T12:00:00Z"
   toTime: ""
+  # Timeline to restore if the cluster was rolled back, as `kuberaft snapshot list` shows it; empty chooses by the target
+  timeline: ""
+  # Restore the last reachable state, instead of failing, if toTime is beyond the archive's end, or the end is damaged or
+  # lies after a gap
+  acceptEnd: false
   # ID of the cluster to restore, in quotes, if the path holds backups of several clusters
   cluster: ""
   # As in backup.objectStore

@@ -59,6 +59,8 @@ app.kubernetes.io/component: archive
 {{- end }}
 {{- with $restore.toTime }}, {{ printf "--to-time=%s" . | quote }}{{ end }}
 {{- with $restore.cluster }}, --cluster={{ . }}{{ end }}
+{{- with $restore.timeline }}, --timeline={{ int64 . }}{{ end }}
+{{- if $restore.acceptEnd }}, --accept-end{{ end }}
 {{- with include "kuberaft.encryption.flag" . }}, {{ . }}{{ end }}
 {{- end }}
 

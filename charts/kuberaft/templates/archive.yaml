@@ -18,7 +18,7 @@
 {{- if .Values.backup.enabled }}
 {{- $backups := .Values.backup.objectStore.url | default .Values.backup.persistence.existingClaim | default (include "kuberaft.backup" .) }}
 {{- if eq (trimAll "/" $backups) (default $claim $store.url | trimAll "/") }}
-{{- fail (printf "backup and archive both use %s, where each would prune the other's backups: give them separate places" $backups) }}
+{{- fail (printf "backup and archive both use %s, where archive.keepFor would override the backups' retention: give them separate places" $backups) }}
 {{- end }}
 {{- end }}
 {{- if .Values.persistence.enabled }}
@@ -90,6 +90,8 @@ spec:
       {{- end }}
       automountServiceAccountToken: false
       enableServiceLinks: false
+      # After SIGTERM, catching up takes up to 10 s, and the last upload waits 30 s for a silent store.
+      terminationGracePeriodSeconds: 60
       {{- with include "kuberaft.pullSecrets" . | fromYamlArray }}
       imagePullSecrets:
         {{- toYaml . | nindent 8 }}

@@ -1,4 +1,4 @@
-{{- range $value := list "toRevision" "toTime" "cluster" "extraEnv" "extraVolumes" "extraVolumeMounts" }}
+{{- range $value := list "toRevision" "toTime" "timeline" "acceptEnd" "cluster" "extraEnv" "extraVolumes" "extraVolumeMounts" }}
 {{- if and (get $.Values.restore $value) (not $.Values.restore.url) }}
 {{- fail (printf "restore.%s has no effect without restore.url: remove it" $value) }}
 {{- end }}
@@ -7,8 +7,8 @@
 {{- if and .toRevision .toTime }}
 {{- fail "restore.toRevision and restore.toTime exclude each other" }}
 {{- end }}
-{{- if and (or .toRevision .toTime .cluster) (hasSuffix ".snapshot" .url) }}
-{{- fail "restore.toRevision, toTime and cluster need the URL of an archive, but restore.url names a single backup" }}
+{{- if and (or .toRevision .toTime .timeline .acceptEnd .cluster) (hasSuffix ".snapshot" .url) }}
+{{- fail "restore.toRevision, toTime, timeline, acceptEnd and cluster need the URL of an archive, but restore.url names a single backup" }}
 {{- end }}
 {{- end }}
 {{- if and (.Values.backupEncryption).secretName (not (or .Values.backup.enabled (.Values.archive).enabled .Values.restore.url)) }}

@@ -30,6 +30,7 @@ added:
         spec:
           automountServiceAccountToken: false
           enableServiceLinks: false
+          terminationGracePeriodSeconds: 60
           securityContext:
             fsGroup: 65532
             fsGroupChangePolicy: OnRootMismatch

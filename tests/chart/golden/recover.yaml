@@ -1,9 +1,9 @@
 added:
-  Job *-recover-daf34f:
+  Job *-recover-ddc79c:
     apiVersion: batch/v1
     kind: Job
     metadata:
-      name: kv-kuberaft-recover-daf34f
+      name: kv-kuberaft-recover-ddc79c
       namespace: default
       labels:
         app.kubernetes.io/name: kuberaft

@@ -1,9 +1,9 @@
 added:
-  Job *-repair-b3629a:
+  Job *-repair-ce1c48:
     apiVersion: batch/v1
     kind: Job
     metadata:
-      name: kv-kuberaft-repair-b3629a
+      name: kv-kuberaft-repair-ce1c48
       namespace: default
       labels:
         app.kubernetes.io/name: kuberaft

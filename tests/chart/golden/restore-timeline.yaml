@@ -1,0 +1,19 @@
+changed:
+  StatefulSet *:
+    spec.template.spec.initContainers[restore].args:
+      was:
+      - snapshot
+      - restore
+      - s3://backups/kv
+      - --if-new
+      - --data-dir=/var/lib/kuberaft/data
+      - --name=$(POD)
+      is:
+      - snapshot
+      - restore
+      - s3://backups/kv
+      - --if-new
+      - --data-dir=/var/lib/kuberaft/data
+      - --name=$(POD)
+      - --timeline=2
+      - --accept-end

@@ -1,0 +1,2 @@
+# On top of: restore
+restore: { timeline: 2, acceptEnd: true }
