@@ -42,6 +42,9 @@ export function percent(share: number): string {
 
 export const clock = (at: number) => new Date(at).toLocaleTimeString('en-GB');
 
+/** "31 Jan 2026, 13:00:00", in the browser's time zone. */
+export const dateAndTime = (date: Date) => date.toLocaleString('en-GB', { dateStyle: 'medium', timeStyle: 'medium' });
+
 export const capitalized = (text: string) => text.charAt(0).toUpperCase() + text.slice(1);
 
 /** "a", "a and b", "a, b and c". */

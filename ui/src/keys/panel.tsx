@@ -2,8 +2,8 @@
 
 import { useSignal } from '@preact/signals';
 import { useEffect } from 'preact/hooks';
-import { type Refused, ask, post } from '../api';
-import { counted, size } from '../format';
+import { type Refused, ask, askJson, post } from '../api';
+import { counted, dateAndTime, size } from '../format';
 import { type Text, idOf, pathOf, textOf, visible } from './bytes';
 import { Editor } from './editor';
 import type { Entry } from './store';
@@ -63,7 +63,13 @@ function Existing({ name, entry, onSaved, onDeleted }: ExistingProps) {
   const isEditable = shown !== null && shown.bytes.length <= SHOWN_BYTES && textOf(shown.bytes) !== null;
   return (
     <>
-      {shown && <p class="soft">{`Revision ${shown.revision} · version ${shown.version} · value of ${size(shown.bytes.length)}`}{entry?.lease && <Lease id={entry.lease} />}</p>}
+      {shown && (
+        <p class="soft">
+          <Revision key={shown.revision} revision={shown.revision} />
+          {` · version ${shown.version} · value of ${size(shown.bytes.length)}`}
+          {entry?.lease && <Lease id={entry.lease} />}
+        </p>
+      )}
       {shown && <ValueView bytes={shown.bytes} />}
       {error.value && <p role="alert" class="bad">{error.value}</p>}
       {begun?.kind === 'edit' && <Editor existing={{ key: name, value: begun.value }} onSaved={saved} onCancel={cancel} />}
@@ -80,6 +86,21 @@ function Existing({ name, entry, onSaved, onDeleted }: ExistingProps) {
       {shown && <History name={name} newest={shown} />}
     </>
   );
+}
+
+/** Shows a revision and, if known, when it was made. Key it by the revision, so that it never shows another one's time. */
+function Revision({ revision }: { revision: number }) {
+  const time = useSignal<string | null>(null);
+  useEffect(() => {
+    askJson<{ time: string | null }>(`/v1/revision?revision=${revision}`)
+      .then((found) => { time.value = found.time; })
+      // Older members lack this route, and the value is useful without its time.
+      .catch(() => {});
+  }, [revision, time]);
+  if (time.value === null) return <>Revision {revision}</>;
+  // HTML allows only milliseconds in `datetime`.
+  const date = new Date(time.value);
+  return <>Revision {revision} · <time dateTime={date.toISOString()} title={time.value}>{dateAndTime(date)}</time></>;
 }
 
 /** Counts down a lease's time to live, which only the etcd API returns. */
@@ -115,7 +136,7 @@ function History({ name, newest }: { name: Text; newest: Value }) {
       {found.value?.length === 0 && <p class="soft">No earlier value is available.</p>}
       <ol class="history">
         {found.value?.map(({ revision, bytes }) => (
-          <li key={revision}><span class="soft">{`Revision ${revision}`}</span> <code>{visible(textOf(bytes)?.slice(0, 200) ?? `(${size(bytes.length)} of binary data)`)}</code></li>
+          <li key={revision}><span class="soft"><Revision revision={revision} /></span> <code>{visible(textOf(bytes)?.slice(0, 200) ?? `(${size(bytes.length)} of binary data)`)}</code></li>
         ))}
       </ol>
     </details>
