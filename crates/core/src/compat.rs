@@ -1,7 +1,8 @@
 //! Released items that the product does not use. They convert to and from those of [`crate::kv::internal`].
 //!
 //! [`Record`] and [`TxnError`](crate::kv::TxnError) are exhaustive enums without a variant for access control. So here its state
-//! is an outcome, and a denial is a transaction whose compare failed at a revision that no store reaches.
+//! is an outcome, and a denial is a transaction whose compare failed at a revision that no store reaches. The times of
+//! revisions are left out: they are no part of the digest, so the other records still make an equal store.
 
 use std::sync::Arc;
 
@@ -42,17 +43,18 @@ impl From<Record> for StateRecord {
     }
 }
 
-/// Converts a record. It is no `From`, which would make `x.into()` ambiguous wherever a released program expects a [`Record`].
+/// Converts a record, unless it is a time.
 #[must_use]
-pub fn released_record(record: StateRecord) -> Record {
-    match record {
+pub fn released_record(record: StateRecord) -> Option<Record> {
+    Some(match record {
         StateRecord::Row(row) => Record::Row(row),
         StateRecord::Compaction(revision) => Record::Compaction(revision),
         StateRecord::Quota(quota) => Record::Quota(quota),
         StateRecord::Lease(lease) => Record::Lease(lease),
         StateRecord::Outcome(outcome) => Record::Outcome(outcome),
         StateRecord::Access(access) => Record::Outcome(Arc::clone(access.spelling())),
-    }
+        StateRecord::Time(_) => return None,
+    })
 }
 
 /// Converts a result, of which [`AccessError::of`] then finds the denial.
@@ -86,7 +88,11 @@ impl Record {
     /// # Errors
     /// What is wrong; `bytes` is then of no more use.
     pub fn decode(bytes: &mut Bytes) -> Result<Self, &'static str> {
-        StateRecord::decode(bytes).map(released_record)
+        StateRecord::skip_times(bytes);
+        let record = StateRecord::decode(bytes)?;
+        // A caller that reads until nothing is left must not be left with times alone.
+        StateRecord::skip_times(bytes);
+        released_record(record).ok_or(Undecodable::UnknownKind.text())
     }
 
     /// All records in `bytes`.
@@ -94,7 +100,7 @@ impl Record {
     /// # Errors
     /// As [`Record::decode`].
     pub fn decode_all(bytes: Bytes) -> Result<Vec<Self>, &'static str> {
-        Ok(StateRecord::decode_all(bytes)?.into_iter().map(released_record).collect())
+        Ok(StateRecord::decode_all(bytes)?.into_iter().filter_map(released_record).collect())
     }
 }
 
@@ -120,7 +126,7 @@ impl Access {
     /// # Errors
     /// It is too large.
     pub fn to_record(&self, index: LogIndex) -> Result<Record, AccessError> {
-        AccessRecord::new(self, index).map(StateRecord::Access).map(released_record)
+        AccessRecord::new(self, index).map(|access| Record::Outcome(Arc::clone(access.spelling())))
     }
 }
 
@@ -143,7 +149,7 @@ impl AccessError {
 fn recording<T>(changes: &mut Vec<Record>, change: impl FnOnce(&mut Vec<StateRecord>) -> T) -> T {
     let mut made = Vec::new();
     let result = change(&mut made);
-    changes.extend(made.into_iter().map(released_record));
+    changes.extend(made.into_iter().filter_map(released_record));
     result
 }
 
@@ -225,7 +231,7 @@ impl View {
     /// What makes a new store of this revision equal to this one: compact revision, quota and leases, then the rows by rising
     /// revision, then the outcomes by rising index. Does not borrow the view.
     pub fn records(&self) -> impl Iterator<Item = Record> + Send + use<> {
-        self.state_records().map(released_record)
+        self.state_records().filter_map(released_record)
     }
 }
 

@@ -12,5 +12,6 @@ pub mod plant;
 pub mod raft;
 #[doc(hidden)]
 pub mod random;
+mod wall_time;
 
 use kuberaft_types::types;

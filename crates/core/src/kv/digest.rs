@@ -36,6 +36,7 @@ impl StateRecord {
             Self::Lease(lease) => digest_lease(lease),
             Self::Outcome(outcome) => digest_outcome(outcome),
             Self::Access(access) => access.digest(),
+            Self::Time(_) => return,
         };
         state.sum = state.sum.wrapping_add(digest);
     }

@@ -3,10 +3,15 @@
 pub use super::codec::{AccessRecord, check_decodable};
 pub use super::record::StateRecord;
 pub use super::submission::{SubmitError, SubmitResult};
+pub use super::times::{TimeError, TimeMark, mark_time, revision_at, stored_bytes, time_of_revision};
 use super::{Answer, Command, MigratedState, Model, Store, Submission, View};
 #[cfg_attr(clippy, expect(deprecated))]
 pub use crate::compat::{released_answer, released_record};
 use crate::types::{FeatureLevel, LogIndex, LogTime};
+pub use crate::wall_time::{
+    CLOCK_TOLERANCE, ClockPeriod, ClockReading, TIME_LEVEL, TimeLocation, WallTime, locate, proposed_bytes,
+    time_of, with_time, without_time,
+};
 
 /// Changes a [`Store`]. Each method is documented at the store's private method of the same name, and appends the records of
 /// what it changed to `changes`.

@@ -77,6 +77,7 @@ impl Store {
                 }
                 StateRecord::Compaction(_)
                 | StateRecord::Quota(_)
+                | StateRecord::Time(_)
                 | StateRecord::Lease(_)
                 | StateRecord::Access(_) => {}
             }
@@ -146,6 +147,7 @@ impl MigratedState {
             }
             StateRecord::Compaction(_)
             | StateRecord::Quota(_)
+            | StateRecord::Time(_)
             | StateRecord::Lease(_)
             | StateRecord::Access(_) => return Err("unknown kind"),
         }

@@ -28,6 +28,7 @@ mod store;
 mod submission;
 #[cfg(test)]
 mod tests;
+mod times;
 mod tree;
 mod txn;
 mod view;

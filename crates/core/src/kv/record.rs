@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use super::times::TimeMark;
 use super::{AccessRecord, Row, TxnResult};
 use crate::types::{LeaseId, LogIndex, LogTime, Revision};
 
@@ -22,6 +23,8 @@ pub enum StateRecord {
     Outcome(Arc<Remembered>),
     /// The whole state of access control. It is stored among the outcomes, in the order of the entries.
     Access(AccessRecord),
+    /// When the following rows were made.
+    Time(TimeMark),
 }
 
 /// How much the state may hold.

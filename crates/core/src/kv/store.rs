@@ -76,6 +76,7 @@ impl Store {
             }
             StateRecord::Quota(quota) => self.now.quota = Some(quota),
             StateRecord::Lease(lease) => self.now.leases.change(lease),
+            StateRecord::Time(mark) => self.now.times.push(mark),
             StateRecord::Access(record) => self.restore_access(record),
             StateRecord::Outcome(outcome) => self.now.outcomes.add(outcome),
         }

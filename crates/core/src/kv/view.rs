@@ -10,6 +10,7 @@ use super::digest::{digest_bytes, digest_quota, digest_state};
 use super::history::{ChangeCounts, History, RowSum};
 use super::lease::Leases;
 use super::outcomes::Outcomes;
+use super::times::TimeMarks;
 use super::tree::{Keyed, Put, Tree};
 use super::{AccessRecord, Keys, Lease, QuotaRecord, Row, RowChange, StateRecord, StoreRules};
 use crate::types::{LeaseId, LogIndex, Revision, RowRevision};
@@ -24,6 +25,7 @@ pub struct View {
     /// The newest row of each key. Of a deleted key, it stays until the deletion is forgotten.
     keys: Tree<Row>,
     history: History,
+    pub(super) times: TimeMarks,
     pub(super) leases: Leases,
     pub(super) outcomes: Outcomes,
     pub(super) revision: Revision,
@@ -75,6 +77,7 @@ impl View {
         Self {
             keys: Tree::default(),
             history: History::default(),
+            times: TimeMarks::default(),
             leases: Leases::default(),
             outcomes: Outcomes::default(),
             revision,
@@ -241,7 +244,14 @@ impl View {
     pub(crate) fn state_records(&self) -> impl Iterator<Item = StateRecord> + Send + use<> {
         let compacted = self.compact_revision();
         let compaction = (compacted > Revision(0)).then_some(StateRecord::Compaction(compacted));
-        let rows = self.rows_by_revision().into_iter();
+        let mut rows = self.rows_by_revision().into_iter().peekable();
+        let mut marks = self.times.since(compacted).peekable();
+        // Each mark precedes its rows, as in the changes that apply reports.
+        let rows = std::iter::from_fn(move || {
+            let mark =
+                marks.next_if(|mark| rows.peek().is_none_or(|row| mark.revision <= row.mod_revision()));
+            mark.map(StateRecord::Time).or_else(|| rows.next().map(StateRecord::Row))
+        });
         let mut outcomes: Vec<_> = self.outcomes.records().map(StateRecord::Outcome).collect();
         if let Some(access) = &self.in_force.record {
             let is_earlier = |record: &_| matches!(record, StateRecord::Outcome(outcome) if outcome.index < access.index());
@@ -250,7 +260,7 @@ impl View {
         let leases: Vec<StateRecord> =
             self.leases.iter().map(|lease| StateRecord::Lease(lease.record().clone())).collect();
         let quota = self.quota.map(StateRecord::Quota);
-        compaction.into_iter().chain(quota).chain(leases).chain(rows.map(StateRecord::Row)).chain(outcomes)
+        compaction.into_iter().chain(quota).chain(leases).chain(rows).chain(outcomes)
     }
 
     /// The rows of [`View::state_records`]. A clone of the history would keep all of its rows in memory until the end.
@@ -270,7 +280,7 @@ impl View {
         rows
     }
 
-    /// Bytes that [`View::state_records`] take, encoded. Costs nothing to ask for, as [`View::hash`].
+    /// Bytes that [`View::state_records`] take, encoded, without the times of revisions. Costs nothing to ask for, as [`View::hash`].
     #[must_use]
     pub fn size_bytes(&self) -> u64 {
         let compaction = if self.compact_revision() > Revision(0) { COMPACTION_BYTES as u64 } else { 0 };
@@ -315,6 +325,7 @@ impl View {
     /// Forgets what is only needed to read revisions before `revision`, which must be above the compact revision.
     pub(super) fn compact(&mut self, revision: Revision) {
         self.rows -= self.history.compact(revision);
+        self.times.compact(revision);
     }
 
     /// Forgets what the keys held before the compact revision changed them, if it changed several.

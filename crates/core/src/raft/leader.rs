@@ -192,6 +192,7 @@ impl Leading<'_> {
             out.push(Effect::Send { to, signal: Signal::Forwarded { answers } });
         }
         if !payloads.is_empty() {
+            self.node.record_time(now, &mut payloads);
             self.append_batch(now, payloads, out);
         }
     }

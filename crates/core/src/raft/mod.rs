@@ -44,6 +44,7 @@ mod testing;
 mod timing;
 mod transfer;
 mod trouble;
+mod wall_clock;
 
 pub use change::{AdminRefusal, Change, NewMember};
 pub use check::{NUMBER_MAX, Unfit};
@@ -72,4 +73,5 @@ pub use crate::types::WriteOutcome;
 pub mod internal {
     pub use super::caution::{Caution, Promised};
     pub use super::room::{DiskRoom, ReserveLeft, rejects_growth, set_room};
+    pub use super::wall_clock::set_wall_clock;
 }

@@ -15,6 +15,7 @@ use super::room::RoomState;
 use super::timing::Timing;
 use super::transfer::Handover;
 use super::trouble::DiskHealth;
+use super::wall_clock::WallClock;
 use super::{
     AppendEntries, ApplyInput, Committed, Effect, Entry, HardState, LogInput, Promise, Refusal,
     RefusalReason, RoleName, Settings, SettingsError,
@@ -57,6 +58,7 @@ pub(super) struct Node {
     pub(super) started_in: Term,
     pub(super) leaps: Leaps,
     pub(super) caution: Caution,
+    pub(super) wall_clock: WallClock,
 }
 
 impl Node {
@@ -98,6 +100,7 @@ impl Node {
             started_in: hard_state.term,
             leaps: Leaps::new(now),
             caution: Caution::default(),
+            wall_clock: WallClock::default(),
         })
     }
 

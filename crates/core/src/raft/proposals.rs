@@ -12,6 +12,7 @@ use super::{
     Effect, Entry, ForwardAnswer, Payload, Proposal, Refusal, RefusalReason, Rules, Signal, WriteOutcome,
 };
 use crate::types::{Instant, LogIndex, LogPosition, NodeId, ProposalId, Term};
+use crate::wall_time::without_time;
 
 /// Who asked for a queued write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -244,7 +245,7 @@ impl Proposals {
     fn is_content(&self, id: ProposalId, payload: &Payload) -> bool {
         match self.waiting.get(&id) {
             Some(PendingProposal { stage: ProposalStage::Appended(_, Some(command)), .. }) => {
-                matches!(payload, Payload::Command(committed) if committed == command)
+                matches!(payload, Payload::Command(committed) if committed == command || without_time(committed) == command)
             }
             _ => true,
         }

@@ -1,7 +1,10 @@
-//! The clock that drives the core.
+//! The clocks that drive the core.
+
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use rustix::time::{ClockId, clock_gettime};
 
+use crate::kv::internal::WallTime;
 use crate::types::Instant;
 
 #[cfg(target_os = "linux")]
@@ -17,4 +20,17 @@ pub fn now() -> Instant {
     let seconds = u64::try_from(time.tv_sec).unwrap_or_default();
     let nanos = u64::try_from(time.tv_nsec).unwrap_or_default();
     Instant(seconds * 1_000_000 + nanos / 1_000)
+}
+
+/// Reads the time of day.
+pub(crate) fn wall_time() -> WallTime {
+    WallTime(0).after(SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default())
+}
+
+/// Reads both clocks at one moment.
+pub(super) fn both() -> (Instant, WallTime) {
+    let before = now();
+    let time = wall_time();
+    // A thread that was preempted between the readings would date its writes after their own responses.
+    if now().since(before) <= Duration::from_micros(20) { (before, time) } else { (now(), wall_time()) }
 }

@@ -19,7 +19,7 @@ use super::space_thread::SharedRoom;
 use super::{ReplicaStatus, Send, clock};
 use crate::metrics::MutexMeter;
 use crate::raft::{self, HaltReason, PeerStatus, RoleName};
-use crate::replica::internal::{request_upkeep, set_disk_room};
+use crate::replica::internal::{request_upkeep, set_disk_room, set_wall_clock};
 use crate::replica::turn::{ApplyJob, Dispatcher, End, Task};
 use crate::supervision::Beat;
 use crate::time_slice;
@@ -306,6 +306,8 @@ impl CoreTurns {
                 request_upkeep(&mut self.dispatcher);
             }
         }
+        let (now, time) = clock::both();
+        set_wall_clock(&mut self.dispatcher, now, time);
         self.dispatcher.on_delivered(self.deliveries.count.swap(0, Ordering::Acquire));
         self.dispatcher.take(
             clock::now,

@@ -17,6 +17,7 @@ use super::{
     DriverSettings, Events, FreeBytes, Handle, Inbox, Outlets, RunningReplica, checkpoint, clock, inbox,
     log_thread, messages, observe, scrub_thread, segments_thread,
 };
+use crate::kv::internal::stored_bytes;
 use crate::metrics::Metrics;
 use crate::replica::Apply;
 use crate::replica::internal::{ReplicaParts, StartSettings, start_replica};
@@ -79,7 +80,7 @@ fn watch_space(
 ) -> std::io::Result<Sender<()>> {
     let state = state.lock().unwrap_or_else(PoisonError::into_inner);
     // Before the first look, which decides whether that room is held.
-    watch.room.set_rewrite_bytes(state.rewrite_room_bytes(apply.store().size_bytes()));
+    watch.room.set_rewrite_bytes(state.rewrite_room_bytes(stored_bytes(&apply.store())));
     let (lives, stop) = bounded(0);
     threads.spawn("space", move |_| {
         watch.run(&stop, &done);

@@ -49,6 +49,7 @@ use crate::types::NodeId;
 #[cfg_attr(clippy, expect(deprecated))]
 pub use crate::compat::{Replica, start, start_on_disk, start_on_disk_with};
 pub use clock::now;
+pub(crate) use clock::wall_time;
 #[cfg(any(test, feature = "fuzzing"))]
 #[doc(hidden)]
 pub use handle::MemoryReplica;

@@ -12,6 +12,7 @@ use super::{ErrorCode, Permit, RequestError, Service};
 use crate::driver::{Entry, LogPage, Payload};
 use crate::kv::Command;
 use crate::kv::access::{ACCESS_LEVEL, Principal};
+use crate::kv::internal::without_time;
 use crate::membership::internal::MemberSilence;
 use crate::types::{LogIndex, NodeId};
 
@@ -65,7 +66,7 @@ impl Service {
             // An entry that this node has not applied yet may enable authentication. Clients' writes after it name a principal.
             let is_protected = |entry: &Entry| match &entry.payload {
                 Payload::Command(data) => {
-                    entry.index > applied && Command::feature_level(data) >= ACCESS_LEVEL
+                    entry.index > applied && Command::feature_level(&without_time(data)) >= ACCESS_LEVEL
                 }
                 Payload::Noop | Payload::Configuration(_) => false,
             };

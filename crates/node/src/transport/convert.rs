@@ -4,6 +4,7 @@
 use bytes::Bytes;
 
 use super::proto::{self, forwarded_answer, message::Body, refusal};
+use crate::kv::internal::proposed_bytes;
 use crate::raft::{
     Append, Entry, Message, MessageSize, NUMBER_MAX, Payload, PayloadError, Promise, Refusal, RefusalReason,
     STATE_DIGESTS_MAX, Signal, Unfit, VoteRequest, WriteOutcome,
@@ -332,7 +333,8 @@ fn append_from_wire(wire: proto::Append) -> Result<Append, Malformed> {
 
 fn entry_from_wire(wire: proto::Entry) -> Result<Entry, Malformed> {
     let index = LogIndex(wire.index);
-    check_size("entry in bytes", wire.data.len(), ENTRY_BYTES_MAX)?;
+    // The limit is for what is proposed. The leader may add its time to the largest command.
+    check_size("entry in bytes", proposed_bytes(&wire.data), ENTRY_BYTES_MAX)?;
     let kind = u8::try_from(wire.kind).map_err(|_| Malformed::Missing("entry kind"))?;
     let payload =
         Payload::from_parts(kind, wire.data).map_err(|source| Malformed::Payload { index, source })?;

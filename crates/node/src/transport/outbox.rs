@@ -10,6 +10,7 @@ use tokio_stream::Stream;
 
 use super::convert::{self, ENTRY_BYTES_MAX, GRPC_BYTES_MAX, ITEMS_MAX};
 use super::proto;
+use crate::kv::internal::proposed_bytes;
 use crate::metrics::{IntCounter, IntGauge};
 use crate::raft::{Message, Payload, Signal};
 use crate::types::ProposalId;
@@ -171,7 +172,7 @@ fn fits(message: &Message, size: usize) -> bool {
         Message::Signal(Signal::Append(append)) => {
             append.entries.len() <= ITEMS_MAX
                 && append.entries.iter().all(|entry| match &entry.payload {
-                    Payload::Command(command) => command.len() <= ENTRY_BYTES_MAX,
+                    Payload::Command(command) => proposed_bytes(command) <= ENTRY_BYTES_MAX,
                     Payload::Noop | Payload::Configuration(_) => true,
                 })
         }

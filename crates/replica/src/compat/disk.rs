@@ -36,7 +36,7 @@ impl StateStore for SledState {
     }
 
     fn restore(&self, take: &mut dyn FnMut(Record)) -> Result<(), StorageError> {
-        self.0.restore(&mut |record| take(released_record(record)))
+        self.0.restore(&mut |record| released_record(record).into_iter().for_each(&mut *take))
     }
 
     fn make_room(&mut self, records: &[Record]) -> Result<bool, StorageError> {

@@ -18,7 +18,7 @@ use crate::kv::Record;
 use crate::kv::internal::{StateRecord, released_record};
 
 fn released(records: impl IntoIterator<Item = StateRecord>) -> Vec<Record> {
-    records.into_iter().map(released_record).collect()
+    records.into_iter().filter_map(released_record).collect()
 }
 
 fn internal(records: impl IntoIterator<Item = Record>) -> Vec<StateRecord> {

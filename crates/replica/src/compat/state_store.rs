@@ -154,7 +154,7 @@ impl<T: StateStore> CheckpointStore for T {
     }
 
     fn begin_rewrite(&mut self, at: LogPosition, live: LiveState) -> Result<(), StorageError> {
-        StateStore::begin_rewrite(self, at, Box::new(live.map(released_record)))
+        StateStore::begin_rewrite(self, at, Box::new(live.filter_map(released_record)))
     }
 
     fn continue_rewrite(&mut self) -> Result<bool, StorageError> {

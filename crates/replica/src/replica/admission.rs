@@ -4,7 +4,7 @@
 use bytes::Bytes;
 
 use super::CoreOutput;
-use crate::kv::internal::check_decodable;
+use crate::kv::internal::{check_decodable, time_of};
 use crate::kv::{Command, CommandError, Submission};
 use crate::raft::{Entry, Event, Message, Payload, Refusal, RefusalReason, Signal, Snapshot, Unfit};
 use crate::types::{FeatureLevel, LogIndex};
@@ -99,7 +99,10 @@ fn check_forwarded(data: &Bytes) -> Result<(), MessageRefused> {
 /// committed, each replica halts at it, again after each restart. `level` is the cluster's: a command above it waits for
 /// the upgrade of all members. The core itself does not look into commands.
 pub(super) fn without_unappliable(event: Event, level: FeatureLevel, out: &mut CoreOutput) -> Event {
-    let is_known = |data: &Bytes| Command::feature_level(data) <= level && Submission::decode(data).is_ok();
+    // Only the leader adds a time. A second one would make the entry undecodable.
+    let is_known = |data: &Bytes| {
+        time_of(data).is_none() && Command::feature_level(data) <= level && Submission::decode(data).is_ok()
+    };
     let refusal = Refusal::not_applied(RefusalReason::ClusterVersion);
     match event {
         Event::Propose { proposals } => {

@@ -9,7 +9,10 @@ use super::shared_store::StoreWriter;
 use super::snapshot::{Cut, PendingLoads};
 use super::turn::Completion;
 use super::{BatchChanges, SharedStore, StoreGuard};
-use crate::kv::internal::{StateMachine, StateRecord, SubmitResult, holds_previous, release_previous};
+use crate::kv::internal::{
+    ClockReading, StateMachine, StateRecord, SubmitResult, holds_previous, mark_time, release_previous,
+    stored_bytes, time_of,
+};
 use crate::kv::{self, Action, BriefWork, Command, CommandError, Submission, TxnResult, Work};
 use crate::raft::{ApplyInput, Committed, Configuration, Event, Payload, Snapshot};
 use crate::storage::{Checkpoint, StorageError};
@@ -277,7 +280,12 @@ impl Apply {
         let sets_mark = entry.time.0 / MARK_MICROS != self.time.0 / MARK_MICROS;
         (self.applied, self.time) = (position, entry.time);
         match entry.payload {
-            Payload::Noop | Payload::Command(_) => {}
+            Payload::Noop => {}
+            Payload::Command(data) => {
+                if let Some(wall) = time_of(&data) {
+                    mark_time(store, ClockReading { wall, log: entry.time }, &mut out.changes);
+                }
+            }
             Payload::Configuration(configuration) => self.configuration = (entry.index, configuration),
         }
         if let Some(submission) = submission {
@@ -378,7 +386,7 @@ impl BatchApply for Apply {
 
     fn batch_changes(&self, records: Vec<StateRecord>, installed: bool) -> BatchChanges {
         let view = self.view_wanted.swap(false, Ordering::Relaxed).then(|| self.view());
-        let live_bytes = self.store().size_bytes();
+        let live_bytes = stored_bytes(&self.store());
         BatchChanges { records, checkpoint: self.checkpoint(), installed, live_bytes, view }
     }
 }

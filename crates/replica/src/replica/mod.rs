@@ -39,6 +39,7 @@ pub use turn::{Core, CoreOutput};
 #[doc(hidden)]
 pub mod internal {
     pub use super::apply::{BatchApply, BatchOutput};
+    pub use super::archive::replay::PageReplay;
     pub use super::checkpointer::{BatchChanges, CheckpointWork};
     pub use super::log::{TRAILING_BYTES, log_surplus, set_trailing_bytes};
     pub use super::retention::HistoryCut;
@@ -47,5 +48,5 @@ pub mod internal {
     pub use super::snapshot::incoming::NoStaging;
     pub use super::snapshot::receiving::set_replaced_bytes;
     pub use super::start::{ReplicaParts, StartSettings, recover_on_disk, start_replica};
-    pub use super::turn::upkeep::{request_upkeep, set_disk_room};
+    pub use super::turn::upkeep::{request_upkeep, set_disk_room, set_wall_clock};
 }

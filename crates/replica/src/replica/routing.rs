@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 
 use super::admission;
+use crate::kv::internal::WallTime;
 use crate::raft::internal::{DiskRoom, set_room};
 use crate::raft::{
     AdminRefusal, ApplyInput, Effect, Event, HaltReason, LogInput, Message, Observation, Raft, Refusal,
@@ -98,6 +99,10 @@ impl Core {
         for effect in effects {
             self.route(effect, out);
         }
+    }
+
+    pub(super) fn set_wall_clock(&mut self, now: Instant, time: WallTime) {
+        crate::raft::internal::set_wall_clock(&mut self.raft, now, time);
     }
 
     /// Passes on what waited for a snapshot to be durable.

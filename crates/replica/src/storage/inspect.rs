@@ -90,6 +90,7 @@ pub fn verify(root: &Path) -> Result<DataDirReport, StorageError> {
         StateRecord::Row(_) => rows += 1,
         StateRecord::Compaction(_)
         | StateRecord::Quota(_)
+        | StateRecord::Time(_)
         | StateRecord::Lease(_)
         | StateRecord::Access(_) => {}
         StateRecord::Outcome(_) => outcomes += 1,

@@ -24,8 +24,9 @@ use super::state::SharedStateDisk;
 use super::trace::{Happening, Trace};
 use super::watchers::SimWatchers;
 use crate::kv::Row;
+use crate::kv::internal::WallTime;
 use crate::membership::founding_record;
-use crate::raft::{AppendEntries, Configuration, Member, RoleName, Status};
+use crate::raft::{AppendEntries, Configuration, Entry, Member, RoleName, Status};
 use crate::random::Random;
 use crate::storage::wal::{Options, Owner, Wal};
 use crate::types::{ClusterId, Instant, LogIndex, NodeId, Session};
@@ -34,6 +35,9 @@ use crate::types::{ClusterId, Instant, LogIndex, NodeId, Session};
 pub(super) const DIRECTORY: &str = "/wal";
 /// The cluster that has been formed already.
 pub(super) const CLUSTER: ClusterId = ClusterId(1);
+
+/// The true time of day at which a simulation begins: 2026-01-01.
+pub(super) const WALL_ORIGIN: WallTime = WallTime(1_767_225_600_000_000);
 
 /// A rule was broken: what and when.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -77,6 +81,8 @@ pub struct Cluster {
     pub(super) clients_run: bool,
     /// Of a thousand answers to clients, how many are lost.
     pub(super) lost_replies: u32,
+    /// If it is there, it collects the entries that the nodes apply, and when.
+    pub(super) applied_log: Option<Vec<(Instant, Entry)>>,
 }
 
 impl Cluster {
@@ -114,6 +120,7 @@ impl Cluster {
             events: 0,
             clients_run: true,
             lost_replies: 0,
+            applied_log: None,
             setup,
         };
         for node in 0..cluster.setup.voters {
@@ -435,6 +442,7 @@ fn new_machine(id: NodeId, setup: &Setup, first: Option<&AppendEntries>) -> Mach
         files,
         state: SharedStateDisk::default(),
         clock,
+        wall_origin: WALL_ORIGIN,
         random,
         directory: first.map_or_else(SimDirectory::default, |_| SimDirectory::of(CLUSTER)),
         process: None,

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use crate::kv::internal::proposed_bytes;
 use crate::raft::{Configuration, Entry, HardState, IndexedConfigurations, Payload};
 use crate::types::{Instant, IoId, LogIndex, LogPosition, LogTime, Term};
 
@@ -19,7 +20,7 @@ impl Mark {
     pub(super) fn of(entry: &Entry) -> Self {
         let (digest, bytes) = match &entry.payload {
             Payload::Noop => (1, 0),
-            Payload::Command(data) => (command_digest(data), data.len()),
+            Payload::Command(data) => (command_digest(data), proposed_bytes(data)),
             Payload::Configuration(configuration) => (digest(3, &configuration.encode()), 0),
         };
         Self { term: entry.term, time: entry.time, digest, bytes }

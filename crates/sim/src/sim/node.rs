@@ -16,6 +16,7 @@ use super::setup::Setup;
 use super::snapshots::{RESERVE_BYTES, Snapshots};
 use super::state::{SharedStateDisk, SimStaging, SimState};
 use crate::kv::access::{Need, Principal, Right};
+use crate::kv::internal::WallTime;
 use crate::kv::internal::{StateMachine, StateRecord, SubmitError, SubmitResult};
 use crate::kv::{
     self, Delivery, LeaseTimer, OpResult, RangeRequest, RevisionError, TxnResult, WatchHub, WatcherId,
@@ -41,6 +42,8 @@ pub(super) struct Machine {
     pub(super) files: SimFiles,
     pub(super) state: SharedStateDisk,
     pub(super) clock: Clock,
+    /// What its wall clock showed when the simulation began, had it always been set as it is now.
+    pub(super) wall_origin: WallTime,
     pub(super) random: Random,
     /// Whom it belongs to.
     pub(super) directory: SimDirectory,

@@ -11,7 +11,9 @@ use super::lies::LieVerdict;
 use super::network::Fate;
 use super::node::{Completion, Process, Tokens};
 use super::trace::{Happening, words};
+use crate::kv::internal::WallTime;
 use crate::raft::{ApplyInput, Event, HaltReason, LogInput, Message, Observation, RoleName, Signal};
+use crate::replica::internal::set_wall_clock;
 use crate::replica::turn::{End, Task};
 use crate::types::{Instant, LogIndex, NodeId};
 
@@ -83,7 +85,9 @@ impl Cluster {
         let machine = &mut self.machines[node];
         let local = machine.clock.local(now);
         let held = machine.holds_elections;
+        let wall = WallTime(machine.wall_origin.0 + now.0);
         let process = self.process(node);
+        set_wall_clock(&mut process.dispatcher, local, wall);
         process.turn_at = None;
         let before = process.raft().status(local).commit_index;
         let may_time_out = !held || process.leads;
@@ -443,6 +447,9 @@ impl Cluster {
         let process = self.machines[node].process.as_mut().expect("events of ended processes are dropped");
         let mut checked = Ok(());
         for input in process.apply_job.iter().flat_map(|job| &job.inputs) {
+            if let (Some(log), ApplyInput::Entries(entries)) = (&mut self.applied_log, input) {
+                log.extend(entries.iter().map(|committed| (self.now, committed.entry.clone())));
+            }
             checked = checked.and_then(|()| match input {
                 ApplyInput::Entries(entries) => self.invariants.applying(node, entries),
                 ApplyInput::Install { snapshot, .. } => self.invariants.installed(node, snapshot.position),

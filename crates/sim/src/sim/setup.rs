@@ -7,7 +7,7 @@ use super::network::NetworkTraits;
 use super::tenants::has_tenants;
 use super::workload::{CROWDED_LEASES, ClientWorkload};
 use crate::kv::access::ACCESS_LEVEL;
-use crate::kv::internal::RELEASE_LEVEL;
+use crate::kv::internal::TIME_LEVEL;
 use crate::plant::Planted;
 use crate::raft;
 use crate::random::Random;
@@ -65,6 +65,8 @@ pub struct Setup {
     pub quota_bytes: Option<u64>,
     /// Clients and watchers are users whose permissions keep changing.
     pub(super) has_tenants: bool,
+    /// The feature level, unless the seed chooses it.
+    pub(super) level: Option<FeatureLevel>,
 }
 
 /// [`ClientWorkload::leases`] of a seed.
@@ -75,8 +77,10 @@ fn lease_share(seed: u64) -> u32 {
 impl Setup {
     /// Returns the cluster's feature level. Nothing here raises it, so a cluster that founds itself stays at 0.
     pub(super) fn feature_level(&self) -> FeatureLevel {
-        if !self.founds && Random::new(self.seed, 72).chance(500) {
-            RELEASE_LEVEL
+        if let Some(level) = self.level {
+            level
+        } else if !self.founds && Random::new(self.seed, 72).chance(500) {
+            TIME_LEVEL
         } else if self.has_tenants {
             ACCESS_LEVEL
         } else {
@@ -127,6 +131,7 @@ impl Setup {
             founds: false,
             quota_bytes: None,
             has_tenants: false,
+            level: None,
         }
     }
 

@@ -290,6 +290,7 @@ impl CheckpointStore for SimState {
         let is_late = |record: &&StateRecord| match record {
             StateRecord::Row(row) => row.revision().main <= revision,
             StateRecord::Compaction(_) => false,
+            StateRecord::Time(mark) => mark.revision <= revision,
             StateRecord::Quota(quota) => quota.index <= applied.index,
             StateRecord::Lease(lease) => lease.index <= applied.index,
             StateRecord::Outcome(outcome) => outcome.index <= applied.index,

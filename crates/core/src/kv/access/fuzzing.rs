@@ -16,7 +16,7 @@ pub fn submissions(data: &[u8]) {
     let data = Bytes::copy_from_slice(data);
     let Ok(submission) = Submission::decode(&data) else { return };
     if submission.principal.is_some() {
-        assert_eq!(submission.encode(), data);
+        assert_eq!(submission.encode(), crate::wall_time::without_time(&data));
     }
     let (mut store, mut written) = (Store::default(), Vec::new());
     let earlier = examples().into_iter().take(3);

@@ -32,6 +32,7 @@ use crate::kv::access::{
 use crate::kv::digest::digest_outcome;
 use crate::kv::{IdempotencyKey, Keys, Remembered, StateRecord, Submission, TxnResult, Work};
 use crate::types::{LogIndex, LogTime};
+use crate::wall_time::without_time;
 
 pub(super) const SUBMISSION: u8 = 3;
 const CHANGE: u8 = 64;
@@ -71,7 +72,7 @@ impl Submission {
     /// # Errors
     /// Bytes that nothing encodes to.
     pub fn decode(data: &Bytes) -> Result<Self, CommandError> {
-        decode_submission(data.clone()).map_err(|error| CommandError(error.text()))
+        decode_submission(without_time(data)).map_err(|error| CommandError(error.text()))
     }
 }
 

@@ -25,6 +25,8 @@
 //!
 //! Version 3 names a principal, and is in `access.rs`.
 //!
+//! Version 4 is a leader's time of day, followed by a command of another version (`wall_time`). It needs level 5.
+//!
 //! # Records
 //! | part | bytes |
 //! | --- | --- |
@@ -33,6 +35,7 @@
 //! | quota | 1 kind (5), 8 index, 8 bytes, 1 exceeded (1) or not (0) |
 //! | lease | 1 kind (4), 8 index, 8 lease, 8 seconds to live (0: it has ended), 8 remaining seconds |
 //! | outcome | 1 kind (2), 8 index, 8 time, 8 digest of the transaction, 4 length of the key, key, result |
+//! | time | 1 kind (6), 8 revision, 8 Unix time in µs, 8 log time |
 //! | access | see `access.rs` |
 //! | result | 8 revision, compares, results of operations, 0 |
 //! | compares | 1 kind: all held (0), or one did not (1): 8 `mod_revision` of its key |
@@ -52,11 +55,13 @@ use self::txn::{decode_txn, encode_txn};
 use super::access::ACCESS_LEVEL;
 use super::check::DEPTH_MAX;
 use super::migrated::{MIGRATED, MigratedState};
+use super::times::TimeMark;
 use super::{
     Action, Command, LeaseRecord, Op, OpResult, QuotaRecord, RangeResult, Remembered, Row, StateRecord,
     TxnResult,
 };
 use crate::types::{FeatureLevel, IdempotencyKey, LeaseId, LogIndex, LogTime, Revision, Term};
+use crate::wall_time::{ClockReading, TIME_LEVEL, WallTime, time_of, without_time};
 
 const VERSION: u8 = 1;
 const VERSION_2: u8 = 2;
@@ -82,6 +87,9 @@ const OUTCOME: u8 = 2;
 const COMPACTION: u8 = 3;
 const LEASE: u8 = 4;
 const QUOTA: u8 = 5;
+const TIME_MARK: u8 = 6;
+/// What the record of a time takes.
+pub(super) const TIME_MARK_BYTES: usize = 1 + 3 * 8;
 /// What the record of a compaction takes.
 pub(super) const COMPACTION_BYTES: usize = 1 + 8;
 /// What the record of the quota takes.
@@ -158,6 +166,7 @@ impl Command {
             Some(&VERSION_2) => FeatureLevel(1),
             Some(&access::SUBMISSION) => ACCESS_LEVEL,
             Some(&MIGRATED) => MigratedState::FEATURE_LEVEL,
+            _ if time_of(data).is_some() => TIME_LEVEL,
             _ => FeatureLevel(0),
         }
     }
@@ -167,7 +176,7 @@ impl Command {
     /// # Errors
     /// Bytes that no command encodes to.
     pub fn decode(data: &Bytes) -> Result<Self, CommandError> {
-        decode_command(data.clone()).map_err(|error| CommandError(error.text()))
+        decode_command(without_time(data)).map_err(|error| CommandError(error.text()))
     }
 }
 
@@ -305,6 +314,7 @@ impl StateRecord {
             Self::Lease(_) => LEASE_BYTES,
             Self::Outcome(outcome) => outcome_bytes(outcome),
             Self::Access(access) => access.size_bytes(),
+            Self::Time(_) => TIME_MARK_BYTES,
         }
     }
 
@@ -331,6 +341,10 @@ impl StateRecord {
             Self::Lease(lease) => encode_lease(lease, out),
             Self::Outcome(outcome) => encode_outcome(outcome, out),
             Self::Access(access) => encode_outcome(access.spelling(), out),
+            Self::Time(TimeMark { revision, clock }) => {
+                out.put_u8(TIME_MARK);
+                out.put_slice([revision.0, clock.wall.0, clock.log.0].map(u64::to_le_bytes).as_flattened());
+            }
         }
     }
 
@@ -340,6 +354,13 @@ impl StateRecord {
     /// What is wrong; `bytes` is then of no more use.
     pub fn decode(bytes: &mut Bytes) -> Result<Self, &'static str> {
         Self::take_off(bytes).map_err(Undecodable::text)
+    }
+
+    /// Takes the times off the front of `bytes`.
+    pub(crate) fn skip_times(bytes: &mut Bytes) {
+        while bytes.first() == Some(&TIME_MARK) && bytes.len() >= TIME_MARK_BYTES {
+            bytes.advance(TIME_MARK_BYTES);
+        }
     }
 
     fn take_off(bytes: &mut Bytes) -> Result<Self, Undecodable> {
@@ -352,6 +373,11 @@ impl StateRecord {
             [COMPACTION] => take_u64(bytes).map(|revision| Self::Compaction(Revision(revision))),
             [QUOTA] => decode_quota(bytes).map(Self::Quota),
             [LEASE] => decode_lease(bytes).map(Self::Lease),
+            [TIME_MARK] => {
+                let revision = Revision(take_u64(bytes)?);
+                let clock = ClockReading { wall: WallTime(take_u64(bytes)?), log: LogTime(take_u64(bytes)?) };
+                Ok(Self::Time(TimeMark { revision, clock }))
+            }
             [OUTCOME] => decode_outcome_or_access(bytes),
             [_] => Err(UnknownKind),
         }

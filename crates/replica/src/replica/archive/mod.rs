@@ -1,7 +1,7 @@
 //! The archived log: applied entries that are kept outside the cluster, and their replay on top of a backup.
 //!
-//! Apply is deterministic, so a backup and the entries after it give every later state, with leases and users. Stamps tie
-//! some of those states to the wall clock, and carry the digests with which a replay checks itself.
+//! Apply is deterministic, so a backup and the entries after it give every later state, with leases and users. Stamps carry
+//! the digests with which a replay checks itself, and date the entries that have no time of their own.
 //!
 //! A member streams pages, and an object of the archive is several of them in a row. Integers are little-endian.
 //!
@@ -13,7 +13,7 @@
 //! | end | 4 CRC32C of all of the above |
 
 mod page;
-mod replay;
+pub(super) mod replay;
 #[cfg(test)]
 mod tests;
 

@@ -5,8 +5,8 @@ use std::io::Read;
 use bytes::Bytes;
 
 use super::{ArchiveError, ArchivePage, StateStamp};
-use crate::kv::Store;
-use crate::kv::internal::{StateMachine, StateRecord};
+use crate::kv::internal::{StateMachine, StateRecord, StateView, WallTime};
+use crate::kv::{Row, Store};
 use crate::raft::{ApplyInput, Committed, Entry, FEATURE_LEVEL};
 use crate::replica::internal::BatchApply;
 use crate::replica::snapshot::file::{FileError, SnapshotReader};
@@ -46,6 +46,7 @@ pub struct Replay {
     /// For a time, the result so far. For a revision, the result once the replay has gone beyond it.
     kept: Option<Replayed>,
     is_done: bool,
+    trace: Option<KeyTrace>,
 }
 
 struct InMemory(Store);
@@ -86,7 +87,7 @@ impl Replay {
         };
         let apply = Apply::new(SharedStore::new(loaded.staging.0), PendingLoads::default(), &covered);
         let kept = matches!(goal, ReplayGoal::Time(_)).then(|| Replayed { cut: apply.cut(), unix_ms });
-        Ok(Self { cluster_id, apply, goal, unix_ms, kept, is_done: false })
+        Ok(Self { cluster_id, apply, goal, unix_ms, kept, is_done: false, trace: None })
     }
 
     /// Returns the last entry that was applied, and the revision after it.
@@ -107,26 +108,7 @@ impl Replay {
     /// The object cannot be used, and neither can this replay.
     pub fn take(&mut self, mut object: Bytes) -> Result<(), ArchiveError> {
         while !object.is_empty() && !self.is_done {
-            let ArchivePage { cluster_id, level, first, entries, stamps } = ArchivePage::decode(&mut object)?;
-            let next = self.apply.applied().next();
-            if cluster_id != self.cluster_id {
-                return Err(ArchiveError::Foreign(cluster_id));
-            } else if level > FEATURE_LEVEL {
-                return Err(ArchiveError::Level(level));
-            } else if first > next {
-                return Err(ArchiveError::Gap(next, first.prev()));
-            }
-            let mut entries = entries.into_iter().filter(|entry| entry.index >= next).peekable();
-            for stamp in stamps.into_iter().filter(|stamp| stamp.index >= next) {
-                self.apply_all(
-                    std::iter::from_fn(|| entries.next_if(|entry| entry.index <= stamp.index)).collect(),
-                )?;
-                self.pass(stamp)?;
-                if self.is_done {
-                    return Ok(());
-                }
-            }
-            self.apply_all(entries.collect())?;
+            self.take_page(ArchivePage::decode(&mut object)?)?;
         }
         Ok(())
     }
@@ -156,7 +138,11 @@ impl Replay {
 
     fn apply_all(&mut self, entries: Vec<Entry>) -> Result<(), ArchiveError> {
         let (ReplayGoal::Revision(goal), None) = (self.goal, &self.kept) else {
-            return apply_batch(&mut self.apply, entries);
+            let changes = apply_batch(&mut self.apply, entries)?;
+            if let Some(trace) = &mut self.trace {
+                trace.take(changes);
+            }
+            return Ok(());
         };
         let (store, covered) = (self.apply.store().fork(), self.apply.checkpoint());
         apply_batch(&mut self.apply, entries.clone())?;
@@ -175,12 +161,92 @@ impl Replay {
     }
 }
 
-fn apply_batch(apply: &mut Apply, entries: Vec<Entry>) -> Result<(), ArchiveError> {
-    let entries = entries.into_iter().map(|entry| Committed { entry, proposal: None }).collect();
-    apply.apply_batch(vec![ApplyInput::Entries(entries)], &mut BatchOutput::default()).map_err(|error| {
-        match error {
-            ApplyError::Unappliable(entry) => ArchiveError::Unappliable(entry),
-            ApplyError::Load(error) => unreachable!("a replay installs no snapshot, but: {error}"),
+/// What a restore needs of a [`Replay`] beyond its released methods.
+pub trait PageReplay {
+    /// Applies one page. Entries that are applied already are skipped.
+    ///
+    /// # Errors
+    /// The page cannot be used, and neither can this replay.
+    fn take_page(&mut self, page: ArchivePage) -> Result<(), ArchiveError>;
+
+    /// Returns the state after the last entry that was applied.
+    fn state(&self) -> Replayed;
+
+    /// Collects the changes of a key: those that the state still has, and all that follow. Only for [`ReplayGoal::End`].
+    fn trace(&mut self, key: Bytes);
+
+    /// Returns those changes, and when each was made.
+    fn take_trace(&mut self) -> Vec<(Row, Option<WallTime>)>;
+}
+
+impl PageReplay for Replay {
+    fn take_page(&mut self, page: ArchivePage) -> Result<(), ArchiveError> {
+        if self.is_done {
+            return Ok(());
         }
+        let ArchivePage { cluster_id, level, first, entries, stamps } = page;
+        let next = self.apply.applied().next();
+        if cluster_id != self.cluster_id {
+            return Err(ArchiveError::Foreign(cluster_id));
+        } else if level > FEATURE_LEVEL {
+            return Err(ArchiveError::Level(level));
+        } else if first > next {
+            return Err(ArchiveError::Gap(next, first.prev()));
+        }
+        let mut entries = entries.into_iter().filter(|entry| entry.index >= next).peekable();
+        for stamp in stamps.into_iter().filter(|stamp| stamp.index >= next) {
+            self.apply_all(
+                std::iter::from_fn(|| entries.next_if(|entry| entry.index <= stamp.index)).collect(),
+            )?;
+            self.pass(stamp)?;
+            if self.is_done {
+                return Ok(());
+            }
+        }
+        self.apply_all(entries.collect())
+    }
+
+    fn state(&self) -> Replayed {
+        Replayed { cut: self.apply.cut(), unix_ms: self.unix_ms }
+    }
+
+    fn trace(&mut self, key: Bytes) {
+        self.trace
+            .insert(KeyTrace { key, time: None, rows: Vec::new() })
+            .take(self.apply.view().state_records());
+    }
+
+    fn take_trace(&mut self) -> Vec<(Row, Option<WallTime>)> {
+        self.trace.take().map(|trace| trace.rows).unwrap_or_default()
+    }
+}
+
+struct KeyTrace {
+    key: Bytes,
+    /// Of the last mark.
+    time: Option<WallTime>,
+    rows: Vec<(Row, Option<WallTime>)>,
+}
+
+impl KeyTrace {
+    fn take(&mut self, records: impl IntoIterator<Item = StateRecord>) {
+        for record in records {
+            match record {
+                StateRecord::Time(mark) => self.time = Some(mark.clock.wall),
+                StateRecord::Row(row) if row.key() == self.key => self.rows.push((row, self.time)),
+                _ => {}
+            }
+        }
+    }
+}
+
+/// Returns the changes.
+fn apply_batch(apply: &mut Apply, entries: Vec<Entry>) -> Result<Vec<StateRecord>, ArchiveError> {
+    let entries = entries.into_iter().map(|entry| Committed { entry, proposal: None }).collect();
+    let mut out = BatchOutput::default();
+    let applied = apply.apply_batch(vec![ApplyInput::Entries(entries)], &mut out);
+    applied.map(|()| out.changes).map_err(|error| match error {
+        ApplyError::Unappliable(entry) => ArchiveError::Unappliable(entry),
+        ApplyError::Load(error) => unreachable!("a replay installs no snapshot, but: {error}"),
     })
 }

@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex};
 use super::snapshot::Shelf;
 use super::{Apply, ApplyError, BatchOutput, Core, ReplicaLog, SharedStore, Unappliable};
 use crate::kv::Store;
+use crate::kv::internal::stored_bytes;
 use crate::kv::internal::{StateMachine, StateRecord};
 use crate::plant::{Plant, Planted};
 use crate::raft::{
@@ -198,7 +199,7 @@ fn replay<F: Files, S: CheckpointStore>(
 ) -> Result<(), RecoveryError> {
     while apply.applied() < through {
         // On a full disk, the checkpoints of the replay may fit only in the space of dead records.
-        if state.pressure() == DiskPressure::Exhausted && state.needs_rewrite(apply.store().size_bytes())? {
+        if state.pressure() == DiskPressure::Exhausted && state.needs_rewrite(stored_bytes(&apply.store()))? {
             state.begin_reclaim(apply.checkpoint().applied, &apply.view())?;
             while state.continue_rewrite()? {}
         }

@@ -9,7 +9,7 @@ use super::{CHUNK_BYTES, Chunk, Header};
 use crate::kv::View;
 #[cfg(any(test, feature = "fuzzing"))]
 use crate::kv::internal::StateMachine;
-use crate::kv::internal::{StateRecord, StateView};
+use crate::kv::internal::{StateRecord, StateView, stored_bytes};
 use crate::raft::Snapshot;
 use crate::types::{NodeId, Session, Term};
 
@@ -39,7 +39,7 @@ impl Cut {
             revision: self.view.revision(),
             keys: self.view.len() as u64,
             hash: self.view.hash(),
-            bytes_max: self.view.size_bytes(),
+            bytes_max: stored_bytes(&self.view),
         }
     }
 

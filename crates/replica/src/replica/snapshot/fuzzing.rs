@@ -68,6 +68,7 @@ fn go_on(mut store: Store, snapshot: &Snapshot) {
             StateRecord::Row(row) => Some(row.shared_key()),
             StateRecord::Compaction(_)
             | StateRecord::Quota(_)
+            | StateRecord::Time(_)
             | StateRecord::Lease(_)
             | StateRecord::Outcome(_)
             | StateRecord::Access(_) => None,

@@ -101,7 +101,12 @@ impl<G: StagingArea> IncomingSnapshot<G> {
             StateRecord::Quota(quota) if quota.index > self.header.snapshot.position.index => {
                 Err("a quota that was set after the snapshot")
             }
-            StateRecord::Quota(_) => Ok(()),
+            StateRecord::Time(mark)
+                if mark.revision == Revision(0) || mark.revision > self.header.revision.next() =>
+            {
+                Err("a time of a revision that the snapshot does not have")
+            }
+            StateRecord::Quota(_) | StateRecord::Time(_) => Ok(()),
             StateRecord::Lease(lease) => self.check_lease(lease),
             StateRecord::Outcome(outcome) => self.check_outcome(outcome),
             StateRecord::Access(access) => self.check_entry_order(access.index()),

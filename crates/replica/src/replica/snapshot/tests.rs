@@ -227,6 +227,7 @@ fn records_that_no_state_consists_of_are_refused_without_a_panic() {
             StateRecord::Row(row) => rows.push(row.clone()),
             StateRecord::Compaction(_)
             | StateRecord::Quota(_)
+            | StateRecord::Time(_)
             | StateRecord::Lease(_)
             | StateRecord::Access(_) => panic!("{record:?}"),
             StateRecord::Outcome(outcome) => outcomes.push(outcome.clone()),

@@ -1,12 +1,18 @@
-//! What the core is told besides events: how much room the disks have, and that time passes without any entry.
+//! What the core is told besides events: how much room the disks have, the time of day, and that time passes without any entry.
 
 use super::{Dispatcher, Waiters};
+use crate::kv::internal::WallTime;
 use crate::raft::internal::DiskRoom;
 use crate::types::Instant;
 
 /// Tells the core what is known of disks now.
 pub fn set_disk_room<W: Waiters>(dispatcher: &mut Dispatcher<W>, now: Instant, room: DiskRoom) {
     dispatcher.core.set_room(now, room, &mut dispatcher.out);
+}
+
+/// Tells the core what the wall clock shows at `now`. Call it before each turn, because that clock can be set.
+pub fn set_wall_clock<W: Waiters>(dispatcher: &mut Dispatcher<W>, now: Instant, time: WallTime) {
+    dispatcher.core.set_wall_clock(now, time);
 }
 
 /// Gives the log and apply a job if they have none. Both do their upkeep as part of a job: compaction of history, a view for a

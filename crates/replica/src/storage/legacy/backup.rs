@@ -49,6 +49,7 @@ fn state_digest(state: &View) -> u64 {
         StateRecord::Row(_)
         | StateRecord::Compaction(_)
         | StateRecord::Quota(_)
+        | StateRecord::Time(_)
         | StateRecord::Lease(_)
         | StateRecord::Access(_) => 0,
     });

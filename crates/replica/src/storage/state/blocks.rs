@@ -49,7 +49,10 @@ impl Last {
         let rises = !self.covers(record);
         match record {
             StateRecord::Row(row) => self.revision = row.revision(),
-            StateRecord::Compaction(_) | StateRecord::Quota(_) | StateRecord::Lease(_) => {}
+            StateRecord::Compaction(_)
+            | StateRecord::Quota(_)
+            | StateRecord::Time(_)
+            | StateRecord::Lease(_) => {}
             StateRecord::Outcome(outcome) => self.outcome = outcome.index,
             StateRecord::Access(access) => self.outcome = access.index(),
         }
@@ -61,7 +64,10 @@ impl Last {
         match record {
             StateRecord::Row(row) => row.revision() <= self.revision,
             // They may come in any order.
-            StateRecord::Compaction(_) | StateRecord::Quota(_) | StateRecord::Lease(_) => false,
+            StateRecord::Compaction(_)
+            | StateRecord::Quota(_)
+            | StateRecord::Time(_)
+            | StateRecord::Lease(_) => false,
             StateRecord::Outcome(outcome) => outcome.index <= self.outcome,
             StateRecord::Access(access) => access.index() <= self.outcome,
         }
@@ -99,7 +105,10 @@ impl Block {
     pub(super) fn push(&mut self, record: &StateRecord) {
         match record {
             StateRecord::Row(_) => self.rows += 1,
-            StateRecord::Compaction(_) | StateRecord::Quota(_) | StateRecord::Lease(_) => {}
+            StateRecord::Compaction(_)
+            | StateRecord::Quota(_)
+            | StateRecord::Time(_)
+            | StateRecord::Lease(_) => {}
             StateRecord::Outcome(_) | StateRecord::Access(_) => self.outcomes += 1,
         }
         record.encode(&mut self.content);
@@ -246,7 +255,10 @@ impl BlockReader {
             }
             match record {
                 StateRecord::Row(_) => self.contents.rows += 1,
-                StateRecord::Compaction(_) | StateRecord::Quota(_) | StateRecord::Lease(_) => {}
+                StateRecord::Compaction(_)
+                | StateRecord::Quota(_)
+                | StateRecord::Time(_)
+                | StateRecord::Lease(_) => {}
                 StateRecord::Outcome(_) | StateRecord::Access(_) => self.contents.outcomes += 1,
             }
             take(stored);

@@ -362,7 +362,8 @@ fn wait_until_closed(path: &Path) {
     const PATIENCE: Duration = Duration::from_secs(1);
     let Ok(file) = wait_for(&path.join("db"), || File::open(path.join("db"))) else { return };
     for pause in Backoff::LOCAL.within(PATIENCE) {
-        match file.try_lock() {
+        // On NFS, an exclusive lock would need the file to be open for writing.
+        match file.try_lock_shared() {
             Err(TryLockError::WouldBlock) => std::thread::sleep(pause),
             Ok(()) | Err(TryLockError::Error(_)) => return,
         }

@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use super::permissions::{self, PermissionHistory};
 use super::{CheckResult, Invariants, broken};
 use crate::kv::access::Principal;
-use crate::kv::internal::{SubmitError, SubmitResult, release_in_model};
+use crate::kv::internal::{SubmitError, SubmitResult, release_in_model, without_time};
 use crate::kv::{Action, Command, Model, OpResult, Submission, TxnResult, Work};
 use crate::raft::{Entry, Payload};
 use crate::sim::clients::{ClientCall, Ending, Reply};
@@ -68,7 +68,7 @@ impl Invariants {
             return broken("one state", what);
         }
         let checked = match &entry.payload {
-            Payload::Command(data) => self.replay.apply(node, entry, data, self.now),
+            Payload::Command(data) => self.replay.apply(node, entry, &without_time(data), self.now),
             Payload::Noop | Payload::Configuration(_) => Ok(()),
         };
         let Replay { model, revisions, level, .. } = &mut self.replay;

@@ -21,7 +21,10 @@ impl Invariants {
         for record in records {
             let row = match record {
                 StateRecord::Row(row) => row,
-                StateRecord::Compaction(_) | StateRecord::Quota(_) | StateRecord::Lease(_) => continue,
+                StateRecord::Compaction(_)
+                | StateRecord::Quota(_)
+                | StateRecord::Time(_)
+                | StateRecord::Lease(_) => continue,
                 StateRecord::Outcome(outcome) => {
                     self.remembered(node, outcome.index, record)?;
                     continue;

@@ -219,6 +219,7 @@ impl CheckpointStore for SledStore {
                 StateRecord::Row(_) => Last::of_checkpoint(revision, applied.index).covers(record),
                 // One that comes again does nothing.
                 StateRecord::Compaction(_) => false,
+                StateRecord::Time(mark) => mark.revision <= revision,
                 StateRecord::Quota(quota) => quota.index <= applied.index,
                 StateRecord::Lease(lease) => lease.index <= applied.index,
                 StateRecord::Outcome(outcome) => outcome.index <= applied.index,
@@ -320,6 +321,7 @@ fn place(record: &StateRecord) -> String {
     match record {
         StateRecord::Row(row) => format!("row of revision {}", row.revision()),
         StateRecord::Compaction(revision) => format!("compaction to {revision}"),
+        StateRecord::Time(mark) => format!("time of revision {}", mark.revision),
         StateRecord::Quota(quota) => format!("quota of entry {}", quota.index),
         StateRecord::Lease(lease) => format!("lease {}", lease.id),
         StateRecord::Outcome(outcome) => format!("outcome of entry {}", outcome.index),
