@@ -5,18 +5,20 @@ use std::io::{IsTerminal, stdout};
 use std::os::unix::ffi::OsStringExt;
 use std::path::PathBuf;
 
-use clap::{Args, value_parser};
+use bytes::Bytes;
+use clap::Args;
+use kuberaft_backup::internal::{Keyring, Sealer};
 use serde::Serialize;
 
 use super::CliError;
 use super::client::{ClientFlags, block_on, unless_interrupted};
 use super::file::{Destination, FileWriter};
+use super::moment::{ChosenState, MomentFlags, SourceFlags, entries};
 use super::progress::{self, ProgressUnit};
-use super::snapshot::PointFlags;
 use crate::client::Listing;
 use crate::client::wire::{KeyEntry, Text};
-use crate::kv::{Keys, RangeRequest, Row, View};
-use crate::types::{LeaseId, Revision};
+use crate::kv::View;
+use crate::types::LeaseId;
 
 /// Most keys that are asked for at a time. The server ends a page earlier if it gets long.
 const PAGE_KEYS: u64 = 10_000;
@@ -24,6 +26,7 @@ const PAGE_KEYS: u64 = 10_000;
 const EXAMPLES: &str = "Examples:
   kuberaft export -o keys.jsonl
   kuberaft export app/ | gzip > app.jsonl.gz
+  kuberaft export app/ --time '5m ago' --encryption-key-file backup.key -o app.jsonl.age
   kuberaft export app/ --from s3://backups/kv --to-revision 4711 -o app.jsonl";
 
 /// The flags of `export`.
@@ -38,19 +41,18 @@ pub(super) struct ExportFlags {
     #[arg(short, long, value_name = "FILE", default_value = "-")]
     output: PathBuf,
 
-    /// Export as of this revision [default: the latest]
-    #[arg(long, value_name = "REVISION", value_parser = value_parser!(u64).range(1..))]
-    revision: Option<u64>,
+    #[command(flatten)]
+    moment: MomentFlags,
 
-    /// Read a backup or an archive instead of a running cluster
-    #[arg(long, value_name = "FILE|URL", conflicts_with = "revision", help_heading = "Archive")]
-    from: Option<PathBuf>,
+    /// Encrypt the output also where the key alone does not: with --from, or to standard output with the key from the variable
+    #[arg(long, requires = "encryption_key_file")]
+    encrypt: bool,
 
     #[command(flatten)]
     client: ClientFlags,
 
     #[command(flatten)]
-    point: PointFlags,
+    source: SourceFlags,
 }
 
 /// A line of the file.
@@ -79,20 +81,18 @@ pub(super) fn export(args: ExportFlags) -> Result<(), CliError> {
 
 fn write(args: ExportFlags) -> Result<(), CliError> {
     let is_output = args.output.as_os_str() == "-";
+    let keyring = output_keys(&args, is_output)?;
     // Unlike a snapshot, lines of text may go to a terminal.
-    let target = if is_output { Destination::Output } else { Destination::of(&args.output)? };
-    if args.from.is_none() && args.point.is_given() {
-        return Err(CliError::Usage(
-            "--to-revision, --to-time and --cluster need --from; a running cluster takes --revision".into(),
-        ));
-    }
-    let mut file = FileWriter::open(target)?;
-    if let Some(from) = &args.from {
-        return export_view(&args.point.view(from)?, &args.prefix.into_vec(), file);
-    }
+    let target =
+        if is_output && keyring.is_empty() { Destination::Output } else { Destination::of(&args.output)? };
+    let mut file = ExportWriter { file: FileWriter::open(target)?, sealer: keyring.sealer() };
+    let prefix: Bytes = args.prefix.into_vec().into();
+    let revision = match args.moment.choose(&args.source, &args.client)? {
+        ChosenState::Live(revision) => revision,
+        ChosenState::Stored(view) => return export_view(&view, &prefix, file),
+    };
     let progress = (!is_output || !stdout().is_terminal())
         .then(|| progress::bar("Exporting", ProgressUnit::Items("keys"), true));
-    let (prefix, revision) = (args.prefix.into_vec().into(), args.revision.map(Revision));
     let listing = Listing { prefix, revision, limit: Some(PAGE_KEYS), ..Listing::default() };
     let (keys, revision) = block_on(unless_interrupted(async {
         let (mut cluster, mut cursor, mut keys) = (args.client.cluster()?, None, 0);
@@ -105,9 +105,7 @@ fn write(args: ExportFlags) -> Result<(), CliError> {
                 progress.inc(page.keys.len() as u64);
             }
             keys += page.keys.len() as u64;
-            let line =
-                |KeyEntry { key, value, lease, .. }| KeyLine { key, value: value.unwrap_or_default(), lease };
-            file.write(&lines(page.keys.into_iter().map(line)))?;
+            file.write(page.keys.into_iter())?;
             cursor = page.cursor;
             if cursor.is_none() {
                 return Ok((keys, page.revision));
@@ -122,27 +120,49 @@ fn write(args: ExportFlags) -> Result<(), CliError> {
     Ok(())
 }
 
-fn export_view(view: &View, prefix: &[u8], mut file: FileWriter) -> Result<(), CliError> {
-    let rows = view.range(&RangeRequest::new(Keys::prefix(prefix))).expect("the present can be read").rows;
-    for rows in rows.chunks(1_000) {
-        let lease = |row: &Row| Some(row.lease()).filter(|lease| *lease != LeaseId::NONE);
-        let line = |row: &Row| KeyLine {
-            key: Text::new(row.key()),
-            value: Text::new(row.value()),
-            lease: lease(row),
-        };
-        file.write(&lines(rows.iter().map(line)))?;
+/// Returns the keys that encrypt the output, or none.
+fn output_keys(args: &ExportFlags, is_output: bool) -> Result<Keyring, CliError> {
+    let keys = &args.source.point.archive.keys;
+    // There, the key was given to decrypt an archive, or for a whole shell, and scripts expect JSON.
+    let is_for_reading = args.source.from.is_some() || (is_output && keys.is_from_variable());
+    if args.encrypt || !is_for_reading {
+        return keys.read();
+    }
+    if keys.is_given() {
+        note!("note: the export is not encrypted; pass --encrypt for that");
+    }
+    Ok(Keyring::default())
+}
+
+fn export_view(view: &View, prefix: &[u8], mut file: ExportWriter) -> Result<(), CliError> {
+    let mut entries = entries(view, prefix);
+    let count = entries.len();
+    while entries.len() > 0 {
+        file.write(entries.by_ref().take(1_000))?;
     }
     file.finish()?;
-    note!("revision {}, keys exported: {}", view.revision(), rows.len());
+    note!("revision {}, keys exported: {count}", view.revision());
     Ok(())
 }
 
-fn lines(keys: impl Iterator<Item = KeyLine>) -> Vec<u8> {
-    let mut lines = Vec::new();
-    for line in keys {
-        serde_json::to_writer(&mut lines, &line).expect("a line has only string keys");
-        lines.push(b'\n');
+struct ExportWriter {
+    file: FileWriter,
+    sealer: Sealer,
+}
+
+impl ExportWriter {
+    fn write(&mut self, entries: impl Iterator<Item = KeyEntry>) -> Result<(), CliError> {
+        let mut lines = Vec::new();
+        for KeyEntry { key, value, lease, .. } in entries {
+            let line = KeyLine { key, value: value.unwrap_or_default(), lease };
+            serde_json::to_writer(&mut lines, &line).expect("a line has only string keys");
+            lines.push(b'\n');
+        }
+        self.file.write(&self.sealer.seal(&lines))
     }
-    lines
+
+    fn finish(mut self) -> Result<(), CliError> {
+        self.file.write(&self.sealer.finish())?;
+        self.file.finish()
+    }
 }

@@ -1,21 +1,29 @@
 //! `kuberaft history`.
 
 use std::ffi::OsString;
+use std::io::{IsTerminal, stdout};
+use std::path::{Path, PathBuf};
 
 use clap::Args;
+use kuberaft_backup::internal::{RestorePoint, rfc3339};
+use serde::Serialize;
 
 use super::client::{ClientFlags, block_on};
 use super::keys::{key, no_such_key};
-use super::output::AnswerFormat;
-use super::{CliError, watch};
+use super::moment::entry;
+use super::output::{AnswerFormat, Format};
+use super::snapshot::{ArchiveChoice, read_stored};
+use super::{CliError, print, watch};
+use crate::client::wire::{ChangeEntry, Text, WatchEvent};
 use crate::types::Revision;
 
 const DETAILS: &str =
-    "Prints one change per line, oldest first, in the format of `watch`. The history reaches back to
-the last compaction: ten minutes by default. For older values, use `export --from` with an archive.
+    "Prints one change per line, oldest first: its time, and then the format of `watch`. A cluster's history
+reaches back to the last compaction, ten minutes by default. An archive has older changes.
 
 Examples:
   kuberaft history color
+  kuberaft history color --from s3://backups/kv
   kuberaft get color --revision 7 | kuberaft put color -  # restore an earlier value";
 
 /// The flags of `history`.
@@ -25,32 +33,92 @@ pub(super) struct HistoryFlags {
     /// The key
     key: OsString,
 
+    /// Show the times also if standard output is not a terminal; JSON always has them
+    #[arg(long)]
+    times: bool,
+
     #[command(flatten)]
     answer: AnswerFormat,
 
     #[command(flatten)]
     client: ClientFlags,
+
+    /// Read a backup or an archive instead of a running cluster
+    #[arg(long, value_name = "FILE|URL", help_heading = "Archive")]
+    from: Option<PathBuf>,
+
+    #[command(flatten)]
+    archive: ArchiveChoice,
+}
+
+#[derive(Serialize)]
+struct TimedEvent<'a> {
+    #[serde(flatten)]
+    event: &'a WatchEvent,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    time: Option<&'a str>,
 }
 
 pub(super) fn run(args: &HistoryFlags) -> Result<(), CliError> {
     let key = key(args.key.clone())?;
-    block_on(async {
-        let mut cluster = args.client.cluster()?;
-        let mut page = cluster.history(&key, None).await.map_err(|error| args.client.explain(&error))?;
+    match &args.from {
+        Some(path) => args.show_stored(path, &key),
+        None if args.archive.point() != RestorePoint::default() => {
+            Err(CliError::Usage("--cluster and --timeline need --from".into()))
+        }
+        None => block_on(args.show_live(&key)),
+    }
+}
+
+impl HistoryFlags {
+    async fn show_live(&self, key: &[u8]) -> Result<(), CliError> {
+        let mut cluster = self.client.cluster()?;
+        let mut page = cluster.history(key, None).await.map_err(|error| self.client.explain(&error))?;
         // A key that is written all the time must not keep the command running.
         let end = page.revision;
         if page.compact_revision > Revision::EMPTY_STORE {
             note!("note: the history before revision {} has been compacted", page.compact_revision);
         }
         if page.events.is_empty() {
-            return Err(no_such_key(&key));
+            return Err(no_such_key(key));
         }
         loop {
             for event in page.events.iter().filter(|event| event.revision <= end) {
-                watch::show(event, args.answer.output)?;
+                self.show(event, page.times.get(&event.revision).map(String::as_str))?;
             }
             let Some(since) = page.next.filter(|since| *since < end) else { return Ok(()) };
-            page = cluster.history(&key, Some(since)).await.map_err(|error| args.client.explain(&error))?;
+            page = cluster.history(key, Some(since)).await.map_err(|error| self.client.explain(&error))?;
         }
-    })
+    }
+
+    fn show_stored(&self, path: &Path, key: &[u8]) -> Result<(), CliError> {
+        let keyring = self.archive.keys.read()?;
+        let rows = read_stored(path, self.archive.point(), &keyring, async |stored| {
+            stored.history(key.to_vec().into()).await
+        })?;
+        let mut previous = None;
+        for (row, time) in &rows {
+            let change = if row.is_deletion() {
+                ChangeEntry::Delete { key: Text::new(key), previous: previous.take() }
+            } else {
+                ChangeEntry::Put(previous.insert(entry(row)).clone())
+            };
+            self.show(
+                &WatchEvent { revision: row.mod_revision(), changes: vec![change] },
+                time.map(rfc3339).as_deref(),
+            )?;
+        }
+        if rows.is_empty() { Err(no_such_key(key)) } else { Ok(()) }
+    }
+
+    fn show(&self, event: &WatchEvent, time: Option<&str>) -> Result<(), CliError> {
+        if self.answer.output == Format::Json {
+            return print::json(&TimedEvent { event, time });
+        }
+        // Scripts count on the revision being the first column, and on the value being the rest of the line.
+        if self.times || stdout().is_terminal() {
+            print::text(&format!("{:27} ", time.unwrap_or("-")))?;
+        }
+        watch::show(event, Format::Text)
+    }
 }

@@ -5,14 +5,15 @@ use std::io::{IsTerminal, Read};
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
 
 use bytes::Bytes;
-use clap::{Args, value_parser};
+use clap::Args;
 use serde::Serialize;
 
 use super::client::{ClientFlags, ReadMode, block_on};
 use super::lease::ttl;
+use super::moment::{ChosenState, MomentFlags, SourceFlags, entries};
 use super::output::{AnswerFormat, Format};
 use super::{CliError, listing, print, terminal};
-use crate::client::wire::Text;
+use crate::client::wire::{KeyEntry, Text};
 use crate::client::{GetResult, Listing};
 use crate::types::{Condition, IdempotencyKey, LeaseId, Revision};
 
@@ -28,6 +29,8 @@ const GET_EXAMPLES: &str = "Examples:
   kuberaft get color
   kuberaft get --prefix app/
   kuberaft get color --revision 7
+  kuberaft get color --time '10m ago'
+  kuberaft get color --time '2d ago' --from s3://backups/kv
   kuberaft get color --consistency stale  # works without a quorum";
 const DEL_EXAMPLES: &str = "Examples:
   kuberaft del color
@@ -84,9 +87,8 @@ pub(super) struct Get {
     #[arg(long, value_enum, default_value_t, value_name = "NAME", hide_possible_values = true)]
     consistency: ReadMode,
 
-    /// Read as of this revision
-    #[arg(long, value_name = "REVISION", value_parser = value_parser!(u64).range(1..))]
-    revision: Option<u64>,
+    #[command(flatten)]
+    moment: MomentFlags,
 
     /// Fail unless the value is exactly this
     #[arg(long, value_name = "VALUE")]
@@ -97,6 +99,9 @@ pub(super) struct Get {
 
     #[command(flatten)]
     answer: AnswerFormat,
+
+    #[command(flatten)]
+    source: SourceFlags,
 }
 
 /// The flags of `del`.
@@ -196,14 +201,23 @@ pub(super) fn get(args: Get) -> Result<(), CliError> {
         return get_prefix(args);
     }
     let key = key(args.key)?;
-    let found = block_on(async {
-        let mut cluster = args.client.cluster()?;
-        let found = match args.revision {
-            Some(revision) => cluster.get_at(&key, Revision(revision)).await,
-            None => cluster.get(&key, args.consistency.into()).await,
-        };
-        found.map_err(|error| args.client.explain(&error))
-    })?;
+    let found = match args.moment.choose(&args.source, &args.client)? {
+        ChosenState::Live(revision) => block_on(async {
+            let mut cluster = args.client.cluster()?;
+            let found = match revision {
+                Some(revision) => cluster.get_at(&key, revision).await,
+                None => cluster.get(&key, args.consistency.into()).await,
+            };
+            found.map_err(|error| args.client.explain(&error))
+        })?,
+        ChosenState::Stored(view) => view.get(&key).map(|row| GetResult {
+            value: row.shared_value(),
+            mod_revision: row.mod_revision(),
+            create_revision: row.create_revision(),
+            version: row.version(),
+            revision: view.revision(),
+        }),
+    };
     let found = found.ok_or_else(|| no_such_key(&key))?;
     let expected = args.expect.map(OsString::into_vec);
     if expected.is_some_and(|expected| expected != found.value) {
@@ -229,19 +243,22 @@ pub(super) fn get(args: Get) -> Result<(), CliError> {
 
 /// Prints each key and its value on lines of their own, as etcdctl does.
 fn get_prefix(args: Get) -> Result<(), CliError> {
-    let keys = Listing {
-        prefix: args.key.into_vec().into(),
-        revision: args.revision.map(Revision),
-        consistency: args.consistency.into(),
-        ..Listing::default()
-    };
-    listing::for_each(&args.client, keys, |entry| match args.answer.output {
+    let show = |entry: KeyEntry| match args.answer.output {
         Format::Json => print::json(&entry),
         Format::Text => {
             let value = entry.value.unwrap_or_default().0;
             terminal::print_stored(&[&entry.key.0[..], b"\n", &value, b"\n"].concat())
         }
-    })
+    };
+    let prefix = args.key.into_vec().into();
+    match args.moment.choose(&args.source, &args.client)? {
+        ChosenState::Live(revision) => {
+            let keys =
+                Listing { prefix, revision, consistency: args.consistency.into(), ..Listing::default() };
+            listing::for_each(&args.client, keys, show)
+        }
+        ChosenState::Stored(view) => entries(&view, &prefix).try_for_each(show),
+    }
 }
 
 /// Deletes a key.

@@ -6,11 +6,11 @@ use std::os::unix::ffi::OsStringExt;
 use clap::{Arg, ArgAction, Args, value_parser};
 
 use super::client::{ClientFlags, ReadMode, block_on};
+use super::moment::MomentFlags;
 use super::output::{AnswerFormat, Format};
 use super::{CliError, print, tree};
 use crate::client::Listing;
 use crate::client::wire::KeyEntry;
-use crate::types::Revision;
 
 const EXAMPLES: &str = "Examples:
   kuberaft list app/
@@ -38,9 +38,8 @@ pub(super) struct List {
     #[arg(long, value_name = "N", value_parser = value_parser!(u64).range(1..))]
     limit: Option<u64>,
 
-    /// Read as of this revision
-    #[arg(long, value_name = "REVISION", value_parser = value_parser!(u64).range(1..))]
-    revision: Option<u64>,
+    #[command(flatten)]
+    moment: MomentFlags,
 
     /// linearizable, or stale to read the node's local state, even without a quorum
     #[arg(long, value_enum, default_value_t, value_name = "NAME", hide_possible_values = true)]
@@ -61,7 +60,7 @@ pub(super) fn list(args: List) -> Result<(), CliError> {
     }
     let listing = Listing {
         prefix: args.prefix.into_vec().into(),
-        revision: args.revision.map(Revision),
+        revision: args.moment.live_revision(&args.client)?,
         keys_only: format == Format::Text,
         consistency: args.consistency.into(),
         limit: args.limit,

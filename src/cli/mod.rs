@@ -37,6 +37,7 @@ mod lock;
 mod log_level;
 mod manual;
 mod member;
+mod moment;
 mod output;
 mod place;
 mod plant;

@@ -1,54 +1,41 @@
-//! The archiver: copies the applied log to a folder or an object store, for as long as it runs.
-//!
-//! It keeps no state of its own. After a start or an error, it resumes behind the newest object. Objects are named by their
-//! entries, and committed entries never change, so a second archiver only writes some of them twice.
+//! Runs the archiver of `kuberaft-backup` against real members and a real store, and turns its events into notices and metrics.
 
-use std::io;
-use std::net::SocketAddr;
-use std::path::PathBuf;
+use std::cell::RefCell;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use futures_util::future::LocalBoxFuture;
 use http_body_util::Full;
 use hyper::{Request, header};
-use kuberaft_types::internal::Backoff;
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 
 use crate::archive_metrics::ArchiveMetrics;
-use crate::backup::{Keyring, LogObject};
-use crate::bases::Bases;
+use crate::backup::{ArchiveSchedule, Archiver, ArchiverEvent, Keyring, RestorableWindow};
 use crate::client::Endpoint;
 use crate::connection::{ClusterAccess, Reconnect};
-use crate::error::{ArchiverError, StoreError, StreamError};
-use crate::log_shelf::LogShelf;
+use crate::error::{ArchiveRunError, MemberError};
+use crate::kv::internal::CLOCK_TOLERANCE;
+use crate::members::Members;
 use crate::observer::{ArchiveNotice, ArchiveObserver};
-use crate::page_stream::{PageStream, SILENCE};
-use crate::replica::archive::PageHead;
-use crate::runtime::unix_ms;
+use crate::runtime::SystemClock;
 use crate::shelf::Shelf;
-use crate::types::{ClusterId, LogIndex};
+use crate::store::ShelfStore;
+use crate::types::ClusterId;
 
-/// An object is written before its time once it is this large.
-const OBJECT_BYTES: usize = 16 << 20;
 /// The least time between two progress reports, however short the interval is.
 const REPORT_PAUSE: Duration = Duration::from_secs(1);
-/// Attempts to find missing entries, in addition to one for each endpoint. An endpoint may be a load balancer.
-const GAP_ATTEMPTS: usize = 12;
+/// A failure that persists is logged again after this time.
+const REPEAT_AFTER: Duration = Duration::from_mins(1);
+const REMEMBERED_FAILURES: usize = 32;
 
 /// What is archived where, and how often.
 pub struct ArchiverSettings {
     /// The place for the base backups and the log. It must exist.
     pub shelf: Shelf,
-    /// What notices call that place.
-    pub to: PathBuf,
-    /// The longest time between two uploads.
-    pub interval: Duration,
-    /// The longest time between two base backups.
-    pub base_interval: Duration,
-    /// How far back the archive stays restorable; `None` removes nothing.
-    pub keep_for: Option<Duration>,
-    /// Encrypts what is written, and decrypts the heads of earlier base backups.
+    /// Intervals and retention.
+    pub schedule: ArchiveSchedule,
+    /// Encrypts what is written, and decrypts what is read back.
     pub keyring: Keyring,
     /// The members to follow, one after the other.
     pub endpoints: Vec<Endpoint>,
@@ -59,237 +46,112 @@ pub struct ArchiverSettings {
 }
 
 impl ArchiverSettings {
-    pub(crate) fn access(&self) -> Result<ClusterAccess, ArchiverError> {
-        (self.reconnect)().map_err(ArchiverError::Access)
+    pub(crate) fn access(&self) -> Result<ClusterAccess, MemberError> {
+        (self.reconnect)().map_err(MemberError::Access)
     }
 }
 
-/// The archive of one cluster, and the pages that are not in it yet.
-struct Archive {
-    cluster_id: ClusterId,
-    log: LogShelf,
-    bases: Bases,
-    pages: Vec<u8>,
-    /// The first entry of `pages`, and the one after them.
-    first: LogIndex,
-    next: LogIndex,
-    written_at: Instant,
+/// Archives a cluster until `stop` completes, and then stores its last writes.
+///
+/// # Errors
+/// The store's settings are wrong, or the last writes are not known to be restorable.
+pub async fn run_archiver(
+    settings: ArchiverSettings,
+    metrics: &ArchiveMetrics,
+    stop: LocalBoxFuture<'_, ()>,
+) -> Result<(), ArchiveRunError> {
+    let settings = Arc::new(settings);
+    let store = ShelfStore::open(&settings.shelf, &settings.keyring, &*settings.observer)?;
+    settings.shelf.remove_leftovers();
+    let reporter = RefCell::new(Reporter {
+        settings: Arc::clone(&settings),
+        logged: Vec::new(),
+        assessed: None,
+        sending: None,
+        skew_logged_at: None,
+    });
+    let archiver = Archiver {
+        store: &store,
+        source: &Members(Arc::clone(&settings)),
+        clock: &SystemClock(Instant::now()),
+        schedule: settings.schedule,
+        report: &|event| {
+            metrics.record(event);
+            reporter.borrow_mut().take(event);
+        },
+        bug: None,
+    };
+    Ok(archiver.run(stop).await?)
 }
 
-/// Archives a cluster: [`run`](Self::run) it until it is to end, then [`finish`](Self::finish).
-pub struct Archiver {
+/// Passes events on to the log and to the web UI, at a rate that suits each.
+struct Reporter {
     settings: Arc<ArchiverSettings>,
-    metrics: Arc<ArchiveMetrics>,
-    /// The member whose stream is being read.
-    following: Option<Endpoint>,
-    archive: Option<Archive>,
-    /// Members in a row that no longer had the next entry.
-    gap_attempts: usize,
+    /// Recent failures, and when they were logged.
+    logged: Vec<(String, Instant)>,
+    skew_logged_at: Option<Instant>,
+    /// The window, and whether it is current.
+    assessed: Option<(ClusterId, Option<RestorableWindow>, bool)>,
     /// The latest progress report, which may still be on its way.
-    report: Option<JoinHandle<()>>,
+    sending: Option<JoinHandle<()>>,
 }
 
-impl Archiver {
-    /// Creates an archiver that has not contacted anything yet.
-    #[must_use]
-    pub fn new(settings: ArchiverSettings) -> Self {
-        Self {
-            settings: Arc::new(settings),
-            metrics: Arc::default(),
-            following: None,
-            archive: None,
-            gap_attempts: 0,
-            report: None,
-        }
-    }
-
-    /// Serves its Prometheus metrics in the background.
-    ///
-    /// # Errors
-    /// The address cannot be bound.
-    pub async fn serve_metrics(&self, address: SocketAddr) -> io::Result<()> {
-        Arc::clone(&self.metrics).serve(address).await
-    }
-
-    /// Runs until it is cancelled. Failures are reported and retried.
-    pub async fn run(&mut self) {
-        let settings = Arc::clone(&self.settings);
-        let mut logged = Vec::new();
-        for endpoint in settings.endpoints.iter().cycle() {
-            let before = self.metrics.archived_through();
-            let Err(error) = self.follow(endpoint).await;
-            self.following = None;
-            // What was received is saved although its source has failed: the whole cluster may be gone.
-            let uploaded = self.upload().await;
-            self.metrics.count_error();
-            if self.metrics.archived_through() != before {
-                logged.clear();
+impl Reporter {
+    fn take(&mut self, event: ArchiverEvent<'_>) {
+        match event {
+            ArchiverEvent::Assessed { cluster_id, window, is_current } => {
+                self.assessed = Some((cluster_id, window, is_current));
             }
-            for error in [Some(error), uploaded.err().map(ArchiverError::Store)].into_iter().flatten() {
-                let line = error.to_string();
-                if !logged.contains(&line) {
-                    settings.observer.notice(ArchiveNotice::Retrying(&error));
-                    logged.truncate(settings.endpoints.len() + 2);
-                    logged.insert(0, line);
+            ArchiverEvent::CaughtUp { member, clock_offset_micros } => {
+                self.report_progress(member);
+                let is_skewed = Duration::from_micros(clock_offset_micros.unsigned_abs()) > CLOCK_TOLERANCE;
+                if is_skewed && self.skew_logged_at.is_none_or(|at| at.elapsed() >= REPEAT_AFTER) {
+                    self.skew_logged_at = Some(Instant::now());
+                    self.settings
+                        .observer
+                        .notice(ArchiveNotice::ClockSkew { ahead_seconds: clock_offset_micros / 1_000_000 });
                 }
             }
-            sleep(Backoff::REQUEST.first()).await;
+            ArchiverEvent::Retrying(error) if self.is_repeated(error.to_string()) => {}
+            event => self
+                .settings
+                .observer
+                .notice(ArchiveNotice::Archiver { to: &self.settings.shelf.place(), event }),
         }
     }
 
-    /// Uploads what was received, and what the member has applied but not streamed yet.
-    ///
-    /// # Errors
-    /// The last upload has failed.
-    pub async fn finish(&mut self) -> Result<(), StoreError> {
-        if let Some(endpoint) = self.following.take() {
-            let late = || Err(StreamError::Late(SILENCE).into());
-            if let Err(error) = timeout(SILENCE, self.catch_up(&endpoint)).await.unwrap_or_else(|_| late()) {
-                self.settings
-                    .observer
-                    .notice(ArchiveNotice::NotCaughtUp { endpoint: &endpoint, error: &error });
-            }
+    fn is_repeated(&mut self, line: String) -> bool {
+        self.logged.retain(|(_, at)| at.elapsed() < REPEAT_AFTER);
+        let is_repeated =
+            self.logged.len() >= REMEMBERED_FAILURES || self.logged.iter().any(|(logged, _)| *logged == line);
+        if !is_repeated {
+            self.logged.push((line, Instant::now()));
         }
-        self.upload().await
+        is_repeated
     }
 
-    async fn open(&self, endpoint: &Endpoint, from: Option<LogIndex>) -> Result<PageStream, ArchiverError> {
-        Ok(PageStream::open(&self.settings.access()?, endpoint, from).await?)
-    }
-
-    /// Returns the head of a member's next page.
-    async fn latest(&self, endpoint: &Endpoint) -> Result<PageHead, ArchiverError> {
-        Ok(self.open(endpoint, None).await?.next().await?.0)
-    }
-
-    async fn catch_up(&mut self, endpoint: &Endpoint) -> Result<(), ArchiverError> {
-        let end = self.latest(endpoint).await?.first;
-        let from = self.archive.as_ref().map(|archive| archive.next);
-        let mut stream = self.open(endpoint, from).await?;
-        while self.archive.as_ref().is_some_and(|archive| archive.next < end) {
-            if self.archive.as_ref().is_some_and(|archive| archive.pages.len() >= OBJECT_BYTES) {
-                self.upload().await?;
-            }
-            let (head, page) = stream.next().await?;
-            self.take(head, &page).await?;
-        }
-        Ok(())
-    }
-
-    /// Archives what one member streams, until something fails.
-    async fn follow(&mut self, endpoint: &Endpoint) -> Result<std::convert::Infallible, ArchiverError> {
-        let failed = |error| ArchiverError::Following { endpoint: endpoint.clone(), error: Box::new(error) };
-        let head = self.latest(endpoint).await.map_err(failed)?;
-        if self.archive.as_ref().is_none_or(|archive| archive.cluster_id != head.cluster_id) {
-            self.upload().await?;
-            self.archive = Some(self.resume(head).await?);
-        }
-        let from = self.archive.as_ref().map(|archive| archive.next);
-        let mut stream = self.open(endpoint, from).await.map_err(failed)?;
-        self.following = Some(endpoint.clone());
-        loop {
-            // While the store is away, no more is fetched than one object.
-            if self.archive.as_ref().is_some_and(|archive| {
-                archive.pages.len() >= OBJECT_BYTES || archive.written_at.elapsed() >= self.settings.interval
-            }) {
-                self.upload().await?;
-                self.metrics.set_archived_through(unix_ms());
-                self.report_progress(endpoint);
-            }
-            let (head, page) = stream.next().await.map_err(|error| failed(error.into()))?;
-            self.take(head, &page).await.map_err(failed)?;
-        }
-    }
-
-    /// Reports what is stored to a member, for the web UI. Archiving neither waits for that nor depends on it: a member of an
-    /// older version has no such route.
-    fn report_progress(&mut self, endpoint: &Endpoint) {
-        let is_idle = self.report.as_ref().is_none_or(JoinHandle::is_finished);
-        let Some(archive) = self.archive.as_ref().filter(|_| is_idle) else { return };
+    /// Reports what can be restored to a member, for the web UI. Archiving neither waits for that nor depends on it: a member of
+    /// an older version has no such route.
+    fn report_progress(&mut self, member: usize) {
+        let is_idle = self.sending.as_ref().is_none_or(JoinHandle::is_finished);
+        let Some((cluster_id, window, is_current)) = self.assessed.filter(|_| is_idle) else { return };
         let progress = serde_json::json!({
-            "cluster_id": archive.cluster_id,
-            "last_index": archive.first.prev(),
-            "base_time_ms": self.metrics.base(),
-            "interval_ms": u64::try_from(self.settings.interval.as_millis()).unwrap_or(u64::MAX),
+            "cluster_id": cluster_id,
+            "last_index": window.map(|window| window.last_index).unwrap_or_default(),
+            "base_time_ms": window.filter(|_| is_current).map(|window| window.base_taken.unix_ms()),
+            "interval_ms": u64::try_from(self.settings.schedule.interval.as_millis()).unwrap_or(u64::MAX),
         });
         let request = Request::put("/v1/archive/progress").header(header::CONTENT_TYPE, "application/json");
         let request =
             request.body(Full::from(progress.to_string())).expect("the path and header are constant");
-        let (settings, endpoint) = (Arc::clone(&self.settings), endpoint.clone());
-        self.report = Some(tokio::spawn(async move {
+        let settings = Arc::clone(&self.settings);
+        self.sending = Some(tokio::spawn(async move {
             if let Ok(access) = settings.access() {
-                let send = async { access.connect(&endpoint).await?.request(request).await };
+                let send =
+                    async { access.connect(&settings.endpoints[member]).await?.request(request).await };
                 let _ = timeout(access.timeout, send).await;
             }
             sleep(REPORT_PAUSE).await;
         }));
-    }
-
-    /// Finds the end of a cluster's archive. A new one begins with the entry that `head` names.
-    async fn resume(&self, head: PageHead) -> Result<Archive, ArchiverError> {
-        let PageHead { cluster_id, first, .. } = head;
-        let log = LogShelf::open(&self.settings.shelf, cluster_id, &self.settings.keyring)?;
-        let objects = log.list().await?;
-        let bases = Bases::resume(&self.settings, &self.metrics, cluster_id, &objects).await?;
-        let end =
-            objects.iter().map(|object| object.last).max().or(bases.schedule.newest().map(|base| base.index));
-        let next = end.map_or(first, LogIndex::next);
-        self.settings.observer.notice(ArchiveNotice::Archiving { cluster_id, to: &self.settings.to, next });
-        Ok(Archive {
-            cluster_id,
-            log,
-            bases,
-            pages: Vec::new(),
-            first: next,
-            next,
-            written_at: Instant::now(),
-        })
-    }
-
-    async fn take(&mut self, head: PageHead, page: &[u8]) -> Result<(), ArchiverError> {
-        let expected = self.archive.as_ref().filter(|archive| archive.cluster_id == head.cluster_id);
-        let expected = expected.map(|archive| archive.next).filter(|expected| *expected <= head.first);
-        let expected = expected.ok_or(StreamError::OtherLog)?;
-        let is_gap = head.first > expected;
-        if is_gap {
-            self.gap_attempts += 1;
-            if self.gap_attempts < GAP_ATTEMPTS + self.settings.endpoints.len() {
-                return Err(StreamError::EntryGone(expected).into());
-            }
-            self.upload().await?;
-            self.metrics.count_gap();
-            self.settings.observer.notice(ArchiveNotice::Gap { first: expected, last: head.first.prev() });
-        }
-        self.gap_attempts = 0;
-        let archive = self.archive.as_mut().expect("it was checked above");
-        if is_gap {
-            archive.first = head.first;
-            archive.bases.schedule.require_from(head.first.prev());
-        }
-        if head.next > head.first {
-            archive.pages.extend_from_slice(page);
-        }
-        archive.next = head.next;
-        archive.bases.advance();
-        Ok(())
-    }
-
-    /// Writes the pages that were received as one object.
-    async fn upload(&mut self) -> Result<(), StoreError> {
-        let Some(archive) = &mut self.archive else { return Ok(()) };
-        if !archive.pages.is_empty() {
-            let object = LogObject {
-                first: archive.first,
-                last: archive.next.prev(),
-                bytes: archive.pages.len() as u64,
-            };
-            archive.log.put(object, &archive.pages).await?;
-            archive.bases.schedule.count_log(object.bytes);
-            self.metrics.count_object(object);
-            archive.pages.clear();
-            archive.first = archive.next;
-        }
-        archive.written_at = Instant::now();
-        Ok(())
     }
 }

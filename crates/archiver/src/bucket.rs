@@ -1,10 +1,11 @@
 //! Backups in an object store: Amazon S3 and what speaks its protocol, Google Cloud Storage, Azure Blob Storage.
 //!
-//! Credentials come from the environment (`AWS_…`, `GOOGLE_…`, `AZURE_…`), or from the identity that the cloud gives to a machine or
-//! pod. An object appears under its name when it is complete, never before.
+//! Credentials come from the environment (`AWS_…`, `GOOGLE_…`, `AZURE_…`), from an AWS profile, or from the identity that the cloud
+//! gives to a machine or pod. An object appears under its name when it is complete, never before.
 
 use std::error::Error;
 use std::ffi::OsString;
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::io::{self, Read};
 use std::iter;
 use std::path::{Path, PathBuf};
@@ -14,17 +15,19 @@ use std::thread;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::{StreamExt, TryStreamExt};
+use futures_util::{Stream, StreamExt, TryStreamExt};
 use object_store::aws::AmazonS3Builder;
 use object_store::azure::MicrosoftAzureBuilder;
 use object_store::gcp::GoogleCloudStorageBuilder;
 use object_store::path::Path as ObjectPath;
 use object_store::{
-    ClientConfigKey, ClientOptions, ObjectStore, ObjectStoreExt, ObjectStoreScheme, WriteMultipart,
+    ClientConfigKey, ClientOptions, ObjectMeta, ObjectStore, ObjectStoreExt, ObjectStoreScheme,
+    WriteMultipart,
 };
 use reqwest::Url;
 
-use crate::backup::Backup;
+use crate::aws_profile::profile_settings;
+use crate::backup::StoredFile;
 use crate::error::StoreError;
 use crate::observer::{ArchiveNotice, ArchiveObserver, ByteProgress};
 use crate::runtime::block_on;
@@ -52,6 +55,7 @@ impl Bucket {
     /// # Errors
     /// It is a URL of something else.
     pub(crate) fn at(path: &Path) -> Result<Option<Self>, StoreError> {
+        let path = local_path(path)?;
         let Some(text) = path.to_str().filter(|text| text.contains("://")) else { return Ok(None) };
         let url: Url = text.parse().map_err(|error| invalid_url(text, error))?;
         match ObjectStoreScheme::parse(&url) {
@@ -68,6 +72,10 @@ impl Bucket {
     /// Whether it is the URL of one backup.
     pub(crate) fn is_backup(&self) -> bool {
         Path::new(self.url.path()).extension().is_some_and(|extension| extension == "snapshot")
+    }
+
+    pub(crate) fn place(&self) -> PathBuf {
+        self.url.as_str().into()
     }
 
     /// URL of what is called `name` there.
@@ -99,37 +107,20 @@ impl Bucket {
                 builder.with_client_options(client).build().map(|store| Box::new(store) as _)
             }
             _ => {
-                let builder = AmazonS3Builder::from_env().with_url(url).with_http_connector(SlowUploads);
+                let builder = s3_builder()?.with_url(url).with_http_connector(SlowUploads);
                 builder.with_client_options(client).build().map(|store| Box::new(store) as _)
             }
         };
         Ok((store.map_err(|error| self.failed("open", error))?, path))
     }
 
-    /// Opens the objects in a folder below this one.
-    pub(crate) fn below(&self, folder: &str) -> Result<OpenBucket, StoreError> {
+    pub(crate) fn connect(&self) -> Result<OpenBucket, StoreError> {
         let (store, path) = self.open()?;
-        Ok(OpenBucket { bucket: self.clone(), store, path: folder.split('/').fold(path, ObjectPath::join) })
+        Ok(OpenBucket { bucket: self.clone(), store, path })
     }
 
     fn failed(&self, action: &str, error: object_store::Error) -> StoreError {
         StoreError::Object { action: action.to_owned(), url: self.url.to_string(), error: Box::new(error) }
-    }
-
-    /// All backups there, in any order.
-    pub(crate) async fn list(&self) -> Result<Vec<Backup>, StoreError> {
-        let (store, path) = self.open()?;
-        // Not what is in folders below: that belongs to others.
-        let found =
-            store.list_with_delimiter(Some(&path)).await.map_err(|error| self.failed("list", error))?;
-        let backup =
-            |object: &object_store::ObjectMeta| Backup::new(object.location.filename()?, object.size);
-        Ok(found.objects.iter().filter_map(backup).collect())
-    }
-
-    pub(crate) async fn remove(&self, name: &str) -> Result<(), StoreError> {
-        let (store, path) = self.open()?;
-        store.delete(&path.join(name)).await.map_err(|error| self.failed("remove a backup in", error))
     }
 
     /// Begins an object that is called `name` there.
@@ -168,6 +159,17 @@ impl Bucket {
     }
 }
 
+/// Turns a `file://` URL into its path, and leaves anything else as it is.
+pub(crate) fn local_path(path: &Path) -> Result<PathBuf, StoreError> {
+    let Some(text) = path.to_str().filter(|text| text.starts_with("file://")) else {
+        return Ok(path.to_owned());
+    };
+    let url: Url = text.parse().map_err(|error| invalid_url(text, error))?;
+    // A `?` or `#` would silently cut off the rest of a name.
+    let local = url.to_file_path().ok().filter(|_| url.query().or(url.fragment()).is_none());
+    local.ok_or_else(|| StoreError::InvalidFileUrl(text.to_owned()))
+}
+
 fn invalid_url(url: &str, error: impl Error + Send + Sync + 'static) -> StoreError {
     StoreError::InvalidUrl { url: url.to_owned(), error: Box::new(error) }
 }
@@ -184,7 +186,23 @@ fn client_options(prefix: &str, environment: impl Iterator<Item = (OsString, OsS
     given.fold(defaults, |options, (key, value)| options.with_config(key, value))
 }
 
-/// A folder of small objects, with connections that stay open.
+/// The settings of S3: the variables, and a profile for what they leave open.
+fn s3_builder() -> Result<AmazonS3Builder, StoreError> {
+    let mut builder = AmazonS3Builder::from_env();
+    for (key, value) in profile_settings(|name| std::env::var_os(name))? {
+        if builder.get_config_value(&key).is_none() {
+            builder = builder.with_config(key, value);
+        }
+    }
+    // The library would use `DeleteObjects` even for one object, and not every compatible store has that.
+    Ok(if std::env::var_os("AWS_DISABLE_BULK_DELETE").is_none() {
+        builder.with_disable_bulk_delete(true)
+    } else {
+        builder
+    })
+}
+
+/// The objects below a URL, with connections that stay open.
 pub(crate) struct OpenBucket {
     bucket: Bucket,
     store: Box<dyn ObjectStore>,
@@ -192,30 +210,54 @@ pub(crate) struct OpenBucket {
 }
 
 impl OpenBucket {
-    /// Names and sizes, in any order.
-    pub(crate) async fn list(&self) -> Result<Vec<(String, u64)>, StoreError> {
-        let found = self.store.list_with_delimiter(Some(&self.path)).await;
-        let objects = found.map_err(|error| self.bucket.failed("list", error))?.objects;
-        Ok(objects
-            .iter()
-            .filter_map(|object| Some((object.location.filename()?.to_owned(), object.size)))
-            .collect())
+    fn path(&self, below: &str) -> ObjectPath {
+        below.split_terminator('/').fold(self.path.clone(), ObjectPath::join)
     }
 
-    pub(crate) async fn put(&self, name: &str, bytes: Vec<u8>) -> Result<(), StoreError> {
-        let put = self.store.put(&self.path.clone().join(name), bytes.into()).await;
-        put.map(drop).map_err(|error| self.bucket.failed("write to", error))
+    /// Lists a folder, without those below it.
+    pub(crate) async fn list(&self, folder: &str) -> Result<Vec<StoredFile>, StoreError> {
+        let found = self.store.list_with_delimiter(Some(&self.path(folder))).await;
+        let objects = found.map_err(|error| self.bucket.failed("list", error))?.objects;
+        let file = |object: &ObjectMeta| {
+            Some(stored_file(object.location.filename()?, object.size, object.e_tag.as_deref()))
+        };
+        Ok(objects.iter().filter_map(file).collect())
+    }
+
+    pub(crate) async fn put(&self, name: &str, content: Bytes) -> Result<StoredFile, StoreError> {
+        let path = self.path(name);
+        let bytes = content.len() as u64;
+        let put = self
+            .store
+            .put(&path, content.into())
+            .await
+            .map_err(|error| self.bucket.failed("write to", error))?;
+        Ok(stored_file(path.filename().unwrap_or_default(), bytes, put.e_tag.as_deref()))
     }
 
     pub(crate) async fn get(&self, name: &str) -> Result<Bytes, StoreError> {
-        let got = async { self.store.get(&self.path.clone().join(name)).await?.bytes().await };
+        let got = async { self.store.get(&self.path(name)).await?.bytes().await };
         got.await.map_err(|error| self.bucket.failed(&format!("read {name} in"), error))
     }
 
+    pub(crate) async fn stream(
+        &self,
+        name: &str,
+    ) -> Result<impl Stream<Item = Result<Bytes, StoreError>>, StoreError> {
+        let failed = move |error| self.bucket.failed(&format!("read {name} in"), error);
+        Ok(self.store.get(&self.path(name)).await.map_err(failed)?.into_stream().map_err(failed))
+    }
+
     pub(crate) async fn remove(&self, name: &str) -> Result<(), StoreError> {
-        let removed = self.store.delete(&self.path.clone().join(name)).await;
+        let removed = self.store.delete(&self.path(name)).await;
         removed.map_err(|error| self.bucket.failed(&format!("remove {name} in"), error))
     }
+}
+
+fn stored_file(name: &str, bytes: u64, e_tag: Option<&str>) -> StoredFile {
+    // Some stores quote a tag in a response and not in a listing.
+    let version = e_tag.map(|tag| BuildHasherDefault::<DefaultHasher>::new().hash_one(tag.trim_matches('"')));
+    StoredFile { name: name.to_owned(), bytes, version }
 }
 
 /// What the store says, in its own words, or what kept it from being asked. The library adds the whole exchange.
@@ -300,7 +342,7 @@ mod tests {
             assert!(bucket(url).is_some_and(|bucket| !bucket.is_backup()), "{url}");
         }
         assert!(bucket("s3://bucket/a.snapshot").unwrap().is_backup());
-        for url in ["ftp://host/a", "http://host/a", "s3://"] {
+        for url in ["ftp://host/a", "http://host/a", "s3://", "file://backups/a", "file:///a#b"] {
             assert_eq!(Bucket::at(Path::new(url)).unwrap_err().exit_code(), 2, "{url}");
         }
     }

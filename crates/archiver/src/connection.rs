@@ -30,7 +30,11 @@ impl ClusterAccess {
         Client::connect_with(&endpoint.address.to_string(), tls).await
     }
 
-    pub(crate) async fn connect(&self, endpoint: &Endpoint) -> Result<Client, ClientError> {
+    /// Connects to one member.
+    ///
+    /// # Errors
+    /// It cannot be reached.
+    pub async fn connect(&self, endpoint: &Endpoint) -> Result<Client, ClientError> {
         Ok(self.dial(endpoint).await?.with_credentials(self.credentials.clone()))
     }
 }

@@ -7,12 +7,11 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use crate::backup::{PointError, RestoreError};
+use crate::backup::{PointError, RestoreError, StopError, StoreFailure};
 use crate::bucket::reason;
 use crate::client::{ClientError, Endpoint};
 use crate::replica::archive::ArchiveError;
 use crate::replica::snapshot::file::FileError;
-use crate::types::LogIndex;
 
 /// Why a file, a directory or an object store cannot be used.
 #[derive(Debug, thiserror::Error)]
@@ -38,6 +37,18 @@ pub enum StoreError {
     /// The URL is not that of an object store.
     #[error("{0} is not a supported object store URL: use s3://BUCKET/…, gs://BUCKET/… or az://CONTAINER/…")]
     UnsupportedUrl(String),
+    /// A `file://` URL has a host, a query or a fragment.
+    #[error("{0} is not the URL of a local path: use file:///ABSOLUTE/PATH, or just the path")]
+    InvalidFileUrl(String),
+    /// `AWS_PROFILE` names a profile that does not exist.
+    #[error("AWS_PROFILE: there is no profile `{0}` in ~/.aws/credentials or ~/.aws/config")]
+    NoProfile(String),
+    /// That profile needs more than access keys.
+    #[error(
+        "AWS_PROFILE: the profile `{name}` uses {setting}, but only access keys are supported. Set the variables that \
+         `aws configure export-credentials --format env` prints"
+    )]
+    UnsupportedProfile { name: String, setting: &'static str },
     /// The system has no resources left for a transfer in the background.
     #[error("cannot start a runtime: {0}")]
     Runtime(io::Error),
@@ -57,6 +68,9 @@ impl StoreError {
             | Self::IsSocket(_)
             | Self::InvalidName(_)
             | Self::InvalidUrl { .. }
+            | Self::InvalidFileUrl(_)
+            | Self::NoProfile(_)
+            | Self::UnsupportedProfile { .. }
             | Self::UnsupportedUrl(_) => 2,
         }
     }
@@ -76,19 +90,10 @@ pub enum ReadError {
     Point(#[from] PointError),
     /// A point or a cluster was chosen, but the path names a single backup.
     #[error(
-        "--to-revision, --to-time and --cluster need the directory or URL of an archive, and {} is not one",
+        "--to-revision, --to-time, --cluster and --timeline need the directory or URL of an archive, and {} is not one",
         .0.display()
     )]
     NotAnArchive(PathBuf),
-    /// The entries of a log object cannot be applied.
-    #[error("cannot replay {}: {error}", object.display())]
-    Replay { object: PathBuf, error: ArchiveError },
-    /// A log object ends at another entry than its name says.
-    #[error("cannot replay {}: it is damaged: it ends at entry {last}", object.display())]
-    WrongEnd { object: PathBuf, last: LogIndex },
-    /// A page of a log object cannot be decoded.
-    #[error("{}: {error}", object.display())]
-    Page { object: PathBuf, error: ArchiveError },
     /// A snapshot of etcd needs random access, and there is no place for a copy.
     #[error("cannot make a temporary copy of the snapshot: {0}")]
     TemporaryCopy(io::Error),
@@ -103,7 +108,7 @@ impl ReadError {
             Self::Backup(error) => error.exit_code(),
             Self::Point(error) => error.exit_code(),
             Self::NotAnArchive(_) => 2,
-            Self::Replay { .. } | Self::WrongEnd { .. } | Self::Page { .. } | Self::TemporaryCopy(_) => 1,
+            Self::TemporaryCopy(_) => 1,
         }
     }
 }
@@ -140,7 +145,7 @@ pub enum SaveError {
     Replaced(PathBuf),
     /// The new backup is complete; only retention has failed.
     #[error("{} was saved, but an older backup could not be removed: {error}", saved.display())]
-    NotPruned { saved: PathBuf, error: StoreError },
+    NotPruned { saved: PathBuf, error: StoreFailure },
 }
 
 impl SaveError {
@@ -169,7 +174,7 @@ fn lines(refusals: &[(Endpoint, SnapshotRefusal)]) -> String {
 
 /// Why a member's log cannot be read.
 #[derive(Debug, thiserror::Error)]
-pub enum StreamError {
+pub(crate) enum StreamError {
     /// It could not be reached, or has refused.
     #[error(transparent)]
     Client(#[from] ClientError),
@@ -188,36 +193,32 @@ pub enum StreamError {
     /// It sent something that is not a page.
     #[error("bad stream: {0}")]
     Invalid(ArchiveError),
-    /// Its pages are of another cluster, or go back.
-    #[error("it streams another log than before")]
-    OtherLog,
-    /// It has discarded the next entry. Another member may still have it.
-    #[error("its log no longer has entry {0}")]
-    EntryGone(LogIndex),
-    /// It did not send the latest entries before the archiver had to end.
-    #[error("no response within {0:?}")]
-    Late(Duration),
 }
 
-/// A failure after which the archiver tries again.
+/// Why the archiver cannot read from a member.
 #[derive(Debug, thiserror::Error)]
-pub enum ArchiverError {
-    /// It happened while the archiver followed this member.
+pub(crate) enum MemberError {
+    /// Its log cannot be read.
     #[error("{endpoint}: {error}")]
-    Following { endpoint: Endpoint, error: Box<Self> },
+    Stream { endpoint: Endpoint, error: Box<StreamError> },
     /// Certificates or credentials cannot be read; see [`Reconnect`](crate::connection::Reconnect).
     #[error("{0}")]
     Access(Box<dyn Error + Send + Sync>),
-    /// A member's log cannot be read.
-    #[error(transparent)]
-    Stream(#[from] StreamError),
-    /// The store has failed.
+    /// A base backup cannot be begun.
     #[error(transparent)]
     Store(#[from] StoreError),
-    /// A base backup cannot be read.
-    #[error(transparent)]
-    Read(#[from] ReadError),
     /// A base backup cannot be saved.
     #[error(transparent)]
     Save(#[from] SaveError),
+}
+
+/// Why an archiver has ended without success.
+#[derive(Debug, thiserror::Error)]
+pub enum ArchiveRunError {
+    /// It did not start.
+    #[error(transparent)]
+    Store(#[from] StoreError),
+    /// It was stopped, and cannot vouch for the archive.
+    #[error(transparent)]
+    Stop(#[from] StopError),
 }

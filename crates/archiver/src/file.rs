@@ -8,6 +8,7 @@ use std::os::unix::fs::{FileTypeExt, MetadataExt, OpenOptionsExt, PermissionsExt
 use std::path::{Path, PathBuf};
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use crate::bucket::local_path;
 use crate::error::StoreError;
 
 /// Links that are followed one after the other, as the system does.
@@ -32,6 +33,7 @@ impl FileTarget {
     /// # Errors
     /// It is a folder or a socket, or cannot be accessed.
     pub fn of(path: &Path) -> Result<Self, StoreError> {
+        let path = &local_path(path)?;
         let kind = match fs::metadata(path) {
             Ok(metadata) => metadata.file_type(),
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
@@ -232,7 +234,7 @@ impl Read for ReadOnce {
 /// It cannot be opened, or it is standard input and that is a terminal.
 pub fn open_input(path: &Path) -> io::Result<Box<dyn Read + Send>> {
     if !is_named(path, "stdin", "0") {
-        return Ok(Box::new(File::open(path)?));
+        return Ok(Box::new(File::open(local_path(path).map_err(io::Error::other)?)?));
     }
     if stdin().is_terminal() {
         return Err(io::Error::other("standard input is a terminal: redirect it from a file or a program"));

@@ -1,45 +1,89 @@
-//! Backups in a folder of this machine.
+//! Backups and log objects in a folder of this machine.
 
-use std::ffi::OsStr;
-use std::fs::{self, File};
+use std::fs::{self, File, Metadata};
+use std::io::ErrorKind;
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
-use crate::backup::Backup;
+use crate::backup::StoredFile;
 use crate::error::StoreError;
-use crate::file::Partial;
+use crate::file::{self, Partial};
 
 /// What a backup is called while it is written, before it is known when it was taken.
 const UNNAMED: &str = "kuberaft.snapshot";
 
 /// A file for the next backup, under a temporary name. Those that killed writers left behind are removed.
 pub(crate) fn begin(folder: &Path) -> Result<Partial, StoreError> {
-    let entries = fs::read_dir(folder).map_err(|error| StoreError::file("read", folder, error))?;
-    for path in entries.filter_map(|entry| Some(entry.ok()?.path())) {
-        let file_name = path.file_name().and_then(OsStr::to_str).unwrap_or_default();
-        // Its writer, if there still is one, holds its lock.
-        let is_left = || File::open(&path).is_ok_and(|file| file.try_lock().is_ok());
-        if file_name.starts_with(&format!(".{UNNAMED}{}", Partial::MARK)) && is_left() {
-            fs::remove_file(&path).map_err(|error| StoreError::file("remove", &path, error))?;
-        }
-    }
+    remove_partial(folder, &format!(".{UNNAMED}{}", Partial::MARK))?;
     Partial::create(&folder.join(UNNAMED))
 }
 
-/// All backups in the folder, in any order. Other files do not count.
-pub(crate) fn list(folder: &Path) -> Result<Vec<Backup>, StoreError> {
-    let mut backups = Vec::new();
+/// Removes the backups and log objects that killed archivers left unfinished. They only take space, so a failure is ignored.
+pub(crate) fn remove_leftovers(folder: &Path) {
+    let _ = remove_partial(folder, &format!(".{UNNAMED}{}", Partial::MARK));
+    for log in fs::read_dir(folder.join("log")).into_iter().flatten().flatten() {
+        let _ = remove_partial(&log.path(), ".0");
+    }
+}
+
+fn remove_partial(folder: &Path, prefix: &str) -> Result<(), StoreError> {
+    for file in
+        list(folder)?.iter().filter(|file| file.name.starts_with(prefix) && file.name.contains(Partial::MARK))
+    {
+        let path = folder.join(&file.name);
+        // Its writer, if there still is one, holds an exclusive lock. On NFS, a reader can only ask for a shared one.
+        if File::open(&path).is_ok_and(|file| file.try_lock_shared().is_ok())
+            && let Err(error) = fs::remove_file(&path)
+            && error.kind() != ErrorKind::NotFound
+        {
+            return Err(StoreError::file("remove", &path, error));
+        }
+    }
+    Ok(())
+}
+
+/// Lists the files in a folder, in any order.
+pub(crate) fn list(folder: &Path) -> Result<Vec<StoredFile>, StoreError> {
+    let mut files = Vec::new();
     for entry in fs::read_dir(folder).map_err(|error| StoreError::file("read", folder, error))? {
         let entry = entry.map_err(|error| StoreError::file("read", folder, error))?;
-        let file = entry.metadata().ok().filter(fs::Metadata::is_file);
-        let name = entry.file_name();
-        backups.extend(file.and_then(|file| Backup::new(name.to_str()?, file.len())));
+        let path = entry.path();
+        match fs::metadata(&path) {
+            Ok(metadata) if metadata.is_file() => files.push(stored_file(&path, &metadata)),
+            // Leaving out a file that is there would make the archive seem to end earlier. Reading it will tell what is wrong.
+            Err(error) if error.kind() != ErrorKind::NotFound => {
+                files.push(StoredFile {
+                    name: entry.file_name().to_string_lossy().into_owned(),
+                    bytes: 0,
+                    version: None,
+                });
+            }
+            _ => {}
+        }
     }
-    Ok(backups)
+    Ok(files)
+}
+
+/// Writes a small file whole, and creates its folder.
+pub(crate) fn put(path: &Path, content: &[u8]) -> Result<StoredFile, StoreError> {
+    if let Some(folder) = path.parent() {
+        fs::create_dir_all(folder).map_err(|error| StoreError::file("create", folder, error))?;
+    }
+    file::write(path, content)?;
+    Ok(stored_file(path, &fs::metadata(path).map_err(|error| StoreError::file("inspect", path, error))?))
+}
+
+fn stored_file(path: &Path, metadata: &Metadata) -> StoredFile {
+    // Unlike the time of modification, this one also changes if a copy is put back with its old times.
+    let changed_nanos = metadata.ctime().wrapping_mul(1_000_000_000).wrapping_add(metadata.ctime_nsec());
+    let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
+    StoredFile { name, bytes: metadata.len(), version: Some(changed_nanos.cast_unsigned()) }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::backup::Backup;
 
     const BACKUP: &str = "kuberaft-00000000000000aa-20260101T120000Z.snapshot";
 
@@ -56,7 +100,9 @@ mod tests {
     fn files_that_are_called_like_backups_are_listed() {
         let folder = folder(&[BACKUP, "notes.txt"]);
         fs::create_dir(folder.path().join(BACKUP.replace("0101", "0102"))).unwrap();
-        assert_eq!(list(folder.path()).unwrap(), [Backup::new(BACKUP, BACKUP.len() as u64).unwrap()]);
+        let files = list(folder.path()).unwrap();
+        let backups: Vec<_> = files.iter().filter_map(|file| Backup::new(&file.name, file.bytes)).collect();
+        assert_eq!(backups, [Backup::new(BACKUP, BACKUP.len() as u64).unwrap()]);
     }
 
     #[test]

@@ -5,16 +5,14 @@
 
 mod archive_metrics;
 mod archiver;
-mod bases;
+mod aws_profile;
 mod bucket;
 mod connection;
 mod error;
 mod file;
 mod folder;
-mod listing;
-mod log_shelf;
+mod members;
 mod observer;
-mod page_stream;
 mod point;
 mod runtime;
 mod save;
@@ -22,21 +20,24 @@ mod shelf;
 mod sink;
 mod slow_uploads;
 mod source;
+mod store;
 
 /// For the other crates of the workspace. Not part of the API.
 #[doc(hidden)]
 pub mod internal {
-    pub use crate::archiver::{Archiver, ArchiverSettings};
+    pub use crate::archive_metrics::ArchiveMetrics;
+    pub use crate::archiver::{ArchiverSettings, run_archiver};
     pub use crate::connection::{ClusterAccess, Reconnect};
-    pub use crate::error::{ArchiverError, ReadError, SaveError, SnapshotRefusal, StoreError, StreamError};
+    pub use crate::error::{ArchiveRunError, ReadError, SaveError, SnapshotRefusal, StoreError};
     pub use crate::file::{FileTarget, TargetWriter, is_standard_output, open_input};
-    pub use crate::listing::{ListedBackup, ListingError, list};
     pub use crate::observer::{ArchiveNotice, ArchiveObserver, ByteProgress, ReplayProgress, TransferKind};
-    pub use crate::point::{Restorable, RestorePoint};
+    pub use crate::point::{Restorable, StoredState};
+    pub use crate::runtime::wall_time;
     pub use crate::save::{Saved, download, finish, prune};
     pub use crate::shelf::{Shelf, resolve};
     pub use crate::sink::SnapshotSink;
     pub use crate::source::{BytesRead, open_either};
+    pub use crate::store::ShelfStore;
 }
 
 use kuberaft_backup::internal as backup;

@@ -3,10 +3,10 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use crate::backup::{EtcdSnapshot, Shortfall};
-use crate::client::Endpoint;
-use crate::error::ArchiverError;
-use crate::types::{ClusterId, LogIndex, Revision};
+use crate::backup::{ArchiverEvent, EtcdSnapshot, RestoreNotice};
+use crate::kv::internal::WallTime;
+use crate::replica::snapshot::file::About;
+use crate::types::Revision;
 
 /// Receives progress and notices, from any thread.
 pub trait ArchiveObserver: Send + Sync {
@@ -61,24 +61,18 @@ pub trait ReplayProgress {
 pub enum ArchiveNotice<'a> {
     /// A backup turned out to be in etcd's format, and is converted.
     Converting(&'a EtcdSnapshot),
-    /// A replay may have stopped before its goal.
-    Shortfall(Shortfall),
-    /// A replay has ended at this state.
-    Replayed { revision: Revision, unix_ms: u64 },
+    /// A restore has something to warn of.
+    Restore(RestoreNotice<'a>),
+    /// A replay has ended at this state. `unix_ms` is the time of the last stamp, for a revision whose own time is not known.
+    Replayed { revision: Revision, made: Option<WallTime>, unix_ms: u64 },
+    /// The history of a key begins with this backup.
+    TracedFrom(&'a About),
     /// An upload could not be aborted, so its parts take up space.
     PartsRemain { url: &'a str, reason: &'a str },
-    /// The archiver begins, or resumes, the archive of a cluster with the entry `next`.
-    Archiving { cluster_id: ClusterId, to: &'a Path, next: LogIndex },
-    /// The archiver tries again. A failure is not repeated until it has made progress.
-    Retrying(&'a ArchiverError),
-    /// No member has these entries any more.
-    Gap { first: LogIndex, last: LogIndex },
-    /// The archiver ends without the latest entries of this member.
-    NotCaughtUp { endpoint: &'a Endpoint, error: &'a ArchiverError },
-    /// A base backup is complete.
-    BaseSaved { path: &'a Path, revision: Revision },
-    /// A base backup has failed, and will be tried again.
-    BaseFailed(&'a ArchiverError),
-    /// Expired objects stay until the next base backup.
-    NotPruned(&'a ArchiverError),
+    /// So many backups were not removed, because an archived log builds on them.
+    BasesKept(usize),
+    /// An event of the archiver that writes to `to`. A failure that persists is repeated once a minute.
+    Archiver { to: &'a Path, event: ArchiverEvent<'a> },
+    /// The cluster's clock and the archiver's disagree.
+    ClockSkew { ahead_seconds: i64 },
 }

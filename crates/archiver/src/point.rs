@@ -1,140 +1,129 @@
-//! Fetches the state of an archive at a revision or a time: the backup that it starts from, and the log after it.
+//! Reads a state from whatever a path names: a backup, a place with backups, or an archive.
 
+use std::cell::RefCell;
 use std::path::{Path, PathBuf};
 
+use bytes::Bytes;
+
 use crate::backup::{
-    Backup, Keyring, LogObject, PointError, RestoreError, chain, conclude, is_beyond, newest,
+    FoundState, Keyring, PointError, ReplayedState, RestoreContext, RestoreError, RestoreNotice, RestorePoint,
 };
 use crate::error::ReadError;
-use crate::kv::View;
-use crate::log_shelf::LogShelf;
+use crate::kv::internal::{WallTime, time_of_revision};
+use crate::kv::{Row, View};
 use crate::observer::{ArchiveNotice, ArchiveObserver};
-use crate::replica::archive::{Replay, ReplayGoal, Replayed};
-use crate::replica::snapshot::file::About;
+use crate::replica::archive::{Replay, ReplayGoal};
+use crate::replica::internal::PageReplay;
+use crate::runtime::wall_time;
 use crate::shelf::{Shelf, place_of};
 use crate::source;
-use crate::types::ClusterId;
-
-/// A state of an archive.
-#[derive(Clone, Copy, Debug)]
-pub struct RestorePoint {
-    /// Where the replay stops.
-    pub goal: ReplayGoal,
-    /// The cluster to read, if the place holds backups of several.
-    pub cluster: Option<ClusterId>,
-}
+use crate::store::ShelfStore;
 
 /// What is to be restored.
 pub enum Restorable {
     /// A backup as it is.
     File(PathBuf),
-    /// The backup at this path, with its size and description, and the state after the replay.
-    Replayed(PathBuf, u64, Box<(About, Replayed)>),
+    /// The path of a base backup, and the state after the replay.
+    Replayed(PathBuf, Box<ReplayedState>),
 }
 
-impl Restorable {
-    /// Returns the state in memory.
-    ///
-    /// # Errors
-    /// The backup cannot be read.
-    pub fn into_view(self, keyring: &Keyring, observer: &dyn ArchiveObserver) -> Result<View, ReadError> {
-        Ok(match self {
-            Self::Replayed(.., replayed) => replayed.1.cut.view,
-            Self::File(file) => {
-                let loaded = Replay::begin(
-                    &mut source::open_either(&file, None, keyring, observer)?.0,
-                    ReplayGoal::End,
-                );
-                loaded.map_err(|error| RestoreError::file(&file, error))?.finish().cut.view
-            }
-        })
-    }
+/// A backup or an archive, and the state of it that is wanted.
+pub struct StoredState<'a> {
+    /// A file, a directory or a URL.
+    pub path: &'a Path,
+    /// Anything but the default needs an archive.
+    pub point: RestorePoint,
+    /// Decrypts.
+    pub keyring: &'a Keyring,
+    /// Receives progress and warnings.
+    pub observer: &'a dyn ArchiveObserver,
 }
 
-impl RestorePoint {
-    /// Whether only an archive can satisfy it, and a single backup cannot.
-    #[must_use]
-    pub fn needs_archive(&self) -> bool {
-        self.goal != ReplayGoal::End || self.cluster.is_some()
-    }
-
-    /// Finds this state in the backup or archive at `path`, and replays the log if that is needed.
+impl StoredState<'_> {
+    /// Finds the state, and replays the log if that is needed.
     ///
     /// # Errors
     /// The state is not there, or what leads to it cannot be read.
-    pub async fn find(
-        &self,
-        path: &Path,
-        keyring: &Keyring,
-        observer: &dyn ArchiveObserver,
-    ) -> Result<Restorable, ReadError> {
-        let Some(place) = place_of(path)? else {
-            if self.needs_archive() {
-                return Err(ReadError::NotAnArchive(path.to_owned()));
+    pub async fn find(&self) -> Result<Restorable, ReadError> {
+        let Some(place) = self.place()? else { return Ok(Restorable::File(self.path.to_owned())) };
+        Ok(match self.in_archive(&place, async |context| context.restore(self.point).await).await? {
+            FoundState::Backup(name) => Restorable::File(place.join(&name)),
+            FoundState::Replayed(state) => {
+                let view = &state.replayed.cut.view;
+                let made = time_of_revision(view, view.revision());
+                self.observer.notice(ArchiveNotice::Replayed {
+                    revision: view.revision(),
+                    made,
+                    unix_ms: state.replayed.unix_ms,
+                });
+                Restorable::Replayed(place.join(&state.base_name), state)
             }
-            return Ok(Restorable::File(path.to_owned()));
-        };
-        let (base, about) = self.base(&place, path, keyring).await?;
-        let log = LogShelf::open(&place, about.cluster_id, keyring)?;
-        let objects = log.list().await?;
-        if objects.is_empty() && self.goal == ReplayGoal::End {
-            return Ok(Restorable::File(base));
-        }
-        let (mut from, bytes) = source::open_whole(&base, keyring, observer)?;
-        let begun = Replay::begin(&mut from, self.goal);
-        drop(from);
-        let mut replay = begun.map_err(|error| RestoreError::file(&base, error))?;
-        take_all(&mut replay, &log, &chain(&objects, about.position.index), observer).await?;
-        let (replayed, shortfall) = conclude(replay, self.goal, &log.place, &objects)?;
-        if let Some(shortfall) = shortfall {
-            observer.notice(ArchiveNotice::Shortfall(shortfall));
-        }
-        observer.notice(ArchiveNotice::Replayed {
-            revision: replayed.cut.view.revision(),
-            unix_ms: replayed.unix_ms,
-        });
-        Ok(Restorable::Replayed(base, bytes.so_far(), Box::new((about, replayed))))
+        })
     }
 
-    /// The newest backup that is not beyond the goal.
-    async fn base(
+    /// Returns the state in memory.
+    ///
+    /// # Errors
+    /// As [`Self::find`].
+    pub async fn view(&self) -> Result<View, ReadError> {
+        Ok(match self.find().await? {
+            Restorable::Replayed(_, state) => state.replayed.cut.view,
+            Restorable::File(file) => self.load(&file)?.finish().cut.view,
+        })
+    }
+
+    /// Returns all changes of a key that are stored there, oldest first, and when each was made.
+    ///
+    /// # Errors
+    /// As [`Self::find`].
+    pub async fn history(&self, key: Bytes) -> Result<Vec<(Row, Option<WallTime>)>, ReadError> {
+        let Some(place) = self.place()? else {
+            let mut loaded = self.load(self.path)?;
+            loaded.trace(key);
+            return Ok(loaded.take_trace());
+        };
+        let state = self.in_archive(&place, async |context| context.trace(self.point, key).await).await?;
+        self.observer.notice(ArchiveNotice::TracedFrom(&state.base));
+        Ok(state.trace)
+    }
+
+    fn place(&self) -> Result<Option<Shelf>, ReadError> {
+        let place = place_of(self.path)?;
+        // A single backup has no other end to accept.
+        let needs_archive = RestorePoint { accepts_end: false, ..self.point } != RestorePoint::default();
+        if place.is_none() && needs_archive {
+            Err(ReadError::NotAnArchive(self.path.to_owned()))
+        } else {
+            Ok(place)
+        }
+    }
+
+    fn load(&self, file: &Path) -> Result<Replay, ReadError> {
+        let (mut from, _) = source::open_either(file, None, self.keyring, self.observer)?;
+        Ok(Replay::begin(&mut from, ReplayGoal::End).map_err(|error| RestoreError::file(file, error))?)
+    }
+
+    async fn in_archive<T>(
         &self,
         place: &Shelf,
-        path: &Path,
-        keyring: &Keyring,
-    ) -> Result<(PathBuf, About), ReadError> {
-        let mut backups = place.backups().await?;
-        backups.retain(|backup| self.cluster.is_none_or(|cluster| backup.is_of(cluster)));
-        let mut oldest = source::about(&place.join(&newest(&backups, path)?.name), keyring)?;
-        for file in backups.iter().map(|Backup { name, .. }| place.join(name)) {
-            oldest = source::about(&file, keyring)?;
-            if !is_beyond(&oldest, self.goal) {
-                return Ok((file, oldest));
+        work: impl AsyncFnOnce(RestoreContext<'_>) -> Result<T, PointError>,
+    ) -> Result<T, ReadError> {
+        let store = ShelfStore::open(place, self.keyring, self.observer)?;
+        let progress = RefCell::new(None);
+        let notify = |notice: RestoreNotice<'_>| {
+            let RestoreNotice::Progress { done, objects, revision } = notice else {
+                return self.observer.notice(ArchiveNotice::Restore(notice));
+            };
+            // A replay begins again if it has to go around damage.
+            let mut bar =
+                progress.take().filter(|_| done > 0).unwrap_or_else(|| self.observer.replay(objects));
+            if done < objects {
+                bar.reached(done, revision);
+                progress.replace(Some(bar));
+            } else {
+                bar.finish();
             }
-        }
-        let About { revision, taken_unix_ms: unix_ms, .. } = oldest;
-        Err(PointError::BeginsLater { place: path.to_owned(), revision, unix_ms }.into())
+        };
+        Ok(work(RestoreContext { store: &store, now: wall_time(), notify: &notify, bug: None }).await?)
     }
-}
-
-async fn take_all(
-    replay: &mut Replay,
-    log: &LogShelf,
-    objects: &[LogObject],
-    observer: &dyn ArchiveObserver,
-) -> Result<(), ReadError> {
-    let mut progress = observer.replay(objects.len());
-    for (number, object) in objects.iter().enumerate() {
-        progress.reached(number, replay.reached().1);
-        let taken = replay.take(log.get(*object).await?);
-        taken.map_err(|error| ReadError::Replay { object: log.path(*object), error })?;
-        if replay.is_done() {
-            break;
-        }
-        if replay.reached().0 != object.last {
-            return Err(ReadError::WrongEnd { object: log.path(*object), last: replay.reached().0 });
-        }
-    }
-    progress.finish();
-    Ok(())
 }

@@ -7,16 +7,19 @@ use std::time::Duration;
 
 use http_body_util::BodyExt;
 
-use crate::backup::{Backup, Keyring, Retention, Sealer, verify_chunks};
+use crate::backup::{
+    ArchiveStore, Backup, Keyring, Retention, Sealer, archive_bases, backups_in, verify_chunks,
+};
 use crate::client::{ClientError, Endpoint};
 use crate::connection::ClusterAccess;
 use crate::error::{SaveError, SnapshotRefusal, StoreError};
 use crate::file::{FileTarget, Partial};
-use crate::observer::{ArchiveObserver, TransferKind};
+use crate::observer::{ArchiveNotice, ArchiveObserver, TransferKind};
 use crate::replica::snapshot::file::{About, FileError, Totals};
-use crate::runtime::unix_ms;
+use crate::runtime::wall_time;
 use crate::shelf::Shelf;
 use crate::sink::SnapshotSink;
+use crate::store::ShelfStore;
 
 /// A node may pause its snapshot for so long, whatever the time limit of its first word is.
 const PIECE_TIMEOUT_MIN: Duration = Duration::from_secs(30);
@@ -66,22 +69,36 @@ pub async fn finish(
     Ok(Saved { path: named(&about), about, totals, bytes })
 }
 
-/// Removes backups that need not be kept, and returns which.
+/// Removes backups that need not be kept, and returns which. The bases of an archive stay.
 ///
 /// # Errors
 /// [`SaveError::NotPruned`].
-pub async fn prune(shelf: &Shelf, retention: Retention, saved: &Saved) -> Result<Vec<PathBuf>, SaveError> {
+pub async fn prune(
+    shelf: &Shelf,
+    retention: Retention,
+    saved: &Saved,
+    keyring: &Keyring,
+    observer: &dyn ArchiveObserver,
+) -> Result<Vec<PathBuf>, SaveError> {
     // Credentials that may only write are enough to keep everything.
     if retention == Retention::default() {
         return Ok(Vec::new());
     }
-    let now_unix_ms = unix_ms();
+    // A backup is old only if the member's clock says so too.
+    let now_unix_ms = wall_time().unix_ms().min(saved.about.taken_unix_ms);
+    let store = ShelfStore::open(shelf, keyring, observer)?;
     let pruned = async {
-        let backups = shelf.backups().await?;
+        let backups = backups_in(&store).await?;
         let new = Backup::new(&Backup::name_of(&saved.about), 0);
+        let expired: Vec<_> =
+            new.iter().flat_map(|new| retention.expired(&backups, new, now_unix_ms)).collect();
+        let bases = archive_bases(&store, saved.about.cluster_id, &expired).await?;
+        if !bases.is_empty() {
+            observer.notice(ArchiveNotice::BasesKept(bases.len()));
+        }
         let mut removed = Vec::new();
-        for old in new.iter().flat_map(|new| retention.expired(&backups, new, now_unix_ms)) {
-            shelf.remove(&old.name).await?;
+        for old in expired.iter().filter(|old| !bases.contains(old)) {
+            store.remove(old.name.clone()).await?;
             removed.push(shelf.join(&old.name));
         }
         Ok(removed)

@@ -3,10 +3,12 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use crate::backup::{Backup, newest, sort};
-use crate::bucket::Bucket;
+use crate::backup::{Keyring, PointError, backups_in, newest};
+use crate::bucket::{Bucket, local_path};
 use crate::error::{ReadError, StoreError};
 use crate::folder;
+use crate::observer::ArchiveObserver;
+use crate::store::ShelfStore;
 
 /// A place for backups.
 #[derive(Clone, Debug)]
@@ -23,7 +25,7 @@ impl Shelf {
     /// # Errors
     /// It is a URL, but not that of an object store.
     pub fn at(path: &Path) -> Result<Self, StoreError> {
-        Ok(Bucket::at(path)?.map_or_else(|| Self::Folder(path.to_owned()), Self::Bucket))
+        Ok(Bucket::at(path)?.map_or(Self::Folder(local_path(path)?), Self::Bucket))
     }
 
     /// Creates a folder that is not there yet.
@@ -36,30 +38,26 @@ impl Shelf {
     }
 
     /// Path or URL of what is called `name` there.
-    pub(crate) fn join(&self, name: &str) -> PathBuf {
+    #[must_use]
+    pub fn join(&self, name: &str) -> PathBuf {
         match self {
             Self::Folder(folder) => folder.join(name),
             Self::Bucket(bucket) => bucket.join(name),
         }
     }
 
-    /// All backups there, the newest first. Other files do not count.
-    pub(crate) async fn backups(&self) -> Result<Vec<Backup>, StoreError> {
-        let mut backups = match self {
-            Self::Folder(folder) => folder::list(folder)?,
-            Self::Bucket(bucket) => bucket.list().await?,
-        };
-        sort(&mut backups);
-        Ok(backups)
+    /// Its own path or URL.
+    pub(crate) fn place(&self) -> PathBuf {
+        match self {
+            Self::Folder(folder) => folder.clone(),
+            Self::Bucket(bucket) => bucket.place(),
+        }
     }
 
-    pub(crate) async fn remove(&self, name: &str) -> Result<(), StoreError> {
-        match self {
-            Self::Folder(folder) => {
-                let path = folder.join(name);
-                fs::remove_file(&path).map_err(|error| StoreError::file("remove", &path, error))
-            }
-            Self::Bucket(bucket) => bucket.remove(name).await,
+    /// Removes what killed archivers left unfinished. In an object store, that is the job of a lifecycle rule.
+    pub(crate) fn remove_leftovers(&self) {
+        if let Self::Folder(folder) = self {
+            folder::remove_leftovers(folder);
         }
     }
 }
@@ -76,8 +74,10 @@ pub(crate) fn place_of(path: &Path) -> Result<Option<Shelf>, StoreError> {
 ///
 /// # Errors
 /// The place cannot be listed, or does not hold the backups of exactly one cluster.
-pub async fn resolve(path: &Path) -> Result<PathBuf, ReadError> {
+pub async fn resolve(path: &Path, observer: &dyn ArchiveObserver) -> Result<PathBuf, ReadError> {
     let Some(shelf) = place_of(path)? else { return Ok(path.to_owned()) };
-    let backups = shelf.backups().await?;
+    let backups = backups_in(&ShelfStore::open(&shelf, &Keyring::default(), observer)?)
+        .await
+        .map_err(PointError::Store)?;
     Ok(shelf.join(&newest(&backups, path)?.name))
 }

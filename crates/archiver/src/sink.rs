@@ -15,7 +15,7 @@ use crate::replica::snapshot::file::{About, FileError, Totals};
 use crate::shelf::Shelf;
 
 /// The head of a snapshot, which has its time and cluster, is shorter: it lists the members.
-const HEAD_BYTES_MAX: usize = 17 << 20;
+pub(crate) const HEAD_BYTES_MAX: usize = 17 << 20;
 
 /// What a snapshot is written to.
 pub enum SnapshotSink {

@@ -2,6 +2,8 @@
 
 use jiff::Timestamp;
 
+use crate::kv::internal::WallTime;
+
 /// A moment, as `2026-01-31 12:00:00 UTC`.
 #[must_use]
 pub fn utc(unix_ms: u64) -> String {
@@ -12,6 +14,19 @@ pub fn utc(unix_ms: u64) -> String {
 #[must_use]
 pub fn stamp(unix_ms: u64) -> String {
     timestamp(unix_ms).strftime("%Y%m%dT%H%M%SZ").to_string()
+}
+
+/// Formats a time of the log in full, as `2026-01-31T12:00:00.123456Z`.
+#[must_use]
+pub fn rfc3339(time: WallTime) -> String {
+    let time = i64::try_from(time.0).ok().and_then(|micros| Timestamp::from_microsecond(micros).ok());
+    format!("{:.6}", time.unwrap_or(Timestamp::MAX))
+}
+
+/// Parses a date and a time with a time zone, from 1970 on.
+#[must_use]
+pub fn parse_rfc3339(text: &str) -> Option<WallTime> {
+    u64::try_from(text.parse::<Timestamp>().ok()?.as_microsecond()).ok().map(WallTime)
 }
 
 /// A file may hold any number; the calendar ends with the year 9999.

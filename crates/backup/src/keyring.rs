@@ -44,6 +44,12 @@ pub enum UnsealError {
 #[derive(Clone, Default)]
 pub struct Keyring(Vec<AgeKey>);
 
+impl std::fmt::Debug for Keyring {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "Keyring({} keys)", self.0.len())
+    }
+}
+
 #[derive(Clone)]
 struct AgeKey {
     identity: Arc<dyn Identity + Send + Sync>,
@@ -90,6 +96,21 @@ impl Keyring {
             .map(|(line, number)| AgeKey::parse(line).ok_or(KeyFileError::NotAKey(number)));
         let keys: Vec<AgeKey> = keys.collect::<Result<_, _>>()?;
         if keys.is_empty() { Err(KeyFileError::Empty) } else { Ok(Self(keys)) }
+    }
+
+    /// Whether it has no key.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// How many bytes [`Keyring::is_sealed`] needs.
+    pub const HEAD_BYTES: usize = MAGIC.len();
+
+    /// Whether a file that begins with `head` is encrypted.
+    #[must_use]
+    pub fn is_sealed(head: &[u8]) -> bool {
+        head.starts_with(MAGIC)
     }
 
     /// Begins an encrypted stream.

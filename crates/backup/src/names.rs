@@ -2,8 +2,8 @@
 
 use std::path::Path;
 
+use crate::archive::error::PointError;
 use crate::calendar::stamp;
-use crate::point::PointError;
 use crate::replica::snapshot::file::About;
 use crate::types::ClusterId;
 
@@ -33,7 +33,11 @@ impl Backup {
     /// Whether it is a backup of this cluster.
     #[must_use]
     pub fn is_of(&self, cluster_id: ClusterId) -> bool {
-        self.cluster == cluster_id.to_string()
+        self.cluster_id() == cluster_id
+    }
+
+    pub(crate) fn cluster_id(&self) -> ClusterId {
+        ClusterId(u64::from_str_radix(&self.cluster, 16).expect("the name was checked"))
     }
 
     /// Whether it was taken before the second of this time.
@@ -54,7 +58,7 @@ impl Backup {
 }
 
 /// The newest first.
-pub fn sort(backups: &mut [Backup]) {
+pub(crate) fn sort(backups: &mut [Backup]) {
     backups.sort_by(|a, b| (&b.stamp, &b.name).cmp(&(&a.stamp, &a.name)));
 }
 

@@ -1,9 +1,8 @@
-//! Which backups and log objects may be removed.
+//! Which backups `snapshot save` may remove. An archive has its own rules, in `archive/plan/expiry.rs`.
 
 use std::time::Duration;
 
 use crate::names::Backup;
-use crate::types::ClusterId;
 
 /// Which of a cluster's backups stay after a new one was saved. The default keeps all.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -23,31 +22,6 @@ impl Retention {
         let left = self.keep.map_or(usize::MAX, |keep| usize::from(keep).saturating_sub(1));
         let is_old = |one: &Backup| self.keep_for.is_some_and(|age| one.is_before(ago(now_unix_ms, age)));
         others.enumerate().filter(|(at, one)| *at >= left || is_old(one)).map(|(_, one)| one).collect()
-    }
-}
-
-/// The part of an archive that stays restorable.
-#[derive(Debug, PartialEq, Eq)]
-pub struct ArchiveWindow<'a> {
-    /// The newest base from before the window. It stays, because the window begins in its log. The log objects that it
-    /// [covers](crate::log_objects::LogObject::is_covered_by) may go.
-    pub first_base: &'a Backup,
-    /// The bases before that one.
-    pub expired: Vec<&'a Backup>,
-}
-
-impl<'a> ArchiveWindow<'a> {
-    /// Finds the window of the last `keep_for` among `backups`, which are sorted. `None` if no base is older than that.
-    #[must_use]
-    pub fn of(
-        backups: &'a [Backup],
-        cluster_id: ClusterId,
-        keep_for: Duration,
-        now_unix_ms: u64,
-    ) -> Option<Self> {
-        let begin_ms = ago(now_unix_ms, keep_for);
-        let mut old = backups.iter().filter(|backup| backup.is_of(cluster_id) && backup.is_before(begin_ms));
-        Some(Self { first_base: old.next()?, expired: old.collect() })
     }
 }
 
@@ -90,15 +64,5 @@ mod tests {
         let both = [&backup(A, 3), &backup(A, 2)];
         assert_eq!(retention(Some(1), None).expired(&all, &saved, NOW), both);
         assert_eq!(retention(None, Some(1)).expired(&all, &saved, NOW), both);
-    }
-
-    #[test]
-    fn an_archive_keeps_the_base_in_whose_log_its_window_begins() {
-        let all = sorted(vec![backup(A, 1), backup(B, 1), backup(A, 2), backup(A, 3), backup(A, 5)]);
-        let window = |hours| ArchiveWindow::of(&all, ClusterId(0xaa), Duration::from_hours(hours), NOW);
-        let found = window(24).unwrap();
-        assert_eq!(found.first_base, &backup(A, 3));
-        assert_eq!(found.expired, [&backup(A, 2), &backup(A, 1)]);
-        assert_eq!(window(96), None);
     }
 }

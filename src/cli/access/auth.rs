@@ -7,7 +7,7 @@ use std::time::Duration;
 use clap::{Args, Subcommand};
 use serde_json::json;
 
-use super::{AccessArgument, AccessFlags, RangeFlags, access_name, keys_name};
+use super::{AccessArgument, AccessFlags, RangeFlags, access_name, archiver, keys_name};
 use crate::cli::CliError;
 use crate::client::wire::{AccessRequest, AuthReport};
 use kuberaft_server::internal::AccessDocument;
@@ -75,7 +75,12 @@ pub(in crate::cli) struct CanIFlags {
 pub(in crate::cli) fn run(command: AuthCommand) -> Result<(), CliError> {
     match command {
         AuthCommand::Enable(common) => {
-            common.change(&AccessRequest::SetEnabled(true), "authentication enabled")
+            let has_archiver = archiver::is_running(&common.client);
+            common.change(&AccessRequest::SetEnabled(true), "authentication enabled")?;
+            if has_archiver {
+                archiver::warn();
+            }
+            Ok(())
         }
         AuthCommand::Disable(common) => {
             common.change(&AccessRequest::SetEnabled(false), "authentication disabled")
@@ -109,9 +114,15 @@ fn apply(ApplyFlags { file, dry_run, mut common }: ApplyFlags) -> Result<(), Cli
     let document = AccessDocument::parse(&bytes).map_err(|error| wrong(&error))?;
     let declaration =
         document.with_files(file.parent().unwrap_or(Path::new(""))).map_err(|error| wrong(&error))?;
+    let locks_out_archiver = declaration.enabled == Some(true)
+        && archiver::is_running(&common.client)
+        && common.ask(async |cluster| cluster.whoami().await).is_ok_and(|report| !report.enabled);
     // The node hashes one password at a time.
     common.client.timeout.0 += Duration::from_secs(declaration.users.len() as u64);
     let changes = common.ask(async |cluster| cluster.declare_access(&declaration, dry_run).await)?;
+    if locks_out_archiver {
+        archiver::warn();
+    }
     let end = if dry_run { " (dry run)\n" } else { "\n" };
     let text = if changes.is_empty() { "no changes".to_owned() } else { changes.join(end) } + end;
     common.show(&json!({ "changes": changes, "dry_run": dry_run }), &text)

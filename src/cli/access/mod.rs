@@ -1,5 +1,6 @@
 //! The commands of access control, and what they share.
 
+mod archiver;
 pub(super) mod auth;
 pub(super) mod quota;
 pub(super) mod role;

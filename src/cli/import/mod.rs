@@ -10,6 +10,7 @@ use serde::Serialize;
 use super::client::{ClientFlags, block_on};
 use super::keys::random_idempotency_key;
 use super::output::{AnswerFormat, Format};
+use super::snapshot::KeyFlags;
 use super::{CliError, print, progress};
 use crate::client::wire::{OpRequest, PutRequest, TxnRequest};
 use crate::client::{ClientError, ClusterClient};
@@ -49,6 +50,9 @@ pub(super) struct ImportFlags {
     from: Option<Exporter>,
 
     #[command(flatten)]
+    keys: KeyFlags,
+
+    #[command(flatten)]
     client: ClientFlags,
 
     #[command(flatten)]
@@ -73,7 +77,8 @@ pub(super) fn import(args: &ImportFlags) -> Result<(), CliError> {
         pending: Vec::new(),
         report: ImportReport::default(),
     };
-    let mut source = KeySource::open(&args.file, args.from, &progress::file_bar("Importing", &args.file))?;
+    let mut source =
+        KeySource::open(&args.file, args.from, &args.keys, &progress::file_bar("Importing", &args.file))?;
     let ended = block_on(async {
         loop {
             match source.next() {

@@ -10,6 +10,7 @@ use indicatif::ProgressBar;
 use serde::Deserialize;
 use serde_json::Value;
 
+use crate::cli::snapshot::KeyFlags;
 use crate::cli::{CliError, file};
 use crate::client::wire::Text;
 use crate::input::{self, JsonRecord, JsonRecordError, JsonRecords};
@@ -88,10 +89,15 @@ pub(super) struct KeySource {
 }
 
 impl KeySource {
-    pub(super) fn open(path: &Path, from: Option<Exporter>, bar: &ProgressBar) -> Result<Self, CliError> {
+    pub(super) fn open(
+        path: &Path,
+        from: Option<Exporter>,
+        keys: &KeyFlags,
+        bar: &ProgressBar,
+    ) -> Result<Self, CliError> {
         let name = file::input_name(path);
         let reader = file::open(path).map_err(|error| file::failed("open", path, &error))?;
-        let reader: Box<dyn Read + Send> = Box::new(bar.wrap_read(reader));
+        let reader = keys.unseal(Path::new(&name), Box::new(bar.wrap_read(reader)))?;
         let records =
             JsonRecords::new(reader, "kvs", OBJECT_BYTES_MAX).map_err(|error| failure(&name, error))?;
         Ok(Self { name, records, from, is_listing: false, warned: Vec::new() })

@@ -15,6 +15,7 @@ use super::{CliError, file, plant, print};
 use crate::config::Span;
 use crate::plant::Planted;
 use crate::sim::faults::FaultKind;
+use crate::sim::internal::run_archive;
 use crate::sim::lies::WireCodec;
 use crate::sim::mix::Mix;
 use crate::sim::run::{RunFailure, RunOutcome, RunPlan, run, shrink};
@@ -50,6 +51,9 @@ pub(super) struct Sim {
     /// Run only the seeds with tenants, whose permissions keep changing (about a third of all seeds)
     #[arg(long, conflicts_with = "replay")]
     tenants: bool,
+    /// Add archivers and a store with faults of their own, and check restores; these count as operations
+    #[arg(long, conflicts_with_all = ["mix", "plant"])]
+    archive: bool,
     /// Kinds of faults to disable
     #[arg(long, value_name = "KIND,…", value_parser = list(parse_fault))]
     without: Vec<CommaSeparated<FaultKind>>,
@@ -122,7 +126,7 @@ pub(super) fn sim(args: &Sim) -> Result<(), CliError> {
         return planted::hunt_all(args);
     }
     match args.replay {
-        Some(seed) => replay(&args.plan(seed)),
+        Some(seed) => replay(args, &args.plan(seed)),
         None => run_seeds(args),
     }
 }
@@ -144,14 +148,18 @@ impl Sim {
         }
     }
 
+    fn run(&self, plan: &RunPlan, keep: bool) -> RunOutcome {
+        if self.archive { run_archive(plan, keep) } else { run(plan, keep) }
+    }
+
     fn jobs(&self) -> usize {
         let cores = || std::thread::available_parallelism().map_or(1, usize::from);
         self.jobs.map_or_else(cores, usize::from)
     }
 }
 
-fn replay(plan: &RunPlan) -> Result<(), CliError> {
-    let outcome = run(plan, true);
+fn replay(args: &Sim, plan: &RunPlan) -> Result<(), CliError> {
+    let outcome = args.run(plan, true);
     for (at, happening) in &outcome.happenings {
         print::text(&format!("{:>12.6}  {happening}\n", Duration::from_micros(at.0).as_secs_f64()))?;
     }
@@ -236,7 +244,7 @@ fn run_seeds(args: &Sim) -> Result<(), CliError> {
                             continue;
                         }
                         let plan = args.plan(seed);
-                        let outcome = run(&plan, false);
+                        let outcome = args.run(&plan, false);
                         tally.add(&outcome);
                         if args.verbose {
                             print(&format!("{}\n", told(seed, &outcome)));
@@ -263,6 +271,11 @@ fn run_seeds(args: &Sim) -> Result<(), CliError> {
     let found = found.into_inner().unwrap_or_else(std::sync::PoisonError::into_inner);
     match found {
         None => failed.map_or(Ok(()), Err),
+        Some((plan, failure)) if args.archive => Err(CliError::Failed(format!(
+            "{}\nreplay: {} --archive",
+            failure_text(plan.seed, &failure),
+            command(&plan)
+        ))),
         Some((plan, failure)) => Err(CliError::Failed(explain(plan, failure))),
     }
 }

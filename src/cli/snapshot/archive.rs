@@ -1,11 +1,15 @@
 //! `kuberaft archive`.
 
+use std::future::pending;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 
 use clap::Args;
-use kuberaft_archiver::internal::{Archiver, ArchiverSettings, Shelf};
+use futures_util::FutureExt;
+use kuberaft_archiver::internal::{ArchiveMetrics, ArchiveRunError, ArchiverSettings, Shelf, run_archiver};
+use kuberaft_backup::internal::ArchiveSchedule;
+use tokio::sync::Notify;
 
 use super::super::CliError;
 use super::super::client::{ClientFlags, block_on, unless_interrupted};
@@ -57,29 +61,41 @@ pub(in crate::cli) fn archive(flags: &ArchiveFlags) -> Result<(), CliError> {
     shelf.create()?;
     // Cloned only now, so that it has the password that was typed and the ports that were forwarded.
     let client = flags.client.clone();
-    let mut archiver = Archiver::new(ArchiverSettings {
-        shelf,
-        to: flags.to.clone(),
+    let schedule = ArchiveSchedule {
         interval: flags.interval.0,
         base_interval: flags.base_interval.0,
         keep_for: flags.keep_for.map(|age| age.0),
+    };
+    let settings = ArchiverSettings {
+        shelf,
+        schedule,
         keyring,
         endpoints,
         reconnect: Arc::new(move || Ok(access(&client)?)),
         observer: Arc::new(StderrObserver),
-    });
+    };
+    let metrics = Arc::new(ArchiveMetrics::default());
     block_on(async {
         if let Some(address) = flags.metrics_addr {
-            let served = archiver.serve_metrics(address).await;
+            let served = Arc::clone(&metrics).serve(address).await;
             served.map_err(|error| CliError::Failed(format!("cannot listen on {address}: {error}")))?;
         }
-        let running = async {
-            archiver.run().await;
-            Ok(())
+        let stop = Notify::new();
+        // The first signal lets it store the last writes, and the second ends it at once.
+        let signals = async {
+            match unless_interrupted(pending()).await {
+                Err(CliError::Interrupted(_)) => stop.notify_one(),
+                failed => return failed,
+            }
+            unless_interrupted(pending()).await
         };
-        match unless_interrupted(running).await {
-            Err(CliError::Interrupted(_)) => unless_interrupted(async { Ok(archiver.finish().await?) }).await,
-            ended => ended,
+        tokio::select! {
+            biased;
+            interrupted = signals => interrupted,
+            ended = run_archiver(settings, &metrics, stop.notified().boxed_local()) => ended.map_err(|error| match error {
+                ArchiveRunError::Store(error) => error.into(),
+                ArchiveRunError::Stop(error) => CliError::Failed(error.to_string()),
+            }),
         }
     })
 }

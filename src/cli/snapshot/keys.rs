@@ -1,9 +1,12 @@
 //! The flag and the command for the keys that encrypt backups.
 
 use std::fs;
+use std::io::{Cursor, Read};
 use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
 
-use clap::Args;
+use clap::parser::ValueSource;
+use clap::{ArgMatches, Args, Command, FromArgMatches};
 use kuberaft_backup::internal::{Keyring, generate_key};
 
 use super::super::CliError;
@@ -12,18 +15,80 @@ use super::super::file::failed;
 /// The flag that names the keys.
 #[derive(Clone, Debug, Args)]
 pub(in crate::cli) struct KeyFlags {
+    // First, because parsing the next field removes what this one asks about.
+    #[command(flatten)]
+    origin: KeyOrigin,
+
     /// File with age keys, as written by `snapshot keygen` or age-keygen
     ///
     /// The first key encrypts; any of them can decrypt.
     #[arg(long, value_name = "FILE", env = "KUBERAFT_ENCRYPTION_KEY_FILE", hide_env_values = true)]
     encryption_key_file: Option<PathBuf>,
+    /// A pipe can be read only once.
+    #[arg(skip)]
+    keyring: OnceLock<Keyring>,
+}
+
+/// Whether the key file comes from the variable. It has no flag of its own.
+#[derive(Clone, Copy, Debug)]
+struct KeyOrigin {
+    is_variable: bool,
+}
+
+impl FromArgMatches for KeyOrigin {
+    fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
+        Ok(Self {
+            is_variable: matches.value_source("encryption_key_file") == Some(ValueSource::EnvVariable),
+        })
+    }
+
+    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
+        Self::from_arg_matches(matches).map(|origin| *self = origin)
+    }
+}
+
+impl Args for KeyOrigin {
+    fn augment_args(command: Command) -> Command {
+        command
+    }
+
+    fn augment_args_for_update(command: Command) -> Command {
+        command
+    }
 }
 
 impl KeyFlags {
-    pub(super) fn read(&self) -> Result<Keyring, CliError> {
+    pub(in crate::cli) fn is_given(&self) -> bool {
+        self.encryption_key_file.is_some()
+    }
+
+    pub(in crate::cli) fn is_from_variable(&self) -> bool {
+        self.origin.is_variable
+    }
+
+    /// Returns the plaintext of the input at `path`. The key file is read only if that is encrypted.
+    pub(in crate::cli) fn unseal(
+        &self,
+        path: &Path,
+        mut from: Box<dyn Read + Send>,
+    ) -> Result<Box<dyn Read + Send>, CliError> {
+        let mut head = Vec::new();
+        from.by_ref()
+            .take(Keyring::HEAD_BYTES as u64)
+            .read_to_end(&mut head)
+            .map_err(|error| failed("read", path, &error))?;
+        let keyring = if Keyring::is_sealed(&head) { self.read()? } else { Keyring::default() };
+        keyring.open(Box::new(Cursor::new(head).chain(from))).map_err(|error| failed("read", path, &error))
+    }
+
+    pub(in crate::cli) fn read(&self) -> Result<Keyring, CliError> {
         let Some(path) = &self.encryption_key_file else { return Ok(Keyring::default()) };
+        if let Some(keyring) = self.keyring.get() {
+            return Ok(keyring.clone());
+        }
         let bytes = fs::read(path).map_err(|error| failed("read", path, &error))?;
         Keyring::parse(&String::from_utf8_lossy(&bytes))
+            .map(|keyring| self.keyring.get_or_init(|| keyring).clone())
             .map_err(|what| CliError::Usage(format!("--encryption-key-file {}: {what}", path.display())))
     }
 }

@@ -2,6 +2,7 @@
 
 mod archive;
 mod keys;
+mod list;
 mod notices;
 mod point;
 mod save;
@@ -11,16 +12,18 @@ use std::io::Read;
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
-use kuberaft_archiver::internal::{self as archiver, ListedBackup, Restorable, Shelf, open_either, resolve};
+use kuberaft_archiver::internal::{Restorable, open_either, resolve};
 use kuberaft_backup::internal::{OpenBackup, Restoration, RestoreError, Restored, as_backup, verify_state};
 use kuberaft_types::internal::{Column, Table};
 use serde::Serialize;
 
 pub(super) use self::archive::{ArchiveFlags, archive};
-use self::keys::KeyFlags;
+pub(super) use self::keys::KeyFlags;
+use self::list::ListSnapshots;
 use self::notices::StderrObserver;
-pub(super) use self::point::PointFlags;
+pub(super) use self::point::{ArchiveChoice, PointFlags, read_stored};
 use self::save::SaveSnapshot;
+pub(super) use self::save::access;
 use super::client::block_on;
 use super::output::{Layout, Output, utc};
 use super::place::PlaceFlags;
@@ -47,20 +50,6 @@ pub(super) enum SnapshotCommand {
         /// The file to create. Keep a copy outside the cluster: without it, encrypted backups cannot be read
         file: PathBuf,
     },
-}
-
-/// The flags of `snapshot list`.
-#[derive(Clone, Debug, Args)]
-pub(super) struct ListSnapshots {
-    /// The directory or URL that `snapshot save --to` writes to
-    #[arg(value_name = "DIR|URL")]
-    place: PathBuf,
-
-    #[command(flatten)]
-    keys: KeyFlags,
-
-    #[command(flatten)]
-    output: Output,
 }
 
 /// The flags of `snapshot inspect`.
@@ -139,26 +128,6 @@ struct SnapshotReport<'a> {
     removed: Vec<PathBuf>,
 }
 
-/// What is told of one backup of a folder.
-#[derive(Debug, Serialize)]
-struct Listed {
-    file: PathBuf,
-    file_bytes: u64,
-    #[serde(flatten)]
-    about: Option<About>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    error: Option<String>,
-    /// How far the archived log continues it.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    restorable_to: Option<RestorableTo>,
-}
-
-#[derive(Clone, Copy, Debug, Serialize)]
-struct RestorableTo {
-    revision: Revision,
-    unix_ms: u64,
-}
-
 /// What was made of a file.
 #[derive(Debug, Serialize)]
 struct New {
@@ -177,46 +146,15 @@ struct New {
 pub(super) fn run(args: &SnapshotCommand) -> Result<(), CliError> {
     match args {
         SnapshotCommand::Save(args) => save::save(args),
-        SnapshotCommand::List(args) => list(args),
+        SnapshotCommand::List(args) => list::list(args),
         SnapshotCommand::Inspect(args) => inspect(args),
         SnapshotCommand::Restore(args) => restore_file(args),
         SnapshotCommand::Keygen { file } => keys::generate(file),
     }
 }
 
-impl From<ListedBackup> for Listed {
-    fn from(ListedBackup { file, file_bytes, about, error, restorable_to }: ListedBackup) -> Self {
-        let restorable_to =
-            restorable_to.map(|end| RestorableTo { revision: end.revision, unix_ms: end.unix_ms });
-        Self { file, file_bytes, about, error: error.map(|error| error.to_string()), restorable_to }
-    }
-}
-
-fn list(args: &ListSnapshots) -> Result<(), CliError> {
-    let (shelf, keyring) = (Shelf::at(&args.place)?, args.keys.read()?);
-    let listed = block_on(async { Ok(archiver::list(&shelf, &keyring).await?) })?;
-    let listed: Vec<Listed> = listed.into_iter().map(Listed::from).collect();
-    let lines = listed.iter().map(|Listed { file, file_bytes, about, error, restorable_to }| match about {
-        Some(about) => {
-            let (taken, revision, keys) = (utc(about.taken_unix_ms), about.revision, about.keys);
-            let log = restorable_to
-                .map(|end| format!("restorable up to revision {} at {}", end.revision, utc(end.unix_ms)));
-            let log = log.or_else(|| error.clone()).map(|line| format!("  {line}\n")).unwrap_or_default();
-            format!(
-                "{}  {taken}  {file_bytes} bytes  revision {revision}  {keys} keys\n{log}",
-                file.display()
-            )
-        }
-        None => format!("{}  {}\n", file.display(), error.as_deref().unwrap_or_default()),
-    });
-    match args.output.layout() {
-        Layout::Table => print::text(&lines.collect::<String>()),
-        Layout::Json => print::json(&listed),
-    }
-}
-
 fn inspect(args: &Inspect) -> Result<(), CliError> {
-    let file = block_on(async { Ok(resolve(&args.file).await?) })?;
+    let file = block_on(async { Ok(resolve(&args.file, &StderrObserver).await?) })?;
     let (from, bytes) = open_either(&file, None, &args.keys.read()?, &StderrObserver)?;
     let (about, totals) = verify_state(from).map_err(|error| RestoreError::file(&file, error))?;
     report(&SnapshotReport::new(&file, bytes.so_far(), &about, totals), args.output)
@@ -231,17 +169,16 @@ fn restore_file(args: &Restore) -> Result<(), CliError> {
         return Ok(());
     }
     args.target.restore_with(|restoration| {
-        let keyring = args.point.keys.read()?;
-        match args.point.find(&args.file, &keyring)? {
+        let keyring = args.point.archive.keys.read()?;
+        match read_stored(&args.file, args.point.point(), &keyring, async |stored| stored.find().await)? {
             Restorable::File(file) => {
                 let (from, bytes) =
                     open_either(&file, args.target.data_dir.parent(), &keyring, &StderrObserver)?;
                 restore_backup(restoration, &file, from, &args.target, || bytes.so_far())
             }
-            Restorable::Replayed(file, bytes, replayed) => {
-                let (base, replayed) = *replayed;
-                let from = as_backup(&base, replayed).map_err(RestoreError::System)?;
-                restore_backup(restoration, &file, Box::new(from), &args.target, || bytes)
+            Restorable::Replayed(file, state) => {
+                let from = as_backup(&state.base, state.replayed).map_err(RestoreError::System)?;
+                restore_backup(restoration, &file, Box::new(from), &args.target, || state.base_bytes)
             }
         }
     })

@@ -1,13 +1,14 @@
 //! The progress bars and notices of the commands that read and write backups.
 
 use std::io::{IsTerminal, stderr};
+use std::path::Path;
 use std::sync::Arc;
 
 use indicatif::ProgressBar;
 use kuberaft_archiver::internal::{
     ArchiveNotice, ArchiveObserver, ByteProgress, ReplayProgress, TransferKind,
 };
-use kuberaft_backup::internal::Shortfall;
+use kuberaft_backup::internal::{ArchiverEvent, Backup, RestoreNotice, rfc3339};
 
 use super::super::output::utc;
 use super::super::progress::{self, ProgressLine, ProgressUnit};
@@ -30,41 +31,36 @@ impl ArchiveObserver for StderrObserver {
                     );
                 }
             }
-            ArchiveNotice::Shortfall(Shortfall::Skipped(goal)) => {
-                note!(
-                    "warning: one entry took the store past revision {goal}, so the replay stops before it"
-                );
+            ArchiveNotice::Restore(notice) => show_restore(notice),
+            ArchiveNotice::Replayed { revision, made: Some(made), .. } => {
+                note!("replayed the archive to revision {revision}, made at {}", rfc3339(made));
             }
-            ArchiveNotice::Shortfall(Shortfall::EndsAt(unix_ms)) => {
-                let end = utc(unix_ms);
-                note!(
-                    "warning: the archive ends at {end}: nothing was written after that, or the archiver did not run"
-                );
-            }
-            ArchiveNotice::Replayed { revision, unix_ms } => {
+            ArchiveNotice::Replayed { revision, made: None, unix_ms } => {
                 let time = utc(unix_ms);
                 note!("replayed the archive to revision {revision}, at {time} or within a second after it");
+            }
+            ArchiveNotice::TracedFrom(base) => {
+                note!(
+                    "note: this history is complete from revision {}, at {}",
+                    base.revision,
+                    utc(base.taken_unix_ms)
+                );
             }
             ArchiveNotice::PartsRemain { url, reason } => {
                 note!("parts of an unfinished backup remain in {url}: {reason}");
             }
-            ArchiveNotice::Archiving { cluster_id, to, next } => {
-                note!("archiving cluster {cluster_id} to {}, from entry {next}", to.display());
-            }
-            ArchiveNotice::Retrying(error) => note!("warning: {error}; trying again"),
-            ArchiveNotice::Gap { first, last } => {
+            ArchiveNotice::BasesKept(count) => note!(
+                "warning: {count} of the expired backups stay, because the archived log in the same place builds on them; \
+                 `kuberaft archive --keep-for` removes them"
+            ),
+            ArchiveNotice::Archiver { to, event } => show_archiver(to, event),
+            ArchiveNotice::ClockSkew { ahead_seconds } => {
+                let side = if ahead_seconds > 0 { "ahead of" } else { "behind" };
+                let seconds = ahead_seconds.unsigned_abs();
                 note!(
-                    "warning: the archive has a gap, entries {first} to {last}; raise the members' --log-retention-bytes"
+                    "warning: a member's clock is {seconds} s {side} this machine's; restores by time may be refused for this period"
                 );
             }
-            ArchiveNotice::NotCaughtUp { endpoint, error } => {
-                note!("warning: the latest writes may be missing from the archive: {endpoint}: {error}");
-            }
-            ArchiveNotice::BaseSaved { path, revision } => {
-                note!("saved the base backup {}, at revision {revision}", path.display());
-            }
-            ArchiveNotice::BaseFailed(error) => note!("warning: the base backup failed: {error}; retrying"),
-            ArchiveNotice::NotPruned(error) => note!("warning: cannot remove old objects: {error}"),
         }
     }
 
@@ -85,6 +81,78 @@ impl ArchiveObserver for StderrObserver {
         let bar = progress::bar("Replaying", ProgressUnit::Items("log objects"), true);
         bar.set_length(objects as u64);
         Box::new(ReplayBar { bar, line: ProgressLine::new(), objects })
+    }
+}
+
+fn show_restore(notice: RestoreNotice<'_>) {
+    match notice {
+        RestoreNotice::Bypassed(failure) => note!("warning: {failure}; the restore did without it"),
+        RestoreNotice::Skipped(goal) => {
+            note!("warning: one entry took the store past revision {goal}, so the replay stops before it");
+        }
+        RestoreNotice::StoppedShort => {
+            note!("warning: the archive ends or breaks before the target, so later writes may be missing");
+        }
+        RestoreNotice::Abandoned { timeline, current } => {
+            note!(
+                "note: this state is from timeline {timeline}; the cluster was later put back, and is now in timeline {current}"
+            );
+        }
+        RestoreNotice::DoubtfulClock => {
+            note!(
+                "warning: the clocks of the cluster and the archiver disagreed at that time; the restore goes by the cluster's"
+            );
+        }
+        RestoreNotice::BeyondLog(name) => note!("note: the backup {name} is newer than the archived log"),
+        RestoreNotice::Progress { .. } => {}
+    }
+}
+
+fn show_archiver(to: &Path, event: ArchiverEvent<'_>) {
+    match event {
+        ArchiverEvent::Archiving { cluster_id, timeline, next } => {
+            note!(
+                "archiving cluster {cluster_id} to {}, from entry {next} of timeline {timeline}",
+                to.display()
+            );
+        }
+        ArchiverEvent::Retrying(error) => note!("warning: {error}; trying again"),
+        ArchiverEvent::Gap { first, last } => {
+            note!(
+                "warning: the archive has a gap, entries {first} to {last}; raise the members' --log-retention-bytes"
+            );
+        }
+        ArchiverEvent::RolledBack { abandoned, shared } => {
+            let lost = if shared > Revision(0) {
+                format!("Writes after revision {shared}")
+            } else {
+                "Writes".to_owned()
+            };
+            note!(
+                "warning: the cluster's log does not continue the archive: it was rolled back to an earlier state, or is a copy. \
+                 {lost} may be lost to it, and can be restored with --timeline {abandoned}. A new timeline begins"
+            );
+        }
+        ArchiverEvent::Damaged(failure) => {
+            note!("warning: an object of the archive cannot be used: {failure}");
+        }
+        ArchiverEvent::Lost { first, count } => {
+            note!(
+                "warning: objects have vanished from the archive: {count}, beginning with {}",
+                first.display()
+            );
+        }
+        ArchiverEvent::BaseSaved(about) => {
+            note!(
+                "saved the base backup {}, at revision {}",
+                to.join(Backup::name_of(about)).display(),
+                about.revision
+            );
+        }
+        ArchiverEvent::HeartbeatsStay(failure) => {
+            note!("warning: old heartbeat objects stay in the archive: {failure}");
+        }
+        ArchiverEvent::Stored { .. } | ArchiverEvent::CaughtUp { .. } | ArchiverEvent::Assessed { .. } => {}
     }
 }
 

@@ -18,8 +18,8 @@ use crate::config::Span;
 
 pub(super) const OBJECT_STORES: &str =
     "Object stores: s3://BUCKET/PATH (Amazon S3 or compatible), gs://BUCKET/PATH (Google Cloud Storage),
-az://CONTAINER/PATH (Azure). Credentials come from the usual variables (AWS_…, GOOGLE_…, AZURE_…),
-or from the identity of the machine or pod.";
+az://CONTAINER/PATH (Azure). Credentials come from variables (AWS_…, GOOGLE_…, AZURE_…), from the
+access keys of a profile in ~/.aws, or from the identity of the machine or pod.";
 
 /// The flags of `snapshot save`.
 #[derive(Clone, Debug, Args)]
@@ -83,7 +83,14 @@ pub(super) fn save(args: &SaveSnapshot) -> Result<(), CliError> {
         let RetentionFlags { keep, keep_for } = args.retention;
         let removed = match &shelf {
             Some(shelf) => {
-                prune(shelf, Retention { keep, keep_for: keep_for.map(|age| age.0) }, &saved).await?
+                prune(
+                    shelf,
+                    Retention { keep, keep_for: keep_for.map(|age| age.0) },
+                    &saved,
+                    &keyring,
+                    &StderrObserver,
+                )
+                .await?
             }
             None => Vec::new(),
         };
@@ -101,7 +108,7 @@ pub(super) fn save(args: &SaveSnapshot) -> Result<(), CliError> {
 }
 
 /// Reads the certificates and credentials that the files of `flags` hold now.
-pub(super) fn access(flags: &ClientFlags) -> Result<ClusterAccess, CliError> {
+pub(in crate::cli) fn access(flags: &ClientFlags) -> Result<ClusterAccess, CliError> {
     Ok(ClusterAccess {
         tls: flags.endpoints.connector()?,
         credentials: flags.endpoints.credentials()?,

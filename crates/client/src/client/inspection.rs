@@ -1,5 +1,7 @@
 //! Reads that describe the store: a key's metadata and history, folders, a lease's remaining time, and usage.
 
+use std::time::SystemTime;
+
 use bytes::Bytes;
 use hyper::Method;
 use serde::Deserialize;
@@ -44,6 +46,20 @@ impl ClusterClient {
     pub async fn history(&mut self, key: &[u8], since: Option<Revision>) -> Result<HistoryPage, ClientError> {
         let since = since.map_or_else(String::new, |revision| format!("since={revision}&"));
         self.read_json(&format!("/v1/history?key={}&{since}", encode(key))).await
+    }
+
+    /// Returns the revision that the store had at `time`, by the clock of its leader.
+    ///
+    /// # Errors
+    /// The last one before the deadline; the problem `compacted` if the history begins later, or status 404 from a version
+    /// that records no times.
+    pub async fn revision_at(&mut self, time: SystemTime) -> Result<Revision, ClientError> {
+        #[derive(Deserialize)]
+        struct RevisionField {
+            revision: Revision,
+        }
+        let time = jiff::Timestamp::try_from(time).unwrap_or(jiff::Timestamp::MAX);
+        Ok(self.read_json::<RevisionField>(&format!("/v1/revision?time={time}&")).await?.revision)
     }
 
     /// Returns a page of the folders and keys directly below `prefix`. Each page is read at the latest revision.

@@ -1,10 +1,17 @@
-//! Reads the retained changes of one key.
+//! Reads the retained history: the changes of one key, and the times of revisions.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
 
 use bytes::Bytes;
+use kuberaft_backup::internal::rfc3339;
 use tokio::time::Instant;
 
-use super::{Permit, RequestError, Service};
-use crate::kv::{Keys, Row, RowChange, View};
+use super::{ErrorCode, Permit, RequestError, Service};
+use crate::driver::wall_time;
+use crate::kv::access::Need;
+use crate::kv::internal::{TimeError, WallTime, revision_at, time_of_revision};
+use crate::kv::{Keys, RevisionError, Row, RowChange, View};
 use crate::types::{Consistency, Revision};
 
 /// A page ends with the revision that makes its changes this many, or their values this long.
@@ -12,6 +19,9 @@ const PAGE_CHANGES: usize = 1_000;
 const PAGE_BYTES: usize = 2 << 20;
 /// Changes that are scanned between two checks for cancellation.
 const BATCH_CHANGES: usize = 4_096;
+
+/// A client whose clock is ahead by this much can still ask for the present.
+const CLIENT_CLOCK_AHEAD: Duration = Duration::from_secs(1);
 
 /// One page of a key's history, oldest first.
 #[derive(Debug, Default)]
@@ -21,6 +31,8 @@ pub(crate) struct KeyHistory {
     /// What the key held at the compact revision, if that write is no longer among the changes.
     pub(crate) oldest: Option<Row>,
     pub(crate) changes: Vec<RowChange>,
+    /// When they were made, as far as that is known.
+    pub(crate) times: BTreeMap<Revision, WallTime>,
     /// The last revision of this page, if more changes follow.
     pub(crate) next: Option<Revision>,
 }
@@ -40,6 +52,66 @@ impl Service {
         let scan = move |is_cancelled: &dyn Fn() -> bool| page(&view, &key, since, is_cancelled).transpose();
         self.run_long_read(deadline, scan).await?
     }
+
+    /// Returns when a revision was made, if that is still known.
+    pub(crate) async fn time_of_revision_as(
+        &self,
+        permit: &Permit,
+        revision: Revision,
+        deadline: Instant,
+    ) -> Result<Option<WallTime>, RequestError> {
+        let store = self.readable(permit, Need::AnyUser, Consistency::Linearizable, deadline).await?;
+        if revision > store.revision() {
+            return Err(RevisionError::Future.into());
+        }
+        Ok(time_of_revision(&store, revision))
+    }
+
+    /// Returns the revision that the store had at `time`, and when that was made.
+    pub(crate) async fn revision_at_as(
+        &self,
+        permit: &Permit,
+        time: WallTime,
+        deadline: Instant,
+    ) -> Result<(Revision, Option<WallTime>), RequestError> {
+        let now = wall_time();
+        if time.since(now) > CLIENT_CLOCK_AHEAD {
+            let detail =
+                format!("{} is in the future: this member's clock shows {}", rfc3339(time), rfc3339(now));
+            return Err(RequestError::new(ErrorCode::FutureRevision, detail));
+        }
+        // Until then, a write could still change the result.
+        tokio::time::sleep(time.since(now)).await;
+        let view = self.readable(permit, Need::AnyUser, Consistency::Linearizable, deadline).await?.view();
+        let scan = move |_: &dyn Fn() -> bool| {
+            Some(
+                revision_at(&view, time, wall_time())
+                    .map(|revision| (revision, time_of_revision(&view, revision))),
+            )
+        };
+        self.run_long_read(deadline, scan).await?.map_err(unknown_time)
+    }
+}
+
+fn unknown_time(error: TimeError) -> RequestError {
+    let (code, detail) = match error {
+        TimeError::NotRecorded => (
+            ErrorCode::Compacted,
+            "no revision has a time yet: times begin with the first write after all members are upgraded"
+                .to_owned(),
+        ),
+        TimeError::BeginsLater(first) => (
+            ErrorCode::Compacted,
+            format!("the history begins at {}; an archive may have earlier states", rfc3339(first)),
+        ),
+        TimeError::Unclear(low, high) => (
+            ErrorCode::Invalid,
+            format!(
+                "that time lies between revisions {low} and {high}, but a clock was wrong while they were written; choose a revision"
+            ),
+        ),
+    };
+    RequestError::new(code, detail)
 }
 
 /// Returns `None` if it was cancelled. The history is ordered by revision, so this scans the changes of all keys.
@@ -71,6 +143,8 @@ fn page(
         }
         bytes += change.row().value().len();
         page.changes.push(change.clone());
+        let revision = change.row().mod_revision();
+        page.times.extend(time_of_revision(view, revision).map(|time| (revision, time)));
     }
     Ok(Some(page))
 }

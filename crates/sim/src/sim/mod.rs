@@ -9,8 +9,10 @@
 //! 6. `founding`: from empty directories to a cluster
 //! 7. `churn`: members come and go; `snapshots`: states on their way; `rollback`: disks go back to earlier copies
 //! 8. [`mix`], [`lies`], [`faults`], [`run`]: a seed from begin to verdict; [`hunt`]: seeds until one fails
+//! 9. `archive`: archivers, their store and restores, next to such a cluster
 
 mod agenda;
+mod archive;
 mod churn;
 pub mod clients;
 mod clock;
@@ -40,6 +42,12 @@ mod tenants;
 pub mod trace;
 mod watchers;
 pub mod workload;
+
+/// For the other crates of the workspace. Not part of the API.
+#[doc(hidden)]
+pub mod internal {
+    pub use super::archive::run_archive;
+}
 
 #[cfg(test)]
 mod tests;

@@ -1,5 +1,7 @@
 //! Responses that describe the store: a key's history, folders, a lease's remaining time, and usage.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
 use super::{KeyEntry, Text, WatchEvent};
@@ -15,6 +17,9 @@ pub struct HistoryPage {
     pub compact_revision: Revision,
     /// One event for each change.
     pub events: Vec<WatchEvent>,
+    /// When those revisions were made, in RFC 3339. One that is compacted, or that an older version has made, has no time.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub times: BTreeMap<Revision, String>,
     /// The `since` of the next page, if there is one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub next: Option<Revision>,

@@ -1,12 +1,13 @@
-//! `GET /v1/history`: the retained changes of one key.
+//! `GET /v1/history` and `GET /v1/revision`: the retained changes of one key, and the times of revisions.
 
 use std::sync::Arc;
 
 use axum::extract::Request;
+use kuberaft_backup::internal::rfc3339;
 use tokio::time::Instant;
 
 use super::access::permit;
-use super::json::json_held;
+use super::json::{json, json_held};
 use super::problem::ProblemKinds;
 use super::query::Parameters;
 use super::txn::entry;
@@ -26,6 +27,23 @@ pub(super) async fn history(service: Arc<Service>, request: Request, started: In
     let event = |(revision, change)| WatchEvent { revision, changes: vec![change] };
     let mut page = HistoryPage::default();
     page.events = oldest.chain(later).map(event).collect();
+    page.times = found.times.iter().map(|(revision, time)| (*revision, rfc3339(*time))).collect();
     (page.revision, page.compact_revision, page.next) = (found.revision, found.compact_revision, found.next);
     json_held(&service, &page, deadline).await
+}
+
+pub(super) async fn revision(service: Arc<Service>, request: Request, started: Instant) -> HttpResult {
+    let permit = permit(&request);
+    let parameters = Parameters::parse(request.uri().query(), &["revision", "time", "timeout"])?;
+    let deadline = service.time(started, parameters.timeout).deadline();
+    let (revision, time) = match (parameters.revision, parameters.time) {
+        (Some(revision), None) => (revision, service.time_of_revision_as(&permit, revision, deadline).await?),
+        (None, Some(time)) => service.revision_at_as(&permit, time, deadline).await?,
+        _ => {
+            return Err(Problem::bad_request(
+                "exactly one of the parameters `revision` and `time` is required",
+            ));
+        }
+    };
+    Ok(json(&serde_json::json!({ "revision": revision, "time": time.map(rfc3339) })))
 }

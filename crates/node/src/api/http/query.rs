@@ -6,11 +6,13 @@ use std::time::Duration;
 
 use axum::http::{HeaderMap, HeaderName, HeaderValue, header};
 use bytes::Bytes;
+use kuberaft_backup::internal::parse_rfc3339;
 
 use super::Problem;
 use super::problem::ProblemKinds;
 use crate::client::wire::{Consistency, IDEMPOTENCY_KEY};
 use crate::input;
+use crate::kv::internal::WallTime;
 use crate::kv::{Condition, IdempotencyKey};
 use crate::types::{LeaseId, LogIndex, Revision};
 
@@ -30,6 +32,7 @@ pub(super) struct Parameters {
     pub(super) seed: Option<u64>,
     pub(super) revision: Option<Revision>,
     pub(super) since: Option<Revision>,
+    pub(super) time: Option<WallTime>,
     pub(super) lease: Option<LeaseId>,
     pub(super) ttl_seconds: Option<u64>,
     pub(super) keys_only: bool,
@@ -81,6 +84,7 @@ impl Parameters {
                 }
                 "ttl" => parameters.ttl_seconds = Some(parse_ttl(&value)?),
                 "since" => parameters.since = Some(Revision(parse_positive("since", &value)?)),
+                "time" => parameters.time = Some(parse_time(&value)?),
                 "keys_only" => parameters.keys_only = parse_flag("keys_only", &value)?,
                 "count_only" => parameters.count_only = parse_flag("count_only", &value)?,
                 "dry_run" => parameters.is_dry_run = parse_flag("dry_run", &value)?,
@@ -133,6 +137,15 @@ fn parse_encoding(value: &str) -> Result<bool, Problem> {
 fn parse_timeout(value: &str) -> Result<Duration, Problem> {
     let wrong = || Problem::bad_request("`timeout` must be a positive duration such as `500ms` or `1.5s`");
     input::duration(value).filter(|duration| !duration.is_zero()).ok_or_else(wrong)
+}
+
+fn parse_time(value: &str) -> Result<WallTime, Problem> {
+    let wrong = || {
+        Problem::bad_request(
+            "`time` must have a time zone, such as `2026-01-31T12:00:00Z`; write `+` as `%2B`",
+        )
+    };
+    parse_rfc3339(value).ok_or_else(wrong)
 }
 
 fn parse_ttl(value: &str) -> Result<u64, Problem> {

@@ -19,6 +19,7 @@ pub(super) enum Route {
     Txn,
     Watch,
     History,
+    Revision,
     Compact,
     Leases,
     Lease,
@@ -50,7 +51,7 @@ pub(super) enum Route {
 }
 
 /// Labels in the order of [`Route`].
-const ROUTES: [&str; 36] = [
+const ROUTES: [&str; 37] = [
     "/set",
     "/get",
     "/v1/kv/{key}",
@@ -59,6 +60,7 @@ const ROUTES: [&str; 36] = [
     "/v1/txn",
     "/v1/watch",
     "/v1/history",
+    "/v1/revision",
     "/v1/compact",
     "/v1/leases",
     "/v1/leases/{id}",

@@ -80,6 +80,7 @@ pub(super) fn router(shared: RouteState, gateway: &Gateway) -> Router {
             )),
         )
         .route("/v1/history", route(GET, Route::History, super::history::history))
+        .route("/v1/revision", route(GET, Route::Revision, super::history::revision))
         .route("/v1/leases/{id}/keepalive", route(POST, Route::Lease, leases::renew))
         .route("/v1/log", route(GET, Route::Log, log::log))
         .route("/v1/txn", route(POST, Route::Txn, txn::txn))
@@ -116,7 +117,7 @@ fn need_of(route: Route) -> RouteNeed {
     use Route as R;
     match route {
         R::Set | R::Get | R::Kv | R::Listing | R::Folders | R::Txn | R::Watch | R::History | R::Leases | R::Lease
-        | R::Auth => RouteNeed::User,
+        | R::Revision | R::Auth => RouteNeed::User,
         R::Log => RouteNeed::Root,
         R::LogLevel | R::Snapshot | R::Archive => RouteNeed::Administrator,
         R::ArchiveProgress => RouteNeed::Report,

@@ -9,6 +9,7 @@ use axum::extract::Request;
 use axum::http::{HeaderName, header};
 use axum::response::IntoResponse;
 use futures_util::StreamExt;
+use kuberaft_backup::internal::rfc3339;
 use tokio::time::Instant;
 
 use super::HttpResult;
@@ -16,10 +17,14 @@ use super::access::permit;
 use super::json::{json, parse, read_json};
 use super::query::Parameters;
 use crate::client::wire::X_REVISION;
+use crate::driver::wall_time;
 use crate::service::{Backup, Service};
 
 /// The cluster's id, 16 hex digits.
 pub(super) const X_CLUSTER: HeaderName = HeaderName::from_static("x-kuberaft-cluster");
+
+/// The member's clock.
+const X_TIME: HeaderName = HeaderName::from_static("x-kuberaft-time");
 
 /// A progress report is four numbers.
 const PROGRESS_BYTES_MAX: usize = 1 << 10;
@@ -46,9 +51,12 @@ pub(super) async fn archive(service: Arc<Service>, request: Request, started: In
     let permit = permit(&request);
     let parameters = Parameters::parse(request.uri().query(), &["from", "timeout"])?;
     let deadline = service.time(started, parameters.timeout).deadline();
+    // Read before the barrier, so that the first page has all that was acknowledged by this time.
+    let time = rfc3339(wall_time());
     let pages = service.archive_as(permit, parameters.from, deadline).await?;
     let body = Body::from_stream(pages.map(Ok::<_, Infallible>));
-    Ok(([(header::CONTENT_TYPE, "application/octet-stream")], body).into_response())
+    Ok(([(header::CONTENT_TYPE, "application/octet-stream".to_owned()), (X_TIME, time)], body)
+        .into_response())
 }
 
 /// `PUT /v1/archive/progress`.

@@ -1,0 +1,121 @@
+//! The members of a cluster, as the archiver reads them over HTTP.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::BytesMut;
+use futures_util::{FutureExt, StreamExt, stream};
+use http_body_util::BodyExt;
+use hyper::body::Incoming;
+use tokio::time::timeout;
+
+use crate::archiver::ArchiverSettings;
+use crate::backup::{ArchiveSource, FailureCause, LogEnd, MemberPages, MemberRequest, parse_rfc3339};
+use crate::client::Endpoint;
+use crate::error::{MemberError, StreamError};
+use crate::kv::internal::WallTime;
+use crate::replica::archive::{ArchivePage, PageHead};
+use crate::replica::snapshot::file::About;
+use crate::runtime::{block_on, on_thread};
+use crate::save::{download, finish};
+use crate::sink::SnapshotSink;
+use crate::types::LogIndex;
+
+/// A member sends a page several times a second, if only an empty one.
+const SILENCE: Duration = Duration::from_secs(3);
+
+/// The endpoints of an archiver.
+pub(crate) struct Members(pub(crate) Arc<ArchiverSettings>);
+
+impl ArchiveSource for Members {
+    fn members(&self) -> usize {
+        self.0.endpoints.len()
+    }
+
+    fn end(&self, member: usize) -> MemberRequest<'_, LogEnd> {
+        async move {
+            let mut stream = PageStream::open(&self.0, member, None).await?;
+            let page = stream.next().await?;
+            Ok(LogEnd { cluster_id: page.cluster_id, index: page.first.prev(), clock: stream.clock })
+        }
+        .boxed_local()
+    }
+
+    fn pages(&self, member: usize, from: LogIndex) -> MemberRequest<'_, MemberPages> {
+        async move {
+            let opened = PageStream::open(&self.0, member, Some(from)).await?;
+            Ok(stream::unfold(opened, |mut opened| async { Some((opened.next().await, opened)) })
+                .boxed_local())
+        }
+        .boxed_local()
+    }
+
+    fn save_base(&self, member: usize) -> MemberRequest<'_, About> {
+        let settings = Arc::clone(&self.0);
+        // It writes and checks with blocking calls, and the log must keep flowing.
+        on_thread(move || block_on(save(&settings, member)).map_err(cause)).boxed_local()
+    }
+}
+
+fn cause(error: MemberError) -> FailureCause {
+    Arc::new(error)
+}
+
+async fn save(settings: &ArchiverSettings, member: usize) -> Result<About, MemberError> {
+    let ArchiverSettings { shelf, keyring, observer, .. } = settings;
+    let mut access = settings.access()?;
+    // That member is known to respond, and to be of the right cluster.
+    access.endpoints.sort_by_key(|endpoint| *endpoint != settings.endpoints[member]);
+    let mut sink = SnapshotSink::on(shelf)?;
+    if let Err(error) = download(&access, &mut sink, keyring, &**observer).await {
+        sink.abort(&**observer).await;
+        return Err(error.into());
+    }
+    Ok(finish(None, Some(shelf), sink, keyring, &**observer).await?.about)
+}
+
+/// The pages that one member streams.
+struct PageStream {
+    endpoint: Endpoint,
+    /// The member's clock when it began.
+    clock: Option<WallTime>,
+    body: Incoming,
+    received: BytesMut,
+}
+
+impl PageStream {
+    async fn open(
+        settings: &ArchiverSettings,
+        member: usize,
+        from: Option<LogIndex>,
+    ) -> Result<Self, FailureCause> {
+        let access = settings.access().map_err(cause)?;
+        let endpoint = settings.endpoints[member].clone();
+        let opening = async { Ok(access.connect(&endpoint).await?.archive(from.map(|from| from.0)).await?) };
+        let response = timeout(access.timeout, opening).await.unwrap_or(Err(StreamError::Timeout));
+        let response = response.map_err(|error| {
+            cause(MemberError::Stream { endpoint: endpoint.clone(), error: error.into() })
+        })?;
+        let clock =
+            response.headers().get("x-kuberaft-time").and_then(|time| parse_rfc3339(time.to_str().ok()?));
+        Ok(Self { endpoint, clock, body: response.into_body(), received: BytesMut::new() })
+    }
+
+    async fn next(&mut self) -> Result<ArchivePage, FailureCause> {
+        self.read().await.map_err(|error| {
+            cause(MemberError::Stream { endpoint: self.endpoint.clone(), error: error.into() })
+        })
+    }
+
+    async fn read(&mut self) -> Result<ArchivePage, StreamError> {
+        loop {
+            if let Some(head) = PageHead::parse(&self.received).map_err(StreamError::Invalid)? {
+                return ArchivePage::decode(&mut self.received.split_to(head.size_bytes).freeze())
+                    .map_err(StreamError::Invalid);
+            }
+            let frame = timeout(SILENCE, self.body.frame()).await.map_err(|_| StreamError::Silent)?;
+            let frame = frame.ok_or(StreamError::Ended)?.map_err(StreamError::Broken)?;
+            self.received.extend_from_slice(&frame.into_data().unwrap_or_default());
+        }
+    }
+}

@@ -1,0 +1,226 @@
+//! A folder or an object store, as the archive sees it.
+
+use std::io::{self, Cursor, Read};
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures_util::{FutureExt, StreamExt};
+
+use crate::backup::{
+    ArchiveStore, Keyring, RestoreError, StoreFailure, StoreFailureKind, StoreRequest, StoredFile,
+    UnsealError, describe, verify_chunks,
+};
+use crate::bucket::OpenBucket;
+use crate::error::{ReadError, StoreError};
+use crate::observer::ArchiveObserver;
+use crate::replica::archive::{Replay, ReplayGoal};
+use crate::replica::snapshot::file::{About, FileError};
+use crate::runtime::on_thread;
+use crate::shelf::Shelf;
+use crate::sink::HEAD_BYTES_MAX;
+use crate::{folder, source};
+
+/// An open shelf. Use it within one runtime, to which its connections belong.
+pub struct ShelfStore<'a> {
+    shelf: &'a Shelf,
+    bucket: Option<OpenBucket>,
+    keyring: &'a Keyring,
+    observer: &'a dyn ArchiveObserver,
+}
+
+impl<'a> ShelfStore<'a> {
+    /// Opens a shelf, without contacting it.
+    ///
+    /// # Errors
+    /// The settings of its object store are wrong.
+    pub fn open(
+        shelf: &'a Shelf,
+        keyring: &'a Keyring,
+        observer: &'a dyn ArchiveObserver,
+    ) -> Result<Self, StoreError> {
+        let bucket = match shelf {
+            Shelf::Folder(_) => None,
+            Shelf::Bucket(bucket) => Some(bucket.connect()?),
+        };
+        Ok(Self { shelf, bucket, keyring, observer })
+    }
+
+    /// Reads no more of a backup than its head needs, on the connections that are open.
+    async fn describe_object(&self, bucket: &OpenBucket, name: &str) -> Result<About, ReadError> {
+        let mut pieces = bucket.stream(name).await?;
+        let mut stored = Vec::new();
+        let mut wanted_bytes = 1;
+        loop {
+            let piece = pieces.next().await.transpose()?;
+            stored.extend_from_slice(piece.as_deref().unwrap_or_default());
+            let is_all = piece.is_none() || stored.len() > HEAD_BYTES_MAX;
+            if stored.len() < wanted_bytes && !is_all {
+                continue;
+            }
+            let opened = self.keyring.open(Box::new(Cursor::new(stored.clone()))).map_err(FileError::Io);
+            match opened.and_then(|from| describe(from)) {
+                Ok(about) => return Ok(about),
+                Err(error) if is_all || lacks_key(&error) => {
+                    return Err(RestoreError::file(&self.display(name), error).into());
+                }
+                Err(_) => wanted_bytes = stored.len() * 2,
+            }
+        }
+    }
+}
+
+fn request<'a, T>(work: impl Future<Output = Result<T, ReadError>> + 'a) -> StoreRequest<'a, T> {
+    work.map(|result| result.map_err(|error| StoreFailure { kind: kind_of(&error), cause: Arc::new(error) }))
+        .boxed_local()
+}
+
+impl ArchiveStore for ShelfStore<'_> {
+    fn display(&self, path: &str) -> PathBuf {
+        if path.is_empty() { self.shelf.place() } else { self.shelf.join(path) }
+    }
+
+    fn list(&self, below: String) -> StoreRequest<'_, Vec<StoredFile>> {
+        request(async move {
+            if let Some(bucket) = &self.bucket {
+                return Ok(bucket.list(&below).await?);
+            }
+            let path = self.display(&below);
+            match on_thread(move || folder::list(&path)).await {
+                // The log's folder comes with its first object.
+                Err(error) if !below.is_empty() && kind_of_store(&error) == StoreFailureKind::Missing => {
+                    Ok(Vec::new())
+                }
+                listed => Ok(listed?),
+            }
+        })
+    }
+
+    fn get(&self, name: String) -> StoreRequest<'_, Bytes> {
+        request(async move {
+            let fetched = match &self.bucket {
+                Some(bucket) => Some(bucket.get(&name).await?),
+                None => None,
+            };
+            let path = self.display(&name);
+            let keyring = self.keyring.clone();
+            let read = move || {
+                let stored = fetched.map_or_else(|| std::fs::read(&path).map(Bytes::from), Ok);
+                stored
+                    .and_then(|stored| unseal(&keyring, stored))
+                    .map_err(|error| StoreError::file("read", &path, error))
+            };
+            Ok(on_thread(read).await?)
+        })
+    }
+
+    fn put(&self, name: String, content: Bytes) -> StoreRequest<'_, StoredFile> {
+        request(async move {
+            let stored = if self.keyring.is_empty() {
+                content
+            } else {
+                let mut sealer = self.keyring.sealer();
+                let mut ciphertext = sealer.seal(&content);
+                ciphertext.extend_from_slice(&sealer.finish());
+                ciphertext.into()
+            };
+            let path = self.display(&name);
+            Ok(match &self.bucket {
+                Some(bucket) => bucket.put(&name, stored).await?,
+                None => on_thread(move || folder::put(&path, &stored)).await?,
+            })
+        })
+    }
+
+    fn remove(&self, name: String) -> StoreRequest<'_, ()> {
+        request(async move {
+            let path = self.display(&name);
+            let removed = match &self.bucket {
+                Some(bucket) => bucket.remove(&name).await,
+                None => {
+                    on_thread(move || {
+                        std::fs::remove_file(&path).map_err(|error| StoreError::file("remove", &path, error))
+                    })
+                    .await
+                }
+            };
+            removed.or_else(|error| {
+                if kind_of_store(&error) == StoreFailureKind::Missing { Ok(()) } else { Err(error.into()) }
+            })
+        })
+    }
+
+    fn describe(&self, name: String) -> StoreRequest<'_, About> {
+        request(async move {
+            if let Some(bucket) = &self.bucket {
+                return self.describe_object(bucket, &name).await;
+            }
+            let path = self.display(&name);
+            let keyring = self.keyring.clone();
+            on_thread(move || source::about(&path, &keyring)).await
+        })
+    }
+
+    fn verify(&self, name: String) -> StoreRequest<'_, About> {
+        let path = self.display(&name);
+        let keyring = self.keyring.clone();
+        request(on_thread(move || {
+            let verified = verify_chunks(source::open(&path, &keyring)?);
+            Ok(verified.map_err(|error| RestoreError::file(&path, error))?.0)
+        }))
+    }
+
+    fn load(&self, name: String, goal: ReplayGoal) -> StoreRequest<'_, Replay> {
+        request(async move {
+            let path = self.display(&name);
+            let (mut from, _) = source::open_whole(&path, self.keyring, self.observer)?;
+            Ok(Replay::begin(&mut from, goal).map_err(|error| RestoreError::file(&path, error))?)
+        })
+    }
+}
+
+fn unseal(keyring: &Keyring, stored: Bytes) -> io::Result<Bytes> {
+    if !Keyring::is_sealed(&stored) {
+        return Ok(stored);
+    }
+    let mut plaintext = Vec::with_capacity(stored.len());
+    keyring.open(Box::new(Cursor::new(stored)))?.read_to_end(&mut plaintext)?;
+    Ok(plaintext.into())
+}
+
+fn lacks_key(error: &FileError) -> bool {
+    let FileError::Io(error) = error else { return false };
+    matches!(
+        error.get_ref().and_then(|inner| inner.downcast_ref()),
+        Some(UnsealError::NoKey | UnsealError::WrongKey)
+    )
+}
+
+fn kind_of(error: &ReadError) -> StoreFailureKind {
+    match error {
+        ReadError::Store(error) => kind_of_store(error),
+        ReadError::Backup(RestoreError::File { error: FileError::Io(error), .. }) => kind_of_io(error),
+        ReadError::Backup(RestoreError::File { .. }) => StoreFailureKind::Unreadable,
+        _ => StoreFailureKind::Unavailable,
+    }
+}
+
+fn kind_of_store(error: &StoreError) -> StoreFailureKind {
+    match error {
+        StoreError::File { error, .. } => kind_of_io(error),
+        StoreError::Object { error, .. } if matches!(**error, object_store::Error::NotFound { .. }) => {
+            StoreFailureKind::Missing
+        }
+        _ => StoreFailureKind::Unavailable,
+    }
+}
+
+/// A reader reports the failures of decryption and of a download as I/O errors.
+fn kind_of_io(error: &io::Error) -> StoreFailureKind {
+    match error.get_ref() {
+        Some(inner) if inner.is::<UnsealError>() => StoreFailureKind::Unreadable,
+        Some(inner) => inner.downcast_ref().map_or(StoreFailureKind::Unavailable, kind_of_store),
+        None if error.kind() == io::ErrorKind::NotFound => StoreFailureKind::Missing,
+        None => StoreFailureKind::Unavailable,
+    }
+}

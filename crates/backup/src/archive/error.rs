@@ -1,0 +1,101 @@
+//! Why an archive does not give the state that was asked for.
+
+use std::path::{Path, PathBuf};
+
+use super::ports::StoreFailure;
+use crate::calendar::utc;
+use crate::names::{PREFIX, SUFFIX};
+use crate::types::{LogIndex, Revision};
+
+const ACCEPT_END: &str = "--accept-end restores the last state before that";
+
+/// Why an archive does not give the state that was asked for.
+#[derive(Debug, thiserror::Error)]
+#[allow(missing_docs, reason = "the messages explain the fields")]
+pub enum PointError {
+    /// The store has failed, or no base backup can be read.
+    #[error(transparent)]
+    Store(#[from] StoreFailure),
+    /// A log object before the goal cannot be read, and nothing leads around it.
+    #[error("{0}. {ACCEPT_END}")]
+    Damaged(StoreFailure),
+    /// Nothing there has the name of a backup.
+    #[error("{} holds no backup ({PREFIX}…{SUFFIX}){}", place.display(), single_object_hint(place))]
+    NoBackup { place: PathBuf },
+    /// The caller must choose a cluster.
+    #[error(
+        "{} holds backups of several clusters; specify a file, for example {newest} or {other}, or restore \
+         with --cluster ID",
+        place.display()
+    )]
+    SeveralClusters { place: PathBuf, newest: String, other: String },
+    /// The caller must choose a backup.
+    #[error(
+        "{latest} has the latest time, but {furthest} is further in the log: a clock was wrong, or the cluster was put back to \
+         an earlier state. Specify one of these files"
+    )]
+    SeveralNewest { latest: String, furthest: String },
+    /// The caller must choose a timeline.
+    #[error(
+        "the target is ambiguous: the cluster was put back to an earlier state, and both timeline {abandoned} and the later \
+         timeline {later} have passed it. Choose one with --timeline; `kuberaft snapshot list` shows them"
+    )]
+    SeveralTimelines { abandoned: u32, later: u32 },
+    /// The chosen timeline does not exist.
+    #[error("the archive has no timeline {0}; `kuberaft snapshot list` shows its timelines")]
+    NoTimeline(u32),
+    /// Even the oldest backup is beyond the goal.
+    #[error("{} begins later, with revision {revision} at {}", place.display(), utc(*unix_ms))]
+    BeginsLater { place: PathBuf, revision: Revision, unix_ms: u64 },
+    /// The log is there, but no backup that it continues.
+    #[error(
+        "timeline {0} of the archive has no base backup before the target; `kuberaft snapshot list` shows what can be restored"
+    )]
+    NoBase(u32),
+    /// Entries before the goal are missing.
+    #[error("the archive has a gap after revision {revision}: entries from {first} on are missing before {}. {ACCEPT_END}", later.display())]
+    Gap { first: LogIndex, later: PathBuf, revision: Revision },
+    /// The log ends before the goal.
+    #[error("the archive ends at revision {revision}, before {goal}")]
+    EndsEarlier { revision: Revision, goal: Revision },
+    /// Nothing shows that the cluster was idle from the end of the log until the goal.
+    #[error(
+        "the archive ends at {}, with revision {revision}, and the cluster may have been written to between then and {}. Wait for \
+         a running archiver, or pass --accept-end to restore that end",
+        utc(*end_unix_ms), utc(*goal_unix_ms)
+    )]
+    EndsBefore { revision: Revision, end_unix_ms: u64, goal_unix_ms: u64 },
+    /// The entries around the goal have no time.
+    #[error(
+        "that time lies between revisions {0} and {1}, whose times are not known: an older version wrote them, and a member \
+         applied them late. Choose one with --to-revision"
+    )]
+    TimeUnknown(Revision, Revision),
+    /// The entries around the goal have times that cannot be trusted.
+    #[error(
+        "that time lies between revisions {0} and {1}, but a clock was wrong while they were written. Choose one with --to-revision"
+    )]
+    TimeDisputed(Revision, Revision),
+}
+
+impl PointError {
+    /// 2 if the caller has to say which history is meant, otherwise 1.
+    #[must_use]
+    pub fn exit_code(&self) -> u8 {
+        match self {
+            Self::SeveralClusters { .. }
+            | Self::SeveralNewest { .. }
+            | Self::SeveralTimelines { .. }
+            | Self::NoTimeline(_) => 2,
+            _ => 1,
+        }
+    }
+}
+
+fn single_object_hint(place: &Path) -> &'static str {
+    if place.to_string_lossy().contains("://") {
+        "; the URL of a single object must end in .snapshot"
+    } else {
+        ""
+    }
+}

@@ -1,0 +1,139 @@
+//! Decides which history a restore means, when an archive holds several.
+
+use crate::archive::catalog::{Base, Catalog};
+use crate::archive::error::PointError;
+use crate::archive::object::{LogObject, ObjectTimes, Timeline};
+use crate::kv::internal::{ClockPeriod, TimeLocation, WallTime, locate};
+use crate::types::Revision;
+
+/// Returns the newest of some backups, which are in the order of the log, if their times agree with that order.
+pub(in crate::archive) fn newest_backup<'a>(
+    bases: &[&'a Base],
+    now: WallTime,
+) -> Result<Option<&'a Base>, PointError> {
+    let Some(&furthest) = bases.last() else { return Ok(None) };
+    let is_later = |base: &&&Base| {
+        let is_same_clock = base.about.node_id == furthest.about.node_id;
+        let is_later = if is_same_clock {
+            base.taken() > furthest.taken()
+        } else {
+            base.taken().is_well_after(furthest.taken())
+        };
+        // A time in the future is wrong for certain.
+        is_later && !base.taken().is_well_after(now)
+    };
+    match bases.iter().filter(is_later).max_by_key(|base| base.taken()) {
+        Some(latest) => {
+            Err(PointError::SeveralNewest { latest: latest.name.clone(), furthest: furthest.name.clone() })
+        }
+        None => Ok(Some(furthest)),
+    }
+}
+
+/// Returns the backup with the latest time, if that is after the end of the log. It may be of a history that the log lacks.
+pub(in crate::archive) fn taken_after_log(catalog: &Catalog, now: WallTime) -> Option<&Base> {
+    let last = catalog.objects().last()?;
+    let end = last.period().map(|period| period.until).max(last.written).unwrap_or_default();
+    let later = catalog.usable_bases().filter(|base| base.taken() > end && !base.taken().is_well_after(now));
+    later.max_by_key(|base| base.taken())
+}
+
+/// Returns the backups that are newer than the whole log, such as one that was saved after the archiver had stopped.
+pub(in crate::archive) fn beyond_log(catalog: &Catalog, now: WallTime) -> Vec<&Base> {
+    let Some(last) = catalog.objects().last() else { return catalog.bases().iter().collect() };
+    let is_outside = |base: &&Base| {
+        catalog.timelines().all(|objects| {
+            let (timeline, end) = objects[objects.len() - 1].place();
+            let precedes =
+                !last.is_format_1() && objects.iter().all(|object| base.id.index < object.before.index);
+            precedes || base.id.index > end || catalog.has_entry(timeline, base.id) == Some(false)
+        })
+    };
+    let latest = taken_after_log(catalog, now).filter(is_outside);
+    // Once the cluster has gone back, a higher index may be one of the abandoned history.
+    let is_further =
+        |base: &Base| last.timeline.number == Timeline::FIRST.number && base.id.index > last.last.index;
+    catalog.usable_bases().filter(|base| is_further(base) || Some(*base) == latest).collect()
+}
+
+/// Whether `revision` is known to mean the same in two timelines.
+pub(in crate::archive) fn is_shared(catalog: &Catalog, older: u32, newer: u32, revision: Revision) -> bool {
+    (older..newer).all(|number| {
+        let shared = catalog.timeline(number + 1).iter().map(|object| object.timeline.shared).min();
+        shared.is_some_and(|shared| revision <= shared)
+    })
+}
+
+/// Chooses the timelines to try for a revision, the newest first. Those in `based` have a base that is not beyond it.
+pub(in crate::archive) fn timelines_of_revision(
+    catalog: &Catalog,
+    based: &[u32],
+    revision: Revision,
+) -> Result<Vec<u32>, PointError> {
+    let has_passed = |objects: &&[LogObject]| {
+        objects[objects.len() - 1].is_format_1() || objects.iter().any(|object| object.revision >= revision)
+    };
+    let passed: Vec<u32> =
+        catalog.timelines().filter(has_passed).map(|objects| objects[0].timeline.number).collect();
+    let holding: Vec<u32> = based.iter().rev().copied().filter(|number| passed.contains(number)).collect();
+    // The later timeline counts even if it cannot restore the revision: its number is the one that the live cluster shows.
+    match (holding.last(), passed.last()) {
+        (Some(&abandoned), Some(&later)) if !is_shared(catalog, abandoned, later, revision) => {
+            Err(PointError::SeveralTimelines { abandoned, later })
+        }
+        (Some(_), _) => Ok(holding),
+        (None, _) => Ok(based.last().copied().into_iter().collect()),
+    }
+}
+
+/// Where a time lies, as far as names tell.
+pub(in crate::archive) enum TimePlace {
+    /// In each of these objects.
+    Within(Vec<LogObject>),
+    /// After the first of these and before the second.
+    Between(Option<LogObject>, Option<LogObject>),
+    /// Somewhere from the first to the second.
+    Disputed(LogObject, LogObject),
+}
+
+/// Finds `time` among `objects`, which are in the order of the log.
+pub(in crate::archive) fn place_of_time(objects: &[LogObject], time: WallTime, now: WallTime) -> TimePlace {
+    // The machine that restores may have a wrong clock, too.
+    let now = now.max(objects.last().and_then(|last| last.written).unwrap_or_default());
+    let logged = objects.iter().filter_map(|object| match object.times {
+        ObjectTimes::Logged(period) => Some((
+            *object,
+            ClockPeriod { is_doubtful: period.is_doubtful || period.until.is_well_after(now), ..period },
+        )),
+        ObjectTimes::NoCommands | ObjectTimes::Stamped(_) => None,
+    });
+    let (logged, periods): (Vec<LogObject>, Vec<ClockPeriod>) = logged.unzip();
+    let trusted = |at: &usize| !periods[*at].is_doubtful;
+    let location = match locate(&periods, time) {
+        // Two clocks that agree outweigh one.
+        TimeLocation::Within(showing) if showing.iter().any(trusted) => {
+            TimeLocation::Within(showing.into_iter().filter(trusted).collect())
+        }
+        TimeLocation::Within(showing) => {
+            let (first, last) = (showing[0], showing[showing.len() - 1]);
+            // A doubtful clock is believed only if it fits between the trusted ones.
+            let later_before = (0..last).filter(trusted).find(|at| periods[*at].from > time);
+            let earlier_after = (first..periods.len()).filter(trusted).rfind(|at| periods[*at].until < time);
+            if later_before.or(earlier_after).is_some() {
+                TimeLocation::Disputed(later_before.unwrap_or(first), earlier_after.unwrap_or(last))
+            } else {
+                TimeLocation::Within(showing)
+            }
+        }
+        location => location,
+    };
+    match location {
+        TimeLocation::Within(showing) => {
+            TimePlace::Within(showing.into_iter().map(|at| logged[at]).collect())
+        }
+        TimeLocation::Between(before, after) => {
+            TimePlace::Between(before.map(|at| logged[at]), after.map(|at| logged[at]))
+        }
+        TimeLocation::Disputed(first, last) => TimePlace::Disputed(logged[first], logged[last]),
+    }
+}

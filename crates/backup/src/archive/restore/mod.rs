@@ -1,0 +1,391 @@
+//! Restores a state of an archive: exactly the one that was asked for, or none.
+
+mod replaying;
+mod time;
+
+use bytes::Bytes;
+
+use super::bugs::ArchiveBug;
+use super::catalog::{Base, Catalog, Item};
+use super::entry_id::EntryId;
+use super::error::PointError;
+use super::inventory::backups_in;
+use super::object::{LogObject, Timeline};
+use super::plan::route::{Evidence, Router};
+use super::plan::target::{beyond_log, is_shared, newest_backup, taken_after_log, timelines_of_revision};
+use super::ports::{ArchiveStore, StoreFailure};
+use super::reader::ArchiveReader;
+use crate::kv::Row;
+use crate::kv::internal::WallTime;
+use crate::names::newest;
+use crate::replica::archive::{ReplayGoal, Replayed};
+use crate::replica::snapshot::file::About;
+use crate::types::{ClusterId, Revision};
+
+/// Which state is wanted.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum RestoreGoal {
+    /// The newest.
+    #[default]
+    End,
+    /// The last one whose revision is not above this.
+    Revision(Revision),
+    /// The one with all writes that were made by this time, and no later one.
+    Time(WallTime),
+}
+
+/// A state of an archive.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct RestorePoint {
+    /// Where the replay stops.
+    pub goal: RestoreGoal,
+    /// The cluster to read, if the store has several.
+    pub cluster: Option<ClusterId>,
+    /// The timeline to read, instead of the one that the goal implies.
+    pub timeline: Option<u32>,
+    /// If the log ends or breaks before the goal, the last state before that will do.
+    pub accepts_end: bool,
+}
+
+/// Something that the user of a restore should know.
+#[derive(Clone, Copy, Debug)]
+#[allow(missing_docs, reason = "the variants explain the fields")]
+pub enum RestoreNotice<'a> {
+    /// A file cannot be used, and the restore has done without it.
+    Bypassed(&'a StoreFailure),
+    /// One entry took the store past this revision, so no state has it.
+    Skipped(Revision),
+    /// The goal was not reached, which [`RestorePoint::accepts_end`] allows.
+    StoppedShort,
+    /// The state is of a history that the cluster has left.
+    Abandoned { timeline: u32, current: u32 },
+    /// The goal was found by a clock that another one disagreed with.
+    DoubtfulClock,
+    /// This backup is newer than the log.
+    BeyondLog(&'a str),
+    /// So many of the log objects are replayed.
+    Progress { done: usize, objects: usize, revision: Revision },
+}
+
+/// A state that was replayed.
+pub struct ReplayedState {
+    /// The name of the backup that it started from.
+    pub base_name: String,
+    /// That backup's size as it is stored.
+    pub base_bytes: u64,
+    /// Its description.
+    pub base: About,
+    /// The result.
+    pub replayed: Replayed,
+    /// Each change of the traced key, and its time.
+    pub trace: Vec<(Row, Option<WallTime>)>,
+    /// Where the route ended.
+    end: (u32, EntryId),
+}
+
+/// The result of a restore.
+pub enum FoundState {
+    /// The backup of this name, as it is. Only its head was read.
+    Backup(String),
+    /// A state in memory.
+    Replayed(Box<ReplayedState>),
+}
+
+/// What a restore works with.
+#[derive(Clone, Copy)]
+pub struct RestoreContext<'a> {
+    /// Where the archive is.
+    pub store: &'a dyn ArchiveStore,
+    /// The time of day, by which times in the future are recognized.
+    pub now: WallTime,
+    /// Receives warnings and progress.
+    pub notify: &'a dyn Fn(RestoreNotice<'_>),
+    /// For the simulator.
+    pub bug: Option<ArchiveBug>,
+}
+
+impl RestoreContext<'_> {
+    /// Finds a state, and replays the log if that is needed.
+    ///
+    /// # Errors
+    /// The archive does not have that state, or cannot show that it has.
+    pub async fn restore(self, point: RestorePoint) -> Result<FoundState, PointError> {
+        let restore = Restore::open(self, point, None).await?;
+        let found = match point.goal {
+            RestoreGoal::End => restore.end().await?,
+            RestoreGoal::Revision(revision) => restore.revision(revision).await?,
+            RestoreGoal::Time(time) => restore.time(time).await?,
+        };
+        restore.report_bypassed();
+        Ok(found)
+    }
+
+    /// Replays the newest unbroken stretch of a timeline from its first base, and traces `key`. The goal of `point` is ignored.
+    ///
+    /// # Errors
+    /// Nothing of that timeline can be restored.
+    pub async fn trace(self, point: RestorePoint, key: Bytes) -> Result<Box<ReplayedState>, PointError> {
+        let restore = Restore::open(self, point, Some(key)).await?;
+        let last = restore.last_object();
+        let timeline = last.map_or(Timeline::FIRST.number, |last| last.timeline.number);
+        let longest = |catalog: &Catalog| {
+            let router = || Router::new(catalog, Evidence::Listed);
+            let newest = router().furthest(catalog.timeline(timeline)).map(|route| route.end());
+            let end = newest.or(catalog
+                .usable_bases()
+                .next_back()
+                .filter(|_| last.is_none())
+                .map(|base| base.id))?;
+            catalog
+                .usable_bases()
+                .find_map(|first| router().with_bases(|base| base.name == first.name).route(timeline, end))
+        };
+        let state =
+            restore.replay(longest, ReplayGoal::End).await?.ok_or_else(|| restore.no_base(timeline))?;
+        restore.report_bypassed();
+        if last.is_some_and(|last| !last.last.matches(state.end.1)) {
+            (self.notify)(RestoreNotice::StoppedShort);
+        }
+        Ok(state)
+    }
+}
+
+/// A restore in progress.
+struct Restore<'a> {
+    context: RestoreContext<'a>,
+    point: RestorePoint,
+    traced: Option<Bytes>,
+    reader: ArchiveReader<'a>,
+}
+
+impl<'a> Restore<'a> {
+    async fn open(
+        context: RestoreContext<'a>,
+        point: RestorePoint,
+        traced: Option<Bytes>,
+    ) -> Result<Self, PointError> {
+        let mut backups = backups_in(context.store).await?;
+        backups.retain(|backup| point.cluster.is_none_or(|cluster| backup.is_of(cluster)));
+        let cluster_id = newest(&backups, &context.store.display(""))?.cluster_id();
+        // The store's client has retried already.
+        let reader = ArchiveReader::new(context.store, cluster_id, 1);
+        reader.list().await?;
+        if let Some(number) = point.timeline.filter(|number| reader.catalog().timeline(*number).is_empty()) {
+            return Err(PointError::NoTimeline(number));
+        }
+        Ok(Self { context, point, traced, reader })
+    }
+
+    fn notify(&self, notice: RestoreNotice<'_>) {
+        (self.context.notify)(notice);
+    }
+
+    fn report_bypassed(&self) {
+        for (_, failure) in self.reader.take_found() {
+            self.notify(RestoreNotice::Bypassed(&failure));
+        }
+    }
+
+    /// Returns the objects of the chosen timeline, or all.
+    fn objects<'c>(&self, catalog: &'c Catalog) -> &'c [LogObject] {
+        self.point.timeline.map_or(catalog.objects(), |number| catalog.timeline(number))
+    }
+
+    fn last_object(&self) -> Option<LogObject> {
+        self.objects(&self.reader.catalog()).last().copied()
+    }
+
+    async fn end(&self) -> Result<FoundState, PointError> {
+        let Some(last) = self.last_object() else { return self.newest_backup() };
+        while let Some(base) = self.base_beyond_log().await? {
+            if let Some(state) = self.load_only(&base).await? {
+                self.notify(RestoreNotice::BeyondLog(&base.name));
+                return Ok(state);
+            }
+        }
+        self.entry(last.timeline.number, last.last).await
+    }
+
+    /// Chooses among backups without a log. They are not loaded, so that their restore needs little memory.
+    fn newest_backup(&self) -> Result<FoundState, PointError> {
+        let catalog = self.reader.catalog();
+        let newest =
+            newest_backup(&beyond_log(&catalog, self.context.now), self.context.now)?.map(|base| &base.name);
+        // An older backup would lack writes, so a newer one that cannot be read is left to fail.
+        let headless = catalog.headless().last().filter(|_| !self.point.accepts_end || newest.is_none());
+        if headless > newest {
+            drop(self.reader.take_found());
+        }
+        let name = newest
+            .max(headless)
+            .ok_or_else(|| PointError::NoBackup { place: self.context.store.display("") })?;
+        Ok(FoundState::Backup(name.clone()))
+    }
+
+    async fn base_beyond_log(&self) -> Result<Option<Base>, PointError> {
+        if self.point.timeline.is_some() {
+            return Ok(None);
+        }
+        let latest = taken_after_log(&self.reader.catalog(), self.context.now).map(|base| base.id);
+        if let Some(id) = latest {
+            self.reader.attach(id).await?;
+        }
+        Ok(newest_backup(&beyond_log(&self.reader.catalog(), self.context.now), self.context.now)?.cloned())
+    }
+
+    /// Returns the state of a backup, unless that is damaged.
+    async fn load_only(&self, base: &Base) -> Result<Option<FoundState>, PointError> {
+        let only = |catalog: &Catalog| {
+            Router::new(catalog, Evidence::Listed)
+                .with_bases(|other| other == base)
+                .route(Timeline::FIRST.number, base.id)
+        };
+        Ok(self.replay(only, ReplayGoal::End).await?.map(FoundState::Replayed))
+    }
+
+    /// Restores the state after the entry `id`.
+    async fn entry(&self, timeline: u32, id: EntryId) -> Result<FoundState, PointError> {
+        let exact = |catalog: &Catalog| Router::new(catalog, Evidence::Listed).route(timeline, id);
+        if let Some(state) = self.replay(exact, ReplayGoal::End).await? {
+            return Ok(FoundState::Replayed(state));
+        }
+        let earlier = |catalog: &Catalog| {
+            let objects = catalog.timeline(timeline);
+            let mut router = Router::new(catalog, Evidence::Listed);
+            let in_log =
+                router.furthest(&objects[..objects.partition_point(|object| object.last.index < id.index)]);
+            // A base may be all that is left, if the object after it is damaged.
+            let is_of_timeline = |base: &&Base| {
+                catalog.has_entry(timeline, base.id).unwrap_or(catalog.timelines().count() == 1)
+            };
+            let base = catalog.usable_bases().filter(|base| base.id.index <= id.index).rfind(is_of_timeline);
+            base.and_then(|base| router.route(timeline, base.id))
+                .into_iter()
+                .chain(in_log)
+                .max_by_key(|route| route.end().index)
+        };
+        if self.point.accepts_end {
+            let state = self.replay(earlier, ReplayGoal::End).await?.ok_or_else(|| self.no_base(timeline))?;
+            self.notify(RestoreNotice::StoppedShort);
+            return Ok(FoundState::Replayed(state));
+        }
+        let route = self.reader.confirmed(earlier).await?;
+        let broken =
+            route.and_then(|route| self.break_after(timeline, route.end(), route.base.about.revision));
+        Err(broken.unwrap_or_else(|| self.no_base(timeline)))
+    }
+
+    async fn revision(&self, goal: Revision) -> Result<FoundState, PointError> {
+        let in_timeline = |number: u32| {
+            move |catalog: &Catalog| {
+                Router::new(catalog, Evidence::Listed)
+                    .with_bases(|base| base.about.revision <= goal)
+                    .furthest(catalog.timeline(number))
+            }
+        };
+        let mut numbers: Vec<u32> =
+            self.objects(&self.reader.catalog()).iter().map(|object| object.timeline.number).collect();
+        numbers.dedup();
+        let current = numbers.last().copied().unwrap_or(Timeline::FIRST.number);
+        if numbers.len() > 1 {
+            let mut based = Vec::new();
+            for number in numbers {
+                based.extend(self.reader.confirmed(in_timeline(number)).await?.map(|_| number));
+            }
+            numbers = timelines_of_revision(&self.reader.catalog(), &based, goal)?;
+        }
+        let mut short = None;
+        for timeline in numbers {
+            let Some((state, reached)) =
+                self.replay_far(in_timeline(timeline), ReplayGoal::Revision(goal)).await?
+            else {
+                continue;
+            };
+            if reached < goal {
+                short = short.or(Some(state));
+                continue;
+            }
+            if state.replayed.cut.view.revision() != goal {
+                self.notify(RestoreNotice::Skipped(goal));
+            }
+            if !is_shared(&self.reader.catalog(), timeline, current, goal) {
+                self.notify(RestoreNotice::Abandoned { timeline, current });
+            }
+            return Ok(FoundState::Replayed(state));
+        }
+        self.revision_outside_log(goal, current, short).await
+    }
+
+    /// Looks for a backup with the revision `goal`, which the log has not led to. `short` is how far that has led.
+    async fn revision_outside_log(
+        &self,
+        goal: Revision,
+        timeline: u32,
+        short: Option<Box<ReplayedState>>,
+    ) -> Result<FoundState, PointError> {
+        let reached = short.as_ref().map(|state| state.replayed.cut.view.revision());
+        let base = {
+            let catalog = self.reader.catalog();
+            // With several timelines, nothing says which of them such a backup is of.
+            let is_only_history =
+                catalog.objects().last().is_none_or(|last| last.timeline.number == Timeline::FIRST.number);
+            let earlier = catalog.usable_bases().rfind(|base| base.about.revision <= goal);
+            earlier.filter(|base| is_only_history && Some(base.about.revision) > reached).cloned()
+        };
+        let (end, revision) = match (&base, &short) {
+            (Some(base), _) => ((timeline, base.id), base.about.revision),
+            (None, Some(state)) => (state.end, state.replayed.cut.view.revision()),
+            (None, None) => return Err(self.no_base(timeline)),
+        };
+        if revision != goal {
+            if !self.point.accepts_end {
+                return Err(self
+                    .break_after(end.0, end.1, revision)
+                    .unwrap_or(PointError::EndsEarlier { revision, goal }));
+            }
+            self.notify(RestoreNotice::StoppedShort);
+        }
+        let state = match base {
+            Some(base) => self.load_only(&base).await?,
+            None => short.map(FoundState::Replayed),
+        };
+        state.ok_or_else(|| self.no_base(timeline))
+    }
+
+    /// Says why the log does not go on after `end`, unless the timeline ends there. `revision` is a lower bound for that state.
+    fn break_after(&self, timeline: u32, end: EntryId, revision: Revision) -> Option<PointError> {
+        let catalog = self.reader.catalog();
+        let mut next = catalog.touching(timeline, end.index).filter(|object| object.last.index > end.index);
+        if let Some(failure) = next.find_map(|object| catalog.failure(&Item::Log(*object))) {
+            return Some(PointError::Damaged(failure.clone()));
+        }
+        let later = catalog.timeline(timeline).iter().find(|object| object.last.index > end.index)?;
+        Some(PointError::Gap {
+            first: end.index.next(),
+            later: self.context.store.display(&self.reader.path(&Item::Log(*later))),
+            revision: revision.max(catalog.revision_at(timeline, end.index)),
+        })
+    }
+
+    /// Says why no base leads to the goal.
+    fn no_base(&self, timeline: u32) -> PointError {
+        let catalog = self.reader.catalog();
+        let is_beyond = |base: &&Base| match self.point.goal {
+            RestoreGoal::End => false,
+            RestoreGoal::Revision(revision) => base.about.revision > revision,
+            RestoreGoal::Time(time) => base.taken() > time,
+        };
+        if let Some(oldest) =
+            catalog.bases().first().filter(is_beyond).filter(|_| catalog.headless().next().is_none())
+        {
+            let place = self.context.store.display("");
+            return PointError::BeginsLater {
+                place,
+                revision: oldest.about.revision,
+                unix_ms: oldest.about.taken_unix_ms,
+            };
+        }
+        let failure = catalog.items.keys().find_map(|item| catalog.failure(item));
+        failure.map_or(PointError::NoBase(timeline), |failure| failure.clone().into())
+    }
+}

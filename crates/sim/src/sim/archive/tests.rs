@@ -1,0 +1,46 @@
+//! A few seeds; `kuberaft sim --archive` runs many.
+
+use std::collections::BTreeSet;
+
+use super::*;
+use crate::plant::Planted;
+use crate::sim::lies::WireCodec;
+
+fn plan(seed: u64) -> RunPlan {
+    RunPlan {
+        seed,
+        nodes: RunPlan::nodes_of(seed),
+        time: Duration::from_secs(20),
+        clients: None,
+        mix: None,
+        wire: WireCodec::default(),
+        without: BTreeSet::new(),
+        planted: Planted::NONE,
+    }
+}
+
+#[test]
+fn restores_are_exact_under_faults() {
+    let mut restores = 0;
+    for seed in 0..20 {
+        let outcome = run_archive(&plan(seed), false);
+        assert_eq!(outcome.failure, None, "seed {seed}");
+        restores += outcome.operations;
+    }
+    assert!(restores > 500, "only {restores} restores have succeeded");
+}
+
+#[test]
+fn a_seed_runs_the_same_way_twice() {
+    assert_eq!(run_archive(&plan(3), false).hash, run_archive(&plan(3), true).hash);
+}
+
+#[cfg(feature = "planted-bugs")]
+#[test]
+fn planted_bugs_in_the_archive_are_caught() {
+    for bug in ArchiveBug::ALL {
+        let caught = (0..500).find(|seed| run_with(&plan(*seed), Some(bug), false).failure.is_some());
+        let seed = caught.unwrap_or_else(|| panic!("{bug:?} is not caught"));
+        assert_eq!(run_archive(&plan(seed), false).failure, None, "seed {seed} fails without {bug:?}, too");
+    }
+}
