@@ -16,7 +16,7 @@ pub(super) fn start_archiver(mut command: Command, cluster: &Cluster, flags: &[&
     Process::start(command.stderr(log.unwrap()))
 }
 
-fn archiver(cluster: &Cluster, flags: &[&str]) -> Process {
+pub(super) fn archiver(cluster: &Cluster, flags: &[&str]) -> Process {
     start_archiver(program(&[], cluster.directory.path()), cluster, &[&["--to=archive"], flags].concat())
 }
 
@@ -28,7 +28,7 @@ pub(super) fn newest_range(listing: &[u8]) -> Option<(u64, u64)> {
 }
 
 /// Waits until the archive reaches `revision`. Returns the revision of its newest base.
-fn archived(cluster: &Cluster, revision: u64, flags: &[&str]) -> u64 {
+pub(super) fn archived(cluster: &Cluster, revision: u64, flags: &[&str]) -> u64 {
     until(format!("revision {revision} is archived"), || {
         let listed = run(cluster.directory.path(), &[&["snapshot", "list", "archive"], flags].concat());
         newest_range(&listed.stdout).filter(|(_, end)| *end >= revision).map(|(base, _)| base)

@@ -3,6 +3,8 @@
 
 mod access;
 mod archive;
+mod archive_faults;
+mod archive_store;
 mod backup;
 mod backup_targets;
 mod bench;
@@ -60,6 +62,7 @@ mod start;
 mod stop;
 mod superseded;
 mod terminal;
+mod times;
 mod tls;
 mod upgrade;
 mod values;

@@ -1,12 +1,15 @@
 //! A running cluster of an earlier release is upgraded member by member, under load. `scripts/released` builds that release.
 
 use std::env;
+use std::process::Command;
 
 use kuberaft::raft::FEATURE_LEVEL;
 
 use super::access::{check_tenants, declare_tenants};
+use super::archive::{archived, archiver, start_archiver};
+use super::archive_faults::{now, restored, until_restored};
 use super::released::{converge, request};
-use crate::harness::{Cluster, Load, Plan, until};
+use crate::harness::{Cluster, Load, Plan, fail, until};
 
 /// Writes that must be acknowledged in each mixture of versions.
 const WRITES: u64 = 300;
@@ -110,4 +113,50 @@ fn the_last_release_and_this_version_reach_equal_states_by_the_log_and_by_snapsh
         cluster.insist(&["compact", &deleted_at.0.to_string()], &["compacted"]);
         converge(&cluster);
     }
+}
+
+#[test]
+#[ignore = "needs the build of the last release; scripts/test --long runs it"]
+fn an_archive_of_the_last_release_is_continued_through_an_upgrade() {
+    let mut cluster = start_released(&[]);
+    let directory = &cluster.directory.path().to_owned();
+    let released_archiver = |cluster: &Cluster| {
+        let mut command = Command::new(cluster.nodes[0].wrapper.last().unwrap());
+        command.current_dir(directory);
+        start_archiver(command, cluster, &["--to=archive"])
+    };
+    // The last release dates its entries to the second, so each time keeps its distance from the writes.
+    let write = |cluster: &Cluster, key: &str| {
+        cluster.insist(&["put", key, "v"], &[]);
+        let second = jiff::Timestamp::now().as_second() + 2;
+        until("that second has passed", || (jiff::Timestamp::now().as_second() > second).then_some(()));
+        jiff::Timestamp::from_second(second).unwrap().to_string()
+    };
+    let mut process = released_archiver(&cluster);
+    archived(&cluster, 1, &[]);
+    let mut times = vec![(write(&cluster, "a"), "a")];
+    archived(&cluster, 2, &[]);
+    process.terminate();
+    let undated = write(&cluster, "b");
+    cluster.nodes[0].restart();
+    cluster.ready();
+    process = released_archiver(&cluster);
+    archived(&cluster, 3, &[]);
+    process.terminate();
+
+    let _process = archiver(&cluster, &[]);
+    for (at, keys) in ["a b c", "a b c d", "a b c d e"].into_iter().enumerate() {
+        cluster.nodes[at].stop();
+        cluster.nodes[at].wrapper.clear();
+        cluster.nodes[at].start();
+        cluster.ready();
+        times.push((write(&cluster, &keys[keys.len() - 1..]), keys));
+        until_restored(directory, &["--to-time", &now()], keys);
+    }
+    for (time, keys) in times {
+        assert_eq!(restored(directory, &["--to-time", &time]), keys);
+    }
+    let told = fail(directory, &["export", "--from=archive", "--to-time", &undated], 1);
+    assert!(told.contains("between revisions 2 and 3"), "{told}");
+    assert_eq!(restored(directory, &["--to-revision=3"]), "a b");
 }

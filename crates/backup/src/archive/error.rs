@@ -7,8 +7,6 @@ use crate::calendar::utc;
 use crate::names::{PREFIX, SUFFIX};
 use crate::types::{LogIndex, Revision};
 
-const ACCEPT_END: &str = "--accept-end restores the last state before that";
-
 /// Why an archive does not give the state that was asked for.
 #[derive(Debug, thiserror::Error)]
 #[allow(missing_docs, reason = "the messages explain the fields")]
@@ -17,7 +15,7 @@ pub enum PointError {
     #[error(transparent)]
     Store(#[from] StoreFailure),
     /// A log object before the goal cannot be read, and nothing leads around it.
-    #[error("{0}. {ACCEPT_END}")]
+    #[error("{0}. --accept-end restores the last state before that")]
     Damaged(StoreFailure),
     /// Nothing there has the name of a backup.
     #[error("{} holds no backup ({PREFIX}…{SUFFIX}){}", place.display(), single_object_hint(place))]
@@ -53,7 +51,8 @@ pub enum PointError {
     )]
     NoBase(u32),
     /// Entries before the goal are missing.
-    #[error("the archive has a gap after revision {revision}: entries from {first} on are missing before {}. {ACCEPT_END}", later.display())]
+    #[error("the archive has a gap: entries from {first} on are missing before {}. --to-revision {revision} or --accept-end restores \
+         what precedes it", later.display())]
     Gap { first: LogIndex, later: PathBuf, revision: Revision },
     /// The log ends before the goal.
     #[error("the archive ends at revision {revision}, before {goal}")]

@@ -47,6 +47,17 @@ pub(super) enum ObjectTimes {
     Logged(ClockPeriod),
 }
 
+/// Why the content of an object cannot be used.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum ObjectError {
+    #[error(transparent)]
+    Page(#[from] ArchiveError),
+    #[error("it is damaged: it has other entries than its name says")]
+    OtherEntries,
+    #[error("it is damaged: it ends at entry {0}")]
+    WrongEnd(LogIndex),
+}
+
 /// A log object or a heartbeat. They sort in the order of the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct LogObject {
@@ -175,24 +186,26 @@ impl LogObject {
         &self,
         cluster_id: ClusterId,
         mut bytes: Bytes,
-    ) -> Result<Vec<ArchivePage>, ArchiveError> {
+    ) -> Result<Vec<ArchivePage>, ObjectError> {
         let mut pages = Vec::new();
         let mut reached = self.before;
         while !bytes.is_empty() {
             let page = ArchivePage::decode(&mut bytes)?;
             if page.cluster_id != cluster_id {
-                return Err(ArchiveError::Foreign(page.cluster_id));
+                return Err(ArchiveError::Foreign(page.cluster_id).into());
             }
             if page.first != reached.index.next() {
-                return Err(ArchiveError::Damaged("it has other entries than its name says"));
+                return Err(ObjectError::OtherEntries);
             }
             reached = page.entries.last().map_or(reached, EntryId::of);
             pages.push(page);
         }
         if reached.matches(self.last) {
             Ok(pages)
+        } else if reached.index == self.last.index {
+            Err(ObjectError::OtherEntries)
         } else {
-            Err(ArchiveError::Damaged("it ends with another entry than its name says"))
+            Err(ObjectError::WrongEnd(reached.index))
         }
     }
 }

@@ -11,11 +11,11 @@ use futures_util::{FutureExt, StreamExt};
 
 use super::catalog::{Catalog, Item, ItemState, Soundness};
 use super::entry_id::EntryId;
-use super::object::{LogObject, entry_at};
+use super::object::{LogObject, ObjectError, entry_at};
 use super::plan::route::Route;
 use super::ports::{ArchiveStore, StoreFailure, StoreFailureKind, StoredFile};
 use crate::names::Backup;
-use crate::replica::archive::{ArchiveError, ArchivePage};
+use crate::replica::archive::ArchivePage;
 use crate::types::ClusterId;
 
 /// Requests at a time, other than those for the log.
@@ -28,7 +28,7 @@ const AHEAD_BYTES: u64 = 32 << 20;
 #[error("cannot replay {}: {error}", path.display())]
 struct Unreplayable {
     path: PathBuf,
-    error: ArchiveError,
+    error: ObjectError,
 }
 
 /// The archive of one cluster. Several tasks share it, so none holds the catalog across an `await`.
@@ -178,8 +178,8 @@ impl<'a> ArchiveReader<'a> {
         }
     }
 
-    pub(super) fn unreplayable(&self, item: &Item, error: ArchiveError) -> StoreFailure {
-        let cause = Unreplayable { path: self.store.display(&self.path(item)), error };
+    pub(super) fn unreplayable(&self, item: &Item, error: impl Into<ObjectError>) -> StoreFailure {
+        let cause = Unreplayable { path: self.store.display(&self.path(item)), error: error.into() };
         StoreFailure { kind: StoreFailureKind::Unreadable, cause: Arc::new(cause) }
     }
 

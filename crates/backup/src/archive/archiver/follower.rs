@@ -186,11 +186,18 @@ impl<'a> FollowedLog<'a> {
             timeline: timeline.number,
             next: last.index.next(),
         });
-        Self {
-            cutter: Cutter::new(timeline, last, revision, archive.archiver.now()),
-            archive,
-            gap_attempts: 0,
-        }
+        let now = archive.archiver.now();
+        let mut cutter = Cutter::new(timeline, last, revision, now);
+        let objects = archive.reader.catalog().timeline(timeline.number).to_vec();
+        let known = objects
+            .iter()
+            .filter_map(LogObject::period)
+            .rfind(|period| !period.is_doubtful)
+            .map(|period| period.until);
+        let is_at_end = objects.is_empty() && !last.is_known();
+        let not_before = if is_at_end { Some(archive.cluster_now.get()) } else { known };
+        cutter.not_before = not_before.filter(|time| !time.is_well_after(now.wall)).unwrap_or_default();
+        Self { archive, cutter, gap_attempts: 0 }
     }
 
     /// Returns the highest index that a restore would take for part of this timeline.

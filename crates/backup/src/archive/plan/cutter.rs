@@ -16,6 +16,8 @@ use crate::types::{LogIndex, Revision};
 const OBJECT_BYTES: usize = 16 << 20;
 /// A member streams an entry within this time.
 const DELIVERY: Duration = Duration::from_secs(2);
+/// The beginning of an idle period is computed from two clocks, so it varies a little.
+const JITTER: Duration = Duration::from_secs(1);
 
 /// Both of the archiver's clocks at one moment.
 #[derive(Clone, Copy, Debug)]
@@ -58,6 +60,10 @@ pub(in crate::archive) struct Cutter {
     received: Duration,
     /// When the archiver last had the whole log. Later entries cannot be much older.
     complete: Option<Duration>,
+    /// Before that, the same by the wall clock, as far as the archive tells.
+    pub(in crate::archive) not_before: WallTime,
+    /// The entry of the last heartbeat, and when its period began.
+    idle_from: Option<(EntryId, WallTime)>,
     /// By how many microseconds the clock of the last batch was ahead, if it was doubtful.
     pub(in crate::archive) leader_offset_micros: i64,
 }
@@ -84,6 +90,8 @@ impl Cutter {
             batch: None,
             received: now.elapsed,
             complete: None,
+            not_before: WallTime(0),
+            idle_from: None,
             leader_offset_micros: 0,
         }
     }
@@ -103,6 +111,8 @@ impl Cutter {
             let ready = std::mem::take(&mut self.ready);
             *self = Self {
                 ready,
+                complete: self.complete,
+                not_before: self.not_before,
                 ..Self::new(self.open.timeline, EntryId::unknown(index), self.open.revision, now)
             };
         }
@@ -165,8 +175,7 @@ impl Cutter {
             Some(complete) => {
                 now.wall.is_well_after(reading.wall.after(now.elapsed.saturating_sub(complete)))
             }
-            // Any age is possible after a pause, so only the member's clock can raise a doubt.
-            None => barrier.clocks_disagree(),
+            None => barrier.clocks_disagree() || self.not_before.is_well_after(reading.wall),
         };
         let is_doubtful = is_too_old || reading.wall.is_well_after(now.wall);
         self.leader_offset_micros =
@@ -222,7 +231,13 @@ impl Cutter {
         let from = last_batch
             .filter(|wall| since.since(*wall) <= DELIVERY && !wall.is_well_after(since))
             .unwrap_or(since.min(until));
+        // Unless a clock was set, it begins where the last one did, and so replaces it.
+        let is_same = |(id, earlier): &(EntryId, WallTime)| {
+            *id == self.open.last && earlier.since(from).max(from.since(*earlier)) <= JITTER
+        };
+        let from = self.idle_from.filter(is_same).map_or(from, |(_, earlier)| earlier);
         if from <= until {
+            self.idle_from = Some((self.open.last, from));
             let times = ObjectTimes::Logged(ClockPeriod { from, until, is_doubtful });
             self.ready.push_back((LogObject { times, written: Some(now.wall), ..self.open }, Bytes::new()));
         }

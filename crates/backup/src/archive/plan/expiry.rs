@@ -11,9 +11,6 @@ use crate::archive::object::{LogObject, ObjectTimes, Timeline};
 use crate::kv::internal::WallTime;
 use crate::names::Backup;
 
-/// The beginning of a heartbeat is computed anew each time, so it varies a little.
-const JITTER: Duration = Duration::from_secs(1);
-
 /// The period that stays restorable. Something has left it only if both clocks say so.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::archive) struct KeptPeriod {
@@ -123,7 +120,7 @@ pub(in crate::archive) fn superseded(catalog: &Catalog) -> Vec<Item> {
         later.any(|other| {
             let ObjectTimes::Logged(period) = other.times else { return false };
             let is_intact = other.is_heartbeat() || catalog.is_sound(&Item::Log(*other));
-            let covers = period.from <= own.from.after(JITTER) && period.until >= own.until;
+            let covers = period.from <= own.from && period.until >= own.until;
             other.before == heartbeat.last && is_intact && covers && period.is_doubtful <= own.is_doubtful
         })
     };

@@ -31,7 +31,7 @@ pub(in crate::archive) struct TimeScan {
     undated: Option<Undated>,
     /// The least difference between the wall clock and the log's in a term.
     offset: Option<(Term, i128)>,
-    /// How many readings were after the goal, and the revision of the first such stamp.
+    /// How many readings were after the goal, and the first new revision among their stamps.
     later: u32,
     later_revision: Option<Revision>,
 }
@@ -115,11 +115,17 @@ impl TimeScan {
     }
 
     fn take_stamp(&mut self, entry: &Entry, stamp: &StateStamp) -> bool {
-        let is_early = !self.is_logged && self.take_reading(entry, WallTime::from_ms(stamp.unix_ms));
-        if self.has_passed() {
-            self.later_revision.get_or_insert(stamp.revision);
-        } else {
+        let time = WallTime::from_ms(stamp.unix_ms);
+        if !self.is_logged && self.undated.is_none() && time > self.goal {
+            // The stamp of a no-op may be late as well, so the next command decides, if there is one.
+            self.reach = time;
+            return false;
+        }
+        let is_early = !self.is_logged && self.take_reading(entry, time);
+        if !self.has_passed() {
             self.revision = stamp.revision;
+        } else if self.later_revision.is_none_or(|later| later == self.revision) {
+            self.later_revision = Some(stamp.revision);
         }
         is_early
     }

@@ -23,7 +23,7 @@ pub struct RestorableWindow {
     pub timeline: u32,
     /// The revision of its first base backup.
     pub first_revision: Revision,
-    /// When that was taken.
+    /// The first time that can be restored.
     pub from: WallTime,
     /// Its last entry.
     pub last_index: LogIndex,
@@ -58,10 +58,17 @@ pub(in crate::archive) fn window(catalog: &Catalog, now: WallTime) -> Option<Res
     };
     let last_dated = reached().find(|object| reach(object).is_some()).map(|object| object.last.index);
     let until = reached().take_while(|object| Some(object.last.index) >= last_dated).filter_map(reach).max();
+    // Nothing says for how long the cluster had the state of a base, until an object with times follows.
+    let first_dated =
+        catalog.timeline(timeline).iter().find(|object| object.is_format_1() || object.period().is_some());
+    let first_dated = first_dated
+        .and_then(LogObject::period)
+        .filter(|period| !period.is_doubtful)
+        .map(|period| period.from);
     Some(RestorableWindow {
         timeline,
         first_revision: first.about.revision,
-        from: first.taken(),
+        from: first.taken().max(first_dated.unwrap_or_default()),
         last_index: end.index,
         last_revision: reached()
             .next()
@@ -82,7 +89,8 @@ pub(in crate::archive) fn is_base_due(
 ) -> bool {
     let taken = route.base.taken();
     // A member's clock that is wrong in either direction must neither stop the backups nor cause one after the other.
-    let is_old = since_own.unwrap_or_else(|| now.since(taken).max(taken.since(now))) >= interval;
+    let seems_old = now.since(taken) >= interval || taken.is_well_after(now);
+    let is_old = seems_old && since_own.is_none_or(|since| since >= interval);
     // The first object may have mostly entries that the base has too.
     let log_bytes: u64 = route.items().skip(2).map(|item| catalog.bytes(&item)).fold(0, u64::saturating_add);
     // Only a replay could show that objects of format 1 belong to one history.

@@ -83,7 +83,11 @@ impl Restore<'_> {
         };
         let catalog = self.reader.catalog();
         let agrees = |object: &LogObject, own: EntryId| {
-            own.matches(id) || (own == object.last && borders_on(&catalog, object, best))
+            own.matches(id)
+                || (own == object.last
+                    && found
+                        .iter()
+                        .any(|(next, next_id)| next_id.matches(id) && borders_on(&catalog, object, next)))
         };
         let differing = found.iter().find(|(object, own)| !agrees(object, *own)).map(|(object, _)| *object);
         let may_agree = |object: &&LogObject| {
@@ -117,18 +121,21 @@ impl Restore<'_> {
         time: WallTime,
     ) -> Result<Reached, PointError> {
         let Some((timeline, start, mut scan)) = self.scan_start(before, after, time) else {
-            return Err(self.no_base(Timeline::FIRST.number));
+            return Err(self.no_base(after.map_or(Timeline::FIRST, |after| after.timeline).number));
         };
         let next = after.filter(|after| after.timeline.number == timeline);
         let mut chain = Router::new(&self.reader.catalog(), Evidence::Listed).continuation(timeline, start);
-        chain.retain(|object| next.is_none_or(|next| object.before.index < next.before.index));
+        // The next object may begin with no-ops, and a base may lie among those.
+        chain.retain(|object| {
+            next.is_none_or(|next| object.before.index < next.before.index || *object == next)
+        });
         let mut fetching = self.reader.fetch_ahead(chain.clone());
         let mut at = start;
         for object in &chain {
             let has_trusted_times = match object.times {
                 ObjectTimes::NoCommands => true,
                 ObjectTimes::Stamped(period) => period.is_none_or(|period| !period.is_doubtful),
-                // Of a second archiver, if it overlaps one of the two.
+                // The next one, or one of a second archiver that overlaps it.
                 ObjectTimes::Logged(period) => {
                     !period.is_doubtful && next.is_some_and(|next| object.last.index > next.before.index)
                 }
@@ -138,8 +145,10 @@ impl Restore<'_> {
             }
             match fetching.next().await.expect("each object is fetched") {
                 Ok(pages) if entry_at(&pages, at.index).is_none_or(|id| id.matches(at)) => {
-                    for page in &pages {
-                        scan.take(page);
+                    for mut page in pages {
+                        // Nobody has checked the clock of these stamps.
+                        page.stamps.retain(|_| object.times != ObjectTimes::NoCommands);
+                        scan.take(&page);
                     }
                 }
                 unusable => {

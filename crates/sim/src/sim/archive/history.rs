@@ -142,8 +142,9 @@ impl<'a> Recorder<'a> {
         make.founds = false;
         make.watchers = 0;
         make.clients = plan.clients.unwrap_or(2);
-        make.workload.think = make.workload.think.max(40_000);
-        make.workload.value_bytes = make.workload.value_bytes.min(2_048);
+        make.workload.think = make.workload.think.max(80_000);
+        make.workload.leases = make.workload.leases.min(100);
+        make.workload.value_bytes = make.workload.value_bytes.min(1_024);
         make.level = Some(if setup.logs_times { TIME_LEVEL } else { RELEASE_LEVEL });
         let mut cluster = Cluster::new(make);
         cluster.applied_log = Some(Vec::new());

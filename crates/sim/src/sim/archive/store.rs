@@ -164,10 +164,13 @@ impl ArchiveStore for SimStore {
             self.world.note(|| format!("put {path}"));
             let file = SimFile { content, version: self.world.now().0, key: store.key };
             // Two backups of the same second have the same name.
+            let state = |file: &SimFile| {
+                describe(Box::new(&file.content[..])).ok().map(|about| (about.position, about.time))
+            };
             if store
                 .files
                 .insert(path.to_owned(), file.clone())
-                .is_some_and(|earlier| earlier.content != file.content)
+                .is_some_and(|earlier| state(&earlier) != state(&file))
             {
                 store.harms += 1;
             }

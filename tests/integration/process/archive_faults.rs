@@ -1,0 +1,281 @@
+//! The archive when its cluster goes back, its objects are damaged, or its archiver is away or stopped.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use rustix::process::Signal;
+use serde_json::Value;
+
+use super::archive::{archived, archiver, objects};
+use crate::harness::{Cluster, Port, exchange, fail, run, succeed, until};
+
+pub(super) fn now() -> String {
+    jiff::Timestamp::now().to_string()
+}
+
+/// The keys in the lines of an export, separated by spaces.
+pub(super) fn keys(lines: &str) -> String {
+    let key = |line| serde_json::from_str::<Value>(line).unwrap()["key"].as_str().unwrap().to_owned();
+    lines.lines().map(key).collect::<Vec<_>>().join(" ")
+}
+
+fn export<'a>(flags: &[&'a str]) -> Vec<&'a str> {
+    [&["export", "--from=archive"], flags].concat()
+}
+
+pub(super) fn restored(directory: &Path, flags: &[&str]) -> String {
+    keys(&succeed(directory, &export(flags)))
+}
+
+pub(super) fn until_restored(directory: &Path, flags: &[&str], expected: &str) {
+    until(format!("{flags:?} restores {expected:?}"), || {
+        let output = run(directory, &export(flags));
+        (output.status.success() && keys(&String::from_utf8_lossy(&output.stdout)) == expected).then_some(())
+    });
+}
+
+fn logged(directory: &Path) -> String {
+    fs::read_to_string(directory.join("archiver.log")).unwrap()
+}
+
+fn bases(directory: &Path) -> Vec<PathBuf> {
+    let paths = fs::read_dir(directory.join("archive")).unwrap().map(|entry| entry.unwrap().path());
+    let mut paths: Vec<_> =
+        paths.filter(|path| path.extension().is_some_and(|end| end == "snapshot")).collect();
+    paths.sort();
+    paths
+}
+
+fn metric(port: &Port, name: &str) -> Option<u64> {
+    let page = String::from_utf8(exchange(port, b"GET /metrics HTTP/1.0\r\n\r\n")).unwrap();
+    page.lines().find_map(|line| line.strip_prefix(&format!("kuberaft_archive_{name} "))?.parse().ok())
+}
+
+/// Starts one node, and waits until it has raised the feature level, so that all writes have a time.
+pub(super) fn start_node() -> Cluster {
+    let cluster = Cluster::start_with(1, &["--bcrypt-cost=4"]);
+    until("the level has risen", || {
+        cluster.nodes[0].status().filter(|status| status.cluster_feature_level == status.feature_level)
+    });
+    cluster
+}
+
+#[test]
+fn a_volume_that_is_put_back_starts_a_timeline_and_both_histories_are_restored() {
+    // The cluster's log is shorter than the archive in one case, and has the same index and term in the other.
+    for is_watching in [true, false] {
+        let mut cluster = start_node();
+        let directory = &cluster.directory.path().to_owned();
+        let port = Port::reserve();
+        let process = archiver(&cluster, &["--metrics-addr", &port.address()]);
+        archived(&cluster, 1, &[]);
+        let node = &mut cluster.nodes[0];
+        node.put("common", "v").unwrap();
+        until_restored(directory, &[], "common");
+        node.stop();
+        assert!(
+            Command::new("cp")
+                .arg("-a")
+                .arg(node.data())
+                .arg(directory.join("copy"))
+                .status()
+                .unwrap()
+                .success()
+        );
+        node.start();
+        node.ready();
+        node.put("lost-1", "v").unwrap();
+        let abandoned = now();
+        node.put("lost-2", "v").unwrap();
+        until_restored(directory, &[], "common lost-1 lost-2");
+
+        node.stop();
+        if !is_watching {
+            process.signal(Signal::STOP);
+        }
+        fs::remove_dir_all(node.data()).unwrap();
+        fs::rename(directory.join("copy"), node.data()).unwrap();
+        node.start();
+        node.ready();
+        if is_watching {
+            until_restored(directory, &[], "common");
+        }
+        node.put("new-1", "v").unwrap();
+        node.put("new-2", "v").unwrap();
+        process.signal(Signal::CONT);
+        until_restored(directory, &[], "common new-1 new-2");
+
+        assert_eq!((metric(&port, "rollbacks_total"), metric(&port, "timeline")), (Some(1), Some(2)));
+        until_restored(directory, &["--to-revision=4", "--timeline=2"], "common new-1 new-2");
+        assert_eq!(restored(directory, &["--timeline=1"]), "common lost-1 lost-2");
+        assert_eq!(restored(directory, &["--to-time", &abandoned]), "common lost-1");
+        assert_eq!(restored(directory, &["--to-revision=2"]), "common");
+        assert!(fail(directory, &export(&["--to-revision=3"]), 2).contains("--timeline"));
+        assert!(
+            succeed(directory, &["snapshot", "list", "archive", "-o=table"]).contains("abandoned timeline 1")
+        );
+    }
+}
+
+#[test]
+fn a_time_is_exact_although_the_member_restarted_while_the_archiver_was_away() {
+    let mut cluster = start_node();
+    let mut process = archiver(&cluster, &[]);
+    archived(&cluster, 1, &[]);
+    process.kill();
+    let node = &mut cluster.nodes[0];
+    node.put("a", "v").unwrap();
+    let between = now();
+    node.put("b", "v").unwrap();
+    node.stop();
+    let down = now();
+    node.start();
+    node.ready();
+    node.put("c", "v").unwrap();
+    let _process = archiver(&cluster, &[]);
+    let directory = cluster.directory.path();
+    until_restored(directory, &[], "a b c");
+    assert_eq!(restored(directory, &["--to-time", &between]), "a");
+    assert_eq!(restored(directory, &["--to-time", &down]), "a b");
+}
+
+#[test]
+fn a_time_beyond_the_end_is_an_error_unless_the_cluster_was_idle_or_the_end_is_accepted() {
+    let cluster = start_node();
+    let directory = cluster.directory.path();
+    let mut process = archiver(&cluster, &[]);
+    archived(&cluster, 1, &[]);
+    cluster.nodes[0].put("old", "v").unwrap();
+    archived(&cluster, 2, &[]);
+    let idle = now();
+    process.terminate();
+    cluster.nodes[0].put("new", "v").unwrap();
+    let beyond = now();
+    assert_eq!(restored(directory, &["--to-time", &idle]), "old");
+    assert!(fail(directory, &export(&["--to-time", &beyond]), 1).contains("--accept-end"));
+    fail(
+        directory,
+        &["snapshot", "restore", "archive", "--name=1", "--data-dir=no", "--to-time", &beyond],
+        1,
+    );
+    assert!(!directory.join("no").exists());
+    assert_eq!(restored(directory, &["--to-time", &beyond, "--accept-end"]), "old");
+}
+
+#[test]
+fn a_damaged_newest_base_is_bypassed_and_replaced() {
+    let cluster = start_node();
+    let directory = cluster.directory.path();
+    let mut process = archiver(&cluster, &["--base-interval=1s"]);
+    archived(&cluster, 1, &[]);
+    cluster.nodes[0].put("a", "v").unwrap();
+    until("a second base", || (archived(&cluster, 2, &[]) == 2).then_some(()));
+    cluster.nodes[0].put("b", "v").unwrap();
+    process.terminate();
+    let newest = bases(directory).pop().unwrap();
+    let whole = fs::read(&newest).unwrap();
+    for damaged in [&whole[..whole.len() - 20], &[]] {
+        fs::write(&newest, damaged).unwrap();
+        let output = run(directory, &export(&[]));
+        let told = String::from_utf8(output.stderr).unwrap();
+        assert_eq!(keys(&String::from_utf8(output.stdout).unwrap()), "a b", "{told}");
+        assert!(
+            told.contains("warning") && told.contains(newest.file_name().unwrap().to_str().unwrap()),
+            "{told}"
+        );
+        assert_eq!(run(directory, &["snapshot", "list", "archive", "--verify"]).status.code(), Some(1));
+    }
+    cluster.nodes[0].put("c", "v").unwrap();
+    let _process = archiver(&cluster, &[]);
+    assert_eq!(archived(&cluster, 4, &[]), 4, "the newest base is a new one");
+}
+
+#[test]
+fn a_running_archiver_finds_damaged_and_lost_objects_and_repairs_the_archive() {
+    let cluster = start_node();
+    let directory = cluster.directory.path();
+    let port = Port::reserve();
+    let _process = archiver(&cluster, &["--metrics-addr", &port.address()]);
+    archived(&cluster, 1, &[]);
+    let harms: [fn(&Path); 2] = [
+        |object| fs::write(object, vec![0; fs::read(object).unwrap().len()]).unwrap(),
+        |object| fs::remove_file(object).unwrap(),
+    ];
+    for (count, harm) in (1..).zip(harms) {
+        let revision = cluster.nodes[0].put("key", "v").unwrap().revision.0;
+        until_restored(directory, &["--to-time", &now()], "key");
+        harm(&objects(&directory.join("archive")).pop().unwrap());
+        until("the damage is counted", || {
+            metric(&port, "damaged_objects_total").filter(|found| *found == count)
+        });
+        until("a new base", || (archived(&cluster, revision, &[]) == revision).then_some(()));
+        assert_eq!(restored(directory, &[]), "key");
+    }
+}
+
+#[test]
+fn a_stopped_archiver_asks_another_member_or_fails() {
+    let mut cluster = Cluster::start(3);
+    let directory = &cluster.directory.path().to_owned();
+    let process = archiver(&cluster, &[]);
+    archived(&cluster, 1, &[]);
+    process.signal(Signal::STOP);
+    cluster.nodes[0].stop();
+    cluster.insist(&["put", "last", "v"], &[]);
+    process.signal(Signal::TERM);
+    process.signal(Signal::CONT);
+    assert!(process.output().status.success(), "{}", logged(directory));
+    assert_eq!(restored(directory, &[]), "last");
+
+    let process = archiver(&cluster, &[]);
+    until_restored(directory, &["--to-time", &now()], "last");
+    cluster.nodes[1].kill();
+    cluster.nodes[2].kill();
+    process.signal(Signal::TERM);
+    assert_eq!(process.output().status.code(), Some(1));
+    assert!(logged(directory).contains("the latest writes may be missing"));
+}
+
+#[test]
+fn the_retention_of_backups_leaves_the_bases_of_an_archive() {
+    let cluster = start_node();
+    let directory = cluster.directory.path();
+    let _process = archiver(&cluster, &[]);
+    archived(&cluster, 1, &[]);
+    cluster.nodes[0].put("a", "v").unwrap();
+    archived(&cluster, 2, &[]);
+    let second = jiff::Timestamp::now().as_second();
+    until("backups get another name", || (jiff::Timestamp::now().as_second() > second).then_some(()));
+    let url = format!("file://{}/archive", directory.display());
+    let saved = cluster.command(&["snapshot", "save", "--to", &url, "--keep=1"]);
+    let told = String::from_utf8(saved.stderr).unwrap();
+    assert!(saved.status.success() && told.contains("1 of the expired backups stay"), "{told}");
+    assert_eq!(succeed(directory, &["export", "--from", &url, "--to-revision=1"]), "");
+}
+
+#[test]
+fn enabling_authentication_warns_of_a_running_archiver() {
+    let cluster = start_node();
+    let directory = cluster.directory.path();
+    fs::write(directory.join("password"), "sesame").unwrap();
+    fs::write(directory.join("users.yaml"), "users: [{name: root, roles: [root], passwordFile: password}]")
+        .unwrap();
+    cluster.insist(&["auth", "apply", "users.yaml"], &[]);
+    let enable = || {
+        let output = cluster.command(&["auth", "enable"]);
+        assert!(output.status.success());
+        String::from_utf8(output.stderr).unwrap()
+    };
+    assert_eq!(enable(), "");
+    cluster.insist(&["auth", "disable", "--user=root:sesame"], &[]);
+    let mut process = archiver(&cluster, &[]);
+    until("the archiver has reported", || {
+        cluster.nodes[0].fetch("/v1/cluster").1.contains("interval_ms").then_some(())
+    });
+    assert!(enable().contains("--user and --password-file"));
+    cluster.insist(&["put", "a", "v", "--user=root:sesame"], &[]);
+    process.kill();
+    let _process = archiver(&cluster, &["--user=root", "--password-file=password"]);
+    until_restored(directory, &[], "a");
+}

@@ -1,0 +1,162 @@
+//! The archive in an object store that is full or slow, and has no `DeleteObjects`. No real server can be told to be that.
+
+use std::collections::BTreeMap;
+use std::fmt::Write;
+use std::process::Command;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use axum::extract::{Query, State};
+use axum::http::{Method, StatusCode, Uri};
+use axum::response::IntoResponse;
+use bytes::Bytes;
+
+use super::archive::start_archiver;
+use super::archive_faults::{keys, start_node};
+use crate::harness::{Cluster, Process, program, runtime, until};
+
+const URL: &str = "s3://bucket/kv";
+
+#[derive(Default)]
+struct Bucket {
+    objects: BTreeMap<String, Bytes>,
+    /// The backups here are small, so each has one part.
+    parts: BTreeMap<String, Bytes>,
+    quota_bytes: Option<usize>,
+    latency: Duration,
+    /// The longest chain of requests so far, in which each began after the one before had ended.
+    round_trips: usize,
+}
+
+type Shared = Arc<Mutex<Bucket>>;
+
+impl Bucket {
+    fn bytes(&self) -> usize {
+        self.objects.values().map(Bytes::len).sum()
+    }
+
+    fn count(&self, suffix: &str) -> usize {
+        self.objects.keys().filter(|name| name.ends_with(suffix)).count()
+    }
+
+    fn listing(&self, prefix: &str) -> Bytes {
+        let mut text = String::new();
+        for (name, content) in &self.objects {
+            if name.strip_prefix(prefix).is_some_and(|rest| !rest.contains('/')) {
+                let size = content.len();
+                write!(text, "<Contents><Key>{name}</Key><Size>{size}</Size><LastModified>2020-02-02T00:00:00Z</LastModified></Contents>").unwrap();
+            }
+        }
+        format!("<Result>{text}</Result>").into()
+    }
+
+    fn serve(
+        &mut self,
+        method: &str,
+        name: String,
+        query: &BTreeMap<String, String>,
+        body: Bytes,
+    ) -> Result<Bytes, StatusCode> {
+        let is_full = self.quota_bytes.is_some_and(|quota| self.bytes() + body.len() > quota);
+        let files = if query.contains_key("uploadId") { &mut self.parts } else { &mut self.objects };
+        match method {
+            "GET" if query.contains_key("prefix") => return Ok(self.listing(&query["prefix"])),
+            "GET" => return files.get(&name).cloned().ok_or(StatusCode::NOT_FOUND),
+            "PUT" if is_full => return Err(StatusCode::FORBIDDEN),
+            "PUT" => drop(files.insert(name, body)),
+            "DELETE" => drop(files.remove(&name)),
+            _ if query.contains_key("delete") => return Err(StatusCode::METHOD_NOT_ALLOWED),
+            _ => self.objects.extend(self.parts.remove_entry(&name)),
+        }
+        Ok("<Result><UploadId>u</UploadId><ETag>e</ETag></Result>".into())
+    }
+}
+
+async fn respond(
+    State(bucket): State<Shared>,
+    method: Method,
+    uri: Uri,
+    Query(query): Query<BTreeMap<String, String>>,
+    body: Bytes,
+) -> impl IntoResponse {
+    let (latency, earlier) = bucket.lock().map(|bucket| (bucket.latency, bucket.round_trips)).unwrap();
+    tokio::time::sleep(latency).await;
+    let mut bucket = bucket.lock().unwrap();
+    bucket.round_trips = bucket.round_trips.max(earlier + 1);
+    ([("etag", "e")], bucket.serve(method.as_str(), uri.path().replace("/bucket/", ""), &query, body))
+}
+
+struct Setting {
+    cluster: Cluster,
+    bucket: Shared,
+    endpoint: String,
+}
+
+impl Setting {
+    fn start() -> Self {
+        let bucket = Shared::default();
+        let listener = runtime().block_on(tokio::net::TcpListener::bind("127.0.0.1:0")).unwrap();
+        let endpoint = format!("http://{}", listener.local_addr().unwrap());
+        let router = axum::Router::new().fallback(respond).with_state(Arc::clone(&bucket));
+        runtime().spawn(async { axum::serve(listener, router).await });
+        Self { cluster: start_node(), bucket, endpoint }
+    }
+
+    fn command(&self) -> Command {
+        let mut command = program(&[], self.cluster.directory.path());
+        command
+            .env("AWS_ENDPOINT_URL", &self.endpoint)
+            .env("AWS_ACCESS_KEY_ID", "a")
+            .env("AWS_SECRET_ACCESS_KEY", "b");
+        command
+    }
+
+    /// Archives writes until the bucket has so many objects with a suffix.
+    fn fill(&self, count: usize, suffix: &str, flags: &[&str]) {
+        let mut command = self.command();
+        command.args([
+            "archive",
+            "--to",
+            URL,
+            "--interval=20ms",
+            "--endpoints",
+            &self.cluster.addresses()[0],
+        ]);
+        let mut process = Process::start(command.args(flags).stderr(std::process::Stdio::null()));
+        until(format!("{count} objects"), || {
+            self.cluster.nodes[0].put("old", "v").unwrap();
+            (self.bucket.lock().unwrap().count(suffix) >= count).then_some(())
+        });
+        process.terminate();
+    }
+
+    fn restored(&self) -> String {
+        keys(
+            &String::from_utf8(self.command().args(["export", "--from", URL]).output().unwrap().stdout)
+                .unwrap(),
+        )
+    }
+}
+
+#[test]
+fn a_full_bucket_without_bulk_deletes_is_pruned_and_archiving_goes_on() {
+    let setting = Setting::start();
+    setting.fill(2, ".snapshot", &["--base-interval=1s"]);
+    let bytes = setting.bucket.lock().unwrap().bytes();
+    setting.bucket.lock().unwrap().quota_bytes = Some(bytes);
+    setting.cluster.nodes[0].put("new", "v").unwrap();
+    let _process = start_archiver(setting.command(), &setting.cluster, &["--to", URL, "--keep-for=1s"]);
+    until("the new write is archived", || (setting.restored() == "new old").then_some(()));
+}
+
+#[test]
+fn a_restore_fetches_many_objects_in_one_round_trip() {
+    let setting = Setting::start();
+    setting.fill(100, ".log", &[]);
+    // So long that a busy machine sends what it means to send at once before the first response.
+    setting.bucket.lock().unwrap().latency = Duration::from_millis(300);
+    let before = setting.bucket.lock().unwrap().round_trips;
+    assert_eq!(setting.restored(), "old");
+    let round_trips = setting.bucket.lock().unwrap().round_trips - before;
+    assert!(round_trips <= 25, "{round_trips} round trips, with the listings and the base");
+}
