@@ -58,7 +58,7 @@ def save(cluster: Cluster, random: Random) -> None:
     revision = inspect(cluster, path)
     if revision < acknowledged:
         raise Violation(Promise.EXIT_CODE, f"{path} ends at revision {revision}, but {acknowledged} was acknowledged before")
-    cluster.backups.append(Backup(path, cluster.history.until(revision), IMPORT if is_etcd_snapshot else RESTORE))
+    cluster.backups.append(Backup(str(path), cluster.history.until(revision), IMPORT if is_etcd_snapshot else RESTORE))
 
 
 def serves_backup(cluster: Cluster, node: Node, backup: Backup) -> bool:
@@ -100,12 +100,15 @@ def restore(cluster: Cluster, random: Random) -> None:
     if not cluster.backups:
         save(cluster, random)
         cluster.client.write_some()
-    backup = random.choice(cluster.backups)
+    restore_from(cluster, random.choice(cluster.backups), random)
+
+
+def restore_from(cluster: Cluster, backup: Backup, random: Random) -> None:
     node = random.choice(cluster.members)
     others = recoveries.stop_all(cluster, node)
     node.volume.wipe()
     node.flags = Flags((node,))
-    arguments = [*backup.restore, str(backup.path), "--data-dir", str(node.volume.data_dir), "--name", node.name]
+    arguments = [*backup.restore, backup.source, *backup.options, "--data-dir", str(node.volume.data_dir), "--name", node.name]
     note(f"  lose all; {' '.join(arguments)}")
     is_interrupted = random.random() < 0.6
     if not (is_interrupted and interrupt_restore(cluster, node, backup, arguments, random)):

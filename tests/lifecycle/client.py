@@ -7,7 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from random import Random
 
-from history import History, Write, checksum_of
+from history import Era, History, Write, checksum_of, now_us
 from node import ROOT, Node, Response
 from verdict import Promise, Violation, Waiter, note
 
@@ -24,10 +24,17 @@ class Client:
         self.endpoints = endpoints
         self.waiter = waiter
         self.random = random
-        self.history = History()
+        self.eras = [Era(History())]
         # The highest revision of any cluster so far: a restore or a recovery must continue above it.
         self.revision_seen = 0
         self.numbers = itertools.count()
+
+    @property
+    def history(self) -> History:
+        return self.eras[-1].history
+
+    def continue_with(self, history: History) -> None:
+        self.eras.append(Era(history))
 
     def new_value(self, size_bytes: int) -> bytes:
         return self.random.randbytes(size_bytes // 2).hex().encode()
@@ -41,6 +48,7 @@ class Client:
 
     def write(self, method: str, path: str, key: str, value: bytes | None) -> None:
         headers = ROOT | {"Idempotency-Key": f"write-{next(self.numbers)}"}
+        sent_us = now_us()
         is_in_doubt = False
         last = Response(0, b"")
 
@@ -65,14 +73,14 @@ class Client:
             raise
         if last.status not in (200, 201):
             raise Violation(Promise.NEVER_STUCK, f"{node} rejects {method} {key}: {last}")
-        self.record(node, last, key, value)
+        self.record(node, last, key, value, sent_us)
 
-    def record(self, node: Node, response: Response, key: str, value: bytes | None) -> None:
+    def record(self, node: Node, response: Response, key: str, value: bytes | None, sent_us: int) -> None:
         revision = response.json()["revision"]
         if revision <= self.revision_seen:
             raise Violation(Promise.READY, f"{node} acknowledges {key} at revision {revision}, after {self.revision_seen}")
         self.revision_seen = revision
-        self.history.writes.append(Write(revision, key, None if value is None else checksum_of(value)))
+        self.history.writes.append(Write(revision, key, None if value is None else checksum_of(value), sent_us, now_us()))
 
     def exhaust(self, keys: int, total_bytes: int) -> None:
         """Overwrites keys below EXCESS with large values until a write fails. The caller must delete them next."""
@@ -82,12 +90,13 @@ class Client:
             key = f"{EXCESS}{number % keys}"
             node = self.random.choice(self.endpoints())
             value = self.new_value(LARGE_BYTES_MAX)
+            sent_us = now_us()
             # This write is never repeated. Its condition keeps it from taking effect after the deletion.
             response = node.request("PUT", f"/v1/kv/{key}", value, ROOT | {"If-Match": "*"})
             if response.status != 200:
                 note(f"  write {number + 1} fails with {response.status} {response.json().get('code')}")
                 return
-            self.record(node, response, key, value)
+            self.record(node, response, key, value, sent_us)
 
     def put_new_key(self) -> None:
         """Writes a key that no other write has, so that a state shows at which point it was taken."""

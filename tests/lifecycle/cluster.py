@@ -6,15 +6,18 @@ from random import Random
 from typing import Any, NamedTuple, TypeVar
 
 import oracle
+from archiver import Archive
 from client import ANCHOR, Client
 from command import Command, Result, kill_soon
-from history import History
+from history import History, now_us
 from node import PASSWORD, QUOTA_BYTES, Flags, Mode, Node
 from verdict import Promise, Violation, Waiter, note
 from volume import SCRATCH
 
 T = TypeVar("T")
 DISK_FAILED = 4
+# The feature level from which the log has the time of each write.
+TIMED_LEVEL = 5
 
 
 class Copy(NamedTuple):
@@ -36,17 +39,20 @@ class ClusterCopy(NamedTuple):
 
 
 class Backup(NamedTuple):
-    path: Path
+    # A file, or the place of the archive.
+    source: str
     history: History
     # The command that makes a data directory of it.
     restore: tuple[str, ...]
+    options: tuple[str, ...] = ()
 
 
 class Cluster:
-    def __init__(self, mode: Mode, program: str, previous: str | None, waiter: Waiter, random: Random) -> None:
+    def __init__(self, mode: Mode, program: str, previous: str | None, archive: Archive, waiter: Waiter, random: Random) -> None:
         self.mode = mode
         self.program = program
         self.previous = previous
+        self.archive = archive
         self.waiter = waiter
         self.nodes = [Node(name, 7000 + 2 * index, mode, program) for index, name in enumerate("abcde")]
         self.members: list[Node] = []
@@ -138,12 +144,17 @@ class Cluster:
         if status:
             node.was_ready = True
             node.is_new = False
+            era = self.client.eras[-1]
+            if era.timed_since_us is None and status["cluster_feature_level"] >= TIMED_LEVEL:
+                era.timed_since_us = now_us()
         return status
 
     def watch(self) -> dict[Node, dict[str, Any] | None]:
         """Probes the members, and restarts one that a full disk has stopped."""
         for node in self.members:
             self.check_exit(node)
+        for archiver in self.archive.archivers:
+            archiver.check_exit()
         for node in self.sound():
             if node.exit_code() == DISK_FAILED and node.was_full and not node.volume.is_filled():
                 note(f"  {node} has exited on its full disk; start it")

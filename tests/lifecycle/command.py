@@ -11,7 +11,20 @@ from verdict import Promise, Violation, note
 from volume import Volume
 
 LOG = Path("commands.log")
-ENVIRONMENT = {"KUBERAFT_USER": "root", "KUBERAFT_PASSWORD": PASSWORD, "XDG_CONFIG_HOME": "/nonexistent"}
+S3_ADDR = "127.0.0.1:7100"
+S3_REGION = "us-east-1"
+S3_USER = "user"
+S3_SECRET = "correct horse"
+ENVIRONMENT = {
+    "KUBERAFT_USER": "root",
+    "KUBERAFT_PASSWORD": PASSWORD,
+    "XDG_CONFIG_HOME": "/nonexistent",
+    # For every command, so that none looks for a store or for credentials elsewhere.
+    "AWS_ENDPOINT_URL": f"http://{S3_ADDR}",
+    "AWS_REGION": S3_REGION,
+    "AWS_ACCESS_KEY_ID": S3_USER,
+    "AWS_SECRET_ACCESS_KEY": S3_SECRET,
+}
 
 
 class Result(NamedTuple):

@@ -126,6 +126,9 @@ def put_back(cluster: Cluster, random: Random) -> None:
     note(f"  put {node} back to {earlier.path.name}, a copy of {'this' if is_same_member else 'a former'} member"
          f"{' when it was alone' if earlier.was_alone else ''}; it lists {list(node.flags.listed)}")
     lose_disk(cluster, node)
+    if earlier.was_alone:
+        # It may serve as a clone of the cluster for a moment, and the manual forbids archiving a clone to the same place.
+        cluster.archive.kill_archivers()
     node.volume.put_back(earlier.path)
     node.is_new = False
     cluster.start(node)
@@ -140,14 +143,17 @@ def put_all_back(cluster: Cluster, random: Random) -> None:
     if not cluster.cluster_copies:
         copy(cluster, random)
         cluster.client.write_some()
-    index = random.randrange(len(cluster.cluster_copies))
+    put_all_back_to(cluster, random.randrange(len(cluster.cluster_copies)))
+
+
+def put_all_back_to(cluster: Cluster, index: int) -> None:
     earlier = cluster.cluster_copies[index]
     note(f"  put all back to {[each.path.name for each in earlier.copies.values()]}")
     for node in cluster.members:
         cluster.kill(node)
     cluster.impaired = None
     cluster.members = list(earlier.copies)
-    cluster.client.history = earlier.history.until(earlier.history.revision)
+    cluster.client.continue_with(earlier.history.until(earlier.history.revision))
     cluster.client.revision_seen = earlier.history.revision
     # Later copies belong to a future that did not happen, under the same IDs and terms.
     del cluster.cluster_copies[index + 1:]

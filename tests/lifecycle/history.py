@@ -1,8 +1,11 @@
 """What clients were told by one cluster, and the state that follows from it at each revision."""
 
+import time
 import zlib
 from dataclasses import dataclass, field
 from typing import NamedTuple
+
+SECOND_US = 1_000_000
 
 
 class Row(NamedTuple):
@@ -18,6 +21,14 @@ class Write(NamedTuple):
     key: str
     # None deletes all keys that begin with `key`.
     checksum: int | None
+    # When its first attempt began, and its last one ended.
+    sent_us: int
+    acknowledged_us: int
+
+
+def now_us() -> int:
+    """Reads the wall clock, which the members and archivers share with the test."""
+    return time.time_ns() // 1000
 
 
 def checksum_of(value: bytes) -> int:
@@ -53,6 +64,12 @@ class History:
         auth = {after: on for after, on in self.auth.items() if after <= revision}
         return History(self.cluster_id, writes, auth, self.ancestors)
 
+    def possible_at(self, time_us: int) -> list["History"]:
+        """Returns a copy with what was acknowledged by this time, and another if a write was under way."""
+        acknowledged = max((write.revision for write in self.writes if write.acknowledged_us <= time_us), default=0)
+        under_way = [write.revision for write in self.writes if write.sent_us < time_us < write.acknowledged_us]
+        return [self.until(revision) for revision in (acknowledged, *under_way)]
+
     def revision_of(self, found: State) -> int | None:
         """Returns the last revision at which the cluster had exactly this state."""
         state: State = {}
@@ -62,6 +79,19 @@ class History:
             if state == found:
                 revision = write.revision
         return revision
+
+
+@dataclass(eq=False)
+class Era:
+    """The period in which one history grows. A restore, a recovery or a rollback of all volumes begins the next."""
+
+    history: History
+    began_us: int = field(default_factory=now_us)
+    # When the cluster was first seen at a feature level that puts times in the log.
+    timed_since_us: int | None = None
+
+    def is_timed(self, write: Write) -> bool:
+        return self.timed_since_us is not None and self.timed_since_us <= write.sent_us
 
 
 def apply(state: State, write: Write) -> None:

@@ -4,11 +4,13 @@ Every action establishes its own preconditions, such as a third member or a back
 and a plan depends on its seed alone.
 """
 
+import itertools
 import json
 from collections.abc import Callable
 from random import Random
 from typing import NamedTuple
 
+import archives
 import backups
 import disks
 import members
@@ -25,6 +27,17 @@ class Action(NamedTuple):
 
 
 NOTHING = "none"
+# These are dealt like cards instead of drawn by weight, so that two short sequences have them all.
+ARCHIVE_ACTIONS = {
+    "second-archiver": Action(archives.start_second, 0),
+    "kill-archiver": Action(archives.kill, 0),
+    "stop-archiver": Action(archives.stop, 0),
+    "damage-base": Action(archives.damage_base, 0),
+    "damage-log": Action(archives.damage_log, 0),
+    "put-store-back": Action(archives.put_store_back, 0),
+    "branch-archive": Action(archives.branch, 0, allows_previous=False),
+    "restore-archive": Action(archives.restore, 0, allows_previous=False),
+}
 ACTIONS = {
     NOTHING: Action(lambda _cluster, _random: None, 0),
     "restart": Action(members.restart, 3),
@@ -48,6 +61,9 @@ ACTIONS = {
     "compact": Action(settings.compact, 2),
     "overwrite": Action(settings.overwrite, 2),
     "outgrow": Action(settings.outgrow_disks, 1, allows_previous=False),
+    "archive": Action(archives.start, 0),
+    "read-archive": Action(archives.read, 0),
+    **ARCHIVE_ACTIONS,
 }
 
 
@@ -57,6 +73,8 @@ class Plan(NamedTuple):
     program: str
     previous: str | None
     patience_s: int
+    # Without a server, the archive is in a directory.
+    s3_server: str | None = None
 
     def to_json(self) -> str:
         return json.dumps(self)
@@ -66,5 +84,20 @@ class Plan(NamedTuple):
         return cls(*json.loads(text))
 
 
+def has_archive(seed: int) -> bool:
+    return seed % 8 >= 4
+
+
+def wants_s3(seed: int) -> bool:
+    return seed % 8 in (5, 6)
+
+
 def draw_actions(seed: int, steps: int) -> list[str]:
-    return Random(seed).choices(list(ACTIONS), [action.weight for action in ACTIONS.values()], k=steps)
+    drawn = Random(seed).choices(list(ACTIONS), [action.weight for action in ACTIONS.values()], k=steps)
+    if not has_archive(seed):
+        return drawn
+    # An even seed and the next deal the same deck from opposite ends.
+    deck = Random(f"{seed // 2}/archive").sample(list(ARCHIVE_ACTIONS), len(ARCHIVE_ACTIONS))
+    dealt = itertools.cycle(reversed(deck) if seed % 2 else deck)
+    mixed = [name for each in drawn for name in (each, next(dealt))]
+    return ["archive", *mixed[:steps], "read-archive"]

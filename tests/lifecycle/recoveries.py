@@ -43,7 +43,7 @@ def continue_with(cluster: Cluster, node: Node, history: History) -> None:
         # Authentication was changed after the last write, and the revision does not show whether that is included.
         history.auth[history.revision] = cluster.waiter.until(
             f"{node} serves", lambda: None if (found := oracle.read_auth(node)) is None else [found])[0]
-    cluster.client.history = history
+    cluster.client.continue_with(history)
     node.revision_at_start = history.revision
     cluster.verify(node)
     cluster.client.write_some()

@@ -9,9 +9,11 @@ from random import Random
 
 import members
 import oracle
+from archiver import Archive
 from cluster import Cluster
 from node import Mode
 from plan import ACTIONS, Plan
+from store import Bucket, Store
 from verdict import Violation, Waiter, note
 from volume import SCRATCH, mount_tmpfs
 
@@ -57,7 +59,9 @@ def main(plan: Plan) -> int:
     enable_loopback()
     mount_tmpfs(SCRATCH, 4 << 30)
     mode = Mode.ETCD if plan.seed % 2 else Mode.SERVE
-    cluster = Cluster(mode, plan.program, plan.previous, Waiter(plan.patience_s), Random(f"{plan.seed}/client"))
+    waiter = Waiter(plan.patience_s)
+    archive = Archive(Bucket(plan.s3_server, waiter) if plan.s3_server else Store())
+    cluster = Cluster(mode, plan.program, plan.previous, archive, waiter, Random(f"{plan.seed}/client"))
     try:
         run_steps(plan, cluster)
     except Violation as violation:
