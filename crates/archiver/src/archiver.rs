@@ -112,7 +112,7 @@ impl Reporter {
                         .notice(ArchiveNotice::ClockSkew { ahead_seconds: clock_offset_micros / 1_000_000 });
                 }
             }
-            ArchiverEvent::Retrying(error) if self.is_repeated(error.to_string()) => {}
+            ArchiverEvent::Retrying(error) if self.is_repeated(&error.to_string()) => {}
             event => self
                 .settings
                 .observer
@@ -120,7 +120,10 @@ impl Reporter {
         }
     }
 
-    fn is_repeated(&mut self, line: String) -> bool {
+    fn is_repeated(&mut self, line: &str) -> bool {
+        // The name of a temporary file has the time, and differs at each attempt. A port is shorter.
+        let line: String =
+            line.split_inclusive(|c: char| !c.is_ascii_digit()).filter(|part| part.len() <= 6).collect();
         self.logged.retain(|(_, at)| at.elapsed() < REPEAT_AFTER);
         let is_repeated =
             self.logged.len() >= REMEMBERED_FAILURES || self.logged.iter().any(|(logged, _)| *logged == line);

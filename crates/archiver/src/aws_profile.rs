@@ -68,6 +68,13 @@ pub(crate) fn profile_settings(
     }
 }
 
+/// Whether the variables or the profile provide credentials.
+pub(crate) fn has_credentials(variable: impl Fn(&str) -> Option<OsString>) -> bool {
+    CREDENTIAL_VARIABLES.iter().any(|name| variable(name).is_some())
+        || profile_settings(variable)
+            .is_ok_and(|settings| settings.iter().any(|(key, _)| *key == AmazonS3ConfigKey::AccessKeyId))
+}
+
 fn read(path: &Path) -> std::io::Result<String> {
     let mut bytes = Vec::new();
     File::open(path)?.take(FILE_BYTES_MAX).read_to_end(&mut bytes)?;
@@ -86,7 +93,7 @@ fn section(text: &str, name: &str) -> Vec<(String, String)> {
             is_inside = title.trim().trim_start_matches("profile ").trim().trim_matches('"') == name;
             parent_indent = None;
         } else if let Some((key, value)) =
-            whole.split_once('=').filter(|_| parent_indent.is_none_or(|parent| indent <= parent))
+            whole.split_once(['=', ':']).filter(|_| parent_indent.is_none_or(|parent| indent <= parent))
         {
             // None of the values that are used has a space, so what follows one is a comment.
             let value = value.split_whitespace().next();
@@ -106,7 +113,7 @@ mod tests {
     fn settings(variables: &[(&str, &str)]) -> Result<Vec<String>, String> {
         let home = tempfile::tempdir().unwrap();
         std::fs::create_dir(home.path().join(".aws")).unwrap();
-        let credentials = "\u{feff}[default]\r\naws_access_key_id=A\r\naws_secret_access_key=B=\r\n[ops]\r\n# old\r\nAWS_ACCESS_KEY_ID = C \r\n";
+        let credentials = "\u{feff}[default]\r\naws_access_key_id=A\r\naws_secret_access_key=B=\r\n[ops]\r\n# old\r\nAWS_ACCESS_KEY_ID : C \r\n";
         let config = "[profile ops]\nregion = eu-west-1 ; Ireland\ns3 =\n  region = nested\n[profile sso]\nsso_session = work\n";
         std::fs::write(home.path().join(".aws/credentials"), credentials).unwrap();
         std::fs::write(home.path().join(".aws/config"), config).unwrap();

@@ -26,7 +26,7 @@ use object_store::{
 };
 use reqwest::Url;
 
-use crate::aws_profile::profile_settings;
+use crate::aws_profile::{has_credentials, profile_settings};
 use crate::backup::StoredFile;
 use crate::error::StoreError;
 use crate::observer::{ArchiveNotice, ArchiveObserver, ByteProgress};
@@ -120,7 +120,19 @@ impl Bucket {
     }
 
     fn failed(&self, action: &str, error: object_store::Error) -> StoreError {
-        StoreError::Object { action: action.to_owned(), url: self.url.to_string(), error: Box::new(error) }
+        // The library's error does not say that it was the metadata service that failed.
+        let uses_identity = self.url.scheme() == "s3" && !has_credentials(|name| std::env::var_os(name));
+        let hint = if uses_identity {
+            " (with the machine's identity: neither AWS_… variables nor ~/.aws have access keys)"
+        } else {
+            ""
+        };
+        StoreError::Object {
+            hint,
+            action: action.to_owned(),
+            url: self.url.to_string(),
+            error: Box::new(error),
+        }
     }
 
     /// Begins an object that is called `name` there.

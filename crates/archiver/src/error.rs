@@ -20,8 +20,8 @@ pub enum StoreError {
     #[error("cannot {action} {}: {error}", path.display())]
     File { action: &'static str, path: PathBuf, error: io::Error },
     /// The object store refused an operation, or could not be reached.
-    #[error("cannot {action} {url}: {}", reason(error))]
-    Object { action: String, url: String, error: Box<object_store::Error> },
+    #[error("cannot {action} {url}: {}{hint}", reason(error))]
+    Object { hint: &'static str, action: String, url: String, error: Box<object_store::Error> },
     /// The path of a file names a directory.
     #[error("{} is a directory: specify a file", .0.display())]
     IsDirectory(PathBuf),
@@ -40,6 +40,9 @@ pub enum StoreError {
     /// A `file://` URL has a host, a query or a fragment.
     #[error("{0} is not the URL of a local path: use file:///ABSOLUTE/PATH, or just the path")]
     InvalidFileUrl(String),
+    /// An archiver without a key does not continue an encrypted archive.
+    #[error("{} is encrypted, so nothing is written there in plain text: pass --encryption-key-file, with a new key if the old one is lost", .0.display())]
+    WouldBePlain(PathBuf),
     /// `AWS_PROFILE` names a profile that does not exist.
     #[error("AWS_PROFILE: there is no profile `{0}` in ~/.aws/credentials or ~/.aws/config")]
     NoProfile(String),
@@ -69,6 +72,7 @@ impl StoreError {
             | Self::InvalidName(_)
             | Self::InvalidUrl { .. }
             | Self::InvalidFileUrl(_)
+            | Self::WouldBePlain(_)
             | Self::NoProfile(_)
             | Self::UnsupportedProfile { .. }
             | Self::UnsupportedUrl(_) => 2,

@@ -1,5 +1,6 @@
 //! A folder or an object store, as the archive sees it.
 
+use std::cell::{Cell, RefCell};
 use std::io::{self, Cursor, Read};
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -27,6 +28,9 @@ pub struct ShelfStore<'a> {
     bucket: Option<OpenBucket>,
     keyring: &'a Keyring,
     observer: &'a dyn ArchiveObserver,
+    /// The name of the newest backup that was read, and whether that failed only because there is no key at all.
+    newest: RefCell<(String, bool)>,
+    has_written: Cell<bool>,
 }
 
 impl<'a> ShelfStore<'a> {
@@ -43,7 +47,14 @@ impl<'a> ShelfStore<'a> {
             Shelf::Folder(_) => None,
             Shelf::Bucket(bucket) => Some(bucket.connect()?),
         };
-        Ok(Self { shelf, bucket, keyring, observer })
+        Ok(Self {
+            shelf,
+            bucket,
+            keyring,
+            observer,
+            newest: RefCell::default(),
+            has_written: Cell::default(),
+        })
     }
 
     /// Reads no more of a backup than its head needs, on the connections that are open.
@@ -116,6 +127,11 @@ impl ArchiveStore for ShelfStore<'_> {
 
     fn put(&self, name: String, content: Bytes) -> StoreRequest<'_, StoredFile> {
         request(async move {
+            // The archiver would repair such an archive with a base in plain text, and a forgotten flag must not cause that.
+            if self.newest.borrow().1 && !self.has_written.get() {
+                return Err(StoreError::WouldBePlain(self.display("")).into());
+            }
+            self.has_written.set(true);
             let stored = if self.keyring.is_empty() {
                 content
             } else {
@@ -152,12 +168,16 @@ impl ArchiveStore for ShelfStore<'_> {
 
     fn describe(&self, name: String) -> StoreRequest<'_, About> {
         request(async move {
-            if let Some(bucket) = &self.bucket {
-                return self.describe_object(bucket, &name).await;
-            }
             let path = self.display(&name);
             let keyring = self.keyring.clone();
-            on_thread(move || source::about(&path, &keyring)).await
+            let described = match &self.bucket {
+                Some(bucket) => self.describe_object(bucket, &name).await,
+                None => on_thread(move || source::about(&path, &keyring)).await,
+            };
+            let is_locked = matches!(&described, Err(ReadError::Backup(RestoreError::File { error, .. })) if lacks_key(error));
+            self.newest
+                .replace_with(|newest| newest.clone().max((name, is_locked && self.keyring.is_empty())));
+            described
         })
     }
 

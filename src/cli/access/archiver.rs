@@ -37,6 +37,6 @@ fn is_recent(report: &Value) -> bool {
 pub(super) fn warn() {
     note!(
         "warning: an archiver is reading this cluster. With authentication, it archives nothing unless it has the peer secret or \
-         a user with the role `root`; if it has neither, restart `kuberaft archive` with --user and --password-file"
+         a user with the role `root`; if it has neither, restart `kuberaft archive` with --user and KUBERAFT_PASSWORD"
     );
 }

@@ -84,7 +84,10 @@ pub(in crate::cli) fn archive(flags: &ArchiveFlags) -> Result<(), CliError> {
         // The first signal lets it store the last writes, and the second ends it at once.
         let signals = async {
             match unless_interrupted(pending()).await {
-                Err(CliError::Interrupted(_)) => stop.notify_one(),
+                Err(CliError::Interrupted(_)) => {
+                    note!("storing the last writes; a second signal stops at once");
+                    stop.notify_one();
+                }
                 failed => return failed,
             }
             unless_interrupted(pending()).await

@@ -87,7 +87,7 @@ impl KeyFlags {
             return Ok(keyring.clone());
         }
         let bytes = fs::read(path).map_err(|error| failed("read", path, &error))?;
-        Keyring::parse(&String::from_utf8_lossy(&bytes))
+        Keyring::parse(&crate::input::text(&bytes).unwrap_or_else(|_| String::from_utf8_lossy(&bytes)))
             .map(|keyring| self.keyring.get_or_init(|| keyring).clone())
             .map_err(|what| CliError::Usage(format!("--encryption-key-file {}: {what}", path.display())))
     }

@@ -23,7 +23,7 @@ pub(in crate::cli) struct ListSnapshots {
     #[arg(value_name = "DIR|URL")]
     place: PathBuf,
 
-    /// Read every backup and log object to its end, and fail if one is damaged or the newest state cannot be restored
+    /// Read every backup and log object to its end, and fail if one is damaged or missing
     #[arg(long)]
     verify: bool,
 
@@ -107,7 +107,7 @@ impl Listed {
 pub(super) fn list(args: &ListSnapshots) -> Result<(), CliError> {
     let shelf = Shelf::at(&args.place)?;
     let keyring = args.keys.read()?;
-    let Inventory { backups, failures, broken } = block_on(async {
+    let Inventory { backups, failures, broken, gaps } = block_on(async {
         let store = ShelfStore::open(&shelf, &keyring, &StderrObserver)?;
         inventory(&store, args.verify).await.map_err(|failure| CliError::Failed(failure.to_string()))
     })?;
@@ -119,6 +119,10 @@ pub(super) fn list(args: &ListSnapshots) -> Result<(), CliError> {
     let broken = broken
         .iter()
         .map(|cluster| format!("no backup leads to the end of the archived log of cluster {cluster}"));
+    let gaps = gaps.iter().map(|(cluster, first, last)| {
+        format!("the archived log of cluster {cluster} lacks entries {first} to {last}")
+    });
+    let broken = gaps.chain(broken);
     if !args.verify {
         broken.for_each(|problem| note!("warning: {problem}"));
         return Ok(());

@@ -37,7 +37,7 @@ impl ArchiveObserver for StderrObserver {
             }
             ArchiveNotice::Replayed { revision, made: None, unix_ms } => {
                 let time = utc(unix_ms);
-                note!("replayed the archive to revision {revision}, at {time} or within a second after it");
+                note!("replayed the archive to revision {revision}, which a member had by about {time}");
             }
             ArchiveNotice::TracedFrom(base) => {
                 note!(

@@ -8,7 +8,7 @@ use rustix::process::Signal;
 use serde_json::Value;
 
 use super::archive::{archived, archiver, objects};
-use crate::harness::{Cluster, Port, exchange, fail, run, succeed, until};
+use crate::harness::{Cluster, Node, Port, exchange, fail, run, succeed, until};
 
 pub(super) fn now() -> String {
     jiff::Timestamp::now().to_string()
@@ -52,6 +52,19 @@ fn metric(port: &Port, name: &str) -> Option<u64> {
     page.lines().find_map(|line| line.strip_prefix(&format!("kuberaft_archive_{name} "))?.parse().ok())
 }
 
+fn copy_volume(node: &Node, directory: &Path) {
+    assert!(
+        Command::new("cp").arg("-a").arg(node.data()).arg(directory.join("copy")).status().unwrap().success()
+    );
+}
+
+fn put_volume_back(node: &mut Node, directory: &Path) {
+    fs::remove_dir_all(node.data()).unwrap();
+    fs::rename(directory.join("copy"), node.data()).unwrap();
+    node.start();
+    node.ready();
+}
+
 /// Starts one node, and waits until it has raised the feature level, so that all writes have a time.
 pub(super) fn start_node() -> Cluster {
     let cluster = Cluster::start_with(1, &["--bcrypt-cost=4"]);
@@ -74,15 +87,7 @@ fn a_volume_that_is_put_back_starts_a_timeline_and_both_histories_are_restored()
         node.put("common", "v").unwrap();
         until_restored(directory, &[], "common");
         node.stop();
-        assert!(
-            Command::new("cp")
-                .arg("-a")
-                .arg(node.data())
-                .arg(directory.join("copy"))
-                .status()
-                .unwrap()
-                .success()
-        );
+        copy_volume(node, directory);
         node.start();
         node.ready();
         node.put("lost-1", "v").unwrap();
@@ -94,10 +99,7 @@ fn a_volume_that_is_put_back_starts_a_timeline_and_both_histories_are_restored()
         if !is_watching {
             process.signal(Signal::STOP);
         }
-        fs::remove_dir_all(node.data()).unwrap();
-        fs::rename(directory.join("copy"), node.data()).unwrap();
-        node.start();
-        node.ready();
+        put_volume_back(node, directory);
         if is_watching {
             until_restored(directory, &[], "common");
         }
@@ -212,6 +214,12 @@ fn a_running_archiver_finds_damaged_and_lost_objects_and_repairs_the_archive() {
         until("a new base", || (archived(&cluster, revision, &[]) == revision).then_some(()));
         assert_eq!(restored(directory, &[]), "key");
     }
+    let verified = run(directory, &["snapshot", "list", "archive", "--verify"]);
+    let told = String::from_utf8(verified.stderr).unwrap();
+    assert!(
+        !verified.status.success() && told.contains("damaged") && told.contains("lacks entries"),
+        "{told}"
+    );
 }
 
 #[test]
@@ -273,9 +281,57 @@ fn enabling_authentication_warns_of_a_running_archiver() {
     until("the archiver has reported", || {
         cluster.nodes[0].fetch("/v1/cluster").1.contains("interval_ms").then_some(())
     });
-    assert!(enable().contains("--user and --password-file"));
+    assert!(enable().contains("--user and KUBERAFT_PASSWORD"));
     cluster.insist(&["put", "a", "v", "--user=root:sesame"], &[]);
     process.kill();
-    let _process = archiver(&cluster, &["--user=root", "--password-file=password"]);
+    let _process = archiver(&cluster, &["--user=root", "--password=sesame"]);
     until_restored(directory, &[], "a");
+}
+
+#[test]
+fn an_archiver_without_a_key_writes_no_plain_text_and_one_with_a_new_key_goes_on() {
+    let cluster = start_node();
+    let directory = cluster.directory.path();
+    cluster.nodes[0].put("a", "v").unwrap();
+    for key in ["lost", "new"] {
+        succeed(directory, &["snapshot", "keygen", key]);
+    }
+    let mut process = archiver(&cluster, &["--encryption-key-file=lost"]);
+    until_restored(directory, &["--encryption-key-file=lost"], "a");
+    process.terminate();
+    let mut process = archiver(&cluster, &[]);
+    until("it refuses", || {
+        logged(directory).contains("nothing is written there in plain text").then_some(())
+    });
+    process.kill();
+    assert!(bases(directory).iter().all(|base| fs::read(base).unwrap().starts_with(b"age-")));
+    let _process = archiver(&cluster, &["--encryption-key-file=new"]);
+    until_restored(directory, &["--encryption-key-file=new"], "a");
+}
+
+#[test]
+fn a_backup_after_a_rollback_is_not_mixed_up_with_the_abandoned_log() {
+    let mut cluster = start_node();
+    let directory = &cluster.directory.path().to_owned();
+    cluster.nodes[0].stop();
+    copy_volume(&cluster.nodes[0], directory);
+    cluster.start_all();
+    let mut process = archiver(&cluster, &[]);
+    archived(&cluster, 1, &[]);
+    cluster.nodes[0].put("lost", "v").unwrap();
+    process.terminate();
+    cluster.nodes[0].stop();
+    put_volume_back(&mut cluster.nodes[0], directory);
+    let save = || {
+        let second = jiff::Timestamp::now().as_second() + 1;
+        until("a clearly later time", || (jiff::Timestamp::now().as_second() > second).then_some(()));
+        cluster.insist(&["snapshot", "save", "--to=archive"], &[]);
+    };
+    save();
+    assert!(fail(directory, &export(&[]), 2).contains("--timeline 1"));
+    cluster.nodes[0].put("new", "v").unwrap();
+    save();
+    assert_eq!(restored(directory, &[]), "new");
+    assert!(fail(directory, &export(&["--to-revision=2"]), 2).contains("--timeline 1"));
+    assert_eq!(restored(directory, &["--timeline=1"]), "lost");
 }

@@ -154,7 +154,11 @@ impl Catalog {
     }
 
     /// Returns the objects of a timeline that begin after the entry at `index`, have it, or are heartbeats there.
-    pub(super) fn touching(&self, timeline: u32, index: LogIndex) -> impl Iterator<Item = &LogObject> {
+    pub(super) fn touching(
+        &self,
+        timeline: u32,
+        index: LogIndex,
+    ) -> impl DoubleEndedIterator<Item = &LogObject> {
         let from = self.objects.partition_point(|object| object.place() < (timeline, index));
         let until = self.earliest.partition_point(|earliest| *earliest <= (timeline, index));
         self.objects[from..until.max(from)].iter().filter(move |object| object.before.index <= index)
@@ -184,6 +188,16 @@ impl Catalog {
         } else {
             (!verdicts.is_empty() && !verdicts.contains(&None)).then_some(false)
         }
+    }
+
+    /// Returns the first and last entry of each stretch that is missing within a timeline.
+    pub(super) fn gaps(&self) -> impl Iterator<Item = (LogIndex, LogIndex)> {
+        self.objects.iter().zip(self.earliest.iter().skip(1)).filter_map(
+            |(object, &(timeline, resumes_after))| {
+                let is_gap = timeline == object.timeline.number && resumes_after > object.last.index;
+                is_gap.then_some((object.last.index.next(), resumes_after))
+            },
+        )
     }
 
     /// Returns a lower bound for the revision after the entry at `index`.

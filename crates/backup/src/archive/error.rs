@@ -3,7 +3,8 @@
 use std::path::{Path, PathBuf};
 
 use super::ports::StoreFailure;
-use crate::calendar::utc;
+use crate::calendar::{rfc3339, utc};
+use crate::kv::internal::WallTime;
 use crate::names::{PREFIX, SUFFIX};
 use crate::types::{LogIndex, Revision};
 
@@ -39,6 +40,19 @@ pub enum PointError {
          timeline {later} have passed it. Choose one with --timeline; `kuberaft snapshot list` shows them"
     )]
     SeveralTimelines { abandoned: u32, later: u32 },
+    /// The caller must choose between a backup and the log.
+    #[error(
+        "{name} was taken after the archived log ends, but does not continue it: the cluster was put back to an earlier state, or \
+         a clock was wrong. Specify that file, or pass --timeline {timeline} for the log"
+    )]
+    LaterBackup { name: String, timeline: u32 },
+    /// No archiver saw the cluster at that time, around which it went back.
+    #[error(
+        "timeline {timeline} ends at {}, with revision {revision}, and the next begins after the target: the cluster was put back \
+         to an earlier state in between. --accept-end restores that end",
+        rfc3339(*end)
+    )]
+    BetweenTimelines { timeline: u32, revision: Revision, end: WallTime },
     /// The chosen timeline does not exist.
     #[error("the archive has no timeline {0}; `kuberaft snapshot list` shows its timelines")]
     NoTimeline(u32),
@@ -61,9 +75,9 @@ pub enum PointError {
     #[error(
         "the archive ends at {}, with revision {revision}, and the cluster may have been written to between then and {}. Wait for \
          a running archiver, or pass --accept-end to restore that end",
-        utc(*end_unix_ms), utc(*goal_unix_ms)
+        rfc3339(*end), rfc3339(*goal)
     )]
-    EndsBefore { revision: Revision, end_unix_ms: u64, goal_unix_ms: u64 },
+    EndsBefore { revision: Revision, end: WallTime, goal: WallTime },
     /// The entries around the goal have no time.
     #[error(
         "that time lies between revisions {0} and {1}, whose times are not known: an older version wrote them, and a member \
@@ -85,6 +99,7 @@ impl PointError {
             Self::SeveralClusters { .. }
             | Self::SeveralNewest { .. }
             | Self::SeveralTimelines { .. }
+            | Self::LaterBackup { .. }
             | Self::NoTimeline(_) => 2,
             _ => 1,
         }

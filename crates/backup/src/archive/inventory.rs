@@ -10,7 +10,7 @@ use super::ports::{ArchiveStore, StoreFailure};
 use super::reader::{ArchiveReader, unless_unavailable};
 use crate::names::{Backup, sort};
 use crate::replica::snapshot::file::About;
-use crate::types::{ClusterId, Revision};
+use crate::types::{ClusterId, LogIndex, Revision};
 
 /// The backups of a store.
 #[derive(Debug, Default)]
@@ -21,6 +21,8 @@ pub struct Inventory {
     pub failures: Vec<StoreFailure>,
     /// The clusters whose newest archived state cannot be reached from any backup.
     pub broken: Vec<ClusterId>,
+    /// The first and last entry of each stretch that is missing within a timeline.
+    pub gaps: Vec<(ClusterId, LogIndex, LogIndex)>,
 }
 
 /// One backup.
@@ -116,6 +118,7 @@ pub async fn inventory(store: &dyn ArchiveStore, reads_all: bool) -> Result<Inve
                 .await?;
             inventory.broken.extend(route.is_none().then_some(cluster_id));
         }
+        inventory.gaps.extend(reader.catalog().gaps().map(|(first, last)| (cluster_id, first, last)));
         inventory.failures.extend(reader.take_found().into_iter().map(|(_, failure)| failure));
     }
     // Retention may have removed one meanwhile.

@@ -15,7 +15,8 @@ use super::object::{LogObject, ObjectError, entry_at};
 use super::plan::route::Route;
 use super::ports::{ArchiveStore, StoreFailure, StoreFailureKind, StoredFile};
 use crate::names::Backup;
-use crate::replica::archive::ArchivePage;
+use crate::replica::archive::{ArchiveError, ArchivePage};
+use crate::replica::snapshot::file::About;
 use crate::types::ClusterId;
 
 /// Requests at a time, other than those for the log.
@@ -91,13 +92,22 @@ impl<'a> ArchiveReader<'a> {
         let is_unread = |name: &String| self.catalog().failure(&Item::Base(name.clone())).is_none();
         let unread: Vec<String> = self.catalog().headless().filter(|name| is_unread(name)).cloned().collect();
         let describe = |name: String| async move {
-            match self.store.describe(name.clone()).await {
+            match self.store.describe(name.clone()).await.and_then(|about| self.own(&name, about)) {
                 Ok(about) => self.catalog.borrow_mut().set_head(&name, Some(about)),
                 Err(failure) => self.note(&Item::Base(name), Some(&failure)),
             }
         };
         stream::iter(unread).for_each_concurrent(PARALLEL_REQUESTS, describe).await;
         Ok(vanished)
+    }
+
+    /// Refuses a backup of another cluster than its name says.
+    fn own(&self, name: &str, about: About) -> Result<About, StoreFailure> {
+        if about.cluster_id == self.cluster_id {
+            Ok(about)
+        } else {
+            Err(self.unreplayable(&Item::Base(name.to_owned()), ArchiveError::Foreign(about.cluster_id)))
+        }
     }
 
     fn merge(&self, listed: BTreeMap<Item, StoredFile>, listing: u64) -> Vec<Item> {
@@ -206,7 +216,7 @@ impl<'a> ArchiveReader<'a> {
         unless_unavailable(match item {
             Item::Log(object) => self.fetch(*object).await.map(drop),
             Item::Base(name) => {
-                let verified = self.store.verify(name.clone()).await;
+                let verified = self.store.verify(name.clone()).await.and_then(|about| self.own(name, about));
                 self.note(item, verified.as_ref().err());
                 verified.map(|about| self.catalog.borrow_mut().set_head(name, Some(about)))
             }

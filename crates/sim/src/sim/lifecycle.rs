@@ -107,7 +107,8 @@ impl Cluster {
         let flushed_at = self.machines[node].files.disk().end();
         self.machines[node].state.begin(flushed_at, Instant(flushed_at.0 + RECOVERY_MICROS));
         let disk = StoredReplica { node_id, wal, found, state };
-        let settings = raft::Settings { self_checks: true, ..self.setup.raft.clone() };
+        // A run that is recorded for an archive spends its time on that instead.
+        let settings = raft::Settings { self_checks: self.applied_log.is_none(), ..self.setup.raft.clone() };
         let mut recovered = recover(disk, settings, seed, now)?;
         let applied = recovered.applied;
         self.trace.note(self.now, [9, node as u64, last.index.0], || Happening::Started {

@@ -17,6 +17,7 @@ use crate::archive::catalog::Item;
 use crate::archive::entry_id::EntryId;
 use crate::archive::object::{LogObject, Timeline, entry_at};
 use crate::archive::plan::cutter::{Barrier, Cutter};
+use crate::archive::plan::target::is_shared;
 use crate::archive::ports::{LogEnd, MemberPages};
 use crate::archive::reader::unless_unavailable;
 use crate::replica::archive::ArchivePage;
@@ -29,6 +30,8 @@ const ENTRY_PATIENCE: Duration = Duration::from_secs(10);
 /// After a stop: the time for one member, which also covers an election, and for all but the last upload.
 const STOP_ATTEMPT: Duration = Duration::from_secs(3);
 const STOP_PATIENCE: Duration = Duration::from_secs(10);
+/// The last upload. The sum stays below the 30 s that Kubernetes grants by default, so that the error is seen.
+const STOP_UPLOAD: Duration = Duration::from_secs(15);
 
 /// A stream that has reached the end of the log, and the barrier behind which it did.
 type CaughtUp = (MemberPages, Barrier);
@@ -119,7 +122,8 @@ impl<'a, 'c> Follower<'a, 'c> {
                 None => ArchiverError::Late(STOP_PATIENCE),
             };
             if passed() >= STOP_PATIENCE || (attempts >= source.members() && passed() >= STOP_ATTEMPT) {
-                let error = self.flush().await.err().unwrap_or(error);
+                let flushed = unless(self.flush(), clock.sleep(STOP_UPLOAD)).await;
+                let error = flushed.unwrap_or(Err(ArchiverError::Late(STOP_UPLOAD))).err().unwrap_or(error);
                 return if ArchiveBug::StopsSilently.is(bug) {
                     Ok(())
                 } else {
@@ -142,7 +146,11 @@ impl<'a, 'c> Follower<'a, 'c> {
             }
         };
         unless(settling, deadline()).await;
-        if is_restorable().await { Ok(()) } else { Err(StopError::NoBase) }
+        if unless(is_restorable(), clock.sleep(STOP_ATTEMPT)).await == Some(true) {
+            Ok(())
+        } else {
+            Err(StopError::NoBase)
+        }
     }
 
     /// Runs a round, unless the member does not respond at once. One that hangs would use up the time for the others.
@@ -195,7 +203,7 @@ impl<'a> FollowedLog<'a> {
             .rfind(|period| !period.is_doubtful)
             .map(|period| period.until);
         let is_at_end = objects.is_empty() && !last.is_known();
-        let not_before = if is_at_end { Some(archive.cluster_now.get()) } else { known };
+        let not_before = if is_at_end { Some(now.wall) } else { known };
         cutter.not_before = not_before.filter(|time| !time.is_well_after(now.wall)).unwrap_or_default();
         Self { archive, cutter, gap_attempts: 0 }
     }
@@ -374,7 +382,12 @@ impl<'a> FollowedLog<'a> {
             let number = self.cutter.timeline().number;
             let bases =
                 catalog.bases().iter().filter(|base| catalog.has_entry(number, base.id) == Some(true));
-            let objects = catalog.timeline(number).iter().map(|object| (object.last, object.revision));
+            let is_ancestor = |object: &&LogObject| {
+                object.timeline.number <= number
+                    && is_shared(&catalog, object.timeline.number, number, object.revision)
+            };
+            let objects =
+                catalog.objects().iter().filter(is_ancestor).map(|object| (object.last, object.revision));
             let mut known: Vec<_> = objects.chain(bases.map(|base| (base.id, base.about.revision))).collect();
             known.retain(|(id, _)| id.is_known() && id.index <= end.index);
             known.sort_unstable();

@@ -191,9 +191,8 @@ impl<'a> Archive<'a> {
         }
         let window = window(&self.reader.catalog(), self.archiver.clock.wall());
         let stored = self.stored.get().map(|(timeline, id)| (timeline, id.index));
-        let is_current = window.is_some_and(|window| {
-            stored.is_some_and(|stored| (window.timeline, window.last_index) >= stored)
-        });
+        let is_current = window
+            .is_some_and(|window| stored.is_none_or(|stored| (window.timeline, window.last_index) >= stored));
         (self.archiver.report)(ArchiverEvent::Assessed {
             cluster_id: self.reader.cluster_id,
             window,

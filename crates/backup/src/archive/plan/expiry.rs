@@ -116,7 +116,8 @@ pub(in crate::archive) fn superseded(catalog: &Catalog) -> Vec<Item> {
         let Some(own) = heartbeat.period() else { return false };
         let mut later = catalog
             .touching(heartbeat.timeline.number, heartbeat.last.index)
-            .filter(|other| other > heartbeat);
+            .rev()
+            .take_while(|other| other > heartbeat);
         later.any(|other| {
             let ObjectTimes::Logged(period) = other.times else { return false };
             let is_intact = other.is_heartbeat() || catalog.is_sound(&Item::Log(*other));

@@ -75,6 +75,9 @@ impl<'a> Router<'a> {
 
     /// Returns the route to the entry `goal`.
     pub(in crate::archive) fn route(&mut self, timeline: u32, goal: EntryId) -> Option<Route> {
+        if self.dead_ends.contains(&(timeline, goal)) {
+            return None;
+        }
         let mut steps: Vec<(LogObject, EntryId)> = Vec::new();
         let mut at = goal;
         let base = loop {

@@ -1,10 +1,17 @@
 //! Decides which history a restore means, when an archive holds several.
 
+use std::time::Duration;
+
 use crate::archive::catalog::{Base, Catalog};
 use crate::archive::error::PointError;
 use crate::archive::object::{LogObject, ObjectTimes, Timeline};
 use crate::kv::internal::{ClockPeriod, TimeLocation, WallTime, locate};
 use crate::types::Revision;
+
+/// Clocks that are in order differ by less.
+const USUAL_SKEW: Duration = Duration::from_secs(1);
+/// A time that is this far from all that the archiver's clock has shown can only be meant by the cluster's.
+const OTHER_CLOCK: Duration = Duration::from_hours(1);
 
 /// Returns the newest of some backups, which are in the order of the log, if their times agree with that order.
 pub(in crate::archive) fn newest_backup<'a>(
@@ -38,6 +45,14 @@ pub(in crate::archive) fn taken_after_log(catalog: &Catalog, now: WallTime) -> O
     later.max_by_key(|base| base.taken())
 }
 
+/// Returns a backup that was taken after the log ended, and is yet not beyond that end.
+pub(in crate::archive) fn behind_but_later(catalog: &Catalog, now: WallTime) -> Option<&Base> {
+    let last = catalog.objects().last()?;
+    let written = last.written?;
+    taken_after_log(catalog, now)
+        .filter(|base| base.id.index <= last.last.index && base.taken().since(written) > USUAL_SKEW)
+}
+
 /// Returns the backups that are newer than the whole log, such as one that was saved after the archiver had stopped.
 pub(in crate::archive) fn beyond_log(catalog: &Catalog, now: WallTime) -> Vec<&Base> {
     let Some(last) = catalog.objects().last() else { return catalog.bases().iter().collect() };
@@ -59,7 +74,7 @@ pub(in crate::archive) fn beyond_log(catalog: &Catalog, now: WallTime) -> Vec<&B
 /// Whether `revision` is known to mean the same in two timelines.
 pub(in crate::archive) fn is_shared(catalog: &Catalog, older: u32, newer: u32, revision: Revision) -> bool {
     (older..newer).all(|number| {
-        let shared = catalog.timeline(number + 1).iter().map(|object| object.timeline.shared).min();
+        let shared = catalog.timeline(number + 1).first().map(|object| object.timeline.shared);
         shared.is_some_and(|shared| revision <= shared)
     })
 }
@@ -116,11 +131,13 @@ pub(in crate::archive) fn place_of_time(objects: &[LogObject], time: WallTime, n
         }
         TimeLocation::Within(showing) => {
             let (first, last) = (showing[0], showing[showing.len() - 1]);
-            // A doubtful clock is believed only if it fits between the trusted ones.
+            // A doubtful clock is believed only if it fits between the trusted ones, and the archiver's gives no other result.
             let later_before = (0..last).filter(trusted).find(|at| periods[*at].from > time);
             let earlier_after = (first..periods.len()).filter(trusted).rfind(|at| periods[*at].until < time);
             if later_before.or(earlier_after).is_some() {
                 TimeLocation::Disputed(later_before.unwrap_or(first), earlier_after.unwrap_or(last))
+            } else if let Some(rival) = place_by_archiver(&logged, time) {
+                TimeLocation::Disputed(first.min(rival), last.max(rival))
             } else {
                 TimeLocation::Within(showing)
             }
@@ -135,5 +152,58 @@ pub(in crate::archive) fn place_of_time(objects: &[LogObject], time: WallTime, n
             TimePlace::Between(before.map(|at| logged[at]), after.map(|at| logged[at]))
         }
         TimeLocation::Disputed(first, last) => TimePlace::Disputed(logged[first], logged[last]),
+    }
+}
+
+/// Returns the position of the object that is nearest to `time` by the archiver's clock, among those for which the cluster's
+/// clock disagreed with it.
+fn place_by_archiver(objects: &[LogObject], time: WallTime) -> Option<usize> {
+    let distance = |(at, object): (usize, &LogObject)| {
+        let period = object.period().filter(|period| period.is_doubtful)?;
+        let until = object.written?;
+        let from = until.before(period.until.since(period.from));
+        Some((time.since(until).max(from.since(time)), at))
+    };
+    objects
+        .iter()
+        .enumerate()
+        .filter_map(distance)
+        .min()
+        .filter(|(distance, _)| *distance <= OTHER_CLOCK)
+        .map(|(_, at)| at)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::archive::entry_id::EntryId;
+    use crate::types::LogIndex;
+
+    /// Finds a time among objects of ten seconds each, whose archiver's clock was ahead by so many seconds.
+    fn place_with_offset(seconds: u64) -> TimePlace {
+        let at = |seconds: u64| WallTime::from_ms(seconds * 1_000);
+        let object = |number: u64| LogObject {
+            timeline: Timeline::FIRST,
+            before: EntryId::unknown(LogIndex(number)),
+            last: EntryId::unknown(LogIndex(number + 1)),
+            revision: Revision(number),
+            times: ObjectTimes::Logged(ClockPeriod {
+                from: at(number * 10),
+                until: at(number * 10 + 10),
+                is_doubtful: true,
+            }),
+            written: Some(at(number * 10 + 10 + seconds)),
+        };
+        place_of_time(&[1, 2, 3, 4].map(object), at(35), at(60))
+    }
+
+    #[test]
+    fn a_time_that_two_clocks_place_differently_is_disputed() {
+        assert!(
+            matches!(place_with_offset(10), TimePlace::Disputed(first, last) if (first.revision.0, last.revision.0) == (2, 3))
+        );
+        assert!(
+            matches!(place_with_offset(200_000), TimePlace::Within(showing) if showing[0].revision.0 == 3)
+        );
     }
 }

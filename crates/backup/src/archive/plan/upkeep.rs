@@ -65,16 +65,24 @@ pub(in crate::archive) fn window(catalog: &Catalog, now: WallTime) -> Option<Res
         .and_then(LogObject::period)
         .filter(|period| !period.is_doubtful)
         .map(|period| period.from);
+    // An idle cluster had that state since long before.
+    let there = catalog
+        .touching(timeline, first.id.index)
+        .filter(|object| object.is_heartbeat() && object.last.matches(first.id));
+    let idle_from =
+        there.filter_map(LogObject::period).rfind(|period| !period.is_doubtful).map(|period| period.from);
+    let from = first.taken().min(idle_from.unwrap_or(first.taken())).max(first_dated.unwrap_or_default());
+    let until = until.unwrap_or_default().min(now);
     Some(RestorableWindow {
         timeline,
         first_revision: first.about.revision,
-        from: first.taken().max(first_dated.unwrap_or_default()),
+        from: if from.is_well_after(now) { until } else { from },
         last_index: end.index,
         last_revision: reached()
             .next()
             .map_or(Revision(0), |last| last.revision)
             .max(newest.base.about.revision),
-        until: until.unwrap_or_default().min(now),
+        until,
         base_taken: newest.base.taken(),
     })
 }

@@ -12,7 +12,9 @@ use super::error::PointError;
 use super::inventory::backups_in;
 use super::object::{LogObject, Timeline};
 use super::plan::route::{Evidence, Router};
-use super::plan::target::{beyond_log, is_shared, newest_backup, taken_after_log, timelines_of_revision};
+use super::plan::target::{
+    behind_but_later, beyond_log, is_shared, newest_backup, taken_after_log, timelines_of_revision,
+};
 use super::ports::{ArchiveStore, StoreFailure};
 use super::reader::ArchiveReader;
 use crate::kv::Row;
@@ -203,7 +205,26 @@ impl<'a> Restore<'a> {
                 return Ok(state);
             }
         }
+        self.refuse_later_backup(|base, _| base.about.revision < last.revision).await?;
         self.entry(last.timeline.number, last.last).await
+    }
+
+    /// Fails if a backup shows that the cluster may have gone back since the log ended. `matters` gets that backup, and whether
+    /// the newest timeline has its entry.
+    async fn refuse_later_backup(
+        &self,
+        matters: impl Fn(&Base, Option<bool>) -> bool,
+    ) -> Result<(), PointError> {
+        let later = behind_but_later(&self.reader.catalog(), self.context.now).cloned();
+        let (Some(base), Some(last), None) = (later, self.last_object(), self.point.timeline) else {
+            return Ok(());
+        };
+        self.reader.attach(base.id).await?;
+        let timeline = last.timeline.number;
+        if matters(&base, self.reader.catalog().has_entry(timeline, base.id)) {
+            return Err(PointError::LaterBackup { name: base.name, timeline });
+        }
+        Ok(())
     }
 
     /// Chooses among backups without a log. They are not loaded, so that their restore needs little memory.
@@ -211,14 +232,15 @@ impl<'a> Restore<'a> {
         let catalog = self.reader.catalog();
         let newest =
             newest_backup(&beyond_log(&catalog, self.context.now), self.context.now)?.map(|base| &base.name);
-        // An older backup would lack writes, so a newer one that cannot be read is left to fail.
-        let headless = catalog.headless().last().filter(|_| !self.point.accepts_end || newest.is_none());
-        if headless > newest {
-            drop(self.reader.take_found());
+        // An older backup would lack writes, so it does not stand in for a newer one that cannot be read.
+        let unreadable = catalog
+            .headless()
+            .last()
+            .filter(|name| Some(*name) > newest && (!self.point.accepts_end || newest.is_none()));
+        if let Some(failure) = unreadable.and_then(|name| catalog.failure(&Item::Base(name.clone()))) {
+            return Err(failure.clone().into());
         }
-        let name = newest
-            .max(headless)
-            .ok_or_else(|| PointError::NoBackup { place: self.context.store.display("") })?;
+        let name = newest.ok_or_else(|| PointError::NoBackup { place: self.context.store.display("") })?;
         Ok(FoundState::Backup(name.clone()))
     }
 
@@ -276,11 +298,19 @@ impl<'a> Restore<'a> {
     }
 
     async fn revision(&self, goal: Revision) -> Result<FoundState, PointError> {
+        self.refuse_later_backup(|base, is_in_log| is_in_log != Some(true) && goal <= base.about.revision)
+            .await?;
         let in_timeline = |number: u32| {
             move |catalog: &Catalog| {
-                Router::new(catalog, Evidence::Listed)
-                    .with_bases(|base| base.about.revision <= goal)
-                    .furthest(catalog.timeline(number))
+                let mut router =
+                    Router::new(catalog, Evidence::Listed).with_bases(|base| base.about.revision <= goal);
+                let objects = catalog.timeline(number);
+                // If the cluster goes back between the positions of two archivers, their timeline ends in two branches.
+                let mut passing =
+                    objects.iter().rev().filter(|object| object.revision >= goal || object.is_format_1());
+                passing
+                    .find_map(|object| router.route(number, object.last))
+                    .or_else(|| router.furthest(objects))
             }
         };
         let mut numbers: Vec<u32> =

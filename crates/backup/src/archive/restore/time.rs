@@ -83,7 +83,12 @@ impl Restore<'_> {
         };
         let catalog = self.reader.catalog();
         let agrees = |object: &LogObject, own: EntryId| {
+            // Objects that overlap differ only if the cluster went back after `time`, and one of them lacks what was lost.
+            let overlaps = object.timeline.number == best.timeline.number
+                && object.last.index > best.before.index
+                && own.index < id.index;
             own.matches(id)
+                || overlaps
                 || (own == object.last
                     && found
                         .iter()
@@ -121,63 +126,85 @@ impl Restore<'_> {
         time: WallTime,
     ) -> Result<Reached, PointError> {
         let Some((timeline, start, mut scan)) = self.scan_start(before, after, time) else {
-            return Err(self.no_base(after.map_or(Timeline::FIRST, |after| after.timeline).number));
+            let catalog = self.reader.catalog();
+            let earlier = self.objects(&catalog).iter().take_while(|object| Some(**object) != after);
+            let doubtful: Vec<_> =
+                earlier.filter(|object| object.period().is_some_and(|period| period.is_doubtful)).collect();
+            let dispute =
+                doubtful.first().zip(doubtful.last()).map(|(first, last)| self.dispute(first, last));
+            return Err(dispute.unwrap_or_else(|| {
+                self.no_base(after.map_or(Timeline::FIRST, |after| after.timeline).number)
+            }));
         };
         let next = after.filter(|after| after.timeline.number == timeline);
         let mut chain = Router::new(&self.reader.catalog(), Evidence::Listed).continuation(timeline, start);
-        // The next object may begin with no-ops, and a base may lie among those.
-        chain.retain(|object| {
-            next.is_none_or(|next| object.before.index < next.before.index || *object == next)
-        });
-        let mut fetching = self.reader.fetch_ahead(chain.clone());
-        let mut at = start;
-        for object in &chain {
-            let has_trusted_times = match object.times {
-                ObjectTimes::NoCommands => true,
-                ObjectTimes::Stamped(period) => period.is_none_or(|period| !period.is_doubtful),
-                // The next one, or one of a second archiver that overlaps it.
-                ObjectTimes::Logged(period) => {
-                    !period.is_doubtful && next.is_some_and(|next| object.last.index > next.before.index)
-                }
-            };
-            if !has_trusted_times && !scan.has_passed() {
-                return Err(self.dispute(object, chain.last().unwrap_or(object)));
-            }
-            match fetching.next().await.expect("each object is fetched") {
-                Ok(pages) if entry_at(&pages, at.index).is_none_or(|id| id.matches(at)) => {
-                    for mut page in pages {
-                        // Nobody has checked the clock of these stamps.
-                        page.stamps.retain(|_| object.times != ObjectTimes::NoCommands);
-                        scan.take(&page);
-                    }
-                }
-                unusable => {
-                    unless_unavailable(unusable.map(drop))?;
-                    break;
-                }
-            }
-            at = object.last;
-            if scan.is_done() {
-                break;
-            }
-        }
+        // That includes the next object. It may begin with no-ops, and a base may lie among those.
+        chain.retain(|object| next.is_none_or(|next| object.before.index < next.last.index));
+        let (at, meets_next) =
+            self.scan_chain(&mut scan, start, &chain, next.map(|next| next.before)).await?;
         let id = scan.kept.ok_or_else(|| self.no_base(timeline))?;
-        let meets_next = next.is_some_and(|next| at.matches(next.before) || at.index > next.before.index);
         let is_reached =
             scan.has_passed() || meets_next || scan.reach >= time || self.was_idle_until(id, time);
         if is_reached && let Some((low, high)) = scan.doubt(next.map_or(scan.revision, |next| next.revision))
         {
             return Err(PointError::TimeUnknown(low, high));
         }
-        let shortfall = (!is_reached).then(|| {
-            let ends = PointError::EndsBefore {
-                revision: scan.revision,
-                end_unix_ms: scan.reach.unix_ms(),
-                goal_unix_ms: time.unix_ms(),
+        let revision = scan.revision;
+        let ends = if self.last_object().is_some_and(|last| last.timeline.number > timeline) {
+            PointError::BetweenTimelines { timeline, revision, end: scan.reach }
+        } else {
+            PointError::EndsBefore { revision, end: scan.reach, goal: time }
+        };
+        Ok(Reached {
+            timeline,
+            id,
+            shortfall: (!is_reached).then(|| self.break_after(timeline, at, revision).unwrap_or(ends)),
+        })
+    }
+
+    /// Scans the objects that follow `start`, as far as they can be read. Returns the entry at which that has ended, and whether
+    /// it has met the entry `next`, after which the trusted times go on.
+    async fn scan_chain(
+        &self,
+        scan: &mut TimeScan,
+        start: EntryId,
+        chain: &[LogObject],
+        next: Option<EntryId>,
+    ) -> Result<(EntryId, bool), PointError> {
+        let mut fetching = self.reader.fetch_ahead(chain.to_vec());
+        let mut at = start;
+        let mut meets_next = next.is_some_and(|next| next.matches(start));
+        for object in chain {
+            let has_trusted_times = match object.times {
+                ObjectTimes::NoCommands => true,
+                ObjectTimes::Stamped(period) => period.is_none_or(|period| !period.is_doubtful),
+                // The next one, or one of a second archiver that overlaps it.
+                ObjectTimes::Logged(period) => {
+                    !period.is_doubtful && next.is_some_and(|next| object.last.index > next.index)
+                }
             };
-            self.break_after(timeline, at, scan.revision).unwrap_or(ends)
-        });
-        Ok(Reached { timeline, id, shortfall })
+            if scan.is_done() || (!has_trusted_times && (meets_next || scan.has_passed())) {
+                break;
+            } else if !has_trusted_times {
+                return Err(self.dispute(object, chain.last().unwrap_or(object)));
+            }
+            let pages = match fetching.next().await.expect("each object is fetched") {
+                Ok(pages) if entry_at(&pages, at.index).is_none_or(|id| id.matches(at)) => pages,
+                unusable => {
+                    unless_unavailable(unusable.map(drop))?;
+                    break;
+                }
+            };
+            meets_next |=
+                next.is_some_and(|next| entry_at(&pages, next.index).is_some_and(|id| id.matches(next)));
+            for mut page in pages {
+                // Nobody has checked the clock of these stamps.
+                page.stamps.retain(|_| object.times != ObjectTimes::NoCommands);
+                scan.take(&page);
+            }
+            at = object.last;
+        }
+        Ok((at, meets_next))
     }
 
     /// Whether a later backup has the same entry. That is the only sign of life in an archive without heartbeats.
