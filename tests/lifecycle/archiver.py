@@ -87,8 +87,7 @@ class Archiver:
         metrics = self.metrics()
         if not (until_s := metrics.get("success_timestamp_seconds")):
             return None
-        # The gauges have whole seconds, and the first base may be from the end of its second.
-        since_s = metrics["restorable_from_timestamp_seconds"] + 1
+        since_s = metrics["restorable_from_timestamp_seconds"]
         return Window(int(since_s * SECOND_US), int(until_s * SECOND_US))
 
 

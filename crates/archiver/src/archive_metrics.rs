@@ -116,7 +116,8 @@ impl ArchiveMetrics {
             ArchiverEvent::Assessed { window, is_current, .. } => {
                 let seconds = |time: Option<WallTime>| time.unwrap_or_default().unix_ms() / 1_000;
                 values.until_seconds = seconds(window.map(|window| window.until));
-                values.from_seconds = seconds(window.map(|window| window.from));
+                // Rounded up, past the millisecond of a backup, so that the second itself can be restored.
+                values.from_seconds = window.map_or(0, |window| (window.from.0 + 1_000).div_ceil(1_000_000));
                 values.base_seconds = seconds(window.filter(|_| is_current).map(|window| window.base_taken));
             }
             ArchiverEvent::Retrying(_) => values.errors += 1,

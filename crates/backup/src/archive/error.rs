@@ -42,10 +42,10 @@ pub enum PointError {
     SeveralTimelines { abandoned: u32, later: u32 },
     /// The caller must choose between a backup and the log.
     #[error(
-        "{name} was taken after the archived log ends, but does not continue it: the cluster was put back to an earlier state, or \
+        "the time of {name} does not fit its place in the archived log: the cluster was put back to an earlier state, or \
          a clock was wrong. Specify that file, or pass --timeline {timeline} for the log"
     )]
-    LaterBackup { name: String, timeline: u32 },
+    StrayBackup { name: String, timeline: u32 },
     /// No archiver saw the cluster at that time, around which it went back.
     #[error(
         "timeline {timeline} ends at {}, with revision {revision}, and the next begins after the target: the cluster was put back \
@@ -99,7 +99,7 @@ impl PointError {
             Self::SeveralClusters { .. }
             | Self::SeveralNewest { .. }
             | Self::SeveralTimelines { .. }
-            | Self::LaterBackup { .. }
+            | Self::StrayBackup { .. }
             | Self::NoTimeline(_) => 2,
             _ => 1,
         }

@@ -163,9 +163,9 @@ async fn find_reaches(
             .iter()
             .chain(heartbeats)
             .filter_map(|object| Some((object.revision, object.period()?.until.unix_ms())))
-            .last();
+            .next_back();
         if let Some((revision, unix_ms)) = named.or(reach) {
-            let is_abandoned = Some(&timeline) != numbers.last();
+            let is_abandoned = Some(&timeline) != numbers.next_back();
             let revision =
                 revision.max(base.about.revision).max(chain.last().map_or(revision, |last| last.revision));
             listed.reaches.push(LogReach { timeline, is_abandoned, revision, unix_ms });

@@ -18,6 +18,7 @@ use crate::archive::entry_id::EntryId;
 use crate::archive::object::{LogObject, Timeline, entry_at};
 use crate::archive::plan::cutter::{Barrier, Cutter};
 use crate::archive::plan::target::is_shared;
+use crate::archive::plan::upkeep::not_before;
 use crate::archive::ports::{LogEnd, MemberPages};
 use crate::archive::reader::unless_unavailable;
 use crate::replica::archive::ArchivePage;
@@ -133,12 +134,14 @@ impl<'a, 'c> Follower<'a, 'c> {
             self.next_member();
             clock.sleep(Backoff::ENDPOINTS.first()).await;
         }
-        // If that round has brought entries, this one adds the heartbeat that says how far they reach.
-        unless(self.round(), first(clock.sleep(STOP_ATTEMPT), deadline())).await;
         let archive = Rc::clone(&self.log.as_ref().ok_or(StopError::NoBase)?.archive);
         let is_restorable = async || archive.route().await.is_ok_and(|route| route.is_some());
+        // If that round has brought entries, this one adds the heartbeat that says how far they reach.
+        unless(self.round(), first(clock.sleep(STOP_ATTEMPT), deadline())).await;
         let settling = async {
             archive.audited(&archive.audit_done).await;
+            // The audit may have found files of another history, which only a member can tell.
+            drop(self.round().await);
             // The other tasks still run, so a base that is under way may yet complete.
             while !is_restorable().await {
                 clock.sleep(Backoff::REQUEST.first()).await;
@@ -196,15 +199,7 @@ impl<'a> FollowedLog<'a> {
         });
         let now = archive.archiver.now();
         let mut cutter = Cutter::new(timeline, last, revision, now);
-        let objects = archive.reader.catalog().timeline(timeline.number).to_vec();
-        let known = objects
-            .iter()
-            .filter_map(LogObject::period)
-            .rfind(|period| !period.is_doubtful)
-            .map(|period| period.until);
-        let is_at_end = objects.is_empty() && !last.is_known();
-        let not_before = if is_at_end { Some(now.wall) } else { known };
-        cutter.not_before = not_before.filter(|time| !time.is_well_after(now.wall)).unwrap_or_default();
+        cutter.not_before = not_before(&archive.reader.catalog(), timeline.number, last, now.wall);
         Self { archive, cutter, gap_attempts: 0 }
     }
 

@@ -37,10 +37,25 @@ pub(in crate::archive) fn newest_backup<'a>(
     }
 }
 
+/// Returns when the log ends, by the later of the two clocks.
+fn end_of_log(catalog: &Catalog) -> Option<WallTime> {
+    let until = catalog.objects().iter().rev().find_map(LogObject::period).map(|period| period.until);
+    Some(catalog.objects().last()?.written.max(until).unwrap_or_default())
+}
+
+/// Whether the log shows that the cluster was not yet as far as `base` after that had been taken.
+pub(in crate::archive) fn is_contradicted(catalog: &Catalog, base: &Base, now: WallTime) -> bool {
+    let period = catalog.objects().iter().rev().find_map(LogObject::period);
+    period.is_some_and(|period| {
+        !period.is_doubtful
+            && !period.until.is_well_after(now)
+            && period.until.since(base.taken()) > USUAL_SKEW
+    })
+}
+
 /// Returns the backup with the latest time, if that is after the end of the log. It may be of a history that the log lacks.
 pub(in crate::archive) fn taken_after_log(catalog: &Catalog, now: WallTime) -> Option<&Base> {
-    let last = catalog.objects().last()?;
-    let end = last.period().map(|period| period.until).max(last.written).unwrap_or_default();
+    let end = end_of_log(catalog)?;
     let later = catalog.usable_bases().filter(|base| base.taken() > end && !base.taken().is_well_after(now));
     later.max_by_key(|base| base.taken())
 }
@@ -48,9 +63,9 @@ pub(in crate::archive) fn taken_after_log(catalog: &Catalog, now: WallTime) -> O
 /// Returns a backup that was taken after the log ended, and is yet not beyond that end.
 pub(in crate::archive) fn behind_but_later(catalog: &Catalog, now: WallTime) -> Option<&Base> {
     let last = catalog.objects().last()?;
-    let written = last.written?;
+    let end = last.written.and(end_of_log(catalog))?;
     taken_after_log(catalog, now)
-        .filter(|base| base.id.index <= last.last.index && base.taken().since(written) > USUAL_SKEW)
+        .filter(|base| base.id.index <= last.last.index && base.taken().since(end) > USUAL_SKEW)
 }
 
 /// Returns the backups that are newer than the whole log, such as one that was saved after the archiver had stopped.
@@ -142,7 +157,23 @@ pub(in crate::archive) fn place_of_time(objects: &[LogObject], time: WallTime, n
                 TimeLocation::Within(showing)
             }
         }
-        location => location,
+        // A write that was in flight for long has an earlier time than a heartbeat before it. That is no wrong clock.
+        disputed @ TimeLocation::Disputed(..) => {
+            let brackets = |at: &usize| {
+                let is_idle = logged[*at].is_heartbeat() && logged[*at].last == logged[at - 1].last;
+                let is_around = trusted(at)
+                    && trusted(&(at - 1))
+                    && (periods[at - 1].until..periods[*at].from).contains(&time);
+                is_idle
+                    && is_around
+                    && periods[*at..].iter().all(|later| !periods[*at].from.is_well_after(later.until))
+                    && periods[..*at].iter().all(|earlier| {
+                        earlier.until < time && !earlier.until.is_well_after(periods[at - 1].until)
+                    })
+            };
+            (1..logged.len()).find(brackets).map_or(disputed, |at| TimeLocation::Within(vec![at]))
+        }
+        between @ TimeLocation::Between(..) => between,
     };
     match location {
         TimeLocation::Within(showing) => {

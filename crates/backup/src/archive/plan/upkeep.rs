@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use super::route::{Evidence, Route, Router};
-use crate::archive::catalog::{Catalog, Item, Soundness};
+use crate::archive::catalog::{Base, Catalog, Item, Soundness};
+use crate::archive::entry_id::EntryId;
 use crate::archive::object::LogObject;
 use crate::kv::internal::WallTime;
 use crate::types::{LogIndex, Revision};
@@ -59,8 +60,7 @@ pub(in crate::archive) fn window(catalog: &Catalog, now: WallTime) -> Option<Res
     let last_dated = reached().find(|object| reach(object).is_some()).map(|object| object.last.index);
     let until = reached().take_while(|object| Some(object.last.index) >= last_dated).filter_map(reach).max();
     // Nothing says for how long the cluster had the state of a base, until an object with times follows.
-    let first_dated =
-        catalog.timeline(timeline).iter().find(|object| object.is_format_1() || object.period().is_some());
+    let first_dated = reached().filter(|object| object.is_format_1() || object.period().is_some()).last();
     let first_dated = first_dated
         .and_then(LogObject::period)
         .filter(|period| !period.is_doubtful)
@@ -85,6 +85,29 @@ pub(in crate::archive) fn window(catalog: &Catalog, now: WallTime) -> Option<Res
         until,
         base_taken: newest.base.taken(),
     })
+}
+
+/// Returns a time that the entries after `last` cannot precede, for an archiver that continues there.
+pub(in crate::archive) fn not_before(
+    catalog: &Catalog,
+    timeline: u32,
+    last: EntryId,
+    now: WallTime,
+) -> WallTime {
+    let objects = catalog.timeline(timeline);
+    if objects.is_empty() && !last.is_known() {
+        // It begins at the end of the cluster's log.
+        return now;
+    }
+    // Where the cluster's clock was in doubt, the archiver's counts, so that the doubt outlasts a restart.
+    let in_log = objects.iter().rev().filter_map(|object| match object.period() {
+        Some(period) if !period.is_doubtful => Some(period.until),
+        Some(_) => object.written,
+        None => None,
+    });
+    let in_base = catalog.bases().iter().rev().filter(|base| base.id.index <= last.index).map(Base::taken);
+    let begun = objects.first().and_then(|first| first.written);
+    in_log.chain(begun).chain(in_base).find(|time| !time.is_well_after(now)).unwrap_or_default()
 }
 
 /// Whether the route to the newest state calls for a new base. `since_own` is how long ago this process has taken one.

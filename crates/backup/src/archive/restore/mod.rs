@@ -13,7 +13,8 @@ use super::inventory::backups_in;
 use super::object::{LogObject, Timeline};
 use super::plan::route::{Evidence, Router};
 use super::plan::target::{
-    behind_but_later, beyond_log, is_shared, newest_backup, taken_after_log, timelines_of_revision,
+    behind_but_later, beyond_log, is_contradicted, is_shared, newest_backup, taken_after_log,
+    timelines_of_revision,
 };
 use super::ports::{ArchiveStore, StoreFailure};
 use super::reader::ArchiveReader;
@@ -200,6 +201,9 @@ impl<'a> Restore<'a> {
     async fn end(&self) -> Result<FoundState, PointError> {
         let Some(last) = self.last_object() else { return self.newest_backup() };
         while let Some(base) = self.base_beyond_log().await? {
+            if is_contradicted(&self.reader.catalog(), &base, self.context.now) {
+                return Err(PointError::StrayBackup { name: base.name, timeline: last.timeline.number });
+            }
             if let Some(state) = self.load_only(&base).await? {
                 self.notify(RestoreNotice::BeyondLog(&base.name));
                 return Ok(state);
@@ -222,7 +226,7 @@ impl<'a> Restore<'a> {
         self.reader.attach(base.id).await?;
         let timeline = last.timeline.number;
         if matters(&base, self.reader.catalog().has_entry(timeline, base.id)) {
-            return Err(PointError::LaterBackup { name: base.name, timeline });
+            return Err(PointError::StrayBackup { name: base.name, timeline });
         }
         Ok(())
     }

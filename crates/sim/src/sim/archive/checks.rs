@@ -168,10 +168,27 @@ impl Checker {
             timeline: Some(window.timeline),
             accepts_end: false,
         };
+        if matches!(goal, RestoreGoal::Time(time) if self.may_be_forked(true_time(time))) {
+            return self.restore(point).map_or(Ok(()), |cut| self.compare(point, &cut).map(drop));
+        }
         let (_, made) = self.must_restore("the window can be restored", point)?;
         let kept_from = if let RestoreGoal::Time(time) = goal { true_time(time) } else { made };
         self.promised.push((point, kept_from, self.world.store.borrow().harms));
         Ok(())
+    }
+
+    /// Whether `time` lies between the writes on the two sides of a rollback that only one of two archivers may have seen. The
+    /// store then shows two histories for it and no moment of the change, so an error is the right result.
+    fn may_be_forked(&self, time: Instant) -> bool {
+        let is_around = |pair: &[History]| {
+            let [earlier, history] = pair else { return false };
+            let (kept, later) =
+                history.states.split_at(history.states.partition_point(|state| state.made < history.begins));
+            earlier.cluster_id == history.cluster_id
+                && kept.last().is_none_or(|last| last.made <= time)
+                && later.first().is_none_or(|next| time <= next.made)
+        };
+        self.world.setup.archivers > 1 && self.world.histories.windows(2).any(is_around)
     }
 
     /// What could be restored stays so for as long as it is to be kept, also in an abandoned timeline.

@@ -126,14 +126,14 @@ impl Runner {
         let store = &mut *self.world.store.borrow_mut();
         match kind {
             F::ArchiverClock => {
-                self.world.clock_days[slot].set(self.random.pick(&[0, 0, -5, 9, -4_000, 4_000]))
+                self.world.clock_days[slot].set(self.random.pick(&[0, 0, -5, 9, -4_000, 4_000]));
             }
             F::Kill => self.archivers[slot] = None,
             F::Stop => self.archivers[slot].iter().for_each(|process| process.stop(now)),
             F::StoreSlow => store.slow_until = until,
             F::StoreAway => store.away_until = until,
             F::StoreFull => {
-                store.capacity = store.capacity.xor(Some(store.bytes() + self.random.index(3_000)))
+                store.capacity = store.capacity.xor(Some(store.bytes() + self.random.index(3_000)));
             }
             F::KeyLost => {
                 self.archivers.fill_with(|| None);
@@ -162,7 +162,7 @@ impl Runner {
                 match kind {
                     F::ObjectCut => content.truncate(at),
                     F::ObjectFlipped => {
-                        content.iter_mut().skip(at).take(1).for_each(|byte| *byte ^= 1 << (at % 8))
+                        content.iter_mut().skip(at).take(1).for_each(|byte| *byte ^= 1 << (at % 8));
                     }
                     F::ObjectReplaced => {
                         content = other.into();

@@ -178,6 +178,10 @@ impl ArchiveSource for SimMembers<'_> {
             });
             self.world.latency(500_000).await;
             self.store.put(Backup::name_of(&about), bytes.into()).await.map_err(|failure| failure.cause)?;
+            if self.world.history().begins != history.begins {
+                // It is of an abandoned history, which takes an audit to notice.
+                self.world.store.borrow_mut().harms += 1;
+            }
             Ok(about)
         }
         .boxed_local()

@@ -97,7 +97,7 @@ async fn run(world: Rc<World>, slot: usize, status: Rc<ArchiverStatus>) -> Resul
             }
         }
         ArchiverEvent::BaseSaved(about) => {
-            world.note(|| format!("a{slot}: a base at {}, revision {}", about.position, about.revision))
+            world.note(|| format!("a{slot}: a base at {}, revision {}", about.position, about.revision));
         }
         ArchiverEvent::Retrying(error) => world.note(|| format!("a{slot}: {error}")),
         ArchiverEvent::Stored { .. } | ArchiverEvent::CaughtUp { .. } => {}
