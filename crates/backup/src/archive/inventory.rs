@@ -165,7 +165,7 @@ async fn find_reaches(
             .filter_map(|object| Some((object.revision, object.period()?.until.unix_ms())))
             .next_back();
         if let Some((revision, unix_ms)) = named.or(reach) {
-            let is_abandoned = Some(&timeline) != numbers.next_back();
+            let is_abandoned = Some(&timeline) != numbers.last();
             let revision =
                 revision.max(base.about.revision).max(chain.last().map_or(revision, |last| last.revision));
             listed.reaches.push(LogReach { timeline, is_abandoned, revision, unix_ms });
