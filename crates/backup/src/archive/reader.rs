@@ -72,6 +72,10 @@ impl<'a> ArchiveReader<'a> {
         }
     }
 
+    pub(super) fn found_count(&self) -> usize {
+        self.found.borrow().len()
+    }
+
     pub(super) fn take_found(&self) -> Vec<(Item, StoreFailure)> {
         self.found.take()
     }

@@ -27,7 +27,14 @@ impl Restore<'_> {
         let place = place_of_time(self.objects(&self.reader.catalog()), time, self.context.now);
         let Reached { timeline, id, shortfall } = match place {
             TimePlace::Within(showing) => self.within(&showing, time).await?,
-            TimePlace::Between(before, after) => self.between(before, after, time).await?,
+            TimePlace::Between(before, after) => loop {
+                let unusable = self.reader.found_count();
+                let reached = self.between(before, after, time).await?;
+                // A second archiver may have written the entries of an object that has just turned out to be damaged.
+                if reached.shortfall.is_none() || self.reader.found_count() == unusable {
+                    break reached;
+                }
+            },
             TimePlace::Disputed(first, last) => return Err(self.dispute(&first, &last)),
         };
         match shortfall {

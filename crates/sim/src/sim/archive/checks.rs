@@ -210,24 +210,29 @@ impl Checker {
     pub(super) fn stopped(&mut self, status: &ArchiverStatus) -> CheckResult {
         let at = status.stopped_at.get().expect("only a signal ends an archiver");
         if self.world.history().begins <= at && status.store.could_notice() {
-            self.newest(at)
+            self.newest(status, at)
         } else {
             Ok(())
         }
     }
 
     /// A restore without a target gives the current history, with all that was committed by `at`.
-    pub(super) fn newest(&mut self, at: Instant) -> CheckResult {
+    pub(super) fn newest(&mut self, status: &ArchiverStatus, at: Instant) -> CheckResult {
         const RULE: &str = "the end is the newest state";
         let world = Rc::clone(&self.world);
         let history = world.history();
         if history.states.is_empty() {
             return Ok(());
         }
-        let (cut, _) = self.must_restore(
-            RULE,
-            RestorePoint { cluster: Some(history.cluster_id), ..RestorePoint::default() },
-        )?;
+        let mut point = RestorePoint { cluster: Some(history.cluster_id), ..RestorePoint::default() };
+        // The other archiver may just have gone on after a gap or in a new timeline, and its base is still to come.
+        if world.setup.archivers > 1
+            && matches!(self.restore(point), Err(PointError::Gap { .. } | PointError::NoBase(_)))
+        {
+            point.timeline = status.window.get().map(|(_, window)| window.timeline);
+            point.accepts_end = true;
+        }
+        let (cut, _) = self.must_restore(RULE, point)?;
         let wanted = history.committed_by(at);
         if state_in(history, &cut).is_some_and(|state| state.entry.index >= wanted) {
             return Ok(());

@@ -138,13 +138,18 @@ impl Runner {
                 status.stopped_at.get().is_none() && self.checker.is_up_to_date(status, calm)
             }) {
                 self.check()?;
-                return self.checker.newest(self.world.now());
+                return self.must_have_newest();
             }
         }
         Err(Broken {
             rule: "liveness",
             what: format!("no archiver has reached the present within {PATIENCE:?}"),
         })
+    }
+
+    fn must_have_newest(&mut self) -> CheckResult {
+        let process = self.archivers[0].as_ref().expect("it runs, and nothing stops it any more");
+        self.checker.newest(&process.status, self.world.now())
     }
 
     /// A store that takes nothing is still pruned.
@@ -158,6 +163,6 @@ impl Runner {
         self.world.store.borrow_mut().capacity = Some(0);
         self.run_for(keep_for + schedule.interval * 10 + Duration::from_secs(2))?;
         self.checker.pruned()?;
-        self.checker.newest(self.world.now())
+        self.must_have_newest()
     }
 }
