@@ -56,6 +56,8 @@ pub(in crate::archive) struct Cutter {
     pub(in crate::archive) ready: VecDeque<(LogObject, Bytes)>,
     /// The time of the last batch, and whether it is doubtful.
     batch: Option<(ClockReading, bool)>,
+    /// Whether the last entry is of that batch, and not a no-op or a configuration, which may be much later.
+    ends_in_batch: bool,
     /// When the last entry was received.
     received: Duration,
     /// When the archiver last had the whole log. Later entries cannot be much older.
@@ -88,6 +90,7 @@ impl Cutter {
             pages: Vec::new(),
             ready: VecDeque::new(),
             batch: None,
+            ends_in_batch: true,
             received: now.elapsed,
             complete: None,
             not_before: WallTime(0),
@@ -188,6 +191,7 @@ impl Cutter {
     fn append(&mut self, page: &ArchivePage, barrier: &Barrier, now: Moment) {
         let Some(last) = page.entries.last() else { return };
         self.open.last = EntryId::of(last);
+        self.ends_in_batch = matches!(last.payload, Payload::Command(_));
         self.received = now.elapsed;
         for stamp in &page.stamps {
             self.open.revision = stamp.revision;
@@ -227,7 +231,7 @@ impl Cutter {
         let latest = if is_doubtful { barrier.member } else { barrier.asked.wall };
         let since = latest.before(idle);
         // It begins at the last batch if the clocks allow that, so that no moment lies between the two.
-        let last_batch = self.batch.map(|(batch, _)| batch.wall);
+        let last_batch = self.batch.filter(|_| self.ends_in_batch).map(|(batch, _)| batch.wall);
         let from = last_batch
             .filter(|wall| since.since(*wall) <= DELIVERY && !wall.is_well_after(since))
             .unwrap_or(since.min(until));

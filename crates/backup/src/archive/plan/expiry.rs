@@ -86,7 +86,18 @@ impl KeptPeriod {
             .cloned()
             .map(Item::Base)
             .filter(|item| catalog.failure(item).is_some());
-        let log = catalog.objects().iter().take_while(|object| object.place() < start);
+        // The object that ends at the base says since when the cluster had that state, unless a heartbeat does so too.
+        let is_dated = catalog.touching(start.0, start.1).any(|object| {
+            let is_trusted = object.period().is_some_and(|period| !period.is_doubtful);
+            object.is_heartbeat()
+                && object.last.matches(first.base.id)
+                && is_trusted
+                && self.age_of(object) == Age::Expired
+        });
+        let is_covered = |object: &&LogObject| {
+            object.place() < start || (object.place() == start && is_dated && !object.is_heartbeat())
+        };
+        let log = catalog.objects().iter().take_while(is_covered);
         bases.chain(headless).chain(log.copied().map(Item::Log)).collect()
     }
 }
