@@ -157,21 +157,10 @@ pub(in crate::archive) fn place_of_time(objects: &[LogObject], time: WallTime, n
                 TimeLocation::Within(showing)
             }
         }
-        // A write that was in flight for long has an earlier time than a heartbeat before it. That is no wrong clock.
         disputed @ TimeLocation::Disputed(..) => {
-            let brackets = |at: &usize| {
-                let is_idle = logged[*at].is_heartbeat() && logged[*at].last == logged[at - 1].last;
-                let is_around = trusted(at)
-                    && trusted(&(at - 1))
-                    && (periods[at - 1].until..periods[*at].from).contains(&time);
-                is_idle
-                    && is_around
-                    && periods[*at..].iter().all(|later| !periods[*at].from.is_well_after(later.until))
-                    && periods[..*at].iter().all(|earlier| {
-                        earlier.until < time && !earlier.until.is_well_after(periods[at - 1].until)
-                    })
-            };
-            (1..logged.len()).find(brackets).map_or(disputed, |at| TimeLocation::Within(vec![at]))
+            let heartbeat = between_heartbeats(&logged, &periods, time)
+                .or_else(|| before_inner_heartbeat(&logged, &periods, time));
+            heartbeat.map_or(disputed, |at| TimeLocation::Within(vec![at]))
         }
         between @ TimeLocation::Between(..) => between,
     };
@@ -184,6 +173,39 @@ pub(in crate::archive) fn place_of_time(objects: &[LogObject], time: WallTime, n
         }
         TimeLocation::Disputed(first, last) => TimePlace::Disputed(logged[first], logged[last]),
     }
+}
+
+/// Returns the position of a heartbeat after `time`, if the log ended at the same entry before `time`. A write that was in flight
+/// all the while then has an earlier time than that heartbeat, although no clock was wrong.
+fn between_heartbeats(objects: &[LogObject], periods: &[ClockPeriod], time: WallTime) -> Option<usize> {
+    (1..objects.len()).find(|&at| {
+        let [before, after] = [periods[at - 1], periods[at]];
+        let is_idle = objects[at].is_heartbeat() && objects[at].last == objects[at - 1].last;
+        let is_around =
+            !before.is_doubtful && !after.is_doubtful && (before.until..after.from).contains(&time);
+        is_idle
+            && is_around
+            && periods[at..].iter().all(|later| !after.from.is_well_after(later.until))
+            && periods[..at]
+                .iter()
+                .all(|earlier| earlier.until < time && !earlier.until.is_well_after(before.until))
+    })
+}
+
+/// Returns the position of the first heartbeat after `time`, if it lies within an object whose commands all precede `time`. That
+/// object is a second archiver's, and sorts after the heartbeat only because it ends in no-ops.
+fn before_inner_heartbeat(objects: &[LogObject], periods: &[ClockPeriod], time: WallTime) -> Option<usize> {
+    let at = periods.iter().position(|period| !period.is_doubtful && period.from > time)?;
+    let place = Some(objects[at]).filter(LogObject::is_heartbeat)?.place();
+    let surrounds = |other: &usize| {
+        (objects[*other].timeline.number, objects[*other].before.index) < place
+            && !periods[*other].is_doubtful
+            && periods[*other].until < time
+    };
+    let (around, rest): (Vec<usize>, Vec<usize>) = (at..objects.len()).partition(surrounds);
+    let moved_to = at + around.len();
+    let reordered: Vec<ClockPeriod> = (0..at).chain(around).chain(rest).map(|other| periods[other]).collect();
+    (locate(&reordered, time) == TimeLocation::Between(moved_to.checked_sub(1), Some(moved_to))).then_some(at)
 }
 
 /// Returns the position of the object that is nearest to `time` by the archiver's clock, among those for which the cluster's
