@@ -32,5 +32,9 @@ fn the_log_is_kept_for_a_transfer_that_makes_progress() {
     let count = received();
     load.stop().check(&cluster.nodes);
     // A new leader has not kept the log, and may have to send another one.
-    assert!(count == Some(1) || agree(cluster).term > term, "{count:?} snapshots");
+    assert!(
+        count == Some(1) || agree(cluster).term > term,
+        "{count:?} snapshots in term {term}: {}",
+        cluster.nodes[leader].log()
+    );
 }
