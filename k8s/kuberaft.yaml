@@ -365,6 +365,8 @@ spec:
                   resource: requests.cpu
             - name: KUBERAFT_LOG_FORMAT
               value: json
+            - name: KUBERAFT_SERVICE_ACCOUNT_AUDIENCE
+              value: kv-kuberaft.default
             - name: KUBERAFT_KUBE_PEER_SECRET
               value: kv-kuberaft-peer
           ports:

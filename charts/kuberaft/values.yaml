@@ -82,11 +82,12 @@ auth:
   serviceAccounts: []
   # Quotas, each with a name, a prefix, and maxBytes, maxKeys or both
   quotas: []
-  # Audience of projected service account tokens; defaults to <full name>.<namespace>
-  audience: ""
+  # Audience of projected service account tokens; defaults to <full name>.<namespace>. While the values declare no
+  # access, null keeps the release's current audience
+  audience: null
   # Also validate each token with the API server. This detects deleted pods, but fails while the API server is
-  # unavailable
-  tokenReview: false
+  # unavailable. Off by default; while the values declare no access, null keeps the release's current setting
+  tokenReview: null
   # Level of the audit log on standard output: admin, writes or all; empty disables it
   audit: ""
   # Secret with the username and password of a user with the root role, for backups and `helm test`. Required only if

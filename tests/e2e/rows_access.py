@@ -33,7 +33,8 @@ def start_tenant(test, name):
     cluster.kubectl("delete", "pod", name, "--ignore-not-found", "--grace-period=1")
     pod = json.loads(json.dumps(manifests(cluster, "access.md", "serviceAccountName")[0]).replace("shop", name))
     spec = pod["spec"]
-    spec["volumes"][0]["projected"]["sources"][0]["serviceAccountToken"]["expirationSeconds"] = TOKEN_SECONDS
+    token = spec["volumes"][0]["projected"]["sources"][0]["serviceAccountToken"]
+    token.update(audience=token["audience"].replace(".default", f".{cluster.namespace}"), expirationSeconds=TOKEN_SECONDS)
     loop = (
         f"trap exit TERM; while sleep 1; do echo $(date +%s) $(cksum <$KUBERAFT_TOKEN_FILE | cut -d' ' -f1)"
         f' $(perl -e "$ASK" PUT /{name}/k) $(perl -e "$ASK" GET /{name}/k) $(perl -e "$ASK" GET /{TENANTS[name]}/k); done'

@@ -29,11 +29,53 @@
 {{- if (default dict .Values.auth).enabled }}true{{ end }}
 {{- end }}
 
-{{/* Empty if members accept no service accounts. Each release has its own, so that a token for one opens no other. */}}
-{{- define "kuberaft.auth.audience" -}}
+{{/*
+A variable of the live members, while the values declare no access: the cluster then keeps its service accounts, so the
+members must go on verifying them as before. Empty without access to the cluster, or if `config` or `extraEnv` sets it.
+*/}}
+{{- define "kuberaft.auth.kept" -}}
+{{- $name := .name }}
+{{- with .root }}
+{{- $isSet := hasKey (default dict .Values.config) $name }}
+{{- range .Values.extraEnv }}
+{{- $isSet = or $isSet (eq .name $name) }}
+{{- end }}
+{{- if not (or $isSet (include "kuberaft.auth.document" .)) }}
+{{- $live := default dict (lookup "apps/v1" "StatefulSet" .Release.Namespace (include "kuberaft.fullname" .)) }}
+{{- range $container := dig "spec" "template" "spec" "containers" list $live }}
+{{- range .env }}
+{{- if and (eq $container.name "kuberaft") (eq .name $name) }}{{ default "" .value }}{{ end }}
+{{- end }}
+{{- end }}
+{{- end }}
+{{- end }}
+{{- end }}
+
+{{- define "kuberaft.auth.reviewsTokens" -}}
+{{- $reviews := (default dict .Values.auth).tokenReview }}
+{{- if kindIs "invalid" $reviews }}
+{{- $reviews = eq (include "kuberaft.auth.kept" (dict "root" . "name" "KUBERAFT_TOKEN_REVIEW")) "true" }}
+{{- end }}
+{{- if $reviews }}true{{ end }}
+{{- end }}
+
+{{- define "kuberaft.auth.expectsServiceAccounts" -}}
 {{- $auth := default dict .Values.auth }}
-{{- if or $auth.enabled $auth.serviceAccounts $auth.audience $auth.tokenReview }}
-{{- default (printf "%s.%s" (include "kuberaft.fullname" .) .Release.Namespace) $auth.audience }}
+{{- if or $auth.enabled $auth.serviceAccounts $auth.audience $auth.tokenReview }}true{{ end }}
+{{- end }}
+
+{{/*
+Each release has its own, so that a token for one opens no other. Authentication can be enabled without `auth` values, so
+members get the default then too, unless it could override one from `extraEnvFrom`.
+*/}}
+{{- define "kuberaft.auth.audience" -}}
+{{- $audience := (default dict .Values.auth).audience }}
+{{- if kindIs "invalid" $audience }}
+{{- $audience = include "kuberaft.auth.kept" (dict "root" . "name" "KUBERAFT_SERVICE_ACCOUNT_AUDIENCE") }}
+{{- end }}
+{{- $isNeeded := or (include "kuberaft.auth.expectsServiceAccounts" .) (include "kuberaft.auth.reviewsTokens" .) }}
+{{- if or $audience $isNeeded (not .Values.extraEnvFrom) }}
+{{- default (printf "%s.%s" (include "kuberaft.fullname" .) .Release.Namespace) $audience }}
 {{- end }}
 {{- end }}
 
@@ -51,7 +93,7 @@
 - name: KUBERAFT_SERVICE_ACCOUNT_AUDIENCE
   value: {{ . | quote }}
 {{- end }}
-{{- if $auth.tokenReview }}
+{{- if include "kuberaft.auth.reviewsTokens" . }}
 - name: KUBERAFT_TOKEN_REVIEW
   value: "true"
 {{- end }}

@@ -32,7 +32,7 @@ data:
   access.yaml: |
     {{- . | nindent 4 }}
 {{- end }}
-{{- if $auth.tokenReview }}
+{{- if include "kuberaft.auth.reviewsTokens" . }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding

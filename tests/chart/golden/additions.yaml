@@ -45,6 +45,10 @@ changed:
       is: storage
     metadata.annotations.a:
       is: b
+    spec.template.spec.containers[kuberaft].env[KUBERAFT_SERVICE_ACCOUNT_AUDIENCE]:
+      was:
+        name: KUBERAFT_SERVICE_ACCOUNT_AUDIENCE
+        value: kv-kuberaft.default
     spec.template.spec.containers[kuberaft].volumeMounts[scratch]:
       is:
         mountPath: /scratch

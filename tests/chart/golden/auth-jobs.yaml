@@ -233,7 +233,3 @@ changed:
       is:
         name: KUBERAFT_AUTH_REQUIRED
         value: 'true'
-    spec.template.spec.containers[kuberaft].env[KUBERAFT_SERVICE_ACCOUNT_AUDIENCE]:
-      is:
-        name: KUBERAFT_SERVICE_ACCOUNT_AUDIENCE
-        value: kv-kuberaft.default

@@ -248,6 +248,9 @@ changed:
         - create
         - patch
   StatefulSet *:
+    spec.template.spec.containers[kuberaft].env[KUBERAFT_SERVICE_ACCOUNT_AUDIENCE].value:
+      was: kv-kuberaft.default
+      is: kv.example.org
     spec.template.spec.containers[kuberaft].env[KUBERAFT_AUTH_CONFIGMAP]:
       is:
         name: KUBERAFT_AUTH_CONFIGMAP
@@ -256,10 +259,6 @@ changed:
       is:
         name: KUBERAFT_AUTH_REQUIRED
         value: 'true'
-    spec.template.spec.containers[kuberaft].env[KUBERAFT_SERVICE_ACCOUNT_AUDIENCE]:
-      is:
-        name: KUBERAFT_SERVICE_ACCOUNT_AUDIENCE
-        value: kv.example.org
     spec.template.spec.containers[kuberaft].env[KUBERAFT_TOKEN_REVIEW]:
       is:
         name: KUBERAFT_TOKEN_REVIEW

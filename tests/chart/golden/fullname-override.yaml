@@ -150,6 +150,9 @@ changed:
     spec.template.spec.containers[kuberaft].env[KUBERAFT_ALLOWED_HOSTS].value:
       was: kv-kuberaft.default,kv-kuberaft-peers.default,kv-kuberaft-leader.default,*.kv-kuberaft-peers,*.kv-kuberaft-peers.default
       is: store.default,store-peers.default,store-leader.default,*.store-peers,*.store-peers.default
+    spec.template.spec.containers[kuberaft].env[KUBERAFT_SERVICE_ACCOUNT_AUDIENCE].value:
+      was: kv-kuberaft.default
+      is: store.default
     spec.template.spec.containers[kuberaft].env[KUBERAFT_KUBE_PEER_SECRET].value:
       was: kv-kuberaft-peer
       is: store-peer

@@ -213,6 +213,9 @@ changed:
     spec.template.spec.containers[kuberaft].env[KUBERAFT_ALLOWED_HOSTS].value:
       was: kv-kuberaft.default,kv-kuberaft-peers.default,kv-kuberaft-leader.default,*.kv-kuberaft-peers,*.kv-kuberaft-peers.default
       is: kv-store.default,kv-store-peers.default,kv-store-leader.default,*.kv-store-peers,*.kv-store-peers.default
+    spec.template.spec.containers[kuberaft].env[KUBERAFT_SERVICE_ACCOUNT_AUDIENCE].value:
+      was: kv-kuberaft.default
+      is: kv-store.default
     spec.template.spec.containers[kuberaft].env[KUBERAFT_KUBE_PEER_SECRET].value:
       was: kv-kuberaft-peer
       is: kv-store-peer

@@ -1,9 +1,9 @@
 added:
-  Job *-recover-ddc79c:
+  Job *-recover-ef7118:
     apiVersion: batch/v1
     kind: Job
     metadata:
-      name: kv-kuberaft-recover-ddc79c
+      name: kv-kuberaft-recover-ef7118
       namespace: default
       labels:
         app.kubernetes.io/name: kuberaft

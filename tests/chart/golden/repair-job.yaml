@@ -1,9 +1,9 @@
 added:
-  Job *-repair-ce1c48:
+  Job *-repair-25558c:
     apiVersion: batch/v1
     kind: Job
     metadata:
-      name: kv-kuberaft-repair-ce1c48
+      name: kv-kuberaft-repair-25558c
       namespace: default
       labels:
         app.kubernetes.io/name: kuberaft
