@@ -4,6 +4,7 @@ mod backoff;
 #[cfg(feature = "fuzzing")]
 #[doc(hidden)]
 pub mod fuzz_input;
+mod names;
 mod table;
 pub mod types;
 
@@ -11,5 +12,6 @@ pub mod types;
 #[doc(hidden)]
 pub mod internal {
     pub use crate::backoff::Backoff;
+    pub use crate::names::{on_one_line, shown_name};
     pub use crate::table::{Column, Table};
 }

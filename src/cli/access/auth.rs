@@ -7,7 +7,10 @@ use std::time::Duration;
 use clap::{Args, Subcommand};
 use serde_json::json;
 
-use super::{AccessArgument, AccessFlags, RangeFlags, access_name, archiver, keys_name};
+use super::{
+    AccessArgument, AccessFlags, RangeFlags, access_name, archiver, keys_name, on_one_line, shown_name,
+    shown_names,
+};
 use crate::cli::CliError;
 use crate::client::wire::{AccessRequest, AuthReport};
 use kuberaft_server::internal::AccessDocument;
@@ -124,18 +127,21 @@ fn apply(ApplyFlags { file, dry_run, mut common }: ApplyFlags) -> Result<(), Cli
         archiver::warn();
     }
     let end = if dry_run { " (dry run)\n" } else { "\n" };
-    let text = if changes.is_empty() { "no changes".to_owned() } else { changes.join(end) } + end;
+    let lines: Vec<_> = changes.iter().map(|change| on_one_line(change)).collect();
+    let text = if lines.is_empty() { "no changes".to_owned() } else { lines.join(end) } + end;
     common.show(&json!({ "changes": changes, "dry_run": dry_run }), &text)
 }
 
 pub(in crate::cli) fn whoami(common: &AccessFlags) -> Result<(), CliError> {
     let report = common.ask(async |cluster| cluster.whoami().await)?;
     let mut lines = vec![match &report.user {
-        Some(name) => format!("user {name}, authenticated by {}", report.method.replace('_', " ")),
+        Some(name) => {
+            format!("user {}, authenticated by {}", shown_name(name), report.method.replace('_', " "))
+        }
         None if report.root => "a holder of the peer secret".into(),
         None => "anonymous".into(),
     }];
-    lines.extend((!report.roles.is_empty()).then(|| format!("roles: {}", report.roles.join(", "))));
+    lines.extend((!report.roles.is_empty()).then(|| format!("roles: {}", shown_names(&report.roles))));
     if !report.enabled {
         lines.push("authentication is disabled, so every client may read and write every key".into());
     } else if report.root {

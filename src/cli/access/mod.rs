@@ -10,7 +10,7 @@ use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt;
 
 use clap::{Args, ValueEnum};
-use kuberaft_types::internal::{Column, Table};
+use kuberaft_types::internal::{Column, Table, on_one_line, shown_name};
 use serde::Serialize;
 
 use super::client::{ClientFlags, block_on};
@@ -93,7 +93,7 @@ impl AccessFlags {
     /// Makes a change, and says that it is `done`.
     fn change(&self, change: &AccessRequest, done: &str) -> Result<(), CliError> {
         self.ask(async |cluster| cluster.change_access(change).await)?;
-        self.show(&serde_json::json!({ "changes": [done] }), &format!("{done}\n"))
+        self.show(&serde_json::json!({ "changes": [done] }), &(on_one_line(done) + "\n"))
     }
 
     fn show(&self, json: &impl Serialize, text: &str) -> Result<(), CliError> {
@@ -102,6 +102,11 @@ impl AccessFlags {
             Format::Text => print::text(text),
         }
     }
+}
+
+/// Lists the names of roles.
+fn shown_names(names: &[String]) -> String {
+    names.iter().map(|name| shown_name(name)).collect::<Vec<_>>().join(", ")
 }
 
 /// Bytes as people can read them.

@@ -5,7 +5,7 @@ use std::os::unix::ffi::OsStrExt;
 
 use clap::{ArgGroup, Args, Subcommand};
 
-use super::{AccessFlags, NamedFlags, shown, source, table};
+use super::{AccessFlags, NamedFlags, shown, shown_name, source, table};
 use crate::cli::CliError;
 use crate::client::wire::{AccessRequest, QuotaEntry, QuotaLimits};
 use crate::config::Size;
@@ -60,7 +60,7 @@ pub(in crate::cli) fn run(command: QuotaCommand) -> Result<(), CliError> {
                     usage(*bytes, quota.max_bytes, size),
                     usage(*keys, quota.max_keys, |keys| keys.to_string()),
                 );
-                [quota.name.clone(), shown(&quota.prefix), bytes, keys, source(*declared)]
+                [shown_name(&quota.name), shown(&quota.prefix), bytes, keys, source(*declared)]
             });
             common.show(&quotas, &table(["QUOTA", "PREFIX", "BYTES", "KEYS", "SOURCE"], rows))
         }

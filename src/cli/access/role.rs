@@ -2,7 +2,9 @@
 
 use clap::{Args, Subcommand};
 
-use super::{AccessArgument, AccessFlags, NamedFlags, RangeFlags, access_name, keys_name, source, table};
+use super::{
+    AccessArgument, AccessFlags, NamedFlags, RangeFlags, access_name, keys_name, shown_name, source, table,
+};
 use crate::cli::CliError;
 use crate::client::wire::{AccessRequest, RoleEntry};
 use crate::kv::access::ROOT;
@@ -72,7 +74,8 @@ pub(in crate::cli) fn run(command: RoleCommand) -> Result<(), CliError> {
 }
 
 fn rows(role: &RoleEntry) -> Vec<[String; 4]> {
-    let row = |access: &str, keys: String| [role.name.clone(), access.into(), keys, source(role.declared)];
+    let row =
+        |access: &str, keys: String| [shown_name(&role.name), access.into(), keys, source(role.declared)];
     match &role.permissions[..] {
         _ if role.name == ROOT => vec![row("everything", "all keys".into())],
         [] => vec![row("-", "-".into())],

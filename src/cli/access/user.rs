@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 
-use super::{AccessFlags, NamedFlags, source, table};
+use super::{AccessFlags, NamedFlags, shown_name, shown_names, source, table};
 use crate::cli::CliError;
 use crate::cli::credentials::new_password;
 use crate::client::wire::AccessRequest;
@@ -88,9 +88,9 @@ pub(in crate::cli) fn run(command: UserCommand) -> Result<(), CliError> {
         UserCommand::List(common) => {
             let users = common.ask(async |cluster| cluster.users().await)?;
             let rows = users.iter().map(|user| {
-                let roles = if user.roles.is_empty() { "-".into() } else { user.roles.join(", ") };
+                let roles = if user.roles.is_empty() { "-".into() } else { shown_names(&user.roles) };
                 let password = if user.has_password { "yes" } else { "no" };
-                [user.name.clone(), roles, password.into(), source(user.declared)]
+                [shown_name(&user.name), roles, password.into(), source(user.declared)]
             });
             common.show(&users, &table(["USER", "ROLES", "PASSWORD", "SOURCE"], rows))
         }

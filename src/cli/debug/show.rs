@@ -2,6 +2,7 @@
 
 use std::fmt::Write;
 
+use kuberaft_types::internal::{on_one_line, shown_name};
 use serde::Serialize;
 use serde_json::{Value, json};
 
@@ -185,11 +186,17 @@ impl CommandJson {
             Work::Command(command) => Self::new(command),
             Work::Access(change) => {
                 let text = change.to_string();
-                Self { action: Some(text.clone()), fields: Some(ActionJson::Access), text, ..Self::default() }
+                Self {
+                    action: Some(text.clone()),
+                    fields: Some(ActionJson::Access),
+                    text: on_one_line(&text),
+                    ..Self::default()
+                }
             }
         };
         if let Some(Principal::User { name, .. }) = principal {
-            (shown.text, shown.user) = (format!("{}, by {name}", shown.text), Some(name.to_string()));
+            (shown.text, shown.user) =
+                (format!("{}, by {}", shown.text, shown_name(name)), Some(name.to_string()));
         }
         shown
     }

@@ -65,3 +65,22 @@ fn a_terminal_gets_questions_escapes_colours_and_progress() {
     check(&["del", "--prefix", ""], "\n", 1, "nothing was deleted");
     check(&["del", "--prefix", ""], "y\n", 0, "keys deleted: 1");
 }
+
+#[test]
+fn names_of_users_roles_and_quotas_forge_no_row() {
+    let (cluster, name) = (Cluster::start(1), format!("x\x1b[2J\nforged{}", "n".repeat(500)));
+    for words in [
+        &["user", "add", &name, "--no-password"][..],
+        &["role", "add", &name],
+        &["user", "grant", &name, &name],
+        &["quota", "set", &name, "--prefix=q/", "--max-keys=1"],
+    ] {
+        let (code, shown) = on_terminal(&cluster, words, "");
+        assert_eq!((code, shown.lines().count(), shown.contains('\x1b')), (0, 1, false), "{shown:?}");
+    }
+    for kind in ["user", "role", "quota"] {
+        let (_, shown) = on_terminal(&cluster, &[kind, "list"], "");
+        assert!(shown.contains(r"x\u{1b}[2J\nforged") && !shown.contains('\x1b'), "{shown:?}");
+        assert!(shown.lines().all(|line| line.len() < 300), "{shown:?}");
+    }
+}

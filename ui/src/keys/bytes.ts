@@ -44,6 +44,12 @@ export function visible(text: Text): string {
   return text.replace(/[\p{Cc}\p{Cf}\p{Co}\p{Zl}\p{Zp}]/gu, (character) => `\\u{${character.codePointAt(0)!.toString(16)}}`);
 }
 
+/** The name of a user or quota, without the middle of a long one, as the command line shows it. */
+export function visibleName(name: string): string {
+  const characters = Array.from(name);
+  return visible(characters.length > 128 ? [...characters.slice(0, 64), '…', ...characters.slice(-32)].join('') : name);
+}
+
 const escapeByte = (byte: number) => (byte >= 0x20 && byte < 0x7f ? String.fromCharCode(byte) : `\\x${byte.toString(16).padStart(2, '0')}`);
 
 /** The text, if the bytes are UTF-8. */

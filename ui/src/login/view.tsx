@@ -2,6 +2,7 @@
 
 import { useSignal } from '@preact/signals';
 import { type Refused, setToken, token, tokenRefusal } from '../api';
+import { visibleName } from '../keys/bytes';
 import { identity, logIn, needsLogin } from './session';
 
 export function LoginForm() {
@@ -33,7 +34,7 @@ export function Account() {
   if (needsLogin.value) return <a class="account" href="#keys">Log in</a>;
   return (
     <span class="account">
-      <bdi>{user}</bdi>
+      <bdi>{visibleName(user ?? '')}</bdi>
       {token.value !== null && <> <button type="button" onClick={() => setToken(null)}>Log out</button></>}
     </span>
   );

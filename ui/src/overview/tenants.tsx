@@ -5,7 +5,7 @@ import { useEffect } from 'preact/hooks';
 import { type Refused, askJson } from '../api';
 import { percent, size, whole } from '../format';
 import type { Problem } from '../health/problems';
-import { type Text, visible } from '../keys/bytes';
+import { type Text, visible, visibleName } from '../keys/bytes';
 import { allows, identity, needsLogin, seesEverything } from '../login/session';
 import { Meter } from './meter';
 
@@ -29,7 +29,7 @@ const fullness = ({ quota, bytes, keys }: Tenant) => Math.max(shareOf(bytes, quo
 export function tenantProblems(): Problem[] {
   const [fullest, ...others] = (tenants.value ?? []).filter((tenant) => fullness(tenant) >= WARNS_AT);
   if (!fullest) return [];
-  const title = `Tenant ${visible(fullest.quota.name)} is at ${percent(fullness(fullest))} of its quota`;
+  const title = `Tenant ${visibleName(fullest.quota.name)} is at ${percent(fullness(fullest))} of its quota`;
   const more = others.length > 0 ? ` ${whole(others.length)} more ${others.length === 1 ? 'is' : 'are'} at ${percent(WARNS_AT)} or above.` : '';
   return [{ id: 'tenants', title, advice: `Writes that would exceed it are rejected.${more}` }];
 }
@@ -75,7 +75,7 @@ function TenantTable() {
         <tbody>
           {(showsAll.value ? all : all.slice(0, SHOWN)).map(({ quota, bytes, keys }) => (
             <tr key={quota.name}>
-              <th scope="row"><bdi>{visible(quota.name)}</bdi> <code class="soft"><bdi>{visible(quota.prefix)}</bdi></code></th>
+              <th scope="row"><bdi>{visibleName(quota.name)}</bdi> <code class="soft"><bdi>{visible(quota.prefix)}</bdi></code></th>
               <Usage used={bytes} limit={quota.max_bytes} format={size} label="Use of the size limit" />
               <Usage used={keys} limit={quota.max_keys} format={whole} label="Use of the key limit" />
             </tr>

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use kuberaft_types::internal::on_one_line;
 use tokio::time::{Instant, sleep};
 
 use crate::api::http::desired_access;
@@ -45,7 +46,10 @@ pub(super) async fn keep_declared(
         match &applied {
             Ok(changes) if changes.is_empty() => {}
             Ok(changes) => {
-                let note = format!("applied the declared access configuration: {}", changes.join(", "));
+                let note = format!(
+                    "applied the declared access configuration: {}",
+                    on_one_line(&changes.join(", "))
+                );
                 tracing::info!("{note}");
                 announcer.announce(Announcement { reason: "AccessApplied", note, is_warning: false });
             }
