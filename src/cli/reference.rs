@@ -92,14 +92,8 @@ fn commands() -> String {
     page
 }
 
-/// The value of a constant that is not public, from its source.
-fn constant(file: &str, name: &str) -> u64 {
-    let source =
-        std::fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("crates").join(file)).unwrap();
-    let declared =
-        source.split(&format!("const {name}: ")).nth(1).unwrap_or_else(|| panic!("no {name} in {file}"));
-    declared.split(['=', ';']).nth(1).unwrap().trim().replace('_', "").parse().unwrap()
-}
+/// The text around the table of the ledger.
+const HOLDING: &str = include_str!("limits.md.in");
 
 fn limits() -> String {
     let cli = Cli::command();
@@ -116,12 +110,10 @@ fn limits() -> String {
         ("Operations in a transaction branch", TXN_OPS_MAX as u64),
         ("Lease TTL in seconds, HTTP API", TTL_SECONDS_MAX),
         ("Lease TTL in seconds, etcd API", LEASE_SECONDS_MAX),
-        ("Watch streams per node", constant("node/src/service/watch.rs", "WATCH_STREAMS_MAX")),
-        ("Event streams per node", constant("node/src/service/maintenance.rs", "EVENT_STREAMS_MAX")),
     ] {
         writeln!(page, "| {resource} | {} |", HumanCount(maximum)).unwrap();
     }
-    page
+    page + &HOLDING.replace("{table}\n", &crate::service::internal::limits_table())
 }
 
 #[test]

@@ -324,7 +324,8 @@ mod tests {
     fn the_reference_lists_every_metric_and_no_other() {
         let page = include_str!("../../../docs/metrics.md");
         let is_own = |line: &&str| {
-            line.starts_with("| `kuberaft_")
+            // The node renders the metrics of its limits, and tests/dashboard/run compares them with the page.
+            line.starts_with("| `kuberaft_") && !line.starts_with("| `kuberaft_limit_")
                 || DESCRIPTIONS.iter().any(|(name, ..)| line.starts_with(&format!("| `{name}`")))
         };
         let listed: BTreeSet<_> = page.lines().filter(is_own).map(str::to_owned).collect();

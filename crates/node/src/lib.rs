@@ -10,6 +10,7 @@ mod compat;
 pub mod credentials;
 pub mod driver;
 pub mod etcd;
+mod ledger;
 pub mod logging;
 pub mod service;
 pub mod supervision;

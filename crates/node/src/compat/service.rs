@@ -12,6 +12,7 @@ use super::ServiceError;
 use super::error::released;
 use crate::driver::{Handle, LogPage, NextEvent, StoreGuard};
 use crate::kv::{Delivery, Keys, RevisionError, WatcherId};
+use crate::ledger::Holder;
 use crate::membership::internal::MemberSilence;
 use crate::membership::{AdminRequest, Administrator};
 use crate::service::{Backup, Budget, Caller, DesiredAccess, Service, Share, Watch, WatchStream};
@@ -80,7 +81,7 @@ impl Service {
         &self,
         events: S,
     ) -> Result<impl Stream<Item = S::Item> + Send + use<S>, ServiceError> {
-        self.limit_event_stream(events).map_err(released)
+        self.limit_event_stream(&Holder::default(), events).map_err(released)
     }
 
     /// Runs a read that scans many rows off the I/O threads. `read` may poll its argument, and return `None` once that is
@@ -93,7 +94,7 @@ impl Service {
         deadline: Instant,
         read: impl FnOnce(&dyn Fn() -> bool) -> Option<T> + Send + 'static,
     ) -> Result<T, ServiceError> {
-        self.run_long_read(deadline, read).await.map_err(released)
+        self.run_long_read(&Holder::default(), deadline, read).await.map_err(released)
     }
 
     /// Waits until this node holds all that was acknowledged before.
@@ -147,7 +148,7 @@ impl Service {
         &self,
         after: Option<u64>,
     ) -> Result<impl Stream<Item = NextEvent> + Send + use<>, ServiceError> {
-        self.follow_events(after).map_err(released)
+        self.follow_events(&Holder::default(), after).map_err(released)
     }
 
     /// Changes members or leaders, wherever the leader is. Returns the index of the entry that did it.
@@ -255,7 +256,7 @@ impl Budget {
     /// # Errors
     /// There was nothing left before `deadline`.
     pub async fn take(&self, bytes: usize, deadline: Instant) -> Result<Share, ServiceError> {
-        self.acquire(bytes, deadline).await.map_err(released)
+        self.acquire(&Holder::default(), bytes, deadline).await.map_err(released)
     }
 
     /// As [`Budget::take`], until a share of this budget has `bytes` in all.
@@ -263,7 +264,11 @@ impl Budget {
     /// # Errors
     /// There was nothing left before `deadline`.
     pub async fn grow(&self, share: &mut Share, bytes: usize, deadline: Instant) -> Result<(), ServiceError> {
-        self.enlarge(share, bytes, deadline).await.map_err(released)
+        let more = bytes.min(self.bound()).saturating_sub(share.amount());
+        if more > 0 {
+            share.merge(self.take(more, deadline).await?);
+        }
+        Ok(())
     }
 }
 

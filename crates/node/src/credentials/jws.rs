@@ -1,7 +1,8 @@
-//! Signed JSON in compact form (RFC 7515), with the algorithms of RFC 7518 and RFC 8037 that ring has.
+//! Signed JSON in compact form (RFC 7515), with the algorithms of RFC 7518 and RFC 8037.
 
 use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
+use p521::ecdsa::signature::Verifier;
 use ring::{hmac, signature};
 use serde_json::{Map, Value};
 use tokio_rustls::rustls::SignatureScheme;
@@ -19,12 +20,14 @@ pub(super) enum Algorithm {
     Rsa(&'static signature::RsaParameters, SignatureScheme),
     /// With the bytes of each half of a signature.
     Ecdsa(&'static signature::EcdsaVerificationAlgorithm, SignatureScheme, usize),
+    /// ECDSA with the one curve that ring lacks.
+    P521,
     Ed25519,
 }
 
 impl Algorithm {
     pub(super) const NAMES: &str =
-        "HS256, HS384, HS512, RS256, RS384, RS512, PS256, PS384, PS512, ES256, ES384 or EdDSA";
+        "HS256, HS384, HS512, RS256, RS384, RS512, PS256, PS384, PS512, ES256, ES384, ES512 or EdDSA";
 
     pub(super) fn named(name: &str) -> Option<Self> {
         use SignatureScheme as Scheme;
@@ -40,6 +43,7 @@ impl Algorithm {
             "PS512" => Self::Rsa(&signature::RSA_PSS_2048_8192_SHA512, Scheme::RSA_PSS_SHA512),
             "ES256" => Self::Ecdsa(&signature::ECDSA_P256_SHA256_FIXED, Scheme::ECDSA_NISTP256_SHA256, 32),
             "ES384" => Self::Ecdsa(&signature::ECDSA_P384_SHA384_FIXED, Scheme::ECDSA_NISTP384_SHA384, 48),
+            "ES512" => Self::P521,
             "EdDSA" => Self::Ed25519,
             _ => return None,
         })
@@ -80,6 +84,7 @@ impl VerifyKey {
             (Self::Secret(_), Algorithm::Hmac(_)) | (Self::Rsa { .. }, Algorithm::Rsa(..)) => true,
             (Self::Public(key), Algorithm::Rsa(..)) => key.len() > 256,
             (Self::Public(key), Algorithm::Ecdsa(_, _, half)) => key.len() == 1 + 2 * half,
+            (Self::Public(key), Algorithm::P521) => p521::ecdsa::VerifyingKey::from_sec1_bytes(key).is_ok(),
             (Self::Public(key), Algorithm::Ed25519) => key.len() == signature::ED25519_PUBLIC_KEY_LEN,
             _ => false,
         }
@@ -149,6 +154,12 @@ impl<'a> Jws<'a> {
                 public(how as &dyn signature::VerificationAlgorithm, key)
             }
             (Algorithm::Ecdsa(how, ..), VerifyKey::Public(key)) => public(how, key),
+            (Algorithm::P521, VerifyKey::Public(key)) => {
+                let key = p521::ecdsa::VerifyingKey::from_sec1_bytes(key);
+                return key
+                    .and_then(|key| key.verify(message, &p521::ecdsa::Signature::from_slice(given)?))
+                    .is_ok();
+            }
             (Algorithm::Ed25519, VerifyKey::Public(key)) => public(&signature::ED25519, key),
             _ => return false,
         }

@@ -5,6 +5,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use p521::pkcs8::DecodePrivateKey;
 use ring::hmac;
 use serde_json::{Value, json};
 use tokio_rustls::rustls::SignatureScheme;
@@ -86,6 +87,7 @@ impl JwtSettings {
         };
         let scheme = match algorithm {
             Algorithm::Rsa(_, scheme) | Algorithm::Ecdsa(_, scheme, _) => scheme,
+            Algorithm::P521 => SignatureScheme::ECDSA_NISTP521_SHA512,
             Algorithm::Ed25519 => SignatureScheme::ED25519,
             Algorithm::Hmac(_) => {
                 let Some(secret) = private.filter(|secret| !secret.is_empty()) else {
@@ -153,8 +155,33 @@ impl JwtSettings {
 }
 
 fn private_key(pem: &[u8], scheme: SignatureScheme) -> Option<(VerifyKey, Arc<dyn Signer>)> {
-    let key = any_supported_type(&PrivateKeyDer::from_pem_slice(&input::to_utf8(pem).ok()?).ok()?).ok()?;
+    let der = PrivateKeyDer::from_pem_slice(&input::to_utf8(pem).ok()?).ok()?;
+    if scheme == SignatureScheme::ECDSA_NISTP521_SHA512 {
+        let der = der.secret_der();
+        let key =
+            p521::SecretKey::from_pkcs8_der(der).ok().or_else(|| p521::SecretKey::from_sec1_der(der).ok())?;
+        return Some((
+            VerifyKey::Public(key.public_key().to_sec1_bytes().into()),
+            Arc::new(P521Signer(key.into())),
+        ));
+    }
+    let key = any_supported_type(&der).ok()?;
     Some((VerifyKey::of_spki(&key.public_key()?)?, key.choose_scheme(&[scheme])?.into()))
+}
+
+/// Unlike the signers of TLS, it returns the form that a JWT needs.
+#[derive(Debug)]
+struct P521Signer(p521::ecdsa::SigningKey);
+
+impl Signer for P521Signer {
+    fn sign(&self, message: &[u8]) -> Result<Vec<u8>, tokio_rustls::rustls::Error> {
+        let signature: p521::ecdsa::Signature = p521::ecdsa::signature::Signer::sign(&self.0, message);
+        Ok(signature.to_vec())
+    }
+
+    fn scheme(&self) -> SignatureScheme {
+        SignatureScheme::ECDSA_NISTP521_SHA512
+    }
 }
 
 /// An ECDSA signature as two numbers of `half` bytes each. TLS has them as a DER sequence, here of less than 128 bytes.

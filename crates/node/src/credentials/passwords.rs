@@ -2,18 +2,26 @@
 //!
 //! One hash takes about 50 ms. So one runs at a time, off the I/O threads, client addresses take turns, and successes are
 //! remembered. After a wrong password the hasher rests, so that a flood of them takes at most a quarter of one core.
+//!
+//! The cache would let a guesser skip all that: a password that is not accepted at once is wrong. So the attempts of one address
+//! for one user form a lane, which comes before the cache. A miss keeps the lane until bcrypt has run, even if its client has
+//! left, and after a wrong password the lane bypasses the cache. Other users at the same address are not held up.
 
 use std::collections::{HashMap, HashSet};
-use std::net::IpAddr;
+use std::hash::Hash;
+use std::net::{IpAddr, Ipv6Addr};
 use std::ops::RangeInclusive;
-use std::sync::{Arc, Mutex, PoisonError, RwLock, Weak};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::time::Duration;
 
 use bytes::Bytes;
 use ring::hmac;
-use tokio::sync::{Semaphore, oneshot};
+use tokio::sync::{Mutex as Turn, OwnedMutexGuard, oneshot};
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep, timeout_at};
 
+use crate::ledger::{Budget, Holder, Share};
 use crate::time_slice::in_background;
 use crate::types::Password;
 
@@ -21,23 +29,51 @@ use crate::types::Password;
 pub const BCRYPT_COSTS: RangeInclusive<u32> = 4..=31;
 /// After a wrong password, the hasher rests so many times as long as it worked.
 const REST: u32 = 3;
-/// Pairs of a password and a hash that are remembered. Each user has one that is current.
+/// Entries of each cache. Each user has one password that is current.
 const KNOWN_MAX: usize = 100_000;
+/// How long an unused lane remembers a wrong password.
+const SUSPICION_TIME: Duration = Duration::from_mins(1);
 
 /// The hasher was not free before the deadline.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Busy;
 
-type SourceTurn = tokio::sync::Mutex<()>;
+/// An address, and the hash of a user's password. All unknown names share the empty hash, so that inventing names opens no
+/// further lane.
+type LaneKey = (Option<IpAddr>, Bytes);
 
 pub(crate) struct Passwords {
     cost: u32,
+    /// Bounds the misses that wait, which outlive their requests.
+    checks: Budget,
     /// Waiters are served in order, and each source has only one among them.
-    hasher: Arc<Semaphore>,
-    sources: Mutex<HashMap<Option<IpAddr>, Weak<SourceTurn>>>,
+    hasher: Arc<Turn<()>>,
+    sources: Turns<Option<IpAddr>, ()>,
+    /// With whether the lane's last password was wrong.
+    lanes: Turns<LaneKey, bool>,
     /// Random, so that the remembered values say nothing about the passwords.
     key: hmac::Key,
-    known: RwLock<HashSet<[u8; 32]>>,
+    known: Cache<[u8; 32]>,
+    /// Lanes in which a password was right. They need no place in `checks`, so guesses from elsewhere cannot stop them.
+    proven: Cache<LaneKey>,
+}
+
+/// A password that the cache has not accepted.
+struct Miss {
+    key: LaneKey,
+    password: Password,
+    lane: OwnedMutexGuard<bool>,
+    place: Share,
+    verdict: oneshot::Sender<bool>,
+}
+
+/// A lock for each key, which exists while somebody holds it or waits for it.
+struct Turns<K, T>(Mutex<HashMap<K, Weak<Turn<T>>>>);
+
+struct Cache<T>(Mutex<HashSet<T>>);
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Whether `hash` has the form of a bcrypt hash.
@@ -46,82 +82,107 @@ pub(crate) fn is_bcrypt(hash: &[u8]) -> bool {
     parts.is_some_and(|parts| BCRYPT_COSTS.contains(&parts.get_cost()))
 }
 
+/// What counts as one client's address. A host chooses the lower half of an IPv6 address by itself.
+pub(crate) fn source_of(address: IpAddr) -> IpAddr {
+    match address.to_canonical() {
+        IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() >> 64 << 64).into(),
+        address @ IpAddr::V4(_) => address,
+    }
+}
+
 impl Passwords {
-    pub(crate) fn new(cost: u32, seed: &[u8]) -> Self {
-        let (hasher, key) = (Arc::new(Semaphore::new(1)), hmac::Key::new(hmac::HMAC_SHA256, seed));
-        Self { cost, hasher, sources: Mutex::default(), key, known: RwLock::default() }
+    pub(crate) fn new(cost: u32, seed: &[u8], checks: Budget) -> Arc<Self> {
+        Arc::new(Self {
+            cost,
+            checks,
+            hasher: Arc::default(),
+            sources: Turns(Mutex::default()),
+            lanes: Turns(Mutex::default()),
+            key: hmac::Key::new(hmac::HMAC_SHA256, seed),
+            known: Cache(Mutex::default()),
+            proven: Cache(Mutex::default()),
+        })
     }
 
-    /// Whether `password` has this hash. Without a hash it takes as long, so that the time does not tell who exists.
+    /// Whether `password` has this hash. Without a hash it takes as long. Sets `has_missed` once the time could have told the
+    /// client anything.
     pub(crate) async fn verify(
-        &self,
+        self: &Arc<Self>,
         source: Option<IpAddr>,
-        password: &Password,
-        hash: Option<&Bytes>,
+        (password, hash): (&Password, Option<&Bytes>),
+        has_missed: &AtomicBool,
         deadline: Instant,
     ) -> Result<bool, Busy> {
-        let pair = self.pair(password, hash.map_or(&[], |hash| hash));
-        let is_known = || self.known.read().unwrap_or_else(PoisonError::into_inner).contains(&pair);
-        if is_known() {
-            return Ok(true);
-        }
+        let key = (source, hash.cloned().unwrap_or_default());
+        let pair = self.pair(password, &key.1);
         let verifying = async {
-            let turn = self.turn_of(source);
-            let _turn = turn.lock().await;
-            // The clients of one application all log in at once.
-            if is_known() {
+            let lane = self.lanes.of(key.clone()).lock_owned().await;
+            let is_proven = self.proven.contains(&key);
+            let holder = Holder::Address(source);
+            let place =
+                if is_proven { None } else { Some(self.checks.acquire(&holder, 1, deadline).await.ok()?) };
+            if !*lane && self.known.contains(&pair) {
+                if !is_proven {
+                    self.proven.insert(key);
+                }
                 return Some(true);
             }
-            let (password, cost) = (password.clone(), self.cost);
-            let hash =
-                hash.filter(|hash| is_bcrypt(hash)).map(|hash| String::from_utf8_lossy(hash).into_owned());
-            let matches = move || match hash {
-                Some(hash) => bcrypt::verify(password.expose(), &hash).unwrap_or(false).then_some(()),
-                None => bcrypt::hash(password.expose(), cost).ok().and(None),
-            };
-            Some(self.run(matches).await?.inspect(|()| self.remember(pair)).is_some())
+            has_missed.store(true, Ordering::Relaxed);
+            let ((verdict, is_right), place) = (oneshot::channel(), place.unwrap_or_default());
+            tokio::spawn(Arc::clone(self).check(Miss {
+                key,
+                password: password.clone(),
+                lane,
+                place,
+                verdict,
+            }));
+            is_right.await.ok()
         };
         Box::pin(timeout_at(deadline, verifying)).await.ok().flatten().ok_or(Busy)
+    }
+
+    async fn check(self: Arc<Self>, Miss { key, password, mut lane, place, verdict }: Miss) {
+        let source_turn = self.sources.of(key.0).lock_owned().await;
+        let hasher = self.hasher.lock().await;
+        let (started, pair, hash, cost) =
+            (Instant::now(), self.pair(&password, &key.1), key.1.clone(), self.cost);
+        let matches = move || match std::str::from_utf8(&hash).ok().filter(|_| is_bcrypt(&hash)) {
+            Some(hash) => bcrypt::verify(password.expose(), hash).unwrap_or(false),
+            None => bcrypt::hash(password.expose(), cost).is_ok_and(|_| false),
+        };
+        // The pods of one application all log in at once, and the first has filled the cache by now.
+        let is_right = !*lane && self.known.contains(&pair)
+            || spawn_blocking(|| in_background(matches)).await.unwrap_or(false);
+        if is_right {
+            self.known.insert(pair);
+            self.proven.insert(key);
+        }
+        // A guesser that has not waited must not learn the result from its next attempt.
+        let is_heard = verdict.send(is_right).is_ok();
+        *lane = !is_right || *lane && !is_heard;
+        if *lane {
+            sleep(started.elapsed() * REST).await;
+            let _remembered = Arc::clone(OwnedMutexGuard::mutex(&lane));
+            drop((hasher, source_turn, place, lane));
+            sleep(SUSPICION_TIME).await;
+        }
     }
 
     /// A hash with a new salt, in the form that etcd writes.
     pub(crate) async fn hash(&self, password: &Password, deadline: Instant) -> Result<Bytes, Busy> {
         let (copy, cost) = (password.clone(), self.cost);
-        let hashing = self.run(move || bcrypt::hash_with_result(copy.expose(), cost).ok());
-        let parts = timeout_at(deadline, hashing).await.ok().flatten().flatten().ok_or(Busy)?;
+        let hashing = async {
+            let hasher = Arc::clone(&self.hasher).lock_owned().await;
+            let work = move || {
+                let _until_done = hasher;
+                in_background(|| bcrypt::hash_with_result(copy.expose(), cost).ok())
+            };
+            spawn_blocking(work).await.ok()?
+        };
+        let parts = timeout_at(deadline, hashing).await.ok().flatten().ok_or(Busy)?;
         let hash = Bytes::from(parts.format_for_version(bcrypt::Version::TwoA));
-        self.remember(self.pair(password, &hash));
+        self.known.insert(self.pair(password, &hash));
         Ok(hash)
-    }
-
-    /// Runs `work` when the hasher is free. The hasher rests if the result is `None`, also if the caller is gone by then.
-    async fn run<T: Send + 'static>(
-        &self,
-        work: impl FnOnce() -> Option<T> + Send + 'static,
-    ) -> Option<Option<T>> {
-        let permit = Arc::clone(&self.hasher).acquire_owned().await.ok()?;
-        let (result_in, result) = oneshot::channel();
-        tokio::spawn(async move {
-            let started = Instant::now();
-            let done = spawn_blocking(|| in_background(work)).await.ok().flatten();
-            let has_failed = done.is_none();
-            if result_in.send(done).is_err() || has_failed {
-                sleep(started.elapsed() * REST).await;
-            }
-            drop(permit);
-        });
-        result.await.ok()
-    }
-
-    fn turn_of(&self, source: Option<IpAddr>) -> Arc<SourceTurn> {
-        let mut sources = self.sources.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(turn) = sources.get(&source).and_then(Weak::upgrade) {
-            return turn;
-        }
-        sources.retain(|_, turn| turn.strong_count() > 0);
-        let turn = Arc::default();
-        sources.insert(source, Arc::downgrade(&turn));
-        turn
     }
 
     fn pair(&self, password: &Password, hash: &[u8]) -> [u8; 32] {
@@ -131,12 +192,36 @@ impl Passwords {
         }
         context.sign().as_ref().try_into().expect("SHA-256 has 32 bytes")
     }
+}
 
-    fn remember(&self, pair: [u8; 32]) {
-        let mut known = self.known.write().unwrap_or_else(PoisonError::into_inner);
-        if known.len() >= KNOWN_MAX {
-            known.clear();
+impl<K: Eq + Hash, T: Default> Turns<K, T> {
+    fn of(&self, key: K) -> Arc<Turn<T>> {
+        let mut turns = lock(&self.0);
+        if turns.len() == turns.capacity() {
+            turns.retain(|_, turn| turn.strong_count() > 0);
+            // The next sweep is then as many calls away as this one has cost.
+            let live = turns.len();
+            turns.reserve(live);
         }
-        known.insert(pair);
+        let known = turns.entry(key).or_default();
+        known.upgrade().unwrap_or_else(|| {
+            let turn = Arc::default();
+            *known = Arc::downgrade(&turn);
+            turn
+        })
+    }
+}
+
+impl<T: Eq + Hash> Cache<T> {
+    fn contains(&self, entry: &T) -> bool {
+        lock(&self.0).contains(entry)
+    }
+
+    fn insert(&self, entry: T) {
+        let mut entries = lock(&self.0);
+        if entries.len() >= KNOWN_MAX {
+            entries.clear();
+        }
+        entries.insert(entry);
     }
 }

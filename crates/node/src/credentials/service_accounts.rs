@@ -127,6 +127,12 @@ impl ServiceAccounts {
         now: u64,
     ) -> Result<Login, AccountRefusal> {
         let login = self.claims(token, now).map_err(AccountRefusal::Invalid)?;
+        if let Some(review) = &self.review {
+            // The API server knows all of its issuers and keys, and need not publish them.
+            let is_valid = review(text.to_owned()).await.map_err(AccountRefusal::Unavailable)?;
+            let why = "the API server rejects it: its pod or service account no longer exists, or another cluster issued it";
+            return if is_valid { Ok(login) } else { Err(AccountRefusal::Invalid(why.into())) };
+        }
         let mut keys = self.keys.subscribe();
         let mut known = keys.borrow_and_update().clone();
         if !known.as_ref().is_some_and(|known| known.have_signed(token)) {
@@ -145,17 +151,17 @@ impl ServiceAccounts {
             }
         }
         let issuer = known.as_ref().map_or("", |known| &known.issuer);
-        if token.claim("iss").and_then(Value::as_str) != Some(issuer) {
+        // An API server may have several issuers, which share its keys, and discovery names only the first.
+        let is_of_kubernetes = token.claim("kubernetes.io").is_some_and(Value::is_object);
+        if token.claim("iss").and_then(Value::as_str) != Some(issuer) && !is_of_kubernetes {
             return Err(AccountRefusal::Invalid(format!("its issuer is not {issuer}")));
         }
-        match &self.review {
-            Some(review) if !review(text.to_owned()).await.map_err(AccountRefusal::Unavailable)? => {
-                Err(AccountRefusal::Invalid(
-                    "the API server rejects it: its pod or service account no longer exists".into(),
-                ))
-            }
-            _ => Ok(login),
-        }
+        Ok(login)
+    }
+
+    /// Whether [`ServiceAccounts::verify`] would ask the API server about a token that no known key has signed.
+    pub(crate) fn needs_blind_review(&self, token: &Jws<'_>) -> bool {
+        self.review.is_some() && !self.keys.borrow().clone().is_some_and(|known| known.have_signed(token))
     }
 
     /// Checks what needs no key.

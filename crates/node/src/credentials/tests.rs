@@ -3,12 +3,14 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use rcgen::{KeyPair, PKCS_ECDSA_P256_SHA256, PKCS_ECDSA_P384_SHA384, PKCS_ED25519};
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use super::jws::encode;
 use super::*;
+use crate::ledger::{Budget, Resource};
 use crate::types::{ClusterId, Password};
 
 const NOW: u64 = 1_000_000;
@@ -86,7 +88,7 @@ fn a_wrong_option_for_tokens_is_named() {
     for (text, expected) in [
         ("", "expected `simple`"),
         ("jwt", "`sign-method` must be"),
-        ("jwt,sign-method=ES512", "`sign-method` must be"),
+        ("jwt,sign-method=ES256K", "`sign-method` must be"),
         ("jwt,sign-method=RS256", "set `priv-key`"),
         ("jwt,sign-method=HS256", "needs the shared secret"),
         ("jwt,sign-method=RS256,pubkey=a", "unknown option `pubkey=a`"),
@@ -166,23 +168,84 @@ async fn a_review_that_fails_is_no_verdict() {
 
 #[tokio::test]
 async fn one_address_with_many_wrong_passwords_does_not_keep_another_waiting() {
-    let (passwords, right) = (Passwords::new(4, b"seed"), Password::new("right"));
+    let (passwords, right) = (hasher(b"seed"), Password::new("right"));
     let deadline = Instant::now() + Duration::from_hours(1);
-    let hash = Passwords::new(4, b"another process").hash(&right, deadline).await.unwrap();
+    let hash = hasher(b"another process").hash(&right, deadline).await.unwrap();
     assert!(hash.starts_with(b"$2a$04$") && is_bcrypt(&hash));
     let order = Mutex::new(Vec::new());
     let attempt = async |last: u8, password: Password| {
-        let verified =
-            passwords.verify(Some([10, 0, 0, last].into()), &password, Some(&hash), deadline).await;
+        let verified = passwords
+            .verify(Some([10, 0, 0, last].into()), (&password, Some(&hash)), &false.into(), deadline)
+            .await;
         order.lock().unwrap().push(verified.unwrap());
     };
     let flood = futures_util::future::join_all((0..10).map(|_| attempt(1, Password::new("wrong"))));
     tokio::join!(biased; flood, attempt(2, right.clone()));
     assert_eq!(order.into_inner().unwrap().iter().position(|verified| *verified), Some(1));
     assert_eq!(
-        passwords.verify(None, &right, Some(&hash), Instant::now()).await,
+        passwords.verify(None, (&right, Some(&hash)), &false.into(), Instant::now()).await,
         Ok(true),
         "it is remembered"
     );
-    assert_eq!(passwords.verify(None, &right, None, deadline).await, Ok(false));
+    assert_eq!(passwords.verify(None, (&right, None), &false.into(), deadline).await, Ok(false));
+}
+
+fn hasher(seed: &[u8]) -> Arc<Passwords> {
+    Passwords::new(4, seed, Budget::new(Resource::PasswordChecks, 64, None))
+}
+
+#[tokio::test]
+async fn a_guesser_that_does_not_wait_cannot_tell_the_right_password() {
+    let (passwords, deadline) = (hasher(b"seed"), Instant::now() + Duration::from_hours(1));
+    let [right, wrong] = ["right", "wrong"].map(Password::new);
+    let (alice, bob) =
+        (passwords.hash(&right, deadline).await.unwrap(), passwords.hash(&right, deadline).await.unwrap());
+    let attempt = async |from: &str, password, hash| {
+        passwords
+            .verify(Some(source_of(from.parse().unwrap())), (password, Some(hash)), &false.into(), deadline)
+            .await
+            .unwrap()
+    };
+    assert_eq!(attempt("fd00::1", &right, &alice).now_or_never(), Some(true));
+    assert_eq!(attempt("fd00::1", &wrong, &alice).now_or_never(), None);
+    assert_eq!(attempt("fd00::2", &right, &alice).now_or_never(), None, "the same host");
+    assert_eq!(attempt("fd00::1", &right, &bob).now_or_never(), Some(true), "another user");
+    assert_eq!(attempt("fd01::1", &right, &alice).now_or_never(), Some(true), "another host");
+    let has_missed = false.into();
+    let source = Some(source_of("fd00::1".parse().unwrap()));
+    assert_eq!(passwords.verify(source, (&right, Some(&alice)), &has_missed, deadline).await, Ok(true));
+    assert!(has_missed.into_inner(), "after a wrong password, the right one goes through bcrypt, too");
+    assert_eq!(attempt("fd00::1", &right, &alice).now_or_never(), Some(true));
+}
+
+#[tokio::test]
+async fn a_token_of_the_api_servers_second_issuer_is_accepted_and_a_review_needs_no_keys() {
+    let (key, accounts) = (KeyPair::generate().unwrap(), ServiceAccounts::new("kuberaft".into(), None));
+    accounts.set_keys(keys_of(&key));
+    let second = json!({"iss": "earlier", "kubernetes.io": {"namespace": "a"}});
+    verify_account(&accounts, &key, second.clone()).await.unwrap();
+    let accounts = ServiceAccounts::new("kuberaft".into(), Some(Arc::new(|_| Box::pin(async { Ok(true) }))));
+    verify_account(&accounts, &key, second).await.unwrap();
+}
+
+#[tokio::test]
+async fn es512_signs_and_verifies() {
+    use base64::Engine;
+    let key = p521::SecretKey::from_slice(&[1; 66]).unwrap();
+    let der = base64::prelude::BASE64_STANDARD.encode(key.to_sec1_der().unwrap());
+    let pem = format!("-----BEGIN {0}-----\n{der}\n-----END {0}-----\n", "EC PRIVATE KEY");
+    let jwt = JwtSettings::new("ES512", Some(pem.into()), None, MINUTE).unwrap();
+    let [alice, root] = ["alice", "root"].map(|name| jwt.issue(name, 3, NOW).unwrap());
+    assert_eq!(&*jwt.verify(&Jws::parse(&alice).unwrap(), NOW).unwrap().name, "alice");
+    let forged = format!("{}.{}", root.rsplit_once('.').unwrap().0, alice.rsplit_once('.').unwrap().1);
+    assert_eq!(jwt.verify(&Jws::parse(&forged).unwrap(), NOW), Err("its signature is invalid"));
+
+    let point = key.public_key().to_sec1_bytes();
+    let set = json!({"keys": [{"kty": "EC", "crv": "P-521", "x": encode(&point[1..67]), "y": encode(&point[67..])}]});
+    let accounts = ServiceAccounts::new("kuberaft".into(), None);
+    accounts.set_keys(IssuerKeys::parse("k8s", set.to_string().as_bytes()).unwrap());
+    let token = jwt
+        .sign(&json!({"iss": "k8s", "aud": "kuberaft", "sub": "system:serviceaccount:a:b", "exp": NOW + 9}))
+        .unwrap();
+    accounts.verify(&token, &Jws::parse(&token).unwrap(), NOW).await.unwrap();
 }

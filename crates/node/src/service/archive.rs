@@ -65,7 +65,7 @@ impl Service {
         deadline: Instant,
     ) -> Result<impl Stream<Item = Bytes> + Send + use<>, RequestError> {
         let (first, next, has_more) = self.archive_page(&permit, from, deadline).await?;
-        let state = (Arc::clone(&self), permit, next, has_more);
+        let state = (Arc::clone(&self), permit.clone(), next, has_more);
         let rest = stream::unfold(state, |(service, permit, next, has_more)| async move {
             if !has_more {
                 sleep(PAGE_INTERVAL).await;
@@ -74,7 +74,7 @@ impl Service {
             let (page, next, has_more) = service.archive_page(&permit, Some(next), deadline).await.ok()?;
             Some((page, (service, permit, next, has_more)))
         });
-        self.limit_event_stream(stream::iter([first]).chain(rest))
+        self.limit_event_stream(permit.holder(), stream::iter([first]).chain(rest))
     }
 
     async fn archive_page(

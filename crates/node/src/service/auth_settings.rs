@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use super::{AuditLog, Service};
 use crate::credentials::{JwtSettings, Passwords, ServiceAccounts, TokenSigner, VerifiedTokens};
+use crate::ledger::{Ledger, Resource};
 
 /// How a node authenticates clients.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -31,7 +32,7 @@ impl Default for AuthSettings {
 
 pub(super) struct Authenticator {
     pub(super) settings: AuthSettings,
-    pub(super) passwords: Passwords,
+    pub(super) passwords: Arc<Passwords>,
     pub(super) signer: TokenSigner,
     /// Held while the signer's key is proposed.
     pub(super) registering: tokio::sync::Mutex<()>,
@@ -40,14 +41,18 @@ pub(super) struct Authenticator {
 }
 
 impl Authenticator {
-    pub(super) fn new(settings: AuthSettings) -> Self {
+    pub(super) fn new(settings: AuthSettings, ledger: &Ledger) -> Self {
         let [for_passwords, for_tokens] = [(); 2].map(|()| {
             let mut seed = [0; 32];
             getrandom::fill(&mut seed).expect("the system has random numbers");
             seed
         });
         Self {
-            passwords: Passwords::new(settings.bcrypt_cost, &for_passwords),
+            passwords: Passwords::new(
+                settings.bcrypt_cost,
+                &for_passwords,
+                ledger.of(Resource::PasswordChecks).shared(),
+            ),
             signer: TokenSigner::from_seed(&for_tokens),
             registering: tokio::sync::Mutex::default(),
             tokens: VerifiedTokens::default(),
@@ -61,7 +66,7 @@ impl Service {
     /// The same service with other settings than the defaults, and with an audit log.
     #[must_use]
     pub fn with_auth(self, settings: AuthSettings, audit: AuditLog) -> Self {
-        Self { auth: Authenticator::new(settings), audit, ..self }
+        Self { auth: Authenticator::new(settings, &self.ledger), audit, ..self }
     }
 
     /// Accepts the tokens of service accounts from now on. The first call counts.

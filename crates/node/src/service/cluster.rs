@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use futures_util::stream::{BoxStream, Stream, StreamExt};
-use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
 
 use super::kv::read_refused;
@@ -13,6 +12,7 @@ use crate::driver::{Entry, LogPage, Payload};
 use crate::kv::Command;
 use crate::kv::access::{ACCESS_LEVEL, Principal};
 use crate::kv::internal::without_time;
+use crate::ledger::{Holder, Resource};
 use crate::membership::internal::MemberSilence;
 use crate::types::{LogIndex, NodeId};
 
@@ -75,22 +75,16 @@ impl Service {
         Ok(page)
     }
 
-    /// A place among the event streams, kept as long as the stream.
-    fn event_stream(&self) -> Result<OwnedSemaphorePermit, RequestError> {
-        Arc::clone(&self.event_streams).try_acquire_owned().map_err(|_| {
-            RequestError::new(ErrorCode::Overloaded, "this node has reached its limit of event streams")
-        })
-    }
-
     /// Counts `events` among the event streams, and ends it when the server stops.
     ///
     /// # Errors
     /// There are too many such streams.
     pub(crate) fn limit_event_stream<S: Stream + Send + 'static>(
         &self,
+        holder: &Holder,
         events: S,
     ) -> Result<impl Stream<Item = S::Item> + Send + use<S>, RequestError> {
-        let turn = self.event_stream()?;
+        let turn = self.budget(Resource::EventStreams).try_acquire(holder, 1)?;
         let mut draining = self.draining.subscribe();
         let stopped = async move {
             let _turn = turn;

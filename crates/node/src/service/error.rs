@@ -146,6 +146,15 @@ impl RequestError {
         Self { detail: format!("{refusal}: {why}").into(), ..refusal.into() }
     }
 
+    /// Adds the `missing` permission, if this refuses the request for the lack of one.
+    pub(super) fn naming_permission(self, missing: impl FnOnce() -> Option<String>) -> Self {
+        match (self.failure == RequestFailure::Denied(AccessError::PermissionDenied)).then(missing).flatten()
+        {
+            Some(missing) => Self { detail: format!("{self}: it needs {missing}").into(), ..self },
+            None => self,
+        }
+    }
+
     /// What is longer than `bytes_max`.
     #[must_use]
     pub fn too_large(what: &str, bytes_max: usize) -> Self {

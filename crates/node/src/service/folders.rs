@@ -51,7 +51,7 @@ impl Service {
         let list = move |is_cancelled: &dyn Fn() -> bool| {
             FolderScan { view: &view, rows_left: SCANNED_ROWS_MAX, is_cancelled }.page(&prefix, from, limit)
         };
-        self.run_long_read(deadline, list).await
+        self.run_long_read(permit.holder(), deadline, list).await
     }
 }
 

@@ -50,7 +50,7 @@ impl Service {
         let view =
             self.reading(permit, &Keys::One(key.clone()), Consistency::Linearizable, deadline).await?.view();
         let scan = move |is_cancelled: &dyn Fn() -> bool| page(&view, &key, since, is_cancelled).transpose();
-        self.run_long_read(deadline, scan).await?
+        self.run_long_read(permit.holder(), deadline, scan).await?
     }
 
     /// Returns when a revision was made, if that is still known.
@@ -89,7 +89,7 @@ impl Service {
                     .map(|revision| (revision, time_of_revision(&view, revision))),
             )
         };
-        self.run_long_read(deadline, scan).await?.map_err(unknown_time)
+        self.run_long_read(permit.holder(), deadline, scan).await?.map_err(unknown_time)
     }
 }
 

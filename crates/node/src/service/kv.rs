@@ -4,19 +4,22 @@ use bytes::Bytes;
 use kuberaft_types::internal::Backoff;
 use tokio::time::{Instant, sleep, timeout_at};
 
-use super::audit::{AuditLevel, Subject};
+use super::audit::{AuditLevel, AuditLine, Subject};
+use super::explain::{missing_for, quotas_of};
 use super::health::LOADING;
 use super::leases::check_ttl;
+use super::long_reads;
 use super::permit::Permit;
 use super::time::left;
-use super::{ErrorCode, RequestError, Service};
+use super::{ErrorCode, RequestError, RequestFailure, Service};
 use crate::driver::{Refusal, RefusalReason, StoreGuard, WriteOutcome};
-use crate::kv::access::{ACCESS_LEVEL, Need, Principal, Right};
+use crate::kv::access::{ACCESS_LEVEL, AccessError, Need, Principal, Right};
 use crate::kv::internal::SubmitError;
 use crate::kv::{
     Action, Command, Keys, RangeRequest, RangeResult, Row, ShapeError, Submission, Txn, TxnError, TxnLimits,
     TxnResult, Work,
 };
+use crate::ledger::{Holder, Resource, Share};
 use crate::types::{Consistency, Revision};
 
 /// Operations that a transaction may have, as in etcd.
@@ -46,12 +49,15 @@ impl Service {
         if let Action::TxnWithLease { ttl_seconds, .. } = &command.action {
             check_ttl(*ttl_seconds)?;
         }
-        if let Action::Txn(txn) | Action::TxnWithLease { txn, .. } = &command.action {
+        let _held = if let Action::Txn(txn) | Action::TxnWithLease { txn, .. } = &command.action {
             if txn.is_read_only() {
                 return Box::pin(self.read_txn_as(permit, txn, Consistency::Linearizable, deadline)).await;
             }
             self.check_txn(txn)?;
-        }
+            self.hold_txn(permit, txn)?
+        } else {
+            Share::default()
+        };
         let level =
             if matches!(command.action, Action::Compact(_)) { AuditLevel::Admin } else { AuditLevel::Writes };
         // An entry without a principal counts as anonymous, except for a compaction, which then counts as a member's.
@@ -84,15 +90,62 @@ impl Service {
             (self.begin(permit, level, Subject::Submission(&submission)), submission.encode());
         // What it was made of takes as much memory, and is not needed while the entry is replicated.
         drop(submission);
+        match self.propose_as(permit, encoded.clone(), deadline).await {
+            Err(refusal) if refusal.is_denial() => Err(self.end_denied(permit, line, &encoded, refusal)),
+            written => {
+                line.end(written.as_ref().map(|result| Some(result.revision)));
+                written
+            }
+        }
+    }
+
+    /// As [`Service::write_as`], in the encoding that only tests of upgrades ask for. It names no principal.
+    pub(crate) async fn write_encoding_2(
+        &self,
+        permit: &Permit,
+        command: Command,
+        deadline: Instant,
+    ) -> Result<TxnResult, RequestError> {
+        let (encoded, submission) = (command.encode_2(), Submission::from(command));
+        let line = self.begin(permit, AuditLevel::Writes, Subject::Submission(&submission));
         let written = self.propose_as(permit, encoded, deadline).await;
-        line.end(written.as_ref().map(|result| Some(result.revision)));
+        line.end_about(
+            Subject::Submission(&submission),
+            written.as_ref().map(|result| Some(result.revision)),
+        );
         written
+    }
+
+    /// Records that apply has refused an entry, and adds the permission or quota to the refusal.
+    fn end_denied(
+        &self,
+        permit: &Permit,
+        line: AuditLine<'_>,
+        encoded: &Bytes,
+        mut refusal: RequestError,
+    ) -> RequestError {
+        let submission = Submission::decode(encoded).ok();
+        let view = self.handle().ok().and_then(|replica| Some(replica.store()?.view()));
+        if let (Some(submission), Some(view)) = (&submission, &view) {
+            refusal = refusal.naming_permission(|| missing_for(view, &permit.principal, submission));
+            if refusal.failure == RequestFailure::Denied(AccessError::OverQuota)
+                && let Some(quotas) = quotas_of(view, submission)
+            {
+                refusal.detail = format!("{refusal} ({quotas})").into();
+            }
+        }
+        line.end_about(submission.as_ref().map_or(Subject::None, Subject::Submission), Err(&refusal));
+        refusal
     }
 
     /// Keeps a write out of the log that apply would refuse. Only apply knows the keys of leases.
     fn judge_submission(&self, permit: &Permit, submission: &Submission) -> Result<(), RequestError> {
         let view = self.handle()?.access();
-        permit.judge(&view, self.auth.settings.is_required, |_| view.authorize_submission(submission))
+        let judged =
+            permit.judge(&view, self.auth.settings.is_required, |_| view.authorize_submission(submission));
+        judged.map_err(|refusal| {
+            refusal.naming_permission(|| missing_for(&view, &permit.principal, submission))
+        })
     }
 
     fn check_txn(&self, txn: &Txn) -> Result<(), RequestError> {
@@ -121,6 +174,7 @@ impl Service {
         deadline: Instant,
     ) -> Result<TxnResult, RequestError> {
         self.check_txn(txn)?;
+        let _held = self.hold_txn(permit, txn)?;
         let view =
             self.readable(permit, Need::Txn(txn), consistency, deadline).await.map(|store| store.view());
         self.note(
@@ -135,7 +189,11 @@ impl Service {
             return Ok(view.read(txn)?);
         }
         let txn = txn.clone();
-        Ok(self.run_long_read(deadline, move |is_cancelled| view.read_unless(&txn, is_cancelled)).await??)
+        Ok(self
+            .run_long_read(permit.holder(), deadline, move |is_cancelled| {
+                view.read_unless(&txn, is_cancelled)
+            })
+            .await??)
     }
 
     /// Runs a read that scans many rows off the I/O threads. `read` may poll its argument, and return `None` once that is
@@ -145,11 +203,12 @@ impl Service {
     /// It did not finish before `deadline`.
     pub(crate) async fn run_long_read<T: Send + 'static>(
         &self,
+        holder: &Holder,
         deadline: Instant,
         read: impl FnOnce(&dyn Fn() -> bool) -> Option<T> + Send + 'static,
     ) -> Result<T, RequestError> {
         // The box keeps the future of each brief read small.
-        Box::pin(self.long_reads.run(deadline, read)).await
+        Box::pin(long_reads::run(self.budget(Resource::LongReads), holder, deadline, read)).await
     }
 
     /// Proposes what is encoded and within the limits. The entry itself names the principal that apply checks.
@@ -247,7 +306,10 @@ impl Service {
             return Ok((view.range(request)?, revision));
         }
         let request = request.clone();
-        Ok((self.run_long_read(deadline, move |_| Some(view.range(&request))).await??, revision))
+        Ok((
+            self.run_long_read(permit.holder(), deadline, move |_| Some(view.range(&request))).await??,
+            revision,
+        ))
     }
 
     /// Waits until this node holds all that was acknowledged before.

@@ -13,6 +13,7 @@ use super::{ErrorCode, RequestError, Service, random_id};
 use crate::driver::{Handle, Refusal, RefusalReason, WriteSource};
 use crate::kv::access::{Need, Right};
 use crate::kv::{Action, Command, KnownLeader, Lease, LeaseTimer, LogProgress, OpResult};
+use crate::ledger::{Budget, Holder, Share};
 use crate::types::{self, Consistency, LeaseId, Revision};
 
 /// Longest time to live that can be asked for, as in etcd: 285 years.
@@ -24,8 +25,6 @@ const COUNT_INTERVAL: Duration = Duration::from_millis(250);
 const EXPIRY_TIMEOUT: Duration = Duration::from_millis(500);
 /// After it has checked or ended leases, a node pauses so many times as long as that took. Clients' writes come first.
 const REST: u32 = 4;
-/// Batches of renewals that wait for the next entry. Further ones are refused.
-const RENEWALS_WAITING_MAX: usize = 20_000;
 /// An entry takes no further batch once it carries this many renewals.
 const RENEWALS_MAX: usize = 4_096;
 /// Entries with renewals that are under way at a time. While they are, further renewals wait and share the next one.
@@ -34,7 +33,9 @@ const RENEWING_MAX: usize = 4;
 /// Counts the time of leases, and renews them.
 pub(super) struct LeaseKeeper {
     timer: Arc<Mutex<LeaseTimer>>,
-    renewals: mpsc::Sender<Renewal>,
+    /// `budget` bounds it.
+    renewals: mpsc::UnboundedSender<Renewal>,
+    budget: Budget,
     /// Set when a renewal is refused for overload, and cleared by each count.
     was_overloaded: Arc<AtomicBool>,
 }
@@ -42,6 +43,7 @@ pub(super) struct LeaseKeeper {
 /// Leases to be renewed, and who waits for them.
 struct Renewal {
     leases: Vec<LeaseId>,
+    share: Share,
     done: oneshot::Sender<Result<(), RequestError>>,
 }
 
@@ -82,7 +84,14 @@ impl Service {
         deadline: Instant,
     ) -> Vec<Result<u64, RequestError>> {
         let need = |lease| Need::LeaseKeys(Right::Write, lease);
-        let mut results: Vec<_> = leases.iter().map(|lease| check_id(*lease).map(|()| 0)).collect();
+        if let Err(error) = self.await_audit_room(permit, deadline).await {
+            return vec![Err(error); leases.len()];
+        }
+        let unexpired = self.check_unexpired(permit, deadline).await;
+        let mut results: Vec<_> =
+            leases.iter().map(|lease| unexpired.clone().and(check_id(*lease)).map(|()| 0)).collect();
+        let lines: Vec<_> =
+            leases.iter().map(|lease| self.begin(permit, AuditLevel::All, Subject::Lease(*lease))).collect();
         // The entry is shared with other clients and names none, so apply cannot check it.
         if self.is_auth_enabled() || self.auth.settings.is_required {
             for (lease, result) in leases.iter().zip(&mut results).filter(|(_, result)| result.is_ok()) {
@@ -94,7 +103,7 @@ impl Service {
         let allowed: Vec<_> = allowed.map(|(lease, _)| *lease).collect();
         if !allowed.is_empty() {
             let renewing = async {
-                self.running()?.leases.renew(allowed, deadline).await?;
+                self.running()?.leases.renew(permit.holder(), allowed, deadline).await?;
                 // The entry is applied here.
                 self.loaded_store(deadline).await
             };
@@ -106,8 +115,8 @@ impl Service {
                 });
             }
         }
-        for (lease, result) in leases.iter().zip(&results) {
-            self.note(permit, AuditLevel::All, Subject::Lease(*lease), result.as_ref().map(|_| None));
+        for ((lease, result), line) in leases.iter().zip(&results).zip(lines) {
+            line.end_about(Subject::Lease(*lease), result.as_ref().map(|_| None));
         }
         results
     }
@@ -183,15 +192,15 @@ fn check_id(lease: LeaseId) -> Result<(), RequestError> {
 
 impl LeaseKeeper {
     /// Keeps the leases of a replica until that stops.
-    pub(super) fn start(replica: &Handle, renewal_timeout: Duration) -> Self {
+    pub(super) fn start(replica: &Handle, renewal_timeout: Duration, budget: Budget) -> Self {
         let (timer, was_overloaded) = (Arc::default(), Arc::default());
         tokio::spawn(count(replica.clone(), Arc::clone(&timer), Arc::clone(&was_overloaded)));
-        let (renewals, waiting) = mpsc::channel(RENEWALS_WAITING_MAX);
+        let (renewals, waiting) = mpsc::unbounded_channel();
         let waiting = Arc::new(tokio::sync::Mutex::new(waiting));
         for _ in 0..RENEWING_MAX {
             tokio::spawn(renew(replica.clone(), Arc::clone(&waiting), renewal_timeout));
         }
-        Self { timer, renewals, was_overloaded }
+        Self { timer, renewals, budget, was_overloaded }
     }
 
     fn timer(&self) -> std::sync::MutexGuard<'_, LeaseTimer> {
@@ -199,15 +208,23 @@ impl LeaseKeeper {
     }
 
     /// Renews leases, together with others for which this is asked at the same time.
-    async fn renew(&self, leases: Vec<LeaseId>, deadline: Instant) -> Result<(), RequestError> {
+    async fn renew(
+        &self,
+        holder: &Holder,
+        leases: Vec<LeaseId>,
+        deadline: Instant,
+    ) -> Result<(), RequestError> {
         let (done, is_done) = oneshot::channel();
-        let outcome = match self.renewals.try_send(Renewal { leases, done }) {
-            Err(_) => Err(RequestError::new(ErrorCode::Overloaded, "too many lease renewals are queued")),
-            Ok(()) => match timeout_at(deadline, is_done).await {
-                Ok(Ok(outcome)) => outcome,
-                Ok(Err(_stopped)) => Err(Refusal::unknown(RefusalReason::NoLeader).into()),
-                Err(_elapsed) => Err(Refusal::unknown(RefusalReason::Timeout).into()),
-            },
+        let share = self.budget.acquire(holder, leases.len(), deadline).await.inspect_err(|_| {
+            // A tenant that floods its own share must not keep everyone's leases from expiring.
+            self.was_overloaded.fetch_or(!matches!(holder, Holder::User(_)), Ordering::Relaxed);
+        })?;
+        // If this fails, `done` is dropped.
+        let _ = self.renewals.send(Renewal { leases, share, done });
+        let outcome = match timeout_at(deadline, is_done).await {
+            Ok(Ok(outcome)) => outcome,
+            Ok(Err(_stopped)) => Err(Refusal::unknown(RefusalReason::NoLeader).into()),
+            Err(_elapsed) => Err(Refusal::unknown(RefusalReason::Timeout).into()),
         };
         if outcome.as_ref().is_err_and(|error| error.code() == ErrorCode::Overloaded) {
             self.was_overloaded.store(true, Ordering::Relaxed);
@@ -219,21 +236,21 @@ impl LeaseKeeper {
 /// Renews the leases that wait for it, all with one entry, again and again.
 async fn renew(
     replica: Handle,
-    waiting: Arc<tokio::sync::Mutex<mpsc::Receiver<Renewal>>>,
+    waiting: Arc<tokio::sync::Mutex<mpsc::UnboundedReceiver<Renewal>>>,
     timeout: Duration,
 ) {
     let mut waiters = Vec::new();
     loop {
         let mut queue = waiting.lock().await;
-        let Some(Renewal { mut leases, done }) = queue.recv().await else { return };
-        waiters.push(done);
+        let Some(Renewal { mut leases, share, done }) = queue.recv().await else { return };
+        waiters.push((done, share));
         // The other connections may have renewals, too.
         tokio::task::yield_now().await;
         while leases.len() < RENEWALS_MAX
             && let Ok(renewal) = queue.try_recv()
         {
             leases.extend(renewal.leases);
-            waiters.push(renewal.done);
+            waiters.push((renewal.done, renewal.share));
         }
         drop(queue);
         // Apply then visits each lease once, in the order of its tree.
@@ -244,7 +261,7 @@ async fn renew(
             Ok(answer) => answer.map(drop).map_err(RequestError::from),
             Err(refusal) => Err(refusal.into()),
         };
-        for done in waiters.drain(..) {
+        for (done, _share) in waiters.drain(..) {
             let _ = done.send(outcome.clone());
         }
     }

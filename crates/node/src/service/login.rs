@@ -9,8 +9,9 @@ use tokio::time::Instant;
 use super::audit::{AuditLevel, Subject};
 use super::permit::{AuthMethod, Permit};
 use super::{Caller, ErrorCode, RequestError, Service};
-use crate::credentials::{AccountRefusal, Jws, Login, SignedToken, TokenKind, unix_seconds};
+use crate::credentials::{AccountRefusal, Busy, Jws, Login, SignedToken, TokenKind, unix_seconds};
 use crate::kv::access::{AccessChange, AccessError, Principal, User};
+use crate::ledger::{ConnectionAccount, Holder, Resource};
 use crate::types::Password;
 
 /// Longer tokens are refused unread.
@@ -23,6 +24,9 @@ pub(crate) struct Credentials<'a> {
     /// Of a verified client certificate. It counts if there is no `secret`.
     pub(crate) common_name: Option<&'a Arc<str>>,
     pub(crate) secret: Option<Presented<'a>>,
+    pub(crate) connection: Option<&'a Arc<ConnectionAccount>>,
+    /// The call brings further requests, each of which needs a valid token.
+    pub(crate) is_for_stream: bool,
 }
 
 /// What a header holds.
@@ -50,7 +54,12 @@ fn identity_of(Login { name, kind, revision, .. }: Login) -> (Principal, AuthMet
 
 impl Service {
     /// Who sends a request, or why its credentials are not valid.
-    pub(super) async fn authenticate(&self, credentials: &Credentials<'_>, deadline: Instant) -> Identified {
+    pub(super) async fn authenticate(
+        &self,
+        permit: &Permit,
+        credentials: &Credentials<'_>,
+        deadline: Instant,
+    ) -> Identified {
         let token = match &credentials.secret {
             None => {
                 let certified = |name: &Arc<str>| Principal::User { name: Arc::clone(name), login: None };
@@ -60,11 +69,28 @@ impl Service {
             }
             Some(Presented::Malformed(why)) => return Err(invalid_token(why)),
             Some(Presented::Password(name, password)) => {
-                return Box::pin(self.authenticate_basic(name, password, credentials.address, deadline))
-                    .await;
+                return Box::pin(self.authenticate_basic(permit, name, password, deadline)).await;
             }
             Some(Presented::Token(token)) => token,
         };
+        self.authenticate_token(permit, token, deadline).await
+    }
+
+    /// Fails if the token with which a stream was opened has expired since.
+    pub(super) async fn check_unexpired(
+        &self,
+        permit: &Permit,
+        deadline: Instant,
+    ) -> Result<(), RequestError> {
+        match &permit.token {
+            Some(token) if self.is_auth_enabled() => {
+                self.authenticate_token(permit, token, deadline).await.map(drop)
+            }
+            _ => Ok(()),
+        }
+    }
+
+    async fn authenticate_token(&self, permit: &Permit, token: &str, deadline: Instant) -> Identified {
         if let Some(login) =
             self.auth.tokens.get(token, unix_seconds(), self.auth.settings.token_ttl.as_secs())
         {
@@ -73,12 +99,17 @@ impl Service {
         if self.known().verify_token.as_ref().is_some_and(|is_members| is_members(token)) {
             return Ok((Principal::Member, AuthMethod::MembersSecret));
         }
-        let login = Box::pin(self.verify_token(token, deadline)).await?;
+        let login = Box::pin(self.verify_token(permit, token, deadline)).await?;
         self.auth.tokens.add(token, &login, unix_seconds());
         Ok(identity_of(login))
     }
 
-    async fn verify_token(&self, token: &str, deadline: Instant) -> Result<Login, RequestError> {
+    async fn verify_token(
+        &self,
+        permit: &Permit,
+        token: &str,
+        deadline: Instant,
+    ) -> Result<Login, RequestError> {
         if token.len() > TOKEN_BYTES_MAX {
             return Err(invalid_token("it is longer than 16 KiB"));
         }
@@ -103,6 +134,16 @@ impl Service {
         let accounts = self.auth.service_accounts.get();
         let accounts =
             accounts.ok_or_else(|| invalid_token("this node runs without --service-account-audience"))?;
+        // Anyone can make up a token that costs the API server a review.
+        let _place = if accounts.needs_blind_review(&parsed) {
+            Some(
+                self.budget(Resource::PasswordChecks)
+                    .acquire(&Holder::Address(permit.network()), 1, deadline)
+                    .await?,
+            )
+        } else {
+            None
+        };
         accounts.verify(token, &parsed, unix_seconds()).await.map_err(|refusal| match refusal {
             AccountRefusal::Invalid(why) => invalid_token(why),
             AccountRefusal::Unavailable(why) => RequestError::new(ErrorCode::Timeout, why),
@@ -112,17 +153,17 @@ impl Service {
     /// A password comes with each request here, so the leader is asked only before a refusal.
     async fn authenticate_basic(
         &self,
+        permit: &Permit,
         name: &str,
         password: &Password,
-        address: Option<SocketAddr>,
         deadline: Instant,
     ) -> Identified {
         let replica = self.handle()?;
-        let mut verified = self.verify_password(name, password, address, deadline).await;
+        let mut verified = self.verify_password(permit, name, password, deadline).await;
         if verified.is_err() && self.has_quorum() {
             let before = replica.access().access_index();
             if self.read_barrier(deadline).await.is_ok() && replica.access().access_index() != before {
-                verified = self.verify_password(name, password, address, deadline).await;
+                verified = self.verify_password(permit, name, password, deadline).await;
             }
         }
         Ok((Principal::User { name: name.into(), login: Some(verified?) }, AuthMethod::Password))
@@ -131,9 +172,9 @@ impl Service {
     /// Returns the auth revision at which `password` is this user's.
     async fn verify_password(
         &self,
+        permit: &Permit,
         name: &str,
         password: &Password,
-        address: Option<SocketAddr>,
         deadline: Instant,
     ) -> Result<u64, RequestError> {
         let view = self.handle()?.access();
@@ -141,12 +182,29 @@ impl Service {
             return Err(AccessError::NotEnabled.into());
         }
         let hash = view.access().users().get(name).map(User::password_hash);
-        let hash = hash.map(|hash| hash.ok_or(AccessError::NoPassword)).transpose()?;
-        if self.auth.passwords.verify(address.map(|address| address.ip()), password, hash, deadline).await? {
-            Ok(view.access().revision())
-        } else {
-            Err(AccessError::WrongPassword.into())
-        }
+        let mut attempt = self.begin_attempt(permit, hash.and(Some(name)));
+        let checking = async {
+            let hash = hash.map(|hash| hash.ok_or(AccessError::NoPassword)).transpose()?;
+            match self
+                .auth
+                .passwords
+                .verify(permit.network(), (password, hash), &attempt.has_missed, deadline)
+                .await
+            {
+                Ok(true) => Ok(()),
+                Ok(false) => Err(AccessError::WrongPassword.into()),
+                Err(Busy) => {
+                    self.budget(Resource::PasswordChecks).count_refusal();
+                    let from = Holder::Address(permit.network());
+                    let detail = format!(
+                        "too many password checks are queued (password_checks): one runs at a time for {from}"
+                    );
+                    Err(RequestError::new(ErrorCode::Overloaded, detail))
+                }
+            }
+        };
+        let checked = checking.await;
+        attempt.result.insert(checked).clone().map(|()| view.access().revision())
     }
 
     /// Verifies a password, and returns a token for its user.
@@ -157,16 +215,15 @@ impl Service {
         password: &Password,
         deadline: Instant,
     ) -> Result<String, RequestError> {
-        let issuing = async {
-            self.latest_access(deadline).await?;
-            let revision = self.verify_password(name, password, permit.address(), deadline).await?;
-            self.issue_token(name, revision, deadline).await
-        };
-        let issued = issuing.await;
-        // An unknown name may be a password that was typed into the wrong field.
-        let is_user = self.handle().is_ok_and(|replica| replica.access().access().users().contains_key(name));
-        let subject = if is_user { Subject::Login(name) } else { Subject::None };
-        self.note(permit, AuditLevel::All, subject, issued.as_ref().map(|_| None));
+        self.latest_access(deadline).await?;
+        let revision = self.verify_password(permit, name, password, deadline).await?;
+        let (mut permit, user) =
+            (permit.clone(), Principal::User { name: name.into(), login: Some(revision) });
+        permit.holder = self.claim(&user, permit.connection.as_ref());
+        self.await_audit_room(&permit, deadline).await?;
+        let line = self.begin(&permit, AuditLevel::All, Subject::Login(name));
+        let issued = self.issue_token(name, revision, deadline).await;
+        line.end(issued.as_ref().map(|_| None));
         issued
     }
 

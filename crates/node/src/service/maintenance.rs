@@ -15,12 +15,11 @@ use super::snapshot_slots::DownloadSlot;
 use super::time::left;
 use super::{ErrorCode, Permit, RequestError, Service};
 use crate::driver::{NextEvent, Save};
+use crate::ledger::Holder;
 use crate::logging;
 use crate::time_slice::in_background;
 use crate::types::{ClusterId, Revision};
 
-/// Streams of events at one time: each keeps what its client does not take yet.
-pub(super) const EVENT_STREAMS_MAX: usize = 1_000;
 /// Pieces that wait for the client; one has up to 256 KiB, or is one large record.
 const PIECES_AHEAD: usize = 2;
 
@@ -62,16 +61,17 @@ impl Service {
         &self,
         deadline: Instant,
     ) -> Result<Backup<impl Stream<Item = io::Result<Bytes>> + use<>>, RequestError> {
-        self.snapshot_by(NATIVE_FORMAT, deadline).await
+        self.snapshot_by(&Holder::default(), NATIVE_FORMAT, deadline).await
     }
 
     async fn snapshot_by(
         &self,
+        holder: &Holder,
         format: WriteBackup,
         deadline: Instant,
     ) -> Result<Backup<impl Stream<Item = io::Result<Bytes>> + use<>>, RequestError> {
         let replica = self.handle()?;
-        let turn = self.snapshots.take(self.settings.snapshot_pace_time, deadline).await?;
+        let turn = self.snapshots.take(holder, self.settings.snapshot_pace_time, deadline).await?;
         let save = replica.snapshot(left(deadline)?).await.map_err(read_refused)?;
         let (cluster_id, revision) = (save.about().cluster_id, save.about().revision);
         let (pieces_in, pieces) = mpsc::channel(PIECES_AHEAD);
@@ -103,7 +103,7 @@ impl Service {
         format: WriteBackup,
         deadline: Instant,
     ) -> Result<Backup<impl Stream<Item = io::Result<Bytes>> + use<>>, RequestError> {
-        let backup = self.snapshot_by(format, deadline).await?;
+        let backup = self.snapshot_by(permit.holder(), format, deadline).await?;
         self.require_root(permit, deadline).await.map(|()| backup)
     }
 
@@ -113,13 +113,17 @@ impl Service {
     /// There are too many such streams, or no replica runs yet.
     pub(crate) fn follow_events(
         &self,
+        holder: &Holder,
         after: Option<u64>,
     ) -> Result<impl Stream<Item = NextEvent> + Send + use<>, RequestError> {
         let events = self.handle()?.events(after);
-        self.limit_event_stream(stream::unfold(events, |mut events| async move {
-            let next = events.next().await?;
-            Some((next, events))
-        }))
+        self.limit_event_stream(
+            holder,
+            stream::unfold(events, |mut events| async move {
+                let next = events.next().await?;
+                Some((next, events))
+            }),
+        )
     }
 }
 

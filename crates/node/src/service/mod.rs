@@ -8,14 +8,16 @@ mod alarms;
 mod archive;
 mod audit;
 mod auth_settings;
-mod budget;
 mod catching_up;
 mod cluster;
 mod compaction_hashes;
+mod differences;
 mod error;
+mod explain;
 mod folders;
 mod health;
 mod history;
+mod holding;
 mod kv;
 mod leases;
 mod load;
@@ -42,16 +44,14 @@ mod watch;
 
 use std::sync::{Arc, Mutex, OnceLock, RwLock};
 
-use tokio::sync::Semaphore;
-
 #[cfg_attr(clippy, expect(deprecated))]
 pub use crate::compat::{ListenTo, MemberReports};
+pub use crate::ledger::{Budget, Share};
 pub use access::{AdminAccess, Caller, VerifyToken};
 pub use alarms::Alarm;
 pub(crate) use archive::{ArchiveProgress, ArchiveState};
 pub use audit::{AuditLevel, AuditLog};
 pub use auth_settings::AuthSettings;
-pub use budget::{Budget, Share};
 pub(crate) use cluster::{HeardReports, ListenToMember};
 
 #[cfg_attr(clippy, expect(deprecated))]
@@ -90,6 +90,7 @@ pub mod internal {
     pub use super::cluster::{HeardReports, ListenToMember};
     pub use super::error::{RequestError, RequestFailure};
     pub use super::process_calls::ProcessCalls;
+    pub use crate::ledger::limits_table;
 
     /// Has calls of etcd's API wait until [`complete_start`], and trusts no state from before the start, as etcd does.
     pub fn wait_until_ready(rules: &mut super::RuleSettings) {
@@ -98,6 +99,7 @@ pub mod internal {
 }
 
 use crate::driver::Handle;
+use crate::ledger::{Ledger, Resource};
 use crate::membership::Administrator;
 use crate::metrics::Metrics;
 use crate::types::NodeId;
@@ -107,7 +109,6 @@ use compaction_hashes::{CompactionHashes, HashState};
 use health::ProcessState;
 use leases::LeaseKeeper;
 use load::LoadMeter;
-use long_reads::LongReads;
 use slow::SlowRequests;
 use snapshot_slots::SnapshotSlots;
 use watch::Watchers;
@@ -155,13 +156,9 @@ pub struct Service {
     /// Whether the node has been ready since it started.
     has_started: tokio::sync::watch::Sender<bool>,
     pub(crate) snapshots: Arc<SnapshotSlots>,
-    /// One for each stream of events that may still be opened.
-    event_streams: Arc<Semaphore>,
+    pub(crate) ledger: Arc<Ledger>,
     /// Held by the one who reads the log.
     log_reader: tokio::sync::Mutex<()>,
-    /// One for each stream of watches.
-    watch_streams: Arc<Semaphore>,
-    long_reads: LongReads,
     slow_requests: Mutex<SlowRequests>,
     load: Arc<LoadMeter>,
     /// What an archiver last reported to this node, and when.
@@ -183,12 +180,10 @@ impl Service {
         metrics: Metrics,
         directory: MemberLookup,
     ) -> Self {
-        let request_memory =
-            Budget::new(settings.request_memory_bytes, "the memory for requests is exhausted")
-                .metered(&metrics);
-        let answer_memory =
-            Budget::new(settings.answer_memory_bytes, "the memory for responses is exhausted");
-        let compacted_memory = Budget::new(settings.answer_memory_bytes, "the client reads too slowly");
+        let ledger = Arc::new(Ledger::new(&settings, &metrics));
+        let [request_memory, answer_memory, compacted_memory] =
+            [Resource::RequestBodies, Resource::Responses, Resource::CompactedRows]
+                .map(|resource| ledger.of(resource).shared());
         let waiting = Some("the replica is not running yet".into());
         Self {
             node,
@@ -202,15 +197,13 @@ impl Service {
             running: OnceLock::new(),
             draining: tokio::sync::watch::Sender::new(false),
             has_started: tokio::sync::watch::Sender::new(false),
-            snapshots: Arc::default(),
-            event_streams: Arc::new(Semaphore::new(maintenance::EVENT_STREAMS_MAX)),
+            snapshots: SnapshotSlots::new(ledger.of(Resource::Snapshots).shared()),
             log_reader: tokio::sync::Mutex::default(),
-            watch_streams: Arc::new(Semaphore::new(watch::WATCH_STREAMS_MAX)),
-            long_reads: LongReads::default(),
             slow_requests: Mutex::default(),
             load: Arc::default(),
             archive_progress: Mutex::default(),
-            auth: Authenticator::new(AuthSettings::default()),
+            auth: Authenticator::new(AuthSettings::default(), &ledger),
+            ledger,
             audit: AuditLog::default(),
             rules: RuleSettings::default(),
             connected_for: None,
@@ -245,8 +238,13 @@ impl Service {
     ) {
         self.running.get_or_init(|| {
             let catch_up = catch_up(&replica);
-            let watchers = Watchers::follow(&replica, &self.metrics);
-            let leases = LeaseKeeper::start(&replica, self.settings.request_timeout);
+            let watchers =
+                Watchers::follow(&replica, &self.metrics, self.budget(Resource::Watchers).shared());
+            let leases = LeaseKeeper::start(
+                &replica,
+                self.settings.request_timeout,
+                self.budget(Resource::Renewals).shared(),
+            );
             self.load.start(replica.clone(), self.metrics.clone());
             Running { replica, administrator, listen_to, watchers, leases, catch_up }
         });
@@ -279,7 +277,7 @@ impl Service {
         for (kind, budget) in [("requests", &self.request_memory), ("answers", &self.answer_memory)] {
             let gauge = |bytes: usize| i64::try_from(bytes).unwrap_or(i64::MAX);
             self.metrics.http_memory_bytes.with_label_values(&[kind]).set(gauge(budget.taken_bytes()));
-            self.metrics.http_memory_max_bytes.with_label_values(&[kind]).set(gauge(budget.bytes_max()));
+            self.metrics.http_memory_max_bytes.with_label_values(&[kind]).set(gauge(budget.bound()));
         }
     }
 }

@@ -4,18 +4,21 @@
 //! [`Permit`], and check it against the very state that they read. Apply checks each write once more.
 
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
-use std::net::SocketAddr;
-use std::sync::Arc;
+use std::net::{IpAddr, SocketAddr};
+use std::sync::{Arc, OnceLock};
 
-use kuberaft_types::internal::Backoff;
+use kuberaft_types::internal::{Backoff, shown_name};
 use tokio::time::{Instant, sleep};
 
 use super::audit::{AuditLevel, Subject};
-use super::login::Credentials;
-use super::{Caller, RequestError, Service};
+use super::explain::missing;
+use super::login::{Credentials, Presented};
+use super::{Caller, ErrorCode, RequestError, RequestFailure, Service};
+use crate::credentials::source_of;
 use crate::driver::{RoleName, StoreGuard, WriteSource};
 use crate::kv::View;
 use crate::kv::access::{AccessError, Need, Principal};
+use crate::ledger::{ConnectionAccount, Holder};
 use crate::membership::{AdminError, AdminReason};
 use crate::types::Consistency;
 
@@ -27,6 +30,8 @@ const CALL_CHARS_MAX: usize = 256;
 pub(crate) enum RouteNeed {
     /// Everyone. Credentials are not looked at.
     Nothing,
+    /// Everyone, at any time. Valid credentials decide who is charged, and may show more.
+    Open,
     /// Everyone, but credentials that come must be valid while authentication is enabled.
     Optional,
     /// Everyone reaches the handler, which refuses each part of the request in its own way.
@@ -47,14 +52,24 @@ pub(crate) enum RouteNeed {
 }
 
 impl RouteNeed {
+    /// Whether a request waits until this node knows the access state. The log level must work on a node that cannot join, and
+    /// the other routes that do not wait here check again behind a read barrier.
+    fn needs_state(self) -> bool {
+        matches!(self, Self::Optional | Self::User | Self::Root | Self::Report | Self::Change)
+    }
+
     /// The level at which the route itself is audited.
     pub(crate) fn audit_level(self) -> Option<AuditLevel> {
         match self {
             Self::Administrator | Self::Membership => Some(AuditLevel::Admin),
             Self::Root => Some(AuditLevel::All),
-            Self::Nothing | Self::Optional | Self::Deferred | Self::User | Self::Report | Self::Change => {
-                None
-            }
+            Self::Nothing
+            | Self::Open
+            | Self::Optional
+            | Self::Deferred
+            | Self::User
+            | Self::Report
+            | Self::Change => None,
         }
     }
 }
@@ -98,14 +113,33 @@ pub(crate) struct Permit {
     /// Why the credentials are not valid. It counts only once a check needs a user.
     failure: Option<Arc<RequestError>>,
     address: Option<SocketAddr>,
-    /// The method and path, if there is an audit log.
-    pub(super) call: Option<Arc<str>>,
+    /// `None` without an audit log.
+    pub(super) call: Option<Arc<AuditedCall>>,
+    pub(super) holder: Holder,
+    pub(super) connection: Option<Arc<ConnectionAccount>>,
+    /// The token of a stream, which may expire before the stream's next request.
+    pub(super) token: Option<Arc<str>>,
+    /// It may set up authentication on a node that requires it.
+    may_set_up: bool,
+}
+
+/// What the audit log says of a request.
+pub(super) struct AuditedCall {
+    /// The method and path.
+    pub(super) name: String,
+    /// Set by a handler whose route writes the line.
+    pub(super) change: OnceLock<String>,
 }
 
 impl Permit {
     /// For what the node does by itself.
     pub(super) fn member() -> Self {
-        Self { principal: Principal::Member, method: AuthMethod::Node, ..Self::default() }
+        Self {
+            principal: Principal::Member,
+            holder: Holder::Members,
+            method: AuthMethod::Node,
+            ..Self::default()
+        }
     }
 
     pub(crate) fn principal(&self) -> &Principal {
@@ -118,6 +152,23 @@ impl Permit {
 
     pub(super) fn address(&self) -> Option<SocketAddr> {
         self.address
+    }
+
+    /// Its address, as far as a client cannot choose it.
+    pub(super) fn network(&self) -> Option<IpAddr> {
+        self.address.map(|address| source_of(address.ip()))
+    }
+
+    /// Who is charged for what the request holds.
+    pub(crate) fn holder(&self) -> &Holder {
+        &self.holder
+    }
+
+    /// Tells the audit log what an administrator's request changes. Call it first, since the client may hang up.
+    pub(crate) fn describe_change(&self, change: impl FnOnce() -> String) {
+        if let Some(call) = &self.call {
+            call.change.get_or_init(change);
+        }
     }
 
     /// Whose share its writes count against: the user's or, without one, the connection's.
@@ -140,13 +191,20 @@ impl Permit {
     /// Puts a refusal of this permit into the words that help its client most.
     pub(crate) fn explain(&self, refusal: AccessError) -> RequestError {
         match (refusal, &self.principal, self.failure()) {
+            (AccessError::NoCredentials, _, Some(failure))
+                if failure.failure == RequestFailure::Denied(AccessError::NotEnabled) =>
+            {
+                let detail = "authentication was enabled while the request was under way: send it again";
+                RequestError::new(ErrorCode::NoLeader, detail)
+            }
             (AccessError::NoCredentials, _, Some(failure)) => failure.clone(),
             (AccessError::InvalidToken, ..) if self.method == AuthMethod::Jwt => AccessError::OldToken.into(),
             (AccessError::InvalidToken, ..) => {
                 RequestError::refused(refusal, "its user has changed since the login: log in again")
             }
             (AccessError::PermissionDenied, Principal::User { name, .. }, _) => {
-                RequestError::refused(refusal, format_args!("the roles of user {name:?} do not allow this"))
+                let name = shown_name(name);
+                RequestError::refused(refusal, format_args!("the roles of user \"{name}\" do not allow this"))
             }
             _ => refusal.into(),
         }
@@ -160,7 +218,8 @@ impl Permit {
         check: impl FnOnce(&Principal) -> Result<(), AccessError>,
     ) -> Result<(), RequestError> {
         if is_required && !view.access().is_enabled() && self.principal != Principal::Member {
-            return Err(AccessError::NotEnabledYet.into());
+            let how = "enable it from a member's own machine, or with --peer-secret-file";
+            return Err(RequestError::refused(AccessError::NotEnabledYet, how));
         }
         check(&self.principal).map_err(|refusal| self.explain(refusal))
     }
@@ -175,36 +234,51 @@ impl Service {
         route: RouteNeed,
         deadline: Instant,
     ) -> Result<Permit, RequestError> {
-        let named = || format!("{} {:.CALL_CHARS_MAX$}", call.0, call.1).trim_start().into();
-        let mut permit = Permit {
-            address: credentials.address,
-            call: self.audit.is_on().then(named),
-            ..Permit::default()
+        let named = || {
+            let name = format!("{} {:.CALL_CHARS_MAX$}", call.0, call.1).trim_start().into();
+            Arc::new(AuditedCall { name, change: OnceLock::new() })
         };
+        let (call, connection) = (self.audit.is_on().then(named), credentials.connection);
+        let mut permit = Permit { address: credentials.address, call, ..Permit::default() };
         if route == RouteNeed::Nothing {
+            // A login claims the connection for its user.
+            (permit.holder, permit.connection) =
+                (self.claim(&Principal::Anonymous, connection), connection.cloned());
             return Ok(permit);
         }
-        // In an empty state, authentication is disabled. Reads of keys wait by themselves, within their client's deadline.
-        if route == RouteNeed::Root {
+        // In an empty state, authentication is disabled and no user is known.
+        if route.needs_state() && !self.knows_access() {
+            self.running()?;
             self.await_state(deadline).await?;
         }
-        let had_state = self.running.get().is_none_or(|running| running.catch_up.is_complete());
-        let mut identified = self.authenticate(&credentials, deadline).await;
-        // An empty state knows no user, and that failure would be returned after the real state has arrived.
-        if identified.is_err() && !had_state {
+        if let (Some(Presented::Token(token)), true) = (&credentials.secret, credentials.is_for_stream) {
+            permit.token = Some((*token).into());
+        }
+        permit.may_set_up = route == RouteNeed::Change
+            && credentials.caller.is_local
+            && !self.auth.settings.has_own_declaration;
+        let had_state = self.knows_access();
+        let mut identified = self.authenticate(&permit, &credentials, deadline).await;
+        // That failure would be returned after the real state has arrived.
+        if identified.is_err() && !had_state && route != RouteNeed::Open {
             self.await_state(deadline).await?;
-            identified = Box::pin(self.authenticate(&credentials, deadline)).await;
+            identified = Box::pin(self.authenticate(&permit, &credentials, deadline)).await;
         }
         match identified {
             Ok(identified) => (permit.principal, permit.method) = identified,
             Err(failure) => permit.failure = Some(Arc::new(failure)),
         }
         let checked = match route {
-            RouteNeed::Nothing | RouteNeed::Deferred => Ok(()),
+            RouteNeed::Nothing | RouteNeed::Open | RouteNeed::Deferred => Ok(()),
             RouteNeed::Optional => Box::pin(self.check_credentials(&permit, deadline)).await,
             RouteNeed::User => self.check(&permit, Need::AnyUser, deadline).await,
             _ => Box::pin(self.check_root(&permit, credentials.caller, route, deadline)).await,
         };
+        permit.holder = self.claim(&permit.principal, connection);
+        if checked.is_ok() && permit.may_set_up && permit.holder == Holder::Strangers {
+            permit.holder = Holder::Members;
+        }
+        self.await_audit_room(&permit, deadline).await?;
         checked.map_err(|refusal| self.refuse(&permit, refusal)).map(|()| permit)
     }
 
@@ -254,7 +328,7 @@ impl Service {
     async fn catch_up_as_follower(&self, deadline: Instant) -> Result<(), RequestError> {
         let replica = self.handle()?;
         let mut backoff = Backoff::LEADER;
-        while replica.status().role != RoleName::Leader {
+        while replica.status().role != RoleName::Leader || !self.knows_access() {
             let pause = backoff.pause();
             match self.read_barrier(deadline).await {
                 Ok(()) => break,
@@ -263,6 +337,17 @@ impl Service {
             }
         }
         Ok(())
+    }
+
+    /// Whether this node's state tells who may do what. It does not while the node joins, and may not after a crash.
+    pub(crate) fn knows_access(&self) -> bool {
+        self.running.get().is_some_and(|running| running.catch_up.is_complete())
+    }
+
+    /// Whether `permit` may see the names and usage of all tenants.
+    pub(crate) fn may_see_tenants(&self, permit: &Permit) -> bool {
+        self.knows_access()
+            && self.handle().is_ok_and(|replica| self.judge(&replica.access(), permit, Need::Root).is_ok())
     }
 
     pub(super) fn has_quorum(&self) -> bool {
@@ -283,7 +368,10 @@ impl Service {
 
     /// Checks a permit against `view`.
     pub(super) fn judge(&self, view: &View, permit: &Permit, need: Need<'_>) -> Result<(), RequestError> {
-        permit.judge(view, self.auth.settings.is_required, |principal| view.authorize(principal, need))
+        let is_required =
+            self.auth.settings.is_required && !(permit.may_set_up && matches!(need, Need::Root));
+        let judged = permit.judge(view, is_required, |principal| view.authorize(principal, need));
+        judged.map_err(|refusal| refusal.naming_permission(|| missing(view, &permit.principal, need)))
     }
 
     /// Checks a need that is not about leases, without waiting for apply.

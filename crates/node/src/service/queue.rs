@@ -160,7 +160,7 @@ impl Service {
         since: Revision,
     ) -> Result<(), QueueError> {
         let mut watch = self.watch_as(permit, Keys::One(key), Some(since), self.step_deadline()).await?;
-        while let Some(delivery) = watch.next_changes().await? {
+        while let Some(delivery) = watch.next_audited(self).await? {
             if delivery.changes.iter().any(|change| change.row().is_deletion()) {
                 return Ok(());
             }
@@ -260,12 +260,12 @@ impl ElectionObserver {
     }
 
     /// Waits for the next leader, or the next value of the present one.
-    pub(crate) async fn next(&mut self) -> Result<Row, QueueError> {
+    pub(crate) async fn next(&mut self, service: &Service) -> Result<Row, QueueError> {
         loop {
             if let Some(leader) = self.leaders.pop_front() {
                 return Ok(leader);
             }
-            let delivery = self.watch.next_changes().await?.ok_or(QueueError::Stopped)?;
+            let delivery = self.watch.next_audited(service).await?.ok_or(QueueError::Stopped)?;
             for change in &delivery.changes {
                 if let Some(previous) = change.previous() {
                     self.candidates.remove(&previous.create_revision());

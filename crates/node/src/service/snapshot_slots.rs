@@ -4,22 +4,21 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use tokio::sync::{Notify, watch};
-use tokio::time::{Instant, timeout_at};
+use tokio::sync::watch;
+use tokio::time::Instant;
 
-use super::{ErrorCode, RequestError};
+use super::RequestError;
+use crate::ledger::{Budget, Holder, Share};
 
-/// At one time.
-const SLOTS: usize = 2;
 /// A client that takes less, averaged over [`ServiceSettings::snapshot_pace_time`](super::ServiceSettings), may keep its slot only
 /// while nobody else wants it.
 const PACE_BYTES_PER_S: u64 = 1 << 20;
 
 /// The snapshots that are being sent.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct SnapshotSlots {
+    budget: Budget,
     taken: Mutex<Vec<Arc<ActiveDownload>>>,
-    freed: Notify,
 }
 
 /// A slot, free again when it is dropped.
@@ -27,6 +26,7 @@ pub(crate) struct SnapshotSlots {
 pub(crate) struct DownloadSlot {
     slots: Arc<SnapshotSlots>,
     taken: Arc<ActiveDownload>,
+    _share: Share,
 }
 
 #[derive(Debug)]
@@ -48,44 +48,36 @@ struct DownloadRate {
 }
 
 impl SnapshotSlots {
+    pub(super) fn new(budget: Budget) -> Arc<Self> {
+        Arc::new(Self { budget, taken: Mutex::default() })
+    }
+
     /// A slot. If there is none, a client that is slow loses its own.
     ///
     /// # Errors
     /// `overloaded`: there is none, or the slow one's did not become free before `deadline`.
     pub(crate) async fn take(
         self: &Arc<Self>,
+        holder: &Holder,
         over: Duration,
         deadline: Instant,
     ) -> Result<DownloadSlot, RequestError> {
-        loop {
-            let freed = self.freed.notified();
-            if let Some(turn) = self.try_take(over) {
-                return Ok(turn);
-            }
-            let is_ending = self.end_slow_one();
-            if !is_ending || timeout_at(deadline, freed).await.is_err() {
-                let detail = "this node has reached its limit of concurrent snapshots";
-                return Err(RequestError::new(ErrorCode::Overloaded, detail));
-            }
-        }
+        let share = match self.budget.take_if_free(holder, 1) {
+            Some(share) => share,
+            None if self.end_slow_one() => self.budget.acquire(holder, 1, deadline).await?,
+            None => return Err(self.budget.refusal(holder)),
+        };
+        let now = Instant::now();
+        let pace = Mutex::new(DownloadRate { over, since: now, bytes: 0, moved: now, was_slow: false });
+        let taken = Arc::new(ActiveDownload { pace, ended: watch::Sender::new(false) });
+        self.lock().push(Arc::clone(&taken));
+        Ok(DownloadSlot { slots: Arc::clone(self), taken, _share: share })
     }
 
     /// Whether a snapshot is being sent.
     #[cfg(test)]
     pub(crate) fn is_in_use(&self) -> bool {
         !self.lock().is_empty()
-    }
-
-    fn try_take(self: &Arc<Self>, over: Duration) -> Option<DownloadSlot> {
-        let mut all = self.lock();
-        if all.len() >= SLOTS {
-            return None;
-        }
-        let now = Instant::now();
-        let pace = Mutex::new(DownloadRate { over, since: now, bytes: 0, moved: now, was_slow: false });
-        let taken = Arc::new(ActiveDownload { pace, ended: watch::Sender::new(false) });
-        all.push(Arc::clone(&taken));
-        Some(DownloadSlot { slots: Arc::clone(self), taken })
     }
 
     /// Tells the slow one that has been at it for longest to end; false if none is slow.
@@ -124,7 +116,6 @@ impl DownloadSlot {
 impl Drop for DownloadSlot {
     fn drop(&mut self) {
         self.slots.lock().retain(|taken| !Arc::ptr_eq(taken, &self.taken));
-        self.slots.freed.notify_waiters();
     }
 }
 
@@ -158,25 +149,29 @@ impl DownloadRate {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::service::ErrorCode;
 
     const HOUR: Duration = Duration::from_hours(1);
     const MS: Duration = Duration::from_millis(1);
 
     #[tokio::test]
     async fn a_slow_client_keeps_its_slot_until_another_wants_it() {
-        let slots = Arc::new(SnapshotSlots::default());
+        let slots = SnapshotSlots::new(Budget::new(crate::ledger::Resource::Snapshots, 2, None));
         let soon = || Instant::now() + Duration::from_millis(50);
-        let fast = slots.take(HOUR, soon()).await.unwrap();
-        let slow = slots.take(HOUR, soon()).await.unwrap();
-        assert_eq!(slots.take(HOUR, soon()).await.unwrap_err().code(), ErrorCode::Overloaded);
+        let fast = slots.take(&Holder::default(), HOUR, soon()).await.unwrap();
+        let slow = slots.take(&Holder::default(), HOUR, soon()).await.unwrap();
+        assert_eq!(
+            slots.take(&Holder::default(), HOUR, soon()).await.unwrap_err().code(),
+            ErrorCode::Overloaded
+        );
         drop(slow);
         // As if hours had passed without a byte.
-        let slow = slots.take(MS, soon()).await.unwrap();
+        let slow = slots.take(&Holder::default(), MS, soon()).await.unwrap();
         let ending = tokio::spawn(async move {
             slow.ended().wait_for(|ended| *ended).await.unwrap();
         });
         let next = loop {
-            if let Ok(turn) = slots.take(HOUR, soon()).await {
+            if let Ok(turn) = slots.take(&Holder::default(), HOUR, soon()).await {
                 break turn;
             }
         };

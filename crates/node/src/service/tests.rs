@@ -15,6 +15,7 @@ use crate::driver::{
 };
 use crate::kv::internal::StateMachine;
 use crate::kv::{Action, Command, Condition, Keys, OpResult, Store, Txn};
+use crate::ledger::Holder;
 use crate::membership::{
     AdminError, AdminFuture, AdminOutcome, AdminReason, AdminRequest, JoinOrigin, ToLeader,
 };
@@ -151,7 +152,7 @@ async fn before_a_replica_runs_every_request_learns_what_the_node_waits_for() {
         service.change_cluster(transfer.clone(), soon()).await.unwrap_err(),
         service.change_cluster_here(transfer, SECOND).await.unwrap_err(),
         service.native_snapshot(soon()).await.err().unwrap(),
-        service.follow_events(None).err().unwrap(),
+        service.follow_events(&Holder::default(), None).err().unwrap(),
     ] {
         assert_eq!((error.code(), error.outcome), (ErrorCode::NoLeader, WriteOutcome::NotApplied));
         assert_eq!(error.detail, "2 of 3 peers have not answered");
@@ -162,10 +163,10 @@ async fn before_a_replica_runs_every_request_learns_what_the_node_waits_for() {
 async fn streams_of_events_and_snapshots_are_bounded() {
     let (service, _replica) = started(ServiceSettings::default());
     let streams: Vec<_> =
-        (0..maintenance::EVENT_STREAMS_MAX).map(|_| service.follow_events(None).unwrap()).collect();
-    assert_eq!(service.follow_events(None).err().unwrap().code(), ErrorCode::Overloaded);
+        (0..1_000).map(|_| service.follow_events(&Holder::default(), None).unwrap()).collect();
+    assert_eq!(service.follow_events(&Holder::default(), None).err().unwrap().code(), ErrorCode::Overloaded);
     drop(streams);
-    assert!(service.follow_events(None).is_ok());
+    assert!(service.follow_events(&Holder::default(), None).is_ok());
     // Nobody takes their pieces, so both are on their way.
     let backups = [
         service.native_snapshot(soon()).await.ok().unwrap(),
@@ -179,24 +180,24 @@ async fn streams_of_events_and_snapshots_are_bounded() {
 async fn a_request_waits_for_memory_until_its_deadline() {
     let settings = ServiceSettings { request_memory_bytes: 4 << 10, ..ServiceSettings::default() };
     let memory = &Service::sample(settings).request_memory;
-    let all = memory.acquire(1 << 20, soon()).await.unwrap();
-    let error = memory.acquire(1, Instant::now()).await.unwrap_err();
+    let all = memory.acquire(&Holder::default(), 1 << 20, soon()).await.unwrap();
+    let error = memory.acquire(&Holder::default(), 1, Instant::now()).await.unwrap_err();
     assert_eq!(
         (error.code(), error.outcome, error.retry_after),
         (ErrorCode::Overloaded, WriteOutcome::NotApplied, Some(SECOND))
     );
     drop(all);
-    assert!(memory.acquire(1, Instant::now()).await.is_ok());
+    assert!(memory.acquire(&Holder::default(), 1, Instant::now()).await.is_ok());
 }
 
 #[tokio::test]
 async fn small_requests_do_not_wait_behind_large_ones() {
     let settings = ServiceSettings { request_memory_bytes: 1 << 20, ..ServiceSettings::default() };
     let memory = &Service::sample(settings).request_memory;
-    let _all = memory.acquire(1 << 20, soon()).await.unwrap();
-    assert!(memory.acquire(17 << 10, Instant::now()).await.is_err());
+    let _all = memory.acquire(&Holder::default(), 1 << 20, soon()).await.unwrap();
+    assert!(memory.acquire(&Holder::default(), 17 << 10, Instant::now()).await.is_err());
     let mut small = Vec::new();
-    while let Ok(share) = memory.acquire(16 << 10, Instant::now()).await {
+    while let Ok(share) = memory.acquire(&Holder::default(), 16 << 10, Instant::now()).await {
         small.push(share);
     }
     assert_eq!(small.len(), 4);

@@ -1,6 +1,6 @@
 //! Managing users, roles and tenant quotas.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,13 +9,13 @@ use kuberaft_types::internal::Backoff;
 use tokio::time::Instant;
 
 use super::audit::{AuditLevel, Subject};
+use super::differences::{differences, effects};
 use super::permit::Permit;
 use super::{ErrorCode, RequestError, Service};
 use crate::credentials::is_bcrypt;
 use crate::driver::Handle;
 use crate::kv::access::{
-    ACCESS_LEVEL, Access, AccessChange, AccessError, Declaration, Need, Principal, Right, Role, TenantUsage,
-    User,
+    ACCESS_LEVEL, AccessChange, AccessError, Declaration, Need, Principal, Right, Role, TenantUsage, User,
 };
 use crate::kv::{Keys, Submission, View, Work};
 use crate::types::{Consistency, Password, Revision};
@@ -103,7 +103,8 @@ impl Service {
         change: AccessChange,
         deadline: Instant,
     ) -> Result<Revision, RequestError> {
-        let line = self.begin(permit, AuditLevel::Admin, Subject::Change(&change.to_string()));
+        let (text, effects) = (change.to_string(), effects(self.handle()?.access().access(), &change));
+        let line = self.begin(permit, AuditLevel::Admin, Subject::Change(&text, &effects));
         let changed = self.propose_change(permit, change, deadline).await;
         line.end(changed.as_ref().map(|revision| Some(*revision)));
         changed
@@ -137,10 +138,12 @@ impl Service {
     /// Users and roles as of now or, without a quorum, as this node has them. Clients must be able to log in and see a
     /// node's status during an outage.
     pub(crate) async fn latest_access(&self, deadline: Instant) -> Result<Arc<View>, RequestError> {
+        let replica = self.handle()?;
+        self.await_state(deadline).await?;
         if self.has_quorum() {
             self.read_barrier(deadline).await?;
         }
-        Ok(self.handle()?.access())
+        Ok(replica.access())
     }
 
     /// What `permit` may see of users, roles and quotas as of now.
@@ -155,7 +158,10 @@ impl Service {
 
     /// Refuses a request that its handler found to be outside of what `permit` may see.
     pub(crate) fn deny(&self, permit: &Permit) -> RequestError {
-        self.refuse(permit, permit.explain(AccessError::PermissionDenied))
+        self.refuse(
+            permit,
+            permit.explain(AccessError::PermissionDenied).naming_permission(|| Some("the role root".into())),
+        )
     }
 
     /// Refuses `permit` unless it holds the role `root`.
@@ -225,8 +231,8 @@ impl Service {
             let Some(password) = passwords.get(name) else { continue };
             // A new salt would void the user's tokens.
             let known = view.access().users().get(name).and_then(User::password_hash);
-            let is_same =
-                known.is_some() && self.auth.passwords.verify(None, password, known, deadline).await?;
+            let is_same = known.is_some()
+                && self.auth.passwords.verify(None, (password, known), &false.into(), deadline).await?;
             user.password_hash =
                 if is_same { known.cloned() } else { Some(self.hash_password(password, deadline).await?) };
         }
@@ -270,29 +276,4 @@ impl Service {
             }
         }
     }
-}
-
-fn differences(before: &Access, after: &Access) -> Vec<String> {
-    fn compare<T: PartialEq>(
-        kind: &str,
-        before: &BTreeMap<String, T>,
-        after: &BTreeMap<String, T>,
-    ) -> Vec<String> {
-        let names: BTreeSet<_> = before.keys().chain(after.keys()).collect();
-        let verb = |name: &String| match (before.get(name), after.get(name)) {
-            (None, _) => Some("added"),
-            (_, None) => Some("removed"),
-            (old, new) => (old != new).then_some("changed"),
-        };
-        names.into_iter().filter_map(|name| Some(format!("{kind} {name} {}", verb(name)?))).collect()
-    }
-    let switched = (before.is_enabled() != after.is_enabled())
-        .then(|| format!("authentication {}", if after.is_enabled() { "enabled" } else { "disabled" }));
-    [
-        compare("role", before.roles(), after.roles()),
-        compare("user", before.users(), after.users()),
-        compare("quota", before.quotas(), after.quotas()),
-        switched.into_iter().collect(),
-    ]
-    .concat()
 }

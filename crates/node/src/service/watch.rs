@@ -5,15 +5,16 @@ use std::ops::Bound;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use tokio::sync::{Notify, OwnedSemaphorePermit, watch};
+use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, timeout};
 
 use super::audit::{AuditLevel, Subject};
 use super::permit::Permit;
-use super::{ErrorCode, RequestError, Service};
+use super::{RequestError, Service};
 use crate::driver::Handle;
 use crate::kv::access::Need;
 use crate::kv::{Delivery, Keys, RevisionError, Store, WatchHub, WatcherId};
+use crate::ledger::{Budget, Resource, Share};
 use crate::metrics::{IntGauge, Metered, Metrics, MutexMeter};
 use crate::types::{LogIndex, Revision};
 
@@ -21,10 +22,6 @@ use crate::types::{LogIndex, Revision};
 const DELIVERY_BYTES: usize = 128 << 10;
 /// After this many looks into the history, a stream lets other tasks run.
 const LOOKS_MAX: usize = 64;
-/// Streams of watches at one time. Each keeps one delivery at most that its client does not take yet.
-pub(super) const WATCH_STREAMS_MAX: usize = 100_000;
-/// Memory for all watchers together, in bytes: more than 400,000 with short keys.
-const WATCHERS_BYTES_MAX: usize = 128 << 20;
 /// What a watcher takes in addition to its keys.
 const WATCHER_BYTES: usize = 256;
 
@@ -37,13 +34,13 @@ pub(super) struct Watchers {
     meter: MutexMeter,
     count: IntGauge,
     first_added: Notify,
+    memory: Budget,
 }
 
 struct State {
     hub: WatchHub,
     /// The stream of each watcher, and the memory that the watcher takes.
     streams: BTreeMap<WatcherId, (Arc<ReadyWatchers>, usize)>,
-    bytes: usize,
     /// The change of access against which all watchers were last checked, or woken to be.
     access_index: LogIndex,
 }
@@ -71,22 +68,23 @@ pub struct WatchStream {
     /// The same by revision.
     begins: BTreeSet<(Revision, WatcherId)>,
     draining: watch::Receiver<bool>,
-    _turn: OwnedSemaphorePermit,
+    /// For all of its watchers.
+    memory: Share,
+    _turn: Share,
 }
 
 /// A stream with one watcher.
 pub struct Watch {
     stream: WatchStream,
     through: Revision,
+    keys: Keys,
 }
 
 impl Service {
     /// A stream without watchers yet. Each delivery checks `permit` again.
     pub(crate) fn watch_stream_as(&self, permit: Permit) -> Result<WatchStream, RequestError> {
         let running = self.running()?;
-        let turn = Arc::clone(&self.watch_streams).try_acquire_owned().map_err(|_| {
-            RequestError::new(ErrorCode::Overloaded, "this node has reached its limit of watch streams")
-        })?;
+        let turn = self.budget(Resource::WatchStreams).try_acquire(permit.holder(), 1)?;
         Ok(WatchStream {
             watchers: Arc::clone(&running.watchers),
             replica: running.replica.clone(),
@@ -98,6 +96,7 @@ impl Service {
             looks: 0,
             begins: BTreeSet::new(),
             draining: self.draining.subscribe(),
+            memory: Share::default(),
             _turn: turn,
         })
     }
@@ -110,7 +109,11 @@ impl Service {
         deadline: Instant,
     ) -> Result<(), RequestError> {
         self.await_state(deadline).await?;
-        let checked = self.check(permit, Need::Watch(keys), deadline).await;
+        self.await_audit_room(permit, deadline).await?;
+        let checked = match self.check_unexpired(permit, deadline).await {
+            Ok(()) => self.check(permit, Need::Watch(keys), deadline).await,
+            expired => expired,
+        };
         self.note(permit, AuditLevel::All, Subject::Read(keys), checked.as_ref().map(|()| None));
         checked
     }
@@ -130,11 +133,12 @@ impl Service {
 
 impl Watchers {
     /// Follows a replica until it stops.
-    pub(super) fn follow(replica: &Handle, metrics: &Metrics) -> Arc<Self> {
+    pub(super) fn follow(replica: &Handle, metrics: &Metrics, memory: Budget) -> Arc<Self> {
         let (meter, count) = (MutexMeter::new(metrics, "watch_hub"), metrics.kv_watchers.clone());
         let hub = WatchHub::new(&Store::at(replica.summary().revision));
-        let state = State { hub, streams: BTreeMap::new(), bytes: 0, access_index: LogIndex(0) };
-        let watchers = Arc::new(Self { state: Mutex::new(state), meter, count, first_added: Notify::new() });
+        let state = State { hub, streams: BTreeMap::new(), access_index: LogIndex(0) };
+        let watchers =
+            Arc::new(Self { state: Mutex::new(state), meter, count, first_added: Notify::new(), memory });
         let (following, replica, mut revision) = (Arc::clone(&watchers), replica.clone(), replica.revision());
         tokio::spawn(async move {
             loop {
@@ -221,17 +225,13 @@ impl WatchStream {
             return Err(RevisionError::Compacted.into());
         }
         let bytes = WATCHER_BYTES + keys.size_bytes();
+        self.memory.merge(self.watchers.memory.try_acquire(self.permit.holder(), bytes)?);
         let mut state = self.watchers.state();
-        if state.bytes + bytes > WATCHERS_BYTES_MAX {
-            let detail = "the memory for watchers is exhausted";
-            return Err(RequestError::new(ErrorCode::Overloaded, detail));
-        }
         if state.hub.is_empty() {
             state.publish(&self.replica);
             self.watchers.first_added.notify_one();
         }
         let id = state.hub.watch(keys, Some(from));
-        state.bytes += bytes;
         state.streams.insert(id, (Arc::clone(&self.ready), bytes));
         drop(state);
         self.watchers.count.inc();
@@ -250,7 +250,8 @@ impl WatchStream {
             self.ready.ids().remove(&id);
             state.hub.cancel(id);
             let bytes = state.streams.remove(&id).map_or(0, |(_, bytes)| bytes);
-            state.bytes -= bytes;
+            drop(state);
+            self.memory.shrink_to(self.memory.amount() - bytes);
             self.watchers.count.dec();
         }
         is_here
@@ -367,8 +368,19 @@ impl Watch {
     ) -> Result<Self, RequestError> {
         // The last revision of all has none behind it.
         let through = after.unwrap_or_else(|| stream.revision()).min(Revision(u64::MAX - 1));
-        stream.add_watcher(keys, Some(through.next()))?;
-        Ok(Self { stream, through })
+        stream.add_watcher(keys.clone(), Some(through.next()))?;
+        Ok(Self { stream, through, keys })
+    }
+
+    pub(crate) fn permit(&self) -> &Permit {
+        &self.stream.permit
+    }
+
+    /// As [`Watch::next_changes`], with a line in the audit log if the watch loses its permission.
+    pub(crate) async fn next_audited(&mut self, service: &Service) -> Result<Option<Delivery>, RequestError> {
+        self.next_changes()
+            .await
+            .inspect_err(|error| service.note_cancelled(self.permit(), Some(&self.keys), error))
     }
 
     /// Waits for the next changes. `None` when the server stops. Dropping the future loses nothing.

@@ -290,7 +290,7 @@ settings! {
         value("COUNT", value_parser!(u32).range(1..), |s, v| s.node.connections.streams_max = v)
             .default("65536").under(LIMITS),
 
-    /// Memory per port for HTTP/2 streams and queued request bodies [default: 1/8 of the memory limit,
+    /// Memory for HTTP/2 streams and queued request bodies [default: 1/8 of the memory limit,
     /// between 96MiB and 1GiB]
     StreamMemory("stream-memory") =>
         size(|s, v| s.node.connections.stream_memory_bytes = Some(v)).under(LIMITS),
@@ -349,10 +349,12 @@ settings! {
         path("FILE", |s, v| s.access.issuer_keys = Some(v)).under(ACCESS_CONTROL),
 
     /// Issuer that --service-account-keys belongs to
+    ///
+    /// Tokens that Kubernetes has signed with these keys are also accepted under its other issuers.
     ServiceAccountIssuer("service-account-issuer") =>
         text("URL", |s, v| s.access.issuer = Some(v)).under(ACCESS_CONTROL),
 
-    /// Also validate each token with the API server, every 30 s (true or false)
+    /// Have the API server validate each token, every 30 s (true or false)
     ///
     /// This detects deleted pods, but service accounts cannot authenticate while the API server is
     /// unavailable.

@@ -2,7 +2,7 @@
 
 use tonic::{Request, Response, Status};
 
-use super::{EtcdApi, Scheme};
+use super::{EtcdApi, Scheme, describe_change};
 use crate::etcd::etcdserverpb::cluster_server::Cluster;
 use crate::etcd::etcdserverpb::{
     Member, MemberAddRequest, MemberAddResponse, MemberListRequest, MemberListResponse, MemberPromoteRequest,
@@ -78,6 +78,9 @@ impl Cluster for EtcdApi {
     ) -> Result<Response<MemberAddResponse>, Status> {
         let (address, is_learner) =
             (self.only_peer_addr(&request.get_ref().peer_ur_ls)?, request.get_ref().is_learner);
+        describe_change(&request, |_| {
+            format!("add a {} at {address}", if is_learner { "learner" } else { "member" })
+        });
         let NodeId(id) = self.service.add_reservation(address, is_learner, self.deadline()).await?;
         let members = self.members(scheme(&request))?;
         let peer_ur_ls = request.into_inner().peer_ur_ls;
@@ -89,6 +92,7 @@ impl Cluster for EtcdApi {
         &self,
         request: Request<MemberRemoveRequest>,
     ) -> Result<Response<MemberRemoveResponse>, Status> {
+        describe_change(&request, |asked| format!("remove member {}", NodeId(asked.id)));
         self.service.remove_by_id(NodeId(request.get_ref().id), self.deadline()).await?;
         let members = self.members(scheme(&request))?;
         Ok(Response::new(MemberRemoveResponse { header: self.members_header()?, members }))
@@ -99,6 +103,7 @@ impl Cluster for EtcdApi {
         request: Request<MemberUpdateRequest>,
     ) -> Result<Response<MemberUpdateResponse>, Status> {
         let address = self.only_peer_addr(&request.get_ref().peer_ur_ls)?;
+        describe_change(&request, |asked| format!("move member {} to {address}", NodeId(asked.id)));
         self.service.move_by_id(NodeId(request.get_ref().id), address, self.deadline()).await?;
         let members = self.members(scheme(&request))?;
         Ok(Response::new(MemberUpdateResponse { header: self.members_header()?, members }))
@@ -119,6 +124,7 @@ impl Cluster for EtcdApi {
         &self,
         request: Request<MemberPromoteRequest>,
     ) -> Result<Response<MemberPromoteResponse>, Status> {
+        describe_change(&request, |asked| format!("promote member {}", NodeId(asked.id)));
         self.service.promote_by_id(NodeId(request.get_ref().id), self.deadline()).await?;
         let members = self.members(scheme(&request))?;
         Ok(Response::new(MemberPromoteResponse { header: self.members_header()?, members }))

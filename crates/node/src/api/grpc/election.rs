@@ -17,7 +17,7 @@ use crate::types::Revision;
 
 impl EtcdApi {
     async fn next_leader(&self, observer: &mut ElectionObserver) -> Result<LeaderResponse, Status> {
-        let leader = observer.next().await?;
+        let leader = observer.next(&self.service).await?;
         Ok(LeaderResponse {
             header: self.header(leader.mod_revision())?,
             kv: Some(key_value(&leader, false)),

@@ -56,7 +56,7 @@ impl EtcdApi {
             "Compact" => Box::pin(self.compact(permit, decode(body)?, deadline)).await,
             _ => Err(Status::unimplemented("unknown method of the KV service")),
         }?;
-        match self.frames(answer, SMALL_BYTES, deadline).await {
+        match self.frames(permit.holder(), answer, SMALL_BYTES, deadline).await {
             Ok(frames) => Ok(sending::response(frames.chain(sending::trailers(None)))),
             Err(error) if matches!(method, "Range" | "RangeStream") => Err(error.into()),
             Err(_) => Err(RequestError::unanswered().into()),

@@ -71,17 +71,17 @@ impl Lease for EtcdApi {
         let keys = if keys { lease.rows().map(Row::shared_key).collect() } else { Vec::new() };
         let (ttl, granted_ttl) = (remaining.as_secs(), lease.record().ttl_seconds);
         let [ttl, granted_ttl] = [ttl, granted_ttl].map(self::keys::signed);
-        self.large(LeaseTimeToLiveResponse { header, id, ttl, granted_ttl, keys }, deadline).await
+        self.large(&permit, LeaseTimeToLiveResponse { header, id, ttl, granted_ttl, keys }, deadline).await
     }
 
     async fn lease_leases(
         &self,
         request: Request<LeaseLeasesRequest>,
     ) -> Result<Response<LeaseLeasesResponse>, Status> {
-        let deadline = self.deadline();
-        let leases = self.service.leases_as(&permitted(request).0, deadline).await?;
+        let (permit, deadline) = (permitted(request).0, self.deadline());
+        let leases = self.service.leases_as(&permit, deadline).await?;
         let leases = leases.iter().map(|lease| LeaseStatus { id: lease.record().id.0.cast_signed() });
         let response = LeaseLeasesResponse { header: self.header_now()?, leases: leases.collect() };
-        self.large(response, deadline).await
+        self.large(&permit, response, deadline).await
     }
 }

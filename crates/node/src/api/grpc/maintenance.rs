@@ -10,7 +10,7 @@ use tokio::time::Instant;
 use tonic::{Request, Response, Status};
 
 use super::status::{BAD_TRANSFEREE, NO_LEADER, NOT_LEADER, refuse};
-use super::{EtcdApi, hash, keys, permitted};
+use super::{EtcdApi, describe_change, hash, keys, permitted};
 use crate::driver::RoleName;
 use crate::etcd::etcdserverpb::alarm_request::AlarmAction;
 use crate::etcd::etcdserverpb::maintenance_server::Maintenance;
@@ -118,9 +118,10 @@ impl Maintenance for EtcdApi {
     }
 
     async fn hash_kv(&self, request: Request<HashKvRequest>) -> Result<Response<HashKvResponse>, Status> {
+        let (permit, request) = permitted(request);
         let view = self.service.loaded_store(self.deadline()).await?.view();
         let (now, compacted) = (view.revision(), view.compact_revision());
-        let (at, named) = match u64::try_from(request.into_inner().revision) {
+        let (at, named) = match u64::try_from(request.revision) {
             Ok(0) | Err(_) => (now, false),
             Ok(at) => (Revision(at), true),
         };
@@ -133,7 +134,10 @@ impl Maintenance for EtcdApi {
             _ => {
                 // It visits every key.
                 let hashing = move |_: &dyn Fn() -> bool| Some(hash::hash(&view, at));
-                let hash = self.service.run_long_read(Instant::now() + HASH_TIMEOUT, hashing).await?;
+                let hash = self
+                    .service
+                    .run_long_read(permit.holder(), Instant::now() + HASH_TIMEOUT, hashing)
+                    .await?;
                 (hash.map_err(RequestError::from)?, compacted)
             }
         };
@@ -170,6 +174,7 @@ impl Maintenance for EtcdApi {
         &self,
         request: Request<MoveLeaderRequest>,
     ) -> Result<Response<MoveLeaderResponse>, Status> {
+        describe_change(&request, |asked| format!("transfer leadership to {}", NodeId(asked.target_id)));
         let (status, to) = (self.service.handle()?.status(), NodeId(request.into_inner().target_id));
         if status.role != RoleName::Leader {
             return Err(refuse(NOT_LEADER));

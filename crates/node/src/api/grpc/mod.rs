@@ -47,7 +47,7 @@ use self::memory::HeldAnswer;
 use self::needs::need_of;
 use self::status::status;
 use self::terms::CallTerms;
-use super::request::body::{Framing, ReceivedBody, discard, receive};
+use super::request::body::{Framing, ReceivedBody, STREAMED_BYTES_MAX, discard, receive};
 use super::request::caller::credentials;
 use super::request::kind::RequestKind;
 use crate::etcd::DESCRIPTORS;
@@ -58,7 +58,7 @@ use crate::etcd::etcdserverpb::lease_server::LeaseServer;
 use crate::etcd::etcdserverpb::maintenance_server::MaintenanceServer;
 use crate::etcd::v3electionpb::election_server::ElectionServer;
 use crate::etcd::v3lockpb::lock_server::LockServer;
-use crate::service::{Permit, RequestError, RouteNeed, Service};
+use crate::service::{Credentials, Permit, RequestError, RouteNeed, Service};
 use crate::types::Revision;
 
 /// What gRPC puts in front of a message: whether it is compressed, and its length.
@@ -68,10 +68,8 @@ const WATCH: &str = "/etcdserverpb.Watch/Watch";
 const STANDARD_SERVICES: &str = "/grpc.";
 /// The other calls with a stream of requests. Each request is small; the bodies of all other calls are read as a whole.
 const STREAMS: [&str; 2] = [KEEP_ALIVE, REFLECTION];
-const KEEP_ALIVE: &str = "/etcdserverpb.Lease/LeaseKeepAlive";
+pub(super) const KEEP_ALIVE: &str = "/etcdserverpb.Lease/LeaseKeepAlive";
 const REFLECTION: &str = "/grpc.reflection.v1.ServerReflection/ServerReflectionInfo";
-/// Longest request in a stream, which is a watcher of two long keys, and longest one that needs no credentials.
-const STREAMED_BYTES_MAX: usize = 64 << 10;
 /// A lock or campaign up to this size holds no share of the memory for requests while it waits.
 const QUEUED_FREE_BYTES: usize = 2 << 10;
 /// Smaller answers need no share of the memory for answers.
@@ -92,6 +90,10 @@ impl Default for Scheme {
         Self("http")
     }
 }
+
+/// The result of a check that the gateway has made before it read the body.
+#[derive(Clone)]
+struct Authorized(Result<(CallTerms, Permit), Status>);
 
 /// Everything that a gRPC request can reach.
 #[derive(Clone)]
@@ -147,31 +149,32 @@ impl GrpcRoutes {
         }
     }
 
+    /// Checks all that the head of a call says.
+    async fn authorize(&self, parts: &Parts) -> Result<(CallTerms, Permit), Status> {
+        let (service, path) = (&self.api.service, parts.uri.path());
+        let mut terms = CallTerms::admit(service, RequestKind::of(path), &parts.headers)?;
+        if service.is_starting() && !path.starts_with(STANDARD_SERVICES) {
+            Box::pin(terms.await_start(service)).await?;
+        }
+        let is_for_stream = [WATCH, KEEP_ALIVE].contains(&path);
+        let credentials =
+            Credentials { is_for_stream, ..credentials(&parts.headers, parts.extensions.get()) };
+        let deadline = service.time(terms.started, terms.timeout).deadline();
+        let admitted = service.admit(credentials, ("", path), need_of(path), deadline).await;
+        Ok((terms, admitted.map_err(|error| terms.explain(error.into()))?))
+    }
+
     async fn admit(&self, request: Request<Body>) -> Response<Body> {
-        let (service, (parts, body)) = (&self.api.service, request.into_parts());
-        let mut terms = match CallTerms::admit(service, RequestKind::of(parts.uri.path()), &parts.headers) {
-            Ok(terms) => terms,
+        let (service, (mut parts, body)) = (&self.api.service, request.into_parts());
+        let authorized = match parts.extensions.remove() {
+            Some(Authorized(result)) => result,
+            None => self.authorize(&parts).await,
+        };
+        let (terms, permit) = match authorized {
+            Ok(both) => both,
             Err(status) => return Self::refuse(body, status),
         };
-        if service.is_starting()
-            && !parts.uri.path().starts_with(STANDARD_SERVICES)
-            && let Err(status) = Box::pin(terms.await_start(service)).await
-        {
-            return Self::refuse(body, status);
-        }
-        let (need, time) = (need_of(parts.uri.path()), service.time(terms.started, terms.timeout));
-        let credentials = credentials(&parts.headers, parts.extensions.get());
-        let admitted = async {
-            // Some of these calls, such as `Status` and `MemberList`, describe the state without reading a key.
-            if need == RouteNeed::User {
-                service.await_state(time.deadline()).await?;
-            }
-            service.admit(credentials, ("", parts.uri.path()), need, time.deadline()).await
-        };
-        let permit = match admitted.await {
-            Ok(permit) => permit,
-            Err(error) => return Self::refuse(body, terms.explain(error.into())),
-        };
+        let need = need_of(parts.uri.path());
         let line = need.audit_level().map(|level| service.begin_route(&permit, level));
         let response = self.call(parts, body, terms, (need, &permit)).await;
         if let Some(line) = line {
@@ -211,7 +214,7 @@ impl GrpcRoutes {
             service.settings.request_bytes_max + PREFIX_BYTES
         };
         let ReceivedBody { bytes, share, deadline } =
-            match receive(body, Framing::Grpc, bytes_max, time, &service.request_memory).await {
+            match receive(body, Framing::Grpc, bytes_max, time, (service, permit.holder())).await {
                 Ok(received) => received,
                 Err(error) => return terms.explain(status(&error)).into_http(),
             };
@@ -285,14 +288,26 @@ impl EtcdApi {
     }
 
     /// An answer that may be large: it is sent as soon as the memory for answers has room for it.
-    async fn large<M: Message>(&self, message: M, deadline: Instant) -> Result<tonic::Response<M>, Status> {
+    async fn large<M: Message>(
+        &self,
+        permit: &Permit,
+        message: M,
+        deadline: Instant,
+    ) -> Result<tonic::Response<M>, Status> {
         let bytes = message.encoded_len();
         let mut response = tonic::Response::new(message);
         if bytes > SMALL_BYTES {
-            let share = self.service.answer_memory.acquire(bytes, deadline).await?;
+            let share = self.service.response_share(permit.holder(), bytes, bytes, deadline).await?;
             response.extensions_mut().insert(HeldAnswer::new(share));
         }
         Ok(response)
+    }
+}
+
+/// Tells the audit log what a call changes.
+fn describe_change<M>(request: &tonic::Request<M>, change: impl FnOnce(&M) -> String) {
+    if let Some(permit) = request.extensions().get::<Permit>() {
+        permit.describe_change(|| change(request.get_ref()));
     }
 }
 

@@ -21,6 +21,7 @@ use tonic::Status;
 
 use super::EtcdApi;
 use super::late::{LateMessage, PIECE_BYTES};
+use crate::ledger::Holder;
 use crate::service::{RequestError, Service, Share};
 use crate::types::Revision;
 
@@ -34,6 +35,7 @@ impl EtcdApi {
     /// The frames of a message. One above `free_bytes` waits for memory, until `deadline` at most.
     pub(super) async fn frames(
         &self,
+        holder: &Holder,
         message: LateMessage,
         free_bytes: usize,
         deadline: Instant,
@@ -44,21 +46,22 @@ impl EtcdApi {
         let compacted = self.service.handle()?.summary().compact_revision;
         // The connection has one piece, and the next one waits for it.
         let bytes = message.own_bytes() + message.size_bytes().min(2 * PIECE_BYTES);
-        let share = self.service.answer_memory.acquire(bytes, deadline).await?;
+        let share = self.service.response_share(holder, bytes, message.own_bytes(), deadline).await?;
         let (frames_in, mut frames) = mpsc::channel(1);
         // A body is not polled while its client does not read, so only a task can release the rows then.
-        tokio::spawn(feed(Arc::clone(&self.service), (message, compacted), share, frames_in));
+        tokio::spawn(feed(Arc::clone(&self.service), holder.clone(), (message, compacted), share, frames_in));
         Ok(Either::Right(stream::poll_fn(move |cx| frames.poll_recv(cx))))
     }
 }
 
 async fn feed(
     service: Arc<Service>,
+    holder: Holder,
     message: (LateMessage, Revision),
     share: Share,
     frames: mpsc::Sender<BodyFrame>,
 ) {
-    if let Err(error) = send_all(&service, message, &frames).await {
+    if let Err(error) = send_all(&service, &holder, message, &frames).await {
         drop(share);
         let _ = frames.send(Err(error)).await;
     }
@@ -66,10 +69,11 @@ async fn feed(
 
 async fn send_all(
     service: &Service,
+    holder: &Holder,
     (mut message, compacted): (LateMessage, Revision),
     frames: &mpsc::Sender<BodyFrame>,
 ) -> Result<(), RequestError> {
-    let mut kept = pin!(share_after_compaction(service, compacted, message.size_bytes()));
+    let mut kept = pin!(share_after_compaction(service, holder, compacted, message.size_bytes()));
     let (mut share, mut piece) = (None, Bytes::new());
     loop {
         tokio::select! {
@@ -89,6 +93,7 @@ async fn send_all(
 
 async fn share_after_compaction(
     service: &Service,
+    holder: &Holder,
     before: Revision,
     bytes: usize,
 ) -> Result<Share, RequestError> {
@@ -97,7 +102,7 @@ async fn share_after_compaction(
     while compacted() == before {
         sleep(COMPACTION_INTERVAL).await;
     }
-    service.compacted_memory.acquire(bytes, service.time(Instant::now(), None).deadline()).await
+    service.compacted_memory.acquire(holder, bytes, service.time(Instant::now(), None).deadline()).await
 }
 
 /// The last frame of a call.

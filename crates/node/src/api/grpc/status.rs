@@ -51,8 +51,32 @@ impl From<QueueError> for Status {
     }
 }
 
+/// The metadata that says which limit, quota or permission a refusal is about. The message must stay etcd's.
+pub(super) const DETAIL: &str = "kuberaft-detail";
+/// Clients limit the size of metadata.
+const DETAIL_BYTES_MAX: usize = 2 << 10;
+
 /// An error as etcd would name it. What etcd does not know keeps its own words.
 pub(super) fn status(error: &RequestError) -> Status {
+    let mut status = in_etcds_words(error);
+    if matches!(status.code(), Code::ResourceExhausted | Code::PermissionDenied) {
+        let mut detail = String::new();
+        for character in error.detail.chars() {
+            if matches!(character, ' '..='~') {
+                detail.push(character);
+            } else {
+                detail.extend(character.escape_default());
+            }
+        }
+        detail.truncate(DETAIL_BYTES_MAX);
+        if let Ok(detail) = detail.trim().parse() {
+            status.metadata_mut().insert(DETAIL, detail);
+        }
+    }
+    status
+}
+
+fn in_etcds_words(error: &RequestError) -> Status {
     let code = match error.failure {
         RequestFailure::Denied(refusal) => return access(refusal, &error.detail),
         RequestFailure::Failed(code) => code,

@@ -50,7 +50,10 @@ impl EtcdApi {
             let frames = async {
                 let Some(response) = call.next().await? else { return Ok(None) };
                 // After this code, clients resume where they were.
-                let frames = call.api.frames(response.framed()?, FREE_BYTES, call.api.deadline()).await;
+                let frames = call
+                    .api
+                    .frames(call.permit.holder(), response.framed()?, FREE_BYTES, call.api.deadline())
+                    .await;
                 frames.map(Some).map_err(|error| {
                     tracing::warn!("aborted a watch stream: {error}");
                     Status::unavailable(error.detail)
@@ -87,6 +90,8 @@ struct WatchCall {
 /// What a client wants of its watcher.
 struct Watcher {
     id: WatcherId,
+    /// For the audit log, if there is one.
+    keys: Option<Box<Keys>>,
     /// The first revision that it has not received.
     next: Revision,
     /// What was compacted when it was added. It does not hear what a key held before that revision, as in etcd: by this,
@@ -239,7 +244,11 @@ impl WatchCall {
         keys: Keys,
         now: Revision,
     ) -> Result<(i64, Option<WatcherId>), String> {
-        let reason = |error: RequestError| status(&error).message().to_owned();
+        let reason = |error: RequestError| match error.code() {
+            // etcd has no limit of watchers, so no client expects an exact text.
+            ErrorCode::Overloaded => format!("{}: {error}", status(&error).message()),
+            _ => status(&error).message().to_owned(),
+        };
         let from = match u64::try_from(request.start_revision) {
             Err(_below_zero) => return Err(reason(RevisionError::Compacted.into())),
             Ok(0) => now.next(),
@@ -254,6 +263,7 @@ impl WatchCall {
         if let Some(unknown) = request.filters.iter().find(|filter| FilterType::try_from(**filter).is_err()) {
             return Err(format!("unknown watch filter {unknown}"));
         }
+        let audited = self.api.service.audit_log().is_on().then(|| Box::new(keys.clone()));
         let begun = match self.stream.add_watcher(keys, Some(from)) {
             Err(error) if error.code() != ErrorCode::Compacted => return Err(reason(error)),
             begun => begun.ok(),
@@ -264,6 +274,7 @@ impl WatchCall {
             let watcher = Watcher {
                 id,
                 next: from,
+                keys: audited,
                 compacted: self.stream.compact_revision(),
                 shows: Shows {
                     puts: shows(FilterType::Noput),
@@ -301,13 +312,17 @@ impl WatchCall {
     }
 
     /// A watcher's history was compacted, or it may not read its keys any more.
-    fn end(&mut self, id: WatcherId, watch_id: i64, error: RequestError) -> Result<(), Status> {
+    fn end(&mut self, id: WatcherId, watch_id: i64, error: &RequestError) -> Result<(), Status> {
         self.ids.remove(&id);
-        let next = self.watchers.remove(&watch_id).map_or(Revision(0), |watcher| watcher.next);
+        let (next, keys) = self
+            .watchers
+            .remove(&watch_id)
+            .map_or((Revision(0), None), |watcher| (watcher.next, watcher.keys));
         if !error.is_denial() {
             return self.end_compacted(watch_id, next);
         }
-        let cancel_reason = refusal_reason(&self.api.service.refuse(&self.permit, error))?;
+        self.api.service.note_cancelled(&self.permit, keys.as_deref(), error);
+        let cancel_reason = refusal_reason(error)?;
         self.send(&WatchResponse { canceled: true, cancel_reason, ..self.response(watch_id, next.prev())? });
         Ok(())
     }
@@ -316,7 +331,7 @@ impl WatchCall {
         let Some(watch_id) = self.ids.get(&id).copied() else { return Ok(()) };
         let delivery = match delivery {
             Ok(delivery) => delivery,
-            Err(error) => return self.end(id, watch_id, error),
+            Err(error) => return self.end(id, watch_id, &error),
         };
         let response = self.response(watch_id, delivery.through)?;
         let Some(watcher) = self.watchers.get_mut(&watch_id) else { return Ok(()) };

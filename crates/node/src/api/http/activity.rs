@@ -9,13 +9,14 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
-use axum::body::{Body, Bytes, HttpBody};
+use axum::body::{Body, HttpBody};
 use axum::http::Version;
 use hyper::body::{Frame, SizeHint};
 
+use super::buffers::{Buffers, Output, UnsentData};
 use super::hangup::HangupProbe;
-use super::stream_memory::StreamPermit;
 use crate::api::request::kind::RequestKind;
+use crate::ledger::StreamCharge;
 use crate::tls::{Idle, LastActivity};
 
 /// A client may pause a response for this many idle timeouts, as long as nobody needs what the response holds.
@@ -23,9 +24,9 @@ use crate::tls::{Idle, LastActivity};
 const PAUSE_IDLE_TIMEOUTS: u32 = 60;
 
 /// Requests on one connection.
-#[derive(Debug)]
 pub(super) struct Activity {
     client: SocketAddr,
+    pub(super) buffers: Arc<Buffers>,
     begun: AtomicU64,
     in_progress: AtomicU64,
     /// Requests in progress of which the node has the next move: it works on the answer, or waits for something to send.
@@ -51,22 +52,26 @@ pub(super) enum IdleReason {
 /// One request in progress. It also ends when the client takes it back.
 pub(super) struct InProgress {
     activity: Arc<Activity>,
-    kind: RequestKind,
+    pub(super) kind: RequestKind,
     version: Version,
     is_owed: bool,
-    _memory: Option<StreamPermit>,
 }
 
 /// The body of an answer, as long as which its request is in progress.
 pub(super) struct ResponseBody {
     body: Body,
     request: InProgress,
+    /// `None` unless the response may have to pause.
+    output: Option<Output>,
+    paused_round: Option<u64>,
+    _charge: Option<StreamCharge>,
 }
 
 impl Activity {
-    pub(super) fn new(client: SocketAddr) -> Arc<Self> {
+    pub(super) fn new(client: SocketAddr, buffers: Arc<Buffers>) -> Arc<Self> {
         Arc::new(Self {
             client,
+            buffers,
             begun: AtomicU64::new(0),
             in_progress: AtomicU64::new(0),
             owed: AtomicU64::new(0),
@@ -167,13 +172,8 @@ impl Idle for Activity {
 }
 
 impl InProgress {
-    /// `memory` is released when the request ends.
-    pub(super) fn begin(
-        activity: &Arc<Activity>,
-        kind: RequestKind,
-        version: Version,
-        memory: Option<StreamPermit>,
-    ) -> Self {
+    pub(super) fn begin(activity: &Arc<Activity>, kind: RequestKind, version: Version) -> Self {
+        activity.buffers.begin_request();
         activity.begun.fetch_add(1, Ordering::Relaxed);
         if activity.in_progress.fetch_add(1, Ordering::Relaxed) == 0 {
             activity.has_snapshot.store(false, Ordering::Relaxed);
@@ -183,11 +183,15 @@ impl InProgress {
             activity.open_ended.fetch_add(1, Ordering::Relaxed);
             *activity.probe() = HangupProbe::before_head(kind, version);
         }
-        Self { activity: Arc::clone(activity), kind, version, is_owed: true, _memory: memory }
+        Self { activity: Arc::clone(activity), kind, version, is_owed: true }
     }
 
-    /// The answer, its head complete.
-    pub(super) fn answered(self, body: Body) -> ResponseBody {
+    pub(super) fn buffers(&self) -> &Arc<Buffers> {
+        &self.activity.buffers
+    }
+
+    /// The answer, its head complete. `charge` is released at its end.
+    pub(super) fn answered(self, body: Body, output: Output, charge: Option<StreamCharge>) -> ResponseBody {
         // An error has a length, and is sent at once.
         let is_streamed = body.size_hint().exact().is_none();
         if self.kind.is_open_ended() {
@@ -195,7 +199,9 @@ impl InProgress {
         } else if self.kind == RequestKind::Snapshot && is_streamed {
             self.activity.has_snapshot.store(true, Ordering::Relaxed);
         }
-        ResponseBody { body, request: self }
+        let output =
+            (is_streamed && matches!(self.kind, RequestKind::Stream | RequestKind::Events)).then_some(output);
+        ResponseBody { body, request: self, output, paused_round: None, _charge: charge }
     }
 
     fn set_owed(&mut self, is_owed: bool) {
@@ -214,6 +220,7 @@ impl InProgress {
 impl Drop for InProgress {
     fn drop(&mut self) {
         self.set_owed(false);
+        self.activity.buffers.end_request();
         self.activity.in_progress.fetch_sub(1, Ordering::Relaxed);
         if self.kind.is_open_ended() {
             self.activity.open_ended.fetch_sub(1, Ordering::Relaxed);
@@ -222,20 +229,24 @@ impl Drop for InProgress {
 }
 
 impl HttpBody for ResponseBody {
-    type Data = Bytes;
+    type Data = UnsentData;
     type Error = axum::Error;
 
     fn poll_frame(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
+    ) -> Poll<Option<Result<Frame<UnsentData>, axum::Error>>> {
+        let Self { request, output, paused_round, .. } = &mut *self;
+        if output.is_some_and(|output| request.activity.buffers.pause(output, paused_round, cx)) {
+            return Poll::Pending;
+        }
         let polled = Pin::new(&mut self.body).poll_frame(cx);
         // Without a next piece the node owes one; with one, the client must take it.
         self.request.set_owed(polled.is_pending());
         if let Poll::Ready(Some(Err(error))) = &polled {
             tracing::warn!(client = %self.request.activity.client, "aborted a response: {error}");
         }
-        polled
+        polled.map_ok(|frame| frame.map_data(|bytes| self.request.activity.buffers.count_output(bytes)))
     }
 
     fn is_end_stream(&self) -> bool {
@@ -259,9 +270,10 @@ mod tests {
 
     /// What happens to a connection whose client has not taken a piece of its response for more than `timeout`.
     fn paused(kind: RequestKind, is_memory_wanted: bool) -> Option<IdleReason> {
-        let activity = Activity::new((Ipv4Addr::LOCALHOST, 1).into());
+        let activity = Activity::new((Ipv4Addr::LOCALHOST, 1).into(), Buffers::sample());
         let pieces = Body::from_stream(stream::repeat(Ok::<_, Infallible>("piece")));
-        let mut body = InProgress::begin(&activity, kind, Version::HTTP_11, None).answered(pieces);
+        let mut body =
+            InProgress::begin(&activity, kind, Version::HTTP_11).answered(pieces, Output::Events, None);
         assert_eq!(activity.idle_reason(None, Duration::ZERO, true), None, "the node has the next move");
         body.frame().now_or_never().unwrap();
         activity.idle_reason(None, Duration::ZERO, is_memory_wanted)

@@ -59,7 +59,7 @@ pub(super) async fn whoami(service: Arc<Service>, request: Request, started: Ins
             (report.root, report.roles) = (user.is_root(), user.roles().iter().cloned().collect());
         }
     }
-    json_held(&service, &report, deadline).await
+    json_held(&service, &permit, &report, deadline).await
 }
 
 /// `POST /v1/auth/login`.
@@ -93,7 +93,7 @@ pub(super) async fn users(service: Arc<Service>, request: Request, started: Inst
         (entry.has_password, entry.declared) = (user.password_hash().is_some(), user.is_declared());
         entry
     });
-    json_held(&service, &json!({ "users": users.collect::<Vec<_>>() }), deadline).await
+    json_held(&service, &permit, &json!({ "users": users.collect::<Vec<_>>() }), deadline).await
 }
 
 /// `GET /v1/auth/roles`.
@@ -106,7 +106,7 @@ pub(super) async fn roles(service: Arc<Service>, request: Request, started: Inst
         entry.permissions = role.permissions().iter().map(permission_entry).collect();
         entry
     });
-    json_held(&service, &json!({ "roles": roles.collect::<Vec<_>>() }), deadline).await
+    json_held(&service, &permit, &json!({ "roles": roles.collect::<Vec<_>>() }), deadline).await
 }
 
 /// `GET /v1/auth/quotas`.
@@ -120,7 +120,7 @@ pub(super) async fn quotas(service: Arc<Service>, request: Request, started: Ins
             (bytes, keys, visible.view.access().is_quota_declared(name));
         entry
     });
-    json_held(&service, &json!({ "quotas": quotas.collect::<Vec<_>>() }), deadline).await
+    json_held(&service, &permit, &json!({ "quotas": quotas.collect::<Vec<_>>() }), deadline).await
 }
 
 /// `POST /v1/auth/changes`.

@@ -71,7 +71,8 @@ pub(super) fn events(service: &Arc<Service>, request: &Request) -> HttpResult {
     Parameters::parse(request.uri().query(), &[])?;
     let reports = ClusterReports::new(Arc::clone(service));
     let next = |mut reports: ClusterReports| async move { Some((reports.next().await, reports)) };
-    let events = service.limit_event_stream(stream::unfold(reports, next))?;
+    let events =
+        service.limit_event_stream(super::access::permit(request).holder(), stream::unfold(reports, next))?;
     let events = events.map(|report| Ok::<_, Infallible>(Event::default().data(report)));
     Ok(Sse::new(events).keep_alive(KeepAlive::new().interval(KEEP_ALIVE)).into_response())
 }

@@ -13,6 +13,7 @@ use axum::response::IntoResponse;
 use axum::response::sse::{Event, KeepAlive, Sse};
 use futures_util::StreamExt;
 
+use super::access::permit;
 use super::problem::ProblemKinds;
 use super::query::Parameters;
 use super::{HttpResult, Problem};
@@ -28,7 +29,7 @@ const LAST_EVENT_ID: HeaderName = HeaderName::from_static("last-event-id");
 pub(super) fn events(service: &Service, request: &Request) -> HttpResult {
     Parameters::parse(request.uri().query(), &[])?;
     let after = last_event_id(request.headers())?;
-    let events = service.follow_events(after)?.map(|next| {
+    let events = service.follow_events(permit(request).holder(), after)?.map(|next| {
         Ok::<_, Infallible>(match next {
             NextEvent::Event(observed) => event(&observed),
             NextEvent::Missed(count) => Event::default().event("missed").data(count.to_string()),

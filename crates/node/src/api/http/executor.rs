@@ -33,8 +33,13 @@ impl RequestExecutor {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Runs `connection` and its requests. Requests that are not answered at its end are dropped.
-    pub(super) async fn run(&self, mut connection: Pin<&mut impl Future<Output = ()>>) {
+    /// Runs `connection` and its requests. Requests that are not answered at its end are dropped. Each turn
+    /// ends with a call of `settle`.
+    pub(super) async fn run(
+        &self,
+        mut connection: Pin<&mut impl Future<Output = ()>>,
+        mut settle: impl FnMut(&mut Context<'_>),
+    ) {
         let mut running = FuturesUnordered::new();
         let woken = Arc::new(Woken::default());
         poll_fn(|cx| {
@@ -46,6 +51,7 @@ impl RequestExecutor {
             if running.len() > before {
                 poll_all(&mut running, &woken);
             }
+            settle(cx);
             ended
         })
         .await;
@@ -101,7 +107,7 @@ mod tests {
                 Poll::Pending
             }));
         }
-        assert_eq!(executor.run(pin!(pending())).now_or_never(), None);
+        assert_eq!(executor.run(pin!(pending()), |_| ()).now_or_never(), None);
         assert_eq!(polled.lock().unwrap().len(), 16);
     }
 }

@@ -67,7 +67,7 @@ pub(super) async fn folders(service: Arc<Service>, request: Request, started: In
         keys: page.rows.into_iter().map(key).collect(),
         cursor: page.next.map(|key| BASE64_URL_SAFE_NO_PAD.encode(key)),
     };
-    json_held(&service, &report, deadline).await
+    json_held(&service, &permit, &report, deadline).await
 }
 
 /// Decodes a cursor. It holds no revision, so a page can be refreshed for as long as someone looks at it.

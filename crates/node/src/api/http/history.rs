@@ -29,7 +29,7 @@ pub(super) async fn history(service: Arc<Service>, request: Request, started: In
     page.events = oldest.chain(later).map(event).collect();
     page.times = found.times.iter().map(|(revision, time)| (*revision, rfc3339(*time))).collect();
     (page.revision, page.compact_revision, page.next) = (found.revision, found.compact_revision, found.next);
-    json_held(&service, &page, deadline).await
+    json_held(&service, &permit, &page, deadline).await
 }
 
 pub(super) async fn revision(service: Arc<Service>, request: Request, started: Instant) -> HttpResult {

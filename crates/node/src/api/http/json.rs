@@ -8,11 +8,12 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::time::Instant;
 
+use super::access::permit;
 use super::problem::ProblemKinds;
 use super::{HttpResult, Problem};
 use crate::api::request::body::{Framing, ReceivedBody, body_of, receive};
 use crate::input;
-use crate::service::{Service, Time};
+use crate::service::{Permit, RequestError, Service, Time};
 
 /// An answer.
 pub(super) fn json(body: &impl Serialize) -> Response<Body> {
@@ -20,8 +21,25 @@ pub(super) fn json(body: &impl Serialize) -> Response<Body> {
 }
 
 /// An answer that may be large.
-pub(super) async fn json_held(service: &Service, body: &impl Serialize, deadline: Instant) -> HttpResult {
-    Ok(answer(body_of(service, encode(body).into(), deadline).await?))
+pub(super) async fn json_held(
+    service: &Service,
+    permit: &Permit,
+    body: &impl Serialize,
+    deadline: Instant,
+) -> HttpResult {
+    Ok(answer(encoded_body(service, permit, encode(body), deadline).await?))
+}
+
+pub(super) async fn encoded_body(
+    service: &Service,
+    permit: &Permit,
+    mut text: Vec<u8>,
+    deadline: Instant,
+) -> Result<Body, RequestError> {
+    text.shrink_to_fit();
+    // The caller still has what it has encoded.
+    let own_bytes = 2 * text.len();
+    body_of(service, permit, text.into(), own_bytes, deadline).await
 }
 
 pub(super) fn encode(body: &impl Serialize) -> Vec<u8> {
@@ -40,9 +58,9 @@ pub(super) async fn read_json(
     bytes_max: usize,
     time: Time,
 ) -> Result<ReceivedBody, Problem> {
-    let is_json = is_json(request.headers());
+    let (is_json, permit) = (is_json(request.headers()), permit(&request));
     let received =
-        receive(request.into_body(), Framing::Plain, bytes_max, time, &service.request_memory).await?;
+        receive(request.into_body(), Framing::Plain, bytes_max, time, (service, permit.holder())).await?;
     if !received.bytes.is_empty() && !is_json {
         return Err(Problem::unsupported_media_type());
     }

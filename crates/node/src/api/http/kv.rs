@@ -52,7 +52,7 @@ pub(super) async fn get(service: Arc<Service>, request: Request, started: Instan
     let (found, _) = service.read_as(&permit, key, None, parameters.consistency, deadline).await?;
     let value = found.ok_or_else(Problem::key_not_found)?.shared_value();
     let kind = if std::str::from_utf8(&value).is_ok() { TEXT } else { BYTES };
-    Ok(answer(body_of(&service, value, deadline).await?, kind))
+    Ok(answer(body_of(&service, &permit, value, 0, deadline).await?, kind))
 }
 
 /// `GET /v1/kv/{key}`.
@@ -65,7 +65,7 @@ pub(super) async fn kv_get(service: Arc<Service>, request: Request, started: Ins
     let (found, revision) =
         service.read_as(&permit, key, parameters.revision, parameters.consistency, deadline).await?;
     let row = found.ok_or_else(Problem::key_not_found)?;
-    let mut response = answer(body_of(&service, row.shared_value(), deadline).await?, BYTES);
+    let mut response = answer(body_of(&service, &permit, row.shared_value(), 0, deadline).await?, BYTES);
     let headers = response.headers_mut();
     headers.insert(header::ETAG, etag(row.mod_revision()));
     headers.insert(X_REVISION, revision.0.into());
@@ -87,7 +87,8 @@ pub(super) async fn kv_put(service: Arc<Service>, request: Request, started: Ins
     let body_bytes_max = check_target(&service, &request)?.min(service.settings.value_bytes_max);
     // The share is kept until the request is answered.
     let ReceivedBody { bytes: value, share: _share, deadline } =
-        receive(request.into_body(), Framing::Plain, body_bytes_max, time, &service.request_memory).await?;
+        receive(request.into_body(), Framing::Plain, body_bytes_max, time, (&service, permit.holder()))
+            .await?;
     let txn = Txn::put(key, value, condition);
     let action = match (parameters.lease, parameters.ttl_seconds) {
         (Some(_), Some(_)) => return Err(Problem::bad_request("`lease` and `ttl` are mutually exclusive")),
@@ -99,7 +100,7 @@ pub(super) async fn kv_put(service: Arc<Service>, request: Request, started: Ins
     };
     let command = Command { action, idempotency_key };
     let written = if parameters.is_encoding_2 {
-        service.propose_as(&permit, command.encode_2(), deadline).await?
+        Box::pin(service.write_encoding_2(&permit, command, deadline)).await?
     } else {
         service.write_as(&permit, command, deadline).await?
     };

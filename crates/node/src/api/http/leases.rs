@@ -50,7 +50,7 @@ pub(super) async fn list(service: Arc<Service>, request: Request, started: Insta
         let record = lease.record();
         LeaseEntry { lease: record.id, ttl_seconds: record.ttl_seconds }
     };
-    json_held(&service, &LeasesReport { leases: leases.iter().map(entry).collect() }, deadline).await
+    json_held(&service, &permit, &LeasesReport { leases: leases.iter().map(entry).collect() }, deadline).await
 }
 
 /// `GET /v1/leases/{id}`.

@@ -13,12 +13,11 @@ use futures_util::{TryStreamExt, stream};
 use tokio::time::Instant;
 
 use super::access::permit;
-use super::json::{encode, json, json_held};
+use super::json::{encode, encoded_body, json, json_held};
 use super::problem::ProblemKinds;
 use super::query::{Parameters, parse_idempotency_key};
 use super::txn::entry;
 use super::{HttpResult, Problem};
-use crate::api::request::body::body_of;
 use crate::client::wire::{DeletedReport, KeyPage, X_REVISION};
 use crate::kv::{Command, Keys, Op, OpResult, RangeRequest, RangeResult, Row, Txn};
 use crate::service::{Permit, RequestError, Service, Time};
@@ -80,7 +79,7 @@ pub(super) async fn list(service: Arc<Service>, request: Request, started: Insta
         keys: first.rows.iter().map(|row| entry(row, selection.keys_only)).collect(),
         cursor: first.next.as_ref().map(Cursor::encode),
     };
-    json_held(&service, &page, deadline).await
+    json_held(&service, &selection.permit, &page, deadline).await
 }
 
 /// Whether the client asks for JSON lines.
@@ -169,7 +168,7 @@ impl Lines {
         }
         self.left = self.left.saturating_sub(page.rows.len() as u64);
         self.next = page.next;
-        Ok(Some((body_of(&self.service, text.into(), deadline).await?, self)))
+        Ok(Some((encoded_body(&self.service, &self.selection.permit, text, deadline).await?, self)))
     }
 }
 

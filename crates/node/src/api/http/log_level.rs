@@ -6,6 +6,7 @@ use axum::extract::Request;
 use axum::http::Method;
 use tokio::time::Instant;
 
+use super::access::permit;
 use super::json::{json, parse, read_json};
 use super::problem::ProblemKinds;
 use super::query::Parameters;
@@ -22,8 +23,10 @@ pub(super) async fn log_level(service: Arc<Service>, request: Request, started: 
     let parameters = Parameters::parse(request.uri().query(), &["timeout"])?;
     if request.method() == Method::PUT {
         let time = service.time(started, parameters.timeout);
+        let permit = permit(&request);
         let ReceivedBody { bytes, .. } = read_json(&service, request, BODY_BYTES_MAX, time).await?;
         let LogLevel { level } = parse(&bytes)?;
+        permit.describe_change(|| format!("set the log level to {level}"));
         Service::change_log_level(&level)?;
     }
     let level =

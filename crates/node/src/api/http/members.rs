@@ -6,6 +6,7 @@ use axum::extract::Request;
 use axum::http::Method;
 use tokio::time::Instant;
 
+use super::access::permit;
 use super::json::{json, parse, read_json};
 use super::problem::ProblemKinds;
 use super::query::{Parameters, decode_key};
@@ -68,9 +69,13 @@ fn detail(service: &Service, status: &ReplicaStatus, id: NodeId, member: &Member
 pub(super) async fn add(service: Arc<Service>, request: Request, started: Instant) -> HttpResult {
     let Parameters { timeout, expected, .. } =
         Parameters::parse(request.uri().query(), &["timeout", "expected"])?;
+    let permit = permit(&request);
     let ReceivedBody { bytes: body, deadline, .. } =
         read_json(&service, request, BODY_BYTES_MAX, service.time(started, timeout)).await?;
     let MemberToAdd { node_id: id, name, peer_addr, stays_learner } = parse(&body)?;
+    permit.describe_change(|| {
+        format!("add member {name} ({id}) at {}", peer_addr.as_deref().unwrap_or("its name"))
+    });
     let new = NewMember { id, name, peer_addr, stays_learner };
     let change = Change { add: vec![new], ..Change::default() };
     carry_out(&service, AdminRequest::Change { change, expected }, deadline).await
@@ -85,6 +90,8 @@ pub(super) async fn change(service: Arc<Service>, request: Request, started: Ins
     let member = decode_key(member)?;
     let member = std::str::from_utf8(&member).map_err(|_| Problem::bad_request("the path is not UTF-8"))?;
     let ids = vec![service.resolve_member(member)?];
+    permit(&request)
+        .describe_change(|| format!("{} member {member}", if action.is_empty() { "remove" } else { action }));
     let change = match (request.method(), action) {
         (&Method::DELETE, "") => Change { remove: ids, ..Change::default() },
         (&Method::POST, "promote") => Change { promote: ids, ..Change::default() },
@@ -97,10 +104,12 @@ pub(super) async fn change(service: Arc<Service>, request: Request, started: Ins
 
 /// `POST /v1/leader/transfer`.
 pub(super) async fn transfer(service: Arc<Service>, request: Request, started: Instant) -> HttpResult {
+    let permit = permit(&request);
     let Parameters { timeout, .. } = Parameters::parse(request.uri().query(), &["timeout"])?;
     let ReceivedBody { bytes: body, deadline, .. } =
         read_json(&service, request, BODY_BYTES_MAX, service.time(started, timeout)).await?;
     let TransferTo { to } = if body.is_empty() { TransferTo::default() } else { parse(&body)? };
+    permit.describe_change(|| format!("transfer leadership to {}", to.as_deref().unwrap_or("any voter")));
     let to = to.map(|member| service.resolve_member(&member)).transpose()?;
     carry_out(&service, AdminRequest::Transfer { to }, deadline).await
 }

@@ -6,12 +6,14 @@
 mod access;
 mod activity;
 mod auth;
+mod buffers;
 mod cluster;
 mod compact;
 mod declaration;
 mod etcd_metrics;
 mod events;
 mod executor;
+mod exposition;
 mod folders;
 mod gate;
 mod hangup;

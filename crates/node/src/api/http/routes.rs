@@ -15,8 +15,8 @@ use super::problem::ProblemKinds;
 use super::query::Parameters;
 use super::request_metrics::{RequestMetrics, Route};
 use super::{
-    HttpResult, Problem, Scenarios, access, auth, cluster, compact, etcd_metrics, events, folders, kv,
-    leases, listing, log, log_level, members, snapshot, status, txn, watch,
+    HttpResult, Problem, Scenarios, access, auth, cluster, compact, events, exposition, folders, kv, leases,
+    listing, log, log_level, members, snapshot, status, txn, watch,
 };
 use crate::api::grpc::Gateway;
 use crate::api::request::body::discard;
@@ -139,6 +139,7 @@ pub(super) fn operations(shared: RouteState) -> Router {
 fn about(scenarios: &Scenarios, has_keys: bool) -> Router<RouteState> {
     let (listed, told) = (scenarios.clone(), scenarios.clone());
     let for_cluster = if has_keys { RouteNeed::Deferred } else { RouteNeed::Nothing };
+    let open = if has_keys { RouteNeed::Open } else { RouteNeed::Nothing };
     Router::new()
         .route(
             "/v1/status",
@@ -154,7 +155,9 @@ fn about(scenarios: &Scenarios, has_keys: bool) -> Router<RouteState> {
         )
         .route(
             "/v1/events",
-            route(GET, Route::Events, |service, request, _| ready(events::events(&service, &request))),
+            guarded(open, GET, Route::Events, |service, request, _| {
+                ready(events::events(&service, &request))
+            }),
         )
         .route(
             "/v1/cluster",
@@ -164,7 +167,7 @@ fn about(scenarios: &Scenarios, has_keys: bool) -> Router<RouteState> {
         )
         .route(
             "/v1/cluster/events",
-            route(GET, Route::ClusterEvents, |service, request, _| {
+            guarded(open, GET, Route::ClusterEvents, |service, request, _| {
                 ready(cluster::events(&service, &request))
             }),
         )
@@ -180,6 +183,20 @@ fn about(scenarios: &Scenarios, has_keys: bool) -> Router<RouteState> {
             }),
         )
         .route("/v1/openapi.json", route(GET, Route::OpenApi, |_, request, _| ready(openapi(&request))))
+        .merge(probes())
+        .route(
+            "/metrics",
+            guarded(open, GET, Route::Metrics, move |service, request, _| {
+                ready(exposition::metrics(&service, &request, has_keys))
+            }),
+        )
+        .route("/ui", page("text/html; charset=utf-8", PAGE))
+        .route("/ui/page.css", page("text/css; charset=utf-8", PAGE_STYLE))
+        .route("/ui/page.js", page("text/javascript; charset=utf-8", PAGE_SCRIPT))
+}
+
+fn probes() -> Router<RouteState> {
+    Router::new()
         .route(
             "/livez",
             route(GET, Route::Livez, |service, request, _| ready(Ok(status::livez(&service, &request)))),
@@ -198,10 +215,6 @@ fn about(scenarios: &Scenarios, has_keys: bool) -> Router<RouteState> {
         )
         .route("/version", route(GET, Route::Version, |service, _, _| ready(Ok(status::version(&service)))))
         .route("/health", route(GET, Route::Health, status::health))
-        .route("/metrics", route(GET, Route::Metrics, |service, _, _| ready(metrics(&service))))
-        .route("/ui", page("text/html; charset=utf-8", PAGE))
-        .route("/ui/page.css", page("text/css; charset=utf-8", PAGE_STYLE))
-        .route("/ui/page.js", page("text/javascript; charset=utf-8", PAGE_SCRIPT))
 }
 
 /// All routes are there: what answers where none fits.
@@ -320,16 +333,6 @@ fn etcd_call(gateway: &Gateway, below: &'static str) -> MethodRouter<RouteState>
             Ok(([(header::ALLOW, "POST")], Problem::method_not_allowed()).into_response())
         }
     })
-}
-
-/// `GET /metrics`.
-fn metrics(service: &Service) -> HttpResult {
-    service.measure_memory();
-    service.measure_access();
-    let mut text = service.metrics.render().map_err(|error| Problem::internal(error.to_string()))?;
-    text.extend(etcd_metrics::render(service).map_err(Problem::internal)?);
-    let kind = HeaderValue::from_static("text/plain; version=0.0.4; charset=utf-8");
-    Ok(([(header::CONTENT_TYPE, kind)], text).into_response())
 }
 
 /// `GET /v1/openapi.json`: the description of these routes.

@@ -11,10 +11,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use axum::Router;
-use axum::body::Body;
 use axum::http::uri::Scheme;
 use axum::http::{Request, Response, Version};
-use futures_util::TryFutureExt;
 use futures_util::future::BoxFuture;
 use hyper::body::Incoming;
 use hyper::service::{Service as _, service_fn};
@@ -27,7 +25,8 @@ use tokio::net::{TcpListener, TcpStream, UnixListener};
 use tokio::sync::watch;
 use tokio::time::{interval, sleep, timeout};
 
-use super::activity::{Activity, InProgress};
+use super::activity::{Activity, InProgress, ResponseBody};
+use super::buffers::{Buffers, Output, StallTimer};
 use super::executor::RequestExecutor;
 use super::gate::{Fragments, Gate, RequestLines, is_grpc, seal};
 use super::hangup::ClientSocket;
@@ -35,13 +34,14 @@ use super::keepalive::{PingTimer, TcpKeepalive};
 use super::request_metrics::RequestMetrics;
 use super::routes::{RouteState, operations, router};
 use super::small_frames::JoinedFrames;
-use super::stream_memory::{CONNECTION_WINDOW_BYTES, STREAM_WINDOW_BYTES, StreamPool};
+use super::stream_memory::{self, CONNECTION_WINDOW_BYTES, STREAM_WINDOW_BYTES};
 use super::{ConnectionSettings, HttpSettings, resets};
-use crate::api::grpc::{Gateway, GrpcRoutes};
+use crate::api::grpc::{Gateway, GrpcRoutes, KEEP_ALIVE};
 use crate::api::request::caller::ClientOrigin;
 use crate::api::request::kind::RequestKind;
-use crate::service::{RequestError, Service};
-use crate::tls::{Acceptor, ConnectionSlot, Idle, Slots, Watched, Wire};
+use crate::ledger::{PortConnections, Resource};
+use crate::service::Service;
+use crate::tls::{Acceptor, Idle, Watched, Wire};
 
 /// Shortest time between two warnings that connections cannot be accepted.
 const WARN_INTERVAL: Duration = Duration::from_secs(1);
@@ -75,7 +75,8 @@ enum ServePhase {
 /// connections that had to be cut.
 ///
 /// At most [`HttpSettings::connections_max`] connections are open at a time, or [`HttpSettings::operations_max`]. If one more
-/// comes, the one that has been idle longest is closed; if none is idle, further ones wait in the listen backlog.
+/// comes, another is closed: one without credentials, or one of the user that has most. Without authentication it is the one
+/// that has been idle longest; if none is idle, further ones wait in the listen backlog.
 pub async fn serve(
     listener: TcpListener,
     access: Access,
@@ -156,7 +157,7 @@ async fn run_port(
         Access::Clients(tls) => (tls, settings.connections_max),
         Access::Operations => (None, settings.operations_max),
     };
-    let slots = Slots::new(connections_max);
+    let slots = PortConnections::new(&service.ledger, connections_max);
     let (phase, _) = watch::channel(ServePhase::Serve);
     tokio::select! {
         biased;
@@ -166,10 +167,10 @@ async fn run_port(
     drop(listener);
     service.drain();
     phase.send_replace(ServePhase::Drain);
-    if timeout(settings.drain_timeout, slots.all_free()).await.is_ok() {
+    if timeout(settings.drain_timeout, slots.all_closed()).await.is_ok() {
         return 0;
     }
-    let cut = slots.taken();
+    let cut = slots.count();
     phase.send_replace(ServePhase::Abort);
     cut
 }
@@ -180,7 +181,7 @@ async fn accept(
     tls: Option<&Acceptor>,
     checked: &Arc<CheckedRoutes>,
     settings: &HttpSettings,
-    slots: &Slots,
+    slots: &Arc<PortConnections>,
     phase: &watch::Sender<ServePhase>,
 ) {
     let mut backoff = Backoff::LOCAL;
@@ -189,7 +190,9 @@ async fn accept(
         match listener.accept().await {
             Ok((tcp, from)) => {
                 backoff.reset();
-                let slot = slots.take().await;
+                let account = checked.service.open_account();
+                let activity = Activity::new(from, Buffers::new(Arc::clone(&account)));
+                let slot = slots.admit(Arc::clone(&account), Arc::clone(&activity) as Arc<dyn Idle>).await;
                 let (checked, mut phase, idle) = (checked.clone(), phase.subscribe(), settings.idle_timeout);
                 let tls = tls.cloned();
                 tokio::spawn(async move {
@@ -201,14 +204,13 @@ async fn accept(
                         Some(tls) => tokio::select! {
                             wire = tls.accept(tcp, from) => wire,
                             _ = phase.changed() => None,
-                            () = slot.must_close() => None,
+                            _ = account.must_close() => None,
                         },
                     };
                     if let Some(wire) = wire {
-                        let origin = ClientOrigin::new(from, &wire);
-                        let activity = Activity::new(from);
+                        let origin = ClientOrigin::new(from, &wire, account);
                         let socket = ClientSocket::new(wire, Arc::clone(&activity), keepalive);
-                        serve_connection(socket, (origin, &slot, activity), checked, phase, idle).await;
+                        serve_connection(socket, (origin, activity), checked, phase, idle).await;
                     }
                     drop(slot);
                 });
@@ -232,7 +234,6 @@ struct CheckedRoutes {
     grpc: Option<GrpcRoutes>,
     service: Arc<Service>,
     connections: ConnectionSettings,
-    stream_pool: StreamPool,
 }
 
 impl CheckedRoutes {
@@ -255,20 +256,25 @@ impl CheckedRoutes {
             Access::Operations => (operations(shared), None, None),
         };
         let gate = Gate::new(settings.allowed_hosts.clone(), tls, requests);
-        let stream_pool = StreamPool::new(
-            connections.stream_memory_bytes.unwrap_or(ConnectionSettings::STREAM_MEMORY_BYTES),
-        );
+        let stream_memory =
+            connections.stream_memory_bytes.unwrap_or(ConnectionSettings::STREAM_MEMORY_BYTES);
+        service.ledger.set_stream_memory(&service.settings, stream_memory);
         let (router, service) = (TowerToHyperService::new(router), Arc::clone(service));
-        Arc::new(Self { gate, router, grpc, service, connections, stream_pool })
+        Arc::new(Self { gate, router, grpc, service, connections })
     }
 
     async fn answer(
         self: Arc<Self>,
-        mut request: Request<Body>,
+        request: Request<Incoming>,
         origin: ClientOrigin,
         has_fragment: bool,
-        refusal: Option<RequestError>,
-    ) -> Result<Response<Body>, Infallible> {
+        in_progress: InProgress,
+    ) -> Result<Response<ResponseBody>, Infallible> {
+        // Here and not on arrival: of a burst on a new connection, the first request has authenticated by now.
+        let (mut request, charge) = stream_memory::admit(in_progress.buffers(), request, in_progress.kind);
+        let (charge, refusal) =
+            charge.map_or_else(|refusal| (None, Some(refusal)), |charge| (Some(charge), None));
+        let output = if request.uri().path() == KEEP_ALIVE { Output::Renewals } else { Output::Events };
         request.extensions_mut().insert(origin);
         let mut response = match self.gate.admit(request, has_fragment, refusal) {
             Ok(request) => match &self.grpc {
@@ -278,7 +284,7 @@ impl CheckedRoutes {
             Err(response) => *response,
         };
         seal(&mut response);
-        Ok(response)
+        Ok(response.map(|body| in_progress.answered(body, output, charge)))
     }
 }
 
@@ -292,55 +298,52 @@ pub(super) async fn serve_stream(
     let checked =
         CheckedRoutes::new(&Access::Clients(None), &service, &settings, ConnectionSettings::default());
     let address = (Ipv4Addr::LOCALHOST, 0).into();
-    let origin =
-        ClientOrigin { caller: crate::service::Caller::new(address, false), address, common_name: None };
+    let origin = ClientOrigin {
+        caller: crate::service::Caller::new(address, false),
+        address,
+        common_name: None,
+        account: service.open_account(),
+    };
     let (_phase, phase) = watch::channel(ServePhase::Serve);
-    let slot = Slots::new(1).take().await;
-    let activity = Activity::new(address);
-    serve_connection(stream, (origin, &slot, activity), checked, phase, settings.idle_timeout).await;
+    let activity = Activity::new(address, Buffers::new(Arc::clone(&origin.account)));
+    serve_connection(stream, (origin, activity), checked, phase, settings.idle_timeout).await;
 }
 
 async fn serve_connection(
     wire: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
-    (origin, slot, activity): (ClientOrigin, &ConnectionSlot, Arc<Activity>),
+    (origin, activity): (ClientOrigin, Arc<Activity>),
     checked: Arc<CheckedRoutes>,
     mut phase: watch::Receiver<ServePhase>,
     idle_timeout: Duration,
 ) {
-    slot.watch(Arc::clone(&activity) as Arc<dyn Idle>);
-    let mut must_close = pin!(slot.must_close());
-    let (counted, routes, memory) = (activity.clone(), checked.clone(), checked.stream_pool.for_connection());
+    let mut must_close = pin!(activity.buffers.account.must_close());
+    let (counted, routes) = (activity.clone(), checked.clone());
     let fragments = Fragments::default();
     let wire = Watched::new(wire, activity.moved(), RequestLines::new(fragments.clone()));
     let service = service_fn(move |request: Request<Incoming>| {
         let (kind, version) = (RequestKind::of(request.uri().path()), request.version());
         // HTTP/1 has its requests one after the other, in the order in which their heads came.
         let has_fragment = version != Version::HTTP_2 && fragments.is_in(counted.begun());
-        let (request, permit, refusal) = match version {
-            Version::HTTP_2 => match memory.admit(request, kind) {
-                (request, Ok(permit)) => (request, Some(permit), None),
-                (request, Err(refusal)) => (request, None, Some(refusal)),
-            },
-            _ => (request.map(Body::new), None, None),
-        };
-        let in_progress = InProgress::begin(&counted, kind, version, permit);
+        let in_progress = InProgress::begin(&counted, kind, version);
         // The HTTP library and the runtime move this future several times, and it is large.
-        let answer = Box::pin(routes.clone().answer(request, origin.clone(), has_fragment, refusal));
-        answer.map_ok(|response| response.map(|body| in_progress.answered(body)))
+        Box::pin(routes.clone().answer(request, origin.clone(), has_fragment, in_progress))
     });
     let executor = RequestExecutor::default();
     let builder = connection_builder(&checked.connections, &activity, executor.clone());
-    let mut connection =
-        pin!(builder.serve_connection_with_upgrades(TokioIo::new(JoinedFrames::new(wire)), service));
+    let mut connection = pin!(builder.serve_connection_with_upgrades(
+        TokioIo::new(JoinedFrames::new(wire, Arc::clone(&activity.buffers))),
+        service
+    ));
     let mut idle_check = interval(idle_timeout.max(Duration::from_millis(1)));
-    let memory_waits = || checked.service.answer_memory.waits() + checked.service.compacted_memory.waits();
+    let held = [Resource::Responses, Resource::CompactedRows, Resource::Translations];
+    let memory_waits = || held.map(|resource| checked.service.budget(resource).waits());
     let (mut begun_before, mut waits_before) = (None, memory_waits());
     let serving = async {
         loop {
             tokio::select! {
                 biased;
                 ended = connection.as_mut() => return ended.unwrap_or_else(|error| log_failure(&*error, &activity)),
-                () = &mut must_close => return activity.log_close("the connection limit was reached, and it was idle the longest"),
+                reason = &mut must_close => return activity.log_close(reason),
                 changed = phase.changed() => match *phase.borrow_and_update() {
                     ServePhase::Drain if changed.is_ok() => connection.as_mut().graceful_shutdown(),
                     _ => return activity.log_close("the node is stopping, and --shutdown-timeout has passed"),
@@ -356,7 +359,8 @@ async fn serve_connection(
             }
         }
     };
-    executor.run(pin!(serving)).await;
+    let mut stall = StallTimer::default();
+    executor.run(pin!(serving), |cx| activity.buffers.settle(&mut stall, cx)).await;
 }
 
 /// Logs the failures by which the node ends a connection. All others are the client's: a reset, a head that does not parse.

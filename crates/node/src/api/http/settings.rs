@@ -14,7 +14,7 @@ pub struct HttpSettings {
     /// How long [`serve`](super::serve) waits for requests under way once it was told to stop. Default 6 s:
     /// longer than a request may take.
     pub drain_timeout: Duration,
-    /// Connections of clients at one time. At the limit the one that was idle longest is closed. Default 10,000.
+    /// Connections of clients at one time. At the limit, one is closed for each new one. Default 10,000.
     pub connections_max: u32,
     /// The same on the port for operations. Default 1,000.
     pub operations_max: u32,
@@ -44,7 +44,7 @@ impl Default for HttpSettings {
 pub struct ConnectionSettings {
     /// Concurrent streams on one HTTP/2 connection, 1 or more. Default 65,536.
     pub streams_max: u32,
-    /// Memory that the HTTP/2 streams of one port share, in bytes: for their state, and for the start of bodies that wait
+    /// Memory that the HTTP/2 streams of all ports share, in bytes: for their state, and for the start of bodies that wait
     /// for the memory for requests. `None`: a node chooses by its memory limit, and [`serve_with`](super::serve_with) takes
     /// 96 MiB.
     pub stream_memory_bytes: Option<usize>,
@@ -57,7 +57,7 @@ pub struct ConnectionSettings {
 impl ConnectionSettings {
     /// Enough for more than 10,000 streams.
     #[doc(hidden)]
-    pub const STREAM_MEMORY_BYTES: usize = 96 << 20;
+    pub const STREAM_MEMORY_BYTES: usize = crate::ledger::STREAM_MEMORY_BYTES;
 
     /// Interval and timeout, if keep-alive is on.
     pub(super) fn keepalive(&self) -> Option<(Duration, Duration)> {

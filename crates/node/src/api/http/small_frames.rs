@@ -5,12 +5,15 @@
 //! only their payload (RFC 9113, 6.1 and 6.9.1).
 
 use std::io::{self, IoSlice};
+use std::mem::MaybeUninit;
 use std::pin::Pin;
-use std::task::{Context, Poll};
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
 use std::time::Instant;
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
+use super::buffers::{Buffers, SMALL_READ_BYTES};
 use super::resets::{CALM_DOWN, ResetMeter};
 
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
@@ -33,6 +36,7 @@ pub(super) struct JoinedFrames<S> {
     /// Bytes until the next head.
     left_bytes: usize,
     resets: ResetMeter,
+    buffers: Arc<Buffers>,
 }
 
 fn payload_bytes(head: &[u8]) -> usize {
@@ -52,9 +56,10 @@ fn extend(previous: &mut [u8], next: &[u8]) -> bool {
 }
 
 impl<S> JoinedFrames<S> {
-    pub(super) fn new(stream: S) -> Self {
+    pub(super) fn new(stream: S, buffers: Arc<Buffers>) -> Self {
         Self {
             stream,
+            buffers,
             preface: Some(PREFACE),
             head: Vec::new(),
             left_bytes: PREFACE.len(),
@@ -62,10 +67,16 @@ impl<S> JoinedFrames<S> {
         }
     }
 
+    fn wrote(&self, bytes: usize) -> usize {
+        self.buffers.on_write(bytes, self.preface.is_none());
+        bytes
+    }
+
     /// Joins frames in place, and returns how many bytes remain. The first byte always does.
     fn join(&mut self, bytes: &mut [u8]) -> usize {
         self.preface = self.preface.and_then(|rest| rest.strip_prefix(&bytes[..bytes.len().min(rest.len())]));
         if self.preface.is_none() {
+            self.buffers.on_http1_read(bytes.len());
             return bytes.len();
         }
         let (mut read, mut kept, mut previous) = (0, 0, None);
@@ -80,6 +91,7 @@ impl<S> JoinedFrames<S> {
                     // The first bit is reserved.
                     self.resets.on_frame(kind, u32::from_be_bytes([a & 0x7f, b, c, d]), Instant::now);
                     self.left_bytes = payload_bytes(&self.head);
+                    self.buffers.on_frame(kind, self.left_bytes);
                     self.head.clear();
                 }
                 if length == HEAD_BYTES {
@@ -106,7 +118,17 @@ impl<S: AsyncRead + Unpin> AsyncRead for JoinedFrames<S> {
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         let before = buffer.filled().len();
-        if Pin::new(&mut self.stream).poll_read(cx, buffer)?.is_pending() {
+        let polled = if self.preface.is_none()
+            && buffer.remaining() > SMALL_READ_BYTES
+            && self.buffers.wants_small_reads()
+        {
+            let mut small = [MaybeUninit::uninit(); SMALL_READ_BYTES];
+            let mut small = ReadBuf::uninit(&mut small);
+            Pin::new(&mut self.stream).poll_read(cx, &mut small).map_ok(|()| buffer.put_slice(small.filled()))
+        } else {
+            Pin::new(&mut self.stream).poll_read(cx, buffer)
+        };
+        if polled?.is_pending() {
             self.resets.end_turn();
             return Poll::Pending;
         }
@@ -118,7 +140,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for JoinedFrames<S> {
 
 impl<S: AsyncWrite + Unpin> AsyncWrite for JoinedFrames<S> {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.stream).poll_write(cx, bytes)
+        Pin::new(&mut self.stream).poll_write(cx, bytes).map_ok(|bytes| self.wrote(bytes))
     }
 
     fn poll_write_vectored(
@@ -126,7 +148,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for JoinedFrames<S> {
         cx: &mut Context<'_>,
         slices: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.stream).poll_write_vectored(cx, slices)
+        Pin::new(&mut self.stream).poll_write_vectored(cx, slices).map_ok(|bytes| self.wrote(bytes))
     }
 
     fn is_write_vectored(&self) -> bool {
@@ -140,7 +162,9 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for JoinedFrames<S> {
             let _ = Pin::new(&mut self.stream).poll_flush(cx);
             return Poll::Ready(Err(io::ErrorKind::QuotaExceeded.into()));
         }
-        Pin::new(&mut self.stream).poll_flush(cx)
+        ready!(Pin::new(&mut self.stream).poll_flush(cx))?;
+        self.buffers.on_flushed();
+        Poll::Ready(Ok(()))
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
@@ -175,7 +199,7 @@ mod tests {
     }
 
     fn joined(mut bytes: Vec<u8>, read_bytes: usize) -> Vec<u8> {
-        let mut frames = JoinedFrames::new(());
+        let mut frames = JoinedFrames::new((), Buffers::sample());
         let reads = bytes.chunks_mut(read_bytes).flat_map(|read| {
             let kept = frames.join(read);
             assert!(kept > 0, "an empty read is the end of a connection");

@@ -34,7 +34,7 @@ pub(super) async fn txn(service: Arc<Service>, request: Request, started: Instan
     let wanted: TxnRequest = parse(&bytes)?;
     let command = Command { action: parse_txn(&wanted)?.into(), idempotency_key };
     let result = service.write_as(&permit, command, deadline).await?;
-    let answer = json_held(&service, &report(&wanted, &result, &mut 0), deadline).await;
+    let answer = json_held(&service, &permit, &report(&wanted, &result, &mut 0), deadline).await;
     answer.map_err(|_| RequestError::unanswered().into())
 }
 

@@ -24,7 +24,7 @@ use super::{HttpResult, Problem};
 use crate::api::request::body::SMALL_BYTES;
 use crate::client::wire::{ChangeEntry, Text, WatchEvent};
 use crate::kv::{Keys, Row, RowChange};
-use crate::service::{Service, Share, Watch};
+use crate::service::{Permit, Service, Share, Watch};
 use crate::types::Revision;
 
 /// After so long without a change, the client hears how far the watch is. So proxies keep the connection, and the server
@@ -63,7 +63,7 @@ pub(super) async fn watch(service: Arc<Service>, request: Request, started: Inst
 
 /// The next events with their share of the memory for answers, and the watch if it continues.
 async fn next(service: &Service, mut watch: Watch) -> Option<(Vec<Event>, Share, Option<Watch>)> {
-    let changes = match timeout(PROGRESS_INTERVAL, watch.next_changes()).await {
+    let changes = match timeout(PROGRESS_INTERVAL, watch.next_audited(service)).await {
         Err(_elapsed) => return Some((vec![progress(&watch)], Share::default(), Some(watch))),
         Ok(Ok(delivery)) => delivery?.changes,
         Ok(Err(error)) => {
@@ -72,13 +72,13 @@ async fn next(service: &Service, mut watch: Watch) -> Option<(Vec<Event>, Share,
             return Some((vec![end], Share::default(), None));
         }
     };
-    let share = share_for(service, &changes).await;
+    let share = share_for(service, watch.permit(), &changes).await;
     let revisions = changes.chunk_by(|a, b| a.row().mod_revision() == b.row().mod_revision());
     Some((revisions.map(event).collect(), share, Some(watch)))
 }
 
 /// Waits until there is memory for these changes. The watch cannot go without it, as it will not see them again.
-async fn share_for(service: &Service, changes: &[RowChange]) -> Share {
+async fn share_for(service: &Service, permit: &Permit, changes: &[RowChange]) -> Share {
     let bytes_of = |row: &Row| row.key().len() + row.value().len();
     let shown = |change: &RowChange| {
         bytes_of(change.row()) + change.previous().filter(|_| change.row().is_deletion()).map_or(0, bytes_of)
@@ -89,7 +89,7 @@ async fn share_for(service: &Service, changes: &[RowChange]) -> Share {
     }
     loop {
         let deadline = Instant::now() + service.settings.request_timeout;
-        if let Ok(share) = service.answer_memory.acquire(bytes, deadline).await {
+        if let Ok(share) = service.answer_memory.acquire(permit.holder(), bytes, deadline).await {
             return share;
         }
     }

@@ -11,7 +11,8 @@ use http_body_util::BodyExt;
 use hyper::body::{Frame, SizeHint};
 use tokio::time::{Instant, timeout_at};
 
-use crate::service::{Budget, ErrorCode, RequestError, Service, Share, Time};
+use crate::ledger::Holder;
+use crate::service::{ErrorCode, Permit, RequestError, Service, Share, Time};
 
 /// How much of a refused body is still taken, so that the client reads the answer instead of a reset.
 const DISCARD_BYTES_MAX: usize = 8 << 20;
@@ -24,7 +25,9 @@ const PROGRESS_BYTES: usize = 64 << 10;
 /// So much of a gRPC call is read before it takes a share of the budget. Most requests are smaller.
 pub(in crate::api) const FREE_BYTES: usize = 1 << 10;
 /// The same for a body whose length is not announced.
-pub(in crate::api) const UNANNOUNCED_BYTES: usize = 64 << 10;
+const UNANNOUNCED_BYTES: usize = 64 << 10;
+/// Longest request in a stream, which is a watcher of two long keys, and longest one that needs no credentials.
+pub(in crate::api) const STREAMED_BYTES_MAX: usize = 64 << 10;
 
 /// A body that came whole, and its share of the memory for requests: to be kept until the request is answered.
 pub(in crate::api) struct ReceivedBody {
@@ -56,19 +59,19 @@ impl Framing {
 }
 
 /// Reads the whole body; refuses it as soon as its announced or its actual length passes `bytes_max`. Its memory is
-/// taken from `budget` before the first byte is read if its length is announced, else after its start. A slow body is
+/// charged to `holder` before the first byte is read if its length is announced, else after its start. A slow body is
 /// waited for while it makes progress, unless the client asked for a time.
 pub(in crate::api) async fn receive(
     mut body: Body,
     framing: Framing,
     bytes_max: usize,
     time: Time,
-    budget: &Budget,
+    (service, holder): (&Service, &Holder),
 ) -> Result<ReceivedBody, RequestError> {
     let received = if body.size_hint().lower() > bytes_max as u64 {
         Err(RequestError::too_large("body", bytes_max))
     } else {
-        read_shared(&mut body, framing, bytes_max, time, budget).await
+        read_shared(&mut body, framing, bytes_max, time, (service, holder)).await
     };
     match received {
         Ok((bytes, share)) => Ok(ReceivedBody { bytes, share, deadline: time.deadline_from_now() }),
@@ -84,15 +87,16 @@ async fn read_shared(
     framing: Framing,
     bytes_max: usize,
     time: Time,
-    budget: &Budget,
+    (service, holder): (&Service, &Holder),
 ) -> Result<(Bytes, Share), RequestError> {
     let exact = body.size_hint().exact().and_then(|exact| usize::try_from(exact).ok());
     let mut share = match exact {
-        Some(bytes) => Some((budget.acquire(bytes, time.deadline()).await?, bytes)),
+        Some(bytes) if is_free(holder, bytes) => Some((Share::default(), bytes)),
+        Some(bytes) => Some((service.request_memory.acquire(holder, bytes, time.deadline()).await?, bytes)),
         None => None,
     };
     let mut content = BodyBuffer { expected: exact.unwrap_or(0), ..BodyBuffer::default() };
-    let mut due = Due::new(time);
+    let (mut due, mut start) = (Due::new(time), Share::default());
     loop {
         let frame = match timeout_at(due.at, body.frame()).await {
             Ok(None) => break,
@@ -116,32 +120,45 @@ async fn read_shared(
                     content.expected
                 }
                 _ if content.bytes > UNANNOUNCED_BYTES => bytes_max,
-                _ => continue,
+                _ => {
+                    start.merge(service.hold(holder, content.bytes.saturating_sub(start.amount()))?);
+                    continue;
+                }
             };
             drop(share.take());
             let waited_since = Instant::now();
-            share = Some((take_share(budget, needed, framing, time).await?, needed));
+            share = Some((take_share((service, holder), needed, framing, time).await?, needed));
             // Waiting for memory is no fault of the client's.
             due.postpone(waited_since.elapsed());
         }
     }
     let share = match share {
-        Some((share, _)) => share.shrunk(content.bytes),
-        None => take_share(budget, content.bytes, framing, time).await?,
+        Some((mut share, _)) => {
+            share.shrink_to(content.bytes.max(FREE_BYTES));
+            share
+        }
+        None if is_free(holder, content.bytes) => Share::default(),
+        None => take_share((service, holder), content.bytes, framing, time).await?,
     };
     Ok((content.whole(), share))
 }
 
+/// A login must not wait for the pool that any client can fill. Its stream or connection is charged for that much.
+fn is_free(holder: &Holder, bytes: usize) -> bool {
+    *holder == Holder::Strangers && bytes <= FREE_BYTES
+}
+
 async fn take_share(
-    budget: &Budget,
+    (service, holder): (&Service, &Holder),
     bytes: usize,
     framing: Framing,
     time: Time,
 ) -> Result<Share, RequestError> {
+    let budget = &service.request_memory;
     match framing {
         // gRPC clients send all their calls at once, have their own deadline, and do not repeat a call that is refused.
-        Framing::Grpc if !time.is_asked() => budget.take_in_turn(bytes, time.request_timeout).await,
-        _ => budget.acquire(bytes, time.deadline_from_now()).await,
+        Framing::Grpc if !time.is_asked() => budget.take_in_turn(holder, bytes, time.request_timeout).await,
+        _ => budget.acquire(holder, bytes, time.deadline_from_now()).await,
     }
 }
 
@@ -242,21 +259,23 @@ pub(in crate::api) async fn is_empty(body: Body, deadline: Instant) -> Result<bo
 pub(in crate::api) const SMALL_BYTES: usize = 16 << 10;
 
 /// The body of an answer. It keeps its share of the memory for answers until the client has taken it, which may be
-/// slowly.
+/// slowly. It takes `own_bytes` beyond what it shares with the store.
 pub(in crate::api) async fn body_of(
     service: &Service,
+    permit: &Permit,
     value: Bytes,
+    own_bytes: usize,
     deadline: Instant,
 ) -> Result<Body, RequestError> {
     if value.len() <= SMALL_BYTES {
         return Ok(value.into());
     }
-    let share = service.answer_memory.acquire(value.len(), deadline).await?;
+    let share = service.response_share(permit.holder(), value.len(), own_bytes, deadline).await?;
     Ok(held(value, share))
 }
 
 /// A body that keeps its share of the memory for answers until the client has taken it.
-fn held(bytes: Bytes, share: Share) -> Body {
+pub(in crate::api) fn held(bytes: Bytes, share: Share) -> Body {
     Body::new(HeldBody { left: bytes, _share: share })
 }
 

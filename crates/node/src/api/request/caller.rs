@@ -7,6 +7,7 @@ use axum::http::{HeaderMap, HeaderName, HeaderValue, header};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 
+use crate::ledger::ConnectionAccount;
 use crate::service::{Caller, Credentials, Presented};
 use crate::tls::Wire;
 use crate::types::Password;
@@ -28,12 +29,13 @@ pub(in crate::api) struct ClientOrigin {
     pub(in crate::api) caller: Caller<'static>,
     pub(in crate::api) address: SocketAddr,
     pub(in crate::api) common_name: Option<Arc<str>>,
+    pub(in crate::api) account: Arc<ConnectionAccount>,
 }
 
 impl ClientOrigin {
-    pub(in crate::api) fn new(address: SocketAddr, wire: &Wire) -> Self {
+    pub(in crate::api) fn new(address: SocketAddr, wire: &Wire, account: Arc<ConnectionAccount>) -> Self {
         let common_name = wire.certificate().and_then(|shown| shown.common_name()).map(Arc::from);
-        Self { caller: Caller::new(address, wire.is_certified()), address, common_name }
+        Self { caller: Caller::new(address, wire.is_certified()), address, common_name, account }
     }
 }
 
@@ -50,6 +52,8 @@ pub(in crate::api) fn credentials<'a>(
         address: origin.map(|origin| origin.address),
         common_name: origin.and_then(|origin| origin.common_name.as_ref()),
         secret: SECRETS.iter().find_map(|name| headers.get(name)).map(presented),
+        connection: origin.map(|origin| &origin.account),
+        is_for_stream: false,
     }
 }
 

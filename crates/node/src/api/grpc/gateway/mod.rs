@@ -6,7 +6,6 @@
 mod websocket;
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,7 +15,7 @@ use axum::http::uri::Scheme;
 use axum::http::{HeaderValue, Method, Request, Response, StatusCode, Uri, header};
 use axum::response::IntoResponse;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use futures_util::stream;
+use futures_util::{StreamExt, stream};
 use http_body_util::BodyExt;
 use prost::Message;
 use prost_reflect::{
@@ -27,11 +26,14 @@ use serde_json::{Value, json};
 use tokio::time::Instant;
 use tonic::{Code, Status};
 
-use super::{GrpcRoutes, PREFIX_BYTES};
-use crate::api::request::body::{Framing, receive};
+use super::needs::need_of;
+use super::status::DETAIL;
+use super::{Authorized, GrpcRoutes, PREFIX_BYTES, SMALL_BYTES, STREAMED_BYTES_MAX};
+use crate::api::request::body::{FREE_BYTES, Framing, discard, held, receive};
 use crate::etcd::DESCRIPTORS;
 use crate::input;
-use crate::service::Service;
+use crate::ledger::{Holder, Resource, Share};
+use crate::service::{RouteNeed, Service};
 
 /// Paths below `/v3/` and the calls that they stand for, as in etcd.
 const CALLS: [(&str, &str, &str); 50] = [
@@ -88,6 +90,8 @@ const CALLS: [(&str, &str, &str); 50] = [
 ];
 /// A message takes several times its size while it becomes JSON.
 const ANSWER_BYTES_MAX: usize = 32 << 20;
+/// The message, its decoded form and its JSON.
+const TRANSLATION_COPIES: usize = 3;
 /// A larger message becomes JSON off the I/O threads.
 const INLINE_BYTES_MAX: usize = 256 << 10;
 const TRANSLATION_TIMEOUT: Duration = Duration::from_mins(1);
@@ -120,58 +124,81 @@ impl Gateway {
         self.call(call, request).await.unwrap_or_else(|status| {
             let code =
                 StatusCode::from_u16(http_status(status.code())).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
-            (code, as_json(report(&status).to_string())).into_response()
+            let detail =
+                status.metadata().get(DETAIL).and_then(|detail| Some([(DETAIL, detail.to_str().ok()?)]));
+            (code, detail, as_json(report(&status).to_string())).into_response()
         })
     }
 
     async fn call(&self, call: &str, request: Request<Body>) -> Result<Response<Body>, Status> {
         let method = self.calls.get(call).ok_or_else(|| Status::not_found("Not Found"))?;
-        let (parts, body) = request.into_parts();
+        let (mut parts, body) = request.into_parts();
         if parts.method != Method::POST {
-            return self.upgrade(method, parts);
+            return self.upgrade(method, parts).await;
         }
-        let (time, settings) = (self.service.time(Instant::now(), None), &self.service.settings);
-        // Base64 takes a third more than bytes.
-        let received =
-            receive(body, Framing::Plain, 2 * settings.request_bytes_max, time, &self.service.request_memory)
-                .await?;
-        let messages = requests(&received.bytes, method)?;
-        // The call takes its own share.
-        drop(received);
-        let mut answers = self.begin(method, parts, Body::from(messages)).await?;
+        let mut authorized = self.authorize(method, &mut parts).await;
+        let messages = if let Ok((terms, permit)) = &mut authorized.0 {
+            let is_open = matches!(need_of(parts.uri.path()), RouteNeed::Nothing | RouteNeed::Optional)
+                || *permit.holder() == Holder::Strangers;
+            let bytes_max =
+                if is_open { STREAMED_BYTES_MAX } else { self.service.settings.request_bytes_max };
+            let time = self.service.time(Instant::now(), None);
+            // Base64 takes a third more than bytes.
+            let received =
+                receive(body, Framing::Plain, 2 * bytes_max, time, (&self.service, permit.holder())).await?;
+            // A slow upload does not count against the call's time.
+            terms.started = Instant::now();
+            requests(&received.bytes, method)?
+        } else {
+            // The call is still made, so that it is refused and counted like any other.
+            discard(body);
+            Bytes::new()
+        };
+        // A call with one request takes its own share of the memory for requests, but may have to wait for it.
+        let waiting = self.service.hold(&authorized.holder(), messages.len().saturating_sub(FREE_BYTES))?;
+        let mut answers = self.begin(method, (parts, authorized), Body::from(messages)).await?;
         if method.is_server_streaming() {
-            return Ok(as_json(Body::from_stream(answers.lines())));
+            return Ok(as_json(Body::from_stream(answers.lines().flat_map(move |(line, share)| {
+                let _kept = &waiting;
+                held(line, share).into_data_stream()
+            }))));
         }
-        let answer =
+        let (answer, share) =
             answers.next().await?.ok_or_else(|| Status::internal("the call returned no response"))?;
         // The status follows. Without it, the call would count as cancelled.
         answers.next().await?;
-        Ok(as_json(answer))
+        Ok(as_json(held(answer.into(), share)))
+    }
+
+    /// Turns the head of a request into that of its gRPC call, and checks it.
+    async fn authorize(&self, method: &MethodDescriptor, parts: &mut Parts) -> Authorized {
+        let path = format!("/{}/{}", method.parent_service().full_name(), method.name());
+        let target = Uri::builder().scheme(self.scheme.clone()).authority("localhost").path_and_query(path);
+        (parts.method, parts.uri) = (Method::POST, target.build().expect("the names of methods are ASCII"));
+        // All others stay: they say who asks.
+        parts.headers.remove(header::CONTENT_LENGTH);
+        parts.headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/grpc"));
+        Authorized(self.grpc.authorize(parts).await)
     }
 
     /// Makes the gRPC call, with these messages as gRPC sends them.
     async fn begin(
         &self,
         method: &MethodDescriptor,
-        parts: Parts,
+        (mut parts, authorized): (Parts, Authorized),
         messages: Body,
     ) -> Result<Answers, Status> {
-        let path = format!("/{}/{}", method.parent_service().full_name(), method.name());
-        let target = Uri::builder().scheme(self.scheme.clone()).authority("localhost").path_and_query(path);
-        let mut request = Request::from_parts(parts, messages);
-        *request.method_mut() = Method::POST;
-        *request.uri_mut() = target.build().map_err(|error| Status::internal(error.to_string()))?;
-        // All others stay: they say who asks.
-        request.headers_mut().remove(header::CONTENT_LENGTH);
-        request.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("application/grpc"));
-        let (parts, body) = self.grpc.answer(request).await.into_parts();
+        let (service, holder) = (Arc::clone(&self.service), authorized.holder());
+        parts.extensions.insert(authorized);
+        let (parts, body) = self.grpc.answer(Request::from_parts(parts, messages)).await.into_parts();
         check(Status::from_header_map(&parts.headers))?;
-        Ok(Answers {
-            service: Arc::clone(&self.service),
-            body,
-            buffer: BytesMut::new(),
-            kind: method.output(),
-        })
+        Ok(Answers { service, holder, share: None, body, buffer: BytesMut::new(), kind: method.output() })
+    }
+}
+
+impl Authorized {
+    fn holder(&self) -> Holder {
+        self.0.as_ref().map_or(Holder::Strangers, |(_, permit)| permit.holder().clone())
     }
 }
 
@@ -244,6 +271,9 @@ fn put(message: &DynamicMessage, messages: &mut BytesMut) -> Result<(), Status> 
 /// The messages that a call answers with.
 struct Answers {
     service: Arc<Service>,
+    holder: Holder,
+    /// For the message that is arriving.
+    share: Option<Share>,
     body: Body,
     /// What has come of the next ones.
     buffer: BytesMut,
@@ -251,11 +281,11 @@ struct Answers {
 }
 
 impl Answers {
-    /// The next message, as JSON; `None` at the end.
-    async fn next(&mut self) -> Result<Option<Vec<u8>>, Status> {
+    /// The next message, as JSON with its share of memory; `None` at the end.
+    async fn next(&mut self) -> Result<Option<(Vec<u8>, Share)>, Status> {
         loop {
-            if let Some(message) = self.whole()? {
-                return self.translate(message).await.map(Some);
+            if let Some(message) = self.whole().await? {
+                return Ok(Some((self.translate(message).await?, self.share.take().unwrap_or_default())));
             }
             match self.body.frame().await {
                 None => return Ok(None),
@@ -269,7 +299,7 @@ impl Answers {
     }
 
     /// The next message, once all of it has come.
-    fn whole(&mut self) -> Result<Option<Bytes>, Status> {
+    async fn whole(&mut self) -> Result<Option<Bytes>, Status> {
         let Some([_, length @ ..]) = self.buffer.first_chunk::<PREFIX_BYTES>() else { return Ok(None) };
         let length = u32::from_be_bytes(*length) as usize;
         if length > ANSWER_BYTES_MAX {
@@ -278,11 +308,23 @@ impl Answers {
             tracing::warn!(bytes = length, "aborted a response: {text}");
             return Err(Status::resource_exhausted(text));
         }
+        if length > SMALL_BYTES && self.share.is_none() {
+            let (budget, deadline) =
+                (self.service.budget(Resource::Translations), Instant::now() + TRANSLATION_TIMEOUT);
+            let share = budget.acquire(&self.holder, TRANSLATION_COPIES * length, deadline).await;
+            // Not "too many requests", after which a client would repeat a write that has happened.
+            self.share = Some(share.map_err(|error| Status::unavailable(error.detail))?);
+        }
         if self.buffer.len() < PREFIX_BYTES + length {
             return Ok(None);
         }
         self.buffer.advance(PREFIX_BYTES);
-        Ok(Some(self.buffer.split_to(length).freeze()))
+        let message = self.buffer.split_to(length).freeze();
+        if self.share.is_some() {
+            // A quiet watch would keep the whole allocation.
+            self.buffer = BytesMut::from(&self.buffer[..]);
+        }
+        Ok(Some(message))
     }
 
     async fn translate(&mut self, message: Bytes) -> Result<Vec<u8>, Status> {
@@ -292,19 +334,22 @@ impl Answers {
         }
         // It may be the result of a write or the changes of a watch, so it is not given up easily.
         let deadline = Instant::now() + TRANSLATION_TIMEOUT;
-        self.service.run_long_read(deadline, move |_| Some(to_json(kind, &message))).await?
+        self.service.run_long_read(&self.holder, deadline, move |_| Some(to_json(kind, &message))).await?
     }
 
     /// The messages, a line for each; the last line may be an error.
-    fn lines(self) -> impl futures_util::Stream<Item = Result<Bytes, Infallible>> {
+    fn lines(self) -> impl futures_util::Stream<Item = (Bytes, Share)> {
         stream::unfold(Some(self), |answers| async move {
             let mut answers = answers?;
             match answers.next().await {
                 Ok(None) => None,
-                Ok(Some(json)) => {
-                    Some((Ok([b"{\"result\":", &json[..], b"}\n"].concat().into()), Some(answers)))
+                Ok(Some((json, share))) => {
+                    Some((([b"{\"result\":", &json[..], b"}\n"].concat().into(), share), Some(answers)))
                 }
-                Err(status) => Some((Ok(format!("{}\n", json!({"error": report(&status)})).into()), None)),
+                Err(status) => Some((
+                    (format!("{}\n", json!({"error": report(&status)})).into(), Share::default()),
+                    None,
+                )),
             }
         })
     }

@@ -20,12 +20,14 @@ use tokio_tungstenite::tungstenite::handshake::derive_accept_key;
 use tokio_tungstenite::tungstenite::protocol::{Role, WebSocketConfig};
 use tonic::Status;
 
-use super::super::STREAMED_BYTES_MAX;
+use super::super::{Authorized, SMALL_BYTES, STREAMED_BYTES_MAX};
 use super::{Gateway, report, requests};
+use crate::api::request::caller::ClientOrigin;
+use crate::ledger::Share;
 
 impl Gateway {
     /// Accepts the handshake, and serves the call once the connection is handed over.
-    pub(super) fn upgrade(
+    pub(super) async fn upgrade(
         &self,
         method: &MethodDescriptor,
         mut parts: Parts,
@@ -44,8 +46,6 @@ impl Gateway {
                 "only streaming calls are served over a WebSocket; use POST for this call",
             ));
         }
-        // The connection leaves the port's count, so it counts as a stream of events. That also ends it when the node stops.
-        let turn = self.service.limit_event_stream(stream::pending::<()>())?;
         let accept = derive_accept_key(key.as_bytes());
         let headers = [
             (header::CONNECTION, "Upgrade"),
@@ -62,19 +62,25 @@ impl Gateway {
             parts.headers.insert(header::AUTHORIZATION, token);
             response.headers_mut().insert(header::SEC_WEBSOCKET_PROTOCOL, HeaderValue::from_static("Bearer"));
         }
+        let authorized = self.authorize(method, &mut parts).await;
+        // The connection leaves the port's count, so it counts as a stream of events. That also ends it when the node stops.
+        let turn = self.service.limit_event_stream(&authorized.holder(), stream::pending::<()>())?;
+        let origin = parts.extensions.get::<ClientOrigin>().cloned();
         let (gateway, method) = (self.clone(), method.clone());
         tokio::spawn(async move {
             let Ok(connection) = upgrade.await else { return };
             let mut turn = pin!(turn);
+            let evicted = async { Some(origin.as_ref()?.account.must_close().await) };
             tokio::select! {
-                () = gateway.relay(&method, parts, connection) => {}
+                () = gateway.relay(&method, (parts, authorized), connection) => {}
+                Some(_) = evicted => {}
                 _ = turn.next() => {}
             }
         });
         Ok(response)
     }
 
-    async fn relay(&self, method: &MethodDescriptor, parts: Parts, connection: Upgraded) {
+    async fn relay(&self, method: &MethodDescriptor, head: (Parts, Authorized), connection: Upgraded) {
         // Base64 takes a third more than bytes.
         let bytes_max = Some(2 * STREAMED_BYTES_MAX);
         let limits = WebSocketConfig::default()
@@ -99,8 +105,13 @@ impl Gateway {
             Ok(())
         };
         let sending = async {
-            let mut lines = pin!(self.begin(method, parts, Body::from_stream(messages)).await?.lines());
-            while let Some(Ok(line)) = lines.next().await {
+            let (holder, mut buffer) = (head.1.holder(), Share::default());
+            let mut lines = pin!(self.begin(method, head, Body::from_stream(messages)).await?.lines());
+            while let Some((line, _share)) = lines.next().await {
+                // The library's write buffer keeps the size of the largest message.
+                buffer.merge(
+                    self.service.hold(&holder, line.len().saturating_sub(SMALL_BYTES + buffer.amount()))?,
+                );
                 if outgoing.send(Message::text(String::from_utf8_lossy(&line).trim_end())).await.is_err() {
                     break;
                 }

@@ -13,7 +13,7 @@ use tonic::Status;
 
 use super::*;
 use crate::api::grpc::GrpcRoutes;
-use crate::api::http::tests::isolation::HIDDEN;
+use crate::api::http::tests::isolation::{HIDDEN, shows_hidden};
 use crate::etcd::DESCRIPTORS;
 use crate::etcd::etcdserverpb::DeleteRangeRequest;
 use crate::types::LeaseId;
@@ -86,7 +86,8 @@ async fn served(server: &TestServer, lease: LeaseId, token: Option<&str>) -> Vec
             // The health service has no name of its own.
             message.clear_field_by_name("service");
             let (is_served, text) = attempt(&routes, &method, token, &message).await;
-            assert!(!text.contains(HIDDEN), "{}: {message:?}: {text}", method.name());
+            let sent = message.encode_to_vec().escape_ascii().to_string();
+            assert!(!shows_hidden(&sent, &text), "{}: {sent}: {text}", method.name());
             assert_eq!(server.protected(lease), before, "{}", method.name());
             allowed
                 .extend(is_served.then(|| format!("{}/{}", method.parent_service().name(), method.name())));
@@ -136,4 +137,42 @@ async fn a_user_that_may_only_write_gets_no_previous_value() {
     ];
     assert_eq!(refusals.map(|status| status.code()), [Code::PermissionDenied; 4]);
     kv.put(signed(PutRequest { prev_kv: false, ..put }, &token)).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_stream_takes_no_new_watcher_after_its_token_has_expired() {
+    let server = TestServer::with_tenants_and(
+        |auth| auth.token_ttl = Duration::ZERO,
+        crate::service::AuditLog::default(),
+    )
+    .await;
+    let create = || WatchRequest {
+        request_union: Some(RequestUnion::CreateRequest(WatchCreateRequest {
+            key: "a/k".into(),
+            ..Default::default()
+        })),
+    };
+    // A token lasts until the end of the second, which may come before the first watcher.
+    let (token, requests, mut responses) = loop {
+        let (token, (requests, sent)) = (server.token_of("a").await, tokio::sync::mpsc::channel(1));
+        let sent = signed(tokio_stream::wrappers::ReceiverStream::new(sent), &token);
+        let mut responses = WatchClient::new(channel(&server).await).watch(sent).await.unwrap().into_inner();
+        requests.send(create()).await.unwrap();
+        if !responses.message().await.unwrap().unwrap().canceled {
+            break (token, requests, responses);
+        }
+    };
+    let header = format!("Authorization: Bearer {token}");
+    crate::api::http::tests::eventually("the token has expired", async || {
+        server.call("GET", "/v1/kv/a/k", &[&header], &[]).await.status == 401
+    })
+    .await;
+    requests.send(create()).await.unwrap();
+    let refused = responses.message().await.unwrap().unwrap();
+    assert_eq!(
+        refused.cancel_reason,
+        "rpc error: code = Unauthenticated desc = etcdserver: invalid auth token"
+    );
+    server.client_of("a").put(b"a/k", "v".into(), crate::types::Condition::Always).await.unwrap();
+    assert_eq!(responses.message().await.unwrap().unwrap().events.len(), 1, "the earlier watcher continues");
 }

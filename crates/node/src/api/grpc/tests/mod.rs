@@ -311,7 +311,10 @@ async fn clients_that_do_not_read_harm_nobody_and_cannot_keep_compacted_rows_wit
 #[tokio::test]
 async fn a_write_without_memory_for_its_answer_is_not_reported_as_refused() {
     let (server, mut kv, _) = start_with_large_keys().await;
-    let _all = server.service.answer_memory.acquire(1 << 20, tokio::time::Instant::now()).await.unwrap();
+    let take = |(id, bytes)| {
+        server.service.answer_memory.try_acquire(&crate::ledger::Holder::Connection(id), bytes).unwrap()
+    };
+    let _all_and_the_reserve = [(u64::MAX, 1 << 20), (0, 1 << 19)].map(take);
     let txn = br#"{"then": [{"put": {"key": "a", "value": "1"}}, {"get": {"key": "1"}}]}"#;
     let (grpc, http) = tokio::join!(
         kv.put(PutRequest { prev_kv: true, ..put("0", "new") }),

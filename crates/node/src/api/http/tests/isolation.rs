@@ -17,6 +17,21 @@ use crate::types::{Condition, IdempotencyKey, LeaseId};
 /// Part of the other tenant's key, value and quota.
 pub(in crate::api) const HIDDEN: &str = "hidden";
 
+/// Whether a response shows something of the other tenant. A refusal may repeat the key that its request has named.
+pub(in crate::api) fn shows_hidden(request: &str, response: &str) -> bool {
+    let mut response = response.replace('\\', "");
+    for (named, echo) in [
+        ("b/hidden/key", "key \"b/hidden/key\""),
+        ("b/hidden/key", "the keys from \"b/hidden/key\""),
+        ("b/hidden", "prefix \"b/hidden/\""),
+    ] {
+        if request.contains(named) {
+            response = response.replace(&format!("permission on {echo}"), "");
+        }
+    }
+    response.contains(HIDDEN)
+}
+
 impl TestServer {
     /// With tenants, of whom `b` has a key on the lease that is returned.
     pub(in crate::api) async fn with_secrets() -> (Self, LeaseId) {
@@ -99,7 +114,8 @@ async fn served(server: &TestServer, lease: LeaseId, authorization: &str) -> Vec
                 let (status, text) =
                     server.attempt(&format!("{method} {target}{query}"), authorization, body).await;
                 // The web UI's files are constant, and have the word in their styles.
-                let leaks = text.contains(HIDDEN) && !(status == 200 && path.starts_with("/ui"));
+                let leaks = shows_hidden(&format!("{target}{query}"), &text)
+                    && !(status == 200 && path.starts_with("/ui"));
                 assert!(!leaks && status < 500, "{method} {target}{query} {body}: {text}");
                 allowed.extend((status < 300).then(|| format!("{method} {path}")));
             }

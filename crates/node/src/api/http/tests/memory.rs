@@ -27,6 +27,8 @@ async fn a_body_waits_for_memory_and_is_refused_at_its_deadline() {
     let server = TestServer::start_with(small()).await;
     server.replica.close_gate();
     let mut first = writer(&server).await;
+    let reserve =
+        server.service.request_memory.try_acquire(&crate::ledger::Holder::default(), 512 << 10).unwrap();
     // Announced and not: neither is read without memory.
     let announced = server.call("PUT", "/v1/kv/b?timeout=50ms", &[], &vec![1; 512 << 10]).await;
     assert_eq!(announced.code(429), "overloaded");
@@ -50,6 +52,7 @@ async fn a_body_waits_for_memory_and_is_refused_at_its_deadline() {
     let open = async { server.replica.open_gate() };
     let (second, ()) = tokio::join!(second, open);
     assert_eq!(second.status, 200);
+    drop(reserve);
     assert_eq!(read_reply(&mut first).await.status, 200);
     assert_eq!(server.replica.proposals.load(Ordering::SeqCst), 2);
     assert!(server.get("/metrics").await.text().contains("kuberaft_http_memory_bytes{kind=\"requests\"} 0"));
@@ -66,11 +69,11 @@ async fn a_body_that_grows_takes_memory_as_it_does() {
         stream.write_all(&vec![7; 64 << 10]).await.unwrap();
         stream.write_all(b"\r\n").await.unwrap();
     }
-    // Three quarters are taken, so half is too much.
+    // Three quarters are taken, so more than the reserve of one half is too much.
     while server.service.request_memory.taken_bytes() < 768 << 10 {
         tokio::task::yield_now().await;
     }
-    let other = server.call("PUT", "/v1/kv/b?timeout=50ms", &[], &vec![1; 512 << 10]).await;
+    let other = server.call("PUT", "/v1/kv/b?timeout=50ms", &[], &vec![1; 513 << 10]).await;
     assert_eq!(other.code(429), "overloaded");
     stream.write_all(b"0\r\n\r\n").await.unwrap();
     assert_eq!(read_reply(&mut stream).await.status, 200);

@@ -18,6 +18,7 @@ mod openapi;
 mod operations;
 mod snapshot;
 mod streams;
+mod tenants;
 mod time;
 mod users;
 mod watch;

@@ -27,7 +27,10 @@ async fn two_snapshots_are_sent_at_a_time_and_none_without_a_quorum() {
     let slots = &server.service.snapshots;
     let soon = tokio::time::Instant::now() + Duration::from_secs(5);
     let minute = Duration::from_mins(1);
-    let turns = [slots.take(minute, soon).await.unwrap(), slots.take(minute, soon).await.unwrap()];
+    let turns = [
+        slots.take(&crate::ledger::Holder::default(), minute, soon).await.unwrap(),
+        slots.take(&crate::ledger::Holder::default(), minute, soon).await.unwrap(),
+    ];
     let reply = server.get("/v1/snapshot").await;
     assert_eq!((reply.status, reply.json()["code"].as_str()), (429, Some("overloaded")));
     drop(turns);

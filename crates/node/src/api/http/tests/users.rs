@@ -24,7 +24,7 @@ fn password(name: &str) -> Password {
     Password::new(format!("{name}{SECRET}"))
 }
 
-fn declaration(users: &[&str]) -> AccessDeclaration {
+pub(super) fn declaration(users: &[&str]) -> AccessDeclaration {
     let role =
         |name| json!({"name": name, "permissions": [{"prefix": format!("{name}/"), "access": "readwrite"}]});
     let user = |name: &&str| json!({"name": name, "password": password(name), "roles": [name]});
@@ -47,17 +47,28 @@ impl TestServer {
 
     /// With authentication: `root`, and `a` and `b`, who each have their own prefix.
     pub(in crate::api) async fn with_tenants(audit: AuditLog) -> Self {
-        let server = Self::start_guarded(|_| (), audit).await;
+        Self::with_tenants_and(|_| (), audit).await
+    }
+
+    pub(in crate::api) async fn with_tenants_and(
+        auth: impl FnOnce(&mut AuthSettings),
+        audit: AuditLog,
+    ) -> Self {
+        let server = Self::start_guarded(auth, audit).await;
         server.anonymous().declare_access(&declaration(&["root", "a", "b"]), false).await.unwrap();
         server
     }
 
-    fn anonymous(&self) -> ClusterClient {
+    pub(super) fn anonymous(&self) -> ClusterClient {
         ClusterClient::new([self.addr.to_string()], Duration::from_mins(1)).unwrap()
     }
 
     pub(in crate::api) fn client_of(&self, name: &str) -> ClusterClient {
         self.anonymous().with_credentials(Credentials::password(name, &password(name)).unwrap())
+    }
+
+    pub(super) async fn bearer(&self, name: &str) -> String {
+        format!("Authorization: Bearer {}", self.token_of(name).await)
     }
 
     pub(in crate::api) async fn token_of(&self, name: &str) -> String {
@@ -190,7 +201,15 @@ async fn a_tenant_sees_only_its_own_user_roles_and_quota() {
             && !root.is_allowed(own.clone(), Some("b")).await.unwrap()
     );
     assert_eq!(refusal(tenant.is_allowed(own, Some("b")).await).0, 403);
-    assert!(server.get("/metrics").await.text().contains("kuberaft_tenant_keys{quota=\"a\"} 1"));
+    for (header, is_shown) in [
+        ("X-Nothing: 1".into(), false),
+        (server.bearer("a").await, false),
+        (server.bearer("root").await, true),
+    ] {
+        let metrics = server.call("GET", "/metrics", &[&header], &[]).await;
+        assert!(metrics.text().contains("kuberaft_auth_enabled 1"));
+        assert_eq!(metrics.text().contains("kuberaft_tenant_keys{quota=\"a\"} 1"), is_shown, "{header}");
+    }
 }
 
 #[tokio::test]
@@ -211,7 +230,7 @@ async fn a_node_that_requires_authentication_serves_no_key_before_it_is_enabled(
 }
 
 #[derive(Clone, Default)]
-struct SharedFile(Arc<Mutex<Vec<u8>>>);
+pub(super) struct SharedFile(pub(super) Arc<Mutex<Vec<u8>>>);
 
 impl io::Write for SharedFile {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {

@@ -1,0 +1,135 @@
+//! Bounds the connections of one port.
+//!
+//! Nobody knows whose a new connection is, so refusing it at the limit would keep everyone out. Another one is closed instead.
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use tokio::sync::Notify;
+use tokio::time::timeout;
+
+use super::{Budget, ConnectionAccount, Holder, Ledger, Resource, Share};
+use crate::tls::Idle;
+
+/// Pause before another look for a connection to close, if there was none.
+const LOOK_INTERVAL: Duration = Duration::from_millis(100);
+/// Clients without credentials keep this fraction of the connections, in which new clients authenticate.
+const STRANGER_PARTS: usize = 16;
+
+/// The connections of one port.
+pub(crate) struct PortConnections {
+    max: usize,
+    /// It counts the connections of all ports, for the metrics.
+    budget: Budget,
+    /// By their accounts' IDs, and so oldest first.
+    open: Mutex<BTreeMap<u64, PortConnection>>,
+    freed: Notify,
+}
+
+struct PortConnection {
+    account: Arc<ConnectionAccount>,
+    idle: Arc<dyn Idle>,
+    _share: Share,
+}
+
+/// The right to one connection.
+pub(crate) struct PortSlot {
+    port: Arc<PortConnections>,
+    id: u64,
+}
+
+/// Chooses the connection to close. `open` has each one's owner and since when it is idle, oldest connection first.
+pub(super) fn choose_victim(open: &[(Holder, Option<Instant>)]) -> Option<usize> {
+    let mut counts: HashMap<&Holder, usize> = HashMap::new();
+    for (owner, _) in open {
+        *counts.entry(owner).or_default() += 1;
+    }
+    // By age and not by idleness: a client that is about to log in is idle, too.
+    let oldest_stranger = || open.iter().position(|(owner, _)| *owner == Holder::Strangers);
+    if counts.remove(&Holder::Strangers).is_some_and(|count| count > open.len() / STRANGER_PARTS) {
+        return oldest_stranger();
+    }
+    let most = counts.values().copied().max()?;
+    let greediest = open.iter().enumerate().filter(|(_, (owner, _))| counts.get(owner) == Some(&most));
+    let idlest = greediest.clone().filter_map(|(at, (_, idle))| Some(((*idle)?, at))).min();
+    // Nobody loses its only connection in the middle of a request.
+    let newest = || greediest.map(|(at, _)| at).next_back().filter(|_| most > 1);
+    idlest.map(|(_, at)| at).or_else(newest).or_else(oldest_stranger)
+}
+
+impl PortConnections {
+    pub(crate) fn new(ledger: &Ledger, max: u32) -> Arc<Self> {
+        let (max, budget) = ((max as usize).max(1), ledger.of(Resource::Connections).shared());
+        budget.change_bound(|others| others + max);
+        Arc::new(Self { max, budget, open: Mutex::default(), freed: Notify::new() })
+    }
+
+    fn open(&self) -> MutexGuard<'_, BTreeMap<u64, PortConnection>> {
+        self.open.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Waits for a slot for the connection that was just accepted. Only one task may call it at a time.
+    pub(crate) async fn admit(
+        self: &Arc<Self>,
+        account: Arc<ConnectionAccount>,
+        idle: Arc<dyn Idle>,
+    ) -> PortSlot {
+        loop {
+            let freed = self.freed.notified();
+            if self.count() < self.max {
+                break;
+            }
+            self.make_room();
+            let _ = timeout(LOOK_INTERVAL, freed).await;
+        }
+        let (id, share) = (account.id(), self.budget.overdraw(&Holder::default(), 1));
+        self.open().insert(id, PortConnection { account, idle, _share: share });
+        PortSlot { port: Arc::clone(self), id }
+    }
+
+    fn make_room(&self) {
+        let open = self.open();
+        if open.len() < self.max || open.values().any(|connection| connection.account.is_closing()) {
+            return;
+        }
+        let owners: Vec<_> = open
+            .values()
+            .map(|connection| (connection.account.owner(), connection.idle.idle_since()))
+            .collect();
+        if let Some(victim) = choose_victim(&owners).and_then(|at| open.values().nth(at)) {
+            let owner = victim.account.owner();
+            let held = owners.iter().filter(|(other, _)| *other == owner).count();
+            self.budget.count_refusal();
+            victim.account.close(&Resource::Connections.row().refusal(&owner, held, self.max));
+        }
+    }
+
+    pub(crate) fn count(&self) -> usize {
+        self.open().len()
+    }
+
+    /// Waits until no connection is left.
+    pub(crate) async fn all_closed(&self) {
+        loop {
+            let freed = self.freed.notified();
+            if self.count() == 0 {
+                return;
+            }
+            freed.await;
+        }
+    }
+}
+
+impl Drop for PortConnections {
+    fn drop(&mut self) {
+        self.budget.change_bound(|all| all - self.max);
+    }
+}
+
+impl Drop for PortSlot {
+    fn drop(&mut self) {
+        self.port.open().remove(&self.id);
+        self.port.freed.notify_waiters();
+    }
+}

@@ -1,0 +1,310 @@
+//! The table of a member's resources. The budgets, their errors and metrics, and `docs/limits.md` all come from it.
+
+use std::fmt::Write as _;
+use std::num::NonZero;
+use std::thread::available_parallelism;
+
+use super::Holder;
+use crate::service::ServiceSettings;
+
+/// `--stream-memory` until a port names it. It is enough for more than 10,000 streams.
+pub(crate) const STREAM_MEMORY_BYTES: usize = 96 << 20;
+/// Added to `--stream-memory`, so that even 0 leaves room for 100 streams and a few large bodies.
+const STREAMS_BASE_BYTES: usize = 3 << 19;
+/// With less, a healthy connection could be closed over a few large messages.
+const MESSAGES_BYTES_MIN: usize = 32 << 20;
+/// Even on a single core, one costly read must not queue all the others behind it.
+const CORES_MIN: usize = 4;
+
+/// Something of which a member has a limited amount.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Resource {
+    Connections,
+    Streams,
+    StreamMessages,
+    RequestBodies,
+    Responses,
+    CompactedRows,
+    Translations,
+    WatchStreams,
+    Watchers,
+    EventStreams,
+    LongReads,
+    Snapshots,
+    PasswordChecks,
+    Renewals,
+    AuditQueue,
+}
+
+pub(super) struct LimitRow {
+    /// The label of its metrics.
+    pub(super) name: &'static str,
+    /// What an error calls it.
+    noun: &'static str,
+    counts: &'static str,
+    bound: Bound,
+    pub(super) reserves: Reserves,
+    /// The smallest charge of a request that may wait.
+    pub(super) least: usize,
+    at_limit: &'static str,
+}
+
+#[derive(Clone, Copy)]
+enum Bound {
+    Bytes(usize),
+    Count(usize),
+    Cores,
+    /// Each port adds its own limit.
+    Descriptors,
+    RequestMemory,
+    AnswerMemory,
+    StreamMemory,
+    HalfStreamMemory,
+}
+
+/// The sizes of the other [pools](super::pools::Pool), in sixteenths of the limit.
+#[derive(Clone, Copy)]
+pub(super) struct Reserves {
+    pub(super) small: usize,
+    pub(super) tenants: usize,
+    pub(super) administrators: usize,
+    pub(super) strangers: usize,
+}
+
+const NONE: Reserves = Reserves { small: 0, tenants: 0, administrators: 0, strangers: 0 };
+/// For large limits that are taken in small amounts.
+const LASTING: Reserves = Reserves { small: 0, tenants: 2, administrators: 1, strangers: 1 };
+/// For limits of which one request can need a large part.
+const BRIEF: Reserves = Reserves { small: 0, tenants: 8, administrators: 4, strangers: 1 };
+const TRANSFERS: Reserves = Reserves { small: 1, ..BRIEF };
+
+const REFUSED: &str = "The request gets 429";
+const WAITS: &str = "It waits, and gets 429 at its deadline";
+
+/// In the order of [`Resource::ALL`].
+static TABLE: [LimitRow; Resource::ALL.len()] = [
+    LimitRow {
+        name: "connections",
+        noun: "client connections",
+        counts: "Open sockets",
+        bound: Bound::Descriptors,
+        reserves: NONE,
+        least: 1,
+        at_limit: "A connection is closed, [as described below](#connections)",
+    },
+    LimitRow {
+        name: "streams",
+        noun: "the memory for streams",
+        counts: "HTTP/2 streams with their headers, and what queued requests hold",
+        bound: Bound::StreamMemory,
+        reserves: LASTING,
+        least: 1,
+        at_limit: REFUSED,
+    },
+    LimitRow {
+        name: "stream_messages",
+        noun: "the memory for unread messages",
+        counts: "What a connection has received and the node has not read, and the reverse",
+        bound: Bound::HalfStreamMemory,
+        reserves: Reserves { small: 0, tenants: 4, administrators: 2, strangers: 2 },
+        least: 1,
+        at_limit: "Streams pause, and then the connection is closed",
+    },
+    LimitRow {
+        name: "request_bodies",
+        noun: "the memory for requests",
+        counts: "A body, from before it is read until its response",
+        bound: Bound::RequestMemory,
+        reserves: TRANSFERS,
+        least: 1 << 10,
+        at_limit: WAITS,
+    },
+    LimitRow {
+        name: "responses",
+        noun: "the memory for responses",
+        counts: "Responses above 16 KiB, until the client has taken them",
+        bound: Bound::AnswerMemory,
+        reserves: TRANSFERS,
+        least: 1 << 10,
+        at_limit: WAITS,
+    },
+    LimitRow {
+        name: "compacted_rows",
+        noun: "the memory for slowly read responses",
+        counts: "Values that an unfinished gRPC response keeps after a compaction",
+        bound: Bound::AnswerMemory,
+        reserves: BRIEF,
+        least: 1,
+        at_limit: "It waits, and then the stream is reset",
+    },
+    LimitRow {
+        name: "translations",
+        noun: "the memory for JSON responses",
+        counts: "Responses of etcd's JSON gateway above 16 KiB, at three times their size in gRPC",
+        bound: Bound::AnswerMemory,
+        reserves: BRIEF,
+        least: 1,
+        at_limit: "It waits for up to a minute, and then gets 503",
+    },
+    LimitRow {
+        name: "watch_streams",
+        noun: "watch streams",
+        counts: "Watch streams, and calls that wait for a lock or observe an election",
+        bound: Bound::Count(100_000),
+        reserves: LASTING,
+        least: 1,
+        at_limit: REFUSED,
+    },
+    LimitRow {
+        name: "watchers",
+        noun: "the memory for watchers",
+        counts: "256 bytes for each watcher, and its keys",
+        bound: Bound::Bytes(128 << 20),
+        reserves: LASTING,
+        least: 1,
+        at_limit: "The new watcher gets 429, or is cancelled",
+    },
+    LimitRow {
+        name: "event_streams",
+        noun: "event streams",
+        counts: "`/v1/events`, `/v1/cluster/events`, `/v1/archive` and WebSockets",
+        bound: Bound::Count(1_000),
+        reserves: Reserves { strangers: 4, ..LASTING },
+        least: 1,
+        at_limit: REFUSED,
+    },
+    LimitRow {
+        name: "long_reads",
+        noun: "long reads",
+        counts: "Threads for reads that scan many keys",
+        bound: Bound::Cores,
+        reserves: BRIEF,
+        least: 1,
+        at_limit: "It waits, and gets 504 at its deadline",
+    },
+    LimitRow {
+        name: "snapshots",
+        noun: "concurrent snapshots",
+        counts: "Backups that are being downloaded",
+        bound: Bound::Count(2),
+        reserves: Reserves { administrators: 8, ..NONE },
+        least: 1,
+        at_limit: "A slow download is aborted, or the new one gets 429",
+    },
+    LimitRow {
+        name: "password_checks",
+        noun: "queued password checks",
+        counts: "Passwords that wait for bcrypt, and unverified tokens under review, by address",
+        bound: Bound::Count(64),
+        reserves: Reserves { strangers: 0, ..BRIEF },
+        least: 1,
+        at_limit: WAITS,
+    },
+    LimitRow {
+        name: "renewals",
+        noun: "queued lease renewals",
+        counts: "Renewals that are not committed yet",
+        bound: Bound::Count(16_384),
+        reserves: BRIEF,
+        least: 1,
+        at_limit: WAITS,
+    },
+    LimitRow {
+        name: "audit_queue",
+        noun: "the memory for audit lines",
+        counts: "Lines that are not written yet",
+        bound: Bound::Bytes(8 << 20),
+        reserves: Reserves { small: 0, tenants: 4, administrators: 4, strangers: 4 },
+        least: 1,
+        at_limit: "The user's next requests [wait for the log](access.md#audit-log)",
+    },
+];
+
+impl Resource {
+    pub(crate) const ALL: [Self; 15] = [
+        Self::Connections,
+        Self::Streams,
+        Self::StreamMessages,
+        Self::RequestBodies,
+        Self::Responses,
+        Self::CompactedRows,
+        Self::Translations,
+        Self::WatchStreams,
+        Self::Watchers,
+        Self::EventStreams,
+        Self::LongReads,
+        Self::Snapshots,
+        Self::PasswordChecks,
+        Self::Renewals,
+        Self::AuditQueue,
+    ];
+
+    pub(super) fn row(self) -> &'static LimitRow {
+        &TABLE[self as usize]
+    }
+
+    pub(super) fn bound(self, settings: &ServiceSettings, stream_memory_bytes: usize) -> usize {
+        match self.row().bound {
+            Bound::Bytes(fixed) | Bound::Count(fixed) => fixed,
+            Bound::Cores => available_parallelism().map_or(1, NonZero::get).max(CORES_MIN),
+            Bound::Descriptors => 0,
+            Bound::RequestMemory => settings.request_memory_bytes.max(self.row().least),
+            Bound::AnswerMemory => settings.answer_memory_bytes.max(self.row().least),
+            Bound::StreamMemory => stream_memory_bytes.saturating_add(STREAMS_BASE_BYTES),
+            Bound::HalfStreamMemory => (stream_memory_bytes / 2).max(MESSAGES_BYTES_MIN),
+        }
+    }
+}
+
+impl Bound {
+    fn flag(self) -> Option<&'static str> {
+        match self {
+            Self::RequestMemory => Some("--request-memory"),
+            Self::AnswerMemory => Some("--answer-memory"),
+            Self::StreamMemory | Self::HalfStreamMemory => Some("--stream-memory"),
+            Self::Bytes(_) | Self::Count(_) | Self::Cores | Self::Descriptors => None,
+        }
+    }
+
+    fn describe(self) -> String {
+        let flag = self.flag().unwrap_or_default();
+        match self {
+            Self::Bytes(bytes) => format!("{} MiB", bytes >> 20),
+            Self::Count(count @ 1_000..) => format!("{},{:03}", count / 1_000, count % 1_000),
+            Self::Count(count) => count.to_string(),
+            Self::Cores => format!("One per core, at least {CORES_MIN}"),
+            Self::Descriptors => "Follows the [file descriptors](troubleshooting.md#file-descriptors)".into(),
+            Self::RequestMemory | Self::AnswerMemory => format!("`{flag}`"),
+            Self::StreamMemory => format!("`{flag}` and {} KiB", STREAMS_BASE_BYTES >> 10),
+            Self::HalfStreamMemory => format!("Half of `{flag}`, at least {} MiB", MESSAGES_BYTES_MIN >> 20),
+        }
+    }
+}
+
+impl LimitRow {
+    pub(super) fn refusal(&self, holder: &Holder, held: usize, limit: usize) -> String {
+        let Self { name, noun, bound, .. } = self;
+        if matches!(bound, Bound::Count(_) | Bound::Cores | Bound::Descriptors) {
+            return format!(
+                "this node has reached its limit of {noun} ({name}): {held} of {limit} are held by {holder}"
+            );
+        }
+        let flag = bound.flag().map(|flag| format!(", {flag}")).unwrap_or_default();
+        format!("{noun} is exhausted ({name}{flag}): {held} of {limit} bytes are held by {holder}")
+    }
+}
+
+/// Renders the table in Markdown.
+#[must_use]
+pub fn limits_table() -> String {
+    let mut text =
+        "| Resource | Counts | Limit | Reserves | At the limit |\n| --- | --- | --- | --- | --- |\n"
+            .to_owned();
+    for LimitRow { name, counts, bound, reserves, at_limit, .. } in &TABLE {
+        let Reserves { small, tenants, administrators, strangers } = reserves;
+        let (bound, reserves) =
+            (bound.describe(), format!("{tenants}, {administrators}, {strangers}, {small}"));
+        let _ = writeln!(text, "| `{name}` | {counts} | {bound} | {reserves} | {at_limit} |");
+    }
+    text
+}
