@@ -14,6 +14,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use super::{Configuration, Entry, IndexedConfigurations, Payload, Rules, Snapshot};
+use crate::kv::is_access_change;
 use crate::types::{IoId, LogIndex, LogPosition, LogTime, StateDigest, Term};
 
 /// What the log on disk holds at start.
@@ -55,6 +56,10 @@ pub(super) struct Log {
     last_io: IoId,
     durable: LogIndex,
     commit: LogIndex,
+    /// A restart applies at least the entries up to here without a leader.
+    durable_commit: LogIndex,
+    /// The append under way that raises `durable_commit`, and to what.
+    commit_record: Option<(IoId, LogIndex)>,
     handed: LogIndex,
     applied: LogIndex,
     /// The last entry that a snapshot covers which is not the applied state yet.
@@ -91,6 +96,8 @@ impl Log {
             last_io: IoId(0),
             durable: recovered.last.index,
             commit: recovered.applied,
+            durable_commit: recovered.applied,
+            commit_record: None,
             handed: recovered.applied,
             applied: recovered.applied,
             installing: None,
@@ -298,6 +305,9 @@ impl Log {
 
     /// Takes note that all appends up to `io` are durable.
     pub(super) fn on_durable(&mut self, io: IoId) {
+        if let Some((_, commit)) = self.commit_record.take_if(|(record, _)| *record <= io) {
+            self.durable_commit = commit;
+        }
         while let Some((first, last_index)) = self.pending.front().copied() {
             if first > io {
                 break;
@@ -388,9 +398,32 @@ impl Log {
         let start =
             usize::try_from(self.handed.next().0 - first.0).expect("unapplied entries are in the window");
         let count = usize::try_from(through.0 - self.handed.0).unwrap_or(usize::MAX).min(entries_max);
+        let count =
+            self.window.range(start..start + count).position(|entry| self.is_held(entry)).unwrap_or(count);
         let entries: Vec<Entry> = self.window.range(start..start + count).cloned().collect();
         self.handed = LogIndex(self.handed.0 + count as u64);
         entries
+    }
+
+    /// A change of access is applied only once this node's disk says that it is committed. Otherwise the node could crash, and
+    /// then serve stale reads by permissions and passwords that it had already withdrawn.
+    fn is_held(&self, entry: &Entry) -> bool {
+        entry.index > self.durable_commit
+            && matches!(&entry.payload, Payload::Command(data) if is_access_change(data))
+    }
+
+    /// Whether apply waits for a durable commit index that no append is writing yet.
+    pub(super) fn needs_commit_record(&self) -> bool {
+        if self.handed >= self.commit || self.is_installing() || self.commit_record.is_some() {
+            return false;
+        }
+        let place = usize::try_from(self.handed.next().0 - self.window_first().0).ok();
+        place.and_then(|place| self.window.get(place)).is_some_and(|next| self.is_held(next))
+    }
+
+    /// Takes note that the latest append writes the commit index.
+    pub(super) fn note_commit_record(&mut self) {
+        self.commit_record = Some((self.last_io, self.commit));
     }
 
     /// What the entries hold that are committed and not yet applied, in bytes. Counting ends at `limit`.

@@ -191,6 +191,10 @@ impl Node {
             }
             out.push(Effect::Apply(ApplyInput::Entries(committed)));
         }
+        if self.log.needs_commit_record() {
+            self.append(None, Vec::new(), out);
+            self.log.note_commit_record();
+        }
         if self.log.is_installing() {
             // Its state is not the applied one yet, and is no part of what has been handed out.
             return;

@@ -113,8 +113,8 @@ impl Raft {
         }
         self.count_own_vote(now, out);
         self.node.write_hard_state(out);
-        self.node.note_appends(now);
         self.node.hand_out(out);
+        self.node.note_appends(now);
         self.node.tell_configuration(out);
         if cfg!(debug_assertions) || self.node.settings.self_checks {
             self.assert_invariants();

@@ -126,6 +126,10 @@ impl<F: Files, S: CheckpointStore> ReplicaLog<F, S> {
         for input in inputs {
             match input {
                 LogInput::Append(append) => {
+                    // The core sends no entries when it waits for the commit index itself to be durable.
+                    if append.entries.is_empty() {
+                        self.wal.require_record();
+                    }
                     self.wal.append(&append);
                     waiting.io = Some(append.io);
                 }

@@ -18,6 +18,8 @@ pub fn submissions(data: &[u8]) {
     if submission.principal.is_some() {
         assert_eq!(submission.encode(), crate::wall_time::without_time(&data));
     }
+    let is_change = matches!(submission.work, Work::Access(_)) && submission.shown.is_empty();
+    assert_eq!(crate::kv::is_access_change(&data), is_change);
     let (mut store, mut written) = (Store::default(), Vec::new());
     let earlier = examples().into_iter().take(3);
     for (index, submission) in (1..).zip(earlier.chain([submission])) {

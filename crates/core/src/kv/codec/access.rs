@@ -32,7 +32,7 @@ use crate::kv::access::{
 use crate::kv::digest::digest_outcome;
 use crate::kv::{IdempotencyKey, Keys, Remembered, StateRecord, Submission, TxnResult, Work};
 use crate::types::{LogIndex, LogTime};
-use crate::wall_time::without_time;
+use crate::wall_time::{proposed_bytes, without_time};
 
 pub(super) const SUBMISSION: u8 = 3;
 const CHANGE: u8 = 64;
@@ -85,6 +85,24 @@ pub fn check_decodable(data: &Bytes) -> Result<(), CommandError> {
         Ok(_) | Err(UnknownKind | Undecodable::UnknownVersion) => Ok(()),
         Err(Malformed(what)) => Err(CommandError(what)),
     }
+}
+
+/// Returns whether `data` encodes a [`Work::Access`]. The core asks this of every entry, so it only looks at the first bytes.
+pub(crate) fn is_access_change(data: &[u8]) -> bool {
+    fn after_text(rest: &[u8]) -> Option<&[u8]> {
+        let (length, rest) = rest.split_first_chunk()?;
+        rest.get(u32::from_le_bytes(*length) as usize..)
+    }
+    let after_principal = match &data[data.len() - proposed_bytes(data)..] {
+        [SUBMISSION, 0 | 1, rest @ ..] => Some(rest),
+        [SUBMISSION, 2, user @ ..] => match after_text(user) {
+            Some([0, rest @ ..]) => Some(rest),
+            login => login.and_then(|login| login.get(1 + 8..)),
+        },
+        _ => None,
+    };
+    // A change shows no keys.
+    matches!(after_principal, Some([0, 0, 0, 0, CHANGE, ..]))
 }
 
 fn decode_submission(mut rest: Bytes) -> Decoded<Submission> {

@@ -50,6 +50,7 @@ use bytes::{Buf, BufMut, Bytes};
 use smallvec::SmallVec;
 
 use self::Undecodable::{Malformed, UnknownKind, UnknownVersion};
+pub(crate) use self::access::is_access_change;
 pub use self::access::{AccessRecord, check_decodable};
 use self::txn::{decode_txn, encode_txn};
 use super::access::ACCESS_LEVEL;

@@ -405,6 +405,11 @@ impl<F: Files> Wal<F> {
         self.commit_index = self.commit_index.max(append.commit_index);
     }
 
+    /// Makes the next flush write a record, even if only the commit index has changed.
+    pub(crate) fn require_record(&mut self) {
+        self.pending.is_needed = true;
+    }
+
     /// Makes all appends so far durable: one write and one `fdatasync`, or none if there is nothing to write.
     ///
     /// # Errors
