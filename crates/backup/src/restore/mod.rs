@@ -2,6 +2,7 @@
 //! decided in `membership`; how it survives a crash, in [`NewData`].
 
 pub(crate) mod error;
+mod logins;
 pub(crate) mod ownership;
 pub(crate) mod restoration;
 pub(crate) mod survivor;
@@ -11,6 +12,7 @@ use std::path::Path;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use self::error::RestoreError;
+use self::logins::VoidingLogins;
 use self::ownership::Ownership;
 use crate::membership::{Refounding, RefoundingSource, first_revision, refound};
 use crate::raft::Snapshot;
@@ -97,11 +99,17 @@ impl<'a> OpenBackup<'a> {
         let audit = vec![AuditRecord { to: place.clone(), ..record }];
         let remake = Remake { node_id, name: name.to_owned(), cluster_id, place, audit };
         let new = NewData::begin(root, lock, remake, Options::default())?;
-        let content = reader.restore(new.stage_state()?).map_err(failed)?;
         // An import has no time.
         let saved_us = Some(about.taken_unix_ms.saturating_mul(1_000)).filter(|saved_us| *saved_us > 0);
+        let staging =
+            VoidingLogins::new(new.stage_state()?, raised(about.revision.max(issued), saved_us)?, &plan);
+        let content = reader.restore(staging).map_err(failed)?;
         let revision = raised(content.revision.max(issued), saved_us)?;
-        new.install_state(content.staging, checkpoint(content.snapshot, revision, &plan), &plan.record())?;
+        new.install_state(
+            content.staging.staging,
+            checkpoint(content.snapshot, revision, &plan),
+            &plan.record(),
+        )?;
         let warning = ownership.and_then(|owner| owner.restore());
         Ok(Restored { about, totals: reader.totals(), cluster_id, node_id, revision, warning })
     }

@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use super::error::RestoreError;
+use super::logins::VoidingLogins;
 use super::{checkpoint, raised, record};
 use crate::kv::internal::{StateRecord, StateView};
 use crate::membership::Refounding;
@@ -44,8 +45,8 @@ impl Succession {
         let record = record(cause, old_cluster_id, remake.cluster_id, survivor.snapshot.position, &plan)?;
         remake.audit.push(AuditRecord { from: old_place, to: remake.place.clone(), ..record });
         let new = NewData::begin(root, lock, remake, Options::default())?;
-        let mut staging = new.stage_state()?;
         let revision = raised(survivor.view.revision(), None)?;
+        let mut staging = VoidingLogins::new(new.stage_state()?, revision, &plan);
         // The old cluster may have replaced uncommitted entries, and shown watchers other changes with the same revisions.
         // No position in such a history is safe to resume from.
         let may_have_forked = survivor.uncommitted() > 0 && !plan.dropped.is_empty();
@@ -61,6 +62,10 @@ impl Succession {
         }
         staging.write(&batch)?;
         staging.seal()?;
-        Ok(new.install_state(staging, checkpoint(survivor.snapshot, revision, &plan), &plan.record())?)
+        Ok(new.install_state(
+            staging.staging,
+            checkpoint(survivor.snapshot, revision, &plan),
+            &plan.record(),
+        )?)
     }
 }

@@ -1,5 +1,6 @@
 //! What other crates of the workspace need of the state machine. It is not part of the API.
 
+pub use super::access::restored::{is_ahead_of_restored, without_logins};
 pub use super::codec::{AccessRecord, check_decodable};
 pub use super::record::StateRecord;
 pub use super::submission::{SubmitError, SubmitResult};

@@ -12,6 +12,7 @@ use super::{Caller, ErrorCode, RequestError, Service};
 use crate::credentials::{AccountRefusal, Busy, Jws, Login, SignedToken, TokenKind, unix_seconds};
 use crate::kv::access::{AccessChange, AccessError, Principal, User};
 use crate::ledger::{ConnectionAccount, Holder, Resource};
+use crate::kv::internal::is_ahead_of_restored;
 use crate::types::Password;
 
 /// Longer tokens are refused unread.
@@ -129,7 +130,8 @@ impl Service {
         if parsed.names_user() {
             let jwt = self.auth.settings.jwt.as_ref();
             let jwt = jwt.ok_or_else(|| invalid_token("this node runs without --auth-token jwt"))?;
-            return jwt.verify(&parsed, unix_seconds()).map_err(invalid_token);
+            let login = jwt.verify(&parsed, unix_seconds()).map_err(invalid_token)?;
+            return self.check_issued_here(&login, deadline).await.map(|()| login);
         }
         let accounts = self.auth.service_accounts.get();
         let accounts =
@@ -148,6 +150,16 @@ impl Service {
             AccountRefusal::Invalid(why) => invalid_token(why),
             AccountRefusal::Unavailable(why) => RequestError::new(ErrorCode::Timeout, why),
         })
+    }
+
+    /// Refuses a JWT of an auth revision that this restored cluster has not reached. Only the leader knows that.
+    async fn check_issued_here(&self, login: &Login, deadline: Instant) -> Result<(), RequestError> {
+        let replica = self.handle()?;
+        let is_ahead = || is_ahead_of_restored(replica.access().access(), login.revision.unwrap_or(0));
+        if is_ahead() {
+            self.read_barrier(deadline).await?;
+        }
+        if is_ahead() { Err(invalid_token("it was issued by another cluster")) } else { Ok(()) }
     }
 
     /// A password comes with each request here, so the leader is asked only before a refusal.

@@ -10,6 +10,7 @@ mod error;
 #[doc(hidden)]
 pub mod fuzzing;
 mod permission;
+pub(super) mod restored;
 mod state;
 mod tenants;
 #[cfg(test)]

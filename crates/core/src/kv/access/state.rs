@@ -24,7 +24,7 @@ pub struct Access {
     /// A declaration has set `is_enabled`, so only another one can change it.
     pub(in crate::kv) is_switch_declared: bool,
     pub(in crate::kv) revision: u64,
-    /// The revision at which authentication was last disabled. Earlier logins are void.
+    /// The revision at which authentication was last disabled, or the cluster was restored. Earlier logins are void.
     pub(in crate::kv) disabled_at: u64,
     pub(in crate::kv) users: BTreeMap<String, User>,
     pub(in crate::kv) roles: BTreeMap<String, Role>,
