@@ -2,7 +2,8 @@
 //!
 //! [`Record`] and [`TxnError`](crate::kv::TxnError) are exhaustive enums without a variant for access control. So here its state
 //! is an outcome, and a denial is a transaction whose compare failed at a revision that no store reaches. The times of
-//! revisions are left out: they are no part of the digest, so the other records still make an equal store.
+//! revisions and the users of leases are left out: they are no part of the digest, so the other records still make an equal store.
+//! Evictions of outcomes are left out, too. They are only among changes, never among the records of a view.
 
 use std::sync::Arc;
 
@@ -43,7 +44,7 @@ impl From<Record> for StateRecord {
     }
 }
 
-/// Converts a record, unless it is a time.
+/// Converts a record, unless [`Record`] has no variant for it.
 #[must_use]
 pub fn released_record(record: StateRecord) -> Option<Record> {
     Some(match record {
@@ -53,7 +54,7 @@ pub fn released_record(record: StateRecord) -> Option<Record> {
         StateRecord::Lease(lease) => Record::Lease(lease),
         StateRecord::Outcome(outcome) => Record::Outcome(outcome),
         StateRecord::Access(access) => Record::Outcome(Arc::clone(access.spelling())),
-        StateRecord::Time(_) => return None,
+        StateRecord::Time(_) | StateRecord::Owner(_) | StateRecord::Eviction(_) => return None,
     })
 }
 
@@ -88,10 +89,10 @@ impl Record {
     /// # Errors
     /// What is wrong; `bytes` is then of no more use.
     pub fn decode(bytes: &mut Bytes) -> Result<Self, &'static str> {
-        StateRecord::skip_times(bytes);
+        StateRecord::skip_unreleased(bytes);
         let record = StateRecord::decode(bytes)?;
-        // A caller that reads until nothing is left must not be left with times alone.
-        StateRecord::skip_times(bytes);
+        // A caller that reads until nothing is left must not be left with those alone.
+        StateRecord::skip_unreleased(bytes);
         released_record(record).ok_or(Undecodable::UnknownKind.text())
     }
 
@@ -284,7 +285,7 @@ mod tests {
         for refusal in AccessError::ALL {
             assert_eq!(AccessError::of(&Ok(refusal.into_result(Revision(1)))), Some(*refusal));
         }
-        assert_eq!(AccessError::ALL.len(), AccessError::OverQuota as usize + 1);
+        assert_eq!(AccessError::ALL.len(), AccessError::OutcomeTooLarge as usize + 1);
     }
 
     #[test]

@@ -11,7 +11,7 @@ use super::messages::mvccpb::KeyValue;
 use super::messages::{authpb, key_value, leasepb, permission_message, signed};
 use super::schema::{self, KEY_BUCKET, extras, revision_key};
 use crate::kv::access::{Access, Role, User};
-use crate::kv::internal::{StateRecord, StateView};
+use crate::kv::internal::{OwnerRecord, StateRecord, StateView};
 use crate::kv::{LeaseRecord, Row, View};
 use crate::replica::snapshot::file::Save;
 use crate::types::Revision;
@@ -28,12 +28,20 @@ pub fn write_etcd_snapshot(save: Save, take: &mut dyn FnMut(Bytes) -> ControlFlo
     let (about, view) = save.into_parts();
     let mut buckets = small_buckets(&view, (about.position.index.0, about.position.term.0));
     let about = serde_json::to_vec(&about).expect("a description has only string keys");
-    let own = vec![(extras::ABOUT.into(), about), (extras::ACCESS.into(), view.access().encode())];
+    let mut own = vec![(extras::ABOUT.into(), about), (extras::ACCESS.into(), view.access().encode())];
+    let mut rows = Vec::new();
+    for record in view.state_records() {
+        match record {
+            StateRecord::Row(row) => rows.push(row),
+            StateRecord::Owner(OwnerRecord { id, .. }) => {
+                let mut value = Vec::new();
+                record.encode(&mut value);
+                own.push(([extras::OWNER, &id.0.to_be_bytes()].concat(), value));
+            }
+            _ => {}
+        }
+    }
     buckets.push((extras::BUCKET, own));
-    let rows = view
-        .state_records()
-        .filter_map(|record| if let StateRecord::Row(row) = record { Some(row) } else { None });
-    let rows: Vec<Row> = rows.collect();
     // Each row is released as it is sent, so a slow client holds less and less of a state that has moved on.
     drop(view);
 

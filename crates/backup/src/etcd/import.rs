@@ -216,6 +216,9 @@ fn read(bolt: &Bolt) -> Result<(View, Option<About>), FileError> {
     for lease in leases {
         store.load(StateRecord::Lease(lease));
     }
+    if origin.is_some() {
+        load_owners(bolt, &mut store)?;
+    }
     let mut before = RowRevision::default();
     bolt.each(&keys, &mut |key, value| {
         let at = revision(key).ok_or(NO_REVISION)?;
@@ -236,6 +239,20 @@ fn read(bolt: &Bolt) -> Result<(View, Option<About>), FileError> {
         store.load(StateRecord::Access(record));
     }
     Ok((store.view(), origin))
+}
+
+/// Gives the leases of kuberaft's own snapshot their users.
+fn load_owners(bolt: &Bolt, store: &mut Store) -> Result<(), FileError> {
+    let Some(bucket) = bolt.bucket(extras::BUCKET)? else { return Ok(()) };
+    bolt.each(&bucket, &mut |key, value| {
+        if key.starts_with(extras::OWNER) {
+            let record @ StateRecord::Owner(_) = StateRecord::decode(&mut value.to_vec().into())? else {
+                return Err("a lease's user that is another kind of record".into());
+            };
+            store.load(record);
+        }
+        Ok(())
+    })
 }
 
 const NO_REVISION: &str = "a change without a revision";

@@ -28,6 +28,8 @@ pub mod extras {
     pub const ABOUT: &[u8] = b"about";
     /// The key of the users, roles and tenant quotas, as the state machine encodes them.
     pub const ACCESS: &[u8] = b"access";
+    /// What the key of a lease's user begins with. The lease follows, and the value is the state machine's record.
+    pub(crate) const OWNER: &[u8] = b"owner/";
 }
 
 /// 8 main revision, `_`, 8 sub revision, big-endian; `t` follows for a deletion.

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
+use super::limits::HOLDINGS_LEVEL;
 use super::outcomes::REMEMBERED_MICROS;
 use super::{
     Action, Command, Compare, CompareTarget, Filter, IdempotencyKey, Keys, Model, Op, RangeRequest, Relation,
@@ -171,7 +172,10 @@ pub fn commands(data: &[u8]) {
         let expected = model.apply(LogIndex(index), LogTime(time), &command);
         let answer = store.execute_command(LogIndex(index), LogTime(time), command.clone(), &mut records);
         assert_eq!(answer, expected, "{command:?}");
-        assert_eq!(replica.execute_command(LogIndex(index), LogTime(time), command, &mut Vec::new()), answer);
+        // No input is long enough to reach a limit of any level.
+        let charged =
+            replica.execute(HOLDINGS_LEVEL, LogIndex(index), LogTime(time), command.into(), &mut Vec::new());
+        assert_eq!(charged, answer.map_err(Into::into));
         assert_eq!((replica.hash(), replica.history_bytes()), (store.hash(), store.history_bytes()));
         if index % 3 == 0 {
             replica = restored(replica.revision(), replica.state_records());

@@ -2,7 +2,12 @@
 
 pub use super::access::restored::{is_ahead_of_restored, without_logins};
 pub use super::codec::{AccessRecord, check_decodable};
-pub use super::record::StateRecord;
+pub use super::holdings::{Holding, lease_bytes, leases_of_user, outcomes_of_user, user_of_lease};
+pub use super::limits::{
+    HOLDINGS_LEVEL, OUTCOME_BYTES_MAX, OUTCOME_BYTES_MIN, OUTCOMES_BYTES_MAX, USER_OUTCOMES_BYTES_MIN,
+    tenant_leases_max, user_share,
+};
+pub use super::record::{LeaseOwner, OwnerRecord, StateRecord};
 pub use super::submission::{SubmitError, SubmitResult};
 pub use super::times::{TimeError, TimeMark, mark_time, revision_at, stored_bytes, time_of_revision};
 use super::{Answer, Command, MigratedState, Model, Store, Submission, View};

@@ -3,16 +3,18 @@
 
 use std::sync::Arc;
 
-use super::codec::LEASE_BYTES;
+use super::codec::{LEASE_BYTES, owner_bytes};
 use super::digest::{digest_lease, mix};
+use super::record::{LeaseOwner, OwnerRecord};
 use super::tree::Tree;
-use super::{LeaseRecord, Row};
+use super::{LeaseRecord, Row, StateRecord};
 use crate::types::{LeaseId, LogIndex};
 
 /// A lease, with its keys.
 #[derive(Clone, Debug)]
 pub struct Lease {
     record: LeaseRecord,
+    owner: Option<Arc<LeaseOwner>>,
     /// The newest rows of the keys that are attached to it.
     keys: Tree<Row>,
 }
@@ -33,6 +35,16 @@ impl Lease {
     /// The rows of its keys, by key.
     pub fn rows(&self) -> impl Iterator<Item = &Row> {
         self.keys.iter()
+    }
+
+    pub(super) fn owner(&self) -> Option<&LeaseOwner> {
+        self.owner.as_deref()
+    }
+
+    pub(super) fn state_records(&self) -> impl Iterator<Item = StateRecord> {
+        let LeaseRecord { index, id, .. } = self.record;
+        let owner = self.owner.clone().map(|owner| StateRecord::Owner(OwnerRecord { index, id, owner }));
+        std::iter::once(StateRecord::Lease(self.record.clone())).chain(owner)
     }
 
     pub(super) fn rows_from(&self, key: &[u8]) -> impl Iterator<Item = &Row> {
@@ -63,6 +75,10 @@ pub(super) struct Leases {
     by_index: Tree<((LogIndex, LeaseId), ())>,
     /// Sum of their records' digests.
     digest: u64,
+    /// How many leases each owner has, and the one copy of it that they share.
+    by_owner: Tree<(LeaseOwner, (Arc<LeaseOwner>, u64))>,
+    charged: u64,
+    owner_bytes: u64,
 }
 
 impl Leases {
@@ -86,14 +102,17 @@ impl Leases {
         let (id, index) = (record.id, record.index);
         let has_ended = record.ttl_seconds == 0;
         let replaced = if has_ended {
-            self.by_id.remove(&id).map(|(_, lease)| lease.record.clone())
+            self.by_id.remove(&id).map(|(_, lease)| {
+                self.release(lease.owner());
+                lease.record.clone()
+            })
         } else {
             self.digest = self.digest.wrapping_add(digest_lease(&record));
             let changed = self.by_id.update(&id, |(_, lease)| {
                 std::mem::replace(&mut Arc::make_mut(lease).record, record.clone())
             });
             if changed.is_none() {
-                self.by_id.insert((id, Arc::new(Lease { record, keys: Tree::default() })));
+                self.by_id.insert((id, Arc::new(Lease { record, owner: None, keys: Tree::default() })));
             }
             changed
         };
@@ -104,6 +123,43 @@ impl Leases {
         if !has_ended {
             self.by_index.insert(((index, id), ()));
         }
+    }
+
+    /// Gives a lease its owner, if it is there and has none.
+    pub(super) fn set_owner(&mut self, OwnerRecord { id, owner, .. }: &OwnerRecord) {
+        if self.get(*id).is_none_or(|lease| lease.owner.is_some()) {
+            return;
+        }
+        let known = self.by_owner.get(owner).map(|(_, known)| known.clone());
+        let (shared, count) = known.unwrap_or_else(|| (Arc::clone(owner), 0));
+        self.by_owner.insert(((*shared).clone(), (Arc::clone(&shared), count + 1)));
+        self.by_id.update(id, |(_, lease)| Arc::make_mut(lease).owner = Some(shared));
+        self.charged += u64::from(owner.is_charged);
+        self.owner_bytes += owner_bytes(owner) as u64;
+    }
+
+    fn release(&mut self, owner: Option<&LeaseOwner>) {
+        let Some(owner) = owner else { return };
+        self.by_owner.update(owner, |(_, (_, count))| *count -= 1);
+        if self.count_of(owner) == 0 {
+            self.by_owner.remove(owner);
+        }
+        self.charged -= u64::from(owner.is_charged);
+        self.owner_bytes -= owner_bytes(owner) as u64;
+    }
+
+    pub(super) fn count_of(&self, owner: &LeaseOwner) -> u64 {
+        self.by_owner.get(owner).map_or(0, |(_, (_, count))| *count)
+    }
+
+    /// How many count against the tenants' limits.
+    pub(super) fn charged(&self) -> u64 {
+        self.charged
+    }
+
+    /// Bytes that the records of their owners take.
+    pub(super) fn owner_bytes(&self) -> u64 {
+        self.owner_bytes
     }
 
     /// Follows a change of a key. A lease that ended since the row was made is no longer here, and is passed over.

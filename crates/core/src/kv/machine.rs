@@ -5,9 +5,11 @@ use std::sync::Arc;
 use bytes::Bytes;
 use smallvec::SmallVec;
 
-use super::access::Growth;
+use super::access::{AccessError, Growth};
 use super::digest::digest_action;
+use super::holdings::Payer;
 use super::lease::new_lease_id;
+use super::submission::{SubmitError, SubmitResult};
 use super::txn::{CHANGES_MAX, ROWS_MAX, SCAN_LIMIT_LEVEL, SCANNED_MAX};
 use super::{
     Action, Answer, Command, Compare, CompareTarget, Keys, LeaseRecord, Op, OpResult, RangeRequest,
@@ -55,21 +57,40 @@ impl Store {
         command: Command,
         changes: &mut Vec<StateRecord>,
     ) -> Answer {
-        let answer = self.apply_once(Bounds::of_entry(level), at, time, command, changes);
+        self.execute_for(Payer::Nobody, level, at, time, command, changes).map_err(|error| match error {
+            SubmitError::Txn(error) => error,
+            SubmitError::Denied { refusal, .. } => unreachable!("{refusal}, although nobody is charged"),
+        })
+    }
+
+    /// As [`Store::execute_at_level`], and charges `payer` for the command's lease and outcome.
+    pub(super) fn execute_for(
+        &mut self,
+        payer: Payer<'_>,
+        level: FeatureLevel,
+        at: LogIndex,
+        time: LogTime,
+        command: Command,
+        changes: &mut Vec<StateRecord>,
+    ) -> SubmitResult {
+        let answer = self.apply_once(payer, Bounds::of_entry(level), at, time, command, changes);
         self.keep_quota(at, changes);
         answer
     }
 
     fn apply_once(
         &mut self,
+        payer: Payer<'_>,
         bounds: Bounds<'_>,
         at: LogIndex,
         time: LogTime,
         command: Command,
         changes: &mut Vec<StateRecord>,
-    ) -> Answer {
+    ) -> SubmitResult {
         let Command { action, idempotency_key } = command;
-        let Some(idempotency_key) = idempotency_key else { return self.act(bounds, at, &action, changes) };
+        let Some(idempotency_key) = idempotency_key else {
+            return self.act_for(payer, bounds, at, &action, changes);
+        };
         let key = idempotency_key.as_bytes();
         // A leader that errs may stamp an entry with an earlier time than the one before it. Every replica has the same
         // entries, so that all correct it in the same way.
@@ -77,7 +98,7 @@ impl Store {
         let request_hash = digest_action(&action);
         if let Some(earlier) = self.now.outcomes.get(key, time) {
             if earlier.request_hash != request_hash && !earlier.is_migrated_outcome_of(&action) {
-                return Err(TxnError::IdempotencyConflict);
+                return Err(TxnError::IdempotencyConflict.into());
             }
             let mut result = earlier.result.clone();
             if let Action::Txn(txn) | Action::TxnWithLease { txn, .. } = &action {
@@ -85,13 +106,48 @@ impl Store {
             }
             return Ok(result);
         }
-        let result = self.act(bounds, at, &action, changes)?;
+        self.admit_outcome(payer, (key, time), &action, changes)
+            .map_err(|refusal| SubmitError::Denied { refusal, revision: self.revision() })?;
+        let result = self.act_for(payer, bounds, at, &action, changes)?;
         // The key is copied, so that it does not keep the log's memory.
         let (key, remembered) = (Bytes::copy_from_slice(key), result.without_rows());
         let outcome = Arc::new(Remembered { index: at, time, key, request_hash, result: remembered });
+        self.charge_outcome(payer, &outcome, changes);
         self.now.outcomes.add(Arc::clone(&outcome));
         changes.push(StateRecord::Outcome(outcome));
         Ok(result)
+    }
+
+    fn act_for(
+        &mut self,
+        payer: Payer<'_>,
+        bounds: Bounds<'_>,
+        at: LogIndex,
+        action: &Action,
+        changes: &mut Vec<StateRecord>,
+    ) -> SubmitResult {
+        let is_allowed = match action {
+            Action::Grant { lease, .. } => self.has_room_for_lease(payer) || self.lease(*lease).is_some(),
+            // A failed condition leaves no lease, so its client hears of that and not of the limit.
+            Action::TxnWithLease { txn, .. } => self.has_room_for_lease(payer) || self.fails(bounds, txn),
+            _ => return Ok(self.act(bounds, at, action, changes)?),
+        };
+        if !is_allowed {
+            return Err(SubmitError::Denied {
+                refusal: AccessError::TooManyLeases,
+                revision: self.revision(),
+            });
+        }
+        let place = changes.len();
+        let result = self.act(bounds, at, action, changes)?;
+        self.charge_lease(payer, place, changes);
+        Ok(result)
+    }
+
+    /// Whether a transaction can be carried out, and takes its branch for failure.
+    fn fails(&self, bounds: Bounds<'_>, txn: &Txn) -> bool {
+        let mut plan = TxnPlan::default();
+        self.plan(bounds, txn, &mut plan).is_ok() && plan.unmet[0].is_some()
     }
 
     fn act(

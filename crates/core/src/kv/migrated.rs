@@ -78,6 +78,8 @@ impl Store {
                 StateRecord::Compaction(_)
                 | StateRecord::Quota(_)
                 | StateRecord::Time(_)
+                | StateRecord::Owner(_)
+                | StateRecord::Eviction(_)
                 | StateRecord::Lease(_)
                 | StateRecord::Access(_) => {}
             }
@@ -148,6 +150,8 @@ impl MigratedState {
             StateRecord::Compaction(_)
             | StateRecord::Quota(_)
             | StateRecord::Time(_)
+            | StateRecord::Owner(_)
+            | StateRecord::Eviction(_)
             | StateRecord::Lease(_)
             | StateRecord::Access(_) => return Err("unknown kind"),
         }

@@ -11,10 +11,12 @@ mod expiry;
 pub mod fuzzing;
 mod gaps;
 mod history;
+mod holdings;
 #[doc(hidden)]
 pub mod internal;
 mod keys;
 mod lease;
+mod limits;
 mod machine;
 mod migrated;
 mod model;

@@ -25,6 +25,30 @@ pub enum StateRecord {
     Access(AccessRecord),
     /// When the following rows were made.
     Time(TimeMark),
+    /// Who granted a lease. It follows the record of that lease, and holds until the lease ends.
+    Owner(OwnerRecord),
+    /// The outcome of the entry at this index was forgotten to make room. Only checkpoints have these.
+    Eviction(LogIndex),
+}
+
+/// Who granted a lease.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct LeaseOwner {
+    /// The user, who may have been deleted since.
+    pub user: Arc<str>,
+    /// Whether the lease counts against the tenants' limits: the user did not hold the role `root`.
+    pub is_charged: bool,
+}
+
+/// Ties a lease to its user. It is no part of the digest, which the released records must add up to.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct OwnerRecord {
+    /// As in the lease's record.
+    pub index: LogIndex,
+    /// The lease.
+    pub id: LeaseId,
+    /// Who granted it.
+    pub owner: Arc<LeaseOwner>,
 }
 
 /// How much the state may hold.

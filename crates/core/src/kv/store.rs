@@ -76,6 +76,8 @@ impl Store {
             }
             StateRecord::Quota(quota) => self.now.quota = Some(quota),
             StateRecord::Lease(lease) => self.now.leases.change(lease),
+            StateRecord::Owner(record) => self.now.leases.set_owner(&record),
+            StateRecord::Eviction(index) => _ = self.now.outcomes.remove(index),
             StateRecord::Time(mark) => self.now.times.push(mark),
             StateRecord::Access(record) => self.restore_access(record),
             StateRecord::Outcome(outcome) => self.now.outcomes.add(outcome),

@@ -1,14 +1,11 @@
 //! What a log entry asks of the store, and on whose behalf.
 
 use super::access::{AccessChange, AccessError, Need, Principal, Right};
-use super::digest::digest_bytes;
+use super::outcomes::{OutcomeScope, SCOPED};
 use super::{
     AccessRecord, Action, Command, IdempotencyKey, Keys, StateRecord, Store, TxnError, TxnResult, View,
 };
 use crate::types::{FeatureLevel, LogIndex, LogTime, Revision};
-
-/// What the key of an outcome begins with if it belongs to one user. No client can send this byte in an idempotency key.
-const SCOPED: u8 = 0;
 
 /// The content of a log entry for the state machine.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -110,10 +107,11 @@ impl Store {
                     command.idempotency_key = command.idempotency_key.map(|key| self.scope(name, key, time));
                 }
                 let was_full = self.is_full();
-                self.execute_at_level(level, at, time, command, changes).map_err(|error| match error {
+                let payer = self.payer(level, submission.principal.as_ref());
+                self.execute_for(payer, level, at, time, command, changes).map_err(|error| match error {
                     // The store had room, so it was a tenant's quota.
-                    TxnError::QuotaExceeded if !was_full => denied(AccessError::OverQuota),
-                    error => error.into(),
+                    SubmitError::Txn(TxnError::QuotaExceeded) if !was_full => denied(AccessError::OverQuota),
+                    error => error,
                 })
             }
         }
@@ -145,12 +143,7 @@ impl Store {
     /// The key under which a user's request is remembered. While authentication is enabled, each user has keys of its own.
     /// A request that is repeated after authentication was switched still finds its first outcome.
     fn scope(&self, user: &str, key: IdempotencyKey, time: LogTime) -> IdempotencyKey {
-        let digests =
-            [user.as_bytes(), key.as_bytes()].map(|part| [1, 2].map(|seed| digest_bytes(seed, part)));
-        let scoped: Vec<u8> = std::iter::once(SCOPED)
-            .chain(digests.as_flattened().iter().flat_map(|digest| digest.to_le_bytes()))
-            .collect();
-        let scoped = IdempotencyKey::new(scoped).expect("33 bytes");
+        let scoped = IdempotencyKey::new(OutcomeScope::of_user(user).key(key.as_bytes())).expect("33 bytes");
         let is_known = |key: &IdempotencyKey| self.now.outcomes.get(key.as_bytes(), time).is_some();
         let is_open = !self.access().is_enabled() || is_known(&key) && !key.as_bytes().starts_with(&[SCOPED]);
         if is_open && !is_known(&scoped) { key } else { scoped }

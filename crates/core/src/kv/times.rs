@@ -96,11 +96,11 @@ pub fn mark_time(store: &mut Store, clock: ClockReading, changes: &mut Vec<State
     changes.push(StateRecord::Time(mark));
 }
 
-/// Returns an upper bound for the bytes of all records: [`View::size_bytes`] and the marks.
+/// Returns an upper bound for the bytes of all records: [`View::size_bytes`], the marks and the users of leases.
 #[must_use]
 pub fn stored_bytes(view: &View) -> u64 {
     let marks = view.times.full.sum() * CHUNK_MARKS + view.times.last.len();
-    view.size_bytes() + (marks * TIME_MARK_BYTES) as u64
+    view.size_bytes() + view.leases.owner_bytes() + (marks * TIME_MARK_BYTES) as u64
 }
 
 /// Returns when a revision was made, unless it is compacted or from before the cluster recorded times.

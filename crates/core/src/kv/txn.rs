@@ -205,7 +205,10 @@ impl TxnResult {
             OpResult::Range(_) => OpResult::Range(RangeResult::default()),
             OpResult::Txn(result) => OpResult::Txn(Box::new(result.without_rows())),
         });
-        Self { results: results.collect(), ..*self }
+        // Collecting would round the capacity up to a power of two.
+        let mut exact = SmallVec::with_capacity(self.results.len());
+        exact.extend(results);
+        Self { results: exact, ..*self }
     }
 }
 

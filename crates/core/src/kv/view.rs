@@ -257,8 +257,7 @@ impl View {
             let is_earlier = |record: &_| matches!(record, StateRecord::Outcome(outcome) if outcome.index < access.index());
             outcomes.insert(outcomes.partition_point(is_earlier), StateRecord::Access(access.clone()));
         }
-        let leases: Vec<StateRecord> =
-            self.leases.iter().map(|lease| StateRecord::Lease(lease.record().clone())).collect();
+        let leases: Vec<StateRecord> = self.leases.iter().flat_map(Lease::state_records).collect();
         let quota = self.quota.map(StateRecord::Quota);
         compaction.into_iter().chain(quota).chain(leases).chain(rows).chain(outcomes)
     }
@@ -280,7 +279,8 @@ impl View {
         rows
     }
 
-    /// Bytes that [`View::state_records`] take, encoded, without the times of revisions. Costs nothing to ask for, as [`View::hash`].
+    /// Bytes that [`View::state_records`] take, encoded, without the times of revisions and the users of leases.
+    /// Costs nothing to ask for, as [`View::hash`].
     #[must_use]
     pub fn size_bytes(&self) -> u64 {
         let compaction = if self.compact_revision() > Revision(0) { COMPACTION_BYTES as u64 } else { 0 };

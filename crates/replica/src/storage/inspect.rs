@@ -91,6 +91,8 @@ pub fn verify(root: &Path) -> Result<DataDirReport, StorageError> {
         StateRecord::Compaction(_)
         | StateRecord::Quota(_)
         | StateRecord::Time(_)
+        | StateRecord::Owner(_)
+        | StateRecord::Eviction(_)
         | StateRecord::Lease(_)
         | StateRecord::Access(_) => {}
         StateRecord::Outcome(_) => outcomes += 1,

@@ -7,7 +7,7 @@ use super::network::NetworkTraits;
 use super::tenants::has_tenants;
 use super::workload::{CROWDED_LEASES, ClientWorkload};
 use crate::kv::access::ACCESS_LEVEL;
-use crate::kv::internal::TIME_LEVEL;
+use crate::kv::internal::HOLDINGS_LEVEL;
 use crate::plant::Planted;
 use crate::raft;
 use crate::random::Random;
@@ -80,7 +80,7 @@ impl Setup {
         if let Some(level) = self.level {
             level
         } else if !self.founds && Random::new(self.seed, 72).chance(500) {
-            TIME_LEVEL
+            HOLDINGS_LEVEL
         } else if self.has_tenants {
             ACCESS_LEVEL
         } else {

@@ -289,10 +289,11 @@ impl CheckpointStore for SimState {
         let Checkpoint { revision, applied, .. } = self.checkpoint;
         let is_late = |record: &&StateRecord| match record {
             StateRecord::Row(row) => row.revision().main <= revision,
-            StateRecord::Compaction(_) => false,
+            StateRecord::Compaction(_) | StateRecord::Eviction(_) => false,
             StateRecord::Time(mark) => mark.revision <= revision,
             StateRecord::Quota(quota) => quota.index <= applied.index,
             StateRecord::Lease(lease) => lease.index <= applied.index,
+            StateRecord::Owner(owner) => owner.index <= applied.index,
             StateRecord::Outcome(outcome) => outcome.index <= applied.index,
             StateRecord::Access(access) => access.index() <= applied.index,
         };

@@ -91,6 +91,15 @@ pub enum AccessError {
     /// A write would take a prefix beyond its quota.
     #[error("the write exceeds the quota of its prefix: delete keys, or ask for a higher quota")]
     OverQuota,
+    /// The user holds as many leases as it may.
+    #[error("too many leases")]
+    TooManyLeases,
+    /// Other users' outcomes leave no room for that of a request with an idempotency key.
+    #[error("no room to remember the outcome for the idempotency key")]
+    TooManyOutcomes,
+    /// A transaction with an idempotency key has too many operations.
+    #[error("the outcome is too large to remember for the idempotency key")]
+    OutcomeTooLarge,
 }
 
 impl AccessError {
@@ -125,5 +134,8 @@ impl AccessError {
         Self::QuotasOverlap,
         Self::QuotaNotFound,
         Self::OverQuota,
+        Self::TooManyLeases,
+        Self::TooManyOutcomes,
+        Self::OutcomeTooLarge,
     ];
 }

@@ -2,11 +2,10 @@
 
 use bytes::Bytes;
 
-use super::{
-    ACCESS_LEVEL, AccessChange, Declaration, DeclaredUser, Permission, Principal, ROOT, Rights, TenantQuota,
-};
-use crate::kv::{Command, Condition, Keys, StateRecord, Store, Submission, Txn, Work};
-use crate::types::{LogIndex, LogTime};
+use super::{AccessChange, Declaration, DeclaredUser, Permission, Principal, ROOT, Rights, TenantQuota};
+use crate::kv::limits::HOLDINGS_LEVEL;
+use crate::kv::{Action, Command, Condition, Keys, StateRecord, Store, Submission, Txn, Work};
+use crate::types::{LeaseId, LogIndex, LogTime};
 
 /// What decodes has one encoding, applies without a panic, and leaves a state that its records restore.
 ///
@@ -23,7 +22,7 @@ pub fn submissions(data: &[u8]) {
     let (mut store, mut written) = (Store::default(), Vec::new());
     let earlier = examples().into_iter().take(3);
     for (index, submission) in (1..).zip(earlier.chain([submission])) {
-        let _ = store.execute(ACCESS_LEVEL, LogIndex(index), LogTime(index), submission, &mut written);
+        let _ = store.execute(HOLDINGS_LEVEL, LogIndex(index), LogTime(index), submission, &mut written);
     }
     for records in [written, store.state_records().collect()] {
         let (mut again, mut bytes) = (Store::at(store.revision()), Vec::new());
@@ -34,6 +33,7 @@ pub fn submissions(data: &[u8]) {
             again.load(record);
         }
         assert_eq!((again.hash(), again.access()), (store.hash(), store.access()));
+        assert!(again.state_records().eq(store.state_records()));
         assert!(again.tenant_usage().eq(store.tenant_usage()));
     }
 }
@@ -78,6 +78,8 @@ fn examples() -> Vec<Submission> {
         work: Work::Command(Command::from(Txn::put("a/k".into(), "v".into(), Condition::Absent))),
     };
     let mut all: Vec<_> = changes.into_iter().map(by_member).collect();
+    let grant = Action::Grant { lease: LeaseId(7), ttl_seconds: 60 };
+    all.push(Submission { work: Work::Command(grant.into()), ..put.clone() });
     all.insert(2, put);
     all
 }

@@ -355,3 +355,18 @@ proptest! {
         prop_assert_eq!(tenants.store.authorize(&user("a"), Need::Keys(Right::Read, &asked)).is_ok(), expected);
     }
 }
+
+#[test]
+fn a_change_of_access_is_recognized_whoever_makes_it() {
+    use crate::wall_time::{WallTime, with_time};
+    let logged_in = Principal::User { name: "a".into(), login: Some(64) };
+    for principal in [None, Some(Principal::Member), Some(user("a")), Some(logged_in)] {
+        for (work, expected) in
+            [(Work::Access(Change::Enable), true), (Work::Command(put("k", "v").into()), false)]
+        {
+            let data = Submission { principal: principal.clone(), shown: Vec::new(), work }.encode();
+            assert_eq!(crate::kv::is_access_change(&data), expected);
+            assert_eq!(crate::kv::is_access_change(&with_time(WallTime(1), &data)), expected);
+        }
+    }
+}

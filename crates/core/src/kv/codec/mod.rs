@@ -36,6 +36,8 @@
 //! | lease | 1 kind (4), 8 index, 8 lease, 8 seconds to live (0: it has ended), 8 remaining seconds |
 //! | outcome | 1 kind (2), 8 index, 8 time, 8 digest of the transaction, 4 length of the key, key, result |
 //! | time | 1 kind (6), 8 revision, 8 Unix time in µs, 8 log time |
+//! | owner | 1 kind (7), 8 index, 8 lease, 1 charged (1) or not (0), 4 length of the user's name, name |
+//! | eviction | 1 kind (8), 8 index of the outcome |
 //! | access | see `access.rs` |
 //! | result | 8 revision, compares, results of operations, 0 |
 //! | compares | 1 kind: all held (0), or one did not (1): 8 `mod_revision` of its key |
@@ -56,6 +58,7 @@ use self::txn::{decode_txn, encode_txn};
 use super::access::ACCESS_LEVEL;
 use super::check::DEPTH_MAX;
 use super::migrated::{MIGRATED, MigratedState};
+use super::record::{LeaseOwner, OwnerRecord};
 use super::times::TimeMark;
 use super::{
     Action, Command, LeaseRecord, Op, OpResult, QuotaRecord, RangeResult, Remembered, Row, StateRecord,
@@ -89,6 +92,8 @@ const COMPACTION: u8 = 3;
 const LEASE: u8 = 4;
 const QUOTA: u8 = 5;
 const TIME_MARK: u8 = 6;
+const OWNER: u8 = 7;
+const EVICTION: u8 = 8;
 /// What the record of a time takes.
 pub(super) const TIME_MARK_BYTES: usize = 1 + 3 * 8;
 /// What the record of a compaction takes.
@@ -316,6 +321,8 @@ impl StateRecord {
             Self::Outcome(outcome) => outcome_bytes(outcome),
             Self::Access(access) => access.size_bytes(),
             Self::Time(_) => TIME_MARK_BYTES,
+            Self::Owner(record) => owner_bytes(&record.owner),
+            Self::Eviction(_) => 1 + 8,
         }
     }
 
@@ -342,6 +349,18 @@ impl StateRecord {
             Self::Lease(lease) => encode_lease(lease, out),
             Self::Outcome(outcome) => encode_outcome(outcome, out),
             Self::Access(access) => encode_outcome(access.spelling(), out),
+            Self::Owner(OwnerRecord { index, id, owner }) => {
+                out.put_u8(OWNER);
+                out.put_u64_le(index.0);
+                out.put_u64_le(id.0);
+                out.put_u8(owner.is_charged.into());
+                out.put_u32_le(length(owner.user.as_bytes()));
+                out.put_slice(owner.user.as_bytes());
+            }
+            Self::Eviction(index) => {
+                out.put_u8(EVICTION);
+                out.put_u64_le(index.0);
+            }
             Self::Time(TimeMark { revision, clock }) => {
                 out.put_u8(TIME_MARK);
                 out.put_slice([revision.0, clock.wall.0, clock.log.0].map(u64::to_le_bytes).as_flattened());
@@ -357,10 +376,14 @@ impl StateRecord {
         Self::take_off(bytes).map_err(Undecodable::text)
     }
 
-    /// Takes the times off the front of `bytes`.
-    pub(crate) fn skip_times(bytes: &mut Bytes) {
-        while bytes.first() == Some(&TIME_MARK) && bytes.len() >= TIME_MARK_BYTES {
-            bytes.advance(TIME_MARK_BYTES);
+    /// Takes the whole records off the front of `bytes` for which the released `Record` has no variant.
+    pub(crate) fn skip_unreleased(bytes: &mut Bytes) {
+        while matches!(bytes.first(), Some(&(TIME_MARK | OWNER | EVICTION))) {
+            let mut rest = bytes.clone();
+            if Self::take_off(&mut rest).is_err() {
+                return;
+            }
+            *bytes = rest;
         }
     }
 
@@ -374,6 +397,8 @@ impl StateRecord {
             [COMPACTION] => take_u64(bytes).map(|revision| Self::Compaction(Revision(revision))),
             [QUOTA] => decode_quota(bytes).map(Self::Quota),
             [LEASE] => decode_lease(bytes).map(Self::Lease),
+            [OWNER] => decode_owner(bytes).map(Self::Owner),
+            [EVICTION] => take_u64(bytes).map(|index| Self::Eviction(LogIndex(index))),
             [TIME_MARK] => {
                 let revision = Revision(take_u64(bytes)?);
                 let clock = ClockReading { wall: WallTime(take_u64(bytes)?), log: LogTime(take_u64(bytes)?) };
@@ -426,6 +451,20 @@ fn take_quota(rest: &mut Bytes) -> Result<u64, Undecodable> {
 fn decode_lease(bytes: &mut Bytes) -> Result<LeaseRecord, Undecodable> {
     let (index, id) = (LogIndex(take_u64(bytes)?), take_lease(bytes)?.ok_or(NO_LEASE)?);
     Ok(LeaseRecord { index, id, ttl_seconds: take_u64(bytes)?, remaining_seconds: take_u64(bytes)? })
+}
+
+/// What the record of a lease's owner takes.
+pub(super) fn owner_bytes(owner: &LeaseOwner) -> usize {
+    1 + 2 * 8 + 1 + 4 + owner.user.len()
+}
+
+fn decode_owner(bytes: &mut Bytes) -> Result<OwnerRecord, Undecodable> {
+    let (index, id) = (LogIndex(take_u64(bytes)?), take_lease(bytes)?.ok_or(NO_LEASE)?);
+    let [charged @ (0 | 1)] = take(bytes)? else { return Err(UnknownKind) };
+    let name_bytes = take_u32(bytes)?;
+    let name = take_bytes(bytes, name_bytes)?;
+    let user = str::from_utf8(&name).map_err(|_| Malformed("a name that is not UTF-8"))?.into();
+    Ok(OwnerRecord { index, id, owner: LeaseOwner { user, is_charged: charged == 1 }.into() })
 }
 
 /// What an outcome takes.
@@ -508,7 +547,10 @@ fn decode_result(bytes: &mut Bytes, depth_max: usize) -> Result<TxnResult, Undec
     let mut results = SmallVec::new();
     loop {
         results.push(match take(bytes)? {
-            [END] => return Ok(TxnResult { revision, unmet, results }),
+            [END] => {
+                results.shrink_to_fit();
+                return Ok(TxnResult { revision, unmet, results });
+            }
             [PUT] => {
                 let (create_revision, version) = (Revision(take_u64(bytes)?), take_u64(bytes)?);
                 OpResult::Put { create_revision, version, previous: None }

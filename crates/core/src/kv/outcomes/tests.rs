@@ -239,6 +239,8 @@ fn records_come_in_the_order_in_which_they_are_restored() {
             StateRecord::Time(mark) => format!("{mark:?}"),
             StateRecord::Quota(quota) => format!("{quota:?}"),
             StateRecord::Lease(lease) => format!("lease {}", lease.id),
+            StateRecord::Owner(owner) => format!("owner of lease {}", owner.id),
+            StateRecord::Eviction(index) => format!("eviction of the outcome of entry {index}"),
             StateRecord::Outcome(outcome) => format!("outcome {:?} at {}", outcome.key, outcome.index),
             StateRecord::Access(access) => format!("access at {}", access.index()),
         })

@@ -69,6 +69,8 @@ fn go_on(mut store: Store, snapshot: &Snapshot) {
             StateRecord::Compaction(_)
             | StateRecord::Quota(_)
             | StateRecord::Time(_)
+            | StateRecord::Owner(_)
+            | StateRecord::Eviction(_)
             | StateRecord::Lease(_)
             | StateRecord::Outcome(_)
             | StateRecord::Access(_) => None,

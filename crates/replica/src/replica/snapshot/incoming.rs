@@ -10,7 +10,7 @@ use super::{CHUNK_BYTES_MAX, Chunk, Header, ReceivedSnapshot, SnapshotRefused};
 use crate::kv::internal::StateRecord;
 use crate::kv::{IdempotencyKey, LeaseRecord, MigratedState, RecordDigest, Remembered, Row};
 use crate::storage::{StagingArea, StorageError};
-use crate::types::{LogIndex, LogTime, NodeId, Revision, RowRevision};
+use crate::types::{LeaseId, LogIndex, LogTime, NodeId, Revision, RowRevision};
 
 /// No key is written so often; counting on from less cannot overflow.
 const VERSION_END: u64 = 1 << 62;
@@ -26,6 +26,7 @@ pub struct IncomingSnapshot<G> {
     records: u64,
     bytes: u64,
     compacted: Revision,
+    last_lease: Option<(LogIndex, LeaseId)>,
     last_row: RowRevision,
     last_outcome: (LogIndex, LogTime),
     outcomes: BTreeSet<Bytes>,
@@ -44,6 +45,7 @@ impl<G: StagingArea> IncomingSnapshot<G> {
             records: 0,
             bytes: 0,
             compacted: Revision(0),
+            last_lease: None,
             last_row: RowRevision::default(),
             last_outcome: (LogIndex(0), LogTime(0)),
             outcomes: BTreeSet::new(),
@@ -108,6 +110,9 @@ impl<G: StagingArea> IncomingSnapshot<G> {
             }
             StateRecord::Quota(_) | StateRecord::Time(_) => Ok(()),
             StateRecord::Lease(lease) => self.check_lease(lease),
+            StateRecord::Owner(owner) if self.last_lease.take() == Some((owner.index, owner.id)) => Ok(()),
+            StateRecord::Owner(_) => Err("an owner that does not follow its lease"),
+            StateRecord::Eviction(_) => Err("an eviction of an outcome"),
             StateRecord::Outcome(outcome) => self.check_outcome(outcome),
             StateRecord::Access(access) => self.check_entry_order(access.index()),
         };
@@ -123,7 +128,8 @@ impl<G: StagingArea> IncomingSnapshot<G> {
         Ok(())
     }
 
-    fn check_lease(&self, lease: &LeaseRecord) -> Result<(), &'static str> {
+    fn check_lease(&mut self, lease: &LeaseRecord) -> Result<(), &'static str> {
+        self.last_lease = Some((lease.index, lease.id));
         let is_before_rows = self.last_row == RowRevision::default() && self.outcomes.is_empty();
         if is_before_rows && lease.ttl_seconds > 0 && lease.index <= self.header.snapshot.position.index {
             Ok(())

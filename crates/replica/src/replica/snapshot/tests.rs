@@ -228,6 +228,8 @@ fn records_that_no_state_consists_of_are_refused_without_a_panic() {
             StateRecord::Compaction(_)
             | StateRecord::Quota(_)
             | StateRecord::Time(_)
+            | StateRecord::Owner(_)
+            | StateRecord::Eviction(_)
             | StateRecord::Lease(_)
             | StateRecord::Access(_) => panic!("{record:?}"),
             StateRecord::Outcome(outcome) => outcomes.push(outcome.clone()),

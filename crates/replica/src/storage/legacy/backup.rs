@@ -50,6 +50,8 @@ fn state_digest(state: &View) -> u64 {
         | StateRecord::Compaction(_)
         | StateRecord::Quota(_)
         | StateRecord::Time(_)
+        | StateRecord::Owner(_)
+        | StateRecord::Eviction(_)
         | StateRecord::Lease(_)
         | StateRecord::Access(_) => 0,
     });

@@ -52,6 +52,8 @@ impl Last {
             StateRecord::Compaction(_)
             | StateRecord::Quota(_)
             | StateRecord::Time(_)
+            | StateRecord::Owner(_)
+            | StateRecord::Eviction(_)
             | StateRecord::Lease(_) => {}
             StateRecord::Outcome(outcome) => self.outcome = outcome.index,
             StateRecord::Access(access) => self.outcome = access.index(),
@@ -67,6 +69,8 @@ impl Last {
             StateRecord::Compaction(_)
             | StateRecord::Quota(_)
             | StateRecord::Time(_)
+            | StateRecord::Owner(_)
+            | StateRecord::Eviction(_)
             | StateRecord::Lease(_) => false,
             StateRecord::Outcome(outcome) => outcome.index <= self.outcome,
             StateRecord::Access(access) => access.index() <= self.outcome,
@@ -108,6 +112,8 @@ impl Block {
             StateRecord::Compaction(_)
             | StateRecord::Quota(_)
             | StateRecord::Time(_)
+            | StateRecord::Owner(_)
+            | StateRecord::Eviction(_)
             | StateRecord::Lease(_) => {}
             StateRecord::Outcome(_) | StateRecord::Access(_) => self.outcomes += 1,
         }
@@ -258,6 +264,8 @@ impl BlockReader {
                 StateRecord::Compaction(_)
                 | StateRecord::Quota(_)
                 | StateRecord::Time(_)
+                | StateRecord::Owner(_)
+                | StateRecord::Eviction(_)
                 | StateRecord::Lease(_) => {}
                 StateRecord::Outcome(_) | StateRecord::Access(_) => self.contents.outcomes += 1,
             }

@@ -24,6 +24,8 @@ impl Invariants {
                 StateRecord::Compaction(_)
                 | StateRecord::Quota(_)
                 | StateRecord::Time(_)
+                | StateRecord::Owner(_)
+                | StateRecord::Eviction(_)
                 | StateRecord::Lease(_) => continue,
                 StateRecord::Outcome(outcome) => {
                     self.remembered(node, outcome.index, record)?;

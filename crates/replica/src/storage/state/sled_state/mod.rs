@@ -218,10 +218,11 @@ impl CheckpointStore for SledStore {
             let is_late = match record {
                 StateRecord::Row(_) => Last::of_checkpoint(revision, applied.index).covers(record),
                 // One that comes again does nothing.
-                StateRecord::Compaction(_) => false,
+                StateRecord::Compaction(_) | StateRecord::Eviction(_) => false,
                 StateRecord::Time(mark) => mark.revision <= revision,
                 StateRecord::Quota(quota) => quota.index <= applied.index,
                 StateRecord::Lease(lease) => lease.index <= applied.index,
+                StateRecord::Owner(owner) => owner.index <= applied.index,
                 StateRecord::Outcome(outcome) => outcome.index <= applied.index,
                 StateRecord::Access(access) => access.index() <= applied.index,
             };
@@ -324,6 +325,8 @@ fn place(record: &StateRecord) -> String {
         StateRecord::Time(mark) => format!("time of revision {}", mark.revision),
         StateRecord::Quota(quota) => format!("quota of entry {}", quota.index),
         StateRecord::Lease(lease) => format!("lease {}", lease.id),
+        StateRecord::Owner(owner) => format!("owner of lease {}", owner.id),
+        StateRecord::Eviction(index) => format!("eviction of the outcome of entry {index}"),
         StateRecord::Outcome(outcome) => format!("outcome of entry {}", outcome.index),
         StateRecord::Access(access) => format!("access control of entry {}", access.index()),
     }
