@@ -5,7 +5,7 @@ use clap::{Args, Subcommand};
 use super::client::{ClientFlags, block_on, unless_interrupted};
 use super::output::{AnswerFormat, Format};
 use super::{CliError, print};
-use crate::client::wire::{DeletedReport, LeaseEntry, TTL_SECONDS_MAX};
+use crate::client::wire::{DeletedReport, LeaseEntry, ListedLease, TTL_SECONDS_MAX};
 use crate::input;
 use crate::types::LeaseId;
 
@@ -97,10 +97,10 @@ pub(super) fn run(command: LeaseCommand) -> Result<(), CliError> {
         }
         LeaseCommand::List(common) => {
             let report = block_on(async {
-                let leases = common.client.cluster()?.leases().await;
+                let leases = common.client.cluster()?.leases_with_users().await;
                 leases.map_err(|error| common.client.explain(&error))
             })?;
-            report.leases.iter().try_for_each(|lease| show(lease, common.answer.output))
+            report.leases.iter().try_for_each(|lease| show_listed(lease, common.answer.output))
         }
     }
 }
@@ -117,6 +117,16 @@ fn keep_alive(
         }
         Err(common.client.explain(&client.keep_lease(lease).await))
     }))
+}
+
+fn show_listed(lease: &ListedLease, format: Format) -> Result<(), CliError> {
+    let ListedLease { entry, user: Some(user), .. } = lease else { return show(&lease.entry, format) };
+    match format {
+        Format::Text => {
+            print::text(&format!("{} {} s {}\n", entry.lease, entry.ttl_seconds, user.escape_debug()))
+        }
+        Format::Json => print::json(lease),
+    }
 }
 
 fn show(lease: &LeaseEntry, format: Format) -> Result<(), CliError> {

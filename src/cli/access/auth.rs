@@ -153,5 +153,11 @@ pub(in crate::cli) fn whoami(common: &AccessFlags) -> Result<(), CliError> {
             report.permissions.iter().map(|given| format!("{} on {}", access_name(given), keys_name(given))),
         );
     }
+    if let Some(usage) = report.usage {
+        let (held, limit) =
+            (super::quota::size(usage.outcome_bytes), super::quota::size(usage.max_outcome_bytes));
+        lines.push(format!("leases: {} of {}", usage.leases, usage.max_leases));
+        lines.push(format!("idempotency outcomes: {held} of {limit}"));
+    }
     common.show(&report, &(lines.join("\n") + "\n"))
 }

@@ -72,7 +72,7 @@ fn usage(used: u64, limit: Option<u64>, unit: fn(u64) -> String) -> String {
 }
 
 /// In the largest binary unit that leaves a whole part, with one decimal unless that is 0.
-fn size(bytes: u64) -> String {
+pub(super) fn size(bytes: u64) -> String {
     const UNITS: [&str; 5] = ["B", "KiB", "MiB", "GiB", "TiB"];
     let power = (bytes.max(1).ilog2() as usize / 10).min(UNITS.len() - 1);
     match (u128::from(bytes) * 10) >> (10 * power) {

@@ -11,7 +11,7 @@ use super::cluster::{ClusterClient, RequestKind};
 use super::connection::{
     ClientError, PutResult, named, parse_json, parse_put, request, target, timeout_parameter, with_condition,
 };
-use super::wire::{DeletedReport, LEASES_PREFIX, LeaseEntry, LeaseRequest, LeasesReport};
+use super::wire::{DeletedReport, LEASES_PREFIX, LeaseEntry, LeaseListing, LeaseRequest, LeasesReport};
 use crate::types::{Condition, IdempotencyKey, LeaseId};
 
 impl ClusterClient {
@@ -93,6 +93,14 @@ impl ClusterClient {
     /// # Errors
     /// The last one before the deadline.
     pub async fn leases(&mut self) -> Result<LeasesReport, ClientError> {
+        self.ask_for_lease(RequestKind::Read, Method::GET, "/v1/leases", &Bytes::new()).await
+    }
+
+    /// As [`ClusterClient::leases`], with the users that the caller may see.
+    ///
+    /// # Errors
+    /// The last one before the deadline.
+    pub async fn leases_with_users(&mut self) -> Result<LeaseListing, ClientError> {
         self.ask_for_lease(RequestKind::Read, Method::GET, "/v1/leases", &Bytes::new()).await
     }
 

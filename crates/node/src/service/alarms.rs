@@ -51,8 +51,8 @@ impl Service {
         let StoreSummary { quota, live_bytes, .. } = replica.summary();
         let quota = quota.filter(|quota| quota.is_exceeded).map(|quota| {
             let detail = format!(
-                "the store holds {} MiB of keys, and --quota-bytes is {} MiB: nothing can be added until \
-                 10% of the quota is free. Delete keys, or raise --quota-bytes on all members",
+                "the store holds {} MiB of keys and leases, and --quota-bytes is {} MiB: nothing can be added until \
+                 10% of the quota is free. Delete keys or revoke leases, or raise --quota-bytes on all members",
                 live_bytes >> 20,
                 quota.bytes >> 20,
             );

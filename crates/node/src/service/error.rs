@@ -202,7 +202,9 @@ fn code_of(refusal: AccessError) -> ErrorCode {
         | AccessError::NoPassword => ErrorCode::Unauthenticated,
         AccessError::PermissionDenied | AccessError::UnknownUser => ErrorCode::Forbidden,
         AccessError::NotEnabledYet => ErrorCode::NoQuorum,
-        AccessError::OverQuota => ErrorCode::NoSpace,
+        AccessError::OverQuota | AccessError::TooManyLeases => ErrorCode::NoSpace,
+        AccessError::TooManyOutcomes => ErrorCode::Overloaded,
+        AccessError::OutcomeTooLarge => ErrorCode::TooLarge,
         _ => ErrorCode::Invalid,
     }
 }
@@ -211,7 +213,9 @@ impl From<AccessError> for RequestError {
     fn from(refusal: AccessError) -> Self {
         let error = Self::new(code_of(refusal), refusal.to_string());
         // Waiting does not lift a tenant's quota.
-        let retry_after = error.retry_after.filter(|_| refusal != AccessError::OverQuota);
+        let retry_after = error
+            .retry_after
+            .filter(|_| !matches!(refusal, AccessError::OverQuota | AccessError::TooManyLeases));
         Self { failure: RequestFailure::Denied(refusal), retry_after, ..error }
     }
 }

@@ -237,6 +237,10 @@ impl Service {
                 answer => break answer?,
             }
         };
+        if let Some(explained) = answer.as_ref().err().and_then(|error| self.explain_holdings(permit, *error))
+        {
+            return Err(explained);
+        }
         answer.map_err(|error| match error {
             SubmitError::Denied { refusal, .. } => permit.explain(refusal),
             SubmitError::Txn(TxnError::QuotaExceeded) if !self.raised_alarms().is_empty() => {

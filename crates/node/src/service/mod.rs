@@ -18,6 +18,7 @@ mod folders;
 mod health;
 mod history;
 mod holding;
+mod holdings;
 mod kv;
 mod leases;
 mod load;

@@ -80,6 +80,9 @@ pub struct AuthReport {
     pub roles: Vec<String>,
     /// The permissions of these roles.
     pub permissions: Vec<PermissionEntry>,
+    /// What the caller holds, if it is a user that the limits on leases and idempotency outcomes apply to.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub usage: Option<super::UserUsage>,
 }
 
 /// The body of `POST /v1/auth/login`.

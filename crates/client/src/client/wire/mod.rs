@@ -2,6 +2,7 @@
 //! other end.
 
 mod access;
+mod holdings;
 mod inspection;
 mod keys;
 mod older_members;
@@ -23,6 +24,7 @@ pub use access::{
     LoginReport, LoginRequest, PermissionEntry, QuotaEntry, QuotaLimits, RoleDeclaration, RoleEntry,
     UserDeclaration, UserEntry,
 };
+pub use holdings::{LeaseListing, ListedLease, UserUsage};
 pub use inspection::{FolderListing, FolderSize, HistoryPage, KeySize, LeaseTime, StoreUsage};
 pub use keys::{
     ChangeEntry, CompactReport, CompactRequest, CompareRequest, DeleteRequest, DeletedReport, GetRequest,

@@ -137,6 +137,7 @@ fn access(refusal: AccessError, detail: &str) -> Status {
         AccessError::RoleNotGranted => (FailedPrecondition, "role is not granted to the user"),
         AccessError::PermissionNotGranted => (FailedPrecondition, "permission is not granted to the role"),
         AccessError::OverQuota => NO_SPACE,
+        AccessError::TooManyLeases | AccessError::TooManyOutcomes => (Code::ResourceExhausted, detail),
         _ => (FailedPrecondition, detail),
     })
 }

@@ -50,6 +50,11 @@ pub(super) async fn whoami(service: Arc<Service>, request: Request, started: Ins
     (report.enabled, report.auth_revision) = (access.is_enabled(), access.revision());
     (report.method, report.root) =
         (permit.method().as_str().into(), *permit.principal() == Principal::Member);
+    if let Some((leases, outcomes)) = service.holdings_of(&permit) {
+        let usage = report.usage.get_or_insert_default();
+        (usage.leases, usage.max_leases) = (leases.held, leases.limit);
+        (usage.outcome_bytes, usage.max_outcome_bytes) = (outcomes.held, outcomes.limit);
+    }
     if let Principal::User { name, .. } = permit.principal() {
         report.user = Some(name.to_string());
         if let Some(user) = access.users().get(&**name) {

@@ -12,8 +12,10 @@ use super::query::Parameters;
 use super::{HttpResult, Problem};
 use crate::api::request::body::ReceivedBody;
 use crate::client::wire::{
-    DeletedReport, LEASES_PREFIX, LeaseEntry, LeaseRequest, LeaseTime, LeasesReport, TTL_SECONDS_MAX,
+    DeletedReport, LEASES_PREFIX, LeaseEntry, LeaseListing, LeaseRequest, LeaseTime, ListedLease,
+    TTL_SECONDS_MAX,
 };
+use crate::kv::internal::user_of_lease;
 use crate::service::{Service, no_lease};
 use crate::types::LeaseId;
 
@@ -46,11 +48,16 @@ pub(super) async fn list(service: Arc<Service>, request: Request, started: Insta
     let parameters = Parameters::parse(request.uri().query(), &["timeout"])?;
     let deadline = service.time(started, parameters.timeout).deadline();
     let leases = service.leases_as(&permit, deadline).await?;
+    let shows = service.shows_lease_user(&permit);
     let entry = |lease: &crate::kv::Lease| {
         let record = lease.record();
-        LeaseEntry { lease: record.id, ttl_seconds: record.ttl_seconds }
+        let mut listed = ListedLease::from(LeaseEntry { lease: record.id, ttl_seconds: record.ttl_seconds });
+        listed.user = user_of_lease(lease).filter(|user| shows(user)).map(str::to_owned);
+        listed
     };
-    json_held(&service, &permit, &LeasesReport { leases: leases.iter().map(entry).collect() }, deadline).await
+    let mut listing = LeaseListing::default();
+    listing.leases = leases.iter().map(entry).collect();
+    json_held(&service, &permit, &listing, deadline).await
 }
 
 /// `GET /v1/leases/{id}`.

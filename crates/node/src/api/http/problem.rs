@@ -143,7 +143,7 @@ fn access(refusal: AccessError) -> Option<(StatusCode, &'static str)> {
         AccessError::NotEnabled => (StatusCode::CONFLICT, "auth_disabled"),
         AccessError::NotEnabledYet => (StatusCode::SERVICE_UNAVAILABLE, "auth_required"),
         // Not 503: no other member would accept it, and load balancers must not take this one for ill.
-        AccessError::OverQuota => (StatusCode::FORBIDDEN, "no_space"),
+        AccessError::OverQuota | AccessError::TooManyLeases => (StatusCode::FORBIDDEN, "no_space"),
         _ => return None,
     })
 }

@@ -1,0 +1,74 @@
+//! Tells users what they hold of leases and idempotency outcomes, and why apply has refused them more.
+
+use super::permit::Permit;
+use super::{ErrorCode, RequestError, Service};
+use crate::kv::access::{AccessError, Need, Principal};
+use crate::kv::internal::{
+    HOLDINGS_LEVEL, Holding, OUTCOME_BYTES_MAX, OUTCOMES_BYTES_MAX, SubmitError, lease_bytes, leases_of_user,
+    outcomes_of_user,
+};
+use crate::kv::{TxnError, View};
+
+impl Service {
+    /// The leases and the outcomes of a tenant, as far as this node has applied.
+    pub(crate) fn holdings_of(&self, permit: &Permit) -> Option<(Holding, Holding)> {
+        let Principal::User { name, .. } = permit.principal() else { return None };
+        let replica = self.handle().ok().filter(|replica| replica.feature_level() >= HOLDINGS_LEVEL)?;
+        let store = replica.store()?;
+        let is_tenant = store.access().is_enabled() && !store.access().users().get(&**name)?.is_root();
+        is_tenant.then(|| (leases_of_user(&store, name), outcomes_of_user(&store, name)))
+    }
+
+    /// Returns a test of whether `permit` may learn that a lease is a certain user's.
+    pub(crate) fn shows_lease_user(&self, permit: &Permit) -> impl Fn(&str) -> bool {
+        let is_root =
+            self.handle().is_ok_and(|replica| self.judge(&replica.access(), permit, Need::Root).is_ok());
+        move |user| is_root || matches!(permit.principal(), Principal::User { name, .. } if **name == *user)
+    }
+
+    /// Puts the numbers into a refusal, if it is about leases or outcomes.
+    pub(super) fn explain_holdings(&self, permit: &Permit, error: SubmitError) -> Option<RequestError> {
+        let refusal = match error {
+            SubmitError::Denied { refusal, .. } => refusal,
+            SubmitError::Txn(TxnError::QuotaExceeded) => {
+                return full_of_leases(&*self.handle().ok()?.store()?);
+            }
+            SubmitError::Txn(_) => return None,
+        };
+        let why = match (refusal, permit.principal()) {
+            (AccessError::OutcomeTooLarge, _) => format!(
+                "one request's may take {OUTCOME_BYTES_MAX} bytes, or about 16,000 operations. Split the \
+                 transaction, or send it without the key"
+            ),
+            (AccessError::TooManyLeases, Principal::User { name, .. }) => {
+                let (Holding { held, limit }, _) = self.holdings_of(permit)?;
+                format!(
+                    "user {name:?} holds {held}, and its limit is {limit}. Revoke leases, share them between keys, \
+                     or raise --quota-bytes on all members"
+                )
+            }
+            (AccessError::TooManyOutcomes, Principal::User { name, .. }) => {
+                let (_, Holding { held, limit }) = self.holdings_of(permit)?;
+                format!(
+                    "user {name:?} holds {held} bytes of outcomes, its limit is {limit}, and all users share \
+                     {OUTCOMES_BYTES_MAX}. Each expires after ten minutes"
+                )
+            }
+            _ => return None,
+        };
+        Some(RequestError::refused(refusal, why))
+    }
+}
+
+/// Writes resume once a tenth of the quota is free, so leases are worth naming if they take that much.
+fn full_of_leases(view: &View) -> Option<RequestError> {
+    let (quota, bytes) = (view.quota().filter(|quota| quota.is_exceeded)?.bytes, lease_bytes(view));
+    (bytes >= quota / 10).then(|| {
+        let detail = format!(
+            "the store has reached its quota: {} leases take {bytes} of its {quota} bytes. Revoke leases (see \
+             `kuberaft lease list`), delete keys, or raise --quota-bytes on all members",
+            view.lease_count()
+        );
+        RequestError::new(ErrorCode::NoSpace, detail)
+    })
+}
