@@ -61,6 +61,7 @@ mod snapshots;
 mod start;
 mod stop;
 mod superseded;
+mod tenant_state;
 mod terminal;
 mod times;
 mod tls;
