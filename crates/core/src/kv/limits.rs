@@ -25,11 +25,11 @@ pub(super) const INHERITED_BYTES_KEPT: u64 = OUTCOMES_BYTES_MAX / 4 * 3;
 /// A user's latest outcomes of this size are kept whatever others hold. A write is refused before its retry becomes unsafe.
 pub const USER_OUTCOMES_BYTES_MIN: u64 = 100 * OUTCOME_BYTES_MIN;
 
-/// Returns how many leases all tenants may hold together: one for each KiB of the store's quota, since a lease takes about ten times
-/// its record in memory. A small store has up to 65,536, as long as they take at most a quarter of it.
+/// Returns how many leases all tenants may hold together: one for each 1,280 bytes of the store's quota, since a lease takes about
+/// 380 in memory. A small store has up to 65,536, as long as they take at most a quarter of it.
 #[must_use]
 pub fn tenant_leases_max(quota_bytes: u64) -> u64 {
-    (quota_bytes >> 10).max((quota_bytes / 4 / LEASE_BYTES as u64).clamp(256, 1 << 16))
+    (quota_bytes / 1280).max((quota_bytes / 4 / LEASE_BYTES as u64).clamp(256, 1 << 16))
 }
 
 /// Returns how much of `total` a user may hold while the others hold `others`: three quarters of what they leave of its first seven
