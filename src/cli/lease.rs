@@ -1,6 +1,7 @@
 //! `kuberaft lease`.
 
 use clap::{Args, Subcommand};
+use kuberaft_types::internal::shown_name;
 
 use super::client::{ClientFlags, block_on, unless_interrupted};
 use super::output::{AnswerFormat, Format};
@@ -123,7 +124,7 @@ fn show_listed(lease: &ListedLease, format: Format) -> Result<(), CliError> {
     let ListedLease { entry, user: Some(user), .. } = lease else { return show(&lease.entry, format) };
     match format {
         Format::Text => {
-            print::text(&format!("{} {} s {}\n", entry.lease, entry.ttl_seconds, user.escape_debug()))
+            print::text(&format!("{} {} s {}\n", entry.lease, entry.ttl_seconds, shown_name(user)))
         }
         Format::Json => print::json(lease),
     }

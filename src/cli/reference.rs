@@ -11,6 +11,7 @@ use indicatif::HumanCount;
 use super::Cli;
 use super::help::GROUPS;
 use crate::client::wire::TTL_SECONDS_MAX;
+use crate::kv::internal::{OUTCOME_BYTES_MAX, OUTCOMES_BYTES_MAX, tenant_leases_max};
 use crate::service::{LEASE_SECONDS_MAX, TXN_OPS_MAX};
 
 const GENERATED: &str =
@@ -113,7 +114,11 @@ fn limits() -> String {
     ] {
         writeln!(page, "| {resource} | {} |", HumanCount(maximum)).unwrap();
     }
-    page + &HOLDING.replace("{table}\n", &crate::service::internal::limits_table())
+    page + &HOLDING
+        .replace("{table}\n", &crate::service::internal::limits_table())
+        .replace("{leases}", &HumanCount(tenant_leases_max(256 << 20)).to_string())
+        .replace("{outcome}", &(OUTCOME_BYTES_MAX >> 20).to_string())
+        .replace("{outcomes}", &(OUTCOMES_BYTES_MAX / 1_000_000).to_string())
 }
 
 #[test]

@@ -11,8 +11,8 @@ use super::permit::{AuthMethod, Permit};
 use super::{Caller, ErrorCode, RequestError, Service};
 use crate::credentials::{AccountRefusal, Busy, Jws, Login, SignedToken, TokenKind, unix_seconds};
 use crate::kv::access::{AccessChange, AccessError, Principal, User};
-use crate::ledger::{ConnectionAccount, Holder, Resource};
 use crate::kv::internal::is_ahead_of_restored;
+use crate::ledger::{ConnectionAccount, Holder, Resource};
 use crate::types::Password;
 
 /// Longer tokens are refused unread.

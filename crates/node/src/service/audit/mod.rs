@@ -190,7 +190,9 @@ impl Service {
         let reason = match error.code() {
             ErrorCode::Forbidden => "denied",
             ErrorCode::Unauthenticated => "unauthenticated",
-            ErrorCode::NoSpace if error.is_denial() => "over_quota",
+            ErrorCode::NoSpace | ErrorCode::Overloaded | ErrorCode::TooLarge if error.is_denial() => {
+                "over_quota"
+            }
             _ => return None,
         };
         self.metrics.auth_refusals_total.with_label_values(&[reason]).inc();
