@@ -15,7 +15,7 @@ from pressure import Pressure, wait_until
 CONNECTION_BYTES = 64 * KIB
 OUTCOMES_BYTES = 64_000_000
 MEMORY_LIMIT = 1024 * MIB
-# With all loads at once: how long each has before the next one starts, and how long they then run together.
+# With all loads at once: how long one on a member's resource has before the next starts, and how long all then run.
 STAGE_SECONDS, TOGETHER_SECONDS = 10, 30
 
 
@@ -85,7 +85,8 @@ def together(program: Path, loads: list[Load], patience: float) -> Result:
             for load in loads:
                 # The loads compete, so not each can fill its resource.
                 sharers = sum(other.resource == load.resource for other in loads)
-                is_short = pressure.add(combined(load), STAGE_SECONDS, len(loads), sharers)
+                seconds = patience if load.resource in REPLICATED else STAGE_SECONDS
+                is_short = pressure.add(combined(load), seconds, len(loads), sharers)
                 print(f"  with {load.name}: {node.memory('VmRSS') // MIB} MiB{' (not full)' if is_short else ''}", flush=True)
                 if node.memory("VmHWM") > 2 * MEMORY_LIMIT:
                     return Result(f"stopped at {load.name}", ["resident memory is above twice the limit"])
