@@ -53,7 +53,7 @@ fn convert(args: &ImportEtcdFlags, restoration: &Restoration) -> Result<(), CliE
     let file_bytes = EtcdSnapshot::file_bytes(file);
     let snapshot = EtcdSnapshot::open(file, args.skip_hash_check)?;
     check_keys(&snapshot, args)?;
-    if let Some(warning) = &snapshot.history_warning {
+    for warning in snapshot.history_warning.iter().chain(&snapshot.log_warnings) {
         note!("warning: {warning}");
     }
     if snapshot.has_users {

@@ -22,7 +22,7 @@ impl ArchiveObserver for StderrObserver {
     fn notice(&self, notice: ArchiveNotice<'_>) {
         match notice {
             ArchiveNotice::Converting(snapshot) => {
-                if let Some(warning) = &snapshot.history_warning {
+                for warning in snapshot.history_warning.iter().chain(&snapshot.log_warnings) {
                     note!("warning: {warning}");
                 }
                 if let Some(keys) = snapshot.long_keys(ServiceSettings::default().key_bytes_max) {

@@ -42,12 +42,20 @@ pub fn write_etcd_snapshot(save: Save, take: &mut dyn FnMut(Bytes) -> ControlFlo
         }
     }
     buckets.push((extras::BUCKET, own));
+    // etcd takes its revision from the last row, and a restore has raised ours beyond that. `etcdutl` marks a raised revision
+    // with an empty row, too.
+    let last = rows.last().map_or(Revision::EMPTY_STORE, Row::mod_revision).max(view.compact_revision());
+    let raised = (view.revision() > last).then(|| (revision_key(view.revision(), 0), Vec::new()));
     // Each row is released as it is sent, so a slow client holds less and less of a state that has moved on.
     drop(view);
 
     // The file begins with the place of its last page, so a first pass lays it out.
     let mut discard = |_: &[u8]| ControlFlow::Continue(());
-    let layout = write_buckets(BoltWriter::new(&mut discard), rows.iter().map(stored_row), &buckets);
+    let layout = write_buckets(
+        BoltWriter::new(&mut discard),
+        rows.iter().map(stored_row).chain(raised.clone()),
+        &buckets,
+    );
     let ControlFlow::Continue(layout) = layout else { unreachable!("nothing breaks this pass") };
 
     let (mut digest, mut piece) = (Context::new(&SHA256), Vec::new());
@@ -62,8 +70,12 @@ pub fn write_etcd_snapshot(save: Save, take: &mut dyn FnMut(Bytes) -> ControlFlo
         ControlFlow::Continue(())
     };
     let is_sent = send(&layout.first_pages()).is_continue()
-        && write_buckets(BoltWriter::new(&mut send), rows.into_iter().map(|row| stored_row(&row)), &buckets)
-            .is_continue();
+        && write_buckets(
+            BoltWriter::new(&mut send),
+            rows.into_iter().map(|row| stored_row(&row)).chain(raised),
+            &buckets,
+        )
+        .is_continue();
     piece.extend_from_slice(digest.finish().as_ref());
     is_sent && take(piece.into()).is_continue()
 }
@@ -94,11 +106,12 @@ pub fn stored_row(row: &Row) -> Item {
 
 fn small_buckets(view: &View, (index, term): (u64, u64)) -> SmallBuckets {
     let number = |number: u64| number.to_be_bytes().to_vec();
-    // With these three and no `storageVersion`, it is the schema of etcd 3.5, which later versions read, too.
+    // It is the schema of etcd 3.5, which later versions read, too.
     let mut meta: Vec<Item> = vec![
         (b"confState".into(), br#"{"voters":[1],"auto_leave":false}"#.into()),
         (schema::CONSISTENT_INDEX.into(), number(index)),
-        (b"term".into(), number(term)),
+        (schema::TERM.into(), number(term)),
+        (b"storageVersion".into(), b"3.5.0".into()),
     ];
     if view.compact_revision() > Revision(0) {
         meta.extend(schema::COMPACTIONS.map(|name| (name.into(), revision_key(view.compact_revision(), 0))));

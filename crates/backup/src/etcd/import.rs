@@ -41,6 +41,8 @@ pub struct EtcdSnapshot {
     pub has_users: bool,
     /// Says which part of the history is left out and why, if any is.
     pub history_warning: Option<String>,
+    /// What else of a data directory is left out.
+    pub log_warnings: Vec<String>,
 }
 
 impl EtcdSnapshot {
@@ -68,7 +70,8 @@ impl EtcdSnapshot {
     /// [`RestoreError::File`]; [`RestoreError::TooLarge`] names the keys whose values are too large.
     pub fn open(path: &Path, unchecked: bool) -> Result<Self, RestoreError> {
         let (member, is_folder) = (member::folder_of(path), path.is_dir());
-        let open = || {
+        let mut log_warnings = Vec::new();
+        let mut open = || {
             let database = match &member {
                 Some(member) => member.join("snap/db"),
                 None if path.metadata().map_err(FileError::Io)?.is_file() => path.to_owned(),
@@ -83,7 +86,7 @@ impl EtcdSnapshot {
             verify(&mut file, unchecked || is_folder)?;
             let bolt = Bolt::open(file)?;
             if let Some(member) = member.as_ref().filter(|member| is_folder || member.join("wal").exists()) {
-                member::check_log(member, &bolt)?;
+                log_warnings = member::check_log(member, &bolt)?;
             }
             read(&bolt)
         };
@@ -96,7 +99,7 @@ impl EtcdSnapshot {
             });
         }
         let (view, history_warning) = limits::without_large_history(view);
-        Ok(Self { has_users: view.access().is_enabled(), view, origin, history_warning })
+        Ok(Self { has_users: view.access().is_enabled(), view, origin, history_warning, log_warnings })
     }
 
     /// Lists the keys that have more than `bytes_max` bytes, each on a new line; `None` if there are none.
@@ -168,14 +171,7 @@ fn read_extras(bolt: &Bolt) -> Result<Option<(About, Access)>, FileError> {
     else {
         return Ok(None);
     };
-    let mut has_members = false;
-    if let Some(members) = bolt.bucket(schema::MEMBERS_BUCKET)? {
-        bolt.each(&members, &mut |_, _| {
-            has_members = true;
-            Ok(())
-        })?;
-    }
-    if has_members {
+    if member::count_members(bolt)? > 0 {
         return Ok(None);
     }
     let damaged = |why: String| FileError::Damaged { at: 0, what: format!("bucket `kuberaft`: {why}") };

@@ -1,53 +1,18 @@
 //! The data directory of an etcd. Its database lags behind its write-ahead log unless etcd was shut down cleanly, so the log is
 //! read to see that nothing is lost. Nothing here is written.
-//!
-//! A log file is a series of frames: 8 bytes, little-endian, whose lower 56 bits are the length of a record; the record; padding
-//! to a multiple of 8 bytes. A length of zero ends the file.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::fs::{self, File, TryLockError};
-use std::io::{self, BufReader, Read};
+use std::io;
 use std::path::{Path, PathBuf};
-
-use crc32c::crc32c_append;
-use prost::Message;
 
 use super::bolt::Bolt;
 use super::schema;
+use super::wal::{LogScan, LoggedChange};
 use crate::replica::snapshot::file::FileError;
 
-const ENTRY: i64 = 2;
-const CHECKSUM: i64 = 4;
-const SNAPSHOT: i64 = 5;
-const ADVICE: &str = "Start etcd on it, stop it with SIGTERM once it has caught up, and import it again";
-
-#[derive(Message)]
-struct WalRecord {
-    #[prost(int64, tag = "1")]
-    kind: i64,
-    /// Of the data of all records so far.
-    #[prost(uint32, tag = "2")]
-    crc: u32,
-    #[prost(bytes = "vec", tag = "3")]
-    data: Vec<u8>,
-}
-
-#[derive(Message)]
-struct WalEntry {
-    /// Other kinds than 0 change the members.
-    #[prost(int32, tag = "1")]
-    kind: i32,
-    #[prost(uint64, tag = "3")]
-    index: u64,
-    #[prost(bytes = "vec", tag = "4")]
-    data: Vec<u8>,
-}
-
-#[derive(Message)]
-struct WalSnapshot {
-    #[prost(uint64, tag = "1")]
-    index: u64,
-}
+const V2_WARNING: &str = "this etcd has held keys of the v2 API. They are left out, and kuberaft does not serve that API: move their clients to v3 first";
+const ADVICE: &str = "Start etcd on it, with enough members for a quorum, stop it with SIGTERM once it has caught up, and import it again";
 
 fn refusal(why: String) -> FileError {
     FileError::Io(io::Error::other(why))
@@ -74,17 +39,14 @@ pub(super) fn lock(database: &File) -> Result<(), FileError> {
     }
 }
 
-/// Refuses a member whose log has requests that its database lacks.
-pub(super) fn check_log(member: &Path, database: &Bolt) -> Result<(), FileError> {
+/// Refuses a member whose log may have acknowledged writes that its database lacks. Returns warnings about all else
+/// that the import leaves out.
+pub(super) fn check_log(member: &Path, database: &Bolt) -> Result<Vec<String>, FileError> {
     let applied = database
         .value(schema::META_BUCKET, schema::CONSISTENT_INDEX)?
         .and_then(|index| index.try_into().ok());
-    let mut log = LogScan { applied: applied.map_or(0, u64::from_be_bytes), ..LogScan::default() };
-    let found =
-        fs::read_dir(member.join("wal")).into_iter().flatten().map(|entry| entry.map(|entry| entry.path()));
-    let mut files = found.collect::<io::Result<Vec<_>>>().map_err(FileError::Io)?;
-    files.retain(|file| file.extension().is_some_and(|ending| ending == "wal"));
-    files.sort();
+    let mut log = LogScan::after(applied.map_or(0, u64::from_be_bytes));
+    let files = files_in(&member.join("wal"), "wal")?;
     if files.is_empty() {
         return Err(refusal(format!(
             "it has no write-ahead log in member/wal, so its database may be missing writes. If etcd used \
@@ -98,57 +60,136 @@ pub(super) fn check_log(member: &Path, database: &Bolt) -> Result<(), FileError>
             refusal(format!("{} is damaged or incomplete: {error}. {ADVICE}", file.display()))
         })?;
     }
-    match log.pending.len() {
-        0 => Ok(()),
-        count => Err(refusal(format!(
-            "etcd was not shut down cleanly: its write-ahead log has {count} entries that its database lacks. {ADVICE}"
-        ))),
+    let facts = StoppedMember {
+        // A running etcd keeps its next log file ready under this name, and deletes it when it closes the log.
+        is_clean: files_in(&member.join("wal"), "tmp")?.is_empty(),
+        is_before_3_5: database.value(schema::META_BUCKET, schema::TERM)?.is_none(),
+        has_peers: count_members(database)? > 1,
+    };
+    let mut warnings = facts.judge(log.pending, log.commit).map_err(refusal)?;
+    if log.has_v2_writes || has_v2_snapshot(member)? {
+        warnings.push(V2_WARNING.into());
     }
+    Ok(warnings)
 }
 
-#[derive(Default)]
-struct LogScan {
-    /// The last entry that the database has.
-    applied: u64,
-    /// Later entries that may change keys, and snapshots of a later state.
-    pending: BTreeSet<u64>,
-    crc: u32,
+/// Sorted by name; none if the folder cannot be opened.
+fn files_in(folder: &Path, ending: &str) -> Result<Vec<PathBuf>, FileError> {
+    let found = fs::read_dir(folder).into_iter().flatten().map(|entry| entry.map(|entry| entry.path()));
+    let mut files = found.collect::<io::Result<Vec<_>>>().map_err(FileError::Io)?;
+    files.retain(|file| file.extension().is_some_and(|found| found == ending));
+    files.sort();
+    Ok(files)
 }
 
-impl LogScan {
-    fn read(&mut self, path: &Path) -> io::Result<()> {
-        let mut file = BufReader::new(File::open(path)?);
-        loop {
-            let mut head = Vec::new();
-            file.by_ref().take(8).read_to_end(&mut head)?;
-            if head.iter().all(|byte| *byte == 0) {
-                return Ok(());
-            }
-            let cut_off = || io::Error::other("it ends in the middle of a record");
-            let length = u64::from_le_bytes(head.try_into().map_err(|_| cut_off())?) & (u64::MAX >> 8);
-            let mut frame = Vec::new();
-            file.by_ref().take(length.next_multiple_of(8)).read_to_end(&mut frame)?;
-            let record = frame.get(..usize::try_from(length).unwrap_or(usize::MAX)).ok_or_else(cut_off)?;
-            self.take(&WalRecord::decode(record)?)?;
-        }
+pub(super) fn count_members(database: &Bolt) -> Result<usize, FileError> {
+    let mut count = 0;
+    if let Some(members) = database.bucket(schema::MEMBERS_BUCKET)? {
+        database.each(&members, &mut |_, _| {
+            count += 1;
+            Ok(())
+        })?;
     }
+    Ok(count)
+}
 
-    fn take(&mut self, WalRecord { kind, crc, data }: &WalRecord) -> io::Result<()> {
-        self.crc = if *kind == CHECKSUM { *crc } else { crc32c_append(self.crc, data) };
-        if self.crc != *crc {
-            return Err(io::Error::other("checksum mismatch"));
-        }
-        let index = match *kind {
-            ENTRY => {
-                let entry = WalEntry::decode(&data[..])?;
-                // It replaces what an earlier leader wrote from here on.
-                self.pending.split_off(&entry.index);
-                (entry.kind == 0 && !entry.data.is_empty()).then_some(entry.index)
-            }
-            SNAPSHOT => Some(WalSnapshot::decode(&data[..])?.index),
-            _ => None,
+/// The newest snapshot holds the v2 store as JSON, also the keys whose entries have left the log.
+fn has_v2_snapshot(member: &Path) -> Result<bool, FileError> {
+    const KEY: &[u8] = b"\"Path\":\"/1/";
+    let Some(newest) = files_in(&member.join("snap"), "snap")?.pop() else { return Ok(false) };
+    Ok(fs::read(newest).map_err(FileError::Io)?.windows(KEY.len()).any(|bytes| bytes == KEY))
+}
+
+#[derive(Clone, Copy)]
+struct StoppedMember {
+    is_clean: bool,
+    /// Those versions store the applied index only with a change of keys.
+    is_before_3_5: bool,
+    has_peers: bool,
+}
+
+impl StoppedMember {
+    /// Decides about the entries after the database's index. Returns warnings, or why the import would lose writes.
+    fn judge(self, mut pending: BTreeMap<u64, LoggedChange>, commit: u64) -> Result<Vec<String>, String> {
+        use LoggedChange::{DeleteOrTxn, LeaseCheckpoint, LeaseEnd, Put};
+        let (all, uncommitted) = (describe(&pending), pending.split_off(&commit.saturating_add(1)));
+        let has_committed = |kind| pending.values().any(|change| *change == kind);
+        // After a crash the recorded commit index may be too low. A lease that has not ended will just expire again.
+        let may_drop = |change: &LoggedChange| {
+            self.has_peers && (self.is_clean || matches!(change, LeaseEnd | LeaseCheckpoint))
         };
-        self.pending.extend(index.filter(|index| *index > self.applied));
-        Ok(())
+        let is_old_and_clean = self.is_before_3_5 && self.is_clean;
+        if !uncommitted.values().all(may_drop) || !pending.is_empty() && !is_old_and_clean {
+            let cause = if self.is_clean {
+                "etcd was stopped in the middle of writes"
+            } else {
+                "etcd was not shut down cleanly"
+            };
+            return Err(format!("{cause}: its database lacks {all} of its write-ahead log. {ADVICE}"));
+        }
+        if has_committed(Put) {
+            return Err(format!(
+                "etcd 3.4 and earlier do not record whether {all} of the write-ahead log took effect. Start etcd on it, and import the file from `etcdctl snapshot save`"
+            ));
+        }
+        let assumed = has_committed(DeleteOrTxn).then(|| format!("etcd 3.4 and earlier do not record entries that change no key, so {} count as applied. If etcd has crashed, import a snapshot instead", describe(&pending)));
+        let dropped = (!uncommitted.is_empty()).then(|| {
+            format!(
+                "left out uncommitted {}. If this member was not the last leader, import that one instead",
+                describe(&uncommitted)
+            )
+        });
+        Ok(assumed.into_iter().chain(dropped).collect())
+    }
+}
+
+fn describe(entries: &BTreeMap<u64, LoggedChange>) -> String {
+    let kinds = [
+        (LoggedChange::Put, "puts"),
+        (LoggedChange::DeleteOrTxn, "deletes or transactions"),
+        (LoggedChange::LeaseEnd, "lease expiries or revocations"),
+        (LoggedChange::LeaseCheckpoint, "lease checkpoints"),
+        (LoggedChange::Other, "other changes"),
+    ];
+    let counts = kinds.map(|(kind, name)| (name, entries.values().filter(|change| **change == kind).count()));
+    let counts: Vec<_> = counts
+        .iter()
+        .filter(|(_, count)| *count > 0)
+        .map(|(name, count)| format!("{name}: {count}"))
+        .collect();
+    let [first, last] = [entries.keys().next(), entries.keys().next_back()].map(|index| index.unwrap_or(&0));
+    format!("entries {first} to {last} ({})", counts.join(", "))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::LoggedChange::{DeleteOrTxn, LeaseEnd, Other, Put};
+    use super::*;
+
+    #[test]
+    fn only_entries_that_cannot_be_acknowledged_writes_are_left_out() {
+        let clean = StoppedMember { is_clean: true, is_before_3_5: false, has_peers: true };
+        let (crashed, old) =
+            (StoppedMember { is_clean: false, ..clean }, StoppedMember { is_before_3_5: true, ..clean });
+        for (member, change, commit, expected) in [
+            (
+                clean,
+                LeaseEnd,
+                8,
+                "Ok([\"left out uncommitted entries 9 to 9 (lease expiries or revocations: 1)",
+            ),
+            (clean, Put, 8, "Ok([\"left out"),
+            (crashed, LeaseEnd, 8, "Ok([\"left out"),
+            (crashed, Put, 8, "Err(\"etcd was not shut down cleanly"),
+            (StoppedMember { has_peers: false, ..crashed }, LeaseEnd, 8, "Err("),
+            (clean, LeaseEnd, 9, "Err(\"etcd was stopped in the middle"),
+            (old, Other, 9, "Ok([])"),
+            (old, DeleteOrTxn, 9, "Ok([\"etcd 3.4"),
+            (old, Put, 9, "Err(\"etcd 3.4"),
+            (StoppedMember { is_clean: false, ..old }, Other, 9, "Err(\"etcd was not shut down cleanly"),
+        ] {
+            let judged = format!("{:?}", member.judge([(9, change)].into(), commit));
+            assert!(judged.starts_with(expected), "{change:?} with commit {commit}: {judged}");
+        }
     }
 }

@@ -11,6 +11,7 @@ mod member;
 pub(crate) mod messages;
 pub(crate) mod schema;
 mod users;
+mod wal;
 
 #[cfg(test)]
 mod tests;

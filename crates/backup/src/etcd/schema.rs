@@ -13,6 +13,8 @@ pub(super) const MEMBERS_BUCKET: &[u8] = b"members";
 
 /// In the bucket `meta`: the last entry that the database has.
 pub(super) const CONSISTENT_INDEX: &[u8] = b"consistent_index";
+/// In the bucket `meta`, from etcd 3.5 on: that entry's term.
+pub(super) const TERM: &[u8] = b"term";
 /// In the bucket `meta`: the revisions of the last compaction that has finished, and of the last one that has begun.
 pub(super) const COMPACTIONS: [&[u8]; 2] = [b"finishedCompactRev", b"scheduledCompactRev"];
 /// In the bucket `auth`: one byte.
