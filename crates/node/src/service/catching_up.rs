@@ -93,6 +93,16 @@ impl Service {
         Ok(())
     }
 
+    /// Waits until this node has a replica, stops, or `deadline` has come. The request then meets whichever it is.
+    pub(crate) async fn await_replica(&self, deadline: Instant) {
+        while self.running.get().is_none()
+            && !*self.draining.borrow()
+            && Instant::now() + POLL_INTERVAL < deadline
+        {
+            Box::pin(sleep(POLL_INTERVAL)).await;
+        }
+    }
+
     /// Fails unless this node serves stale reads.
     pub(crate) fn check_state(&self) -> Result<(), RequestError> {
         let is_complete = self.running()?.catch_up.is_complete();

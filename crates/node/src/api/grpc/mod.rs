@@ -66,6 +66,8 @@ const PREFIX_BYTES: usize = 5;
 const WATCH: &str = "/etcdserverpb.Watch/Watch";
 /// What the paths of gRPC's own services begin with: health and reflection.
 const STANDARD_SERVICES: &str = "/grpc.";
+/// The same for etcd's services.
+const ETCD_SERVICES: [&str; 3] = ["/etcdserverpb.", "/v3lockpb.", "/v3electionpb."];
 /// The other calls with a stream of requests. Each request is small; the bodies of all other calls are read as a whole.
 const STREAMS: [&str; 2] = [KEEP_ALIVE, REFLECTION];
 pub(super) const KEEP_ALIVE: &str = "/etcdserverpb.Lease/LeaseKeepAlive";
@@ -160,6 +162,11 @@ impl GrpcRoutes {
         let credentials =
             Credentials { is_for_stream, ..credentials(&parts.headers, parts.extensions.get()) };
         let deadline = service.time(terms.started, terms.timeout).deadline();
+        if !is_for_stream && ETCD_SERVICES.iter().any(|start| path.starts_with(start)) {
+            // A restarted node listens while it reads its log, and etcd's clients send it their next writes at once. They do not
+            // repeat one that is refused. A call with `hasleader` has been refused above.
+            service.await_replica(deadline).await;
+        }
         let admitted = service.admit(credentials, ("", path), need_of(path), deadline).await;
         Ok((terms, admitted.map_err(|error| terms.explain(error.into()))?))
     }

@@ -223,3 +223,17 @@ async fn an_alarm_or_a_peer_url_takes_effect_or_is_refused() {
         assert!(refused.message().contains(cause), "{refused}");
     }
 }
+
+#[tokio::test]
+async fn a_write_waits_for_a_node_that_starts_unless_it_requires_a_leader() {
+    let settings = ServiceSettings { request_timeout: Duration::from_hours(1), ..ServiceSettings::default() };
+    let server = TestServer::start_without_replica(settings).await;
+    let mut kv = KvClient::new(channel(&server).await);
+    let mut impatient = kv.clone();
+    let start = async {
+        // It follows the other call on their connection.
+        assert_eq!(impatient.put(with_leader(put("a", "2"))).await.unwrap_err().message(), NO_LEADER);
+        server.service.start_on(&server.replica);
+    };
+    tokio::join!(biased; kv.put(put("a", "1")), start).0.unwrap();
+}
