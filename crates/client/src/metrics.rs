@@ -100,6 +100,11 @@ metrics! {
     write_stage_duration_seconds: HistogramVec = "kuberaft_write_stage_duration_seconds", "Time that this node's writes spent in each stage; `memory` counts only requests that had to wait", ["stage"];
     mutex_acquisitions_total: IntCounterVec = "kuberaft_mutex_acquisitions_total", "Acquisitions of a mutex shared by all requests", ["mutex"];
     mutex_held_seconds_total: CounterVec = "kuberaft_mutex_held_seconds_total", "Time that a mutex shared by all requests was held, estimated by sampling", ["mutex"];
+    mvcc_put_total: IntCounter = "etcd_mvcc_put_total", "Puts applied by this node";
+    mvcc_delete_total: IntCounter = "etcd_mvcc_delete_total", "Keys deleted by this node, also by the end of their lease";
+    mvcc_txn_total: IntCounter = "etcd_mvcc_txn_total", "Revisions applied by this node that changed several keys";
+    mvcc_range_total: IntCounter = "etcd_mvcc_range_total", "Reads served by this node, without those in transactions that write";
+    slow_apply_total: IntCounter = "etcd_server_slow_apply_total", "Batches of entries that took more than 100 ms to apply";
     kv_keys: IntGauge = "kuberaft_kv_keys", "Keys in the store";
     kv_bytes: IntGauge = "kuberaft_kv_bytes", "Bytes of keys and leases in memory, as counted against the quota";
     kv_quota_bytes: IntGauge = "kuberaft_kv_quota_bytes", "Quota for keys and leases in bytes; 0 until a leader has set it";

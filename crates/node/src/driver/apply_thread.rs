@@ -14,6 +14,7 @@ use super::space_thread::SharedRoom;
 use super::stamps::Stamps;
 use super::unix_ms;
 use crate::kv::View;
+use crate::kv::internal::StateRecord;
 use crate::metrics::{Metrics, MutexMeter};
 use crate::raft::ApplyInput;
 use crate::replica::archive::StateStamp;
@@ -25,6 +26,9 @@ use crate::types::Revision;
 
 /// After this time without a job, the node counts as idle.
 const IDLE_AFTER: Duration = Duration::from_millis(5);
+
+/// etcd's default for a slow apply.
+const SLOW_APPLY: Duration = Duration::from_millis(100);
 
 pub(super) struct ApplyQueues {
     pub(super) jobs: Receiver<ApplyJob<Callers>>,
@@ -69,6 +73,24 @@ fn show(state: &View, metrics: &Metrics, is_full: &mut bool) {
             tracing::info!(bytes, quota_bytes, "the store is below its quota again");
         }
     }
+}
+
+fn count_batch(changes: &[StateRecord], took: Duration, metrics: &Metrics) {
+    metrics.raft_apply_duration_seconds.observe(took.as_secs_f64());
+    metrics.slow_apply_total.inc_by((took > SLOW_APPLY).into());
+    let (mut puts, mut deletes, mut txns) = (0, 0, 0);
+    for change in changes {
+        let StateRecord::Row(row) = change else { continue };
+        if row.is_deletion() {
+            deletes += 1;
+        } else {
+            puts += 1;
+        }
+        txns += u64::from(row.revision().sub == 1);
+    }
+    metrics.mvcc_put_total.inc_by(puts);
+    metrics.mvcc_delete_total.inc_by(deletes);
+    metrics.mvcc_txn_total.inc_by(txns);
 }
 
 /// Gives the retention of history its clock, and reports when history is cut short.
@@ -153,7 +175,7 @@ pub(super) fn run(
             tracing::info!(keys = apply.store().len(), took = ?started.elapsed(), "loaded a snapshot");
         }
         if !is_tick {
-            metrics.raft_apply_duration_seconds.observe(started.elapsed().as_secs_f64());
+            count_batch(&out.changes, started.elapsed(), metrics);
         }
         history.after_batch(&mut apply, started);
         show(&apply.store(), metrics, &mut is_full);

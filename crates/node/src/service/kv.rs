@@ -184,6 +184,7 @@ impl Service {
             view.as_ref().map(|view| Some(view.revision())),
         );
         let view = view?;
+        self.metrics.mvcc_range_total.inc();
         view.check_not_skipped(txn)?;
         if view.is_brief_txn(txn) {
             return Ok(view.read(txn)?);
@@ -259,6 +260,7 @@ impl Service {
         deadline: Instant,
     ) -> Result<StoreGuard<'_>, RequestError> {
         let store = self.readable(permit, Need::Keys(Right::Read, keys), consistency, deadline).await;
+        self.metrics.mvcc_range_total.inc_by(store.is_ok().into());
         self.note(
             permit,
             AuditLevel::All,

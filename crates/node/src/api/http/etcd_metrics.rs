@@ -28,6 +28,18 @@ pub(super) fn render(service: &Service) -> Result<Vec<u8>, String> {
     };
     let version = format!("{{server_version=\"{}\"}}", service.settings.etcd_version);
     add("etcd_server_version", &version, "gauge", &1);
+    let (minor, _patch) = service.settings.etcd_version.rsplit_once('.').unwrap_or_default();
+    add("etcd_cluster_version", &format!("{{cluster_version=\"{minor}\"}}"), "gauge", &1);
+    if let Ok(replica) = service.handle() {
+        let status = replica.status();
+        add("etcd_server_id", &format!("{{server_id=\"{:x}\"}}", status.node_id.0), "gauge", &1);
+        add(
+            "etcd_server_is_learner",
+            "",
+            "gauge",
+            &u8::from(status.configuration.is_learner(status.node_id)),
+        );
+    }
     let size = metrics.kv_bytes.get() + metrics.kv_history_bytes.get();
     add("etcd_mvcc_db_total_size_in_bytes", "", "gauge", &size);
     add("etcd_mvcc_db_total_size_in_use_in_bytes", "", "gauge", &size);
