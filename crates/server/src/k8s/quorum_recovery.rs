@@ -113,9 +113,15 @@ impl Release {
         let mut labels = self.set.spec.as_ref()?.template.metadata.as_ref()?.labels.clone()?;
         labels.insert("app.kubernetes.io/component".into(), "recover".into());
         labels.insert("sidecar.istio.io/inject".into(), "false".into());
+        let annotations = Some([("linkerd.io/inject".into(), "disabled".into())].into());
         let name = format!("{}-recover-{}", self.name(), self.workload.ordinal(member)?);
         Some(Pod {
-            metadata: ObjectMeta { name: Some(name), labels: Some(labels), ..ObjectMeta::default() },
+            metadata: ObjectMeta {
+                name: Some(name),
+                labels: Some(labels),
+                annotations,
+                ..ObjectMeta::default()
+            },
             spec: Some(PodSpec {
                 containers: vec![container],
                 init_containers: None,
@@ -227,11 +233,22 @@ impl RecoveryAdmin {
     async fn output_of(&self, name: &str) -> Result<String, RecoveryStepError> {
         let (pods, deadline): (Api<Pod>, _) = (self.0.api(), Instant::now() + PATIENCE);
         loop {
-            let status = insist(|| pods.get(name)).await?.status.unwrap_or_default();
-            let state = status.container_statuses.into_iter().flatten().find_map(|container| container.state);
+            let Pod { spec, status, .. } = insist(|| pods.get(name)).await?;
+            // A mesh may have injected its proxy all the same, and even in the first place. That does not mount the member's volume.
+            let has_data = |container: &Container| {
+                container.volume_mounts.iter().flatten().any(|mount| mount.name == VOLUME)
+            };
+            let (status, own) = (
+                status.unwrap_or_default(),
+                spec.unwrap_or_default().containers.into_iter().find(has_data).map(|own| own.name),
+            );
+            let mut statuses = status.container_statuses.into_iter().flatten();
+            let state = statuses
+                .find(|container| own.as_ref().is_none_or(|own| *own == container.name))
+                .and_then(|container| container.state);
             let state = state.unwrap_or_default();
             if let Some(ended) = state.terminated {
-                let parameters = LogParams::default();
+                let parameters = LogParams { container: own, ..LogParams::default() };
                 let log = insist(|| pods.logs(name, &parameters)).await?;
                 return Ok(if log.is_empty() { ended.reason.unwrap_or_default() } else { log });
             }
