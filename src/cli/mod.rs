@@ -35,6 +35,7 @@ mod list;
 mod listing;
 mod lock;
 mod log_level;
+mod log_outputs;
 mod manual;
 mod member;
 mod moment;

@@ -1,6 +1,5 @@
 //! `kuberaft serve`: reads the settings, sets up logging, hands over to the server.
 
-use std::io::{self, IsTerminal};
 use std::time::Duration;
 
 use clap::CommandFactory;
@@ -8,6 +7,7 @@ use kuberaft_server::internal::{NodeSettings, Program, Setting, load_settings, r
 use rustix::process::{Pid, getppid};
 use tracing_subscriber::EnvFilter;
 
+use super::log_outputs::LogOutputs;
 use super::{Cli, CliError, variables};
 use crate::config::{Flags, LogFormat, LogSettings};
 use crate::logging::{self, Lines};
@@ -53,7 +53,7 @@ pub(super) fn run(config: &NodeSettings, mut notices: Notices, program: Program)
     if let Some(parent) = config.exit_with_parent {
         follow_parent(parent)?;
     }
-    let lines = init_logging(&config.log)?;
+    let lines = init_logging(&config.log, LogOutputs::open(&config.extras)?)?;
     for remark in &notices.remarks {
         tracing::info!("{remark}");
     }
@@ -86,14 +86,15 @@ fn follow_parent(parent: u32) -> Result<(), CliError> {
 /// Longest wait for the log's reader when the process ends.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
-fn init_logging(log: &LogSettings) -> Result<Lines, CliError> {
+fn init_logging(log: &LogSettings, outputs: LogOutputs) -> Result<Lines, CliError> {
     // Checked with the other settings, so the fallback is never met.
     let filter = logging::parse_filter(log.level.text()).unwrap_or_else(|_| EnvFilter::new("info"));
-    let lines = Lines::start(io::stderr())
+    let is_terminal = outputs.is_terminal();
+    let lines = Lines::start(outputs)
         .map_err(|error| CliError::Failed(format!("cannot start the logging thread: {error}")))?;
     let subscriber = tracing_subscriber::fmt().with_env_filter(filter).with_writer(lines.clone());
     // Colours are for people; in a file they are noise.
-    let subscriber = subscriber.with_ansi(io::stderr().is_terminal());
+    let subscriber = subscriber.with_ansi(is_terminal);
     match log.format {
         LogFormat::Text => {
             let subscriber = subscriber.with_filter_reloading();

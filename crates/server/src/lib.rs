@@ -23,6 +23,7 @@ pub mod internal {
     pub use crate::config::error::{SettingError, SettingProblem, Spelling, TomlError, ValueError};
     pub use crate::config::flags::{load_settings, parse_flags};
     pub use crate::config::home::expand_home_in_paths;
+    pub use crate::config::ports::EtcdExtras;
     pub use crate::config::retention::{CompactionMode, GivenHistory};
     pub use crate::config::settings::NodeSettings;
     pub use crate::config::table::Setting;

@@ -145,8 +145,8 @@ impl GivenFlags {
             };
             // The booleans of YAML 1.1.
             match given.text().to_ascii_lowercase().as_str() {
-                "yes" | "on" if flag.is_bool => given.value = "true".into(),
-                "no" | "off" if flag.is_bool => given.value = "false".into(),
+                "y" | "yes" | "on" if flag.is_bool => given.value = "true".into(),
+                "n" | "no" | "off" if flag.is_bool => given.value = "false".into(),
                 _ => {}
             }
             self.insert(flag, given)?;

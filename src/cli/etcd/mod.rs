@@ -17,9 +17,9 @@ use kuberaft_server::internal::{NodeSettings, Program};
 use super::serve::{self, Notices};
 use super::variables::Environment;
 use super::{CliError, invocation, print};
-use crate::recovery::{PeerSources, Presence, RecoveryTarget, survey};
-use crate::storage::DataDir;
+use crate::recovery::{PeerSources, Presence, RecoveryTarget, RefoundError, survey};
 use crate::storage::internal::Marker;
+use crate::storage::{DataDir, StorageError};
 use given::GivenFlags;
 use table::{EtcdFlag, FLAGS};
 use translate::Translation;
@@ -112,13 +112,21 @@ fn version() -> String {
     )
 }
 
-/// `kuberaft recover`, unless this member is alone already: the flag is often left on for further starts.
+/// `kuberaft recover`, unless this member is alone already and keeps its name: the flag is often left on for further starts.
 fn force_new_cluster(config: &NodeSettings, notices: &mut Notices) -> Result<(), CliError> {
-    let peers = PeerSources { tls: config.tls.peer.clone(), ..PeerSources::default() };
+    let peers = || PeerSources { tls: config.tls.peer.clone(), ..PeerSources::default() };
     let target = RecoveryTarget { name: Some(config.name.to_string()), ..RecoveryTarget::default() };
-    let found =
-        DataDir::has_log(&config.data_dir)?.then(|| survey(&config.data_dir, target, peers)).transpose()?;
-    let Some(recovery) = found.filter(|recovery| !recovery.others.is_empty()) else {
+    let look = || match survey(&config.data_dir, target.clone(), peers()) {
+        // Restore tools start a copy under a name of their own.
+        Err(RefoundError::Storage(StorageError::Identity { .. })) => {
+            survey(&config.data_dir, RecoveryTarget { adopt: true, ..target }, peers())
+        }
+        found => found,
+    };
+    let found = DataDir::has_log(&config.data_dir)?.then(look).transpose()?;
+    let Some(recovery) =
+        found.filter(|recovery| !recovery.others.is_empty() || recovery.name != recovery.identity.name)
+    else {
         notices.remarks.push("--force-new-cluster has no effect: the data has no other members".into());
         return Ok(());
     };
@@ -133,7 +141,12 @@ fn force_new_cluster(config: &NodeSettings, notices: &mut Notices) -> Result<(),
     }
     let dropped = recovery.others.values().map(|other| other.name.clone()).collect::<Vec<_>>().join(", ");
     notices.warnings.extend(recovery.carry_out()?.warning);
-    notices.warnings.push(format!("--force-new-cluster: this is now the only member; removed {dropped}"));
+    let change = if dropped.is_empty() {
+        format!("renamed it to {}", config.name)
+    } else {
+        format!("removed {dropped}")
+    };
+    notices.warnings.push(format!("--force-new-cluster: this is now the only member; {change}"));
     Ok(())
 }
 

@@ -10,11 +10,12 @@ use super::translate::{Store, Translation};
 use crate::cli::CliError;
 use crate::config::ListedPeer;
 use crate::server::{ClientListener, ListenPlace};
-use crate::tls::{PortSettings, TlsVersion};
+use crate::tls::internal::dial_with;
+use crate::tls::{IdentitySettings, PortSettings, TlsVersion};
 use crate::types::{Address, Name};
 
 /// Flags that cannot take effect without another one.
-const NEEDS: [(&str, &str); 12] = [
+const NEEDS: [(&str, &str); 15] = [
     ("cert-file", "key-file"),
     ("key-file", "cert-file"),
     ("trusted-ca-file", "cert-file"),
@@ -23,6 +24,9 @@ const NEEDS: [(&str, &str); 12] = [
     ("peer-cert-file", "peer-key-file"),
     ("peer-cert-file", "peer-trusted-ca-file"),
     ("peer-key-file", "peer-cert-file"),
+    ("peer-client-cert-file", "peer-cert-file"),
+    ("peer-client-cert-file", "peer-client-key-file"),
+    ("peer-client-key-file", "peer-client-cert-file"),
     ("peer-trusted-ca-file", "peer-cert-file"),
     ("peer-crl-file", "peer-cert-file"),
     ("peer-cert-allowed-hostname", "peer-cert-file"),
@@ -30,7 +34,7 @@ const NEEDS: [(&str, &str); 12] = [
 ];
 
 /// Settings of TLS and authentication whose values etcd's flags have as they are.
-const UNCHANGED: [Setting; 9] = [
+const UNCHANGED: [Setting; 8] = [
     Setting::ClientTlsCert,
     Setting::ClientTlsKey,
     // As in etcd, an authority is enough to demand certificates.
@@ -40,7 +44,6 @@ const UNCHANGED: [Setting; 9] = [
     Setting::PeerTlsCa,
     Setting::PreVote,
     Setting::AuthToken,
-    Setting::BcryptCost,
 ];
 
 /// An address as etcd's flags have it.
@@ -127,8 +130,20 @@ impl Translation<'_> {
     /// Makes the first two TCP addresses with the client port's TLS the node's own, and the others further listeners.
     fn listen_for_clients(&mut self, urls: Vec<Url>, has_tls: bool) {
         let client_addr: Store<Address> = |s, address| s.node.client_addr = address;
-        let mut own_count = 0;
+        let (mut own_count, mut places) = (0, Vec::<Url>::new());
         for url in urls {
+            match places.iter_mut().find(|known| {
+                known.0.place == url.0.place && url.tcp().is_none_or(|address| address.port != 0)
+            }) {
+                Some(known) if known.0.is_tls == url.0.is_tls => {}
+                Some(known) => {
+                    known.0.is_tls = true;
+                    self.builder.node.extras.also_plain.push(url.0.place);
+                }
+                None => places.push(url),
+            }
+        }
+        for url in places {
             match (url.tcp().filter(|_| url.0.is_tls == has_tls).cloned(), own_count) {
                 (Some(address), 0) => self.set(Setting::ClientAddr, address, client_addr),
                 (Some(address), 1) => self.set(Setting::EtcdAddr, address, |s, a| s.node.etcd_addr = Some(a)),
@@ -170,27 +185,27 @@ impl Translation<'_> {
         self.set_first(Setting::AdvertiseClientAddr, first, told.len(), |s, a| {
             s.advertise_client_addr = Some(a);
         });
-        let metrics = self.tcp_urls("listen-metrics-urls")?;
-        if metrics.first().is_some_and(|url| url.0.is_tls) {
-            return Err(usage(
-                "--listen-metrics-urls does not support TLS: use http://, or read /metrics on the client \
-                 port",
-            ));
+        let mut metrics = self.urls("listen-metrics-urls")?;
+        if !has_tls && metrics.iter().any(|url| url.0.is_tls) {
+            return Err(usage("--listen-metrics-urls can use TLS only if one of --listen-client-urls does"));
         }
-        let first = metrics.iter().find_map(Url::tcp).cloned();
-        self.set_first(Setting::OpsAddr, first, metrics.len(), |s, a| s.node.ops_addr = Some(a));
+        let first = metrics.iter().position(|url| !url.0.is_tls && url.tcp().is_some());
+        if let Some(first) = first.and_then(|at| metrics.remove(at).tcp().cloned()) {
+            self.set(Setting::OpsAddr, first, |s, a| s.node.ops_addr = Some(a));
+        }
+        self.builder.node.extras.ops_listeners = metrics.into_iter().map(|url| url.0).collect();
         Ok(())
     }
 
     pub(super) fn peer_addresses(&mut self) -> Result<(), CliError> {
         let (listening, told) =
             (self.tcp_urls("listen-peer-urls")?, self.tcp_urls("initial-advertise-peer-urls")?);
-        if listening.len() > 1 {
-            return Err(usage(
-                "--listen-peer-urls takes only one URL; use a wildcard such as 0.0.0.0 to listen on all \
-                 addresses",
-            ));
+        if listening.iter().any(|url| url.0.is_tls != listening[0].0.is_tls) {
+            return Err(usage("--listen-peer-urls must all use TLS, or none of them"));
         }
+        self.builder.node.extras.peer_addrs =
+            listening.iter().filter_map(Url::tcp).skip(1).cloned().collect();
+        self.builder.node.extras.reuses_ports = self.given.is("socket-reuse-port", "true");
         let address = listening.iter().find_map(Url::tcp).cloned().unwrap_or_else(|| localhost(2380));
         self.set(Setting::PeerAddr, address, |s, a| s.node.peer_addr = a);
         let first = told.iter().find_map(Url::dialled);
@@ -254,6 +269,9 @@ impl Translation<'_> {
         let file = |name| given.get(name).map(|given| given.value.clone().into());
         let peer = &mut self.builder.node.ports.peer_tls;
         (peer.crl, peer.allowed_names) = (file("peer-crl-file"), given.list("peer-cert-allowed-hostname"));
+        if let Some((cert, key)) = file("peer-client-cert-file").zip(file("peer-client-key-file")) {
+            dial_with(peer, IdentitySettings { cert, key });
+        }
         peer.allowed_common_names = given.list("peer-cert-allowed-cn");
         let mut client = self.protocol()?;
         (client.crl, client.allowed_names) =

@@ -75,8 +75,7 @@ const NO_DISCOVERY: &str = "there is no discovery service; list the members in -
 const NO_TRACING: &str = "there is no distributed tracing";
 const NO_PROXY: &str = "there is no proxy mode; every member accepts every request";
 const NO_V2: &str = "only the v3 API is served";
-const NO_ROTATION: &str = "the log goes to standard error and is not rotated";
-const ONE_PEER_CERT: &str = "a member presents --peer-cert-file in both directions";
+const NO_ROTATION: &str = "the log is not rotated; use logrotate with copytruncate";
 const OWN_GATEWAY: &str = "the JSON gateway does not connect to the client port";
 const ALWAYS_COMPARED: &str = "members always compare digests of their states";
 const LEASES_NOTED: &str = "the remaining TTL of leases is always persisted";
@@ -93,13 +92,13 @@ pub(super) const FLAGS: &[EtcdFlag] = &[
     applied("data-dir", "DIR", "Directory for this member's data [default: <name>.etcd]"),
     applied("listen-client-urls", "URL,…", "URLs to listen on for clients: http://, https://, unix:// or unixs:// [default: http://localhost:2379]"),
     applied("advertise-client-urls", "URL,…", "Client URLs to advertise; only the first is used"),
-    applied("listen-peer-urls", "URL,…", "URL to listen on for peers; only one is allowed [default: http://localhost:2380]"),
+    applied("listen-peer-urls", "URL,…", "URLs to listen on for peers [default: http://localhost:2380]"),
     applied("initial-advertise-peer-urls", "URL,…", "Peer URLs to advertise; only the first is used"),
-    applied("listen-metrics-urls", "URL,…", "Additional URL for health and metrics; only the first is used, and it must be http://"),
+    applied("listen-metrics-urls", "URL,…", "Additional URLs for health and metrics; https:// has the TLS settings of clients"),
     applied("config-file", "FILE", "YAML file with these settings; overrides all flags and ETCD_ variables"),
     refused("wal-dir", "the write-ahead log is always in --data-dir"),
     applied("listen-client-http-urls", "URL,…", "Additional client URLs; every address serves both HTTP and gRPC"),
-    refused_if_true("socket-reuse-port", "a port cannot be shared with another process"),
+    applied("socket-reuse-port", "BOOL", "Set SO_REUSEPORT on all listeners").boolean(),
     noticed("socket-reuse-address", "SO_REUSEADDR is always set").boolean(),
 
     // The cluster.
@@ -118,7 +117,7 @@ pub(super) const FLAGS: &[EtcdFlag] = &[
     noticed("downgrade-check-time", "the Downgrade RPC is not supported")
         .formerly("experimental-downgrade-check-time"),
     refused_unless("max-learners", allows_learners, "learners cannot be disabled; every new member starts as one"),
-    applied("force-new-cluster", "BOOL", "Remove all other members, as `kuberaft recover` does; fails while any of them is running").boolean(),
+    applied("force-new-cluster", "BOOL", "Remove all other members, as `kuberaft recover` does; fails while any of them is running. It also takes a new --name").boolean(),
     refused("discovery", NO_DISCOVERY),
     refused("discovery-endpoints", NO_DISCOVERY),
     refused("discovery-token", NO_DISCOVERY),
@@ -155,8 +154,8 @@ pub(super) const FLAGS: &[EtcdFlag] = &[
     applied("peer-crl-file", "FILE", "Revocation list for the certificates of connecting members, in PEM or DER"),
     applied("client-cert-allowed-hostname", "NAME,…", "A client's certificate must be valid for one of these names"),
     applied("peer-cert-allowed-cn", "NAME,…", "The certificate of a connecting member must have one of these common names"),
-    refused_unless("peer-client-cert-file", |file, given| given.is("peer-cert-file", file), ONE_PEER_CERT),
-    refused_unless("peer-client-key-file", |file, given| given.is("peer-key-file", file), ONE_PEER_CERT),
+    applied("peer-client-cert-file", "FILE", "Certificate presented when connecting to a peer [default: --peer-cert-file]"),
+    applied("peer-client-key-file", "FILE", "Private key for --peer-client-cert-file"),
     noticed("client-cert-file", OWN_GATEWAY),
     noticed("client-key-file", OWN_GATEWAY),
     noticed("peer-skip-client-san-verification", "the source address of a connecting member is not checked").boolean()
@@ -217,7 +216,7 @@ pub(super) const FLAGS: &[EtcdFlag] = &[
     applied("log-format", "FORMAT", "Log format: json or console [default: json]"),
     applied("warning-unary-request-duration", "DURATION", "Log requests that take at least this long")
         .formerly("experimental-warning-unary-request-duration"),
-    refused_unless("log-outputs", names_no_file, "the log always goes to standard error, never to a file"),
+    applied("log-outputs", "OUTPUT,…", "Files to append the log to; default, stderr, stdout and systemd/journal all mean standard error"),
     refused_if_true("enable-log-rotation", NO_ROTATION),
     noticed("log-rotation-config-json", NO_ROTATION),
     noticed("logger", "there is one logger"),
@@ -258,12 +257,6 @@ pub(super) const FLAGS: &[EtcdFlag] = &[
 
 fn allows_learners(count: &str, _: &GivenFlags) -> bool {
     count.parse::<u32>().is_ok_and(|count| count > 0)
-}
-
-fn names_no_file(list: &str, _: &GivenFlags) -> bool {
-    entries(list).all(|output| {
-        matches!(output, "default" | "stderr" | "stdout" | "systemd/journal" | "/dev/stderr" | "/dev/stdout")
-    })
 }
 
 fn needs_no_feature(list: &str, _: &GivenFlags) -> bool {

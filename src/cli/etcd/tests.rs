@@ -154,6 +154,20 @@ const APPLIED: &[(&str, &str, &str, &str)] = &[
     ("cipher-suites", "TLS_AES_128_GCM_SHA256", TLS, r#"cipher_suites: ["TLS_AES_128_GCM_SHA256"]"#),
     ("host-whitelist", "a.example", "", r#"allowed_hosts: [Name("a.example")]"#),
     ("max-txn-ops", "1024", "", "txn_ops_max: 1024"),
+    ("socket-reuse-port", "true", "", "reuses_ports: true"),
+    ("log-outputs", "stderr,f", "", r#"log_files: ["f"], logs_to_files_only: false"#),
+    (
+        "peer-client-cert-file",
+        "x",
+        "--peer-cert-file=c --peer-key-file=k --peer-trusted-ca-file=a --peer-client-key-file=y",
+        r#"dialling: Some(IdentitySettings { cert: "x""#,
+    ),
+    (
+        "peer-client-key-file",
+        "y",
+        "--peer-cert-file=c --peer-key-file=k --peer-trusted-ca-file=a --peer-client-cert-file=x",
+        r#"cert: "x", key: "y""#,
+    ),
 ];
 
 #[test]
@@ -255,8 +269,8 @@ fn what_would_be_weakened_is_refused_with_the_reason() {
         ("etcd --trusted-ca-file a", "--trusted-ca-file needs --cert-file"),
         ("etcd --peer-client-cert-auth", "--peer-client-cert-auth needs peer TLS"),
         ("etcd --listen-peer-urls https://localhost:1", "https:// needs peer TLS"),
-        ("etcd --listen-metrics-urls https://a:1", "does not support TLS"),
-        ("etcd --log-outputs stderr,/var/log/etcd.log", "never to a file"),
+        ("etcd --listen-metrics-urls https://a:1", "TLS only if"),
+        ("etcd --listen-peer-urls http://a:1,https://b:1", "all use TLS"),
         ("etcd --feature-gates SetMemberLocalAddr=true", "SetMemberLocalAddr"),
         ("etcd --feature-gates Misspelt=true", "--feature-gates"),
         ("ETCD_CLIENT_CRL_FILE=crl etcd", "ETCD_CLIENT_CRL_FILE needs --trusted-ca-file"),
@@ -294,6 +308,9 @@ fn a_setting_that_does_not_count_gets_a_warning() {
         ("ETCD_NAME=a etcd --name=b", "ETCD_NAME has no effect: --name overrides it"),
         ("etcd --listen-peer-urls=http://0.0.0.0:1", "members do not authenticate each other"),
         ("etcd --cipher-suites=TLS_RSA_WITH_AES_128_CBC_SHA", "not offered"),
+        ("etcd --watch-progress-notify-interval=10ms", "minimum of 100ms"),
+        ("etcd --bcrypt-cost=99", "the default is used"),
+        ("etcd --quota-backend-bytes=-1", "cannot be turned off"),
         ("KUBERAFT_DATA_DIR=d etcd", "KUBERAFT_DATA_DIR has no effect"),
         (
             "etcd --advertise-client-urls=http://a:1,http://b:1",
@@ -334,4 +351,19 @@ fn the_defaults_of_etcd_rank_between_the_variables_and_the_file_of_serve() {
     assert_eq!(seconds("etcd"), [1, 6]);
     assert_eq!(seconds("KUBERAFT_ELECTION_TIMEOUT=3s etcd"), [3, 6]);
     assert_eq!(seconds("KUBERAFT_ELECTION_TIMEOUT=3s etcd --election-timeout=2000"), [2, 6]);
+}
+
+#[test]
+fn a_configuration_file_may_have_all_that_etcds_parser_takes() {
+    for (content, flags) in [
+        ("name: a\n---\n", "--name=a"),
+        ("# one\n---\nname: a\n--- # two\nname: [", "--name=a"),
+        ("name: a\r\n...\r\n", "--name=a"),
+        ("name: b\nname: a", "--name=a"),
+        ("Name: a\npre-vote: n", "--name=a --pre-vote=false"),
+        ("quota-backend-bytes: 8.589934592e+09", "--quota-backend-bytes=8589934592"),
+        ("watch-progress-notify-interval: 5e+09", "--watch-progress-notify-interval=5s"),
+    ] {
+        assert_eq!(from_file(content).unwrap(), settings(&format!("etcd {flags}")).unwrap(), "{content}");
+    }
 }

@@ -12,6 +12,7 @@ use super::spelling::{etcd_name, rejected};
 use crate::api::http::AllowedHost;
 use crate::cli::CliError;
 use crate::config::{LogFormat, Size, Span};
+use crate::credentials::BCRYPT_COSTS;
 use crate::service::AdminAccess;
 use crate::service::internal::wait_until_ready;
 use crate::types::Name;
@@ -25,6 +26,13 @@ const REQUEST_BYTES_MAX: usize = 10 << 20;
 const TXN_OPS_MAX: usize = 16_384;
 /// For how long etcd must have been connected to a member before it counts on it.
 const SETTLE_TIME: Duration = Duration::from_secs(5);
+
+/// etcd raises a shorter interval of progress notifications to this.
+const PROGRESS_INTERVAL_MIN: Span = Span(Duration::from_millis(100));
+
+/// The outputs of etcd's log that all mean standard error here.
+const LOG_STREAMS: [&str; 6] =
+    ["default", "stderr", "stdout", "systemd/journal", "/dev/stderr", "/dev/stdout"];
 
 /// Stores a value in its field.
 pub(super) type Store<T> = fn(&mut SettingsBuilder, T);
@@ -143,6 +151,14 @@ impl<'a> Translation<'a> {
         if let Some((shown, format)) = self.choice("log-format", &formats)? {
             self.claim(Setting::LogFormat, shown).node.log.format = format;
         }
+        let (streams, files): (Vec<_>, Vec<_>) = self
+            .given
+            .list("log-outputs")
+            .into_iter()
+            .partition(|output| LOG_STREAMS.contains(&output.as_str()));
+        let extras = &mut self.builder.node.extras;
+        extras.logs_to_files_only = streams.is_empty() && !files.is_empty();
+        extras.log_files = files.iter().map(|file| file.trim_start_matches("file://").into()).collect();
         self.pass_on(Setting::AllowedHosts)
     }
 
@@ -168,7 +184,16 @@ impl<'a> Translation<'a> {
             (Setting::KeepaliveTimeout, true, |s, span| s.node.connections.keepalive_timeout = span.0),
         ];
         for (setting, takes_zero, store) in with_units {
-            let span = self.parsed::<Span>(etcd_name(setting))?;
+            let mut span = self.parsed::<Span>(etcd_name(setting))?;
+            if setting == Setting::WatchProgressInterval
+                && span.is_some_and(|span| !span.0.is_zero() && span.0 < PROGRESS_INTERVAL_MIN.0)
+            {
+                self.warnings.push(format!(
+                    "--{} is raised to its minimum of {PROGRESS_INTERVAL_MIN}",
+                    etcd_name(setting)
+                ));
+                span = Some(PROGRESS_INTERVAL_MIN);
+            }
             if let Some(span) = span.filter(|span| takes_zero || !span.0.is_zero()) {
                 self.set(setting, span, store);
             }
@@ -191,7 +216,17 @@ impl<'a> Translation<'a> {
     }
 
     fn limits(&mut self) -> Result<(), CliError> {
-        if let Some(quota) = self.parsed::<Size>("quota-backend-bytes")?.filter(|quota| quota.0 > 0) {
+        if self
+            .parsed::<i64>("bcrypt-cost")?
+            .is_some_and(|cost| !u32::try_from(cost).is_ok_and(|cost| BCRYPT_COSTS.contains(&cost)))
+        {
+            self.warnings.push("--bcrypt-cost is not between 4 and 31, so the default is used".into());
+        } else {
+            self.pass_on(Setting::BcryptCost)?;
+        }
+        if matches!(self.parsed::<i64>("quota-backend-bytes"), Ok(Some(..0))) {
+            self.warnings.push("--quota-backend-bytes is negative, but the quota cannot be turned off: it follows the memory".into());
+        } else if let Some(quota) = self.parsed::<Size>("quota-backend-bytes")?.filter(|quota| quota.0 > 0) {
             self.set(Setting::QuotaBytes, quota, |s, size| {
                 s.node.retention.quota_bytes = Some(size.0 as u64);
             });

@@ -11,21 +11,21 @@ use serde_json::{Value, json};
 
 use crate::harness::{Folder, PATIENCE, Port, Process, program, until};
 
-struct EtcdNode {
-    name: String,
-    folder: Folder,
-    client: Port,
-    peer: Port,
-    process: Process,
+pub(super) struct EtcdNode {
+    pub(super) name: String,
+    pub(super) folder: Folder,
+    pub(super) client: Port,
+    pub(super) peer: Port,
+    pub(super) process: Process,
 }
 
 impl EtcdNode {
-    fn new(name: &str) -> Self {
+    pub(super) fn new(name: &str) -> Self {
         let (client, peer) = (Port::reserve(), Port::reserve());
         Self { name: name.into(), folder: Folder::new(), client, peer, process: Process::default() }
     }
 
-    fn spawn(&mut self, flags: &[String]) {
+    pub(super) fn spawn(&mut self, flags: &[String]) {
         let mut command = program(&[], self.folder.path());
         command.arg("etcd").args(flags).env("NOTIFY_SOCKET", self.folder.path().join("notify"));
         self.process = Process::start(command.stderr(File::create(self.folder.path().join("log")).unwrap()));
@@ -44,11 +44,11 @@ impl EtcdNode {
         self.spawn(&flags);
     }
 
-    fn log(&self) -> String {
+    pub(super) fn log(&self) -> String {
         fs::read_to_string(self.folder.path().join("log")).unwrap()
     }
 
-    fn ready(&mut self) {
+    pub(super) fn ready(&mut self) {
         until("the node is ready", || {
             assert!(self.process.has_ended().is_none(), "{}", self.log());
             self.log().contains("ready to serve client requests").then_some(())
@@ -64,7 +64,7 @@ impl EtcdNode {
         serde_json::from_str(response.split_once("\r\n\r\n").unwrap().1).unwrap()
     }
 
-    fn insist(&self, path: &str, request: &Value) -> Value {
+    pub(super) fn insist(&self, path: &str, request: &Value) -> Value {
         until(path, || Some(self.call(path, request)).filter(|response| response.get("code").is_none()))
     }
 
@@ -73,7 +73,7 @@ impl EtcdNode {
     }
 }
 
-fn exchange(mut stream: impl Read + Write, line: &str, body: &str) -> String {
+pub(super) fn exchange(mut stream: impl Read + Write, line: &str, body: &str) -> String {
     let head = format!("{line} HTTP/1.0\r\nHost: any.example\r\nContent-Length: {}\r\n\r\n", body.len());
     stream.write_all([&head, body].concat().as_bytes()).unwrap();
     let mut response = String::new();
@@ -254,4 +254,38 @@ fn a_websocket_carries_a_watch_both_ways_but_not_for_another_site() {
     assert_eq!(talk("")["result"]["events"][0]["kv"]["value"], "Yg==");
     assert_eq!(talk(r#"{"cancel_request":{"watch_id":"0"}}"#)["result"]["canceled"], true);
     assert_eq!(talk("not JSON")["error"]["code"], 3);
+}
+
+#[test]
+fn a_forced_cluster_takes_a_new_name() {
+    let mut nodes = start(["a"], &[]);
+    nodes[0].insist("kv/put", &json!({"key": "YQ=="}));
+    nodes[0].process.terminate();
+    nodes[0].name = "default".into();
+    let members = members(&nodes);
+    nodes[0].start(&members, &["--force-new-cluster", "--data-dir=a.etcd"]);
+    nodes[0].ready();
+    assert_eq!(nodes[0].insist("kv/range", &json!({"key": "YQ=="}))["count"], "1");
+    assert_eq!(nodes[0].insist("cluster/member/list", &json!({}))["members"][0]["name"], "default");
+}
+
+#[test]
+fn operations_are_counted_under_etcds_names() {
+    let [node] = start(["a"], &[]);
+    let put = |key| json!({"request_put": {"key": key}});
+    node.insist("kv/txn", &json!({"success": [put("YQ=="), put("Yg==")]}));
+    node.insist("kv/deleterange", &json!({"key": "YQ=="}));
+    node.insist("kv/range", &json!({"key": "Yg=="}));
+    let metrics = node.request("GET /metrics", "");
+    for series in [
+        "mvcc_put_total 2",
+        "mvcc_delete_total 1",
+        "mvcc_txn_total 1",
+        "mvcc_range_total 1",
+        "server_is_learner 0",
+    ] {
+        assert!(metrics.contains(&format!("\netcd_{series}\n")), "{series}");
+    }
+    let id: u64 = node.id().as_str().unwrap().parse().unwrap();
+    assert!(metrics.contains(&format!("etcd_server_id{{server_id=\"{id:x}\"}} 1")));
 }

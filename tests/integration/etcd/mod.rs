@@ -9,6 +9,8 @@
 mod command;
 mod corners;
 mod generator;
+mod installers;
+mod last_leader;
 mod members;
 mod migration;
 mod side;

@@ -143,7 +143,11 @@ fn is_encrypted(pem: &[u8]) -> bool {
 
 /// Whether members can use a certificate toward each other: each of them is both server and client, and none is an
 /// authority. A certificate that names no usage may be used for all.
-pub(super) fn check_peer(files: &IdentitySettings, identity: &CertificateAndKey) -> Result<(), TlsError> {
+pub(super) fn check_peer(
+    files: &IdentitySettings,
+    identity: &CertificateAndKey,
+    (serves, dials): (bool, bool),
+) -> Result<(), TlsError> {
     let path = files.cert.clone();
     let Some(own) = identity.key.cert.first() else { return Ok(()) };
     let wrong = |why: String| TlsError::Certificate { path: path.clone(), why };
@@ -153,7 +157,7 @@ pub(super) fn check_peer(files: &IdentitySettings, identity: &CertificateAndKey)
     }
     let usage = parsed.extended_key_usage().map_err(|error| wrong(error.to_string()))?;
     let Some(usage) = usage.map(|usage| usage.value).filter(|usage| !usage.any) else { return Ok(()) };
-    let missing = match (usage.server_auth, usage.client_auth) {
+    let missing = match (usage.server_auth || !serves, usage.client_auth || !dials) {
         (true, true) => return Ok(()),
         (true, false) => "clientAuth",
         (false, true) => "serverAuth",

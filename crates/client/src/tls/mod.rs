@@ -43,6 +43,7 @@ pub use wire::{PeerCertificate, Wire};
 #[doc(hidden)]
 pub mod internal {
     pub use super::explain::is_about_certificate;
+    pub use super::policy::dial_with;
 }
 
 #[cfg(test)]

@@ -19,7 +19,7 @@ use tokio_rustls::rustls::{
 };
 use x509_parser::{parse_x509_certificate, parse_x509_crl};
 
-use super::{PeerCertificate, TlsError, certificates};
+use super::{IdentitySettings, PeerCertificate, TlsError, certificates};
 
 /// A version of TLS that the client port can speak.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -59,6 +59,13 @@ pub struct PortSettings {
     pub version_max: Option<TlsVersion>,
     /// The client port's suites for TLS 1.2, by their IANA names; empty: all that [`PortSettings::has_suite`].
     pub cipher_suites: Vec<String>,
+    /// What a member presents when it connects to another, if not its port's certificate.
+    pub(super) dialling: Option<IdentitySettings>,
+}
+
+/// Has a member present `identity` when it connects to another.
+pub fn dial_with(peer_port: &mut PortSettings, identity: IdentitySettings) {
+    peer_port.dialling = Some(identity);
 }
 
 /// Go also accepts the names of the suites with `ChaCha20` without their ending.

@@ -308,7 +308,8 @@ impl CertificateSource {
             | Self::SelfSignedClient(..) => return Vec::new(),
         };
         let crl = authorities.and(restrictions.crl.as_ref());
-        [&identity.cert, &identity.key].into_iter().chain(authorities).chain(crl).collect()
+        let dialling = restrictions.dialling.iter().flat_map(|files| [&files.cert, &files.key]);
+        [&identity.cert, &identity.key].into_iter().chain(authorities).chain(crl).chain(dialling).collect()
     }
 
     fn read(&self) -> Result<Vec<Vec<u8>>, TlsError> {
@@ -321,13 +322,21 @@ impl CertificateSource {
     /// `contents`: of [`CertificateSource::paths`], in that order.
     fn make(&self, contents: &[Vec<u8>]) -> Result<Material, TlsError> {
         match (self, contents) {
-            (Self::Peer(settings, restrictions), [cert, key, ca, crl @ ..]) => {
+            (Self::Peer(settings, restrictions), [cert, key, ca, more @ ..]) => {
                 let identity = certificates::identity(&settings.identity, cert, key)?;
-                certificates::check_peer(&settings.identity, &identity)?;
+                let (dialling, crl) = match (&restrictions.dialling, more) {
+                    (Some(files), [crl @ .., cert, key]) => {
+                        let dialling = certificates::identity(files, cert, key)?;
+                        certificates::check_peer(files, &dialling, (false, true))?;
+                        (Some(dialling), crl)
+                    }
+                    _ => (None, more),
+                };
+                certificates::check_peer(&settings.identity, &identity, (true, dialling.is_none()))?;
                 let authorities = certificates::authorities(&settings.ca, ca)?;
                 let verifier = verifier(&settings.ca, Arc::clone(&authorities))?;
                 let verifier = restrictions.restrict(verifier, crl.first().map(Vec::as_slice))?;
-                peer_material(identity, Some((verifier, authorities)))
+                peer_material(identity, dialling.as_ref(), Some((verifier, authorities)))
             }
             (Self::Secret { source, member, lifetime }, [text]) => {
                 let nowhere = Path::new("the Secret");
@@ -354,7 +363,7 @@ impl CertificateSource {
                     Self::SelfSignedClient(hosts, restrictions) => {
                         client_material(self_signed::identity(hosts, now)?, None, restrictions)
                     }
-                    _ => peer_material(self_signed::identity(&[], now)?, None),
+                    _ => peer_material(self_signed::identity(&[], now)?, None, None),
                 };
                 Ok(Material { renewal: Some((now, self_signed::LIFETIME / 2)), ..material? })
             }
@@ -385,7 +394,7 @@ fn secret_material(
         lifetime,
     };
     let identity = certificates::made(authorities[0].sign(&leaf)?)?;
-    let mut material = peer_material(identity, Some((verifier(path, Arc::clone(&roots))?, roots)))?;
+    let mut material = peer_material(identity, None, Some((verifier(path, Arc::clone(&roots))?, roots)))?;
     material.administrators = Some(Arc::new(secrets.administrators()?));
     material.renewal = Some((made, lifetime / 2));
     Ok(material)
@@ -404,6 +413,7 @@ fn client_material(
 /// `trust` verifies those that connect, and has the authorities of those that are dialled. Without it, nobody is verified.
 fn peer_material(
     identity: CertificateAndKey,
+    dialling: Option<&CertificateAndKey>,
     trust: Option<(Arc<dyn ClientCertVerifier>, Arc<RootCertStore>)>,
 ) -> Result<Material, TlsError> {
     let (verifier, authorities) = trust.unzip();
@@ -417,11 +427,13 @@ fn peer_material(
         Some(authorities) => builder.with_root_certificates(authorities),
         None => builder.dangerous().with_custom_certificate_verifier(Arc::new(AnyServer::new())),
     };
+    let dialling = dialling.unwrap_or(&identity);
+    let not_after = identity.not_after.min(dialling.not_after);
     let mut client =
-        builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(Arc::clone(&identity.key))));
+        builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(Arc::clone(&dialling.key))));
     client.alpn_protocols = owned(ALPN_PEER);
     client.resumption = Resumption::disabled();
-    let CertificateAndKey { not_after, names, described, .. } = identity;
+    let CertificateAndKey { names, described, .. } = identity;
     let (server, client) = (Arc::new(server), Some(Arc::new(client)));
     Ok(Material { server, client, names, not_after, described, administrators: None, renewal: None })
 }

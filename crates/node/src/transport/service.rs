@@ -241,7 +241,12 @@ impl PeerService {
     /// The answer to a peer. A refusal is logged, too, within limits.
     fn answer<T>(&self, what: &str, from: &str, result: Result<T, Status>) -> Result<Response<T>, Status> {
         if let Err(status) = &result {
-            let text = format!("{what} from {from} refused: {}", status.message());
+            // This node's own refusals have no source. Errors of the connection do.
+            let text = if std::error::Error::source(status).is_some() {
+                format!("{what} from {from} ended: the connection was lost")
+            } else {
+                format!("{what} from {from} refused: {}", status.message())
+            };
             if status.code() != tonic::Code::Unavailable && self.0.refusals.allows(&text) {
                 tracing::warn!("{text}");
             }

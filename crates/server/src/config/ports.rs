@@ -41,3 +41,20 @@ pub enum ListenPlace {
     /// A Unix socket.
     Unix(PathBuf),
 }
+
+/// What else only etcd's flags can ask for.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct EtcdExtras {
+    /// Further addresses at which peers are served.
+    pub peer_addrs: Vec<Address>,
+    /// Further places for health and metrics.
+    pub ops_listeners: Vec<ClientListener>,
+    /// Client listeners with TLS that also take connections without it.
+    pub also_plain: Vec<ListenPlace>,
+    /// Set `SO_REUSEPORT`.
+    pub reuses_ports: bool,
+    /// The log is appended to these.
+    pub log_files: Vec<PathBuf>,
+    /// It does not go to standard error.
+    pub logs_to_files_only: bool,
+}

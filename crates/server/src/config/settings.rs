@@ -90,6 +90,8 @@ pub struct NodeSettings {
     pub rules: RuleSettings,
     /// Further listeners, and restrictions of TLS.
     pub ports: PortOptions,
+    /// Further listeners and outputs of the log.
+    pub extras: super::ports::EtcdExtras,
     /// A removed member ends, and does not start again as a new node.
     pub exits_when_removed: bool,
     /// Only the limit of a value applies to a key. The HTTP API cannot name a key above 20 KiB.
@@ -158,6 +160,7 @@ impl Default for NodeSettings {
             access: AccessSettings::default(),
             rules: RuleSettings::default(),
             ports: PortOptions::default(),
+            extras: super::ports::EtcdExtras::default(),
             exits_when_removed: false,
             has_long_keys: false,
             log_retention_bytes: 0,

@@ -45,16 +45,20 @@ pub(super) fn raft_settings(config: &NodeSettings) -> raft::Settings {
     raft::Settings { uncommitted_bytes_max: part(32, 32 << 20, 64 << 20), ..config.raft.clone() }
 }
 
+/// Each listener counts its own connections.
+pub(super) fn per_listener(connections: u32, listeners: usize) -> u32 {
+    connections / u32::try_from(listeners.max(1)).unwrap_or(u32::MAX)
+}
+
 /// Limits of connections.
 pub(super) fn http_settings(config: &NodeSettings, connections: Connections) -> HttpSettings {
-    // Each of them counts its own connections.
     let client_ports = usize::from(!config.ports.skips_client_addr)
         + usize::from(config.etcd_addr.is_some())
         + config.ports.listeners.len();
-    let client_ports = u32::try_from(client_ports.max(1)).unwrap_or(u32::MAX);
+    let ops_ports = usize::from(config.ops_addr.is_some()) + config.extras.ops_listeners.len();
     HttpSettings {
-        connections_max: connections.clients / client_ports,
-        operations_max: connections.operations,
+        connections_max: per_listener(connections.clients, client_ports),
+        operations_max: per_listener(connections.operations, ops_ports),
         drain_timeout: config.shutdown_timeout,
         allowed_hosts: allowed_hosts(config),
         scenarios: scenarios(),

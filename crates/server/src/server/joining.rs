@@ -170,7 +170,10 @@ impl Listening {
         transport::TransportSettings {
             tls,
             feature_level: self.config.raft.feature_level,
-            connections_max: self.connections.peers,
+            connections_max: clients::per_listener(
+                self.connections.peers,
+                1 + self.config.extras.peer_addrs.len(),
+            ),
             ..transport::TransportSettings::default()
         }
     }
@@ -180,14 +183,15 @@ impl Listening {
         listeners: &Listeners,
         service: &PeerService,
     ) -> Result<JoinHandle<()>, ServerError> {
-        let listener = {
+        let listeners = {
             // The listener's events are taken by the threads that serve it.
             let _entered = self.peer_io.enter();
-            listeners.peer()?
+            listeners.peers()?
         };
-        let (service, stop) = (service.clone(), told(&self.peers_stop));
+        let serve = |listener| transport::serve(listener, service.clone(), told(&self.peers_stop));
+        let all = futures_util::future::try_join_all(listeners.into_iter().map(serve));
         let serving = async move {
-            if let Err(error) = transport::serve(listener, service, stop).await {
+            if let Err(error) = all.await {
                 tracing::error!(%error, "the peer port failed");
             }
         };

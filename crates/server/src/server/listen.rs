@@ -1,99 +1,121 @@
 //! The sockets that a process listens on for all of its life, also when its node starts again in it.
 
 use std::io;
-use std::net::{Ipv4Addr, Ipv6Addr, TcpListener as StdListener};
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener as StdListener};
 use std::os::unix::fs::FileTypeExt;
 use std::os::unix::net::{UnixListener as StdUnixListener, UnixStream};
 use std::path::Path;
 
-use tokio::net::{TcpListener, UnixListener};
+use tokio::net::{TcpListener, TcpSocket, UnixListener, lookup_host};
 
 use super::{ClientListener, ListenPlace, ServerError};
+use crate::api::http::internal::PortListener;
 use crate::config::error::Spelling;
 use crate::config::{NodeSettings, Setting};
 use crate::types::Address;
 
+/// The kernel lowers it to `net.core.somaxconn`. A client that finds the backlog full waits a second for its next attempt.
+const BACKLOG: u32 = 4_096;
+
 /// Bound once. What listens are duplicates, so that connections made between two lives of a node wait.
 pub(super) struct Listeners {
-    client: Option<StdListener>,
-    peer: StdListener,
-    ops: Option<StdListener>,
-    etcd: Option<StdListener>,
-    /// Each with whether it has TLS.
-    further: Vec<(Socket<StdListener, StdUnixListener>, bool)>,
+    /// The first is at `--peer-addr`.
+    peers: Vec<StdListener>,
+    pub(super) ports: Vec<BoundPort>,
 }
 
-/// A listener of either kind.
-pub(super) enum Socket<Tcp = TcpListener, Unix = UnixListener> {
-    Tcp(Tcp),
-    Unix(Unix),
+/// A listener for clients or for operations.
+pub(super) struct BoundPort {
+    /// The setting that names its address. A further client listener counts as one for etcd's clients.
+    pub(super) setting: Setting,
+    pub(super) wanted: ClientListener,
+    socket: Socket,
+}
+
+enum Socket {
+    Tcp(StdListener),
+    Unix(StdUnixListener),
 }
 
 impl Listeners {
     /// Binds all, so that an address in use is known at once.
     pub(super) async fn bind(config: &NodeSettings, spell: Spelling) -> Result<Self, ServerError> {
-        let client = listen_if(
-            spell(Setting::ClientAddr),
-            (!config.ports.skips_client_addr).then_some(&config.client_addr),
-        )
-        .await?;
-        let peer = listen(spell(Setting::PeerAddr), &config.peer_addr).await?;
-        let ops = listen_if(spell(Setting::OpsAddr), config.ops_addr.as_ref()).await?;
-        let etcd = listen_if(spell(Setting::EtcdAddr), config.etcd_addr.as_ref()).await?;
-        let mut further = Vec::new();
-        for ClientListener { place, is_tls } in &config.ports.listeners {
-            let socket = match place {
-                ListenPlace::Tcp(address) => Socket::Tcp(listen(spell(Setting::ClientAddr), address).await?),
+        let extras = &config.extras;
+        let own = [
+            (Setting::ClientAddr, (!config.ports.skips_client_addr).then_some(&config.client_addr), true),
+            (Setting::OpsAddr, config.ops_addr.as_ref(), false),
+            (Setting::EtcdAddr, config.etcd_addr.as_ref(), true),
+        ];
+        let own = own.into_iter().filter_map(|(setting, address, is_tls)| {
+            Some((setting, ClientListener { place: ListenPlace::Tcp(address?.clone()), is_tls }))
+        });
+        let clients = config.ports.listeners.iter().map(|wanted| (Setting::EtcdAddr, wanted.clone()));
+        let ops = extras.ops_listeners.iter().map(|wanted| (Setting::OpsAddr, wanted.clone()));
+        let (mut ports, mut peers) = (Vec::new(), Vec::new());
+        for (setting, wanted) in own.chain(clients).chain(ops) {
+            let socket = match &wanted.place {
+                ListenPlace::Tcp(address) => {
+                    Socket::Tcp(listen(spell(setting), address, extras.reuses_ports).await?)
+                }
                 ListenPlace::Unix(path) => Socket::Unix(listen_unix(path)?),
             };
-            further.push((socket, *is_tls));
+            ports.push(BoundPort { setting, wanted, socket });
         }
-        Ok(Self { client, peer, ops, etcd, further })
+        for address in std::iter::once(&config.peer_addr).chain(&extras.peer_addrs) {
+            peers.push(listen(spell(Setting::PeerAddr), address, extras.reuses_ports).await?);
+        }
+        Ok(Self { peers, ports })
     }
 
-    pub(super) fn client(&self) -> io::Result<Option<TcpListener>> {
-        again(self.client.as_ref())
-    }
-
-    pub(super) fn further(&self) -> impl Iterator<Item = io::Result<(Socket, bool)>> {
-        self.further.iter().map(|(socket, is_tls)| match socket {
-            Socket::Tcp(tcp) => Ok((Socket::Tcp(TcpListener::from_std(tcp.try_clone()?)?), *is_tls)),
-            Socket::Unix(unix) => Ok((Socket::Unix(UnixListener::from_std(unix.try_clone()?)?), *is_tls)),
+    /// The first TCP address that was bound for `setting`.
+    pub(super) fn address(&self, setting: Setting) -> Option<SocketAddr> {
+        if setting == Setting::PeerAddr {
+            return self.peers.first()?.local_addr().ok();
+        }
+        self.ports.iter().find_map(|port| match &port.socket {
+            Socket::Tcp(tcp) if port.setting == setting => tcp.local_addr().ok(),
+            _ => None,
         })
     }
 
-    pub(super) fn peer(&self) -> io::Result<TcpListener> {
-        TcpListener::from_std(self.peer.try_clone()?)
-    }
-
-    pub(super) fn ops(&self) -> io::Result<Option<TcpListener>> {
-        again(self.ops.as_ref())
-    }
-
-    pub(super) fn etcd(&self) -> io::Result<Option<TcpListener>> {
-        again(self.etcd.as_ref())
+    pub(super) fn peers(&self) -> io::Result<Vec<TcpListener>> {
+        self.peers.iter().map(|peer| TcpListener::from_std(peer.try_clone()?)).collect()
     }
 }
 
-fn again(listener: Option<&StdListener>) -> io::Result<Option<TcpListener>> {
-    listener.map(|listener| TcpListener::from_std(listener.try_clone()?)).transpose()
+impl BoundPort {
+    pub(super) fn listener(&self) -> io::Result<PortListener> {
+        Ok(match &self.socket {
+            Socket::Tcp(tcp) => PortListener::Tcp(TcpListener::from_std(tcp.try_clone()?)?),
+            Socket::Unix(unix) => PortListener::Unix(UnixListener::from_std(unix.try_clone()?)?),
+        })
+    }
 }
 
-async fn listen_if(
+/// Binds the first of the host's addresses that can be bound.
+async fn bind(address: String, reuses_port: bool) -> io::Result<TcpListener> {
+    let mut bound = Err(io::ErrorKind::AddrNotAvailable.into());
+    for address in lookup_host(address).await? {
+        bound = bound.or_else(|_| {
+            let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
+            socket.set_reuseaddr(true)?;
+            socket.set_reuseport(reuses_port)?;
+            socket.bind(address)?;
+            socket.listen(BACKLOG)
+        });
+    }
+    bound
+}
+
+async fn listen(
     flag: &'static str,
-    address: Option<&Address>,
-) -> Result<Option<StdListener>, ServerError> {
-    match address {
-        Some(address) => listen(flag, address).await.map(Some),
-        None => Ok(None),
-    }
-}
-
-async fn listen(flag: &'static str, address: &Address) -> Result<StdListener, ServerError> {
-    let bound = match TcpListener::bind(address.to_string()).await {
+    address: &Address,
+    reuses_port: bool,
+) -> Result<StdListener, ServerError> {
+    let bound = match bind(address.to_string(), reuses_port).await {
         // All addresses of a machine whose kernel has no IPv6 are those of IPv4.
         Err(error) if is_all_of_ipv6(address) && error.kind() != io::ErrorKind::AddrInUse => {
-            TcpListener::bind((Ipv4Addr::UNSPECIFIED, address.port)).await
+            bind(format!("{}:{}", Ipv4Addr::UNSPECIFIED, address.port), reuses_port).await
         }
         bound => bound,
     };

@@ -9,11 +9,11 @@ use tokio::sync::watch;
 use tokio::task::{JoinHandle, spawn_blocking};
 
 use super::descriptors::Connections;
-use super::listen::{Listeners, Socket};
+use super::listen::Listeners;
 use super::tls::Tls;
 use super::{ProcessContext, ServerError, access, clients, told};
-use crate::api::http::{self, Access};
-use crate::config::NodeSettings;
+use crate::api::http::internal::{PortAccess, serve_port};
+use crate::config::{NodeSettings, Setting};
 use crate::logging::Lines;
 use crate::metrics::Metrics;
 use crate::service::{MemberAddress, MemberLookup, Service};
@@ -71,10 +71,9 @@ impl Listening {
         listeners: &Listeners,
         process: &ProcessContext<'_>,
     ) -> Result<(Self, ClientPorts), ServerError> {
-        let client_listener = listeners.client()?;
-        let client_addr = match (&config.advertise_client_addr, &client_listener) {
+        let client_addr = match (&config.advertise_client_addr, listeners.address(Setting::ClientAddr)) {
             (Some(address), _) => address.to_string(),
-            (None, Some(listener)) => listener.local_addr()?.to_string(),
+            (None, Some(bound)) => bound.to_string(),
             (None, None) => config.client_addr.to_string(),
         };
         let (metrics, connections) = (new_metrics(process.log)?, process.connections);
@@ -91,36 +90,35 @@ impl Listening {
         let streams = clients::connection_settings(config.connections);
         service.watch_threads(process.threads.clone());
         let http_stop = watch::Sender::new(false);
-        let serve = |name, socket, access| {
-            let (service, settings, stop) = (Arc::clone(&service), settings.clone(), told(&http_stop));
-            let serving = async move {
-                match socket {
-                    Socket::Tcp(tcp) => http::serve_with(tcp, access, service, settings, streams, stop).await,
-                    Socket::Unix(unix) => {
-                        http::serve_unix(unix, access, service, settings, streams, stop).await
-                    }
-                }
+        let mut servers = Vec::new();
+        for port in &listeners.ports {
+            let name = match port.setting {
+                Setting::OpsAddr => "operations port",
+                Setting::EtcdAddr => "etcd port",
+                _ => "client port",
             };
-            tokio::spawn(tasks.watched_until(name, http_stop.subscribe(), serving))
-        };
-        let clients = |is_tls| Access::Clients(tls.client.clone().filter(|_| is_tls));
-        let mut servers =
-            Vec::from_iter(client_listener.map(|tcp| serve("client port", Socket::Tcp(tcp), clients(true))));
-        let (ops, etcd) = (listeners.ops()?, listeners.etcd()?);
-        let ops_addr = ops.as_ref().map(tokio::net::TcpListener::local_addr).transpose()?;
-        let etcd_addr = etcd.as_ref().map(tokio::net::TcpListener::local_addr).transpose()?;
-        servers.extend(ops.map(|tcp| serve("operations port", Socket::Tcp(tcp), Access::Operations)));
-        servers.extend(etcd.map(|tcp| serve("etcd port", Socket::Tcp(tcp), clients(true))));
-        for further in listeners.further() {
-            servers
-                .push(further.map(|(socket, is_tls)| serve("further client port", socket, clients(is_tls)))?);
+            let access = PortAccess {
+                has_keys: port.setting != Setting::OpsAddr,
+                tls: tls.client.clone().filter(|_| port.wanted.is_tls),
+                also_plain: config.extras.also_plain.contains(&port.wanted.place),
+            };
+            let serving = serve_port(
+                port.listener()?,
+                access,
+                Arc::clone(&service),
+                settings.clone(),
+                streams,
+                Box::pin(told(&http_stop)),
+            );
+            servers.push(tokio::spawn(tasks.watched_until(name, http_stop.subscribe(), serving)));
         }
+        let bound = |setting| listeners.address(setting).map(tracing::field::display);
         tracing::info!(
             name = %config.name,
             clients = client_addr,
-            peers = %listeners.peer()?.local_addr()?,
-            ops = ops_addr.map(tracing::field::display),
-            etcd = etcd_addr.map(tracing::field::display),
+            peers = bound(Setting::PeerAddr),
+            ops = bound(Setting::OpsAddr),
+            etcd = bound(Setting::EtcdAddr),
             version = env!("CARGO_PKG_VERSION"),
             "started"
         );

@@ -26,6 +26,7 @@ mod listing;
 mod log;
 mod log_level;
 mod members;
+mod port;
 mod problem;
 mod query;
 mod reports;
@@ -54,6 +55,13 @@ pub use reports::own_reports;
 pub use scenarios::Scenarios;
 pub use serve::{Access, serve, serve_unix, serve_with};
 pub use settings::{ConnectionSettings, HttpSettings};
+
+/// For the other crates of the workspace. Not part of the API.
+#[doc(hidden)]
+pub mod internal {
+    pub use super::port::{PortAccess, PortListener};
+    pub use super::serve::serve_port;
+}
 
 use axum::body::Body;
 use axum::http::Response;

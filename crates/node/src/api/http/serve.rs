@@ -4,8 +4,6 @@ use std::convert::Infallible;
 use std::error::Error;
 use std::future::Future;
 use std::io;
-use std::net::{Ipv4Addr, SocketAddr};
-use std::os::fd::OwnedFd;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -21,7 +19,7 @@ use hyper_util::server::conn::auto;
 use hyper_util::service::TowerToHyperService;
 use kuberaft_types::internal::Backoff;
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::{TcpListener, TcpStream, UnixListener};
+use tokio::net::{TcpListener, UnixListener};
 use tokio::sync::watch;
 use tokio::time::{interval, sleep, timeout};
 
@@ -31,6 +29,7 @@ use super::executor::RequestExecutor;
 use super::gate::{Fragments, Gate, RequestLines, is_grpc, seal};
 use super::hangup::ClientSocket;
 use super::keepalive::{PingTimer, TcpKeepalive};
+use super::port::{PortAccess, PortListener};
 use super::request_metrics::RequestMetrics;
 use super::routes::{RouteState, operations, router};
 use super::small_frames::JoinedFrames;
@@ -41,7 +40,7 @@ use crate::api::request::caller::ClientOrigin;
 use crate::api::request::kind::RequestKind;
 use crate::ledger::{PortConnections, Resource};
 use crate::service::Service;
-use crate::tls::{Acceptor, Idle, Watched, Wire};
+use crate::tls::{Acceptor, Idle, Watched};
 
 /// Shortest time between two warnings that connections cannot be accepted.
 const WARN_INTERVAL: Duration = Duration::from_secs(1);
@@ -96,7 +95,8 @@ pub async fn serve_with(
     connections: ConnectionSettings,
     shutdown: impl Future<Output = ()> + Send,
 ) -> usize {
-    boxed_port(PortListener::Tcp(listener), access, service, settings, connections, Box::pin(shutdown)).await
+    serve_port(PortListener::Tcp(listener), access.into(), service, settings, connections, Box::pin(shutdown))
+        .await
 }
 
 /// As [`serve_with`], on a Unix socket. Its clients count as those of loopback.
@@ -105,64 +105,55 @@ pub async fn serve_unix(
     access: Access,
     service: Arc<Service>,
     settings: HttpSettings,
-    mut connections: ConnectionSettings,
+    connections: ConnectionSettings,
     shutdown: impl Future<Output = ()> + Send,
 ) -> usize {
-    // The kernel closes the connection of a process that is gone.
-    connections.keepalive_interval = Duration::ZERO;
-    boxed_port(PortListener::Unix(listener), access, service, settings, connections, Box::pin(shutdown)).await
+    serve_port(
+        PortListener::Unix(listener),
+        access.into(),
+        service,
+        settings,
+        connections,
+        Box::pin(shutdown),
+    )
+    .await
 }
 
-enum PortListener {
-    Tcp(TcpListener),
-    Unix(UnixListener),
-}
-
-impl PortListener {
-    /// Reading, writing and peeking are the same calls on both kinds of sockets, so one type of stream serves for both.
-    async fn accept(&self) -> io::Result<(TcpStream, SocketAddr)> {
-        match self {
-            Self::Tcp(listener) => listener.accept().await,
-            Self::Unix(listener) => {
-                let socket = OwnedFd::from(listener.accept().await?.0.into_std()?);
-                Ok((TcpStream::from_std(socket.into())?, (Ipv4Addr::LOCALHOST, 0).into()))
-            }
-        }
-    }
-}
-
+/// As [`serve_with`], for any listener.
+///
 /// A future is compiled in the crate that awaits it, unless it is boxed. This one must be compiled here, where it is optimized.
 #[inline(never)]
-fn boxed_port(
+pub fn serve_port(
     listener: PortListener,
-    access: Access,
+    access: PortAccess,
     service: Arc<Service>,
     settings: HttpSettings,
-    connections: ConnectionSettings,
+    mut connections: ConnectionSettings,
     shutdown: BoxFuture<'_, ()>,
 ) -> BoxFuture<'_, usize> {
+    if matches!(listener, PortListener::Unix(_)) {
+        // The kernel closes the connection of a process that is gone.
+        connections.keepalive_interval = Duration::ZERO;
+    }
     Box::pin(run_port(listener, access, service, settings, connections, shutdown))
 }
 
 async fn run_port(
     listener: PortListener,
-    access: Access,
+    access: PortAccess,
     service: Arc<Service>,
     settings: HttpSettings,
     connections: ConnectionSettings,
     shutdown: BoxFuture<'_, ()>,
 ) -> usize {
     let checked = CheckedRoutes::new(&access, &service, &settings, connections);
-    let (tls, connections_max) = match access {
-        Access::Clients(tls) => (tls, settings.connections_max),
-        Access::Operations => (None, settings.operations_max),
-    };
+    let connections_max = if access.has_keys { settings.connections_max } else { settings.operations_max };
     let slots = PortConnections::new(&service.ledger, connections_max);
     let (phase, _) = watch::channel(ServePhase::Serve);
     tokio::select! {
         biased;
         () = shutdown => {}
-        () = accept(&listener, tls.as_ref(), &checked, &settings, &slots, &phase) => {}
+        () = accept(&listener, &access, &checked, &settings, &slots, &phase) => {}
     }
     drop(listener);
     service.drain();
@@ -178,7 +169,7 @@ async fn run_port(
 /// Accepts until it is dropped.
 async fn accept(
     listener: &PortListener,
-    tls: Option<&Acceptor>,
+    access: &PortAccess,
     checked: &Arc<CheckedRoutes>,
     settings: &HttpSettings,
     slots: &Arc<PortConnections>,
@@ -194,18 +185,16 @@ async fn accept(
                 let activity = Activity::new(from, Buffers::new(Arc::clone(&account)));
                 let slot = slots.admit(Arc::clone(&account), Arc::clone(&activity) as Arc<dyn Idle>).await;
                 let (checked, mut phase, idle) = (checked.clone(), phase.subscribe(), settings.idle_timeout);
-                let tls = tls.cloned();
+                let access = access.clone();
                 tokio::spawn(async move {
                     // An answer is one write; waiting for more of it would only delay it.
                     let _ = tcp.set_nodelay(true);
                     let keepalive = TcpKeepalive::start(&tcp, &checked.connections);
-                    let wire = match tls {
-                        None => Some(Wire::Plain(tcp)),
-                        Some(tls) => tokio::select! {
-                            wire = tls.accept(tcp, from) => wire,
-                            _ = phase.changed() => None,
-                            _ = account.must_close() => None,
-                        },
+                    let wire = tokio::select! {
+                        biased;
+                        wire = Box::pin(access.begin(tcp, from, idle)) => wire,
+                        _ = phase.changed() => None,
+                        _ = account.must_close() => None,
                     };
                     if let Some(wire) = wire {
                         let origin = ClientOrigin::new(from, &wire, account);
@@ -238,7 +227,7 @@ struct CheckedRoutes {
 
 impl CheckedRoutes {
     fn new(
-        access: &Access,
+        access: &PortAccess,
         service: &Arc<Service>,
         settings: &HttpSettings,
         connections: ConnectionSettings,
@@ -246,14 +235,14 @@ impl CheckedRoutes {
         let requests = Arc::new(RequestMetrics::new(&service.metrics));
         let scenarios = settings.scenarios.clone();
         let shared = RouteState { service: Arc::clone(service), requests: Arc::clone(&requests), scenarios };
-        let (router, grpc, tls) = match access {
-            Access::Clients(tls) => {
-                let grpc = GrpcRoutes::new(Arc::clone(service));
-                let scheme = if tls.is_some() { Scheme::HTTPS } else { Scheme::HTTP };
-                let gateway = Gateway::new(Arc::clone(service), grpc.clone(), scheme);
-                (router(shared, &gateway), Some(grpc), tls.clone())
-            }
-            Access::Operations => (operations(shared), None, None),
+        let tls = access.tls.clone();
+        let (router, grpc) = if access.has_keys {
+            let grpc = GrpcRoutes::new(Arc::clone(service));
+            let scheme = if tls.is_some() { Scheme::HTTPS } else { Scheme::HTTP };
+            let gateway = Gateway::new(Arc::clone(service), grpc.clone(), scheme);
+            (router(shared, &gateway), Some(grpc))
+        } else {
+            (operations(shared), None)
         };
         let gate = Gate::new(settings.allowed_hosts.clone(), tls, requests);
         let stream_memory =
@@ -296,8 +285,8 @@ pub(super) async fn serve_stream(
 ) {
     let settings = HttpSettings::default();
     let checked =
-        CheckedRoutes::new(&Access::Clients(None), &service, &settings, ConnectionSettings::default());
-    let address = (Ipv4Addr::LOCALHOST, 0).into();
+        CheckedRoutes::new(&Access::Clients(None).into(), &service, &settings, ConnectionSettings::default());
+    let address = (std::net::Ipv4Addr::LOCALHOST, 0).into();
     let origin = ClientOrigin {
         caller: crate::service::Caller::new(address, false),
         address,
