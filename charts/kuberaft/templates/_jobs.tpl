@@ -1,14 +1,15 @@
 {{/*
 A Job that acts on the release through the API server, with its service account and Role. Takes the `root` context, the `component`,
-the `args`, the Role's `rules` and optionally `ttl`.
+the `args`, the Role's `rules` and optionally `ttl` and `attempt`.
 
 It is no hook: Helm would wait for it, and Argo CD would start it only once the release is healthy. A Job cannot be changed, so its
-name has a hash of the values. Its pod lacks the release's `instance` label, by which people wait for ready pods.
+name has a hash of the values and the attempt. Its pod lacks the release's `instance` label, by which people wait for ready pods. It stays
+out of service meshes, because a proxy would keep it running.
 */}}
 {{- define "kuberaft.apiJob" -}}
 {{- $root := .root }}
 {{- $name := printf "%s-%s" (include "kuberaft.fullname" $root) .component }}
-{{- $hash := list $root.Values $root.Chart.Version $root.Chart.AppVersion .ttl | toJson | sha256sum | trunc 6 }}
+{{- $hash := list $root.Values $root.Chart.Version $root.Chart.AppVersion .ttl .attempt | toJson | sha256sum | trunc 6 }}
 {{- $labels := printf "%s\napp.kubernetes.io/component: %s" (include "kuberaft.labels" $root) .component -}}
 apiVersion: batch/v1
 kind: Job
@@ -17,6 +18,11 @@ metadata:
   namespace: {{ $root.Release.Namespace }}
   labels:
     {{- $labels | nindent 4 }}
+  {{- if .ttl }}
+  annotations:
+    # Otherwise Flux creates the Job again whenever it has expired.
+    helm.toolkit.fluxcd.io/driftDetection: disabled
+  {{- end }}
 spec:
   backoffLimit: 0
   {{- with .ttl }}
@@ -28,6 +34,8 @@ spec:
         app.kubernetes.io/part-of: {{ $root.Release.Name }}
         app.kubernetes.io/component: {{ .component }}
         sidecar.istio.io/inject: "false"
+      annotations:
+        linkerd.io/inject: disabled
     spec:
       restartPolicy: Never
       serviceAccountName: {{ $name }}

@@ -8,6 +8,7 @@
 {{- $args := list "repair-rollout" (printf "--kube=%s" (include "kuberaft.fullname" .)) }}
 {{- /* A GitOps tool would create a Job again that has expired. */}}
 {{- $ttl := ternary 3600 0 (eq $mode "upgrade") }}
+{{- /* With the revision as its attempt, the same upgrade repeats a repair that has failed. */}}
 # Only the leader replaces pods. This Job does it for a release that has none.
-{{ include "kuberaft.apiJob" (dict "root" . "component" "repair" "args" $args "ttl" $ttl "rules" (include "kuberaft.repair.rules" .)) }}
+{{ include "kuberaft.apiJob" (dict "root" . "component" "repair" "args" $args "ttl" $ttl "attempt" .Release.Revision "rules" (include "kuberaft.repair.rules" .)) }}
 {{- end }}

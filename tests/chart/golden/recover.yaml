@@ -1,9 +1,9 @@
 added:
-  Job *-recover-ef7118:
+  Job *-recover-2c2ce1:
     apiVersion: batch/v1
     kind: Job
     metadata:
-      name: kv-kuberaft-recover-ef7118
+      name: kv-kuberaft-recover-2c2ce1
       namespace: default
       labels:
         app.kubernetes.io/name: kuberaft
@@ -20,6 +20,8 @@ added:
             app.kubernetes.io/part-of: kv
             app.kubernetes.io/component: recover
             sidecar.istio.io/inject: 'false'
+          annotations:
+            linkerd.io/inject: disabled
         spec:
           restartPolicy: Never
           serviceAccountName: kv-kuberaft-recover

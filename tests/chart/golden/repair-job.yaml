@@ -1,9 +1,9 @@
 added:
-  Job *-repair-25558c:
+  Job *-repair-d7ec0c:
     apiVersion: batch/v1
     kind: Job
     metadata:
-      name: kv-kuberaft-repair-25558c
+      name: kv-kuberaft-repair-d7ec0c
       namespace: default
       labels:
         app.kubernetes.io/name: kuberaft
@@ -20,6 +20,8 @@ added:
             app.kubernetes.io/part-of: kv
             app.kubernetes.io/component: repair
             sidecar.istio.io/inject: 'false'
+          annotations:
+            linkerd.io/inject: disabled
         spec:
           restartPolicy: Never
           serviceAccountName: kv-kuberaft-repair
