@@ -25,6 +25,12 @@ impl Kube {
     /// There is no such Secret, the API server refuses or does not answer, or it changes all the time. What to wait for, in
     /// words.
     pub async fn peer_secret(&self, name: &str) -> Result<Vec<u8>, String> {
+        self.peer_secret_or(name, None).await
+    }
+
+    /// Like [`Self::peer_secret`], but fills an empty Secret with the text that is `in_use`. `helm upgrade --force` empties
+    /// it, and with a new secret the members would refuse each other until all of them had read it.
+    pub(crate) async fn peer_secret_or(&self, name: &str, in_use: Option<&[u8]>) -> Result<Vec<u8>, String> {
         let secrets: Api<Secret> = Api::namespaced(self.client.clone(), &self.settings.namespace);
         let failed = |error: KubeError| format!("cannot read the peer secret from Secret {name}: {error}");
         let mut backoff = Backoff::CONFLICT;
@@ -36,9 +42,15 @@ impl Kube {
             if let Some(text) = text.filter(|text| !text.is_empty()) {
                 return Ok(text.to_vec());
             }
-            let text = new_secret().map_err(|error| format!("cannot generate random numbers: {error}"))?;
+            let text = in_use
+                .map_or_else(new_secret, |text| Ok(text.to_vec()))
+                .map_err(|error| format!("cannot generate random numbers: {error}"))?;
             let written = write(&secrets, name, found.metadata.resource_version, &text).await;
             match written {
+                Ok(()) if in_use.is_some() => {
+                    tracing::warn!(secret = name, "the peer Secret was emptied; put back the secret in use");
+                    return Ok(text);
+                }
                 Ok(()) => {
                     tracing::info!(secret = name, "filled the members' secret");
                     return Ok(text);
@@ -92,6 +104,19 @@ mod tests {
         assert_eq!(STANDARD.decode(&text).unwrap().len(), 32);
         assert_eq!(kube(&server).peer_secret("kv-peer").await.unwrap(), text);
         assert_eq!(server.count("PATCH secrets"), 1);
+    }
+
+    #[tokio::test]
+    async fn a_running_member_puts_its_secret_back_but_follows_an_edit() {
+        let server = ApiServer::start().await;
+        for (found, expected) in [(None, "in use"), (Some("edited"), "edited")] {
+            server.put("secrets", secret(found));
+            assert_eq!(
+                kube(&server).peer_secret_or("kv-peer", Some(b"in use")).await.unwrap(),
+                expected.as_bytes()
+            );
+            assert_eq!(kube(&server).peer_secret("kv-peer").await.unwrap(), expected.as_bytes());
+        }
     }
 
     #[tokio::test]

@@ -92,7 +92,7 @@ async fn follow(
 ) {
     loop {
         tokio::time::sleep(interval).await;
-        match kube.peer_secret(&name).await {
+        match kube.peer_secret_or(&name, Some(&text)).await {
             Ok(now) if now != text => {
                 held.set(now.clone());
                 keep(&copy, &now);
