@@ -285,12 +285,18 @@ fn an_imported_etcd_keeps_its_users_passwords_and_permissions() {
     for (user, path, request) in
         logins.into_iter().chain(users).chain(roles).chain([("", "auth/status", json!({}))]).chain(reads)
     {
-        let [our, their] = [&mut ours, &mut theirs].map(|side| {
+        let [mut our, mut their] = [&mut ours, &mut theirs].map(|side| {
             let mut response = side.call(user, path, &request);
             // An import raises the revision.
             response.as_object_mut().unwrap().remove("header");
             response
         });
+        if path == "auth/status" {
+            // It raises the auth revision too, which voids the JWTs that etcd has issued.
+            let [ours, theirs] = [&mut our, &mut their]
+                .map(|status| status["authRevision"].take().as_str().unwrap().parse::<u64>().unwrap());
+            assert!(ours > theirs, "{ours} after {theirs}");
+        }
         assert_eq!(our, their, "{user}: {path} {request}");
         allowed += u32::from(path == "kv/range" && our.get("code").is_none());
     }

@@ -8,7 +8,7 @@ use kuberaft::types::{ClusterId, NodeId};
 use crate::harness::{Cluster, Load, Node, Plan, until};
 
 fn identity(node: &Node) -> (Option<ClusterId>, NodeId) {
-    let status = node.status().unwrap();
+    let status = until(format!("node {} reports its status", node.name), || node.status());
     (status.cluster_id, status.node_id.unwrap())
 }
 

@@ -190,6 +190,13 @@ fn each_restore_and_recovery_voids_all_earlier_jwts() {
     }
     auth(&cluster.nodes[0], "user/changepw", &basic("root"), &json!({"name": "ann", "password": "other"}));
     assert!(tokens.iter().all(|token| put(&cluster, token) == 401));
+    let original = start(1, &[&format!("--auth-token=jwt,sign-method=HS256,priv-key={}", key.display())]);
+    add_users(&original.nodes[0]);
+    assert_eq!(
+        put(&original, tokens.last().unwrap()),
+        401,
+        "no new password would void the token of a restored copy"
+    );
 }
 
 #[test]

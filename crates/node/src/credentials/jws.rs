@@ -13,6 +13,9 @@ use x509_parser::prelude::{FromDer, SubjectPublicKeyInfo, X509Certificate};
 /// Clocks of an issuer and of this node may differ by this many seconds.
 pub(super) const LEEWAY_SECONDS: u64 = 60;
 
+/// Marks a JWT that a member has issued. etcd ignores it.
+pub(super) const MEMBER_CLAIM: &str = "kuberaft";
+
 /// How a token is signed.
 #[derive(Clone, Copy)]
 pub(super) enum Algorithm {
@@ -112,6 +115,11 @@ impl<'a> Jws<'a> {
     /// Whether it claims to be one of etcd's tokens, and not a service account's.
     pub(crate) fn names_user(&self) -> bool {
         self.claims.contains_key("username")
+    }
+
+    /// Whether a member of some cluster has issued it, so that its revision is one that its cluster had.
+    pub(crate) fn is_from_member(&self) -> bool {
+        self.claims.contains_key(MEMBER_CLAIM)
     }
 
     pub(super) fn algorithm_name(&self) -> &str {

@@ -14,7 +14,7 @@ use tokio_rustls::rustls::pki_types::PrivateKeyDer;
 use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::sign::Signer;
 
-use super::jws::{Algorithm, Jws, VerifyKey, encode};
+use super::jws::{Algorithm, Jws, MEMBER_CLAIM, VerifyKey, encode};
 use super::{Login, TokenKind};
 use crate::input;
 
@@ -122,8 +122,7 @@ impl JwtSettings {
 
     /// A token for `name`, whose password was verified at the auth revision `revision`. `None` without a private key.
     pub(crate) fn issue(&self, name: &str, revision: u64, now: u64) -> Option<String> {
-        let claims =
-            json!({"username": name, "revision": revision, "exp": now.saturating_add(self.ttl.as_secs())});
+        let claims = json!({"username": name, "revision": revision, MEMBER_CLAIM: true, "exp": now.saturating_add(self.ttl.as_secs())});
         self.sign(&claims)
     }
 

@@ -131,7 +131,7 @@ impl Service {
             let jwt = self.auth.settings.jwt.as_ref();
             let jwt = jwt.ok_or_else(|| invalid_token("this node runs without --auth-token jwt"))?;
             let login = jwt.verify(&parsed, unix_seconds()).map_err(invalid_token)?;
-            return self.check_issued_here(&login, deadline).await.map(|()| login);
+            return self.check_issued_here(&login, parsed.is_from_member(), deadline).await.map(|()| login);
         }
         let accounts = self.auth.service_accounts.get();
         let accounts =
@@ -152,10 +152,20 @@ impl Service {
         })
     }
 
-    /// Refuses a JWT of an auth revision that this restored cluster has not reached. Only the leader knows that.
-    async fn check_issued_here(&self, login: &Login, deadline: Instant) -> Result<(), RequestError> {
+    /// Refuses a JWT of an auth revision that this cluster has not reached, if a member has issued it or the cluster was restored.
+    /// Only the leader knows the latest revision.
+    async fn check_issued_here(
+        &self,
+        login: &Login,
+        is_from_member: bool,
+        deadline: Instant,
+    ) -> Result<(), RequestError> {
         let replica = self.handle()?;
-        let is_ahead = || is_ahead_of_restored(replica.access().access(), login.revision.unwrap_or(0));
+        let is_ahead = || {
+            let (view, revision) = (replica.access(), login.revision.unwrap_or(0));
+            is_from_member && revision > view.access().revision()
+                || is_ahead_of_restored(view.access(), revision)
+        };
         if is_ahead() {
             self.read_barrier(deadline).await?;
         }

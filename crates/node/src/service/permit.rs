@@ -398,7 +398,12 @@ impl Service {
         refusal: RequestError,
         deadline: Instant,
     ) -> Result<(), RequestError> {
-        if self.has_quorum() { self.read_barrier(deadline).await } else { Err(refusal) }
+        // A password that was not checked in time has used up the deadline, and the barrier would hide that.
+        if self.has_quorum() && refusal.code() != ErrorCode::Overloaded {
+            self.read_barrier(deadline).await
+        } else {
+            Err(refusal)
+        }
     }
 
     /// The state, once it is as fresh as `consistency` asks, if the permit meets `need` in that very state.
