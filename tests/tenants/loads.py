@@ -71,6 +71,12 @@ def change_small(node: Node) -> None:
         put_small(node)
 
 
+def change_translated(node: Node) -> None:
+    """Only a message above 16 KiB is charged as a translation."""
+    for _ in range(8):
+        node.put(SMALL_KEY, 64 * KIB)
+
+
 def put_large(node: Node) -> int:
     return max(node.put(f"{LARGE}{number}", 500 * KIB) for number in range(4))
 
@@ -288,7 +294,14 @@ async def unread_progress(crowd: Crowd) -> None:
     await send_messages(crowd, count, crowd.api.progress(), reads=False, body_bytes=256 * KIB)
 
 
-@load("stream_messages", (*UNARY, WEBSOCKET), stalls_above=0, trigger=change_small)
+@load("translations", (WEBSOCKET,), stalls_above=0.5, trigger=change_translated)
+async def unread_messages(crowd: Crowd) -> None:
+    """A WebSocket has no buffer of its own, and sends each message from its translation."""
+    # Without credentials a socket gets no events, so that load opens sockets until it is refused.
+    await crowd.hold(stream_count(crowd) // (3 if crowd.credentials else 1), crowd.api.watch(SMALL_KEY))
+
+
+@load("stream_messages", UNARY, stalls_above=0, trigger=change_small)
 async def unread_events(crowd: Crowd) -> None:
     await crowd.hold(stream_count(crowd) // 3, crowd.api.watch(SMALL_KEY))
 

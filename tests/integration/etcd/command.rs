@@ -252,6 +252,10 @@ fn a_websocket_carries_a_watch_both_ways_but_not_for_another_site() {
     assert_eq!(talk(r#"{"create_request":{"key":"YQ=="}}"#)["result"]["created"], true);
     node.call("kv/put", &json!({"key": "YQ==", "value": "Yg=="}));
     assert_eq!(talk("")["result"]["events"][0]["kv"]["value"], "Yg==");
+    // Above 16 KiB, the gateway frames a message itself.
+    let large = "YmJi".repeat(10_000);
+    node.call("kv/put", &json!({"key": "YQ==", "value": large}));
+    assert_eq!(talk("")["result"]["events"][0]["kv"]["value"], large);
     assert_eq!(talk(r#"{"cancel_request":{"watch_id":"0"}}"#)["result"]["canceled"], true);
     assert_eq!(talk("not JSON")["error"]["code"], 3);
 }

@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 use tokio::sync::Notify;
 
 use super::{Budget, Holder, Ledger, Resource, Share};
-use crate::service::RequestError;
+use crate::service::{ErrorCode, RequestError};
 
 /// What a connection may hold of each resource without a charge: one stream with a long token.
 const FREE_BYTES: usize = 16 << 10;
@@ -182,6 +182,12 @@ impl ConnectionAccount {
     pub(crate) fn close(&self, reason: &str) {
         self.verdict.get_or_init(|| reason.to_owned());
         self.closed.notify_waiters();
+    }
+
+    pub(crate) fn check_open(&self) -> Result<(), RequestError> {
+        self.verdict
+            .get()
+            .map_or(Ok(()), |reason| Err(RequestError::new(ErrorCode::Overloaded, reason.clone())))
     }
 
     pub(crate) fn is_closing(&self) -> bool {

@@ -17,6 +17,9 @@ const LOOK_INTERVAL: Duration = Duration::from_millis(100);
 /// Clients without credentials keep this fraction of the connections, in which new clients authenticate.
 const STRANGER_PARTS: usize = 16;
 
+/// The time that a new connection gets to authenticate, unless there is a flood of them.
+const GRACE: Duration = Duration::from_secs(1);
+
 /// The connections of one port.
 pub(crate) struct PortConnections {
     max: usize,
@@ -30,6 +33,7 @@ pub(crate) struct PortConnections {
 struct PortConnection {
     account: Arc<ConnectionAccount>,
     idle: Arc<dyn Idle>,
+    opened: Instant,
     _share: Share,
 }
 
@@ -84,7 +88,7 @@ impl PortConnections {
             let _ = timeout(LOOK_INTERVAL, freed).await;
         }
         let (id, share) = (account.id(), self.budget.overdraw(&Holder::default(), 1));
-        self.open().insert(id, PortConnection { account, idle, _share: share });
+        self.open().insert(id, PortConnection { account, idle, opened: Instant::now(), _share: share });
         PortSlot { port: Arc::clone(self), id }
     }
 
@@ -100,6 +104,10 @@ impl PortConnections {
         if let Some(victim) = choose_victim(&owners).and_then(|at| open.values().nth(at)) {
             let owner = victim.account.owner();
             let held = owners.iter().filter(|(other, _)| *other == owner).count();
+            // The connections of one client's burst would otherwise close each other before their first request is read.
+            if owner == Holder::Strangers && 2 * held <= self.max && victim.opened.elapsed() < GRACE {
+                return;
+            }
             self.budget.count_refusal();
             victim.account.close(&Resource::Connections.row().refusal(&owner, held, self.max));
         }

@@ -17,7 +17,7 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
 pub(crate) use account::{ConnectionAccount, StreamCharge};
 pub use budget::{Budget, Share};
-pub(crate) use connections::PortConnections;
+pub(crate) use connections::{PortConnections, PortSlot};
 pub(crate) use holder::Holder;
 pub use table::limits_table;
 pub(crate) use table::{Resource, STREAM_MEMORY_BYTES};

@@ -82,7 +82,7 @@ const REFUSED: &str = "The request gets 429";
 const WAITS: &str = "It waits, and gets 429 at its deadline";
 
 /// In the order of [`Resource::ALL`].
-static TABLE: [LimitRow; Resource::ALL.len()] = [
+const TABLE: &[LimitRow; Resource::ALL.len()] = &[
     LimitRow {
         name: "connections",
         noun: "client connections",
@@ -140,7 +140,7 @@ static TABLE: [LimitRow; Resource::ALL.len()] = [
     LimitRow {
         name: "translations",
         noun: "the memory for JSON responses",
-        counts: "Responses of etcd's JSON gateway above 16 KiB, at three times their size in gRPC",
+        counts: "Responses of etcd's JSON gateway above 16 KiB, at up to twice their size in gRPC. None counts for more than half of the limit.",
         bound: Bound::AnswerMemory,
         reserves: BRIEF,
         least: 1,
@@ -284,13 +284,14 @@ impl Bound {
 impl LimitRow {
     pub(super) fn refusal(&self, holder: &Holder, held: usize, limit: usize) -> String {
         let Self { name, noun, bound, .. } = self;
+        let rest = if 2 * held < limit { ", and other clients hold too much of the rest" } else { "" };
         if matches!(bound, Bound::Count(_) | Bound::Cores | Bound::Descriptors) {
             return format!(
-                "this node has reached its limit of {noun} ({name}): {held} of {limit} are held by {holder}"
+                "this node has reached its limit of {noun} ({name}): {held} of {limit} are held by {holder}{rest}"
             );
         }
         let flag = bound.flag().map(|flag| format!(", {flag}")).unwrap_or_default();
-        format!("{noun} is exhausted ({name}{flag}): {held} of {limit} bytes are held by {holder}")
+        format!("{noun} is exhausted ({name}{flag}): {held} of {limit} bytes are held by {holder}{rest}")
     }
 }
 
@@ -300,7 +301,7 @@ pub fn limits_table() -> String {
     let mut text =
         "| Resource | Counts | Limit | Reserves | At the limit |\n| --- | --- | --- | --- | --- |\n"
             .to_owned();
-    for LimitRow { name, counts, bound, reserves, at_limit, .. } in &TABLE {
+    for LimitRow { name, counts, bound, reserves, at_limit, .. } in TABLE {
         let Reserves { small, tenants, administrators, strangers } = reserves;
         let (bound, reserves) =
             (bound.describe(), format!("{tenants}, {administrators}, {strangers}, {small}"));

@@ -13,7 +13,7 @@ use axum::body::{Body, HttpBody};
 use axum::http::Version;
 use hyper::body::{Frame, SizeHint};
 
-use super::buffers::{Buffers, Output, UnsentData};
+use super::buffers::{Buffers, FRAME_CHARGE_MAX, Output, UnsentData};
 use super::hangup::HangupProbe;
 use crate::api::request::kind::RequestKind;
 use crate::ledger::StreamCharge;
@@ -64,7 +64,7 @@ pub(super) struct ResponseBody {
     /// `None` unless the response may have to pause.
     output: Option<Output>,
     paused_round: Option<u64>,
-    _charge: Option<StreamCharge>,
+    charge: Option<StreamCharge>,
 }
 
 impl Activity {
@@ -90,6 +90,12 @@ impl Activity {
     /// Requests that have begun so far.
     pub(super) fn begun(&self) -> u64 {
         self.begun.load(Ordering::Relaxed)
+    }
+
+    /// If the socket is still open, it is a WebSocket now, and counts as a watch that is never idle.
+    pub(super) fn leave_http(&self) {
+        self.in_progress.fetch_add(1, Ordering::Relaxed);
+        self.owed.fetch_add(1, Ordering::Relaxed);
     }
 
     pub(super) fn set_blocked(&self, is_blocked: bool) {
@@ -199,9 +205,10 @@ impl InProgress {
         } else if self.kind == RequestKind::Snapshot && is_streamed {
             self.activity.has_snapshot.store(true, Ordering::Relaxed);
         }
-        let output =
-            (is_streamed && matches!(self.kind, RequestKind::Stream | RequestKind::Events)).then_some(output);
-        ResponseBody { body, request: self, output, paused_round: None, _charge: charge }
+        let may_pause =
+            charge.is_some() && (self.version == Version::HTTP_2 || is_streamed && output == Output::Events);
+        let output = may_pause.then_some(output);
+        ResponseBody { body, request: self, output, paused_round: None, charge }
     }
 
     fn set_owed(&mut self, is_owed: bool) {
@@ -236,9 +243,13 @@ impl HttpBody for ResponseBody {
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<UnsentData>, axum::Error>>> {
-        let Self { request, output, paused_round, .. } = &mut *self;
+        let Self { request, output, paused_round, charge, body } = &mut *self;
         if output.is_some_and(|output| request.activity.buffers.pause(output, paused_round, cx)) {
-            return Poll::Pending;
+            // A body with a length exists already. It may wait only if its stream can be charged for it.
+            let bytes = usize::try_from(body.size_hint().lower()).unwrap_or(usize::MAX).min(FRAME_CHARGE_MAX);
+            if charge.as_mut().is_some_and(|charge| charge.grow_to(bytes).is_ok()) {
+                return Poll::Pending;
+            }
         }
         let polled = Pin::new(&mut self.body).poll_frame(cx);
         // Without a next piece the node owes one; with one, the client must take it.

@@ -19,7 +19,7 @@ use crate::ledger::ConnectionAccount;
 /// What the library needs for a frame that waits, besides its content.
 const FRAME_OVERHEAD_BYTES: usize = 512;
 /// A larger frame has a share of the memory for responses, and must not cost its connection's life as well.
-const FRAME_CHARGE_MAX: usize = 2 << 20;
+pub(super) const FRAME_CHARGE_MAX: usize = 2 << 20;
 /// The state of a stream that has only its response's head left to send.
 const HEAD_OVERHEAD_BYTES: usize = 1 << 10;
 /// With no more unsent output, a client is keeping up.
@@ -37,11 +37,11 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// A connection that takes nothing for this many checks is closed if the memory is needed.
 const STALLED_CHECKS: u32 = 20;
 
-/// What a stream sends without being asked again.
+/// What a stream sends.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Output {
-    /// They are small, and a pause could cost a lease.
-    Renewals,
+    /// Responses and renewals. They pause only for a client that is behind, since a pause could cost a lease.
+    Replies,
     Events,
 }
 
@@ -193,7 +193,8 @@ impl Buffers {
     }
 
     /// A client that is behind stops at half of what it could get, which leaves room for its input and its other requests.
-    fn must_pause(&self, output: Output) -> bool {
+    /// It resumes at a third, so that thousands of streams are not woken for each frame.
+    fn must_pause(&self, output: Output, is_paused: bool) -> bool {
         let budget = self.account.messages();
         if budget.is_calm() && self.unsent.load(Relaxed) < UNCHECKED_BYTES {
             return false;
@@ -201,7 +202,7 @@ impl Buffers {
         self.charge();
         let (held, room) = budget.held_and_room(&self.account.owner());
         if self.is_behind() {
-            room < held + DELIVERY_BYTES
+            room < held * (1 + usize::from(is_paused)) + DELIVERY_BYTES
         } else {
             output == Output::Events && room < DELIVERY_BYTES
         }
@@ -209,7 +210,7 @@ impl Buffers {
 
     /// Returns whether a stream must wait before it produces more. A watcher loses nothing: it reads the history later.
     pub(super) fn pause(&self, output: Output, round: &mut Option<u64>, cx: &Context<'_>) -> bool {
-        if !self.must_pause(output) {
+        if !self.must_pause(output, false) {
             return false;
         }
         let paused = &mut self.paused()[output as usize];
@@ -227,8 +228,9 @@ impl Buffers {
             .fetch_min(self.open_bodies.load(Relaxed).saturating_mul(STREAM_WINDOW_BYTES as usize), Relaxed);
         self.charge();
         let mut is_waiting = self.is_behind();
-        for (output, paused) in [Output::Renewals, Output::Events].into_iter().zip(&mut *self.paused()) {
-            if paused.wakers.len() > PAUSED_MAX || !paused.wakers.is_empty() && !self.must_pause(output) {
+        for (output, paused) in [Output::Replies, Output::Events].into_iter().zip(&mut *self.paused()) {
+            if paused.wakers.len() > PAUSED_MAX || !paused.wakers.is_empty() && !self.must_pause(output, true)
+            {
                 paused.round += 1;
                 std::mem::take(&mut paused.wakers).into_iter().for_each(Waker::wake);
             }

@@ -18,6 +18,7 @@ use tokio::time::{Sleep, sleep};
 use super::activity::Activity;
 use super::keepalive::TcpKeepalive;
 use crate::api::request::kind::RequestKind;
+use crate::ledger::PortSlot;
 use crate::tls::Wire;
 
 /// Time from the FIN to the first byte, and between two checks of the socket.
@@ -73,11 +74,13 @@ pub(super) struct ClientSocket {
     probes: usize,
     /// Bytes of the status line that were sent as probes.
     sent_ahead: usize,
+    /// It stays with the socket if that becomes a WebSocket.
+    _slot: PortSlot,
 }
 
 impl ClientSocket {
-    pub(super) fn new(wire: Wire, activity: Arc<Activity>, keepalive: TcpKeepalive) -> Self {
-        Self { wire, activity, keepalive, next_probe: None, probes: 0, sent_ahead: 0 }
+    pub(super) fn new(wire: Wire, activity: Arc<Activity>, keepalive: TcpKeepalive, slot: PortSlot) -> Self {
+        Self { wire, activity, keepalive, next_probe: None, probes: 0, sent_ahead: 0, _slot: slot }
     }
 
     fn check_client(&mut self, cx: &mut Context<'_>) -> io::Result<()> {

@@ -7,13 +7,14 @@ use kuberaft_backup::internal::rfc3339;
 use tokio::time::Instant;
 
 use super::access::permit;
-use super::json::{json, json_held};
+use super::json::{json, json_within, reserve_for};
 use super::problem::ProblemKinds;
 use super::query::Parameters;
 use super::txn::entry;
 use super::watch::change_entry;
 use super::{HttpResult, Problem};
 use crate::client::wire::{ChangeEntry, HistoryPage, WatchEvent};
+use crate::kv::RowChange;
 use crate::service::Service;
 
 pub(super) async fn history(service: Arc<Service>, request: Request, started: Instant) -> HttpResult {
@@ -22,6 +23,8 @@ pub(super) async fn history(service: Arc<Service>, request: Request, started: In
     let deadline = service.time(started, parameters.timeout).deadline();
     let key = parameters.key.ok_or_else(|| Problem::bad_request("the parameter `key` is required"))?;
     let found = service.history_as(&permit, key, parameters.since, deadline).await?;
+    let rows: Vec<_> = found.oldest.iter().chain(found.changes.iter().map(RowChange::row)).collect();
+    let share = reserve_for(&service, &permit, rows, false, deadline).await?;
     let oldest = found.oldest.iter().map(|row| (row.mod_revision(), ChangeEntry::Put(entry(row, false))));
     let later = found.changes.iter().map(|change| (change.row().mod_revision(), change_entry(change)));
     let event = |(revision, change)| WatchEvent { revision, changes: vec![change] };
@@ -29,7 +32,7 @@ pub(super) async fn history(service: Arc<Service>, request: Request, started: In
     page.events = oldest.chain(later).map(event).collect();
     page.times = found.times.iter().map(|(revision, time)| (*revision, rfc3339(*time))).collect();
     (page.revision, page.compact_revision, page.next) = (found.revision, found.compact_revision, found.next);
-    json_held(&service, &permit, &page, deadline).await
+    json_within(&service, &permit, &page, share, deadline).await
 }
 
 pub(super) async fn revision(service: Arc<Service>, request: Request, started: Instant) -> HttpResult {

@@ -11,9 +11,10 @@ use tokio::time::Instant;
 use super::access::permit;
 use super::problem::ProblemKinds;
 use super::{HttpResult, Problem};
-use crate::api::request::body::{Framing, ReceivedBody, body_of, receive};
+use crate::api::request::body::{Framing, ReceivedBody, SMALL_BYTES, body_of, held, receive};
 use crate::input;
-use crate::service::{Permit, RequestError, Service, Time};
+use crate::kv::Row;
+use crate::service::{Permit, RequestError, Service, Share, Time};
 
 /// An answer.
 pub(super) fn json(body: &impl Serialize) -> Response<Body> {
@@ -27,16 +28,65 @@ pub(super) async fn json_held(
     body: &impl Serialize,
     deadline: Instant,
 ) -> HttpResult {
-    Ok(answer(encoded_body(service, permit, encode(body), deadline).await?))
+    json_within(service, permit, body, Share::default(), deadline).await
+}
+
+/// Reserves the memory for a response with these rows. Encoding it first would keep an I/O thread busy for requests that then wait.
+pub(super) async fn reserve_for<'a>(
+    service: &Service,
+    permit: &Permit,
+    rows: impl IntoIterator<Item = &'a Row>,
+    keys_only: bool,
+    deadline: Instant,
+) -> Result<Share, RequestError> {
+    /// The names and numbers of one key in JSON.
+    const ENTRY_BYTES: usize = 128;
+    let (mut bytes, mut own_bytes) = (0, 0);
+    for row in rows {
+        bytes += ENTRY_BYTES + row.key().len() + if keys_only { 0 } else { row.value().len() };
+        own_bytes += size_of::<Row>();
+    }
+    if bytes <= SMALL_BYTES {
+        Ok(Share::default())
+    } else {
+        service.response_share(permit.holder(), bytes, own_bytes, deadline).await
+    }
+}
+
+/// As [`json_held`], with the share from [`reserve_for`].
+pub(super) async fn json_within(
+    service: &Service,
+    permit: &Permit,
+    body: &impl Serialize,
+    share: Share,
+    deadline: Instant,
+) -> HttpResult {
+    Ok(answer(encoded_body(service, permit, encode(body), share, deadline).await?))
 }
 
 pub(super) async fn encoded_body(
     service: &Service,
     permit: &Permit,
     mut text: Vec<u8>,
+    mut share: Share,
     deadline: Instant,
 ) -> Result<Body, RequestError> {
     text.shrink_to_fit();
+    share.shrink_to(text.len());
+    if (1..text.len()).contains(&share.amount()) {
+        // Escapes and base64 have made it longer.
+        share.merge(
+            service
+                .answer_memory
+                .take_if_free(permit.holder(), text.len() - share.amount())
+                .unwrap_or_default(),
+        );
+    }
+    if share.amount() >= text.len().min(service.settings.answer_memory_bytes) {
+        return Ok(held(text.into(), share));
+    }
+    // Responses that wait for more while they hold some could use it up with none complete.
+    drop(share);
     // The caller still has what it has encoded.
     let own_bytes = 2 * text.len();
     body_of(service, permit, text.into(), own_bytes, deadline).await

@@ -13,7 +13,7 @@ use futures_util::{TryStreamExt, stream};
 use tokio::time::Instant;
 
 use super::access::permit;
-use super::json::{encode, encoded_body, json, json_held};
+use super::json::{encode, encoded_body, json, json_within, reserve_for};
 use super::problem::ProblemKinds;
 use super::query::{Parameters, parse_idempotency_key};
 use super::txn::entry;
@@ -73,13 +73,14 @@ pub(super) async fn list(service: Arc<Service>, request: Request, started: Insta
         let bytes = pages.map_ok(Body::into_data_stream).try_flatten();
         return Ok((headers, Body::from_stream(bytes)).into_response());
     }
+    let share = reserve_for(&service, &selection.permit, &first.rows, selection.keys_only, deadline).await?;
     let page = KeyPage {
         revision: first.revision,
         count: first.count,
         keys: first.rows.iter().map(|row| entry(row, selection.keys_only)).collect(),
         cursor: first.next.as_ref().map(Cursor::encode),
     };
-    json_held(&service, &selection.permit, &page, deadline).await
+    json_within(&service, &selection.permit, &page, share, deadline).await
 }
 
 /// Whether the client asks for JSON lines.
@@ -130,6 +131,7 @@ impl Selection {
         let shown = page_len(&rows, self.keys_only, &mut 0);
         let more = more || shown < rows.len();
         rows.truncate(shown);
+        rows.shrink_to_fit();
         let next = rows.last().filter(|_| more).map(|last| Cursor { revision, last_key: last.shared_key() });
         Ok(FoundPage { revision, count, rows, next })
     }
@@ -161,6 +163,8 @@ impl Lines {
             }
             (None, _) => return Ok(None),
         };
+        let Selection { permit, keys_only, .. } = &self.selection;
+        let share = reserve_for(&self.service, permit, &page.rows, *keys_only, deadline).await?;
         let mut text = Vec::new();
         for row in &page.rows {
             text.extend(encode(&entry(row, self.selection.keys_only)));
@@ -168,7 +172,7 @@ impl Lines {
         }
         self.left = self.left.saturating_sub(page.rows.len() as u64);
         self.next = page.next;
-        Ok(Some((encoded_body(&self.service, &self.selection.permit, text, deadline).await?, self)))
+        Ok(Some((encoded_body(&self.service, permit, text, share, deadline).await?, self)))
     }
 }
 

@@ -198,10 +198,10 @@ async fn accept(
                     };
                     if let Some(wire) = wire {
                         let origin = ClientOrigin::new(from, &wire, account);
-                        let socket = ClientSocket::new(wire, Arc::clone(&activity), keepalive);
-                        serve_connection(socket, (origin, activity), checked, phase, idle).await;
+                        let socket = ClientSocket::new(wire, Arc::clone(&activity), keepalive, slot);
+                        serve_connection(socket, (origin, Arc::clone(&activity)), checked, phase, idle).await;
+                        activity.leave_http();
                     }
-                    drop(slot);
                 });
             }
             Err(error) => {
@@ -261,9 +261,13 @@ impl CheckedRoutes {
     ) -> Result<Response<ResponseBody>, Infallible> {
         // Here and not on arrival: of a burst on a new connection, the first request has authenticated by now.
         let (mut request, charge) = stream_memory::admit(in_progress.buffers(), request, in_progress.kind);
+        // The rest of a burst would go on allocating until the end of the turn.
+        let charge = origin.account.check_open().and(charge);
         let (charge, refusal) =
             charge.map_or_else(|refusal| (None, Some(refusal)), |charge| (Some(charge), None));
-        let output = if request.uri().path() == KEEP_ALIVE { Output::Renewals } else { Output::Events };
+        let is_unasked = matches!(in_progress.kind, RequestKind::Stream | RequestKind::Events)
+            && request.uri().path() != KEEP_ALIVE;
+        let output = if is_unasked { Output::Events } else { Output::Replies };
         request.extensions_mut().insert(origin);
         let mut response = match self.gate.admit(request, has_fragment, refusal) {
             Ok(request) => match &self.grpc {

@@ -90,10 +90,11 @@ const CALLS: [(&str, &str, &str); 50] = [
 ];
 /// A message takes several times its size while it becomes JSON.
 const ANSWER_BYTES_MAX: usize = 32 << 20;
-/// The message, its decoded form and its JSON.
-const TRANSLATION_COPIES: usize = 3;
+/// The message and its JSON.
+const TRANSLATION_COPIES: usize = 2;
 /// A larger message becomes JSON off the I/O threads.
 const INLINE_BYTES_MAX: usize = 256 << 10;
+const LINES_PER_TURN: u64 = 8;
 const TRANSLATION_TIMEOUT: Duration = Duration::from_mins(1);
 /// What gRPC's gateways answer where the client went away.
 const CLIENT_CLOSED_REQUEST: u16 = 499;
@@ -148,7 +149,16 @@ impl Gateway {
                 receive(body, Framing::Plain, 2 * bytes_max, time, (&self.service, permit.holder())).await?;
             // A slow upload does not count against the call's time.
             terms.started = Instant::now();
-            requests(&received.bytes, method)?
+            if method.is_client_streaming() && received.bytes.len() > SMALL_BYTES {
+                // It can hold a message in every two bytes.
+                let (method, deadline) = (method.clone(), received.deadline);
+                let json = received.bytes.clone();
+                self.service
+                    .run_long_read(permit.holder(), deadline, move |_| Some(requests(&json, &method)))
+                    .await??
+            } else {
+                requests(&received.bytes, method)?
+            }
         } else {
             // The call is still made, so that it is refused and counted like any other.
             discard(body);
@@ -192,7 +202,15 @@ impl Gateway {
         parts.extensions.insert(authorized);
         let (parts, body) = self.grpc.answer(Request::from_parts(parts, messages)).await.into_parts();
         check(Status::from_header_map(&parts.headers))?;
-        Ok(Answers { service, holder, share: None, body, buffer: BytesMut::new(), kind: method.output() })
+        Ok(Answers {
+            service,
+            holder,
+            share: None,
+            body,
+            buffer: BytesMut::new(),
+            kind: method.output(),
+            lines: 0,
+        })
     }
 }
 
@@ -278,6 +296,7 @@ struct Answers {
     /// What has come of the next ones.
     buffer: BytesMut,
     kind: MessageDescriptor,
+    lines: u64,
 }
 
 impl Answers {
@@ -285,7 +304,11 @@ impl Answers {
     async fn next(&mut self) -> Result<Option<(Vec<u8>, Share)>, Status> {
         loop {
             if let Some(message) = self.whole().await? {
-                return Ok(Some((self.translate(message).await?, self.share.take().unwrap_or_default())));
+                let (mut json, mut share) =
+                    (self.translate(message).await?, self.share.take().unwrap_or_default());
+                json.shrink_to_fit();
+                share.shrink_to(json.len());
+                return Ok(Some((json, share)));
             }
             match self.body.frame().await {
                 None => return Ok(None),
@@ -311,7 +334,9 @@ impl Answers {
         if length > SMALL_BYTES && self.share.is_none() {
             let (budget, deadline) =
                 (self.service.budget(Resource::Translations), Instant::now() + TRANSLATION_TIMEOUT);
-            let share = budget.acquire(&self.holder, TRANSLATION_COPIES * length, deadline).await;
+            // Even the largest response must fit the reserve, or a single slow reader could hold it up.
+            let bytes = (TRANSLATION_COPIES * length).min(budget.bound() / 2);
+            let share = budget.acquire(&self.holder, bytes, deadline).await;
             // Not "too many requests", after which a client would repeat a write that has happened.
             self.share = Some(share.map_err(|error| Status::unavailable(error.detail))?);
         }
@@ -330,17 +355,22 @@ impl Answers {
     async fn translate(&mut self, message: Bytes) -> Result<Vec<u8>, Status> {
         let kind = self.kind.clone();
         if message.len() <= INLINE_BYTES_MAX {
-            return to_json(kind, &message);
+            return to_json(kind, message);
         }
         // It may be the result of a write or the changes of a watch, so it is not given up easily.
         let deadline = Instant::now() + TRANSLATION_TIMEOUT;
-        self.service.run_long_read(&self.holder, deadline, move |_| Some(to_json(kind, &message))).await?
+        self.service.run_long_read(&self.holder, deadline, move |_| Some(to_json(kind, message))).await?
     }
 
     /// The messages, a line for each; the last line may be an error.
     fn lines(self) -> impl futures_util::Stream<Item = (Bytes, Share)> {
         stream::unfold(Some(self), |answers| async move {
             let mut answers = answers?;
+            // A batch of requests has its responses ready at once, and only a full socket would end the connection's turn.
+            answers.lines += 1;
+            if answers.lines.is_multiple_of(LINES_PER_TURN) {
+                tokio::task::yield_now().await;
+            }
             match answers.next().await {
                 Ok(None) => None,
                 Ok(Some((json, share))) => {
@@ -355,7 +385,7 @@ impl Answers {
     }
 }
 
-fn to_json(kind: MessageDescriptor, message: &[u8]) -> Result<Vec<u8>, Status> {
+fn to_json(kind: MessageDescriptor, message: Bytes) -> Result<Vec<u8>, Status> {
     let options = SerializeOptions::new().use_proto_field_name(true);
     let message =
         DynamicMessage::decode(kind, message).map_err(|error| Status::internal(error.to_string()))?;

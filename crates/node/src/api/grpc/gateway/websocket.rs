@@ -1,29 +1,36 @@
 //! The gateway's streams over a WebSocket (RFC 6455). Unlike the body of a POST, it lets a client cancel watchers and ask for
 //! progress. Each message in either direction is one JSON object.
 
+use std::io;
 use std::pin::pin;
 
 use axum::body::Body;
 use axum::http::request::Parts;
 use axum::http::{HeaderValue, Response, StatusCode, header};
 use axum::response::IntoResponse;
-use futures_util::{SinkExt, StreamExt, stream};
+use futures_util::{SinkExt, StreamExt, TryStreamExt, stream};
 use hyper::upgrade::{OnUpgrade, Upgraded};
 use hyper_util::rt::TokioIo;
 use prost_reflect::MethodDescriptor;
 use serde_json::json;
+use tokio::io::AsyncWriteExt;
 use tokio::sync::mpsc;
+use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::Message;
 use tokio_tungstenite::tungstenite::handshake::derive_accept_key;
+use tokio_tungstenite::tungstenite::protocol::frame::FrameHeader;
+use tokio_tungstenite::tungstenite::protocol::frame::coding::{Data, OpCode};
 use tokio_tungstenite::tungstenite::protocol::{Role, WebSocketConfig};
 use tonic::Status;
 
 use super::super::{Authorized, SMALL_BYTES, STREAMED_BYTES_MAX};
-use super::{Gateway, report, requests};
+use super::{Gateway, TRANSLATION_TIMEOUT, report, requests};
 use crate::api::request::caller::ClientOrigin;
-use crate::ledger::Share;
+use crate::ledger::Resource;
+
+type Socket = WebSocketStream<TokioIo<Upgraded>>;
 
 impl Gateway {
     /// Accepts the handshake, and serves the call once the connection is handed over.
@@ -63,7 +70,7 @@ impl Gateway {
             response.headers_mut().insert(header::SEC_WEBSOCKET_PROTOCOL, HeaderValue::from_static("Bearer"));
         }
         let authorized = self.authorize(method, &mut parts).await;
-        // The connection leaves the port's count, so it counts as a stream of events. That also ends it when the node stops.
+        // As a stream of events, it ends when the node stops.
         let turn = self.service.limit_event_stream(&authorized.holder(), stream::pending::<()>())?;
         let origin = parts.extensions.get::<ClientOrigin>().cloned();
         let (gateway, method) = (self.clone(), method.clone());
@@ -87,46 +94,73 @@ impl Gateway {
             .read_buffer_size(4 << 10)
             .max_message_size(bytes_max)
             .max_frame_size(bytes_max);
-        let (mut outgoing, mut incoming) =
-            WebSocketStream::from_raw_socket(TokioIo::new(connection), Role::Server, Some(limits))
-                .await
-                .split();
+        let mut socket =
+            WebSocketStream::from_raw_socket(TokioIo::new(connection), Role::Server, Some(limits)).await;
         let (messages_in, messages) = mpsc::channel(1);
         let messages =
             ReceiverStream::new(messages).take(if method.is_client_streaming() { usize::MAX } else { 1 });
-        let receiving = async {
-            while let Some(Ok(message)) = incoming.next().await {
-                if message.is_text() || message.is_binary() {
-                    let sent =
-                        messages_in.send(Ok::<_, Status>(requests(&message.into_data(), method)?)).await;
-                    sent.map_err(|_| Status::invalid_argument("this call accepts no further messages"))?;
+        let begun = stream::once(self.begin(method, head, Body::from_stream(messages)));
+        let (mut lines, mut received) =
+            (pin!(begun.map_ok(|answers| answers.lines().map(Ok::<_, Status>)).try_flatten()), None);
+        let relaying = async {
+            loop {
+                tokio::select! {
+                    line = lines.try_next() => match line? {
+                        Some((line, _share)) if self.send(&mut socket, line.trim_ascii_end()).await.is_ok() => {}
+                        _ => return Ok(()),
+                    },
+                    room = messages_in.reserve(), if received.is_some() => match room.ok().zip(received.take()) {
+                        Some((room, message)) => room.send(Ok::<_, Status>(message)),
+                        None => return Err(Status::invalid_argument("this call accepts no further messages")),
+                    },
+                    message = socket.next(), if received.is_none() => match message {
+                        Some(Ok(message)) if message.is_text() || message.is_binary() => {
+                            received = Some(requests(&message.into_data(), method)?);
+                        }
+                        Some(Ok(_)) => {}
+                        _ => return Ok(()),
+                    },
                 }
             }
-            Ok(())
         };
-        let sending = async {
-            let (holder, mut buffer) = (head.1.holder(), Share::default());
-            let mut lines = pin!(self.begin(method, head, Body::from_stream(messages)).await?.lines());
-            while let Some((line, _share)) = lines.next().await {
-                // The library's write buffer keeps the size of the largest message.
-                buffer.merge(
-                    self.service.hold(&holder, line.len().saturating_sub(SMALL_BYTES + buffer.amount()))?,
-                );
-                if outgoing.send(Message::text(String::from_utf8_lossy(&line).trim_end())).await.is_err() {
-                    break;
-                }
+        let ended = relaying.await;
+        // The client may be gone, or not read.
+        let closing = async {
+            if let Err(status) = ended {
+                socket.send(Message::text(json!({"error": report(&status)}).to_string())).await?;
             }
-            Ok(())
+            SinkExt::close(&mut socket).await
         };
-        let ended: Result<(), Status> = tokio::select! {
-            biased;
-            ended = sending => ended,
-            ended = receiving => ended,
-        };
-        // The client may be gone.
-        if let Err(status) = ended {
-            let _ = outgoing.send(Message::text(json!({"error": report(&status)}).to_string())).await;
+        let _ = timeout(TRANSLATION_TIMEOUT, closing).await;
+    }
+
+    /// Sends one message. A large one bypasses the library, whose buffer would keep its size for good.
+    async fn send(&self, socket: &mut Socket, mut text: &[u8]) -> io::Result<()> {
+        if text.len() <= SMALL_BYTES {
+            return socket
+                .send(Message::text(&*String::from_utf8_lossy(text)))
+                .await
+                .map_err(io::Error::other);
         }
-        let _ = outgoing.close().await;
+        socket.flush().await.map_err(io::Error::other)?;
+        let (mut head, header) =
+            (Vec::new(), FrameHeader { opcode: OpCode::Data(Data::Text), ..FrameHeader::default() });
+        header.format(text.len() as u64, &mut head).map_err(io::Error::other)?;
+        let (wire, budget) = (socket.get_mut(), self.service.budget(Resource::Translations));
+        let mut frame = bytes::Buf::chain(&head[..], &mut text);
+        while bytes::Buf::has_remaining(&frame) {
+            // As on other connections, a client may pause for as long as nobody waits for the memory.
+            let waits = budget.waits();
+            match timeout(TRANSLATION_TIMEOUT, wire.write_buf(&mut frame)).await {
+                Ok(Ok(1..)) => {}
+                Err(_) if budget.waits() == waits => {}
+                _ => {
+                    // A closing frame must not pass for the rest of the message.
+                    let _ = timeout(std::time::Duration::ZERO, wire.shutdown()).await;
+                    return Err(io::ErrorKind::BrokenPipe.into());
+                }
+            }
+        }
+        wire.flush().await
     }
 }

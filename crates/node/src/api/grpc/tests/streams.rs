@@ -237,3 +237,16 @@ async fn a_write_waits_for_a_node_that_starts_unless_it_requires_a_leader() {
     };
     tokio::join!(biased; kv.put(put("a", "1")), start).0.unwrap();
 }
+
+#[tokio::test]
+async fn a_burst_of_responses_above_the_memory_for_messages_is_paced_and_not_cut_off() {
+    let settings =
+        ConnectionSettings { stream_memory_bytes: Some(64 << 20), ..ConnectionSettings::default() };
+    let server = TestServer::start_with(settings).await;
+    let mut kv = KvClient::new(channel(&server).await);
+    kv.put(put("a", &"x".repeat(15_000))).await.unwrap();
+    let read = async |_| {
+        kv.clone().range(RangeRequest { key: "a".into(), ..RangeRequest::default() }).await.map(drop)
+    };
+    try_join_all((0..4_000).map(read)).await.unwrap();
+}

@@ -184,3 +184,19 @@ async fn a_node_without_a_state_refuses_a_request_before_its_body_arrives() {
         assert!(reply.starts_with("HTTP/1.1 503") && reply.contains("leader"), "{target}: {reply}");
     }
 }
+
+#[tokio::test]
+async fn a_gateway_response_of_any_size_fits_the_reserve() {
+    let server = TestServer::start_with(ServiceSettings {
+        answer_memory_bytes: 1 << 20,
+        ..ServiceSettings::default()
+    })
+    .await;
+    server.call("PUT", "/v1/kv/a", &[], &vec![7; 1 << 20]).await;
+    let _slow_reader = server
+        .service
+        .budget(Resource::Translations)
+        .try_acquire(&crate::ledger::Holder::default(), 1 << 20)
+        .unwrap();
+    assert_eq!(server.call("POST", "/v3/kv/range", &[], br#"{"key": "YQ=="}"#).await.status, 200);
+}
