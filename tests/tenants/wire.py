@@ -206,6 +206,10 @@ class Stream(Exchange):
             self.connection.write(RESET, 0, self.number, (8).to_bytes(4))
 
 
+# The event loop refers to a task only weakly, and that of a closed connection has yet to end.
+RECEIVERS: set[asyncio.Task] = set()
+
+
 class Http2:
     """Unless it `reads`, its streams have no window: the heads of responses arrive, and their bodies stay in the node."""
 
@@ -218,6 +222,8 @@ class Http2:
         self.write(SETTINGS, 0, 0, struct.pack(">HIHI", TABLE_SIZE, 0, INITIAL_WINDOW, WIDE_WINDOW if reads else 0))
         self.write(WINDOW_UPDATE, 0, 0, WIDE_WINDOW.to_bytes(4))
         self.receiving = asyncio.create_task(self.receive())
+        RECEIVERS.add(self.receiving)
+        self.receiving.add_done_callback(RECEIVERS.discard)
 
     def write(self, kind: int, flags: int, number: int, payload: bytes) -> None:
         if not self.writer.is_closing():

@@ -9,6 +9,7 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::pools::{Amounts, Pool, Pools};
+use super::total::Total;
 use super::{Holder, Resource};
 use crate::metrics::{Histogram, Metrics, MutexMeter};
 use crate::service::{ErrorCode, RequestError};
@@ -21,6 +22,7 @@ pub struct Budget(Arc<BudgetState>);
 #[derive(Debug)]
 struct BudgetState {
     resource: Resource,
+    total: Arc<Total>,
     book: Mutex<Book>,
     is_calm: AtomicBool,
     /// How often somebody had to wait, and how often that ended with a share of the common pool.
@@ -93,13 +95,24 @@ impl Book {
 }
 
 impl Budget {
+    #[cfg(test)]
     pub(crate) fn new(resource: Resource, bound: usize, metrics: Option<&Metrics>) -> Self {
+        Self::within(Arc::default(), resource, bound, metrics)
+    }
+
+    pub(super) fn within(
+        total: Arc<Total>,
+        resource: Resource,
+        bound: usize,
+        metrics: Option<&Metrics>,
+    ) -> Self {
         let meters = metrics.map(|metrics| {
             let waited = metrics.write_stage_duration_seconds.with_label_values(&["memory"]);
             (MutexMeter::new(metrics, "budget"), waited)
         });
         let budget = Self(Arc::new(BudgetState {
             resource,
+            total,
             book: Mutex::default(),
             is_calm: AtomicBool::new(true),
             waits: AtomicU64::new(0),
@@ -122,13 +135,22 @@ impl Budget {
     }
 
     fn book(&self) -> MutexGuard<'_, Book> {
-        self.0.book.lock().unwrap_or_else(PoisonError::into_inner)
+        let mut book = self.0.book.lock().unwrap_or_else(PoisonError::into_inner);
+        book.pools.is_short = self.is_short();
+        book
+    }
+
+    /// Whether this resource takes memory, and clients hold too much of that in total.
+    pub(super) fn is_short(&self) -> bool {
+        self.0.total.is_exceeded() && self.0.resource.unit_bytes() > 0
     }
 
     fn update<T>(&self, change: impl FnOnce(&mut Book) -> T) -> T {
         let mut book = self.book();
         let _held = self.0.meters.as_ref().map(|(meter, _)| meter.hold(()));
+        let (before, unit) = (book.pools.used.total(), self.0.resource.unit_bytes());
         let result = change(&mut book);
+        self.0.total.change(before * unit, book.pools.used.total() * unit);
         let is_calm = book.pools.used.total() <= book.pools.sizes.of(Pool::Common) / 4;
         self.0.is_calm.store(is_calm, Ordering::Relaxed);
         result
@@ -232,16 +254,19 @@ impl Budget {
             let pools = &self.book().pools;
             (pools.held_by(holder).total(), pools.limit_of(holder))
         };
-        RequestError::new(ErrorCode::Overloaded, self.0.resource.row().refusal(holder, held, limit))
+        RequestError::new(
+            ErrorCode::Overloaded,
+            self.0.resource.row().refusal(holder, held, limit, self.is_short()),
+        )
     }
 
     pub(crate) fn count_refusal(&self) {
         self.0.refusals.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// Whether at most a quarter is in use. It takes no lock.
+    /// Whether at most a quarter is in use, and memory is not short. It takes no lock.
     pub(crate) fn is_calm(&self) -> bool {
-        self.0.is_calm.load(Ordering::Relaxed)
+        self.0.is_calm.load(Ordering::Relaxed) && !self.is_short()
     }
 
     /// What `holder` has, and the most that it could take now.

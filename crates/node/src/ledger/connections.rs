@@ -16,6 +16,11 @@ use crate::tls::Idle;
 const LOOK_INTERVAL: Duration = Duration::from_millis(100);
 /// Clients without credentials keep this fraction of the connections, in which new clients authenticate.
 const STRANGER_PARTS: usize = 16;
+/// A full port closes this fraction of its connections at once. Waiting for each to end takes a turn of the scheduler, so
+/// on a busy member, new clients would queue in the kernel.
+const BATCH_PARTS: usize = 128;
+/// While memory is short, a port with this many connections grows no further.
+const SHORTAGE_CONNECTIONS: usize = 1_000;
 
 /// The time that a new connection gets to authenticate, unless there is a flood of them.
 const GRACE: Duration = Duration::from_secs(1);
@@ -45,21 +50,26 @@ pub(crate) struct PortSlot {
 
 /// Chooses the connection to close. `open` has each one's owner and since when it is idle, oldest connection first.
 pub(super) fn choose_victim(open: &[(Holder, Option<Instant>)]) -> Option<usize> {
+    // By age and not by idleness: a client that is about to log in is idle, too.
+    let mut strangers = (0..open.len()).filter(|at| open[*at].0 == Holder::Strangers);
+    if strangers.clone().count() > open.len() / STRANGER_PARTS {
+        return strangers.next();
+    }
+    choose_greediest(open, 0).or_else(|| strangers.next())
+}
+
+/// Chooses a connection of the user with the most, if it has more than `spared`.
+fn choose_greediest(open: &[(Holder, Option<Instant>)], spared: usize) -> Option<usize> {
     let mut counts: HashMap<&Holder, usize> = HashMap::new();
-    for (owner, _) in open {
+    for (owner, _) in open.iter().filter(|(owner, _)| *owner != Holder::Strangers) {
         *counts.entry(owner).or_default() += 1;
     }
-    // By age and not by idleness: a client that is about to log in is idle, too.
-    let oldest_stranger = || open.iter().position(|(owner, _)| *owner == Holder::Strangers);
-    if counts.remove(&Holder::Strangers).is_some_and(|count| count > open.len() / STRANGER_PARTS) {
-        return oldest_stranger();
-    }
-    let most = counts.values().copied().max()?;
+    let most = counts.values().copied().max().filter(|most| *most > spared)?;
     let greediest = open.iter().enumerate().filter(|(_, (owner, _))| counts.get(owner) == Some(&most));
     let idlest = greediest.clone().filter_map(|(at, (_, idle))| Some(((*idle)?, at))).min();
     // Nobody loses its only connection in the middle of a request.
     let newest = || greediest.map(|(at, _)| at).next_back().filter(|_| most > 1);
-    idlest.map(|(_, at)| at).or_else(newest).or_else(oldest_stranger)
+    idlest.map(|(_, at)| at).or_else(newest)
 }
 
 impl PortConnections {
@@ -79,12 +89,15 @@ impl PortConnections {
         account: Arc<ConnectionAccount>,
         idle: Arc<dyn Idle>,
     ) -> PortSlot {
+        // Without authentication, a busy connection is never closed, so a lower limit could keep everyone out.
+        let is_held_back = self.budget.is_short() && account.owner() == Holder::Strangers;
+        let max = if is_held_back { self.count().max(SHORTAGE_CONNECTIONS).min(self.max) } else { self.max };
         loop {
             let freed = self.freed.notified();
-            if self.count() < self.max {
+            if self.count() < max {
                 break;
             }
-            self.make_room();
+            self.make_room(max);
             let _ = timeout(LOOK_INTERVAL, freed).await;
         }
         let (id, share) = (account.id(), self.budget.overdraw(&Holder::default(), 1));
@@ -92,24 +105,33 @@ impl PortConnections {
         PortSlot { port: Arc::clone(self), id }
     }
 
-    fn make_room(&self) {
+    fn make_room(&self, max: usize) {
         let open = self.open();
-        if open.len() < self.max || open.values().any(|connection| connection.account.is_closing()) {
+        if open.len() < max || open.values().any(|connection| connection.account.is_closing()) {
             return;
         }
-        let owners: Vec<_> = open
+        let mut owners: Vec<_> = open
             .values()
             .map(|connection| (connection.account.owner(), connection.idle.idle_since()))
             .collect();
-        if let Some(victim) = choose_victim(&owners).and_then(|at| open.values().nth(at)) {
-            let owner = victim.account.owner();
-            let held = owners.iter().filter(|(other, _)| *other == owner).count();
+        let mut candidates: Vec<_> = open.values().collect();
+        for _ in 0..(max / BATCH_PARTS).max(1) {
+            let Some(mut at) = choose_victim(&owners) else { return };
+            let held_by = |owner: &Holder| owners.iter().filter(|(other, _)| other == owner).count();
             // The connections of one client's burst would otherwise close each other before their first request is read.
-            if owner == Holder::Strangers && 2 * held <= self.max && victim.opened.elapsed() < GRACE {
-                return;
+            // Waiting for them would slow down all new clients, so a user who has more makes room.
+            if owners[at].0 == Holder::Strangers && candidates[at].opened.elapsed() < GRACE {
+                let strangers = held_by(&Holder::Strangers);
+                match choose_greediest(&owners, strangers) {
+                    Some(other) => at = other,
+                    None if 3 * strangers <= max => return,
+                    None => {}
+                }
             }
+            let held = held_by(&owners[at].0);
+            let (victim, (owner, _)) = (candidates.remove(at), owners.remove(at));
             self.budget.count_refusal();
-            victim.account.close(&Resource::Connections.row().refusal(&owner, held, self.max));
+            victim.account.close(&Resource::Connections.row().refusal(&owner, held, max, max < self.max));
         }
     }
 

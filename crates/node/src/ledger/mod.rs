@@ -11,8 +11,10 @@ mod pools;
 mod table;
 #[cfg(test)]
 mod tests;
+mod total;
 
 use std::fmt::Write as _;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
 pub(crate) use account::{ConnectionAccount, StreamCharge};
@@ -26,11 +28,13 @@ use crate::metrics::Metrics;
 use crate::service::ServiceSettings;
 use account::StrangerAccounts;
 use budget::Usage;
+use total::Total;
 
 /// The budgets of one member.
 pub(crate) struct Ledger {
     /// In the order of [`Resource::ALL`].
     budgets: Vec<Budget>,
+    total: Arc<Total>,
     strangers: StrangerAccounts,
     numbers: AtomicU64,
     stream_memory_bytes: AtomicUsize,
@@ -38,12 +42,20 @@ pub(crate) struct Ledger {
 
 impl Ledger {
     pub(crate) fn new(settings: &ServiceSettings, metrics: &Metrics) -> Self {
+        let total = Arc::new(Total::default());
+        total.resize(settings, STREAM_MEMORY_BYTES);
         let budget = |resource: Resource| {
             let metered = (resource == Resource::RequestBodies).then_some(metrics);
-            Budget::new(resource, resource.bound(settings, STREAM_MEMORY_BYTES), metered)
+            Budget::within(
+                Arc::clone(&total),
+                resource,
+                resource.bound(settings, STREAM_MEMORY_BYTES),
+                metered,
+            )
         };
         Self {
             budgets: Resource::ALL.map(budget).into(),
+            total,
             strangers: StrangerAccounts::default(),
             // 0 is for a program that embeds the service.
             numbers: AtomicU64::new(1),
@@ -62,6 +74,7 @@ impl Ledger {
     /// Sizes the budgets that follow `--stream-memory`. The setting comes with each port, and all ports share the largest.
     pub(crate) fn set_stream_memory(&self, settings: &ServiceSettings, bytes: usize) {
         let bytes = self.stream_memory_bytes.fetch_max(bytes, Ordering::Relaxed).max(bytes);
+        self.total.resize(settings, bytes);
         for resource in [Resource::Streams, Resource::StreamMessages] {
             self.of(resource).change_bound(|_| resource.bound(settings, bytes));
         }
@@ -81,6 +94,12 @@ impl Ledger {
         family("kuberaft_limit_max", "gauge", "Amount that one client can get.", |usage| usage.bound);
         family("kuberaft_limit_capacity", "gauge", "The limit and its reserves.", |usage| usage.capacity);
         family("kuberaft_limit_refusals_total", "counter", "Refusals at the limit.", |usage| usage.refusals);
+        for (name, help, bytes) in [
+            ("kuberaft_limit_memory_bytes", "Memory that clients hold in total.", self.total.used()),
+            ("kuberaft_limit_memory_max_bytes", "Above this total, the limits shrink.", self.total.limit()),
+        ] {
+            let _ = writeln!(text, "# HELP {name} {help}\n# TYPE {name} gauge\n{name} {bytes}");
+        }
         text
     }
 }

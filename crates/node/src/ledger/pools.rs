@@ -11,6 +11,8 @@ use crate::types::SMALL_REQUEST_BYTES;
 
 /// A holder takes no more from a reserve once it has this fraction of it.
 const RESERVE_SHARES: usize = 4;
+/// While memory is short, the common pool shrinks to this fraction.
+const SHORTAGE_PARTS: usize = 8;
 
 /// A part of a resource, in the order in which they are tried.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -66,6 +68,8 @@ impl Amounts {
 pub(super) struct Pools {
     pub(super) sizes: Amounts,
     pub(super) used: Amounts,
+    /// Whether the [total](super::total) is above its limit.
+    pub(super) is_short: bool,
     held: HashMap<Holder, Amounts>,
 }
 
@@ -87,9 +91,16 @@ impl Pools {
         self.held.get(holder).copied().unwrap_or_default()
     }
 
+    /// The size of the common pool now. An empty one keeps its size, so that the largest request still gets its turn.
+    fn common(&self) -> usize {
+        let has_shrunk = self.is_short && self.used.of(Pool::Common) > 0;
+        self.sizes.of(Pool::Common) / if has_shrunk { SHORTAGE_PARTS } else { 1 }
+    }
+
     /// The most that `holder` could take from `pool` now.
     fn room(&self, holder: &Holder, pool: Pool) -> usize {
-        let free = self.sizes.of(pool).saturating_sub(self.used.of(pool));
+        let size = if pool == Pool::Common { self.common() } else { self.sizes.of(pool) };
+        let free = size.saturating_sub(self.used.of(pool));
         if free == 0 || (*holder == Holder::Strangers) != (pool == Pool::Strangers) {
             return 0;
         }

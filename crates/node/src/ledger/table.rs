@@ -13,6 +13,8 @@ pub(crate) const STREAM_MEMORY_BYTES: usize = 96 << 20;
 const STREAMS_BASE_BYTES: usize = 3 << 19;
 /// With less, a healthy connection could be closed over a few large messages.
 const MESSAGES_BYTES_MIN: usize = 32 << 20;
+/// What a connection typically takes beside its charges.
+const CONNECTION_BYTES: usize = 32 << 10;
 /// Even on a single core, one costly read must not queue all the others behind it.
 const CORES_MIN: usize = 4;
 
@@ -243,6 +245,19 @@ impl Resource {
         &TABLE[self as usize]
     }
 
+    /// What one unit adds to the [total](super::total).
+    pub(super) fn unit_bytes(self) -> usize {
+        match self.row().bound {
+            Bound::Count(_) | Bound::Cores => 0,
+            Bound::Descriptors => CONNECTION_BYTES,
+            Bound::Bytes(_)
+            | Bound::RequestMemory
+            | Bound::AnswerMemory
+            | Bound::StreamMemory
+            | Bound::HalfStreamMemory => 1,
+        }
+    }
+
     pub(super) fn bound(self, settings: &ServiceSettings, stream_memory_bytes: usize) -> usize {
         match self.row().bound {
             Bound::Bytes(fixed) | Bound::Count(fixed) => fixed,
@@ -282,9 +297,15 @@ impl Bound {
 }
 
 impl LimitRow {
-    pub(super) fn refusal(&self, holder: &Holder, held: usize, limit: usize) -> String {
+    pub(super) fn refusal(&self, holder: &Holder, held: usize, limit: usize, is_short: bool) -> String {
         let Self { name, noun, bound, .. } = self;
-        let rest = if 2 * held < limit { ", and other clients hold too much of the rest" } else { "" };
+        let rest = if is_short {
+            ", and clients hold too much memory in total"
+        } else if 2 * held < limit {
+            ", and other clients hold too much of the rest"
+        } else {
+            ""
+        };
         if matches!(bound, Bound::Count(_) | Bound::Cores | Bound::Descriptors) {
             return format!(
                 "this node has reached its limit of {noun} ({name}): {held} of {limit} are held by {holder}{rest}"

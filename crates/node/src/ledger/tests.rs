@@ -30,6 +30,31 @@ fn take_all(budget: &Budget, holder: &Holder) -> Vec<Share> {
 }
 
 #[test]
+fn above_the_total_the_limits_shrink_and_the_reserves_stay() {
+    let (ledger, greedy) = (ledger(), user("greedy"));
+    let sockets = ledger.of(Resource::Connections).overdraw(&greedy, ledger.total.limit() / (32 << 10) + 1);
+    let budget = ledger.of(Resource::Watchers);
+    assert!(budget.try_acquire(&greedy, budget.bound()).is_ok(), "a lone request may be as large as ever");
+    let held: Vec<_> = std::iter::from_fn(|| budget.take_if_free(&greedy, 1 << 20)).collect();
+    assert_eq!(held.len(), 128 / 8 + 16 / 4, "an eighth of the limit, and a quarter of the reserve");
+    assert!(budget.try_acquire(&greedy, 1).unwrap_err().detail.contains("too much memory in total"));
+    assert!(budget.try_acquire(&user("other"), 1 << 20).is_ok());
+    drop(sockets);
+    assert!(budget.try_acquire(&greedy, 100 << 20).is_ok());
+    drop(held);
+    assert_eq!(ledger.total.used(), 0);
+}
+
+#[test]
+fn a_large_process_halves_the_total() {
+    for (used, resident, expected) in
+        [(336, 700, false), (337, 0, true), (169, 770, true), (168, 5_000, false)]
+    {
+        assert_eq!(total::exceeds(used, 336, || resident), expected, "{used} of {resident}");
+    }
+}
+
+#[test]
 fn nobody_can_take_all_of_any_resource() {
     let ledger = ledger();
     // Connections are closed and not refused.

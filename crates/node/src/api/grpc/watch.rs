@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::body::Body;
 use axum::http::Response;
@@ -30,6 +31,8 @@ const NO_WATCHER: i64 = -1;
 const REQUEST_BUFFER_BYTES: usize = 256;
 /// Responses up to this size need no share of the memory for answers: a usual delivery, which each stream may keep.
 const FREE_BYTES: usize = 256 << 10;
+/// Keeps a client at its limit of watchers from taking a core with more requests.
+const LIMIT_PAUSE: Duration = Duration::from_millis(20);
 
 impl EtcdApi {
     /// Begins a call. As with `KV`, the gRPC library does not encode the responses: one revision can be very large.
@@ -75,6 +78,8 @@ struct WatchCall {
     requests: Streaming<WatchRequest>,
     /// The client may still send requests.
     is_open: bool,
+    /// The last watcher was refused for lack of memory.
+    is_at_limit: bool,
     stream: WatchStream,
     /// By the ids that the client knows.
     watchers: BTreeMap<i64, Watcher>,
@@ -139,6 +144,7 @@ impl WatchCall {
             permit,
             requests,
             is_open: true,
+            is_at_limit: false,
             watchers: BTreeMap::new(),
             ids: BTreeMap::new(),
             next_id: 0,
@@ -219,6 +225,11 @@ impl WatchCall {
                     }
                     Err(cancel_reason) => {
                         self.send(&WatchResponse { canceled: true, cancel_reason, ..response });
+                        if std::mem::take(&mut self.is_at_limit) {
+                            tokio::time::sleep(LIMIT_PAUSE).await;
+                        } else {
+                            tokio::task::yield_now().await;
+                        }
                     }
                 }
             }
@@ -265,7 +276,10 @@ impl WatchCall {
         }
         let audited = self.api.service.audit_log().is_on().then(|| Box::new(keys.clone()));
         let begun = match self.stream.add_watcher(keys, Some(from)) {
-            Err(error) if error.code() != ErrorCode::Compacted => return Err(reason(error)),
+            Err(error) if error.code() != ErrorCode::Compacted => {
+                self.is_at_limit = error.code() == ErrorCode::Overloaded;
+                return Err(reason(error));
+            }
             begun => begun.ok(),
         };
         let watch_id = self.choose_id(request.watch_id);
