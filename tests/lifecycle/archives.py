@@ -234,16 +234,23 @@ def add_base(cluster: Cluster, random: Random) -> None:
     cluster.client.write_some()
 
 
+def taken_us(base: str) -> float:
+    """When a base was saved, rounded down to the second."""
+    return datetime.fromisoformat(base.removesuffix(BASE).rpartition("-")[2]).timestamp() * SECOND_US
+
+
 def damage_base(cluster: Cluster, random: Random) -> None:
     archive = cluster.archive
     if random.random() < 0.6:
         add_base(cluster, random)
     with damaging(cluster, random):
         name = damage(cluster, BASE, random)
-        taken_us = datetime.fromisoformat(name.removesuffix(BASE).rpartition("-")[2]).timestamp() * SECOND_US
-        # A window needs only its first base: a restore must go around a later one.
+        bases = archive.store.names(name.rsplit("-", 2)[1], BASE)
+        previous_us = max((taken_us(base) for base in bases if base < name), default=0)
+        # A window needs only its first base: a restore must go around a later one. It begins with that base's last
+        # entry, which can be older than the base's name.
         archive.claims = [claim for claim in archive.claims
-                          if is_of_other_cluster(cluster, claim) or claim.window.since_us <= taken_us]
+                          if is_of_other_cluster(cluster, claim) or claim.window.since_us <= previous_us + SECOND_US]
 
 
 def damage_log(cluster: Cluster, random: Random) -> None:
