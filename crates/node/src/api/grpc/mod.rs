@@ -154,15 +154,20 @@ impl GrpcRoutes {
     /// Checks all that the head of a call says.
     async fn authorize(&self, parts: &Parts) -> Result<(CallTerms, Permit), Status> {
         let (service, path) = (&self.api.service, parts.uri.path());
+        let is_of_etcd = ETCD_SERVICES.iter().any(|start| path.starts_with(start));
+        if !is_of_etcd && !path.starts_with(STANDARD_SERVICES) {
+            // A peer that dials a client port learns its mistake from this, even before the node can check credentials.
+            return Err(Status::unimplemented(""));
+        }
         let mut terms = CallTerms::admit(service, RequestKind::of(path), &parts.headers)?;
-        if service.is_starting() && !path.starts_with(STANDARD_SERVICES) {
+        if service.is_starting() && is_of_etcd {
             Box::pin(terms.await_start(service)).await?;
         }
         let is_for_stream = [WATCH, KEEP_ALIVE].contains(&path);
         let credentials =
             Credentials { is_for_stream, ..credentials(&parts.headers, parts.extensions.get()) };
         let deadline = service.time(terms.started, terms.timeout).deadline();
-        if !is_for_stream && ETCD_SERVICES.iter().any(|start| path.starts_with(start)) {
+        if !is_for_stream && is_of_etcd {
             // A restarted node listens while it reads its log, and etcd's clients send it their next writes at once. They do not
             // repeat one that is refused. A call with `hasleader` has been refused above.
             service.await_replica(deadline).await;
