@@ -14,7 +14,7 @@ pub struct HttpSettings {
     /// How long [`serve`](super::serve) waits for requests under way once it was told to stop. Default 6 s:
     /// longer than a request may take.
     pub drain_timeout: Duration,
-    /// Connections of clients at one time. At the limit, one is closed for each new one. Default 10,000.
+    /// Connections of clients at one time. At the limit, others are closed to make room. Default 10,000.
     pub connections_max: u32,
     /// The same on the port for operations. Default 1,000.
     pub operations_max: u32,
