@@ -1,4 +1,4 @@
-//! Where a node's log goes: standard error, files, or both.
+//! Where a node's log goes: a standard stream, files, or both.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, IsTerminal, Write};
@@ -9,7 +9,8 @@ use kuberaft_server::internal::EtcdExtras;
 use super::CliError;
 
 pub(super) struct LogOutputs {
-    has_stderr: bool,
+    stream: Option<Box<dyn Write + Send>>,
+    is_terminal: bool,
     files: Vec<File>,
 }
 
@@ -21,21 +22,27 @@ impl LogOutputs {
                 CliError::Failed(format!("--log-outputs: cannot open {}: {error}", path.display()))
             })
         };
+        let (stream, is_terminal): (Box<dyn Write + Send>, bool) = if settings.logs_to_stdout {
+            (Box::new(io::stdout()), io::stdout().is_terminal())
+        } else {
+            (Box::new(io::stderr()), io::stderr().is_terminal())
+        };
         Ok(Self {
-            has_stderr: !settings.logs_to_files_only,
+            stream: (!settings.logs_to_files_only).then_some(stream),
+            is_terminal,
             files: settings.log_files.iter().map(open).collect::<Result<_, _>>()?,
         })
     }
 
     pub(super) fn is_terminal(&self) -> bool {
-        self.files.is_empty() && io::stderr().is_terminal()
+        self.files.is_empty() && self.is_terminal
     }
 }
 
 impl Write for LogOutputs {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        // Only standard error can take a part or ask for a retry, so it decides how much the files get.
-        let mut result = if self.has_stderr { io::stderr().write(bytes) } else { Ok(bytes.len()) };
+        // Only the stream can take a part or ask for a retry, so it decides how much the files get.
+        let mut result = self.stream.as_mut().map_or(Ok(bytes.len()), |stream| stream.write(bytes));
         let taken = match &result {
             Ok(taken) => *taken,
             Err(error) if matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::Interrupted) => 0,

@@ -18,7 +18,8 @@ use super::serve::{self, Notices};
 use super::variables::Environment;
 use super::{CliError, invocation, print};
 use crate::recovery::{PeerSources, Presence, RecoveryTarget, RefoundError, survey};
-use crate::storage::internal::Marker;
+use crate::server::ListenPlace;
+use crate::storage::internal::{Marker, find_log};
 use crate::storage::{DataDir, StorageError};
 use given::GivenFlags;
 use table::{EtcdFlag, FLAGS};
@@ -83,6 +84,9 @@ pub(super) fn etcd(flags: &EtcdFlags, own_arena: Option<fn()>) -> Result<(), Cli
     let mut notices = Notices::default();
     let Start { config, forces_new_cluster } =
         flags.start(&std::env::vars_os().collect::<Vec<_>>(), &mut notices)?;
+    if let Some(wal_dir) = &config.extras.wal_dir {
+        find_log(&config.data_dir, wal_dir)?;
+    }
     if forces_new_cluster {
         let marker = Marker::for_recovery(&config.data_dir, invocation::current())?;
         let forced = force_new_cluster(&config, &mut notices);
@@ -174,12 +178,24 @@ impl EtcdFlags {
                  --peer-trusted-ca-file, or KUBERAFT_PEER_SECRET_FILE"
             )));
         }
-        let is_loopback = matches!(config.peer_addr.host.as_str(), "localhost" | "127.0.0.1" | "::1");
-        if config.tls.peer.is_none() && !is_loopback {
+        if config.extras.peer_identity.is_some() && config.tls.peer.is_some() {
+            return Err(CliError::Usage(
+                "--peer-cert-file and a KUBERAFT_PEER_ variable both set up peer TLS: use one of them".into(),
+            ));
+        }
+        let is_mutual = config.tls.peer.is_some() || matches!(config.extras.peer_identity, Some((_, true)));
+        let further = config
+            .extras
+            .peer_listeners
+            .iter()
+            .filter_map(|place| if let ListenPlace::Tcp(address) = place { Some(address) } else { None });
+        let exposed = further
+            .chain([&config.peer_addr])
+            .find(|address| !matches!(address.host.as_str(), "localhost" | "127.0.0.1" | "::1"));
+        if let (Some(exposed), false) = (exposed, is_mutual) {
             notices.warnings.push(format!(
-                "members do not authenticate each other: anyone who can connect to {} can change or delete \
-                 all data",
-                config.peer_addr
+                "members do not authenticate each other: anyone who can connect to {exposed} can change or delete \
+                 all data"
             ));
         }
         Ok(Start { config, forces_new_cluster: given.is("force-new-cluster", "true") })

@@ -5,7 +5,7 @@ use std::str::FromStr;
 use kuberaft_server::internal::{Setting, SettingProblem, ValueError, list_peers};
 
 use super::given::{GivenValue, entries};
-use super::spelling::{etcd_flag, rejected};
+use super::spelling::rejected;
 use super::translate::{Store, Translation};
 use crate::cli::CliError;
 use crate::config::ListedPeer;
@@ -15,33 +15,29 @@ use crate::tls::{IdentitySettings, PortSettings, TlsVersion};
 use crate::types::{Address, Name};
 
 /// Flags that cannot take effect without another one.
-const NEEDS: [(&str, &str); 15] = [
+const NEEDS: [(&str, &str); 14] = [
     ("cert-file", "key-file"),
     ("key-file", "cert-file"),
     ("trusted-ca-file", "cert-file"),
     ("client-crl-file", "trusted-ca-file"),
     ("client-cert-allowed-hostname", "trusted-ca-file"),
     ("peer-cert-file", "peer-key-file"),
-    ("peer-cert-file", "peer-trusted-ca-file"),
     ("peer-key-file", "peer-cert-file"),
     ("peer-client-cert-file", "peer-cert-file"),
     ("peer-client-cert-file", "peer-client-key-file"),
     ("peer-client-key-file", "peer-client-cert-file"),
     ("peer-trusted-ca-file", "peer-cert-file"),
-    ("peer-crl-file", "peer-cert-file"),
+    ("peer-crl-file", "peer-trusted-ca-file"),
     ("peer-cert-allowed-hostname", "peer-cert-file"),
     ("peer-cert-allowed-cn", "peer-cert-file"),
 ];
 
 /// Settings of TLS and authentication whose values etcd's flags have as they are.
-const UNCHANGED: [Setting; 8] = [
+const UNCHANGED: [Setting; 5] = [
     Setting::ClientTlsCert,
     Setting::ClientTlsKey,
     // As in etcd, an authority is enough to demand certificates.
     Setting::ClientTlsClientCa,
-    Setting::PeerTlsCert,
-    Setting::PeerTlsKey,
-    Setting::PeerTlsCa,
     Setting::PreVote,
     Setting::AuthToken,
 ];
@@ -76,6 +72,16 @@ impl Url {
         if let ListenPlace::Tcp(address) = &self.0.place { Some(address) } else { None }
     }
 
+    fn advertised(&self) -> String {
+        let tls = if self.0.is_tls { "s" } else { "" };
+        match (&self.0.place, self.dialled()) {
+            (ListenPlace::Unix(path), _) => format!("unix{tls}://{}", path.display()),
+            (_, address) => {
+                format!("http{tls}://{}", address.map(|address| address.to_string()).unwrap_or_default())
+            }
+        }
+    }
+
     /// Where a connection to it arrives: one to a wildcard goes to loopback.
     fn dialled(&self) -> Option<Address> {
         let address = self.tcp()?;
@@ -99,32 +105,6 @@ impl Translation<'_> {
     fn urls(&self, name: &str) -> Result<Vec<Url>, CliError> {
         let Some(given) = self.given.get(name) else { return Ok(Vec::new()) };
         entries(&given.text()).map(|url| url.parse().map_err(|error| given.invalid(error))).collect()
-    }
-
-    /// The URLs of a flag that takes no Unix socket.
-    fn tcp_urls(&self, name: &str) -> Result<Vec<Url>, CliError> {
-        let urls = self.urls(name)?;
-        match self.given.get(name).filter(|_| urls.iter().any(|url| url.tcp().is_none())) {
-            Some(given) => Err(given.invalid("only clients can use a Unix socket")),
-            None => Ok(urls),
-        }
-    }
-
-    /// Sets `setting` to the first of the addresses in etcd's flag for it, which has `urls` of them.
-    fn set_first(&mut self, setting: Setting, first: Option<Address>, urls: usize, store: Store<Address>) {
-        let flag = etcd_flag(setting);
-        match &first {
-            Some(first) if urls > 1 => {
-                self.warnings.push(format!("only the first URL of {flag} is used: {first}"));
-            }
-            None if urls > 0 => {
-                self.warnings.push(format!("{flag} has no effect: a Unix socket is not advertised"));
-            }
-            _ => {}
-        }
-        if let Some(first) = first {
-            self.set(setting, first, store);
-        }
     }
 
     /// Makes the first two TCP addresses with the client port's TLS the node's own, and the others further listeners.
@@ -181,10 +161,10 @@ impl Translation<'_> {
         }
         self.listen_for_clients(urls, has_tls);
         let told = self.urls("advertise-client-urls")?;
-        let first = told.iter().find_map(Url::dialled);
-        self.set_first(Setting::AdvertiseClientAddr, first, told.len(), |s, a| {
-            s.advertise_client_addr = Some(a);
-        });
+        if let Some(first) = told.iter().find_map(Url::dialled) {
+            self.set(Setting::AdvertiseClientAddr, first, |s, a| s.advertise_client_addr = Some(a));
+        }
+        self.builder.node.extras.urls.client = told.iter().map(Url::advertised).collect();
         let mut metrics = self.urls("listen-metrics-urls")?;
         if !has_tls && metrics.iter().any(|url| url.0.is_tls) {
             return Err(usage("--listen-metrics-urls can use TLS only if one of --listen-client-urls does"));
@@ -198,22 +178,21 @@ impl Translation<'_> {
     }
 
     pub(super) fn peer_addresses(&mut self) -> Result<(), CliError> {
-        let (listening, told) =
-            (self.tcp_urls("listen-peer-urls")?, self.tcp_urls("initial-advertise-peer-urls")?);
+        let (listening, told) = (self.urls("listen-peer-urls")?, self.urls("initial-advertise-peer-urls")?);
         if listening.iter().any(|url| url.0.is_tls != listening[0].0.is_tls) {
             return Err(usage("--listen-peer-urls must all use TLS, or none of them"));
         }
-        self.builder.node.extras.peer_addrs =
-            listening.iter().filter_map(Url::tcp).skip(1).cloned().collect();
+        self.builder.node.extras.peer_listeners = listening.iter().map(|url| url.0.place.clone()).collect();
         self.builder.node.extras.reuses_ports = self.given.is("socket-reuse-port", "true");
         let address = listening.iter().find_map(Url::tcp).cloned().unwrap_or_else(|| localhost(2380));
         self.set(Setting::PeerAddr, address, |s, a| s.node.peer_addr = a);
-        let first = told.iter().find_map(Url::dialled);
-        self.set_first(Setting::AdvertisePeerAddr, first, told.len(), |s, a| s.advertise_peer_addr = Some(a));
         let mut is_tls = listening.iter().chain(&told).any(|url| url.0.is_tls);
         if let Some(given) = self.given.get("initial-cluster") {
             is_tls |= self.initial_cluster(given)?;
         }
+        // Without TCP, the address to listen on cannot stand in for the advertised one.
+        let has_tcp = listening.iter().any(|url| url.tcp().is_some());
+        self.advertise_to_peers(if told.is_empty() && !has_tcp { &listening } else { &told })?;
         let self_signs = self.given.is("peer-auto-tls", "true");
         self.builder.node.ports.self_signs_for_peers = is_tls && self_signs;
         if self_signs && (!is_tls || self.given.get("peer-cert-file").is_some()) {
@@ -228,17 +207,48 @@ impl Translation<'_> {
         Ok(())
     }
 
+    fn advertise_to_peers(&mut self, told: &[Url]) -> Result<(), CliError> {
+        let extras = &mut self.builder.node.extras;
+        extras.urls.peer = told.iter().map(Url::advertised).collect();
+        if !extras.urls.fits() {
+            return Err(usage("the advertised URLs take more than 8 KiB"));
+        }
+        // `MemberAdd` has reserved the URL that comes first in the list of members.
+        let listed = extras
+            .listed_urls
+            .iter()
+            .filter_map(|(_, listed)| told.iter().find(|url| url.advertised() == *listed));
+        let first = listed.chain(told).find_map(Url::dialled);
+        match first {
+            Some(first) => {
+                self.set(Setting::AdvertisePeerAddr, first, |s, a| s.advertise_peer_addr = Some(a));
+            }
+            None => self.builder.hides_peer_addr = !told.is_empty(),
+        }
+        Ok(())
+    }
+
     /// Sets the first members, and returns whether one of their URLs has TLS.
     fn initial_cluster(&mut self, given: &GivenValue) -> Result<bool, CliError> {
         let malformed = || given.invalid("expected name=http://host:port");
-        let mut peers = Vec::new();
+        let mut peers: Vec<ListedPeer> = Vec::new();
         let mut is_tls = false;
         for member in entries(&given.text()) {
             let (name, url) = member.split_once('=').ok_or_else(malformed)?;
             let name: Name = name.parse().map_err(|error| given.invalid(error))?;
             let url: Url = url.parse().map_err(|error| given.invalid(error))?;
             is_tls |= url.0.is_tls;
-            peers.push(ListedPeer { name, address: url.dialled().ok_or_else(malformed)? });
+            let listed = &mut self.builder.node.extras.listed_urls;
+            if listed.iter().any(|(_, other)| *other == url.advertised()) {
+                return Err(given.invalid(format!("{} is listed twice", url.advertised())));
+            }
+            listed.push((name.clone(), url.advertised()));
+            if peers.iter().all(|peer| peer.name != name) {
+                // Members are dialled by their URLs. For a Unix socket, this list only needs an address that is unique.
+                let address =
+                    url.dialled().unwrap_or_else(|| Address { host: format!("{name}.invalid"), port: 1 });
+                peers.push(ListedPeer { name, address });
+            }
         }
         let shown: Vec<_> = peers.iter().map(|peer| format!("{}/{}", peer.name, peer.address)).collect();
         let shown = shown.join(",");
@@ -267,6 +277,22 @@ impl Translation<'_> {
             self.pass_on(setting)?;
         }
         let file = |name| given.get(name).map(|given| given.value.clone().into());
+        if let (Some((cert, key)), None) =
+            (file("peer-cert-file").zip(file("peer-key-file")), given.get("peer-trusted-ca-file"))
+        {
+            let restricts = ["peer-cert-allowed-hostname", "peer-cert-allowed-cn"]
+                .iter()
+                .any(|name| given.get(name).is_some());
+            let is_mutual = restricts || demand("peer-client-cert-auth").is_some();
+            self.builder.node.extras.peer_identity = Some((IdentitySettings { cert, key }, is_mutual));
+            self.warnings
+                .push("without --peer-trusted-ca-file, peers are verified with the system's CAs".into());
+            self.wants_peer_tls = None;
+        } else {
+            for setting in [Setting::PeerTlsCert, Setting::PeerTlsKey, Setting::PeerTlsCa] {
+                self.pass_on(setting)?;
+            }
+        }
         let peer = &mut self.builder.node.ports.peer_tls;
         (peer.crl, peer.allowed_names) = (file("peer-crl-file"), given.list("peer-cert-allowed-hostname"));
         if let Some((cert, key)) = file("peer-client-cert-file").zip(file("peer-client-key-file")) {

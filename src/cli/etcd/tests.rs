@@ -155,6 +155,7 @@ const APPLIED: &[(&str, &str, &str, &str)] = &[
     ("host-whitelist", "a.example", "", r#"allowed_hosts: [Name("a.example")]"#),
     ("max-txn-ops", "1024", "", "txn_ops_max: 1024"),
     ("socket-reuse-port", "true", "", "reuses_ports: true"),
+    ("wal-dir", "w", "", r#"wal_dir: Some("w")"#),
     ("log-outputs", "stderr,f", "", r#"log_files: ["f"], logs_to_files_only: false"#),
     (
         "peer-client-cert-file",
@@ -204,7 +205,7 @@ fn a_configuration_file_means_what_the_flags_mean() {
         ("", "it is empty"),
         ("ETCD_NAME=a", "`key: value`"),
         ("name: [", "line 1"),
-        ("wal-dir: w", "`wal-dir` in"),
+        ("discovery: w", "`discovery` in"),
         ("client-transport-security: {allowed-cn: [x]}", "not supported"),
     ] {
         assert!(from_file(content).unwrap_err().contains(part), "{content}: {:?}", from_file(content));
@@ -258,7 +259,6 @@ fn what_would_be_weakened_is_refused_with_the_reason() {
     for (line, part) in [
         ("etcd --no-such-flag", "--no-such-flag"),
         ("etcd --listen-client-urls tcp://a:1", "http://host:port"),
-        ("etcd --listen-peer-urls unix://a", "only clients"),
         ("etcd --listen-client-urls https://localhost:2379", "--cert-file"),
         (
             "etcd --listen-client-urls http://a:1 --listen-peer-urls http://a:1",
@@ -274,7 +274,7 @@ fn what_would_be_weakened_is_refused_with_the_reason() {
         ("etcd --feature-gates SetMemberLocalAddr=true", "SetMemberLocalAddr"),
         ("etcd --feature-gates Misspelt=true", "--feature-gates"),
         ("ETCD_CLIENT_CRL_FILE=crl etcd", "ETCD_CLIENT_CRL_FILE needs --trusted-ca-file"),
-        ("ETCD_MEMORY_MLOCK=true ETCD_WAL_DIR=wal etcd", "ETCD_WAL_DIR"),
+        ("ETCD_MEMORY_MLOCK=true ETCD_DISCOVERY=a etcd", "ETCD_DISCOVERY"),
         ("etcd --max-request-bytes=10485761", "the limit is 10485760"),
         ("ETCD_MAX_TXN_OPS=20000 etcd", "the limit is 16384"),
         ("ETCD_AUTO_TLS=maybe etcd", "invalid value `maybe` for ETCD_AUTO_TLS"),
@@ -312,10 +312,7 @@ fn a_setting_that_does_not_count_gets_a_warning() {
         ("etcd --bcrypt-cost=99", "the default is used"),
         ("etcd --quota-backend-bytes=-1", "cannot be turned off"),
         ("KUBERAFT_DATA_DIR=d etcd", "KUBERAFT_DATA_DIR has no effect"),
-        (
-            "etcd --advertise-client-urls=http://a:1,http://b:1",
-            "only the first URL of --advertise-client-urls",
-        ),
+        ("etcd --peer-cert-file=c --peer-key-file=k", "the system's CAs"),
     ] {
         let (_, Notices { warnings, .. }) = start(line).unwrap();
         assert!(matches!(&warnings[..], [only] if only.contains(warning)), "{line}: {warnings:?}");

@@ -157,6 +157,9 @@ impl<'a> Translation<'a> {
             .into_iter()
             .partition(|output| LOG_STREAMS.contains(&output.as_str()));
         let extras = &mut self.builder.node.extras;
+        extras.wal_dir = self.given.get("wal-dir").map(|given| given.value.clone().into());
+        extras.logs_to_stdout =
+            !streams.is_empty() && streams.iter().all(|stream| stream.ends_with("stdout"));
         extras.logs_to_files_only = streams.is_empty() && !files.is_empty();
         extras.log_files = files.iter().map(|file| file.trim_start_matches("file://").into()).collect();
         self.pass_on(Setting::AllowedHosts)

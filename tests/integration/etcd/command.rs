@@ -28,6 +28,7 @@ impl EtcdNode {
     pub(super) fn spawn(&mut self, flags: &[String]) {
         let mut command = program(&[], self.folder.path());
         command.arg("etcd").args(flags).env("NOTIFY_SOCKET", self.folder.path().join("notify"));
+        command.env("SSL_CERT_FILE", "system.crt");
         self.process = Process::start(command.stderr(File::create(self.folder.path().join("log")).unwrap()));
     }
 

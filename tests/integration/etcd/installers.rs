@@ -64,3 +64,90 @@ fn three_members_form_a_cluster_through_their_second_listeners() {
     });
     assert!(!nodes[0].log().contains("h2 protocol error"), "{}", nodes[0].log());
 }
+
+fn start(node: &mut EtcdNode, flags: &str) {
+    let own = format!(
+        "--name={} --listen-client-urls=http://{} --election-timeout=3000 {flags}",
+        node.name,
+        node.client.address()
+    );
+    node.spawn(&own.split(' ').map(str::to_owned).collect::<Vec<_>>());
+}
+
+fn replicates(nodes: &mut [EtcdNode; 2]) {
+    nodes.iter_mut().for_each(EtcdNode::ready);
+    nodes[0].insist("kv/put", &json!({"key": "YQ=="}));
+    assert_eq!(nodes[1].insist("kv/range", &json!({"key": "YQ=="}))["count"], "1");
+}
+
+#[test]
+fn peers_meet_at_a_second_url_and_on_unix_sockets() {
+    for is_unix in [false, true] {
+        let mut nodes = ["a", "b"].map(EtcdNode::new);
+        let urls = nodes.each_ref().map(|node| {
+            if is_unix {
+                vec![format!("unix://{}/peers", node.folder.path().display())]
+            } else {
+                vec![format!("http://{}", elsewhere(&node.peer)), format!("http://{}", node.peer.address())]
+            }
+        });
+        let members = format!("a={},b={}", urls[0].join(",a="), urls[1].join(",b="));
+        for (node, urls) in nodes.iter_mut().zip(&urls) {
+            let (told, open) = (urls.join(","), urls.last().unwrap());
+            start(
+                node,
+                &format!(
+                    "--initial-cluster={members} --initial-advertise-peer-urls={told} --listen-peer-urls={open}"
+                ),
+            );
+        }
+        replicates(&mut nodes);
+        for member in nodes[0].insist("cluster/member/list", &json!({}))["members"].as_array().unwrap() {
+            assert_eq!(member["peerURLs"], json!(urls[usize::from(member["name"] == "b")]));
+        }
+    }
+}
+
+#[test]
+fn peers_without_a_ca_file_trust_the_cas_of_the_system() {
+    let (authority, mut nodes) = (Authority::new(), ["a", "b"].map(EtcdNode::new));
+    authority.sign("peer", 2100);
+    let members =
+        nodes.each_ref().map(|node| format!("{}=https://{}", node.name, node.peer.address())).join(",");
+    for node in &mut nodes {
+        for (from, to) in [("ca.crt", "system.crt"), ("peer.crt", "c"), ("peer.key", "k")] {
+            fs::copy(authority.path(from), node.folder.path().join(to)).unwrap();
+        }
+        let flags = format!(
+            "--initial-cluster={members} --listen-peer-urls=https://{} --peer-client-cert-auth={}",
+            node.peer.address(),
+            node.name == "a"
+        );
+        start(node, &format!("{flags} --peer-cert-file=c --peer-key-file=k"));
+    }
+    replicates(&mut nodes);
+}
+
+#[test]
+fn the_log_moves_to_its_own_directory_and_is_never_taken_for_empty() {
+    let mut node = EtcdNode::new("a");
+    let (root, peers) =
+        (node.folder.path().to_owned(), format!("--listen-peer-urls=http://{}", node.peer.address()));
+    for (round, place) in ["", "first", "second", "moved", ""].into_iter().enumerate() {
+        if place == "moved" {
+            fs::rename(root.join("second"), root.join(place)).unwrap();
+            start(&mut node, &format!("{peers} --wal-dir=second"));
+            assert_eq!(until("it ends", || node.process.has_ended()).code(), Some(3));
+            assert!(node.log().contains("name its new place"), "{}", node.log());
+        }
+        start(&mut node, &format!("{peers} --wal-dir={place}"));
+        node.ready();
+        assert_eq!(
+            node.insist("kv/put", &json!({"key": "YQ=="}))["header"]["revision"],
+            (round + 2).to_string()
+        );
+        let log = root.join("a.etcd/data/wal").canonicalize().unwrap();
+        assert!(log.starts_with(root.join(place).canonicalize().unwrap()));
+        node.process.kill();
+    }
+}

@@ -44,6 +44,7 @@ pub use wire::{PeerCertificate, Wire};
 pub mod internal {
     pub use super::explain::is_about_certificate;
     pub use super::policy::dial_with;
+    pub use super::port::peer_port_without_ca;
 }
 
 #[cfg(test)]

@@ -19,8 +19,8 @@ use super::certificates::{self, CertificateAndKey, provider};
 use super::secret::{Leaf, certificate_name, warn_if_open};
 use super::self_signed::{self, AnyServer};
 use super::{
-    Administrators, ClientPortSettings, PeerSecrets, PeerSettings, PeerSource, PortSettings, SecretSettings,
-    SecretSource, TlsError, TlsVersion,
+    Administrators, ClientPortSettings, IdentitySettings, PeerSecrets, PeerSettings, PeerSource,
+    PortSettings, SecretSettings, SecretSource, TlsError, TlsVersion,
 };
 use crate::metrics::{IntGauge, Metrics};
 
@@ -46,11 +46,18 @@ pub(super) struct Material {
 
 #[derive(Clone, Debug)]
 enum CertificateSource {
-    Peer(PeerSettings, PortSettings),
+    Peer(IdentitySettings, PeerTrust, PortSettings),
     Client(ClientPortSettings, PortSettings),
     SelfSignedPeer,
     SelfSignedClient(Vec<String>, PortSettings),
     Secret { source: SecretText, member: String, lifetime: Duration },
+}
+
+/// Whose certificates a peer port accepts.
+#[derive(Clone, Debug)]
+enum PeerTrust {
+    File(PathBuf),
+    Machine { is_mutual: bool },
 }
 
 /// Where the text of the secret comes from.
@@ -165,7 +172,10 @@ impl Port {
         metrics: &Metrics,
     ) -> Result<Self, TlsError> {
         restrictions.allowed_names.extend(settings.allowed_name.clone());
-        Self::load(CertificateSource::Peer(settings, restrictions), metrics)
+        Self::load(
+            CertificateSource::Peer(settings.identity, PeerTrust::File(settings.ca), restrictions),
+            metrics,
+        )
     }
 
     /// The client port's, with a certificate for `hosts` that no client can verify.
@@ -236,6 +246,19 @@ impl Port {
     }
 }
 
+/// A peer port that verifies those it dials with the system's CAs, and if it `is_mutual`, also those that connect.
+///
+/// # Errors
+/// A file that cannot be used.
+pub fn peer_port_without_ca(
+    identity: IdentitySettings,
+    is_mutual: bool,
+    restrictions: PortSettings,
+    metrics: &Metrics,
+) -> Result<Port, TlsError> {
+    Port::load(CertificateSource::Peer(identity, PeerTrust::Machine { is_mutual }, restrictions), metrics)
+}
+
 /// Looks at the files of `ports` each `interval` and at each SIGHUP, until it is dropped.
 pub async fn watch(ports: Vec<Arc<Port>>, interval: Duration) {
     let mut hangup = match signal(SignalKind::hangup()) {
@@ -298,7 +321,8 @@ impl CertificateSource {
 
     fn paths(&self) -> Vec<&PathBuf> {
         let (identity, authorities, restrictions) = match self {
-            Self::Peer(PeerSettings { identity, ca, .. }, restrictions) => (identity, Some(ca), restrictions),
+            Self::Peer(identity, PeerTrust::File(ca), restrictions) => (identity, Some(ca), restrictions),
+            Self::Peer(identity, PeerTrust::Machine { .. }, restrictions) => (identity, None, restrictions),
             Self::Client(ClientPortSettings { identity, client_ca }, restrictions) => {
                 (identity, client_ca.as_ref(), restrictions)
             }
@@ -322,8 +346,15 @@ impl CertificateSource {
     /// `contents`: of [`CertificateSource::paths`], in that order.
     fn make(&self, contents: &[Vec<u8>]) -> Result<Material, TlsError> {
         match (self, contents) {
-            (Self::Peer(settings, restrictions), [cert, key, ca, more @ ..]) => {
-                let identity = certificates::identity(&settings.identity, cert, key)?;
+            (Self::Peer(own, trust, restrictions), [cert, key, more @ ..]) => {
+                let identity = certificates::identity(own, cert, key)?;
+                let (ca, authorities, more) = match (trust, more) {
+                    (PeerTrust::File(path), [pem, more @ ..]) => {
+                        (path.as_path(), certificates::authorities(path, pem)?, more)
+                    }
+                    _ => (Path::new("the system's CAs"), certificates::authorities_of_machine()?, more),
+                };
+                let is_mutual = !matches!(trust, PeerTrust::Machine { is_mutual: false });
                 let (dialling, crl) = match (&restrictions.dialling, more) {
                     (Some(files), [crl @ .., cert, key]) => {
                         let dialling = certificates::identity(files, cert, key)?;
@@ -332,10 +363,10 @@ impl CertificateSource {
                     }
                     _ => (None, more),
                 };
-                certificates::check_peer(&settings.identity, &identity, (true, dialling.is_none()))?;
-                let authorities = certificates::authorities(&settings.ca, ca)?;
-                let verifier = verifier(&settings.ca, Arc::clone(&authorities))?;
+                certificates::check_peer(own, &identity, (true, is_mutual && dialling.is_none()))?;
+                let verifier = verifier(ca, Arc::clone(&authorities))?;
                 let verifier = restrictions.restrict(verifier, crl.first().map(Vec::as_slice))?;
+                let verifier = if is_mutual { verifier } else { WebPkiClientVerifier::no_client_auth() };
                 peer_material(identity, dialling.as_ref(), Some((verifier, authorities)))
             }
             (Self::Secret { source, member, lifetime }, [text]) => {

@@ -62,6 +62,7 @@ pub(super) fn run<F: Files, S: CheckpointStore>(
         }
         if let Some(flush) = out.flush.filter(|flush| flush.bytes > 0) {
             // Counted before anyone hears of it.
+            metrics.wal_write_bytes_total.inc_by(flush.bytes as u64);
             metrics.storage_flush_duration_seconds.observe(started.elapsed().as_secs_f64());
             metrics
                 .storage_flush_entries

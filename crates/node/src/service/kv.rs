@@ -27,6 +27,9 @@ pub const TXN_OPS_MAX: usize = 128;
 /// The largest entry that members from before feature level 3 accept.
 const EARLIER_ENTRY_BYTES_MAX: usize = 3 << 20;
 
+/// After this time etcd repeats its request for a read index.
+const SLOW_READ_INDEX: std::time::Duration = std::time::Duration::from_millis(500);
+
 impl Service {
     /// Has a command replicated and applied, and returns what it did. A transaction that only reads is not replicated.
     pub(crate) fn write_as(
@@ -235,6 +238,12 @@ impl Service {
                 }) if needed == ACCESS_LEVEL && replica.feature_level() >= needed => {
                     Box::pin(sleep(Backoff::LEADER.first())).await;
                 }
+                Err(Refusal {
+                    reason: RefusalReason::LeadershipLost | RefusalReason::NotHeard,
+                    outcome: WriteOutcome::NotApplied,
+                }) if permit.waits_for_leader => {
+                    Box::pin(sleep(Backoff::LEADER.first())).await;
+                }
                 answer => break answer?,
             }
         };
@@ -333,7 +342,15 @@ impl Service {
         deadline: Instant,
     ) -> Result<StoreGuard<'_>, RequestError> {
         if consistency == Consistency::Linearizable {
-            self.handle()?.read_barrier(left(deadline)?).await.map_err(read_refused)?;
+            let allowed = left(deadline)?;
+            let confirmed = self.handle()?.read_barrier(allowed).await;
+            if confirmed.is_err() {
+                self.metrics.read_indexes_failed_total.inc();
+            }
+            if allowed.saturating_sub(left(deadline).unwrap_or_default()) > SLOW_READ_INDEX {
+                self.metrics.slow_read_indexes_total.inc();
+            }
+            confirmed.map_err(read_refused)?;
         } else {
             self.await_state(deadline).await?;
         }

@@ -93,6 +93,12 @@ pub mod internal {
     pub use super::process_calls::ProcessCalls;
     pub use crate::ledger::limits_table;
 
+    /// Has the service list members by these URLs.
+    #[must_use]
+    pub fn with_urls(service: super::Service, urls: super::MemberUrls) -> super::Service {
+        super::Service { urls, ..service }
+    }
+
     /// Has calls of etcd's API wait until [`complete_start`], and trusts no state from before the start, as etcd does.
     pub fn wait_until_ready(rules: &mut super::RuleSettings) {
         rules.waits_until_ready = true;
@@ -101,6 +107,7 @@ pub mod internal {
 
 use crate::driver::Handle;
 use crate::ledger::{Ledger, Resource};
+use crate::member_urls::MemberUrls;
 use crate::membership::Administrator;
 use crate::metrics::Metrics;
 use crate::types::NodeId;
@@ -167,7 +174,8 @@ pub struct Service {
     auth: Authenticator,
     audit: AuditLog,
     rules: RuleSettings,
-    connected_for: Option<ConnectedFor>,
+    pub(crate) connected_for: Option<ConnectedFor>,
+    pub(crate) urls: MemberUrls,
     hash_state: OnceLock<HashState>,
     compaction_hashes: CompactionHashes,
 }
@@ -208,6 +216,7 @@ impl Service {
             audit: AuditLog::default(),
             rules: RuleSettings::default(),
             connected_for: None,
+            urls: MemberUrls::default(),
             hash_state: OnceLock::new(),
             compaction_hashes: CompactionHashes::default(),
         }

@@ -121,6 +121,8 @@ pub(crate) struct Permit {
     pub(super) token: Option<Arc<str>>,
     /// It may set up authentication on a node that requires it.
     may_set_up: bool,
+    /// Its write is proposed again if a change of leaders has dropped it. etcd's clients never repeat a write themselves.
+    pub(crate) waits_for_leader: bool,
 }
 
 /// What the audit log says of a request.

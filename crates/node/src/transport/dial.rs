@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use hyper_util::rt::TokioIo;
 use kuberaft_types::internal::Backoff;
-use tokio::net::TcpStream;
+use tokio::net::{TcpStream, UnixStream};
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
 use tonic::codegen::http::Uri;
@@ -21,6 +21,8 @@ use super::outbox::Outbox;
 use super::peers::PeersContext;
 use super::proto::{self, peer_client::PeerClient};
 use super::settings::TransportSettings;
+use crate::listener::as_stream;
+use crate::member_urls::UNIX_PREFIX;
 use crate::membership::Local;
 use crate::membership::internal::{MemberSilence, SilenceCause};
 use crate::tls::internal::is_about_certificate;
@@ -232,6 +234,10 @@ async fn connect_at(
 }
 
 async fn connect_to(name: &str, address: &str, settings: &TransportSettings) -> Result<Channel, DialError> {
+    if let Some(path) = address.strip_prefix(UNIX_PREFIX) {
+        let connected = connect_unix(name, path, settings).await;
+        return connected.map_err(|source| DialError::Connect { address: address.to_owned(), source });
+    }
     let found = tokio::net::lookup_host(address)
         .await
         .map_err(|source| DialError::Lookup { address: address.to_owned(), source })?;
@@ -260,6 +266,33 @@ async fn connect_to(name: &str, address: &str, settings: &TransportSettings) -> 
         }
     }
     Err(error)
+}
+
+async fn connect_unix(
+    name: &str,
+    path: &str,
+    settings: &TransportSettings,
+) -> Result<Channel, tonic::transport::Error> {
+    let target = (settings.tls.clone(), name.to_owned(), path.to_owned());
+    let dial = service_fn(move |_: Uri| {
+        let (tls, member, path) = target.clone();
+        async move {
+            let socket = UnixStream::connect(&path).await.map_err(|error| match error.kind() {
+                // Nothing listens there, as at a closed port.
+                io::ErrorKind::NotFound => io::ErrorKind::ConnectionRefused.into(),
+                _ => error,
+            });
+            let socket = as_stream(socket?)?;
+            // As in etcd, a socket that is named `host:port` needs a certificate for that host.
+            let named = path.rsplit('/').next().filter(|name| name.contains(':')).unwrap_or("localhost");
+            match tls {
+                Some(tls) => tls.connect(&member, named, socket).await,
+                None => Ok(Wire::Plain(socket)),
+            }
+            .map(TokioIo::new)
+        }
+    });
+    configure(Endpoint::from_static("http://localhost"), settings).connect_with_connector(dial).await
 }
 
 /// Connects to one socket, and does the handshake with the member that is to be there.
@@ -303,6 +336,7 @@ pub(super) fn introduction(local: &Local, feature_level: FeatureLevel) -> proto:
         peer_addr: local.peer_addr.clone(),
         version: env!("CARGO_PKG_VERSION").into(),
         feature_level: feature_level.0,
+        ..proto::Introduction::default()
     }
 }
 
@@ -448,7 +482,7 @@ async fn introduce(
     let PeersContext { local, cluster_id, resolver, settings, directory, .. } = &*target.context;
     let (mut client, address) = connect(&target.name, resolver, attempt, settings).await?;
     let route = proto::Route::new(*cluster_id, local.node_id, target.id);
-    let introduction = introduction(local, settings.feature_level);
+    let introduction = directory.with_own_urls(introduction(local, settings.feature_level));
     let hello =
         proto::HelloRequest { route: Some(route), sender: Some(introduction.clone()), ..Default::default() };
     let answer = ask(&address, settings, client.hello(hello)).await?;

@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::{Duration, Instant};
 
 use super::proto;
+use crate::member_urls::{AdvertisedUrls, MemberUrls, dialled};
 use crate::types::{FeatureLevel, NodeId};
 
 /// Names longer than this are not kept, nor more nodes than `NODES_MAX`: peers may be wrong, not costly.
@@ -28,7 +29,11 @@ pub struct PeerInfo {
 
 /// The latest introduction of each peer. Clones share it.
 #[derive(Clone, Default)]
-pub struct PeerDirectory(Arc<RwLock<BTreeMap<NodeId, PeerInfo>>>, Arc<Mutex<BTreeMap<NodeId, Instant>>>);
+pub struct PeerDirectory(
+    Arc<RwLock<BTreeMap<NodeId, PeerInfo>>>,
+    Arc<Mutex<BTreeMap<NodeId, Instant>>>,
+    pub(super) MemberUrls,
+);
 
 impl PeerDirectory {
     /// What `id` said of itself last; none if it was not heard of since this process started.
@@ -41,7 +46,15 @@ impl PeerDirectory {
     #[must_use]
     pub fn peer_addrs(&self, name: &str) -> Vec<String> {
         let peers = self.0.read().unwrap_or_else(PoisonError::into_inner);
-        peers.values().filter(|peer| peer.name == name).filter_map(|peer| peer.peer_addr.clone()).collect()
+        let named = peers.iter().filter(|(_, peer)| peer.name == name);
+        named
+            .flat_map(|(id, peer)| {
+                peer.peer_addr
+                    .clone()
+                    .into_iter()
+                    .chain(self.2.of(*id).peer.into_iter().map(|url| dialled(&url)))
+            })
+            .collect()
     }
 
     /// For how long the stream to `id` has been open, if it is.
@@ -59,9 +72,23 @@ impl PeerDirectory {
         };
     }
 
+    /// Adds the URLs that this node advertises.
+    pub(super) fn with_own_urls(&self, introduction: proto::Introduction) -> proto::Introduction {
+        let AdvertisedUrls { peer: peer_urls, client: client_urls } = self.2.own().clone();
+        proto::Introduction { peer_urls, client_urls, ..introduction }
+    }
+
     /// Remembers an introduction; of hostile size or number, it is dropped.
     pub(super) fn record(&self, id: NodeId, introduction: &proto::Introduction) {
-        let proto::Introduction { name, client_addr, peer_addr, version, feature_level } = introduction;
+        let proto::Introduction {
+            name,
+            client_addr,
+            peer_addr,
+            version,
+            feature_level,
+            peer_urls,
+            client_urls,
+        } = introduction;
         let peer_addr_bytes = peer_addr.as_ref().map_or(0, String::len);
         let longest = [name.len(), client_addr.len(), peer_addr_bytes, version.len()];
         if longest.iter().any(|length| *length > TEXT_BYTES_MAX) {
@@ -72,7 +99,17 @@ impl PeerDirectory {
             let (name, client_addr) = (name.clone(), client_addr.clone());
             let (peer_addr, version) = (peer_addr.clone(), version.clone());
             let feature_level = FeatureLevel(*feature_level);
+            // Only the introductions of streams have them.
+            if !peer_urls.is_empty() || !client_urls.is_empty() {
+                self.2.record(id, AdvertisedUrls { peer: peer_urls.clone(), client: client_urls.clone() });
+            }
             peers.insert(id, PeerInfo { name, client_addr, peer_addr, version, feature_level });
         }
     }
+}
+
+/// A directory that advertises this node's `urls`, and records those of the others there.
+#[must_use]
+pub fn directory_of(urls: MemberUrls) -> PeerDirectory {
+    PeerDirectory(Arc::default(), Arc::default(), urls)
 }

@@ -13,13 +13,14 @@ use std::time::{Duration, Instant};
 use futures_util::StreamExt;
 use kuberaft_types::internal::Backoff;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpStream;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Sleep, sleep};
 use tokio_stream::Stream;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::server::Connected;
 
+use crate::listener::PortListener;
 use crate::tls::{Acceptor, ConnectionSlot, Idle, PeerCertificate, PeerTls, Slots, Wire};
 
 /// Connections at one time that have not shown a member yet, those in their handshake included.
@@ -190,7 +191,7 @@ impl AsyncWrite for Guarded {
 
 /// What `listener` accepts, at most `connections_max` at one time. Ends when it is dropped.
 pub(super) fn incoming(
-    listener: TcpListener,
+    listener: PortListener,
     tls: Option<&PeerTls>,
     connections_max: u32,
 ) -> IncomingConnections {
@@ -206,7 +207,7 @@ pub(super) fn incoming(
 
 /// Does handshakes side by side: a slow one holds up nobody. Until nobody takes the results any more.
 async fn accept_all(
-    listener: TcpListener,
+    listener: PortListener,
     acceptor: Option<Acceptor>,
     slots: Slots,
     ready: mpsc::Sender<Guarded>,

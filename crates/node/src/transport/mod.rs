@@ -55,9 +55,12 @@ pub use snapshot_sender::{OnSnapshotEnd, StillLeads};
 /// For the other crates of the workspace; not part of the API.
 #[doc(hidden)]
 pub mod internal {
+    pub use super::directory::directory_of;
     pub use super::elsewhere::watch_with;
     pub use super::reports::member_reports;
+    pub use super::service::serve_peers;
     pub use super::witness::{Testify, Witness};
+    pub use crate::member_urls::{AdvertisedUrls, MemberUrls, dialled};
 }
 
 /// What a peer makes of a message: encoded, decoded and checked; `None` if its checks refuse it. For the simulator.

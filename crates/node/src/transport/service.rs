@@ -22,6 +22,7 @@ use super::proto::{self, peer_server};
 use super::reports::{Listeners, LocalReports};
 use super::senders::{Neighbours, Vouched, first_of};
 use super::witness::WitnessState;
+use crate::listener::PortListener;
 use crate::membership::{
     Administrator, Bootstrap, BootstrapInput, BootstrapRecord, BootstrapStep, ContactRefused, Formed,
     HelloAnswer, Intent, Local, Standing,
@@ -325,7 +326,9 @@ impl peer_server::Peer for PeerService {
         let administrator = self.administrator();
         let removed_asker = administrator.as_ref().and_then(|known| known.removed_by(from));
         Ok(Response::new(proto::HelloResponse {
-            sender: Some(dial::introduction(&self.0.local, self.understood())),
+            sender: Some(
+                self.0.directory.with_own_urls(dial::introduction(&self.0.local, self.understood())),
+            ),
             cluster_feature_level: administrator.map_or(0, |known| known.feature_level().0),
             testimony: self.0.witness.exchange(&request.testimony),
             ..proto::HelloResponse::of(HelloAnswer { knows_about, removed_asker, ..answer }, from)
@@ -466,6 +469,18 @@ pub async fn serve(
     service: PeerService,
     shutdown: impl Future<Output = ()>,
 ) -> Result<(), tonic::transport::Error> {
+    serve_peers(PortListener::Tcp(listener), service, shutdown).await
+}
+
+/// As [`serve`], for any listener.
+///
+/// # Errors
+/// As [`serve`].
+pub async fn serve_peers(
+    listener: PortListener,
+    service: PeerService,
+    shutdown: impl Future<Output = ()>,
+) -> Result<(), tonic::transport::Error> {
     let mut serving = boxed_port(listener, service.clone());
     tokio::select! {
         result = &mut serving => return result,
@@ -479,13 +494,13 @@ pub async fn serve(
 /// A future is compiled in the crate that awaits it, unless it is boxed. This one must be compiled here, where it is optimized.
 #[inline(never)]
 fn boxed_port(
-    listener: TcpListener,
+    listener: PortListener,
     service: PeerService,
 ) -> BoxFuture<'static, Result<(), tonic::transport::Error>> {
     Box::pin(run_port(listener, service))
 }
 
-async fn run_port(listener: TcpListener, service: PeerService) -> Result<(), tonic::transport::Error> {
+async fn run_port(listener: PortListener, service: PeerService) -> Result<(), tonic::transport::Error> {
     let settings = &service.0.neighbours.settings;
     let peer = peer_server::PeerServer::new(service.clone())
         .max_decoding_message_size(GRPC_BYTES_MAX)

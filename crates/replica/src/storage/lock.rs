@@ -13,7 +13,7 @@ const NAME: &str = "lock";
 /// A data directory's lock (`flock`), held until this is dropped or the process ends, however it ends.
 #[derive(Debug)]
 pub struct Lock {
-    _file: File,
+    files: Vec<File>,
 }
 
 impl Lock {
@@ -37,7 +37,12 @@ impl Lock {
         let note = file.set_len(0).and_then(|()| file.rewind());
         note.and_then(|()| write!(file, "{}", std::process::id()))
             .map_err(StorageError::disk("write", &path))?;
-        Ok(Self { _file: file })
+        Ok(Self { files: vec![file] })
+    }
+
+    /// Holds `other` for as long as this lock.
+    pub(super) fn include(&mut self, other: Self) {
+        self.files.extend(other.files);
     }
 
     /// Takes the lock together with other readers, without making it or waiting for it. `None` if there is none.
@@ -52,7 +57,7 @@ impl Lock {
             Err(error) => return Err(StorageError::disk("open", &path)(error)),
         };
         if try_lock(file.try_lock_shared(), &path)? {
-            return Ok(Some(Self { _file: file }));
+            return Ok(Some(Self { files: vec![file] }));
         }
         Err(StorageError::Locked { path: root.to_owned(), holder: holder(&mut file) })
     }

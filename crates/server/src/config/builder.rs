@@ -35,7 +35,8 @@ pub struct SettingsBuilder {
     pub log_level: Option<String>,
     pub(super) file: Option<PathBuf>,
     pub(super) discovery: Discovery,
-    pub(super) hides_peer_addr: bool,
+    /// The configuration gets no address for this member.
+    pub hides_peer_addr: bool,
     pub(super) lock_timeout: Option<Duration>,
     pub(super) log_segment_bytes: Option<usize>,
     pub(super) cpus: Option<u16>,

@@ -2,8 +2,9 @@
 
 use std::path::PathBuf;
 
-use crate::tls::PortSettings;
-use crate::types::Address;
+use crate::tls::{IdentitySettings, PortSettings};
+use crate::transport::internal::AdvertisedUrls;
+use crate::types::{Address, Name};
 
 /// Further listeners, and restrictions of TLS.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -45,8 +46,18 @@ pub enum ListenPlace {
 /// What else only etcd's flags can ask for.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct EtcdExtras {
-    /// Further addresses at which peers are served.
-    pub peer_addrs: Vec<Address>,
+    /// Where peers are served, in place of the peer address.
+    pub peer_listeners: Vec<ListenPlace>,
+    /// All that this member advertises.
+    pub urls: AdvertisedUrls,
+    /// The first members with all of their URLs, in place of the one address that the initial cluster has for each.
+    pub listed_urls: Vec<(Name, String)>,
+    /// A peer certificate without a CA file, and whether connecting peers must present one.
+    pub peer_identity: Option<(IdentitySettings, bool)>,
+    /// Where the write-ahead log goes.
+    pub wal_dir: Option<PathBuf>,
+    /// Standard output takes the place of standard error.
+    pub logs_to_stdout: bool,
     /// Further places for health and metrics.
     pub ops_listeners: Vec<ClientListener>,
     /// Client listeners with TLS that also take connections without it.

@@ -9,8 +9,9 @@ use crate::config::NodeSettings;
 use crate::k8s;
 use crate::membership::{InitialCluster, InitialMember};
 use crate::raft::{Configuration, Member};
+use crate::transport::internal::dialled;
 use crate::transport::{PeerDirectory, Resolver};
-use crate::types::NodeId;
+use crate::types::{Name, NodeId};
 
 /// The addresses that are known. Clones share them.
 #[derive(Clone)]
@@ -18,6 +19,7 @@ pub(super) struct PeerAddresses(Arc<AddressSources>);
 
 struct AddressSources {
     listed: InitialCluster,
+    listed_urls: Vec<(Name, String)>,
     /// By name.
     configured: RwLock<BTreeMap<String, String>>,
     introduced: PeerDirectory,
@@ -27,10 +29,17 @@ struct AddressSources {
 impl PeerAddresses {
     pub(super) fn new(
         listed: InitialCluster,
+        urls: &[(Name, String)],
         introduced: PeerDirectory,
         pods: Option<k8s::PodAddresses>,
     ) -> Self {
-        Self(Arc::new(AddressSources { listed, configured: RwLock::default(), introduced, pods }))
+        Self(Arc::new(AddressSources {
+            listed,
+            listed_urls: urls.to_vec(),
+            configured: RwLock::default(),
+            introduced,
+            pods,
+        }))
     }
 
     /// Takes over what a configuration says.
@@ -88,19 +97,28 @@ impl AddressSources {
         let configured = self.configured.read().unwrap_or_else(PoisonError::into_inner).get(name).cloned();
         let listed = self.listed.address(name).map(str::to_owned);
         let mut known: Vec<String> = configured.into_iter().collect();
-        known.extend(listed.filter(|listed| !known.contains(listed)));
+        for address in listed.into_iter().chain(dialled_at(&self.listed_urls, name)) {
+            if !known.contains(&address) {
+                known.push(address);
+            }
+        }
         known
     }
 }
 
 /// The list that this node was started with.
 pub(super) fn initial_cluster(config: &NodeSettings) -> Result<InitialCluster, ServerError> {
-    let members = config
-        .initial_cluster
-        .peers()
-        .iter()
-        .map(|peer| InitialMember { name: peer.name.to_string(), address: peer.address.to_string() });
+    let members = config.initial_cluster.peers().iter().map(|peer| InitialMember {
+        name: peer.name.to_string(),
+        address: dialled_at(&config.extras.listed_urls, peer.name.as_str())
+            .next()
+            .unwrap_or_else(|| peer.address.to_string()),
+    });
     Ok(InitialCluster::new(members.collect())?)
+}
+
+fn dialled_at(urls: &[(Name, String)], name: &str) -> impl Iterator<Item = String> {
+    urls.iter().filter(move |(listed, _)| listed.as_str() == name).map(|(_, url)| dialled(url))
 }
 
 /// All members, by the names that their addresses are looked up by.
@@ -116,7 +134,7 @@ mod tests {
     fn the_configuration_comes_first_and_the_list_second() {
         let member = |name: &str| InitialMember { name: name.into(), address: format!("listed-{name}:1") };
         let listed = InitialCluster::new(vec![member("a"), member("b")]).unwrap();
-        let addresses = PeerAddresses::new(listed, PeerDirectory::default(), None);
+        let addresses = PeerAddresses::new(listed, &[], PeerDirectory::default(), None);
         let resolver = addresses.resolver();
         assert_eq!(resolver("a"), ["listed-a:1"]);
         assert!(resolver("c").is_empty());

@@ -26,7 +26,9 @@ pub(super) fn service_settings(config: &NodeSettings) -> ServiceSettings {
         value_bytes_max: config.limits.value_bytes_max,
         request_bytes_max: config.limits.request_bytes_max,
         feature_level: config.raft.feature_level,
-        has_peer_tls: config.tls.peer.is_some() || config.ports.self_signs_for_peers,
+        has_peer_tls: config.tls.peer.is_some()
+            || config.ports.self_signs_for_peers
+            || config.extras.peer_identity.is_some(),
         admin_access: clients.admin_access,
         // A leader's own clients and what two members forward ahead of its answers (4 MiB each) are below what it takes
         // that is not committed and applied yet (`raft_settings`).

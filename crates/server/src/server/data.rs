@@ -14,6 +14,7 @@ use super::listening::Listening;
 use super::{ServerError, kubernetes};
 use crate::config::NodeSettings;
 use crate::driver::FreeBytes;
+use crate::storage::internal::place_log;
 use crate::storage::space;
 use crate::storage::wal::Options;
 use crate::storage::{Ballast, DataDir, StorageError, kept_aside};
@@ -48,10 +49,14 @@ impl Listening {
         };
         let options = Options { segment_bytes: self.config.log_segment_bytes, ..Options::default() };
         let place = self.config.kubernetes.as_ref().map(kubernetes::place);
+        let wal_dir = self.config.extras.wal_dir.clone();
         let open = move || {
             let mut data = DataDir::open(&root, &name, options, &mut wait)?;
             if let Some(place) = place {
                 data.settle_in(&place)?;
+            }
+            if let Some(wal_dir) = wal_dir {
+                place_log(&mut data, &wal_dir)?;
             }
             warn_of_kept(&root);
             Ok::<_, StorageError>(data)
@@ -108,8 +113,16 @@ fn warn_of_kept(root: &Path) {
 pub(super) fn free_bytes(config: &NodeSettings) -> FreeBytes {
     let (root, ballast) = (config.data_dir.clone(), ballast(config));
     let is_refused = Mutex::new(false);
+    let (wal, enough) = (root.join("data/wal"), config.disk_reserve_bytes.saturating_mul(2));
     Arc::new(move || {
         let free = space::free_bytes(&root)?;
+        // The log's own disk may be small. It needs the reserve, but no room for a copy of the state.
+        if wal.is_symlink()
+            && let short = space::free_bytes(&wal)?
+            && short < enough
+        {
+            return Ok(free.min(short));
+        }
         // Several threads look; one at a time puts it back.
         let mut is_refused = is_refused.lock().unwrap_or_else(PoisonError::into_inner);
         if *is_refused {

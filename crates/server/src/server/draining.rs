@@ -49,7 +49,7 @@ impl Draining {
         };
         let mut leaving = pin!(async {
             match departure {
-                Departure::Removed(index) => self.leave(ports, index).await,
+                Departure::Removed(index) => Box::pin(self.leave(ports, index)).await,
                 Departure::Displaced(contacts) => Box::pin(self.make_way(ports, contacts)).await,
             }
         });
@@ -79,7 +79,7 @@ impl Draining {
         };
         drop(listeners);
         if let Some(index) = removed {
-            return self.leave(ports, index).await;
+            return Box::pin(self.leave(ports, index)).await;
         }
         tokio::select! {
             () = ports.close() => {}

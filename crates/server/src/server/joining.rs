@@ -105,7 +105,8 @@ impl Listening {
             None => Arc::new(JoinOnly(listed.clone())),
         };
         let pods = kubernetes.as_ref().map(Kubernetes::addresses);
-        let addresses = PeerAddresses::new(listed, self.directory.clone(), pods);
+        let addresses =
+            PeerAddresses::new(listed, &self.config.extras.listed_urls, self.directory.clone(), pods);
         let neighbours =
             Neighbours { surroundings, resolver: addresses.known_resolver(), settings: settings.clone() };
         let audit = data.audit()?;
@@ -172,7 +173,7 @@ impl Listening {
             feature_level: self.config.raft.feature_level,
             connections_max: clients::per_listener(
                 self.connections.peers,
-                1 + self.config.extras.peer_addrs.len(),
+                self.config.extras.peer_listeners.len().max(1),
             ),
             ..transport::TransportSettings::default()
         }
@@ -188,7 +189,8 @@ impl Listening {
             let _entered = self.peer_io.enter();
             listeners.peers()?
         };
-        let serve = |listener| transport::serve(listener, service.clone(), told(&self.peers_stop));
+        let serve =
+            |listener| transport::internal::serve_peers(listener, service.clone(), told(&self.peers_stop));
         let all = futures_util::future::try_join_all(listeners.into_iter().map(serve));
         let serving = async move {
             if let Err(error) = all.await {

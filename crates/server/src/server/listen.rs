@@ -19,8 +19,7 @@ const BACKLOG: u32 = 4_096;
 
 /// Bound once. What listens are duplicates, so that connections made between two lives of a node wait.
 pub(super) struct Listeners {
-    /// The first is at `--peer-addr`.
-    peers: Vec<StdListener>,
+    peers: Vec<Socket>,
     pub(super) ports: Vec<BoundPort>,
 }
 
@@ -53,16 +52,12 @@ impl Listeners {
         let ops = extras.ops_listeners.iter().map(|wanted| (Setting::OpsAddr, wanted.clone()));
         let (mut ports, mut peers) = (Vec::new(), Vec::new());
         for (setting, wanted) in own.chain(clients).chain(ops) {
-            let socket = match &wanted.place {
-                ListenPlace::Tcp(address) => {
-                    Socket::Tcp(listen(spell(setting), address, extras.reuses_ports).await?)
-                }
-                ListenPlace::Unix(path) => Socket::Unix(listen_unix(path)?),
-            };
+            let socket = Socket::bind(spell(setting), &wanted.place, extras.reuses_ports).await?;
             ports.push(BoundPort { setting, wanted, socket });
         }
-        for address in std::iter::once(&config.peer_addr).chain(&extras.peer_addrs) {
-            peers.push(listen(spell(Setting::PeerAddr), address, extras.reuses_ports).await?);
+        let own = extras.peer_listeners.is_empty().then(|| ListenPlace::Tcp(config.peer_addr.clone()));
+        for place in own.iter().chain(&extras.peer_listeners) {
+            peers.push(Socket::bind(spell(Setting::PeerAddr), place, extras.reuses_ports).await?);
         }
         Ok(Self { peers, ports })
     }
@@ -70,24 +65,38 @@ impl Listeners {
     /// The first TCP address that was bound for `setting`.
     pub(super) fn address(&self, setting: Setting) -> Option<SocketAddr> {
         if setting == Setting::PeerAddr {
-            return self.peers.first()?.local_addr().ok();
+            return self.peers.iter().find_map(Socket::address);
         }
-        self.ports.iter().find_map(|port| match &port.socket {
-            Socket::Tcp(tcp) if port.setting == setting => tcp.local_addr().ok(),
-            _ => None,
-        })
+        self.ports.iter().filter(|port| port.setting == setting).find_map(|port| port.socket.address())
     }
 
-    pub(super) fn peers(&self) -> io::Result<Vec<TcpListener>> {
-        self.peers.iter().map(|peer| TcpListener::from_std(peer.try_clone()?)).collect()
+    pub(super) fn peers(&self) -> io::Result<Vec<PortListener>> {
+        self.peers.iter().map(Socket::listener).collect()
     }
 }
 
 impl BoundPort {
     pub(super) fn listener(&self) -> io::Result<PortListener> {
-        Ok(match &self.socket {
-            Socket::Tcp(tcp) => PortListener::Tcp(TcpListener::from_std(tcp.try_clone()?)?),
-            Socket::Unix(unix) => PortListener::Unix(UnixListener::from_std(unix.try_clone()?)?),
+        self.socket.listener()
+    }
+}
+
+impl Socket {
+    async fn bind(flag: &'static str, place: &ListenPlace, reuses_port: bool) -> Result<Self, ServerError> {
+        Ok(match place {
+            ListenPlace::Tcp(address) => Self::Tcp(listen(flag, address, reuses_port).await?),
+            ListenPlace::Unix(path) => Self::Unix(listen_unix(path)?),
+        })
+    }
+
+    fn address(&self) -> Option<SocketAddr> {
+        if let Self::Tcp(tcp) = self { tcp.local_addr().ok() } else { None }
+    }
+
+    fn listener(&self) -> io::Result<PortListener> {
+        Ok(match self {
+            Self::Tcp(tcp) => PortListener::Tcp(TcpListener::from_std(tcp.try_clone()?)?),
+            Self::Unix(unix) => PortListener::Unix(UnixListener::from_std(unix.try_clone()?)?),
         })
     }
 }

@@ -16,8 +16,10 @@ use crate::api::http::internal::{PortAccess, serve_port};
 use crate::config::{NodeSettings, Setting};
 use crate::logging::Lines;
 use crate::metrics::Metrics;
+use crate::service::internal::with_urls;
 use crate::service::{MemberAddress, MemberLookup, Service};
 use crate::supervision::Tasks;
+use crate::transport::internal::{MemberUrls, directory_of};
 use crate::transport::{PeerDirectory, PeerInfo};
 
 /// Longest wait for the audit log's file when the node stops.
@@ -79,14 +81,16 @@ impl Listening {
         let (metrics, connections) = (new_metrics(process.log)?, process.connections);
         let tasks = Tasks::default();
         let tls = Tls::load(&config, &metrics, &tasks)?;
-        let directory = PeerDirectory::default();
+        let urls = MemberUrls::new(config.extras.urls.clone());
+        let directory = directory_of(urls.clone());
         let node = MemberAddress { name: config.name.to_string(), client_addr: Some(client_addr.clone()) };
         let settings = clients::service_settings(&config);
         let peers = directory.clone();
         let service = Service::new(node, settings, metrics.clone(), peer_lookup(directory.clone()))
             .with_rules(config.rules, Arc::new(move |id| peers.connected_for(id)))
             .with_auth(config.access.auth.clone(), access::audit_log(&config.access, &metrics)?);
-        let (service, settings) = (Arc::new(service), clients::http_settings(&config, connections));
+        let (service, settings) =
+            (Arc::new(with_urls(service, urls)), clients::http_settings(&config, connections));
         let streams = clients::connection_settings(config.connections);
         service.watch_threads(process.threads.clone());
         let http_stop = watch::Sender::new(false);

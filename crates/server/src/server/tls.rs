@@ -6,6 +6,7 @@ use std::time::Duration;
 use crate::config::NodeSettings;
 use crate::metrics::Metrics;
 use crate::supervision::{Spawned, Tasks};
+use crate::tls::internal::peer_port_without_ca;
 use crate::tls::{
     Acceptor, HeldSecret, HostOf, PeerSource, PeerTls, Port, SecretSettings, SecretSource, TlsError, watch,
 };
@@ -35,7 +36,12 @@ impl Tls {
                 interval = interval.min(look_interval(*lifetime));
                 Some(Port::peer(peer.clone(), config.name.as_str(), metrics)?)
             }
-            None => options.self_signs_for_peers.then(|| Port::self_signed_peer(metrics)).transpose()?,
+            None => match config.extras.peer_identity.clone() {
+                Some((identity, is_mutual)) => {
+                    Some(peer_port_without_ca(identity, is_mutual, options.peer_tls.clone(), metrics)?)
+                }
+                None => options.self_signs_for_peers.then(|| Port::self_signed_peer(metrics)).transpose()?,
+            },
         };
         if let Some(port) = peer.map(Arc::new) {
             // Pods are dialled by their addresses, which no certificate has.

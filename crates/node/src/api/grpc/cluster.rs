@@ -9,6 +9,7 @@ use crate::etcd::etcdserverpb::{
     MemberPromoteResponse, MemberRemoveRequest, MemberRemoveResponse, MemberUpdateRequest,
     MemberUpdateResponse, ResponseHeader,
 };
+use crate::member_urls::{AdvertisedUrls, dialled};
 use crate::membership::{AdminError, AdminReason, Reservation, check_peer_addr};
 use crate::service::RequestError;
 use crate::types::{Address, NodeId, Revision};
@@ -21,15 +22,24 @@ impl EtcdApi {
         let peer_scheme = if self.service.settings.has_peer_tls { "https" } else { "http" };
         let members = status.configuration.members().into_iter().map(|(id, member)| {
             let client_addr = self.service.find(&status, id).and_then(|found| found.client_addr);
+            let urls = self.urls_of(id, status.node_id);
             let reservation = Reservation::held_by(&status.configuration, id);
             Member {
                 id: reservation.map_or(id, |reservation| reservation.0).0,
                 name: if reservation.is_some() { String::new() } else { member.name.clone() },
-                peer_ur_ls: vec![format!(
-                    "{peer_scheme}://{}",
-                    member.peer_addr.as_ref().unwrap_or(&member.name)
-                )],
-                client_ur_ls: client_addr.as_deref().map(url).into_iter().collect(),
+                peer_ur_ls: match &member.peer_addr {
+                    // After `MemberUpdate`, the member's flags are out of date.
+                    Some(address) if !urls.peer.iter().any(|url| dialled(url) == *address) => {
+                        vec![format!("{peer_scheme}://{address}")]
+                    }
+                    None if urls.peer.is_empty() => vec![format!("{peer_scheme}://{}", member.name)],
+                    _ => urls.peer,
+                },
+                client_ur_ls: if urls.client.is_empty() {
+                    client_addr.as_deref().map(url).into_iter().collect()
+                } else {
+                    urls.client
+                },
                 is_learner: status.configuration.is_learner(id)
                     && (reservation.is_none() || member.stays_learner),
             }
@@ -37,13 +47,18 @@ impl EtcdApi {
         Ok(members.collect())
     }
 
-    /// The address of a member with these URLs. Refuses those that would not take effect.
-    fn only_peer_addr(&self, urls: &[String]) -> Result<String, Status> {
-        let address = peer_addr(urls)?;
-        if urls.iter().any(|url| *url != urls[0]) {
-            return Err(Status::invalid_argument("a member must have exactly one peer URL"));
+    fn urls_of(&self, id: NodeId, own: NodeId) -> AdvertisedUrls {
+        if id == own { self.service.urls.own().clone() } else { self.service.urls.of(id) }
+    }
+
+    /// The address that the configuration gets for a member with these URLs. The member itself advertises the others.
+    fn first_peer_addr(&self, urls: &[String]) -> Result<String, Status> {
+        if urls.iter().any(|url| url.starts_with("unix")) {
+            return Err(Status::invalid_argument("a Unix socket can only be named in --initial-cluster"));
         }
-        if urls[0].starts_with("https://") && !self.service.settings.has_peer_tls {
+        let address = peer_addr(urls)?;
+        urls.chunks(1).try_for_each(|url| peer_addr(url).map(drop))?;
+        if urls.iter().any(|url| url.starts_with("https://")) && !self.service.settings.has_peer_tls {
             return Err(Status::invalid_argument(
                 "the peer URL is https, but this cluster's peers do not use TLS",
             ));
@@ -77,7 +92,7 @@ impl Cluster for EtcdApi {
         request: Request<MemberAddRequest>,
     ) -> Result<Response<MemberAddResponse>, Status> {
         let (address, is_learner) =
-            (self.only_peer_addr(&request.get_ref().peer_ur_ls)?, request.get_ref().is_learner);
+            (self.first_peer_addr(&request.get_ref().peer_ur_ls)?, request.get_ref().is_learner);
         describe_change(&request, |_| {
             format!("add a {} at {address}", if is_learner { "learner" } else { "member" })
         });
@@ -102,7 +117,14 @@ impl Cluster for EtcdApi {
         &self,
         request: Request<MemberUpdateRequest>,
     ) -> Result<Response<MemberUpdateResponse>, Status> {
-        let address = self.only_peer_addr(&request.get_ref().peer_ur_ls)?;
+        let address = self.first_peer_addr(&request.get_ref().peer_ur_ls)?;
+        let MemberUpdateRequest { id, peer_ur_ls: wanted } = request.get_ref();
+        let advertised = self.urls_of(NodeId(*id), self.service.handle()?.status().node_id).peer;
+        if wanted.iter().any(|url| *url != wanted[0]) && !wanted.iter().all(|url| advertised.contains(url)) {
+            return Err(Status::invalid_argument(
+                "to give a member several peer URLs, first restart it with them in --initial-advertise-peer-urls",
+            ));
+        }
         describe_change(&request, |asked| format!("move member {} to {address}", NodeId(asked.id)));
         self.service.move_by_id(NodeId(request.get_ref().id), address, self.deadline()).await?;
         let members = self.members(scheme(&request))?;
@@ -126,6 +148,7 @@ impl Cluster for EtcdApi {
     ) -> Result<Response<MemberPromoteResponse>, Status> {
         describe_change(&request, |asked| format!("promote member {}", NodeId(asked.id)));
         self.service.promote_by_id(NodeId(request.get_ref().id), self.deadline()).await?;
+        self.service.metrics.learner_promote_successes.inc();
         let members = self.members(scheme(&request))?;
         Ok(Response::new(MemberPromoteResponse { header: self.members_header()?, members }))
     }

@@ -2,8 +2,9 @@
 
 use std::collections::HashMap;
 use std::pin::Pin;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll, ready};
+use std::time::Instant;
 
 use axum::body::{Body, HttpBody};
 use axum::http::{HeaderMap, Response};
@@ -14,7 +15,7 @@ use prost_reflect::{DescriptorPool, MethodDescriptor};
 use tonic::{Code, Status};
 
 use crate::etcd::DESCRIPTORS;
-use crate::metrics::{IntCounter, IntCounterVec, Metrics};
+use crate::metrics::{Histogram, IntCounter, IntCounterVec, Metrics};
 use crate::service::RequestClass;
 
 /// Returns how a call counts in the node's load, if it is for keys.
@@ -49,16 +50,38 @@ struct MethodCounters {
     succeeded: IntCounter,
     handled: IntCounterVec,
     sent_bytes: IntCounter,
+    requests: IntCounter,
+    /// Of failures and of successes. They appear with the first call, since most methods are never called.
+    durations: [OnceLock<Vec<Histogram>>; 2],
+    metrics: Arc<Metrics>,
 }
 
 /// A call in progress. It counts as cancelled unless its response ends with a status.
 pub(super) struct CountedCall {
     method: Arc<MethodCounters>,
     code: Code,
+    began: Instant,
 }
 
 impl MethodCounters {
-    fn new(method: &MethodDescriptor, metrics: &Metrics) -> Self {
+    fn histograms(&self, has_succeeded: bool) -> &[Histogram] {
+        self.durations[usize::from(has_succeeded)].get_or_init(|| {
+            let (metrics, [kind, _, name], success) =
+                (&self.metrics, &self.labels, has_succeeded.to_string());
+            let own = match name.as_str() {
+                "Range" => Some(metrics.range_duration_seconds.with_label_values(&[&success])),
+                "Hash" => Some(metrics.hash_duration_seconds.clone()),
+                "HashKV" => Some(metrics.hash_rev_duration_seconds.clone()),
+                "Snapshot" => Some(metrics.snapshot_duration_seconds.clone()),
+                _ => None,
+            };
+            let unary = (kind == "unary")
+                .then(|| metrics.request_duration_seconds.with_label_values(&[name, &success]));
+            own.into_iter().chain(unary).collect()
+        })
+    }
+
+    fn new(method: &MethodDescriptor, metrics: &Arc<Metrics>) -> Self {
         let kind = match (method.is_client_streaming(), method.is_server_streaming()) {
             (false, false) => "unary",
             (false, true) => "server_stream",
@@ -73,6 +96,13 @@ impl MethodCounters {
             labels: [kind, service, name].map(str::to_owned),
             started: metrics.grpc_server_started_total.with_label_values(&[kind, service, name]),
             succeeded: handled.with_label_values(&[kind, service, name, "OK"]),
+            requests: metrics.client_requests_total.with_label_values(&[if kind == "unary" {
+                kind
+            } else {
+                "stream"
+            }]),
+            durations: Default::default(),
+            metrics: Arc::clone(metrics),
             handled,
             sent_bytes: metrics.etcd_network_client_grpc_sent_bytes_total.clone(),
         }
@@ -82,7 +112,7 @@ impl MethodCounters {
 impl CallCounters {
     pub(super) fn new(metrics: &Metrics) -> Self {
         let pool = DescriptorPool::decode(DESCRIPTORS).expect("the build has made the descriptors");
-        let mut methods = HashMap::new();
+        let (mut methods, metrics) = (HashMap::new(), &Arc::new(metrics.clone()));
         for service in pool.services() {
             let path = |method: &MethodDescriptor| format!("/{}/{}", service.full_name(), method.name());
             methods.extend(
@@ -98,7 +128,8 @@ impl CallCounters {
     pub(super) fn begin(&self, path: &str) -> Option<CountedCall> {
         let method = Arc::clone(self.methods.get(path)?);
         method.started.inc();
-        Some(CountedCall { method, code: Code::Cancelled })
+        method.requests.inc();
+        Some(CountedCall { method, code: Code::Cancelled, began: Instant::now() })
     }
 
     pub(super) fn count_request(&self, bytes: usize) {
@@ -134,6 +165,10 @@ impl CountedCall {
 
 impl Drop for CountedCall {
     fn drop(&mut self) {
+        let seconds = self.began.elapsed().as_secs_f64();
+        for histogram in self.method.histograms(self.code == Code::Ok) {
+            histogram.observe(seconds);
+        }
         let code = match self.code {
             Code::Ok => return self.method.succeeded.inc(),
             Code::Cancelled => "Canceled".to_owned(),

@@ -173,7 +173,9 @@ impl GrpcRoutes {
             service.await_replica(deadline).await;
         }
         let admitted = service.admit(credentials, ("", path), need_of(path), deadline).await;
-        Ok((terms, admitted.map_err(|error| terms.explain(error.into()))?))
+        let mut permit = admitted.map_err(|error| terms.explain(error.into()))?;
+        permit.waits_for_leader = !terms.requires_leader;
+        Ok((terms, permit))
     }
 
     async fn admit(&self, request: Request<Body>) -> Response<Body> {

@@ -28,7 +28,7 @@ pub(super) struct CallTerms {
     pub(super) kind: RequestKind,
     pub(super) started: Instant,
     pub(super) timeout: Option<Duration>,
-    requires_leader: bool,
+    pub(super) requires_leader: bool,
 }
 
 impl CallTerms {

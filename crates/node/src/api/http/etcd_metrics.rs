@@ -15,6 +15,9 @@ const ALIASES: &[(&str, &str, &str)] = &[
     ("kuberaft_raft_proposals_pending", "etcd_server_proposals_pending", ""),
     ("kuberaft_raft_peer_send_failures_total", "etcd_network_peer_sent_failures_total", "To"),
     ("kuberaft_storage_flush_duration_seconds", "etcd_disk_wal_fsync_duration_seconds", ""),
+    ("kuberaft_raft_apply_duration_seconds", "etcd_server_apply_duration_seconds", ""),
+    ("kuberaft_raft_snapshots_sent_total", "etcd_network_snapshot_send_success", ""),
+    ("kuberaft_raft_snapshots_received_total", "etcd_network_snapshot_receive_success", ""),
     ("kuberaft_kv_keys", "etcd_debugging_mvcc_keys_total", ""),
     ("kuberaft_kv_watchers", "etcd_debugging_mvcc_watcher_total", ""),
 ];
@@ -24,7 +27,9 @@ pub(super) fn render(service: &Service) -> Result<Vec<u8>, String> {
     let metrics = &service.metrics;
     let mut text = String::new();
     let mut add = |name: &str, labels: &str, kind: &str, value: &dyn std::fmt::Display| {
-        let _ = writeln!(text, "# TYPE {name} {kind}\n{name}{labels} {value}");
+        let head = format!("# TYPE {name} {kind}\n");
+        let head = if text.contains(&head) { "" } else { &head };
+        let _ = writeln!(text, "{head}{name}{labels} {value}");
     };
     let version = format!("{{server_version=\"{}\"}}", service.settings.etcd_version);
     add("etcd_server_version", &version, "gauge", &1);
@@ -32,6 +37,22 @@ pub(super) fn render(service: &Service) -> Result<Vec<u8>, String> {
     add("etcd_cluster_version", &format!("{{cluster_version=\"{minor}\"}}"), "gauge", &1);
     if let Ok(replica) = service.handle() {
         let status = replica.status();
+        let (own, members) = (status.node_id, status.configuration.members());
+        let pair = |remote: u64| format!("{{Local=\"{:x}\",Remote=\"{remote:x}\"}}", own.0);
+        for id in members.keys() {
+            add("etcd_network_known_peers", &pair(id.0), "gauge", &1);
+        }
+        for id in members.keys().filter(|id| **id != own) {
+            let is_connected =
+                service.connected_for.as_ref().is_some_and(|connected| connected(*id).is_some());
+            add("etcd_network_active_peers", &pair(id.0), "gauge", &u8::from(is_connected));
+        }
+        add(
+            "etcd_server_snapshot_apply_in_progress_total",
+            "",
+            "gauge",
+            &u8::from(replica.store().is_none()),
+        );
         add("etcd_server_id", &format!("{{server_id=\"{:x}\"}}", status.node_id.0), "gauge", &1);
         add(
             "etcd_server_is_learner",

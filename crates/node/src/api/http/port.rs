@@ -1,38 +1,16 @@
 //! A listener, what it serves, and how its connections begin.
 
-use std::io;
-use std::net::{Ipv4Addr, SocketAddr};
-use std::os::fd::OwnedFd;
+use std::net::SocketAddr;
 
-use tokio::net::{TcpListener, TcpStream, UnixListener};
+use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use super::Access;
+pub use crate::listener::PortListener;
 use crate::tls::{Acceptor, Wire};
 
 /// The first byte of a TLS handshake (RFC 8446, 5.1). No HTTP request begins with it.
 const HANDSHAKE: u8 = 22;
-
-/// Where connections arrive.
-pub enum PortListener {
-    /// A TCP port.
-    Tcp(TcpListener),
-    /// A Unix socket, whose clients count as those of loopback.
-    Unix(UnixListener),
-}
-
-impl PortListener {
-    /// Reading, writing and peeking are the same calls on both kinds of sockets, so one type of stream serves for both.
-    pub(super) async fn accept(&self) -> io::Result<(TcpStream, SocketAddr)> {
-        match self {
-            Self::Tcp(listener) => listener.accept().await,
-            Self::Unix(listener) => {
-                let socket = OwnedFd::from(listener.accept().await?.0.into_std()?);
-                Ok((TcpStream::from_std(socket.into())?, (Ipv4Addr::LOCALHOST, 0).into()))
-            }
-        }
-    }
-}
 
 /// What a listener serves, and to whom.
 #[derive(Clone)]

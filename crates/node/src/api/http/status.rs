@@ -108,6 +108,8 @@ pub(super) async fn health(service: Arc<Service>, request: Request, started: Ins
         }
     };
     let is_healthy = reason.is_empty();
+    let checks = if is_healthy { &service.metrics.health_success } else { &service.metrics.health_failures };
+    checks.inc();
     let mut response = json(&serde_json::json!({"health": is_healthy.to_string(), "reason": reason}));
     if !is_healthy {
         *response.status_mut() = StatusCode::SERVICE_UNAVAILABLE;

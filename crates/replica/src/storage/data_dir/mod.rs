@@ -7,7 +7,7 @@
 //! <data-dir>/data/sled/   identity, and which generation of the state counts
 //! <data-dir>/data/state-<number>/   the applied state, a generation each
 //! <data-dir>/data/values/ its large values
-//! <data-dir>/data/wal/    the log; there once the node belongs to a cluster
+//! <data-dir>/data/wal/    the log; there once the node belongs to a cluster. May be a link: see `log_place.rs`
 //! <data-dir>/data.removed/  the data of the node before, which its cluster removed: see `set_aside.rs`
 //! <data-dir>/data.displaced/  the data of a node that ran alone while its cluster went on: see `overtaken.rs`
 //! <data-dir>/data.before-recovery/  the data as it was before `kuberaft recover`: see `remade.rs`
@@ -22,6 +22,7 @@
 
 mod audit;
 pub(super) mod foreign;
+pub(super) mod log_place;
 mod migration;
 mod opened;
 mod overtaken;
@@ -111,6 +112,7 @@ pub struct DataDir {
     identity: Identity,
     intent: Option<BootstrapIntent>,
     options: Options,
+    wal_dir: Option<PathBuf>,
 }
 
 impl DataDir {
@@ -201,7 +203,8 @@ impl DataDir {
             identity = read_identity(&database, &data)?;
         }
         let intent = database.get(INTENT)?;
-        let mut opened = Self { data, lock, database, identity, intent, options };
+        let mut opened = Self { data, lock, database, identity, intent, options, wal_dir: None };
+        log_place::lock_linked(&opened.data, &mut opened.lock)?;
         opened.settle_cluster()?;
         Ok(opened)
     }

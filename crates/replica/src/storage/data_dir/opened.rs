@@ -28,9 +28,10 @@ impl OpenedData {
     ///
     /// # Panics
     /// If the node does not belong to a cluster yet: see [`Identity::cluster_id`].
-    pub fn of(directory: DataDir) -> Result<Self, StorageError> {
+    pub fn of(mut directory: DataDir) -> Result<Self, StorageError> {
         let cluster_id = directory.identity.cluster_id.expect("only a member has a log");
         let owner = Owner { node_id: directory.identity.node_id, cluster_id };
+        super::log_place::settle(&mut directory)?;
         let state = SledStore::open(directory.database.clone(), &directory.data)?;
         let (wal, recovered) = Wal::open(OsFiles, &directory.wal_path(), owner, directory.options)?;
         check_fit(&directory.data, &recovered, state.checkpoint())?;
