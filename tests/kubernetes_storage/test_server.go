@@ -5,6 +5,7 @@ package testserver
 
 import (
 	"bytes"
+	"context"
 	"fmt"
 	"net/url"
 	"os"
@@ -70,8 +71,10 @@ func RunEtcd(t testing.TB, cfg *embed.Config) *kubernetes.Client {
 		client := connect(t, member)
 		status, err := client.Status(t.Context(), client.Endpoints()[0])
 		if err == nil && (status.Leader != status.Header.MemberId) == (at == "follower") {
-			client.KV = storagetesting.NewKVRecorder(client.KV)
-			client.Kubernetes = storagetesting.NewKubernetesRecorder(client.Kubernetes)
+			lists := storagetesting.NewKubernetesRecorder(client.Kubernetes)
+			// For Kubernetes 1.34, `run` removes the second argument.
+			client.KV = storagetesting.NewKVRecorder(client.KV, lists)
+			client.Kubernetes = lists
 			return client
 		}
 		client.Close()
@@ -110,12 +113,17 @@ func connect(t testing.TB, cfg *embed.Config) *kubernetes.Client {
 	if err != nil {
 		t.Fatal(err)
 	}
+	options := []grpc.DialOption{grpc.WithBlock(), grpc.WithConnectParams(soon)}
+	if tls.ServerName != "" {
+		// gRPC verifies the certificate against the authority, which is the endpoint's address by default.
+		options = append(options, grpc.WithAuthority(tls.ServerName))
+	}
 	logger := zaptest.NewLogger(t, zaptest.Level(zapcore.ErrorLevel)).Named("etcd-client")
 	client, err := kubernetes.New(clientv3.Config{
 		TLS:         tls,
 		Endpoints:   []string{cfg.AdvertiseClientUrls[0].String()},
 		DialTimeout: 10 * time.Second,
-		DialOptions: []grpc.DialOption{grpc.WithBlock(), grpc.WithConnectParams(soon)},
+		DialOptions: options,
 		Logger:      logger,
 	})
 	if err != nil {
@@ -151,13 +159,14 @@ func arguments(cfg *embed.Config) []string {
 
 // A server takes connections before it leads.
 func waitUntilReady(t testing.TB, client *kubernetes.Client) {
-	deadline := time.Now().Add(60 * time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), 60*time.Second)
+	defer cancel()
 	for {
-		_, err := client.Get(t.Context(), "ready", kubernetes.GetOptions{})
+		_, err := client.Get(ctx, "ready", kubernetes.GetOptions{})
 		if err == nil {
 			return
 		}
-		if time.Now().After(deadline) {
+		if ctx.Err() != nil {
 			t.Fatalf("the server took too long to start: %v", err)
 		}
 		time.Sleep(5 * time.Millisecond)
