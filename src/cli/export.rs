@@ -138,7 +138,8 @@ fn export_view(view: &View, prefix: &[u8], mut file: ExportWriter) -> Result<(),
     let mut entries = entries(view, prefix);
     let count = entries.len();
     while entries.len() > 0 {
-        file.write(entries.by_ref().take(1_000))?;
+        // Few at a time, since each may have megabytes.
+        file.write(entries.by_ref().take(32).collect::<Result<Vec<_>, _>>()?.into_iter())?;
     }
     file.finish()?;
     note!("revision {}, keys exported: {count}", view.revision());

@@ -93,7 +93,7 @@ impl HistoryFlags {
 
     fn show_stored(&self, path: &Path, key: &[u8]) -> Result<(), CliError> {
         let keyring = self.archive.keys.read()?;
-        let rows = read_stored(path, self.archive.point(), &keyring, async |stored| {
+        let rows = read_stored(path, None, self.archive.point(), &keyring, async |stored| {
             stored.history(key.to_vec().into()).await
         })?;
         let mut previous = None;
@@ -101,7 +101,7 @@ impl HistoryFlags {
             let change = if row.is_deletion() {
                 ChangeEntry::Delete { key: Text::new(key), previous: previous.take() }
             } else {
-                ChangeEntry::Put(previous.insert(entry(row)).clone())
+                ChangeEntry::Put(previous.insert(entry(row)?).clone())
             };
             self.show(
                 &WatchEvent { revision: row.mod_revision(), changes: vec![change] },

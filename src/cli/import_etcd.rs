@@ -51,7 +51,7 @@ pub(super) fn import_etcd(args: &ImportEtcdFlags) -> Result<(), CliError> {
 fn convert(args: &ImportEtcdFlags, restoration: &Restoration) -> Result<(), CliError> {
     let file = &args.file;
     let file_bytes = EtcdSnapshot::file_bytes(file);
-    let snapshot = EtcdSnapshot::open(file, args.skip_hash_check)?;
+    let snapshot = EtcdSnapshot::open_with(file, args.skip_hash_check, Some(&args.target.data_dir))?;
     check_keys(&snapshot, args)?;
     for warning in snapshot.history_warning.iter().chain(&snapshot.log_warnings) {
         note!("warning: {warning}");

@@ -210,13 +210,15 @@ pub(super) fn get(args: Get) -> Result<(), CliError> {
             };
             found.map_err(|error| args.client.explain(&error))
         })?,
-        ChosenState::Stored(view) => view.get(&key).map(|row| GetResult {
-            value: row.shared_value(),
-            mod_revision: row.mod_revision(),
-            create_revision: row.create_revision(),
-            version: row.version(),
-            revision: view.revision(),
-        }),
+        ChosenState::Stored(view) => {
+            view.get(&key).map(super::moment::whole).transpose()?.map(|row| GetResult {
+                value: row.shared_value(),
+                mod_revision: row.mod_revision(),
+                create_revision: row.create_revision(),
+                version: row.version(),
+                revision: view.revision(),
+            })
+        }
     };
     let found = found.ok_or_else(|| no_such_key(&key))?;
     let expected = args.expect.map(OsString::into_vec);
@@ -257,7 +259,7 @@ fn get_prefix(args: Get) -> Result<(), CliError> {
                 Listing { prefix, revision, consistency: args.consistency.into(), ..Listing::default() };
             listing::for_each(&args.client, keys, show)
         }
-        ChosenState::Stored(view) => entries(&view, &prefix).try_for_each(show),
+        ChosenState::Stored(view) => entries(&view, &prefix).try_for_each(|entry| show(entry?)),
     }
 }
 

@@ -69,8 +69,9 @@ impl MomentFlags {
             }
             return live_revision(point.goal, client).map(ChosenState::Live);
         };
-        let view =
-            read_stored(path, point, &source.point.archive.keys.read()?, async |stored| stored.view().await)?;
+        let view = read_stored(path, None, point, &source.point.archive.keys.read()?, async |stored| {
+            stored.view().await
+        })?;
         Ok(ChosenState::Stored(view.into()))
     }
 }
@@ -92,20 +93,28 @@ fn live_revision(goal: RestoreGoal, client: &ClientFlags) -> Result<Option<Revis
 }
 
 /// Returns the keys of a state that start with `prefix`, as a listing has them.
-pub(super) fn entries(view: &View, prefix: &[u8]) -> impl ExactSizeIterator<Item = KeyEntry> + use<> {
+pub(super) fn entries(
+    view: &View,
+    prefix: &[u8],
+) -> impl ExactSizeIterator<Item = Result<KeyEntry, CliError>> + use<> {
     let found = view.range(&RangeRequest::new(Keys::prefix(prefix))).expect("the present can be read");
     found.rows.into_iter().map(|row| entry(&row))
 }
 
-pub(super) fn entry(row: &Row) -> KeyEntry {
-    KeyEntry {
+pub(super) fn whole(row: &Row) -> Result<Row, CliError> {
+    row.whole().map_err(|error| CliError::Failed(error.to_string()))
+}
+
+pub(super) fn entry(row: &Row) -> Result<KeyEntry, CliError> {
+    let row = whole(row)?;
+    Ok(KeyEntry {
         key: Text(row.shared_key()),
         value: Some(Text(row.shared_value())),
         create_revision: row.create_revision(),
         mod_revision: row.mod_revision(),
         version: row.version(),
         lease: Some(row.lease()).filter(|lease| *lease != LeaseId::NONE),
-    }
+    })
 }
 
 pub(super) fn parse_revision_or_time(text: &str) -> Result<RestoreGoal, &'static str> {

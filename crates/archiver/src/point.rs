@@ -33,6 +33,8 @@ pub struct StoredState<'a> {
     pub path: &'a Path,
     /// Anything but the default needs an archive.
     pub point: RestorePoint,
+    /// Takes the large values of a state that is built.
+    pub scratch: &'a Path,
     /// Decrypts.
     pub keyring: &'a Keyring,
     /// Receives progress and warnings.
@@ -99,8 +101,9 @@ impl StoredState<'_> {
     }
 
     fn load(&self, file: &Path) -> Result<Replay, ReadError> {
-        let (mut from, _) = source::open_either(file, None, self.keyring, self.observer)?;
-        Ok(Replay::begin(&mut from, ReplayGoal::End).map_err(|error| RestoreError::file(file, error))?)
+        let (mut from, _) = source::open_either(file, None, self.scratch, self.keyring, self.observer)?;
+        Ok(Replay::begin_with(&mut from, ReplayGoal::End, Some(self.scratch))
+            .map_err(|error| RestoreError::file(file, error))?)
     }
 
     async fn in_archive<T>(
@@ -108,7 +111,8 @@ impl StoredState<'_> {
         place: &Shelf,
         work: impl AsyncFnOnce(RestoreContext<'_>) -> Result<T, PointError>,
     ) -> Result<T, ReadError> {
-        let store = ShelfStore::open(place, self.keyring, self.observer)?;
+        let mut store = ShelfStore::open(place, self.keyring, self.observer)?;
+        store.scratch = Some(self.scratch.to_owned());
         let progress = RefCell::new(None);
         let notify = |notice: RestoreNotice<'_>| {
             let RestoreNotice::Progress { done, objects, revision } = notice else {

@@ -95,6 +95,7 @@ pub(crate) fn about(path: &Path, keyring: &Keyring) -> Result<About, ReadError> 
 pub fn open_either(
     path: &Path,
     spare: Option<&Path>,
+    scratch: &Path,
     keyring: &Keyring,
     observer: &dyn ArchiveObserver,
 ) -> Result<(Box<dyn Read>, BytesRead), ReadError> {
@@ -111,13 +112,13 @@ pub fn open_either(
         path.is_file() && File::open(path).and_then(|mut file| file.read_exact(&mut stored)).is_ok();
     let snapshot = if is_plain_file && EtcdSnapshot::begins_with(&stored) {
         bytes.0.store(path.metadata().map_err(failed)?.len(), Ordering::Relaxed);
-        EtcdSnapshot::open(path, false)?
+        EtcdSnapshot::open_with(path, false, Some(scratch))?
     } else {
         let copy =
             spare.and_then(|spare| NamedTempFile::new_in(spare).ok()).map_or_else(NamedTempFile::new, Ok);
         let mut copy = copy.map_err(ReadError::TemporaryCopy)?;
         io::copy(&mut from, &mut copy).map_err(failed)?;
-        EtcdSnapshot::open(copy.path(), false).map_err(|error| match error {
+        EtcdSnapshot::open_with(copy.path(), false, Some(scratch)).map_err(|error| match error {
             RestoreError::File { error, .. } => RestoreError::file(path, error),
             other => other,
         })?

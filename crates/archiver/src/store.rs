@@ -31,6 +31,8 @@ pub struct ShelfStore<'a> {
     /// The name of the newest backup that was read, and whether that failed only because there is no key at all.
     newest: RefCell<(String, bool)>,
     has_written: Cell<bool>,
+    /// Takes the large values of a backup that is loaded.
+    pub(crate) scratch: Option<PathBuf>,
 }
 
 impl<'a> ShelfStore<'a> {
@@ -54,6 +56,7 @@ impl<'a> ShelfStore<'a> {
             observer,
             newest: RefCell::default(),
             has_written: Cell::default(),
+            scratch: None,
         })
     }
 
@@ -194,7 +197,8 @@ impl ArchiveStore for ShelfStore<'_> {
         request(async move {
             let path = self.display(&name);
             let (mut from, _) = source::open_whole(&path, self.keyring, self.observer)?;
-            Ok(Replay::begin(&mut from, goal).map_err(|error| RestoreError::file(&path, error))?)
+            Ok(Replay::begin_with(&mut from, goal, self.scratch.as_deref())
+                .map_err(|error| RestoreError::file(&path, error))?)
         })
     }
 }

@@ -33,7 +33,7 @@ pub mod internal {
         FoundState, ReplayedState, RestoreContext, RestoreGoal, RestoreNotice, RestorePoint,
     };
     pub use crate::calendar::{parse_rfc3339, rfc3339, stamp, utc};
-    pub use crate::etcd::export::{stored_row, write_etcd_snapshot};
+    pub use crate::etcd::export::{hash_row, write_etcd_snapshot};
     pub use crate::etcd::import::EtcdSnapshot;
     pub use crate::etcd::messages::{authpb, key_value, leasepb, mvccpb, permission_message, signed};
     pub use crate::etcd::schema::{KEY_BUCKET, extras};

@@ -118,9 +118,15 @@ metrics! {
     snapshot_duration_seconds: Histogram = "etcd_disk_backend_snapshot_duration_seconds", "Time to serve `Snapshot`";
     wal_write_bytes_total: IntCounter = "etcd_disk_wal_write_bytes_total", "Bytes written to the log";
     kv_keys: IntGauge = "kuberaft_kv_keys", "Keys in the store";
-    kv_bytes: IntGauge = "kuberaft_kv_bytes", "Bytes of keys and leases in memory, as counted against the quota";
+    kv_bytes: IntGauge = "kuberaft_kv_bytes", "Bytes of keys, values and leases, as counted against the quota";
     kv_quota_bytes: IntGauge = "kuberaft_kv_quota_bytes", "Quota for keys and leases in bytes; 0 until a leader has set it";
-    kv_history_bytes: IntGauge = "kuberaft_kv_history_bytes", "Bytes of MVCC history in memory";
+    kv_memory_bytes: IntGauge = "kuberaft_kv_memory_bytes", "Bytes of keys, small values and leases, as counted against the memory quota";
+    kv_memory_quota_bytes: IntGauge = "kuberaft_kv_memory_quota_bytes", "Memory quota in bytes; 0 until a leader has set it";
+    storage_value_cache_bytes: IntGauge = "kuberaft_storage_value_cache_bytes", "Memory of the cached large values";
+    storage_value_cache_max_bytes: IntGauge = "kuberaft_storage_value_cache_max_bytes", "Limit of that memory: --value-memory";
+    storage_value_reads_total: IntCounter = "kuberaft_storage_value_reads_total", "Values that requests read from the disk, because they were not cached";
+    storage_value_read_failures_total: IntCounter = "kuberaft_storage_value_read_failures_total", "Reads of value files that met damage or a disk error, including those of the scrubber";
+    kv_history_bytes: IntGauge = "kuberaft_kv_history_bytes", "Bytes of MVCC history";
     kv_history_cuts_total: IntCounterVec = "kuberaft_kv_history_cuts_total", "Compactions of history ahead of its retention, by cause: `quota`, `size` or `disk`", ["cause"];
     kv_compact_revision: IntGauge = "kuberaft_kv_compact_revision", "Oldest revision that can still be read; 0 before the first compaction";
     kv_leases: IntGauge = "kuberaft_kv_leases", "Active leases";
@@ -142,6 +148,8 @@ metrics! {
     log_lines_dropped_total: IntCounter = "kuberaft_log_lines_dropped_total", "Log lines dropped because their reader was slow or gone";
     cluster_info: IntGaugeVec = "kuberaft_cluster_info", "Always 1; the cluster that this node belongs to", ["cluster_id"];
     grpc_server_started_total: IntCounterVec = "grpc_server_started_total", "gRPC calls started", ["grpc_type", "grpc_service", "grpc_method"];
+    grpc_server_msg_received_total: IntCounterVec = "grpc_server_msg_received_total", "gRPC messages received", ["grpc_type", "grpc_service", "grpc_method"];
+    grpc_server_msg_sent_total: IntCounterVec = "grpc_server_msg_sent_total", "gRPC messages sent", ["grpc_type", "grpc_service", "grpc_method"];
     grpc_server_handled_total: IntCounterVec = "grpc_server_handled_total", "gRPC calls completed, by status", ["grpc_type", "grpc_service", "grpc_method", "grpc_code"];
     etcd_network_client_grpc_received_bytes_total: IntCounter = "etcd_network_client_grpc_received_bytes_total", "Bytes received in gRPC requests";
     etcd_network_client_grpc_sent_bytes_total: IntCounter = "etcd_network_client_grpc_sent_bytes_total", "Bytes sent in gRPC responses";

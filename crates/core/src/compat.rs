@@ -54,7 +54,10 @@ pub fn released_record(record: StateRecord) -> Option<Record> {
         StateRecord::Lease(lease) => Record::Lease(lease),
         StateRecord::Outcome(outcome) => Record::Outcome(outcome),
         StateRecord::Access(access) => Record::Outcome(Arc::clone(access.spelling())),
-        StateRecord::Time(_) | StateRecord::Owner(_) | StateRecord::Eviction(_) => return None,
+        StateRecord::Time(_)
+        | StateRecord::Owner(_)
+        | StateRecord::Eviction(_)
+        | StateRecord::MemoryQuota(_) => return None,
     })
 }
 

@@ -383,6 +383,10 @@ pub mod internal {
     pub enum StatePlant {
         /// Values are collected by a view that no durable checkpoint covers.
         CollectAheadOfCheckpoint,
+        /// A value is collected as soon as its key has a newer one.
+        CollectHistory,
+        /// Apply takes a value that is not cached for an empty one.
+        OutcomeDependsOnCache,
     }
 
     impl StatePlant {
@@ -394,11 +398,23 @@ pub mod internal {
     }
 }
 
-const STATE_BUGS: [(StatePlant, &str, &str); 1] = [(
-    StatePlant::CollectAheadOfCheckpoint,
-    "collect-ahead-of-checkpoint",
-    "Values are collected although the durable checkpoint still needs them",
-)];
+const STATE_BUGS: [(StatePlant, &str, &str); 3] = [
+    (
+        StatePlant::CollectHistory,
+        "collect-history",
+        "Values are collected although the history still needs them",
+    ),
+    (
+        StatePlant::OutcomeDependsOnCache,
+        "outcome-depends-on-cache",
+        "A transaction sees only the values that are cached",
+    ),
+    (
+        StatePlant::CollectAheadOfCheckpoint,
+        "collect-ahead-of-checkpoint",
+        "Values are collected although the durable checkpoint still needs them",
+    ),
+];
 
 /// The bug that is planted, if any. Handed down with the settings of each part, so that it is no global switch.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

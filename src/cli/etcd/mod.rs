@@ -17,10 +17,12 @@ use kuberaft_server::internal::{NodeSettings, Program};
 use super::serve::{self, Notices};
 use super::variables::Environment;
 use super::{CliError, invocation, print};
-use crate::recovery::{PeerSources, Presence, RecoveryTarget, RefoundError, survey};
+use crate::membership::InitialMember;
+use crate::recovery::{PeerSources, Presence, RecoveryTarget, RefoundError, survey_with};
 use crate::server::ListenPlace;
-use crate::storage::internal::{Marker, find_log};
+use crate::storage::internal::{Marker, find_log, refuse_lost_data};
 use crate::storage::{DataDir, StorageError};
+use crate::transport::internal::dialled;
 use given::GivenFlags;
 use table::{EtcdFlag, FLAGS};
 use translate::Translation;
@@ -86,6 +88,9 @@ pub(super) fn etcd(flags: &EtcdFlags, own_arena: Option<fn()>) -> Result<(), Cli
         flags.start(&std::env::vars_os().collect::<Vec<_>>(), &mut notices)?;
     if let Some(wal_dir) = &config.extras.wal_dir {
         find_log(&config.data_dir, wal_dir)?;
+        if config.may_form_cluster {
+            refuse_lost_data(&config.data_dir, wal_dir)?;
+        }
     }
     if forces_new_cluster {
         let marker = Marker::for_recovery(&config.data_dir, invocation::current())?;
@@ -118,12 +123,21 @@ fn version() -> String {
 
 /// `kuberaft recover`, unless this member is alone already and keeps its name: the flag is often left on for further starts.
 fn force_new_cluster(config: &NodeSettings, notices: &mut Notices) -> Result<(), CliError> {
-    let peers = || PeerSources { tls: config.tls.peer.clone(), ..PeerSources::default() };
+    let listed = config
+        .extras
+        .listed_urls
+        .iter()
+        .map(|(name, url)| InitialMember { name: name.to_string(), address: dialled(url) });
+    let peers = || PeerSources {
+        listed: listed.clone().collect(),
+        tls: config.tls.peer.clone(),
+        ..PeerSources::default()
+    };
     let target = RecoveryTarget { name: Some(config.name.to_string()), ..RecoveryTarget::default() };
-    let look = || match survey(&config.data_dir, target.clone(), peers()) {
+    let look = || match survey_with(&config.data_dir, target.clone(), peers(), true) {
         // Restore tools start a copy under a name of their own.
         Err(RefoundError::Storage(StorageError::Identity { .. })) => {
-            survey(&config.data_dir, RecoveryTarget { adopt: true, ..target }, peers())
+            survey_with(&config.data_dir, RecoveryTarget { adopt: true, ..target }, peers(), true)
         }
         found => found,
     };

@@ -161,7 +161,8 @@ impl Translation<'_> {
         }
         self.listen_for_clients(urls, has_tls);
         let told = self.urls("advertise-client-urls")?;
-        if let Some(first) = told.iter().find_map(Url::dialled) {
+        // With port 0, the node advertises the port that it gets.
+        if let Some(first) = told.iter().filter_map(Url::dialled).find(|address| address.port != 0) {
             self.set(Setting::AdvertiseClientAddr, first, |s, a| s.advertise_client_addr = Some(a));
         }
         self.builder.node.extras.urls.client = told.iter().map(Url::advertised).collect();

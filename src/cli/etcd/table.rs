@@ -181,7 +181,7 @@ pub(super) const FLAGS: &[EtcdFlag] = &[
     applied("max-txn-ops", "COUNT", "Maximum operations per transaction branch, up to 16384 [default: 128]"),
 
     // Storage.
-    applied("quota-backend-bytes", "BYTES", "Maximum size of all keys, above which nothing can be added; 0 derives it from the available memory"),
+    applied("quota-backend-bytes", "BYTES", "Maximum size of all keys, above which nothing can be added; 0 derives it from the volume"),
     applied("auto-compaction-mode", "MODE", "periodic: the retention is a duration, or a number of hours; revision: a number of revisions"),
     applied("auto-compaction-retention", "DURATION|COUNT", "How much history to keep [default: 0, as much as fits]"),
     noticed("snapshot-count", LOG_TRIMMED),

@@ -34,6 +34,7 @@ fn assert_means(line: &str, serve_flags: &str) {
     let found = start(line).unwrap().0.config;
     let expected = NodeSettings {
         rules: found.rules,
+        extras: found.extras.clone(),
         exits_when_removed: true,
         has_long_keys: true,
         ..load_settings(&flags, |_| None).unwrap()

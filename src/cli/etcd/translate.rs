@@ -228,7 +228,7 @@ impl<'a> Translation<'a> {
             self.pass_on(Setting::BcryptCost)?;
         }
         if matches!(self.parsed::<i64>("quota-backend-bytes"), Ok(Some(..0))) {
-            self.warnings.push("--quota-backend-bytes is negative, but the quota cannot be turned off: it follows the memory".into());
+            self.warnings.push("--quota-backend-bytes is negative, but the quota cannot be turned off: it follows the volume".into());
         } else if let Some(quota) = self.parsed::<Size>("quota-backend-bytes")?.filter(|quota| quota.0 > 0) {
             self.set(Setting::QuotaBytes, quota, |s, size| {
                 s.node.retention.quota_bytes = Some(size.0 as u64);

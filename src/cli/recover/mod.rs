@@ -19,7 +19,7 @@ use super::{CliError, invocation, print};
 use crate::config::{InitialCluster, PeerTlsFlags};
 use crate::membership::InitialMember;
 use crate::recovery::{
-    Majority, PeerPods, PeerSources, Presence, Recovery, RecoveryOutcome, RecoveryTarget, survey,
+    Majority, PeerPods, PeerSources, Presence, Recovery, RecoveryOutcome, RecoveryTarget, survey_with,
 };
 use crate::server::kept_secret;
 use crate::storage::internal::Marker;
@@ -154,7 +154,7 @@ pub(super) fn run(args: &Recover) -> Result<(), CliError> {
 /// Does the rest of a recovery that was interrupted after it had replaced the data.
 fn conclude(args: &Recover) -> Result<(), CliError> {
     note!("an interrupted run of this command has replaced the data; completing it");
-    let mut recovery = survey(args.data_dir(), RecoveryTarget::default(), PeerSources::default())?;
+    let mut recovery = survey_with(args.data_dir(), RecoveryTarget::default(), PeerSources::default(), true)?;
     recovery.cluster_id = recovery.old_cluster_id;
     let latch = args.place.latch();
     let mut report = RecoveryReport::new(args, &recovery, latch.as_ref());
@@ -206,7 +206,7 @@ fn look(args: &Recover) -> Result<Recovery, CliError> {
         pods,
         tls: GivenPeerTls::from(&args.tls).source()?.or_else(|| kept_secret(args.data_dir())),
     };
-    Ok(survey(args.data_dir(), target, peers)?)
+    Ok(survey_with(args.data_dir(), target, peers, true)?)
 }
 
 /// Does it, if it may be done and is agreed to; notes in the report what was done.

@@ -32,6 +32,7 @@ use crate::membership::LONG_REVISION;
 use crate::replica::snapshot::file::{About, Totals};
 use crate::storage::internal::abandon_restore;
 use crate::storage::is_empty;
+
 use crate::types::{ClusterId, Name, Revision};
 
 /// The commands below `snapshot`.
@@ -89,7 +90,7 @@ pub(super) struct Restore {
 pub(super) struct RestoreTarget {
     /// Data directory for the new node; must be empty or not exist
     #[arg(long, value_name = "DIR")]
-    data_dir: PathBuf,
+    pub(super) data_dir: PathBuf,
 
     /// Name of the new node, which starts as the only voter
     #[arg(long, value_name = "NAME")]
@@ -155,7 +156,8 @@ pub(super) fn run(args: &SnapshotCommand) -> Result<(), CliError> {
 
 fn inspect(args: &Inspect) -> Result<(), CliError> {
     let file = block_on(async { Ok(resolve(&args.file, &StderrObserver).await?) })?;
-    let (from, bytes) = open_either(&file, None, &args.keys.read()?, &StderrObserver)?;
+    let (from, bytes) =
+        open_either(&file, None, &point::temporary_directory(), &args.keys.read()?, &StderrObserver)?;
     let (about, totals) = verify_state(from).map_err(|error| RestoreError::file(&file, error))?;
     report(&SnapshotReport::new(&file, bytes.so_far(), &about, totals), args.output)
 }
@@ -170,10 +172,12 @@ fn restore_file(args: &Restore) -> Result<(), CliError> {
     }
     args.target.restore_with(|restoration| {
         let keyring = args.point.archive.keys.read()?;
-        match read_stored(&args.file, args.point.point(), &keyring, async |stored| stored.find().await)? {
+        let scratch = &args.target.data_dir;
+        match read_stored(&args.file, Some(scratch), args.point.point(), &keyring, async |stored| {
+            stored.find().await
+        })? {
             Restorable::File(file) => {
-                let (from, bytes) =
-                    open_either(&file, args.target.data_dir.parent(), &keyring, &StderrObserver)?;
+                let (from, bytes) = open_either(&file, scratch.parent(), scratch, &keyring, &StderrObserver)?;
                 restore_backup(restoration, &file, from, &args.target, || bytes.so_far())
             }
             Restorable::Replayed(file, state) => {
@@ -204,6 +208,7 @@ impl RestoreTarget {
         work: impl FnOnce(&Restoration) -> Result<(), CliError>,
     ) -> Result<(), CliError> {
         self.place.check_name(self.name.as_str())?;
+
         Restoration::run(&self.data_dir, invocation::current(), work)
     }
 }

@@ -63,9 +63,19 @@ impl ArchiveChoice {
 /// Reads from the backup or archive at `path`, with progress and warnings on standard error.
 pub(in crate::cli) fn read_stored<T>(
     path: &Path,
+    scratch: Option<&Path>,
     point: RestorePoint,
     keyring: &Keyring,
     read: impl AsyncFnOnce(StoredState<'_>) -> Result<T, ReadError>,
 ) -> Result<T, CliError> {
-    block_on(async { Ok(read(StoredState { path, point, keyring, observer: &StderrObserver }).await?) })
+    let scratch = &scratch.map_or_else(temporary_directory, Path::to_owned);
+    block_on(async {
+        Ok(read(StoredState { path, point, scratch, keyring, observer: &StderrObserver }).await?)
+    })
+}
+
+/// `/tmp` is often in memory, so `/var/tmp` is preferred.
+pub(super) fn temporary_directory() -> std::path::PathBuf {
+    let is_named = std::env::var_os("TMPDIR").is_some() || !Path::new("/var/tmp").is_dir();
+    if is_named { std::env::temp_dir() } else { "/var/tmp".into() }
 }

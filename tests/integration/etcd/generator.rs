@@ -149,7 +149,9 @@ impl Generator {
     }
 
     fn value(&mut self) -> Bytes {
-        self.below(4).to_string().into()
+        // Two of the four are large enough for the value files.
+        let digit = self.below(4);
+        digit.to_string().repeat(if digit % 2 == 0 { 1 } else { 600 }).into()
     }
 
     fn put(&mut self) -> PutRequest {

@@ -105,6 +105,14 @@ fn peers_meet_at_a_second_url_and_on_unix_sockets() {
         for member in nodes[0].insist("cluster/member/list", &json!({}))["members"].as_array().unwrap() {
             assert_eq!(member["peerURLs"], json!(urls[usize::from(member["name"] == "b")]));
         }
+        nodes[1].process.kill();
+        let flags = format!(
+            "--initial-cluster={members} --listen-peer-urls={} --force-new-cluster",
+            urls[1].last().unwrap()
+        );
+        start(&mut nodes[1], &flags);
+        assert!(!until("it ends", || nodes[1].process.has_ended()).success());
+        assert!(nodes[1].log().contains("would split the cluster"), "{}", nodes[1].log());
     }
 }
 
@@ -147,7 +155,31 @@ fn the_log_moves_to_its_own_directory_and_is_never_taken_for_empty() {
             (round + 2).to_string()
         );
         let log = root.join("a.etcd/data/wal").canonicalize().unwrap();
-        assert!(log.starts_with(root.join(place).canonicalize().unwrap()));
+        assert!(
+            log.starts_with(
+                root.join(if place.is_empty() { "a.etcd" } else { place }).canonicalize().unwrap()
+            )
+        );
         node.process.kill();
     }
+    fs::remove_dir_all(root.join("a.etcd")).unwrap();
+    start(&mut node, &format!("{peers} --wal-dir=moved"));
+    assert!(!until("it ends", || node.process.has_ended()).success());
+    assert!(node.log().contains("it is empty, but --wal-dir has the log"), "{}", node.log());
+}
+
+#[test]
+fn an_added_member_is_reached_at_its_second_url() {
+    let mut nodes = ["a", "b"].map(EtcdNode::new);
+    let [first, closed, open] = [nodes[0].peer.address(), elsewhere(&nodes[1].peer), nodes[1].peer.address()]
+        .map(|address| format!("http://{address}"));
+    start(&mut nodes[0], &format!("--listen-peer-urls={first}"));
+    nodes[0].ready();
+    nodes[0].insist("cluster/member/add", &json!({"peerURLs": [closed, open]}));
+    let members = format!("--initial-cluster=a={first},b={closed},b={open} --initial-cluster-state=existing");
+    start(
+        &mut nodes[1],
+        &format!("{members} --listen-peer-urls={open} --initial-advertise-peer-urls={closed},{open}"),
+    );
+    replicates(&mut nodes);
 }

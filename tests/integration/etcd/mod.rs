@@ -66,8 +66,10 @@ fn the_same_operations_have_the_same_answers_as_in_etcd() {
     let at = env::var("KUBERAFT_ETCD_AT").ok();
     let size = if at.is_some() { 3 } else { 1 };
     let has_tls = number("KUBERAFT_ETCD_TLS") == Some(1);
-    let (_authority, cluster) = has_tls.then(|| Authority::start(size, true, &[STEADY])).unzip();
-    let cluster = cluster.unwrap_or_else(|| Cluster::start_with(size, &[STEADY]));
+    // Most large values are read from the disk.
+    let flags = [STEADY, "--value-memory=2KiB", "--checkpoint-interval=100ms"];
+    let (_authority, cluster) = has_tls.then(|| Authority::start(size, true, &flags)).unzip();
+    let cluster = cluster.unwrap_or_else(|| Cluster::start_with(size, &flags));
     let node = &cluster.nodes[match at.as_deref() {
         None | Some("leader") => cluster.leader(),
         Some("follower") => cluster.other(cluster.leader()),

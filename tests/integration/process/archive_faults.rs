@@ -312,6 +312,10 @@ fn an_archiver_without_a_key_writes_no_plain_text_and_one_with_a_new_key_goes_on
 #[test]
 fn a_backup_after_a_rollback_is_not_mixed_up_with_the_abandoned_log() {
     let mut cluster = start_node();
+    // Otherwise their entries could take the new history beyond the archived one.
+    until("the quotas are set", || {
+        cluster.nodes[0].metric::<u64>("kuberaft_kv_memory_quota_bytes").filter(|bytes| *bytes > 0)
+    });
     let directory = &cluster.directory.path().to_owned();
     cluster.nodes[0].stop();
     copy_volume(&cluster.nodes[0], directory);

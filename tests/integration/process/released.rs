@@ -154,6 +154,9 @@ fn a_directory_of_format_2_is_migrated_with_its_keys_revisions_and_outcomes() {
     let node = &mut cluster.nodes[0];
     let revision = check_recorded(node, ONE_OF_FORMAT_2);
     assert!(data.join("data.before-migration/wal").is_dir());
+    until("the quotas are set", || {
+        node.metric::<u64>("kuberaft_kv_memory_quota_bytes").filter(|bytes| *bytes > 0)
+    });
     assert_eq!(node.put("new", "value").unwrap().revision.0, revision + 1);
     // The checkpoint of migrated entries restores the state that they made.
     let hash = node.status().unwrap().state_hash;

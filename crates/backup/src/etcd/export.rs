@@ -3,7 +3,9 @@
 use std::ops::ControlFlow;
 
 use bytes::Bytes;
+use crc32c::crc32c_append;
 use prost::Message;
+use prost::encoding::{WireType, encode_key, encode_varint};
 use ring::digest::{Context, SHA256};
 
 use super::bolt::{BoltLayout, BoltWriter, Item};
@@ -11,7 +13,7 @@ use super::messages::mvccpb::KeyValue;
 use super::messages::{authpb, key_value, leasepb, permission_message, signed};
 use super::schema::{self, KEY_BUCKET, extras, revision_key};
 use crate::kv::access::{Access, Role, User};
-use crate::kv::internal::{OwnerRecord, StateRecord, StateView};
+use crate::kv::internal::{OwnerRecord, StateRecord, StateView, whole_records};
 use crate::kv::{LeaseRecord, Row, View};
 use crate::replica::snapshot::file::Save;
 use crate::types::Revision;
@@ -53,13 +55,21 @@ pub fn write_etcd_snapshot(save: Save, take: &mut dyn FnMut(Bytes) -> ControlFlo
     let mut discard = |_: &[u8]| ControlFlow::Continue(());
     let layout = write_buckets(
         BoltWriter::new(&mut discard),
-        rows.iter().map(stored_row).chain(raised.clone()),
+        rows.iter().map(blank_row).chain(raised.clone()),
         &buckets,
     );
     let ControlFlow::Continue(layout) = layout else { unreachable!("nothing breaks this pass") };
 
     let (mut digest, mut piece) = (Context::new(&SHA256), Vec::new());
+    let has_failed = std::cell::Cell::new(false);
+    let items = whole_records(rows.into_iter().map(StateRecord::Row)).map_while(|record| {
+        has_failed.set(record.is_err());
+        if let Ok(StateRecord::Row(row)) = record { Some(stored_row(&row)) } else { None }
+    });
     let mut send = |bytes: &[u8]| {
+        if has_failed.get() {
+            return ControlFlow::Break(());
+        }
         digest.update(bytes);
         for part in bytes.chunks(PIECE_BYTES) {
             if piece.len() + part.len() > PIECE_BYTES {
@@ -70,12 +80,7 @@ pub fn write_etcd_snapshot(save: Save, take: &mut dyn FnMut(Bytes) -> ControlFlo
         ControlFlow::Continue(())
     };
     let is_sent = send(&layout.first_pages()).is_continue()
-        && write_buckets(
-            BoltWriter::new(&mut send),
-            rows.into_iter().map(|row| stored_row(&row)).chain(raised),
-            &buckets,
-        )
-        .is_continue();
+        && write_buckets(BoltWriter::new(&mut send), items.chain(raised), &buckets).is_continue();
     piece.extend_from_slice(digest.finish().as_ref());
     is_sent && take(piece.into()).is_continue()
 }
@@ -93,8 +98,7 @@ fn write_buckets(
 }
 
 /// A row as etcd stores it.
-#[must_use]
-pub fn stored_row(row: &Row) -> Item {
+fn stored_row(row: &Row) -> Item {
     let mut name = revision_key(row.revision().main, row.revision().sub);
     let mut content = key_value(row, false);
     if row.is_deletion() {
@@ -102,6 +106,47 @@ pub fn stored_row(row: &Row) -> Item {
         content = KeyValue { key: content.key, ..KeyValue::default() };
     }
     (name, content.encode_to_vec())
+}
+
+/// What [`stored_row`] has before and after the value of a stub.
+fn around_value(stub: &Row) -> (Vec<u8>, Vec<u8>) {
+    const VALUE: u32 = 5;
+    let content = key_value(stub, true);
+    let after = KeyValue { lease: content.lease, ..KeyValue::default() }.encode_to_vec();
+    let mut before = KeyValue { lease: 0, ..content }.encode_to_vec();
+    encode_key(VALUE, WireType::LengthDelimited, &mut before);
+    encode_varint(stub.value_len() as u64, &mut before);
+    (before, after)
+}
+
+/// An item of the size of [`stored_row`]'s, for which no value is read.
+fn blank_row(row: &Row) -> Item {
+    if !row.is_stub() {
+        return stored_row(row);
+    }
+    let (before, after) = around_value(row);
+    (
+        revision_key(row.revision().main, row.revision().sub),
+        vec![0; before.len() + row.value_len() + after.len()],
+    )
+}
+
+/// Appends a row as etcd stores it to a CRC32C. It reads no value.
+#[must_use]
+pub fn hash_row(hash: u32, row: &Row) -> u32 {
+    const ZEROS: &[u8] = &[0; 8 << 10];
+    if !row.is_stub() {
+        let (name, content) = stored_row(row);
+        return crc32c_append(crc32c_append(hash, &name), &content);
+    }
+    let ((before, after), length) = (around_value(row), row.value_len());
+    let hash =
+        crc32c_append(crc32c_append(hash, &revision_key(row.revision().main, row.revision().sub)), &before);
+    // A CRC is linear: shift what came before by the value's length, and add the value's own.
+    let shifted = (0..length)
+        .step_by(ZEROS.len())
+        .fold(!hash, |hash, at| crc32c_append(hash, &ZEROS[..ZEROS.len().min(length - at)]));
+    crc32c_append(!shifted ^ row.value_crc(), &after)
 }
 
 fn small_buckets(view: &View, (index, term): (u64, u64)) -> SmallBuckets {
@@ -160,4 +205,29 @@ fn role((name, role): (&String, &Role)) -> Item {
     // etcd searches them by bisection.
     key_permission.sort_by(|a, b| a.key.cmp(&b.key));
     (name.clone().into(), authpb::Role { name: name.clone().into(), key_permission }.encode_to_vec())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::types::{LeaseId, RowRevision};
+
+    #[test]
+    fn a_stub_has_the_hash_and_the_size_of_its_whole_row() {
+        for (bytes, lease) in [(512, 0), (16 << 10, 7), (70_001, u64::MAX)] {
+            let row = Row::put(
+                RowRevision { main: Revision(9), sub: 1 },
+                b"key",
+                &vec![3; bytes],
+                Revision(2),
+                4,
+                LeaseId(lease),
+            );
+            let stub = row.clone().stubbed(1);
+            assert_eq!(
+                (hash_row(5, &stub), blank_row(&stub).1.len()),
+                (hash_row(5, &row), stored_row(&row).1.len())
+            );
+        }
+    }
 }

@@ -21,6 +21,7 @@ use crate::raft::{Configuration, Snapshot};
 use crate::replica::snapshot::Cut;
 use crate::replica::snapshot::file::{About, FileError, Save};
 use crate::restore::error::RestoreError;
+use crate::storage::state::internal::Scratch;
 use crate::stream::piped;
 use crate::types::{
     ClusterId, FeatureLevel, LeaseId, LogIndex, LogPosition, LogTime, NodeId, Revision, RowRevision, Session,
@@ -69,6 +70,14 @@ impl EtcdSnapshot {
     /// # Errors
     /// [`RestoreError::File`]; [`RestoreError::TooLarge`] names the keys whose values are too large.
     pub fn open(path: &Path, unchecked: bool) -> Result<Self, RestoreError> {
+        Self::open_with(path, unchecked, None)
+    }
+
+    /// As [`Self::open`], with the large values in files in `scratch`.
+    ///
+    /// # Errors
+    /// As there.
+    pub fn open_with(path: &Path, unchecked: bool, scratch: Option<&Path>) -> Result<Self, RestoreError> {
         let (member, is_folder) = (member::folder_of(path), path.is_dir());
         let mut log_warnings = Vec::new();
         let mut open = || {
@@ -88,7 +97,7 @@ impl EtcdSnapshot {
             if let Some(member) = member.as_ref().filter(|member| is_folder || member.join("wal").exists()) {
                 log_warnings = member::check_log(member, &bolt)?;
             }
-            read(&bolt)
+            read(&bolt, scratch)
         };
         let (view, origin) = open().map_err(|error| RestoreError::file(path, error))?;
         if let Some(keys) = limits::large_values(&view) {
@@ -179,7 +188,7 @@ fn read_extras(bolt: &Bolt) -> Result<Option<(About, Access)>, FileError> {
     Ok(Some((about, Access::decode(access.into()).map_err(|why| damaged(why.into()))?)))
 }
 
-fn read(bolt: &Bolt) -> Result<(View, Option<About>), FileError> {
+fn read(bolt: &Bolt, scratch: Option<&Path>) -> Result<(View, Option<About>), FileError> {
     let (origin, access) = read_extras(bolt)?.unzip();
     let missing = |name: &str| FileError::Damaged { at: 0, what: format!("bucket `{name}` is missing") };
     let keys = bolt.bucket(KEY_BUCKET)?.ok_or_else(|| missing("key"))?;
@@ -205,7 +214,7 @@ fn read(bolt: &Bolt) -> Result<(View, Option<About>), FileError> {
         last = last.max(revision(key).ok_or(NO_REVISION)?.main);
         Ok(())
     })?;
-    let mut store = Store::at(last);
+    let (mut scratch, mut store) = Scratch::with_store(scratch, last);
     if compacted > Revision(0) {
         store.load(StateRecord::Compaction(compacted));
     }
@@ -224,7 +233,7 @@ fn read(bolt: &Bolt) -> Result<(View, Option<About>), FileError> {
         before = at;
         // `etcdutl snapshot restore --bump-revision` stores a revision without a change.
         if !value.is_empty() {
-            store.load(StateRecord::Row(row(at, key.len() > REVISION_BYTES, value)?));
+            scratch.load(&mut store, StateRecord::Row(row(at, key.len() > REVISION_BYTES, value)?));
         }
         Ok(())
     })?;

@@ -11,7 +11,7 @@ const NAMED_KEYS_MAX: usize = 10;
 const NAMED_BYTES_MAX: usize = 200;
 
 fn row_bytes(row: &Row) -> usize {
-    row.key().len() + row.value().len()
+    row.key().len() + row.value_len()
 }
 
 fn is_too_large(row: &Row) -> bool {

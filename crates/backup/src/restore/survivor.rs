@@ -5,16 +5,13 @@ use std::path::{Path, PathBuf};
 use super::error::RestoreError;
 use super::logins::VoidingLogins;
 use super::{checkpoint, raised, record};
-use crate::kv::internal::{StateRecord, StateView};
+use crate::kv::internal::{StateRecord, StateView, whole_records};
 use crate::membership::Refounding;
 use crate::replica::recovery::Survivor;
 use crate::storage::internal::{NewState, StagingArea};
 use crate::storage::wal::Options;
 use crate::storage::{AuditRecord, Cause, Lock, NewData, Place, Remake};
 use crate::types::ClusterId;
-
-/// Records are written to the new state so many at a time.
-const RECORDS_AT_ONCE: usize = 1024;
 
 /// How a new cluster succeeds the one that a surviving node was a member of.
 pub struct Succession {
@@ -50,17 +47,11 @@ impl Succession {
         // The old cluster may have replaced uncommitted entries, and shown watchers other changes with the same revisions.
         // No position in such a history is safe to resume from.
         let may_have_forked = survivor.uncommitted() > 0 && !plan.dropped.is_empty();
-        let mut batch = Vec::with_capacity(RECORDS_AT_ONCE);
-        for record in
-            survivor.view.state_records().chain(may_have_forked.then_some(StateRecord::Compaction(revision)))
-        {
-            batch.push(record);
-            if batch.len() == RECORDS_AT_ONCE {
-                staging.write(&batch)?;
-                batch.clear();
-            }
+        for record in whole_records(
+            survivor.view.state_records().chain(may_have_forked.then_some(StateRecord::Compaction(revision))),
+        ) {
+            staging.write(&[record.map_err(crate::storage::StorageError::from)?])?;
         }
-        staging.write(&batch)?;
         staging.seal()?;
         Ok(new.install_state(
             staging.staging,

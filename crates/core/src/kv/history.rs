@@ -23,19 +23,27 @@ pub struct RowChange {
 pub(super) struct RowSum {
     /// What they take, encoded.
     pub(super) bytes: u64,
+    /// What the memory quota counts.
+    pub(super) resident_bytes: u64,
     /// Sum of their digests.
     pub(super) digest: u64,
 }
 
 impl RowSum {
     pub(super) fn of(row: &Row) -> Self {
-        Self { bytes: row_bytes(row) as u64, digest: row.digest() }
+        let bytes = row_bytes(row);
+        Self {
+            bytes: bytes as u64,
+            resident_bytes: super::quota::resident_bytes(row, bytes) as u64,
+            digest: row.digest(),
+        }
     }
 }
 
 impl AddAssign for RowSum {
     fn add_assign(&mut self, other: Self) {
         self.bytes = self.bytes.wrapping_add(other.bytes);
+        self.resident_bytes = self.resident_bytes.wrapping_add(other.resident_bytes);
         self.digest = self.digest.wrapping_add(other.digest);
     }
 }
@@ -43,6 +51,7 @@ impl AddAssign for RowSum {
 impl SubAssign for RowSum {
     fn sub_assign(&mut self, other: Self) {
         self.bytes = self.bytes.wrapping_sub(other.bytes);
+        self.resident_bytes = self.resident_bytes.wrapping_sub(other.resident_bytes);
         self.digest = self.digest.wrapping_sub(other.digest);
     }
 }
@@ -58,6 +67,12 @@ impl RowChange {
     #[must_use]
     pub fn previous(&self) -> Option<&Row> {
         self.replaced.as_ref().filter(|replaced| !replaced.is_deletion())
+    }
+
+    /// The row that has a value: the new one, or for a deletion the previous one. A response replaces a stub there.
+    #[doc(hidden)]
+    pub fn valued_row(&mut self) -> Option<&mut Row> {
+        if self.row.is_deletion() { self.replaced.as_mut() } else { Some(&mut self.row) }
     }
 
     /// The rows that nobody needs once the change is forgotten: what the key held before, and a deletion.
@@ -190,10 +205,14 @@ impl History {
 
     /// Bytes of the rows that only the changes need.
     pub(super) fn bytes(&self) -> u64 {
+        self.sum().bytes
+    }
+
+    pub(super) fn sum(&self) -> RowSum {
         let mut sum = self.full.sum();
         sum += self.last.sum;
         sum -= self.forgotten;
-        sum.bytes
+        sum
     }
 
     /// Counts the remembered changes from a revision on.

@@ -40,7 +40,14 @@ pub struct Holding {
 #[must_use]
 pub fn leases_of_user(view: &View, user: &Arc<str>) -> Holding {
     let held = view.leases.count_of(&LeaseOwner { user: Arc::clone(user), is_charged: true });
-    let total = tenant_leases_max(view.quota().map_or(u64::MAX >> 1, |quota| quota.bytes));
+    let total = tenant_leases_max(
+        view.quota()
+            .into_iter()
+            .chain(view.memory_quota())
+            .map(|quota| quota.bytes)
+            .min()
+            .unwrap_or(u64::MAX >> 1),
+    );
     Holding { held, limit: user_share(total, view.leases.charged() - held) }
 }
 

@@ -7,9 +7,14 @@ pub use super::limits::{
     HOLDINGS_LEVEL, OUTCOME_BYTES_MAX, OUTCOME_BYTES_MIN, OUTCOMES_BYTES_MAX, USER_OUTCOMES_BYTES_MIN,
     tenant_leases_max, user_share,
 };
+pub use super::quota::MEMORY_QUOTA_LEVEL;
 pub use super::record::{LeaseOwner, OwnerRecord, StateRecord};
 pub use super::submission::{SubmitError, SubmitResult};
 pub use super::times::{TimeError, TimeMark, mark_time, revision_at, stored_bytes, time_of_revision};
+pub use super::values::{
+    CacheUsage, Caching, LARGE_VALUE_BYTES, ValueCache, ValueCheck, ValueError, ValueHome, ValueSource,
+    load_rows, whole_records,
+};
 use super::{Answer, Command, MigratedState, Model, Store, Submission, View};
 #[cfg_attr(clippy, expect(deprecated))]
 pub use crate::compat::{released_answer, released_record};

@@ -304,6 +304,7 @@ impl Store {
                 CompareTarget::ModRevision(wanted) => number(|row| row.mod_revision().0).cmp(&wanted.0),
                 CompareTarget::Lease(wanted) => number(|row| row.lease().0).cmp(&wanted.0),
                 CompareTarget::Value(wanted) => match row {
+                    Some(row) if row.is_stub() => self.loaded(row).value().cmp(wanted),
                     Some(row) => row.value().cmp(wanted),
                     None => return false,
                 },
@@ -337,11 +338,12 @@ impl Store {
         for op in branch {
             results.push(match op {
                 Op::Put { key, value, lease } => {
+                    let kept = if value.is_none() { self.get(key).map(|row| self.loaded(row)) } else { None };
                     let at = *next;
                     let change = self.now.change(key, |there| {
                         let (created, version) = there
                             .map_or((at.main, 1), |there| (there.create_revision(), there.version() + 1));
-                        let value = value.as_deref().unwrap_or_else(|| there.map_or(&[], Row::value));
+                        let value = value.as_deref().unwrap_or_else(|| kept.as_ref().map_or(&[], Row::value));
                         let lease = lease.unwrap_or_else(|| there.map_or(LeaseId(0), Row::lease));
                         Row::put(at, key, value, created, version, lease)
                     });

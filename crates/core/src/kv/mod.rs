@@ -33,6 +33,7 @@ mod tests;
 mod times;
 mod tree;
 mod txn;
+mod values;
 mod view;
 mod watch;
 

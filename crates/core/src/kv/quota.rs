@@ -1,16 +1,50 @@
 //! Keeps the state within its quota. This is decided while entries are applied, so all replicas decide the same.
 
+use super::values::LARGE_VALUE_BYTES;
 use super::{QuotaRecord, StateRecord, Store};
+use super::{Row, View};
+use crate::types::FeatureLevel;
 use crate::types::{LogIndex, Revision};
+
+/// From this level on, a second quota bounds what stays in memory.
+pub const MEMORY_QUOTA_LEVEL: FeatureLevel = FeatureLevel(7);
+/// What that quota counts for a large value.
+const STUB_BYTES: usize = 128;
+
+/// What the memory quota counts for a row whose record has `bytes`.
+pub(super) fn resident_bytes(row: &Row, bytes: usize) -> usize {
+    if bytes >= LARGE_VALUE_BYTES && row.value_len() >= LARGE_VALUE_BYTES {
+        bytes - row.value_len() + STUB_BYTES
+    } else {
+        bytes
+    }
+}
 
 impl Store {
     /// Whether nothing can be added until keys are deleted, or until an administrator clears an alarm.
     pub(super) fn is_full(&self) -> bool {
-        self.is_over_quota() || !self.access().alarms().is_empty()
+        self.is_over_quota() || self.is_over_memory_quota() || !self.access().alarms().is_empty()
     }
 
     fn is_over_quota(&self) -> bool {
         self.quota().is_some_and(|quota| quota.is_exceeded)
+    }
+
+    fn is_over_memory_quota(&self) -> bool {
+        self.memory_quota().is_some_and(|quota| quota.is_exceeded)
+    }
+
+    pub(super) fn set_memory_quota(&mut self, index: LogIndex, bytes: u64, changes: &mut Vec<StateRecord>) {
+        self.change_memory_quota(
+            QuotaRecord { index, bytes: bytes.max(1), is_exceeded: self.is_over_memory_quota() },
+            changes,
+        );
+        self.keep_quota(index, changes);
+    }
+
+    fn change_memory_quota(&mut self, quota: QuotaRecord, changes: &mut Vec<StateRecord>) {
+        self.now.memory_quota = Some(quota);
+        changes.push(StateRecord::MemoryQuota(quota));
     }
 
     /// Sets the quota. [`Store::keep_quota`] must follow.
@@ -24,11 +58,31 @@ impl Store {
     /// deletion counts at once, although watchers still need the deleted rows. A tenth of the quota is always left to
     /// history: otherwise nobody could watch, or list keys page by page to delete them, while the store is full.
     pub(super) fn keep_quota(&mut self, index: LogIndex, changes: &mut Vec<StateRecord>) {
-        let Some(quota) = self.quota() else { return };
-        let (live_bytes, compacted) = (self.live_bytes(), self.compact_revision());
+        if let Some(quota) = self.quota()
+            && let Some(is_exceeded) = self.keep(quota, self.live_bytes(), View::history_bytes, changes)
+        {
+            self.change_quota(QuotaRecord { index, is_exceeded, ..quota }, changes);
+        }
+        if let Some(quota) = self.memory_quota()
+            && let Some(is_exceeded) =
+                self.keep(quota, self.resident_bytes(), View::resident_history_bytes, changes)
+        {
+            self.change_memory_quota(QuotaRecord { index, is_exceeded, ..quota }, changes);
+        }
+    }
+
+    /// Returns the new state of the quota's alarm, if it changes.
+    fn keep(
+        &mut self,
+        quota: QuotaRecord,
+        live_bytes: u64,
+        history_bytes: impl Fn(&View) -> u64,
+        changes: &mut Vec<StateRecord>,
+    ) -> Option<bool> {
+        let compacted = self.compact_revision();
         let tenth = quota.bytes / 10;
         let history_bytes_max = quota.bytes.saturating_sub(live_bytes).max(tenth);
-        while self.history_bytes() > history_bytes_max && self.compact_revision() < self.revision() {
+        while history_bytes(self) > history_bytes_max && self.compact_revision() < self.revision() {
             // Half of the revisions at a time. Otherwise each write would be a compaction from now on.
             let (first, last) = (self.compact_revision().0, self.revision().0);
             self.now.compact(Revision(first + (last - first).div_ceil(2)));
@@ -38,9 +92,7 @@ impl Store {
         }
         let is_exceeded =
             if quota.is_exceeded { live_bytes >= quota.bytes - tenth } else { live_bytes > quota.bytes };
-        if is_exceeded != quota.is_exceeded {
-            self.change_quota(QuotaRecord { index, is_exceeded, ..quota }, changes);
-        }
+        (is_exceeded != quota.is_exceeded).then_some(is_exceeded)
     }
 
     fn change_quota(&mut self, quota: QuotaRecord, changes: &mut Vec<StateRecord>) {

@@ -1,5 +1,6 @@
 //! Reading ranges of keys, now and at earlier revisions.
 
+use std::borrow::Cow;
 use std::cmp::Ordering;
 use std::collections::BinaryHeap;
 
@@ -88,10 +89,15 @@ impl Filter {
     }
 }
 
+/// A sort keeps this much of each value, because all of them may not fit the memory.
+const RANKED_BYTES: usize = 128;
+
 /// A row with its rank in a sorted range. The lowest is returned first.
 struct Ranked<'a> {
     /// The number or the value that is sorted by.
-    by: (u64, &'a [u8]),
+    by: (u64, Cow<'a, [u8]>),
+    /// Loads the rest, if `by` is only the beginning of a value.
+    rest: Option<&'a View>,
     descending: bool,
     /// Its place in the order of the keys.
     place: u64,
@@ -100,7 +106,8 @@ struct Ranked<'a> {
 
 impl Ord for Ranked<'_> {
     fn cmp(&self, other: &Self) -> Ordering {
-        let by = self.by.cmp(&other.by);
+        let rest = |view: &View| view.loaded(self.row).value().cmp(view.loaded(other.row).value());
+        let by = self.by.cmp(&other.by).then_with(|| self.rest.map_or(Ordering::Equal, rest));
         (if self.descending { by.reverse() } else { by }).then(self.place.cmp(&other.place))
     }
 }
@@ -120,20 +127,36 @@ impl PartialEq for Ranked<'_> {
 impl Eq for Ranked<'_> {}
 
 impl Sort {
-    fn rank(self, place: u64, row: &Row) -> Ranked<'_> {
-        let by: (u64, &[u8]) = match self.by {
-            SortBy::Key => (place, &[]),
-            SortBy::Version => (row.version(), &[]),
-            SortBy::CreateRevision => (row.create_revision().0, &[]),
-            SortBy::ModRevision => (row.mod_revision().0, &[]),
-            SortBy::Value => (0, row.value()),
+    fn rank<'a>(self, view: &'a View, place: u64, row: &'a Row) -> Ranked<'a> {
+        fn beginning(row: &Row) -> &[u8] {
+            &row.value()[..row.value_len().min(RANKED_BYTES)]
+        }
+        let number = |number| (number, Cow::default());
+        let by = match self.by {
+            SortBy::Key => number(place),
+            SortBy::Version => number(row.version()),
+            SortBy::CreateRevision => number(row.create_revision().0),
+            SortBy::ModRevision => number(row.mod_revision().0),
+            SortBy::Value if row.is_stub() => (0, beginning(&view.loaded(row)).to_vec().into()),
+            SortBy::Value => (0, beginning(row).into()),
         };
-        Ranked { by, descending: self.descending, place, row }
+        Ranked {
+            rest: (by.1.len() == RANKED_BYTES).then_some(view),
+            by,
+            descending: self.descending,
+            place,
+            row,
+        }
     }
 
     /// Selects the first `limit` of `rows`, which come by key, and sorts only those. Also returns whether there were more.
-    fn select<'a>(self, rows: impl Iterator<Item = &'a Row>, limit: usize) -> (Vec<Row>, bool) {
-        let mut rows = (0..).zip(rows).map(|(place, row)| self.rank(place, row)).peekable();
+    fn select<'a>(
+        self,
+        view: &'a View,
+        rows: impl Iterator<Item = &'a Row>,
+        limit: usize,
+    ) -> (Vec<Row>, bool) {
+        let mut rows = (0..).zip(rows).map(|(place, row)| self.rank(view, place, row)).peekable();
         let mut selected: Vec<Ranked<'_>> = rows.by_ref().take(limit).collect();
         let more = rows.peek().is_some();
         if more {
@@ -145,7 +168,12 @@ impl Sort {
             }
             selected = heap.into_vec();
         }
-        selected.sort_unstable();
+        if self.by == SortBy::Value {
+            // A failed load upsets the order, on which the standard sort may panic.
+            selected = BinaryHeap::from(selected).into_sorted_vec();
+        } else {
+            selected.sort_unstable();
+        }
         (selected.iter().map(|ranked| ranked.row.clone()).collect(), more)
     }
 }
@@ -176,7 +204,7 @@ impl View {
         }
         let mut matching = self.rows_at(keys, at).filter(|row| filter.takes(row)).fuse();
         let (rows, more) = match sort {
-            Some(sort) => sort.select(matching, limit),
+            Some(sort) => sort.select(self, matching, limit),
             None => (matching.by_ref().take(limit).cloned().collect(), matching.next().is_some()),
         };
         Ok(RangeResult { rows, count, more })

@@ -29,6 +29,8 @@ pub enum StateRecord {
     Owner(OwnerRecord),
     /// The outcome of the entry at this index was forgotten to make room. Only checkpoints have these.
     Eviction(LogIndex),
+    /// As [`StateRecord::Quota`], for what stays in memory. Like an owner, it is no part of the digest.
+    MemoryQuota(QuotaRecord),
 }
 
 /// Who granted a lease.

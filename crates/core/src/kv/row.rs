@@ -1,13 +1,16 @@
 //! A change of a key in one allocation, which index, history, checkpoints and answers share.
 
 use std::fmt;
+use std::num::NonZeroU64;
 use std::ops::Range;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use smallvec::SmallVec;
 use triomphe::ThinArc;
 
 use super::digest::digest_bytes;
+use super::values::{Caching, StoredValue, ValueError, load_rows};
 use crate::types::{LeaseId, Revision, RowRevision};
 
 /// One change of a key: what it holds from then on, or that it is deleted. The history is the list of rows by revision.
@@ -15,14 +18,32 @@ use crate::types::{LeaseId, Revision, RowRevision};
 // Behind the head are a byte that tells where the key begins and whether the row deletes, the `NUMBERS` as LEB128, key and
 // value. Most numbers are small, so all this takes about half of a record's head. The pointer is thin: index and history
 // hold up to three for each row.
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Clone)]
 pub struct Row(ThinArc<RowHead, u8>);
 
-#[derive(PartialEq, Eq)]
-struct RowHead {
-    digest: u64,
-    main: Revision,
+enum RowHead {
+    /// The revision is inverted, so that zero can mark the other variant and the head keeps its 16 bytes.
+    Inline { digest: u64, inverted_main: NonZeroU64 },
+    /// A [stub](super::values) has no value behind its key. The highest revision of all is here too, with an empty stored value.
+    Shared(Arc<StoredValue>),
 }
+
+const _: () = assert!(size_of::<RowHead>() == 16);
+
+/// A stub equals its whole row.
+impl PartialEq for Row {
+    fn eq(&self, other: &Self) -> bool {
+        let is_partial = self.is_stub() || other.is_stub();
+        (self.digest(), self.mod_revision()) == (other.digest(), other.mod_revision())
+            && if is_partial {
+                self.without_value() == other.without_value()
+            } else {
+                self.bytes() == other.bytes()
+            }
+    }
+}
+
+impl Eq for Row {}
 
 /// The place of the byte that tells where the key begins, and [`IS_DELETION`].
 const KEY_AT: usize = 0;
@@ -102,16 +123,28 @@ impl Row {
         head[KEY_AT] = u8::try_from(end).expect("at most 41") | if is_deletion { IS_DELETION } else { 0 };
         let start = HEAD_BYTES - end;
         buffer[start..HEAD_BYTES].copy_from_slice(&head[..end]);
-        Self(ThinArc::from_header_and_slice(RowHead { digest, main: Revision(main) }, &buffer[start..]))
+        Self::of_parts(digest, Revision(main), &buffer[start..])
+    }
+
+    fn of_parts(digest: u64, main: Revision, bytes: &[u8]) -> Self {
+        let head = match NonZeroU64::new(!main.0) {
+            Some(inverted_main) => RowHead::Inline { digest, inverted_main },
+            None => RowHead::Shared(StoredValue::new(digest, main, (0, 0), None)),
+        };
+        Self(ThinArc::from_header_and_slice(head, bytes))
     }
 
     /// What [`Row::encode`] appends, in bytes.
     pub(super) fn encoded_bytes(&self) -> usize {
         HEAD_BYTES + self.bytes().len() - self.key_at()
+            + self.stored().map_or(0, |stored| stored.length as usize)
     }
 
     /// Appends it as a record holds it.
     pub(super) fn encode(&self, out: &mut Vec<u8>) {
+        if self.is_stub() {
+            return self.cached().expect("a row is loaded before it is encoded").encode(out);
+        }
         let value = (!self.is_deletion()).then(|| self.value());
         let numbers = [self.create_revision().0, self.version(), self.lease().0];
         out.extend_from_slice(&head(self.revision(), self.key(), value, numbers));
@@ -134,8 +167,13 @@ impl Row {
     }
 
     /// A digest of all of it.
-    pub(super) fn digest(&self) -> u64 {
-        self.0.header.header.digest
+    #[doc(hidden)]
+    #[must_use]
+    pub fn digest(&self) -> u64 {
+        match &self.0.header.header {
+            RowHead::Inline { digest, .. } => *digest,
+            RowHead::Shared(stored) => stored.digest,
+        }
     }
 
     /// All behind the head.
@@ -173,7 +211,10 @@ impl Row {
     /// Revision of the transaction that made the change.
     #[must_use]
     pub fn mod_revision(&self) -> Revision {
-        self.0.header.header.main
+        match &self.0.header.header {
+            RowHead::Inline { inverted_main, .. } => Revision(!inverted_main.get()),
+            RowHead::Shared(stored) => stored.main,
+        }
     }
 
     /// Revision at which the key came into being; 0 for a deletion.
@@ -221,7 +262,13 @@ impl Row {
     /// What the key holds; nothing after a deletion.
     #[must_use]
     pub fn value(&self) -> &[u8] {
-        &self.bytes()[self.key_range().end..]
+        &self.bytes()[self.value_at()..]
+    }
+
+    fn value_at(&self) -> usize {
+        // An empty value in its place would be a wrong result. No released function returns a stub.
+        assert!(!self.is_stub(), "the value of revision {} is used before it is loaded", self.revision());
+        self.key_range().end
     }
 
     /// [`Row::key`], which keeps the row's memory.
@@ -233,7 +280,84 @@ impl Row {
     /// [`Row::value`], which keeps the row's memory.
     #[must_use]
     pub fn shared_value(&self) -> Bytes {
-        Bytes::from_owner(RowBytes(self.clone())).slice(self.key_range().end..)
+        Bytes::from_owner(RowBytes(self.clone())).slice(self.value_at()..)
+    }
+}
+
+/// Stubs. Not part of the API.
+#[doc(hidden)]
+impl Row {
+    #[inline]
+    pub(super) fn stored(&self) -> Option<&Arc<StoredValue>> {
+        match &self.0.header.header {
+            RowHead::Shared(stored) if stored.length > 0 => Some(stored),
+            _ => None,
+        }
+    }
+
+    fn without_value(&self) -> &[u8] {
+        &self.bytes()[..self.key_range().end]
+    }
+
+    /// Whether it must be loaded before its value is used.
+    #[inline]
+    #[must_use]
+    pub fn is_stub(&self) -> bool {
+        self.stored().is_some()
+    }
+
+    #[must_use]
+    pub fn value_len(&self) -> usize {
+        self.stored().map_or_else(|| self.value().len(), |stored| stored.length as usize)
+    }
+
+    #[must_use]
+    pub fn value_crc(&self) -> u32 {
+        self.stored().map_or_else(|| crc32c::crc32c(self.value()), |stored| stored.crc)
+    }
+
+    /// Returns the whole row if that needs no disk.
+    #[must_use]
+    pub fn cached(&self) -> Option<Self> {
+        self.stored().map_or_else(|| Some(self.clone()), |stored| stored.hit())
+    }
+
+    /// Returns the whole row, and may wait for the disk.
+    pub fn whole(&self) -> Result<Self, ValueError> {
+        let mut rows = [self.clone()];
+        load_rows(&mut rows, Caching::Fill)?;
+        let [row] = rows;
+        Ok(row)
+    }
+
+    /// Returns a stub if the value has at least `bytes_min`. It keeps the whole row until it is given a place.
+    #[must_use]
+    pub fn stubbed(self, bytes_min: usize) -> Self {
+        if self.bytes().len() < bytes_min || self.is_stub() || self.value_len() < bytes_min.max(1) {
+            return self;
+        }
+        let length = u32::try_from(self.value_len()).expect("a value is below 4 GiB");
+        self.with_stored(StoredValue::new(
+            self.digest(),
+            self.mod_revision(),
+            (length, self.value_crc()),
+            Some(self.clone()),
+        ))
+    }
+
+    /// Returns a stub with this row's key and metadata. It cannot be loaded until it is given a place.
+    #[must_use]
+    pub fn as_stub(&self, digest: u64, length: u32, crc: u32) -> Self {
+        self.with_stored(StoredValue::new(digest, self.mod_revision(), (length, crc), None))
+    }
+
+    fn with_stored(&self, stored: Arc<StoredValue>) -> Self {
+        Self(ThinArc::from_header_and_slice(RowHead::Shared(stored), self.without_value()))
+    }
+
+    /// The whole row of a stub, whose `value` has been verified.
+    pub(super) fn completed(&self, value: &[u8]) -> Self {
+        Self::of_parts(self.digest(), self.mod_revision(), &[self.without_value(), value].concat())
     }
 }
 
@@ -251,6 +375,9 @@ impl fmt::Debug for Row {
         let key = self.key().escape_ascii();
         if self.is_deletion() {
             return write!(f, "{}: delete {key}", self.revision());
+        }
+        if self.is_stub() {
+            return write!(f, "{}: {key} = {} stored bytes", self.revision(), self.value_len());
         }
         let (value, created, version) = (self.value(), self.create_revision(), self.version());
         write!(

@@ -75,6 +75,7 @@ impl Store {
                 }
             }
             StateRecord::Quota(quota) => self.now.quota = Some(quota),
+            StateRecord::MemoryQuota(quota) => self.now.memory_quota = Some(quota),
             StateRecord::Lease(lease) => self.now.leases.change(lease),
             StateRecord::Owner(record) => self.now.leases.set_owner(&record),
             StateRecord::Eviction(index) => _ = self.now.outcomes.remove(index),

@@ -123,6 +123,10 @@ impl Store {
         change: &AccessChange,
         changes: &mut Vec<StateRecord>,
     ) -> Result<(), AccessError> {
+        if let AccessChange::SetMemoryQuota(bytes) = change {
+            self.set_memory_quota(at, *bytes, changes);
+            return Ok(());
+        }
         let access = self.access().changed(change)?;
         if access != *self.access() {
             let record = AccessRecord::new(&access, at)?;

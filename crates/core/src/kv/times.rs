@@ -100,7 +100,10 @@ pub fn mark_time(store: &mut Store, clock: ClockReading, changes: &mut Vec<State
 #[must_use]
 pub fn stored_bytes(view: &View) -> u64 {
     let marks = view.times.full.sum() * CHUNK_MARKS + view.times.last.len();
-    view.size_bytes() + view.leases.owner_bytes() + (marks * TIME_MARK_BYTES) as u64
+    view.size_bytes()
+        + view.memory_quota().map_or(0, |_| super::codec::QUOTA_BYTES as u64)
+        + view.leases.owner_bytes()
+        + (marks * TIME_MARK_BYTES) as u64
 }
 
 /// Returns when a revision was made, unless it is compacted or from before the cluster recorded times.

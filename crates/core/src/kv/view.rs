@@ -1,6 +1,6 @@
 //! The state at one moment: to read, to store, to send.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use smallvec::SmallVec;
 
@@ -12,6 +12,7 @@ use super::lease::Leases;
 use super::outcomes::Outcomes;
 use super::times::TimeMarks;
 use super::tree::{Keyed, Put, Tree};
+use super::values::ValueError;
 use super::{AccessRecord, Keys, Lease, QuotaRecord, Row, RowChange, StateRecord, StoreRules};
 use crate::types::{LeaseId, LogIndex, Revision, RowRevision};
 
@@ -30,6 +31,11 @@ pub struct View {
     pub(super) outcomes: Outcomes,
     pub(super) revision: Revision,
     pub(super) quota: Option<QuotaRecord>,
+    pub(super) memory_quota: Option<QuotaRecord>,
+    /// Values of this size become [stubs](super::values). It may differ among replicas.
+    pub(super) stub_bytes_min: usize,
+    /// Where a failed load of a stub is noted.
+    pub(super) read_failure: Option<Arc<OnceLock<ValueError>>>,
     pub(super) in_force: Arc<InForce>,
     /// What each tenant's keys and values take, in the order of the prefixes.
     pub(super) tenant_bytes: Arc<[u64]>,
@@ -82,6 +88,9 @@ impl View {
             outcomes: Outcomes::default(),
             revision,
             quota: None,
+            memory_quota: None,
+            stub_bytes_min: usize::MAX,
+            read_failure: None,
             in_force: Arc::default(),
             tenant_bytes: Arc::default(),
             rows: RowSum::default(),
@@ -258,12 +267,18 @@ impl View {
             outcomes.insert(outcomes.partition_point(is_earlier), StateRecord::Access(access.clone()));
         }
         let leases: Vec<StateRecord> = self.leases.iter().flat_map(Lease::state_records).collect();
-        let quota = self.quota.map(StateRecord::Quota);
+        let quota = self
+            .quota
+            .map(StateRecord::Quota)
+            .into_iter()
+            .chain(self.memory_quota.map(StateRecord::MemoryQuota));
         compaction.into_iter().chain(quota).chain(leases).chain(rows).chain(outcomes)
     }
 
     /// The rows of [`View::state_records`]. A clone of the history would keep all of its rows in memory until the end.
-    fn rows_by_revision(&self) -> Vec<Row> {
+    #[doc(hidden)]
+    #[must_use]
+    pub fn rows_by_revision(&self) -> Vec<Row> {
         let compacted = self.compact_revision();
         // Keys that did not change since, and what the others held before their first change since.
         let newest = self.keys.iter().filter(|row| !row.is_deletion());
@@ -279,7 +294,7 @@ impl View {
         rows
     }
 
-    /// Bytes that [`View::state_records`] take, encoded, without the times of revisions and the users of leases.
+    /// Bytes that [`View::state_records`] take, encoded, without times of revisions, users of leases and the memory quota.
     /// Costs nothing to ask for, as [`View::hash`].
     #[must_use]
     pub fn size_bytes(&self) -> u64 {
@@ -301,9 +316,29 @@ impl View {
         self.history.bytes()
     }
 
+    /// The quota for [`View::resident_bytes`].
+    #[doc(hidden)]
+    #[must_use]
+    pub fn memory_quota(&self) -> Option<QuotaRecord> {
+        self.memory_quota
+    }
+
+    /// As [`View::live_bytes`], with a stub in place of each large value, whether this replica has stubs or not.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn resident_bytes(&self) -> u64 {
+        self.rows.resident_bytes + self.leases.bytes() - self.resident_history_bytes()
+    }
+
+    pub(super) fn resident_history_bytes(&self) -> u64 {
+        self.history.sum().resident_bytes
+    }
+
     /// Gives a key the row that `make` makes of what it holds. [`View::remember`] must follow.
     pub(super) fn change(&mut self, key: &[u8], make: impl FnOnce(Option<&Row>) -> Row) -> RowChange {
-        let there = |newest: Option<&Row>| make(newest.filter(|newest| !newest.is_deletion()));
+        let there = |newest: Option<&Row>| {
+            make(newest.filter(|newest| !newest.is_deletion())).stubbed(self.stub_bytes_min)
+        };
         let Put { entry: row, replaced } = self.keys.put(key, there);
         let change = RowChange { row, replaced };
         self.leases.follow(&change.row, change.replaced.as_ref());

@@ -29,7 +29,8 @@ impl Raft {
     fn start_pre_vote(&mut self, now: Instant, out: &mut Vec<Effect>) {
         // The term is not raised yet. A node that was cut off would otherwise return with a higher term than its cluster's
         // and force a healthy leader to step down. It asks first, and learns that it cannot win (thesis, 9.6).
-        let election_deadline = self.node.draw_election_deadline(now);
+        let election_deadline =
+            self.node.early_retry(now).unwrap_or_else(|| self.node.draw_election_deadline(now));
         let granted = BTreeSet::from([self.node.id]);
         let role = Role::PreCandidate(PreCandidate { election_deadline, granted });
         self.change_role(role, "election timeout", out);
@@ -72,7 +73,8 @@ impl Raft {
         match &self.role {
             Role::Leader(leader) => leader.quorum_is_active(&self.node, now),
             Role::Follower(follower) => {
-                let contact = follower.leader.and(follower.leader_contact);
+                let contact =
+                    follower.leader.and(follower.leader_contact).filter(|at| !self.node.has_lost_leader(*at));
                 let timeout = self.node.election_timeout();
                 contact.is_some_and(|at| self.node.settings.rules.is_leader_alive(now, at, timeout))
             }

@@ -12,6 +12,7 @@ mod divergence;
 mod election;
 mod entry;
 mod event;
+mod failover;
 mod follower;
 mod install;
 mod invariants;
@@ -72,6 +73,7 @@ pub use crate::types::WriteOutcome;
 #[doc(hidden)]
 pub mod internal {
     pub use super::caution::{Caution, Promised};
+    pub use super::failover::note_refused;
     pub use super::room::{DiskRoom, ReserveLeft, rejects_growth, set_room};
     pub use super::wall_clock::set_wall_clock;
 }

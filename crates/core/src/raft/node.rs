@@ -54,6 +54,7 @@ pub(super) struct Node {
     pub(super) timing: Timing,
     /// Until when this node votes for nobody: it promised so to a leader, or may have before it started.
     pub(super) no_vote_until: Instant,
+    pub(super) lost_leader: Option<super::failover::LostLeader>,
     /// The term as it was when this node started.
     pub(super) started_in: Term,
     pub(super) leaps: Leaps,
@@ -97,6 +98,7 @@ impl Node {
             room: RoomState::default(),
             timing,
             no_vote_until,
+            lost_leader: None,
             started_in: hard_state.term,
             leaps: Leaps::new(now),
             caution: Caution::default(),

@@ -56,21 +56,31 @@ fn next_job(apply: &mut Apply, jobs: &Receiver<ApplyJob<Callers>>) -> Result<App
 }
 
 /// Shows what the state is like now. Logs when its alarm begins or ends; `is_full` is what it was before.
-fn show(state: &View, metrics: &Metrics, is_full: &mut bool) {
+fn show(state: &View, metrics: &Metrics, is_full: &mut [bool; 2]) {
     let gauge = |number: u64| i64::try_from(number).unwrap_or(i64::MAX);
     metrics.kv_keys.set(gauge(state.len() as u64));
     metrics.kv_bytes.set(gauge(state.live_bytes()));
     metrics.kv_history_bytes.set(gauge(state.history_bytes()));
     metrics.kv_compact_revision.set(gauge(state.compact_revision().0));
     metrics.kv_leases.set(gauge(state.lease_count()));
-    let Some(quota) = state.quota() else { return };
-    metrics.kv_quota_bytes.set(gauge(quota.bytes));
-    if std::mem::replace(is_full, quota.is_exceeded) != quota.is_exceeded {
-        let (bytes, quota_bytes) = (state.live_bytes(), quota.bytes);
-        if quota.is_exceeded {
-            tracing::warn!(bytes, quota_bytes, "the store has reached its quota: puts are rejected");
-        } else {
-            tracing::info!(bytes, quota_bytes, "the store is below its quota again");
+    metrics.kv_memory_bytes.set(gauge(state.resident_bytes()));
+    let quotas = [
+        ("quota", state.quota(), state.live_bytes(), &metrics.kv_quota_bytes),
+        ("memory quota", state.memory_quota(), state.resident_bytes(), &metrics.kv_memory_quota_bytes),
+    ];
+    for ((name, quota, bytes, shown), is_full) in quotas.into_iter().zip(is_full) {
+        let Some(quota) = quota else { continue };
+        shown.set(gauge(quota.bytes));
+        match (std::mem::replace(is_full, quota.is_exceeded), quota.is_exceeded) {
+            (false, true) => tracing::warn!(
+                bytes,
+                quota_bytes = quota.bytes,
+                "the store has reached its {name}: puts are rejected"
+            ),
+            (true, false) => {
+                tracing::info!(bytes, quota_bytes = quota.bytes, "the store is below its {name} again");
+            }
+            _ => {}
         }
     }
 }
@@ -149,7 +159,7 @@ pub(super) fn run(
     metrics: &Metrics,
     beat: &Beat,
 ) -> Result<(), ReplicaFailure> {
-    let (mut is_full, mut access_index) = (false, apply.store().access_index());
+    let (mut is_full, mut access_index) = ([false; 2], apply.store().access_index());
     show(&apply.store(), metrics, &mut is_full);
     let ApplyQueues { jobs, done, mut changes, revision, stamps, room } = queues;
     stamps.note(stamp(&apply));

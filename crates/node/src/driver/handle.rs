@@ -56,6 +56,7 @@ pub(super) struct ReplicaFeeds {
     pub(super) events: Events,
     pub(super) samples: Samples,
     pub(super) stamps: Stamps,
+    pub(super) cache: Option<Arc<kv::internal::ValueCache>>,
     pub(super) room: super::space_thread::SharedRoom,
 }
 
@@ -145,6 +146,10 @@ impl Handle {
     ) -> Self {
         let (requests, gathering) = (requests.queue().clone(), Arc::new(Gathering::new(requests, metrics)));
         Self { gathering, requests, store, revision, status, feeds }
+    }
+
+    pub(super) fn value_cache(&self) -> Option<&kv::internal::ValueCache> {
+        self.feeds.cache.as_deref()
     }
 
     pub(super) fn room(&self) -> &super::space_thread::SharedRoom {

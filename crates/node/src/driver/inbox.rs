@@ -94,6 +94,13 @@ impl Inbox {
     }
 }
 
+/// Tells the core that the stream to `peer` broke, and that a new connection was refused.
+pub fn note_refused(replica: &super::Handle, inbox: &Inbox, peer: NodeId) {
+    replica.room().add_refused(peer);
+    // It wakes the core. If the queue is full, a turn is about to come anyway.
+    let _ = inbox.messages.queue().try_send(FromPeer(Event::Timeout, None));
+}
+
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;

@@ -17,12 +17,14 @@ use super::{
     DriverSettings, Events, FreeBytes, Handle, Inbox, Outlets, RunningReplica, checkpoint, clock, inbox,
     log_thread, messages, observe, scrub_thread, segments_thread,
 };
+use crate::kv::internal::ValueCache;
 use crate::kv::internal::stored_bytes;
 use crate::metrics::Metrics;
 use crate::replica::Apply;
 use crate::replica::internal::{ReplicaParts, StartSettings, start_replica};
 use crate::replica::recovery::RecoveredReplica;
 use crate::replica::turn::{Credits, LaneLimits};
+use crate::replica::{ReplicaLog, SharedStore};
 use crate::storage::files::{Files, OsFiles};
 use crate::storage::internal::CheckpointStore;
 use crate::storage::state::internal::SledStore;
@@ -89,6 +91,23 @@ fn watch_space(
     Ok(lives)
 }
 
+/// Starts the threads that look after the log and the values; they end once the senders are dropped.
+fn scrub<F: Files, S: CheckpointStore>(
+    threads: &mut Threads,
+    log: &mut ReplicaLog<F, S>,
+    (state, store): (&Arc<Mutex<S>>, &SharedStore),
+    settings: &DriverSettings,
+    metrics: &Metrics,
+) -> std::io::Result<(Option<Arc<ValueCache>>, impl Send + use<F, S>)> {
+    let (cache, interval) =
+        (state.lock().unwrap_or_else(PoisonError::into_inner).value_cache(), settings.log_scrub_interval);
+    let values = cache
+        .clone()
+        .map(|cache| super::values_thread::start(threads, store.clone(), cache, interval))
+        .transpose()?;
+    Ok((cache, (values, scrub_thread::start(threads, log.wal().scrub(), state, interval, metrics)?)))
+}
+
 /// Makes the queues, has `connect` give them to clients and peers, and starts the threads.
 pub(crate) fn launch<F: Files, S: CheckpointStore>(
     replica: RecoveredReplica<F, S>,
@@ -126,15 +145,16 @@ pub(crate) fn launch<F: Files, S: CheckpointStore>(
     let waiting = inbox::InboxBudget::new(settings.message_queue_bytes);
     let inbox = Inbox::new(shared.sender(messages_in), waiting, done_in.clone(), snapshots.clone());
     let (revision, revisions) = watch::channel(apply.checkpoint().revision);
-    let feeds = ReplicaFeeds { events: events.clone(), samples: samples.clone(), ..ReplicaFeeds::default() };
+    let (cache, scrub_lives) = scrub(&mut threads, &mut log, (&state, &store), settings, &metrics)?;
+    let feeds =
+        ReplicaFeeds { cache, events: events.clone(), samples: samples.clone(), ..ReplicaFeeds::default() };
     let (stamps, room, reserve_bytes) =
         (feeds.stamps.clone(), feeds.room.clone(), settings.disk_reserve_bytes);
     let to_core = shared.sender(requests_in.clone());
     let handle = Handle::new(to_core, store, revisions, Arc::clone(&status), feeds, &metrics);
     let Outlets { send, send_snapshot, on_configuration } = connect(&handle, &inbox);
     let (send, send_snapshot) = (samples.of_messages(send), samples.of_snapshots(send_snapshot));
-    let interval = settings.log_scrub_interval;
-    let scrub_lives = scrub_thread::start(&mut threads, log.wal().scrub(), &state, interval, &metrics)?;
+
     let watch = FreeSpaceWatch::new(reserve_bytes, free_bytes, room.clone(), &metrics);
     let space_lives = watch_space(&mut threads, watch, (&state, &apply), done_in.clone())?;
     threads.spawn("checkpoint", {

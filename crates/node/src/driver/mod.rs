@@ -37,6 +37,7 @@ mod shutdown;
 mod snapshots;
 mod space_thread;
 mod stamps;
+mod values_thread;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -69,6 +70,7 @@ pub use space_thread::FreeBytes;
 /// For the other crates of the workspace. Not part of the API.
 #[doc(hidden)]
 pub mod internal {
+    pub use super::inbox::note_refused;
     pub(crate) use super::launch::launch;
     pub use super::launch::{ReplicaHost, launch_on_disk};
     pub use super::space_thread::set_low_peers;

@@ -22,6 +22,10 @@ use crate::types::LogIndex;
 /// Most bytes that are read in a second.
 const BYTES_PER_SECOND: u32 = 4 << 20;
 
+pub(super) fn pause_for(bytes: usize) -> Duration {
+    Duration::from_secs(1) * u32::try_from(bytes).unwrap_or(u32::MAX) / BYTES_PER_SECOND
+}
+
 /// Starts the thread; it ends once what is returned is dropped.
 pub(super) fn start<F: Files, S: CheckpointStore + 'static>(
     threads: &mut Threads,
@@ -53,8 +57,7 @@ fn run<F: Files, S: CheckpointStore>(
     while waits(interval) {
         let mut pace = |bytes: usize| {
             metrics.storage_scrubbed_bytes_total.inc_by(bytes as u64);
-            let time = Duration::from_secs(1) * u32::try_from(bytes).unwrap_or(u32::MAX) / BYTES_PER_SECOND;
-            if waits(time) { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+            if waits(pause_for(bytes)) { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
         };
         match scrub.pass(&mut pace) {
             Ok(None) => return Ok(()),

@@ -36,6 +36,8 @@ struct RoomFacts {
     rewrite_bytes: AtomicU64,
     /// From the core.
     rejects_growth: AtomicBool,
+    /// Peers that have refused a connection. They come this way because the released events cannot carry them.
+    refused: Mutex<Vec<NodeId>>,
 }
 
 impl SharedRoom {
@@ -51,6 +53,14 @@ impl SharedRoom {
         }
         let room = self.0.room.lock().unwrap_or_else(PoisonError::into_inner).clone();
         Some((room, self.0.is_tick_due.swap(false, Ordering::Relaxed)))
+    }
+
+    pub(super) fn add_refused(&self, peer: NodeId) {
+        self.change(|_| self.0.refused.lock().unwrap_or_else(PoisonError::into_inner).push(peer));
+    }
+
+    pub(super) fn take_refused(&self) -> Vec<NodeId> {
+        std::mem::take(&mut self.0.refused.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
     pub(super) fn set_rewrite_bytes(&self, bytes: u64) {

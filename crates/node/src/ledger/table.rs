@@ -32,6 +32,7 @@ pub(crate) enum Resource {
     Watchers,
     EventStreams,
     LongReads,
+    DiskReads,
     Snapshots,
     PasswordChecks,
     Renewals,
@@ -185,6 +186,15 @@ const TABLE: &[LimitRow; Resource::ALL.len()] = &[
         at_limit: "It waits, and gets 504 at its deadline",
     },
     LimitRow {
+        name: "disk_reads",
+        noun: "reads from the disk",
+        counts: "Threads that read values which are not cached",
+        bound: Bound::Count(16),
+        reserves: BRIEF,
+        least: 1,
+        at_limit: "It waits, and gets 504 at its deadline",
+    },
+    LimitRow {
         name: "snapshots",
         noun: "concurrent snapshots",
         counts: "Backups that are being downloaded",
@@ -223,7 +233,7 @@ const TABLE: &[LimitRow; Resource::ALL.len()] = &[
 ];
 
 impl Resource {
-    pub(crate) const ALL: [Self; 15] = [
+    pub(crate) const ALL: [Self; 16] = [
         Self::Connections,
         Self::Streams,
         Self::StreamMessages,
@@ -235,6 +245,7 @@ impl Resource {
         Self::Watchers,
         Self::EventStreams,
         Self::LongReads,
+        Self::DiskReads,
         Self::Snapshots,
         Self::PasswordChecks,
         Self::Renewals,

@@ -46,6 +46,18 @@ impl Service {
         self.coded_space_alarms().into_iter().map(|(alarm, _)| alarm).collect()
     }
 
+    /// Says what helps, if the memory quota is exceeded.
+    pub(super) fn memory_alarm(&self) -> Option<String> {
+        let store = self.handle().ok()?.store()?;
+        let quota = store.memory_quota().filter(|quota| quota.is_exceeded)?;
+        Some(format!(
+            "the store has reached its memory quota: keys, small values and leases take {} MiB, and --memory-quota-bytes is {} MiB. \
+             Nothing can be added until 10% of it is free. Delete keys or revoke leases, or give all members more memory",
+            store.resident_bytes() >> 20,
+            quota.bytes >> 20
+        ))
+    }
+
     fn coded_space_alarms(&self) -> Vec<(Alarm, ReasonCode)> {
         let Ok(replica) = self.handle() else { return Vec::new() };
         let StoreSummary { quota, live_bytes, .. } = replica.summary();
@@ -66,6 +78,9 @@ impl Service {
                 ReasonCode::DiskLow,
             )
         });
-        quota.into_iter().chain(disk).collect()
+        let memory = self
+            .memory_alarm()
+            .map(|detail| (Alarm { name: NO_SPACE, member: None, detail }, ReasonCode::QuotaExceeded));
+        quota.into_iter().chain(memory).chain(disk).collect()
     }
 }

@@ -34,6 +34,8 @@ pub enum RequestFailure {
     Denied(AccessError),
     /// Anything else.
     Failed(ErrorCode),
+    /// A stored value cannot be read at this member.
+    Unreadable,
 }
 
 /// What kind of error it is. Each protocol has its own names and numbers for them.
@@ -123,6 +125,8 @@ impl RequestError {
         match self.failure {
             RequestFailure::Denied(refusal) => code_of(refusal),
             RequestFailure::Failed(code) => code,
+            // The nearest of the released codes. No released function meets a stub.
+            RequestFailure::Unreadable => ErrorCode::Timeout,
         }
     }
 

@@ -102,7 +102,7 @@ impl FolderScan<'_> {
             let rows = self.rows(&keys, from, BATCH_ROWS)?;
             let Some(last) = rows.last() else { break };
             from = after(last);
-            bytes += rows.iter().map(|row| (row.key().len() + row.value().len()) as u64).sum::<u64>();
+            bytes += rows.iter().map(|row| (row.key().len() + row.value_len()) as u64).sum::<u64>();
         }
         Some(FolderUsage { prefix, count, bytes: Some(bytes) })
     }

@@ -141,7 +141,7 @@ fn page(
             page.next = last;
             break;
         }
-        bytes += change.row().value().len();
+        bytes += change.row().value_len();
         page.changes.push(change.clone());
         let revision = change.row().mod_revision();
         page.times.extend(time_of_revision(view, revision).map(|time| (revision, time)));

@@ -16,8 +16,8 @@ use crate::driver::{Refusal, RefusalReason, StoreGuard, WriteOutcome};
 use crate::kv::access::{ACCESS_LEVEL, AccessError, Need, Principal, Right};
 use crate::kv::internal::SubmitError;
 use crate::kv::{
-    Action, Command, Keys, RangeRequest, RangeResult, Row, ShapeError, Submission, Txn, TxnError, TxnLimits,
-    TxnResult, Work,
+    Action, Command, Keys, RangeRequest, RangeResult, Row, ShapeError, SortBy, Submission, Txn, TxnError,
+    TxnLimits, TxnResult, Work,
 };
 use crate::ledger::{Holder, Resource, Share};
 use crate::types::{Consistency, Revision};
@@ -189,15 +189,15 @@ impl Service {
         let view = view?;
         self.metrics.mvcc_range_total.inc();
         view.check_not_skipped(txn)?;
-        if view.is_brief_txn(txn) {
+        if view.is_brief_txn(txn) && !view.reads_stubs(txn) {
             return Ok(view.read(txn)?);
         }
         let txn = txn.clone();
         Ok(self
             .run_long_read(permit.holder(), deadline, move |is_cancelled| {
-                view.read_unless(&txn, is_cancelled)
+                view.loading(|view| view.read_unless(&txn, is_cancelled)).transpose()
             })
-            .await??)
+            .await???)
     }
 
     /// Runs a read that scans many rows off the I/O threads. `read` may poll its argument, and return `None` once that is
@@ -256,6 +256,9 @@ impl Service {
             SubmitError::Txn(TxnError::QuotaExceeded) if !self.raised_alarms().is_empty() => {
                 RequestError::new(ErrorCode::NoSpace, super::alarms::RAISED)
             }
+            SubmitError::Txn(error @ TxnError::QuotaExceeded) => self
+                .memory_alarm()
+                .map_or_else(|| error.into(), |detail| RequestError::new(ErrorCode::NoSpace, detail)),
             SubmitError::Txn(error) => error.into(),
         })
     }
@@ -279,7 +282,7 @@ impl Service {
         store
     }
 
-    /// What a key holds at a revision, or now, and the revision of the store.
+    /// What a key holds at a revision, or now, and the revision of the store. The row may be a stub.
     pub(crate) async fn read_as(
         &self,
         permit: &Permit,
@@ -317,12 +320,15 @@ impl Service {
         };
         view.check_available(request.at)?;
         let revision = view.revision();
-        if view.is_brief_range(request) {
+        if view.is_brief_range(request) && request.sort.is_none_or(|sort| sort.by != SortBy::Value) {
             return Ok((view.range(request)?, revision));
         }
         let request = request.clone();
         Ok((
-            self.run_long_read(permit.holder(), deadline, move |_| Some(view.range(&request))).await??,
+            self.run_long_read(permit.holder(), deadline, move |_| {
+                Some(view.loading(|view| view.range(&request)))
+            })
+            .await???,
             revision,
         ))
     }

@@ -17,11 +17,21 @@ pub(super) async fn run<T: Send + 'static>(
     deadline: Instant,
     read: impl FnOnce(&dyn Fn() -> bool) -> Option<T> + Send + 'static,
 ) -> Result<T, RequestError> {
+    run_promptly(threads, holder, deadline, |is_cancelled| in_background(|| read(is_cancelled))).await
+}
+
+/// As [`run`], for a read that mostly waits, and so need not give way to other threads.
+pub(super) async fn run_promptly<T: Send + 'static>(
+    threads: &Budget,
+    holder: &Holder,
+    deadline: Instant,
+    read: impl FnOnce(&dyn Fn() -> bool) -> Option<T> + Send + 'static,
+) -> Result<T, RequestError> {
     let thread = threads.acquire(holder, 1, deadline).await;
     let thread = thread.map_err(|refusal| RequestError::new(ErrorCode::Timeout, refusal.detail))?;
     let (result_in, result) = oneshot::channel();
     spawn_blocking(move || {
-        if let Some(result) = in_background(|| read(&|| result_in.is_closed())) {
+        if let Some(result) = read(&|| result_in.is_closed()) {
             let _ = result_in.send(result);
         }
         drop(thread);

@@ -41,6 +41,7 @@ mod snapshot_slots;
 mod tests;
 mod time;
 mod users;
+mod values;
 mod watch;
 
 use std::sync::{Arc, Mutex, OnceLock, RwLock};
@@ -82,6 +83,7 @@ pub(crate) use sample::no_members;
 pub use settings::ServiceSettings;
 pub use time::Time;
 pub use users::DesiredAccess;
+pub(crate) use values::take_cached;
 pub use watch::{Watch, WatchStream};
 
 /// For the other crates of the workspace. Not part of the API.
@@ -157,6 +159,8 @@ pub struct Service {
     pub answer_memory: Budget,
     /// As much again for rows that slow clients keep after a compaction.
     pub compacted_memory: Budget,
+    /// Two scrapes at once would both add the same difference to a counter.
+    measuring: std::sync::Mutex<()>,
     directory: MemberLookup,
     known: RwLock<ProcessState>,
     running: OnceLock<Running>,
@@ -216,6 +220,7 @@ impl Service {
             audit: AuditLog::default(),
             rules: RuleSettings::default(),
             connected_for: None,
+            measuring: std::sync::Mutex::default(),
             urls: MemberUrls::default(),
             hash_state: OnceLock::new(),
             compaction_hashes: CompactionHashes::default(),
@@ -284,6 +289,10 @@ impl Service {
 
     /// Completes the figures that are not kept up to date by themselves.
     pub fn measure_memory(&self) {
+        if let Ok(replica) = self.handle() {
+            let _alone = self.measuring.lock();
+            replica.measure_values(&self.metrics);
+        }
         for (kind, budget) in [("requests", &self.request_memory), ("answers", &self.answer_memory)] {
             let gauge = |bytes: usize| i64::try_from(bytes).unwrap_or(i64::MAX);
             self.metrics.http_memory_bytes.with_label_values(&[kind]).set(gauge(budget.taken_bytes()));

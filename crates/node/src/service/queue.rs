@@ -188,7 +188,9 @@ impl Service {
         let (row, _) = self
             .read_as(permit, place.key.clone(), None, Consistency::Linearizable, self.step_deadline())
             .await?;
-        if row.is_some_and(|row| row.value() != &value[..]) {
+        if let Some(row) = row
+            && self.load_value(permit.holder(), row, self.step_deadline()).await?.value() != value
+        {
             // It was in the queue before, with another value.
             self.proclaim(permit, &place, value).await?;
         }
@@ -263,7 +265,9 @@ impl ElectionObserver {
     pub(crate) async fn next(&mut self, service: &Service) -> Result<Row, QueueError> {
         loop {
             if let Some(leader) = self.leaders.pop_front() {
-                return Ok(leader);
+                return Ok(service
+                    .load_value(self.watch.permit().holder(), leader, service.step_deadline())
+                    .await?);
             }
             let delivery = self.watch.next_audited(service).await?.ok_or(QueueError::Stopped)?;
             for change in &delivery.changes {

@@ -79,7 +79,7 @@ impl PeerService {
 
 impl PeerService {
     /// A node may ask for itself to join; all else comes from members, each under its certificate if there is TLS.
-    async fn check_asker(
+    pub(super) async fn check_asker(
         &self,
         request: &AdminRequest,
         from: NodeId,
@@ -187,6 +187,8 @@ pub(super) fn transfer_from_wire(to: u64) -> AdminRequest {
 
 /// Whom to ask, and how.
 struct RemoteCall<'a> {
+    /// Of a node that joins.
+    peer_urls: Vec<String>,
     name: &'a str,
     call: proto::AdminCall,
     timeout: Duration,
@@ -205,8 +207,17 @@ impl RemoteCall<'_> {
                     let node = Some(member_to_wire(new));
                     let pod_uid = pod_uid.unwrap_or_default();
                     let asked_from = asked_from.map_or_else(String::new, |ip| ip.to_string());
-                    let feature_level = self.settings.feature_level.0;
-                    client.join(proto::JoinRequest { call, node, pod_uid, asked_from, feature_level }).await
+                    let (feature_level, peer_urls) = (self.settings.feature_level.0, self.peer_urls);
+                    client
+                        .join(proto::JoinRequest {
+                            call,
+                            node,
+                            pod_uid,
+                            asked_from,
+                            feature_level,
+                            peer_urls,
+                        })
+                        .await
                 }
                 AdminRequest::Change { change, expected } => {
                     let ids = |ids: Vec<NodeId>| ids.into_iter().map(|id| id.0).collect();
@@ -273,7 +284,12 @@ impl ToLeader for Peers {
             let call =
                 proto::AdminCall { route: Some(route), forwarded: true, again, timeout_ms: millis(timeout) };
             let (resolver, settings) = (&context.resolver, &context.settings);
-            RemoteCall { name: &name, call, timeout, resolver, settings }.send(request).await
+            let peer_urls = if let AdminRequest::Join { new, .. } = &request {
+                context.directory.2.of(new.id).peer
+            } else {
+                Vec::new()
+            };
+            RemoteCall { name: &name, call, peer_urls, timeout, resolver, settings }.send(request).await
         })
     }
 }
@@ -294,10 +310,10 @@ pub struct Asker<'a> {
 
 impl Asker<'_> {
     /// Asks one of `peers` after the other to add this node.
-    pub(super) async fn join(&self, peers: &[String]) -> AdminOutcome {
+    pub(super) async fn join(&self, peers: &[String], peer_urls: &[String]) -> AdminOutcome {
         let mut refused = AdminError::new(AdminReason::NoLeader, "no member is known");
         for peer in peers {
-            match self.ask_one(peer).await {
+            match self.ask_one(peer, peer_urls).await {
                 Ok(index) => {
                     tracing::info!(cluster_id = %self.cluster_id, index = index.0, "added to the cluster");
                     return Ok(index);
@@ -310,7 +326,7 @@ impl Asker<'_> {
         Err(refused)
     }
 
-    async fn ask_one(&self, name: &str) -> AdminOutcome {
+    async fn ask_one(&self, name: &str, peer_urls: &[String]) -> AdminOutcome {
         let Self { local, cluster_id, resolver, settings, pod_uid } = self;
         let route = proto::Route::new(*cluster_id, local.node_id, NodeId(0));
         let call = proto::AdminCall {
@@ -326,7 +342,14 @@ impl Asker<'_> {
             stays_learner: false,
         };
         let origin = JoinOrigin { pod_uid: pod_uid.clone(), asked_from: None };
-        let asked = RemoteCall { name, call, timeout: JOIN_TIMEOUT, resolver, settings };
+        let asked = RemoteCall {
+            name,
+            call,
+            peer_urls: peer_urls.to_vec(),
+            timeout: JOIN_TIMEOUT,
+            resolver,
+            settings,
+        };
         asked.send(AdminRequest::Join { new, origin }).await
     }
 }

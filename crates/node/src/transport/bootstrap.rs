@@ -130,7 +130,7 @@ async fn take(
         BootstrapStep::Join { cluster_id, peers } => {
             let pod_uid = surroundings.pod_uid().await;
             let asker = Asker { local, cluster_id, resolver, settings, pod_uid };
-            BootstrapInput::Joined(asker.join(&peers).await)
+            BootstrapInput::Joined(asker.join(&peers, &service.0.directory.2.own().peer).await)
         }
         BootstrapStep::Wait { why, pause } => {
             service.set_reason(&why);

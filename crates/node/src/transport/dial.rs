@@ -425,7 +425,7 @@ pub(super) async fn keep_connected(target: DialTarget) {
 
 /// One life of the stream. Returns why it could not be opened or ended.
 async fn stream(target: &DialTarget, order: &mut DialOrder) -> DialError {
-    let (mut client, first) = match introduce_unless_moved(target, order).await {
+    let (mut client, first, address) = match introduce_unless_moved(target, order).await {
         Ok(opened) => opened,
         Err(error) => {
             // Another address may be the right one.
@@ -440,10 +440,28 @@ async fn stream(target: &DialTarget, order: &mut DialOrder) -> DialError {
     let count = move |frame: &proto::Frame| sent.inc_by(prost::Message::encoded_len(frame) as u64);
     let ended = client.stream(futures_util::StreamExt::inspect(target.outbox.open(first), count)).await;
     drop(open);
+    tokio::spawn(report_if_gone(Arc::clone(&target.context), target.id, target.name.clone(), address));
     match ended {
         Ok(_) => DialError::Ended,
         Err(status) => status.into(),
     }
+}
+
+/// After a stream broke, finds out whether the peer's process has ended. A dying process may close its port last, and its last
+/// messages may reach the core after a report, so this looks several times.
+async fn report_if_gone(context: Arc<PeersContext>, id: NodeId, name: String, address: String) {
+    let PeersContext { settings, directory, .. } = &*context;
+    let Some(report) = &directory.3 else { return };
+    let looking = async {
+        for pause in [1, 4, 16, 64].map(Duration::from_millis) {
+            tokio::time::sleep(pause).await;
+            let connected = connect_at(&name, &address, settings).await;
+            if connected.is_err_and(|error| error.silence().cause == Some(SilenceCause::Refused)) {
+                report(id);
+            }
+        }
+    };
+    let _ = timeout(settings.connect_timeout, looking).await;
 }
 
 /// An open outbox; closing it reports to the sender that messages may be lost, also when the task is aborted.
@@ -462,7 +480,7 @@ impl Drop for Open<'_> {
 async fn introduce_unless_moved(
     target: &DialTarget,
     order: &mut DialOrder,
-) -> Result<(PeerClient<Channel>, proto::Frame), DialError> {
+) -> Result<(PeerClient<Channel>, proto::Frame, String), DialError> {
     let mut introduced = pin!(introduce(target, order.attempt));
     tokio::select! {
         introduced = &mut introduced => return introduced,
@@ -474,11 +492,11 @@ async fn introduce_unless_moved(
     timeout(target.context.settings.reconnect_min, introduced).await.map_err(moved)?
 }
 
-/// Connects and makes sure that it is the right node. Returns the client and the stream's first frame.
+/// Connects and makes sure that it is the right node. Returns the client, the stream's first frame, and the address.
 async fn introduce(
     target: &DialTarget,
     attempt: usize,
-) -> Result<(PeerClient<Channel>, proto::Frame), DialError> {
+) -> Result<(PeerClient<Channel>, proto::Frame, String), DialError> {
     let PeersContext { local, cluster_id, resolver, settings, directory, .. } = &*target.context;
     let (mut client, address) = connect(&target.name, resolver, attempt, settings).await?;
     let route = proto::Route::new(*cluster_id, local.node_id, target.id);
@@ -500,7 +518,7 @@ async fn introduce(
     }
     directory.record(target.id, &peer);
     let first = proto::Frame { route: Some(route), introduction: Some(introduction), messages: Vec::new() };
-    Ok((client, first))
+    Ok((client, first, address))
 }
 
 /// Between half of `pause` and all of it, so that nodes that lost each other do not dial in step.

@@ -27,12 +27,15 @@ pub struct PeerInfo {
     pub feature_level: FeatureLevel,
 }
 
+type OnRefused = Arc<dyn Fn(NodeId) + Send + Sync>;
+
 /// The latest introduction of each peer. Clones share it.
 #[derive(Clone, Default)]
 pub struct PeerDirectory(
     Arc<RwLock<BTreeMap<NodeId, PeerInfo>>>,
     Arc<Mutex<BTreeMap<NodeId, Instant>>>,
     pub(super) MemberUrls,
+    pub(super) Option<OnRefused>,
 );
 
 impl PeerDirectory {
@@ -111,5 +114,16 @@ impl PeerDirectory {
 /// A directory that advertises this node's `urls`, and records those of the others there.
 #[must_use]
 pub fn directory_of(urls: MemberUrls) -> PeerDirectory {
-    PeerDirectory(Arc::default(), Arc::default(), urls)
+    PeerDirectory(Arc::default(), Arc::default(), urls, None)
+}
+
+/// A clone of `directory` with which the dialling tasks report each peer that refuses connections just after its stream broke.
+#[must_use]
+pub fn reporting_refusals(
+    directory: &PeerDirectory,
+    report: impl Fn(NodeId) + Send + Sync + 'static,
+) -> PeerDirectory {
+    let mut reporting = directory.clone();
+    reporting.3 = Some(Arc::new(report));
+    reporting
 }

@@ -131,7 +131,7 @@ impl Asker<'_> {
         if peers.is_empty() {
             return;
         }
-        if let Err(error) = self.join(&peers).await
+        if let Err(error) = self.join(&peers, &[]).await
             && said.refused.as_ref() != Some(&error)
         {
             tracing::info!(cluster_id = %self.cluster_id, %error, "no responding peer lists this node as a member, and rejoining failed");

@@ -57,7 +57,7 @@ pub struct PeerService(pub(super) Arc<PeerServiceState>);
 pub(super) struct PeerServiceState {
     pub(super) local: Local,
     store: Arc<dyn BootstrapStore>,
-    directory: PeerDirectory,
+    pub(super) directory: PeerDirectory,
     pub(super) neighbours: Neighbours,
     pub(super) vouched: Vouched,
     pub(super) listeners: Listeners,
@@ -385,7 +385,20 @@ impl peer_server::Peer for PeerService {
         if let refused @ Err(_) = self.check_level(call.as_ref(), request.feature_level) {
             return Ok(Response::new(administration::outcome_to_wire(refused)));
         }
+        let peer_urls = request.peer_urls.clone();
         let joining = administration::join_from_wire(request, connection.from.map(|from| from.ip()));
+        // The leader may reach the node only at a later URL. Nobody may say this of another node, or of a member that is known.
+        if let (Ok(asked @ crate::membership::AdminRequest::Join { new, .. }), Some(call), 2..) =
+            (&joining, call, peer_urls.len())
+            && self.0.directory.get(new.id).is_none()
+        {
+            self.check_asker(asked, NodeId(call.route.unwrap_or_default().from), call.forwarded, &connection)
+                .await?;
+            self.0.directory.record(
+                new.id,
+                &proto::Introduction { name: new.name.clone(), peer_urls, ..Default::default() },
+            );
+        }
         self.on_admin_call(call, joining, &connection).await.map(Response::new)
     }
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use super::retention::{HistoryCut, Retention, RetentionSettings};
+use super::retention::{HistoryCut, Retention, RetentionSettings, TwoQuotas};
 use super::shared_store::StoreWriter;
 use super::snapshot::{Cut, PendingLoads};
 use super::turn::Completion;
@@ -64,7 +64,7 @@ pub enum ApplyError {
     /// Replicas would diverge if this one continued.
     #[error(transparent)]
     Unappliable(#[from] Unappliable),
-    /// An installed snapshot cannot be read from the disk.
+    /// An installed snapshot, or a value that an entry needs, cannot be read from the disk.
     #[error(transparent)]
     Load(#[from] StorageError),
 }
@@ -136,6 +136,16 @@ impl Apply {
         self.retention.settings = settings;
     }
 
+    /// Sets the quotas for a cluster whose feature level has two.
+    #[doc(hidden)]
+    pub fn set_two_quotas(&mut self, quotas: TwoQuotas) {
+        self.retention.two_quotas = Some(quotas);
+    }
+
+    pub(super) fn memory_quota_bytes(&self) -> Option<u64> {
+        self.retention.two_quotas.map(|quotas| quotas.memory_bytes)
+    }
+
     /// Last applied index.
     #[must_use]
     pub fn applied(&self) -> LogIndex {
@@ -196,7 +206,7 @@ impl Apply {
         store: &mut StoreWriter<'_>,
         inputs: impl Iterator<Item = ApplyInput>,
         out: &mut BatchOutput,
-    ) -> Result<Option<(Snapshot, StagedId)>, Unappliable> {
+    ) -> Result<Option<(Snapshot, StagedId)>, ApplyError> {
         let mut work = BriefWork::default();
         for input in inputs {
             match input {
@@ -214,6 +224,7 @@ impl Apply {
             }
         }
         out.digest = store.digest();
+        self.retention.set_level(self.configuration.1.feature_level);
         out.upkeep = self.retention.due(self.applied.term, self.time, store).map(Box::new);
         sweep(store, 1 + out.changes.len() / CHANGES_PER_SWEEP);
         Ok(None)
@@ -255,13 +266,50 @@ impl Apply {
         Snapshot { position: self.applied, time: self.time, configuration, configuration_index }
     }
 
+    fn execute(
+        &mut self,
+        store: &mut StoreWriter<'_>,
+        work: &mut BriefWork,
+        submission: Submission,
+        changes: &mut Vec<StateRecord>,
+    ) -> Result<SubmitResult, StorageError> {
+        let loads = match &submission.work {
+            Work::Command(Command {
+                action: Action::Txn(txn) | Action::TxnWithLease { txn, .. }, ..
+            }) => store.reads_stubs(txn),
+            _ => false,
+        };
+
+        if loads || !work.add_work(store, &submission.work) {
+            store.release_readers();
+        }
+        let level = self.configuration.1.feature_level;
+        let compacts = matches!(&submission.work, Work::Command(Command { action: Action::Compact(_), .. }));
+        let observed =
+            self.store.compaction_observer().filter(|_| compacts).map(|observe| (observe, store.view()));
+        let compacted = store.compact_revision();
+        let (index, time, before) = (self.applied.index, self.time, changes.len());
+        let execute = |store: &mut kv::Store| store.execute(level, index, time, submission, changes);
+        let answer = if loads { store.loading(execute) } else { Ok(execute(store)) };
+        let answer = answer.inspect_err(|_| changes.truncate(before))?;
+        if store.compact_revision() > compacted {
+            self.retention.note_compaction(store.compact_revision(), compacts);
+        }
+        if let Some((observe, before)) = observed
+            && before.compact_revision() < store.compact_revision()
+        {
+            observe(before, store.compact_revision());
+        }
+        Ok(answer)
+    }
+
     fn apply(
         &mut self,
         store: &mut StoreWriter<'_>,
         work: &mut BriefWork,
         committed: Committed,
         out: &mut BatchOutput,
-    ) -> Result<(), Unappliable> {
+    ) -> Result<(), ApplyError> {
         let Committed { entry, proposal } = committed;
         assert!(
             entry.index == self.applied.index.next(),
@@ -296,30 +344,7 @@ impl Apply {
                 Work::Command(command) if is_migrated => store
                     .execute_migrated(entry.index, entry.time, command, &mut out.changes)
                     .map_err(Into::into),
-                _ => {
-                    if !work.add_work(store, &submission.work) {
-                        store.release_readers();
-                    }
-                    let level = self.configuration.1.feature_level;
-                    let compacts =
-                        matches!(&submission.work, Work::Command(Command { action: Action::Compact(_), .. }));
-                    let observed = self
-                        .store
-                        .compaction_observer()
-                        .filter(|_| compacts)
-                        .map(|observe| (observe, store.view()));
-                    let compacted = store.compact_revision();
-                    let answer = store.execute(level, entry.index, entry.time, submission, &mut out.changes);
-                    if store.compact_revision() > compacted {
-                        self.retention.note_compaction(store.compact_revision(), compacts);
-                    }
-                    if let Some((observe, before)) = observed
-                        && before.compact_revision() < store.compact_revision()
-                    {
-                        observe(before, store.compact_revision());
-                    }
-                    answer
-                }
+                _ => self.execute(store, work, submission, &mut out.changes)?,
             };
             if let Some(id) = proposal {
                 out.answers.push((id, answer));

@@ -189,6 +189,8 @@ impl Checkpointer {
             if hurries { PIECE_EVERY_MIN } else { PIECE_EVERY.min(self.interval / self.pieces_owed) };
         if let Some(view) = view {
             self.begin(state, at, &view)?;
+        } else if state.tend_replaced_files() {
+            self.is_rewriting = true;
         } else if !self.is_rewriting && state.needs_rewrite(self.live_bytes)? {
             self.view_wanted.store(true, Ordering::Relaxed);
         }

@@ -42,11 +42,11 @@ pub mod internal {
     pub use super::archive::replay::PageReplay;
     pub use super::checkpointer::{BatchChanges, CheckpointWork};
     pub use super::log::{TRAILING_BYTES, log_surplus, set_trailing_bytes};
-    pub use super::retention::HistoryCut;
-    pub use super::room::{RoomGauge, RoomReading, frees_space, volume_bytes};
+    pub use super::retention::{HistoryCut, TwoQuotas};
+    pub use super::room::{RoomGauge, RoomReading, frees_space, quota_of_volume, volume_bytes};
     pub use super::routing::heed;
     pub use super::snapshot::incoming::NoStaging;
     pub use super::snapshot::receiving::set_replaced_bytes;
     pub use super::start::{ReplicaParts, StartSettings, recover_on_disk, start_replica};
-    pub use super::turn::upkeep::{request_upkeep, set_disk_room, set_wall_clock};
+    pub use super::turn::upkeep::{note_refused, request_upkeep, set_disk_room, set_wall_clock};
 }

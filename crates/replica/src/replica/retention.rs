@@ -3,7 +3,9 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use crate::kv::internal::MEMORY_QUOTA_LEVEL;
 use crate::kv::{Action, View};
+use crate::types::FeatureLevel;
 use crate::types::{LogTime, Revision, Term};
 
 /// Between two proposals, by the log's clock: time for the first one to be applied.
@@ -66,10 +68,21 @@ impl RetentionSettings {
     }
 }
 
+/// The quotas from [`MEMORY_QUOTA_LEVEL`] on. Below it, a member may keep all values in memory, and [`RetentionSettings`] has the quota.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct TwoQuotas {
+    /// For everything.
+    pub total_bytes: u64,
+    /// For what stays in memory.
+    pub memory_bytes: u64,
+}
+
 /// Follows the store's revision, on each replica, so that any can continue as the leader.
 #[derive(Debug, Default)]
 pub(super) struct Retention {
     pub(super) settings: RetentionSettings,
+    pub(super) two_quotas: Option<TwoQuotas>,
+    level: FeatureLevel,
     /// The revision at some moments, the oldest first.
     marks: VecDeque<(LogTime, Revision)>,
     /// The latest proposal, in this term.
@@ -105,6 +118,13 @@ impl Retention {
         self.cuts.extend(cause.filter(|cause| !self.cuts.contains(cause)));
     }
 
+    /// A new cluster raises its level just after the first quota, and must not run without the second one meanwhile.
+    pub(super) fn set_level(&mut self, level: FeatureLevel) {
+        if std::mem::replace(&mut self.level, level) != level {
+            self.proposed_at = None;
+        }
+    }
+
     pub(super) fn take_cuts(&mut self) -> Vec<HistoryCut> {
         std::mem::take(&mut self.cuts)
     }
@@ -123,8 +143,12 @@ impl Retention {
         if self.proposed_at.is_some_and(|at| now.0.saturating_sub(at.0) < PROPOSAL_MICROS) {
             return None;
         }
-        let quota = self.settings.quota_bytes.map(Action::SetQuota);
-        let quota = quota.filter(|_| state.quota().map(|quota| quota.bytes) != self.settings.quota_bytes);
+        let two = self.two_quotas.filter(|_| self.level >= MEMORY_QUOTA_LEVEL);
+        let wanted = two.map(|two| two.total_bytes).or(self.settings.quota_bytes);
+        // The core proposes the memory quota together with the other.
+        let differs = state.quota().map(|quota| quota.bytes) != wanted
+            || two.is_some_and(|two| state.memory_quota().map(|quota| quota.bytes) != Some(two.memory_bytes));
+        let quota = wanted.filter(|_| differs).map(Action::SetQuota);
         let action = quota.or_else(|| self.forgettable(now, state).map(Action::Compact))?;
         self.proposed_at = Some(now);
         Some(action)

@@ -39,6 +39,7 @@ pub fn frees_space(command: &Bytes) -> bool {
                 change,
                 AccessChange::TrustSigner(_)
                     | AccessChange::ClearAlarm(_)
+                    | AccessChange::SetMemoryQuota(_)
                     | AccessChange::DeleteUser(_)
                     | AccessChange::DeleteRole(_)
                     | AccessChange::RevokeRole(..)
@@ -114,9 +115,23 @@ impl RoomGauge {
 /// Keys and history take up to 1.1 times the quota. The worst case is a rewrite of small rows, which sled stores up to 2.5 times.
 /// It begins at 1.125 times the live bytes and adds a second copy, and a third as much again is written to both meanwhile:
 /// 1.1 × 2.5 × (1.125 + 1 + 2/3) = 7.7. The rest is for the ballast, two more segments, two value files and idempotency outcomes.
+///
+/// What exceeds the memory quota is in value files. On a short disk they hold up to 1.125 times the live bytes, and a received
+/// snapshot adds a copy: 1.1 × 2.125 = 2.4.
 #[must_use]
-pub fn volume_bytes(quota_bytes: u64, settings_bytes: u64) -> u64 {
-    quota_bytes.saturating_mul(8).saturating_add(settings_bytes).saturating_add(640 << 20)
+pub fn volume_bytes(quota_bytes: u64, memory_quota_bytes: u64, settings_bytes: u64) -> u64 {
+    let small_bytes = quota_bytes.min(memory_quota_bytes);
+    let state_bytes =
+        small_bytes.saturating_mul(8).saturating_add((quota_bytes - small_bytes).saturating_mul(5) / 2);
+    state_bytes.saturating_add(settings_bytes).saturating_add(640 << 20)
+}
+
+/// Returns the largest quota for which [`volume_bytes`] is within `size_bytes`, and at least the memory quota.
+#[must_use]
+pub fn quota_of_volume(size_bytes: u64, memory_quota_bytes: u64, settings_bytes: u64) -> u64 {
+    memory_quota_bytes
+        + size_bytes.saturating_sub(volume_bytes(memory_quota_bytes, memory_quota_bytes, settings_bytes)) / 5
+            * 2
 }
 
 #[cfg(test)]

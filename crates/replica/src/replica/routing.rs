@@ -101,6 +101,10 @@ impl Core {
         }
     }
 
+    pub(super) fn note_refused(&mut self, now: Instant, peer: crate::types::NodeId) {
+        crate::raft::internal::note_refused(&mut self.raft, now, peer);
+    }
+
     pub(super) fn set_wall_clock(&mut self, now: Instant, time: WallTime) {
         crate::raft::internal::set_wall_clock(&mut self.raft, now, time);
     }

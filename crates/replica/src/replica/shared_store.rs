@@ -211,9 +211,15 @@ impl StoreSummary {
     }
 }
 
+/// A store for the records of the newest checkpoint.
+pub(super) fn empty_store(state: &impl CheckpointStore) -> Store {
+    Store::at(state.checkpoint().revision)
+        .with_stubs(state.value_cache().map_or(usize::MAX, |cache| cache.value_bytes_min()))
+}
+
 /// Reads the newest checkpoint into memory.
 pub(super) fn read_store(state: &impl CheckpointStore) -> Result<Store, StorageError> {
-    let mut store = Store::at(state.checkpoint().revision);
+    let mut store = empty_store(state);
     state.restore(&mut |record| store.load(record))?;
     Ok(store)
 }

@@ -75,8 +75,10 @@ pub fn start_replica<F: Files, S: CheckpointStore, W: Waiters>(
     let StartSettings { first_id, credits, lanes, checkpoint_interval, disk_reserve_bytes } = settings;
     let file_bytes = value_file_bytes(disk_reserve_bytes);
     state.lock().unwrap_or_else(PoisonError::into_inner).set_disk_limits(disk_reserve_bytes, file_bytes);
+    let mut dispatcher = Dispatcher::new(core, first_id, credits).with_lanes(lanes);
+    dispatcher.memory_quota_bytes = apply.memory_quota_bytes();
     ReplicaParts {
-        dispatcher: Dispatcher::new(core, first_id, credits).with_lanes(lanes),
+        dispatcher,
         checkpointer: Checkpointer::new(now, checkpoint_interval, apply.view_wanted()),
         receiving: Receiving::new(shelf.clone(), disk_reserve_bytes),
         log,

@@ -216,6 +216,12 @@ fn whose(path: &Path) -> String {
     )
 }
 
+impl From<crate::kv::internal::ValueError> for StorageError {
+    fn from(error: crate::kv::internal::ValueError) -> Self {
+        Self::damaged(&error.path, error.what)
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use std::fs;

@@ -114,6 +114,9 @@ pub trait File: Send + Sync + 'static {
     /// Lets later reads come from the disk and not from memory, as far as the system does that. A hint.
     fn forget_cached(&self) {}
 
+    /// Begins to read these bytes in the background. A hint.
+    fn read_ahead(&self, _offset: u64, _bytes: u64) {}
+
     /// As [`File::forget_cached`], for the first `bytes` only. Pages that are not flushed stay.
     fn forget_cached_before(&self, _bytes: u64) {}
 
@@ -214,6 +217,12 @@ impl File for fs::File {
         if let Some(bytes) = std::num::NonZeroU64::new(bytes) {
             let _ = rustix::fs::fadvise(self, 0, Some(bytes), rustix::fs::Advice::DontNeed);
         }
+    }
+
+    #[cfg(target_os = "linux")]
+    fn read_ahead(&self, offset: u64, bytes: u64) {
+        let _ =
+            rustix::fs::fadvise(self, offset, std::num::NonZeroU64::new(bytes), rustix::fs::Advice::WillNeed);
     }
 
     fn free_part(&self) -> bool {

@@ -51,7 +51,7 @@ pub(crate) use state::{CheckpointStore, StagingArea};
 pub mod internal {
     pub use super::data_dir::foreign::BOLT_MAGIC;
     pub use super::data_dir::internal::{NewState, OpenedData};
-    pub use super::data_dir::log_place::{find_log, place_log};
+    pub use super::data_dir::log_place::{find_log, place_log, refuse_lost_data};
     pub use super::data_dir::unfinished::{Invocation, Marker, abandon_recovery, abandon_restore};
     pub use super::state::internal::{CheckpointStore, StagingArea};
 }

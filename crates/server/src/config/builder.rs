@@ -109,6 +109,7 @@ impl SettingsBuilder {
         self.tls.check_reach(&node.peer_addr, is_pod, self.allows_insecure_peers)?;
 
         limits::check_durations(&node)?;
+        limits::refuse_zero(Setting::MemoryQuotaBytes, node.memory_quota_bytes == Some(0))?;
         check_raft(&node.raft)?;
         limits::check_sizes(node.limits)?;
         if let Some(bytes) = self.log_segment_bytes {

@@ -100,6 +100,10 @@ pub struct NodeSettings {
     pub log_retention_bytes: u64,
     /// Bytes of closed log segments that are kept for followers that return.
     pub trailing_bytes: u64,
+    /// `--memory-quota-bytes`.
+    pub memory_quota_bytes: Option<u64>,
+    /// `--value-memory`.
+    pub value_memory_bytes: Option<usize>,
     /// By how much busy clients may raise the latency of other clients' writes, in percent.
     pub fairness_slack_percent: u16,
 }
@@ -165,6 +169,8 @@ impl Default for NodeSettings {
             has_long_keys: false,
             log_retention_bytes: 0,
             trailing_bytes: TRAILING_BYTES,
+            memory_quota_bytes: None,
+            value_memory_bytes: None,
             fairness_slack_percent: LaneLimits::default().slack_percent,
         }
     }

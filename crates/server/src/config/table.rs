@@ -225,10 +225,17 @@ settings! {
     LogSegmentBytes("log-segment-bytes") =>
         size(|s, v| s.log_segment_bytes = Some(v)).default("64MiB").under(STORAGE),
 
-    /// Maximum in-memory size of all keys [default: a quarter of the memory limit, at most 8GiB]
+    /// Maximum size of all keys and values [default: what fits the volume, at most 8GiB]
     ///
     /// Above it, nothing can be added until a tenth of the quota is free again. The leader's value applies.
     QuotaBytes("quota-bytes") => size(|s, v| s.node.retention.quota_bytes = Some(v as u64)).under(STORAGE),
+
+    /// Maximum size of what stays in memory: keys, values below 512 bytes, and leases [default: a quarter of the memory
+    /// limit, or more with a larger --quota-bytes]
+    MemoryQuotaBytes("memory-quota-bytes") => size(|s, v| s.node.memory_quota_bytes = Some(v as u64)).under(STORAGE).long_help_only(),
+
+    /// Size of the cache for values of 512 bytes or more [default: an eighth of the memory limit, at most 1GiB]
+    ValueMemory("value-memory") => size(|s, v| s.node.value_memory_bytes = Some(v)).under(STORAGE).long_help_only(),
 
     /// Minimum amount of log to retain while disk space allows, so that `kuberaft archive` can catch up after
     /// an interruption

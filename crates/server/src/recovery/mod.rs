@@ -182,6 +182,17 @@ pub struct RecoveryOutcome {
 /// [`RefoundError`]; [`StorageError::Locked`] while a node runs on the directory; [`StorageError::Place`] and
 /// [`StorageError::Identity`] if it is at home elsewhere, or has another name, and is not to be adopted.
 pub fn survey(root: &Path, target: RecoveryTarget, peers: PeerSources) -> Result<Recovery, RefoundError> {
+    survey_with(root, target, peers, false)
+}
+
+/// As [`survey`]. If the state `has_stubs`, its large values stay in their files.
+#[doc(hidden)]
+pub fn survey_with(
+    root: &Path,
+    target: RecoveryTarget,
+    peers: PeerSources,
+    has_stubs: bool,
+) -> Result<Recovery, RefoundError> {
     let data = DataDir::open_existing(root, Options::default())?;
     // Opening migrates an earlier format, whether or not the recovery is carried out.
     if root.join("data.before-migration").exists()
@@ -201,6 +212,9 @@ pub fn survey(root: &Path, target: RecoveryTarget, peers: PeerSources) -> Result
         data.identity().cluster_id.ok_or_else(|| nothing("its node has not joined a cluster yet"))?;
     let audit = data.audit()?;
     let OpenedData { lock, identity, wal, recovered: found, state } = OpenedData::of(data)?;
+    if has_stubs {
+        state.cache_values(0);
+    }
     let survivor = survivor(StoredReplica { node_id: identity.node_id, wal, found, state }, &skip)?;
     let Snapshot { position, time, configuration, .. } = &survivor.snapshot;
     if position.index.0 == 0 || configuration.members().is_empty() {

@@ -55,9 +55,7 @@ impl Listening {
             if let Some(place) = place {
                 data.settle_in(&place)?;
             }
-            if let Some(wal_dir) = wal_dir {
-                place_log(&mut data, &wal_dir)?;
-            }
+            place_log(&mut data, wal_dir.as_deref())?;
             warn_of_kept(&root);
             Ok::<_, StorageError>(data)
         };

@@ -67,11 +67,13 @@ impl Draining {
 
     /// Unless the cluster removes this node meanwhile, its data stays.
     async fn stop(mut self, ports: ClientPorts, listeners: Listeners) -> Result<(), ServerError> {
-        let Listening { service, config, .. } = &self.serving.joined.listening;
+        let Listening { service, config, directory, .. } = &self.serving.joined.listening;
+        let directory = directory.clone();
+        let is_connected = |id| directory.connected_for(id).is_some();
         service.set_waiting(Some("this node is stopping".into()));
         let (handle, config) = (self.serving.handle.clone(), config.clone());
         let until = Instant::now() + config.shutdown_delay;
-        hand_over(&handle, &config).await;
+        hand_over(&handle, &config, is_connected).await;
         let mut handing_over = pin!(keep_handing_over(&handle, &config));
         let removed = tokio::select! {
             removed = self.serving.removed_before(&mut self.running, until) => removed?,
@@ -85,7 +87,7 @@ impl Draining {
             () = ports.close() => {}
             () = handing_over => {}
         }
-        hand_over(&handle, &config).await;
+        hand_over(&handle, &config, is_connected).await;
         self.serving.stop(self.running).await?;
         tracing::info!("stopped");
         Ok(())

@@ -236,9 +236,10 @@ impl Joining {
         metrics.cluster_info.with_label_values(&[&formed.cluster_id.to_string()]).set(1);
         service.set_waiting(Some("reading the log".into()));
         let data = self.records.take().ok_or(ServerError::Ended("the bootstrap"))?;
-        let raft = clients::raft_settings(config);
-        let (mut recovered, lock) =
-            spawn_blocking(move || recovery::recover(data, raft)).await.map_err(io::Error::other)??;
+        let (raft, cache_bytes) = (clients::raft_settings(config), memory::cache_bytes(config));
+        let (mut recovered, lock) = spawn_blocking(move || recovery::recover(data, raft, cache_bytes))
+            .await
+            .map_err(io::Error::other)??;
         service.set_waiting(Some("asking the other members whether this node's data is up to date".into()));
         match self.ask_before_start(formed.cluster_id, recovered.core.raft().status(driver::now())).await {
             Ok(caution) => heed(&mut recovered.core, caution),
@@ -311,7 +312,7 @@ impl Joining {
     ) -> io::Result<(Handle, RunningReplica)> {
         let config = &self.listening.config;
         let quota_bytes = config.retention.quota_bytes.unwrap_or_else(memory::quota_bytes);
-        super::disks::check_volume(config, quota_bytes);
+        recovered.apply.set_two_quotas(super::disks::quotas(config));
         let (apply, log) = (&mut recovered.apply, &mut recovered.log);
         log.retain(config.log_retention_bytes);
         set_trailing_bytes(log, config.trailing_bytes);
@@ -353,7 +354,10 @@ impl Joining {
                 Arc::new(move |outcome| core.snapshot_sent(outcome))
             },
             still_leads: Arc::new(move |term| leads.leads(term)),
-            directory: directory.clone(),
+            directory: transport::internal::reporting_refusals(directory, {
+                let (handle, inbox) = (handle.clone(), inbox.clone());
+                move |peer| driver::internal::note_refused(&handle, &inbox, peer)
+            }),
             metrics: metrics.clone(),
             settings: self.settings.clone(),
         };

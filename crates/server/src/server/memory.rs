@@ -4,16 +4,31 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use crate::config::NodeSettings;
+
 /// What is assumed where nothing says how much there is, in bytes.
 const UNKNOWN_BYTES: u64 = 1 << 30;
 
 /// Largest quota, unless one is given.
-const QUOTA_BYTES_MAX: u64 = 8 << 30;
+pub(super) const QUOTA_BYTES_MAX: u64 = 8 << 30;
 
-/// The quota if none is given, in bytes: a quarter of the memory. The rest is for the index, the history, and the views
+/// What the state may take by default, in bytes: a quarter of the memory. The rest is for the index, the history, and the views
 /// that snapshots and rewrites hold.
 pub(super) fn quota_bytes() -> u64 {
     (limit_bytes() / 4).clamp(1, QUOTA_BYTES_MAX)
+}
+
+/// The memory quota. A quota that fits the memory may date from a release that had no other, so it is not undercut.
+pub(super) fn memory_quota_bytes(config: &NodeSettings) -> u64 {
+    config.memory_quota_bytes.unwrap_or_else(|| match config.retention.quota_bytes {
+        Some(given) if given > limit_bytes() => limit_bytes() / 2,
+        given => quota_bytes().max(given.unwrap_or(0)),
+    })
+}
+
+/// Beyond the upper bound, the page cache serves nearly as well.
+pub(super) fn cache_bytes(config: &NodeSettings) -> usize {
+    config.value_memory_bytes.unwrap_or_else(|| part(8, 8 << 20, 1 << 30))
 }
 
 /// A share of the memory that this process may use, within bounds, in bytes.

@@ -17,8 +17,10 @@ use crate::storage::{DataDir, Lock};
 pub(super) fn recover(
     data: DataDir,
     settings: raft::Settings,
+    cache_bytes: usize,
 ) -> Result<(RecoveredReplica<OsFiles, SledStore>, Lock), ServerError> {
     let OpenedData { lock, identity, wal, recovered: found, state } = OpenedData::of(data)?;
+    state.cache_values(cache_bytes);
     if let Some(torn) = &found.torn_tail {
         report_torn_tail(torn);
     }

@@ -336,7 +336,7 @@ impl Cluster {
     /// What a running node's state holds under a key now.
     #[must_use]
     pub fn value(&self, node: usize, key: &[u8]) -> Option<Row> {
-        self.machines[node].process.as_ref()?.store().get(key).cloned()
+        self.machines[node].process.as_ref()?.store().get(key)?.whole().ok()
     }
 
     /// Whether a node runs.

@@ -2,14 +2,18 @@
 
 use std::io;
 use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use super::disk::SimDisk;
 use crate::storage::files::{File, Files};
 
+/// The error of a read that was made to fail.
+pub(super) const UNREADABLE: &str = "an unreadable sector";
+
 /// A node's disk, shared by its machine and the process on it.
 #[derive(Clone)]
-pub(super) struct SimFiles(Arc<Mutex<SimDisk>>);
+pub(super) struct SimFiles(Arc<Mutex<SimDisk>>, Arc<AtomicBool>);
 
 /// An open file.
 pub(super) struct SimFile {
@@ -21,7 +25,11 @@ impl SimFiles {
     /// Over `disk`.
     #[must_use]
     pub(super) fn new(disk: SimDisk) -> Self {
-        Self(Arc::new(Mutex::new(disk)))
+        Self(Arc::new(Mutex::new(disk)), Arc::default())
+    }
+
+    pub(super) fn set_unreadable(&self, is_unreadable: bool) {
+        self.1.store(is_unreadable, Ordering::Relaxed);
     }
 
     /// The disk itself.
@@ -82,6 +90,9 @@ impl File for SimFile {
     }
 
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<()> {
+        if self.disk.1.load(Ordering::Relaxed) {
+            return Err(io::Error::other(UNREADABLE));
+        }
         self.disk.disk().read(self.file, buffer, position(offset))
     }
 

@@ -51,6 +51,7 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
+    use crate::plant::internal::StatePlant;
     use crate::plant::{AccessPlant, Plant, Planted};
     use crate::sim::lies::WireCodec;
 
@@ -97,7 +98,11 @@ mod tests {
             AccessPlant::AccessForgotten,
             AccessPlant::WatchOutlivesPermission,
         ];
-        for planted in in_access.map(Planted::in_access).into_iter().chain(plants.map(Planted::new)) {
+        let in_state =
+            [StatePlant::CollectHistory, StatePlant::OutcomeDependsOnCache].map(StatePlant::planted);
+        for planted in
+            in_access.map(Planted::in_access).into_iter().chain(in_state).chain(plants.map(Planted::new))
+        {
             let plan = |seed| RunPlan {
                 seed,
                 nodes: 3,

@@ -106,6 +106,8 @@ impl Cluster {
         // Recovery writes a checkpoint once the log is flushed, and not at once as this code runs.
         let flushed_at = self.machines[node].files.disk().end();
         self.machines[node].state.begin(flushed_at, Instant(flushed_at.0 + RECOVERY_MICROS));
+        // Caches of a few rows, of another size in each process.
+        state.cache_values(usize::from(first_id.to_le_bytes()[1] % 4) * 150);
         let disk = StoredReplica { node_id, wal, found, state };
         // A run that is recorded for an archive spends its time on that instead.
         let settings = raft::Settings { self_checks: self.applied_log.is_none(), ..self.setup.raft.clone() };
@@ -137,6 +139,27 @@ impl Cluster {
         self.add_in(self.setup.checkpoint_interval, SimEvent::Checkpoint { node, incarnation });
         self.add_in(0, SimEvent::CountLeases { node, incarnation });
         self.wake(node);
+    }
+
+    /// The others find the port of `node` closed. One in three does not notice.
+    fn refuse_connections(&mut self, node: usize) {
+        for other in 0..self.machines.len() {
+            if !self.network.is_cut(other, node) && self.random.chance(670) {
+                self.note_refused(other, self.machines[node].id);
+            }
+        }
+    }
+
+    pub(super) fn note_refused(&mut self, node: usize, peer: crate::types::NodeId) {
+        let machine = &mut self.machines[node];
+        if let Some(process) = machine.process.as_mut().filter(|process| process.runs) {
+            crate::replica::internal::note_refused(
+                &mut process.dispatcher,
+                machine.clock.local(self.now),
+                peer,
+            );
+            self.wake(node);
+        }
     }
 
     /// The process stops by itself, as production's would.
@@ -196,6 +219,9 @@ impl Cluster {
             crash,
             why: why.to_owned(),
         });
+        if crash == Crash::Killed && self.setup.failures.refuses_connections {
+            self.refuse_connections(node);
+        }
         for token in process.waiting {
             // A broken connection is seen at once; a machine without power is only silent.
             if crash == Crash::Killed && self.random.chance(700) {
@@ -246,6 +272,48 @@ mod tests {
             cluster.crash(leader, Crash::PowerLost, "while it is down");
             cluster.restart(leader);
             assert_eq!(cluster.violation(), None, "seed {seed}");
+        }
+    }
+
+    fn led(setup: Setup) -> (Cluster, usize) {
+        let mut cluster = Cluster::new(setup);
+        assert!(cluster.run_until(Instant(5_000_000), Cluster::is_led));
+        cluster.run_for(1_000_000);
+        let leader = cluster.leader().unwrap();
+        (cluster, leader)
+    }
+
+    #[test]
+    fn a_leader_that_refuses_connections_is_replaced_at_once_unless_it_has_a_lease() {
+        for (seed, nodes, lease_reads) in
+            (0..12).map(|seed| (seed, if seed % 2 == 0 { 3 } else { 5 }, seed < 2))
+        {
+            let mut setup = Setup::calm(seed, nodes);
+            (setup.raft.lease_reads, setup.raft.election_timeout) =
+                (lease_reads, std::time::Duration::from_secs(1));
+            let (mut cluster, leader) = led(setup);
+            cluster.crash(leader, Crash::Killed, "killed");
+            cluster.keep_down(leader);
+            // They notice one after the other.
+            for node in 0..nodes {
+                cluster.run_for(10_000);
+                cluster.note_refused(node, cluster.machines[leader].id);
+            }
+            cluster.run_for(200_000);
+            assert_eq!((cluster.leader().is_none(), cluster.violation()), (lease_reads, None), "seed {seed}");
+        }
+    }
+
+    #[test]
+    fn one_follower_whose_connections_are_refused_never_deposes_its_leader() {
+        for nodes in [2, 3, 5] {
+            let (mut cluster, leader) = led(Setup::calm(1, nodes));
+            let term = cluster.status(leader).unwrap().term;
+            for _ in 0..200 {
+                cluster.note_refused((leader + 1) % nodes, cluster.machines[leader].id);
+                cluster.run_for(7_000);
+            }
+            assert_eq!((cluster.leader(), cluster.status(leader).unwrap().term), (Some(leader), term));
         }
     }
 

@@ -254,7 +254,9 @@ impl Process {
         bytes_max: usize,
     ) -> Result<Delivery, RevisionError> {
         let store = self.apply.store();
-        self.hub.take(id, &store, bytes_max)
+        let mut delivery = self.hub.take(id, &store, bytes_max)?;
+        delivery.changes.iter_mut().filter_map(kv::RowChange::valued_row).for_each(super::requests::load);
+        Ok(delivery)
     }
 
     pub(super) fn raft(&self) -> &Raft {
@@ -319,8 +321,8 @@ impl Process {
         self.apply_job.is_some()
     }
 
-    /// Carries out the job that apply has taken.
-    pub(super) fn finish_apply_job(&mut self) -> AppliedJob {
+    /// Carries out the job that apply has taken. `None` if it met a read that was made to fail.
+    pub(super) fn finish_apply_job(&mut self) -> Option<AppliedJob> {
         let job = self.apply_job.take().expect("a job is under way");
         let entries = job.inputs.iter().filter_map(|input| match input {
             ApplyInput::Entries(entries) => Some(entries),
@@ -330,6 +332,9 @@ impl Process {
             entries.flatten().filter_map(|entry| Some((entry.proposal?, entry.entry.index))).collect();
         let mut out = BatchOutput::default();
         let applied = self.apply.apply_batch(job.inputs, &mut out);
+        if applied.as_ref().is_err_and(|error| error.to_string().contains(super::files::UNREADABLE)) {
+            return None;
+        }
         applied.unwrap_or_else(|error| panic!("{error}"));
         let writers = job.writers.into_iter().map(|(id, token)| (id, (token, places.get(&id).copied())));
         let answers = out.answer(writers.collect());
@@ -339,7 +344,7 @@ impl Process {
         let written = answers.map(told).collect();
         self.changes.push_back(self.apply.batch_changes(out.changes.clone(), out.installed));
         self.done.push_back(self.apply.report_batch(&mut out));
-        AppliedJob { written, ready: job.readers, changes: out.changes, cuts: out.cuts }
+        Some(AppliedJob { written, ready: job.readers, changes: out.changes, cuts: out.cuts })
     }
 
     /// Changes the state in memory as no entry did: it remembers a request that nobody made. What is written to disk

@@ -316,6 +316,14 @@ impl Cluster {
         }
     }
 
+    fn finish_apply_job(&mut self, node: usize) -> Option<super::node::AppliedJob> {
+        let is_unreadable = self.setup.failures.fails_reads && self.clients_run && self.random.chance(20);
+        self.machines[node].state.set_unreadable(is_unreadable);
+        let applied = self.process(node).finish_apply_job();
+        self.machines[node].state.set_unreadable(false);
+        applied
+    }
+
     pub(super) fn on_send_dropped(&mut self, node: usize, to: NodeId) {
         let limit = self.setup.message_queue;
         let process = self.process(node);
@@ -456,8 +464,11 @@ impl Cluster {
                 ApplyInput::Reads { .. } | ApplyInput::SendSnapshot { .. } => Ok(()),
             });
         }
-        let applied = process.finish_apply_job();
-        let index = process.applied();
+        let Some(applied) = self.finish_apply_job(node) else {
+            self.check(checked);
+            return self.halt(node, "an entry needs a value that cannot be read");
+        };
+        let index = self.process(node).applied();
         checked = checked.and_then(|()| self.invariants.check_records(node, &applied.changes));
         let digest = self.state_hash(node).unwrap_or_default();
         if !self.machines[node].spoiled {

@@ -6,6 +6,7 @@ use super::agenda::SimEvent;
 use super::clients::{Asking, ClientCall, ClientReaction, Ending, Reply, Token};
 use super::cluster::Cluster;
 use super::trace::Happening;
+use crate::kv::{OpResult, Row, TxnResult};
 use crate::replica::turn::Request;
 
 /// A client waits this much longer than the node that it asked may take, in microseconds.
@@ -95,8 +96,13 @@ impl Cluster {
     }
 
     /// A node answers one of those who wait for it.
-    pub(super) fn answer(&mut self, node: usize, token: Token, reply: Reply) {
+    pub(super) fn answer(&mut self, node: usize, token: Token, mut reply: Reply) {
         self.process(node).waiting.remove(&token);
+        if let Reply::Ended(Ending::Answered(answered)) = &mut reply
+            && let Ok(result) = &mut answered.answer
+        {
+            load_all(result);
+        }
         self.reply(token, reply);
     }
 
@@ -135,6 +141,22 @@ impl Cluster {
             }
         } else if client < self.clients.automatic() && self.clients_run {
             self.think(client);
+        }
+    }
+}
+
+/// Loads a row as a response does. The model then compares every byte.
+pub(super) fn load(row: &mut Row) {
+    *row = row.whole().unwrap_or_else(|error| panic!("{error}"));
+}
+
+fn load_all(result: &mut TxnResult) {
+    for op in &mut result.results {
+        match op {
+            OpResult::Put { previous, .. } => previous.iter_mut().for_each(load),
+            OpResult::Delete { previous, .. } => previous.iter_mut().for_each(load),
+            OpResult::Range(found) => found.rows.iter_mut().for_each(load),
+            OpResult::Txn(result) => load_all(result),
         }
     }
 }

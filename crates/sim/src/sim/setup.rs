@@ -7,7 +7,7 @@ use super::network::NetworkTraits;
 use super::tenants::has_tenants;
 use super::workload::{CROWDED_LEASES, ClientWorkload};
 use crate::kv::access::ACCESS_LEVEL;
-use crate::kv::internal::HOLDINGS_LEVEL;
+
 use crate::plant::Planted;
 use crate::raft;
 use crate::random::Random;
@@ -65,6 +65,7 @@ pub struct Setup {
     pub quota_bytes: Option<u64>,
     /// Clients and watchers are users whose permissions keep changing.
     pub(super) has_tenants: bool,
+    pub(super) failures: SystemFailures,
     /// The feature level, unless the seed chooses it.
     pub(super) level: Option<FeatureLevel>,
 }
@@ -74,13 +75,22 @@ fn lease_share(seed: u64) -> u32 {
     Random::new(seed, 62).pick(&[0, if has_tenants(seed) { CROWDED_LEASES } else { 100 }, 300])
 }
 
+/// Failures that the operating system reports to a node.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct SystemFailures {
+    /// The port of a killed process refuses connections.
+    pub(super) refuses_connections: bool,
+    /// Apply sometimes cannot read a value.
+    pub(super) fails_reads: bool,
+}
+
 impl Setup {
     /// Returns the cluster's feature level. Nothing here raises it, so a cluster that founds itself stays at 0.
     pub(super) fn feature_level(&self) -> FeatureLevel {
         if let Some(level) = self.level {
             level
         } else if !self.founds && Random::new(self.seed, 72).chance(500) {
-            HOLDINGS_LEVEL
+            crate::raft::FEATURE_LEVEL
         } else if self.has_tenants {
             ACCESS_LEVEL
         } else {
@@ -132,6 +142,7 @@ impl Setup {
             quota_bytes: None,
             has_tenants: false,
             level: None,
+            failures: SystemFailures::default(),
         }
     }
 
@@ -205,6 +216,10 @@ impl Setup {
             restart_micros: Some(random.pick(&[100_000, 1_000_000, 5_000_000])),
             founds,
             has_tenants: has_tenants(seed),
+            failures: SystemFailures {
+                refuses_connections: Random::new(seed, 81).chance(500),
+                fails_reads: Random::new(seed, 82).chance(200),
+            },
             // Somewhat more than the largest keys take, so that history does not fit in, and no put is refused.
             quota_bytes: Random::new(seed, 16).chance(300).then_some(keys_bytes_max(&workload)),
             voters: members.voters,

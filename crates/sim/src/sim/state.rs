@@ -10,6 +10,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use super::disk::{Crash, DiskTraits, SimDisk};
 use super::files::SimFiles;
+use crate::kv::internal::ValueCache;
 use crate::kv::internal::{StateRecord, StateView};
 use crate::kv::{Row, View};
 use crate::plant::Planted;
@@ -66,7 +67,7 @@ impl Default for StateDisk {
 
 fn large(record: &StateRecord) -> Option<&Row> {
     match record {
-        StateRecord::Row(row) if row.value().len() >= VALUE_BYTES_MIN => Some(row),
+        StateRecord::Row(row) if row.value_len() >= VALUE_BYTES_MIN => Some(row),
         _ => None,
     }
 }
@@ -151,6 +152,11 @@ impl SharedStateDisk {
         }
     }
 
+    /// Whether reads of value files fail.
+    pub(super) fn set_unreadable(&self, is_unreadable: bool) {
+        self.disk().files.set_unreadable(is_unreadable);
+    }
+
     /// Whether there is room for nothing more.
     pub(super) fn set_full(&self, is_full: bool) {
         self.disk().is_full = is_full;
@@ -202,6 +208,11 @@ impl SimState {
         self.values.remove_others().map(|()| Self { rules: planted.into(), ..self })
     }
 
+    /// Gives the state stubs, and a cache of so many bytes.
+    pub(super) fn cache_values(&self, bytes: usize) {
+        self.values.set_cache(ValueCache::new(bytes, VALUE_BYTES_MIN));
+    }
+
     fn record(&self) {
         self.disk().current =
             Committed { checkpoint: self.checkpoint.clone(), files: self.values.recorded() };
@@ -218,7 +229,7 @@ impl SimState {
             return;
         }
         let survey = Survey::new(live);
-        let large = survey.large_rows(VALUE_BYTES_MIN, RowRevision::default());
+        let large = self.rules.kept(survey.large_rows(VALUE_BYTES_MIN, RowRevision::default()));
         let live = survey.bytes(&large);
         self.surveyed_blocks = live.blocks;
         let garbage = self.garbage(|_| live);
@@ -291,7 +302,7 @@ impl CheckpointStore for SimState {
             StateRecord::Row(row) => row.revision().main <= revision,
             StateRecord::Compaction(_) | StateRecord::Eviction(_) => false,
             StateRecord::Time(mark) => mark.revision <= revision,
-            StateRecord::Quota(quota) => quota.index <= applied.index,
+            StateRecord::Quota(quota) | StateRecord::MemoryQuota(quota) => quota.index <= applied.index,
             StateRecord::Lease(lease) => lease.index <= applied.index,
             StateRecord::Owner(owner) => owner.index <= applied.index,
             StateRecord::Outcome(outcome) => outcome.index <= applied.index,
@@ -350,6 +361,14 @@ impl CheckpointStore for SimState {
     fn begin_reclaim(&mut self, at: LogPosition, view: &View) -> Result<(), StorageError> {
         self.begin_round(at, Box::new(view.state_records()), false);
         Ok(())
+    }
+
+    fn value_cache(&self) -> Option<Arc<ValueCache>> {
+        self.values.cache()
+    }
+
+    fn tend_replaced_files(&mut self) -> bool {
+        self.values.is_removing()
     }
 
     fn continue_rewrite(&mut self) -> Result<bool, StorageError> {

@@ -49,6 +49,8 @@ pub enum AccessChange {
     RaiseAlarm(u64),
     /// Clear that alarm, if it is raised.
     ClearAlarm(u64),
+    /// Set the quota for what stays in memory, in bytes. Leaders propose it, and it leaves [`Access`] as it is.
+    SetMemoryQuota(u64),
 }
 
 /// Users, roles and quotas that are managed as one document. They replace others of the same names.
@@ -172,17 +174,18 @@ impl Access {
                 self.trust(key);
                 return Ok(false);
             }
-            AccessChange::RaiseAlarm(member) | AccessChange::ClearAlarm(member) => {
-                self.set_alarm(*member, matches!(change, AccessChange::RaiseAlarm(_)));
-                return Ok(false);
-            }
+            AccessChange::SetMemoryQuota(_) => return Ok(false),
+            AccessChange::RaiseAlarm(member) => return Ok(self.set_alarm(*member, true)),
+            AccessChange::ClearAlarm(member) => return Ok(self.set_alarm(*member, false)),
         }
         Ok(true)
     }
 
-    fn set_alarm(&mut self, member: u64, is_raised: bool) {
+    /// Returns false: an alarm takes no revision.
+    fn set_alarm(&mut self, member: u64, is_raised: bool) -> bool {
         self.alarms.0.remove(&member);
         self.alarms.0.extend(is_raised.then_some(member));
+        false
     }
 
     fn switch_by_call(&mut self, on: bool) -> Result<bool, AccessError> {
@@ -356,6 +359,7 @@ impl fmt::Display for AccessChange {
                 is_enabled.map_or(Ok(()), |on| write!(f, ", enabled: {on}"))
             }
             Self::TrustSigner(_) => write!(f, "register a key for tokens"),
+            Self::SetMemoryQuota(bytes) => write!(f, "set the memory quota to {bytes} bytes"),
             Self::RaiseAlarm(member) => write!(f, "raise the alarm NOSPACE of member {member:x}"),
             Self::ClearAlarm(member) => write!(f, "clear the alarm NOSPACE of member {member:x}"),
         }

@@ -33,7 +33,7 @@ struct TenantGrowth {
 }
 
 fn bytes_of(row: &Row) -> u64 {
-    if row.is_deletion() { 0 } else { (row.key().len() + row.value().len()) as u64 }
+    if row.is_deletion() { 0 } else { (row.key().len() + row.value_len()) as u64 }
 }
 
 impl InForce {

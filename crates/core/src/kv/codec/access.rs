@@ -87,8 +87,16 @@ pub fn check_decodable(data: &Bytes) -> Result<(), CommandError> {
     }
 }
 
-/// Returns whether `data` encodes a [`Work::Access`]. The core asks this of every entry, so it only looks at the first bytes.
+/// Returns whether `data` encodes a change of [`Access`]. The core asks this of every entry, so it only looks at the first bytes.
 pub(crate) fn is_access_change(data: &[u8]) -> bool {
+    change_of(data).is_some() && !sets_memory_quota(data)
+}
+
+pub(super) fn sets_memory_quota(data: &[u8]) -> bool {
+    matches!(change_of(data), Some([18, ..]))
+}
+
+fn change_of(data: &[u8]) -> Option<&[u8]> {
     fn after_text(rest: &[u8]) -> Option<&[u8]> {
         let (length, rest) = rest.split_first_chunk()?;
         rest.get(u32::from_le_bytes(*length) as usize..)
@@ -102,7 +110,7 @@ pub(crate) fn is_access_change(data: &[u8]) -> bool {
         _ => None,
     };
     // A change shows no keys.
-    matches!(after_principal, Some([0, 0, 0, 0, CHANGE, ..]))
+    after_principal?.strip_prefix(&[0, 0, 0, 0, CHANGE])
 }
 
 fn decode_submission(mut rest: Bytes) -> Decoded<Submission> {
@@ -289,6 +297,7 @@ variants!(AccessChange {
     15 => TrustSigner(key),
     16 => RaiseAlarm(member),
     17 => ClearAlarm(member),
+    18 => SetMemoryQuota(bytes),
 });
 
 /// The last field of the state. It takes no bytes while it is empty.

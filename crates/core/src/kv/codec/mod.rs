@@ -32,7 +32,7 @@
 //! | --- | --- |
 //! | row | 1 kind (1), 8 revision, 4 place within it, 8 `create_revision`, 8 version, 8 lease, 4 length of the key, 4 length of the value, key, value |
 //! | compaction | 1 kind (3), 8 compact revision |
-//! | quota | 1 kind (5), 8 index, 8 bytes, 1 exceeded (1) or not (0) |
+//! | quota | 1 kind (5, or 9 for memory), 8 index, 8 bytes, 1 exceeded (1) or not (0) |
 //! | lease | 1 kind (4), 8 index, 8 lease, 8 seconds to live (0: it has ended), 8 remaining seconds |
 //! | outcome | 1 kind (2), 8 index, 8 time, 8 digest of the transaction, 4 length of the key, key, result |
 //! | time | 1 kind (6), 8 revision, 8 Unix time in µs, 8 log time |
@@ -94,6 +94,7 @@ const QUOTA: u8 = 5;
 const TIME_MARK: u8 = 6;
 const OWNER: u8 = 7;
 const EVICTION: u8 = 8;
+const MEMORY_QUOTA: u8 = 9;
 /// What the record of a time takes.
 pub(super) const TIME_MARK_BYTES: usize = 1 + 3 * 8;
 /// What the record of a compaction takes.
@@ -169,6 +170,7 @@ impl Command {
     #[must_use]
     pub fn feature_level(data: &[u8]) -> FeatureLevel {
         match data.first() {
+            _ if access::sets_memory_quota(data) => super::quota::MEMORY_QUOTA_LEVEL,
             Some(&VERSION_2) => FeatureLevel(1),
             Some(&access::SUBMISSION) => ACCESS_LEVEL,
             Some(&MIGRATED) => MigratedState::FEATURE_LEVEL,
@@ -316,7 +318,7 @@ impl StateRecord {
         match self {
             Self::Row(row) => row_bytes(row),
             Self::Compaction(_) => COMPACTION_BYTES,
-            Self::Quota(_) => QUOTA_BYTES,
+            Self::Quota(_) | Self::MemoryQuota(_) => QUOTA_BYTES,
             Self::Lease(_) => LEASE_BYTES,
             Self::Outcome(outcome) => outcome_bytes(outcome),
             Self::Access(access) => access.size_bytes(),
@@ -340,8 +342,9 @@ impl StateRecord {
                 out.put_u8(COMPACTION);
                 out.put_u64_le(revision.0);
             }
-            Self::Quota(QuotaRecord { index, bytes, is_exceeded }) => {
-                out.put_u8(QUOTA);
+            Self::Quota(QuotaRecord { index, bytes, is_exceeded })
+            | Self::MemoryQuota(QuotaRecord { index, bytes, is_exceeded }) => {
+                out.put_u8(if matches!(self, Self::Quota(_)) { QUOTA } else { MEMORY_QUOTA });
                 out.put_u64_le(index.0);
                 out.put_u64_le(*bytes);
                 out.put_u8((*is_exceeded).into());
@@ -378,7 +381,7 @@ impl StateRecord {
 
     /// Takes the whole records off the front of `bytes` for which the released `Record` has no variant.
     pub(crate) fn skip_unreleased(bytes: &mut Bytes) {
-        while matches!(bytes.first(), Some(&(TIME_MARK | OWNER | EVICTION))) {
+        while matches!(bytes.first(), Some(&(TIME_MARK | OWNER | EVICTION | MEMORY_QUOTA))) {
             let mut rest = bytes.clone();
             if Self::take_off(&mut rest).is_err() {
                 return;
@@ -396,6 +399,7 @@ impl StateRecord {
             }
             [COMPACTION] => take_u64(bytes).map(|revision| Self::Compaction(Revision(revision))),
             [QUOTA] => decode_quota(bytes).map(Self::Quota),
+            [MEMORY_QUOTA] => decode_quota(bytes).map(Self::MemoryQuota),
             [LEASE] => decode_lease(bytes).map(Self::Lease),
             [OWNER] => decode_owner(bytes).map(Self::Owner),
             [EVICTION] => take_u64(bytes).map(|index| Self::Eviction(LogIndex(index))),

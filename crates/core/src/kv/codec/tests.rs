@@ -266,5 +266,5 @@ fn a_record_that_is_cut_off_anywhere_or_of_unknown_kind_is_refused() {
             assert_eq!(cut, Err(CUT_SHORT.text()), "{record:?} cut at {end}");
         }
     }
-    assert_eq!(StateRecord::decode(&mut Bytes::from_static(b"\x09")), Err(UnknownKind.text()));
+    assert_eq!(StateRecord::decode(&mut Bytes::from_static(b"\x7f")), Err(UnknownKind.text()));
 }

@@ -237,7 +237,7 @@ fn records_come_in_the_order_in_which_they_are_restored() {
             StateRecord::Row(row) => format!("put {:?} at {}", row.shared_key(), row.revision()),
             StateRecord::Compaction(revision) => format!("compacted to {revision}"),
             StateRecord::Time(mark) => format!("{mark:?}"),
-            StateRecord::Quota(quota) => format!("{quota:?}"),
+            StateRecord::Quota(quota) | StateRecord::MemoryQuota(quota) => format!("{quota:?}"),
             StateRecord::Lease(lease) => format!("lease {}", lease.id),
             StateRecord::Owner(owner) => format!("owner of lease {}", owner.id),
             StateRecord::Eviction(index) => format!("eviction of the outcome of entry {index}"),

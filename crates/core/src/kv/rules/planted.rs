@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use super::sound;
 use crate::kv::{Action, Keys, LeaseRecord, Op, Ops, RowChange, Txn};
+use crate::plant::internal::StatePlant;
 use crate::plant::{AccessPlant, Plant, Planted};
 use crate::types::{Instant, Revision, RowRevision};
 
@@ -47,6 +48,14 @@ impl StoreRules {
         now: impl FnOnce() -> Option<Revision>,
     ) -> Option<Revision> {
         if self.planted.is(Plant::CompareSeesOwnWrites) { now() } else { SOUND.unmet(before, now) }
+    }
+
+    pub(in crate::kv) fn loads(self, is_cached: impl FnOnce() -> bool) -> bool {
+        if self.planted == StatePlant::OutcomeDependsOnCache.planted() {
+            is_cached()
+        } else {
+            SOUND.loads(is_cached)
+        }
     }
 
     pub(in crate::kv) fn count(self, there: usize, remembered: impl FnOnce() -> usize) -> usize {

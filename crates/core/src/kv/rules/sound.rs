@@ -31,6 +31,11 @@ impl StoreRules {
         before
     }
 
+    /// Whether a value that a transaction looks into is loaded: always, so that no outcome depends on what `is_cached`.
+    pub(in crate::kv) fn loads(self, _is_cached: impl FnOnce() -> bool) -> bool {
+        true
+    }
+
     /// How many keys there are. Deleted ones do not count, although their rows are `remembered` until a compaction is swept.
     pub(in crate::kv) fn count(self, there: usize, _remembered: impl FnOnce() -> usize) -> usize {
         there

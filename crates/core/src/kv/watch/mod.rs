@@ -292,6 +292,6 @@ impl Watcher {
 }
 
 fn change_bytes(change: &RowChange) -> usize {
-    let row_bytes = |row: &Row| row.key().len() + row.value().len();
+    let row_bytes = |row: &Row| row.key().len() + row.value_len();
     row_bytes(change.row()) + change.previous().map_or(0, row_bytes)
 }

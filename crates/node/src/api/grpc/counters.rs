@@ -51,6 +51,8 @@ struct MethodCounters {
     handled: IntCounterVec,
     sent_bytes: IntCounter,
     requests: IntCounter,
+    received: IntCounter,
+    sent: IntCounter,
     /// Of failures and of successes. They appear with the first call, since most methods are never called.
     durations: [OnceLock<Vec<Histogram>>; 2],
     metrics: Arc<Metrics>,
@@ -64,6 +66,10 @@ pub(super) struct CountedCall {
 }
 
 impl MethodCounters {
+    fn takes_stream(&self) -> bool {
+        matches!(self.labels[0].as_str(), "client_stream" | "bidi_stream")
+    }
+
     fn histograms(&self, has_succeeded: bool) -> &[Histogram] {
         self.durations[usize::from(has_succeeded)].get_or_init(|| {
             let (metrics, [kind, _, name], success) =
@@ -102,6 +108,8 @@ impl MethodCounters {
                 "stream"
             }]),
             durations: Default::default(),
+            received: metrics.grpc_server_msg_received_total.with_label_values(&[kind, service, name]),
+            sent: metrics.grpc_server_msg_sent_total.with_label_values(&[kind, service, name]),
             metrics: Arc::clone(metrics),
             handled,
             sent_bytes: metrics.etcd_network_client_grpc_sent_bytes_total.clone(),
@@ -129,6 +137,9 @@ impl CallCounters {
         let method = Arc::clone(self.methods.get(path)?);
         method.started.inc();
         method.requests.inc();
+        if !method.takes_stream() {
+            method.received.inc();
+        }
         Some(CountedCall { method, code: Code::Cancelled, began: Instant::now() })
     }
 
@@ -137,10 +148,17 @@ impl CallCounters {
     }
 
     /// Counts a stream of requests as it is read.
-    pub(super) fn count_requests(&self, body: Body) -> Body {
+    pub(super) fn count_requests(&self, path: &str, body: Body) -> Body {
+        let (method, mut messages) = (
+            self.methods.get(path).filter(|method| method.takes_stream()).cloned(),
+            MessageStarts::default(),
+        );
         let received = self.received_bytes.clone();
         Body::new(body.map_frame(move |frame| {
             received.inc_by(frame.data_ref().map_or(0, Bytes::len) as u64);
+            if let (Some(method), Some(data)) = (&method, frame.data_ref()) {
+                method.received.inc_by(messages.count(data));
+            }
             frame
         }))
     }
@@ -152,7 +170,7 @@ impl CountedCall {
         if self.note(response.headers()) {
             return response;
         }
-        response.map(|body| Body::new(CountedBody { body, call: self }))
+        response.map(|body| Body::new(CountedBody { body, call: self, messages: MessageStarts::default() }))
     }
 
     /// Returns whether there is a status.
@@ -179,8 +197,35 @@ impl Drop for CountedCall {
     }
 }
 
+/// Follows the length prefixes of gRPC messages, wherever the frames are cut.
+#[derive(Default)]
+struct MessageStarts {
+    prefix_bytes: usize,
+    length: u32,
+    left: usize,
+}
+
+impl MessageStarts {
+    fn count(&mut self, mut data: &[u8]) -> u64 {
+        let mut count = 0;
+        loop {
+            let skipped = self.left.min(data.len());
+            self.left -= skipped;
+            let Some((byte, rest)) = data[skipped..].split_first() else { return count };
+            // The first of the five bytes is a flag, which the length shifts out.
+            (data, self.length) = (rest, self.length << 8 | u32::from(*byte));
+            self.prefix_bytes = (self.prefix_bytes + 1) % 5;
+            if self.prefix_bytes == 0 {
+                self.left = self.length as usize;
+                count += 1;
+            }
+        }
+    }
+}
+
 struct CountedBody {
     body: Body,
+    messages: MessageStarts,
     call: CountedCall,
 }
 
@@ -194,12 +239,15 @@ impl HttpBody for CountedBody {
     ) -> Poll<Option<Result<Frame<Bytes>, Self::Error>>> {
         let polled = ready!(Pin::new(&mut self.body).poll_frame(cx));
         match &polled {
-            Some(Ok(frame)) => match frame.trailers_ref() {
-                Some(trailers) => {
+            Some(Ok(frame)) => {
+                if let Some(data) = frame.data_ref() {
+                    let count = self.messages.count(data);
+                    self.call.method.sent.inc_by(count);
+                    self.call.method.sent_bytes.inc_by(data.len() as u64);
+                } else if let Some(trailers) = frame.trailers_ref() {
                     self.call.note(trailers);
                 }
-                None => self.call.method.sent_bytes.inc_by(frame.data_ref().map_or(0, Bytes::len) as u64),
-            },
+            }
             Some(Err(_)) => self.call.code = Code::Internal,
             None => {}
         }
@@ -212,5 +260,19 @@ impl HttpBody for CountedBody {
 
     fn size_hint(&self) -> SizeHint {
         self.body.size_hint()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn messages_are_counted_wherever_frames_are_cut() {
+        let stream = b"\0\0\0\0\x02ab\0\0\0\0\0\x01\0\0\0\x06abcdef";
+        for size in 1..=stream.len() {
+            let mut starts = MessageStarts::default();
+            assert_eq!(stream.chunks(size).map(|frame| starts.count(frame)).sum::<u64>(), 3);
+        }
     }
 }

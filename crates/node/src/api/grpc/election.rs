@@ -61,6 +61,7 @@ impl Election for EtcdApi {
         let (permit, LeaderRequest { name }) = permitted(request);
         let (found, revision) = self.service.candidates(&permit, &name, 1).await?;
         let leader = found.first().ok_or_else(|| Status::unknown("election: no leader"))?;
+        let leader = &self.service.load_value(permit.holder(), leader.clone(), self.deadline()).await?;
         let (header, kv) = (self.header(revision)?, Some(key_value(leader, false)));
         Ok(Response::new(LeaderResponse { header, kv }))
     }

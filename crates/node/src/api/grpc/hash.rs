@@ -2,7 +2,7 @@
 //! migration can be checked.
 
 use crc32c::crc32c_append;
-use kuberaft_backup::internal::{KEY_BUCKET, stored_row};
+use kuberaft_backup::internal::{KEY_BUCKET, hash_row};
 
 use crate::kv::{Keys, RangeRequest, RevisionError, Row, RowChange, View};
 use crate::types::Revision;
@@ -25,12 +25,7 @@ pub(super) fn hash(view: &View, at: Revision) -> Result<u32, RevisionError> {
         base.retain(|row| row.mod_revision() <= compacted);
         base.sort_unstable_by_key(Row::revision);
     }
-    let hash = base.iter().fold(crc32c_append(0, KEY_BUCKET), append);
+    let hash = base.iter().fold(crc32c_append(0, KEY_BUCKET), hash_row);
     let later = view.changes(compacted.next())?.map(RowChange::row);
-    Ok(later.take_while(|row| row.mod_revision() <= at).fold(hash, append))
-}
-
-fn append(hash: u32, row: &Row) -> u32 {
-    let (name, content) = stored_row(row);
-    crc32c_append(crc32c_append(hash, &name), &content)
+    Ok(later.take_while(|row| row.mod_revision() <= at).fold(hash, hash_row))
 }

@@ -59,7 +59,7 @@ impl EtcdApi {
         match self.frames(permit.holder(), answer, SMALL_BYTES, deadline).await {
             Ok(frames) => Ok(sending::response(frames.chain(sending::trailers(None)))),
             Err(error) if matches!(method, "Range" | "RangeStream") => Err(error.into()),
-            Err(_) => Err(RequestError::unanswered().into()),
+            Err(error) => Err(error.after_write().into()),
         }
     }
 
@@ -115,7 +115,7 @@ impl EtcdApi {
                     responses.with_frame(response(RangeResult { rows, ..RangeResult::default() }, None))?;
                 (rows, bytes) = (Vec::new(), 0);
             }
-            bytes += row.key().len() + row.value().len();
+            bytes += row.key().len() + row.value_len();
             rows.push(row);
         }
         // Only the last response has more than keys.

@@ -14,9 +14,12 @@ use tonic::Status;
 
 use crate::etcd::mvccpb::event::EventType;
 use crate::kv::Row;
+use crate::service::take_cached;
 
 /// A piece ends with the row that makes it this long.
 pub(super) const PIECE_BYTES: usize = 64 << 10;
+/// Stubs are loaded this many bytes at a time.
+const WINDOW_BYTES: usize = 256 << 10;
 /// A longer value is a piece of its own, without a copy.
 const COPIED_BYTES_MAX: usize = 16 << 10;
 // Numbers of fields: of `KeyValue`, of `Event`, and of `WatchResponse`.
@@ -27,7 +30,8 @@ const EVENT_KV: u32 = 2;
 const EVENT_PREV_KV: u32 = 3;
 const EVENTS: u32 = 11;
 
-/// A message, or several behind gRPC's prefixes. Iterating gives its bytes in pieces.
+/// A message, or several behind gRPC's prefixes. Iterating gives its bytes in pieces. An empty piece means that
+/// [`LateMessage::window`] must be loaded first.
 #[derive(Default)]
 pub(super) struct LateMessage {
     /// All but the rows.
@@ -40,11 +44,29 @@ pub(super) struct LateMessage {
     ready: SmallVec<[Bytes; 1]>,
     bytes: usize,
     references: usize,
+    /// The largest value that was a stub when it was added.
+    stub_bytes_max: usize,
 }
 
 enum RowList {
     Keys { field: u32, rows: IntoIter<Row>, keys_only: bool },
     Events(IntoIter<LateEvent>),
+}
+
+impl RowList {
+    /// The rows whose values are shown, of the first `count` items.
+    fn shown(&mut self, count: usize) -> impl Iterator<Item = &mut Row> {
+        let (rows, events): (&mut [Row], &mut [LateEvent]) = match self {
+            Self::Keys { keys_only: true, .. } => (&mut [], &mut []),
+            Self::Keys { rows, .. } => (rows.as_mut_slice(), &mut []),
+            Self::Events(events) => (&mut [], events.as_mut_slice()),
+        };
+        let events = events
+            .iter_mut()
+            .take(count)
+            .flat_map(|event| std::iter::once(&mut event.row).chain(&mut event.previous));
+        rows.iter_mut().take(count).chain(events)
+    }
 }
 
 /// A change as a watcher sees it.
@@ -79,7 +101,7 @@ impl LateMessage {
             self.bytes +=
                 rows.iter().map(|row| KeyFields::of(row, keys_only).field_bytes(field)).sum::<usize>();
             self.references += rows.capacity();
-            self.push_list(RowList::Keys { field, rows: rows.into_iter(), keys_only });
+            self.add_list(RowList::Keys { field, rows: rows.into_iter(), keys_only });
         }
         self
     }
@@ -88,7 +110,7 @@ impl LateMessage {
     pub(super) fn with_events(mut self, events: Vec<LateEvent>) -> Self {
         self.bytes += events.iter().map(|event| field_bytes(EVENTS, event.size_bytes())).sum::<usize>();
         self.references += 2 * events.capacity();
-        self.push_list(RowList::Events(events.into_iter()));
+        self.add_list(RowList::Events(events.into_iter()));
         self
     }
 
@@ -122,7 +144,38 @@ impl LateMessage {
         }
         self.encoded.extend_from_slice(&other.encoded);
         self.references += other.references;
+        self.stub_bytes_max = self.stub_bytes_max.max(other.stub_bytes_max);
         self
+    }
+
+    /// What a window takes at most once it is loaded.
+    pub(super) fn window_bytes(&self) -> usize {
+        if self.stub_bytes_max == 0 { 0 } else { self.bytes.min(WINDOW_BYTES + self.stub_bytes_max) }
+    }
+
+    /// Takes the next rows from the cache, and returns those that are not there.
+    pub(super) fn window(&mut self) -> Vec<&mut Row> {
+        if self.stub_bytes_max == 0 {
+            return Vec::new();
+        }
+        let (mut cold, mut bytes) = (Vec::new(), 0);
+        for (count, row) in self.lists.iter_mut().flat_map(|(_, list)| list.shown(usize::MAX)).enumerate() {
+            // An event is encoded with both of its rows.
+            if bytes >= WINDOW_BYTES && count >= 2 {
+                break;
+            }
+            bytes += row.key().len() + row.value_len();
+            if !take_cached(row) {
+                cold.push(row);
+            }
+        }
+        cold
+    }
+
+    fn add_list(&mut self, mut list: RowList) {
+        let stubs = list.shown(usize::MAX).filter(|row| row.is_stub());
+        self.stub_bytes_max = stubs.map(|row| row.value_len()).fold(self.stub_bytes_max, usize::max);
+        self.push_list(list);
     }
 
     fn push_list(&mut self, list: RowList) {
@@ -139,6 +192,9 @@ impl LateMessage {
                 break;
             };
             out.piece.put((&mut self.encoded).take(std::mem::take(bytes)));
+            if self.stub_bytes_max > 0 && !list.shown(1).all(take_cached) {
+                break;
+            }
             let written = match list {
                 RowList::Keys { field, rows, keys_only } => {
                     rows.next().map(|row| out.row(*field, &row, *keys_only))
@@ -164,6 +220,9 @@ impl Iterator for LateMessage {
         }
         if self.ready.is_empty() && !self.lists.is_empty() {
             self.encode_more();
+            if self.ready.is_empty() {
+                return Some(Bytes::new());
+            }
         }
         let piece = if self.ready.is_empty() {
             std::mem::take(&mut self.encoded).freeze()
@@ -190,13 +249,14 @@ impl PieceWriter<'_> {
             encode_key(field, WireType::Varint, out);
             encode_varint(number, out);
         }
-        if !fields.value.is_empty() {
-            put_field_head(VALUE, fields.value.len(), out);
+        if fields.value_bytes == 0 {
+            return;
         }
-        if fields.value.len() > COPIED_BYTES_MAX {
+        put_field_head(VALUE, fields.value_bytes, out);
+        if fields.value_bytes > COPIED_BYTES_MAX {
             self.ready.extend([out.split().freeze(), row.shared_value()]);
         } else {
-            out.put_slice(fields.value);
+            out.put_slice(row.value());
         }
     }
 
@@ -226,7 +286,7 @@ impl LateEvent {
 /// A key as `mvccpb.KeyValue` has it. The value is the last field, so that it can be sent by itself.
 struct KeyFields<'a> {
     key: &'a [u8],
-    value: &'a [u8],
+    value_bytes: usize,
     /// By their fields.
     numbers: [(u32, u64); 4],
 }
@@ -235,7 +295,7 @@ impl<'a> KeyFields<'a> {
     fn of(row: &'a Row, keys_only: bool) -> Self {
         Self {
             key: row.key(),
-            value: if keys_only { &[] } else { row.value() },
+            value_bytes: if keys_only { 0 } else { row.value_len() },
             numbers: [
                 (2, row.create_revision().0),
                 (3, row.mod_revision().0),
@@ -252,7 +312,7 @@ impl<'a> KeyFields<'a> {
 
     fn size_bytes(&self) -> usize {
         let numbers = self.present().map(|(field, number)| key_len(field) + encoded_len_varint(number));
-        let value = if self.value.is_empty() { 0 } else { field_bytes(VALUE, self.value.len()) };
+        let value = if self.value_bytes == 0 { 0 } else { field_bytes(VALUE, self.value_bytes) };
         field_bytes(KEY, self.key.len()) + value + numbers.sum::<usize>()
     }
 

@@ -208,12 +208,16 @@ impl GrpcRoutes {
     ) -> Response<Body> {
         let service = &self.api.service;
         if parts.uri.path() == WATCH {
-            return self.api.watch(permit.clone(), terms, self.counters.count_requests(body));
+            return self.api.watch(
+                permit.clone(),
+                terms,
+                self.counters.count_requests(parts.uri.path(), body),
+            );
         }
         if STREAMS.contains(&parts.uri.path()) {
             // The gateway has received all requests, so the call ends by itself.
             let is_complete = body.size_hint().exact().is_some();
-            let body = self.counters.count_requests(body);
+            let body = self.counters.count_requests(parts.uri.path(), body);
             let terms = if is_complete { terms.bounded() } else { terms };
             if parts.uri.path() == KEEP_ALIVE {
                 return self.api.keep_alive(permit.clone(), terms, body);

@@ -36,17 +36,23 @@ impl EtcdApi {
     pub(super) async fn frames(
         &self,
         holder: &Holder,
-        message: LateMessage,
+        mut message: LateMessage,
         free_bytes: usize,
         deadline: Instant,
     ) -> Result<impl Stream<Item = BodyFrame> + Send + use<>, RequestError> {
-        if message.size_bytes() <= free_bytes {
+        if message.size_bytes() <= super::SMALL_BYTES && message.window_bytes() > 0 {
+            self.service.load_values(holder, message.window(), deadline).await?;
+        }
+        // Values from the disk share no memory with the store, so only a few are free. One window covers `free_bytes`.
+        if message.size_bytes() <= free_bytes && message.window().is_empty() {
             return Ok(Either::Left(stream::iter(message.map(|piece| Ok(Frame::data(piece))))));
         }
         let compacted = self.service.handle()?.summary().compact_revision;
         // The connection has one piece, and the next one waits for it.
-        let bytes = message.own_bytes() + message.size_bytes().min(2 * PIECE_BYTES);
+        let bytes = message.window_bytes() + message.own_bytes() + message.size_bytes().min(2 * PIECE_BYTES);
         let share = self.service.response_share(holder, bytes, message.own_bytes(), deadline).await?;
+        // Until the first frame, a failure can still have a status.
+        self.service.load_values(holder, message.window(), deadline).await?;
         let (frames_in, mut frames) = mpsc::channel(1);
         // A body is not polled while its client does not read, so only a task can release the rows then.
         tokio::spawn(feed(Arc::clone(&self.service), holder.clone(), (message, compacted), share, frames_in));
@@ -79,8 +85,12 @@ async fn send_all(
         tokio::select! {
             biased;
             room = frames.reserve() => {
-                if piece.is_empty() {
-                    piece = message.next().unwrap_or_default();
+                while piece.is_empty() && room.is_ok() && let Some(next) = message.next() {
+                    piece = next;
+                    if piece.is_empty() {
+                        let deadline = service.time(Instant::now(), None).deadline();
+                        service.load_values(holder, message.window(), deadline).await?;
+                    }
                 }
                 // Otherwise the client has left, or the connection has all of it.
                 let Some(room) = room.ok().filter(|_| !piece.is_empty()) else { return Ok(()) };

@@ -80,6 +80,8 @@ fn in_etcds_words(error: &RequestError) -> Status {
     let code = match error.failure {
         RequestFailure::Denied(refusal) => return access(refusal, &error.detail),
         RequestFailure::Failed(code) => code,
+        // After this code, etcd's clients repeat a read at another member.
+        RequestFailure::Unreadable => return Status::unavailable(error.detail.clone()),
     };
     let is_unknown = error.outcome == WriteOutcome::Unknown;
     refuse(match code {

@@ -18,6 +18,9 @@ const ALIASES: &[(&str, &str, &str)] = &[
     ("kuberaft_raft_apply_duration_seconds", "etcd_server_apply_duration_seconds", ""),
     ("kuberaft_raft_snapshots_sent_total", "etcd_network_snapshot_send_success", ""),
     ("kuberaft_raft_snapshots_received_total", "etcd_network_snapshot_receive_success", ""),
+    ("kuberaft_kv_compact_revision", "etcd_debugging_mvcc_compact_revision", ""),
+    ("process_open_fds", "os_fd_used", ""),
+    ("process_max_fds", "os_fd_limit", ""),
     ("kuberaft_kv_keys", "etcd_debugging_mvcc_keys_total", ""),
     ("kuberaft_kv_watchers", "etcd_debugging_mvcc_watcher_total", ""),
 ];
@@ -37,6 +40,7 @@ pub(super) fn render(service: &Service) -> Result<Vec<u8>, String> {
     add("etcd_cluster_version", &format!("{{cluster_version=\"{minor}\"}}"), "gauge", &1);
     if let Ok(replica) = service.handle() {
         let status = replica.status();
+        add("etcd_debugging_mvcc_current_revision", "", "gauge", &replica.summary().revision);
         let (own, members) = (status.node_id, status.configuration.members());
         let pair = |remote: u64| format!("{{Local=\"{:x}\",Remote=\"{remote:x}\"}}", own.0);
         for id in members.keys() {

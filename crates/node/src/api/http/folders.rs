@@ -59,7 +59,7 @@ pub(super) async fn folders(service: Arc<Service>, request: Request, started: In
     let limit = usize::try_from(limit).unwrap_or(usize::MAX);
     let page = service.folders_as(&permit, (prefix, from), limit, parameters.consistency, deadline).await?;
     let folder = |FolderUsage { prefix, count, bytes }| FolderEntry { prefix: Text(prefix), count, bytes };
-    let key = |row: Row| SizedKey { entry: entry(&row, true), bytes: row.key().len() + row.value().len() };
+    let key = |row: Row| SizedKey { entry: entry(&row, true), bytes: row.key().len() + row.value_len() };
     let report = FoldersReport {
         revision: page.revision,
         count: page.count,

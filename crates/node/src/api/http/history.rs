@@ -22,8 +22,9 @@ pub(super) async fn history(service: Arc<Service>, request: Request, started: In
     let parameters = Parameters::parse(request.uri().query(), &["key", "since", "timeout"])?;
     let deadline = service.time(started, parameters.timeout).deadline();
     let key = parameters.key.ok_or_else(|| Problem::bad_request("the parameter `key` is required"))?;
-    let found = service.history_as(&permit, key, parameters.since, deadline).await?;
-    let rows: Vec<_> = found.oldest.iter().chain(found.changes.iter().map(RowChange::row)).collect();
+    let mut found = service.history_as(&permit, key, parameters.since, deadline).await?;
+    let rows: Vec<_> =
+        found.oldest.iter_mut().chain(found.changes.iter_mut().filter_map(RowChange::valued_row)).collect();
     let share = reserve_for(&service, &permit, rows, false, deadline).await?;
     let oldest = found.oldest.iter().map(|row| (row.mod_revision(), ChangeEntry::Put(entry(row, false))));
     let later = found.changes.iter().map(|change| (change.row().mod_revision(), change_entry(change)));

@@ -31,26 +31,31 @@ pub(super) async fn json_held(
     json_within(service, permit, body, Share::default(), deadline).await
 }
 
-/// Reserves the memory for a response with these rows. Encoding it first would keep an I/O thread busy for requests that then wait.
-pub(super) async fn reserve_for<'a>(
+/// Reserves the memory for a response with these rows, and loads them.
+/// Encoding it first would keep an I/O thread busy for requests that then wait.
+pub(super) async fn reserve_for(
     service: &Service,
     permit: &Permit,
-    rows: impl IntoIterator<Item = &'a Row>,
+    rows: Vec<&mut Row>,
     keys_only: bool,
     deadline: Instant,
 ) -> Result<Share, RequestError> {
     /// The names and numbers of one key in JSON.
     const ENTRY_BYTES: usize = 128;
     let (mut bytes, mut own_bytes) = (0, 0);
-    for row in rows {
-        bytes += ENTRY_BYTES + row.key().len() + if keys_only { 0 } else { row.value().len() };
+    for row in &rows {
+        bytes += ENTRY_BYTES + row.key().len() + if keys_only { 0 } else { row.value_len() };
         own_bytes += size_of::<Row>();
     }
-    if bytes <= SMALL_BYTES {
-        Ok(Share::default())
+    let share = if bytes <= SMALL_BYTES {
+        Share::default()
     } else {
-        service.response_share(permit.holder(), bytes, own_bytes, deadline).await
+        service.response_share(permit.holder(), bytes, own_bytes, deadline).await?
+    };
+    if !keys_only {
+        service.load_values(permit.holder(), rows, deadline).await?;
     }
+    Ok(share)
 }
 
 /// As [`json_held`], with the share from [`reserve_for`].

@@ -12,9 +12,11 @@ use super::access::permit;
 use super::problem::ProblemKinds;
 use super::query::{Parameters, decode_key, parse_condition, parse_idempotency_key};
 use super::{HttpResult, Problem, leases};
-use crate::api::request::body::{Framing, ReceivedBody, body_of, is_empty, receive};
+use crate::api::request::body::{Framing, ReceivedBody, SMALL_BYTES, held, is_empty, receive};
 use crate::client::wire::{KV_PREFIX, X_CREATE_REVISION, X_REVISION, X_VERSION};
+use crate::kv::Row;
 use crate::kv::{Action, Command, Condition, OpResult, Txn, TxnResult};
+use crate::service::{Permit, Share};
 use crate::service::{RequestError, Service};
 use crate::types::{LeaseId, Revision};
 
@@ -50,9 +52,32 @@ pub(super) async fn get(service: Arc<Service>, request: Request, started: Instan
     let key = parameters.key.ok_or_else(|| missing("key"))?;
     let deadline = service.time(started, parameters.timeout).deadline();
     let (found, _) = service.read_as(&permit, key, None, parameters.consistency, deadline).await?;
-    let value = found.ok_or_else(Problem::key_not_found)?.shared_value();
+    let (value, share) =
+        value_of(&service, &permit, found.ok_or_else(Problem::key_not_found)?, deadline).await?;
     let kind = if std::str::from_utf8(&value).is_ok() { TEXT } else { BYTES };
-    Ok(answer(body_of(&service, &permit, value, 0, deadline).await?, kind))
+    Ok(answer(shared_body(value, share), kind))
+}
+
+/// Reserves the memory for a value, and only then loads it.
+async fn value_of(
+    service: &Service,
+    permit: &Permit,
+    row: Row,
+    deadline: Instant,
+) -> Result<(Bytes, Option<Share>), RequestError> {
+    let share = if row.value_len() > SMALL_BYTES {
+        Some(service.response_share(permit.holder(), row.value_len(), 0, deadline).await?)
+    } else {
+        None
+    };
+    Ok((service.load_value(permit.holder(), row, deadline).await?.shared_value(), share))
+}
+
+fn shared_body(value: Bytes, share: Option<Share>) -> Body {
+    match share {
+        Some(share) => held(value, share),
+        None => value.into(),
+    }
 }
 
 /// `GET /v1/kv/{key}`.
@@ -65,7 +90,8 @@ pub(super) async fn kv_get(service: Arc<Service>, request: Request, started: Ins
     let (found, revision) =
         service.read_as(&permit, key, parameters.revision, parameters.consistency, deadline).await?;
     let row = found.ok_or_else(Problem::key_not_found)?;
-    let mut response = answer(body_of(&service, &permit, row.shared_value(), 0, deadline).await?, BYTES);
+    let (value, share) = value_of(&service, &permit, row.clone(), deadline).await?;
+    let mut response = answer(shared_body(value, share), BYTES);
     let headers = response.headers_mut();
     headers.insert(header::ETAG, etag(row.mod_revision()));
     headers.insert(X_REVISION, revision.0.into());

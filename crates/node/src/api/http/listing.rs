@@ -61,7 +61,7 @@ pub(super) async fn list(service: Arc<Service>, request: Request, started: Insta
     }
     let limit = parameters.limit.unwrap_or(if are_lines { u64::MAX } else { PAGE_KEYS });
     let (consistency, deadline) = (parameters.consistency, time.deadline());
-    let first = selection.read(&service, &from, limit, consistency, deadline).await?;
+    let mut first = selection.read(&service, &from, limit, consistency, deadline).await?;
     if are_lines {
         let headers = [
             (header::CONTENT_TYPE, LINES.to_owned()),
@@ -73,7 +73,14 @@ pub(super) async fn list(service: Arc<Service>, request: Request, started: Insta
         let bytes = pages.map_ok(Body::into_data_stream).try_flatten();
         return Ok((headers, Body::from_stream(bytes)).into_response());
     }
-    let share = reserve_for(&service, &selection.permit, &first.rows, selection.keys_only, deadline).await?;
+    let share = reserve_for(
+        &service,
+        &selection.permit,
+        first.rows.iter_mut().collect(),
+        selection.keys_only,
+        deadline,
+    )
+    .await?;
     let page = KeyPage {
         revision: first.revision,
         count: first.count,
@@ -155,7 +162,7 @@ impl Lines {
     /// The lines of the next page. An error breaks the connection, so that the client knows that keys are missing.
     async fn read(mut self) -> Result<Option<(Body, Self)>, RequestError> {
         let deadline = Instant::now() + self.time.request_timeout;
-        let page = match (self.first.take(), self.next.take()) {
+        let mut page = match (self.first.take(), self.next.take()) {
             (Some(first), _) => first,
             // The revision of the first page was reached here.
             (None, Some(from)) if self.left > 0 => {
@@ -164,7 +171,8 @@ impl Lines {
             (None, _) => return Ok(None),
         };
         let Selection { permit, keys_only, .. } = &self.selection;
-        let share = reserve_for(&self.service, permit, &page.rows, *keys_only, deadline).await?;
+        let share =
+            reserve_for(&self.service, permit, page.rows.iter_mut().collect(), *keys_only, deadline).await?;
         let mut text = Vec::new();
         for row in &page.rows {
             text.extend(encode(&entry(row, self.selection.keys_only)));
@@ -180,7 +188,7 @@ impl Lines {
 pub(super) fn page_len(rows: &[Row], keys_only: bool, bytes: &mut usize) -> usize {
     let is_full = |row: &Row| {
         let is_full = *bytes >= PAGE_BYTES;
-        *bytes += row.key().len() + if keys_only { 0 } else { row.value().len() };
+        *bytes += row.key().len() + if keys_only { 0 } else { row.value_len() };
         is_full
     };
     rows.iter().position(is_full).unwrap_or(rows.len())

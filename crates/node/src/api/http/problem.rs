@@ -113,11 +113,12 @@ impl From<RequestError> for Problem {
         let (status, name) = match failure {
             RequestFailure::Denied(refusal) => access(refusal).unwrap_or((status, name)),
             RequestFailure::Failed(_) => (status, name),
+            RequestFailure::Unreadable => (StatusCode::SERVICE_UNAVAILABLE, "unreadable"),
         };
         let reason = match failure {
             RequestFailure::Denied(AccessError::NoCredentials) => Some(NO_CREDENTIALS.into()),
             RequestFailure::Failed(ErrorCode::Administration(reason)) => Some(reason.code().into()),
-            RequestFailure::Denied(_) | RequestFailure::Failed(_) => None,
+            RequestFailure::Denied(_) | RequestFailure::Unreadable | RequestFailure::Failed(_) => None,
         };
         let outcome = status.is_server_error().then_some(outcome);
         Self { outcome, reason, retry_after, ..problem(status, name, detail) }

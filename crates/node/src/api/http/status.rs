@@ -126,7 +126,7 @@ fn probe(request: &Request, checks: &[(&str, Vec<String>)]) -> Response<Body> {
     let (mut text, mut is_fine) = (String::new(), true);
     for (name, reasons) in checks {
         is_fine &= reasons.is_empty();
-        if !has("verbose") {
+        if !has("verbose") && !has("verbose=true") {
             text.extend(reasons.iter().flat_map(|reason| [reason, "\n"]));
         } else if reasons.is_empty() {
             text.extend(["[+]", name, " ok\n"]);

@@ -6,7 +6,7 @@ use axum::extract::Request;
 use tokio::time::Instant;
 
 use super::access::permit;
-use super::json::{json_held, parse, read_json};
+use super::json::{json_within, parse, read_json, reserve_for};
 use super::listing::{PAGE_KEYS_MAX, page_len};
 use super::problem::ProblemKinds;
 use super::query::{Parameters, parse_idempotency_key};
@@ -33,9 +33,34 @@ pub(super) async fn txn(service: Arc<Service>, request: Request, started: Instan
         read_json(&service, request, service.settings.request_bytes_max, time).await?;
     let wanted: TxnRequest = parse(&bytes)?;
     let command = Command { action: parse_txn(&wanted)?.into(), idempotency_key };
-    let result = service.write_as(&permit, command, deadline).await?;
-    let answer = json_held(&service, &permit, &report(&wanted, &result, &mut 0), deadline).await;
+    let mut result = service.write_as(&permit, command, deadline).await?;
+    let mut stubs = Vec::new();
+    shown_stubs(&wanted, &mut result, &mut 0, &mut stubs);
+    let share =
+        reserve_for(&service, &permit, stubs, false, deadline).await.map_err(RequestError::after_write)?;
+    let answer = json_within(&service, &permit, &report(&wanted, &result, &mut 0), share, deadline).await;
     answer.map_err(|_| RequestError::unanswered().into())
+}
+
+/// Collects the stubs whose values [`report`] shows.
+fn shown_stubs<'a>(
+    wanted: &TxnRequest,
+    result: &'a mut TxnResult,
+    bytes: &mut usize,
+    stubs: &mut Vec<&'a mut Row>,
+) {
+    let ops = if result.unmet.is_none() { &wanted.then } else { &wanted.otherwise };
+    for pair in ops.iter().zip(&mut result.results) {
+        match pair {
+            (OpRequest::Txn(wanted), OpResult::Txn(result)) => shown_stubs(wanted, result, bytes, stubs),
+            (op, OpResult::Range(found)) => {
+                let keys_only = matches!(op, OpRequest::Get(GetRequest { keys_only: true, .. }));
+                let shown = page_len(&found.rows, keys_only, bytes);
+                stubs.extend(found.rows[..shown].iter_mut().filter(|row| !keys_only && row.is_stub()));
+            }
+            _ => {}
+        }
+    }
 }
 
 fn parse_txn(TxnRequest { compare, then, otherwise }: &TxnRequest) -> Result<Txn, Problem> {

@@ -4,14 +4,15 @@
 //! unless the history was compacted or its permission was revoked. Without changes, an event of type `progress` moves the id forward. Changes that wait
 //! for a slow client have a share of the memory for answers.
 
-use std::convert::Infallible;
+use std::collections::VecDeque;
 use std::future::ready;
 use std::sync::Arc;
 use std::time::Duration;
 
+use axum::body::Body;
 use axum::extract::Request;
+use axum::http::header;
 use axum::response::IntoResponse;
-use axum::response::sse::{Event, Sse};
 use futures_util::{StreamExt, stream};
 use tokio::time::{Instant, timeout};
 
@@ -22,14 +23,17 @@ use super::query::Parameters;
 use super::txn::entry;
 use super::{HttpResult, Problem};
 use crate::api::request::body::SMALL_BYTES;
-use crate::client::wire::{ChangeEntry, Text, WatchEvent};
-use crate::kv::{Keys, Row, RowChange};
-use crate::service::{Permit, Service, Share, Watch};
+use crate::client::wire::{ChangeEntry, Text};
+use crate::kv::{Keys, RowChange};
+use crate::service::{RequestError, Service, Share, Watch};
 use crate::types::Revision;
 
 /// After so long without a change, the client hears how far the watch is. So proxies keep the connection, and the server
 /// notices that a client is gone.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(15);
+
+/// A piece ends with the change that gives it this many bytes of keys and values.
+const PIECE_BYTES: usize = 128 << 10;
 
 /// `GET /v1/watch`.
 pub(super) async fn watch(service: Arc<Service>, request: Request, started: Instant) -> HttpResult {
@@ -49,63 +53,104 @@ pub(super) async fn watch(service: Arc<Service>, request: Request, started: Inst
     let watch = service.watch_as(&permit, keys, since, service.time(started, None).deadline()).await?;
     // A client whose connection breaks before the first change knows from where to continue, too.
     let begin = stream::once(ready(progress(&watch)));
-    let events = stream::unfold((service, Some(watch)), |(service, watch)| async move {
-        let (events, share, watch) = next(&service, watch?).await?;
-        let events = stream::iter(events).map(move |event| {
-            // Until the connection has taken the last one.
-            let _kept = &share;
-            event
-        });
-        Some((events, (service, watch)))
-    });
-    Ok(Sse::new(begin.chain(events.flatten()).map(Ok::<_, Infallible>)).into_response())
-}
-
-/// The next events with their share of the memory for answers, and the watch if it continues.
-async fn next(service: &Service, mut watch: Watch) -> Option<(Vec<Event>, Share, Option<Watch>)> {
-    let changes = match timeout(PROGRESS_INTERVAL, watch.next_audited(service)).await {
-        Err(_elapsed) => return Some((vec![progress(&watch)], Share::default(), Some(watch))),
-        Ok(Ok(delivery)) => delivery?.changes,
-        Ok(Err(error)) => {
-            let kind = if error.is_denial() { "denied" } else { "compacted" };
-            let end = Event::default().event(kind).data(error.to_string());
-            return Some((vec![end], Share::default(), None));
-        }
+    let feed = EventFeed {
+        service,
+        watch,
+        changes: VecDeque::new(),
+        is_within_event: false,
+        has_ended: false,
+        share: Share::default(),
     };
-    let share = share_for(service, watch.permit(), &changes).await;
-    let revisions = changes.chunk_by(|a, b| a.row().mod_revision() == b.row().mod_revision());
-    Some((revisions.map(event).collect(), share, Some(watch)))
+    let headers = [(header::CONTENT_TYPE, "text/event-stream"), (header::CACHE_CONTROL, "no-cache")];
+    let pieces = begin.map(Ok).chain(stream::try_unfold(Box::new(feed), |mut feed| async move {
+        Ok::<_, RequestError>(feed.next().await?.map(|piece| (piece, feed)))
+    }));
+    Ok((headers, Body::from_stream(pieces)).into_response())
 }
 
-/// Waits until there is memory for these changes. The watch cannot go without it, as it will not see them again.
-async fn share_for(service: &Service, permit: &Permit, changes: &[RowChange]) -> Share {
-    let bytes_of = |row: &Row| row.key().len() + row.value().len();
-    let shown = |change: &RowChange| {
-        bytes_of(change.row()) + change.previous().filter(|_| change.row().is_deletion()).map_or(0, bytes_of)
-    };
-    let bytes: usize = changes.iter().map(shown).sum();
-    if bytes <= SMALL_BYTES {
-        return Share::default();
-    }
-    loop {
-        let deadline = Instant::now() + service.settings.request_timeout;
-        if let Ok(share) = service.answer_memory.acquire(permit.holder(), bytes, deadline).await {
-            return share;
+/// Writes the events in pieces, because one revision can delete more values than fit the memory.
+struct EventFeed {
+    service: Arc<Service>,
+    watch: Watch,
+    /// What is left of the last delivery.
+    changes: VecDeque<RowChange>,
+    is_within_event: bool,
+    has_ended: bool,
+    /// Of the last piece, until the connection asks for the next.
+    share: Share,
+}
+
+impl EventFeed {
+    /// An error breaks the connection. The client then resumes after its last whole event.
+    async fn next(&mut self) -> Result<Option<Vec<u8>>, RequestError> {
+        self.share = Share::default();
+        if self.has_ended {
+            return Ok(None);
         }
+        if self.changes.is_empty() {
+            self.changes = VecDeque::new();
+            match timeout(PROGRESS_INTERVAL, self.watch.next_audited(&self.service)).await {
+                Err(_elapsed) => return Ok(Some(progress(&self.watch))),
+                Ok(Ok(None)) => return Ok(None),
+                Ok(Ok(Some(delivery))) => self.changes = delivery.changes.into(),
+                Ok(Err(error)) => {
+                    self.has_ended = true;
+                    let kind = if error.is_denial() { "denied" } else { "compacted" };
+                    return Ok(Some(
+                        format!("event: {kind}\ndata: {}\n\n", error.to_string().replace(['\n', '\r'], " "))
+                            .into(),
+                    ));
+                }
+            }
+        }
+        let count = self.load().await?;
+        Ok(Some(self.encode(count)))
+    }
+
+    /// Waits for the memory of the next changes, and loads them. Returns how many they are.
+    async fn load(&mut self) -> Result<usize, RequestError> {
+        let (mut rows, mut count, mut bytes) = (Vec::new(), 0, 0);
+        for change in &mut self.changes {
+            if bytes >= PIECE_BYTES {
+                break;
+            }
+            count += 1;
+            bytes += change.row().key().len();
+            rows.extend(change.valued_row().inspect(|row| bytes += row.value_len()));
+        }
+        let (service, holder) = (&self.service, self.watch.permit().holder());
+        let deadline = || Instant::now() + service.settings.request_timeout;
+        // The watch cannot go without them, as it will not see them again.
+        while bytes > SMALL_BYTES && self.share.amount() == 0 {
+            self.share = service.answer_memory.acquire(holder, bytes, deadline()).await.unwrap_or_default();
+        }
+        service.load_values(holder, rows, deadline()).await.map(|()| count)
+    }
+
+    /// The data of each event is a [`WatchEvent`](crate::client::wire::WatchEvent).
+    fn encode(&mut self, count: usize) -> Vec<u8> {
+        let mut text = Vec::new();
+        for _ in 0..count {
+            let Some(change) = self.changes.pop_front() else { break };
+            let revision = change.row().mod_revision();
+            if !self.is_within_event {
+                text.extend(
+                    format!("event: changes\nid: {revision}\ndata: {{\"revision\":{revision},\"changes\":[")
+                        .bytes(),
+                );
+            }
+            serde_json::to_writer(&mut text, &change_entry(&change)).expect("changes have only string keys");
+            self.is_within_event =
+                self.changes.front().is_some_and(|next| next.row().mod_revision() == revision);
+            text.extend(if self.is_within_event { "," } else { "]}\n\n" }.bytes());
+        }
+        text.shrink_to_fit();
+        text
     }
 }
 
-fn progress(watch: &Watch) -> Event {
-    let through = watch.through().to_string();
-    Event::default().event("progress").id(&through).data(through)
-}
-
-/// Changes of one revision.
-fn event(changes: &[RowChange]) -> Event {
-    let revision = changes[0].row().mod_revision();
-    let data = WatchEvent { revision, changes: changes.iter().map(change_entry).collect() };
-    let data = serde_json::to_string(&data).expect("changes have only string keys");
-    Event::default().event("changes").id(revision.to_string()).data(data)
+fn progress(watch: &Watch) -> Vec<u8> {
+    format!("event: progress\nid: {0}\ndata: {0}\n\n", watch.through()).into()
 }
 
 pub(super) fn change_entry(change: &RowChange) -> ChangeEntry {

@@ -33,11 +33,14 @@ pub(in crate::api) fn check_leader(service: &Service, headers: &HeaderMap) -> Re
 /// Ends server-sent events with an event of type `no_leader` when the node has lost its leader.
 pub(in crate::api) fn while_led(events: Body, service: Arc<Service>) -> Body {
     let lost = Box::pin(async move { service.leader_lost().await });
-    Body::from_stream(stream::unfold(Some((events.into_data_stream(), lost)), |state| async move {
-        let (mut events, mut lost) = state?;
+    Body::from_stream(stream::unfold(Some((events.into_data_stream(), lost, true)), |state| async move {
+        let (mut events, mut lost, is_between) = state?;
         tokio::select! {
-            event = events.next() => Some((event?, Some((events, lost)))),
-            () = &mut lost => Some((Ok(Bytes::from_static(LAST_EVENT)), None)),
+            piece = events.next() => {
+                let is_between = matches!(&piece, Some(Ok(piece)) if piece.ends_with(b"\n\n"));
+                Some((piece?, Some((events, lost, is_between))))
+            }
+            () = &mut lost, if is_between => Some((Ok(Bytes::from_static(LAST_EVENT)), None)),
         }
     }))
 }

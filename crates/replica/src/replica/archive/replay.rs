@@ -1,17 +1,19 @@
-//! Applies archived entries to a backup, in memory, up to a revision or a time.
+//! Applies archived entries to a backup up to a revision or a time.
 
 use std::io::Read;
+use std::path::Path;
 
 use bytes::Bytes;
 
 use super::{ArchiveError, ArchivePage, StateStamp};
-use crate::kv::internal::{StateMachine, StateRecord, StateView, WallTime};
+use crate::kv::internal::{StateRecord, StateView, WallTime};
 use crate::kv::{Row, Store};
 use crate::raft::{ApplyInput, Committed, Entry, FEATURE_LEVEL};
 use crate::replica::internal::BatchApply;
 use crate::replica::snapshot::file::{FileError, SnapshotReader};
 use crate::replica::snapshot::{Cut, PendingLoads};
 use crate::replica::{Apply, ApplyError, BatchOutput, SharedStore};
+use crate::storage::state::internal::Scratch;
 use crate::storage::{Checkpoint, StagingArea, StorageError};
 use crate::types::{ClusterId, LogIndex, Revision};
 
@@ -47,9 +49,10 @@ pub struct Replay {
     kept: Option<Replayed>,
     is_done: bool,
     trace: Option<KeyTrace>,
+    scratch: Scratch,
 }
 
-struct InMemory(Store);
+struct InMemory(Scratch, Store);
 
 impl StagingArea for InMemory {
     fn disk_bytes_max(_: u64) -> u64 {
@@ -58,7 +61,7 @@ impl StagingArea for InMemory {
 
     fn write(&mut self, records: &[StateRecord]) -> Result<(), StorageError> {
         for record in records {
-            self.0.load(record.clone());
+            self.0.load(&mut self.1, record.clone());
         }
         Ok(())
     }
@@ -74,9 +77,21 @@ impl Replay {
     /// # Errors
     /// The backup cannot be read, or is damaged.
     pub fn begin(backup: &mut dyn Read, goal: ReplayGoal) -> Result<Self, FileError> {
+        Self::begin_with(backup, goal, None)
+    }
+
+    /// As [`Self::begin`], with the large values in files in `scratch`.
+    #[doc(hidden)]
+    pub fn begin_with(
+        backup: &mut dyn Read,
+        goal: ReplayGoal,
+        scratch: Option<&Path>,
+    ) -> Result<Self, FileError> {
         let mut reader = SnapshotReader::open(backup)?;
         let (cluster_id, unix_ms) = (reader.about().cluster_id, reader.about().taken_unix_ms);
-        let loaded = reader.restore(InMemory(Store::at(reader.about().revision)))?;
+        let (scratch, store) = Scratch::with_store(scratch, reader.about().revision);
+        let loaded = reader.restore(InMemory(scratch, store))?;
+        let InMemory(scratch, store) = loaded.staging;
         let covered = Checkpoint {
             applied: loaded.snapshot.position,
             time: loaded.snapshot.time,
@@ -85,9 +100,9 @@ impl Replay {
             configuration_index: loaded.snapshot.configuration_index,
             installed: false,
         };
-        let apply = Apply::new(SharedStore::new(loaded.staging.0), PendingLoads::default(), &covered);
+        let apply = Apply::new(SharedStore::new(store), PendingLoads::default(), &covered);
         let kept = matches!(goal, ReplayGoal::Time(_)).then(|| Replayed { cut: apply.cut(), unix_ms });
-        Ok(Self { cluster_id, apply, goal, unix_ms, kept, is_done: false, trace: None })
+        Ok(Self { cluster_id, apply, goal, unix_ms, kept, is_done: false, trace: None, scratch })
     }
 
     /// Returns the last entry that was applied, and the revision after it.
@@ -138,20 +153,20 @@ impl Replay {
 
     fn apply_all(&mut self, entries: Vec<Entry>) -> Result<(), ArchiveError> {
         let (ReplayGoal::Revision(goal), None) = (self.goal, &self.kept) else {
-            let changes = apply_batch(&mut self.apply, entries)?;
+            let changes = apply_batch(&mut self.apply, &mut self.scratch, entries)?;
             if let Some(trace) = &mut self.trace {
                 trace.take(changes);
             }
             return Ok(());
         };
         let (store, covered) = (self.apply.store().fork(), self.apply.checkpoint());
-        apply_batch(&mut self.apply, entries.clone())?;
+        apply_batch(&mut self.apply, &mut self.scratch, entries.clone())?;
         if self.reached().1 > goal {
             // The goal is within this batch, so a fork repeats it entry by entry.
             let mut fork = Apply::new(SharedStore::new(store), PendingLoads::default(), &covered);
             for entry in entries {
                 self.kept = Some(Replayed { cut: fork.cut(), unix_ms: self.unix_ms });
-                apply_batch(&mut fork, vec![entry])?;
+                apply_batch(&mut fork, &mut self.scratch, vec![entry])?;
                 if fork.store().revision() > goal {
                     break;
                 }
@@ -241,12 +256,20 @@ impl KeyTrace {
 }
 
 /// Returns the changes.
-fn apply_batch(apply: &mut Apply, entries: Vec<Entry>) -> Result<Vec<StateRecord>, ArchiveError> {
+fn apply_batch(
+    apply: &mut Apply,
+    scratch: &mut Scratch,
+    entries: Vec<Entry>,
+) -> Result<Vec<StateRecord>, ArchiveError> {
     let entries = entries.into_iter().map(|entry| Committed { entry, proposal: None }).collect();
     let mut out = BatchOutput::default();
     let applied = apply.apply_batch(vec![ApplyInput::Entries(entries)], &mut out);
+    for change in &out.changes {
+        scratch.keep(change);
+    }
     applied.map(|()| out.changes).map_err(|error| match error {
         ApplyError::Unappliable(entry) => ArchiveError::Unappliable(entry),
-        ApplyError::Load(error) => unreachable!("a replay installs no snapshot, but: {error}"),
+        // As an error of the archive, it would make a restore go around a sound object.
+        ApplyError::Load(error) => panic!("a scratch file has failed: {error}"),
     })
 }

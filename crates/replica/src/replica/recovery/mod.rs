@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 
 use super::snapshot::Shelf;
 use super::{Apply, ApplyError, BatchOutput, Core, ReplicaLog, SharedStore, Unappliable};
-use crate::kv::Store;
+
 use crate::kv::internal::stored_bytes;
 use crate::kv::internal::{StateMachine, StateRecord};
 use crate::plant::{Plant, Planted};
@@ -114,7 +114,7 @@ pub fn recover<F: Files, S: CheckpointStore>(
         return Err(Outdated { needed, understood }.into());
     }
     let planted = Planted::from(settings.rules);
-    let mut store = Store::at(state.checkpoint().revision).with_rules(planted.into());
+    let mut store = super::shared_store::empty_store(&state).with_rules(planted.into());
     let forgets = planted.is(Plant::ForgetOutcomes);
     state.restore(&mut |record| {
         if !(forgets && matches!(record, StateRecord::Outcome(_))) {

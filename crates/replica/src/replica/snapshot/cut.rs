@@ -87,7 +87,11 @@ fn pack(
         let (number, records) = (number - 1, Bytes::copy_from_slice(records));
         take(Chunk { number, crc: Chunk::checksum(id, number, &records), records, total })
     };
-    for record in records {
+    for record in crate::kv::internal::whole_records(records) {
+        // Without its last chunk, nobody takes it for a whole snapshot.
+        let Ok(record) = record.inspect_err(|error| tracing::warn!("aborted a snapshot: {error}")) else {
+            return;
+        };
         let end = content.len();
         record.encode(&mut content);
         total += 1;

@@ -100,7 +100,9 @@ impl<G: StagingArea> IncomingSnapshot<G> {
         let checked = match record {
             StateRecord::Row(row) => self.check_row(row),
             StateRecord::Compaction(revision) => self.check_compaction(*revision),
-            StateRecord::Quota(quota) if quota.index > self.header.snapshot.position.index => {
+            StateRecord::Quota(quota) | StateRecord::MemoryQuota(quota)
+                if quota.index > self.header.snapshot.position.index =>
+            {
                 Err("a quota that was set after the snapshot")
             }
             StateRecord::Time(mark)
@@ -108,7 +110,7 @@ impl<G: StagingArea> IncomingSnapshot<G> {
             {
                 Err("a time of a revision that the snapshot does not have")
             }
-            StateRecord::Quota(_) | StateRecord::Time(_) => Ok(()),
+            StateRecord::Quota(_) | StateRecord::MemoryQuota(_) | StateRecord::Time(_) => Ok(()),
             StateRecord::Lease(lease) => self.check_lease(lease),
             StateRecord::Owner(owner) if self.last_lease.take() == Some((owner.index, owner.id)) => Ok(()),
             StateRecord::Owner(_) => Err("an owner that does not follow its lease"),

@@ -232,6 +232,8 @@ pub struct Dispatcher<W: Waiters> {
     stopping: Option<Instant>,
     /// The log and apply are each owed a job, even an empty one.
     is_log_tick_due: bool,
+    /// Proposed with each quota.
+    pub(super) memory_quota_bytes: Option<u64>,
     is_apply_tick_due: bool,
 }
 
@@ -262,6 +264,7 @@ impl<W: Waiters> Dispatcher<W> {
             dropped: Vec::new(),
             stopping: None,
             is_log_tick_due: false,
+            memory_quota_bytes: None,
             is_apply_tick_due: false,
         }
     }
@@ -437,10 +440,16 @@ impl<W: Waiters> Dispatcher<W> {
         if self.stopping.is_some() || self.core.raft().status(clock()).role != RoleName::Leader {
             return;
         }
-        self.last_id = self.last_id.wrapping_add(1);
-        let command = Command::from(action).encode();
-        let (id, deadline) = (ProposalId(self.last_id), clock().after(UPKEEP_TIMEOUT));
-        self.step(clock, Event::Propose { proposals: vec![Proposal { id, command, deadline }] });
+        // Below its feature level, admission drops it.
+        let memory = self
+            .memory_quota_bytes
+            .filter(|_| matches!(action, Action::SetQuota(_)))
+            .map(upkeep::memory_quota_entry);
+        for command in memory.into_iter().chain([Command::from(action).encode()]) {
+            self.last_id = self.last_id.wrapping_add(1);
+            let (id, deadline) = (ProposalId(self.last_id), clock().after(UPKEEP_TIMEOUT));
+            self.step(&clock, Event::Propose { proposals: vec![Proposal { id, command, deadline }] });
+        }
     }
 
     fn administrator(&mut self, reply: W::Admin) -> RequestId {

@@ -1,7 +1,9 @@
 //! What the core is told besides events: how much room the disks have, the time of day, and that time passes without any entry.
 
 use super::{Dispatcher, Waiters};
+use crate::kv::access::{AccessChange, Principal};
 use crate::kv::internal::WallTime;
+use crate::kv::{Submission, Work};
 use crate::raft::internal::DiskRoom;
 use crate::types::Instant;
 
@@ -21,4 +23,18 @@ pub fn request_upkeep<W: Waiters>(dispatcher: &mut Dispatcher<W>) {
     let is_running = dispatcher.stopping.is_none();
     dispatcher.is_log_tick_due = is_running && dispatcher.log_jobs == 0;
     dispatcher.is_apply_tick_due = is_running && dispatcher.apply_jobs == 0;
+}
+
+/// Tells the core that its connection to `peer` broke, and that a new one was refused.
+pub fn note_refused<W: Waiters>(dispatcher: &mut Dispatcher<W>, now: Instant, peer: crate::types::NodeId) {
+    dispatcher.core.note_refused(now, peer);
+}
+
+pub(super) fn memory_quota_entry(bytes: u64) -> bytes::Bytes {
+    Submission {
+        principal: Some(Principal::Member),
+        shown: Vec::new(),
+        work: Work::Access(AccessChange::SetMemoryQuota(bytes)),
+    }
+    .encode()
 }

@@ -5,7 +5,8 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 use super::DataDir;
-use crate::kv::{Action, Command};
+use crate::kv::access::AccessChange;
+use crate::kv::{Action, Command, Submission, Work};
 use crate::raft::EntryKind;
 use crate::storage::files::OsFiles;
 use crate::storage::state::SledStore;
@@ -86,10 +87,14 @@ impl DataDir {
         {
             return Ok(true);
         }
-        // A leader proposes the quota by itself.
+        // A leader proposes the quotas by itself.
         let is_write = |entry: &StoredEntry| {
             entry.kind == EntryKind::Command as u8
-                && !matches!(Command::decode(&entry.data), Ok(Command { action: Action::SetQuota(_), .. }))
+                && !matches!(
+                    Submission::decode(&entry.data).map(|submission| submission.work),
+                    Ok(Work::Command(Command { action: Action::SetQuota(_), .. })
+                        | Work::Access(AccessChange::SetMemoryQuota(_)))
+                )
         };
         let mut has_write = false;
         inspect(&OsFiles, &self.wal_path(), None, &mut |record| {

@@ -17,6 +17,14 @@ const PREFIX: &str = "kuberaft-";
 /// The new link before the exchange, and the old log after it.
 const SWAPPED: &str = "wal.swapped";
 
+/// Where the log is to be when it is opened.
+pub(super) enum LogPlace {
+    /// For tools.
+    AsFound,
+    Inside,
+    Below(PathBuf),
+}
+
 /// The folder of the log, if it is outside the data directory.
 fn linked(data: &Path) -> Option<PathBuf> {
     fs::read_link(data.join("wal")).ok().map(|target| data.join(target))
@@ -53,11 +61,37 @@ pub fn find_log(root: &Path, wal_dir: &Path) -> Result<(), StorageError> {
     }
 }
 
-/// Has the log moved to `wal_dir` before it is opened.
+fn is_log(folder: &Path) -> bool {
+    folder.file_name().is_some_and(|name| name.to_string_lossy().starts_with(PREFIX))
+}
+
+/// Keeps a member that has lost its data directory, but not its log, from founding an empty cluster.
+///
+/// # Errors
+/// `root` has no log, and `wal_dir` has one of kuberaft or of etcd.
+pub fn refuse_lost_data(root: &Path, wal_dir: &Path) -> Result<(), StorageError> {
+    let is_any_log =
+        |path: &PathBuf| is_log(path) || path.extension().is_some_and(|extension| extension == "wal");
+    let Some(found) = list(wal_dir).unwrap_or_default().into_iter().find(is_any_log) else { return Ok(()) };
+    if linked(&root.join("data")).is_some() || DataDir::has_log(root)? {
+        return Ok(());
+    }
+    super::refuse_foreign(root)?;
+    let what = format!(
+        "it is empty, but --wal-dir has the log {}. Mount or restore the data directory, or remove that log to start empty",
+        found.display()
+    );
+    Err(StorageError::Identity { path: root.to_owned(), what })
+}
+
+/// Has the log moved to `wal_dir` before it is opened, or else into the data directory.
 ///
 /// # Errors
 /// That directory cannot be created.
-pub fn place_log(directory: &mut DataDir, wal_dir: &Path) -> Result<(), StorageError> {
+pub fn place_log(directory: &mut DataDir, wal_dir: Option<&Path>) -> Result<(), StorageError> {
+    // Otherwise a copy of the data directory would write into the original's log.
+    directory.log_place = LogPlace::Inside;
+    let Some(wal_dir) = wal_dir else { return Ok(()) };
     fs::create_dir_all(wal_dir).map_err(StorageError::disk("create", wal_dir))?;
     let wal_dir = fs::canonicalize(wal_dir).map_err(StorageError::disk("resolve", wal_dir))?;
     if fs::canonicalize(&directory.data).is_ok_and(|data| wal_dir.starts_with(data)) {
@@ -65,24 +99,32 @@ pub fn place_log(directory: &mut DataDir, wal_dir: &Path) -> Result<(), StorageE
         return Err(StorageError::Identity { path: directory.data.clone(), what });
     }
     for folder in list(&wal_dir)? {
-        let is_log = folder.file_name().is_some_and(|name| name.to_string_lossy().starts_with(PREFIX));
-        if is_log && Some(&folder) != linked(&directory.data).as_ref() {
+        if is_log(&folder) && Some(&folder) != linked(&directory.data).as_ref() {
             tracing::warn!(path = %folder.display(), "--wal-dir has a log that this data directory does not use");
         }
     }
-    directory.wal_dir = Some(wal_dir);
+    directory.log_place = LogPlace::Below(wal_dir);
     Ok(())
 }
 
 /// Copies the log to its place, and switches to the copy with one rename.
 pub(super) fn settle(directory: &mut DataDir) -> Result<(), StorageError> {
-    let (data, Some(wal_dir)) = (&directory.data, &directory.wal_dir) else { return Ok(()) };
+    let (data, wal_dir) = match &directory.log_place {
+        LogPlace::AsFound => return Ok(()),
+        LogPlace::Inside => (&directory.data, None),
+        LogPlace::Below(wal_dir) => (&directory.data, Some(wal_dir.as_path())),
+    };
     remove(&data.join(SWAPPED))?;
     let old = linked(data);
-    if old.as_deref().and_then(Path::parent) == Some(wal_dir) {
+    // A link that the operator has made stays.
+    let is_foreign = wal_dir.is_none() && old.as_deref().is_some_and(|old| !is_log(old));
+    if is_foreign || old.as_deref().and_then(Path::parent) == wal_dir {
         return Ok(());
     }
-    let copy = wal_dir.join(format!("copy-{}", directory.identity.node_id));
+    let copy = wal_dir.map_or_else(
+        || data.join(SWAPPED),
+        |wal_dir| wal_dir.join(format!("copy-{}", directory.identity.node_id)),
+    );
     remove(&copy)?;
     std::os::unix::fs::DirBuilderExt::mode(&mut fs::DirBuilder::new(), 0o700)
         .create(&copy)
@@ -92,11 +134,16 @@ pub(super) fn settle(directory: &mut DataDir) -> Result<(), StorageError> {
         fs::copy(&file, &to).map_err(StorageError::disk("copy the log to", &to))?;
         sync(&to)?;
     }
-    let folder = wal_dir.join(format!("{PREFIX}{:016x}", random(wal_dir)?));
-    rename(&copy, &folder)?;
-    sync_with_parents(&folder)?;
-    link(data, &folder)?;
-    tracing::info!(path = %folder.display(), "moved the write-ahead log");
+    if let Some(wal_dir) = wal_dir {
+        let folder = wal_dir.join(format!("{PREFIX}{:016x}", random(wal_dir)?));
+        rename(&copy, &folder)?;
+        sync_with_parents(&folder)?;
+        link(data, &folder)?;
+    } else {
+        sync(&copy)?;
+        exchange(data)?;
+    }
+    tracing::info!(path = %wal_dir.unwrap_or(data).display(), "moved the write-ahead log");
     if let Some(old) = old {
         tracing::warn!(path = %old.display(), "the earlier log is kept, as a copy of the data directory may use it");
     }
@@ -104,9 +151,14 @@ pub(super) fn settle(directory: &mut DataDir) -> Result<(), StorageError> {
 }
 
 fn link(data: &Path, folder: &Path) -> Result<(), StorageError> {
-    let (wal, swapped) = (data.join("wal"), data.join(SWAPPED));
+    let swapped = data.join(SWAPPED);
     remove(&swapped)?;
     std::os::unix::fs::symlink(folder, &swapped).map_err(StorageError::disk("link", &swapped))?;
+    exchange(data)
+}
+
+fn exchange(data: &Path) -> Result<(), StorageError> {
+    let (wal, swapped) = (data.join("wal"), data.join(SWAPPED));
     sync(data)?;
     // A plain rename cannot replace a directory with a link.
     let exchanged = renameat_with(CWD, &swapped, CWD, &wal, RenameFlags::EXCHANGE);

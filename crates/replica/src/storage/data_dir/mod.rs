@@ -69,10 +69,14 @@ pub mod internal {
 }
 
 /// The layout of the directory that this version reads and writes.
-const FORMAT: u32 = 7;
+const FORMAT: u32 = 8;
 /// The formats that differ only in where large values are. A directory keeps its own until [`raise_value_layout`].
-const VALUE_LAYOUTS: [(u32, ValueLayout); 3] =
-    [(5, ValueLayout::Inline), (6, ValueLayout::Single), (FORMAT, ValueLayout::Files)];
+const VALUE_LAYOUTS: [(u32, ValueLayout); 4] = [
+    (5, ValueLayout::Inline),
+    (6, ValueLayout::Single),
+    (7, ValueLayout::Files),
+    (FORMAT, ValueLayout::Digests),
+];
 const IDENTITY: &str = "identity";
 const INTENT: &str = "bootstrap_intent";
 
@@ -112,7 +116,7 @@ pub struct DataDir {
     identity: Identity,
     intent: Option<BootstrapIntent>,
     options: Options,
-    wal_dir: Option<PathBuf>,
+    log_place: log_place::LogPlace,
 }
 
 impl DataDir {
@@ -203,7 +207,8 @@ impl DataDir {
             identity = read_identity(&database, &data)?;
         }
         let intent = database.get(INTENT)?;
-        let mut opened = Self { data, lock, database, identity, intent, options, wal_dir: None };
+        let mut opened =
+            Self { data, lock, database, identity, intent, options, log_place: log_place::LogPlace::AsFound };
         log_place::lock_linked(&opened.data, &mut opened.lock)?;
         opened.settle_cluster()?;
         Ok(opened)

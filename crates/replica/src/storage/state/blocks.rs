@@ -15,7 +15,7 @@ use bytes::Bytes;
 use crc32c::{crc32c, crc32c_append};
 
 use super::Contents;
-use super::values::{BlockItem, OFFSET_STUB, RowStub, STUB, large_row};
+use super::values::{BlockItem, DIGEST_STUB, OFFSET_STUB, RowStub, STUB, large_row};
 use crate::kv::internal::StateRecord;
 use crate::types::{LogIndex, Revision, RowRevision};
 
@@ -54,6 +54,7 @@ impl Last {
             | StateRecord::Time(_)
             | StateRecord::Owner(_)
             | StateRecord::Eviction(_)
+            | StateRecord::MemoryQuota(_)
             | StateRecord::Lease(_) => {}
             StateRecord::Outcome(outcome) => self.outcome = outcome.index,
             StateRecord::Access(access) => self.outcome = access.index(),
@@ -71,6 +72,7 @@ impl Last {
             | StateRecord::Time(_)
             | StateRecord::Owner(_)
             | StateRecord::Eviction(_)
+            | StateRecord::MemoryQuota(_)
             | StateRecord::Lease(_) => false,
             StateRecord::Outcome(outcome) => outcome.index <= self.outcome,
             StateRecord::Access(access) => access.index() <= self.outcome,
@@ -114,6 +116,7 @@ impl Block {
             | StateRecord::Time(_)
             | StateRecord::Owner(_)
             | StateRecord::Eviction(_)
+            | StateRecord::MemoryQuota(_)
             | StateRecord::Lease(_) => {}
             StateRecord::Outcome(_) | StateRecord::Access(_) => self.outcomes += 1,
         }
@@ -184,6 +187,8 @@ pub(super) struct BlockReader {
     pub(super) last: Last,
     /// Of the large values that were in blocks and not in the value file.
     pub(super) inline_value_bytes: u64,
+    /// Of those whose stubs have no digest.
+    pub(super) undigested_bytes: u64,
     expected_pieces: u32,
     next_piece: u32,
     content: Vec<u8>,
@@ -198,6 +203,7 @@ impl BlockReader {
             contents,
             last,
             inline_value_bytes: 0,
+            undigested_bytes: 0,
             expected_pieces: 0,
             next_piece: 0,
             content: Vec::new(),
@@ -250,12 +256,15 @@ impl BlockReader {
     fn take_records(&mut self, mut rest: Bytes, take: &mut dyn FnMut(BlockItem)) -> Result<(), &'static str> {
         while !rest.is_empty() {
             let stored = match rest[0] {
-                STUB | OFFSET_STUB => BlockItem::Stub(RowStub::decode(&mut rest)?),
+                STUB | OFFSET_STUB | DIGEST_STUB => BlockItem::Stub(RowStub::decode(&mut rest)?),
                 _ => BlockItem::Whole((self.decode)(&mut rest)?),
             };
+            if matches!(&stored, BlockItem::Stub(stub) if stub.digest.is_none()) {
+                self.undigested_bytes += stored.value_bytes();
+            }
             let record = stored.record();
             self.contents.value_bytes += stored.value_bytes();
-            self.inline_value_bytes += large_row(record).map_or(0, |row| row.value().len() as u64);
+            self.inline_value_bytes += large_row(record).map_or(0, |row| row.value_len() as u64);
             if !self.last.advance(record) {
                 return Err("records out of order");
             }
@@ -266,6 +275,7 @@ impl BlockReader {
                 | StateRecord::Time(_)
                 | StateRecord::Owner(_)
                 | StateRecord::Eviction(_)
+                | StateRecord::MemoryQuota(_)
                 | StateRecord::Lease(_) => {}
                 StateRecord::Outcome(_) | StateRecord::Access(_) => self.contents.outcomes += 1,
             }

@@ -111,18 +111,18 @@ impl Survey {
     #[must_use]
     pub fn large_rows(&self, bytes_min: usize, from: RowRevision) -> Vec<&Row> {
         let rows = &self.rows[self.rows.partition_point(|row| row.revision() < from)..];
-        rows.iter().filter(|row| row.value().len() >= bytes_min).collect()
+        rows.iter().filter(|row| row.value_len() >= bytes_min).collect()
     }
 
     /// Returns what the records take, if the values of `large` are in files.
     #[must_use]
     pub fn bytes(&self, large: &[&Row]) -> StateBytes {
-        let values: usize = large.iter().map(|row| row.value().len()).sum();
+        let values: usize = large.iter().map(|row| row.value_len()).sum();
         let rows = self.rows.iter().map(|row| StateRecord::Row(row.clone()).size_bytes());
         let records: usize = rows.chain(self.others.iter().map(|(_, record)| record.size_bytes())).sum();
         StateBytes {
             values: values as u64,
-            blocks: (records - values + large.len() * RowStub::HEAD_BYTES) as u64,
+            blocks: (records - values + large.len() * (RowStub::HEAD_BYTES + size_of::<u64>())) as u64,
         }
     }
 

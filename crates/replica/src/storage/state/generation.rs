@@ -140,7 +140,7 @@ impl Generation {
     /// What `record` adds to the blocks, and to the large values.
     pub(super) fn sizes(&self, record: &StateRecord) -> (usize, usize) {
         match large_row(record).filter(|_| self.values.layout != ValueLayout::Inline) {
-            Some(row) => (RowStub::size_for(record, row.value().len()), row.value().len()),
+            Some(row) => (RowStub::size_for(record, row.value_len()), row.value_len()),
             None => (record.size_bytes(), 0),
         }
     }
@@ -174,6 +174,11 @@ impl Generation {
             self.write_block()?;
         }
         match stub {
+            Some(stub) if self.values.layout < ValueLayout::Digests => {
+                let mut stub = stub.clone();
+                stub.digest = None;
+                self.block.push_stub(&stub);
+            }
             Some(stub) => self.block.push_stub(stub),
             None => self.block.push(record),
         }

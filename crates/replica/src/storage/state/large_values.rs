@@ -31,6 +31,8 @@ pub(in crate::storage) enum ValueLayout {
     Single,
     /// Into value files: format 7.
     Files,
+    /// The same, and stubs have the digests of their rows: format 8.
+    Digests,
 }
 
 /// What a checkpoint of format 7 records of its large values.
@@ -70,7 +72,7 @@ impl LargeValues {
     /// Takes the disk space of the next `count` values, which have `bytes` in all. Returns whether there is so much.
     pub(super) fn make_room(&mut self, count: u64, bytes: u64) -> Result<bool, StorageError> {
         match self.layout {
-            ValueLayout::Files => self.files.make_room(count, bytes),
+            ValueLayout::Files | ValueLayout::Digests => self.files.make_room(count, bytes),
             ValueLayout::Inline | ValueLayout::Single => self.single.make_room(bytes),
         }
     }
@@ -80,7 +82,7 @@ impl LargeValues {
         match self.layout {
             ValueLayout::Inline => Ok(None),
             ValueLayout::Single => self.single.push(row).inspect(|stub| self.note(stub)).map(Some),
-            ValueLayout::Files => self.files.push(row).map(Some),
+            ValueLayout::Files | ValueLayout::Digests => self.files.push(row).map(Some),
         }
     }
 
@@ -93,7 +95,7 @@ impl LargeValues {
     pub(super) fn recorded(&self) -> Option<RecordedValues> {
         let recorded =
             || RecordedValues { single_bytes: self.single.size_bytes(), files: self.files.recorded() };
-        (self.layout == ValueLayout::Files).then(recorded)
+        (self.layout >= ValueLayout::Files).then(recorded)
     }
 
     pub(super) fn reader(&self) -> Result<ValueReader<OsFiles>, StorageError> {

@@ -29,6 +29,7 @@ mod generation;
 mod large_values;
 mod rewrite;
 mod rules;
+mod scratch;
 mod sled_state;
 mod store;
 #[cfg(test)]
@@ -57,6 +58,7 @@ pub(crate) use values::{BlockItem, RowStub, SingleValueFile};
 pub mod internal {
     pub use super::garbage::{Garbage, StateBytes, Survey};
     pub use super::rules::StateRules;
+    pub use super::scratch::Scratch;
     pub use super::sled_state::{SledStagingArea, SledStore};
     pub use super::store::{CheckpointStore, LiveState, StagingArea};
     pub use super::value_files::{

@@ -36,7 +36,7 @@ impl Rewrite {
     ) -> Self {
         Self {
             staging,
-            keeps_files: current.values.layout == ValueLayout::Files,
+            keeps_files: current.values.layout >= ValueLayout::Files,
             live: Some(live),
             next_block,
         }

@@ -3,6 +3,7 @@
 use super::Checkpoint;
 use super::internal::DiskPressure;
 use crate::kv::View;
+use crate::kv::internal::ValueCache;
 use crate::kv::internal::{StateRecord, StateView};
 use crate::storage::StorageError;
 use crate::types::LogPosition;
@@ -108,6 +109,16 @@ pub trait CheckpointStore: Send + 'static {
 
     /// Sets the free space below which the node rejects writes, and the size of value files.
     fn set_disk_limits(&mut self, _reserve_bytes: u64, _file_bytes: u64) {}
+
+    /// Returns the cache of values, if the state is to have stubs.
+    fn value_cache(&self) -> Option<std::sync::Arc<ValueCache>> {
+        None
+    }
+
+    /// Bounds the replaced files that readers hold. Returns whether [`CheckpointStore::continue_rewrite`] can free one.
+    fn tend_replaced_files(&mut self) -> bool {
+        false
+    }
 
     /// Returns how urgent a rewrite is.
     fn pressure(&self) -> DiskPressure {

@@ -6,8 +6,8 @@
 //! Format 6 has one [`SingleValueFile`] for each generation instead, with the values one after the other, without any framing. It is
 //! flushed before the checkpoint that records its length. What lies beyond that length was never committed, and is overwritten.
 //!
-//! Stub: 1 byte [`STUB`], or 1 byte [`OFFSET_STUB`] and 8 offset in that file; 4 length, 4 CRC32C of the value, all little-endian;
-//! then the row's record with an empty value.
+//! Stub: 1 byte [`STUB`], or [`OFFSET_STUB`] and 8 offset in that file, or [`DIGEST_STUB`] and 8 digest of the row; 4 length,
+//! 4 CRC32C of the value, all little-endian; then the row's record with an empty value.
 
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
@@ -24,8 +24,9 @@ use crate::storage::files::{File, Files, OsFiles};
 /// The file's name in its generation.
 pub(super) const VALUES: &str = "values";
 /// Values of at least this size go to the file. Readers do not depend on it.
-pub(super) const VALUE_BYTES_MIN: usize = 512;
+pub(super) const VALUE_BYTES_MIN: usize = crate::kv::internal::LARGE_VALUE_BYTES;
 /// The first bytes of stubs, which no record has.
+pub(super) const DIGEST_STUB: u8 = 0xfd;
 pub(super) const STUB: u8 = 0xfe;
 pub(super) const OFFSET_STUB: u8 = 0xff;
 /// Values are written once this much has gathered.
@@ -34,7 +35,7 @@ const BUFFER_BYTES: usize = 256 << 10;
 /// The row of `record`, if its value belongs into the file.
 pub(super) fn large_row(record: &StateRecord) -> Option<&Row> {
     match record {
-        StateRecord::Row(row) if row.value().len() >= VALUE_BYTES_MIN => Some(row),
+        StateRecord::Row(row) if row.value_len() >= VALUE_BYTES_MIN => Some(row),
         _ => None,
     }
 }
@@ -50,6 +51,8 @@ pub struct RowStub {
     pub(super) record: StateRecord,
     /// In the single file of format 6.
     pub(super) offset: Option<u64>,
+    /// Of the whole row, from format 8 on. With it, a start need not read the value.
+    pub(super) digest: Option<u64>,
     pub(super) length: u32,
     crc: u32,
 }
@@ -60,7 +63,7 @@ impl RowStub {
 
     /// The stub of `row`, whose value is at `offset`.
     pub(super) fn new(row: &Row, offset: u64) -> Self {
-        Self { offset: Some(offset), ..Self::by_revision(row) }
+        Self { offset: Some(offset), digest: None, ..Self::by_revision(row) }
     }
 
     /// Returns the stub of `row`, whose value is found by its revision.
@@ -69,12 +72,13 @@ impl RowStub {
     /// Never: no row has a value of 4 GiB.
     #[must_use]
     pub fn by_revision(row: &Row) -> Self {
-        let length = u32::try_from(row.value().len()).expect("a row's value is below 4 GiB");
+        let length = u32::try_from(row.value_len()).expect("a row's value is below 4 GiB");
         Self {
             record: StateRecord::Row(with_value(row, &[])),
             offset: None,
             length,
-            crc: crc32c(row.value()),
+            crc: row.value_crc(),
+            digest: Some(row.digest()),
         }
     }
 
@@ -97,27 +101,38 @@ impl RowStub {
         Ok(StateRecord::Row(with_value(self.row(), value)))
     }
 
+    /// Returns the row as a stub in memory, if its digest is known.
+    pub(super) fn in_memory(&self) -> Option<Row> {
+        Some(self.row().as_stub(self.digest?, self.length, self.crc))
+    }
+
     pub(super) fn encode(&self, out: &mut Vec<u8>) {
-        out.put_u8(if self.offset.is_some() { OFFSET_STUB } else { STUB });
-        out.extend(self.offset.into_iter().flat_map(u64::to_le_bytes));
+        out.put_u8(match (self.offset, self.digest) {
+            (Some(_), _) => OFFSET_STUB,
+            (None, Some(_)) => DIGEST_STUB,
+            (None, None) => STUB,
+        });
+        out.extend(self.offset.or(self.digest).into_iter().flat_map(u64::to_le_bytes));
         out.put_u32_le(self.length);
         out.put_u32_le(self.crc);
         self.record.encode(out);
     }
 
-    /// Takes one off `rest`, which begins with [`STUB`] or [`OFFSET_STUB`].
+    /// Takes one off `rest`, which begins with the kind of a stub.
     pub(super) fn decode(rest: &mut Bytes) -> Result<Self, &'static str> {
         let has_offset = rest.first() == Some(&OFFSET_STUB);
-        if rest.len() < Self::HEAD_BYTES + if has_offset { size_of::<u64>() } else { 0 } {
+        let has_digest = rest.first() == Some(&DIGEST_STUB);
+        if rest.len() < Self::HEAD_BYTES + if has_offset || has_digest { size_of::<u64>() } else { 0 } {
             return Err("a truncated stub");
         }
         rest.advance(1);
         let offset = has_offset.then(|| rest.get_u64_le());
+        let digest = has_digest.then(|| rest.get_u64_le());
         let (length, crc) = (rest.get_u32_le(), rest.get_u32_le());
         let record = StateRecord::decode(rest)?;
         match &record {
             StateRecord::Row(row) if !row.is_deletion() && row.value().is_empty() => {
-                Ok(Self { record, offset, length, crc })
+                Ok(Self { record, offset, digest, length, crc })
             }
             _ => Err("a stub for a record that has no value"),
         }
@@ -225,7 +240,7 @@ impl<F: Files> SingleValueFile<F> {
     /// The write failed.
     pub(crate) fn push(&mut self, row: &Row) -> Result<RowStub, StorageError> {
         let stub = RowStub::new(row, self.size_bytes());
-        self.buffer.extend_from_slice(row.value());
+        self.buffer.extend_from_slice(row.whole()?.value());
         self.is_flushed = false;
         if self.buffer.len() >= BUFFER_BYTES {
             self.write_buffer()?;

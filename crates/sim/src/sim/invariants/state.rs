@@ -26,6 +26,7 @@ impl Invariants {
                 | StateRecord::Time(_)
                 | StateRecord::Owner(_)
                 | StateRecord::Eviction(_)
+                | StateRecord::MemoryQuota(_)
                 | StateRecord::Lease(_) => continue,
                 StateRecord::Outcome(outcome) => {
                     self.remembered(node, outcome.index, record)?;

@@ -214,9 +214,7 @@ async fn an_alarm_or_a_peer_url_takes_effect_or_is_refused() {
     assert_eq!(alarm(AlarmAction::Get, AlarmType::Corrupt).await, Ok(0));
     assert_eq!(alarm(AlarmAction::Deactivate, AlarmType::Nospace).await, Err(Code::FailedPrecondition));
 
-    for (urls, cause) in
-        [("http://localhost:1,http://localhost:2", "exactly one"), ("https://localhost:1", "TLS")]
-    {
+    for (urls, cause) in [("http://localhost:1,unix://a", "Unix socket"), ("https://localhost:1", "TLS")] {
         let add =
             MemberAddRequest { peer_ur_ls: urls.split(',').map(Into::into).collect(), is_learner: false };
         let refused = ClusterClient::new(channel.clone()).member_add(add).await.unwrap_err();

@@ -1,6 +1,7 @@
 //! The rules of the state on disk with a bug that is chosen when the program runs.
 
 use super::sound;
+use crate::kv::Row;
 use crate::plant::Planted;
 use crate::plant::internal::StatePlant;
 use crate::types::LogPosition;
@@ -18,6 +19,17 @@ impl From<Planted> for StateRules {
 }
 
 impl StateRules {
+    /// See the sound rule.
+    #[must_use]
+    pub fn kept(self, mut live: Vec<&Row>) -> Vec<&Row> {
+        if self.planted == StatePlant::CollectHistory.planted() {
+            let newest: std::collections::BTreeMap<_, _> =
+                live.iter().map(|row| (row.key(), row.revision())).collect();
+            live.retain(|row| newest[row.key()] == row.revision());
+        }
+        sound::StateRules {}.kept(live)
+    }
+
     /// See the sound rule.
     #[must_use]
     pub fn may_collect(self, view: LogPosition, durable: LogPosition) -> bool {

@@ -1,5 +1,6 @@
 //! The rules of the state on disk. As in `raft/rules/sound.rs`, each is a small function that decides.
 
+use crate::kv::Row;
 use crate::plant::Planted;
 use crate::types::LogPosition;
 
@@ -13,6 +14,12 @@ impl StateRules {
     #[must_use]
     pub fn may_collect(self, view: LogPosition, durable: LogPosition) -> bool {
         view == durable
+    }
+
+    /// The rows whose values a collection keeps: all that the state has, those of its history too.
+    #[must_use]
+    pub fn kept(self, live: Vec<&Row>) -> Vec<&Row> {
+        live
     }
 }
 

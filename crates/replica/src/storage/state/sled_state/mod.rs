@@ -3,6 +3,7 @@
 mod reclaim;
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use self::reclaim::Reclaim;
@@ -16,6 +17,7 @@ use super::{
     Checkpoint, CheckpointStore, Contents, CurrentGeneration, DiskPressure, LiveState, Recorded, StagingArea,
 };
 use crate::kv::View;
+use crate::kv::internal::ValueCache;
 use crate::kv::internal::{StateRecord, StateView};
 use crate::storage::StorageError;
 use crate::storage::data_dir::{raise_value_layout, value_layout};
@@ -26,8 +28,11 @@ const CURRENT: &str = "current";
 /// Dead records in sled's blocks that are not worth a rewrite, in bytes.
 const REWRITE_FLOOR_BYTES: u64 = 16 << 20;
 /// Every program of such a feature level reads that layout. Below it, a member can still go back to one that does not.
-const LAYOUT_LEVELS: [(FeatureLevel, ValueLayout); 2] =
-    [(FeatureLevel(4), ValueLayout::Files), (FeatureLevel(3), ValueLayout::Single)];
+const LAYOUT_LEVELS: [(FeatureLevel, ValueLayout); 3] = [
+    (FeatureLevel(7), ValueLayout::Digests),
+    (FeatureLevel(4), ValueLayout::Files),
+    (FeatureLevel(3), ValueLayout::Single),
+];
 /// A staged generation is flushed each time this much was written to it. Every log on the same disk waits for that flush.
 const FLUSH_BYTES: u64 = 512 << 10;
 
@@ -49,6 +54,8 @@ pub struct SledStore {
     pub(super) rewrite_floor_bytes: u64,
     /// Of the large values that the start found in the current generation's blocks.
     inline_value_bytes: AtomicU64,
+    /// Of those that it had to read, because their stubs have no digest.
+    undigested_bytes: AtomicU64,
     /// Number of the next generation.
     next: AtomicU64,
 }
@@ -96,6 +103,7 @@ impl SledStore {
             reclaim: Reclaim::default(),
             rewrite_floor_bytes: REWRITE_FLOOR_BYTES,
             inline_value_bytes: AtomicU64::new(0),
+            undigested_bytes: AtomicU64::new(0),
             next: AtomicU64::new(last + 1),
         })
     }
@@ -115,7 +123,7 @@ impl SledStore {
     pub(in crate::storage) fn remove_others(&self) -> Result<(), StorageError> {
         let values = &self.generation.values;
         values.files.remove_others()?;
-        if values.layout == ValueLayout::Files {
+        if values.layout >= ValueLayout::Files {
             values.trim_single(u64::MAX)?;
         }
         generation::remove_others(&self.data, self.generation.number)
@@ -130,6 +138,9 @@ impl SledStore {
         keeps_files: bool,
     ) -> Result<(), StorageError> {
         generation.seal()?;
+        if generation.values.layout == ValueLayout::Digests {
+            *self.undigested_bytes.get_mut() = 0;
+        }
         // The layout may have been raised while it was written.
         generation.values.layout = self.generation.values.layout;
         if keeps_files {
@@ -177,8 +188,15 @@ impl SledStore {
             );
             return Err(self.generation.damaged(&what));
         }
+        self.undigested_bytes.store(reader.undigested_bytes, Ordering::Relaxed);
         self.inline_value_bytes.store(reader.inline_value_bytes, Ordering::Relaxed);
         Ok(())
+    }
+
+    /// Has large values leave the memory. Call it before the state is loaded.
+    #[doc(hidden)]
+    pub fn cache_values(&self, cache_bytes: usize) {
+        self.generation.values.files.set_cache(ValueCache::new(cache_bytes, super::values::VALUE_BYTES_MIN));
     }
 
     fn covers(&self, position: LogPosition) -> bool {
@@ -220,7 +238,7 @@ impl CheckpointStore for SledStore {
                 // One that comes again does nothing.
                 StateRecord::Compaction(_) | StateRecord::Eviction(_) => false,
                 StateRecord::Time(mark) => mark.revision <= revision,
-                StateRecord::Quota(quota) => quota.index <= applied.index,
+                StateRecord::Quota(quota) | StateRecord::MemoryQuota(quota) => quota.index <= applied.index,
                 StateRecord::Lease(lease) => lease.index <= applied.index,
                 StateRecord::Owner(owner) => owner.index <= applied.index,
                 StateRecord::Outcome(outcome) => outcome.index <= applied.index,
@@ -302,6 +320,15 @@ impl CheckpointStore for SledStore {
         self.generation.values.files.set_file_bytes(file_bytes);
     }
 
+    fn value_cache(&self) -> Option<Arc<ValueCache>> {
+        self.generation.values.files.cache()
+    }
+
+    fn tend_replaced_files(&mut self) -> bool {
+        self.limit_held_files();
+        self.generation.values.files.is_removing()
+    }
+
     fn pressure(&self) -> DiskPressure {
         self.disk_pressure()
     }
@@ -323,7 +350,9 @@ fn place(record: &StateRecord) -> String {
         StateRecord::Row(row) => format!("row of revision {}", row.revision()),
         StateRecord::Compaction(revision) => format!("compaction to {revision}"),
         StateRecord::Time(mark) => format!("time of revision {}", mark.revision),
-        StateRecord::Quota(quota) => format!("quota of entry {}", quota.index),
+        StateRecord::Quota(quota) | StateRecord::MemoryQuota(quota) => {
+            format!("quota of entry {}", quota.index)
+        }
         StateRecord::Lease(lease) => format!("lease {}", lease.id),
         StateRecord::Owner(owner) => format!("owner of lease {}", owner.id),
         StateRecord::Eviction(index) => format!("eviction of the outcome of entry {index}"),

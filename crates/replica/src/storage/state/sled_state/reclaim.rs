@@ -28,6 +28,9 @@ const EXHAUSTED_BYTES: u64 = 48 << 20;
 /// Large values of format 5 move out of sled if there are this many times the floor of a rewrite.
 const INLINE_FLOORS: u64 = 4;
 
+/// Replaced files that readers may hold. Each takes a descriptor.
+const HELD_FILES_MAX: usize = 64;
+
 /// The round under way, and what earlier ones have found.
 pub(super) struct Reclaim {
     pub(super) reserve_bytes: u64,
@@ -161,6 +164,20 @@ impl SledStore {
             && free_bytes > inline_bytes + 2 * self.reclaim.reserve_bytes
     }
 
+    /// Whether a rewrite would spare the next start from reading the values.
+    fn adds_digests(&self) -> bool {
+        self.generation.values.layout == ValueLayout::Digests
+            && self.undigested_bytes.load(Ordering::Relaxed) > self.rewrite_floor_bytes
+    }
+
+    /// A slow reader must not cost the others their writes.
+    pub(super) fn limit_held_files(&self) {
+        self.generation
+            .values
+            .files
+            .revoke_held(|| if self.disk_pressure() == DiskPressure::None { HELD_FILES_MAX } else { 0 });
+    }
+
     pub(super) fn is_survey_due(&self, live_bytes: u64) -> Result<bool, StorageError> {
         if self.is_at_work() {
             return Ok(false);
@@ -169,7 +186,7 @@ impl SledStore {
         let live = Garbage::estimate_live(stored, live_bytes, self.reclaim.surveyed_blocks());
         let garbage = self.garbage(stored, live, free_bytes);
         let values = &self.generation.values;
-        let is_due = if values.layout == ValueLayout::Files {
+        let is_due = if values.layout >= ValueLayout::Files {
             garbage.needs_collection() || garbage.needs_rewrite() || values.single.size_bytes() > 0
         } else {
             // The earlier formats can only copy everything.
@@ -185,7 +202,7 @@ impl SledStore {
             change > (live_bytes / 32).max(garbage.floor.values / 4)
                 || garbage.is_short != last.garbage.is_short
         });
-        Ok((is_due || self.converts_inline(free_bytes)) && has_changed)
+        Ok((is_due || self.adds_digests() || self.converts_inline(free_bytes)) && has_changed)
     }
 
     pub(super) fn may_begin_round(&self, at: LogPosition) -> bool {
@@ -196,28 +213,28 @@ impl SledStore {
     /// Plans a round from the live records of the newest checkpoint. With `always_rewrites`, sled's garbage does not matter.
     pub(super) fn begin_round(&mut self, live: LiveState, always_rewrites: bool) -> Result<(), StorageError> {
         let free_bytes = free_bytes(&self.data)?;
-        if self.generation.values.layout != ValueLayout::Files {
+        if self.generation.values.layout < ValueLayout::Files {
             let copy_bytes = sled_bytes_max(self.committed.bytes) + self.committed.value_bytes;
             // Without room for a copy, getting out matters more than the way back to an earlier release.
             if !always_rewrites && free_bytes < copy_bytes + self.reclaim.reserve_bytes {
                 self.raise_layout(ValueLayout::Files)?;
             }
         }
-        if self.generation.values.layout != ValueLayout::Files {
+        if self.generation.values.layout < ValueLayout::Files {
             return self.begin_copy(live, self.committed.blocks);
         }
         let Some(separated_from) = self.generation.values.separated_from() else { return Ok(()) };
         let converts_inline = self.converts_inline(free_bytes);
         let survey = Survey::new(live);
         let from = if converts_inline { RowRevision::default() } else { separated_from };
-        let large = survey.large_rows(VALUE_BYTES_MIN, from);
+        let large = StateRules::default().kept(survey.large_rows(VALUE_BYTES_MIN, from));
         let garbage = self.garbage(self.stored_bytes()?, survey.bytes(&large), free_bytes);
         self.reclaim.surveyed = Some(Surveyed { garbage, free_bytes });
 
         let room_bytes = free_bytes.saturating_sub(self.reclaim.untouched_bytes());
         let goal = garbage.goal(self.reclaim.file_bytes.min(room_bytes / 2));
         self.reclaim.collection = Some(self.generation.values.files.begin_collection(&large, goal));
-        if always_rewrites || converts_inline || garbage.needs_rewrite() {
+        if always_rewrites || converts_inline || self.adds_digests() || garbage.needs_rewrite() {
             self.reclaim.next_rewrite = Some((survey.into_records(), self.committed.blocks));
         }
         Ok(())

@@ -6,6 +6,7 @@ use super::ValueFiles;
 use super::group::{ENTRY_BYTES, FileWriter};
 use super::plan::{CollectionGoal, FileUse, plan};
 use crate::kv::Row;
+use crate::kv::internal::{Caching, load_rows};
 use crate::storage::StorageError;
 use crate::storage::files::Files;
 use crate::types::RowRevision;
@@ -39,7 +40,7 @@ pub struct CollectionPiece {
 }
 
 fn copied_bytes<'a>(rows: impl IntoIterator<Item = &'a Row>) -> u64 {
-    rows.into_iter().map(|row| (ENTRY_BYTES + row.value().len()) as u64).sum()
+    rows.into_iter().map(|row| (ENTRY_BYTES + row.value_len()) as u64).sum()
 }
 
 impl<F: Files> ValueFiles<F> {
@@ -110,18 +111,31 @@ impl<F: Files> Collection<F> {
     pub fn write_piece(&mut self, files: &mut ValueFiles<F>) -> Result<CollectionPiece, StorageError> {
         let mut piece = CollectionPiece { bytes: 0, has_switched: false };
         let Some(job) = self.jobs.front_mut() else { return Ok(piece) };
+        let mut rows = Vec::new();
         while piece.bytes < PIECE_BYTES.min(files.file_bytes)
             && let Some(row) = job.rows.pop_front()
         {
-            self.output.get_or_insert_with(|| files.directory.new_writer()).push(&row)?;
             piece.bytes += copied_bytes([&row]);
+            rows.push(row);
+        }
+        let mut loaded = rows.clone();
+        if load_rows(&mut loaded, Caching::Bypass).is_err() {
+            // The file has reported its damage. It stays as it is, so that the member can serve all other values.
+            self.skip(files);
+            return Ok(piece);
+        }
+        for (row, whole) in rows.iter().zip(&loaded) {
+            self.output.get_or_insert_with(|| files.directory.new_writer()).push(row, whole)?;
         }
         self.output.as_mut().map_or(Ok(()), FileWriter::flush)?;
         // Files without a live value go together, because each switch costs a flush.
         while let Some(job) = self.jobs.pop_front_if(|job| job.rows.is_empty()) {
             let replaced = files.closed.extract_if(.., |file| job.replaces.contains(&file.number));
             files.unlisted.extend(replaced.map(|file| file.number));
-            if let Some(new) = self.output.take().and_then(|output| output.listed()) {
+            if let Some(mut output) = self.output.take()
+                && let Some(new) = output.listed()
+            {
+                output.place_stubs();
                 files.closed.insert(files.closed.partition_point(|file| file.first < new.first), new);
             }
             piece.has_switched = true;

@@ -10,12 +10,14 @@
 
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use bytes::{Buf, BufMut};
 use crc32c::{crc32c, crc32c_append};
 
 use super::{ListedFile, ValueDirectory};
 use crate::kv::Row;
+use crate::kv::internal::ValueHome;
 use crate::storage::StorageError;
 use crate::storage::files::{File, Files, OsFiles};
 use crate::storage::state::database::reserve;
@@ -59,6 +61,8 @@ pub(super) struct OpenFile<H: File> {
     pub(super) path: PathBuf,
     pub(super) file: H,
     pub(super) bytes: u64,
+    /// If stubs may refer to it.
+    pub(super) home: Option<Arc<ValueHome>>,
 }
 
 impl<H: File> Drop for OpenFile<H> {
@@ -81,7 +85,7 @@ impl<H: File> OpenFile<H> {
         if found < bytes {
             return Err(StorageError::damaged(&path, format!("it has {found} bytes instead of {bytes}")));
         }
-        Ok(Self { path, file, bytes })
+        Ok(Self { path, file, bytes, home: None })
     }
 
     /// Replaces the content of `buffer` with `bytes` from `offset` on.
@@ -124,6 +128,9 @@ pub(super) struct FileWriter<F: Files> {
     /// The entries and the values of that group.
     entries: Vec<u8>,
     values: Vec<u8>,
+    /// The stubs of that group with their offsets in `values`, and those of written groups with their offsets in the file.
+    grouped: Vec<(Row, u64)>,
+    unplaced: Vec<(Row, u64)>,
     is_flushed: bool,
     is_name_durable: bool,
 }
@@ -147,6 +154,8 @@ impl<F: Files> FileWriter<F> {
             end: 0,
             entries: Vec::new(),
             values: Vec::new(),
+            grouped: Vec::new(),
+            unplaced: Vec::new(),
             is_flushed: true,
             is_name_durable: false,
         }
@@ -185,13 +194,25 @@ impl<F: Files> FileWriter<F> {
         Ok(self.file.insert(file))
     }
 
-    pub(super) fn push(&mut self, row: &Row) -> Result<(), StorageError> {
+    /// Has the stubs of all written values refer to this file, which must be listed from now on.
+    pub(super) fn place_stubs(&mut self) {
+        if !self.unplaced.is_empty()
+            && let Some(home) = self.directory.home(self.number)
+        {
+            for (row, offset) in std::mem::take(&mut self.unplaced) {
+                home.place(&row, offset);
+            }
+        }
+    }
+
+    pub(super) fn push(&mut self, row: &Row, whole: &Row) -> Result<(), StorageError> {
+        self.grouped.extend(row.is_stub().then(|| (row.clone(), self.values.len() as u64)));
         let revision = row.revision();
         self.first.get_or_insert(revision);
         self.entries.put_u64_le(revision.main.0);
         self.entries.put_u32_le(revision.sub);
-        self.entries.put_u32_le(u32::try_from(row.value().len()).expect("a row's value is below 4 GiB"));
-        self.values.extend_from_slice(row.value());
+        self.entries.put_u32_le(u32::try_from(row.value_len()).expect("a row's value is below 4 GiB"));
+        self.values.extend_from_slice(whole.value());
         self.is_flushed = false;
         if self.values.len() >= GROUP_BYTES { self.write_group() } else { Ok(()) }
     }
@@ -213,6 +234,7 @@ impl<F: Files> FileWriter<F> {
         let written = self.file().and_then(write);
         written.map_err(StorageError::disk("write", &self.path()))?;
         self.end = values_at + values.len() as u64;
+        self.unplaced.extend(self.grouped.drain(..).map(|(row, offset)| (row, values_at + offset)));
         values.clear();
         values.shrink_to(2 * GROUP_BYTES);
         self.values = values;

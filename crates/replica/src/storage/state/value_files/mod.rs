@@ -15,18 +15,20 @@
 //! A stub whose value is in no file belongs to a row that a compaction has made unnecessary, and loading skips it. The next
 //! rewrite of sled drops such stubs, and values that have no stub go with the next collection.
 //!
-//! All values are in memory, too. So a collection copies from there, and the files are evicted from the page cache.
+//! A stub in memory is told the place of its value once that is in a listed file. A value that was just written is in the cache of
+//! values, so it is evicted from the page cache.
 
 mod collection;
 mod group;
+pub(super) mod homes;
 mod plan;
 mod reader;
 
 use std::collections::VecDeque;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use serde::{Deserialize, Serialize};
 
@@ -39,6 +41,7 @@ pub use reader::{Located, ValueReader};
 use self::group::{FileWriter, OpenFile};
 use super::values::RowStub;
 use crate::kv::Row;
+use crate::kv::internal::{ValueCache, ValueHome};
 use crate::storage::StorageError;
 use crate::storage::files::{File, Files, OsFiles};
 use crate::types::RowRevision;
@@ -62,7 +65,8 @@ struct ListedFile {
 
 /// Where the value files of a node are. A snapshot that is being received has files of its own there.
 #[derive(Clone)]
-struct ValueDirectory<F> {
+struct ValueDirectory<F: Files> {
+    homes: Arc<Mutex<homes::Homes<F>>>,
     files: F,
     path: PathBuf,
     next_number: Arc<AtomicU64>,
@@ -71,6 +75,14 @@ struct ValueDirectory<F> {
 impl<F: Files> ValueDirectory<F> {
     fn path_of(&self, number: u64) -> PathBuf {
         self.path.join(number.to_string())
+    }
+
+    fn homes(&self) -> MutexGuard<'_, homes::Homes<F>> {
+        self.homes.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn home(&self, number: u64) -> Option<Arc<ValueHome>> {
+        self.homes().of(&self.files, self.path_of(number))
     }
 
     /// Returns the numbers of all files, listed or not.
@@ -122,7 +134,12 @@ impl<F: Files> ValueFiles<F> {
     /// # Errors
     /// A file is missing, too short or damaged, or cannot be read.
     pub fn open(files: F, directory: &Path, recorded: &[RecordedFile]) -> Result<Self, StorageError> {
-        let directory = ValueDirectory { files, path: directory.to_owned(), next_number: Arc::default() };
+        let directory = ValueDirectory {
+            files,
+            path: directory.to_owned(),
+            next_number: Arc::default(),
+            homes: Arc::new(Mutex::new(homes::Homes::new())),
+        };
         let highest = directory.numbers()?.into_iter().max().unwrap_or(0);
         directory.next_number.store(highest + 1, Ordering::Relaxed);
         let mut opened = Self::empty(directory, FILE_BYTES);
@@ -152,6 +169,21 @@ impl<F: Files> ValueFiles<F> {
     #[must_use]
     pub fn sibling(&self) -> Self {
         Self::empty(self.directory.clone(), self.file_bytes)
+    }
+
+    /// Has these files and their siblings serve stubs. Call it before the state is loaded.
+    pub fn set_cache(&self, cache: Arc<ValueCache>) {
+        self.directory.homes().cache = Some(cache);
+    }
+
+    /// See [`ValueFiles::set_cache`].
+    pub fn cache(&self) -> Option<Arc<ValueCache>> {
+        self.directory.homes().cache.clone()
+    }
+
+    /// Frees all but `kept` of the replaced files that readers still hold.
+    pub fn revoke_held(&self, kept: impl FnOnce() -> usize) {
+        self.directory.homes().revoke(kept);
     }
 
     /// Sets the size from which a file is closed.
@@ -190,7 +222,7 @@ impl<F: Files> ValueFiles<F> {
     /// # Errors
     /// The write failed.
     pub fn push(&mut self, row: &Row) -> Result<RowStub, StorageError> {
-        self.writer().push(row).map(|()| RowStub::by_revision(row))
+        self.writer().push(row, &row.whole()?).map(|()| RowStub::by_revision(row))
     }
 
     /// Makes all values durable, and the names of their files.
@@ -200,6 +232,7 @@ impl<F: Files> ValueFiles<F> {
     pub fn flush(&mut self) -> Result<(), StorageError> {
         let Some(writer) = &mut self.open else { return Ok(()) };
         writer.flush()?;
+        writer.place_stubs();
         // Only here, so that the room that a checkpoint has taken in the open file is enough for all of its values.
         if writer.listed().is_some_and(|file| file.bytes >= self.file_bytes) {
             self.close();
@@ -227,7 +260,7 @@ impl<F: Files> ValueFiles<F> {
     /// Returns whether [`ValueFiles::remove_part`] has something to do.
     #[must_use]
     pub fn is_removing(&self) -> bool {
-        self.freeing.is_some() || !self.unlisted.is_empty()
+        self.freeing.is_some() || !self.unlisted.is_empty() || self.directory.homes().has_released()
     }
 
     /// Frees a part of a file that is no longer listed, or with `at_once` all of it. The list without it must be durable.
@@ -235,11 +268,18 @@ impl<F: Files> ValueFiles<F> {
     /// # Errors
     /// The file cannot be removed.
     pub fn remove_part(&mut self, at_once: bool) -> Result<(), StorageError> {
+        self.freeing = self.freeing.take().or_else(|| self.directory.homes().release());
         if self.freeing.is_none()
             && let Some(number) = self.unlisted.pop_front()
         {
             // An open file keeps its space, so that it can be freed in parts. Flushes wait while the disk discards one.
-            self.freeing = self.directory.files.open(&self.directory.path_of(number)).ok();
+            let path = self.directory.path_of(number);
+            self.freeing = self
+                .directory
+                .files
+                .open(&path)
+                .ok()
+                .and_then(|file| self.directory.homes().retire(&path, file));
             self.directory.unlink(number)?;
         }
         self.freeing.take_if(|file| at_once || !file.free_part());

@@ -1,4 +1,5 @@
 //! Turns the stubs of a checkpoint back into rows. One thread finds the values, and any number of threads read them.
+//! If the state has stubs in memory, only the values of stubs without a digest are read.
 
 use std::collections::{HashSet, VecDeque};
 use std::path::Path;
@@ -89,6 +90,13 @@ impl<F: Files> ValueReader<F> {
             self.skipped.insert(stub.row().key().into());
             return Ok(None);
         }
+        if let Some((file, offset)) = &place
+            && let Some(home) = &file.home
+            && let Some(row) = stub.in_memory()
+        {
+            home.place(&row, *offset);
+            return Ok(Some(Located { stored: BlockItem::Whole(StateRecord::Row(row)), place: None }));
+        }
         Ok(Some(Located { stored, place }))
     }
 
@@ -130,7 +138,8 @@ impl<F: Files> ValueReader<F> {
                 self.index = index.into();
                 self.offset = values_at;
             } else if let Some(ListedFile { number, bytes, .. }) = self.later.pop_front() {
-                let file = OpenFile::open(&self.directory.files, self.directory.path_of(number), bytes)?;
+                let mut file = OpenFile::open(&self.directory.files, self.directory.path_of(number), bytes)?;
+                file.home = self.directory.home(number);
                 self.current = Some((number, Arc::new(file)));
                 self.offset = 0;
             } else {
@@ -169,7 +178,16 @@ impl<H: File> Located<H> {
                 buffered_at = *offset;
             }
             let start = usize::try_from(offset - buffered_at).unwrap_or(usize::MAX);
-            records.push(stub.whole(&buffer[start..][..stub.length as usize], &file.path)?);
+            records.push(
+                match (stub.whole(&buffer[start..][..stub.length as usize], &file.path)?, &file.home) {
+                    (StateRecord::Row(row), Some(home)) => {
+                        let row = row.stubbed(1);
+                        home.place(&row, *offset);
+                        StateRecord::Row(row)
+                    }
+                    (record, _) => record,
+                },
+            );
         }
         Ok(records)
     }

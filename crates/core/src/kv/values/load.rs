@@ -1,0 +1,223 @@
+//! Turns stubs into whole rows, and verifies each value against its stub.
+
+use std::ops::Range;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, OnceLock, Weak};
+
+use super::{StoredValue, ValueError, ValueHome, cache};
+use crate::kv::{CompareTarget, Keys, Op, Row, SortBy, StateRecord, Store, Txn, View};
+
+/// Two values that are at most this far apart are read at once.
+const GAP_BYTES_MAX: u64 = 4 << 10;
+/// What [`whole_records`] loads at a time.
+const BATCH_BYTES: usize = 1 << 20;
+const BATCH_RECORDS: usize = 1024;
+
+/// What a load means for the cache.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Caching {
+    /// A request needs the values.
+    Fill,
+    /// They are loaded ahead of any request.
+    Warm,
+    /// A backup or a copy reads everything once.
+    Bypass,
+}
+
+/// A value that must come from its file.
+struct Wanted {
+    /// Its place in the caller's list.
+    at: usize,
+    stored: Arc<StoredValue>,
+    home: Arc<ValueHome>,
+    bytes: Range<u64>,
+}
+
+impl Wanted {
+    fn of(at: usize, stored: &Arc<StoredValue>) -> Option<Self> {
+        let slot = stored.slot();
+        let bytes = slot.offset..slot.offset + u64::from(stored.length);
+        Some(Self { at, stored: Arc::clone(stored), home: slot.home.clone()?, bytes })
+    }
+}
+
+fn runs(of_file: &[Wanted]) -> impl Iterator<Item = &[Wanted]> {
+    of_file.chunk_by(|a, b| (a.bytes.start..=a.bytes.end + GAP_BYTES_MAX).contains(&b.bytes.start))
+}
+
+fn ranges(of_file: &[Wanted]) -> Vec<Range<u64>> {
+    runs(of_file).map(|run| run[0].bytes.start..run[run.len() - 1].bytes.end).collect()
+}
+
+fn read(mut wanted: Vec<Wanted>, mut take: impl FnMut(&Wanted, &[u8])) -> Result<(), ValueError> {
+    // Files hold their values in the order of the revisions.
+    wanted.sort_unstable_by_key(|each| (each.stored.main, each.bytes.start));
+    let files: Vec<_> = wanted
+        .chunk_by(|a, b| Arc::ptr_eq(&a.home, &b.home))
+        .map(|of_file| (of_file, ranges(of_file)))
+        .collect();
+    for (of_file, ranges) in files.iter().filter(|(_, ranges)| files.len() > 1 || ranges.len() > 1) {
+        of_file[0].home.source.announce(ranges);
+    }
+    for (of_file, ranges) in files {
+        let source = &of_file[0].home.source;
+        for (run, bytes) in runs(of_file).zip(source.read(&ranges)?) {
+            for each in run {
+                let start =
+                    usize::try_from(each.bytes.start - run[0].bytes.start).expect("the run is in memory");
+                let value = &bytes[start..][..each.stored.length as usize];
+                if crc32c::crc32c(value) != each.stored.crc {
+                    return Err(source
+                        .damaged(format!("a bad checksum in the value of revision {}", each.stored.main)));
+                }
+                take(each, value);
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Replaces the stubs among `rows` with their whole rows. It waits for the disk if need be.
+///
+/// # Errors
+/// A value cannot be read, or is not the one that was stored.
+pub fn load_rows(rows: &mut [Row], caching: Caching) -> Result<(), ValueError> {
+    let mut wanted = Vec::new();
+    for (at, row) in rows.iter_mut().enumerate() {
+        let Some(stored) = row.stored() else { continue };
+        let cached = if caching == Caching::Fill { stored.hit() } else { stored.slot().whole.clone() };
+        match cached {
+            Some(whole) => *row = whole,
+            None => wanted.extend(Wanted::of(at, stored)),
+        }
+    }
+    read(wanted, |Wanted { at, stored, home, .. }, value| {
+        let whole = rows[*at].completed(value);
+        home.cache.reads.fetch_add((caching == Caching::Fill).into(), Relaxed);
+        let is_new = caching != Caching::Bypass && stored.slot().whole.replace(whole.clone()).is_none();
+        if is_new {
+            home.cache.admit(stored, cache::charge(&whole), caching == Caching::Fill);
+        }
+        rows[*at] = whole;
+    })
+}
+
+/// Loads the rows among `records` a batch at a time, past the cache. Nothing may be used after the first error.
+pub fn whole_records(
+    records: impl Iterator<Item = StateRecord>,
+) -> impl Iterator<Item = Result<StateRecord, ValueError>> {
+    let mut records = records.fuse();
+    std::iter::from_fn(move || {
+        let (mut batch, mut stubs, mut bytes) = (Vec::new(), Vec::new(), 0);
+        while bytes < BATCH_BYTES
+            && batch.len() < BATCH_RECORDS
+            && let Some(record) = records.next()
+        {
+            bytes += record.size_bytes();
+            batch.push(match record {
+                StateRecord::Row(row) if row.is_stub() => {
+                    stubs.push(row);
+                    None
+                }
+                record => Some(record),
+            });
+        }
+        if let Err(error) = load_rows(&mut stubs, Caching::Bypass) {
+            return Some(vec![Err(error)]);
+        }
+        let mut loaded = stubs.into_iter().map(StateRecord::Row);
+        (!batch.is_empty()).then(|| {
+            batch.into_iter().filter_map(|record| record.or_else(|| loaded.next())).map(Ok).collect()
+        })
+    })
+    .flatten()
+}
+
+/// A slow pass over all stored values of a state. It keeps neither them nor their files from being freed.
+pub struct ValueCheck(std::vec::IntoIter<Weak<StoredValue>>);
+
+impl ValueCheck {
+    /// Of the values that `state` has.
+    #[must_use]
+    pub fn of(state: &View) -> Self {
+        let rows = state.rows_by_revision().into_iter();
+        Self(rows.filter_map(|row| row.stored().map(Arc::downgrade)).collect::<Vec<_>>().into_iter())
+    }
+}
+
+/// Verifies the next values in their files, whether they are cached or not. Each item has their bytes, and the result.
+impl Iterator for ValueCheck {
+    type Item = (usize, Result<(), ValueError>);
+
+    fn next(&mut self) -> Option<Self::Item> {
+        let (mut wanted, mut bytes) = (Vec::new(), 0);
+        while bytes < BATCH_BYTES
+            && let Some(next) = self.0.find_map(|stored| Wanted::of(0, &stored.upgrade()?))
+        {
+            bytes += next.stored.length as usize;
+            wanted.push(next);
+        }
+        (bytes > 0).then(|| (bytes, read(wanted, |_, _| ())))
+    }
+}
+
+/// The three places where the state machine looks into a value: a compare, a put that keeps it, and a sort. Not part of the API.
+#[doc(hidden)]
+impl View {
+    /// Whether a transaction may wait for the disk, and may fail there.
+    #[must_use]
+    pub fn reads_stubs(&self, txn: &Txn) -> bool {
+        let is_stub = |key: &[u8]| self.get(key).is_some_and(Row::is_stub);
+        let mut compared =
+            txn.compares.iter().filter(|compare| matches!(compare.target, CompareTarget::Value(_)));
+        compared.any(|compare| !matches!(&compare.keys, Keys::One(key) if !is_stub(key)))
+            || txn.success.iter().chain(&txn.failure).any(|op| match op {
+                Op::Put { key, value, .. } => value.is_none() && is_stub(key),
+                Op::Delete(_) => false,
+                Op::Range(request) => request.sort.is_some_and(|sort| sort.by == SortBy::Value),
+                Op::Txn(txn) => self.reads_stubs(txn),
+            })
+    }
+
+    /// Runs a read that may load stubs.
+    pub fn loading<T>(self, read: impl FnOnce(&Self) -> T) -> Result<T, ValueError> {
+        Store::of(self).loading(|store| read(store))
+    }
+
+    /// After a failure it returns a stand-in, and [`Store::loading`] discards all that was made of it.
+    pub(in crate::kv) fn loaded(&self, row: &Row) -> Row {
+        let stand_in = || Row::deletion(row.revision(), row.key());
+        let has_failed = self.read_failure.as_ref().is_some_and(|failure| failure.get().is_some());
+        if has_failed || !self.rules().loads(|| row.cached().is_some()) {
+            return stand_in();
+        }
+        row.whole().unwrap_or_else(|error| {
+            let Some(failure) = &self.read_failure else { panic!("{error}") };
+            failure.get_or_init(|| error);
+            stand_in()
+        })
+    }
+}
+
+#[doc(hidden)]
+impl Store {
+    /// Has values of at least `bytes_min` become stubs from now on.
+    #[must_use]
+    pub fn with_stubs(mut self, bytes_min: usize) -> Self {
+        self.now.stub_bytes_min = bytes_min;
+        self
+    }
+
+    /// Runs `work`, which may load stubs, on a fork. The store stays as it was if a load fails.
+    pub fn loading<T>(&mut self, work: impl FnOnce(&mut Self) -> T) -> Result<T, ValueError> {
+        let (mut fork, failure) = (self.fork(), Arc::new(OnceLock::new()));
+        fork.now.read_failure = Some(Arc::clone(&failure));
+        let result = work(&mut fork);
+        if let Some(error) = failure.get() {
+            return Err(error.clone());
+        }
+        fork.now.read_failure = None;
+        *self = fork;
+        Ok(result)
+    }
+}

@@ -1,0 +1,134 @@
+//! Large values that need not be in memory.
+//!
+//! For a large value, the store keeps a *stub*: a [`Row`] with the key, the metadata, and the value's length and checksum. Each stub
+//! knows where its value is, so a read needs no lookup, and whoever holds a stub keeps its file readable.
+//!
+//! ```text
+//! apply makes it          a checkpoint places it          evicted            a collection moves it
+//! whole row, pinned  ──▶  whole row, file and offset  ◀──▶  file and offset  ──▶  another file and offset
+//! ```
+//!
+//! Loading gives the very bytes that were stored, or an error. So no result depends on the cache, and this crate stays pure.
+
+mod cache;
+mod load;
+#[cfg(test)]
+mod tests;
+
+use std::ops::Range;
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+pub use cache::{CacheUsage, ValueCache};
+pub use load::{Caching, ValueCheck, load_rows, whole_records};
+
+use super::Row;
+use crate::types::Revision;
+
+/// Values of at least this size leave the memory. The memory quota counts by it, so changing it needs a feature level.
+pub const LARGE_VALUE_BYTES: usize = 512;
+
+/// Why a value could not be loaded.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("cannot read a value from {}: {what}", path.display())]
+pub struct ValueError {
+    /// The file.
+    pub path: PathBuf,
+    /// What is wrong.
+    pub what: String,
+}
+
+/// Reads one file of values.
+pub trait ValueSource: Send + Sync + std::panic::RefUnwindSafe {
+    /// Lets the disk work on these ranges side by side. A hint.
+    fn announce(&self, _ranges: &[Range<u64>]) {}
+
+    /// Returns the bytes of each range.
+    ///
+    /// # Errors
+    /// The file cannot be read.
+    fn read(&self, ranges: &[Range<u64>]) -> Result<Vec<Vec<u8>>, ValueError>;
+
+    /// Reports that what was read is not what was stored.
+    fn damaged(&self, what: String) -> ValueError;
+}
+
+/// A file in which stubs have their values. Its count of references tells whether any still does.
+pub struct ValueHome {
+    /// The file.
+    pub source: Arc<dyn ValueSource>,
+    /// Where its values are cached.
+    pub cache: Arc<ValueCache>,
+}
+
+impl ValueHome {
+    /// Tells a stub that its value can be read at `offset`. From then on, it may be evicted. A whole row stays as it is.
+    pub fn place(self: &Arc<Self>, row: &Row, offset: u64) {
+        let Some(stored) = row.stored() else { return };
+        let mut slot = stored.slot();
+        slot.offset = offset;
+        let was_pinned = slot.home.replace(Arc::clone(self)).is_none();
+        let bytes = slot.whole.as_ref().filter(|_| was_pinned).map(cache::charge);
+        drop(slot);
+        if let Some(bytes) = bytes {
+            self.cache.admit(stored, bytes, false);
+        }
+    }
+}
+
+/// What a stub has in place of its value.
+pub(super) struct StoredValue {
+    pub(super) digest: u64,
+    pub(super) main: Revision,
+    pub(super) length: u32,
+    pub(super) crc: u32,
+    slot: Mutex<ValueSlot>,
+}
+
+/// The cache counts a value exactly while it has both a whole row and a home.
+#[derive(Default)]
+struct ValueSlot {
+    whole: Option<Row>,
+    home: Option<Arc<ValueHome>>,
+    offset: u64,
+    /// The cache's clock when it was last evicted from probation; 0 for never.
+    evicted_at: u32,
+    was_hit: bool,
+}
+
+impl StoredValue {
+    pub(super) fn new(
+        digest: u64,
+        main: Revision,
+        (length, crc): (u32, u32),
+        whole: Option<Row>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            digest,
+            main,
+            length,
+            crc,
+            slot: Mutex::new(ValueSlot { whole, ..ValueSlot::default() }),
+        })
+    }
+
+    fn slot(&self) -> MutexGuard<'_, ValueSlot> {
+        self.slot.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn hit(&self) -> Option<Row> {
+        let mut slot = self.slot();
+        // Watchers and the checkpoint read every new value, which says nothing of its later use.
+        slot.was_hit = slot.whole.is_some() && slot.home.is_some();
+        slot.whole.clone()
+    }
+}
+
+impl Drop for StoredValue {
+    fn drop(&mut self) {
+        let slot = self.slot.get_mut().unwrap_or_else(PoisonError::into_inner);
+        if let (Some(whole), Some(home)) = (&slot.whole, &slot.home) {
+            home.cache.release(whole);
+        }
+    }
+}

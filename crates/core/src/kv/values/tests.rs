@@ -1,0 +1,137 @@
+//! A store with stubs behaves as one with whole rows.
+
+use bytes::Bytes;
+
+use super::*;
+use crate::kv::access::{AccessChange, Principal};
+use crate::kv::internal::MEMORY_QUOTA_LEVEL;
+use crate::kv::{
+    Answer, Command, Compare, CompareTarget, Condition, Keys, Op, RangeRequest, Relation, Sort, SortBy,
+    StateRecord, Store, Submission, Txn, TxnError, Work,
+};
+use crate::types::{LogIndex, LogTime};
+
+#[derive(Default)]
+struct MemoryFile(Mutex<Vec<u8>>);
+
+impl ValueSource for MemoryFile {
+    fn read(&self, ranges: &[Range<u64>]) -> Result<Vec<Vec<u8>>, ValueError> {
+        let at = |offset| usize::try_from(offset).unwrap();
+        Ok(ranges
+            .iter()
+            .map(|range| self.0.lock().unwrap()[at(range.start)..at(range.end)].to_vec())
+            .collect())
+    }
+
+    fn damaged(&self, what: String) -> ValueError {
+        ValueError { path: "file".into(), what }
+    }
+}
+
+fn key(number: usize) -> Bytes {
+    format!("{number:04}").into()
+}
+
+fn value(number: usize) -> Bytes {
+    format!("{:0900}", number * 7 % 1000).into()
+}
+
+fn run(store: &mut Store, txn: Txn) -> Answer {
+    store.execute_command(LogIndex(1), LogTime(1), txn.into(), &mut Vec::new())
+}
+
+/// A store of 1,000 values, with a cache for 100.
+fn filled(bytes_min: usize) -> (Store, Arc<MemoryFile>, Arc<ValueHome>) {
+    let (mut store, file) = (Store::default().with_stubs(bytes_min), Arc::new(MemoryFile::default()));
+    let home = Arc::new(ValueHome { source: file.clone(), cache: ValueCache::new(100 << 10, bytes_min) });
+    for number in 0..1000 {
+        run(&mut store, Txn::put(key(number), value(number), Condition::Always)).unwrap();
+        file.0.lock().unwrap().extend(value(number));
+        home.place(store.get(&key(number)).unwrap(), 900 * number as u64);
+    }
+    (store, file, home)
+}
+
+fn readers() -> [Txn; 3] {
+    let of = |op| Txn { success: [op].into_iter().collect(), ..Txn::default() };
+    let mut compare = of(Op::Delete(Keys::One(key(9))));
+    compare.compares.push(Compare {
+        keys: Keys::One(key(0)),
+        relation: Relation::Equal,
+        target: CompareTarget::Value(value(0)),
+    });
+    let sort = Some(Sort { by: SortBy::Value, descending: true });
+    [
+        compare,
+        of(Op::Range(RangeRequest { sort, ..RangeRequest::new(Keys::prefix(b"")) }.into())),
+        of(Op::Put { key: key(0), value: None, lease: None }),
+    ]
+}
+
+#[test]
+fn stubs_give_the_results_and_records_of_whole_rows() {
+    let (mut stubs, mut whole) = (filled(512).0, filled(usize::MAX).0);
+    for txn in readers() {
+        assert!(stubs.reads_stubs(&txn));
+        assert_eq!(stubs.loading(|store| run(store, txn.clone())), Ok(run(&mut whole, txn)));
+        assert_eq!(
+            (stubs.hash(), stubs.size_bytes(), stubs.resident_bytes()),
+            (whole.hash(), whole.size_bytes(), whole.resident_bytes())
+        );
+    }
+    let loaded: Vec<_> = whole_records(stubs.state_records()).map(Result::unwrap).collect();
+    assert!(!loaded.iter().any(|record| matches!(record, StateRecord::Row(row) if row.is_stub())));
+    assert!(loaded.into_iter().eq(whole.state_records()));
+}
+
+#[test]
+fn a_damaged_value_is_an_error_and_changes_nothing() {
+    let (mut store, file, _) = filled(512);
+    file.0.lock().unwrap()[5] ^= 1;
+    let before = store.hash();
+    for txn in readers() {
+        assert!(store.loading(|store| run(store, txn)).unwrap_err().what.contains("revision 2"));
+        assert_eq!(store.hash(), before);
+    }
+    assert!(whole_records(store.state_records()).next().unwrap().is_err());
+    assert!(ValueCheck::of(&store).any(|(_, checked)| checked.is_err()));
+}
+
+#[test]
+fn a_scan_spares_the_cache_and_a_repeated_list_enters_it() {
+    let (store, _, home) = filled(512);
+    let misses = |numbers: Range<usize>| {
+        let before = home.cache.usage().reads;
+        for number in numbers {
+            assert_eq!(store.get(&key(number)).unwrap().whole().unwrap().value(), value(number));
+        }
+        assert!(home.cache.usage().bytes <= 100 << 10);
+        home.cache.usage().reads - before
+    };
+    assert_eq!([0..900, 0..900, 920..1000].map(misses), [900, 900, 0]);
+    assert_eq!([0..50, 0..50, 0..50, 0..50].map(misses)[3], 0);
+    drop(store);
+    assert_eq!((home.cache.usage().bytes, Arc::strong_count(&home)), (0, 1));
+}
+
+#[test]
+fn the_memory_quota_counts_stubs_and_small_rows() {
+    let mut store = filled(512).0;
+    let work = Work::Access(AccessChange::SetMemoryQuota(200_000));
+    let quota = Submission { principal: Some(Principal::Member), shown: Vec::new(), work };
+    assert_eq!(Command::feature_level(&quota.encode()), MEMORY_QUOTA_LEVEL);
+    store.execute(MEMORY_QUOTA_LEVEL, LogIndex(1), LogTime(1), quota, &mut Vec::new()).unwrap();
+    let small =
+        |store: &mut Store, number| run(store, Txn::put(key(number), vec![0; 451].into(), Condition::Always));
+    assert_eq!(store.resident_bytes(), 1000 * (45 + 4 + 128));
+    assert_eq!((1000..2000).take_while(|number| small(&mut store, *number).is_ok()).count(), 47);
+    let mut restored = Store::at(store.revision());
+    store.state_records().for_each(|record| restored.load(record));
+    assert_eq!(small(&mut restored, 0), Err(TxnError::QuotaExceeded));
+    run(
+        &mut restored,
+        Txn { success: [Op::Delete(Keys::prefix(b"1"))].into_iter().collect(), ..Txn::default() },
+    )
+    .unwrap();
+    small(&mut restored, 0).unwrap();
+}

@@ -1,0 +1,75 @@
+//! Loads the values of a response. An I/O thread takes those that are cached, and never waits for the disk.
+
+use tokio::time::Instant;
+
+use super::{ErrorCode, RequestError, RequestFailure, Service, long_reads};
+use crate::kv::Row;
+use crate::kv::internal::{Caching, ValueError, load_rows};
+use crate::ledger::{Holder, Resource};
+
+impl From<ValueError> for RequestError {
+    fn from(error: ValueError) -> Self {
+        // The path is for the operator, who finds it in the log.
+        let detail = format!(
+            "this member cannot read a value from its disk ({}): ask another member, and see this one's log",
+            error.what
+        );
+        Self { failure: RequestFailure::Unreadable, ..Self::new(ErrorCode::Timeout, detail) }
+    }
+}
+
+impl RequestError {
+    /// This failure of a response, for a request that may have changed something.
+    pub(crate) fn after_write(self) -> Self {
+        if self.failure != RequestFailure::Unreadable {
+            return Self::unanswered();
+        }
+        Self {
+            outcome: crate::driver::WriteOutcome::Unknown,
+            detail: format!("the request was carried out, but {self}").into(),
+            ..self
+        }
+    }
+}
+
+/// Replaces a stub with its whole row if that is cached. Returns whether the row is whole now.
+pub(crate) fn take_cached(row: &mut Row) -> bool {
+    !row.is_stub() || row.cached().map(|whole| *row = whole).is_some()
+}
+
+impl Service {
+    /// Replaces stubs with their whole rows. The caller bounds their size.
+    pub(crate) async fn load_values(
+        &self,
+        holder: &Holder,
+        mut rows: Vec<&mut Row>,
+        deadline: Instant,
+    ) -> Result<(), RequestError> {
+        rows.retain_mut(|row| !take_cached(row));
+        if rows.is_empty() {
+            return Ok(());
+        }
+        let mut cold: Vec<Row> = rows.iter().map(|row| Row::clone(row)).collect();
+        let read = move |_: &dyn Fn() -> bool| Some(load_rows(&mut cold, Caching::Fill).map(|()| cold));
+        let loaded =
+            Box::pin(long_reads::run_promptly(self.budget(Resource::DiskReads), holder, deadline, read))
+                .await??;
+        for (row, whole) in rows.into_iter().zip(loaded) {
+            *row = whole;
+        }
+        Ok(())
+    }
+
+    /// As [`Service::load_values`], for one row.
+    pub(crate) async fn load_value(
+        &self,
+        holder: &Holder,
+        mut row: Row,
+        deadline: Instant,
+    ) -> Result<Row, RequestError> {
+        if !take_cached(&mut row) {
+            self.load_values(holder, vec![&mut row], deadline).await?;
+        }
+        Ok(row)
+    }
+}

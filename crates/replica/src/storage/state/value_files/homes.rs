@@ -1,0 +1,158 @@
+//! The value files as stubs see them.
+//!
+//! A file is opened for each read, so that a large store needs no more descriptors than a small one. A replaced file stays open
+//! for as long as a stub refers to it: that of a compacted row in a slow response or a backup.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use crate::kv::internal::{ValueCache, ValueError, ValueHome, ValueSource};
+use crate::storage::files::{File, Files};
+
+/// The files of one directory that stubs may refer to.
+pub(super) struct Homes<F: Files> {
+    /// Without it, the state has no stubs.
+    pub(super) cache: Option<Arc<ValueCache>>,
+    named: BTreeMap<PathBuf, SharedFile<F>>,
+    unlinked: Vec<SharedFile<F>>,
+}
+
+struct SharedFile<F: Files> {
+    home: Arc<ValueHome>,
+    source: Arc<FileSource<F>>,
+}
+
+struct FileSource<F: Files> {
+    files: F,
+    path: PathBuf,
+    reach: Mutex<FileReach<F::File>>,
+    cache: Arc<ValueCache>,
+    is_reported: AtomicBool,
+}
+
+// A read leaves nothing half changed.
+impl<F: Files> std::panic::RefUnwindSafe for FileSource<F> {}
+
+enum FileReach<H> {
+    ByName,
+    Open(Arc<H>),
+    Gone,
+}
+
+impl<F: Files> Homes<F> {
+    pub(super) fn new() -> Self {
+        Self { cache: None, named: BTreeMap::new(), unlinked: Vec::new() }
+    }
+
+    pub(super) fn of(&mut self, files: &F, path: PathBuf) -> Option<Arc<ValueHome>> {
+        let cache = self.cache.clone()?;
+        let shared = self.named.entry(path.clone()).or_insert_with(|| {
+            let (files, reach) = (files.clone(), Mutex::new(FileReach::ByName));
+            let source = Arc::new(FileSource {
+                files,
+                path,
+                reach,
+                cache: Arc::clone(&cache),
+                is_reported: false.into(),
+            });
+            SharedFile { home: Arc::new(ValueHome { source: source.clone(), cache }), source }
+        });
+        Some(Arc::clone(&shared.home))
+    }
+
+    /// Takes a file that is about to be unlinked. Returns it if its space can be freed now.
+    pub(super) fn retire(&mut self, path: &std::path::Path, file: F::File) -> Option<F::File> {
+        let Some(shared) = self.named.remove(path).filter(SharedFile::is_held) else { return Some(file) };
+        *shared.source.reach() = FileReach::Open(Arc::new(file));
+        self.unlinked.push(shared);
+        None
+    }
+
+    /// Whether [`Homes::release`] has something to do.
+    pub(super) fn has_released(&self) -> bool {
+        self.unlinked.iter().any(|shared| !shared.is_held())
+    }
+
+    /// Returns an unlinked file that no stub refers to any more.
+    pub(super) fn release(&mut self) -> Option<F::File> {
+        let shared = self.unlinked.remove(self.unlinked.iter().position(|shared| !shared.is_held())?);
+        let FileReach::Open(file) = std::mem::replace(&mut *shared.source.reach(), FileReach::Gone) else {
+            return None;
+        };
+        Arc::into_inner(file)
+    }
+
+    /// Frees the oldest unlinked files, until `kept` are left. Their readers get an error.
+    pub(super) fn revoke(&mut self, kept: impl FnOnce() -> usize) {
+        let kept = if self.unlinked.is_empty() { 0 } else { kept() };
+        for shared in self.unlinked.drain(..self.unlinked.len().saturating_sub(kept)) {
+            *shared.source.reach() = FileReach::Gone;
+        }
+    }
+}
+
+impl<F: Files> SharedFile<F> {
+    fn is_held(&self) -> bool {
+        Arc::strong_count(&self.home) > 1
+    }
+}
+
+impl<F: Files> FileSource<F> {
+    fn reach(&self) -> MutexGuard<'_, FileReach<F::File>> {
+        self.reach.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn open(&self) -> Result<Arc<F::File>, ValueError> {
+        match &*self.reach() {
+            FileReach::ByName => self
+                .files
+                .open_read_only(&self.path)
+                .map(Arc::new)
+                .map_err(|error| self.damaged(error.to_string())),
+            FileReach::Open(file) => Ok(Arc::clone(file)),
+            FileReach::Gone => Err(ValueError {
+                path: self.path.clone(),
+                what: "it was compacted during the read, and its disk space was needed".into(),
+            }),
+        }
+    }
+}
+
+impl<F: Files> ValueSource for FileSource<F> {
+    fn announce(&self, ranges: &[Range<u64>]) {
+        let Ok(file) = self.open() else { return };
+        for range in ranges {
+            file.read_ahead(range.start, range.end - range.start);
+        }
+    }
+
+    fn read(&self, ranges: &[Range<u64>]) -> Result<Vec<Vec<u8>>, ValueError> {
+        read_ranges(&*self.open()?, ranges).map_err(|error| self.damaged(error.to_string()))
+    }
+
+    fn damaged(&self, what: String) -> ValueError {
+        let error = ValueError { path: self.path.clone(), what };
+        self.cache.count_failure();
+        if !self.is_reported.swap(true, Ordering::Relaxed) {
+            tracing::error!(
+                "{error}. To repair this member, stop it while the others are healthy, move its data directory aside and let it \
+                 rejoin. If it is the only member, restore a backup"
+            );
+        }
+        error
+    }
+}
+
+pub(in crate::storage) fn read_ranges(
+    file: &impl File,
+    ranges: &[Range<u64>],
+) -> std::io::Result<Vec<Vec<u8>>> {
+    let read = |range: &Range<u64>| {
+        let mut bytes = vec![0; usize::try_from(range.end - range.start).map_err(std::io::Error::other)?];
+        file.read_at(&mut bytes, range.start).map(|()| bytes)
+    };
+    ranges.iter().map(read).collect()
+}
