@@ -146,7 +146,7 @@ tls:
 persistence:
   # Use persistent volumes. If disabled, data is lost with the pod: for tests only
   enabled: true
-  # Size of each member's volume, at least 8 times the quota plus 1Gi; changing it later requires a volume expansion (README)
+  # Size of each member's volume, which sets the default quota; changing it later requires a volume expansion (README)
   size: 10Gi
   # Storage class; empty uses the cluster's default
   storageClassName: ""
@@ -166,9 +166,14 @@ resources:
   limits:
     memory: 1Gi
 
-# Maximum in-memory size of the keys on each member, for example 512MiB; defaults to a quarter of the memory limit, at
-# most 8GiB. Above it, puts are rejected
+# Maximum size of all keys and values, for example 4GiB; defaults to what fits the volume, at most 8GiB. Above it, puts
+# are rejected
 quotaBytes: ""
+# Maximum size of keys, leases and values below 512 bytes; defaults to a quarter of the memory limit, or more with a larger
+# `quotaBytes`
+memoryQuotaBytes: ""
+# Size of the cache for larger values; defaults to an eighth of the memory limit, at most 1GiB
+valueMemory: ""
 
 # How long to keep serving after SIGTERM, while Services and load balancers remove the pod
 shutdownDelay: 5s
@@ -301,7 +306,7 @@ metrics:
       peerSeconds: 0.1
       # KuberaftProposalsFailing: failed writes
       failuresPerSecond: 1
-      # KuberaftNearQuota: fraction of the quota
+      # KuberaftNearQuota, KuberaftNearMemoryQuota: fraction of the quota
       quotaRatio: 0.8
       # KuberaftMemoryHigh: fraction of resources.limits.memory. The alert is omitted if there is no limit
       memoryRatio: 0.85

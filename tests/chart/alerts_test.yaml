@@ -73,6 +73,8 @@ tests:
       - { eval_time: 20m, alertname: KuberaftProposalsFailing }
       - { eval_time: 20m, alertname: KuberaftDiskFilling }
       - { eval_time: 20m, alertname: KuberaftNearQuota }
+      - { eval_time: 20m, alertname: KuberaftNearMemoryQuota }
+      - { eval_time: 20m, alertname: KuberaftValueDamaged }
       - { eval_time: 20m, alertname: KuberaftHistoryCutShort }
       - { eval_time: 20m, alertname: KuberaftClusterIdMismatch }
       - { eval_time: 20m, alertname: KuberaftMajorityOnOneNode }
@@ -313,6 +315,32 @@ tests:
               summary: The peer_secret certificate of NAMESPACE/kv-c ends in 2h 30m 0s
               description: Once it has ended, no new connection to or from that member is accepted.
               runbook_url: RUNBOOKS/certificate-expiry.md
+
+  - name: a damaged value, and a memory quota that is first unset and then nearly reached
+    interval: 15s
+    input_series:
+      - { series: 'kuberaft_storage_value_read_failures_total{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",instance="10.0.0.a",pod="kv-a"}', values: '0x30 1x40' }
+      - { series: 'kuberaft_kv_memory_bytes{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",instance="10.0.0.a",pod="kv-a"}', values: '90x70' }
+      - { series: 'kuberaft_kv_memory_quota_bytes{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",instance="10.0.0.a",pod="kv-a"}', values: '0x30 100x40' }
+    alert_rule_test:
+      - { eval_time: 7m, alertname: KuberaftValueDamaged }
+      - { eval_time: 7m, alertname: KuberaftNearMemoryQuota }
+      - eval_time: 15m
+        alertname: KuberaftValueDamaged
+        exp_alerts:
+          - exp_labels: { severity: critical, namespace: NAMESPACE, release: RELEASE, pod: kv-a }
+            exp_annotations:
+              summary: NAMESPACE/kv-a cannot read a value from its disk
+              description: Reads of that value and backups fail at this member. Replace it while the others are ready.
+              runbook_url: RUNBOOKS/value-damaged.md
+      - eval_time: 15m
+        alertname: KuberaftNearMemoryQuota
+        exp_alerts:
+          - exp_labels: { severity: warning, namespace: NAMESPACE, release: RELEASE }
+            exp_annotations:
+              summary: The keys of NAMESPACE/RELEASE take 90% of their memory quota
+              description: At 100% puts are refused with no_space until a tenth of the quota is free again.
+              runbook_url: RUNBOOKS/near-quota.md
 
   - name: a member with another state, and one whose disk changed its log
     interval: 15s

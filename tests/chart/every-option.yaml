@@ -30,6 +30,8 @@ persistence:
 persistentVolumeClaimRetentionPolicy: { whenDeleted: Delete, whenScaled: Retain }
 resources: { limits: { memory: 2Gi } }
 quotaBytes: 1GiB
+memoryQuotaBytes: 128MiB
+valueMemory: 64MiB
 shutdownDelay: 10s
 terminationGracePeriodSeconds: 60
 podAnnotations: { a: b }

@@ -158,6 +158,16 @@ groups:
           summary: The keys of {{ $labels.namespace }}/{{ $labels.release }} take {{ $value | humanizePercentage }} of their quota
           description: At 100% puts are refused with no_space until a tenth of the quota is free again.
           runbook_url: RUNBOOKS/near-quota.md
+      - alert: KuberaftNearMemoryQuota
+        expr: |
+          max by (namespace, release) (kuberaft_kv_memory_bytes{namespace="NAMESPACE", service="FULLNAME-peers"}
+            / (kuberaft_kv_memory_quota_bytes{namespace="NAMESPACE", service="FULLNAME-peers"} > 0)) > 0.8 # quotaRatio
+        for: 5m
+        labels: { severity: warning, namespace: "NAMESPACE", release: "RELEASE" }
+        annotations:
+          summary: The keys of {{ $labels.namespace }}/{{ $labels.release }} take {{ $value | humanizePercentage }} of their memory quota
+          description: At 100% puts are refused with no_space until a tenth of the quota is free again.
+          runbook_url: RUNBOOKS/near-quota.md
       - alert: KuberaftHistoryCutShort
         expr: max by (namespace, release, cause) (increase(kuberaft_kv_history_cuts_total{namespace="NAMESPACE", service="FULLNAME-peers"}[15m])) > 0
         labels: { severity: warning, namespace: "NAMESPACE", release: "RELEASE" }
@@ -189,6 +199,14 @@ groups:
           summary: The disk of {{ $labels.namespace }}/{{ $labels.pod }} changed {{ $value }} file(s) of its log
           description: The member runs without them, but it cannot start again with this data. Replace it while the others are ready.
           runbook_url: RUNBOOKS/log-damaged.md
+      - alert: KuberaftValueDamaged
+        expr: max by (namespace, release, pod) (kuberaft_storage_value_read_failures_total{namespace="NAMESPACE", service="FULLNAME-peers"}) > 0
+        for: 1m
+        labels: { severity: critical, namespace: "NAMESPACE", release: "RELEASE" }
+        annotations:
+          summary: '{{ $labels.namespace }}/{{ $labels.pod }} cannot read a value from its disk'
+          description: Reads of that value and backups fail at this member. Replace it while the others are ready.
+          runbook_url: RUNBOOKS/value-damaged.md
       - alert: KuberaftClusterIdMismatch
         expr: count by (namespace, release) (count by (namespace, release, cluster_id) (kuberaft_cluster_info{namespace="NAMESPACE", service="FULLNAME-peers"})) > 1
         for: 1m

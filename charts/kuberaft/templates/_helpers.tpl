@@ -157,6 +157,14 @@
 - name: KUBERAFT_ADMIN_ACCESS
   value: {{ .Values.adminAccess }}
 {{- end }}
+{{- with .Values.memoryQuotaBytes }}
+- name: KUBERAFT_MEMORY_QUOTA_BYTES
+  value: {{ quote . }}
+{{- end }}
+{{- with .Values.valueMemory }}
+- name: KUBERAFT_VALUE_MEMORY
+  value: {{ quote . }}
+{{- end }}
 {{- with .Values.quotaBytes }}
 - name: KUBERAFT_QUOTA_BYTES
   value: {{ . }}

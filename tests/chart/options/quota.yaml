@@ -1,1 +1,3 @@
 quotaBytes: 512MiB
+memoryQuotaBytes: 128MiB
+valueMemory: 64MiB
