@@ -93,8 +93,8 @@ def read_auth(node: Node) -> bool | None:
 
 def serves_everything(node: Node, history: History) -> bool:
     """Returns False if the node does not serve yet. No write may be under way."""
-    # Values stay in memory, so they are read once from each process, and their revisions after that.
-    with_values = not node.has_served_values
+    # Reading all values takes long, so most checks after the first of a process read only their revisions.
+    with_values = not node.has_served_values or history.revision % 4 == 0
     read = read_state(node, with_values)
     has_auth = read_auth(node)
     if read is None or has_auth is None:

@@ -183,6 +183,11 @@ async def scans(crowd: Crowd) -> None:
     await crowd.repeat(128, lambda: request)
 
 
+@load("disk_reads", UNARY, until=(200, ("ok",)), prepare=put_small)
+async def cold_values(crowd: Crowd) -> None:
+    await crowd.repeat(64, lambda: crowd.api.get(SMALL_KEY))
+
+
 @load("renewals", (GRPC,))
 async def batches(crowd: Crowd) -> None:
     await send_messages(crowd, 200, crowd.api.renew(crowd.lease), reads=True, body_bytes=0)

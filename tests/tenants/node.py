@@ -121,6 +121,8 @@ def running(program: Path, budgets: Budgets, resources: set[str], parent: str | 
         etcd_ports = [free_port() for _ in range(budgets.ports - 1)]
         flags = [f"--request-memory={budgets.request}", f"--answer-memory={budgets.answer}", f"--stream-memory={budgets.stream}",
                  f"--quota-bytes={budgets.quota}", "--auth-token-ttl=1h", *(f"--etcd-addr={HOST}:{port}" for port in etcd_ports)]
+        if resources == {"disk_reads"}:
+            flags.append("--value-memory=0")
         if "password_checks" not in resources:
             flags.append("--bcrypt-cost=4")
         audit = None
