@@ -68,7 +68,7 @@ jobs:
           ln -s kuberaft "$NAME/kubectl-kuberaft"
           "$NAME/kuberaft" man "$NAME/man"
           for shell in bash zsh fish; do "$NAME/kuberaft" completion "$shell" > "$NAME/completions/kuberaft.$shell"; done
-          cp LICENSE README.md "$NAME"
+          cp LICENSE README.md systemd/kuberaft.service "$NAME"
           tar --create --gzip --file "$NAME.tar.gz" --sort=name --owner=0 --group=0 --numeric-owner "$NAME"
       - uses: actions/upload-artifact@v7
         with:

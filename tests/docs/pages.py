@@ -5,11 +5,14 @@ import glob
 import os
 import re
 import textwrap
+from collections.abc import Iterator
 
 ROOT = os.path.normpath(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", ".."))
 # This section of the README and these pages need a cluster, so the rows `readme` and `guide` of tests/e2e run them.
 ON_KUBERNETES = "Install on Kubernetes"
 GUIDE = ["docs/kubernetes.md", "docs/kubernetes-backup.md"]
+# machines.py runs this one.
+THREE_MACHINES = "docs/install.md"
 # Any other fenced block counts as commands, so that a new spelling of "shell" cannot hide one.
 NOT_COMMANDS = {"json", "text", "toml", "yaml"}
 HEADING_OR_BLOCK = re.compile(r"^#+ ([^\n]*)|^ *(<!-- needs: [^\n]+ -->\n *)?```(\w*)\n(.*?)^ *```", re.DOTALL | re.MULTILINE)
@@ -32,7 +35,7 @@ def task_pages():
     return list(dict.fromkeys(["README.md", *(os.path.normpath(f"docs/{page}") for page in listed), *runbooks]))
 
 
-def blocks(page):
+def shell_blocks(page: str) -> Iterator[tuple[str, str]]:
     """Each fenced block of shell commands, with the heading above it. `page` is relative to the repository.
 
     Skips a block that directly follows `<!-- needs: WHAT -->`, which marks commands that no test can run.
@@ -42,7 +45,13 @@ def blocks(page):
         if heading:
             section = heading
         elif language not in NOT_COMMANDS and not needs:
-            yield Block(section, [found[0] for found in COMMAND.finditer(textwrap.dedent(text).replace("\\\n", ""))])
+            yield section, textwrap.dedent(text)
+
+
+def blocks(page: str) -> Iterator[Block]:
+    """The same blocks, split into commands."""
+    for section, text in shell_blocks(page):
+        yield Block(section, [found[0] for found in COMMAND.finditer(text.replace("\\\n", ""))])
 
 
 def mentions(page):

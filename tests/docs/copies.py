@@ -1,0 +1,76 @@
+#!/usr/bin/env python3
+"""Checks that what the docs repeat equals its source: the README's figures, and the example of the Rust client."""
+
+import argparse
+import difflib
+import re
+import sys
+from pathlib import Path
+
+ROOT = Path(__file__).resolve().parents[2]
+# The README's name of a workload, and its load and clients in docs/measured/etcd.md.
+WORKLOADS = {
+    "Writes, 64 clients": ("writes", "64"),
+    "Writes of 4 KiB, 64 clients": ("writes of 4 KiB", "64"),
+    "Writes of 1 MiB, 64 clients": ("writes of 1 MiB", "64"),
+    "Writes in a load like that of Kubernetes": ("Kubernetes", "256"),
+    "Linearizable reads, 64 clients": ("reads", "64"),
+    "Linearizable reads, one client": ("reads", "1"),
+    "Lease renewals, 1,024 clients": ("lease renewals", "1024"),
+}
+
+
+def read(path: str) -> str:
+    return (ROOT / path).read_text(encoding="utf-8")
+
+
+def find(pattern: str, path: str) -> re.Match[str]:
+    return re.search(pattern, read(path), re.MULTILINE | re.IGNORECASE) or sys.exit(f"nothing in {path} matches {pattern}")
+
+
+def cells(line: str) -> list[str]:
+    return [cell.strip(" *") for cell in line.split("|")[1:-1]]
+
+
+def row(page: str, beginning: str) -> list[str]:
+    """Returns the cells of the first row with this beginning, which is a pattern."""
+    return cells(find(rf"^\| {beginning}.*", f"docs/measured/{page}")[0])
+
+
+def figures() -> str:
+    compared = "docs/measured/etcd.md"
+    columns = [name.lower() for name in row("etcd.md", r"load \| clients")]
+    version = find(r"etcd (\d+\.\d+\.\d+)", compared)[1]
+    lines = [f"| Workload | Per second | Ratio to etcd {version} |", "| --- | ---: | ---: |"]
+    for name, (load, clients) in WORKLOADS.items():
+        line = find(rf"^\| {load} \| {clients} \| etcd .*\n(.*\| kuberaft .*)", compared)[1]
+        ours = dict(zip(columns, cells(line), strict=True))
+        lines.append(f"| {name} | {ours['per second']} | {ours['ratio'].split()[0]} |")
+
+    size = find(r"with ([\d,]+ MiB) of", "docs/measured/restart.md")[1]
+    lines += ["", f"| One node with {size} of large values | kuberaft | etcd |", "| --- | ---: | ---: |"]
+    for beginning in ["First read after a restart", "(peak )?resident memory"]:
+        lines.append(f"| {' | '.join(row('restart.md', beginning)[:3])} |")
+
+    at_rest = find(r"^\|.*1,000,000 keys.*at rest.*\| ([\d,]+)( MiB)? \|$", "docs/measured/state.md")[1]
+    lines += ["", f"A million small keys take {at_rest} MiB of memory per member."]
+    return "\n".join(lines)
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--update", action="store_true", help="rewrite the copies from their sources")
+    options = parser.parse_args()
+    copies = {"README.md": figures(), "docs/rust-client.md": f"```rust\n{read('examples/client.rs')}```"}
+    for page, wanted in copies.items():
+        copy = find(r"(?s)^<!-- Copied by [^\n]*-->\n\n(.*?)\n\n<!-- End of the copy\. -->", page)
+        if options.update:
+            (ROOT / page).write_text(copy.string[: copy.start(1)] + wanted + copy.string[copy.end(1) :], encoding="utf-8")
+        elif copy[1] != wanted:
+            difference = difflib.unified_diff(copy[1].splitlines(), wanted.splitlines(), page, "its source", lineterm="")
+            sys.exit("\n".join([*difference, f"{page} is outdated: run tests/docs/copies.py --update"]))
+    print(f"ok: {' and '.join(copies)} agree with their sources")
+
+
+if __name__ == "__main__":
+    main()
