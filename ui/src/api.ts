@@ -36,6 +36,19 @@ export interface Status {
   peers: { node_id: string; match_index: number; silent_ms: number }[];
   /** What an archiver last reported to this member. */
   archive?: { age_ms: number; interval_ms: number; last_index: number; base_time_ms: number | null };
+  /** Absent on an ordinary cluster. */
+  follow?: Follow;
+}
+
+/** How a cluster stands to its source. Only the leader knows the lag and the problem. */
+export interface Follow {
+  phase: 'shadow' | 'forwarding' | 'promoting' | 'aborting' | 'stopped' | 'promoted' | 'fenced';
+  source_cluster_id: string | null;
+  revision: number;
+  source_revision: number | null;
+  lag_revisions: number | null;
+  verified_revision: number | null;
+  problem: string | null;
 }
 
 /** The non-empty buckets of a histogram: an upper bound in microseconds, and a count. */
@@ -56,6 +69,10 @@ export interface Load {
   apply_lag: number;
   /** Null except at the leader. */
   replication_lag: number | null;
+  /** Older members send none of these three. */
+  memory_bytes?: number | null;
+  disk_bytes?: number;
+  disk_free_bytes?: number;
 }
 
 /** A message that a member sent to another. */

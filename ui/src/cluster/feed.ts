@@ -60,8 +60,23 @@ function hear(report: Report): void {
   waiting.push({ report, at: Date.now() });
 }
 
+/** A frozen node or a dropped route closes no connection, so only the missing reports show it. */
+const QUIET_DISCONNECTED_S = 5;
+const QUIET_RECONNECT_S = 15;
+
 export function follow(): void {
   const stream = new EventSource('/v1/cluster/events');
+  // Counts ticks rather than time, so that a pause of the browser is not taken for one of the node.
+  let quietS = 0;
+  const watchdog = setInterval(() => {
+    quietS += 1;
+    if (quietS >= QUIET_DISCONNECTED_S) isConnected.value = false;
+    // The browser does not try again after a response that is no stream.
+    if (quietS < QUIET_RECONNECT_S && stream.readyState !== EventSource.CLOSED) return;
+    clearInterval(watchdog);
+    stream.close();
+    follow();
+  }, 1_000);
   stream.onopen = () => {
     // The stream begins with all that is kept.
     waiting = [];
@@ -69,10 +84,10 @@ export function follow(): void {
     isConnected.value = true;
     void learnWhatIsAllowed();
   };
-  stream.onmessage = (event: MessageEvent<string>) => hear(JSON.parse(event.data) as Report);
-  stream.onerror = () => {
-    isConnected.value = false;
-    // The browser does not try again after an answer that is no stream.
-    if (stream.readyState === EventSource.CLOSED) setTimeout(follow, 1_000);
+  stream.onmessage = (event: MessageEvent<string>) => {
+    quietS = 0;
+    isConnected.value = true;
+    hear(JSON.parse(event.data) as Report);
   };
+  stream.onerror = () => { isConnected.value = false; };
 }

@@ -1,6 +1,7 @@
 // What the page knows of the cluster: a plain value, changed by one report at a time.
 
-import type { From, Observed, Report, Status } from '../api';
+import type { Follow, From, Observed, Report, Status } from '../api';
+import { codeOfOlderMember } from '../health/older-members';
 
 /** A member, as far as it has said anything. */
 export interface Member {
@@ -94,9 +95,22 @@ export function listed(model: Model): Member[] {
   return [...model.members.values(), ...unheard].sort((a, b) => byNumber.compare(a.name, b.name));
 }
 
+export const isReporting = (member: Member) => member.status !== null && !member.silent;
+
+/** Returns whether a member is reporting a reason with one of these codes. */
+export function hasReason({ status, silent }: Member, ...codes: string[]): boolean {
+  if (!status || silent) return false;
+  return (status.reason_codes ?? status.reasons.map(codeOfOlderMember)).some((code) => code !== null && codes.includes(code));
+}
+
+/** Returns the leader's follow state, or without a leader this node's. Null on an ordinary cluster. */
+export function followOf(model: Model): Follow | null {
+  return (leaderOf(model) ?? model.members.get(model.here ?? ''))?.status?.follow ?? null;
+}
+
 /** The leader of the latest term, if it is reporting. */
 export function leaderOf(model: Model): Member | null {
-  const reporting = [...model.members.values()].filter((member) => member.status && !member.silent);
+  const reporting = [...model.members.values()].filter(isReporting);
   const term = Math.max(...reporting.map(({ status }) => status!.term));
   return reporting.find(({ status }) => status!.role === 'leader' && status!.term === term) ?? null;
 }

@@ -11,6 +11,8 @@ export interface Disc {
   /** As in `leader`; `down` and `silent` are drawn as such. */
   role: string;
   term: number | null;
+  /** Shown in place of the term. */
+  value?: string;
   note?: string;
   isHere?: boolean;
   /** How long a follower waits for its leader, and how long it has waited already. */
@@ -129,15 +131,16 @@ function ArrowView({ arrow: { from, to, tone, label, isLost }, at }: { arrow: Ar
 }
 
 function DiscView({ disc, at }: { disc: Disc; at: { x: number; y: number } }): JSX.Element {
-  const { id, name, role, term, note, isHere, timer, isLit } = disc;
+  const { id, name, role, term, value, note, isHere, timer, isLit } = disc;
   const words = role === 'silent' ? 'unreachable' : role.replace('_', '-');
   return (
     <g class={`disc ${role} ${isHere ? 'here' : ''} ${isLit ? 'lit' : ''}`} transform={`translate(${at.x} ${at.y})`}>
       <circle class="body" r={RADIUS} />
       {timer && <Timer id={id} {...timer} />}
-      <text class="name" y={-10}>{name.length > 11 ? `…${name.slice(-10)}` : name}</text>
+      <text class="name" y={-10} textLength={name.length > 9 ? 80 : undefined} lengthAdjust="spacingAndGlyphs">{name.length > 11 ? `…${name.slice(-10)}` : name}</text>
       <text class="role" y={8}>{role === 'leader' ? '★ leader' : words}</text>
       {term !== null && <text class="small" y={25}>{`term ${term}`}</text>}
+      {value && <text y={27}>{value}</text>}
       {note && <text class="small note" y={RADIUS + 22}>{note}</text>}
       <title>{`${name}: ${words}${term === null ? '' : `, term ${term}`}${note ? `, ${note}` : ''}`}</title>
     </g>

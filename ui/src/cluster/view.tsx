@@ -3,11 +3,12 @@
 import { useSignal } from '@preact/signals';
 import { useEffect, useMemo } from 'preact/hooks';
 import type { Sent } from '../api';
+import { elapsed } from '../format';
 import { seesEverything } from '../login/session';
 import { Entries } from './entries';
-import { model, onSent } from './feed';
+import { isConnected, model, onSent } from './feed';
 import { Flights, toneOf } from './flights';
-import { type Member, type Model, isResponding, leaderOf, listed, nameOf } from './model';
+import { type Member, type Model, hasReason, isResponding, leaderOf, listed, nameOf } from './model';
 import { type Disc, type Edge, Ring, restartTimer, way } from './ring';
 import { Strips } from './strip';
 import { refusal } from '../timeline/elections';
@@ -31,7 +32,7 @@ export function ClusterView() {
     <div class="columns">
       <section aria-labelledby="members-now">
         <h2 id="members-now">Members</h2>
-        <Ring discs={members.map((member) => disc(known, member))} edges={edges(known, members)} flights={flights} heightRem={25} label="The members as a ring. The Members view has the same in a table." />
+        <Ring discs={members.map((member) => disc(known, member))} edges={isConnected.value ? edges(known, members) : []} flights={flights} heightRem={25} label="The members as a ring. The Members view has the same in a table." />
         <p class="legend soft">
           <span><span class="dot-sample beat" /> heartbeat</span> <span><span class="dot-sample ask" /> request</span>{' '}
           <span><span class="dot-sample yes" /> accepted</span> <span><span class="dot-sample no" /> rejected</span>{' '}
@@ -53,16 +54,17 @@ export function ClusterView() {
 function disc(known: Model, member: Member): Disc {
   const { id, name, status, silent } = member;
   const isHere = id === known.here;
+  if (!isConnected.value) return { id, name, role: 'unknown', term: null, isHere };
   if (silent || !status) {
-    const since = silent ? Math.round((Date.now() - silent.since) / 1000) : null;
-    return { id, name, role: 'silent', term: null, isHere, note: since === null ? 'no report yet' : `for ${since} s` };
+    return { id, name, role: 'silent', term: null, isHere, note: silent && status ? `for ${elapsed(Date.now() - silent.since)}` : 'no report yet' };
   }
   const isLearner = status.learners.some((learner) => learner.node_id === id);
   const timer =
     status.role === 'follower' && !isLearner && status.leader_silent_ms !== null
       ? { timeoutMs: status.election_timeout_ms, waitedMs: status.leader_silent_ms }
       : null;
-  return { id, name, role: status.role, term: status.term, isHere, timer, note: isLearner ? 'learner' : `commit ${status.commit_index.toLocaleString('en')}` };
+  const progress = isLearner ? 'learner' : `commit ${status.commit_index.toLocaleString('en')}`;
+  return { id, name, role: status.role, term: status.term, isHere, timer, note: hasReason(member, 'disk_low') ? 'disk low' : progress };
 }
 
 /** The leader's links, and those that are cut. */
@@ -113,7 +115,7 @@ function Messages() {
       <h2 id="messages">Messages</h2>
       <ul class="messages">
         {lines.value.map(({ id, from, sent }) => <li key={id} class={toneOf(sent.message)}>{inWords(from, sent)}</li>)}
-        {lines.value.length === 0 && <li class="soft">{leaderOf(model.value) ? 'Only heartbeats so far. Write a key to see replication.' : 'None at the moment.'}</li>}
+        {lines.value.length === 0 && <li class="soft">{isConnected.value && leaderOf(model.value) ? 'Only heartbeats so far. Write a key to see replication.' : 'None at the moment.'}</li>}
       </ul>
     </section>
   );

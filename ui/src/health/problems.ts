@@ -1,6 +1,6 @@
 // Turns what the members report into problems in plain words. The original error stays available as the detail.
 
-import { type Member, type Model, called, isResponding, listed } from '../cluster/model';
+import { type Member, type Model, called, followOf, isResponding, listed } from '../cluster/model';
 import { capitalized, elapsed, joined, percent, size } from '../format';
 import { archiveOf } from '../overview/archive';
 import type { Samples } from '../overview/samples';
@@ -24,7 +24,8 @@ export function problemsOf(model: Model, samples: Samples): Problem[] {
   const members = listed(model);
   const found = [...members.filter((member) => member.silent).map((member) => unreachable(model, member)), ...reported(members)];
   const isFull = found.some(({ runbook }) => runbook === 'near-quota');
-  return [...found, ...(isFull ? [] : nearQuota(model, samples)), ...archiveProblems(model)];
+  const unreported = followProblems(model).filter(({ id }) => !found.some((problem) => problem.id === id));
+  return [...found, ...unreported, ...(isFull ? [] : nearQuota(model, samples)), ...archiveProblems(model)];
 }
 
 /** Advice for each `cause` of a member's silence. */
@@ -55,12 +56,14 @@ const REASONS = new Map<string | null, [(who: string) => string, string, string?
   ['not_voting', [(who) => `The promotion to voter is pending for ${who}`, 'Do not stop another member until it is complete.']],
   ['unapplied', [(who) => `Apply is behind on ${who}`, 'Reads there wait until it has caught up.', 'apply-stalled']],
   ['quota_exceeded', [() => 'The store has reached its quota', 'New data is rejected. Delete keys, or raise --quota-bytes on all members.', 'near-quota']],
-  ['disk_low', [(who) => `The disk is nearly full on ${who}`, 'Enlarge it, or delete other files.', 'disk-low']],
+  ['disk_low', [(who) => `The disk is nearly full on ${who}`, 'No new data is stored there. Enlarge the disk, delete other files, or delete keys and compact.', 'disk-low']],
   ['alarm_raised', [() => 'An administrator has raised the NOSPACE alarm', 'New data is rejected until “etcdctl alarm disarm” clears it.']],
+  ['fenced', [() => 'This cluster is fenced', 'It refuses writes, and its data may be out of date. Move its clients to the promoted standby.', 'fenced']],
+  ['follow_trouble', [() => 'This cluster has trouble following its source', 'Its data may be out of date.', 'follow-stopped']],
 ]);
 
 /** Errors of libraries, which some reasons quote. */
-const RAW_ERROR = /tls|https?:|os error|h2 |transport error/i;
+const RAW_ERROR = /tls|https?:|os error|h2 |transport error|connection refused/i;
 
 /** Members that report the same thing share one problem. */
 function reported(members: Member[]): Problem[] {
@@ -78,6 +81,15 @@ function reported(members: Member[]): Problem[] {
     if (RAW_ERROR.test(reason)) return { id, title: `An error was reported by ${who}`, advice: 'This is usually a failed connection to another member.', detail: reason };
     return { id, title: `A message from ${who}`, advice: `${capitalized(reason)}.` };
   });
+}
+
+/** The follow state shows these even if no member gives them as a reason. */
+function followProblems(model: Model): Problem[] {
+  const { phase, problem } = followOf(model) ?? {};
+  if (!problem && phase !== 'fenced' && phase !== 'stopped') return [];
+  const id = phase === 'fenced' ? 'fenced' : 'follow_trouble';
+  const [title, advice, runbook] = REASONS.get(id)!;
+  return [{ id, title: title(''), advice, detail: problem ?? undefined, runbook }];
 }
 
 function nearQuota(model: Model, samples: Samples): Problem[] {

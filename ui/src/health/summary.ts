@@ -1,6 +1,6 @@
 // Summarizes the cluster's quorum. It claims only what the node that serves the web UI knows.
 
-import { type Member, type Model, called, isResponding, leaderOf } from '../cluster/model';
+import { type Member, type Model, called, followOf, hasReason, isResponding, leaderOf } from '../cluster/model';
 import { capitalized } from '../format';
 
 export type Tone = 'good' | 'careful' | 'bad';
@@ -30,15 +30,23 @@ const responding = (count: number, voters: number) => `${count} of ${voters} vot
 
 function withLeader(model: Model, leader: Member): Summary {
   const { voters, term } = leader.status!;
-  const count = voters.filter((voter) => isResponding(model, voter.node_id)).length;
-  const spare = count - majorityOf(voters.length);
+  const heard = voters.filter((voter) => isResponding(model, voter.node_id)).map((voter) => model.members.get(voter.node_id));
+  const majority = majorityOf(voters.length);
   const who = `${capitalized(called(leader.name))} is the leader (term ${term}${leadsSince(model, leader)}).`;
+  const quorum = `${who} ${responding(heard.length, voters.length)}`;
+  if (heard.length < majority) return { tone: 'bad', headline: 'No quorum', text: `${quorum}, so writes cannot commit.` };
+  if (followOf(model)?.phase === 'fenced') return { tone: 'bad', headline: 'Fenced', text: `${who} Writes are refused, because a standby was promoted.` };
+  // A member with a low disk still votes, but does not help to commit new data.
+  const writable = heard.filter((member) => !member || !hasReason(member, 'disk_low')).length;
+  const spare = writable - majority;
+  if (spare < 0 || hasReason(leader, 'quota_exceeded', 'alarm_raised')) {
+    return { tone: 'bad', headline: 'Out of space', text: `${who} New data is rejected until there is space for it.` };
+  }
   if (voters.length === 1) return { tone: 'good', headline: 'Healthy', text: `${who} It is the only voter.` };
-  const quorum = `${who} ${responding(count, voters.length)}`;
-  if (spare < 0) return { tone: 'bad', headline: 'No quorum', text: `${quorum}, so writes cannot commit.` };
+  const lowDisks = writable < heard.length ? `, but only ${writable} have disk space` : '';
   const tolerance = spare === 0 ? 'one more failure would stop writes' : `the cluster tolerates ${['one failure', 'two failures'][spare - 1] ?? `${spare} failures`}`;
-  const isWhole = count === voters.length;
-  return { tone: isWhole ? 'good' : 'careful', headline: isWhole ? 'Healthy' : 'Degraded', text: `${quorum}; ${tolerance}.` };
+  const isWhole = writable === voters.length;
+  return { tone: isWhole ? 'good' : 'careful', headline: isWhole ? 'Healthy' : 'Degraded', text: `${quorum}${lowDisks}; ${tolerance}.` };
 }
 
 function leadsSince(model: Model, leader: Member): string {

@@ -11,9 +11,9 @@ const RUNBOOKS = 'https://github.com/kuberaft/kuberaft/blob/main/docs/runbooks';
 /** Without `listsProblems`, the banner links to the overview instead. */
 export function Health({ listsProblems }: { listsProblems: boolean }) {
   const summary = summarize(model.value, isConnected.value);
-  const problems = isConnected.value ? problemsOf(model.value, samples.value) : [];
+  const problems = isConnected.value ? [...problemsOf(model.value, samples.value), ...tenantProblems()] : [];
   const { tone, headline } = summary.tone === 'good' && problems.length > 0 ? { tone: 'careful', headline: 'Needs attention' } : summary;
-  const listed = listsProblems ? [...problems, ...tenantProblems()] : [];
+  const listed = listsProblems ? problems : [];
   return (
     <>
       <div class={`banner ${tone}`}>

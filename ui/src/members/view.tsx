@@ -3,8 +3,9 @@
 import { useSignal } from '@preact/signals';
 import { useRef } from 'preact/hooks';
 import { type Refused, post } from '../api';
-import { model } from '../cluster/feed';
-import { type Member, called, isResponding, leaderOf, listed } from '../cluster/model';
+import { isConnected, model } from '../cluster/feed';
+import { type Member, called, hasReason, isReporting, isResponding, leaderOf, listed } from '../cluster/model';
+import { outage } from '../health/availability';
 import { allows, identity } from '../login/session';
 
 interface Action {
@@ -17,6 +18,8 @@ interface Action {
   run: () => Promise<Response>;
 }
 
+const FIGURES = [['Term', 'term'], ['Committed', 'commit_index'], ['Applied', 'applied_index'], ['Last entry', 'last_log_index']] as const;
+
 export function MembersView() {
   const asked = useSignal<Action | null>(null);
   const told = useSignal('');
@@ -24,27 +27,34 @@ export function MembersView() {
   const members = listed(known);
   const leader = leaderOf(known);
   const mayChange = allows.value?.administration;
+  const obstacle = outage.value ?? (leader ? null : 'no leader is reporting');
+  const showsActions = mayChange && !obstacle;
+  const isDown = (member: Member) => isConnected.value && !isReporting(member) && !isResponding(known, member.id);
   return (
     <section aria-labelledby="members">
       <h2 id="members">Members</h2>
       <div class="scroll" tabIndex={0} role="region" aria-label="Table of members">
-        <table>
+        <table class="members">
           <thead><tr>
-            <th scope="col">Name</th><th scope="col">Role</th><th scope="col" class="number">Term</th><th scope="col" class="number">Committed</th>
-            <th scope="col" class="number">Applied</th><th scope="col" class="number">Last entry</th><th scope="col">Version</th><th scope="col">ID</th>
-            {mayChange && <th scope="col">Actions</th>}
+            <th scope="col">Name</th><th scope="col">Role</th>
+            {FIGURES.map(([label]) => <th key={label} scope="col" class="number">{label}</th>)}
+            <th scope="col">Version</th><th scope="col">ID</th>
+            {showsActions && <th scope="col">Actions</th>}
           </tr></thead>
           <tbody>
             {members.map((member) => (
-              <tr key={member.id}>
+              <tr key={member.id} class={isDown(member) ? 'down' : ''}>
                 <th scope="row">{member.name}{member.id === known.here && <span class="soft"> (this node)</span>}</th>
-                <td>{role(member, leader, isResponding(known, member.id))}</td>
-                {[member.status?.term, member.status?.commit_index, member.status?.applied_index, member.status?.last_log_index].map((value, at) => (
-                  <td key={at} class="number">{member.silent ? '–' : (value?.toLocaleString('en') ?? '–')}</td>
+                <td class="role">
+                  {isConnected.value ? role(member, leader, isResponding(known, member.id)) : 'unknown'}
+                  {isConnected.value && hasReason(member, 'disk_low') && <span class="bad">, disk low</span>}
+                </td>
+                {FIGURES.map(([label, field]) => (
+                  <td key={label} class="number" data-label={label}>{member.silent ? '–' : (member.status?.[field].toLocaleString('en') ?? '–')}</td>
                 ))}
-                <td>{member.status?.version ?? '–'}</td>
-                <td><code>{member.id}</code></td>
-                {mayChange && <td class="actions">{actions(member, leader).map((action) => <button key={action.name} type="button" onClick={() => { asked.value = action; }}>{action.name}</button>)}</td>}
+                <td data-label="Version">{member.status?.version ?? '–'}</td>
+                <td class="id" data-label="ID"><code>{member.id}</code></td>
+                {showsActions && <td class="actions">{actions(member, leader, isResponding(known, member.id)).map((action) => <button key={action.name} type="button" onClick={() => { asked.value = action; }}>{action.name}</button>)}</td>}
               </tr>
             ))}
           </tbody>
@@ -53,7 +63,8 @@ export function MembersView() {
       <output aria-live="polite">{told.value}</output>
       {!mayChange && identity.value.enabled && <p class="soft">Only users with the role <code>root</code> can change members.</p>}
       {mayChange === false && !identity.value.enabled && <p class="soft">To change members, open the client port as an administrator, or from the node’s own machine (for example through a port-forward).</p>}
-      {mayChange && <AddMember onAsk={(action) => { asked.value = action; }} />}
+      {mayChange && obstacle && <p class="soft">{`Members cannot be changed while ${obstacle}.`}</p>}
+      {mayChange && <AddMember isDisabled={obstacle !== null} onAsk={(action) => { asked.value = action; }} />}
       {asked.value && <Confirm key={asked.value.question} action={asked.value} onDone={(text) => { [asked.value, told.value] = [null, text]; }} />}
     </section>
   );
@@ -68,7 +79,7 @@ function role(member: Member, leader: Member | null, isHeard: boolean | null): s
   return member.status.role.replace('_', '-') + (isLearner(member, leader) ? ', learner' : '');
 }
 
-function actions(member: Member, leader: Member | null): Action[] {
+function actions(member: Member, leader: Member | null, isHeard: boolean | null): Action[] {
   if (!leader) return [];
   const path = `/v1/members/${member.id}`;
   const { name } = member;
@@ -78,11 +89,13 @@ function actions(member: Member, leader: Member | null): Action[] {
     typed: name,
     run: () => post(path, undefined, 'DELETE'),
   };
+  const takesEntries = isHeard && !hasReason(member, 'disk_low');
   if (isLearner(member, leader)) {
+    if (!takesEntries) return [remove];
     return [{ name: 'Promote', question: `Promote ${called(name)} to a voter?`, run: () => post(`${path}/promote`) }, remove];
   }
   const demote = { name: 'Demote', question: `Demote ${called(name)} to a learner? It will still receive the log, but no longer vote.`, run: () => post(`${path}/demote`) };
-  if (member.id === leader.id) return [demote, remove];
+  if (member.id === leader.id || !takesEntries) return [demote, remove];
   const lead = { name: 'Make leader', question: `Transfer leadership to ${called(name)}?`, run: () => post('/v1/leader/transfer', { to: member.id }) };
   return [lead, demote, remove];
 }
@@ -117,7 +130,7 @@ function Confirm({ action, onDone }: { action: Action; onDone: (told: string) =>
   );
 }
 
-function AddMember({ onAsk }: { onAsk: (action: Action) => void }) {
+function AddMember({ isDisabled, onAsk }: { isDisabled: boolean; onAsk: (action: Action) => void }) {
   const fields = useSignal({ name: '', node_id: '', peer_addr: '' });
   const field = (name: 'name' | 'node_id' | 'peer_addr', label: string, isRequired: boolean) => (
     <label>{label} <input required={isRequired} value={fields.value[name]} spellcheck={false} autocomplete="off" onInput={(event) => { fields.value = { ...fields.value, [name]: event.currentTarget.value }; }} /></label>
@@ -136,7 +149,7 @@ function AddMember({ onAsk }: { onAsk: (action: Action) => void }) {
         {field('name', 'Name', true)}
         {field('node_id', 'Node ID (16 hex digits)', true)}
         {field('peer_addr', 'Peer address (host:port)', false)}
-        <button type="submit">Add</button>
+        <button type="submit" disabled={isDisabled}>Add</button>
       </form>
     </details>
   );

@@ -1,39 +1,9 @@
-// Elections and leaderships, made of what the members observed.
+// Elections, made of what the members observed.
 
 import { type Happening, type Model, listed, nameOf } from '../cluster/model';
 import { capitalized } from '../format';
 import type { Movement, NodeState, Step, Story } from '../learn/story';
-
-/** A stretch of time in which a member led. */
-export interface Leadership {
-  id: string;
-  term: number;
-  from: number;
-  /** Null: it still leads, or nobody saw it end. */
-  to: number | null;
-}
-
-export function leaderships(model: Model): Leadership[] {
-  const found: Leadership[] = [];
-  const open = new Map<string, Leadership>();
-  for (const one of model.happenings) {
-    if (one.kind !== 'role_changed' || !one.node_id) continue;
-    const before = open.get(one.node_id);
-    if (before) before.to = one.at;
-    open.delete(one.node_id);
-    if (one.role === 'leader') {
-      const leadership = { id: one.node_id, term: one.term ?? 0, from: one.at, to: null };
-      open.set(one.node_id, leadership);
-      found.push(leadership);
-    }
-  }
-  // Who was killed cannot say that it leads no more: the next leader's time ends its own.
-  for (const [at, one] of found.entries()) {
-    const next = found.slice(at + 1).find((later) => later.term > one.term);
-    if (next && (one.to === null || one.to > next.from)) one.to = next.from;
-  }
-  return found;
-}
+import { leaderships } from './leaderships';
 
 /** The terms with an election, the latest first. */
 export function elections(model: Model): { term: number; at: number; winner: string | null }[] {
@@ -41,10 +11,9 @@ export function elections(model: Model): { term: number; at: number; winner: str
   for (const one of model.happenings) {
     if (one.term === undefined) continue;
     if (one.kind === 'election_started' && !terms.has(one.term)) terms.set(one.term, { term: one.term, at: one.at, winner: null });
-    const election = terms.get(one.term);
-    if (one.kind === 'election_won' && election) election.winner = nameOf(model, one.node_id);
   }
-  return [...terms.values()].reverse();
+  for (const { id, term, from } of leaderships(model)) terms.set(term, { term, at: terms.get(term)?.at ?? from, winner: nameOf(model, id) });
+  return [...terms.values()].sort((a, b) => b.term - a.term);
 }
 
 const REFUSALS: Record<string, string> = {

@@ -2,11 +2,12 @@
 
 import { useSignal } from '@preact/signals';
 import { useMemo } from 'preact/hooks';
-import { model } from '../cluster/feed';
+import { isConnected, model } from '../cluster/feed';
 import { type Happening, type Model, called, listed, nameOf } from '../cluster/model';
 import { capitalized, clock } from '../format';
 import { Player } from '../learn/player';
-import { elections, leaderships, replay } from './elections';
+import { elections, replay } from './elections';
+import { leaderships } from './leaderships';
 
 const HOUR_MS = 3_600_000;
 
@@ -49,7 +50,9 @@ export function TimelineView() {
 
 function Bars({ known }: { known: Model }) {
   const members = listed(known);
-  const now = Date.now();
+  // Nothing is known of the time since the connection was lost.
+  const lostAt = isConnected.value ? undefined : known.members.get(known.here ?? '')?.heardAt;
+  const now = lostAt ?? Date.now();
   const spans = leaderships(known);
   const first = Math.min(now - 60_000, ...known.happenings.slice(0, 1).map((one) => one.at));
   const begin = Math.max(first, now - HOUR_MS);
@@ -58,7 +61,7 @@ function Bars({ known }: { known: Model }) {
     <div class="bars" role="img" aria-label="Leadership of each member over time. The lists below have the same information.">
       {members.map((member) => (
         <div key={member.id}>
-          <span class="who">{member.name}</span>
+          <span class={`who ${member.silent ? 'bad' : ''}`}>{member.silent && '✕ '}{member.name}</span>
           <span class="track">
             {spans.filter(({ id, to }) => id === member.id && (to ?? now) > begin).map(({ term, from, to }) => (
               <span key={term} class={`term-${term % 6}`} style={{ left: `${share(from)}%`, width: `${share(to ?? now) - share(from)}%` }} title={`Leader of term ${term} from ${clock(from)}${to ? ` to ${clock(to)}` : ''}`} />
@@ -66,7 +69,7 @@ function Bars({ known }: { known: Model }) {
           </span>
         </div>
       ))}
-      <p class="x-axis"><span>{clock(begin)}</span><span>now</span></p>
+      <p class="x-axis"><span>{clock(begin)}</span><span>{lostAt ? `disconnected at ${clock(lostAt)}` : 'now'}</span></p>
     </div>
   );
 }
