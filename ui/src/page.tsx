@@ -1,10 +1,11 @@
 // The web UI: six views of one cluster, through the node that serves it.
 
-import { effect, signal } from '@preact/signals';
+import { computed, effect, signal } from '@preact/signals';
 import { render } from 'preact';
 import { useEffect } from 'preact/hooks';
+import { fragment } from './address';
 import { token } from './api';
-import { follow, model } from './cluster/feed';
+import { follow, isConnected, model } from './cluster/feed';
 import { called } from './cluster/model';
 import { ClusterView } from './cluster/view';
 import { Health } from './health/view';
@@ -28,12 +29,11 @@ const VIEWS = {
 type ViewName = keyof typeof VIEWS;
 
 function viewOfAddress(): ViewName {
-  const name = location.hash.slice(1);
+  const name = fragment.value.slice(1).split('?')[0]!;
   return Object.hasOwn(VIEWS, name) ? (name as ViewName) : 'overview';
 }
 
-const current = signal(viewOfAddress());
-addEventListener('hashchange', () => { current.value = viewOfAddress(); });
+const current = computed(viewOfAddress);
 
 const SCHEMES = ['auto', 'light', 'dark'] as const;
 const scheme = signal(SCHEMES.find((one) => one === localStorage.getItem('scheme')) ?? 'auto');
@@ -45,7 +45,7 @@ function Source() {
     document.title = here ? `${here.name} · kuberaft` : 'kuberaft';
   }, [here?.name]);
   if (!here) return null;
-  return <footer class="soft">{`Connected to ${called(here.name)} · version ${here.status?.version}`}{here.status?.cluster_id && ` · cluster ${here.status.cluster_id}`}</footer>;
+  return <footer class="soft">{`${isConnected.value ? 'Connected to' : 'Reconnecting to'} ${called(here.name)} · version ${here.status?.version}`}{here.status?.cluster_id && ` · cluster ${here.status.cluster_id}`}</footer>;
 }
 
 /** Does not look at the cluster, which changes many times a second: only the parts that show it are drawn again. */

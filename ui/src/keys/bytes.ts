@@ -36,6 +36,11 @@ export function encoded(text: Text): string {
   return typeof text === 'string' ? encodeURIComponent(text) : Array.from(bytesOf(text), hex).join('');
 }
 
+/** The inverse of `encoded`. A `%` without two hex digits stands for itself. */
+export function decoded(text: string): Text {
+  return fromId(idOf(text).replaceAll(/%([\da-f]{2})/gi, (_, hex: string) => String.fromCharCode(Number.parseInt(hex, 16))));
+}
+
 export const pathOf = (key: Text) => `/v1/kv/${encoded(key)}`;
 
 /** Controls, and marks that turn the direction of text, as escapes. */

@@ -2,6 +2,8 @@
 
 import { useSignal } from '@preact/signals';
 import { type Refused, askJson } from '../api';
+import { capitalized } from '../format';
+import { readOnlyReason } from '../health/availability';
 import { type Text, pathOf, textOf } from './bytes';
 import { type Endings, applyEdit, endingsOf, normalized, withEndings } from './newlines';
 import { type Value, read } from './value';
@@ -40,7 +42,7 @@ export function Editor({ existing, onSaved, onCancel }: EditorProps) {
       <label for="draft">{existing ? 'New value' : 'Value'}</label>
       <textarea id="draft" rows={6} value={normalized(draft.value)} spellcheck={false} onInput={(event) => edit(event.currentTarget)} />
       <div class="chips">
-        <button type="submit" class="main">{existing ? 'Save' : 'Create'}</button>
+        <button type="submit" class="main" disabled={readOnlyReason.value !== null}>{existing ? 'Save' : 'Create'}</button>
         {onCancel && <button type="button" onClick={onCancel}>Cancel</button>}
         <label class="inline soft last">Line endings
           <select value={endings.value} onChange={(event) => convert(event.currentTarget.value as Endings)}>
@@ -50,7 +52,7 @@ export function Editor({ existing, onSaved, onCancel }: EditorProps) {
           </select>
         </label>
       </div>
-      {error.value && <p role="alert" class="bad">{error.value}</p>}
+      {error.value && <p role="alert" class="bad">{capitalized(error.value)}</p>}
     </form>
   );
 }

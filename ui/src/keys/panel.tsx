@@ -3,10 +3,12 @@
 import { useSignal } from '@preact/signals';
 import { useEffect } from 'preact/hooks';
 import { type Refused, ask, askJson, post } from '../api';
+import { isConnected } from '../cluster/feed';
 import { counted, dateAndTime, size } from '../format';
+import { lacksQuorum, outage, readOnlyReason } from '../health/availability';
 import { type Text, idOf, pathOf, textOf, visible } from './bytes';
 import { Editor } from './editor';
-import type { Entry } from './store';
+import { type Entry, page } from './store';
 import { SHOWN_BYTES, type Value, ValueView, read } from './value';
 
 const HISTORY_MAX = 10;
@@ -26,7 +28,8 @@ export function KeyPanel({ chosen, entry, onChoose }: { chosen: Text | null; ent
         {chosen !== null && <button type="button" onClick={() => finish(null, '')}>New key</button>}
       </div>
       {chosen === null ? <Editor existing={null} onSaved={saved} /> : <Existing key={idOf(chosen)} name={chosen} entry={entry} onSaved={saved} onDeleted={() => finish(null, 'Deleted.')} />}
-      <output aria-live="polite">{result.value?.key === chosen && result.value.text}</output>
+      <output aria-live="polite">{idOf(result.value?.key ?? '') === idOf(chosen ?? '') && result.value?.text}</output>
+      {readOnlyReason.value && <p class="soft">{`Keys cannot be changed while ${readOnlyReason.value}.`}</p>}
     </section>
   );
 }
@@ -43,13 +46,16 @@ function Existing({ name, entry, onSaved, onDeleted }: ExistingProps) {
   const [error, savedAt] = [useSignal(''), useSignal(0)];
   /** With the value that the user saw when the action began. */
   const action = useSignal<{ kind: 'edit' | 'delete'; value: Value } | null>(null);
+  // A link may name a key on a later page of its folder. Then any change in the folder may be to that key.
+  const changedAt = entry?.mod_revision ?? page.value?.revision;
   useEffect(() => {
+    if (!isConnected.value && value.value) return;
     let isOver = false;
     read(name)
       .then((found) => { if (!isOver) [value.value, error.value] = [found, '']; })
       .catch((refused: Refused) => { if (!isOver) [value.value, error.value] = [null, refused.code === 'key_not_found' ? 'This key does not exist.' : refused.message]; });
     return () => { isOver = true; };
-  }, [entry?.mod_revision, savedAt.value]);
+  }, [changedAt, savedAt.value, lacksQuorum.value, isConnected.value]);
   const cancel = () => { action.value = null; };
   const remove = ({ revision }: Value) =>
     ask(pathOf(name), { method: 'DELETE', headers: { 'If-Match': `"${revision}"` } }).then(onDeleted, (refused: Refused) => {
@@ -68,6 +74,7 @@ function Existing({ name, entry, onSaved, onDeleted }: ExistingProps) {
           <Revision key={shown.revision} revision={shown.revision} />
           {` · version ${shown.version} · value of ${size(shown.bytes.length)}`}
           {entry?.lease && <Lease id={entry.lease} />}
+          {shown.isStale && <strong class="careful"> · may be out of date</strong>}
         </p>
       )}
       {shown && <ValueView bytes={shown.bytes} />}
@@ -78,8 +85,8 @@ function Existing({ name, entry, onSaved, onDeleted }: ExistingProps) {
       )}
       {shown && !begun && (
         <p class="chips">
-          {isEditable && <button type="button" onClick={() => { action.value = { kind: 'edit', value: shown }; }}>Edit</button>}
-          <button type="button" onClick={() => { action.value = { kind: 'delete', value: shown }; }}>Delete</button>
+          {isEditable && <button type="button" disabled={readOnlyReason.value !== null} onClick={() => { action.value = { kind: 'edit', value: shown }; }}>Edit</button>}
+          <button type="button" disabled={readOnlyReason.value !== null} onClick={() => { action.value = { kind: 'delete', value: shown }; }}>Delete</button>
           {!isEditable && <span class="soft">{`Only text of up to ${size(SHOWN_BYTES)} can be edited here.`}</span>}
         </p>
       )}
@@ -92,11 +99,12 @@ function Existing({ name, entry, onSaved, onDeleted }: ExistingProps) {
 function Revision({ revision }: { revision: number }) {
   const time = useSignal<string | null>(null);
   useEffect(() => {
+    if (outage.value) return;
     askJson<{ time: string | null }>(`/v1/revision?revision=${revision}`)
       .then((found) => { time.value = found.time; })
       // Older members lack this route, and the value is useful without its time.
       .catch(() => {});
-  }, [revision, time]);
+  }, [revision, time, outage.value]);
   if (time.value === null) return <>Revision {revision}</>;
   // HTML allows only milliseconds in `datetime`.
   const date = new Date(time.value);
@@ -108,7 +116,7 @@ function Lease({ id }: { id: string }) {
   const seconds = useSignal<number | null>(null);
   useEffect(() => {
     const poll = async () => {
-      const response = await post('/v3/lease/timetolive', { ID: BigInt(`0x${id}`).toString() }).catch(() => null);
+      const response = outage.peek() ? null : await post('/v3/lease/timetolive', { ID: BigInt(`0x${id}`).toString() }).catch(() => null);
       seconds.value = response && Number(((await response.json()) as { TTL?: string }).TTL ?? 0);
     };
     void poll();

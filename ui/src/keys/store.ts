@@ -5,6 +5,7 @@
 
 import { signal } from '@preact/signals';
 import { type Refused, askJson, untilEvent } from '../api';
+import { lacksQuorum } from '../health/availability';
 import { learnWhatIsAllowed } from '../login/session';
 import { type Text, encoded } from './bytes';
 
@@ -32,7 +33,7 @@ export interface Page {
 }
 
 /** Null until a listing succeeds. That is not an empty folder. */
-export const page = signal<Page | null>(null);
+export const page = signal<(Page & { isStale: boolean }) | null>(null);
 /** Keys that were written after this revision are highlighted. */
 export const freshAfter = signal(Infinity);
 export const error = signal('');
@@ -52,20 +53,27 @@ export function browse(prefix: Text, cursor: string | undefined): () => void {
   const query = `prefix=${encoded(prefix)}`;
   const stop = new AbortController();
   let fading: ReturnType<typeof setTimeout> | undefined;
+  /** Ends a listing or a watch when the quorum is lost or regained. */
+  let round = new AbortController();
+  const unsubscribe = lacksQuorum.subscribe(() => round.abort());
 
   const refresh = async () => {
+    round = new AbortController();
     const started = performance.now();
-    const found = await askJson<Page>(`/v1/folders?${query}${cursor ? `&cursor=${cursor}` : ''}`, { signal: stop.signal });
-    if (stop.signal.aborted) return;
-    [freshAfter.value, page.value, error.value] = [page.peek()?.revision ?? Infinity, found, ''];
+    const isStale = lacksQuorum.peek();
+    const found = await askJson<Page>(`/v1/folders?${query}${cursor ? `&cursor=${cursor}` : ''}${isStale ? '&consistency=stale' : ''}`, { signal: round.signal });
+    if (round.signal.aborted) return;
+    freshAfter.value = page.peek()?.revision ?? Infinity;
+    page.value = { ...found, isStale };
+    error.value = '';
     clearTimeout(fading);
     fading = setTimeout(() => { freshAfter.value = Infinity; }, FRESH_MS);
     await sleep(Math.min(Math.max(REFRESH_MS, PAUSE_FACTOR * (performance.now() - started)), PAUSE_MAX_MS));
     // Whatever ends the watch, the next listing reports it.
-    await untilEvent(`/v1/watch?${query}&since=${found.revision}`, 'changes', stop.signal).catch(() => {});
+    await untilEvent(`/v1/watch?${query}&since=${found.revision}`, 'changes', round.signal).catch(() => {});
   };
   const fail = async (refused: Refused) => {
-    if (stop.signal.aborted) return;
+    if (round.signal.aborted) return;
     error.value = refused.message;
     const isDenied = [401, 403].includes(refused.status);
     if (isDenied) {
@@ -81,6 +89,8 @@ export function browse(prefix: Text, cursor: string | undefined): () => void {
   })();
   return () => {
     stop.abort();
+    round.abort();
+    unsubscribe();
     clearTimeout(fading);
     [page.value, error.value] = [null, ''];
   };

@@ -3,6 +3,7 @@
 import { useSignal } from '@preact/signals';
 import { useMemo } from 'preact/hooks';
 import { ask } from '../api';
+import { lacksQuorum } from '../health/availability';
 import { type Text, hexOf, pathOf, textOf, visible } from './bytes';
 import { formatJson, isJson } from './json';
 
@@ -10,15 +11,20 @@ export interface Value {
   bytes: Uint8Array;
   revision: number;
   version: number;
+  /** Read from the node's own copy, without a quorum. */
+  isStale: boolean;
 }
 
 /** The most of a value that is shown or edited. */
 export const SHOWN_BYTES = 64 << 10;
 
 export async function read(key: Text, at?: number): Promise<Value> {
-  const response = await ask(pathOf(key) + (at === undefined ? '' : `?revision=${at}`));
+  const isStale = lacksQuorum.peek();
+  const query = new URLSearchParams(isStale ? { consistency: 'stale' } : {});
+  if (at !== undefined) query.set('revision', String(at));
+  const response = await ask(pathOf(key) + (query.size > 0 ? `?${query}` : ''));
   const revision = Number(response.headers.get('etag')?.replaceAll('"', ''));
-  return { bytes: new Uint8Array(await response.arrayBuffer()), revision, version: Number(response.headers.get('x-kuberaft-version')) };
+  return { bytes: new Uint8Array(await response.arrayBuffer()), revision, version: Number(response.headers.get('x-kuberaft-version')), isStale };
 }
 
 type Form = 'JSON' | 'Text' | 'Hex';

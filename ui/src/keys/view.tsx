@@ -1,11 +1,13 @@
 // Browses keys as folders.
 
-import { useSignal } from '@preact/signals';
-import { useEffect, useLayoutEffect } from 'preact/hooks';
+import { signal } from '@preact/signals';
+import { useEffect, useLayoutEffect, useMemo } from 'preact/hooks';
+import { fragment, navigate } from '../address';
 import { counted, size } from '../format';
 import { type Permission, allows, identity, needsLogin, seesEverything } from '../login/session';
 import { LoginForm } from '../login/view';
 import { type Text, ancestors, idOf, relative, visible } from './bytes';
+import { linkTo, parseLink } from './links';
 import { KeyPanel } from './panel';
 import { type Page, browse, error, freshAfter, page } from './store';
 
@@ -23,34 +25,41 @@ export function KeysView() {
 
 function KeyBrowser() {
   const readable = seesEverything.value ? null : identity.value.permissions.filter(({ access }) => access !== 'write');
-  const prefix = useSignal<Text>(readable?.find((permission) => permission.prefix !== undefined)?.prefix ?? '');
+  const address = fragment.value;
+  const link = parseLink(address);
+  const home = useMemo(() => readable?.find((permission) => permission.prefix !== undefined)?.prefix ?? '', []);
+  const prefix = link.prefix ?? home;
+  const chosen = link.key;
   /** Of each page after the first, up to the one that is shown. */
-  const cursors = useSignal<string[]>([]);
-  const chosen = useSignal<Text | null>(null);
-  const open = (next: Text) => { [prefix.value, cursors.value] = [next, []]; };
-  const choose = (key: Text | null) => { chosen.value = key; };
+  const cursors = useMemo(() => signal<string[]>([]), [idOf(prefix)]);
+  const open = (next: Text) => navigate(linkTo(next, chosen), 'push');
+  const choose = (key: Text | null) => {
+    // A save may finish after the user has moved on.
+    if (fragment.peek() === address) navigate(linkTo(prefix, key), 'push');
+  };
   // Before the next paint, so that one folder's keys are never shown under another's name.
-  useLayoutEffect(() => browse(prefix.value, cursors.value.at(-1)), [idOf(prefix.value), cursors.value.at(-1)]);
+  useLayoutEffect(() => browse(prefix, cursors.value.at(-1)), [idOf(prefix), cursors.value.at(-1)]);
   useEffect(() => {
     // In the layout for narrow screens, the key is below the list.
-    if (chosen.value !== null) document.getElementById('key')?.scrollIntoView({ block: 'nearest' });
-  }, [chosen.value]);
-  const folders = ancestors(prefix.value);
+    if (chosen !== null) document.getElementById('key')?.scrollIntoView({ block: 'nearest' });
+  }, [idOf(chosen ?? '')]);
+  const folders = ancestors(prefix);
   const found = page.value;
-  const entry = chosen.value === null ? undefined : found?.keys.find(({ key }) => idOf(key) === idOf(chosen.value!));
+  const entry = chosen === null ? undefined : found?.keys.find(({ key }) => idOf(key) === idOf(chosen));
   return (
     <div class="columns keys">
       <section aria-labelledby="keys">
         <div class="card-head"><h2 id="keys">Keys</h2>{found && <span class="soft total">{total(found, cursors.value.length === 0)}</span>}</div>
-        <label>Prefix <input value={typeof prefix.value === 'string' ? prefix.value : visible(prefix.value)} spellcheck={false} autocomplete="off" onInput={(event) => open(event.currentTarget.value)} /></label>
+        <label>Prefix <input value={typeof prefix === 'string' ? prefix : visible(prefix)} spellcheck={false} autocomplete="off" onInput={(event) => navigate(linkTo(event.currentTarget.value, chosen), 'replace')} /></label>
         {readable && <Readable permissions={readable} onPrefix={open} onKey={choose} />}
         <nav class="crumbs" aria-label="Folders">
           <button type="button" onClick={() => open('')}>All keys</button>
           {folders.map((folder, at) => <button key={at} type="button" onClick={() => open(folder)}><bdi>{relative(folder, folders[at - 1] ?? '')}</bdi></button>)}
         </nav>
         {error.value && <p role="alert" class="bad">{`${found ? 'This list may be out of date' : 'Cannot list the keys'}: ${error.value}`}</p>}
+        {found?.isStale && <p role="alert" class="notice"><strong>Stale read.</strong> {`Without a quorum, this is the node’s own copy at revision ${found.revision}. Newer writes may be missing.`}</p>}
         {!found && !error.value && <p class="soft">Loading…</p>}
-        {found && <Rows found={found} parent={folders.at(-1) ?? ''} chosen={entry?.key} onFolder={open} onKey={choose} />}
+        {found && <Rows found={found} parent={folders.at(-1) ?? ''} chosen={entry?.key} onFolder={open} linkOf={(key) => linkTo(prefix, key)} />}
         {(found?.cursor || cursors.value.length > 0) && (
           <p class="chips">
             <button type="button" disabled={cursors.value.length === 0} onClick={() => { cursors.value = cursors.value.slice(0, -1); }}>Previous</button>
@@ -59,7 +68,7 @@ function KeyBrowser() {
           </p>
         )}
       </section>
-      <KeyPanel chosen={chosen.value} entry={entry} onChoose={choose} />
+      <KeyPanel chosen={chosen} entry={entry} onChoose={choose} />
     </div>
   );
 }
@@ -87,10 +96,10 @@ interface RowsProps {
   parent: Text;
   chosen: Text | undefined;
   onFolder: (prefix: Text) => void;
-  onKey: (key: Text) => void;
+  linkOf: (key: Text) => string;
 }
 
-function Rows({ found: { count, folders, keys }, parent, chosen, onFolder, onKey }: RowsProps) {
+function Rows({ found: { count, folders, keys }, parent, chosen, onFolder, linkOf }: RowsProps) {
   if (count === 0) return <p class="soft">No key has this prefix.</p>;
   return (
     <ul class="entries">
@@ -105,11 +114,11 @@ function Rows({ found: { count, folders, keys }, parent, chosen, onFolder, onKey
       ))}
       {keys.map(({ key, mod_revision, lease, bytes }) => (
         <li key={`key ${idOf(key)}`}>
-          <button type="button" aria-pressed={key === chosen} onClick={() => onKey(key)}>
+          <a href={linkOf(key)} aria-current={key === chosen}>
             <Icon path="M3.5 1.5h6l3 3v10h-9zM9.5 1.5v3h3" />
             <bdi class={mod_revision > freshAfter.value ? 'fresh' : ''}>{relative(key, parent) || visible(key)}</bdi> <span class="soft">{lease && 'lease'}</span>{' '}
             <span class="soft size">{size(bytes)}</span>
-          </button>
+          </a>
         </li>
       ))}
     </ul>
