@@ -11,9 +11,16 @@ export interface Series {
   isDashed?: boolean;
 }
 
+/** An event on the time axis. */
+export interface Mark {
+  at: number;
+  text: string;
+}
+
 interface ChartProps {
   label: string;
   times: number[];
+  marks: Mark[];
   series: Series[];
   format: (value: number) => string;
   /** The axis reaches at least this high, so that noise around zero stays flat. */
@@ -35,7 +42,7 @@ function pathOf(values: (number | null)[], top: number): string {
   return values.map((value, at) => (value === null ? '' : (values[at - 1] ?? null) === null ? `M${point(value, at)}h0` : `L${point(value, at)}`)).join('');
 }
 
-export function Chart({ label, times, series, format, topMin, unitStep = 1_000 }: ChartProps) {
+export function Chart({ label, times, marks, series, format, topMin, unitStep = 1_000 }: ChartProps) {
   const pointed = useSignal<number | null>(null);
   const last = times.length - 1;
   const at = pointed.value === null ? last : Math.round(pointed.value * last);
@@ -51,6 +58,10 @@ export function Chart({ label, times, series, format, topMin, unitStep = 1_000 }
         <div class="y-axis" aria-hidden="true"><span>{format(top)}</span><span>{format(top / 2)}</span><span>0</span></div>
         <svg viewBox={`0 0 ${last} 100`} preserveAspectRatio="none" role="img" aria-label={`${label}, with a peak of ${format(peak)}`} onPointerMove={point} onPointerDown={point} onPointerLeave={() => { pointed.value = null; }}>
           <path class="grid" d={`M0 0H${last}M0 50H${last}M0 100H${last}`} />
+          {marks.map((mark) => {
+            const line = `M${((last * (mark.at - times[0]!)) / (times[last]! - times[0]!)).toFixed(2)} 0V100`;
+            return <g key={mark.text}><title>{mark.text}</title><path class="mark" d={line} /><path class="hover-area" d={line} /></g>;
+          })}
           {series.toReversed().map(({ name, values, colour, isDashed }) => <path key={name} class={`line ${colour} ${isDashed ? 'dashed' : ''}`} d={pathOf(values, top)} />)}
           {pointed.value !== null && <path class="cursor" d={`M${at} 0V100`} />}
         </svg>

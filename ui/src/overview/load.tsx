@@ -5,10 +5,11 @@ import type { ComponentChildren } from 'preact';
 import { useEffect } from 'preact/hooks';
 import type { LatencyCounts } from '../api';
 import { model, samples } from '../cluster/feed';
-import { called, listed } from '../cluster/model';
-import { capitalized, compact, counted, latency, percent, size } from '../format';
+import { called, listed, nameOf } from '../cluster/model';
+import { capitalized, clock, compact, counted, latency, percent, size } from '../format';
 import { NEAR_QUOTA } from '../health/problems';
-import { Chart } from './chart';
+import { leaderships } from '../timeline/leaderships';
+import { Chart, type Mark } from './chart';
 import { Meter } from './meter';
 import { STEP_MS, type Sample, type Slice, quantile, requests, slices, sum } from './samples';
 
@@ -28,10 +29,14 @@ export function LoadCharts() {
   const coverage = chosen
     ? `${capitalized(called(chosen.name))} only${reporting === 0 ? ', which is not reporting' : ''}`
     : `Whole cluster, ${Math.min(reporting, shown.length)} of ${counted(shown.length, 'member')} reporting`;
+  const marks = leaderships(model.peek())
+    .filter(({ from }) => from >= all[0]!.at && from <= all.at(-1)!.at)
+    .map(({ id, term, from }) => ({ at: from, text: `${clock(from)}: ${nameOf(model.peek(), id)} won the election of term ${term}` }));
   return (
     <>
       <div class="toolbar">
         <p class="soft coverage">{coverage}</p>
+        {marks.length > 0 && <a class="marks" href="#timeline">{counted(marks.length, 'election')}</a>}
         <label class="inline">Show
           <select value={chosen?.id ?? ''} onChange={(event) => { scope.value = event.currentTarget.value; }}>
             <option value="">All members</option>
@@ -39,7 +44,7 @@ export function LoadCharts() {
           </select>
         </label>
       </div>
-      <Cards all={all} />
+      <Cards all={all} marks={marks} />
     </>
   );
 }
@@ -47,7 +52,7 @@ export function LoadCharts() {
 /** For what every member stores: the leader's figure, since followers may lag. */
 const replicated = (found: Sample[]) => found.find((sample) => sample.replication_lag !== null) ?? found[0];
 
-function Cards({ all }: { all: Slice[] }) {
+function Cards({ all, marks }: { all: Slice[]; marks: Mark[] }) {
   const times = all.map(({ at }) => at);
   const over = (figure: (found: Sample[]) => number | null) => all.map((slice) => (slice.samples.length > 0 ? figure(slice.samples) : null));
   const rate = (count: (sample: Sample) => number) => over((found) => sum(found.map((sample) => (1_000 * count(sample)) / sample.interval_ms)));
@@ -57,7 +62,7 @@ function Cards({ all }: { all: Slice[] }) {
   return (
     <div class="cards">
       <Card title="Requests" note="per second, HTTP and gRPC">
-        <Chart label="Requests per second" times={times} format={compact} topMin={2} series={[
+        <Chart label="Requests per second" times={times} marks={marks} format={compact} topMin={2} series={[
           { name: 'Reads', colour: 'blue', values: rate((sample) => requests(sample.reads)) },
           { name: 'Writes', colour: 'green', values: rate((sample) => requests(sample.writes)) },
           { name: 'Transactions', colour: 'violet', values: rate((sample) => requests(sample.txns)) },
@@ -65,7 +70,7 @@ function Cards({ all }: { all: Slice[] }) {
         ]} />
       </Card>
       <Card title="Latency" note="transactions count as writes">
-        <Chart label="Latency" times={times} format={latency} topMin={1} series={[
+        <Chart label="Latency" times={times} marks={marks} format={latency} topMin={1} series={[
           { name: 'Read p99', colour: 'blue', values: percentile(0.99, reads) },
           { name: 'Write p99', colour: 'green', values: percentile(0.99, writes) },
           { name: 'Read p50', colour: 'blue', isDashed: true, values: percentile(0.5, reads) },
@@ -73,7 +78,7 @@ function Cards({ all }: { all: Slice[] }) {
         ]} />
       </Card>
       <Card title="Size" note={store ? counted(store.keys, 'key') : ''}>
-        <Chart label="Size of keys and leases" times={times} format={size} topMin={1_024} unitStep={1_024} series={[
+        <Chart label="Size of keys and leases" times={times} marks={marks} format={size} topMin={1_024} unitStep={1_024} series={[
           { name: 'Stored', colour: 'violet', values: over((found) => replicated(found)!.bytes) },
         ]} />
         {store && store.quota_bytes > 0 && (
@@ -84,18 +89,18 @@ function Cards({ all }: { all: Slice[] }) {
         )}
       </Card>
       <Card title="Lag" note="entries, at the slowest member">
-        <Chart label="Lag in entries" times={times} format={compact} topMin={10} series={[
+        <Chart label="Lag in entries" times={times} marks={marks} format={compact} topMin={10} series={[
           { name: 'Replication', colour: 'blue', values: over((found) => replicated(found)!.replication_lag) },
           { name: 'Apply', colour: 'green', values: over((found) => Math.max(...found.map((sample) => sample.apply_lag))) },
         ]} />
       </Card>
       <Card title="Watchers" note="">
-        <Chart label="Open watches" times={times} format={compact} topMin={2} series={[
+        <Chart label="Open watches" times={times} marks={marks} format={compact} topMin={2} series={[
           { name: 'Open', colour: 'blue', values: over((found) => sum(found.map((sample) => sample.watchers))) },
         ]} />
       </Card>
       <Card title="Leases" note="">
-        <Chart label="Active leases" times={times} format={compact} topMin={2} series={[
+        <Chart label="Active leases" times={times} marks={marks} format={compact} topMin={2} series={[
           { name: 'Active', colour: 'green', values: over((found) => replicated(found)!.leases) },
         ]} />
       </Card>

@@ -4,6 +4,7 @@ import { signal, useSignal } from '@preact/signals';
 import { useEffect } from 'preact/hooks';
 import { type Refused, askJson } from '../api';
 import { percent, size, whole } from '../format';
+import { outage } from '../health/availability';
 import type { Problem } from '../health/problems';
 import { type Text, visible, visibleName } from '../keys/bytes';
 import { allows, identity, needsLogin, seesEverything } from '../login/session';
@@ -41,6 +42,7 @@ export function Tenants() {
       {allows.value === null ? <p class="soft">Loading…</p>
         : !allows.value.keys ? <p class="soft">Tenants are shown only on the client port.</p>
         : needsLogin.value ? <p class="soft"><a href="#keys">Log in</a> to see the quotas of your prefixes.</p>
+        : outage.value ? <p class="soft">{`Tenants cannot be shown while ${outage.value}.`}</p>
         : <TenantTable key={identity.value.user} />}
     </section>
   );

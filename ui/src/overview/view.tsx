@@ -3,17 +3,21 @@
 import { model } from '../cluster/feed';
 import { counted, elapsed } from '../format';
 import { archiveOf } from './archive';
+import { FollowCard } from './follow';
 import { LoadCharts } from './load';
+import { Resources } from './resources';
 import { Tenants } from './tenants';
 
 export function OverviewView() {
   return (
     <>
+      <FollowCard />
       <LoadCharts />
       <div class="cards below">
-        <Tenants />
+        <Resources />
         <ArchiveCard />
       </div>
+      <Tenants />
     </>
   );
 }
