@@ -9,10 +9,12 @@ import { Strips } from '../cluster/strip';
 import type { Movement, Step, Story } from './story';
 
 const STEP_MS = 2_400;
+/** A long sentence stays until it can be read. */
+const CHARACTER_MS = 50;
 const SPEEDS = [0.5, 1, 2, 4];
 
-/** `children` go above the list of steps. */
-export function Player({ story, children }: { story: Story; children?: ComponentChildren }) {
+/** `children` go above the list of steps. With `onContinue`, the last step offers the next lesson. */
+export function Player({ story, onContinue, children }: { story: Story; onContinue?: () => void; children?: ComponentChildren }) {
   const [at, isPlaying, speed] = [useSignal(0), useSignal(false), useSignal(1)];
   const last = story.steps.length - 1;
   const step = story.steps[at.value]!;
@@ -20,7 +22,7 @@ export function Player({ story, children }: { story: Story; children?: Component
   useEffect(() => {
     if (at.value === last) isPlaying.value = false;
     if (!isPlaying.value) return;
-    const timer = setTimeout(() => go(at.value + 1), STEP_MS / speed.value);
+    const timer = setTimeout(() => go(at.value + 1), Math.max(STEP_MS, CHARACTER_MS * step.sentence.length) / speed.value);
     return () => clearTimeout(timer);
   }, [isPlaying.value, at.value, speed.value]);
   const toggle = () => {
@@ -36,7 +38,9 @@ export function Player({ story, children }: { story: Story; children?: Component
         <div class="controls" role="group" aria-label="Playback">
           <button type="button" onClick={() => go(at.value - 1)} disabled={at.value === 0}>Back</button>
           <button type="button" class="main" onClick={toggle}>{isPlaying.value ? 'Pause' : 'Play'}</button>
-          <button type="button" onClick={() => go(at.value + 1)} disabled={at.value === last}>Next</button>
+          {at.value === last && onContinue
+            ? <button type="button" onClick={onContinue}>Next lesson</button>
+            : <button type="button" onClick={() => go(at.value + 1)} disabled={at.value === last}>Next</button>}
           <select aria-label="Speed" value={speed.value} onChange={(event) => { speed.value = Number(event.currentTarget.value); }}>
             {SPEEDS.map((value) => <option key={value} value={value}>{`${value}×`}</option>)}
           </select>
@@ -54,7 +58,7 @@ export function Player({ story, children }: { story: Story; children?: Component
 /** It is mounted anew for each step, which restarts the animation. */
 function Stage({ story: { names, showsLogs }, step: { nodes, movement, cutLinks } }: { story: Story; step: Step }) {
   const moves = (kind: Movement['kind'], at: number) => movement.kind === kind && 'node' in movement && movement.node === at;
-  const discs = nodes.map(({ role, term }, at) => ({ id: String(at), name: names[at]!, role, term: role === 'down' ? null : term, isLit: moves('node', at) }));
+  const discs = nodes.map(({ role, term, value }, at) => ({ id: String(at), name: names[at]!, role, value, term: role === 'down' || value ? null : term, isLit: moves('node', at) }));
   const edges = nodes.flatMap((_, from) => nodes.slice(0, from).map((__, to): Edge => {
     const isCut = cutLinks.some((link) => Math.max(link.from, link.to) === from && Math.min(link.from, link.to) === to);
     return { from, to, state: isCut ? 'cut' : 'idle' };
@@ -74,7 +78,7 @@ function arrowsOf(movement: Movement): Arrow[] {
   if (movement.kind === 'request') return [{ from: 'client', to: movement.node, tone: 'ask' }];
   if (movement.kind === 'response') return [{ from: movement.node, to: 'client', tone: 'ask' }];
   if (movement.kind !== 'message') return [];
-  return movement.messages.map(({ from, to, kind, isLost }) => ({ from, to, tone: toneOf(kind), label: kind, isLost }));
+  return movement.messages.map(({ from, to, kind, label = kind, isLost }) => ({ from, to, tone: toneOf(kind), label, isLost }));
 }
 
 function Transcript({ steps, at, onChoose }: { steps: Step[]; at: number; onChoose: (to: number) => void }) {

@@ -7,6 +7,8 @@ export interface NodeState {
   log: number[];
   commit: number;
   applied: number;
+  /** The data on the node, shown in place of its term. */
+  value?: string;
 }
 
 /** Nodes are numbered from 0. */
@@ -14,6 +16,8 @@ export interface Message {
   from: number;
   to: number;
   kind: string;
+  /** Shown in place of the kind. */
+  label?: string;
   isLost: boolean;
 }
 
@@ -33,6 +37,12 @@ export interface Step {
   cutLinks: { from: number; to: number }[];
   /** What the scenario verifies after this step. */
   checks: { text: string; holds: boolean }[];
+}
+
+export interface Lesson {
+  name: string;
+  about: string;
+  story: Story;
 }
 
 export interface Story {

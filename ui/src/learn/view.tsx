@@ -1,43 +1,54 @@
-// The Raft scenarios, which the node runs on its own code.
+// An introduction to Raft, and the scenarios, which the node runs on its own code.
 
 import { useSignal } from '@preact/signals';
 import { useEffect } from 'preact/hooks';
 import { type Refused, askJson, post } from '../api';
-import { model } from '../cluster/feed';
+import { isConnected, model } from '../cluster/feed';
 import { called, leaderOf } from '../cluster/model';
 import { capitalized } from '../format';
+import { outage } from '../health/availability';
 import { allows } from '../login/session';
+import { INTRODUCTION } from './introduction';
 import { Player } from './player';
 import { type Trace, storyOf } from './scenario';
-import type { Story } from './story';
+import type { Lesson } from './story';
 
 export function LearnView() {
   const titles = useSignal<{ name: string; title: string }[]>([]);
-  const chosen = useSignal('election-2');
-  const loaded = useSignal<{ name: string; about: string; story: Story } | null>(null);
+  const chosen = useSignal(INTRODUCTION.name);
+  const loaded = useSignal<Lesson>(INTRODUCTION);
   const error = useSignal('');
   useEffect(() => {
     askJson<{ scenarios: typeof titles.value }>('/v1/scenarios')
       .then(({ scenarios }) => { titles.value = scenarios; })
       .catch((refused: Refused) => { error.value = refused.message; });
-  }, [titles, error]);
+  }, [isConnected.value]);
   useEffect(() => {
     const name = chosen.value;
+    error.value = '';
+    if (name === INTRODUCTION.name) {
+      loaded.value = INTRODUCTION;
+      return;
+    }
     askJson<Trace>(`/v1/scenarios/${name}`)
       .then((trace) => { if (chosen.value === name) [loaded.value, error.value] = [{ name, about: trace.about, story: storyOf(trace) }, '']; })
       .catch((refused: Refused) => { error.value = refused.message; });
-  }, [chosen.value]);
+  }, [chosen.value, isConnected.value]);
+  const lessons = [INTRODUCTION, ...titles.value];
+  const next = lessons[lessons.findIndex(({ name }) => name === loaded.value.name) + 1];
   return (
     <>
       <section class="learn" aria-labelledby="scenarios">
         <div class="card-head">
           <h2 id="scenarios">How Raft works</h2>
           <select aria-label="Scenario" value={chosen.value} onChange={(event) => { chosen.value = event.currentTarget.value; }}>
-            {titles.value.map(({ name, title }) => <option key={name} value={name}>{title}</option>)}
+            {lessons.map(({ name, title }) => <option key={name} value={name}>{title}</option>)}
           </select>
         </div>
         {error.value && <p role="alert" class="bad">{error.value}</p>}
-        {loaded.value && <Player key={loaded.value.name} story={loaded.value.story}><p class="about">{loaded.value.about}</p></Player>}
+        <Player key={loaded.value.name} story={loaded.value.story} onContinue={next && (() => { chosen.value = next.name; })}>
+          <p class="about">{loaded.value.about}</p>
+        </Player>
       </section>
       <TryIt />
     </>
@@ -46,7 +57,7 @@ export function LearnView() {
 
 function TryIt() {
   const result = useSignal('');
-  const leader = leaderOf(model.value);
+  const leader = outage.value ? null : leaderOf(model.value);
   const voters = model.value.members.get(model.value.here ?? '')?.status?.voters.length ?? 0;
   if (!allows.value?.administration || voters < 2) return null;
   const transfer = async () => {
@@ -63,6 +74,7 @@ function TryIt() {
       <h2 id="try">Try it on this cluster</h2>
       <p>{leader && `${capitalized(called(leader.name))} is the leader. `}A transfer makes the most up-to-date follower start an election. Clients pause for a few milliseconds.</p>
       <button type="button" disabled={!leader} onClick={transfer}>Transfer leadership</button> <output aria-live="polite">{result.value}</output>
+      {outage.value && <p class="soft">{`Leadership cannot be transferred while ${outage.value}.`}</p>}
     </section>
   );
 }
