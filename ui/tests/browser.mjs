@@ -2,11 +2,13 @@
 import assert from 'node:assert/strict';
 import { mkdirSync, readFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
-import { join } from 'node:path';
+import { basename, join } from 'node:path';
 import { after } from 'node:test';
 import { chromium } from 'playwright-core';
 
 const PICTURES = process.env.PICTURES;
+/** A folder with a build of the web UI, to test in place of the one that the binary embeds. */
+const BUNDLE = process.env.BUNDLE;
 const AXE = readFileSync(createRequire(import.meta.url).resolve('axe-core/axe.min.js'), 'utf8');
 // Nothing that looks for other hosts.
 const ARGUMENTS = ['--disable-background-networking', '--disable-component-update', '--disable-sync', '--no-first-run'];
@@ -24,6 +26,7 @@ export async function open(url, view, { prepare, ...options } = {}) {
   page.on('pageerror', (error) => page.troubles.push(error.stack));
   page.asked = new Set();
   page.on('request', (request) => page.asked.add(new URL(request.url()).origin));
+  if (BUNDLE) await page.route('**/ui/page.*', (route) => route.fulfill({ path: join(BUNDLE, basename(route.request().url())) }));
   await prepare?.(page);
   await page.goto(`${url}/ui#${view}`);
   return page;
@@ -36,7 +39,7 @@ export async function close(page) {
 
 export const says = (page, text) => page.locator('.sentence').filter({ hasText: text }).waitFor();
 export const button = (page, name) => page.getByRole('button', { name, exact: true });
-export const row = (page, name) => page.locator('.entries button').filter({ has: page.getByText(name, { exact: true }) });
+export const row = (page, name) => page.locator('.entries li > *').filter({ has: page.getByText(name, { exact: true }) });
 export const region = (page, name) => page.getByRole('region', { name, exact: true });
 
 /** A `prepare` that keeps every text that an element ever shows, however briefly. `recorded` returns them. */
@@ -47,8 +50,21 @@ export const record = (selector) => (page) => page.addInitScript((wanted) => {
 }, selector);
 export const recorded = (page) => page.evaluate(() => [...globalThis.texts]);
 
+export const visit = (page, view) => page.getByRole('navigation', { name: 'Views' }).getByRole('link', { name: view }).click();
+
+/** Sees that the page fits a phone and a desktop, and takes pictures. Much faster than `inEveryLook`. */
+export async function assertFits(page, name) {
+  for (const screen of ['phone', 'desktop']) {
+    await page.setViewportSize(SCREENS[screen]);
+    await page.screenshot({ path: join(PICTURES, `${name}-${screen}-light.png`), fullPage: true, animations: 'disabled' });
+    assert.equal(await page.evaluate(() => document.documentElement.scrollWidth), SCREENS[screen].width, `${name} overflows a ${screen}`);
+  }
+}
+
 export async function assertInView(locator) {
-  const [{ y, height }, screen] = [await locator.boundingBox(), locator.page().viewportSize()];
+  const { x, y, width, height } = await locator.boundingBox();
+  const screen = locator.page().viewportSize();
+  assert.ok(x >= 0 && x + width <= screen.width, `${locator} spans ${x} to ${x + width} of ${screen.width} px across`);
   assert.ok(y >= 0 && y + height <= screen.height, `${locator} spans ${y} to ${y + height} of ${screen.height} px`);
 }
 

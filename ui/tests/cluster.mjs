@@ -125,6 +125,16 @@ export class Cluster {
     process.kill(node.pid, signal);
   }
 
+  /** Starts nodes that were killed, and waits until the cluster is ready. */
+  async restart(...nodes) {
+    for (const { name } of nodes) {
+      await this.#send({ command: 'kill', node: name });
+      await this.#send({ command: 'start', node: name });
+    }
+    const described = await this.#send({ command: 'wait' });
+    for (const [at, { pid }] of described.nodes.entries()) this.nodes[at].pid = pid;
+  }
+
   async stop() {
     for (const child of this.#processes.toReversed()) {
       if (child.exitCode !== null || child.signalCode !== null) continue;

@@ -1,7 +1,7 @@
 // What the web UI shows while a cluster fails.
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import { assertInView, close, inEveryLook, open, record, recorded, region, says } from './browser.mjs';
+import { assertInView, close, inEveryLook, open, record, recorded, region, row, says } from './browser.mjs';
 import { Cluster } from './cluster.mjs';
 
 /** Runs a test on three members with TLS between them. `here` and `other` are the followers. */
@@ -55,12 +55,15 @@ describe('health', () => {
     await close(page);
   }));
 
-  test('without a majority, Keys shows an error and never a count', withCluster(async ({ cluster, leader, here, other }) => {
+  test('without a majority, Keys opens with a stale read and never looks empty', withCluster(async ({ cluster, leader, here, other }) => {
     assert.ok((await fetch(`${here.url}/v1/kv/kept`, { method: 'PUT', body: 'x' })).ok);
+    // After a linearizable read, this node has applied the write.
+    assert.ok((await fetch(`${here.url}/v1/kv/kept`)).ok);
     cluster.kill(leader);
     cluster.kill(other);
     const page = await open(here.url, 'keys', { prepare: record('main') });
-    await page.getByRole('alert').waitFor();
+    await page.getByRole('alert').filter({ hasText: 'Stale read' }).waitFor();
+    await row(page, 'kept').waitFor();
     assert.deepEqual((await recorded(page)).filter((text) => /\b0 keys|no keys?\b/i.test(text)), []);
     await inEveryLook(page, 'keys-no-quorum', () => assertInView(page.getByRole('alert')));
     await close(page);

@@ -1,7 +1,7 @@
 // The Keys view: folders, values and the editor.
 import assert from 'node:assert/strict';
 import { after, before, describe, test } from 'node:test';
-import { button, close, inEveryLook, open, row } from './browser.mjs';
+import { assertFits, button, close, inEveryLook, open, row } from './browser.mjs';
 import { Cluster, until } from './cluster.mjs';
 
 describe('keys', () => {
@@ -127,6 +127,37 @@ describe('keys', () => {
     await page.getByText('5,001 keys', { exact: true }).waitFor();
     await button(page, 'Previous').click();
     await row(page, '0000').waitFor();
+    await close(page);
+  });
+
+  test('every key has a link, which survives a reload and the Back button', async () => {
+    const keys = [['plain', 'plain'], [encodeURIComponent('ö &prefix=?#%41+'), 'ö &prefix=?#%41+'], ['%FF', '\\xff']];
+    for (const [at, [key]] of keys.entries()) assert.ok((await fetch(`${url}/v1/kv/links/${key}`, { method: 'PUT', body: `value ${at}` })).ok);
+    const page = await open(url, 'keys?prefix=links/');
+    const shows = (text) => page.locator('pre', { hasText: text }).waitFor();
+    assert.equal(await row(page, 'plain').getAttribute('href'), '#keys?key=links/plain');
+    for (const [at, [, name]] of keys.entries()) {
+      await row(page, name).click();
+      await shows(`value ${at}`);
+      await page.reload();
+      await shows(`value ${at}`);
+    }
+    await page.goBack();
+    await shows('value 1');
+    await page.goto(`${url}/ui#keys?key=links/100%`);
+    await page.getByText('This key does not exist.').waitFor();
+    await put('links/100%', 'created');
+    await shows('created');
+    await close(page);
+  });
+
+  test('a long key does not widen the page', async () => {
+    const key = `${'folder'.repeat(30)}/${'name'.repeat(60)}`;
+    await put(key, 'x');
+    const page = await open(url, `keys?key=${key}`);
+    await page.locator('.entries a').waitFor();
+    await button(page, 'Edit').waitFor();
+    await assertFits(page, 'long-key');
     await close(page);
   });
 

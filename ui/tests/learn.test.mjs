@@ -40,8 +40,25 @@ describe('learn', () => {
   });
   after(() => cluster?.stop());
 
+  test('it opens with a short lesson without jargon, which leads to the scenarios', async () => {
+    const page = await open(url, 'learn');
+    await page.locator('.caption').waitFor();
+    assert.doesNotMatch(await page.locator('.player').textContent(), /pre-vote|term|quorum/i);
+    const steps = await page.evaluate(stepThrough);
+    assert.ok(steps.length <= 15);
+    assert.match(steps[1].sentence, /the leader, decides the order/);
+    for (const { sentence, movements } of steps) assert.equal(movements, 1, sentence);
+    await page.getByRole('slider').fill('3');
+    await inEveryLook(page, 'introduction', () => assertInView(page.getByRole('group', { name: 'Playback' })));
+    await page.getByRole('slider').press('End');
+    await button(page, 'Next lesson').click();
+    await page.getByText(scenarios[0].about).waitFor();
+    await close(page);
+  });
+
   test('it fits every screen, with its controls in view and its strips legible', async () => {
     const page = await open(url, 'learn');
+    await choose(page, scenarios.find(({ name }) => name === 'election-2'));
     await page.locator('.strip').first().waitFor();
     await page.getByRole('slider').fill('10');
     await inEveryLook(page, 'learn', async () => {

@@ -61,6 +61,14 @@ describe('the overview of three nodes', () => {
     }
   });
 
+  test('it shows the memory and disk of each member', async () => {
+    const page = await open(cluster.nodes[0].opsUrl, 'overview');
+    for (const { name } of cluster.nodes) {
+      await region(page, 'Memory and disk').getByRole('row', { name: new RegExp(`^Node ${name}( [1-9][\\d.,]* [KMGT]iB){3}$`) }).waitFor();
+    }
+    await close(page);
+  });
+
   test('it shows tenants and the archive, and warns before a quota is reached', async () => {
     const [first, second] = cluster.nodes;
     const quotas = [{ name: 'shop', prefix: '/shop/', max_keys: 10, max_bytes: 1 << 20 }, { name: 'billing', prefix: '<img src=x>', max_bytes: 1 << 20 }];
@@ -78,6 +86,8 @@ describe('the overview of three nodes', () => {
 
     archiver.kill('SIGKILL');
     for (let at = 4; at < 9; at++) await send(first, 'PUT', `/v1/kv//shop/${at}`, at);
+    await page.getByText('Tenant shop is at 90% of its quota').waitFor();
+    assert.doesNotMatch(await page.locator('.sentence').innerText(), /Healthy/);
     for (let at = 0; at < 3; at++) await send(first, 'PUT', `/v1/kv/large/${at}`, 'x'.repeat(1_100_000));
     await region(page, 'Archive').getByText(/^[1-9]\d* entries$/).waitFor();
     // Ten minutes pass.

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { createServer } from 'node:http';
 import { after, before, describe, test } from 'node:test';
-import { assertStripsAreLegible, browser, button, close, inEveryLook, open, region, row, says } from './browser.mjs';
+import { assertFits, assertStripsAreLegible, browser, button, close, inEveryLook, open, region, row, says, visit } from './browser.mjs';
 import { Cluster, certificate, forward, status, until } from './cluster.mjs';
 
 describe('three nodes of kuberaft dev', () => {
@@ -23,6 +23,25 @@ describe('three nodes of kuberaft dev', () => {
       if (['Timeline', 'Members'].includes(view)) await inEveryLook(page, view.toLowerCase());
     }
     assert.deepEqual([...page.asked], [dev.url]);
+    await close(page);
+  });
+
+  test('long names of members and users widen no view', async () => {
+    const prepare = async (page) => {
+      await page.route('**/v1/auth', (route) => route.fulfill({ json: { enabled: true, user: 'user'.repeat(30), root: true, permissions: [] } }));
+      await page.addInitScript(() => {
+        const { parse } = JSON;
+        JSON.parse = (text) => parse(text, (field, value) => (field === 'name' && /^\d$/.test(value) ? 'member'.repeat(10) + value : value));
+      });
+    };
+    const page = await open(dev.url, 'overview', { prepare });
+    await says(page, /membermember.*3 of 3/);
+    const views = { Overview: 'option:has-text("member3")', Cluster: '.strip', Members: '.actions', Timeline: '.chips button', Learn: '.try' };
+    for (const [view, isThere] of Object.entries(views)) {
+      await visit(page, view);
+      await page.locator(isThere).first().waitFor({ state: 'attached' });
+      await assertFits(page, `long-names-${view.toLowerCase()}`);
+    }
     await close(page);
   });
 
@@ -64,10 +83,10 @@ describe('three nodes of kuberaft dev', () => {
     };
     await reach('Learn');
     await page.keyboard.press('Enter');
-    await page.getByText('The first election').first().waitFor();
+    await page.getByText('Why there is a leader').first().waitFor();
     await reach('Next');
     await page.keyboard.press('Enter');
-    await page.locator('[aria-current="step"]').filter({ hasText: 'for a pre-vote' }).waitFor();
+    await page.locator('[aria-current="step"]').filter({ hasText: 'decides the order' }).waitFor();
     await close(page);
   });
 
