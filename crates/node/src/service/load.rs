@@ -50,6 +50,11 @@ pub(crate) struct LoadSample {
     apply_lag: u64,
     /// At the leader: entries that the slowest member has not acknowledged.
     replication_lag: Option<u64>,
+    /// The resident memory of the process, where the system reports it.
+    memory_bytes: Option<u64>,
+    /// The log and state files.
+    disk_bytes: i64,
+    disk_free_bytes: i64,
 }
 
 /// The non-empty buckets of a histogram: an upper bound in microseconds, and a count.
@@ -116,6 +121,9 @@ impl LoadMeter {
             leases: metrics.kv_leases.get(),
             apply_lag: status.commit_index.0.saturating_sub(status.applied_index.0),
             replication_lag: (status.leader == Some(status.node_id)).then(|| lags.max().unwrap_or(0)),
+            memory_bytes: resident_bytes(),
+            disk_bytes: metrics.storage_bytes.get(),
+            disk_free_bytes: metrics.storage_free_bytes.get(),
         }
     }
 
@@ -128,6 +136,12 @@ impl LoadMeter {
             ring.taken += 1;
         });
     }
+}
+
+fn resident_bytes() -> Option<u64> {
+    let status = std::fs::read_to_string("/proc/self/status").ok()?;
+    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"))?;
+    line.split_whitespace().next()?.parse::<u64>().ok()?.checked_mul(1 << 10)
 }
 
 /// The bucket of a duration: its power of two, then the two bits below the highest.
