@@ -7,6 +7,7 @@ use kuberaft_client::client::{Consistency, WriteOutcome};
 use kuberaft_client::types::Condition;
 use kuberaft_client::{ClientError, ClusterClient};
 
+#[allow(clippy::print_stdout)]
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
     // The timeout is for each call, including its retries at other members.

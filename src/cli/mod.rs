@@ -22,6 +22,7 @@ mod endpoints;
 mod etcd;
 mod export;
 mod file;
+mod follow;
 mod forwarding;
 mod help;
 mod history;
@@ -137,6 +138,9 @@ enum CliCommand {
     Ui(Box<ui::UiFlags>),
     /// Show the health of the nodes and the size of the store
     Status(Box<status::StatusFlags>),
+    /// Show, forward or promote a cluster that follows another one
+    #[command(subcommand)]
+    Follow(follow::FollowCommand),
     /// Show or change the log level of running nodes
     LogLevel(Box<log_level::LogLevelFlags>),
     /// Collect status and logs for a bug report
@@ -306,6 +310,7 @@ fn dispatch(command: CliCommand, own_arena: Option<fn()>) -> Result<(), CliError
         CliCommand::Import(args) => import::import(&args),
         CliCommand::ImportEtcd(args) => import_etcd::import_etcd(&args),
         CliCommand::Compact(args) => txn::compact(&args),
+        CliCommand::Follow(command) => follow::run(&command),
         CliCommand::LogLevel(args) => log_level::run(&args),
         CliCommand::Ui(args) => ui::run(&args),
         CliCommand::Status(args) => status::run(&args),

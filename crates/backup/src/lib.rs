@@ -1,5 +1,5 @@
 //! kuberaft's backups: their names and retention, the archive of the log, encryption, the restore into a data
-//! directory, and etcd's files.
+//! directory, etcd's files, and the decisions of a cluster that follows another.
 //!
 //! Nothing here uses the network; `kuberaft-archiver` does. The bytes of a backup and of the archived log are defined in
 //! `kuberaft-replica`, which produces them.
@@ -7,6 +7,8 @@
 mod archive;
 mod calendar;
 mod etcd;
+#[doc(hidden)]
+pub mod follow;
 #[cfg(feature = "encryption")]
 mod keyring;
 mod names;
@@ -33,7 +35,8 @@ pub mod internal {
         FoundState, ReplayedState, RestoreContext, RestoreGoal, RestoreNotice, RestorePoint,
     };
     pub use crate::calendar::{parse_rfc3339, rfc3339, stamp, utc};
-    pub use crate::etcd::export::{hash_row, write_etcd_snapshot};
+    pub use crate::etcd::export::write_etcd_snapshot;
+    pub use crate::etcd::hash::etcd_hash;
     pub use crate::etcd::import::EtcdSnapshot;
     pub use crate::etcd::messages::{authpb, key_value, leasepb, mvccpb, permission_message, signed};
     pub use crate::etcd::schema::{KEY_BUCKET, extras};

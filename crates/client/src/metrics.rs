@@ -146,6 +146,11 @@ metrics! {
     tls_certificate_expiry_seconds: IntGaugeVec = "kuberaft_tls_certificate_expiry_seconds", "Unix time at which the current certificate expires, by port; `peer_secret` is the one derived from the peer secret", ["use"];
     tls_handshakes_failed_total: IntCounterVec = "kuberaft_tls_handshakes_failed_total", "Connections rejected for lack of TLS or a certificate, by port", ["use"];
     log_lines_dropped_total: IntCounter = "kuberaft_log_lines_dropped_total", "Log lines dropped because their reader was slow or gone";
+    follow_phase: IntGaugeVec = "kuberaft_follow_phase", "1 for the cluster's phase of following, 0 for the others", ["phase"];
+    follow_has_problem: IntGauge = "kuberaft_follow_has_problem", "1 while this node knows of a problem with following";
+    follow_lag_revisions: IntGauge = "kuberaft_follow_lag_revisions", "At the leader: revisions that it has seen at the source, and lacks";
+    follow_lag_seconds: IntGauge = "kuberaft_follow_lag_seconds", "At the leader: time since it last confirmed that it has all of the source; checked each second";
+    follow_verified_revision: IntGauge = "kuberaft_follow_verified_revision", "Last revision at which the hash was equal to the source's";
     cluster_info: IntGaugeVec = "kuberaft_cluster_info", "Always 1; the cluster that this node belongs to", ["cluster_id"];
     grpc_server_started_total: IntCounterVec = "grpc_server_started_total", "gRPC calls started", ["grpc_type", "grpc_service", "grpc_method"];
     grpc_server_msg_received_total: IntCounterVec = "grpc_server_msg_received_total", "gRPC messages received", ["grpc_type", "grpc_service", "grpc_method"];

@@ -15,6 +15,8 @@ mod listener;
 pub mod logging;
 mod member_urls;
 pub mod service;
+#[doc(hidden)]
+pub mod source;
 pub mod supervision;
 pub mod time_slice;
 pub mod transport;

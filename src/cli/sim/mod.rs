@@ -15,7 +15,7 @@ use super::{CliError, file, plant, print};
 use crate::config::Span;
 use crate::plant::Planted;
 use crate::sim::faults::FaultKind;
-use crate::sim::internal::run_archive;
+use crate::sim::internal::{run_archive, run_follow};
 use crate::sim::lies::WireCodec;
 use crate::sim::mix::Mix;
 use crate::sim::run::{RunFailure, RunOutcome, RunPlan, run, shrink};
@@ -26,6 +26,7 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Arguments of `kuberaft sim`.
 #[derive(Debug, Args)]
+#[expect(clippy::struct_excessive_bools, reason = "they are flags")]
 pub(super) struct Sim {
     /// Range of seeds to run, excluding the end
     #[arg(long, value_name = "A..B", value_parser = parse_seeds, conflicts_with = "replay", default_value = "0..1000")]
@@ -54,6 +55,10 @@ pub(super) struct Sim {
     /// Add archivers and a store with faults of their own, and check restores; these count as operations
     #[arg(long, conflicts_with_all = ["mix", "plant"])]
     archive: bool,
+
+    /// Simulate a cluster that follows another one and is promoted
+    #[arg(long, conflicts_with_all = ["mix", "plant", "archive", "tenants", "without"])]
+    follow: bool,
     /// Kinds of faults to disable
     #[arg(long, value_name = "KIND,…", value_parser = list(parse_fault))]
     without: Vec<CommaSeparated<FaultKind>>,
@@ -149,7 +154,13 @@ impl Sim {
     }
 
     fn run(&self, plan: &RunPlan, keep: bool) -> RunOutcome {
-        if self.archive { run_archive(plan, keep) } else { run(plan, keep) }
+        if self.archive {
+            run_archive(plan, keep)
+        } else if self.follow {
+            run_follow(plan, keep)
+        } else {
+            run(plan, keep)
+        }
     }
 
     fn jobs(&self) -> usize {
@@ -271,10 +282,11 @@ fn run_seeds(args: &Sim) -> Result<(), CliError> {
     let found = found.into_inner().unwrap_or_else(std::sync::PoisonError::into_inner);
     match found {
         None => failed.map_or(Ok(()), Err),
-        Some((plan, failure)) if args.archive => Err(CliError::Failed(format!(
-            "{}\nreplay: {} --archive",
+        Some((plan, failure)) if args.archive || args.follow => Err(CliError::Failed(format!(
+            "{}\nreplay: {} --{}",
             failure_text(plan.seed, &failure),
-            command(&plan)
+            command(&plan),
+            if args.archive { "archive" } else { "follow" }
         ))),
         Some((plan, failure)) => Err(CliError::Failed(explain(plan, failure))),
     }

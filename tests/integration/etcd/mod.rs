@@ -8,6 +8,7 @@
 
 mod command;
 mod corners;
+mod follow;
 mod generator;
 mod installers;
 mod last_leader;

@@ -133,7 +133,7 @@ fn blank_row(row: &Row) -> Item {
 
 /// Appends a row as etcd stores it to a CRC32C. It reads no value.
 #[must_use]
-pub fn hash_row(hash: u32, row: &Row) -> u32 {
+pub(super) fn hash_row(hash: u32, row: &Row) -> u32 {
     const ZEROS: &[u8] = &[0; 8 << 10];
     if !row.is_stub() {
         let (name, content) = stored_row(row);

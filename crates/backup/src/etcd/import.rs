@@ -15,6 +15,7 @@ use super::messages::mvccpb::KeyValue;
 use super::schema::{self, KEY_BUCKET, REVISION_BYTES, extras, revision};
 use super::{limits, member, users};
 use crate::kv::access::{ACCESS_LEVEL, Access};
+use crate::kv::follow::{FOLLOW_LEVEL, seeded};
 use crate::kv::internal::{AccessRecord, StateMachine, StateRecord};
 use crate::kv::{LeaseRecord, Row, Store, View};
 use crate::raft::{Configuration, Snapshot};
@@ -117,6 +118,25 @@ impl EtcdSnapshot {
         limits::long_keys(&self.view, bytes_max)
     }
 
+    /// Reads only the users and roles of a snapshot.
+    ///
+    /// # Errors
+    /// It cannot be read, or is damaged.
+    pub fn users(path: &Path) -> Result<Access, FileError> {
+        let mut file = File::open(path).map_err(FileError::Io)?;
+        verify(&mut file, false)?;
+        users::read(&Bolt::open(file)?)
+    }
+
+    /// Makes it the first state of a cluster that follows `source`.
+    ///
+    /// # Errors
+    /// The users are too large.
+    pub fn following(self, source: ClusterId) -> io::Result<Self> {
+        let view = seeded(self.view, source, FIRST.index).map_err(io::Error::other)?;
+        Ok(Self { view, ..self })
+    }
+
     /// The same state as a backup of kuberaft.
     ///
     /// # Errors
@@ -135,6 +155,11 @@ impl EtcdSnapshot {
             (cluster_id, node_id, taken_unix_ms) = (about.cluster_id, about.node_id, about.taken_unix_ms);
             let About { position, time, configuration, configuration_index, .. } = about;
             snapshot = Snapshot { position, time, configuration: configuration.into(), configuration_index };
+        }
+        if self.view.access().follow().following().is_some() {
+            // The source's members and level mean nothing to a follower.
+            snapshot.configuration =
+                Configuration { feature_level: FOLLOW_LEVEL, ..Configuration::default() }.into();
         }
         let cut = Cut {
             to: NodeId(0),

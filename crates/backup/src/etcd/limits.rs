@@ -5,7 +5,7 @@ use crate::kv::{Row, RowChange, Store, View};
 use crate::replica::snapshot::CHUNK_BYTES_MAX;
 
 /// Bytes of key and value together. A row of this size fits into one chunk of a snapshot, as it must to reach a new member.
-pub(super) const ROW_BYTES_MAX: usize = CHUNK_BYTES_MAX - 128;
+pub(crate) const ROW_BYTES_MAX: usize = CHUNK_BYTES_MAX - 128;
 /// Keys that a message names, and bytes of each.
 const NAMED_KEYS_MAX: usize = 10;
 const NAMED_BYTES_MAX: usize = 200;

@@ -5,8 +5,9 @@
 
 mod bolt;
 pub(crate) mod export;
+pub(crate) mod hash;
 pub(crate) mod import;
-mod limits;
+pub(crate) mod limits;
 mod member;
 pub(crate) mod messages;
 pub(crate) mod schema;

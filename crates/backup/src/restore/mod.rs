@@ -79,8 +79,31 @@ impl<'a> OpenBackup<'a> {
     /// [`RestoreError`]; the directory is as it was then.
     pub fn restore(
         self,
-        ClaimedDirectory { root, lock, ownership }: ClaimedDirectory<'_>,
+        directory: ClaimedDirectory<'_>,
         issued: Revision,
+        name: &str,
+        place: Option<Place>,
+    ) -> Result<Restored, RestoreError> {
+        self.install(directory, Some(issued), name, place)
+    }
+
+    /// As [`Self::restore`], for a follower: all revisions stay those of the source.
+    ///
+    /// # Errors
+    /// As there.
+    pub fn seed(
+        self,
+        directory: ClaimedDirectory<'_>,
+        name: &str,
+        place: Option<Place>,
+    ) -> Result<Restored, RestoreError> {
+        self.install(directory, None, name, place)
+    }
+
+    fn install(
+        self,
+        ClaimedDirectory { root, lock, ownership }: ClaimedDirectory<'_>,
+        issued: Option<Revision>,
         name: &str,
         place: Option<Place>,
     ) -> Result<Restored, RestoreError> {
@@ -101,15 +124,16 @@ impl<'a> OpenBackup<'a> {
         let new = NewData::begin(root, lock, remake, Options::default())?;
         // An import has no time.
         let saved_us = Some(about.taken_unix_ms.saturating_mul(1_000)).filter(|saved_us| *saved_us > 0);
-        let staging =
-            VoidingLogins::new(new.stage_state()?, raised(about.revision.max(issued), saved_us)?, &plan);
-        let content = reader.restore(staging).map_err(failed)?;
-        let revision = raised(content.revision.max(issued), saved_us)?;
-        new.install_state(
-            content.staging.staging,
-            checkpoint(content.snapshot, revision, &plan),
-            &plan.record(),
-        )?;
+        let (staging, snapshot, revision) = if let Some(issued) = issued {
+            let staging =
+                VoidingLogins::new(new.stage_state()?, raised(about.revision.max(issued), saved_us)?, &plan);
+            let content = reader.restore(staging).map_err(failed)?;
+            (content.staging.staging, content.snapshot, raised(content.revision.max(issued), saved_us)?)
+        } else {
+            let content = reader.restore(new.stage_state()?).map_err(failed)?;
+            (content.staging, content.snapshot, content.revision)
+        };
+        new.install_state(staging, checkpoint(snapshot, revision, &plan), &plan.record())?;
         let warning = ownership.and_then(|owner| owner.restore());
         Ok(Restored { about, totals: reader.totals(), cluster_id, node_id, revision, warning })
     }

@@ -84,7 +84,7 @@ impl ClusterClient {
     }
 
     /// `target` must be ready for one more parameter.
-    async fn read_json<T: DeserializeOwned>(&mut self, target: &str) -> Result<T, ClientError> {
+    pub(super) async fn read_json<T: DeserializeOwned>(&mut self, target: &str) -> Result<T, ClientError> {
         let get = |timeout| {
             request(
                 Method::GET,

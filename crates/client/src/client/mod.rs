@@ -39,6 +39,7 @@ mod cluster;
 mod connection;
 mod credentials;
 mod endpoint;
+mod follow;
 mod inspection;
 mod keys;
 mod leases;

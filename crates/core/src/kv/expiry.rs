@@ -115,6 +115,11 @@ impl LeaseTimer {
     /// Counts the time up to `now`. Returns what this node must propose if it leads. To be called regularly on every node,
     /// and again soon while it [is behind](LeaseTimer::is_behind).
     pub fn count(&mut self, now: Instant, leader: KnownLeader, state: &View) -> Vec<Action> {
+        if state.access().follow().is_passive() {
+            // Renewals go to the source, or clients are moving. All countdowns begin again afterwards.
+            *self = Self { counted_to: now, ..Self::default() };
+            return Vec::new();
+        }
         self.move_clock(now, leader);
         if std::mem::replace(&mut self.had_no_leases, state.lease_count() == 0) {
             self.counted_to = now;

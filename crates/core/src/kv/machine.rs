@@ -212,7 +212,7 @@ impl Store {
         self.change_lease(LeaseRecord { index, id, ttl_seconds, remaining_seconds }, changes);
     }
 
-    fn change_lease(&mut self, record: LeaseRecord, changes: &mut Vec<StateRecord>) {
+    pub(super) fn change_lease(&mut self, record: LeaseRecord, changes: &mut Vec<StateRecord>) {
         self.now.leases.change(record.clone());
         changes.push(StateRecord::Lease(record));
     }
@@ -376,7 +376,7 @@ impl Store {
         OpResult::Delete { deleted: previous.len() as u64, previous }
     }
 
-    fn note(&mut self, change: RowChange, next: &mut RowRevision, changes: &mut Vec<StateRecord>) {
+    pub(super) fn note(&mut self, change: RowChange, next: &mut RowRevision, changes: &mut Vec<StateRecord>) {
         self.now.revision = next.main;
         *next = next.next();
         changes.push(StateRecord::Row(change.row.clone()));

@@ -6,6 +6,8 @@ mod codec;
 mod cost;
 mod digest;
 mod expiry;
+#[doc(hidden)]
+pub mod follow;
 #[cfg(any(test, feature = "fuzzing"))]
 #[doc(hidden)]
 pub mod fuzzing;

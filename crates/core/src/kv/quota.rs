@@ -20,6 +20,19 @@ pub(super) fn resident_bytes(row: &Row, bytes: usize) -> usize {
     }
 }
 
+impl View {
+    /// Whether a follower must pause, since it cannot compact by itself. A source with the same quotas holds a tenth more than they.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_outgrown_quota(&self) -> bool {
+        let exceeds = |quota: Option<QuotaRecord>, bytes: u64| {
+            quota.is_some_and(|quota| bytes - bytes / 6 > quota.bytes)
+        };
+        exceeds(self.quota(), self.live_bytes() + self.history_bytes())
+            || exceeds(self.memory_quota(), self.resident_bytes() + self.resident_history_bytes())
+    }
+}
+
 impl Store {
     /// Whether nothing can be added until keys are deleted, or until an administrator clears an alarm.
     pub(super) fn is_full(&self) -> bool {
@@ -82,7 +95,10 @@ impl Store {
         let compacted = self.compact_revision();
         let tenth = quota.bytes / 10;
         let history_bytes_max = quota.bytes.saturating_sub(live_bytes).max(tenth);
-        while history_bytes(self) > history_bytes_max && self.compact_revision() < self.revision() {
+        while history_bytes(self) > history_bytes_max
+            && self.compact_revision() < self.revision()
+            && !self.access().follow().is_passive()
+        {
             // Half of the revisions at a time. Otherwise each write would be a compaction from now on.
             let (first, last) = (self.compact_revision().0, self.revision().0);
             self.now.compact(Revision(first + (last - first).div_ceil(2)));

@@ -32,6 +32,13 @@ impl Store {
         Self { now, restored: RowRevision::default() }
     }
 
+    /// A store to try changes of `view` on.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn copy_of(view: &View) -> Self {
+        Self::of(view.clone())
+    }
+
     /// The same store with these rules.
     #[must_use]
     pub fn with_rules(mut self, rules: StoreRules) -> Self {

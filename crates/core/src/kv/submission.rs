@@ -97,6 +97,7 @@ impl Store {
         let denied = |refusal| SubmitError::Denied { refusal, revision };
         // Before an outcome is looked up: a repeated request reads its ranges again.
         self.authorize_submission(&submission).map_err(denied)?;
+        self.check_active(&submission.work).map_err(denied)?;
         match submission.work {
             Work::Access(change) => {
                 self.change_access(at, &change, changes).map_err(denied)?;
@@ -127,8 +128,11 @@ impl Store {
             self.set_memory_quota(at, *bytes, changes);
             return Ok(());
         }
-        let access = self.access().changed(change)?;
-        if access != *self.access() {
+        let access = match change {
+            AccessChange::Follow(change) => self.follow(at, change, changes)?,
+            _ => Some(self.access().changed(change)?),
+        };
+        if let Some(access) = access.filter(|access| access != self.access()) {
             let record = AccessRecord::new(&access, at)?;
             changes.push(StateRecord::Access(record.clone()));
             self.now.set_access(access, record);

@@ -3,7 +3,9 @@
 use std::collections::BTreeSet;
 
 use super::{ReasonCode, Service};
+use crate::client::wire::FollowStage;
 use crate::driver::StoreSummary;
+use crate::kv::access::AccessError;
 
 /// As in etcd.
 const NO_SPACE: &str = "NOSPACE";
@@ -33,7 +35,21 @@ impl Service {
     pub(crate) fn coded_alarms(&self) -> impl Iterator<Item = (Alarm, ReasonCode)> + use<> {
         let is_raised = !self.raised_alarms().is_empty();
         let raised = is_raised.then(|| Alarm { name: NO_SPACE, member: None, detail: RAISED.into() });
-        self.coded_space_alarms().into_iter().chain(raised.map(|alarm| (alarm, ReasonCode::AlarmRaised)))
+        self.coded_space_alarms()
+            .into_iter()
+            .chain(raised.map(|alarm| (alarm, ReasonCode::AlarmRaised)))
+            .chain(self.follow_alarm())
+    }
+
+    /// A follower stays ready without its source, so that it can be reached for a forced promotion.
+    fn follow_alarm(&self) -> Option<(Alarm, ReasonCode)> {
+        let report = self.following()?.report;
+        let (name, detail, code) = if report.phase == FollowStage::Fenced {
+            ("CORRUPT", AccessError::Fenced.to_string(), ReasonCode::Fenced)
+        } else {
+            ("FOLLOW", report.problem?, ReasonCode::FollowTrouble)
+        };
+        Some((Alarm { name, member: None, detail }, code))
     }
 
     /// The member IDs for which a client has raised the alarm.

@@ -36,6 +36,8 @@ pub enum RequestFailure {
     Failed(ErrorCode),
     /// A stored value cannot be read at this member.
     Unreadable,
+    /// A follower cannot serve it together with its source.
+    Source,
 }
 
 /// What kind of error it is. Each protocol has its own names and numbers for them.
@@ -125,8 +127,8 @@ impl RequestError {
         match self.failure {
             RequestFailure::Denied(refusal) => code_of(refusal),
             RequestFailure::Failed(code) => code,
-            // The nearest of the released codes. No released function meets a stub.
-            RequestFailure::Unreadable => ErrorCode::Timeout,
+            // The nearest of the released codes. No released function meets a stub or a source.
+            RequestFailure::Unreadable | RequestFailure::Source => ErrorCode::Timeout,
         }
     }
 

@@ -91,9 +91,14 @@ impl Service {
         }
         let (line, encoded) =
             (self.begin(permit, level, Subject::Submission(&submission)), submission.encode());
-        // What it was made of takes as much memory, and is not needed while the entry is replicated.
-        drop(submission);
-        match self.propose_as(permit, encoded.clone(), deadline).await {
+        // What it was made of takes as much memory, and is dropped here unless it is forwarded.
+        let forwarding =
+            self.follower().map(|follower| Box::pin(self.forward(follower, permit, submission, deadline)));
+        let written = match forwarding {
+            Some(forwarding) => forwarding.await,
+            None => self.propose_as(permit, encoded.clone(), deadline).await,
+        };
+        match written {
             Err(refusal) if refusal.is_denial() => Err(self.end_denied(permit, line, &encoded, refusal)),
             written => {
                 line.end(written.as_ref().map(|result| Some(result.revision)));
@@ -339,6 +344,18 @@ impl Service {
     /// No leader has confirmed it.
     pub(crate) async fn read_barrier(&self, deadline: Instant) -> Result<(), RequestError> {
         self.fresh(Consistency::Linearizable, deadline).await.map(drop)
+    }
+
+    /// The state with all acknowledged writes, including those of the source if this cluster follows one.
+    pub(super) async fn current(&self, deadline: Instant) -> Result<StoreGuard<'_>, RequestError> {
+        if self.follower().is_none() {
+            let store = self.fresh(Consistency::Linearizable, deadline).await?;
+            if store.access().follow().following().is_none() {
+                return Ok(store);
+            }
+        }
+        Box::pin(self.catch_up_with_source(deadline)).await?;
+        self.loaded_store(deadline).await
     }
 
     /// The state, once it is as fresh as `consistency` asks.

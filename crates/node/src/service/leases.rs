@@ -12,7 +12,7 @@ use super::permit::Permit;
 use super::{ErrorCode, RequestError, Service, random_id};
 use crate::driver::{Handle, Refusal, RefusalReason, WriteSource};
 use crate::kv::access::{Need, Right};
-use crate::kv::{Action, Command, KnownLeader, Lease, LeaseTimer, LogProgress, OpResult};
+use crate::kv::{Action, Command, KnownLeader, Lease, LeaseTimer, LogProgress, OpResult, View};
 use crate::ledger::{Budget, Holder, Share};
 use crate::types::{self, Consistency, LeaseId, Revision};
 
@@ -101,7 +101,18 @@ impl Service {
         }
         let allowed = leases.iter().zip(&results).filter(|(_, result)| result.is_ok());
         let allowed: Vec<_> = allowed.map(|(lease, _)| *lease).collect();
-        if !allowed.is_empty() {
+        let forwarded = match self.follower().filter(|_| !allowed.is_empty()) {
+            Some(follower) => Box::pin(follower.renew(&allowed, deadline)).await.transpose(),
+            None => None,
+        };
+        if let Some(ttls) = forwarded {
+            for (at, result) in results.iter_mut().filter(|result| result.is_ok()).enumerate() {
+                *result = ttls
+                    .as_ref()
+                    .map_err(Clone::clone)
+                    .and_then(|ttls| Some(ttls[at]).filter(|ttl| *ttl > 0).ok_or_else(no_lease));
+            }
+        } else if !allowed.is_empty() {
             let renewing = async {
                 self.running()?.leases.renew(permit.holder(), allowed, deadline).await?;
                 // The entry is applied here.
@@ -146,7 +157,7 @@ impl Service {
         deadline: Instant,
     ) -> Result<Option<(Lease, Duration)>, RequestError> {
         let need = if shows_keys { Need::LeaseKeys(Right::Read, lease) } else { Need::AnyUser };
-        let view = self.fresh(Consistency::Linearizable, deadline).await?.view();
+        let view = self.current(deadline).await?.view();
         let checked = self.judge(&view, permit, need);
         self.note(
             permit,
@@ -155,6 +166,14 @@ impl Service {
             checked.as_ref().map(|()| Some(view.revision())),
         );
         checked?;
+        if let Some(follower) = self.follower()
+            && let Some(mut found) = Box::pin(follower.leases(&view, Some(lease), deadline)).await?
+        {
+            return Ok(found
+                .pop()
+                .map(|lease| (lease.clone(), Duration::from_secs(lease.record().remaining_seconds))));
+        }
+        let view = self.after_promotion(view, permit, need, deadline).await?;
         let remaining = self.running()?.leases.timer().remaining(lease, &view);
         Ok(view.lease(lease).cloned().zip(remaining))
     }
@@ -165,10 +184,30 @@ impl Service {
         permit: &Permit,
         deadline: Instant,
     ) -> Result<Vec<Lease>, RequestError> {
-        let view = self.fresh(Consistency::Linearizable, deadline).await?.view();
+        let view = self.current(deadline).await?.view();
         let checked = self.judge(&view, permit, Need::AllLeases);
         self.note(permit, AuditLevel::All, Subject::None, checked.as_ref().map(|()| Some(view.revision())));
-        checked.map(|()| view.leases().cloned().collect())
+        checked?;
+        if let Some(follower) = self.follower()
+            && let Some(found) = Box::pin(follower.leases(&view, None, deadline)).await?
+        {
+            return Ok(found);
+        }
+        Ok(self.after_promotion(view, permit, Need::AllLeases, deadline).await?.leases().cloned().collect())
+    }
+
+    /// A view from before the promotion may lack leases.
+    async fn after_promotion(
+        &self,
+        view: View,
+        permit: &Permit,
+        need: Need<'_>,
+        deadline: Instant,
+    ) -> Result<View, RequestError> {
+        if view.access().follow().following().is_none() {
+            return Ok(view);
+        }
+        Ok(Box::pin(self.readable(permit, need, Consistency::Linearizable, deadline)).await?.view())
     }
 }
 

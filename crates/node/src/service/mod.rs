@@ -16,6 +16,7 @@ mod differences;
 mod error;
 mod explain;
 mod folders;
+mod follow;
 mod health;
 mod history;
 mod holdings;
@@ -66,6 +67,7 @@ pub(crate) use error::{RequestError, RequestFailure};
 #[cfg_attr(clippy, expect(deprecated))]
 pub use crate::compat::nobody;
 pub(crate) use folders::FolderUsage;
+pub(crate) use follow::MemberFollowing;
 pub use kv::TXN_OPS_MAX;
 pub use leases::LEASE_SECONDS_MAX;
 pub(crate) use leases::no_lease;
@@ -92,6 +94,7 @@ pub mod internal {
     pub use super::catching_up::{complete_start, until_ready};
     pub use super::cluster::{HeardReports, ListenToMember};
     pub use super::error::{RequestError, RequestFailure};
+    pub use super::follow::{keep_following, set_source};
     pub use super::process_calls::ProcessCalls;
     pub use crate::ledger::limits_table;
 
@@ -181,6 +184,8 @@ pub struct Service {
     pub(crate) connected_for: Option<ConnectedFor>,
     pub(crate) urls: MemberUrls,
     hash_state: OnceLock<HashState>,
+    /// Only with `--follow`.
+    follower: OnceLock<follow::Follower>,
     compaction_hashes: CompactionHashes,
 }
 
@@ -223,6 +228,7 @@ impl Service {
             measuring: std::sync::Mutex::default(),
             urls: MemberUrls::default(),
             hash_state: OnceLock::new(),
+            follower: OnceLock::new(),
             compaction_hashes: CompactionHashes::default(),
         }
     }
@@ -289,6 +295,7 @@ impl Service {
 
     /// Completes the figures that are not kept up to date by themselves.
     pub fn measure_memory(&self) {
+        self.measure_following();
         if let Ok(replica) = self.handle() {
             let _alone = self.measuring.lock();
             replica.measure_values(&self.metrics);

@@ -417,8 +417,11 @@ impl Service {
         deadline: Instant,
     ) -> Result<StoreGuard<'_>, RequestError> {
         let checked = |store| self.judge(&store as &StoreGuard<'_>, permit, need).map(|()| store);
+        if consistency == Consistency::Linearizable {
+            return checked(self.current(deadline).await?);
+        }
         let refusal = match checked(self.fresh(consistency, deadline).await?) {
-            Err(refusal) if consistency == Consistency::Stale => refusal,
+            Err(refusal) => refusal,
             decided => return decided,
         };
         Box::pin(self.catch_up_before(refusal, deadline)).await?;

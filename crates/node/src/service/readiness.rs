@@ -67,6 +67,8 @@ pub(crate) enum ReasonCode {
     QuotaExceeded,
     DiskLow,
     AlarmRaised,
+    Fenced,
+    FollowTrouble,
 }
 
 /// A reason for people, and its code if it has one.

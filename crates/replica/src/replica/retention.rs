@@ -149,7 +149,11 @@ impl Retention {
         let differs = state.quota().map(|quota| quota.bytes) != wanted
             || two.is_some_and(|two| state.memory_quota().map(|quota| quota.bytes) != Some(two.memory_bytes));
         let quota = wanted.filter(|_| differs).map(Action::SetQuota);
-        let action = quota.or_else(|| self.forgettable(now, state).map(Action::Compact))?;
+        let action = quota.or_else(|| {
+            self.forgettable(now, state)
+                .filter(|_| !state.access().follow().is_passive())
+                .map(Action::Compact)
+        })?;
         self.proposed_at = Some(now);
         Some(action)
     }

@@ -13,6 +13,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use crate::kv::access::AccessChange;
+use crate::kv::follow::FollowChange;
 use crate::kv::{Action, Command, Op, Submission, Txn, Work};
 use crate::raft::internal::ReserveLeft;
 
@@ -33,6 +34,8 @@ pub fn frees_space(command: &Bytes) -> bool {
     }
     let action = match Submission::decode(command).map(|submission| submission.work) {
         Ok(Work::Command(Command { action, .. })) => action,
+        // A full disk must not keep a source fenced.
+        Ok(Work::Access(AccessChange::Follow(change))) => return !matches!(*change, FollowChange::Mirror(_)),
         // A member registers its key before it issues its first token, and etcd's clients delete nothing without a token.
         Ok(Work::Access(change)) => {
             return matches!(

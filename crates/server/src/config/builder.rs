@@ -44,6 +44,7 @@ pub struct SettingsBuilder {
     pub(super) access: GivenAccess,
     pub(super) tls: GivenTls,
     pub(super) pod: GivenPod,
+    pub(super) source: super::follow::GivenSource,
 
     /// What `~` stands for in a path.
     pub(super) home: Option<OsString>,
@@ -133,6 +134,7 @@ impl SettingsBuilder {
         self.history.complete(&mut node.retention)?;
         limits::check_clients(&node.clients)?;
         self.tls.complete(&mut node.tls)?;
+        node.source = self.source.complete(&node)?;
         node.worker_threads = self
             .worker_threads
             .map_or_else(|| settings::worker_threads(settings::cores(), self.cpus), usize::from);

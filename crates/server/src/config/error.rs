@@ -59,6 +59,8 @@ pub enum SettingProblem {
     Jwt(JwtError),
     /// With the message of [`IssuerSettings::read`](crate::credentials::IssuerSettings::read).
     IssuerKeys(String),
+    /// Why a source cannot be followed so.
+    Source(String),
 
     // Names and addresses.
     NeedsName {
@@ -154,6 +156,7 @@ impl SettingError {
             P::Raft(error) => format!("invalid Raft settings: {error}"),
             P::LogFilter(error) => format!("{flag}: {error}"),
             P::Jwt(error) => format!("{flag}: {error}"),
+            P::Source(why) => format!("{flag}: {why}"),
             P::IssuerKeys(message) => message.clone(),
 
             P::NeedsName { members } => format!(

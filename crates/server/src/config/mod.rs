@@ -17,6 +17,7 @@ pub(crate) mod cluster;
 mod definition;
 pub(crate) mod error;
 pub(crate) mod flags;
+pub(crate) mod follow;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) mod fuzzing;
 pub(crate) mod home;

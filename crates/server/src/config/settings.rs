@@ -104,6 +104,8 @@ pub struct NodeSettings {
     pub memory_quota_bytes: Option<u64>,
     /// `--value-memory`.
     pub value_memory_bytes: Option<usize>,
+    /// `--follow`.
+    pub source: Option<kuberaft_node::source::SourceSettings>,
     /// By how much busy clients may raise the latency of other clients' writes, in percent.
     pub fairness_slack_percent: u16,
 }
@@ -171,6 +173,7 @@ impl Default for NodeSettings {
             trailing_bytes: TRAILING_BYTES,
             memory_quota_bytes: None,
             value_memory_bytes: None,
+            source: None,
             fairness_slack_percent: LaneLimits::default().slack_percent,
         }
     }

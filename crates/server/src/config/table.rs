@@ -19,6 +19,7 @@ const ACCESS: &str = "Access";
 const ACCESS_CONTROL: &str = "Access control";
 const ADDRESSES: &str = "Addresses";
 const CLUSTER: &str = "Cluster";
+const FOLLOWING: &str = "Following another cluster";
 const KUBERNETES: &str = "Kubernetes";
 const LIMITS: &str = "Limits";
 const PROCESS: &str = "Process";
@@ -374,6 +375,42 @@ settings! {
     /// What to audit: admin (administration and denied requests), writes (also writes) or all [default:
     /// admin]
     AuditLevel("audit-level") => choice("LEVEL", |s, v| s.access.audit_level = Some(v)).under(ACCESS_CONTROL),
+
+    /// Seed a new cluster from the etcd or kuberaft at these client URLs, and follow it until `kuberaft follow promote`
+    Follow("follow") =>
+        value("URL,…", super::follow::endpoints, |s, v| s.source.endpoints = v).takes_array().under(FOLLOWING),
+
+    /// CA certificates that verify the source [default: the system's]
+    FollowTlsCa("follow-tls-ca") =>
+        path("FILE", |s, v| s.source.tls.ca = Some(v)).under(FOLLOWING).long_help_only(),
+
+    /// Client certificate for the source
+    FollowTlsCert("follow-tls-cert") =>
+        path("FILE", |s, v| s.source.cert = Some(v)).under(FOLLOWING).long_help_only(),
+
+    /// Private key of that certificate
+    FollowTlsKey("follow-tls-key") =>
+        path("FILE", |s, v| s.source.key = Some(v)).under(FOLLOWING).long_help_only(),
+
+    /// Name to expect in the source's certificates [default: the host of each URL]
+    FollowTlsServerName("follow-tls-server-name") =>
+        text("NAME", |s, v| s.source.tls.server_name = Some(v)).under(FOLLOWING).long_help_only(),
+
+    /// User at the source, which needs the role root
+    FollowUser("follow-user") =>
+        text("NAME", |s, v| s.source.user = Some(v)).under(FOLLOWING).long_help_only(),
+
+    /// File with that user's password
+    FollowPasswordFile("follow-password-file") =>
+        path("FILE", |s, v| s.source.password_file = Some(v)).under(FOLLOWING).long_help_only(),
+
+    /// File with the peer secret of a kuberaft source, instead of a user
+    FollowSecretFile("follow-secret-file") =>
+        path("FILE", |s, v| s.source.tls.administrator = Some(v)).under(FOLLOWING).long_help_only(),
+
+    /// Time between comparisons of the hashes; each makes one member of the source read all its data [default: 5m]
+    FollowVerifyInterval("follow-verify-interval") =>
+        duration(|s, v| s.source.verify_interval = Some(v)).under(FOLLOWING).long_help_only(),
 
     /// File with a secret shared by all members, which enables peer TLS with no further setup
     ///

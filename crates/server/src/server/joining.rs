@@ -12,6 +12,7 @@ use super::kubernetes::{Kubernetes, PodSecret};
 use super::listen::Listeners;
 use super::listening::Listening;
 use super::overtaken::{self, Inquiry};
+use super::seeding::{self, Seeder};
 use super::serving::Serving;
 use super::{ServerError, access, clients, data, memory, ready, recovery, told, versions};
 use crate::api::http::own_reports;
@@ -26,7 +27,7 @@ use crate::replica::RetentionSettings;
 use crate::replica::internal::{heed, set_trailing_bytes};
 use crate::replica::recovery::RecoveredReplica;
 use crate::replica::turn::LaneLimits;
-use crate::service::internal::ProcessCalls;
+use crate::service::internal::{ProcessCalls, keep_following, set_source};
 use crate::service::{Administration, JoinRules};
 use crate::storage::data_dir::internal::recorded_contacts;
 use crate::storage::files::OsFiles;
@@ -55,6 +56,7 @@ pub(super) struct Joining {
     peer_service: PeerService,
     /// The data directory, until its log is opened.
     records: BootstrapRecords,
+    seeder: Option<Arc<Seeder>>,
     /// Keeps the peer port's certificates up to date.
     _secret: Option<PodSecret>,
     _service_account_keys: Option<Spawned>,
@@ -104,6 +106,8 @@ impl Listening {
             None if may_form_cluster => Arc::new(listed.clone()),
             None => Arc::new(JoinOnly(listed.clone())),
         };
+        let seeder = Seeder::new(&self.config, &surroundings);
+        let surroundings = seeder.clone().map_or(surroundings, |seeder| seeder as _);
         let pods = kubernetes.as_ref().map(Kubernetes::addresses);
         let addresses =
             PeerAddresses::new(listed, &self.config.extras.listed_urls, self.directory.clone(), pods);
@@ -128,6 +132,7 @@ impl Listening {
             kubernetes,
             peer_service,
             records,
+            seeder,
             _secret: secret,
             _service_account_keys: keys,
         })
@@ -231,7 +236,7 @@ impl Joining {
         {
             return self.take_id(node_id).await.map(|()| None);
         }
-        let formed = formed?;
+        let Some(formed) = formed? else { return self.seed().await.map(|()| None) };
         let Listening { config, metrics, service, directory, tasks, .. } = &self.listening;
         metrics.cluster_info.with_label_values(&[&formed.cluster_id.to_string()]).set(1);
         service.set_waiting(Some("reading the log".into()));
@@ -262,7 +267,30 @@ impl Joining {
         let raising = versions::keep_raising(Arc::clone(service), directory.clone());
         let versions = tasks.spawn("feature level", raising);
         let disks = tasks.spawn("followers' disks", super::disks::watch_followers(Arc::clone(service)));
-        Ok(Some((Serving { joined: self, lock, handle, versions, disks, announcing }, running)))
+        let (refuse, refused) = tokio::sync::watch::channel(false);
+        let follower = keep_following(Arc::clone(service));
+        let following = tasks.spawn("follower", async move {
+            follower.await;
+            refuse.send_replace(true);
+            std::future::pending::<()>().await;
+        });
+        Ok(Some((
+            Serving { joined: self, lock, handle, versions, disks, announcing, following, refused },
+            running,
+        )))
+    }
+
+    async fn seed(self) -> Result<(), ServerError> {
+        let snapshot =
+            self.seeder.as_ref().ok_or(ServerError::Ended("the seeder"))?.download(&self.listening).await;
+        self.listening.peers_stop.send_replace(true);
+        self.peer_port.await.map_err(io::Error::other)?;
+        seeding::install(
+            &self.listening,
+            self.records.take().ok_or(ServerError::Ended("the bootstrap"))?,
+            snapshot,
+        )
+        .await
     }
 
     /// Closes the peer port, so that nothing answers under the old id, and stores the new one.
@@ -274,8 +302,12 @@ impl Joining {
         Ok(spawn_blocking(move || data.assign_id(node_id)).await.map_err(io::Error::other)??)
     }
 
-    /// Waits until this node belongs to a cluster; says meanwhile what for.
-    async fn belong(&self) -> Result<Formed, ServerError> {
+    /// Waits until this node belongs to a cluster; says meanwhile what for. `None` if it is to seed one.
+    async fn belong(&self) -> Result<Option<Formed>, ServerError> {
+        let seeding = async {
+            self.seeder.as_ref()?.is_due.notified().await;
+            Some(())
+        };
         let resolver = self.addresses.resolver();
         let mut reasons = self.peer_service.reasons();
         let report = async {
@@ -287,7 +319,8 @@ impl Joining {
             }
         };
         tokio::select! {
-            formed = bootstrap(&self.peer_service, &resolver) => Ok(formed?),
+            formed = bootstrap(&self.peer_service, &resolver) => Ok(Some(formed?)),
+            Some(()) = seeding => Ok(None),
             () = report => Err(ServerError::Ended("the peer service")),
         }
     }
@@ -332,7 +365,12 @@ impl Joining {
             metrics: self.listening.metrics.clone(),
             lanes,
         };
-        launch_on_disk(recovered, host, &limits, &|handle, inbox| self.connect(cluster_id, handle, inbox))
+        launch_on_disk(recovered, host, &limits, &|handle, inbox| {
+            if let Some(seeder) = &self.seeder {
+                set_source(&self.listening.service, handle.clone(), Arc::clone(&seeder.source));
+            }
+            self.connect(cluster_id, handle, inbox)
+        })
     }
 
     fn connect(&self, cluster_id: ClusterId, handle: &Handle, inbox: &Inbox) -> driver::Outlets {

@@ -27,6 +27,7 @@ mod overtaken;
 pub(crate) mod process;
 mod ready;
 mod recovery;
+mod seeding;
 mod serving;
 mod signals;
 mod tls;

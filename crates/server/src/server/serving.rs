@@ -35,6 +35,10 @@ pub(super) struct Serving {
     pub(super) disks: Spawned,
     /// Says once that clients are served.
     pub(super) announcing: Spawned,
+    /// Follows the source while this node leads.
+    pub(super) following: Spawned,
+    /// Becomes true if `--follow` does not fit this cluster.
+    pub(super) refused: tokio::sync::watch::Receiver<bool>,
 }
 
 impl Serving {
@@ -48,7 +52,9 @@ impl Serving {
         signals: &mut Signals,
     ) -> Result<Draining, ServerError> {
         let rejoins = self.joined.listening.config.join != Some(Join::Wait);
+        let mut refused = self.refused.clone();
         let departure = tokio::select! {
+            Ok(()) = refused.changed() => return Err(super::seeding::has_own_data(&self.joined.listening.config)),
             signal = signals.next() => {
                 tracing::info!(signal, "stopping");
                 None
@@ -110,7 +116,7 @@ impl Serving {
 
     /// Ends the replica with its last flush, then the peer port. Nothing else uses the data directory then.
     pub(super) async fn stop(self, running: RunningReplica) -> Result<Lock, ServerError> {
-        drop((self.versions, self.disks, self.announcing));
+        drop((self.versions, self.disks, self.announcing, self.following));
         // Blocks until the threads have flushed.
         let stopped = spawn_blocking(|| running.stop()).await;
         self.joined.listening.peers_stop.send_replace(true);

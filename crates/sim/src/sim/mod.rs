@@ -10,6 +10,7 @@
 //! 7. `churn`: members come and go; `snapshots`: states on their way; `rollback`: disks go back to earlier copies
 //! 8. [`mix`], [`lies`], [`faults`], [`run`]: a seed from begin to verdict; [`hunt`]: seeds until one fails
 //! 9. `archive`: archivers, their store and restores, next to such a cluster
+//! 10. `follow`: a follower and its promotion, next to a simulated source
 
 mod agenda;
 mod archive;
@@ -21,6 +22,7 @@ mod control;
 pub mod disk;
 pub mod faults;
 mod files;
+mod follow;
 mod founding;
 pub mod hunt;
 pub mod invariants;
@@ -47,6 +49,7 @@ pub mod workload;
 #[doc(hidden)]
 pub mod internal {
     pub use super::archive::run_archive;
+    pub use super::follow::run_follow;
 }
 
 #[cfg(test)]

@@ -2,6 +2,7 @@
 //! other end.
 
 mod access;
+mod follow;
 mod holdings;
 mod inspection;
 mod keys;
@@ -24,6 +25,7 @@ pub use access::{
     LoginReport, LoginRequest, PermissionEntry, QuotaEntry, QuotaLimits, RoleDeclaration, RoleEntry,
     UserDeclaration, UserEntry,
 };
+pub use follow::{FollowAction, FollowReport, FollowRequest, FollowStage};
 pub use holdings::{LeaseListing, ListedLease, UserUsage};
 pub use inspection::{FolderListing, FolderSize, HistoryPage, KeySize, LeaseTime, StoreUsage};
 pub use keys::{

@@ -7,6 +7,7 @@ use bytes::Bytes;
 
 use super::{Access, AccessError, Permission, ROOT, Role, SignerKey, TenantQuota, User};
 use crate::kv::Keys;
+use crate::kv::follow::FollowChange;
 
 /// Keys for signing tokens that are trusted at a time. A member registers one at the first login after each start.
 const SIGNERS_MAX: usize = 32;
@@ -51,6 +52,9 @@ pub enum AccessChange {
     ClearAlarm(u64),
     /// Set the quota for what stays in memory, in bytes. Leaders propose it, and it leaves [`Access`] as it is.
     SetMemoryQuota(u64),
+    /// Follow, promote or fence. Only a store can apply it.
+    #[doc(hidden)]
+    Follow(Box<FollowChange>),
 }
 
 /// Users, roles and quotas that are managed as one document. They replace others of the same names.
@@ -174,7 +178,7 @@ impl Access {
                 self.trust(key);
                 return Ok(false);
             }
-            AccessChange::SetMemoryQuota(_) => return Ok(false),
+            AccessChange::SetMemoryQuota(_) | AccessChange::Follow(_) => return Ok(false),
             AccessChange::RaiseAlarm(member) => return Ok(self.set_alarm(*member, true)),
             AccessChange::ClearAlarm(member) => return Ok(self.set_alarm(*member, false)),
         }
@@ -358,6 +362,7 @@ impl fmt::Display for AccessChange {
                 write!(f, "declare users {users:?}, roles {roles:?} and quotas {quotas:?}")?;
                 is_enabled.map_or(Ok(()), |on| write!(f, ", enabled: {on}"))
             }
+            Self::Follow(change) => write!(f, "{change}"),
             Self::TrustSigner(_) => write!(f, "register a key for tokens"),
             Self::SetMemoryQuota(bytes) => write!(f, "set the memory quota to {bytes} bytes"),
             Self::RaiseAlarm(member) => write!(f, "raise the alarm NOSPACE of member {member:x}"),

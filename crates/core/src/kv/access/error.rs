@@ -100,6 +100,17 @@ pub enum AccessError {
     /// A transaction with an idempotency key has too many operations.
     #[error("the outcome is too large to remember for the idempotency key")]
     OutcomeTooLarge,
+    /// The cluster follows another one.
+    #[error(
+        "this cluster follows another one, and is read-only: make the change there, or see `kuberaft follow status`"
+    )]
+    ReadOnly,
+    /// The alarm `CORRUPT` is raised.
+    #[error("this cluster is fenced, so that another one can take over: see `kuberaft follow status`")]
+    Fenced,
+    /// A change of following does not fit the phase.
+    #[error("the phase of this cluster does not allow that")]
+    WrongPhase,
 }
 
 impl AccessError {
@@ -137,5 +148,8 @@ impl AccessError {
         Self::TooManyLeases,
         Self::TooManyOutcomes,
         Self::OutcomeTooLarge,
+        Self::ReadOnly,
+        Self::Fenced,
+        Self::WrongPhase,
     ];
 }

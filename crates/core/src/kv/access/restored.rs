@@ -19,6 +19,7 @@ pub fn without_logins(old: Option<&AccessRecord>, first: u64) -> AccessRecord {
     let mut access = old.map_or_else(Access::default, |old| old.decode_access().expect("it was checked"));
     access.revision = first.max(access.revision.saturating_add(1));
     access.disabled_at = access.revision;
+    access.follow.restore();
     AccessRecord::new(&access, old.map_or(LogIndex(1), AccessRecord::index)).expect("it has not grown")
 }
 

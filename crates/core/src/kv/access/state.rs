@@ -7,6 +7,7 @@ use bytes::Bytes;
 
 use super::Role;
 use crate::kv::AccessRecord;
+use crate::kv::follow::FollowState;
 use crate::types::{FeatureLevel, LogIndex};
 
 /// The feature level that access control needs.
@@ -33,6 +34,7 @@ pub struct Access {
     /// Oldest first.
     pub(in crate::kv) signers: Vec<SignerKey>,
     pub(in crate::kv) alarms: RaisedAlarms,
+    pub(in crate::kv) follow: FollowState,
 }
 
 /// The member IDs for which an administrator has raised the alarm `NOSPACE`.
@@ -73,6 +75,7 @@ impl Default for Access {
             declared_quotas: BTreeSet::new(),
             signers: Vec::new(),
             alarms: RaisedAlarms::default(),
+            follow: FollowState::default(),
         }
     }
 }

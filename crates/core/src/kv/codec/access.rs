@@ -6,7 +6,7 @@
 //! | principal | 1 kind: anonymous (0); member (1); user (2): text, optional 8 login |
 //! | change | 1 kind, from 1 in the order of [`AccessChange`], then its fields |
 //! | declaration | optional 1 enabled; lists of text, optional hash and list of roles; of text and list of permissions; of text and quota |
-//! | state | 1 enabled, 1 declared, 8 revision, 8 revision when disabled; lists of users, roles, quotas, names of declared quotas, signers; a list of 8 alarm if it is not empty |
+//! | state | 1 enabled, 1 declared, 8 revision, 8 revision when disabled; lists of users, roles, quotas, names of declared quotas, signers; a list of 8 alarm if it is not empty; the state of `follow.rs` if there is one |
 //! | user | text, optional hash, list of roles, 8 revision of the password, 1 declared |
 //! | role | text, list of permissions, 1 declared |
 //! | permission | 1 read (0), write (1) or both (2), keys |
@@ -42,7 +42,7 @@ const STATE_TAG: &[u8; IdempotencyKey::BYTES_MAX + 1] =
 /// The state is one record, which must fit into a chunk of a snapshot.
 const STATE_BYTES_MAX: usize = 2 << 20;
 
-type Decoded<T> = Result<T, Undecodable>;
+pub(super) type Decoded<T> = Result<T, Undecodable>;
 
 impl Submission {
     /// As carried by log entries. A command without a principal is encoded as by [`Command::encode`](crate::kv::Command::encode).
@@ -89,7 +89,12 @@ pub fn check_decodable(data: &Bytes) -> Result<(), CommandError> {
 
 /// Returns whether `data` encodes a change of [`Access`]. The core asks this of every entry, so it only looks at the first bytes.
 pub(crate) fn is_access_change(data: &[u8]) -> bool {
-    change_of(data).is_some() && !sets_memory_quota(data)
+    // The memory quota and mirrored revisions change no permission.
+    !matches!(change_of(data), None | Some([18, ..] | [19, 0, ..]))
+}
+
+pub(super) fn is_about_following(data: &[u8]) -> bool {
+    matches!(change_of(data), Some([19, ..]))
 }
 
 pub(super) fn sets_memory_quota(data: &[u8]) -> bool {
@@ -146,7 +151,10 @@ impl AccessRecord {
     pub fn new(access: &Access, index: LogIndex) -> Result<Self, AccessError> {
         let mut key = STATE_TAG.to_vec();
         access.write(&mut key);
-        if key.len() > STATE_BYTES_MAX {
+        // Users that fill the record must not keep a promotion from being recorded.
+        let mut follow = Vec::new();
+        access.follow.write(&mut follow);
+        if key.len() - follow.len() > STATE_BYTES_MAX {
             return Err(AccessError::TooLarge);
         }
         let result = TxnResult::default();
@@ -211,7 +219,7 @@ impl Access {
 }
 
 /// A value with exactly one encoding.
-trait Field: Sized {
+pub(super) trait Field: Sized {
     fn write(&self, out: &mut Vec<u8>);
     fn read(rest: &mut Bytes) -> Decoded<Self>;
 }
@@ -259,6 +267,8 @@ macro_rules! variants {
     };
 }
 
+pub(super) use {fields, variants};
+
 fields!(Access {
     is_enabled,
     is_switch_declared,
@@ -269,7 +279,8 @@ fields!(Access {
     quotas,
     declared_quotas,
     signers,
-    alarms
+    alarms,
+    follow
 });
 fields!(User { password_hash, roles, password_at, is_declared });
 fields!(Permission { rights, keys });
@@ -298,9 +309,10 @@ variants!(AccessChange {
     16 => RaiseAlarm(member),
     17 => ClearAlarm(member),
     18 => SetMemoryQuota(bytes),
+    19 => Follow(change),
 });
 
-/// The last field of the state. It takes no bytes while it is empty.
+/// It takes no bytes while it is empty.
 impl Field for RaisedAlarms {
     fn write(&self, out: &mut Vec<u8>) {
         if !self.0.is_empty() {
@@ -309,7 +321,7 @@ impl Field for RaisedAlarms {
     }
 
     fn read(rest: &mut Bytes) -> Decoded<Self> {
-        if rest.is_empty() {
+        if rest.is_empty() || rest.starts_with(&super::follow::STATE_MARK) {
             return Ok(Self::default());
         }
         let members: Vec<u64> = Field::read(rest)?;

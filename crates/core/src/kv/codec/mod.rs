@@ -46,6 +46,7 @@
 //! The value of a row that deletes has length 2^32 - 1, and what the row says of the key is 0.
 
 mod access;
+mod follow;
 mod txn;
 
 use bytes::{Buf, BufMut, Bytes};
@@ -171,6 +172,7 @@ impl Command {
     pub fn feature_level(data: &[u8]) -> FeatureLevel {
         match data.first() {
             _ if access::sets_memory_quota(data) => super::quota::MEMORY_QUOTA_LEVEL,
+            _ if access::is_about_following(data) => super::follow::FOLLOW_LEVEL,
             Some(&VERSION_2) => FeatureLevel(1),
             Some(&access::SUBMISSION) => ACCESS_LEVEL,
             Some(&MIGRATED) => MigratedState::FEATURE_LEVEL,

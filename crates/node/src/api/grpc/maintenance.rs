@@ -4,13 +4,15 @@ use std::collections::BTreeSet;
 use std::pin::Pin;
 use std::time::Duration;
 
+use axum::body::Body;
 use futures_util::{Stream, StreamExt};
-use kuberaft_backup::internal::write_etcd_snapshot;
+use kuberaft_backup::internal::{etcd_hash, write_etcd_snapshot};
 use tokio::time::Instant;
 use tonic::{Request, Response, Status};
 
+use super::late::LateMessage;
 use super::status::{BAD_TRANSFEREE, NO_LEADER, NOT_LEADER, refuse};
-use super::{EtcdApi, describe_change, hash, keys, permitted};
+use super::{EtcdApi, SMALL_BYTES, describe_change, keys, permitted, sending};
 use crate::driver::RoleName;
 use crate::etcd::etcdserverpb::alarm_request::AlarmAction;
 use crate::etcd::etcdserverpb::maintenance_server::Maintenance;
@@ -21,14 +23,63 @@ use crate::etcd::etcdserverpb::{
 };
 use crate::kv::RevisionError;
 use crate::kv::access::AccessChange;
+use crate::kv::follow::FollowChange;
 use crate::membership::AdminRequest;
-use crate::service::RequestError;
+use crate::service::{Permit, RequestError};
+use crate::source::AccessResponse;
 use crate::types::{NodeId, Revision};
 
 /// How long another node may take to become the leader.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(10);
 /// Hashing gigabytes takes longer than a request may.
 const HASH_TIMEOUT: Duration = Duration::from_mins(10);
+
+impl EtcdApi {
+    /// Serves the part of an alarm call that is about `CORRUPT`, with which a standby fences this cluster.
+    async fn fences(
+        &self,
+        permit: &Permit,
+        asked: (AlarmAction, AlarmType),
+        id: u64,
+    ) -> Result<Vec<AlarmMember>, Status> {
+        let raised = self.service.handle()?.access().access().follow().fences.clone();
+        let change = async |change| {
+            self.service.change_following(permit, change, self.deadline()).await.map(|()| vec![id])
+        };
+        let ids = match asked {
+            (AlarmAction::Get, AlarmType::None | AlarmType::Corrupt) => raised,
+            (AlarmAction::Activate, AlarmType::Corrupt) => change(FollowChange::Fence(id)).await?,
+            (AlarmAction::Deactivate, AlarmType::Corrupt) if raised.contains(&id) => {
+                change(FollowChange::Unfence(id)).await?
+            }
+            _ => Vec::new(),
+        };
+        Ok(ids
+            .into_iter()
+            .map(|member_id| AlarmMember { member_id, alarm: AlarmType::Corrupt.into() })
+            .collect())
+    }
+
+    /// Serves [`ACCESS_CALL`](crate::source::ACCESS_CALL).
+    pub(super) async fn access_for_standby(
+        &self,
+        permit: &Permit,
+        deadline: Instant,
+    ) -> Result<hyper::Response<Body>, Status> {
+        self.service.read_barrier(deadline).await?;
+        let encoded = self.service.handle()?.access().access().encode().into();
+        self.service.require_root(permit, deadline).await?;
+        let frames = self
+            .frames(
+                permit.holder(),
+                LateMessage::of(&AccessResponse { encoded }).framed()?,
+                SMALL_BYTES,
+                deadline,
+            )
+            .await?;
+        Ok(sending::response(frames.chain(sending::trailers(None))))
+    }
+}
 
 #[tonic::async_trait]
 impl Maintenance for EtcdApi {
@@ -44,16 +95,18 @@ impl Maintenance for EtcdApi {
         let (Ok(action), Ok(wanted)) = (AlarmAction::try_from(action), AlarmType::try_from(wanted)) else {
             return Err(Status::invalid_argument("unknown alarm action or type"));
         };
+        if wanted == AlarmType::Corrupt {
+            // A standby relies on this list, so it must not be stale for lack of a quorum.
+            self.service.read_barrier(self.deadline()).await?;
+        }
         let mut members = self.service.latest_access(self.deadline()).await?.access().alarms().clone();
         let own = self.service.space_alarms().into_iter().next();
         let change = async |change| {
             let changed = self.service.change_access(&permit, change, self.deadline()).await;
             changed.map(|_| BTreeSet::from([member_id]))
         };
+        let fences = self.fences(&permit, (action, wanted), member_id).await?;
         let members = match (action, wanted) {
-            (AlarmAction::Activate, AlarmType::Corrupt) => {
-                return Err(Status::unimplemented("only the NOSPACE alarm can be raised"));
-            }
             (_, AlarmType::Corrupt) | (AlarmAction::Activate, AlarmType::None) => BTreeSet::new(),
             (AlarmAction::Get, _) => {
                 members.extend(own.and(Some(self.service.handle()?.status().node_id.0)));
@@ -76,7 +129,7 @@ impl Maintenance for EtcdApi {
         let named = |member_id| AlarmMember { member_id, alarm: AlarmType::Nospace.into() };
         Ok(Response::new(AlarmResponse {
             header: self.header_now()?,
-            alarms: members.into_iter().map(named).collect(),
+            alarms: members.into_iter().map(named).chain(fences).collect(),
         }))
     }
 
@@ -133,7 +186,7 @@ impl Maintenance for EtcdApi {
             _ if at < compacted => return Err(RequestError::from(RevisionError::Compacted).into()),
             _ => {
                 // It visits every key.
-                let hashing = move |_: &dyn Fn() -> bool| Some(hash::hash(&view, at));
+                let hashing = move |_: &dyn Fn() -> bool| Some(etcd_hash(&view, at));
                 let hash = self
                     .service
                     .run_long_read(permit.holder(), Instant::now() + HASH_TIMEOUT, hashing)

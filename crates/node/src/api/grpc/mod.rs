@@ -8,7 +8,7 @@ mod cluster;
 mod counters;
 mod election;
 mod gateway;
-mod hash;
+
 mod keep_alive;
 mod keys;
 mod kv;
@@ -59,6 +59,7 @@ use crate::etcd::etcdserverpb::maintenance_server::MaintenanceServer;
 use crate::etcd::v3electionpb::election_server::ElectionServer;
 use crate::etcd::v3lockpb::lock_server::LockServer;
 use crate::service::{Credentials, Permit, RequestError, RouteNeed, Service};
+use crate::source::ACCESS_CALL;
 use crate::types::Revision;
 
 /// What gRPC puts in front of a message: whether it is compressed, and its length.
@@ -67,7 +68,7 @@ const WATCH: &str = "/etcdserverpb.Watch/Watch";
 /// What the paths of gRPC's own services begin with: health and reflection.
 const STANDARD_SERVICES: &str = "/grpc.";
 /// The same for etcd's services.
-const ETCD_SERVICES: [&str; 3] = ["/etcdserverpb.", "/v3lockpb.", "/v3electionpb."];
+const ETCD_SERVICES: [&str; 4] = [ACCESS_CALL, "/etcdserverpb.", "/v3lockpb.", "/v3electionpb."];
 /// The other calls with a stream of requests. Each request is small; the bodies of all other calls are read as a whole.
 const STREAMS: [&str; 2] = [KEEP_ALIVE, REFLECTION];
 pub(super) const KEEP_ALIVE: &str = "/etcdserverpb.Lease/LeaseKeepAlive";
@@ -108,7 +109,7 @@ pub(super) struct GrpcRoutes {
 impl GrpcRoutes {
     pub(super) fn new(service: Arc<Service>) -> Self {
         let counters = Arc::new(CallCounters::new(&service.metrics));
-        service.hash_compactions_with(|view, at| hash::hash(view, at).ok());
+        service.hash_compactions_with(|view, at| kuberaft_backup::internal::etcd_hash(view, at).ok());
         let api = EtcdApi { service };
         let reflection = tonic_reflection::server::Builder::configure()
             .register_encoded_file_descriptor_set(DESCRIPTORS)
@@ -245,6 +246,9 @@ impl GrpcRoutes {
                 let answer = self.api.kv(permit, method, bytes, deadline).await;
                 answer.unwrap_or_else(|status| terms.explain(status).into_http())
             }
+            None if uri.path() == ACCESS_CALL => Box::pin(self.api.access_for_standby(permit, deadline))
+                .await
+                .unwrap_or_else(Status::into_http),
             None => self.route(parts, permit, bytes.into(), terms).await,
         };
         if terms.kind != RequestKind::Queued {

@@ -11,6 +11,7 @@ pub(super) fn need_of(path: &str) -> RouteNeed {
         | ("Cluster", "MemberList")
         | ("Maintenance", "Status" | "Alarm")
         | ("Auth", "UserGet" | "RoleGet") => RouteNeed::User,
+        ("kuberaft.Standby", _) => RouteNeed::Report,
         ("Watch", "Watch") => RouteNeed::Deferred,
         ("Auth", "AuthStatus") => RouteNeed::Optional,
         ("Auth", "Authenticate") | ("grpc.health.v1.Health" | "grpc.reflection.v1.ServerReflection", _) => {

@@ -81,7 +81,9 @@ fn in_etcds_words(error: &RequestError) -> Status {
         RequestFailure::Denied(refusal) => return access(refusal, &error.detail),
         RequestFailure::Failed(code) => code,
         // After this code, etcd's clients repeat a read at another member.
-        RequestFailure::Unreadable => return Status::unavailable(error.detail.clone()),
+        RequestFailure::Unreadable | RequestFailure::Source => {
+            return Status::unavailable(error.detail.clone());
+        }
     };
     let is_unknown = error.outcome == WriteOutcome::Unknown;
     refuse(match code {
@@ -139,6 +141,7 @@ fn access(refusal: AccessError, detail: &str) -> Status {
         AccessError::RoleNotGranted => (FailedPrecondition, "role is not granted to the user"),
         AccessError::PermissionNotGranted => (FailedPrecondition, "permission is not granted to the role"),
         AccessError::OverQuota => NO_SPACE,
+        AccessError::Fenced => (Code::DataLoss, "corrupt cluster"),
         AccessError::TooManyLeases | AccessError::TooManyOutcomes => (Code::ResourceExhausted, detail),
         _ => (FailedPrecondition, detail),
     })

@@ -87,6 +87,7 @@ type About = (Option<&'static str>, Option<Vec<u8>>, Option<usize>);
 fn about(command: &Bytes) -> About {
     let command = match Submission::decode(command).map(|submission| submission.work) {
         Ok(Work::Command(command)) => command,
+        Ok(Work::Access(crate::kv::access::AccessChange::Follow(_))) => return (Some("follow"), None, None),
         Ok(Work::Access(_)) => return (Some("access"), None, None),
         Err(_) => return (Some("unknown"), None, None),
     };

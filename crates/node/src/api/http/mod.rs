@@ -15,6 +15,7 @@ mod events;
 mod executor;
 mod exposition;
 mod folders;
+mod follow;
 mod gate;
 mod hangup;
 mod history;

@@ -113,12 +113,16 @@ impl From<RequestError> for Problem {
         let (status, name) = match failure {
             RequestFailure::Denied(refusal) => access(refusal).unwrap_or((status, name)),
             RequestFailure::Failed(_) => (status, name),
+            RequestFailure::Source => (StatusCode::SERVICE_UNAVAILABLE, "no_source"),
             RequestFailure::Unreadable => (StatusCode::SERVICE_UNAVAILABLE, "unreadable"),
         };
         let reason = match failure {
             RequestFailure::Denied(AccessError::NoCredentials) => Some(NO_CREDENTIALS.into()),
             RequestFailure::Failed(ErrorCode::Administration(reason)) => Some(reason.code().into()),
-            RequestFailure::Denied(_) | RequestFailure::Unreadable | RequestFailure::Failed(_) => None,
+            RequestFailure::Denied(_)
+            | RequestFailure::Unreadable
+            | RequestFailure::Source
+            | RequestFailure::Failed(_) => None,
         };
         let outcome = status.is_server_error().then_some(outcome);
         Self { outcome, reason, retry_after, ..problem(status, name, detail) }
@@ -140,7 +144,9 @@ fn access(refusal: AccessError) -> Option<(StatusCode, &'static str)> {
         | AccessError::NoRootRole
         | AccessError::RootProtected
         | AccessError::Declared
+        | AccessError::WrongPhase
         | AccessError::QuotasOverlap => (StatusCode::CONFLICT, "conflict"),
+        AccessError::ReadOnly | AccessError::Fenced => (StatusCode::CONFLICT, "read_only"),
         AccessError::NotEnabled => (StatusCode::CONFLICT, "auth_disabled"),
         AccessError::NotEnabledYet => (StatusCode::SERVICE_UNAVAILABLE, "auth_required"),
         // Not 503: no other member would accept it, and load balancers must not take this one for ill.

@@ -12,7 +12,7 @@ use tokio::time::{Interval, MissedTickBehavior, interval};
 use super::status::report;
 use crate::client::wire::StatusReport;
 use crate::driver::{EventStream, NextEvent, Sample, SampleStream, unix_ms};
-use crate::service::{ArchiveState, LoadSample, ReasonCode, Service};
+use crate::service::{ArchiveState, LoadSample, MemberFollowing, ReasonCode, Service};
 use crate::types::{LogIndex, NodeId, Term};
 
 /// Time between two reports of the status.
@@ -40,6 +40,8 @@ struct StatusEvent {
     /// What an archiver last reported to this node.
     #[serde(skip_serializing_if = "Option::is_none")]
     archive: Option<ArchiveState>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    follow: Option<MemberFollowing>,
 }
 
 #[derive(Serialize)]
@@ -101,6 +103,7 @@ pub(super) fn status_now(service: &Service) -> String {
         peers: Vec::new(),
         is_space_low: false,
         archive: service.archive_state(),
+        follow: service.following(),
     };
     if let Ok(replica) = service.handle() {
         let status = replica.status();

@@ -47,11 +47,12 @@ pub(super) enum Route {
     Health,
     Gateway,
     Auth,
+    Follow,
     Other,
 }
 
 /// Labels in the order of [`Route`].
-const ROUTES: [&str; 37] = [
+const ROUTES: [&str; 38] = [
     "/set",
     "/get",
     "/v1/kv/{key}",
@@ -88,6 +89,7 @@ const ROUTES: [&str; 37] = [
     "/health",
     "/v3/{call}",
     "/v1/auth",
+    "/v1/follow",
     "other",
 ];
 

@@ -92,6 +92,15 @@ pub(super) fn router(shared: RouteState, gateway: &Gateway) -> Router {
         .route("/v1/members/{id}/promote", route(POST, Route::Member, members::change))
         .route("/v1/members/{id}/demote", route(POST, Route::Member, members::change))
         .route("/v1/leader/transfer", route(POST, Route::Transfer, members::transfer))
+        .route(
+            "/v1/follow",
+            route(GET, Route::Follow, super::follow::status).merge(guarded(
+                RouteNeed::Change,
+                POST,
+                Route::Follow,
+                super::follow::command,
+            )),
+        )
         .route("/v1/snapshot", route(GET, Route::Snapshot, snapshot::snapshot))
         .route("/v1/archive", route(GET, Route::Archive, snapshot::archive))
         .route("/v1/archive/progress", route(MethodFilter::PUT, Route::ArchiveProgress, snapshot::progress))
@@ -118,7 +127,7 @@ fn need_of(route: Route) -> RouteNeed {
     match route {
         R::Set | R::Get | R::Kv | R::Listing | R::Folders | R::Txn | R::Watch | R::History | R::Leases | R::Lease
         | R::Revision | R::Auth => RouteNeed::User,
-        R::Log => RouteNeed::Root,
+        R::Log | R::Follow => RouteNeed::Root,
         R::LogLevel | R::Snapshot | R::Archive => RouteNeed::Administrator,
         R::ArchiveProgress => RouteNeed::Report,
         R::Member | R::Transfer => RouteNeed::Membership,

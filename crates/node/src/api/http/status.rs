@@ -95,7 +95,10 @@ pub(super) fn version(service: &Service) -> Response<Body> {
 pub(super) async fn health(service: Arc<Service>, request: Request, started: Instant) -> HttpResult {
     let query = request.uri().query().unwrap_or_default();
     let has = |wanted: &str| query.split('&').any(|parameter| parameter == wanted);
-    let excluded = |alarm: &Alarm| has(&format!("exclude={}", alarm.name));
+    // A liveness probe must not restart a follower because its source is away.
+    let excluded = |alarm: &Alarm| {
+        has(&format!("exclude={}", alarm.name)) || alarm.name == "FOLLOW" && has("serializable=true")
+    };
     let alarm = service.alarms().into_iter().find(|alarm| !excluded(alarm));
     let failure = |error: RequestError| format!("RANGE ERROR:{}", error.detail);
     let reason = match alarm {

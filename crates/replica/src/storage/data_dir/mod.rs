@@ -257,6 +257,24 @@ impl DataDir {
         self.record_identity(Identity { node_id, ..self.identity.clone() })
     }
 
+    /// Deletes the data of a node that has never had a cluster, so that a restore can take its place. Returns the lock.
+    #[doc(hidden)]
+    pub fn into_empty(self) -> Result<Lock, StorageError> {
+        if self.identity.cluster_id.is_some() || self.intent.is_some() {
+            return Err(StorageError::Identity {
+                path: self.data,
+                what: "it was used in a cluster, so it cannot be seeded".into(),
+            });
+        }
+        drop(self.database);
+        // A crash must not leave half of it under its own name. The next start removes this one.
+        let unused = self.data.with_file_name("data.new");
+        let _ = fs::remove_dir_all(&unused);
+        fs::rename(&self.data, &unused).map_err(StorageError::disk("rename", &self.data))?;
+        sync_with_parents(&unused)?;
+        Ok(self.lock)
+    }
+
     /// Makes the node a member of `cluster_id`, durably and for good: makes its log, with `first` in it if given.
     /// Again with the same id it does nothing.
     ///

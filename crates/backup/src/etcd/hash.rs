@@ -2,8 +2,9 @@
 //! migration can be checked.
 
 use crc32c::crc32c_append;
-use kuberaft_backup::internal::{KEY_BUCKET, hash_row};
 
+use super::export::hash_row;
+use super::schema::KEY_BUCKET;
 use crate::kv::{Keys, RangeRequest, RevisionError, Row, RowChange, View};
 use crate::types::Revision;
 
@@ -12,7 +13,7 @@ use crate::types::Revision;
 ///
 /// # Errors
 /// The revision is compacted, or yet to come.
-pub(super) fn hash(view: &View, at: Revision) -> Result<u32, RevisionError> {
+pub fn etcd_hash(view: &View, at: Revision) -> Result<u32, RevisionError> {
     let compacted = view.compact_revision();
     let rows =
         |at| view.range(&RangeRequest { at, ..RangeRequest::new(Keys::prefix(b"")) }).map(|found| found.rows);

@@ -1,0 +1,152 @@
+//! Fences the source, drains the watch and takes over; or lifts the fence again.
+//!
+//! The fence is a `CORRUPT` alarm, whose member ID is made of the follower's ID and the epoch. So a late request to lift the fence of an
+//! aborted promotion cannot lift that of the next one, a late request to raise it can be recognized, and two followers see each other.
+
+use std::time::Duration;
+
+use super::ports::{FollowHost, FollowSource};
+use super::{FollowBug, FollowError, FollowTask, Round};
+use crate::kv::follow::{FollowChange, FollowPhase, FollowStep, SourceLink};
+
+const EPOCH_MASK: u64 = (1 << 24) - 1;
+/// A promotion that keeps failing is given up. It would block all writes, or complete when nobody expects it any more.
+const PATIENCE: Duration = Duration::from_secs(20);
+/// Writes wait while the source is fenced. Up to these sizes, repeating the checks there takes a fraction of a second.
+const FENCED_HASH_BYTES: u64 = 64 << 20;
+const FENCED_LEASES: usize = 120;
+
+/// Returns what to record after a task has been failing for some time.
+pub(super) fn reaction(
+    task: FollowTask,
+    link: &SourceLink,
+    error: &FollowError,
+    failing_for: Duration,
+) -> Option<FollowStep> {
+    if let FollowError::Fault(fault) = error {
+        return Some(FollowStep::Stop(*fault));
+    }
+    let is_promoting =
+        task == FollowTask::Promotion && matches!(link.phase, FollowPhase::Preparing | FollowPhase::Fencing);
+    let is_lasting =
+        matches!(error, FollowError::Blocked(_) | FollowError::WrongSource(..) | FollowError::Rejected(_));
+    (is_promoting && (is_lasting || failing_for >= PATIENCE)).then(|| FollowStep::GiveUp(error.to_string()))
+}
+
+/// Lets a fenced cluster follow the standby that has taken over from it.
+pub(super) async fn resume(host: &impl FollowHost) -> Result<(), FollowError> {
+    let source = host.connect(None).await?;
+    let last = host.revision();
+    match source
+        .state()
+        .await?
+        .link
+        .filter(|link| link.cluster_id == host.cluster_id())
+        .map(|link| link.phase)
+    {
+        Some(FollowPhase::Promoted(at)) if at == last => {
+            host.propose(FollowChange::Resume(source.cluster_id(), last)).await
+        }
+        Some(FollowPhase::Fencing | FollowPhase::Aborting) => Ok(()),
+        _ => Err(FollowError::Blocked(format!(
+            "cluster {} has not taken over from this one at revision {last}, so following it needs a new seed",
+            source.cluster_id()
+        ))),
+    }
+}
+
+impl<H: FollowHost> Round<'_, H> {
+    /// Does the work of the present phase.
+    pub(super) async fn promote(&self) -> Result<(), FollowError> {
+        match self.link.phase {
+            FollowPhase::Preparing => self.prepare().await,
+            FollowPhase::Fencing => self.take_over().await,
+            FollowPhase::Aborting => {
+                self.lift_old_fences().await?;
+                self.step(FollowStep::Unfenced).await
+            }
+            // A deposed leader's request may have arrived after the abort.
+            _ => self.lift_old_fences().await,
+        }
+    }
+
+    async fn prepare(&self) -> Result<(), FollowError> {
+        self.is_fenced().await?;
+        if self.source.state().await?.following().is_some() {
+            return Err(FollowError::Blocked(
+                "the source follows another cluster itself, so it cannot be fenced".into(),
+            ));
+        }
+        self.catch_up().await?;
+        let view = self.host.view().await?;
+        if view.quota().into_iter().chain(view.memory_quota()).any(|quota| quota.is_exceeded) {
+            return Err(FollowError::Blocked(
+                "this cluster is above its quota, and would refuse writes: raise the quota first".into(),
+            ));
+        }
+        drop(view);
+        self.copy_users().await?;
+        self.verify().await?;
+        self.copy_leases(usize::MAX).await?;
+        self.catch_up().await?;
+        self.step(FollowStep::Prepared).await
+    }
+
+    async fn take_over(&self) -> Result<(), FollowError> {
+        // A member that lags must not fence the source for a promotion that was aborted long ago.
+        self.host.barrier().await?;
+        if self.host.state().following().is_none_or(|link| link.epoch != self.link.epoch) {
+            return Err(FollowError::Superseded);
+        }
+        self.source.set_fence(self.fence_id(), true).await?;
+        if FollowBug::PromotesBeforeDrain.is_in(self.host) {
+            self.copy_leases(FENCED_LEASES).await?;
+            return self.step(FollowStep::Drained(self.host.revision())).await;
+        }
+        let last = self.catch_up().await?;
+        self.copy_leases(FENCED_LEASES).await?;
+        self.copy_users().await?;
+        let is_small = self.host.view().await?.size_bytes() <= FENCED_HASH_BYTES;
+        if is_small {
+            self.verify().await?;
+        } else {
+            self.copy_compaction().await?;
+        }
+        // The alarm fires alerts, and somebody may have answered them with `etcdctl alarm disarm`.
+        if !self.is_fenced().await? || self.source_revision().await? != last {
+            return Err(FollowError::Blocked(
+                "somebody has disarmed the alarm that fences the source".into(),
+            ));
+        }
+        self.step(FollowStep::Drained(last)).await
+    }
+
+    fn fence_id(&self) -> u64 {
+        self.host.cluster_id().0 & !EPOCH_MASK | self.link.epoch & EPOCH_MASK
+    }
+
+    fn is_own(&self, fence: u64) -> bool {
+        (fence ^ self.fence_id()) & !EPOCH_MASK == 0
+    }
+
+    /// Returns whether this epoch's fence stands. Somebody else's is an error.
+    async fn is_fenced(&self) -> Result<bool, FollowError> {
+        let fences = self.source.fences().await?;
+        match fences.iter().find(|fence| !self.is_own(**fence)) {
+            Some(other) => Err(FollowError::Blocked(format!(
+                "the source already has the alarm CORRUPT, with the ID {other:x}: it is corrupt, it was fenced by hand, or another \
+                 follower has taken over"
+            ))),
+            None => Ok(fences.contains(&self.fence_id())),
+        }
+    }
+
+    async fn lift_old_fences(&self) -> Result<(), FollowError> {
+        for fence in self.source.fences().await? {
+            if self.is_own(fence) && fence < self.fence_id() {
+                self.source.set_fence(fence, false).await?;
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,87 @@
+//! What an administrator asks of a follower.
+
+use tokio::time::Instant;
+
+use super::status::stage_of;
+use crate::client::wire::{FollowAction, FollowStage};
+use crate::driver::unix_ms;
+use crate::kv::access::{AccessChange, AccessError};
+use crate::kv::follow::{FollowChange, FollowState};
+use crate::membership::first_revision;
+use crate::service::{Permit, RequestError, RequestFailure, Service, random_id};
+use crate::types::Revision;
+
+/// The ID of a fence that was raised by hand.
+const MANUAL_FENCE: u64 = 1;
+
+impl Service {
+    /// Records a command. The leader carries out a promotion or an abort afterwards.
+    pub(crate) async fn command_follower(
+        &self,
+        permit: &Permit,
+        action: FollowAction,
+        deadline: Instant,
+    ) -> Result<(), RequestError> {
+        self.read_barrier(deadline).await?;
+        let replica = self.handle()?;
+        let state = replica.access().access().follow().clone();
+        if matches!(action, FollowAction::Promote | FollowAction::Forward)
+            && state.following().is_some_and(|link| link.fault.is_none())
+            && stage_of(&state) != FollowStage::Promoting
+        {
+            // A source that is wrong or gone is reported at once, and leaves nothing pending.
+            self.catch_up_with_source(deadline).await?;
+        }
+        let changes = match action {
+            FollowAction::Forward => vec![FollowChange::Forward],
+            FollowAction::Shadow => vec![FollowChange::Shadow],
+            FollowAction::Promote => vec![FollowChange::Promote],
+            FollowAction::Force => vec![FollowChange::Force(raised(replica.summary().revision)?)],
+            FollowAction::Abort => vec![FollowChange::Abort],
+            FollowAction::Fence => vec![FollowChange::Fence(MANUAL_FENCE)],
+            FollowAction::Unfence if state.fences.is_empty() => vec![FollowChange::Unfence(MANUAL_FENCE)],
+            FollowAction::Unfence => state.fences.iter().copied().map(FollowChange::Unfence).collect(),
+        };
+        for change in changes {
+            self.change_following(permit, change, deadline).await?;
+        }
+        Ok(())
+    }
+
+    pub(crate) async fn change_following(
+        &self,
+        permit: &Permit,
+        change: FollowChange,
+        deadline: Instant,
+    ) -> Result<(), RequestError> {
+        match self.change_access(permit, AccessChange::Follow(change.into()), deadline).await {
+            Err(error) if error.failure == RequestFailure::Denied(AccessError::WrongPhase) => {
+                Err(RequestError::refused(
+                    AccessError::WrongPhase,
+                    obstacle(self.handle()?.access().access().follow()),
+                ))
+            }
+            changed => changed.map(drop),
+        }
+    }
+}
+
+/// Returns a revision above all that the source has issued, as for a restore.
+fn raised(last: Revision) -> Result<Revision, RequestError> {
+    Ok(first_revision(last, None, unix_ms() * 1000, random_id()?))
+}
+
+fn obstacle(state: &FollowState) -> String {
+    if let Some(fault) = state.following().and_then(|link| link.fault) {
+        return format!("following has stopped, because {fault}");
+    }
+    match stage_of(state) {
+        FollowStage::None => "it follows no other cluster",
+        FollowStage::Promoted => "it has already been promoted",
+        FollowStage::Fenced => "it is fenced, and does not follow the cluster that has taken over",
+        FollowStage::Promoting => "a promotion is under way",
+        FollowStage::Aborting => "it has yet to lift the fence of an aborted promotion",
+        _ => "it follows another cluster",
+    }
+    .into()
+}

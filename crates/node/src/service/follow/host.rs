@@ -1,0 +1,182 @@
+//! A replica and a client of the source, as the follower's tasks see them.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use kuberaft_backup::follow::ports::{FollowEvent, FollowHost};
+use kuberaft_backup::follow::{FollowError, FollowTask};
+use kuberaft_backup::internal::etcd_hash;
+use tokio::task::spawn_blocking;
+use tokio::time::{Instant, timeout};
+
+use crate::driver::{Handle, Refusal, WriteSource};
+use crate::kv::access::{AccessChange, AccessError, Principal};
+use crate::kv::follow::{FollowChange, FollowState, FollowStep};
+use crate::kv::internal::SubmitError;
+use crate::kv::{Submission, View, Work};
+use crate::service::RequestError;
+use crate::source::{SourceClient, SourceConnection};
+use crate::types::{ClusterId, Revision};
+
+const TIMEOUT: Duration = Duration::from_secs(5);
+
+pub(in crate::service) struct Follower {
+    pub(super) replica: Handle,
+    pub(super) source: Arc<SourceClient>,
+    /// The origin of [`FollowHost::now`].
+    pub(super) started: Instant,
+    progress: Mutex<FollowProgress>,
+    /// How many revisions came from this member's clients, by the Unix second that the log gives them.
+    pub(super) forwarded: Mutex<BTreeMap<u64, u64>>,
+}
+
+/// What this member has seen since it became the leader.
+#[derive(Default)]
+pub(super) struct FollowProgress {
+    pub(super) since: Duration,
+    pub(super) source_revision: Option<Revision>,
+    pub(super) current_as_of: Option<Duration>,
+    pub(super) problems: BTreeMap<FollowTask, FollowError>,
+}
+
+impl Follower {
+    pub(super) fn new(replica: Handle, source: Arc<SourceClient>) -> Self {
+        Self {
+            replica,
+            source,
+            started: Instant::now(),
+            progress: Mutex::default(),
+            forwarded: Mutex::default(),
+        }
+    }
+
+    pub(super) fn progress(&self) -> MutexGuard<'_, FollowProgress> {
+        self.progress.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn forget_progress(&self) {
+        *self.progress() = FollowProgress { since: self.now(), ..FollowProgress::default() };
+    }
+
+    /// Returns whether `holds` has become true in time. It is checked after each change of the revision or of the phase.
+    async fn until(&self, time: Duration, holds: impl Fn() -> bool) -> bool {
+        let mut changes = self.replica.revision();
+        let waiting = async {
+            while !holds() {
+                if changes.changed().await.is_err() {
+                    std::future::pending::<()>().await;
+                }
+            }
+        };
+        timeout(time, waiting).await.is_ok()
+    }
+}
+
+fn delayed(refusal: Refusal) -> FollowError {
+    FollowError::Delayed(RequestError::from(refusal).to_string())
+}
+
+impl FollowHost for Follower {
+    type Source = SourceConnection;
+
+    async fn connect(&self, expected: Option<ClusterId>) -> Result<SourceConnection, FollowError> {
+        self.source.connect(expected).await
+    }
+
+    fn cluster_id(&self) -> ClusterId {
+        self.replica.identity().0
+    }
+
+    async fn view(&self) -> Result<View, FollowError> {
+        self.replica
+            .store()
+            .map(|store| store.view())
+            .ok_or_else(|| FollowError::Delayed(crate::service::health::LOADING.into()))
+    }
+
+    fn state(&self) -> FollowState {
+        self.replica.access().access().follow().clone()
+    }
+
+    fn revision(&self) -> Revision {
+        self.replica.summary().revision
+    }
+
+    async fn barrier(&self) -> Result<(), FollowError> {
+        self.replica.read_barrier(TIMEOUT).await.map_err(delayed)
+    }
+
+    async fn reach(&self, revision: Revision) -> Result<(), FollowError> {
+        if self.until(TIMEOUT, || self.revision() >= revision).await {
+            Ok(())
+        } else {
+            Err(FollowError::Delayed(format!("this cluster is more than {TIMEOUT:?} behind its source")))
+        }
+    }
+
+    async fn propose(&self, change: FollowChange) -> Result<(), FollowError> {
+        let is_routine = matches!(
+            change,
+            FollowChange::Mirror(_) | FollowChange::Compact(_) | FollowChange::Step(_, FollowStep::Leases(_))
+        );
+        let line = (!is_routine).then(|| change.to_string());
+        let entry = Submission {
+            principal: Some(Principal::Member),
+            shown: Vec::new(),
+            work: Work::Access(AccessChange::Follow(change.into())),
+        }
+        .encode();
+        match self.replica.submit(WriteSource::System, entry, TIMEOUT).await.map_err(delayed)? {
+            Err(SubmitError::Denied { refusal: AccessError::WrongPhase, .. }) => {
+                return Err(FollowError::Superseded);
+            }
+            Err(error) => return Err(FollowError::Blocked(error.to_string())),
+            Ok(_) => {}
+        }
+        if let Some(step) = line {
+            tracing::info!(step, "the follower has taken a step");
+        }
+        Ok(())
+    }
+
+    async fn hash(&self, view: View, at: Revision) -> Result<u32, FollowError> {
+        let hashed = spawn_blocking(move || etcd_hash(&view, at)).await;
+        hashed
+            .ok()
+            .and_then(Result::ok)
+            .ok_or_else(|| FollowError::Delayed(format!("cannot hash revision {at}")))
+    }
+
+    fn now(&self) -> Duration {
+        self.started.elapsed()
+    }
+
+    async fn pause_within(&self, epoch: Option<u64>, time: Duration) {
+        self.until(time, || {
+            self.replica.access().access().follow().following().map(|link| link.epoch) != epoch
+        })
+        .await;
+    }
+
+    fn observe(&self, event: FollowEvent) {
+        let mut progress = self.progress();
+        match event {
+            FollowEvent::SourceAt(revision) => progress.source_revision = Some(revision),
+            FollowEvent::CurrentAsOf(time) => progress.current_as_of = progress.current_as_of.max(Some(time)),
+            // Apply finds some faults itself, and they last.
+            FollowEvent::Outcome(task, error) => {
+                match self.state().following().and_then(|link| link.fault).map(FollowError::Fault).or(error) {
+                    Some(error) => {
+                        let kind = std::mem::discriminant(&error);
+                        if !progress.problems.values().any(|known| std::mem::discriminant(known) == kind) {
+                            tracing::warn!("{error}");
+                        }
+                        progress.problems.insert(task, error);
+                    }
+                    None => drop(progress.problems.remove(&task)),
+                }
+            }
+        }
+    }
+}

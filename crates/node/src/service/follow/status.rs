@@ -1,0 +1,202 @@
+//! What a follower reports: its phase, its lag, and whether clients still write to the source directly.
+
+use std::collections::BTreeMap;
+use std::sync::PoisonError;
+use std::time::Duration;
+
+use futures_util::StreamExt;
+use futures_util::future::join_all;
+use kuberaft_backup::follow::FollowError;
+use kuberaft_backup::follow::ports::FollowHost;
+use serde::{Deserialize, Serialize};
+use tokio::time::{Instant, sleep, timeout};
+
+use super::Follower;
+use super::forwarding::NO_FLAG;
+use crate::client::wire::{FollowReport, FollowStage};
+use crate::driver::unix_ms;
+use crate::kv::View;
+use crate::kv::follow::{FollowPhase, FollowState};
+use crate::kv::internal::time_of_revision;
+use crate::service::{Permit, RequestError, Service};
+use crate::types::{LeaseId, NodeId, Revision};
+
+/// An idle API server writes every 10 s.
+const RECENT_SECONDS: u64 = 30;
+/// A revision can arrive through the watch before the member that forwarded it has the response.
+const RESPONSE_TIME: Duration = Duration::from_millis(100);
+const MEMBER_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The field `follow` of a member's reports.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct MemberFollowing {
+    #[serde(flatten)]
+    pub(crate) report: FollowReport,
+    /// Pairs of a Unix second, and the revisions of that second which this member has forwarded.
+    forwarded: Vec<(u64, u64)>,
+}
+
+pub(super) fn stage_of(state: &FollowState) -> FollowStage {
+    let Some(link) = state.link.as_ref().filter(|_| state.fences.is_empty()) else {
+        return if state.is_passive() { FollowStage::Fenced } else { FollowStage::None };
+    };
+    match link.phase {
+        FollowPhase::Promoted(_) | FollowPhase::Forced(_) => FollowStage::Promoted,
+        FollowPhase::Preparing | FollowPhase::Fencing => FollowStage::Promoting,
+        FollowPhase::Aborting => FollowStage::Aborting,
+        FollowPhase::Following if link.fault.is_some() => FollowStage::Stopped,
+        FollowPhase::Following if link.forwards => FollowStage::Forwarding,
+        FollowPhase::Following => FollowStage::Shadow,
+    }
+}
+
+/// All members agree on it.
+fn second_of(view: &View, revision: Revision) -> Option<u64> {
+    Some(time_of_revision(view, revision)?.0 / 1_000_000)
+}
+
+/// The source ends leases by itself, which no client has to be moved for.
+fn may_be_expiry(view: &View, revision: Revision) -> bool {
+    let first = view.changes(revision).ok().and_then(|mut changes| changes.next());
+    first.is_none_or(|change| {
+        change.row().is_deletion() && change.previous().is_none_or(|row| row.lease() != LeaseId::NONE)
+    })
+}
+
+/// Counts the recent revisions that none of `members` has forwarded.
+fn unforwarded(view: &View, members: &[MemberFollowing]) -> u64 {
+    let oldest = unix_ms() / 1000 - RECENT_SECONDS;
+    let mut counts = BTreeMap::<u64, u64>::new();
+    for revision in (1..=view.revision().0).rev().map(Revision) {
+        let Some(second) = second_of(view, revision).filter(|second| *second >= oldest) else { break };
+        *counts.entry(second).or_default() += u64::from(!may_be_expiry(view, revision));
+    }
+    for (second, forwarded) in members.iter().flat_map(|member| &member.forwarded) {
+        counts.entry(*second).and_modify(|count| *count = count.saturating_sub(*forwarded));
+    }
+    counts.values().sum()
+}
+
+impl Follower {
+    pub(super) fn count_forwarded(&self, view: &View, revision: Revision) {
+        let Some(second) = second_of(view, revision).filter(|_| !may_be_expiry(view, revision)) else {
+            return;
+        };
+        let mut counts = self.forwarded.lock().unwrap_or_else(PoisonError::into_inner);
+        *counts.entry(second).or_default() += 1;
+        if counts.len() as u64 > RECENT_SECONDS + 2 {
+            counts.pop_first();
+        }
+    }
+}
+
+impl Service {
+    fn leading_follower(&self) -> Option<&Follower> {
+        self.follower.get().filter(|follower| follower.replica.leads(follower.replica.identity().2))
+    }
+
+    /// Returns what this member knows; nothing in an ordinary cluster.
+    pub(crate) fn following(&self) -> Option<MemberFollowing> {
+        let replica = self.handle().ok()?;
+        let state = Some(replica.access().access().follow().clone())
+            .filter(|state| *state != FollowState::default())?;
+        let mut report = FollowReport::default();
+        report.phase = stage_of(&state);
+        report.revision = replica.summary().revision;
+        if let Some(link) = &state.link {
+            report.source_cluster_id = Some(link.cluster_id);
+            report.verified_revision = link.verified;
+            report.abort_reason.clone_from(&link.abort_reason);
+            report.problem = link.fault.map(|fault| FollowError::Fault(fault).to_string());
+            report.was_forced = matches!(link.phase, FollowPhase::Forced(_));
+            if let FollowPhase::Promoted(last) | FollowPhase::Forced(last) = link.phase {
+                report.source_revision = Some(last);
+            }
+        }
+        if state.following().is_some() && self.follower.get().is_none() {
+            report.problem.get_or_insert(NO_FLAG.into());
+        }
+        if let Some(follower) = self.leading_follower().filter(|_| state.is_passive()) {
+            let progress = follower.progress();
+            report.source_revision = progress.source_revision.map(|seen| seen.max(report.revision));
+            report.lag_revisions = report.source_revision.map(|source| source.0 - report.revision.0);
+            report.current_ms_ago = progress
+                .current_as_of
+                .and_then(|time| follower.now().saturating_sub(time).as_millis().try_into().ok());
+            report.problem =
+                report.problem.or_else(|| progress.problems.values().next().map(ToString::to_string));
+        }
+        let forwarded = self
+            .follower()
+            .map(|follower| follower.forwarded.lock().unwrap_or_else(PoisonError::into_inner).clone());
+        Some(MemberFollowing { report, forwarded: forwarded.into_iter().flatten().collect() })
+    }
+
+    /// Returns what all members know together.
+    pub(crate) async fn follow_status(
+        &self,
+        permit: &Permit,
+        deadline: Instant,
+    ) -> Result<FollowReport, RequestError> {
+        self.read_barrier(deadline).await?;
+        self.require_root(permit, deadline).await?;
+        let view = self.loaded_store(deadline).await?.view();
+        let status = self.handle()?.status();
+        let mut members = Vec::new();
+        if view.access().follow().is_passive() {
+            sleep(RESPONSE_TIME).await;
+            members =
+                join_all(status.configuration.members().into_keys().map(|id| self.following_of(id))).await;
+        }
+        let mut report = self.following().map(|own| own.report).unwrap_or_default();
+        report.revision = self.handle()?.summary().revision;
+        let members: Vec<MemberFollowing> = members.into_iter().flatten().collect();
+        for MemberFollowing { report: other, .. } in
+            members.iter().filter(|member| member.report.phase == report.phase)
+        {
+            report.source_revision = report.source_revision.or(other.source_revision);
+            report.lag_revisions = report.lag_revisions.or(other.lag_revisions);
+            report.current_ms_ago = report.current_ms_ago.or(other.current_ms_ago);
+            report.problem = report.problem.or_else(|| other.problem.clone());
+        }
+        if view.access().follow().following().is_some() {
+            report.unforwarded_writes = Some(
+                self.run_long_read(permit.holder(), deadline, move |_| Some(unforwarded(&view, &members)))
+                    .await?,
+            );
+        }
+        Ok(report)
+    }
+
+    async fn following_of(&self, member: NodeId) -> Option<MemberFollowing> {
+        #[derive(Deserialize)]
+        struct FollowField {
+            follow: MemberFollowing,
+        }
+        if self.node_id() == Some(member) {
+            return self.following();
+        }
+        // A member's reports begin with its status.
+        let first = timeout(MEMBER_TIMEOUT, self.listen_to_member(member).ok()?.next()).await.ok()??.ok()?;
+        serde_json::from_str::<FollowField>(&first).ok().map(|status| status.follow)
+    }
+
+    pub(in crate::service) fn measure_following(&self) {
+        let report = self.following().map(|own| own.report).unwrap_or_default();
+        let metrics = &self.metrics;
+        for stage in FollowStage::ALL {
+            metrics.follow_phase.with_label_values(&[stage.as_str()]).set((*stage == report.phase).into());
+        }
+        // A leader that has never reached the source is at least as far behind as it has been leading.
+        let behind = self.leading_follower().filter(|follower| follower.state().following().is_some()).map(
+            |follower| {
+                let progress = follower.progress();
+                follower.now().saturating_sub(progress.current_as_of.unwrap_or(progress.since)).as_secs()
+            },
+        );
+        metrics.follow_lag_seconds.set(behind.unwrap_or(0).cast_signed());
+        metrics.follow_lag_revisions.set(report.lag_revisions.unwrap_or(0).cast_signed());
+        metrics.follow_verified_revision.set(report.verified_revision.unwrap_or_default().0.cast_signed());
+        metrics.follow_has_problem.set(report.problem.is_some().into());
+    }
+}

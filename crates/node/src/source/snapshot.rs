@@ -1,0 +1,106 @@
+//! Downloads the source's snapshot: for the seed, and for etcd's password hashes, which no other call returns.
+
+use std::fs::{self, File};
+use std::io::{self, Write};
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use kuberaft_backup::follow::FollowError;
+use kuberaft_backup::internal::EtcdSnapshot;
+use tokio::sync::Mutex;
+use tokio::task::spawn_blocking;
+
+use super::SourceConnection;
+use super::connection::within;
+use crate::etcd::etcdserverpb::SnapshotRequest;
+use crate::etcd::etcdserverpb::maintenance_client::MaintenanceClient;
+use crate::kv::access::Access;
+use crate::storage::space::free_bytes;
+
+const PIECE_TIMEOUT: Duration = Duration::from_mins(1);
+/// A download leaves this much to the log.
+const SPARE_BYTES: u64 = 128 << 20;
+
+/// Whether authentication is enabled, and its revision.
+type UsersVersion = (bool, u64);
+
+pub(super) struct SnapshotPlace {
+    path: PathBuf,
+    /// Whatever fails later, one version is downloaded only once. The lock also guards the file.
+    users: Mutex<Option<(UsersVersion, Access)>>,
+}
+
+/// A file that is removed when this is dropped.
+pub struct DownloadedSnapshot(pub PathBuf);
+
+impl Drop for DownloadedSnapshot {
+    fn drop(&mut self) {
+        let _ = fs::remove_file(&self.0);
+    }
+}
+
+impl SnapshotPlace {
+    pub(super) fn new(directory: &Path) -> Self {
+        let path = directory.join("source.snapshot");
+        // A killed process may have left it.
+        drop(DownloadedSnapshot(path.clone()));
+        Self { path, users: Mutex::default() }
+    }
+
+    fn failed(&self, error: impl std::fmt::Display) -> FollowError {
+        FollowError::Blocked(format!(
+            "cannot store the source's snapshot as {}: {error}",
+            self.path.display()
+        ))
+    }
+}
+
+impl SourceConnection {
+    /// Downloads a snapshot in etcd's format.
+    pub async fn download(&self) -> Result<DownloadedSnapshot, FollowError> {
+        let place = &self.snapshots;
+        let lost = |status| self.failure(&status);
+        let mut client = MaintenanceClient::new(self.channel.clone()).max_decoding_message_size(usize::MAX);
+        let mut pieces = within(PIECE_TIMEOUT, client.snapshot(self.request(SnapshotRequest {})))
+            .await
+            .map_err(lost)?
+            .into_inner();
+        let snapshot = DownloadedSnapshot(place.path.clone());
+        let mut file = File::options()
+            .write(true)
+            .create(true)
+            .truncate(true)
+            .mode(0o600)
+            .open(&place.path)
+            .map_err(|error| place.failed(error))?;
+        while let Some(piece) = within(PIECE_TIMEOUT, pieces.message()).await.map_err(lost)? {
+            let path = place.path.clone();
+            let written = spawn_blocking(move || {
+                if free_bytes(&path)
+                    .is_ok_and(|free| free < piece.remaining_bytes.saturating_add(SPARE_BYTES))
+                {
+                    return Err(io::Error::other("the disk has too little free space"));
+                }
+                file.write_all(&piece.blob).map(|()| file)
+            });
+            file =
+                written.await.map_err(|error| place.failed(error))?.map_err(|error| place.failed(error))?;
+        }
+        Ok(snapshot)
+    }
+
+    pub(super) async fn users_of_snapshot(&self, version: UsersVersion) -> Result<Access, FollowError> {
+        let place = &self.snapshots;
+        let mut known = place.users.lock().await;
+        if let Some((_, access)) = known.as_ref().filter(|(known, _)| *known == version) {
+            return Ok(access.clone());
+        }
+        tracing::info!("the source's users have changed: reading them from a snapshot");
+        let snapshot = self.download().await?;
+        let path = snapshot.0.clone();
+        let read =
+            spawn_blocking(move || EtcdSnapshot::users(&path)).await.map_err(|error| place.failed(error))?;
+        Ok(known.insert((version, read.map_err(|error| place.failed(error))?)).1.clone())
+    }
+}

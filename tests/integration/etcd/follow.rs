@@ -1,0 +1,278 @@
+//! A cluster that follows a real etcd or another kuberaft, through each phase, and with sources that it must refuse.
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use kuberaft::client::Consistency;
+use serde_json::{Value, json};
+
+use super::generator::{Generator, Operation};
+use super::side::{Answer, Side};
+use super::{STEADY, etcd_or_skip, start_etcd};
+use crate::harness::{Authority, Cluster, Folder, Port, Process, exchange, runtime, until};
+
+struct Etcd {
+    process: Process,
+    server: String,
+    folder: Folder,
+    ports: [Port; 2],
+}
+
+impl Etcd {
+    fn start() -> Option<Self> {
+        let (server, folder, ports) = (etcd_or_skip()?, Folder::new(), [Port::reserve(), Port::reserve()]);
+        let etcd =
+            Self { process: start_etcd(&server, &folder, &ports[0], &ports[1]), server, folder, ports };
+        etcd.ready();
+        Some(etcd)
+    }
+
+    fn ready(&self) {
+        drop(runtime().block_on(Side::connect(&self.ports[0].address(), None)));
+    }
+
+    /// The new one has the same cluster ID.
+    fn replace(&mut self) {
+        self.process.kill();
+        self.folder = Folder::new();
+        self.process = start_etcd(&self.server, &self.folder, &self.ports[0], &self.ports[1]);
+        self.ready();
+    }
+
+    fn call(&self, path: &str, request: &Value) -> Value {
+        call(&self.ports[0], path, request)
+    }
+
+    fn put(&self, key: &str, value: &str) -> Value {
+        self.call("kv/put", &json!({"key": STANDARD.encode(key), "value": STANDARD.encode(value)}))
+    }
+
+    fn follower(&self, size: usize) -> Cluster {
+        follower_of(&self.ports[0], size, &[])
+    }
+}
+
+fn call(port: &Port, path: &str, request: &Value) -> Value {
+    let body = request.to_string();
+    let request = format!(
+        "POST /v3/{path} HTTP/1.0\r\nHost: localhost\r\nContent-Length: {}\r\n\r\n{body}",
+        body.len()
+    );
+    let response = String::from_utf8(exchange(port, request.as_bytes())).unwrap();
+    serde_json::from_str(response.split_once("\r\n\r\n").unwrap().1).unwrap_or_else(|_| panic!("{response}"))
+}
+
+fn follower_of(source: &Port, size: usize, more: &[&str]) -> Cluster {
+    Cluster::start_with(size, &[&[&format!("--follow={}", source.address()), STEADY], more].concat())
+}
+
+/// Returns all that a command prints.
+#[track_caller]
+fn run(cluster: &Cluster, words: &str, code: i32) -> String {
+    let output = cluster.command(&words.split(' ').collect::<Vec<_>>());
+    let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+    assert_eq!(output.status.code(), Some(code), "{words}: {text}");
+    text
+}
+
+fn status_shows(cluster: &Cluster, part: &str) {
+    until(format!("the status shows {part}"), || {
+        String::from_utf8_lossy(&cluster.command(&["follow", "status", "-o=json"]).stdout)
+            .contains(part)
+            .then_some(())
+    });
+}
+
+#[test]
+fn a_follower_responds_like_an_etcd_while_it_forwards_and_after_its_promotion() {
+    let (Some(source), Some(reference)) = (Etcd::start(), Etcd::start()) else { return };
+    let connect = |port: &Port| runtime().block_on(Side::connect(&port.address(), None));
+    let (mut theirs, mut generator) = (connect(&reference.ports[0]), Generator::new(7));
+    let mut compare_at = |port: &Port, count| {
+        let mut ours = connect(port);
+        for _ in 0..count {
+            let operation = generator.next();
+            if matches!(operation, Operation::Watch(_) | Operation::Cancel(_) | Operation::Hash(_)) {
+                continue;
+            }
+            let (our, their) =
+                runtime().block_on(async { tokio::join!(ours.call(&operation), theirs.call(&operation)) });
+            generator.learn(&operation, &their);
+            let is_equal = match (&our, &their) {
+                (Ok(our), Ok(their)) => our == their || Answer::are_equal(&operation, our, their),
+                (our, their) => our == their,
+            };
+            assert!(is_equal, "{operation:?}\n{our:?}\n{their:?}");
+        }
+    };
+    compare_at(&source.ports[0], 200);
+    let cluster = source.follower(3);
+    run(&cluster, "follow forward", 0);
+    let member = &cluster.nodes[cluster.other(cluster.leader())].client;
+    compare_at(member, 800);
+    run(&cluster, "follow promote --yes", 0);
+    compare_at(member, 200);
+}
+
+#[test]
+fn a_lock_and_a_lease_without_keys_outlast_the_promotion() {
+    let Some(etcd) = Etcd::start() else { return };
+    let cluster = etcd.follower(1);
+    let port = &cluster.nodes[0].client;
+    for id in [7, 8, 9] {
+        etcd.call("lease/grant", &json!({"ID": id, "TTL": 600 + id}));
+    }
+    let lock = |lease: u64| json!({"name": STANDARD.encode("job"), "lease": lease});
+    let held = etcd.call("lock/lock", &lock(7));
+    assert!(run(&cluster, "put k v", 1).contains("read-only"));
+    assert!(run(&cluster, "follow promote", 1).contains("not forwarded by this cluster (1)"));
+    run(&cluster, "follow forward", 0);
+    std::thread::scope(|scope| {
+        let rival = scope.spawn(|| call(port, "lock/lock", &lock(8)));
+        until("the rival waits", || cluster.nodes[0].get("job/8", Consistency::Linearizable).unwrap());
+        for _ in 0..2 {
+            assert!(run(&cluster, "follow promote --yes", 0).contains("equal hashes at revision 3"));
+        }
+        assert_eq!(etcd.put("late", "v")["message"], "etcdserver: corrupt cluster");
+        assert_eq!(call(port, "lease/timetolive", &json!({"ID": 7, "keys": true}))["keys"][0], held["key"]);
+        assert_eq!(call(port, "lease/timetolive", &json!({"ID": 9}))["grantedTTL"], "609");
+        assert!(!rival.is_finished());
+        assert_eq!(call(port, "lock/unlock", &json!({"key": held["key"]}))["header"]["revision"], "4");
+        assert_eq!(rival.join().unwrap()["key"], STANDARD.encode("job/8"));
+    });
+    assert!(run(&cluster, "follow abort", 1).contains("already been promoted"));
+}
+
+#[test]
+fn a_source_that_is_no_longer_the_same_stops_the_follower() {
+    for cause in ["compacted its history", "has gone back", "different hash"] {
+        let Some(mut etcd) = Etcd::start() else { return };
+        etcd.put("k", "old");
+        let mut cluster = etcd.follower(1);
+        cluster.nodes[0].kill();
+        match cause {
+            "has gone back" => etcd.replace(),
+            "different hash" => {
+                etcd.replace();
+                etcd.put("k", "new");
+            }
+            _ => {
+                for _ in 0..3 {
+                    etcd.put("k", "new");
+                }
+                etcd.call("kv/compaction", &json!({"revision": 5}));
+            }
+        }
+        cluster.start_all();
+        status_shows(&cluster, "\"stopped\"");
+        for words in
+            ["follow status", "follow forward", "follow promote --yes", "follow promote --yes --force"]
+        {
+            assert!(run(&cluster, words, 1).contains(cause), "{words}");
+        }
+        assert_eq!(cluster.nodes[0].metric("kuberaft_follow_has_problem"), Some(1));
+        assert!(etcd.put("k", "v")["header"].is_object());
+    }
+}
+
+#[test]
+fn users_are_copied_and_a_large_delete_fits() {
+    let Some(etcd) = Etcd::start() else { return };
+    let password = etcd.folder.path().join("password");
+    std::fs::write(&password, "sesame\n").unwrap();
+    let cluster = follower_of(
+        &etcd.ports[0],
+        1,
+        &["--follow-user=root", &format!("--follow-password-file={}", password.display())],
+    );
+    for batch in 0..30 {
+        let put =
+            |number| json!({"requestPut": {"key": STANDARD.encode(format!("k/{batch}/{number:04000}"))}});
+        etcd.call("kv/txn", &json!({"success": (0..100).map(put).collect::<Vec<_>>()}));
+    }
+    assert_eq!(
+        etcd.call("kv/deleterange", &json!({"key": STANDARD.encode("k"), "range_end": STANDARD.encode("l")}))
+            ["deleted"],
+        "3000"
+    );
+    assert!(run(&cluster, "role add mine", 1).contains("read-only"));
+    for name in ["root", "ann"] {
+        etcd.call("auth/user/add", &json!({"name": name, "password": "sesame"}));
+    }
+    etcd.call("auth/user/grant", &json!({"user": "root", "role": "root"}));
+    etcd.call("auth/enable", &json!({}));
+    until("authentication is enabled", || (cluster.nodes[0].fetch("/v1/kv/k").0 == 401).then_some(()));
+    run(&cluster, "follow forward --user=root:sesame", 0);
+    assert!(run(&cluster, "put k v --user=ann:sesame", 1).contains("permission denied"));
+    run(&cluster, "put k v --user=root:sesame", 0);
+    assert!(
+        run(&cluster, "follow promote --yes --user=root:sesame", 0).contains("equal hashes at revision 33")
+    );
+}
+
+#[test]
+fn two_clusters_switch_roles_without_a_new_seed() {
+    let mut first = Cluster::start_with(1, &[STEADY]);
+    run(&first, "put k 0", 0);
+    let [second, other] = [(); 2].map(|()| follower_of(&first.nodes[0].client, 1, &[]));
+    run(&first, "role add reader", 0);
+    run(&second, "follow promote --yes", 0);
+    assert!(run(&second, "role list", 0).contains("reader") && run(&first, "put k 1", 1).contains("fenced"));
+    assert!(run(&other, "follow promote --yes", 1).contains("already has the alarm CORRUPT"));
+    run(&second, "put k 2", 0);
+    first.nodes[0].stop();
+    first.nodes[0].flags.push(format!("--follow={}", second.addresses()[0]));
+    first.start_all();
+    status_shows(&first, "\"shadow\"");
+    run(&first, "follow promote --yes", 0);
+    assert_eq!(first.nodes[0].put("k", "3").unwrap().revision.0, 4);
+    status_shows(&second, "\"shadow\"");
+    assert_eq!(run(&second, "get k", 0).trim(), "3");
+}
+
+#[test]
+fn a_wrong_source_is_named_and_a_forced_promotion_raises_the_revision() {
+    let mut primary = Cluster::start_with(1, &[STEADY]);
+    let mut standby = follower_of(&primary.nodes[0].client, 1, &[]);
+    run(&primary, "put k v", 0);
+    assert_eq!(run(&standby, "get k", 0).trim(), "v");
+    primary.nodes[0].kill_and_empty();
+    primary.start_all();
+    status_shows(&standby, "wrong source");
+    assert!(run(&standby, "follow promote --yes --timeout=2s", 1).contains("wrong source"));
+    run(&primary, "put k other", 0);
+    primary.nodes[0].stop();
+    assert!(run(&standby, "follow promote --yes --force", 0).contains("Later writes are lost"));
+    standby.nodes[0].stop();
+    standby.start_all();
+    assert_eq!(run(&standby, "get k", 0).trim(), "v");
+    assert!(standby.nodes[0].put("k", "w").unwrap().revision.0 > 1_000_000_000);
+    assert!(
+        call(&standby.nodes[0].client, "kv/range", &json!({"key": "aw==", "revision": 3}))["message"]
+            .to_string()
+            .contains("compacted")
+    );
+
+    primary.nodes[0].flags.push(format!("--follow={}", standby.addresses()[0]));
+    primary.nodes[0].start();
+    assert_eq!(primary.nodes[0].ended().code(), Some(1));
+    assert!(primary.nodes[0].log().contains("--follow needs a new cluster"));
+}
+
+#[test]
+fn a_write_with_an_idempotency_key_is_forwarded_once_over_tls() {
+    let (authority, primary) = Authority::start(1, true, &[STEADY]);
+    let flags = [("ca", "ca.crt"), ("cert", "node.crt"), ("key", "node.key")]
+        .map(|(flag, file)| format!("--follow-tls-{flag}={}", authority.path(file).display()));
+    let standby = follower_of(&primary.nodes[0].client, 1, &flags.each_ref().map(String::as_str));
+    run(&standby, "follow forward", 0);
+    let put = || {
+        String::from_utf8(exchange(&standby.nodes[0].client, b"PUT /v1/kv/k HTTP/1.0\r\nHost: localhost\r\nIdempotency-Key: once\r\nContent-Length: 1\r\n\r\nv")).unwrap()
+    };
+    assert!(put().contains(" 20") && put().contains("already forwarded"));
+    assert_eq!(primary.nodes[0].status().unwrap().revision.0, 2);
+    assert!(run(&standby, "follow status", 0).contains(" 0 writes in"));
+    assert!(
+        run(&standby, "follow abort", 0).contains("shadow")
+            && run(&standby, "put k v", 1).contains("read-only")
+    );
+}
