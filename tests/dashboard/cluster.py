@@ -202,6 +202,11 @@ class Cluster:
 
         wait("a tenant exceeds its quota", shown)
 
+    def read_through_etcd_api(self) -> None:
+        """The durations of etcd's requests appear with the first one."""
+        request = urllib.request.Request(f"http://{self.nodes[PODS[0]]['client_addr']}/v3/kv/range", data=b'{"key": "YQ=="}')
+        wait("a Range succeeds", lambda: get(request)[0] == 200)
+
     def metrics(self):
         """What each node shows."""
         return [self.ops(pod, "/metrics")[1] for pod in PODS]

@@ -242,6 +242,7 @@ def alerts(prometheus):
 
 def names(cluster, dashboard, prometheus):
     cluster.exceed_quota()
+    cluster.read_through_etcd_api()
     found = list(metrics_page.differences(cluster.metrics()))
     asked = json.dumps(dashboard) + json.dumps([rule["query"] for rule in prometheus.rules()])
     found += metrics_page.unknown(asked)
