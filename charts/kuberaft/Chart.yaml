@@ -40,3 +40,5 @@ annotations:
       description: A continuous archive, point-in-time restore, and encrypted backups
     - kind: added
       description: A hook that waits until an installation or upgrade is done
+    - kind: added
+      description: Following an etcd or another release, for a migration or as a standby

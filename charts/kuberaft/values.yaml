@@ -316,6 +316,8 @@ metrics:
       certificateDays: 7
       # KuberaftArchiveStale: time since the archive was last up to date; at least twice archive.interval
       archiveSeconds: 120
+      # KuberaftFollowLagging: time since a follower last had all of its source's writes
+      followLagSeconds: 30
     # Base URL of the runbooks
     runbookUrl: https://github.com/kuberaft/kuberaft/blob/main/docs/runbooks
   dashboards:
@@ -463,6 +465,30 @@ restore:
   extraVolumes: []
   # Extra volume mounts for the restore init container only
   extraVolumeMounts: []
+
+follow:
+  # Client URLs of an etcd or kuberaft, for example [https://etcd.example.org:2379]. A new cluster copies this source and
+  # follows it until `kuberaft follow promote` (docs/follow.md). An existing cluster can follow only after it was fenced
+  endpoints: []
+  tls:
+    # Secret with the ca.crt that verifies the source; empty uses the system's CAs
+    secretName: ""
+    # Present tls.crt and tls.key of that Secret to the source
+    clientCertificate: false
+    # Name to expect in the source's certificates; defaults to the host of each URL
+    serverName: ""
+  # User with the root role at the source
+  user: ""
+  passwordSecret:
+    # Secret with that user's password
+    name: ""
+    key: password
+  peerSecret:
+    # Secret with the peer secret of a kuberaft source, instead of a user
+    name: ""
+    key: secret
+  # Time between comparisons of the hashes, each of which makes a member of the source read all its data; defaults to 5m
+  verifyInterval: ""
 
 recover:
   # ID of a cluster that has permanently lost its quorum. A Job recovers it once, from the volume with the latest log,

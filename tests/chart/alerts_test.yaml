@@ -745,3 +745,77 @@ tests:
       - { eval_time: 9m, alertname: KuberaftArchiveClockSkew }
       - { eval_time: 12m, alertname: KuberaftArchiveClockSkew }
       - { eval_time: 22m, alertname: KuberaftArchiveClockSkew }
+
+  - name: a follower loses its source briefly, and then for long, across an election
+    interval: 1m
+    input_series:
+      - { series: 'kuberaft_follow_has_problem{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",pod="kv-a"}', values: '0 1 0 1 1 0x6' }
+      - { series: 'kuberaft_follow_has_problem{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",pod="kv-b"}', values: '0x4 1x6' }
+      - { series: 'kuberaft_follow_lag_seconds{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",pod="kv-b"}', values: '0x4 60+60x6' }
+    alert_rule_test:
+      - { eval_time: 1m, alertname: KuberaftFollowStopped }
+      - { eval_time: 4m, alertname: KuberaftFollowStopped }
+      - eval_time: 5m
+        alertname: KuberaftFollowStopped
+        exp_alerts:
+          - exp_labels: { severity: critical, namespace: NAMESPACE, release: RELEASE }
+            exp_annotations:
+              summary: The cluster NAMESPACE/RELEASE cannot follow its source
+              description: Its data is getting stale, and its linearizable reads and forwarded writes may fail.
+              runbook_url: RUNBOOKS/follow-stopped.md
+      - { eval_time: 11m, alertname: KuberaftFollowLagging }
+
+  - name: a follower falls behind and catches up
+    interval: 1m
+    input_series:
+      - { series: 'kuberaft_follow_has_problem{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",pod="kv-a"}', values: '0x9' }
+      - { series: 'kuberaft_follow_lag_seconds{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",pod="kv-a"}', values: '1 45x6 1 1' }
+      - { series: 'kuberaft_follow_lag_seconds{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",pod="kv-b"}', values: '0x9' }
+    alert_rule_test:
+      - { eval_time: 5m, alertname: KuberaftFollowLagging }
+      - eval_time: 7m
+        alertname: KuberaftFollowLagging
+        exp_alerts:
+          - exp_labels: { severity: warning, namespace: NAMESPACE, release: RELEASE }
+            exp_annotations:
+              summary: The cluster NAMESPACE/RELEASE is 45s behind its source
+              description: A forced promotion would lose the writes of that time.
+              runbook_url: RUNBOOKS/follow-lagging.md
+      - { eval_time: 7m, alertname: KuberaftFollowStopped }
+      - { eval_time: 9m, alertname: KuberaftFollowLagging }
+
+  - name: a promotion is aborted and cannot lift its fence, and the next one completes
+    interval: 1m
+    input_series:
+      - { series: 'kuberaft_follow_phase{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",pod="kv-a",phase="promoting"}', values: '1 0x3 1 0x3' }
+      - { series: 'kuberaft_follow_phase{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",pod="kv-a",phase="aborting"}', values: '0 1 1 1 0x5' }
+      - { series: 'kuberaft_follow_phase{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",pod="kv-a",phase="promoted"}', values: '0x5 1x3' }
+    alert_rule_test:
+      - { eval_time: 1m, alertname: KuberaftPromotionStuck }
+      - eval_time: 2m
+        alertname: KuberaftPromotionStuck
+        exp_alerts:
+          - exp_labels: { severity: critical, namespace: NAMESPACE, release: RELEASE }
+            exp_annotations:
+              summary: The promotion of NAMESPACE/RELEASE does not finish
+              description: If its source is already fenced, neither cluster takes writes.
+              runbook_url: RUNBOOKS/promotion-stuck.md
+      - { eval_time: 5m, alertname: KuberaftPromotionStuck }
+      - { eval_time: 9m, alertname: KuberaftPromotionStuck }
+
+  - name: a primary is fenced, and later becomes the standby
+    interval: 1m
+    input_series:
+      - { series: 'kuberaft_follow_phase{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",pod="kv-a",phase="fenced"}', values: '0 1x3 0x3' }
+      - { series: 'kuberaft_follow_phase{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",pod="kv-a",phase="shadow"}', values: '0x4 1x3' }
+    alert_rule_test:
+      - { eval_time: 2m, alertname: KuberaftFenced }
+      - eval_time: 4m
+        alertname: KuberaftFenced
+        exp_alerts:
+          - exp_labels: { severity: critical, namespace: NAMESPACE, release: RELEASE }
+            exp_annotations:
+              summary: The cluster NAMESPACE/RELEASE is fenced
+              description: It refuses all writes. If a standby has taken over, its reads are stale.
+              runbook_url: RUNBOOKS/fenced.md
+      - { eval_time: 8m, alertname: KuberaftFenced }

@@ -257,3 +257,37 @@ groups:
           summary: The {{ $labels.use }} certificate of {{ $labels.namespace }}/{{ $labels.pod }} ends in {{ $value | humanizeDuration }}
           description: Once it has ended, no new connection to or from that member is accepted.
           runbook_url: RUNBOOKS/certificate-expiry.md
+      - alert: KuberaftFollowStopped
+        expr: max by (namespace, release) (kuberaft_follow_has_problem{namespace="NAMESPACE", service="FULLNAME-peers"}) > 0
+        for: 2m
+        labels: { severity: critical, namespace: "NAMESPACE", release: "RELEASE" }
+        annotations:
+          summary: The cluster {{ $labels.namespace }}/{{ $labels.release }} cannot follow its source
+          description: Its data is getting stale, and its linearizable reads and forwarded writes may fail.
+          runbook_url: RUNBOOKS/follow-stopped.md
+      - alert: KuberaftFollowLagging
+        expr: |
+          max by (namespace, release) (kuberaft_follow_lag_seconds{namespace="NAMESPACE", service="FULLNAME-peers"}) > 30 # followLagSeconds
+            unless max by (namespace, release) (kuberaft_follow_has_problem{namespace="NAMESPACE", service="FULLNAME-peers"}) > 0
+        for: 5m
+        labels: { severity: warning, namespace: "NAMESPACE", release: "RELEASE" }
+        annotations:
+          summary: The cluster {{ $labels.namespace }}/{{ $labels.release }} is {{ $value | humanizeDuration }} behind its source
+          description: A forced promotion would lose the writes of that time.
+          runbook_url: RUNBOOKS/follow-lagging.md
+      - alert: KuberaftPromotionStuck
+        expr: max by (namespace, release) (kuberaft_follow_phase{namespace="NAMESPACE", service="FULLNAME-peers", phase=~"promoting|aborting"}) > 0
+        for: 2m
+        labels: { severity: critical, namespace: "NAMESPACE", release: "RELEASE" }
+        annotations:
+          summary: The promotion of {{ $labels.namespace }}/{{ $labels.release }} does not finish
+          description: If its source is already fenced, neither cluster takes writes.
+          runbook_url: RUNBOOKS/promotion-stuck.md
+      - alert: KuberaftFenced
+        expr: max by (namespace, release) (kuberaft_follow_phase{namespace="NAMESPACE", service="FULLNAME-peers", phase="fenced"}) > 0
+        for: 2m
+        labels: { severity: critical, namespace: "NAMESPACE", release: "RELEASE" }
+        annotations:
+          summary: The cluster {{ $labels.namespace }}/{{ $labels.release }} is fenced
+          description: It refuses all writes. If a standby has taken over, its reads are stale.
+          runbook_url: RUNBOOKS/fenced.md

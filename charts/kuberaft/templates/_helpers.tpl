@@ -186,6 +186,9 @@
 {{- with include "kuberaft.auth.memberEnv" . | trim }}
 {{- . | nindent 0 }}
 {{- end }}
+{{- with include "kuberaft.follow.memberEnv" . | trim }}
+{{- . | nindent 0 }}
+{{- end }}
 {{- with include "kuberaft.tls.memberEnv" . | trim }}
 {{- . | nindent 0 }}
 {{- end }}

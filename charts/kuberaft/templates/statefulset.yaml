@@ -14,6 +14,8 @@
 {{- if and (.Values.backupEncryption).secretName (not (or .Values.backup.enabled (.Values.archive).enabled .Values.restore.url)) }}
 {{- fail "backupEncryption.secretName has no effect without backup.enabled, archive.enabled or restore.url" }}
 {{- end }}
+{{- include "kuberaft.follow.check" . }}
+{{- $sourceSecrets := include "kuberaft.follow.secrets" . | trim }}
 {{- $restoresWithKey := and .Values.restore.url (.Values.backupEncryption).secretName -}}
 apiVersion: apps/v1
 kind: StatefulSet
@@ -174,6 +176,11 @@ spec:
             {{- with include "kuberaft.tls.clientMounts" . | trim }}
             {{- . | nindent 12 }}
             {{- end }}
+            {{- if $sourceSecrets }}
+            - name: follow
+              mountPath: /etc/kuberaft/follow
+              readOnly: true
+            {{- end }}
             {{- with .Values.extraVolumeMounts }}
             {{- toYaml . | nindent 12 }}
             {{- end }}
@@ -214,7 +221,7 @@ spec:
               {{- include "kuberaft.selectorLabels" $ | nindent 14 }}
         {{- end }}
         {{- end }}
-      {{- if or (not .Values.persistence.enabled) (include "kuberaft.tls.peer" .) (include "kuberaft.tls.client" .) $restoresWithKey .Values.extraVolumes .Values.restore.extraVolumes }}
+      {{- if or (not .Values.persistence.enabled) (include "kuberaft.tls.peer" .) (include "kuberaft.tls.client" .) $restoresWithKey $sourceSecrets .Values.extraVolumes .Values.restore.extraVolumes }}
       volumes:
         {{- if not .Values.persistence.enabled }}
         - name: data
@@ -232,6 +239,13 @@ spec:
         {{- include "kuberaft.encryption.volumes" . | trim | nindent 8 }}
             # Only a restore reads it, so members start without the Secret.
             optional: true
+        {{- end }}
+        {{- with $sourceSecrets }}
+        - name: follow
+          projected:
+            defaultMode: 0440
+            sources:
+              {{- . | nindent 14 }}
         {{- end }}
         {{- with .Values.extraVolumes }}
         {{- toYaml . | nindent 8 }}

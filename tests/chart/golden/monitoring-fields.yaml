@@ -217,6 +217,19 @@ added:
             namespace: default
             release: kv
             severity: warning
+        - alert: KuberaftNearMemoryQuota
+          annotations:
+            description: At 100% puts are refused with no_space until a tenth of the quota is free again.
+            runbook_url: https://github.com/kuberaft/kuberaft/blob/main/docs/runbooks/near-quota.md
+            summary: The keys of {{ $labels.namespace }}/{{ $labels.release }} take {{ $value | humanizePercentage }} of their
+              memory quota
+          expr: "max by (namespace, release) (kuberaft_kv_memory_bytes{namespace=\"default\", service=\"kv-kuberaft-peers\"\
+            }\n  / (kuberaft_kv_memory_quota_bytes{namespace=\"default\", service=\"kv-kuberaft-peers\"} > 0)) > 0.8 # quotaRatio\n"
+          for: 5m
+          labels:
+            namespace: default
+            release: kv
+            severity: warning
         - alert: KuberaftHistoryCutShort
           annotations:
             description: Reads at revisions within the retention fail with compacted, and slow watchers must list their keys
@@ -261,6 +274,18 @@ added:
             runbook_url: https://github.com/kuberaft/kuberaft/blob/main/docs/runbooks/log-damaged.md
             summary: The disk of {{ $labels.namespace }}/{{ $labels.pod }} changed {{ $value }} file(s) of its log
           expr: max by (namespace, release, pod) (kuberaft_storage_damaged_segments{namespace="default", service="kv-kuberaft-peers"})
+            > 0
+          for: 1m
+          labels:
+            namespace: default
+            release: kv
+            severity: critical
+        - alert: KuberaftValueDamaged
+          annotations:
+            description: Reads of that value and backups fail at this member. Replace it while the others are ready.
+            runbook_url: https://github.com/kuberaft/kuberaft/blob/main/docs/runbooks/value-damaged.md
+            summary: '{{ $labels.namespace }}/{{ $labels.pod }} cannot read a value from its disk'
+          expr: max by (namespace, release, pod) (kuberaft_storage_value_read_failures_total{namespace="default", service="kv-kuberaft-peers"})
             > 0
           for: 1m
           labels:
@@ -321,6 +346,56 @@ added:
             namespace: default
             release: kv
             severity: warning
+        - alert: KuberaftFollowStopped
+          annotations:
+            description: Its data is getting stale, and its linearizable reads and forwarded writes may fail.
+            runbook_url: https://github.com/kuberaft/kuberaft/blob/main/docs/runbooks/follow-stopped.md
+            summary: The cluster {{ $labels.namespace }}/{{ $labels.release }} cannot follow its source
+          expr: max by (namespace, release) (kuberaft_follow_has_problem{namespace="default", service="kv-kuberaft-peers"})
+            > 0
+          for: 2m
+          labels:
+            namespace: default
+            release: kv
+            severity: critical
+        - alert: KuberaftFollowLagging
+          annotations:
+            description: A forced promotion would lose the writes of that time.
+            runbook_url: https://github.com/kuberaft/kuberaft/blob/main/docs/runbooks/follow-lagging.md
+            summary: The cluster {{ $labels.namespace }}/{{ $labels.release }} is {{ $value | humanizeDuration }} behind its
+              source
+          expr: "max by (namespace, release) (kuberaft_follow_lag_seconds{namespace=\"default\", service=\"kv-kuberaft-peers\"\
+            }) > 30 # followLagSeconds\n  unless max by (namespace, release) (kuberaft_follow_has_problem{namespace=\"default\"\
+            , service=\"kv-kuberaft-peers\"}) > 0\n"
+          for: 5m
+          labels:
+            namespace: default
+            release: kv
+            severity: warning
+        - alert: KuberaftPromotionStuck
+          annotations:
+            description: If its source is already fenced, neither cluster takes writes.
+            runbook_url: https://github.com/kuberaft/kuberaft/blob/main/docs/runbooks/promotion-stuck.md
+            summary: The promotion of {{ $labels.namespace }}/{{ $labels.release }} does not finish
+          expr: max by (namespace, release) (kuberaft_follow_phase{namespace="default", service="kv-kuberaft-peers", phase=~"promoting|aborting"})
+            > 0
+          for: 2m
+          labels:
+            namespace: default
+            release: kv
+            severity: critical
+        - alert: KuberaftFenced
+          annotations:
+            description: It refuses all writes. If a standby has taken over, its reads are stale.
+            runbook_url: https://github.com/kuberaft/kuberaft/blob/main/docs/runbooks/fenced.md
+            summary: The cluster {{ $labels.namespace }}/{{ $labels.release }} is fenced
+          expr: max by (namespace, release) (kuberaft_follow_phase{namespace="default", service="kv-kuberaft-peers", phase="fenced"})
+            > 0
+          for: 2m
+          labels:
+            namespace: default
+            release: kv
+            severity: critical
   ServiceMonitor *:
     apiVersion: monitoring.coreos.com/v1
     kind: ServiceMonitor

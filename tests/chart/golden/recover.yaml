@@ -1,9 +1,9 @@
 added:
-  Job *-recover-2c2ce1:
+  Job *-recover-60674a:
     apiVersion: batch/v1
     kind: Job
     metadata:
-      name: kv-kuberaft-recover-2c2ce1
+      name: kv-kuberaft-recover-60674a
       namespace: default
       labels:
         app.kubernetes.io/name: kuberaft

@@ -1,9 +1,9 @@
 added:
-  Job *-repair-d7ec0c:
+  Job *-repair-e55dc4:
     apiVersion: batch/v1
     kind: Job
     metadata:
-      name: kv-kuberaft-repair-d7ec0c
+      name: kv-kuberaft-repair-e55dc4
       namespace: default
       labels:
         app.kubernetes.io/name: kuberaft

@@ -38,7 +38,12 @@ changed:
         default\", service=\"kv-kuberaft-peers\"}) > 0.8 # quotaRatio\n"
       is: "max by (namespace, release) (kuberaft_kv_bytes{namespace=\"default\", service=\"kv-kuberaft-peers\"}\n  / kuberaft_kv_quota_bytes{namespace=\"\
         default\", service=\"kv-kuberaft-peers\"}) > 0.7 # quotaRatio\n"
-    spec.groups[kuberaft].rules[22].expr:
+    spec.groups[kuberaft].rules[15].expr:
+      was: "max by (namespace, release) (kuberaft_kv_memory_bytes{namespace=\"default\", service=\"kv-kuberaft-peers\"}\n\
+        \  / (kuberaft_kv_memory_quota_bytes{namespace=\"default\", service=\"kv-kuberaft-peers\"} > 0)) > 0.8 # quotaRatio\n"
+      is: "max by (namespace, release) (kuberaft_kv_memory_bytes{namespace=\"default\", service=\"kv-kuberaft-peers\"}\n \
+        \ / (kuberaft_kv_memory_quota_bytes{namespace=\"default\", service=\"kv-kuberaft-peers\"} > 0)) > 0.7 # quotaRatio\n"
+    spec.groups[kuberaft].rules[24].expr:
       was: "min by (namespace, release, pod, use) (kuberaft_tls_certificate_expiry_seconds{namespace=\"default\", service=\"\
         kv-kuberaft-peers\", use!=\"peer_secret\"})\n    - time() < 86400 * 7 # certificateDays\n  or min by (namespace, release,\
         \ pod, use) (kuberaft_tls_certificate_expiry_seconds{namespace=\"default\", service=\"kv-kuberaft-peers\", use=\"\
@@ -47,6 +52,13 @@ changed:
         kv-kuberaft-peers\", use!=\"peer_secret\"})\n    - time() < 86400 * 21 # certificateDays\n  or min by (namespace,\
         \ release, pod, use) (kuberaft_tls_certificate_expiry_seconds{namespace=\"default\", service=\"kv-kuberaft-peers\"\
         , use=\"peer_secret\"})\n    - time() < 6 * 3600\n"
+    spec.groups[kuberaft].rules[26].expr:
+      was: "max by (namespace, release) (kuberaft_follow_lag_seconds{namespace=\"default\", service=\"kv-kuberaft-peers\"\
+        }) > 30 # followLagSeconds\n  unless max by (namespace, release) (kuberaft_follow_has_problem{namespace=\"default\"\
+        , service=\"kv-kuberaft-peers\"}) > 0\n"
+      is: "max by (namespace, release) (kuberaft_follow_lag_seconds{namespace=\"default\", service=\"kv-kuberaft-peers\"})\
+        \ > 10 # followLagSeconds\n  unless max by (namespace, release) (kuberaft_follow_has_problem{namespace=\"default\"\
+        , service=\"kv-kuberaft-peers\"}) > 0\n"
   StatefulSet *:
     spec.template.spec.containers[kuberaft].resources.limits.memory:
       was: 1Gi

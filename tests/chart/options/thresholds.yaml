@@ -11,3 +11,4 @@ metrics:
       memoryRatio: 0.9
       diskFreeMiB: 2048
       certificateDays: 21
+      followLagSeconds: 10

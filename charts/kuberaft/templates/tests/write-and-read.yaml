@@ -6,7 +6,9 @@
 {{- /* Members are asked at their pods' addresses. */}}
 {{- $members = concat $members (list "--tls-server-name" (include "kuberaft.fullname" .)) }}
 {{- end }}
-{{- $hasAuth := or (include "kuberaft.auth.document" .) (include "kuberaft.auth.adminEnv" .) }}
+{{- /* A follower has the users of its source, whatever the values declare. */}}
+{{- $follows := (.Values.follow).endpoints }}
+{{- $hasAuth := or $follows (include "kuberaft.auth.document" .) (include "kuberaft.auth.adminEnv" .) }}
 {{- $env := include "kuberaft.tls.clientEnv" . }}
 {{- $mounts := include "kuberaft.tls.clientMounts" . }}
 {{- $volumes := include "kuberaft.tls.clientVolumes" . }}
@@ -50,6 +52,10 @@ spec:
   initContainers:
     {{- $steps := list (dict "name" "put" "args" (list "put" "--endpoints" $client "helm-test" $value)) }}
     {{- $steps = append $steps (dict "name" "get" "args" (list "get" "--endpoints" $client "--expect" $value "helm-test")) }}
+    {{- if $follows }}
+    # A follower would refuse the write, or send it to its source, so its status is checked instead.
+    {{- $steps = list (dict "name" "follow" "args" (list "follow" "status" "--endpoints" $client)) }}
+    {{- end }}
     {{- range $steps }}
     {{- include "kuberaft.testContainer" (merge . $container) | nindent 4 }}
     {{- end }}
