@@ -102,6 +102,29 @@ class Client:
         """Writes a key that no other write has, so that a state shows at which point it was taken."""
         self.put(f"key/{next(self.numbers):06}")
 
+    def create_new_key(self) -> None:
+        """Does the same with a condition instead of an idempotency key, whose outcome a follower may never learn."""
+        key = f"key/{next(self.numbers):06}"
+        value = self.new_value(16)
+        sent_us = now_us()
+
+        def attempt() -> bool:
+            if not (nodes := self.endpoints()):
+                return False
+            node = self.random.choice(nodes)
+            response = node.request("PUT", f"/v1/kv/{key}?timeout=2s", value, ROOT | {"If-None-Match": "*"}, timeout_s=3)
+            if response.status == 412:
+                # An earlier attempt has taken effect. Nobody else writes, so the store is still at its revision.
+                response = node.request("GET", f"/v1/kv?prefix={key}&count_only")
+            if response.status in RETRIED:
+                return False
+            if response.status not in (200, 201):
+                raise Violation(Promise.NEVER_STUCK, f"{node} rejects PUT {key}: {response}")
+            self.record(node, response, key, value, sent_us)
+            return True
+
+        self.waiter.until(f"PUT {key} succeeds", attempt)
+
     def put_large(self, size_bytes: int) -> None:
         self.put(f"large/{self.random.randrange(LARGE_KEYS)}", size_bytes)
 
@@ -114,13 +137,14 @@ class Client:
             self.put_new_key()
 
     @contextmanager
-    def writing(self) -> Iterator[None]:
+    def writing(self, is_forwarded: bool = False) -> Iterator[None]:
         """Keeps writing in the background. The block must not write, and must end with a quorum."""
         done = threading.Event()
+        write = self.create_new_key if is_forwarded else self.put_new_key
 
         def keep_writing() -> None:
             while not done.is_set():
-                self.put_new_key()
+                write()
                 done.wait(0.04)
 
         pool = ThreadPoolExecutor(max_workers=1)

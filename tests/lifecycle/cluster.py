@@ -54,7 +54,7 @@ class Cluster:
         self.previous = previous
         self.archive = archive
         self.waiter = waiter
-        self.nodes = [Node(name, 7000 + 2 * index, mode, program) for index, name in enumerate("abcde")]
+        self.nodes = [Node(name, 7000 + 2 * index, mode, program) for index, name in enumerate("abcdefgh")]
         self.members: list[Node] = []
         # A member that stays stopped, paused or full during the next steps, until `heal`. The others are a quorum.
         self.impaired: Node | None = None

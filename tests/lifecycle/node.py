@@ -49,6 +49,8 @@ class Flags(NamedTuple):
     listed: tuple["Node", ...]
     # Whether the node was set up to join an existing cluster.
     joins: bool = False
+    # The variables that make it follow another cluster.
+    following: dict[str, str] | None = None
 
 
 class Node:
@@ -103,11 +105,12 @@ class Node:
     def start(self, quota_bytes: int, *more: str) -> subprocess.Popen[bytes]:
         assert self.process is None, f"{self} is running"
         command = [self.program, *self.arguments(quota_bytes), *more]
+        environment = TUNING | (self.flags.following or {})
         with self.log.open("ab", buffering=0) as log:
             log.write(f"\n$ {' '.join(command)}\n".encode())
             self.log_offset = log.tell()
             self.started_at = time.monotonic()
-            self.process = subprocess.Popen(command, env=TUNING, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+            self.process = subprocess.Popen(command, env=environment, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
         self.was_ready = False
         self.has_served_values = False
         return self.process

@@ -16,6 +16,7 @@ import disks
 import members
 import recoveries
 import settings
+import standbys
 from cluster import Cluster
 
 
@@ -38,6 +39,14 @@ ARCHIVE_ACTIONS = {
     "branch-archive": Action(archives.branch, 0, allows_previous=False),
     "restore-archive": Action(archives.restore, 0, allows_previous=False),
 }
+# Sequences without an archive get these in turn, one for every few steps.
+STANDBY_ACTIONS = {
+    "switch": Action(standbys.switch, 0, allows_previous=False),
+    "interrupt-switch": Action(standbys.interrupt, 0, allows_previous=False),
+    "switch-back": Action(standbys.switch_back, 0, allows_previous=False),
+    "abort-switch": Action(standbys.abort, 0, allows_previous=False),
+}
+STEPS_PER_STANDBY = 8
 ACTIONS = {
     NOTHING: Action(lambda _cluster, _random: None, 0),
     "restart": Action(members.restart, 3),
@@ -64,6 +73,7 @@ ACTIONS = {
     "archive": Action(archives.start, 0),
     "read-archive": Action(archives.read, 0),
     **ARCHIVE_ACTIONS,
+    **STANDBY_ACTIONS,
 }
 
 
@@ -95,6 +105,10 @@ def wants_s3(seed: int) -> bool:
 def draw_actions(seed: int, steps: int) -> list[str]:
     drawn = Random(seed).choices(list(ACTIONS), [action.weight for action in ACTIONS.values()], k=steps)
     if not has_archive(seed):
+        places = Random(f"{seed}/standby")
+        names = list(STANDBY_ACTIONS)
+        for turn in range(steps // STEPS_PER_STANDBY):
+            drawn.insert(places.randrange(len(drawn)), names[(seed + seed // 8 + turn) % len(names)])
         return drawn
     # An even seed and the next deal the same deck from opposite ends.
     deck = Random(f"{seed // 2}/archive").sample(list(ARCHIVE_ACTIONS), len(ARCHIVE_ACTIONS))
