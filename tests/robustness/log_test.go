@@ -7,6 +7,7 @@ import (
 	"maps"
 	"os/exec"
 	"reflect"
+	"slices"
 	"strconv"
 
 	"go.etcd.io/etcd/tests/v3/framework/e2e"
@@ -60,7 +61,11 @@ func persistedRequests(program string, cluster *e2e.EtcdProcessCluster) (request
 			merged[index] = e
 		}
 	}
-	for index := uint64(1); index <= uint64(len(merged)); index++ {
+	first := uint64(1)
+	if *follow != "" { // The log begins after the seed.
+		first = slices.Min(slices.Collect(maps.Keys(merged)))
+	}
+	for index := first; index < first+uint64(len(merged)); index++ {
 		e, ok := merged[index]
 		if !ok || e.Error != "" {
 			return nil, fmt.Errorf("entry %d is missing or unreadable: %s", index, e.Error)
@@ -115,6 +120,8 @@ func (c *command) request() (*model.EtcdRequest, error) {
 	case "compact":
 		return &model.EtcdRequest{Type: model.Compact, Compact: &model.CompactRequest{Revision: c.Revision}}, nil
 	case "set_quota", "note_remaining", "renew":
+		return nil, nil
+	case "access": // The steps of a follower, too. What it has copied is taken from the source's own log.
 		return nil, nil
 	}
 	return nil, fmt.Errorf("the model has no command of the kind %q", c.Kind)

@@ -31,6 +31,7 @@ var (
 	folder   = flag.String("folder", "", "for data, logs, the history and result.json")
 	plantAll = flag.Bool("plant-all", false, "try every falsification, not just one")
 	kuberaft = flag.String("kuberaft", "", "the program that reads the logs; empty if the server is etcd")
+	follow   = flag.String("follow", "", "an etcd program; the cluster follows three of them, and is promoted")
 )
 
 func TestMain(m *testing.M) {
@@ -63,13 +64,14 @@ type result struct {
 }
 
 type round struct {
-	t       *testing.T
-	lg      *zap.Logger
-	cluster *e2e.EtcdProcessCluster
-	network *network
-	timeout time.Duration // of elections
-	logs    []e2e.LogsExpect
-	fell    int // see patient
+	t         *testing.T
+	lg        *zap.Logger
+	cluster   *e2e.EtcdProcessCluster
+	network   *network
+	timeout   time.Duration // of elections
+	logs      []e2e.LogsExpect
+	fell      int        // see patient
+	migration *migration // nil unless the cluster follows an etcd
 	result
 }
 
@@ -81,6 +83,10 @@ func (r *round) problem(format string, args ...any) {
 func TestRound(t *testing.T) {
 	fault, load := faults[*number%len(faults)], loads[*number%len(loads)]
 	r := &round{t: t, lg: zaptest.NewLogger(t)}
+	if *follow != "" {
+		r.migration, fault = newMigration(*number)
+		load = loads[(*number+*number/(2*len(moments)))%len(loads)] // shifted in each cycle, to reach all pairs
+	}
 	r.result = result{Name: fmt.Sprintf("%s/%d/%s", fault.name, fault.members, load.name), Stage: "start",
 		Counts: map[string]int{}, Errors: map[string]int{}, Caught: map[string]bool{}}
 	defer func() {
@@ -93,6 +99,7 @@ func TestRound(t *testing.T) {
 
 	r.Stage = "traffic"
 	history := r.record(fault, load.traffic, profile)
+	r.countValueReads()
 	r.stop()
 	unique := load.traffic.ExpectUniqueRevision()
 	defer func() {
@@ -115,6 +122,14 @@ func TestRound(t *testing.T) {
 		persisted, err = persistedRequests(*kuberaft, r.cluster)
 	}
 	require.NoError(t, err)
+	if r.migration != nil {
+		source := r.migration.sourceRequests(r)
+		persisted = slices.Concat(source, persisted)
+		if count := dropLateReads(history, source); count > 0 {
+			r.Name += fmt.Sprintf(" (%d excused)", count)
+		}
+		dropRefusals(history)
+	}
 
 	r.Stage = "validation"
 	r.judge(history, persisted, unique)
@@ -130,18 +145,28 @@ func (r *round) start(fault fault, rate traffic.KeyValue) traffic.Profile {
 	compaction := []*traffic.Compaction{&traffic.CompactionDefault, &traffic.CompactionDefault, &traffic.CompactionFrequent, nil}[dice.Intn(4)]
 	checkpoints, trailing := []string{"200ms", "5s"}[dice.Intn(2)], []uint64{100, 5000}[dice.Intn(2)]
 	leaseReads := dice.Intn(4) == 0
+	valueMemory := "64MiB"
+	if *number%3 == 0 { // A few values fit, and frequent checkpoints put the others on disk.
+		valueMemory = "4KiB"
+		checkpoints = "200ms"
+	}
 	if strings.HasSuffix(fault.name, "UntilSnapshot") {
 		checkpoints, trailing = "100ms", 10
 	}
 	r.timeout = time.Duration(timing[1]) * time.Millisecond
-	r.Settings = fmt.Sprintf("election=%v compaction=%v checkpoints=%s trailing=%d lease-reads=%v",
-		r.timeout, compaction, checkpoints, trailing, leaseReads)
+	r.Settings = fmt.Sprintf("election=%v compaction=%v checkpoints=%s trailing=%d lease-reads=%v value-memory=%s",
+		r.timeout, compaction, checkpoints, trailing, leaseReads, valueMemory)
 
 	config := e2e.NewConfig(e2e.WithClusterSize(fault.members), e2e.WithDataDirPath(*folder), e2e.WithKeepDataDir(true),
 		e2e.WithIsPeerTLS(fault.members > 1), e2e.WithPeerProxy(fault.members > 1), e2e.WithWatchProcessNotifyInterval(100*time.Millisecond),
 		e2e.WithSnapshotCount(trailing), e2e.WithSnapshotCatchUpEntries(trailing),
 		// kuberaft ignores --snapshot-count: its checkpoints come by the clock.
 		e2e.WithEnvVars(map[string]string{"KUBERAFT_CHECKPOINT_INTERVAL": checkpoints, "KUBERAFT_LEASE_READS": fmt.Sprint(leaseReads)}))
+	config.EnvVars["KUBERAFT_VALUE_MEMORY"] = valueMemory
+	if r.migration != nil {
+		r.migration.startSource(r)
+		config.EnvVars["KUBERAFT_FOLLOW"] = strings.Join(r.migration.source.EndpointsGRPC(), ",")
+	}
 	config.ServerConfig.TickMs, config.ServerConfig.ElectionMs, config.Logger = timing[0], timing[1], r.lg
 	var err error
 	r.cluster, err = e2e.InitEtcdProcessCluster(r.t, config)
@@ -165,6 +190,15 @@ func (r *round) record(fault fault, load traffic.Traffic, profile traffic.Profil
 	defer cancel()
 	base, ids := time.Now(), identity.NewIDProvider()
 	workers, watchers := client.NewSet(ids, base), client.NewSet(ids, base)
+	connect := func(endpoints []string) *client.RecordingClient {
+		c, err := workers.NewClient(endpoints)
+		require.NoError(r.t, err)
+		return c
+	}
+	if r.migration != nil {
+		load = &atBothClusters{Traffic: load, migration: r.migration, connect: connect}
+	}
+	load = &withLargeValues{Traffic: load, connect: func() *client.RecordingClient { return connect(r.cluster.EndpointsGRPC()) }}
 
 	injected := make(chan report.FailpointInjection, 1)
 	go func() {
