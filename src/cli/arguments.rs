@@ -44,6 +44,8 @@ fn flags_after_command(mut command: &Command, arguments: Vec<OsString>) -> (Vec<
         if let Some(subcommand) = command.find_subcommand(word) {
             command = subcommand;
             path.extend(rest.next());
+        } else if flag == Some("detailed-exit-codes") {
+            moved.extend(rest.next());
         } else if flag.is_some_and(is_connection) {
             let words = if text.contains('=') { 1 } else { 2 };
             moved.extend(rest.by_ref().take(words));

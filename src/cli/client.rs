@@ -8,6 +8,7 @@ use tokio::signal::unix::{SignalKind, signal};
 
 use super::CliError;
 use super::endpoints::Endpoints;
+use super::outcome::Outcome;
 use crate::client::wire::NO_CREDENTIALS;
 use crate::client::{self, ClientError, ClusterClient, WriteOutcome};
 use crate::config::Span;
@@ -69,26 +70,44 @@ impl ClientFlags {
 
     /// A request's failure, as told to people.
     pub(super) fn explain(&self, error: &ClientError) -> CliError {
-        match error {
-            ClientError::Connect { .. } => CliError::Failed(format!(
+        let message = match error {
+            ClientError::Connect { .. } => format!(
                 "no node is reachable at {} ({error}); check --endpoints, or start a local cluster with `kuberaft dev`",
                 self.endpoints.names()
-            )),
+            ),
             ClientError::Problem(problem) if problem.reason.as_deref() == Some(NO_CREDENTIALS) => {
-                CliError::Failed(format!("{error}; pass --user, --token-file or --peer-secret-file"))
+                format!("{error}; pass --user, --token-file or --peer-secret-file")
             }
-            _ => CliError::Failed(error.to_string()),
+            _ => with_likely_cause(error),
+        };
+        match Outcome::of(error) {
+            Some(outcome) => CliError::Detailed(outcome, message),
+            None => CliError::Failed(message),
         }
     }
 
     /// A write's failure, as told to people: also whether it may have been applied.
     pub(super) fn explain_write(&self, error: &ClientError) -> CliError {
         match (self.explain(error), error.outcome()) {
-            (CliError::Failed(message), WriteOutcome::Unknown) => CliError::Failed(format!(
-                "{message}; the write may have been applied, or may still be: read the key to check"
-            )),
+            (explained, WriteOutcome::Unknown) => explained.reworded(|message| {
+                format!("{message}; the write may have been applied, or may still be: read the key to check")
+            }),
             (explained, _) => explained,
         }
+    }
+}
+
+/// Describes a failure, with a hint if it is typical of an endpoint that is not a node's client port.
+pub(super) fn with_likely_cause(error: &ClientError) -> String {
+    match error {
+        ClientError::NotSent(_) | ClientError::Broken(_) => format!(
+            "{error}; if the node is up, check that --endpoints has its client port (--client-addr), not its peer port"
+        ),
+        ClientError::Unexpected { status: 404, .. } => format!(
+            "{error}; the endpoint does not serve kuberaft's API. If it is an etcd, copy its keys with \
+             `etcdctl get --prefix '' -w json > keys.json` and `kuberaft import keys.json`"
+        ),
+        _ => error.to_string(),
     }
 }
 

@@ -13,6 +13,7 @@ use clap::parser::ValueSource;
 use clap::{ArgMatches, Args, Command, Subcommand};
 use kuberaft_types::internal::{Column, Table};
 use serde::{Deserialize, Serialize};
+use toml_edit::{DocumentMut, Item, TableLike};
 
 use super::list::list;
 use super::output::{AnswerFormat, Format};
@@ -121,6 +122,9 @@ struct ContextFile {
     current: Option<String>,
     #[serde(default)]
     contexts: BTreeMap<String, ConnectionSettings>,
+    /// The file as it was read, with its comments.
+    #[serde(skip)]
+    text: String,
 }
 
 impl ContextFile {
@@ -132,7 +136,7 @@ impl ContextFile {
 
     fn read() -> Result<Self, CliError> {
         let Some(path) = Self::path() else { return Ok(Self::default()) };
-        let bytes = match std::fs::read(&path) {
+        let bytes = match input::small_file(&path) {
             Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => {
                 Vec::new()
             }
@@ -142,7 +146,9 @@ impl ContextFile {
         };
         let text =
             input::text(&bytes).map_err(|error| CliError::Usage(format!("{} {error}", path.display())))?;
-        toml::from_str(&text).map_err(|error| CliError::Usage(format!("{}: {error}", path.display())))
+        let file: Self =
+            toml::from_str(&text).map_err(|error| CliError::Usage(format!("{}: {error}", path.display())))?;
+        Ok(Self { text: String::from(&*text), ..file })
     }
 
     /// Returns the file's path, and its directory, which keeps other writers waiting while it is open.
@@ -158,9 +164,16 @@ impl ContextFile {
     }
 
     fn write(&self, path: &Path) -> Result<(), CliError> {
-        let text = toml::to_string(self)
-            .map_err(|error| CliError::Failed(format!("cannot save the contexts: {error}")))?;
-        file::write(path, text.as_bytes())
+        let failed =
+            |error: &dyn std::error::Error| CliError::Failed(format!("cannot save the contexts: {error}"));
+        // The parser attaches the comments at the top to the first entry, which may be removed.
+        let is_comment = |line: &&str| line.trim().is_empty() || line.trim_start().starts_with('#');
+        let top = self.text.split_inclusive('\n').take_while(is_comment).map(str::len).sum();
+        let (header, body) = self.text.split_at(top);
+        let mut document = body.parse::<DocumentMut>().map_err(|error| failed(&error))?;
+        update(document.as_table_mut(), &toml::Table::try_from(self).map_err(|error| failed(&error))?);
+        let header: String = header.lines().flat_map(|line| [line, "\n"]).collect();
+        file::write(path, format!("{header}{document}").as_bytes())
     }
 
     fn get(&self, name: &str) -> Result<&ConnectionSettings, CliError> {
@@ -179,6 +192,34 @@ impl ContextFile {
             [format!("{mark} {name}"), flags.join(" ")]
         };
         Table::new(["", ""].map(Column::left), self.contexts.iter().map(line)).to_string()
+    }
+}
+
+/// Gives `table` the strings and tables of `wanted`. The entries that remain keep their comments and their order.
+fn update(table: &mut dyn TableLike, wanted: &toml::Table) {
+    let names: Vec<_> = table.iter().map(|(name, _)| name.to_owned()).collect();
+    for name in names.iter().filter(|name| !wanted.contains_key(*name)) {
+        table.remove(name);
+    }
+    for (name, value) in wanted {
+        if !table.contains_key(name) {
+            let mut empty = toml_edit::Table::new();
+            empty.set_implicit(true);
+            table.insert(name, value.as_str().map_or(Item::Table(empty), toml_edit::value));
+        }
+        match (table.get_mut(name), value) {
+            (Some(Item::Value(old)), toml::Value::String(new)) if old.as_str() != Some(new.as_str()) => {
+                let comments = old.decor().clone();
+                *old = new.as_str().into();
+                *old.decor_mut() = comments;
+            }
+            (Some(old), toml::Value::Table(new)) => {
+                if let Some(old) = old.as_table_like_mut() {
+                    update(old, new);
+                }
+            }
+            _ => {}
+        }
     }
 }
 

@@ -1,6 +1,6 @@
 //! The flags by which a client command authenticates, and the prompts for passwords.
 
-use std::io::{self, IsTerminal, Read};
+use std::io::{self, IsTerminal};
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
@@ -111,13 +111,15 @@ fn prompt(question: &str, otherwise: &str) -> Result<String, CliError> {
 /// The password to set for `name`: from `file`, from standard input if that is no terminal, or else typed twice.
 pub(super) fn new_password(name: &str, file: Option<&Path>) -> Result<Password, CliError> {
     if let Some(path) = file {
-        return password_file(path).map_err(|error| CliError::Failed(error.to_string()));
+        return password_file(path)
+            .inspect(|password| warn_of_blanks(name, password))
+            .map_err(|error| CliError::Failed(error.to_string()));
     }
     if !io::stdin().is_terminal() {
-        let mut bytes = Vec::new();
-        let read = io::stdin().take(4 << 10).read_to_end(&mut bytes).map_err(PasswordError::Read);
-        return read
-            .and_then(|_| password(&bytes))
+        return crate::input::small_input(io::stdin())
+            .map_err(PasswordError::Read)
+            .and_then(|bytes| password(&bytes))
+            .inspect(|password| warn_of_blanks(name, password))
             .map_err(|error| CliError::Usage(format!("standard input holds no password: {error}")));
     }
     let advice = "use --new-password-file";
@@ -126,4 +128,11 @@ pub(super) fn new_password(name: &str, file: Option<&Path>) -> Result<Password, 
         return Err(CliError::Failed("the passwords do not match; nothing was changed".into()));
     }
     Ok(Password::new(typed))
+}
+
+/// Warns of whitespace that an editor does not show. Trimming it would lock out those who meant it.
+pub(super) fn warn_of_blanks(name: &str, password: &Password) {
+    if password.expose().trim() != password.expose() {
+        note!("warning: the password of {name:?} starts or ends with whitespace, which is part of it");
+    }
 }

@@ -4,13 +4,15 @@ use std::ffi::{OsStr, OsString};
 use std::io::Write;
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
-use std::process::Command;
 
 use clap::Args;
+use tokio::process::Command;
+use tokio::signal::unix::{SignalKind, signal};
 
 use super::client::{ClientFlags, block_on};
 use super::keys::{key, random_idempotency_key};
 use super::listing::shown;
+use super::outcome::Outcome;
 use super::{CliError, file, print};
 use crate::client::ClientError;
 use crate::client::wire::KeyEntry;
@@ -43,7 +45,7 @@ pub(super) fn run(args: &EditFlags) -> Result<(), CliError> {
         .tempfile()
         .map_err(|error| file::failed("create a file in", &std::env::temp_dir(), &error))?;
     draft.write_all(&before).map_err(|error| file::failed("write", draft.path(), &error))?;
-    let edited = run_editor(draft.path());
+    let edited = block_on(run_editor(draft.path()));
     // By its path, because editors replace the file.
     let mut after =
         std::fs::read(draft.path()).map_err(|error| file::failed("read", draft.path(), &error))?;
@@ -57,7 +59,11 @@ pub(super) fn run(args: &EditFlags) -> Result<(), CliError> {
         Ok(revision) => print::text(&format!("revision {revision}\n")),
         Err(error) => {
             draft.disable_cleanup(true);
-            Err(CliError::Failed(format!("{error}\nyour edit is kept in {}", draft.path().display())))
+            let message = format!("{error}\nyour edit is kept in {}", draft.path().display());
+            Err(match error {
+                CliError::Detailed(outcome, _) => CliError::Detailed(outcome, message),
+                _ => CliError::Failed(message),
+            })
         }
     }
 }
@@ -69,13 +75,26 @@ fn suffix(key: &[u8]) -> String {
     extension.filter(is_plain).map_or_else(String::new, |extension| format!(".{extension}"))
 }
 
-fn run_editor(path: &Path) -> Result<(), CliError> {
+async fn run_editor(path: &Path) -> Result<(), CliError> {
     let given = ["VISUAL", "EDITOR"].into_iter().filter_map(std::env::var_os).find(|name| !name.is_empty());
     let editor = given.unwrap_or_else(|| "vi".into());
+    let listen =
+        |kind| signal(kind).map_err(|error| CliError::Failed(format!("cannot listen for signals: {error}")));
+    // The terminal sends these to the editor too, which decides what they mean. This process and the shell must outlive it.
+    let _ignored = [listen(SignalKind::interrupt())?, listen(SignalKind::quit())?];
+    let mut script = OsString::from("trap : INT QUIT; ");
     // The variable may hold flags, as in `code --wait`.
-    let mut script = editor.clone();
+    script.push(&editor);
     script.push(" \"$1\"");
-    let why = match Command::new("sh").arg("-c").arg(script).arg("sh").arg(path).status() {
+    let mut terminate = listen(SignalKind::terminate())?;
+    let mut hangup = listen(SignalKind::hangup())?;
+    let mut shell = Command::new("sh");
+    let status = tokio::select! {
+        status = shell.arg("-c").arg(script).arg("sh").arg(path).status() => status,
+        _ = terminate.recv() => return Err(CliError::Interrupted("SIGTERM")),
+        _ = hangup.recv() => return Err(CliError::Interrupted("SIGHUP")),
+    };
+    let why = match status {
         Ok(status) if status.success() => return Ok(()),
         Ok(status) => status.to_string(),
         Err(error) => error.to_string(),
@@ -98,7 +117,8 @@ fn save(
             None => cluster.put_once(key, value.into(), condition, &name).await,
         };
         written.map(|written| written.revision).map_err(|error| match error {
-            ClientError::Problem(problem) if problem.code == "precondition_failed" => CliError::Failed(
+            ClientError::Problem(problem) if problem.code == "precondition_failed" => CliError::Detailed(
+                Outcome::ConditionFailed,
                 format!("the key `{}` changed while you were editing it; nothing was written", shown(key)),
             ),
             error => client.explain_write(&error),

@@ -8,7 +8,7 @@ use clap::Args;
 
 use super::client::{block_on, unless_interrupted};
 use super::listing::shown;
-use super::lock::HoldFlags;
+use super::lock::{HoldFlags, run_holding};
 use super::output::{AnswerFormat, Format};
 use super::{CliError, print};
 use crate::client::LockObserver;
@@ -16,6 +16,7 @@ use crate::client::wire::{KeyEntry, Text};
 
 const EXAMPLES: &str = r#"Examples:
   kuberaft elect scheduler "$(hostname)"  # campaign, and print a line when elected
+  kuberaft elect scheduler a -- ./run.sh  # lead for as long as a command runs
   kuberaft elect scheduler --listen       # print the leader and every change"#;
 
 /// The flags of `elect`.
@@ -23,14 +24,19 @@ const EXAMPLES: &str = r#"Examples:
 #[command(after_help = EXAMPLES)]
 pub(super) struct ElectFlags {
     /// Name of the election; its keys have the prefix NAME/
-    name: String,
+    #[arg(required_unless_present = "command")]
+    name: Option<String>,
 
     /// Value to publish for this candidate, such as its address
-    #[arg(required_unless_present = "listen", conflicts_with = "listen")]
+    #[arg(required_unless_present_any = ["listen", "command"], conflicts_with = "listen")]
     value: Option<OsString>,
 
+    /// Command to run once elected, as with `lock`
+    #[arg(last = true)]
+    command: Vec<OsString>,
+
     /// Print the current leader and every change, without campaigning
-    #[arg(short, long)]
+    #[arg(short, long, conflicts_with = "wait")]
     listen: bool,
 
     #[command(flatten)]
@@ -43,16 +49,26 @@ pub(super) struct ElectFlags {
 /// Leads, or shows who does, until a signal comes.
 pub(super) fn elect(args: ElectFlags) -> Result<(), CliError> {
     let format = args.answer.output;
-    let ended = match args.value {
-        Some(value) => args.hold.hold(&args.name, Text(value.into_vec().into()), async |own| {
+    // `--` also protects a name or a value that starts with a dash.
+    let has_value = args.value.is_some();
+    let mut words = args.command.into_iter();
+    let name = args.name.or_else(|| words.next()?.into_string().ok());
+    let value = args.value.or_else(|| words.next());
+    let command: Vec<_> = words.collect();
+    let is_valid = value.is_some() != args.listen && (has_value || command.is_empty());
+    let Some(name) = name.filter(|_| is_valid) else {
+        return Err(CliError::Usage("expected NAME VALUE [-- COMMAND], or NAME --listen".into()));
+    };
+    let ended = match value {
+        Some(value) => args.hold.hold(&name, Text(value.into_vec().into()), async |own| {
             show(Some(&own), format)?;
-            pending().await
+            if command.is_empty() { pending().await } else { run_holding(&command, &own).await }
         }),
-        None => listen(&args.name, &args.hold, format),
+        None => listen(&name, &args.hold, format),
     };
     match ended {
         // That is how it is told to end.
-        Err(CliError::Interrupted(_)) => Ok(()),
+        Err(CliError::Interrupted(_)) if command.is_empty() => Ok(()),
         ended => ended,
     }
 }

@@ -21,7 +21,8 @@ pub(super) const GROUPS: [(&str, &[&str]); 8] = [
 
 const FOOTER: &str =
     "Run `kuberaft COMMAND -h` for a command's flags, or `--help` to include the connection flags.
-Those may also come before the command: kuberaft --endpoints db:7001 get color";
+Those may also come before the command: kuberaft --endpoints db:7001 get color
+`kuberaft --version` prints the version, the feature level and the formats of the files.";
 
 /// Replaces the list of commands in the help of `command` with the groups.
 pub(super) fn grouped(command: Command) -> Command {

@@ -11,10 +11,11 @@ use serde::Serialize;
 use super::client::{ClientFlags, ReadMode, block_on};
 use super::lease::ttl;
 use super::moment::{ChosenState, MomentFlags, SourceFlags, entries};
+use super::outcome::Outcome;
 use super::output::{AnswerFormat, Format};
 use super::{CliError, listing, print, terminal};
 use crate::client::wire::{KeyEntry, Text};
-use crate::client::{GetResult, Listing};
+use crate::client::{ClientError, GetResult, Listing};
 use crate::types::{Condition, IdempotencyKey, LeaseId, Revision};
 
 /// Most that is read from standard input, in bytes: no server takes more.
@@ -23,7 +24,7 @@ const VALUE_BYTES_MAX: u64 = 12 << 20;
 const PUT_EXAMPLES: &str = "Examples:
   kuberaft put color blue
   kuberaft put color green --if-revision 7  # compare-and-swap
-  kuberaft put config - < config.json
+  kuberaft put config < config.json
   kuberaft put worker/3 busy --ttl 30       # expires after 30 s unless it is put again";
 const GET_EXAMPLES: &str = "Examples:
   kuberaft get color
@@ -43,8 +44,8 @@ pub(super) struct Put {
     /// The key
     key: OsString,
 
-    /// The value; - reads it from standard input
-    value: OsString,
+    /// The value; - reads it from standard input [default: standard input, if it is redirected]
+    value: Option<OsString>,
 
     #[command(flatten)]
     condition: IfRevision,
@@ -177,7 +178,7 @@ fn parse_idempotency_key(text: &str) -> Result<IdempotencyKey, String> {
 /// Sets a key.
 pub(super) fn put(args: Put) -> Result<(), CliError> {
     let key = key(args.key)?;
-    let value = if args.value == "-" { stdin()? } else { args.value.into_vec().into() };
+    let value = value(args.value)?;
     let condition = if args.if_absent { Condition::Absent } else { args.condition.condition() };
     let name = args.once.key()?;
     let written = block_on(async {
@@ -220,15 +221,18 @@ pub(super) fn get(args: Get) -> Result<(), CliError> {
             })
         }
     };
-    let found = found.ok_or_else(|| no_such_key(&key))?;
+    let found = found.ok_or_else(|| no_such_key_for("get", &key))?;
     let expected = args.expect.map(OsString::into_vec);
     if expected.is_some_and(|expected| expected != found.value) {
-        return Err(CliError::Failed(format!(
-            "the key `{}` has a different value: {} bytes, last modified at revision {}",
-            key.escape_ascii(),
-            found.value.len(),
-            found.mod_revision
-        )));
+        return Err(CliError::Detailed(
+            Outcome::ConditionFailed,
+            format!(
+                "the key `{}` has a different value: {} bytes, last modified at revision {}",
+                listing::shown(&key),
+                found.value.len(),
+                found.mod_revision
+            ),
+        ));
     }
     match args.answer.output {
         Format::Json => print::json(&KeyJson::new(&key, &found)),
@@ -272,7 +276,10 @@ pub(super) fn del(args: Del) -> Result<(), CliError> {
     let name = args.once.key()?;
     let revision = block_on(async {
         let deleted = args.client.cluster()?.delete_once(&key, args.condition.condition(), &name).await;
-        deleted.map_err(|error| args.client.explain_write(&error))
+        deleted.map_err(|error| match error {
+            ClientError::Problem(problem) if problem.code == "key_not_found" => no_such_key_for("del", &key),
+            error => args.client.explain_write(&error),
+        })
     })?;
     match args.answer.output {
         Format::Text => print::text(&format!("revision {revision}\n")),
@@ -306,7 +313,16 @@ fn del_prefix(args: Del) -> Result<(), CliError> {
 }
 
 pub(super) fn no_such_key(key: &[u8]) -> CliError {
-    CliError::Failed(format!("there is no key `{}`", key.escape_ascii()))
+    CliError::Detailed(Outcome::NotFound, format!("there is no key `{}`", listing::shown(key)))
+}
+
+/// Reports a missing key, and suggests `--prefix` if it looks like a folder or a pattern.
+fn no_such_key_for(command: &str, key: &[u8]) -> CliError {
+    let Some(prefix) = key.strip_suffix(b"*").or_else(|| key.ends_with(b"/").then_some(key)) else {
+        return no_such_key(key);
+    };
+    let line = format!("kuberaft {command} --prefix '{}'", listing::shown(prefix));
+    no_such_key(key).reworded(|message| format!("{message}; for all keys with this prefix, run `{line}`"))
 }
 
 pub(super) fn key(key: OsString) -> Result<Vec<u8>, CliError> {
@@ -314,6 +330,19 @@ pub(super) fn key(key: OsString) -> Result<Vec<u8>, CliError> {
         return Err(CliError::Usage("the key must not be empty".to_owned()));
     }
     Ok(key.into_vec())
+}
+
+fn value(given: Option<OsString>) -> Result<Bytes, CliError> {
+    if let Some(given) = given {
+        return if given == "-" { stdin() } else { Ok(given.into_vec().into()) };
+    }
+    let value = if std::io::stdin().is_terminal() { Bytes::new() } else { stdin()? };
+    // `put key $UNSET` in a script must not erase the value.
+    if value.is_empty() {
+        let advice = "pass it after the key or on standard input, or pass '' for an empty one";
+        return Err(CliError::Usage(format!("<VALUE> is missing: {advice}")));
+    }
+    Ok(value)
 }
 
 fn stdin() -> Result<Bytes, CliError> {

@@ -105,10 +105,7 @@ fn show(entry: &KeyEntry, format: Format) -> Result<(), CliError> {
     }
 }
 
-/// Bytes on one line of a terminal: as they are if they are text.
+/// Puts bytes on one line, escaping only control characters and what is not UTF-8.
 pub(super) fn shown(bytes: &[u8]) -> String {
-    match std::str::from_utf8(bytes) {
-        Ok(text) if !text.contains(char::is_control) => text.to_owned(),
-        _ => bytes.escape_ascii().to_string(),
-    }
+    super::terminal::escaped(bytes).replace('\n', "\\n").replace('\r', "\\r").replace('\t', "\\t")
 }

@@ -1,6 +1,7 @@
 //! `kuberaft lock`, and what it shares with `kuberaft elect`.
 
-use std::ffi::OsString;
+use std::ffi::{OsStr, OsString};
+use std::os::unix::ffi::OsStrExt;
 use std::os::unix::process::ExitStatusExt;
 
 use clap::Args;
@@ -9,7 +10,11 @@ use tokio::process::Command;
 use super::CliError;
 use super::client::{ClientFlags, block_on, unless_interrupted};
 use super::lease::ttl;
+use super::listing::shown;
+use super::outcome::Outcome;
+use crate::client::LockObserver;
 use crate::client::wire::{KeyEntry, Text};
+use crate::config::Span;
 
 const EXAMPLES: &str = "Examples:
   kuberaft lock backup -- ./backup.sh
@@ -22,7 +27,7 @@ pub(super) struct LockFlags {
     /// Name of the lock; its keys have the prefix NAME/
     name: String,
 
-    /// Command to run while holding the lock
+    /// Command to run while holding the lock; it gets `ETCD_LOCK_KEY` and `ETCD_LOCK_REV`
     #[arg(last = true, required = true)]
     command: Vec<OsString>,
 
@@ -37,6 +42,10 @@ pub(super) struct HoldFlags {
     #[arg(long, value_name = "TTL", default_value_t = 15, value_parser = ttl(2))]
     ttl: u64,
 
+    /// Give up after waiting this long for other clients; 0 does not wait [default: no limit]
+    #[arg(long, value_name = "DURATION")]
+    wait: Option<Span>,
+
     #[command(flatten)]
     pub(super) client: ClientFlags,
 }
@@ -44,8 +53,7 @@ pub(super) struct HoldFlags {
 /// Runs a command while a lock is held. Ends with the command's exit code.
 pub(super) fn lock(args: &LockFlags) -> Result<(), CliError> {
     let host = Text::new(format!("process {}", std::process::id()).as_bytes());
-    let code = args.hold.hold(&args.name, host, async |_| run(&args.command).await)?;
-    if code == 0 { Ok(()) } else { Err(CliError::Reported(code)) }
+    args.hold.hold(&args.name, host, async |own| run_holding(&args.command, &own).await)
 }
 
 impl HoldFlags {
@@ -64,7 +72,14 @@ impl HoldFlags {
             let mut keeper = client.another();
             let held = async {
                 let ticket = client.join_lock(name, value, lease).await.map_err(explain)?;
-                work(ticket.wait(&client).await.map_err(explain)?).await
+                let holder = LockObserver::new(name, client.another()).next().await.map_err(explain)?;
+                let turn = async { ticket.wait(&client).await.map_err(explain) };
+                let own = match holder {
+                    Some(holder) if holder.lease == Some(lease.lease) => holder,
+                    Some(holder) => self.wait_behind(name, &holder, turn).await?,
+                    None => turn.await?,
+                };
+                work(own).await
             };
             let ended = unless_interrupted(Box::pin(async {
                 tokio::select! {
@@ -77,19 +92,44 @@ impl HoldFlags {
             .await;
             // The work has ended, too: a command is killed when its future is dropped.
             let revoked = client.another().revoke_lease(lease.lease).await;
-            if let (Ok(_) | Err(CliError::Interrupted(_)), Err(error)) = (&ended, revoked) {
+            if let (Ok(_) | Err(CliError::Interrupted(_) | CliError::Reported(_)), Err(error)) =
+                (&ended, revoked)
+            {
                 note!("warning: cannot release the lock; it expires in {} s: {error}", self.ttl);
             }
             ended
         })
     }
+
+    async fn wait_behind(
+        &self,
+        name: &str,
+        holder: &KeyEntry,
+        turn: impl Future<Output = Result<KeyEntry, CliError>>,
+    ) -> Result<KeyEntry, CliError> {
+        let holder =
+            shown(&holder.value.as_ref().filter(|value| !value.0.is_empty()).unwrap_or(&holder.key).0);
+        note!("waiting for `{name}`, which is held by {holder}");
+        let Some(Span(longest)) = self.wait else { return turn.await };
+        tokio::time::timeout(longest, turn).await.map_err(|_| {
+            CliError::Detailed(Outcome::ConditionFailed, format!("`{name}` was not released within --wait"))
+        })?
+    }
 }
 
-/// Runs a command to its end and returns its exit code; as shells have it, 128 and its number for a signal.
-async fn run(command: &[OsString]) -> Result<u8, CliError> {
-    let program = command[0].display();
-    let status = Command::new(&command[0]).args(&command[1..]).kill_on_drop(true).status().await;
+/// Runs a command with what it needs to guard its writes, under the names that etcdctl uses.
+pub(super) async fn run_holding(words: &[OsString], own: &KeyEntry) -> Result<(), CliError> {
+    let mut command = Command::new(&words[0]);
+    command.env("ETCD_LOCK_KEY", OsStr::from_bytes(&own.key.0));
+    command.env("ETCD_LOCK_REV", own.create_revision.to_string());
+    run(command.args(&words[1..])).await
+}
+
+/// Runs a command to its end, and fails with its exit code; as shells have it, 128 and its number for a signal.
+pub(super) async fn run(command: &mut Command) -> Result<(), CliError> {
+    let status = command.kill_on_drop(true).status().await;
+    let program = command.as_std().get_program().display();
     let status = status.map_err(|error| CliError::Failed(format!("cannot run {program}: {error}")))?;
     let code = status.code().or_else(|| status.signal().map(|signal| 128 + signal)).unwrap_or(1);
-    Ok(u8::try_from(code).unwrap_or(1))
+    if code == 0 { Ok(()) } else { Err(CliError::Reported(u8::try_from(code).unwrap_or(1))) }
 }

@@ -172,9 +172,11 @@ fn explain(client: &ClientFlags, error: &ClientError, already: String) -> CliErr
         return CliError::Failed(already);
     }
     match (client.explain(error), error.outcome()) {
-        (CliError::Failed(message), WriteOutcome::Unknown) => CliError::Failed(format!(
-            "{message}; the change may have been applied, or may still be: check `kuberaft member list`"
-        )),
+        (explained, WriteOutcome::Unknown) => explained.reworded(|message| {
+            format!(
+                "{message}; the change may have been applied, or may still be: check `kuberaft member list`"
+            )
+        }),
         (explained, _) => explained,
     }
 }

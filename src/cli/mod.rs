@@ -40,6 +40,7 @@ mod log_outputs;
 mod manual;
 mod member;
 mod moment;
+mod outcome;
 mod output;
 mod place;
 mod plant;
@@ -76,17 +77,30 @@ use crate::server::ServerError;
 use crate::storage::StorageError;
 #[cfg_attr(clippy, expect(deprecated))]
 pub use compat::run;
+use outcome::Outcome;
 
 /// A strongly consistent key-value store, replicated with Raft
 #[derive(Debug, Parser)]
-#[command(name = "kuberaft", version, max_term_width = 100, after_help = EXIT_CODES)]
+#[command(name = "kuberaft", version, long_version = VERSION, max_term_width = 100, after_help = EXIT_CODES)]
 struct Cli {
     #[command(subcommand)]
     command: CliCommand,
+
+    /// Exit with 6 if something is not found, 7 if a condition fails, and 8 if the cluster is unavailable
+    #[arg(long, global = true, env = "KUBERAFT_DETAILED_EXIT_CODES", hide_env_values = true)]
+    #[arg(hide_short_help = true, display_order = 900, value_parser = clap::builder::BoolishValueParser::new())]
+    detailed_exit_codes: bool,
 }
 
+/// Scripts parse the first line. A test holds the others to the table that the upgrade notes go by.
+const VERSION: &str = concat!(
+    env!("CARGO_PKG_VERSION"),
+    "\nfeature level: 7\ndata directory format: 8\nbackup format: 3\narchived log format: 2"
+);
+
 const EXIT_CODES: &str =
-    "Exit codes: 0 success, 1 failure, 2 usage error, 3 damaged data, 4 disk failure, 5 identity rejected";
+    "Exit codes: 0 success, 1 failure, 2 usage error, 3 damaged data, 4 disk failure, 5 identity rejected
+With --detailed-exit-codes also: 6 not found, 7 condition failed, 8 cluster unavailable";
 
 #[derive(Debug, Subcommand)]
 enum CliCommand {
@@ -201,6 +215,12 @@ enum CliError {
     /// It was tried and failed.
     #[error("{0}")]
     Failed(String),
+    /// It failed in a way that has a detailed exit code.
+    #[error("{1}")]
+    Detailed(Outcome, String),
+    /// It printed its result, which counts as a success unless detailed exit codes were asked for.
+    #[error("the result has exit code {}", *.0 as u8)]
+    Negative(Outcome),
     /// It was asked in a way that makes no sense.
     #[error("{0}")]
     Usage(String),
@@ -246,9 +266,26 @@ enum CliError {
 }
 
 impl CliError {
+    /// Rewrites the message of a failure, and keeps its exit code.
+    fn reworded(self, reword: impl FnOnce(String) -> String) -> Self {
+        match self {
+            Self::Failed(message) => Self::Failed(reword(message)),
+            Self::Detailed(outcome, message) => Self::Detailed(outcome, reword(message)),
+            other => other,
+        }
+    }
+
+    fn detailed_exit_code(&self) -> u8 {
+        match self {
+            Self::Detailed(outcome, _) | Self::Negative(outcome) => *outcome as u8,
+            other => other.exit_code(),
+        }
+    }
+
     fn exit_code(&self) -> u8 {
         match self {
-            Self::Failed(_) | Self::Interrupted(_) | Self::Output(_) => 1,
+            Self::Negative(_) => 0,
+            Self::Failed(_) | Self::Detailed(..) | Self::Interrupted(_) | Self::Output(_) => 1,
             Self::Reported(code) => *code,
             Self::Usage(_) | Self::Flags(_) | Self::Setting(_) => 2,
             Self::Refused(_) => 5,
@@ -275,14 +312,16 @@ pub mod internal {
     /// A node calls `own_arena` to move a thread to another arena of the allocator, which only the binary links.
     #[must_use]
     pub fn main(own_arena: Option<fn()>) -> ExitCode {
-        match arguments::parse().and_then(|cli| dispatch(cli.command, own_arena)) {
+        let cli = arguments::parse();
+        let is_detailed = cli.as_ref().is_ok_and(|cli| cli.detailed_exit_codes);
+        match cli.and_then(|cli| dispatch(cli.command, own_arena)) {
             Ok(()) => ExitCode::SUCCESS,
             Err(CliError::Flags(error)) => report_usage(&error),
             Err(error) => {
-                if !matches!(error, CliError::Reported(_)) {
+                if !matches!(error, CliError::Reported(_) | CliError::Negative(_)) {
                     note!("error: {error}");
                 }
-                ExitCode::from(error.exit_code())
+                ExitCode::from(if is_detailed { error.detailed_exit_code() } else { error.exit_code() })
             }
         }
     }
@@ -334,7 +373,7 @@ fn dispatch(command: CliCommand, own_arena: Option<fn()>) -> Result<(), CliError
         CliCommand::Completion(args) => manual::complete(&args),
         CliCommand::Man(args) => manual::man(&args),
         CliCommand::Context(command) => context::run(*command),
-        CliCommand::Version => print::text(&Cli::command().render_version()),
+        CliCommand::Version => print::text(&Cli::command().render_long_version()),
     }
 }
 
@@ -356,6 +395,15 @@ mod tests {
 
     use super::arguments::without_empty_variables;
     use super::*;
+
+    #[test]
+    fn the_version_has_the_feature_level_and_the_documented_formats() {
+        let numbers: Vec<_> = VERSION.lines().filter_map(|line| Some(line.split_once(": ")?.1)).collect();
+        assert_eq!(numbers[0], crate::raft::FEATURE_LEVEL.0.to_string());
+        let row = format!("| {}, this version | Format {} |", numbers[0], numbers[1..].join(" | Format "));
+        let page = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/docs/compatibility.md"));
+        assert!(page.unwrap().contains(&row), "{row}");
+    }
 
     #[test]
     fn the_command_line_is_consistent() {
@@ -460,10 +508,10 @@ mod tests {
             let error = parse(line).unwrap_err();
             assert!(error.exit_code() == 2 && error.to_string().contains(part), "{line}: {error}");
         };
-        check("kuberaft", "Usage: kuberaft <COMMAND>");
+        check("kuberaft", "Usage: kuberaft [OPTIONS] <COMMAND>");
         check("kuberaft sreve", "unrecognized subcommand 'sreve'");
         check("kuberaft serve --nmae 1", "a similar argument exists: '--name'");
-        check("kuberaft put a", "<VALUE>");
+        check("kuberaft put", "<KEY>");
         check("kuberaft put a b --if-absent --if-revision 1", "cannot be used with");
         check("kuberaft get a --consistency perhaps", "invalid value 'perhaps'");
         check("kuberaft get a --endpoints nowhere", "expected host:port");

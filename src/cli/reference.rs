@@ -56,12 +56,15 @@ fn table<'a>(heading: &str, arguments: impl Iterator<Item = &'a Arg>) -> String 
 }
 
 fn section(command: &Command, path: &str, page: &mut String) {
-    if command.has_subcommands() {
-        for inner in command.get_subcommands().filter(|inner| !inner.is_hide_set()) {
-            section(inner, &format!("{path} {}", inner.get_name()), page);
-        }
-        return;
+    if !command.is_subcommand_required_set() {
+        describe(command, path, page);
     }
+    for inner in command.get_subcommands().filter(|inner| !inner.is_hide_set()) {
+        section(inner, &format!("{path} {}", inner.get_name()), page);
+    }
+}
+
+fn describe(command: &Command, path: &str, page: &mut String) {
     let about = command.get_about().map(ToString::to_string).unwrap_or_default();
     write!(page, "\n### {path}\n\n{}.", cell(&about)).unwrap();
     for alias in command.get_visible_aliases() {
@@ -84,6 +87,8 @@ fn commands() -> String {
     );
     let get = cli.find_subcommand("get").unwrap();
     page.push_str(&table("Flag", get.get_arguments().filter(|argument| argument.is_hide_short_help_set())));
+    page.push_str("\n## Flags of every command\n");
+    page.push_str(&table("Flag", cli.get_arguments()));
     for (title, names) in GROUPS {
         write!(page, "\n## {title}\n").unwrap();
         for name in names {
@@ -99,7 +104,8 @@ const HOLDING: &str = include_str!("limits.md.in");
 fn limits() -> String {
     let cli = Cli::command();
     let is_limit = |argument: &&Arg| {
-        argument.get_help_heading() == Some("Limits") || argument.get_long() == Some("quota-bytes")
+        argument.get_help_heading() == Some("Limits")
+            || matches!(argument.get_long(), Some("quota-bytes" | "memory-quota-bytes" | "value-memory"))
     };
     let flags = table("Flag", cli.find_subcommand("serve").unwrap().get_arguments().filter(is_limit));
     let mut page = format!(
@@ -108,9 +114,16 @@ fn limits() -> String {
          limit is that of the cgroup, or else the machine's memory.\n{flags}\n## Fixed\n\n| Resource | Maximum |\n| --- | ---: |\n"
     );
     for (resource, maximum) in [
-        ("Operations in a transaction branch", TXN_OPS_MAX as u64),
         ("Lease TTL in seconds, HTTP API", TTL_SECONDS_MAX),
         ("Lease TTL in seconds, etcd API", LEASE_SECONDS_MAX),
+        ("Members, including learners", crate::raft::MEMBERS_MAX as u64),
+        ("Password, in bytes", crate::types::Password::BYTES_MAX as u64),
+        ("Idempotency key, in bytes", crate::types::IdempotencyKey::BYTES_MAX as u64),
+        ("Configuration, key or certificate file, in MiB", crate::input::SMALL_FILE_BYTES_MAX >> 20),
+        (
+            "Compares of a transaction, and operations per branch (`--max-txn-ops` in `kuberaft etcd`)",
+            TXN_OPS_MAX as u64,
+        ),
     ] {
         writeln!(page, "| {resource} | {} |", HumanCount(maximum)).unwrap();
     }

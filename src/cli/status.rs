@@ -12,7 +12,8 @@ use serde::Serialize;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
-use super::client::{ClientFlags, block_on, unless_interrupted};
+use super::client::{ClientFlags, block_on, unless_interrupted, with_likely_cause};
+use super::outcome::Outcome;
 use super::output::{Layout, Output};
 use super::{CliError, print, terminal};
 use crate::client::wire::StoreUsage;
@@ -76,9 +77,12 @@ pub(super) fn run(args: &StatusFlags) -> Result<(), CliError> {
         return Err(CliError::Failed(several));
     }
     if answers.iter().any(|answer| answer.status.is_some()) {
-        printed
+        printed?;
+        let mut reports = answers.iter().filter_map(|answer| answer.status.as_ref());
+        let is_available = reports.any(|status| status.healthy && status.leader.is_some());
+        if is_available { Ok(()) } else { Err(CliError::Negative(Outcome::Unavailable)) }
     } else {
-        Err(CliError::Failed("no node is reachable; check --endpoints".to_owned()))
+        Err(CliError::Detailed(Outcome::Unavailable, "no node is reachable; check --endpoints".to_owned()))
     }
 }
 
@@ -109,7 +113,10 @@ async fn wait(args: &StatusFlags, longest: Duration) -> Result<Option<Vec<Endpoi
             }
         };
         if Instant::now() + LOOK_INTERVAL >= deadline {
-            return Err(CliError::Failed(format!("not ready after {longest:?}: {missing}")));
+            return Err(CliError::Detailed(
+                Outcome::Unavailable,
+                format!("not ready after {longest:?}: {missing}"),
+            ));
         }
         if missing != said {
             note!("waiting: {missing}");
@@ -199,7 +206,7 @@ async fn ask_each(args: &StatusFlags, endpoints: Vec<Endpoint>) -> Result<Vec<En
     let answers = answers.into_iter().map(|(_, endpoint, asked)| {
         let (status, usage, error) = match asked {
             Ok((status, usage)) => (Some(status), usage, None),
-            Err(error) => (None, None, Some(error.to_string())),
+            Err(error) => (None, None, Some(with_likely_cause(&error))),
         };
         EndpointStatus { endpoint: endpoint.to_string(), status, usage, error }
     });
@@ -222,6 +229,10 @@ fn table(answers: &[EndpointStatus]) -> String {
     // A table of no rows says nothing.
     let mut text = if rows.is_empty() { String::new() } else { Table::new(columns, rows).to_string() };
     for answer in answers {
+        for reason in answer.status.iter().flat_map(|status| &status.reasons) {
+            let reason = terminal::escaped(reason.as_bytes());
+            writeln!(text, "{}: {reason}", answer.endpoint).expect("writing to a string cannot fail");
+        }
         if let Some(error) = &answer.error {
             let error = styled(&Style::new().red(), error);
             writeln!(text, "{}: {error}", answer.endpoint).expect("writing to a string cannot fail");
@@ -258,13 +269,11 @@ fn styled(style: &Style, text: &str) -> String {
 fn row(endpoint: &str, status: &StatusReport) -> [String; 8] {
     let leader = status.leader.as_ref();
     let leader = leader.map(|leader| leader.name.clone().unwrap_or_else(|| leader.node_id.to_string()));
-    let ok = status.healthy.then_some("ok");
-    let health: Vec<&str> = ok.into_iter().chain(status.reasons.iter().map(String::as_str)).collect();
     let plain = Style::new();
-    let colour = match (status.healthy, status.reasons.is_empty()) {
-        (true, true) => Style::new().green(),
-        (true, false) => Style::new().yellow(),
-        (false, _) => Style::new().red(),
+    let (health, colour) = match (status.healthy, status.reasons.is_empty()) {
+        (true, true) => ("ok", Style::new().green()),
+        (true, false) => ("warning", Style::new().yellow()),
+        (false, _) => ("not ready", Style::new().red()),
     };
     [
         endpoint.to_owned(),
@@ -274,7 +283,7 @@ fn row(endpoint: &str, status: &StatusReport) -> [String; 8] {
         styled(&plain, leader.as_deref().unwrap_or("none")),
         status.commit_index.to_string(),
         status.applied_index.to_string(),
-        styled(&colour, &health.join("; ")),
+        styled(&colour, health),
     ]
 }
 
@@ -352,7 +361,8 @@ mod tests {
         let shown = table(&[answer("a:1", Some(report("one")), None), answer("b:1", None, Some("refused"))]);
         let expected = "\
 ENDPOINT  NAME  ROLE      TERM  LEADER  COMMIT  APPLIED  HEALTH
-a:1       one   follower  3     none    12345   12344    no leader
+a:1       one   follower  3     none    12345   12344    not ready
+a:1: no leader
 b:1: refused
 ";
         assert_eq!(shown, expected);
@@ -360,6 +370,6 @@ b:1: refused
         let waits =
             StatusReport { healthy: true, reasons: vec!["scaling down waits".into()], ..report("one") };
         let shown = table(&[answer("a:1", Some(waits), None)]);
-        assert!(shown.ends_with(" ok; scaling down waits\n"), "{shown}");
+        assert!(shown.ends_with(" warning\na:1: scaling down waits\n"), "{shown}");
     }
 }

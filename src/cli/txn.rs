@@ -9,6 +9,7 @@ use clap::{Args, value_parser};
 use super::client::{ClientFlags, block_on};
 use super::file::input_name;
 use super::keys::Once;
+use super::outcome::Outcome;
 use super::output::{AnswerFormat, Format};
 use super::{CliError, print};
 use crate::client::wire::TxnRequest;
@@ -65,7 +66,8 @@ pub(super) fn txn(args: Txn) -> Result<(), CliError> {
         let done = args.client.cluster()?.txn_once(&txn, &name).await;
         done.map_err(|error| args.client.explain_write(&error))
     })?;
-    print::json(&report)
+    print::json(&report)?;
+    if report.succeeded { Ok(()) } else { Err(CliError::Negative(Outcome::ConditionFailed)) }
 }
 
 fn read(file: &PathBuf) -> io::Result<Vec<u8>> {

@@ -1,19 +1,21 @@
 //! `kuberaft watch`.
 
-use std::ffi::OsString;
+use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
+use std::os::unix::fs::FileExt;
 
 use clap::{Args, value_parser};
 
 use super::client::{ClientFlags, block_on, unless_interrupted};
 use super::listing::shown;
 use super::output::{AnswerFormat, Format};
-use super::{CliError, print};
+use super::{CliError, file, lock, print};
 use crate::client::wire::{ChangeEntry, WatchEvent};
 use crate::types::Revision;
 
 const EXAMPLES: &str = "Examples:
   kuberaft watch color
+  kuberaft watch config -- ./reload.sh    # run a command for each change
   kuberaft watch --prefix app/ --since 7  # replay the changes after revision 7 first";
 
 /// The flags of `watch`.
@@ -24,8 +26,13 @@ const EXAMPLES: &str = "Examples:
 }))]
 pub(super) struct WatchFlags {
     /// The key [default: all keys]
-    #[arg(default_value = "", hide_default_value = true)]
-    key: OsString,
+    key: Option<OsString>,
+
+    /// Command to run for each change, with the value on standard input
+    ///
+    /// It gets `ETCD_WATCH_REVISION`, `ETCD_WATCH_EVENT_TYPE`, `ETCD_WATCH_KEY` and `ETCD_WATCH_VALUE`.
+    #[arg(last = true)]
+    command: Vec<OsString>,
 
     /// Watch all keys that start with KEY
     #[arg(long)]
@@ -47,22 +54,56 @@ pub(super) struct WatchFlags {
 }
 
 /// Prints changes of keys until it is interrupted.
-pub(super) fn watch(args: WatchFlags) -> Result<(), CliError> {
+pub(super) fn watch(mut args: WatchFlags) -> Result<(), CliError> {
+    if args.key.is_none() && args.command.len() > 1 {
+        return Err(CliError::Usage("a command needs a key before `--`; pass '' for all keys".into()));
+    }
+    // `--` also protects a key that starts with a dash.
+    let key = args.key.take().or_else(|| args.command.pop()).unwrap_or_default();
     block_on(unless_interrupted(async {
         let (cluster, since) = (args.client.cluster()?, args.since.map(Revision));
-        let mut watch = if args.prefix || args.key.is_empty() {
-            cluster.watch(&args.key.into_vec(), since)
+        let mut watch = if args.prefix || key.is_empty() {
+            cluster.watch(&key.into_vec(), since)
         } else {
-            cluster.watch_key(args.key.as_bytes(), since)
+            cluster.watch_key(key.as_bytes(), since)
         };
         let mut left = args.count;
         while left != Some(0) {
             let event = watch.next().await.map_err(|error| args.client.explain(&error))?;
             show(&event, args.answer.output)?;
+            if !args.command.is_empty() {
+                for change in &event.changes {
+                    run_for(change, event.revision, &args.command).await?;
+                }
+            }
             left = left.map(|left| left - 1);
         }
         Ok(())
     }))
+}
+
+async fn run_for(change: &ChangeEntry, revision: Revision, words: &[OsString]) -> Result<(), CliError> {
+    /// Linux refuses to start a program with a variable of twice this size.
+    const VARIABLE_BYTES_MAX: usize = 64 << 10;
+    let (kind, key, value) = match change {
+        ChangeEntry::Put(entry) => ("PUT", &entry.key, entry.value.clone()),
+        ChangeEntry::Delete { key, .. } => ("DELETE", key, None),
+    };
+    let value = value.unwrap_or_default().0;
+    let mut command = tokio::process::Command::new(&words[0]);
+    command.env("ETCD_WATCH_REVISION", revision.to_string()).env("ETCD_WATCH_EVENT_TYPE", kind);
+    for (name, bytes) in [("ETCD_WATCH_KEY", &key.0), ("ETCD_WATCH_VALUE", &value)] {
+        if bytes.len() > VARIABLE_BYTES_MAX || bytes.contains(&0) {
+            note!("warning: {name} is not set for revision {revision}: it is too long or has a NUL byte");
+            command.env_remove(name);
+        } else {
+            command.env(name, OsStr::from_bytes(bytes));
+        }
+    }
+    // Unlike a pipe, an unnamed file does not depend on the command reading it.
+    let input = tempfile::tempfile().and_then(|input| input.write_all_at(&value, 0).map(|()| input));
+    let input = input.map_err(|error| file::failed("create a file in", &std::env::temp_dir(), &error))?;
+    lock::run(command.args(&words[1..]).stdin(input)).await
 }
 
 /// Prints the changes of one revision.

@@ -28,7 +28,9 @@ pub mod internal {
     pub use crate::config::settings::NodeSettings;
     pub use crate::config::table::Setting;
     pub use crate::config::tls::GivenPeerTls;
-    pub use crate::declared::{AccessDocument, DocumentError, PasswordError, password, password_file};
+    pub use crate::declared::{
+        AccessDocument, DocumentError, PasswordError, explain_yaml, password, password_file,
+    };
     pub use crate::k8s::quorum_recovery::{RecoveryAdmin, RecoveryRecord, RecoveryStepError};
     pub use crate::k8s::release::Release;
     pub use crate::k8s::repair::{RepairStep, RolloutRepair};

@@ -9,10 +9,13 @@ use serde_json::json;
 
 use super::{
     AccessArgument, AccessFlags, RangeFlags, access_name, archiver, keys_name, on_one_line, shown_name,
-    shown_names,
+    shown_names, warn_of_wildcard,
 };
 use crate::cli::CliError;
+use crate::cli::credentials::warn_of_blanks;
+use crate::cli::file::{input_name, open};
 use crate::client::wire::{AccessRequest, AuthReport};
+use crate::input;
 use kuberaft_server::internal::AccessDocument;
 
 const DOCUMENT: &str = "Example of a document:
@@ -52,7 +55,7 @@ pub(in crate::cli) enum AuthCommand {
 
 #[derive(Clone, Debug, Args)]
 pub(in crate::cli) struct ApplyFlags {
-    /// Document to apply, in YAML or JSON
+    /// Document to apply, in YAML or JSON, or - for standard input
     file: PathBuf,
     /// Print the changes without applying them
     #[arg(long)]
@@ -112,11 +115,19 @@ pub(in crate::cli) fn run(command: AuthCommand) -> Result<(), CliError> {
 
 fn apply(ApplyFlags { file, dry_run, mut common }: ApplyFlags) -> Result<(), CliError> {
     let wrong =
-        |error: &dyn Error| CliError::Failed(format!("{}: {error}; nothing was changed", file.display()));
-    let bytes = std::fs::read(&file).map_err(|error| wrong(&error))?;
+        |error: &dyn Error| CliError::Failed(format!("{}: {error}; nothing was changed", input_name(&file)));
+    let bytes = open(&file).and_then(input::small_input).map_err(|error| wrong(&error))?;
     let document = AccessDocument::parse(&bytes).map_err(|error| wrong(&error))?;
     let declaration =
         document.with_files(file.parent().unwrap_or(Path::new(""))).map_err(|error| wrong(&error))?;
+    for user in &declaration.users {
+        if let Some(password) = &user.password {
+            warn_of_blanks(&user.name, password);
+        }
+    }
+    let permissions = declaration.roles.iter().flat_map(|role| &role.permissions);
+    let keys = permissions.flat_map(|permission| permission.key.iter().chain(&permission.prefix));
+    keys.chain(declaration.quotas.iter().map(|quota| &quota.prefix)).for_each(warn_of_wildcard);
     let locks_out_archiver = declaration.enabled == Some(true)
         && archiver::is_running(&common.client)
         && common.ask(async |cluster| cluster.whoami().await).is_ok_and(|report| !report.enabled);

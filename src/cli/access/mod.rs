@@ -92,6 +92,13 @@ impl AccessFlags {
 
     /// Makes a change, and says that it is `done`.
     fn change(&self, change: &AccessRequest, done: &str) -> Result<(), CliError> {
+        match change {
+            AccessRequest::GrantPermission { permission, .. } => {
+                permission.key.iter().chain(&permission.prefix).for_each(warn_of_wildcard);
+            }
+            AccessRequest::SetQuota(quota) => warn_of_wildcard(&quota.prefix),
+            _ => {}
+        }
         self.ask(async |cluster| cluster.change_access(change).await)?;
         self.show(&serde_json::json!({ "changes": [done] }), &(on_one_line(done) + "\n"))
     }
@@ -104,6 +111,12 @@ impl AccessFlags {
     }
 }
 
+fn warn_of_wildcard(keys: &Text) {
+    if keys.0.contains(&b'*') {
+        note!("warning: the * in `{}` is not a wildcard; use a prefix that ends before it", shown(keys));
+    }
+}
+
 /// Lists the names of roles.
 fn shown_names(names: &[String]) -> String {
     names.iter().map(|name| shown_name(name)).collect::<Vec<_>>().join(", ")
@@ -112,7 +125,7 @@ fn shown_names(names: &[String]) -> String {
 /// Bytes as people can read them.
 fn shown(Text(bytes): &Text) -> String {
     std::str::from_utf8(bytes)
-        .map_or_else(|_| bytes.escape_ascii().to_string(), |text| text.escape_debug().to_string())
+        .map_or_else(|_| super::listing::shown(bytes), |text| text.escape_debug().to_string())
 }
 
 fn access_name(permission: &PermissionEntry) -> &'static str {

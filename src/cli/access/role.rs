@@ -6,6 +6,7 @@ use super::{
     AccessArgument, AccessFlags, NamedFlags, RangeFlags, access_name, keys_name, shown_name, source, table,
 };
 use crate::cli::CliError;
+use crate::cli::outcome::Outcome;
 use crate::client::wire::{AccessRequest, RoleEntry};
 use crate::kv::access::ROOT;
 
@@ -22,6 +23,8 @@ pub(in crate::cli) enum RoleCommand {
     Revoke(RevokePermissionFlags),
     /// List roles and their permissions
     List(AccessFlags),
+    /// Show a role and its permissions
+    Get(NamedFlags),
 }
 
 #[derive(Clone, Debug, Args)]
@@ -65,6 +68,19 @@ pub(in crate::cli) fn run(command: RoleCommand) -> Result<(), CliError> {
             let permission = keys.with(AccessArgument::Readwrite);
             let done = format!("{} revoked from role {role}", keys_name(&permission));
             common.change(&AccessRequest::RevokePermission { role, permission }, &done)
+        }
+        RoleCommand::Get(NamedFlags { name, common }) => {
+            let roles = common.ask(async |cluster| cluster.roles().await)?;
+            let shown = shown_name(&name);
+            let missing = || CliError::Detailed(Outcome::NotFound, format!("there is no role {shown}"));
+            let role = roles.iter().find(|role| role.name == name).ok_or_else(missing)?;
+            let mut lines = vec![format!("Role: {shown}\n")];
+            lines.extend(
+                role.permissions
+                    .iter()
+                    .map(|given| format!("{} on {}\n", access_name(given), keys_name(given))),
+            );
+            common.show(role, &lines.concat())
         }
         RoleCommand::List(common) => {
             let roles = common.ask(async |cluster| cluster.roles().await)?;

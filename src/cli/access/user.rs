@@ -7,6 +7,7 @@ use clap::{Args, Subcommand};
 use super::{AccessFlags, NamedFlags, shown_name, shown_names, source, table};
 use crate::cli::CliError;
 use crate::cli::credentials::new_password;
+use crate::cli::outcome::Outcome;
 use crate::client::wire::AccessRequest;
 
 #[derive(Clone, Debug, Subcommand)]
@@ -23,6 +24,8 @@ pub(in crate::cli) enum UserCommand {
     Grant(HolderFlags),
     /// Revoke a role from a user
     Revoke(HolderFlags),
+    /// Show a user and its roles
+    Get(NamedFlags),
     /// List users and their roles
     List(AccessFlags),
 }
@@ -84,6 +87,13 @@ pub(in crate::cli) fn run(command: UserCommand) -> Result<(), CliError> {
         UserCommand::Revoke(HolderFlags { name, role, common }) => {
             let done = format!("role {role} revoked from user {name}");
             common.change(&AccessRequest::RevokeRole { user: name, role }, &done)
+        }
+        UserCommand::Get(NamedFlags { name, common }) => {
+            let users = common.ask(async |cluster| cluster.users().await)?;
+            let shown = shown_name(&name);
+            let missing = || CliError::Detailed(Outcome::NotFound, format!("there is no user {shown}"));
+            let user = users.iter().find(|user| user.name == name).ok_or_else(missing)?;
+            common.show(user, &format!("User: {shown}\nRoles: {}\n", shown_names(&user.roles)))
         }
         UserCommand::List(common) => {
             let users = common.ask(async |cluster| cluster.users().await)?;

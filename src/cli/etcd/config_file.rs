@@ -63,12 +63,12 @@ fn first_document(content: &str) -> &str {
 /// Each setting, with the name of its flag, which may be unknown.
 pub(super) fn read(path: &Path) -> Result<Vec<(String, GivenValue)>, CliError> {
     let wrong = |why: String| CliError::Usage(format!("configuration file {}: {why}", path.display()));
-    let bytes = std::fs::read(path).map_err(|error| wrong(error.to_string()))?;
+    let bytes = input::small_file(path).map_err(|error| wrong(error.to_string()))?;
     let content = input::text(&bytes).map_err(|error| wrong(format!("it {error}")))?;
     // No line is quoted, since one may hold a password. `proxy: off` is a word, as in etcd's sample file.
     let options = serde_saphyr::options! { with_snippet: false, strict_booleans: true, duplicate_keys: DuplicateKeyPolicy::LastWins };
     let settings = match serde_saphyr::from_str_with_options(first_document(&content), options)
-        .map_err(|error| wrong(error.to_string()))?
+        .map_err(|error| wrong(kuberaft_server::internal::explain_yaml(&error)))?
     {
         Value::Object(settings) => settings,
         Value::Null => return Err(wrong("it is empty".into())),

@@ -71,6 +71,29 @@ struct ImportReport {
 
 /// Sets the keys of a file.
 pub(super) fn import(args: &ImportFlags) -> Result<(), CliError> {
+    import_keys(args).map_err(|error| match other_command(&args.file) {
+        Some(hint) => error.reworded(|message| format!("{message}\n{hint}")),
+        None => error,
+    })
+}
+
+/// Suggests the command for a file that is a whole database instead of an export.
+fn other_command(path: &std::path::Path) -> Option<&'static str> {
+    if path.join("member").is_dir() {
+        return Some("this looks like a data directory of etcd: use `kuberaft import-etcd`");
+    }
+    // Opening a pipe again would block.
+    let mut file = path.is_file().then(|| std::fs::File::open(path))?.ok()?;
+    let mut head = [0; 8];
+    std::io::Read::read_exact(&mut file, &mut head).ok()?;
+    match &head {
+        b"kuberaft" => Some("this looks like a backup: use `kuberaft snapshot restore`"),
+        [0, 0, 0, 0, 0, 0, 0, 0] => Some("if this is a snapshot of etcd, use `kuberaft import-etcd`"),
+        _ => None,
+    }
+}
+
+fn import_keys(args: &ImportFlags) -> Result<(), CliError> {
     let mut importer = Importer {
         flags: &args.client,
         cluster: args.client.cluster()?,
@@ -177,6 +200,6 @@ impl Importer<'_> {
             }
             [] => "the end".to_owned(),
         };
-        CliError::Failed(format!("{place}: {}", self.flags.explain_write(error)))
+        self.flags.explain_write(error).reworded(|message| format!("{place}: {message}"))
     }
 }

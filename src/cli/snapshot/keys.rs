@@ -1,6 +1,5 @@
 //! The flag and the command for the keys that encrypt backups.
 
-use std::fs;
 use std::io::{Cursor, Read};
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
@@ -86,7 +85,7 @@ impl KeyFlags {
         if let Some(keyring) = self.keyring.get() {
             return Ok(keyring.clone());
         }
-        let bytes = fs::read(path).map_err(|error| failed("read", path, &error))?;
+        let bytes = crate::input::small_file(path).map_err(|error| failed("read", path, &error))?;
         Keyring::parse(&crate::input::text(&bytes).unwrap_or_else(|_| String::from_utf8_lossy(&bytes)))
             .map(|keyring| self.keyring.get_or_init(|| keyring).clone())
             .map_err(|what| CliError::Usage(format!("--encryption-key-file {}: {what}", path.display())))

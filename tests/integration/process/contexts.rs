@@ -71,3 +71,16 @@ fn contexts_that_are_saved_at_the_same_time_are_all_kept() {
     });
     assert_eq!(run(home.path(), "context list").1.lines().count(), 16);
 }
+
+#[test]
+fn comments_stay_in_the_file() {
+    let home = tempfile::tempdir().unwrap();
+    let path = home.path().join("kuberaft/contexts.toml");
+    fs::create_dir(path.parent().unwrap()).unwrap();
+    let context = "\n# production\n[contexts.a]\n# ask first\nendpoints = \"127.0.0.1:1\" # tunnel\n";
+    fs::write(&path, format!("# mine\ncurrent = 'a'\n{context}")).unwrap();
+    for line in ["set b --kube kv", "set a --endpoints 127.0.0.1:2", "unset", "delete b"] {
+        assert_eq!(run(home.path(), &format!("context {line}")).0, 0, "{line}");
+    }
+    assert_eq!(fs::read_to_string(path).unwrap(), format!("# mine\n{}", context.replace(":1", ":2")));
+}

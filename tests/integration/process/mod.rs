@@ -56,6 +56,7 @@ mod recover;
 mod released;
 mod report;
 mod rolled_back;
+mod scripting;
 mod settings;
 mod snapshots;
 mod start;

@@ -45,7 +45,7 @@ fn bearer(token: &str) -> io::Result<HeaderValue> {
 }
 
 fn read_token(path: &Path) -> io::Result<HeaderValue> {
-    let bytes = std::fs::read(path)?;
+    let bytes = input::small_file(path)?;
     bearer(input::text(&bytes).map_err(|error| invalid(format!("it {error}")))?.trim())
 }
 

@@ -1,7 +1,6 @@
 //! From PEM files to what rustls works with, each step with a message that names the file.
 
-use std::fs::File;
-use std::io::{self, Read};
+use std::io;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -17,9 +16,6 @@ use x509_parser::parse_x509_certificate;
 
 use super::{IdentitySettings, TlsError};
 use crate::input;
-
-/// No chain and no list of authorities is larger, in bytes.
-const FILE_BYTES_MAX: u64 = 4 << 20;
 
 /// What does the cryptography, for all of them.
 pub(super) fn provider() -> Arc<CryptoProvider> {
@@ -45,16 +41,7 @@ pub(super) struct CertificateAndKey {
 
 /// A file's content.
 pub(super) fn read(path: &Path) -> Result<Vec<u8>, TlsError> {
-    let mut bytes = Vec::new();
-    let read = File::open(path).and_then(|file| file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes));
-    let read = read.and_then(|_| match bytes.len() as u64 {
-        0..=FILE_BYTES_MAX => Ok(()),
-        _ => Err(io::Error::new(
-            io::ErrorKind::FileTooLarge,
-            format!("it is larger than {FILE_BYTES_MAX} bytes"),
-        )),
-    });
-    read.map(|()| bytes).map_err(|error| TlsError::Read { path: path.to_owned(), error })
+    input::small_file(path).map_err(|error| TlsError::Read { path: path.to_owned(), error })
 }
 
 /// The text of a PEM file without byte order marks. A chain that was joined from several files has one before each

@@ -69,7 +69,7 @@ impl JwtSettings {
         let read = |name| {
             let path = options.get(name).filter(|path| !path.is_empty());
             path.map(|path| {
-                std::fs::read(path).or_else(|error| wrong(format!("cannot read {path}: {error}")))
+                input::small_file(path).or_else(|error| wrong(format!("cannot read {path}: {error}")))
             })
         };
         let (private, public) = (read("priv-key").transpose()?, read("pub-key").transpose()?);

@@ -45,7 +45,7 @@ impl IssuerSettings {
     /// # Errors
     /// A message that names the flag and the file.
     pub fn read(&self) -> Result<IssuerKeys, String> {
-        let read = std::fs::read(&self.keys_file).map_err(|error| error.to_string());
+        let read = input::small_file(&self.keys_file).map_err(|error| error.to_string());
         read.and_then(|bytes| IssuerKeys::parse(&self.issuer, &bytes))
             .map_err(|error| format!("--service-account-keys {}: {error}", self.keys_file.display()))
     }

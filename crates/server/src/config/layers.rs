@@ -28,7 +28,7 @@ pub(super) fn read_variables(
 /// Reads the file that a flag or a variable has named, if one has.
 pub(super) fn read_file(builder: &mut SettingsBuilder) -> Result<(), SettingError> {
     let Some(path) = builder.file.clone() else { return Ok(()) };
-    let bytes = match std::fs::read(&path) {
+    let bytes = match input::small_file(&path) {
         Ok(bytes) => bytes,
         Err(error) => return Err(SettingProblem::FileRead { path, error }.of(Setting::ConfigFile)),
     };

@@ -11,8 +11,10 @@ use std::path::PathBuf;
 pub enum DocumentError {
     #[error("it {0}")]
     Encoding(Box<dyn Error + Send + Sync>),
-    #[error(transparent)]
+    #[error("{}", explain_yaml(.0))]
     Syntax(Box<serde_saphyr::Error>),
+    #[error("it has multiple YAML documents; merge them into one")]
+    SeveralDocuments,
     #[error("it is empty; to remove everything that was declared, write {{}}")]
     Empty,
     #[error("user {user:?}: {error}")]
@@ -48,4 +50,15 @@ pub enum PasswordError {
     SecretOutsideChart,
     #[error("`passwordFile` works only with `kuberaft auth apply`; use `passwordSecret`")]
     FileInChart,
+}
+
+/// Describes a mistake in YAML without the parser's options, events and Rust types.
+#[must_use]
+pub fn explain_yaml(error: &serde_saphyr::Error) -> String {
+    error
+        .render_with_formatter(&serde_saphyr::UserMessageFormatter)
+        .replace("expected sequence start", "expected a list")
+        .replace("expected mapping start", "expected fields of the form `key: value`")
+        .replace("expected string scalar", "expected text")
+        .replace("invalid u64", "expected a whole number such as 50000")
 }

@@ -10,22 +10,28 @@ mod tests;
 
 use std::path::{Path, PathBuf};
 
-use serde::Deserialize;
+use serde::{Deserialize, Deserializer};
 
 use crate::api::http::desired_access;
-use crate::client::wire::{AccessDeclaration, QuotaLimits, RoleDeclaration, Text, UserDeclaration};
+use crate::client::wire::{
+    AccessDeclaration, PermissionEntry, QuotaLimits, RoleDeclaration, Text, UserDeclaration,
+};
 use crate::input;
 use crate::types::Password;
-pub use error::{DocumentError, PasswordError};
+pub use error::{DocumentError, PasswordError, explain_yaml};
 
 /// A document that was parsed.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields, rename_all = "camelCase")]
 pub struct AccessDocument {
     enabled: Option<bool>,
-    roles: Vec<RoleDeclaration>,
+    #[serde(deserialize_with = "list")]
+    roles: Vec<DocumentRole>,
+    #[serde(deserialize_with = "list")]
     users: Vec<DocumentUser>,
+    #[serde(deserialize_with = "list")]
     service_accounts: Vec<DocumentAccount>,
+    #[serde(deserialize_with = "list")]
     quotas: Vec<DocumentQuota>,
 }
 
@@ -33,10 +39,23 @@ pub struct AccessDocument {
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
 struct DocumentUser {
     name: String,
-    #[serde(default)]
+    #[serde(default, deserialize_with = "list")]
     roles: Vec<String>,
     password_file: Option<PathBuf>,
     password_secret: Option<SecretKey>,
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct DocumentRole {
+    name: String,
+    #[serde(default, deserialize_with = "list")]
+    permissions: Vec<PermissionEntry>,
+}
+
+/// Reads a list. In YAML, one whose items are all commented out is null.
+fn list<'de, D: Deserializer<'de>, T: Deserialize<'de>>(from: D) -> Result<Vec<T>, D::Error> {
+    Option::deserialize(from).map(Option::unwrap_or_default)
 }
 
 /// A key of a Secret in the cluster's namespace.
@@ -57,7 +76,7 @@ fn password_key() -> String {
 struct DocumentAccount {
     namespace: String,
     name: String,
-    #[serde(default)]
+    #[serde(default, deserialize_with = "list")]
     roles: Vec<String>,
 }
 
@@ -79,9 +98,13 @@ impl AccessDocument {
     pub fn parse(bytes: &[u8]) -> Result<Self, DocumentError> {
         let text = input::text(bytes).map_err(|error| DocumentError::Encoding(error.into()))?;
         let options = serde_saphyr::options! { with_snippet: false };
-        let parsed: Option<Self> = serde_saphyr::from_str_with_options(&text, options)
+        // This skips empty documents, such as the one after a final `---`.
+        let mut parsed: Vec<Self> = serde_saphyr::from_multiple_with_options(&text, options)
             .map_err(|error| DocumentError::Syntax(error.into()))?;
-        parsed.ok_or(DocumentError::Empty)
+        if parsed.len() > 1 {
+            return Err(DocumentError::SeveralDocuments);
+        }
+        parsed.pop().ok_or(DocumentError::Empty)
     }
 
     /// The declaration, with the passwords from files. Their paths are relative to `folder`.
@@ -128,7 +151,10 @@ impl AccessDocument {
         password_of: impl Fn(&DocumentUser) -> Result<Option<Password>, PasswordError>,
     ) -> Result<AccessDeclaration, DocumentError> {
         let mut declaration = AccessDeclaration::default();
-        (declaration.enabled, declaration.roles) = (self.enabled, self.roles.clone());
+        declaration.enabled = self.enabled;
+        for DocumentRole { name, permissions } in &self.roles {
+            declaration.roles.push(RoleDeclaration { name: name.clone(), permissions: permissions.clone() });
+        }
         for user in &self.users {
             let password = password_of(user)
                 .map_err(|error| DocumentError::Password { user: user.name.clone(), error })?;
@@ -183,7 +209,7 @@ pub fn password(bytes: &[u8]) -> Result<Password, PasswordError> {
 /// # Errors
 /// The file cannot be read, or is not one line of text.
 pub fn password_file(path: &Path) -> Result<Password, PasswordError> {
-    let read = std::fs::read(path).map_err(PasswordError::Read);
+    let read = input::small_file(path).map_err(PasswordError::Read);
     read.and_then(|bytes| password(&bytes))
         .map_err(|error| PasswordError::InFile { path: path.into(), error: error.into() })
 }

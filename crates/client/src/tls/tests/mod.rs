@@ -245,7 +245,7 @@ fn each_wrong_file_is_told_what_is_wrong() {
     let expired = authority.sign("expired", &["a"], 2001);
     check(&PeerSettings { identity: expired, ..good.clone() }, "has expired: it was valid until Jan  1");
     check(&PeerSettings { allowed_name: Some("a b".into()), ..good.clone() }, "invalid TLS server name");
-    check(&with_cert(file("large", &vec![b'x'; 5 << 20])), "it is larger than 4194304 bytes");
+    check(&with_cert(file("large", &vec![b'x'; 17 << 20])), "it is larger than 16 MiB");
 }
 
 #[test]

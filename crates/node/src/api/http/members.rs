@@ -60,7 +60,8 @@ fn detail(service: &Service, status: &ReplicaStatus, id: NodeId, member: &Member
         peer_addr: member.peer_addr.clone(),
         stays_learner: member.stays_learner,
         match_index: seen.map(|(index, _)| index),
-        lag_entries: seen.map(|(index, _)| last.0.saturating_sub(index.0)),
+        // A new leader has index 0 for each member until that responds, whatever its log holds.
+        lag_entries: seen.filter(|(index, _)| index.0 > 0).map(|(index, _)| last.0.saturating_sub(index.0)),
         silent_ms: seen.map(|(_, silent)| u64::try_from(silent.as_millis()).unwrap_or(u64::MAX)),
     }
 }
