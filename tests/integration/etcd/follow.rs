@@ -109,6 +109,7 @@ fn a_follower_responds_like_an_etcd_while_it_forwards_and_after_its_promotion() 
     run(&cluster, "follow forward", 0);
     let member = &cluster.nodes[cluster.other(cluster.leader())].client;
     compare_at(member, 800);
+    assert!(!cluster.nodes[0].log().contains("before its retention"));
     run(&cluster, "follow promote --yes", 0);
     compare_at(member, 200);
 }
@@ -144,16 +145,24 @@ fn a_lock_and_a_lease_without_keys_outlast_the_promotion() {
 
 #[test]
 fn a_source_that_is_no_longer_the_same_stops_the_follower() {
-    for cause in ["compacted its history", "has gone back", "different hash"] {
+    for cause in ["compacted its history", "has gone back", "does not fit", "different hash"] {
         let Some(mut etcd) = Etcd::start() else { return };
-        etcd.put("k", "old");
+        let fill = |etcd: &Etcd, value| {
+            etcd.put("k", value);
+            // Only the hash sees beyond the last changes.
+            for _ in (0..10).filter(|_| cause == "different hash") {
+                etcd.put("same", "v");
+            }
+        };
+        fill(&etcd, "old");
         let mut cluster = etcd.follower(1);
         cluster.nodes[0].kill();
         match cause {
             "has gone back" => etcd.replace(),
-            "different hash" => {
+            "does not fit" | "different hash" => {
                 etcd.replace();
-                etcd.put("k", "new");
+                fill(&etcd, "new");
+                etcd.put("later", "v");
             }
             _ => {
                 for _ in 0..3 {
@@ -171,6 +180,13 @@ fn a_source_that_is_no_longer_the_same_stops_the_follower() {
         }
         assert_eq!(cluster.nodes[0].metric("kuberaft_follow_has_problem"), Some(1));
         assert!(etcd.put("k", "v")["header"].is_object());
+        if cause == "does not fit" {
+            assert_eq!(
+                cluster.nodes[0].status().unwrap().revision.0,
+                2,
+                "nothing of the other history is copied"
+            );
+        }
     }
 }
 
@@ -179,7 +195,7 @@ fn users_are_copied_and_a_large_delete_fits() {
     let Some(etcd) = Etcd::start() else { return };
     let password = etcd.folder.path().join("password");
     std::fs::write(&password, "sesame\n").unwrap();
-    let cluster = follower_of(
+    let mut cluster = follower_of(
         &etcd.ports[0],
         1,
         &["--follow-user=root", &format!("--follow-password-file={}", password.display())],
@@ -207,6 +223,9 @@ fn users_are_copied_and_a_large_delete_fits() {
     assert!(
         run(&cluster, "follow promote --yes --user=root:sesame", 0).contains("equal hashes at revision 33")
     );
+    std::fs::remove_file(password).unwrap();
+    cluster.nodes[0].stop();
+    cluster.start_all();
 }
 
 #[test]
@@ -217,6 +236,7 @@ fn two_clusters_switch_roles_without_a_new_seed() {
     run(&first, "role add reader", 0);
     run(&second, "follow promote --yes", 0);
     assert!(run(&second, "role list", 0).contains("reader") && run(&first, "put k 1", 1).contains("fenced"));
+    status_shows(&other, "already has the alarm");
     assert!(run(&other, "follow promote --yes", 1).contains("already has the alarm CORRUPT"));
     run(&second, "put k 2", 0);
     first.nodes[0].stop();
@@ -275,4 +295,55 @@ fn a_write_with_an_idempotency_key_is_forwarded_once_over_tls() {
         run(&standby, "follow abort", 0).contains("shadow")
             && run(&standby, "put k v", 1).contains("read-only")
     );
+}
+
+#[test]
+fn the_recorded_directory_of_a_follower_opens() {
+    let mut cluster = Cluster::prepare(1, &[]);
+    let (archive, data) = (
+        concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/0.1.0/level-7-follower.tar.gz"),
+        cluster.nodes[0].data(),
+    );
+    std::fs::create_dir_all(&data).unwrap();
+    assert!(
+        std::process::Command::new("tar").args(["-xzf", archive, "-C"]).arg(data).status().unwrap().success()
+    );
+    cluster.start_all();
+    let status = run(&cluster, "follow status", 1);
+    assert!(
+        ["forwarding", "492eeeef1b917c20", "at revision 5", "without --follow"]
+            .iter()
+            .all(|part| status.contains(part)),
+        "{status}"
+    );
+    run(&cluster, "follow promote --force --yes", 0);
+    assert_eq!([run(&cluster, "get seeded", 0).trim(), run(&cluster, "get leased", 0).trim()], ["1", "3"]);
+    assert!(
+        cluster.nodes[0].fetch("/v1/kv/deleted").0 == 404
+            && cluster.nodes[0].fetch("/v1/leases").1.contains(":600")
+    );
+    assert!(run(&cluster, "role list", 0).contains("reader"));
+}
+
+#[test]
+fn a_refusal_of_the_source_is_named_and_a_restored_follower_can_be_forced() {
+    let primary = Cluster::start_with(1, &[STEADY]);
+    let mut standby = follower_of(&primary.nodes[0].client, 1, &[]);
+    run(&primary, "quota set t --prefix t --max-keys 1", 0);
+    run(&standby, "follow forward", 0);
+    run(&standby, "put t1 v", 0);
+    let refusal = run(&standby, "put t2 v", 1);
+    assert!(refusal.contains("the source has no room") && !refusal.contains("may have been"), "{refusal}");
+    let (backup, data) = (standby.directory.path().join("backup"), standby.nodes[0].data());
+    run(&standby, &format!("snapshot save {}", backup.display()), 0);
+    standby.nodes[0].kill_and_empty();
+    crate::harness::succeed(
+        standby.directory.path(),
+        &["snapshot", "restore", "backup", "--name=1", "--data-dir", data.to_str().unwrap()],
+    );
+    standby.start_all();
+    assert!(run(&standby, "follow status", 1).contains("restored or recovered"));
+    run(&standby, "follow promote --force --yes", 0);
+    run(&standby, "follow fence --yes", 0);
+    assert_eq!(run(&standby, "get t1", 0).trim(), "v");
 }

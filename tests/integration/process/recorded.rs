@@ -17,11 +17,12 @@ use super::released::converge;
 use crate::harness::{Cluster, Node, fail, succeed};
 
 /// Add a folder here after recording it.
-const RECORDED: [&str; 4] = [
+const RECORDED: [&str; 5] = [
     "0.1.0/68e99d8-three-nodes",
     "0.1.0/format-7-three-nodes",
     "0.1.0/level-5-three-nodes",
     "0.1.0/level-6-three-nodes",
+    "0.1.0/level-7-three-nodes",
 ];
 const ROOT: &str = "--user=root:root-sesame";
 

@@ -100,7 +100,7 @@ fn every_kind_of_read_gets_a_value_from_the_disk() {
 }
 
 #[test]
-fn a_damaged_value_fails_its_reads_and_backups_and_stops_an_entry_that_needs_it() {
+fn a_damaged_value_fails_its_reads_and_backups_and_a_write_that_needs_it() {
     let mut cluster = cold(2, 4096, &["--log-scrub-interval=100ms"]);
     flip(&cluster.nodes[0].data().join("data/values/1"), 100, 1);
     until("the scrubber finds it", || cluster.nodes[0].log().contains("To repair this member").then_some(()));
@@ -114,14 +114,9 @@ fn a_damaged_value_fails_its_reads_and_backups_and_stops_an_entry_that_needs_it(
         );
     }
     assert_eq!(node.fetch("/v1/kv/1"), (200, value(1, 4096)));
-    let body = r#"{"key":"MA==","ignore_value":true}"#;
-    let mut stream = std::net::TcpStream::connect(&cluster.addresses()[0]).unwrap();
-    let request = format!(
-        "POST /v3/kv/put HTTP/1.0\r\nHost: localhost\r\nContent-Length: {}\r\n\r\n{body}",
-        body.len()
-    );
-    std::io::Write::write_all(&mut stream, request.as_bytes()).unwrap();
-    assert_eq!(cluster.nodes[0].ended().code(), Some(3));
+    assert_eq!(node.call_etcd("kv/put", &json!({"key": "MA==", "ignore_value": true})).0, 503);
+    assert!(node.call_etcd("maintenance/snapshot", &json!({})).1.contains("cannot read a value"));
+    node.put("0", "repaired").unwrap();
 }
 
 #[test]

@@ -23,6 +23,9 @@ pub use self::routing::{RequestKind, catch_up, route};
 use crate::kv::follow::{FollowChange, FollowFault, FollowPhase, FollowStep, SourceLink};
 use crate::types::Revision;
 
+/// The ID of a fence that was raised by hand.
+pub const MANUAL_FENCE: u64 = 1;
+
 /// The leader's tasks. They run side by side, so that a slow hash or snapshot never delays the watch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum FollowTask {
@@ -32,7 +35,7 @@ pub enum FollowTask {
     Promotion,
     /// Measures the lag, and copies compactions and leases.
     Upkeep,
-    /// Copies users.
+    /// Copies users, and looks for other followers' fences.
     Users,
     /// Compares hashes.
     Verification,
@@ -89,7 +92,11 @@ impl<H: FollowHost> FollowLeader<'_, H> {
                 || host.now() >= succeeded_at + self.verify_interval;
             let result = match state.following() {
                 Some(link) if is_due => self.run(task, link).await,
-                None if task == FollowTask::Promotion && state.is_passive() => promotion::resume(host).await,
+                None if task == FollowTask::Promotion
+                    && state.fences.iter().any(|id| *id != MANUAL_FENCE) =>
+                {
+                    promotion::resume(host).await
+                }
                 _ => Ok(()),
             };
             if is_due && result.is_ok() {
@@ -134,7 +141,11 @@ impl<H: FollowHost> FollowLeader<'_, H> {
                 // A list from before the fence must not overwrite the one from after it.
                 if is_calm { round.copy_leases(0).await } else { Ok(()) }
             }
-            FollowTask::Users => round.copy_users().await,
+            FollowTask::Users => {
+                round.copy_users().await?;
+                // Once another follower has taken over, this one is current with a source that no longer counts.
+                round.is_fenced().await.map(drop)
+            }
             FollowTask::Verification => {
                 // A hash reads the whole source, so it is not asked for while it could not be compared.
                 round.catch_up().await?;

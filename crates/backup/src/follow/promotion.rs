@@ -49,7 +49,7 @@ pub(super) async fn resume(host: &impl FollowHost) -> Result<(), FollowError> {
         }
         Some(FollowPhase::Fencing | FollowPhase::Aborting) => Ok(()),
         _ => Err(FollowError::Blocked(format!(
-            "cluster {} has not taken over from this one at revision {last}, so following it needs a new seed",
+            "cluster {} has not taken over from this one at revision {last}, so this one does not follow it",
             source.cluster_id()
         ))),
     }
@@ -130,7 +130,7 @@ impl<H: FollowHost> Round<'_, H> {
     }
 
     /// Returns whether this epoch's fence stands. Somebody else's is an error.
-    async fn is_fenced(&self) -> Result<bool, FollowError> {
+    pub(super) async fn is_fenced(&self) -> Result<bool, FollowError> {
         let fences = self.source.fences().await?;
         match fences.iter().find(|fence| !self.is_own(**fence)) {
             Some(other) => Err(FollowError::Blocked(format!(

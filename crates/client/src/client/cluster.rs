@@ -210,6 +210,12 @@ impl ClusterClient {
         loop {
             let error = match (self.attempt(kind, deadline, &build).await, before.take()) {
                 (Ok(response), _) => return Ok(response),
+                // A follower forwards a write only once, and the last attempt has told how that ended.
+                (Err(ClientError::Problem(problem)), Some(before))
+                    if problem.reason.as_deref() == Some(super::wire::ALREADY_FORWARDED) =>
+                {
+                    return Err(before);
+                }
                 // One that the deadline cuts off before anything is sent tells less than the one before.
                 // So does a node that is down, if another one has said why it refuses.
                 (Err(ClientError::Timeout { sent: false }), Some(before))

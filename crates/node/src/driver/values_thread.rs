@@ -73,6 +73,10 @@ fn newest(view: &View, bytes_max: usize) -> Vec<Vec<Row>> {
 }
 
 impl Handle {
+    pub(crate) fn value_failures(&self) -> usize {
+        self.value_cache().map_or(0, |cache| cache.usage().failures)
+    }
+
     /// Brings the metrics of the cache up to date.
     pub(crate) fn measure_values(&self, metrics: &Metrics) {
         let usage = self.value_cache().map(ValueCache::usage).unwrap_or_default();

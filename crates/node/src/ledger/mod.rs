@@ -29,6 +29,7 @@ use crate::service::ServiceSettings;
 use account::StrangerAccounts;
 use budget::Usage;
 use total::Total;
+pub(crate) use total::resident_bytes;
 
 /// The budgets of one member.
 pub(crate) struct Ledger {

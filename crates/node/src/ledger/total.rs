@@ -29,7 +29,7 @@ pub(super) fn exceeds(used: usize, limit: usize, resident: impl FnOnce() -> usiz
     used > limit || used > limit / 2 && resident() / 9 > limit / 4
 }
 
-fn resident_bytes() -> Option<usize> {
+pub(crate) fn resident_bytes() -> Option<usize> {
     let status = std::fs::read_to_string("/proc/self/status").ok()?;
     let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"))?;
     line.split_whitespace().next()?.parse::<usize>().ok()?.checked_mul(1 << 10)

@@ -67,10 +67,10 @@ impl Service {
         let store = self.handle().ok()?.store()?;
         let quota = store.memory_quota().filter(|quota| quota.is_exceeded)?;
         Some(format!(
-            "the store has reached its memory quota: keys, small values and leases take {} MiB, and --memory-quota-bytes is {} MiB. \
+            "the store has reached its memory quota: keys, small values and leases take {} KiB, and --memory-quota-bytes is {} KiB. \
              Nothing can be added until 10% of it is free. Delete keys or revoke leases, or give all members more memory",
-            store.resident_bytes() >> 20,
-            quota.bytes >> 20
+            store.resident_bytes() >> 10,
+            quota.bytes >> 10
         ))
     }
 

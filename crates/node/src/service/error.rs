@@ -38,6 +38,8 @@ pub enum RequestFailure {
     Unreadable,
     /// A follower cannot serve it together with its source.
     Source,
+    /// A follower has already forwarded a write with this idempotency key.
+    Forwarded,
 }
 
 /// What kind of error it is. Each protocol has its own names and numbers for them.
@@ -128,7 +130,9 @@ impl RequestError {
             RequestFailure::Denied(refusal) => code_of(refusal),
             RequestFailure::Failed(code) => code,
             // The nearest of the released codes. No released function meets a stub or a source.
-            RequestFailure::Unreadable | RequestFailure::Source => ErrorCode::Timeout,
+            RequestFailure::Unreadable | RequestFailure::Source | RequestFailure::Forwarded => {
+                ErrorCode::Timeout
+            }
         }
     }
 

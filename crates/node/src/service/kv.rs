@@ -80,11 +80,9 @@ impl Service {
         }
         if let Work::Command(Command { action: Action::Txn(txn) | Action::TxnWithLease { txn, .. }, .. }) =
             &submission.work
-            && txn.reads_history()
+            && (txn.reads_history() || txn.reads_values(&|_| true))
         {
-            // Apply would read the state before the gap. Gaps are as old as the cluster, so checking here is enough.
-            let store = Box::pin(self.fresh(Consistency::Linearizable, deadline)).await;
-            let checked = store.and_then(|store| Ok(store.check_not_skipped(txn)?));
+            let checked = Box::pin(self.check_reads(permit, txn, deadline)).await;
             checked.inspect_err(|error| {
                 self.note(permit, level, Subject::Submission(&submission), Err(error));
             })?;
@@ -144,6 +142,15 @@ impl Service {
         }
         line.end_about(submission.as_ref().map_or(Subject::None, Subject::Submission), Err(&refusal));
         refusal
+    }
+
+    /// Checks what a write reads of the history and of the disk.
+    async fn check_reads(&self, permit: &Permit, txn: &Txn, deadline: Instant) -> Result<(), RequestError> {
+        if txn.reads_history() {
+            // Apply would read the state before the gap. Gaps are as old as the cluster, so checking here is enough.
+            self.fresh(Consistency::Linearizable, deadline).await?.check_not_skipped(txn)?;
+        }
+        self.rehearse(permit.holder(), txn, deadline).await
     }
 
     /// Keeps a write out of the log that apply would refuse. Only apply knows the keys of leases.

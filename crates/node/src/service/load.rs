@@ -51,7 +51,7 @@ pub(crate) struct LoadSample {
     /// At the leader: entries that the slowest member has not acknowledged.
     replication_lag: Option<u64>,
     /// The resident memory of the process, where the system reports it.
-    memory_bytes: Option<u64>,
+    memory_bytes: Option<usize>,
     /// The log and state files.
     disk_bytes: i64,
     disk_free_bytes: i64,
@@ -106,7 +106,12 @@ impl LoadMeter {
             (0..).map(bound_us).zip(counts).filter(|(_, count)| *count > 0).collect()
         });
         let status = replica.status();
-        let lags = status.peers.iter().map(|peer| status.last_log_index.0.saturating_sub(peer.match_index.0));
+        // The lag of a member that has not responded to this leader is unknown.
+        let lags = status
+            .peers
+            .iter()
+            .filter(|peer| peer.match_index.0 > 0)
+            .map(|peer| status.last_log_index.0.saturating_sub(peer.match_index.0));
         LoadSample {
             time_ms: unix_ms(),
             interval_ms: u64::try_from(interval.as_millis()).unwrap_or(u64::MAX),
@@ -121,7 +126,7 @@ impl LoadMeter {
             leases: metrics.kv_leases.get(),
             apply_lag: status.commit_index.0.saturating_sub(status.applied_index.0),
             replication_lag: (status.leader == Some(status.node_id)).then(|| lags.max().unwrap_or(0)),
-            memory_bytes: resident_bytes(),
+            memory_bytes: crate::ledger::resident_bytes(),
             disk_bytes: metrics.storage_bytes.get(),
             disk_free_bytes: metrics.storage_free_bytes.get(),
         }
@@ -136,12 +141,6 @@ impl LoadMeter {
             ring.taken += 1;
         });
     }
-}
-
-fn resident_bytes() -> Option<u64> {
-    let status = std::fs::read_to_string("/proc/self/status").ok()?;
-    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"))?;
-    line.split_whitespace().next()?.parse::<u64>().ok()?.checked_mul(1 << 10)
 }
 
 /// The bucket of a duration: its power of two, then the two bits below the highest.

@@ -3,9 +3,11 @@
 use tokio::time::Instant;
 
 use super::{ErrorCode, RequestError, RequestFailure, Service, long_reads};
-use crate::kv::Row;
-use crate::kv::internal::{Caching, ValueError, load_rows};
+use crate::kv::access::Principal;
+use crate::kv::internal::{Caching, StateMachine, ValueError, load_rows};
+use crate::kv::{Command, Row, Store, Submission, Txn, Work};
 use crate::ledger::{Holder, Resource};
+use crate::types::LogTime;
 
 impl From<ValueError> for RequestError {
     fn from(error: ValueError) -> Self {
@@ -38,6 +40,36 @@ pub(crate) fn take_cached(row: &mut Row) -> bool {
 }
 
 impl Service {
+    /// Tries a write that looks into values on a copy of the state, if this is the only voter. An entry that needs a damaged value
+    /// would end each of its starts, and no other member could repair it.
+    pub(super) async fn rehearse(
+        &self,
+        holder: &Holder,
+        txn: &Txn,
+        deadline: Instant,
+    ) -> Result<(), RequestError> {
+        let status = self.handle()?.status();
+        if status.configuration.voters.len() > 1 {
+            return Ok(());
+        }
+        let mut store = match self.loaded_store(deadline).await? {
+            store if store.reads_stubs(txn) && store.live_bytes() > store.resident_bytes() => {
+                Store::copy_of(&store)
+            }
+            _ => return Ok(()),
+        };
+        let write = Submission {
+            principal: Some(Principal::Member),
+            shown: Vec::new(),
+            work: Work::Command(Command::from(txn.clone())),
+        };
+        let level = status.configuration.feature_level;
+        let attempt = move |store: &mut Store| {
+            drop(store.execute(level, status.last_log_index.next(), LogTime(0), write, &mut Vec::new()));
+        };
+        Ok(self.run_long_read(holder, deadline, move |_| Some(store.loading(attempt))).await??)
+    }
+
     /// Replaces stubs with their whole rows. The caller bounds their size.
     pub(crate) async fn load_values(
         &self,

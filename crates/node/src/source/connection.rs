@@ -44,6 +44,7 @@ pub struct SourceConnection {
     pub(super) cluster_id: ClusterId,
     credentials: MetadataMap,
     has_failed: Arc<AtomicBool>,
+    pub(super) continuity: Arc<tokio::sync::OnceCell<()>>,
     /// The last read of the revision, and when it began.
     pub(super) last_read: Arc<Mutex<Option<(Instant, Revision)>>>,
     pub(super) snapshots: Arc<SnapshotPlace>,
@@ -95,6 +96,7 @@ impl SourceConnection {
             cluster_id: ClusterId(0),
             credentials: MetadataMap::new(),
             has_failed: Arc::default(),
+            continuity: Arc::default(),
             last_read: Arc::default(),
             snapshots: Arc::clone(&client.snapshots),
         };

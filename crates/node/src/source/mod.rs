@@ -3,6 +3,7 @@
 
 mod calls;
 mod connection;
+mod continuity;
 mod snapshot;
 mod watch;
 mod writes;

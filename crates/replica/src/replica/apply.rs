@@ -288,12 +288,14 @@ impl Apply {
         let observed =
             self.store.compaction_observer().filter(|_| compacts).map(|observe| (observe, store.view()));
         let compacted = store.compact_revision();
+        // A follower compacts only because its source has.
+        let was_asked = compacts || store.access().follow().is_passive();
         let (index, time, before) = (self.applied.index, self.time, changes.len());
         let execute = |store: &mut kv::Store| store.execute(level, index, time, submission, changes);
         let answer = if loads { store.loading(execute) } else { Ok(execute(store)) };
         let answer = answer.inspect_err(|_| changes.truncate(before))?;
         if store.compact_revision() > compacted {
-            self.retention.note_compaction(store.compact_revision(), compacts);
+            self.retention.note_compaction(store.compact_revision(), was_asked);
         }
         if let Some((observe, before)) = observed
             && before.compact_revision() < store.compact_revision()

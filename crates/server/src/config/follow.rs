@@ -108,7 +108,10 @@ impl GivenSource {
             ),
         ];
         rules.into_iter().find(|(is_broken, _)| *is_broken).map_or(Ok(()), |(_, error)| Err(error))?;
-        check_files(&settings, has_tls)?;
+        // A member that may be promoted by now must start without them. The status names a file that is needed and missing.
+        if node.kubernetes.is_none() && !crate::storage::DataDir::has_log(&node.data_dir).unwrap_or(true) {
+            check_files(&settings, has_tls)?;
+        }
         Ok(Some(settings))
     }
 }

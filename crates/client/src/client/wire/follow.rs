@@ -4,6 +4,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::types::{ClusterId, Revision};
 
+/// The `reason` of a problem if a follower has already forwarded a write with the same idempotency key.
+pub const ALREADY_FORWARDED: &str = "already_forwarded";
+
 /// How a cluster relates to another one.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]

@@ -25,7 +25,7 @@ pub use access::{
     LoginReport, LoginRequest, PermissionEntry, QuotaEntry, QuotaLimits, RoleDeclaration, RoleEntry,
     UserDeclaration, UserEntry,
 };
-pub use follow::{FollowAction, FollowReport, FollowRequest, FollowStage};
+pub use follow::{ALREADY_FORWARDED, FollowAction, FollowReport, FollowRequest, FollowStage};
 pub use holdings::{LeaseListing, ListedLease, UserUsage};
 pub use inspection::{FolderListing, FolderSize, HistoryPage, KeySize, LeaseTime, StoreUsage};
 pub use keys::{

@@ -38,7 +38,7 @@ pub enum MirroredChange {
     DeleteLeased(LeaseId),
 }
 
-/// Whether a follower has seen keys of this lease, but not yet its TTL.
+/// Whether a follower has seen keys of this lease, but not its TTL since.
 #[must_use]
 pub fn is_provisional(lease: &Lease) -> bool {
     lease.record().remaining_seconds == 0
@@ -147,11 +147,11 @@ impl Store {
         }
         for row in mirrored.rows(self).ok_or(FollowFault::Mismatch(next))? {
             let id = row.lease();
-            if id != LeaseId::NONE && self.lease(id).is_none() {
-                self.change_lease(
-                    LeaseRecord { index, id, ttl_seconds: PROVISIONAL_SECONDS, remaining_seconds: 0 },
-                    changes,
-                );
+            // A lease without keys may have ended unseen, and its ID may have been granted again with another TTL.
+            if id != LeaseId::NONE && self.lease(id).is_none_or(|lease| lease.key_count() == 0) {
+                let ttl_seconds =
+                    self.lease(id).map_or(PROVISIONAL_SECONDS, |lease| lease.record().ttl_seconds);
+                self.change_lease(LeaseRecord { index, id, ttl_seconds, remaining_seconds: 0 }, changes);
             }
             let change = self.now.change(row.key(), |_| row.clone());
             self.note(change, &mut row.revision(), changes);

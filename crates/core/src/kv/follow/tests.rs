@@ -121,3 +121,12 @@ fn a_follower_and_a_fenced_store_change_nothing_themselves() {
         }
     }
 }
+
+#[test]
+fn the_ttl_of_a_lease_is_read_again_after_its_first_key() {
+    let store = &mut follower();
+    change(store, FollowChange::Step(0, FollowStep::Leases(vec![(LeaseId(7), Some(5))])));
+    assert!(!is_provisional(store.lease(LeaseId(7)).unwrap()));
+    change(store, created(2, &[("a", 7)]));
+    assert!(is_provisional(store.lease(LeaseId(7)).unwrap()));
+}

@@ -163,20 +163,27 @@ impl Iterator for ValueCheck {
 
 /// The three places where the state machine looks into a value: a compare, a put that keeps it, and a sort. Not part of the API.
 #[doc(hidden)]
+impl Txn {
+    /// Whether it looks into a range of values, or into that of a key which `counts`.
+    pub fn reads_values(&self, counts: &dyn Fn(&[u8]) -> bool) -> bool {
+        let mut compared =
+            self.compares.iter().filter(|compare| matches!(compare.target, CompareTarget::Value(_)));
+        compared.any(|compare| !matches!(&compare.keys, Keys::One(key) if !counts(key)))
+            || self.success.iter().chain(&self.failure).any(|op| match op {
+                Op::Put { key, value, .. } => value.is_none() && counts(key),
+                Op::Delete(_) => false,
+                Op::Range(request) => request.sort.is_some_and(|sort| sort.by == SortBy::Value),
+                Op::Txn(txn) => txn.reads_values(counts),
+            })
+    }
+}
+
+#[doc(hidden)]
 impl View {
     /// Whether a transaction may wait for the disk, and may fail there.
     #[must_use]
     pub fn reads_stubs(&self, txn: &Txn) -> bool {
-        let is_stub = |key: &[u8]| self.get(key).is_some_and(Row::is_stub);
-        let mut compared =
-            txn.compares.iter().filter(|compare| matches!(compare.target, CompareTarget::Value(_)));
-        compared.any(|compare| !matches!(&compare.keys, Keys::One(key) if !is_stub(key)))
-            || txn.success.iter().chain(&txn.failure).any(|op| match op {
-                Op::Put { key, value, .. } => value.is_none() && is_stub(key),
-                Op::Delete(_) => false,
-                Op::Range(request) => request.sort.is_some_and(|sort| sort.by == SortBy::Value),
-                Op::Txn(txn) => self.reads_stubs(txn),
-            })
+        txn.reads_values(&|key| self.get(key).is_some_and(Row::is_stub))
     }
 
     /// Runs a read that may load stubs.

@@ -210,11 +210,17 @@ impl Maintenance for EtcdApi {
         &self,
         request: Request<SnapshotRequest>,
     ) -> Result<Response<Self::SnapshotStream>, Status> {
+        let replica = self.service.handle()?.clone();
+        let failures = replica.value_failures();
         let backup =
             self.service.snapshot_as(&permitted(request).0, write_etcd_snapshot, self.deadline()).await?;
         let (header, version) = (self.header(backup.revision)?, self.service.settings.etcd_version.clone());
         let responses = backup.pieces.map(move |piece| match piece {
             Ok(blob) => Ok(SnapshotResponse { header, blob, version: version.clone(), ..Default::default() }),
+            // After `Unavailable`, etcdctl would try this member again without end.
+            Err(_) if replica.value_failures() > failures => Err(Status::data_loss(
+                "this member cannot read a value from its disk: ask another member, and see this one's log",
+            )),
             Err(error) => {
                 tracing::warn!("aborted a response: {error}");
                 Err(Status::unavailable(error.to_string()))

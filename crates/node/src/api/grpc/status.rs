@@ -81,7 +81,7 @@ fn in_etcds_words(error: &RequestError) -> Status {
         RequestFailure::Denied(refusal) => return access(refusal, &error.detail),
         RequestFailure::Failed(code) => code,
         // After this code, etcd's clients repeat a read at another member.
-        RequestFailure::Unreadable | RequestFailure::Source => {
+        RequestFailure::Unreadable | RequestFailure::Source | RequestFailure::Forwarded => {
             return Status::unavailable(error.detail.clone());
         }
     };

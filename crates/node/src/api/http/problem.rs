@@ -113,10 +113,13 @@ impl From<RequestError> for Problem {
         let (status, name) = match failure {
             RequestFailure::Denied(refusal) => access(refusal).unwrap_or((status, name)),
             RequestFailure::Failed(_) => (status, name),
-            RequestFailure::Source => (StatusCode::SERVICE_UNAVAILABLE, "no_source"),
+            RequestFailure::Source | RequestFailure::Forwarded => {
+                (StatusCode::SERVICE_UNAVAILABLE, "no_source")
+            }
             RequestFailure::Unreadable => (StatusCode::SERVICE_UNAVAILABLE, "unreadable"),
         };
         let reason = match failure {
+            RequestFailure::Forwarded => Some(crate::client::wire::ALREADY_FORWARDED.into()),
             RequestFailure::Denied(AccessError::NoCredentials) => Some(NO_CREDENTIALS.into()),
             RequestFailure::Failed(ErrorCode::Administration(reason)) => Some(reason.code().into()),
             RequestFailure::Denied(_)

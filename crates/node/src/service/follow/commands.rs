@@ -1,5 +1,6 @@
 //! What an administrator asks of a follower.
 
+use kuberaft_backup::follow::MANUAL_FENCE;
 use tokio::time::Instant;
 
 use super::status::stage_of;
@@ -10,9 +11,6 @@ use crate::kv::follow::{FollowChange, FollowState};
 use crate::membership::first_revision;
 use crate::service::{Permit, RequestError, RequestFailure, Service, random_id};
 use crate::types::Revision;
-
-/// The ID of a fence that was raised by hand.
-const MANUAL_FENCE: u64 = 1;
 
 impl Service {
     /// Records a command. The leader carries out a promotion or an abort afterwards.

@@ -34,19 +34,21 @@ fn unavailable(detail: String, outcome: WriteOutcome) -> RequestError {
 
 /// Runs a routed request within its deadline.
 async fn bounded<T>(kind: RequestKind, deadline: Instant, call: impl Call<T>) -> Result<T, RequestError> {
-    let result = timeout_at(deadline, call)
-        .await
-        .unwrap_or_else(|_| Err(FollowError::Lost("the deadline has passed".into())));
+    let outcome = if kind == RequestKind::Read { WriteOutcome::NotApplied } else { WriteOutcome::Unknown };
+    let late = "the deadline has passed, because the source is slow or this cluster lags: see `kuberaft follow status`";
+    let result = timeout_at(deadline, call).await.map_err(|_| unavailable(late.into(), outcome))?;
     result.map_err(|error| match error {
+        FollowError::Refused(crate::kv::TxnError::QuotaExceeded) => RequestError::new(
+            ErrorCode::NoSpace,
+            "the source has no room: its quota, a tenant's quota or its disk is full",
+        ),
         FollowError::Refused(error) => error.into(),
         FollowError::ReadOnly => AccessError::ReadOnly.into(),
         // Clients recognize etcd's errors by their text.
         FollowError::Rejected(text) => {
             RequestError::new(ErrorCode::Invalid, text.trim_start_matches("etcdserver: ").to_owned())
         }
-        FollowError::Lost(_) if kind != RequestKind::Read => {
-            unavailable(error.to_string(), WriteOutcome::Unknown)
-        }
+        FollowError::Lost(_) => unavailable(error.to_string(), outcome),
         _ => unavailable(error.to_string(), WriteOutcome::NotApplied),
     })
 }
@@ -227,7 +229,11 @@ impl Service {
         match self.propose_as(permit, claim.encode(), deadline).await {
             Err(error) if error.code() == ErrorCode::IdempotencyConflict => {
                 let detail = "a write with this idempotency key was already forwarded to the source, which does not remember its outcome";
-                Err(RequestError { retry_after: None, ..unavailable(detail.into(), WriteOutcome::Unknown) })
+                Err(RequestError {
+                    failure: RequestFailure::Forwarded,
+                    retry_after: None,
+                    ..unavailable(detail.into(), WriteOutcome::Unknown)
+                })
             }
             claimed => claimed.map(drop),
         }

@@ -81,7 +81,15 @@ impl FollowHost for Follower {
     type Source = SourceConnection;
 
     async fn connect(&self, expected: Option<ClusterId>) -> Result<SourceConnection, FollowError> {
-        self.source.connect(expected).await
+        let source = self.source.connect(expected).await?;
+        if !source.is_continuous() {
+            let view = self.view().await?;
+            // A stopped follower must still be able to lift its fence.
+            if view.access().follow().following().is_some_and(|link| link.fault.is_none()) {
+                source.check_continuity(&view).await?;
+            }
+        }
+        Ok(source)
     }
 
     fn cluster_id(&self) -> ClusterId {

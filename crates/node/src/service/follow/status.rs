@@ -67,7 +67,12 @@ fn may_be_expiry(view: &View, revision: Revision) -> bool {
 fn unforwarded(view: &View, members: &[MemberFollowing]) -> u64 {
     let oldest = unix_ms() / 1000 - RECENT_SECONDS;
     let mut counts = BTreeMap::<u64, u64>::new();
-    for revision in (1..=view.revision().0).rev().map(Revision) {
+    // A restore skips trillions of revisions.
+    for revision in (1..=view.revision().0)
+        .rev()
+        .map(Revision)
+        .take_while(|revision| view.first_available(*revision) == *revision)
+    {
         let Some(second) = second_of(view, revision).filter(|second| *second >= oldest) else { break };
         *counts.entry(second).or_default() += u64::from(!may_be_expiry(view, revision));
     }

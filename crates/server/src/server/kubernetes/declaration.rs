@@ -32,8 +32,11 @@ pub(super) async fn keep_declared(
     let (mut due, mut last_error) = (Instant::now(), None);
     loop {
         sleep(LEADER_INTERVAL).await;
-        // During an upgrade, it waits until all members know access control.
-        if replica.status().role != RoleName::Leader || replica.feature_level() < ACCESS_LEVEL {
+        // During an upgrade, it waits until all members know access control. A follower has its source's users.
+        if replica.status().role != RoleName::Leader
+            || replica.access().access().follow().is_passive()
+            || replica.feature_level() < ACCESS_LEVEL
+        {
             service.metrics.auth_declaration_failing.set(0);
             continue;
         }
