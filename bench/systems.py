@@ -264,8 +264,8 @@ def free_addresses(count, taken=()):
 def build_kuberaft():
     if named := os.environ.get("KUBERAFT"):
         return Path(named)
-    progress("building kuberaft (dist)")
-    command = ["cargo", "build", "--profile", "dist", "--locked", "--message-format=json-render-diagnostics"]
+    progress("building kuberaft (release)")
+    command = ["cargo", "build", "--release", "--locked", "--message-format=json-render-diagnostics"]
     try:
         built = subprocess.run(command, cwd=ROOT, stdout=subprocess.PIPE, check=True)
     except subprocess.CalledProcessError as error:
