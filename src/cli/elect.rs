@@ -60,9 +60,13 @@ pub(super) fn elect(args: ElectFlags) -> Result<(), CliError> {
         return Err(CliError::Usage("expected NAME VALUE [-- COMMAND], or NAME --listen".into()));
     };
     let ended = match value {
-        Some(value) => args.hold.hold(&name, Text(value.into_vec().into()), async |own| {
+        Some(value) => args.hold.hold(&name, Text(value.into_vec().into()), async |runner, own| {
             show(Some(&own), format)?;
-            if command.is_empty() { pending().await } else { run_holding(&command, &own).await }
+            if command.is_empty() {
+                runner.wait_for(pending()).await
+            } else {
+                run_holding(runner, &command, &own).await
+            }
         }),
         None => listen(&name, &args.hold, format),
     };

@@ -2,18 +2,19 @@
 
 use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::OsStrExt;
-use std::os::unix::process::ExitStatusExt;
+use std::time::Duration;
 
 use clap::Args;
 use tokio::process::Command;
 
 use super::CliError;
-use super::client::{ClientFlags, block_on, unless_interrupted};
+use super::client::{ClientFlags, block_on};
 use super::lease::ttl;
 use super::listing::shown;
 use super::outcome::Outcome;
-use crate::client::LockObserver;
+use super::runner::Runner;
 use crate::client::wire::{KeyEntry, Text};
+use crate::client::{ClientError, ClusterClient, LockObserver, LockTicket};
 use crate::config::Span;
 
 const EXAMPLES: &str = "Examples:
@@ -53,24 +54,26 @@ pub(super) struct HoldFlags {
 /// Runs a command while a lock is held. Ends with the command's exit code.
 pub(super) fn lock(args: &LockFlags) -> Result<(), CliError> {
     let host = Text::new(format!("process {}", std::process::id()).as_bytes());
-    args.hold.hold(&args.name, host, async |own| run_holding(&args.command, &own).await)
+    args.hold.hold(&args.name, host, async |runner, own| run_holding(runner, &args.command, &own).await)
 }
 
 impl HoldFlags {
     /// Waits for a lock, does `work` while this client holds it with that key, and releases it. `value` says who wants it.
-    /// The work is cancelled if the lock is lost or a signal comes.
+    /// The work is cancelled if the lock is lost. It must handle signals with the runner.
     pub(super) fn hold<T>(
         &self,
         name: &str,
         value: Text,
-        work: impl AsyncFnOnce(KeyEntry) -> Result<T, CliError>,
+        work: impl AsyncFnOnce(&mut Runner, KeyEntry) -> Result<T, CliError>,
     ) -> Result<T, CliError> {
         let explain = |error| self.client.explain(&error);
         let mut client = self.client.cluster()?;
         block_on(async {
             let lease = client.grant_lease(self.ttl).await.map_err(explain)?;
             let mut keeper = client.another();
-            let held = async {
+            let mut runner = Runner::new()?;
+            let checker = client.another();
+            let acquired = async {
                 let ticket = client.join_lock(name, value, lease).await.map_err(explain)?;
                 let holder = LockObserver::new(name, client.another()).next().await.map_err(explain)?;
                 let turn = async { ticket.wait(&client).await.map_err(explain) };
@@ -79,16 +82,26 @@ impl HoldFlags {
                     Some(holder) => self.wait_behind(name, &holder, turn).await?,
                     None => turn.await?,
                 };
-                work(own).await
+                Ok((ticket.clone(), own))
             };
-            let ended = unless_interrupted(Box::pin(async {
+            let held = async {
+                let (ticket, own) = runner.wait_for(acquired).await?;
+                tokio::select! {
+                    done = work(&mut runner, own) => done,
+                    () = self.key_deleted(&ticket, &checker) => {
+                        let message = format!("the lock `{name}` was lost: its key or lease is gone");
+                        Err(CliError::Detailed(Outcome::NotFound, message))
+                    }
+                }
+            };
+            let ended = Box::pin(async {
                 tokio::select! {
                     done = held => done,
                     lost = keeper.keep_lease(lease) => {
-                        Err(CliError::Failed(format!("the lock `{name}` was lost: {lost}")))
+                        Err(explain(lost).reworded(|why| format!("the lock `{name}` was lost: {why}")))
                     }
                 }
-            }))
+            })
             .await;
             // The work has ended, too: a command is killed when its future is dropped.
             let revoked = client.another().revoke_lease(lease.lease).await;
@@ -99,6 +112,19 @@ impl HoldFlags {
             }
             ended
         })
+    }
+
+    /// Returns when somebody has broken the lock by deleting its key, which leaves the lease alive.
+    async fn key_deleted(&self, ticket: &LockTicket, client: &ClusterClient) {
+        loop {
+            tokio::time::sleep(Duration::from_secs(self.ttl) / 3).await;
+            // In an outage, the renewals decide when to give up.
+            if let Err(ClientError::Problem(problem)) = ticket.wait(client).await
+                && problem.code == "lease_not_found"
+            {
+                return;
+            }
+        }
     }
 
     async fn wait_behind(
@@ -118,18 +144,13 @@ impl HoldFlags {
 }
 
 /// Runs a command with what it needs to guard its writes, under the names that etcdctl uses.
-pub(super) async fn run_holding(words: &[OsString], own: &KeyEntry) -> Result<(), CliError> {
+pub(super) async fn run_holding(
+    runner: &mut Runner,
+    words: &[OsString],
+    own: &KeyEntry,
+) -> Result<(), CliError> {
     let mut command = Command::new(&words[0]);
     command.env("ETCD_LOCK_KEY", OsStr::from_bytes(&own.key.0));
     command.env("ETCD_LOCK_REV", own.create_revision.to_string());
-    run(command.args(&words[1..])).await
-}
-
-/// Runs a command to its end, and fails with its exit code; as shells have it, 128 and its number for a signal.
-pub(super) async fn run(command: &mut Command) -> Result<(), CliError> {
-    let status = command.kill_on_drop(true).status().await;
-    let program = command.as_std().get_program().display();
-    let status = status.map_err(|error| CliError::Failed(format!("cannot run {program}: {error}")))?;
-    let code = status.code().or_else(|| status.signal().map(|signal| 128 + signal)).unwrap_or(1);
-    if code == 0 { Ok(()) } else { Err(CliError::Reported(u8::try_from(code).unwrap_or(1))) }
+    runner.run(command.args(&words[1..])).await
 }

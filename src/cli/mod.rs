@@ -44,12 +44,14 @@ mod outcome;
 mod output;
 mod place;
 mod plant;
+mod process_tree;
 mod progress;
 mod recover;
 #[cfg(test)]
 mod reference;
 mod repair_rollout;
 mod report;
+mod runner;
 mod scenario;
 mod serve;
 mod signals;
@@ -278,6 +280,11 @@ impl CliError {
     fn detailed_exit_code(&self) -> u8 {
         match self {
             Self::Detailed(outcome, _) | Self::Negative(outcome) => *outcome as u8,
+            Self::Save(SaveError::NoNode(refusals))
+                if refusals.iter().all(|(_, why)| outcome::is_outage(why)) =>
+            {
+                Outcome::Unavailable as u8
+            }
             other => other.exit_code(),
         }
     }

@@ -1,5 +1,7 @@
 //! The results that a script can tell apart with `--detailed-exit-codes`.
 
+use kuberaft_archiver::internal::SnapshotRefusal;
+
 use crate::client::ClientError;
 
 /// Each value is the exit code.
@@ -8,6 +10,13 @@ pub(super) enum Outcome {
     NotFound = 6,
     ConditionFailed = 7,
     Unavailable = 8,
+}
+
+pub(super) fn is_outage(refusal: &SnapshotRefusal) -> bool {
+    match refusal {
+        SnapshotRefusal::Client(error) => Outcome::of(error) == Some(Outcome::Unavailable),
+        SnapshotRefusal::Timeout(_) => true,
+    }
 }
 
 impl Outcome {

@@ -6,10 +6,11 @@ use std::os::unix::fs::FileExt;
 
 use clap::{Args, value_parser};
 
-use super::client::{ClientFlags, block_on, unless_interrupted};
+use super::client::{ClientFlags, block_on};
 use super::listing::shown;
 use super::output::{AnswerFormat, Format};
-use super::{CliError, file, lock, print};
+use super::runner::Runner;
+use super::{CliError, file, print};
 use crate::client::wire::{ChangeEntry, WatchEvent};
 use crate::types::Revision;
 
@@ -60,7 +61,8 @@ pub(super) fn watch(mut args: WatchFlags) -> Result<(), CliError> {
     }
     // `--` also protects a key that starts with a dash.
     let key = args.key.take().or_else(|| args.command.pop()).unwrap_or_default();
-    block_on(unless_interrupted(async {
+    block_on(async {
+        let mut runner = Runner::new()?;
         let (cluster, since) = (args.client.cluster()?, args.since.map(Revision));
         let mut watch = if args.prefix || key.is_empty() {
             cluster.watch(&key.into_vec(), since)
@@ -69,20 +71,26 @@ pub(super) fn watch(mut args: WatchFlags) -> Result<(), CliError> {
         };
         let mut left = args.count;
         while left != Some(0) {
-            let event = watch.next().await.map_err(|error| args.client.explain(&error))?;
+            let next = async { watch.next().await.map_err(|error| args.client.explain(&error)) };
+            let event = runner.wait_for(next).await?;
             show(&event, args.answer.output)?;
             if !args.command.is_empty() {
                 for change in &event.changes {
-                    run_for(change, event.revision, &args.command).await?;
+                    run_for(&mut runner, change, event.revision, &args.command).await?;
                 }
             }
             left = left.map(|left| left - 1);
         }
         Ok(())
-    }))
+    })
 }
 
-async fn run_for(change: &ChangeEntry, revision: Revision, words: &[OsString]) -> Result<(), CliError> {
+async fn run_for(
+    runner: &mut Runner,
+    change: &ChangeEntry,
+    revision: Revision,
+    words: &[OsString],
+) -> Result<(), CliError> {
     /// Linux refuses to start a program with a variable of twice this size.
     const VARIABLE_BYTES_MAX: usize = 64 << 10;
     let (kind, key, value) = match change {
@@ -103,7 +111,7 @@ async fn run_for(change: &ChangeEntry, revision: Revision, words: &[OsString]) -
     // Unlike a pipe, an unnamed file does not depend on the command reading it.
     let input = tempfile::tempfile().and_then(|input| input.write_all_at(&value, 0).map(|()| input));
     let input = input.map_err(|error| file::failed("create a file in", &std::env::temp_dir(), &error))?;
-    lock::run(command.args(&words[1..]).stdin(input)).await
+    runner.run(command.args(&words[1..]).stdin(input)).await
 }
 
 /// Prints the changes of one revision.

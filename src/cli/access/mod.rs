@@ -14,6 +14,7 @@ use kuberaft_types::internal::{Column, Table, on_one_line, shown_name};
 use serde::Serialize;
 
 use super::client::{ClientFlags, block_on};
+use super::outcome::Outcome;
 use super::output::{AnswerFormat, Format};
 use super::{CliError, print};
 use crate::client::wire::{AccessKind, AccessRequest, PermissionEntry, Text};
@@ -88,6 +89,17 @@ impl AccessFlags {
     ) -> Result<T, CliError> {
         let mut cluster = self.client.cluster()?;
         block_on(async { ask(&mut cluster).await.map_err(|error| self.client.explain(&error)) })
+    }
+
+    /// Explains why a list lacks a user or role. Only root sees all of them.
+    fn not_listed(&self, what: &str) -> CliError {
+        match self.ask(async |cluster| cluster.whoami().await) {
+            Ok(caller) if caller.enabled && !caller.root => {
+                CliError::Failed(format!("permission denied: only root may look up {what}"))
+            }
+            Ok(_) => CliError::Detailed(Outcome::NotFound, format!("there is no {what}")),
+            Err(error) => error,
+        }
     }
 
     /// Makes a change, and says that it is `done`.

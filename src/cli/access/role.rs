@@ -6,7 +6,6 @@ use super::{
     AccessArgument, AccessFlags, NamedFlags, RangeFlags, access_name, keys_name, shown_name, source, table,
 };
 use crate::cli::CliError;
-use crate::cli::outcome::Outcome;
 use crate::client::wire::{AccessRequest, RoleEntry};
 use crate::kv::access::ROOT;
 
@@ -72,7 +71,7 @@ pub(in crate::cli) fn run(command: RoleCommand) -> Result<(), CliError> {
         RoleCommand::Get(NamedFlags { name, common }) => {
             let roles = common.ask(async |cluster| cluster.roles().await)?;
             let shown = shown_name(&name);
-            let missing = || CliError::Detailed(Outcome::NotFound, format!("there is no role {shown}"));
+            let missing = || common.not_listed(&format!("role {shown}"));
             let role = roles.iter().find(|role| role.name == name).ok_or_else(missing)?;
             let mut lines = vec![format!("Role: {shown}\n")];
             lines.extend(

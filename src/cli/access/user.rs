@@ -7,7 +7,6 @@ use clap::{Args, Subcommand};
 use super::{AccessFlags, NamedFlags, shown_name, shown_names, source, table};
 use crate::cli::CliError;
 use crate::cli::credentials::new_password;
-use crate::cli::outcome::Outcome;
 use crate::client::wire::AccessRequest;
 
 #[derive(Clone, Debug, Subcommand)]
@@ -91,7 +90,7 @@ pub(in crate::cli) fn run(command: UserCommand) -> Result<(), CliError> {
         UserCommand::Get(NamedFlags { name, common }) => {
             let users = common.ask(async |cluster| cluster.users().await)?;
             let shown = shown_name(&name);
-            let missing = || CliError::Detailed(Outcome::NotFound, format!("there is no user {shown}"));
+            let missing = || common.not_listed(&format!("user {shown}"));
             let user = users.iter().find(|user| user.name == name).ok_or_else(missing)?;
             common.show(user, &format!("User: {shown}\nRoles: {}\n", shown_names(&user.roles)))
         }

@@ -41,6 +41,7 @@ fn exit_codes_are_detailed_only_on_request() {
     cluster.nodes[0].kill();
     check(&cluster, "$K --detailed-exit-codes --timeout 100ms get k", 8, "");
     check(&cluster, "KUBERAFT_DETAILED_EXIT_CODES=1 $K status", 8, "");
+    check(&cluster, "$K snapshot save backup --detailed-exit-codes", 8, "no node");
 }
 
 #[test]
@@ -67,6 +68,43 @@ fn the_holder_of_a_lock_can_guard_its_writes_and_others_can_give_up() {
     check(&cluster, &format!("$K elect job me -- {guard}"), 0, "leader me\n");
     check(&cluster, "$K elect job me -- $K lock job --wait 0 --detailed-exit-codes -- true", 7, "held by me");
     assert_eq!(shell(&cluster, "$K list job/").1, "");
+}
+
+/// `shell` returns only when every process has closed its output, so it sees what a survivor prints.
+#[test]
+fn a_command_and_its_children_end_with_the_lock() {
+    let cluster = Cluster::start(1);
+    for (end, code) in [("kill $PPID", 1), ("kill -HUP $PPID", 129), ("$K del $ETCD_LOCK_KEY", 6)] {
+        let command = format!("({end}; for i in $(seq 60); do sleep 1; done; echo survived) | cat");
+        let lock = "env --default-signal=HUP $K lock job --wait 0 --ttl 6 --detailed-exit-codes";
+        let (ended, printed) = shell(&cluster, &format!("{lock} -- sh -c '{command}'"));
+        assert!(ended == code && !printed.contains("survived"), "{end}: {ended}: {printed}");
+    }
+    let tidy = "trap \"echo cleaned; exit\" TERM; kill $PPID; while :; do sleep 0.1; done";
+    check(&cluster, &format!("$K lock job -- sh -c '{tidy}'"), 1, "cleaned");
+    check(&cluster, "nohup $K lock job -- sh -c 'kill -HUP $PPID $$; $K list job/'", 0, "job/");
+}
+
+#[test]
+fn a_lock_is_given_up_after_its_ttl_even_if_a_request_may_take_longer() {
+    let cluster = Cluster::start(1);
+    let node = cluster.nodes[0].process_id();
+    // The pipe closes when the command is killed, and the release then finds the node running again.
+    let thaw = format!("mkfifo alive; (cat alive; kill -CONT {node}) &");
+    let command = format!("exec 3>alive; kill -STOP {node}; sleep 50");
+    let lock = "$K lock job --ttl 5 --timeout 60s --detailed-exit-codes";
+    check(&cluster, &format!("{thaw} {lock} -- sh -c '{command}'"), 8, "was lost");
+}
+
+#[test]
+fn what_a_user_may_not_see_is_not_reported_as_missing() {
+    let cluster = Cluster::start(1);
+    cluster.insist(&["role", "add", "probe"], &["exists"]);
+    let users = "echo pw >pw; for u in root a; do $K user add $u --new-password-file pw; done";
+    check(&cluster, &format!("{users}; $K user grant root root && $K auth enable"), 0, "");
+    for lookup in ["user get root", "role get probe"] {
+        check(&cluster, &format!("$K {lookup} --user a:pw --detailed-exit-codes"), 1, "permission denied");
+    }
 }
 
 #[test]

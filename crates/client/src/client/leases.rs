@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use hyper::Method;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::admin::{json, json_request};
 use super::cluster::{ClusterClient, RequestKind};
@@ -110,16 +110,26 @@ impl ClusterClient {
     pub async fn keep_lease(&mut self, lease: LeaseEntry) -> ClientError {
         let ttl = Duration::from_secs(lease.ttl_seconds);
         let mut renewed_at = Instant::now();
+        let mut failure = None;
         loop {
-            sleep(ttl / 3).await;
-            let begun = Instant::now();
-            match self.renew_lease(lease.lease).await {
-                Ok(_) => renewed_at = begun,
+            let renewal = async {
+                sleep(ttl / 3).await;
+                let begun = Instant::now();
+                self.renew_lease(lease.lease).await.map(|_| begun)
+            };
+            // A request may take longer than the lease has left, and the caller must not count on the lease meanwhile.
+            let Ok(renewed) = timeout(ttl.saturating_sub(renewed_at.elapsed()), renewal).await else {
+                return failure.unwrap_or(ClientError::Timeout { sent: true });
+            };
+            match renewed {
+                Ok(begun) => {
+                    renewed_at = begun;
+                    failure = None;
+                }
                 Err(ClientError::Problem(problem)) if problem.code == "lease_not_found" => {
                     return problem.into();
                 }
-                Err(error) if renewed_at.elapsed() >= ttl => return error,
-                Err(_) => {}
+                Err(error) => failure = Some(error),
             }
         }
     }
