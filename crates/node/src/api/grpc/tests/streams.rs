@@ -200,10 +200,12 @@ async fn an_alarm_or_a_peer_url_takes_effect_or_is_refused() {
         let response = MaintenanceClient::new(channel.clone()).alarm(request).await;
         response.map(|response| response.get_ref().alarms.len()).map_err(|status| status.code())
     };
-    assert_eq!(alarm(AlarmAction::Activate, AlarmType::Corrupt).await, Err(Code::Unimplemented));
+    let put = || PutRequest { key: "a".into(), ..PutRequest::default() };
+    assert_eq!(alarm(AlarmAction::Activate, AlarmType::Corrupt).await, Ok(1));
+    assert_eq!(KvClient::new(channel.clone()).put(put()).await.unwrap_err().code(), Code::DataLoss);
+    assert_eq!(alarm(AlarmAction::Deactivate, AlarmType::Corrupt).await, Ok(1));
     assert_eq!(alarm(AlarmAction::Activate, AlarmType::Nospace).await, Ok(1));
     assert_eq!(alarm(AlarmAction::Get, AlarmType::None).await, Ok(1));
-    let put = || PutRequest { key: "a".into(), ..PutRequest::default() };
     let refusal = KvClient::new(channel.clone()).put(put()).await.unwrap_err();
     assert_eq!(refusal.message(), "etcdserver: mvcc: database space exceeded");
     assert_eq!(alarm(AlarmAction::Deactivate, AlarmType::Nospace).await, Ok(1));
