@@ -38,9 +38,14 @@ fn a_seed_runs_the_same_way_twice() {
 #[cfg(feature = "planted-bugs")]
 #[test]
 fn planted_bugs_in_the_archive_are_caught() {
-    for bug in ArchiveBug::ALL {
-        let caught = (0..500).find(|seed| run_with(&plan(*seed), Some(bug), false).failure.is_some());
+    // A search from 0 takes minutes, so each begins at a seed that is known to work. If the random choices change, it is
+    // only slower, and `--nocapture` shows the seeds to put here.
+    let known: [u64; ArchiveBug::ALL.len()] = [5, 0, 0, 111, 2, 1, 202, 4];
+    for (bug, first) in ArchiveBug::ALL.into_iter().zip(known) {
+        let mut seeds = (first..500).chain(0..first);
+        let caught = seeds.find(|seed| run_with(&plan(*seed), Some(bug), false).failure.is_some());
         let seed = caught.unwrap_or_else(|| panic!("{bug:?} is not caught"));
+        println!("seed {seed} catches {bug:?}");
         assert_eq!(run_archive(&plan(seed), false).failure, None, "seed {seed} fails without {bug:?}, too");
     }
 }
