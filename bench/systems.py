@@ -324,6 +324,13 @@ def spread(ratios):
     return f"{statistics.median(ratios):.2f} ({min(ratios):.2f}–{max(ratios):.2f})"
 
 
+def cost(ratios: list[float]) -> str:
+    """Like `spread`, but gives no median if the rounds disagree on which side is faster."""
+    if min(ratios) <= 1 <= max(ratios):
+        return f"no measurable cost ({min(ratios):.2f}–{max(ratios):.2f})"
+    return spread(ratios)
+
+
 def machine(folder):
     return f"{os.cpu_count()} cores, {cpu_model()}, Linux {os.uname().release.split('-')[0]}, {file_system(folder)}"
 

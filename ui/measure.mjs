@@ -41,7 +41,7 @@ try {
   const text = `# Browser cost of the web UI
 
 \`ui/measure.mjs\` writes this page. 200 keys a second change for ${MINUTES} min on three nodes. CPU time is that of all processes of a headless Chromium, which draws
-without a graphics card. The target is 30 % of a core. Machine: ${cpus().length} cores, ${cpus()[0].model}.
+without a graphics card. Machine: ${cpus().length} cores, ${cpus()[0].model}.
 
 | view | CPU, % of a core | heap at the start, MiB | in the middle | at the end | DOM nodes at the start | at the end |
 | --- | ---: | ---: | ---: | ---: | ---: | ---: |
