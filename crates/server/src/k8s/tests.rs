@@ -26,8 +26,13 @@ pub(super) fn settings() -> PodSettings {
 }
 
 pub(super) fn kube(server: &ApiServer) -> Kube {
+    Kube::with(kube::Config::new(server.url().parse().unwrap()), settings()).unwrap()
+}
+
+/// Gives up on a silent watch after a second. That timeout also ends idle connections, and with them a request that has just
+/// taken one from the pool. So it suits only callers that retry.
+fn impatient_kube(server: &ApiServer) -> Kube {
     let mut config = kube::Config::new(server.url().parse().unwrap());
-    // A watch that says nothing for so long is broken.
     config.read_timeout = Some(Duration::from_secs(1));
     Kube::with(config, settings()).unwrap()
 }
@@ -91,7 +96,7 @@ fn slice(ip: &str) -> Value {
 
 fn begin_to_follow(server: &ApiServer) -> PodAddresses {
     let addresses = PodAddresses::new(settings());
-    tokio::spawn(addresses.clone().follow(kube(server)));
+    tokio::spawn(addresses.clone().follow(impatient_kube(server)));
     addresses
 }
 
