@@ -22,11 +22,12 @@ fn the_log_is_kept_for_a_transfer_that_makes_progress() {
     let load = Load::start(&Plan { addresses, clients: 16, value_bytes: 64 });
     load.progress(300);
 
+    // Before the transfer, so that an election during it is noticed.
+    let term = cluster.nodes[leader].status().unwrap().term;
     cluster.nodes[away].start();
     until("it listens", || cluster.nodes[away].status());
     let received = || cluster.nodes[away].metric::<u64>("kuberaft_raft_snapshots_received_total");
     until("a snapshot has arrived", || received().filter(|count| *count > 0));
-    let term = cluster.nodes[leader].status().unwrap().term;
     let goal = cluster.nodes[leader].status().unwrap().commit_index;
     until("it has caught up", || cluster.nodes[away].status().filter(|status| status.applied_index >= goal));
     let count = received();
