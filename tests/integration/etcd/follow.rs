@@ -229,6 +229,21 @@ fn users_are_copied_and_a_large_delete_fits() {
 }
 
 #[test]
+fn a_source_that_is_down_before_the_seed_counts_as_a_problem() {
+    let mut source = Cluster::prepare(1, &[]);
+    let mut cluster = Cluster::prepare(1, &[&format!("--follow={}", source.nodes[0].client.address())]);
+    cluster.nodes[0].start();
+    let shows = |wanted: u64| {
+        cluster.nodes[0].metric::<u64>("kuberaft_follow_has_problem").filter(|is| *is == wanted)
+    };
+    until("it has tried", || cluster.nodes[0].log().contains("cannot seed yet").then_some(()));
+    assert_eq!(shows(1), Some(1));
+    source.start_all();
+    cluster.leader();
+    until("the problem is gone", || shows(0));
+}
+
+#[test]
 fn two_clusters_switch_roles_without_a_new_seed() {
     let mut first = Cluster::start_with(1, &[STEADY]);
     run(&first, "put k 0", 0);

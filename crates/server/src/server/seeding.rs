@@ -71,7 +71,9 @@ impl Seeder {
                 listening.service.set_waiting(Some(format!("seeding from cluster {}", source.cluster_id())));
                 Ok::<_, FollowError>((source.cluster_id(), source.download().await?))
             };
-            match attempt.await {
+            let outcome = attempt.await;
+            listening.metrics.follow_has_problem.set(outcome.is_err().into());
+            match outcome {
                 Ok(downloaded) => return downloaded,
                 Err(error) => {
                     tracing::warn!("cannot seed yet: {error}");

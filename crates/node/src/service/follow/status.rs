@@ -202,6 +202,9 @@ impl Service {
         metrics.follow_lag_seconds.set(behind.unwrap_or(0).cast_signed());
         metrics.follow_lag_revisions.set(report.lag_revisions.unwrap_or(0).cast_signed());
         metrics.follow_verified_revision.set(report.verified_revision.unwrap_or_default().0.cast_signed());
-        metrics.follow_has_problem.set(report.problem.is_some().into());
+        // Until there is a replica, seeding sets it.
+        if self.handle().is_ok() {
+            metrics.follow_has_problem.set(report.problem.is_some().into());
+        }
     }
 }
