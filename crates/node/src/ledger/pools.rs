@@ -70,7 +70,8 @@ pub(super) struct Pools {
     pub(super) used: Amounts,
     /// Whether the [total](super::total) is above its limit.
     pub(super) is_short: bool,
-    held: HashMap<Holder, Amounts>,
+    /// Each request looks up its holder about four times, so this has a faster hash than the default.
+    held: HashMap<Holder, Amounts, foldhash::fast::RandomState>,
 }
 
 impl Pools {

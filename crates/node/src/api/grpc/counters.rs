@@ -7,12 +7,12 @@ use std::task::{Context, Poll, ready};
 use std::time::Instant;
 
 use axum::body::{Body, HttpBody};
-use axum::http::{HeaderMap, Response};
+use axum::http::{HeaderMap, HeaderValue, Response};
 use bytes::Bytes;
 use http_body_util::BodyExt;
 use hyper::body::{Frame, SizeHint};
 use prost_reflect::{DescriptorPool, MethodDescriptor};
-use tonic::{Code, Status};
+use tonic::Code;
 
 use crate::etcd::DESCRIPTORS;
 use crate::metrics::{Histogram, IntCounter, IntCounterVec, Metrics};
@@ -28,9 +28,14 @@ pub(super) fn class_of(path: &str) -> Option<RequestClass> {
     }
 }
 
+/// Returns the status among headers or trailers. There are one or two, so a search is faster than hashing the name.
+pub(super) fn status_in(headers: &HeaderMap) -> Option<&HeaderValue> {
+    headers.iter().find_map(|(name, value)| (name.as_str() == "grpc-status").then_some(value))
+}
+
 /// Whether a unary call failed for a reason other than its own request.
 pub(super) fn has_failed(response: &HeaderMap) -> bool {
-    let code = response.get(Status::GRPC_STATUS).map(|status| Code::from_bytes(status.as_bytes()));
+    let code = status_in(response).map(|status| Code::from_bytes(status.as_bytes()));
     matches!(
         code,
         Some(Code::Unavailable | Code::DeadlineExceeded | Code::ResourceExhausted | Code::Internal)
@@ -39,7 +44,7 @@ pub(super) fn has_failed(response: &HeaderMap) -> bool {
 
 /// The counters of each method, by its path.
 pub(super) struct CallCounters {
-    methods: HashMap<String, Arc<MethodCounters>>,
+    methods: HashMap<String, Arc<MethodCounters>, foldhash::fast::RandomState>,
     received_bytes: IntCounter,
 }
 
@@ -120,7 +125,7 @@ impl MethodCounters {
 impl CallCounters {
     pub(super) fn new(metrics: &Metrics) -> Self {
         let pool = DescriptorPool::decode(DESCRIPTORS).expect("the build has made the descriptors");
-        let (mut methods, metrics) = (HashMap::new(), &Arc::new(metrics.clone()));
+        let (mut methods, metrics) = (HashMap::default(), &Arc::new(metrics.clone()));
         for service in pool.services() {
             let path = |method: &MethodDescriptor| format!("/{}/{}", service.full_name(), method.name());
             methods.extend(
@@ -175,7 +180,7 @@ impl CountedCall {
 
     /// Returns whether there is a status.
     fn note(&mut self, headers: &HeaderMap) -> bool {
-        let status = headers.get(Status::GRPC_STATUS);
+        let status = status_in(headers);
         self.code = status.map_or(self.code, |status| Code::from_bytes(status.as_bytes()));
         status.is_some()
     }

@@ -41,7 +41,7 @@ use tonic::{Code, Status};
 use tonic_health::pb::health_server::HealthServer;
 use tower::ServiceExt;
 
-use self::counters::CallCounters;
+use self::counters::{CallCounters, status_in};
 pub(super) use self::gateway::Gateway;
 use self::memory::HeldAnswer;
 use self::needs::need_of;
@@ -140,7 +140,7 @@ impl GrpcRoutes {
             );
         }
         let headers = response.headers_mut();
-        if headers.get(Status::GRPC_STATUS).is_some_and(|code| code == "12") {
+        if status_in(headers).is_some_and(|code| code == "12") {
             // The library gives no text for a method that it lacks.
             headers
                 .entry(Status::GRPC_MESSAGE)
@@ -252,7 +252,7 @@ impl GrpcRoutes {
             None => self.route(parts, permit, bytes.into(), terms).await,
         };
         if terms.kind != RequestKind::Queued {
-            let code = response.headers().get(Status::GRPC_STATUS).and_then(|code| code.to_str().ok());
+            let code = status_in(response.headers()).and_then(|code| code.to_str().ok());
             service.note_duration(uri.path(), code.unwrap_or("0"), started.elapsed());
         }
         match response.extensions_mut().remove::<HeldAnswer>() {

@@ -269,14 +269,14 @@ impl CheckedRoutes {
             && request.uri().path() != KEEP_ALIVE;
         let output = if is_unasked { Output::Events } else { Output::Replies };
         request.extensions_mut().insert(origin);
-        let mut response = match self.gate.admit(request, has_fragment, refusal) {
+        let version = request.version();
+        let response = match self.gate.admit(request, has_fragment, refusal) {
             Ok(request) => match &self.grpc {
                 Some(grpc) if is_grpc(&request) => grpc.answer(request).await,
-                _ => self.router.call(request).await?,
+                _ => seal(self.router.call(request).await?, version),
             },
-            Err(response) => *response,
+            Err(response) => seal(*response, version),
         };
-        seal(&mut response);
         Ok(response.map(|body| in_progress.answered(body, output, charge)))
     }
 }
@@ -385,6 +385,7 @@ fn connection_builder(
     builder.http1().max_buf_size(HEAD_BYTES_MAX).half_close(true);
     builder
         .http2()
+        .auto_date_header(false)
         .max_header_list_size(u32::try_from(HEAD_BYTES_MAX).expect("far below 4 GiB"))
         .initial_stream_window_size(STREAM_WINDOW_BYTES)
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES)

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use axum::body::{Body, HttpBody};
 use bytes::{Bytes, BytesMut};
+use futures_util::future::poll_immediate;
 use http_body_util::BodyExt;
 use hyper::body::{Frame, SizeHint};
 use tokio::time::{Instant, timeout_at};
@@ -98,7 +99,12 @@ async fn read_shared(
     let mut content = BodyBuffer { expected: exact.unwrap_or(0), ..BodyBuffer::default() };
     let (mut due, mut start) = (Due::new(time), Share::default());
     loop {
-        let frame = match timeout_at(due.at, body.frame()).await {
+        // A small body has usually arrived with its head, and needs no timer.
+        let next = match poll_immediate(body.frame()).await {
+            Some(next) => Ok(next),
+            None => timeout_at(due.at, body.frame()).await,
+        };
+        let frame = match next {
             Ok(None) => break,
             Ok(Some(Ok(frame))) => frame,
             Ok(Some(Err(error))) => return Err(broken(error)),

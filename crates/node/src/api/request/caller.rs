@@ -7,18 +7,14 @@ use axum::http::{HeaderMap, HeaderName, HeaderValue, header};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 
+use super::headers::any_of;
 use crate::ledger::ConnectionAccount;
 use crate::service::{Caller, Credentials, Presented};
 use crate::tls::Wire;
 use crate::types::Password;
 
 /// Headers of proxies: what comes through one does not come from this machine.
-const PROXIED: [HeaderName; 4] = [
-    header::FORWARDED,
-    header::VIA,
-    HeaderName::from_static("x-forwarded-for"),
-    HeaderName::from_static("x-real-ip"),
-];
+const PROXIED: [&str; 4] = ["forwarded", "via", "x-forwarded-for", "x-real-ip"];
 /// Where etcd's clients put a token, in the order in which they count.
 const SECRETS: [HeaderName; 3] =
     [HeaderName::from_static("token"), HeaderName::from_static("grpc-metadata-token"), header::AUTHORIZATION];
@@ -46,7 +42,7 @@ pub(in crate::api) fn credentials<'a>(
 ) -> Credentials<'a> {
     let client =
         origin.map_or(Caller { is_local: false, is_certified: false, token: None }, |origin| origin.caller);
-    let is_local = client.is_local && !PROXIED.iter().any(|name| headers.contains_key(name));
+    let is_local = client.is_local && any_of(headers, &PROXIED).is_none();
     Credentials {
         caller: Caller { is_local, token: bearer(headers), ..client },
         address: origin.map(|origin| origin.address),

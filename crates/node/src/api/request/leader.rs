@@ -3,21 +3,20 @@
 use std::sync::Arc;
 
 use axum::body::Body;
-use axum::http::{HeaderMap, HeaderName};
+use axum::http::HeaderMap;
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 
 use crate::service::{ErrorCode, RequestError, Service};
 
 /// The gRPC metadata, and the header by which etcd's gateway receives it.
-const NAMES: [HeaderName; 2] =
-    [HeaderName::from_static("hasleader"), HeaderName::from_static("grpc-metadata-hasleader")];
+const NAMES: [&str; 2] = ["hasleader", "grpc-metadata-hasleader"];
 const LAST_EVENT: &[u8] = b"event: no_leader\ndata: no leader is known at this node\n\n";
 
 /// Returns whether the request requires a leader. Fails if it does and there is none, or if the header is malformed.
 pub(in crate::api) fn check_leader(service: &Service, headers: &HeaderMap) -> Result<bool, RequestError> {
     let mut is_required = false;
-    for value in NAMES.iter().flat_map(|name| headers.get_all(name)) {
+    for (_, value) in headers.iter().filter(|(name, _)| NAMES.contains(&name.as_str())) {
         if value.as_bytes().eq_ignore_ascii_case(b"true") {
             is_required = true;
         } else if !value.as_bytes().eq_ignore_ascii_case(b"false") {

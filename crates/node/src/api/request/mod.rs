@@ -3,5 +3,6 @@
 
 pub(super) mod body;
 pub(super) mod caller;
+pub(super) mod headers;
 pub(super) mod kind;
 pub(super) mod leader;

@@ -6,6 +6,7 @@ mod promises;
 mod request_line;
 
 use std::sync::Arc;
+use std::time::SystemTime;
 
 use axum::body::Body;
 use axum::http::uri::Authority;
@@ -21,6 +22,7 @@ use super::problem::ProblemKinds;
 use super::request_metrics::{RequestMetrics, Route};
 use crate::api::grpc::GrpcRoutes;
 use crate::api::request::body::discard;
+use crate::api::request::headers::any_of;
 use crate::service::RequestError;
 use crate::tls::Acceptor;
 
@@ -98,10 +100,18 @@ impl Gate {
 }
 
 /// What each answer says to browsers: take it for what it is called, and show it to no other origin.
-pub(super) fn seal(response: &mut Response<Body>) {
+///
+/// gRPC responses skip this, because no browser or cache reads them and each header takes time to encode. For the same reason
+/// the HTTP library adds no date in HTTP/2, so that is done here.
+pub(super) fn seal(mut response: Response<Body>, version: Version) -> Response<Body> {
     let headers = response.headers_mut();
     headers.insert(header::X_CONTENT_TYPE_OPTIONS, NOSNIFF);
     headers.insert(RESOURCE_POLICY, SAME_ORIGIN);
+    if version == Version::HTTP_2 {
+        let date = httpdate::fmt_http_date(SystemTime::now());
+        headers.insert(header::DATE, date.try_into().expect("a date is ASCII"));
+    }
+    response
 }
 
 fn fragment() -> Problem {
@@ -131,7 +141,7 @@ fn check_meaning(request: &Request<Body>) -> Result<(), Problem> {
     if !expected.all(|expected| expected.as_bytes().eq_ignore_ascii_case(b"100-continue")) {
         return Err(Problem::expectation_failed());
     }
-    match OTHER_METHOD.iter().find(|name| headers.contains_key(**name)) {
+    match any_of(headers, &OTHER_METHOD) {
         Some(name) => {
             Err(Problem::bad_request(format!("`{name}` is not supported: use the actual HTTP method")))
         }

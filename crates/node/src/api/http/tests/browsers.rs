@@ -77,7 +77,15 @@ async fn http2_names_its_host_too_but_for_grpc() {
         let request = hyper::Request::get(url).header("content-type", kind);
         let reply = sender.send_request(request.body(Full::<Bytes>::default()).unwrap()).await.unwrap();
         assert_eq!(reply.status(), status, "{url}");
-        assert_eq!(reply.headers()["cross-origin-resource-policy"], "same-origin");
+        if kind.is_empty() {
+            assert_eq!(reply.headers()["cross-origin-resource-policy"], "same-origin");
+            httpdate::parse_http_date(reply.headers()["date"].to_str().unwrap()).unwrap();
+        } else {
+            assert_eq!(reply.headers()["content-type"], kind);
+            for name in ["date", "cross-origin-resource-policy", "x-content-type-options"] {
+                assert!(!reply.headers().contains_key(name), "{name}");
+            }
+        }
     }
 }
 
