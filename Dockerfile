@@ -11,6 +11,7 @@ COPY scripts/build-for /usr/local/bin/
 RUN build-for "${TARGETARCH}" prepare
 WORKDIR /src
 COPY Cargo.toml Cargo.lock ./
+COPY .cargo .cargo
 COPY crates crates
 COPY proto proto
 COPY src src
