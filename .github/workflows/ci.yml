@@ -1,4 +1,4 @@
-# Everything that must pass before a change is merged: scripts/test, as on a contributor's machine.
+# Everything that must pass before a change is merged: scripts/test --ci, as on a contributor's machine.
 name: ci
 on:
   push:
@@ -11,28 +11,14 @@ concurrency:
   cancel-in-progress: ${{ github.event_name == 'pull_request' }}
 jobs:
   test:
-    runs-on: ubuntu-24.04
-    timeout-minutes: 90
-    steps:
-      - uses: actions/checkout@v7
-      - uses: Swatinem/rust-cache@v2
-      # No test may skip here, and some need root: to mount a small disk, trace a node, or write for another user.
-      - run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" .ci/run
-        env:
-          CARGO_TARGET_DIR: ${{ github.workspace }}/target
-      - name: Return root's files, for the cache and the upload
-        if: always()
-        run: sudo chown --recursive --from=root "$USER" "$GITHUB_WORKSPACE" "$HOME/.cargo"
-      - uses: actions/upload-artifact@v7
-        if: always()
-        with:
-          name: pictures-of-the-page
-          path: target/page
-          if-no-files-found: ignore
+    uses: ./.github/workflows/suites.yml
+    with:
+      selection: --ci
   # Nodes run only on Linux. The client commands must compile for macOS, too.
   macos:
     runs-on: macos-15
     timeout-minutes: 30
     steps:
       - uses: actions/checkout@v7
+      - uses: ./.github/actions/rust
       - run: cargo check --locked

@@ -31,8 +31,15 @@ jobs:
           grep -q "^## \[$version\]" CHANGELOG.md
           echo "version=$version" >> "$GITHUB_OUTPUT"
 
-  programs:
+  # Nothing is built or published unless the tagged commit passes all tiers.
+  test:
     needs: version
+    uses: ./.github/workflows/suites.yml
+    with:
+      selection: --ci --long
+
+  programs:
+    needs: [version, test]
     strategy:
       matrix:
         include:
@@ -41,6 +48,7 @@ jobs:
     runs-on: ${{ matrix.runner }}
     steps:
       - uses: actions/checkout@v7
+      - uses: ./.github/actions/rust
       # A program needs the glibc that it was linked against. The runner's is too new for Debian 12 and RHEL 9, so the
       # runner's Rust toolchain runs in a rebuild of RHEL 9, which has glibc 2.34.
       - name: Build the program
@@ -76,7 +84,7 @@ jobs:
           path: "*.tar.gz"
 
   image:
-    needs: version
+    needs: [version, test]
     runs-on: ubuntu-24.04
     permissions:
       contents: read
@@ -84,6 +92,7 @@ jobs:
       id-token: write
     steps:
       - uses: actions/checkout@v7
+      - uses: ./.github/actions/rust
       - uses: docker/setup-buildx-action@v4
       - uses: docker/login-action@v4
         with:
@@ -99,6 +108,7 @@ jobs:
           provenance: mode=max
           tags: ${{ env.IMAGE }}:${{ needs.version.outputs.version }}
           build-args: |
+            RUST_IMAGE=docker.io/library/rust:${{ env.RUSTUP_TOOLCHAIN }}-slim-bookworm
             VERSION=${{ needs.version.outputs.version }}
             REVISION=${{ github.sha }}
       # This action has no tag for its major version.

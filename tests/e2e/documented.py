@@ -3,6 +3,7 @@
 import json
 import os
 import re
+import shlex
 import textwrap
 
 from cluster import Failed
@@ -18,6 +19,15 @@ def block(cluster, page, holds):
     if not found:
         raise Failed(f"docs/{page} has no YAML block with {holds}")
     return re.sub(r"registry\.example/kuberaft:\S+", cluster.image, found[0]).replace("10Gi", "1Gi")
+
+
+def shell_command(page, start):
+    """The words of the page's first line that starts with this text."""
+    with open(os.path.join(DOCS, page), encoding="utf-8") as file:
+        for line in file:
+            if line.startswith(start):
+                return shlex.split(line)
+    raise Failed(f"docs/{page} has no command that starts with {start}")
 
 
 def manifests(cluster, page, holds):

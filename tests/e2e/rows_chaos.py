@@ -4,7 +4,8 @@ import json
 import signal
 import subprocess
 
-from cluster import SET, STUCK_S, Failed
+from cluster import SET, STUCK_S, Failed, command
+from documented import shell_command
 from environment import binary
 from rows import expect, milliseconds, row
 
@@ -22,6 +23,24 @@ def chaos(test, faults, hold_s):
             for flag, does in (("--command", fault), ("--heal", mend)):
                 words += [flag, f"{name}=node={{node}}; '{test.environment.program}' {does} \"${{node##*[!0-9]}}\""]
     return words
+
+
+@row(is_quick=True)
+def chaos_documented(test):
+    """The manual's `kuberaft chaos --kube`, with one round of each of its faults."""
+    cluster = test.cluster
+    test.load.finish()
+    words = shell_command("chaos.md", "kuberaft chaos --kube --namespace")
+    faults = words[words.index("--faults") + 1].split(",")
+    words[words.index("--namespace") + 1] = cluster.namespace
+    words[words.index("--rounds") + 1] = str(len(faults))
+    before = {pod.uid for pod in cluster.pods().values()}
+    report = json.loads(command(binary(), *words[1:], "--output=json"))
+    expect(report["ok"] and len(report["rounds"]) == len(faults), f"not all rounds: {report['problems']}")
+    expect(report["final"]["acknowledged_writes"] and not report["final"]["lost_writes"], f"the writes: {report['final']}")
+    cluster.settle(3)
+    expect(before.isdisjoint(pod.uid for pod in cluster.pods().values()), "a pod was never deleted")
+    return f"{', '.join(faults)}: {report['final']['acknowledged_writes']} writes, none lost"
 
 
 @row()

@@ -1,0 +1,65 @@
+# Runs tiers of tests/suites, with one job for each suite.
+name: suites
+on:
+  workflow_call:
+    inputs:
+      selection:
+        description: Arguments of scripts/test that select suites
+        type: string
+        required: true
+permissions:
+  contents: read
+jobs:
+  table:
+    runs-on: ubuntu-24.04
+    outputs:
+      matrix: ${{ steps.table.outputs.matrix }}
+    steps:
+      - uses: actions/checkout@v7
+      - id: table
+        env:
+          SELECTION: ${{ inputs.selection }}
+        run: |
+          read -ra selection <<<"$SELECTION"
+          matrix=$(scripts/test "${selection[@]}" --matrix)
+          echo "matrix=$matrix" >>"$GITHUB_OUTPUT"
+  suite:
+    name: ${{ matrix.suite }}
+    needs: table
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    strategy:
+      fail-fast: false
+      matrix: ${{ fromJSON(needs.table.outputs.matrix) }}
+    steps:
+      - uses: actions/checkout@v7
+        with:
+          # The upgrade tests build earlier releases.
+          fetch-depth: 0
+      - uses: ./.github/actions/rust
+      - uses: Swatinem/rust-cache@v2
+        with:
+          shared-key: ${{ matrix.cache }}
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
+      - uses: actions/cache@v5
+        with:
+          path: |
+            ~/.cache/kuberaft/tools
+            ~/.cache/kuberaft/released/kuberaft-*
+          key: tools-${{ matrix.suite }}-${{ hashFiles('scripts/tool', 'bench/*/go.mod') }}
+      # No test may skip here, and some need root: to mount a small disk, trace a node, or write for another user.
+      - run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" scripts/test --only "$SUITE"
+        env:
+          SUITE: ${{ matrix.suite }}
+      - name: Return root's files, for the caches and the upload
+        if: always()
+        run: sudo chown --recursive --from=root "$USER" "$HOME"
+      - uses: actions/upload-artifact@v7
+        if: always()
+        with:
+          name: suite-${{ matrix.suite }}
+          path: |
+            target/suites/*.log
+            target/page
