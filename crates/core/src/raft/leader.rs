@@ -461,12 +461,7 @@ impl Leading<'_> {
         // Late: the follower was removed, or what was sent to it was lost and it is probed, before the disk answered.
         let Some(progress) = progress.get_mut(&peer) else { return };
         let Flow::Replicate(window) = &mut progress.flow else { return };
-        if !std::mem::take(&mut window.loading) {
-            return;
-        }
-        if entries.first().is_some_and(|entry| entry.index == progress.next_index) {
-            outgoing.send_entries(peer, progress, entries, out);
-        }
+        window.read_ahead.on_loaded(entries);
         send_waiting(&outgoing, peer, progress, out);
     }
 }

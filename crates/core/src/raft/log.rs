@@ -66,6 +66,24 @@ pub(super) struct Log {
     installing: Option<LogIndex>,
 }
 
+/// Returns as many of the first entries as fit into `bytes_max`, but at least one, and their size.
+pub(super) fn first_within<'a>(
+    all: impl IntoIterator<Item = &'a Entry>,
+    bytes_max: usize,
+) -> (Vec<Entry>, usize) {
+    let mut entries = Vec::new();
+    let mut bytes = 0;
+    for entry in all {
+        let size = entry.size_bytes();
+        if !entries.is_empty() && bytes + size > bytes_max {
+            break;
+        }
+        bytes += size;
+        entries.push(entry.clone());
+    }
+    (entries, bytes)
+}
+
 impl Log {
     pub(super) fn new(recovered: RecoveredState, cache_bytes: usize, rules: Rules) -> Self {
         let window_bytes = recovered.tail.iter().map(Entry::size_bytes).sum();
@@ -362,17 +380,7 @@ impl Log {
             return None;
         }
         let start = usize::try_from(from.0 - first.0).expect("the window fits in memory");
-        let mut entries = Vec::new();
-        let mut bytes = 0;
-        for entry in self.window.range(start.min(self.window.len())..) {
-            let size = entry.size_bytes();
-            if !entries.is_empty() && bytes + size > bytes_max {
-                break;
-            }
-            bytes += size;
-            entries.push(entry.clone());
-        }
-        Some((entries, bytes))
+        Some(first_within(self.window.range(start.min(self.window.len())..), bytes_max))
     }
 
     /// Index of the oldest entry in memory; one past the end if there is none.

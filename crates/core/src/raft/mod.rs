@@ -28,6 +28,7 @@ mod progress;
 mod promotion;
 mod proposals;
 mod reach;
+mod read_ahead;
 mod read_index;
 mod reads;
 mod reconfiguration;

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use super::compaction::FollowerLag;
 use super::log::Log;
+use super::read_ahead::ReadAhead;
 use super::timing::Samples;
 use crate::types::{Instant, LogIndex, Session};
 
@@ -92,8 +93,7 @@ pub(super) enum SnapshotTransfer {
 pub(super) struct Window {
     sent: VecDeque<(LogIndex, usize)>,
     bytes: usize,
-    /// Entries older than the leader's memory have been asked for from disk.
-    pub(super) loading: bool,
+    pub(super) read_ahead: ReadAhead,
 }
 
 impl Progress {

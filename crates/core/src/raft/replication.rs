@@ -2,7 +2,7 @@
 
 use super::log::Log;
 use super::progress::{Flow, Progress};
-use super::{Append, Effect, Entry, LogInput, Settings, Signal};
+use super::{Append, Effect, Entry, Settings, Signal};
 use crate::types::{LogPosition, NodeId, Term};
 
 /// What every append of one moment has in common.
@@ -38,13 +38,7 @@ impl AppendContext<'_> {
     }
 
     /// Sends entries that start at the follower's `next_index`, and counts them in its window.
-    pub(super) fn send_entries(
-        &self,
-        to: NodeId,
-        progress: &mut Progress,
-        entries: Vec<Entry>,
-        out: &mut Vec<Effect>,
-    ) {
+    fn send_entries(&self, to: NodeId, progress: &mut Progress, entries: Vec<Entry>, out: &mut Vec<Effect>) {
         let Some(last) = entries.last().map(|entry| entry.index) else { return };
         let bytes = entries.iter().map(Entry::size_bytes).sum();
         let signal = self.append(progress, entries);
@@ -77,19 +71,17 @@ pub(super) fn send_waiting(
 ) {
     let Settings { window_messages, window_bytes, append_bytes_max, .. } = *outgoing.settings;
     let last = outgoing.log.last().index;
-    while progress.next_index <= last {
-        let Flow::Replicate(window) = &mut progress.flow else { return };
-        if window.loading || window.is_full(window_messages, window_bytes) {
+    while let Flow::Replicate(window) = &mut progress.flow {
+        let next_index = progress.next_index;
+        if let Some(load) = window.read_ahead.next_load(to, next_index, outgoing.log, window_bytes) {
+            out.push(Effect::Log(load));
+        }
+        if next_index > last || window.is_full(window_messages, window_bytes) {
             return;
         }
-        let Some((entries, _)) = outgoing.log.slice(progress.next_index, append_bytes_max) else {
-            window.loading = true;
-            out.push(Effect::Log(LogInput::Load {
-                peer: to,
-                from: progress.next_index,
-                through: outgoing.log.window_first().prev(),
-                bytes_max: append_bytes_max,
-            }));
+        let in_memory = outgoing.log.slice(next_index, append_bytes_max).map(|(entries, _)| entries);
+        let Some(entries) = in_memory.or_else(|| window.read_ahead.slice(next_index, append_bytes_max))
+        else {
             return;
         };
         outgoing.send_entries(to, progress, entries, out);
