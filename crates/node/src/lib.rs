@@ -5,6 +5,7 @@
 #![cfg_attr(all(clippy, test), allow(deprecated))]
 
 pub mod api;
+mod channel;
 #[cfg_attr(clippy, deprecated = "kept for released programs; the product uses the internal item")]
 mod compat;
 pub mod credentials;

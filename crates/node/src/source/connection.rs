@@ -7,10 +7,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use hyper::http::uri::PathAndQuery;
-use hyper_util::rt::TokioIo;
 use kuberaft_backup::follow::FollowError;
 use prost::Message;
-use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout};
@@ -22,10 +20,11 @@ use tonic_prost::ProstCodec;
 
 use super::SourceClient;
 use super::snapshot::SnapshotPlace;
+use crate::channel::{self, Dial};
 use crate::client::Endpoint;
 use crate::etcd::etcdserverpb as pb;
 use crate::kv::{RevisionError, TxnError};
-use crate::tls::{Connector, PeerSecrets};
+use crate::tls::{Connector, PeerSecrets, Wire};
 use crate::types::{ClusterId, Revision};
 
 /// For calls that cost the source nothing. A member that needs longer is left for the next one.
@@ -52,14 +51,12 @@ pub struct SourceConnection {
 
 type OpenError = Box<dyn Error + Send + Sync>;
 
-async fn channel_over(
-    stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
-    endpoint: &Endpoint,
-) -> Result<Channel, OpenError> {
+async fn channel_over(stream: Wire, endpoint: &Endpoint) -> Result<Channel, OpenError> {
     // The library would reconnect by itself, possibly to another cluster, whose ID nobody has checked.
-    let mut stream = Some(TokioIo::new(stream));
-    let once = tower::service_fn(move |_| {
-        std::future::ready(stream.take().ok_or_else(|| io::Error::other("the connection is closed")))
+    let mut stream = Some(stream);
+    let once: Dial = Box::new(move || {
+        let taken = stream.take().ok_or_else(|| io::Error::other("the connection is closed"));
+        Box::pin(std::future::ready(taken))
     });
     let scheme = if endpoint.is_tls { "https" } else { "http" };
     let settings = Channel::from_shared(format!("http://{}", endpoint.address))?
@@ -68,7 +65,7 @@ async fn channel_over(
         .initial_connection_window_size(4 * STREAM_WINDOW)
         .http2_keep_alive_interval(PING_INTERVAL)
         .keep_alive_timeout(PATIENT);
-    Ok(settings.connect_with_connector(once).await?)
+    Ok(channel::open(settings, once).await?)
 }
 
 impl SourceConnection {
@@ -85,10 +82,10 @@ impl SourceConnection {
             let tcp = TcpStream::connect(endpoint.address.to_string()).await?;
             tcp.set_nodelay(true)?;
             if !endpoint.is_tls {
-                return channel_over(tcp, endpoint).await;
+                return channel_over(Wire::Plain(tcp), endpoint).await;
             }
             let tls = Connector::new(&settings.tls)?.with_http2();
-            channel_over(tls.over(&endpoint.address.host, tcp).await?, endpoint).await
+            channel_over(tls.connect(&endpoint.address.host, tcp).await?, endpoint).await
         };
         let channel = timeout(QUICK, dialling).await.map_err(|_| "connecting has timed out")??;
         let mut connection = Self {

@@ -6,14 +6,11 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use hyper_util::rt::TokioIo;
 use kuberaft_types::internal::Backoff;
 use tokio::net::{TcpStream, UnixStream};
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
-use tonic::codegen::http::Uri;
 use tonic::transport::{Channel, Endpoint};
-use tower::service_fn;
 
 use super::convert::GRPC_BYTES_MAX;
 use super::log_limit::LogLimit;
@@ -21,12 +18,13 @@ use super::outbox::Outbox;
 use super::peers::PeersContext;
 use super::proto::{self, peer_client::PeerClient};
 use super::settings::TransportSettings;
+use crate::channel::{self, Dial};
 use crate::listener::as_stream;
 use crate::member_urls::UNIX_PREFIX;
 use crate::membership::Local;
 use crate::membership::internal::{MemberSilence, SilenceCause};
 use crate::tls::internal::is_about_certificate;
-use crate::tls::{self, PeerTls, Wire};
+use crate::tls::{self, Wire};
 use crate::types::{ClusterId, FeatureLevel, NodeId};
 
 /// From a member's name to the addresses, `host:port`, that it may have now, the likeliest first; asked before each
@@ -235,7 +233,8 @@ async fn connect_at(
 
 async fn connect_to(name: &str, address: &str, settings: &TransportSettings) -> Result<Channel, DialError> {
     if let Some(path) = address.strip_prefix(UNIX_PREFIX) {
-        let connected = connect_unix(name, path, settings).await;
+        let endpoint = configure(Endpoint::from_static("http://localhost"), settings);
+        let connected = channel::open(endpoint, dial_unix(name, path, settings)).await;
         return connected.map_err(|source| DialError::Connect { address: address.to_owned(), source });
     }
     let found = tokio::net::lookup_host(address)
@@ -245,18 +244,7 @@ async fn connect_to(name: &str, address: &str, settings: &TransportSettings) -> 
     for socket in found {
         let connected = match Endpoint::from_shared(format!("http://{socket}")) {
             Ok(endpoint) => {
-                let endpoint = configure(endpoint, settings);
-                match settings.tls.clone() {
-                    None => endpoint.connect().await,
-                    Some(tls) => {
-                        let (member, address) = (name.to_owned(), address.to_owned());
-                        let dial = service_fn(move |_: Uri| {
-                            let (tls, member, address) = (tls.clone(), member.clone(), address.clone());
-                            async move { under_tls(&tls, &member, &address, socket).await }
-                        });
-                        endpoint.connect_with_connector(dial).await
-                    }
-                }
+                channel::open(configure(endpoint, settings), dial_tcp(name, address, socket, settings)).await
             }
             Err(source) => Err(source),
         };
@@ -268,15 +256,11 @@ async fn connect_to(name: &str, address: &str, settings: &TransportSettings) -> 
     Err(error)
 }
 
-async fn connect_unix(
-    name: &str,
-    path: &str,
-    settings: &TransportSettings,
-) -> Result<Channel, tonic::transport::Error> {
+fn dial_unix(name: &str, path: &str, settings: &TransportSettings) -> Dial {
     let target = (settings.tls.clone(), name.to_owned(), path.to_owned());
-    let dial = service_fn(move |_: Uri| {
+    Box::new(move || {
         let (tls, member, path) = target.clone();
-        async move {
+        Box::pin(async move {
             let socket = UnixStream::connect(&path).await.map_err(|error| match error.kind() {
                 // Nothing listens there, as at a closed port.
                 io::ErrorKind::NotFound => io::ErrorKind::ConnectionRefused.into(),
@@ -289,27 +273,28 @@ async fn connect_unix(
                 Some(tls) => tls.connect(&member, named, socket).await,
                 None => Ok(Wire::Plain(socket)),
             }
-            .map(TokioIo::new)
-        }
-    });
-    configure(Endpoint::from_static("http://localhost"), settings).connect_with_connector(dial).await
+        })
+    })
 }
 
-/// Connects to one socket, and does the handshake with the member that is to be there.
-async fn under_tls(
-    tls: &PeerTls,
-    member: &str,
-    address: &str,
-    socket: SocketAddr,
-) -> io::Result<TokioIo<Wire>> {
-    let tcp = TcpStream::connect(socket).await?;
-    tcp.set_nodelay(true)?;
-    tls.connect(member, address, tcp).await.map(TokioIo::new)
+/// Connects to one socket, and under TLS does the handshake with the member that is to be there.
+fn dial_tcp(name: &str, address: &str, socket: SocketAddr, settings: &TransportSettings) -> Dial {
+    let target = (settings.tls.clone(), name.to_owned(), address.to_owned());
+    Box::new(move || {
+        let (tls, member, address) = target.clone();
+        Box::pin(async move {
+            let tcp = TcpStream::connect(socket).await?;
+            tcp.set_nodelay(true)?;
+            match tls {
+                Some(tls) => tls.connect(&member, &address, tcp).await,
+                None => Ok(Wire::Plain(tcp)),
+            }
+        })
+    })
 }
 
 fn configure(endpoint: Endpoint, settings: &TransportSettings) -> Endpoint {
     endpoint
-        .tcp_nodelay(true)
         .connect_timeout(settings.connect_timeout)
         .initial_stream_window_size(settings.window_bytes)
         .initial_connection_window_size(settings.window_bytes)

@@ -9,6 +9,7 @@ use axum::extract::{Request, State};
 use axum::http::{HeaderValue, Method, Response, StatusCode, header};
 use axum::response::IntoResponse;
 use axum::routing::{MethodFilter, MethodRouter, any, on};
+use futures_util::future::BoxFuture;
 use tokio::time::Instant;
 
 use super::problem::ProblemKinds;
@@ -230,25 +231,25 @@ fn probes() -> Router<RouteState> {
 fn complete(router: Router<RouteState>, shared: RouteState) -> Router {
     router
         .fallback(async |State(shared): State<RouteState>, request: Request| {
-            let problem = || Problem::not_found("no such path");
-            measure(shared, request, (Route::Other, RouteNeed::Nothing), |_, _, _| ready(Err(problem())))
-                .await
+            refuse(shared, request, || Problem::not_found("no such path")).await
         })
         .method_not_allowed_fallback(async |State(shared): State<RouteState>, request: Request| {
-            let problem = Problem::method_not_allowed;
-            measure(shared, request, (Route::Other, RouteNeed::Nothing), |_, _, _| ready(Err(problem())))
-                .await
+            refuse(shared, request, Problem::method_not_allowed).await
         })
         .with_state(shared)
+}
+
+async fn refuse(shared: RouteState, request: Request, problem: fn() -> Problem) -> Response<Body> {
+    let handler = boxed(move |_, _, _| ready(Err(problem())));
+    measure(shared, request, (Route::Other, RouteNeed::Nothing), handler).await
 }
 
 /// `/set`, which changes something by GET: so HEAD is not GET without the body there, and is refused.
 async fn set(State(shared): State<RouteState>, request: Request) -> Response<Body> {
     if matches!(*request.method(), Method::GET | Method::POST) {
-        return measure(shared, request, (Route::Set, need_of(Route::Set)), kv::set).await;
+        return measure(shared, request, (Route::Set, need_of(Route::Set)), boxed(kv::set)).await;
     }
-    let refuse = |_, _, _| ready(Err(Problem::method_not_allowed()));
-    let mut response = measure(shared, request, (Route::Other, RouteNeed::Nothing), refuse).await;
+    let mut response = refuse(shared, request, Problem::method_not_allowed).await;
     response.headers_mut().insert(header::ALLOW, HeaderValue::from_static("GET,POST"));
     response
 }
@@ -256,8 +257,8 @@ async fn set(State(shared): State<RouteState>, request: Request) -> Response<Bod
 /// One path's handler for some methods.
 fn route<H, F>(methods: MethodFilter, route: Route, handler: H) -> MethodRouter<RouteState>
 where
-    H: Fn(Arc<Service>, Request, Instant) -> F + Clone + Send + Sync + 'static,
-    F: Future<Output = HttpResult> + Send,
+    H: Fn(Arc<Service>, Request, Instant) -> F + Send + Sync + 'static,
+    F: Future<Output = HttpResult> + Send + 'static,
 {
     guarded(need_of(route), methods, route, handler)
 }
@@ -265,9 +266,30 @@ where
 /// One path's handler for some methods, for those who meet `need`.
 fn guarded<H, F>(need: RouteNeed, methods: MethodFilter, route: Route, handler: H) -> MethodRouter<RouteState>
 where
-    H: Fn(Arc<Service>, Request, Instant) -> F + Clone + Send + Sync + 'static,
-    F: Future<Output = HttpResult> + Send,
+    H: Fn(Arc<Service>, Request, Instant) -> F + Send + Sync + 'static,
+    F: Future<Output = HttpResult> + Send + 'static,
 {
+    dispatch(need, methods, route, boxed(handler))
+}
+
+/// A handler of any route. With a type for each, [`measure`] and axum's layers would be compiled once per route.
+type BoxedHandler =
+    Arc<dyn Fn(Arc<Service>, Request, Instant) -> BoxFuture<'static, HttpResult> + Send + Sync>;
+
+fn boxed<H, F>(handler: H) -> BoxedHandler
+where
+    H: Fn(Arc<Service>, Request, Instant) -> F + Send + Sync + 'static,
+    F: Future<Output = HttpResult> + Send + 'static,
+{
+    Arc::new(move |service, request, started| Box::pin(handler(service, request, started)))
+}
+
+fn dispatch(
+    need: RouteNeed,
+    methods: MethodFilter,
+    route: Route,
+    handler: BoxedHandler,
+) -> MethodRouter<RouteState> {
     on(methods, async move |State(shared): State<RouteState>, request: Request| {
         measure(shared, request, (route, need), handler).await
     })
@@ -275,16 +297,12 @@ where
 
 /// Checks and answers a request, counted and timed. There is no tracing span: at tens of thousands of requests a
 /// second it would cost more than the request.
-async fn measure<H, F>(
+async fn measure(
     shared: RouteState,
     request: Request,
     (route, need): (Route, RouteNeed),
-    handler: H,
-) -> Response<Body>
-where
-    H: Fn(Arc<Service>, Request, Instant) -> F,
-    F: Future<Output = HttpResult>,
-{
+    handler: BoxedHandler,
+) -> Response<Body> {
     let (started, method, (mut parts, body)) =
         (Instant::now(), request.method().clone(), request.into_parts());
     // The gateway checks for itself, and refuses as etcd does.
