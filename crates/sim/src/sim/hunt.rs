@@ -98,8 +98,12 @@ mod tests {
             AccessPlant::AccessForgotten,
             AccessPlant::WatchOutlivesPermission,
         ];
-        let in_state =
-            [StatePlant::CollectHistory, StatePlant::OutcomeDependsOnCache].map(StatePlant::planted);
+        let in_state = [
+            StatePlant::CollectAheadOfCheckpoint,
+            StatePlant::CollectHistory,
+            StatePlant::OutcomeDependsOnCache,
+        ]
+        .map(StatePlant::planted);
         for planted in
             in_access.map(Planted::in_access).into_iter().chain(in_state).chain(plants.map(Planted::new))
         {

@@ -191,6 +191,16 @@ impl SharedStateDisk {
 }
 
 impl StateDisk {
+    /// Looks up each value of the durable checkpoint in the recorded files, as a start does.
+    fn find_values(&self) -> Result<(), StorageError> {
+        let files = ValueFiles::open(self.files.clone(), Path::new("values"), &self.current.files)?;
+        let mut reader = files.reader();
+        for stored in &self.records {
+            reader.locate(stored.clone())?;
+        }
+        reader.finish()
+    }
+
     /// The records of another generation take the place of the current ones.
     fn switch(&mut self, records: Vec<BlockItem>) {
         let old = mem::replace(&mut self.records, records);
@@ -216,6 +226,13 @@ impl SimState {
     fn record(&self) {
         self.disk().current =
             Committed { checkpoint: self.checkpoint.clone(), files: self.values.recorded() };
+    }
+
+    /// Panics if a crash now would leave a checkpoint without one of its values. The next checkpoint hides such a loss within
+    /// moments, so a random crash would hardly ever find it.
+    fn assert_restorable(&self) {
+        let found = self.disk().find_values();
+        found.expect("a collection keeps the values of the durable checkpoint");
     }
 
     fn garbage(&self, live: impl FnOnce(StateBytes) -> StateBytes) -> Garbage {
@@ -379,6 +396,7 @@ impl CheckpointStore for SimState {
         {
             if collection.write_piece(&mut self.values)?.has_switched {
                 self.record();
+                self.assert_restorable();
             }
             self.collection = Some(collection);
         } else if let Some(rewrite) = self.rewrite.take() {
