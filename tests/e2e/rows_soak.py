@@ -15,8 +15,10 @@ MILLION_SHARE_MAX = 0.6
 PAUSE_S = 2
 # The volumes may be folders of one disk: a tail of 10,000 entries of 1 MiB on each of three members would fill that.
 TRAILING_ENTRIES = 200
-# Of the row quota. The members make a quarter of it their quota.
+# Of the row quota. The members make a quarter of it their memory quota.
 SMALL_LIMIT = "256Mi"
+# The default follows the volume, which may be a folder of a large disk. This one is twice the members' memory.
+SMALL_QUOTA = "quotaBytes=512MiB"
 REFUSED_S = 20
 
 # Opens connections and sends nothing; those that are closed are opened again. Prints how many are open at the end.
@@ -144,7 +146,7 @@ def standing(cluster):
 @row(is_fresh=True)
 def soak(test):
     """128 writers of 1 MiB values and 2,000 idle connections at each port of each member, for ten minutes
-    (KUBERAFT_E2E_SOAK seconds): no restart, no leader change, memory below 80 % of the chart's limit."""
+    (KUBERAFT_E2E_SOAK seconds): no restart, no leader change, no failed small request, memory below 80 % of the chart's limit."""
     cluster = test.cluster
     cluster.purge()
     cluster.install("--set", f"config.KUBERAFT_TRAILING_ENTRIES={TRAILING_ENTRIES}")
@@ -161,6 +163,7 @@ def soak(test):
                f"other clients: writes p99 {p99(others, 'writes')}, reads p99 {p99(others, 'reads')}, "
                f"failed {others['errors'] or 'none'}")
     expect(after == before, f"restarts, leader or terms changed: {before}, then {after}; {figures}")
+    expect(others["writes"] and not others["errors"], f"small requests failed: {figures}")
     expect(share < MEMORY_SHARE_MAX, f"too much memory: {figures}")
     expect(idle["open"] or idle["closed"], f"no idle connection was made: {figures}")
     cluster.settle(3)
@@ -210,11 +213,17 @@ def refusal(cluster):
 
 @row(is_fresh=True)
 def quota(test):
-    """A writer of ever new keys, and members with 256 MiB: it gets no_space, and no pod is killed. After a deletion and a
-    compaction the members accept puts again."""
+    """A writer of ever new keys fills each quota of members with 256 MiB: it gets no_space, and no pod is killed. After a
+    deletion and a compaction the members accept puts again."""
+    # Only values below 512 bytes stay in memory.
+    return "\n    ".join([fill_quota(test, "--memory-quota-bytes", "500B"),
+                          fill_quota(test, "--quota-bytes", "16KiB", "--set", SMALL_QUOTA)])
+
+
+def fill_quota(test, flag, value_bytes, *values):
     cluster, peaks = test.cluster, Peaks()
     cluster.purge()
-    cluster.install("--set", f"resources.limits.memory={SMALL_LIMIT}")
+    cluster.install("--set", f"resources.limits.memory={SMALL_LIMIT}", *values)
     cluster.settle(3)
     before = cluster.starts()
 
@@ -224,7 +233,8 @@ def quota(test):
                                            f"{[each.found['status']['containerStatuses'] for each in cluster.pods().values()]}")
         return "NOSPACE" in (cluster.ask(pod_name(0), "/v1/alarms") or "")
 
-    words = ["bench", f"--endpoints={SET}:7001", "--op=put", "--no-fill", "--keys=1000000000", "--value-bytes=16KiB", "--duration=24h"]
+    words = ["bench", f"--endpoints={SET}:7001", "--op=put", "--no-fill", "--keys=1000000000", f"--value-bytes={value_bytes}",
+             "--duration=24h"]
     cluster.kubectl("apply", "-f", "-", input=json.dumps(pod("e2e-endless", cluster.image, test.load.node(), words)))
     try:
         took = cluster.wait_for("the alarm", is_full)
@@ -232,7 +242,7 @@ def quota(test):
         cluster.wait_for("the writer to continue against the alarm", lambda: is_full() and time.monotonic() > until)
         expect(not ended(cluster, "e2e-endless"), "the writer ended")
         why = refusal(cluster)
-        expect("no_space" in why, f"a put above the quota: {why or 'accepted'}")
+        expect("no_space" in why and flag in why, f"a put above {flag}: {why or 'accepted'}")
     finally:
         # Without a grace period the command would return while the process still writes.
         cluster.kubectl("delete", "pod", "e2e-endless", "--grace-period=1")
@@ -247,5 +257,5 @@ def quota(test):
     cluster.settle(3)
     expect(cluster.starts() == before, "a member restarted")
     cluster.purge()
-    return (f"no_space after {took:.1f} s with {held / 2 ** 20:.0f} MiB of keys; at most {peaks.resident / 2 ** 20:.0f} MiB resident "
+    return (f"{flag}: no_space after {took:.1f} s with {held / 2 ** 20:.0f} MiB of keys; at most {peaks.resident / 2 ** 20:.0f} MiB resident "
             f"of {SMALL_LIMIT}, no restart; puts again {again:.1f} s after deletion and compaction")
