@@ -127,22 +127,23 @@ struct ContextFile {
     text: String,
 }
 
-impl ContextFile {
-    fn path() -> Option<PathBuf> {
-        let directory = |name| std::env::var_os(name).filter(|path| !path.is_empty()).map(PathBuf::from);
-        let config = directory("XDG_CONFIG_HOME").or_else(|| Some(directory("HOME")?.join(".config")))?;
-        Some(config.join("kuberaft/contexts.toml"))
-    }
+/// Returns where the user's contexts are saved, or `None` without a home directory.
+pub(super) fn file_path() -> Option<PathBuf> {
+    let directory = |name| std::env::var_os(name).filter(|path| !path.is_empty()).map(PathBuf::from);
+    let config = directory("XDG_CONFIG_HOME").or_else(|| Some(directory("HOME")?.join(".config")))?;
+    Some(config.join("kuberaft/contexts.toml"))
+}
 
-    fn read() -> Result<Self, CliError> {
-        let Some(path) = Self::path() else { return Ok(Self::default()) };
-        let bytes = match input::small_file(&path) {
+impl ContextFile {
+    fn read(path: Option<&Path>) -> Result<Self, CliError> {
+        let Some(path) = path else { return Ok(Self::default()) };
+        let bytes = match input::small_file(path) {
             Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => {
                 Vec::new()
             }
             // A service often inherits the `HOME` of another user.
             Err(error) if error.kind() == ErrorKind::PermissionDenied && !path.exists() => Vec::new(),
-            read => read.map_err(|error| file::failed("read", &path, &error))?,
+            read => read.map_err(|error| file::failed("read", path, &error))?,
         };
         let text =
             input::text(&bytes).map_err(|error| CliError::Usage(format!("{} {error}", path.display())))?;
@@ -154,7 +155,7 @@ impl ContextFile {
     /// Returns the file's path, and its directory, which keeps other writers waiting while it is open.
     fn lock() -> Result<(PathBuf, File), CliError> {
         let no_home = "cannot save the contexts: neither HOME nor XDG_CONFIG_HOME is set";
-        let path = Self::path().ok_or_else(|| CliError::Failed(no_home.into()))?;
+        let path = file_path().ok_or_else(|| CliError::Failed(no_home.into()))?;
         let directory = path.parent().unwrap_or(&path);
         let lock = std::fs::create_dir_all(directory).and_then(|()| File::open(directory));
         let lock = lock.map_err(|error| file::failed("create", directory, &error))?;
@@ -225,7 +226,7 @@ fn update(table: &mut dyn TableLike, wanted: &toml::Table) {
 
 pub(super) fn run(command: ContextCommand) -> Result<(), CliError> {
     let locked = (!matches!(command, ContextCommand::List(_))).then(ContextFile::lock).transpose()?;
-    let mut file = ContextFile::read()?;
+    let mut file = ContextFile::read(file_path().as_deref())?;
     if let Some(current) = file.current.as_ref().filter(|name| !file.contexts.contains_key(*name)) {
         note!(
             "warning: the current context `{current}` does not exist; client commands fail until you choose another"
@@ -262,13 +263,12 @@ pub(super) fn run(command: ContextCommand) -> Result<(), CliError> {
     print::text(&format!("{done}\n"))
 }
 
-/// Whether a context can hold this flag.
-pub(super) fn is_setting(flag: &str) -> bool {
-    SETTINGS.iter().any(|group| group.contains(&flag))
-}
-
 /// Returns the flags that a context adds to `arguments`, and `command` without the variables that they replace.
-pub(super) fn apply(command: Command, arguments: &[OsString]) -> Result<(Command, Vec<OsString>), CliError> {
+pub(super) fn apply(
+    command: Command,
+    arguments: &[OsString],
+    contexts: Option<&Path>,
+) -> Result<(Command, Vec<OsString>), CliError> {
     // Mistakes are reported by the real parse, and the context may supply a flag that another one requires.
     let Ok(matches) = command.clone().ignore_errors(true).try_get_matches_from(arguments) else {
         return Ok((command, Vec::new()));
@@ -289,7 +289,7 @@ pub(super) fn apply(command: Command, arguments: &[OsString]) -> Result<(Command
         }
         _ => {}
     }
-    let file = ContextFile::read()?;
+    let file = ContextFile::read(contexts)?;
     let Some(name) = matches.get_one::<String>("context").or(file.current.as_ref()) else {
         return Ok((command, Vec::new()));
     };

@@ -15,6 +15,8 @@ mod context;
 mod credentials;
 mod debug;
 mod dev;
+#[cfg(test)]
+mod documented;
 mod du;
 mod edit;
 mod elect;
@@ -22,6 +24,8 @@ mod endpoints;
 mod etcd;
 mod export;
 mod file;
+#[cfg(test)]
+mod flag_order;
 mod follow;
 mod forwarding;
 mod help;

@@ -60,12 +60,17 @@ impl FromArgMatches for EtcdFlags {
     }
 }
 
-/// The process's arguments. If it was started as `etcd`, or for `kuberaft etcd`, flags may have one dash, as Go takes them.
-pub(super) fn arguments(mut arguments: Vec<OsString>) -> Vec<OsString> {
+/// Inserts the command `etcd` if the program was started under that name.
+pub(super) fn with_implied_command(mut arguments: Vec<OsString>) -> Vec<OsString> {
     let is_etcd = |name: &OsString| Path::new(name).file_name() == Some(OsStr::new("etcd"));
     if arguments.first().is_some_and(is_etcd) {
         arguments.insert(1, "etcd".into());
     }
+    arguments
+}
+
+/// Adds the second dash to the flags of `kuberaft etcd`, which may have only one, as in Go.
+pub(super) fn with_double_dashes(mut arguments: Vec<OsString>) -> Vec<OsString> {
     if arguments.get(1).is_none_or(|command| command != "etcd") {
         return arguments;
     }

@@ -15,7 +15,8 @@ fn start(line: &str) -> Result<(Start, Notices), String> {
     let (variables, command) = words.split_at(words.iter().take_while(|word| word.contains('=')).count());
     let variables = variables.iter().filter_map(|word| word.split_once('='));
     let environment: Vec<_> = variables.map(|(name, value)| (name.into(), value.into())).collect();
-    let cli = Cli::try_parse_from(arguments(command.iter().map(OsString::from).collect()));
+    let arguments = with_implied_command(command.iter().map(OsString::from).collect());
+    let cli = Cli::try_parse_from(with_double_dashes(arguments));
     let CliCommand::Etcd(flags) = cli.map_err(|error| error.to_string())?.command else { panic!("{line}") };
     let mut notices = Notices::default();
     let start = flags.start(&environment, &mut notices).map_err(|error| error.to_string())?;
