@@ -128,3 +128,16 @@ fn unnameable(bytes: &[u8], store: &replica::SharedStore) -> Result<(), Box<dyn 
     let _: bool = store.change(|writer| writer.sweep());
     Ok(())
 }
+
+fn unnameable_values(
+    row: &kv::Row,
+    store: &mut kv::Store,
+    view: kv::View,
+    apply: &mut replica::Apply,
+) -> Result<(), Box<dyn std::error::Error>> {
+    let _: kv::Row = row.whole()?;
+    let _: u8 = store.loading(|_: &mut kv::Store| 0)?;
+    let _: u8 = view.loading(|_: &kv::View| 0)?;
+    apply.set_two_quotas(any());
+    Ok(())
+}

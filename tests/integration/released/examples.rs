@@ -6,7 +6,9 @@ use std::process::Command;
 use crate::harness::skip;
 
 /// The SHA-256 of `examples/state_store.rs`, in `c044eec` and `68e99d8` alike.
-const CHECKSUM: &str = "bf140b7302a9ea86fba0e272f90c19b93b6eaf1936203e9c0bfb619e5d94adc5";
+const STATE_STORE_CHECKSUM: &str = "bf140b7302a9ea86fba0e272f90c19b93b6eaf1936203e9c0bfb619e5d94adc5";
+/// The SHA-256 of `examples/client.rs` in `542dbfd`.
+const CLIENT_CHECKSUM: &str = "40ae76c1302cfae08b4c4b2c6d516e10da0b06e873f19a0a813508320b314892";
 /// The one line that was added. Only clippy reads it, and Cargo has no way to set a lint for one example.
 const FOR_CLIPPY: &str = "#![cfg_attr(clippy, allow(deprecated))] // it measures the released store\n";
 
@@ -18,10 +20,13 @@ fn stdout(command: &mut Command) -> String {
 
 #[test]
 fn the_released_examples_are_unchanged() {
-    let text = include_str!("../../../examples/state_store.rs").replacen(FOR_CLIPPY, "", 1);
-    let digest = ring::digest::digest(&ring::digest::SHA256, text.as_bytes());
-    let found = digest.as_ref().iter().map(|byte| format!("{byte:02x}")).collect::<Vec<_>>().concat();
-    assert_eq!(found, CHECKSUM, "keep the released file as an example, and change a copy");
+    let state_store = include_str!("../../../examples/state_store.rs").replacen(FOR_CLIPPY, "", 1);
+    let client = include_str!("../../../examples/client.rs");
+    for (text, checksum) in [(state_store.as_str(), STATE_STORE_CHECKSUM), (client, CLIENT_CHECKSUM)] {
+        let digest = ring::digest::digest(&ring::digest::SHA256, text.as_bytes());
+        let found = digest.as_ref().iter().map(|byte| format!("{byte:02x}")).collect::<Vec<_>>().concat();
+        assert_eq!(found, checksum, "keep the released file as an example, and change a copy");
+    }
 }
 
 #[test]
