@@ -2,7 +2,6 @@
 import { execFileSync, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdtempSync, rmSync } from 'node:fs';
-import net from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
@@ -25,42 +24,6 @@ export async function status(url) {
   const response = await fetch(`${url}/v1/status`, { signal: AbortSignal.timeout(2_000) });
   return response.json();
 }
-
-/** Bytes of `from` go to `target`, unless it is cut. */
-class Relay {
-  #open = new Set();
-  isCut = false;
-
-  static async start(target) {
-    const relay = new Relay();
-    relay.server = net.createServer((from) => {
-      if (relay.isCut) return void from.destroy();
-      const to = net.connect(target, '127.0.0.1');
-      for (const [one, other] of [[from, to], [to, from]]) {
-        relay.#open.add(one);
-        one.on('error', () => other.destroy()).on('close', () => { relay.#open.delete(one); other.destroy(); });
-        one.pipe(other);
-      }
-    });
-    relay.server.listen(0, '127.0.0.1');
-    await once(relay.server, 'listening');
-    relay.port = relay.server.address().port;
-    return relay;
-  }
-
-  cut() {
-    this.isCut = true;
-    for (const socket of this.#open) socket.destroy();
-  }
-
-  stop() {
-    this.cut();
-    this.server.close();
-  }
-}
-
-/** Forwards a port to one node, as `kubectl port-forward` does. */
-export const forward = (url) => Relay.start(Number(new URL(url).port));
 
 /** Nodes with TLS between them. With `hasRelays`, each reaches each other one through a relay, which `cut` needs. */
 export class Cluster {
@@ -87,9 +50,9 @@ export class Cluster {
     const planned = (await this.#receive()).nodes;
     for (const node of hasRelays ? planned : []) {
       for (const peer of planned.filter((other) => other !== node)) {
-        const relay = await forward(`http://${peer.peer_addr}`);
+        const relay = await this.forward(`http://${peer.peer_addr}`);
         this.#relays.set(`${node.name}-${peer.name}`, relay);
-        await this.#send({ command: 'proxy', node: node.name, peer: peer.name, addr: `127.0.0.1:${relay.port}` });
+        await this.#send({ command: 'proxy', node: node.name, peer: peer.name, addr: relay.addr });
       }
     }
     await this.#send({ command: 'start' });
@@ -116,9 +79,15 @@ export class Cluster {
     return this.#processes.at(-1);
   }
 
+  /** Forwards a port to one node through a relay, as `kubectl port-forward` does. */
+  async forward(url) {
+    const { addr } = await this.#send({ command: 'relay', target: new URL(url).host });
+    return { addr, set: (mode) => this.#send({ command: 'set_relay', addr, mode }) };
+  }
+
   /** Cuts two nodes off from each other. */
-  cut(a, b) {
-    for (const way of [`${a.name}-${b.name}`, `${b.name}-${a.name}`]) this.#relays.get(way).cut();
+  async cut(a, b) {
+    for (const way of [`${a.name}-${b.name}`, `${b.name}-${a.name}`]) await this.#relays.get(way).set('refused');
   }
 
   kill(node, signal = 'SIGKILL') {
@@ -142,7 +111,6 @@ export class Cluster {
       child.kill(child === this.#dev ? 'SIGTERM' : 'SIGKILL');
       await once(child, 'exit');
     }
-    for (const relay of this.#relays.values()) relay.stop();
     rmSync(this.folder, { recursive: true, force: true });
   }
 }

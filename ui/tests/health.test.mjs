@@ -36,7 +36,7 @@ describe('health', () => {
     const page = await open(here.url, 'overview', { prepare: record('main') });
     const problems = region(page, 'What is wrong');
     await says(page, '3 of 3');
-    cluster.cut(here, other);
+    await cluster.cut(here, other);
     await problems.getByText('only the link between the two is down').waitFor();
     await says(page, /Needs attention.*3 of 3 voters are responding; the cluster tolerates one failure/);
     cluster.kill(other);

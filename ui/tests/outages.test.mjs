@@ -3,7 +3,7 @@ import { statfsSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { test } from 'node:test';
 import { assertFits, assertInView, button, close, inEveryLook, open, region, row, says, visit } from './browser.mjs';
-import { Cluster, forward, until } from './cluster.mjs';
+import { Cluster, until } from './cluster.mjs';
 
 const OPEN_BAR = '.track [title^="Leader"]:not([title*=" to "])';
 
@@ -146,12 +146,11 @@ test('full disks', async (context) => {
 test('a lost connection, whether it is closed or falls silent', async (context) => {
   const { cluster, here } = await start(context);
   await put(here, 'kept', 'x');
-  const relay = await forward(here.url);
-  context.after(() => relay.stop());
-  const page = await open(`http://127.0.0.1:${relay.port}`, 'members');
+  const relay = await cluster.forward(here.url);
+  const page = await open(`http://${relay.addr}`, 'members');
   await says(page, 'Healthy');
   await counts(button(page, 'Make leader'), 2);
-  relay.cut();
+  await relay.set('refused');
   await checkViews(page, 'disconnected', 'Disconnected', {
     Overview: () => counts(page.getByRole('cell', { name: 'unknown' }), 3),
     Cluster: () => counts(page.locator('.disc.unknown'), 3),
@@ -166,7 +165,7 @@ test('a lost connection, whether it is closed or falls silent', async (context) 
       await isDisabled(page, 'Create');
     },
   });
-  relay.isCut = false;
+  await relay.set('open');
   await says(page, 'Healthy');
   await row(page, 'kept').waitFor();
 

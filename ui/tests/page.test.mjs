@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { createServer } from 'node:http';
 import { after, before, describe, test } from 'node:test';
 import { assertFits, assertStripsAreLegible, browser, button, close, inEveryLook, open, region, row, says, visit } from './browser.mjs';
-import { Cluster, certificate, forward, status, until } from './cluster.mjs';
+import { Cluster, certificate, status, until } from './cluster.mjs';
 
 describe('three nodes of kuberaft dev', () => {
   let dev;
@@ -110,13 +110,12 @@ describe('five nodes of kuberaft dev', () => {
   after(() => dev?.stop());
 
   test('all five are seen through the forwarded port of one', async () => {
-    const relay = await forward(dev.url);
-    const page = await open(`http://127.0.0.1:${relay.port}`, 'cluster');
+    const relay = await dev.forward(dev.url);
+    const page = await open(`http://${relay.addr}`, 'cluster');
     await says(page, '5 of 5 voters are responding; the cluster tolerates two failures');
     assert.equal(await page.locator('.disc.follower').count(), 4);
     await inEveryLook(page, 'five');
     await close(page);
-    relay.stop();
   });
 });
 

@@ -2,9 +2,11 @@
 
 use std::io::{self, BufRead, Read};
 use std::net::SocketAddr;
+use std::num::NonZeroU32;
 use std::thread;
+use std::time::Duration;
 
-use kuberaft_chaos::internal::{ControlError, ControlledCluster, ControlledNode};
+use kuberaft_chaos::internal::{ControlError, ControlledCluster, ControlledNode, RelayMode, RelaySpeed};
 use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
 
@@ -36,6 +38,16 @@ enum ScriptCommand {
         peer: String,
         addr: SocketAddr,
     },
+    Relay {
+        target: SocketAddr,
+        #[serde(default)]
+        delay_ms: u32,
+        bytes_per_second: Option<NonZeroU32>,
+    },
+    SetRelay {
+        addr: SocketAddr,
+        mode: RelayMode,
+    },
     Describe {},
 }
 
@@ -45,6 +57,8 @@ struct ScriptResponse {
     error: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     leader: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    addr: Option<SocketAddr>,
     nodes: Vec<NodeDescription>,
 }
 
@@ -86,28 +100,32 @@ async fn respond(cluster: &mut ControlledCluster) -> Result<(), CliError> {
             Ok(command) => execute(cluster, command).await.map_err(|error| error.to_string()),
             Err(error) => Err(format!("invalid command: {error}")),
         };
-        response = match outcome {
-            Ok(leader) => ScriptResponse { leader, ..ScriptResponse::default() },
-            Err(error) => ScriptResponse { error: Some(error), ..ScriptResponse::default() },
-        };
+        response = outcome
+            .unwrap_or_else(|error| ScriptResponse { error: Some(error), ..ScriptResponse::default() });
     }
 }
 
-/// Returns the leader, if the command waited for one.
+/// Returns the response, without its nodes.
 async fn execute(
     cluster: &mut ControlledCluster,
     command: ScriptCommand,
-) -> Result<Option<String>, ControlError> {
+) -> Result<ScriptResponse, ControlError> {
+    let mut response = ScriptResponse::default();
     match command {
         ScriptCommand::Start { node, program } => cluster.start(node.as_deref(), &program)?,
-        ScriptCommand::Wait {} => return cluster.wait().await.map(Some),
+        ScriptCommand::Wait {} => response.leader = Some(cluster.wait().await?),
         ScriptCommand::Stop { node } => cluster.stop(node.as_deref()).await?,
         ScriptCommand::Kill { node } => cluster.kill(node.as_deref()).await?,
         ScriptCommand::Add {} => cluster.add()?,
         ScriptCommand::Proxy { node, peer, addr } => cluster.proxy(&node, &peer, addr)?,
+        ScriptCommand::Relay { target, delay_ms, bytes_per_second } => {
+            let speed = RelaySpeed { delay: Duration::from_millis(delay_ms.into()), bytes_per_second };
+            response.addr = Some(cluster.relay(target, speed).await?);
+        }
+        ScriptCommand::SetRelay { addr, mode } => cluster.set_relay(addr, mode)?,
         ScriptCommand::Describe {} => {}
     }
-    Ok(None)
+    Ok(response)
 }
 
 fn describe(member: &mut ControlledNode) -> NodeDescription {

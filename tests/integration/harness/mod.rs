@@ -36,7 +36,7 @@ pub(crate) use load::{History, Load, Plan, median, now, read_all};
 pub(crate) use node::{Node, Port, exchange};
 pub(crate) use pods::{Pods, latch, said, stateful_set};
 pub(crate) use program::{Process, fail, program, run, succeed};
-pub(crate) use relay::{Passage, Relayed, proxy};
+pub(crate) use relay::{Relayed, proxy};
 pub(crate) use skip::{program_or_skip, skip};
 pub(crate) use small_disk::SmallDisk;
 pub(crate) use strace::{Injected, can_trace, traced};

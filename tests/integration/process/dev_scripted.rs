@@ -191,6 +191,8 @@ fn a_bad_command_gets_one_error_and_the_next_one_is_run() {
         (r#"{"command": "stop", "node": "8"}"#, "there is no node 8"),
         (r#"{"command": "proxy", "node": "1", "peer": "8", "addr": "127.0.0.1:1"}"#, "there is no node 8"),
         (r#"{"command": "start", "program": ["./missing"]}"#, "cannot start node 1"),
+        (r#"{"command": "relay", "target": "127.0.0.1:1", "bytes_per_second": 0}"#, "nonzero"),
+        (r#"{"command": "set_relay", "addr": "127.0.0.1:1", "mode": "open"}"#, "there is no relay"),
         (r#"{"command": "add"}"#, "at most 7 nodes"),
         (r#"{"command": "wait"}"#, "no node is running"),
     ] {

@@ -4,8 +4,9 @@
 use std::time::{Duration, Instant};
 
 use kuberaft::client::{ClientError, Consistency, Problem, WriteOutcome};
+use kuberaft_chaos::internal::RelayMode;
 
-use crate::harness::{Passage, Relayed, until};
+use crate::harness::{Relayed, until};
 
 /// Sooner than the requests' own deadline, by far, and later than a busy machine takes to find out.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(25);
@@ -21,12 +22,12 @@ fn refusal<T: std::fmt::Debug>(answer: Result<T, ClientError>) -> Problem {
     }
 }
 
-fn check_unheard(passage: Passage) {
+fn check_unheard(mode: RelayMode) {
     let mut relayed = start(Duration::ZERO);
     let leader = relayed.cluster.leader();
     let follower = relayed.cluster.other(leader);
     relayed.cluster.nodes[follower].put("kept", "before").unwrap();
-    relayed.set(follower, leader, passage);
+    relayed.set(follower, leader, mode);
     let node = &relayed.cluster.nodes[follower];
     let reason = node.gives_reason("the leader does not hear from this node");
     let (status, reasons) = node.fetch("/readyz");
@@ -45,19 +46,19 @@ fn check_unheard(passage: Passage) {
     assert!(leads.get("other", Consistency::Linearizable).unwrap().is_none());
     let stale = || node.get("kept", Consistency::Stale).unwrap().filter(|found| found.value == "meanwhile");
     until("the follower still applies what the leader sends", stale);
-    relayed.set(follower, leader, Passage::Open);
+    relayed.set(follower, leader, RelayMode::Open);
     relayed.cluster.nodes[follower].ready();
     relayed.cluster.nodes[follower].put("other", "written").unwrap();
 }
 
 #[test]
 fn a_follower_that_cannot_open_a_stream_to_its_leader_is_not_ready_and_refuses_at_once() {
-    check_unheard(Passage::Refused);
+    check_unheard(RelayMode::Refused);
 }
 
 #[test]
 fn a_follower_behind_a_one_way_firewall_is_not_ready_and_refuses_at_once() {
-    check_unheard(Passage::Silent);
+    check_unheard(RelayMode::Silent);
 }
 
 /// 150 ms each way, with the timing that is the default.

@@ -31,7 +31,7 @@ mod names;
 mod pulse;
 mod reach;
 mod registers;
-mod relays;
+pub(crate) mod relays;
 pub(crate) mod report;
 #[allow(missing_docs, reason = "internal")]
 pub(crate) mod rounds;

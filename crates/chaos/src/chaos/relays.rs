@@ -1,31 +1,50 @@
 //! The network between members on one machine: a relay for each ordered pair, which can become silent or refuse.
+//! Tests and benchmarks use the same relay, which can also be slow.
 
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
+use std::num::NonZeroU32;
 use std::sync::Arc;
+use std::time::Duration;
 
 use kuberaft_types::internal::Backoff;
+use serde::Deserialize;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::{Mutex, Semaphore, mpsc, watch};
 use tokio::task::JoinHandle;
+use tokio::time::{Instant, sleep_until};
 
 use super::faults::Direction;
 
 /// Most connections of one relay; a pair of members needs three or four.
 const CONNECTIONS_MAX: usize = 64;
-/// Bytes that one direction of a connection holds.
+/// Most bytes of one chunk.
 const BUFFER_BYTES: usize = 64 << 10;
+/// Most chunks in flight in one direction of a delayed connection: enough that the delay does not limit the bandwidth.
+const DELAYED_CHUNKS_MAX: usize = 1024;
+/// How much unused time a rate limit carries over, to make up for sleeps that end late.
+const RATE_CREDIT: Duration = Duration::from_millis(20);
 
 /// What a relay does with bytes and connections.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum RelayMode {
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum RelayMode {
     /// All passes.
     Open,
     /// Nothing passes and nothing is refused, as if a cable had been pulled.
     Silent,
     /// Connections end, and new ones end at once.
     Refused,
+}
+
+/// How slow a relay is. The default is as fast as possible.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct RelaySpeed {
+    /// Added in each direction.
+    pub delay: Duration,
+    /// The rate towards the target, which all connections share.
+    pub bytes_per_second: Option<NonZeroU32>,
 }
 
 /// The relays of a cluster.
@@ -40,7 +59,8 @@ struct Pair {
     relay: Relay,
 }
 
-struct Relay {
+/// Forwards connections from a free loopback port to one target, until it is dropped.
+pub struct Relay {
     address: SocketAddr,
     flow: watch::Sender<RelayMode>,
     accepting: JoinHandle<()>,
@@ -61,7 +81,7 @@ impl Relays {
         let mut pairs = Vec::new();
         for (from, _) in members {
             for (to, address) in members.iter().filter(|(to, _)| to != from) {
-                let relay = Relay::start(*address).await?;
+                let relay = Relay::start(*address, RelaySpeed::default()).await?;
                 pairs.push(Pair { from: from.clone(), to: to.clone(), relay });
             }
         }
@@ -80,7 +100,7 @@ impl Relays {
             let is_out = direction != Direction::In && victims.contains(&pair.from);
             let is_in = direction != Direction::Out && victims.contains(&pair.to);
             if is_out || is_in {
-                pair.relay.flow.send_replace(flow);
+                pair.relay.set(flow);
             }
         }
     }
@@ -88,22 +108,68 @@ impl Relays {
     /// All passes again.
     pub(crate) fn heal(&self) {
         for pair in &self.pairs {
-            pair.relay.flow.send_replace(RelayMode::Open);
+            pair.relay.set(RelayMode::Open);
         }
     }
 }
 
 impl Relay {
-    async fn start(target: SocketAddr) -> io::Result<Self> {
+    /// Starts an open relay.
+    ///
+    /// # Errors
+    /// No port is free.
+    pub async fn start(target: SocketAddr, speed: RelaySpeed) -> io::Result<Self> {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
         let address = listener.local_addr()?;
         let flow = watch::Sender::new(RelayMode::Open);
-        let accepting = tokio::spawn(accept(listener, target, flow.subscribe()));
+        let accepting = tokio::spawn(accept(listener, target, speed, flow.subscribe()));
         Ok(Self { address, flow, accepting })
+    }
+
+    /// Returns the address to connect to in place of the target's.
+    #[must_use]
+    pub fn address(&self) -> SocketAddr {
+        self.address
+    }
+
+    /// Changes the mode of present and future connections.
+    pub fn set(&self, mode: RelayMode) {
+        self.flow.send_replace(mode);
     }
 }
 
-async fn accept(listener: TcpListener, target: SocketAddr, flow: watch::Receiver<RelayMode>) {
+struct RateLimit {
+    bytes_per_second: NonZeroU32,
+    free_at: Mutex<Instant>,
+}
+
+impl RateLimit {
+    /// Waits for as long as these bytes, and those before them, occupy the link.
+    async fn take(&self, bytes: usize) {
+        let duration = Duration::from_secs(bytes as u64) / self.bytes_per_second.get();
+        let mut free_at = self.free_at.lock().await;
+        let idle = free_at.elapsed().saturating_sub(RATE_CREDIT);
+        *free_at += idle + duration;
+        wait_until(*free_at).await;
+    }
+}
+
+/// Skips the timer if the time has come, because it rounds up to a millisecond.
+async fn wait_until(due: Instant) {
+    if due > Instant::now() {
+        sleep_until(due).await;
+    }
+}
+
+async fn accept(
+    listener: TcpListener,
+    target: SocketAddr,
+    speed: RelaySpeed,
+    flow: watch::Receiver<RelayMode>,
+) {
+    let free_at = Mutex::new(Instant::now());
+    let limit =
+        speed.bytes_per_second.map(|bytes_per_second| Arc::new(RateLimit { bytes_per_second, free_at }));
     let room = Arc::new(Semaphore::new(CONNECTIONS_MAX));
     let mut backoff = Backoff::LOCAL;
     loop {
@@ -115,9 +181,10 @@ async fn accept(listener: TcpListener, target: SocketAddr, flow: watch::Receiver
         backoff.reset();
         let Ok(place) = Arc::clone(&room).try_acquire_owned() else { continue };
         let flow = flow.clone();
+        let limit = limit.clone();
         tokio::spawn(async move {
             // A connection that breaks is what its two ends see, too.
-            let _ = carry(connection, target, flow).await;
+            let _ = carry(connection, target, speed.delay, limit.as_deref(), flow).await;
             drop(place);
         });
     }
@@ -127,6 +194,8 @@ async fn accept(listener: TcpListener, target: SocketAddr, flow: watch::Receiver
 async fn carry(
     source: TcpStream,
     target: SocketAddr,
+    delay: Duration,
+    limit: Option<&RateLimit>,
     mut flow: watch::Receiver<RelayMode>,
 ) -> io::Result<()> {
     let mut refused = flow.clone();
@@ -137,7 +206,10 @@ async fn carry(
         target.set_nodelay(true)?;
         let ((source_in, source_out), (target_in, target_out)) = (source.into_split(), target.into_split());
         let mut back = flow.clone();
-        tokio::try_join!(pump(source_in, target_out, &mut flow), pump(target_in, source_out, &mut back))
+        tokio::try_join!(
+            pump(source_in, target_out, delay, limit, &mut flow),
+            pump(target_in, source_out, delay, None, &mut back)
+        )
     };
     tokio::select! {
         done = both => done.map(drop),
@@ -148,17 +220,37 @@ async fn carry(
 async fn pump(
     mut from: impl AsyncRead + Unpin,
     mut to: impl AsyncWrite + Unpin,
+    delay: Duration,
+    limit: Option<&RateLimit>,
     flow: &mut watch::Receiver<RelayMode>,
 ) -> io::Result<()> {
-    let mut buffer = vec![0; BUFFER_BYTES];
-    loop {
-        let length = from.read(&mut buffer).await?;
-        passes(flow).await;
-        if length == 0 {
-            return to.shutdown().await;
+    // Reading runs ahead of writing, so that the delays of successive chunks overlap.
+    let (sender, mut in_flight) = mpsc::channel(if delay.is_zero() { 1 } else { DELAYED_CHUNKS_MAX });
+    let read = async move {
+        let mut buffer = vec![0; BUFFER_BYTES];
+        while let Ok(permit) = sender.reserve().await {
+            let chunk = from.read(&mut buffer).await.map(|length| buffer[..length].to_vec());
+            let has_more = chunk.as_ref().is_ok_and(|chunk| !chunk.is_empty());
+            permit.send((Instant::now() + delay, chunk));
+            if !has_more {
+                break;
+            }
         }
-        to.write_all(&buffer[..length]).await?;
-    }
+        Ok(())
+    };
+    let write = async {
+        while let Some((due, chunk)) = in_flight.recv().await {
+            let chunk = chunk?;
+            wait_until(due).await;
+            if let Some(limit) = limit {
+                limit.take(chunk.len()).await;
+            }
+            passes(flow).await;
+            to.write_all(&chunk).await?;
+        }
+        to.shutdown().await
+    };
+    tokio::try_join!(read, write).map(drop)
 }
 
 /// Waits until bytes pass. Once the relays are gone nothing will.
@@ -170,8 +262,6 @@ async fn passes(flow: &mut watch::Receiver<RelayMode>) {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use super::*;
 
     /// Answers every byte with the same byte.
@@ -260,6 +350,17 @@ mod tests {
         assert!(connect(&relays, "b", "a").await.read_u8().await.is_err());
         relays.heal();
         assert!(is_echoed(&mut connect(&relays, "b", "a").await, 2).await);
+    }
+
+    #[tokio::test]
+    async fn a_slow_relay_delays_both_directions_and_its_connections_share_the_rate() {
+        let speed = RelaySpeed { delay: Duration::from_millis(50), bytes_per_second: NonZeroU32::new(10) };
+        let relay = Relay::start(echo().await, speed).await.unwrap();
+        let mut one = TcpStream::connect(relay.address()).await.unwrap();
+        let mut other = TcpStream::connect(relay.address()).await.unwrap();
+        let started = Instant::now();
+        assert_eq!(tokio::join!(is_echoed(&mut one, 1), is_echoed(&mut other, 2)), (true, true));
+        assert!(started.elapsed() + RATE_CREDIT >= Duration::from_millis(2 * 50 + 2 * 100));
     }
 
     #[tokio::test]

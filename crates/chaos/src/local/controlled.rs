@@ -13,6 +13,7 @@ use tokio::process::Command;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{LocalNode, NODES_MAX, NodeProcess, ask_status, reserve_port};
+use crate::chaos::relays::{Relay, RelayMode, RelaySpeed};
 
 /// How long nodes may take to become ready or to stop. It is generous because tests share their machine.
 const PATIENCE: Duration = Duration::from_mins(2);
@@ -31,6 +32,8 @@ pub enum ControlError {
     Start { name: String, error: io::Error },
     #[error("proxies must be set before the first node starts")]
     ProxyTooLate,
+    #[error("there is no relay at {0}")]
+    UnknownRelay(SocketAddr),
     #[error("no node is running; start one first")]
     NoneRunning,
     /// Holds [`NodeProcess::obituary`].
@@ -67,6 +70,7 @@ impl ControlledNode {
 /// Nodes on free ports. A method that takes `name: Option<&str>` applies to that node, or else to all.
 pub struct ControlledCluster {
     pub nodes: Vec<ControlledNode>,
+    relays: Vec<Relay>,
     dir: PathBuf,
     flags: Vec<OsString>,
     has_started: bool,
@@ -76,7 +80,7 @@ impl ControlledCluster {
     /// Creates a cluster without nodes. `flags` are for the `serve` of each.
     #[must_use]
     pub fn new(dir: PathBuf, flags: Vec<OsString>) -> Self {
-        Self { nodes: Vec::new(), dir, flags, has_started: false }
+        Self { nodes: Vec::new(), relays: Vec::new(), dir, flags, has_started: false }
     }
 
     /// Adds a node, without starting it.
@@ -114,6 +118,27 @@ impl ControlledCluster {
         for member in self.select(Some(name))? {
             member.proxies.insert(peer.to_owned(), proxy);
         }
+        Ok(())
+    }
+
+    /// Starts a relay to `target` that lasts as long as the cluster, and returns its address.
+    ///
+    /// # Errors
+    /// No port is free.
+    pub async fn relay(&mut self, target: SocketAddr, speed: RelaySpeed) -> Result<SocketAddr, ControlError> {
+        let relay = Relay::start(target, speed).await.map_err(ControlError::NoPort)?;
+        let address = relay.address();
+        self.relays.push(relay);
+        Ok(address)
+    }
+
+    /// Changes the mode of the relay that listens at `address`.
+    ///
+    /// # Errors
+    /// There is no such relay.
+    pub fn set_relay(&self, address: SocketAddr, mode: RelayMode) -> Result<(), ControlError> {
+        let relay = self.relays.iter().find(|relay| relay.address() == address);
+        relay.ok_or(ControlError::UnknownRelay(address))?.set(mode);
         Ok(())
     }
 
