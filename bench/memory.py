@@ -3,21 +3,19 @@
 import contextlib
 import ctypes
 import os
-import re
 from pathlib import Path
 
-from systems import Failed
+from harness import Failed
+from harness.process import memory_bytes
 
 PROCESS_MADVISE, MADV_PAGEOUT = 440, 21
 
 
 def peak_mib(pid: int) -> float:
     """Returns the peak resident memory since the previous call."""
-    found = re.search(r"^VmHWM:\s*(\d+)", Path(f"/proc/{pid}/status").read_text(), re.MULTILINE)
-    if not found:
-        raise Failed("a node has ended")
+    peak = memory_bytes(pid, "VmHWM")
     Path(f"/proc/{pid}/clear_refs").write_text("5")
-    return int(found[1]) / 1024
+    return peak / 2**20
 
 
 def evict(folder: str) -> None:

@@ -10,78 +10,33 @@ checks only the StatefulSet that each command leaves.
 import contextlib
 import json
 import os
-import socket
 import subprocess
 import sys
-import tempfile
-import time
 from collections.abc import Iterator
 from pathlib import Path
 
-ROOT = Path(__file__).resolve().parents[2]
+sys.path.append(str(Path(__file__).resolve().parents[1]))
+
+from harness import ROOT, Failed
+from harness.api_server import ApiServer
+from harness.cluster import Etcd
+from harness.commands import output, tool
+from harness.process import script
+from harness.wait import until
+
 CHART = str(ROOT / "charts/kuberaft")
 FORCE = "--force-conflicts"
 
 
-def tool(name: str) -> str:
-    done = subprocess.run([ROOT / "scripts/tool", name], stdout=subprocess.PIPE, text=True, check=False)
-    if done.returncode != 0:
-        sys.exit(subprocess.run([ROOT / "scripts/skip", "tests/chart/scaled.py", f"needs {name}"], check=False).returncode)
-    return done.stdout.strip()
-
-
-def run(*command: str) -> subprocess.CompletedProcess[str]:
-    return subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True, check=False)
-
-
-def succeed(*command: str) -> str:
-    done = run(*command)
-    if done.returncode != 0:
-        sys.exit(f"FAILED: {' '.join(command)}: {done.stderr}")
-    return done.stdout
-
-
-def free_ports(count: int) -> list[int]:
-    with contextlib.ExitStack() as sockets:
-        return [sockets.enter_context(socket.create_server(("127.0.0.1", 0))).getsockname()[1] for _ in range(count)]
-
-
-@contextlib.contextmanager
-def process(*command: str) -> Iterator[None]:
-    with open(f"{Path(command[0]).name}.log", "w") as log, subprocess.Popen(command, stdout=log, stderr=log) as running:
-        try:
-            yield
-        finally:
-            running.kill()
-
-
 @contextlib.contextmanager
 def api_server(kubectl: str) -> Iterator[None]:
-    """Runs an API server in the current directory, and points KUBECONFIG at it."""
-    port, *etcd_ports = free_ports(3)
-    store, peer = (f"http://127.0.0.1:{number}" for number in etcd_ports)
-    succeed("openssl", "genrsa", "-out", "accounts.key", "2048")
-    Path("tokens.csv").write_text("test,admin,1,system:masters\n")
-    cluster = {"server": f"https://127.0.0.1:{port}", "certificate-authority": "certificates/apiserver.crt"}
-    Path("kubeconfig").touch(0o600)
-    Path("kubeconfig").write_text(json.dumps({
-        "apiVersion": "v1", "kind": "Config", "current-context": "test", "clusters": [{"name": "test", "cluster": cluster}],
-        "users": [{"name": "test", "user": {"token": "test"}}],
-        "contexts": [{"name": "test", "context": {"cluster": "test", "user": "test"}}]}))
-    os.environ.update(KUBECONFIG=os.path.abspath("kubeconfig"), KUBECACHEDIR=os.path.abspath("cache"))
-    etcd = [tool("etcd"), "--unsafe-no-fsync", f"--listen-client-urls={store}", f"--advertise-client-urls={store}",
-            f"--listen-peer-urls={peer}", f"--initial-advertise-peer-urls={peer}", f"--initial-cluster=default={peer}"]
-    server = [tool("kube-apiserver"), f"--etcd-servers={store}", "--bind-address=127.0.0.1", f"--secure-port={port}",
-              "--advertise-address=127.0.0.1", "--endpoint-reconciler-type=none", "--cert-dir=certificates",
-              "--token-auth-file=tokens.csv", "--service-cluster-ip-range=10.96.0.0/16",
-              "--service-account-issuer=https://test.invalid", "--service-account-key-file=accounts.key",
-              "--service-account-signing-key-file=accounts.key"]
-    with process(*etcd), process(*server):
-        deadline = time.monotonic() + 180
-        while run(kubectl, "get", "--raw=/readyz").returncode != 0:
-            if time.monotonic() > deadline:
-                sys.exit(f"FAILED: the API server did not start:\n{Path('kube-apiserver.log').read_text()[-2000:]}")
-            time.sleep(0.5)
+    """Runs an API server, points KUBECONFIG at it, and changes to its directory."""
+    with Etcd(tool("etcd"), ["--unsafe-no-fsync"], count=1, has_sessions=False).running() as etcd, contextlib.chdir(etcd.folder):
+        server = ApiServer(etcd.folder, etcd.clients)
+        os.environ.update(KUBECONFIG=str(server.kubeconfig), KUBECACHEDIR=os.path.abspath("cache"))
+        etcd.processes.start("kube-apiserver", tool("kube-apiserver"), *server.flags)
+        until("the API server is ready", lambda: output(kubectl, "get", "--raw=/readyz"), 180, pause_s=0.5, retry=(Failed,),
+              check=etcd.check, why=lambda: etcd.processes.log("kube-apiserver")[-2000:])
         yield
 
 
@@ -93,10 +48,10 @@ class Release:
         self.kubectl = kubectl
         self.name = name
         self.stateful_set = f"statefulset/{name}-kuberaft"
-        succeed(helm, "install", name, CHART, "--set=image.tag=good", *flags)
+        output(helm, "install", name, CHART, "--set=image.tag=good", *flags)
 
     def scale(self, replicas: int) -> None:
-        succeed(self.kubectl, "scale", self.stateful_set, f"--replicas={replicas}")
+        output(self.kubectl, "scale", self.stateful_set, f"--replicas={replicas}")
 
     def upgrade(self, *flags: str) -> list[str]:
         return [self.program, "upgrade", self.name, CHART, *flags]
@@ -109,8 +64,8 @@ class Release:
 
     def expect(self, command: list[str], replicas: int, tag: str, conflicts: bool = False) -> None:
         """Runs a command, and checks its exit code and the StatefulSet."""
-        done = run(*command)
-        spec = json.loads(succeed(self.kubectl, "get", self.stateful_set, "--output=json"))["spec"]
+        done = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True, check=False)
+        spec = json.loads(output(self.kubectl, "get", self.stateful_set, "--output=json"))["spec"]
         found = (spec["replicas"], spec["template"]["spec"]["containers"][0]["image"].rpartition(":")[2])
         ended_right = done.returncode != 0 and ".spec.replicas" in done.stderr if conflicts else done.returncode == 0
         if not ended_right or found != (replicas, tag):
@@ -128,7 +83,7 @@ class Release:
 def check_given_count(release: Release) -> None:
     release.scale(5)
     release.expect(release.set("image.tag=bad"), 5, "bad")
-    Path("good.yaml").write_text(succeed(release.program, "get", "values", release.name, "--revision=1", "--output=yaml"))
+    Path("good.yaml").write_text(output(release.program, "get", "values", release.name, "--revision=1", "--output=yaml"))
     release.expect(release.upgrade("--reset-values", "--values=good.yaml"), 5, "good")
     # That revision has recorded five replicas.
     release.expect(release.rollback(2), 5, "bad")
@@ -160,7 +115,7 @@ def main() -> None:
         sys.exit(2)
     kubectl = tool("kubectl")
     helms = {name: tool(name) for name in ("helm", "helm4")}
-    with tempfile.TemporaryDirectory() as folder, contextlib.chdir(folder), api_server(kubectl):
+    with api_server(kubectl):
         for name, helm in helms.items():
             check_given_count(Release(helm, kubectl, f"{name}-given"))
             check_count_left_out(Release(helm, kubectl, f"{name}-left-out", "--set=replicaCount=null"))
@@ -169,4 +124,5 @@ def main() -> None:
 
 
 if __name__ == "__main__":
-    main()
+    with script():
+        main()

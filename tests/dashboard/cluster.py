@@ -1,128 +1,26 @@
-"""A cluster of real nodes, a load on it, and a Prometheus that scrapes it, all on loopback addresses.
-
-Every process is ended by its own id when the `with` blocks of `Cluster` and `Processes` end, also by Ctrl-C or SIGTERM.
-"""
+"""A cluster of real nodes, a load on it, and a Prometheus that scrapes it, all on loopback addresses."""
 
 import contextlib
 import json
 import os
 import re
 import signal
-import socket
 import subprocess
-import sys
-import threading
 import time
-import urllib.error
 import urllib.parse
-import urllib.request
 from pathlib import Path
 
-sys.path.append(str(Path(__file__).resolve().parents[2] / "bench"))
-from dev import Dev, DevError
+from harness import Failed
+from harness.cluster import Dev
+from harness.commands import output
+from harness.net import NO_RESPONSE, call, free_addresses, request
+from harness.wait import until
 
 NAMESPACE = "default"
 RELEASE = "kv"
 # As in the chart, a pod and its node have the same name.
 PODS = ["1", "2", "3"]
-WAIT_S = 120
 SCRAPE_S = 1
-
-_http = urllib.request.build_opener(urllib.request.ProxyHandler({}))
-
-
-class Failed(Exception):
-    """The test has failed; for people."""
-
-
-def wait(what, condition, why=lambda: None):
-    """Returns the condition's value once it holds."""
-    deadline = time.monotonic() + WAIT_S
-    while time.monotonic() < deadline:
-        value = condition()
-        if value:
-            return value
-        threading.Event().wait(0.1)
-    raise Failed(f"not within {WAIT_S} s: {what}; {why() or ''}")
-
-
-def get(url, timeout=10):
-    """Status and text of an answer; (None, reason) without one."""
-    try:
-        with _http.open(url, timeout=timeout) as answer:
-            return answer.status, answer.read().decode()
-    except urllib.error.HTTPError as error:
-        return error.code, error.read().decode()
-    except OSError as error:
-        return None, str(error)
-
-
-def free_port():
-    with socket.create_server(("127.0.0.1", 0)) as listener:
-        return listener.getsockname()[1]
-
-
-class Processes:
-    """The load and Prometheus."""
-
-    def __init__(self, folder):
-        self.folder = folder
-        self.running = {}
-        self.is_starting = False
-        self.signalled = None
-
-    def __enter__(self):
-        def stop(number, _frame):
-            self.signalled = number
-            # A process between its start and its entry here would stay behind.
-            if not self.is_starting:
-                raise SystemExit(128 + number)
-
-        for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
-            signal.signal(number, stop)
-        return self
-
-    def __exit__(self, kind, *_):
-        # A second signal must not cut this short.
-        for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
-            signal.signal(number, signal.SIG_IGN)
-        for name in list(self.running):
-            if kind is not None and issubclass(kind, Failed):
-                print(f"-- the end of {name}'s log:\n{self.log(name)[-2000:]}")
-            self.end(name, signal.SIGKILL)
-
-    def start(self, name, command):
-        with open(self.path(name), "ab") as log:
-            self.is_starting = True
-            try:
-                # Out of reach of a Ctrl-C at the terminal, which this process answers.
-                self.running[name] = subprocess.Popen(
-                    command, stdout=log, stderr=log, stdin=subprocess.DEVNULL, process_group=0
-                )
-            finally:
-                self.is_starting = False
-        if self.signalled is not None:
-            raise SystemExit(128 + self.signalled)
-
-    def end(self, name, number):
-        process = self.running.get(name)
-        if process is not None:
-            process.send_signal(number)
-            process.wait()
-            del self.running[name]
-
-    def check(self):
-        """Nothing has ended by itself."""
-        for name, process in self.running.items():
-            if process.poll() is not None:
-                raise Failed(f"{name} ended with {process.returncode}: {self.log(name)[-2000:]}")
-
-    def path(self, name):
-        return os.path.join(self.folder, f"{name}.log")
-
-    def log(self, name):
-        with open(self.path(name), encoding="utf-8", errors="replace") as file:
-            return file.read()
 
 
 class Cluster:
@@ -139,7 +37,9 @@ class Cluster:
 
     def __exit__(self, kind, *_):
         self.dev.close()
-        if kind in (Failed, DevError):
+        if kind is Failed:
+            for name in self.processes.running:
+                print(f"-- the end of {name}'s log:\n{self.processes.log(name)[-2000:]}")
             for pod, node in self.nodes.items():
                 with contextlib.suppress(FileNotFoundError):
                     print(f"-- the end of node {pod}'s log:\n{Path(node['log']).read_text(errors='replace')[-2000:]}")
@@ -154,41 +54,33 @@ class Cluster:
         self.dev.send("kill", node=pod)
 
     def ops(self, pod, path):
-        return get(f"http://{self.nodes[pod]['ops_addr']}{path}")
+        return request(self.nodes[pod]["ops_addr"], "GET", path).body.decode()
 
     def status(self):
         """The status of each node."""
-        return [json.loads(self.ops(pod, "/v1/status")[1]) for pod in PODS]
+        return [json.loads(self.ops(pod, "/v1/status")) for pod in PODS]
 
     def endpoints(self):
         return ",".join(self.nodes[pod]["client_addr"] for pod in PODS)
 
     def transfer(self, to):
         command = [self.binary, "transfer-leader", "--to", to, "--endpoints", self.endpoints()]
-        last = {}
-
-        def done():
-            run = subprocess.run(command, capture_output=True, text=True, check=False)
-            last["error"] = run.stderr
-            return run.returncode == 0
-
         # On a busy machine the leader's first attempt may fail.
-        wait(f"{to} is made leader", done, lambda: last["error"])
+        until(f"{to} is made leader", lambda: [output(*command)], retry=(Failed,))
 
     def load(self):
         """Reads and writes from here on, slow enough that the machine has room for the rest."""
         # Writing all keys first does not outlive a change of leaders.
         flags = "--op mixed --no-fill --clients 8 --rate 100 --keys 100 --duration 1h"
-        self.processes.start("bench", [self.binary, "bench", "--endpoints", self.endpoints(), *flags.split()])
+        self.processes.start("bench", self.binary, "bench", "--endpoints", self.endpoints(), *flags.split())
 
     def end_load(self):
         self.processes.end("bench", signal.SIGTERM)
 
     def request_fails(self, pod):
         """A write and a read at a node without a majority."""
-        url = f"http://{self.nodes[pod]['client_addr']}/v1/kv/refused"
-        for request in (urllib.request.Request(url, data=b"x", method="PUT"), url):
-            get(request, timeout=30)
+        for method, body in (("PUT", b"x"), ("GET", None)):
+            request(self.nodes[pod]["client_addr"], method, "/v1/kv/refused", body)
 
     def exceed_quota(self):
         """The metrics of tenants and of refusals appear with the first quota and the first refusal."""
@@ -200,16 +92,15 @@ class Cluster:
             text = "".join(self.metrics())
             return "kuberaft_tenant_keys{" in text and 'reason="over_quota"' in text
 
-        wait("a tenant exceeds its quota", shown)
+        until("a tenant exceeds its quota", shown)
 
     def read_through_etcd_api(self) -> None:
         """The durations of etcd's requests appear with the first one."""
-        request = urllib.request.Request(f"http://{self.nodes[PODS[0]]['client_addr']}/v3/kv/range", data=b'{"key": "YQ=="}')
-        wait("a Range succeeds", lambda: get(request)[0] == 200)
+        until("a Range succeeds", lambda: call(self.nodes[PODS[0]]["client_addr"], "kv/range", key="YQ=="), retry=NO_RESPONSE)
 
     def metrics(self):
         """What each node shows."""
-        return [self.ops(pod, "/metrics")[1] for pod in PODS]
+        return [self.ops(pod, "/metrics") for pod in PODS]
 
 
 class Prometheus:
@@ -218,7 +109,7 @@ class Prometheus:
     def __init__(self, processes, folder, cluster, rule_files):
         self.processes, self.folder, self.cluster = processes, folder, cluster
         self.rule_files = rule_files
-        self.url = f"http://127.0.0.1:{free_port()}"
+        self.address = free_addresses(1)[0]
 
     def start(self):
         targets = [
@@ -247,21 +138,20 @@ class Prometheus:
         with open(path, "w", encoding="utf-8") as out:
             # JSON is YAML.
             json.dump(config, out)
-        listen = self.url.removeprefix("http://")
         data = os.path.join(self.folder, "prometheus")
-        flags = [f"--config.file={path}", f"--storage.tsdb.path={data}", f"--web.listen-address={listen}"]
-        self.processes.start("prometheus", ["prometheus", *flags])
+        flags = [f"--config.file={path}", f"--storage.tsdb.path={data}", f"--web.listen-address={self.address}"]
+        self.processes.start("prometheus", "prometheus", *flags)
 
         def scrapes():
             self.processes.check()
-            return get(f"{self.url}/-/ready")[0] == 200 and len(self.instant("up == 1")) == len(PODS)
+            return request(self.address, "GET", "/-/ready").status == 200 and len(self.instant("up == 1")) == len(PODS)
 
-        wait("Prometheus scrapes all nodes", scrapes)
+        until("Prometheus scrapes all nodes", scrapes)
 
     def ask(self, path, **parameters):
-        status, text = get(f"{self.url}/api/v1/{path}?{urllib.parse.urlencode(parameters, doseq=True)}")
+        status, text = request(self.address, "GET", f"/api/v1/{path}?{urllib.parse.urlencode(parameters, doseq=True)}")
         if status != 200:
-            raise Failed(f"Prometheus refuses {path} {parameters}: {text}")
+            raise Failed(f"Prometheus refuses {path} {parameters}: {status} {text.decode()}")
         return json.loads(text)["data"]
 
     def instant(self, expression):

@@ -13,11 +13,18 @@ import os
 import sys
 import tempfile
 import time
+from contextlib import closing
+from pathlib import Path
+
+sys.path.append(str(Path(__file__).resolve().parents[1]))
 
 import dashboard as file
 import expectations
 import metrics_page
-from cluster import PODS, RELEASE, NAMESPACE, SCRAPE_S, Cluster, DevError, Failed, Processes, Prometheus, wait
+from cluster import NAMESPACE, PODS, RELEASE, SCRAPE_S, Cluster, Prometheus
+from harness import Failed
+from harness.process import Processes, script
+from harness.wait import until
 
 CHART = os.path.join(file.ROOT, "charts", "kuberaft")
 # What `helm template` puts into the alerts' files.
@@ -41,7 +48,7 @@ def main():
     if len(sys.argv) != 2:
         sys.exit(__doc__)
     began = time.monotonic()
-    with tempfile.TemporaryDirectory(prefix="kuberaft-dashboard-") as folder, Processes(folder) as processes:
+    with tempfile.TemporaryDirectory(prefix="kuberaft-dashboard-") as folder, closing(Processes(folder)) as processes:
         with Cluster(processes, os.path.abspath(sys.argv[1]), folder) as cluster:
             run(cluster, Prometheus(processes, folder, cluster, alert_files(folder)))
     print(f"ok: the dashboard on a real cluster and a real Prometheus, in {time.monotonic() - began:.0f} s")
@@ -52,11 +59,11 @@ def run(cluster, prometheus):
     prometheus.start()
     start = time.time()
     cluster.load()
-    wait("the load is seen", lambda: positive(prometheus, "sum(rate(kuberaft_http_requests_total[4s]))"))
+    until("the load is seen", lambda: positive(prometheus, "sum(rate(kuberaft_http_requests_total[4s]))"))
     elections(cluster, prometheus, start)
     majority_lost(cluster, prometheus, start)
     cluster.load()
-    wait("the load is seen again", lambda: positive(prometheus, "sum(rate(kuberaft_http_requests_total[4s]))"))
+    until("the load is seen again", lambda: positive(prometheus, "sum(rate(kuberaft_http_requests_total[4s]))"))
     dashboard = file.load()
     variables(dashboard, prometheus)
     panels(dashboard, prometheus, cluster, start)
@@ -89,12 +96,12 @@ def leader_seen(prometheus, start):
 def lag(cluster, prometheus, pod):
     """Stops a follower until its lag is scraped. At this load, a scrape catches a running one behind only by luck."""
     cluster.kill(pod)
-    wait(f"Prometheus sees that {pod} lags", lambda: prometheus.instant(f'kuberaft_raft_peer_lag_entries{{peer="{pod}"}} > 10'))
+    until(f"Prometheus sees that {pod} lags", lambda: prometheus.instant(f'kuberaft_raft_peer_lag_entries{{peer="{pod}"}} > 10'))
     cluster.start()
 
 
 def elections(cluster, prometheus, start):
-    first, term = wait("Prometheus sees one leader", lambda: leader_seen(prometheus, start))
+    first, term = until("Prometheus sees one leader", lambda: leader_seen(prometheus, start))
     to = next(pod for pod in PODS if pod != first)
     lag(cluster, prometheus, next(pod for pod in PODS if pod not in (first, to)))
     cluster.transfer(to)
@@ -103,7 +110,7 @@ def elections(cluster, prometheus, start):
         seen = leader_seen(prometheus, start)
         return seen if seen and seen[0] == to and seen[1] > term else None
 
-    _, term = wait(f"Prometheus sees that {to} leads", follows)
+    _, term = until(f"Prometheus sees that {to} leads", follows)
     print(f"election 1: leadership handed from {first} to {to}, term {term:.0f}")
     lag(cluster, prometheus, first)
     cluster.kill(to)
@@ -112,8 +119,8 @@ def elections(cluster, prometheus, start):
         seen = leader_seen(prometheus, start)
         return seen if seen and seen[0] != to and seen[1] > term else None
 
-    leader, term = wait("Prometheus sees another leader", elected)
-    wait("the alerts see that a member is down", lambda: WITHOUT_ONE <= holding(prometheus), lambda: holding(prometheus))
+    leader, term = until("Prometheus sees another leader", elected)
+    until("the alerts see that a member is down", lambda: WITHOUT_ONE <= holding(prometheus), why=lambda: holding(prometheus))
     cluster.start()
     print(f"election 2: {to} killed, {leader} elected, term {term:.0f}")
 
@@ -121,7 +128,7 @@ def elections(cluster, prometheus, start):
 def majority_lost(cluster, prometheus, start):
     """Two of three members die: requests fail, and the alerts' conditions hold."""
     cluster.end_load()
-    leader, _ = wait("Prometheus sees one leader", lambda: leader_seen(prometheus, start))
+    leader, _ = until("Prometheus sees one leader", lambda: leader_seen(prometheus, start))
     others = [pod for pod in PODS if pod != leader]
     for pod in (leader, others[0]):
         cluster.kill(pod)
@@ -131,9 +138,9 @@ def majority_lost(cluster, prometheus, start):
         rate = 'sum(increase(kuberaft_http_requests_total{code="503"}[1m]))'
         return positive(prometheus, rate) and WITHOUT_MAJORITY <= holding(prometheus)
 
-    wait("Prometheus sees refused requests and no leader", failing)
+    until("Prometheus sees refused requests and no leader", failing)
     cluster.start()
-    wait("Prometheus sees one leader", lambda: leader_seen(prometheus, start))
+    until("Prometheus sees one leader", lambda: leader_seen(prometheus, start))
     print("majority lost and found again: requests were refused meanwhile")
 
 
@@ -147,7 +154,7 @@ def outage(cluster, prometheus):
     def state():
         return next(rule["state"] for rule in prometheus.rules() if rule["name"] == "KuberaftAllMembersDown")
 
-    wait("the alert on a total outage is raised", lambda: state() in wanted, state)
+    until("the alert on a total outage is raised", lambda: state() in wanted, why=state)
     print(f"ok: with all members down, KuberaftAllMembersDown is {state()}")
 
 
@@ -180,19 +187,14 @@ def panels(dashboard, prometheus, cluster, start):
             if expect is None:
                 raise Failed(f"nothing is expected of {key}: enter it into tests/dashboard/expectations.py")
             left.discard(key)
-            last = {}
 
-            def holds(target=target, expect=expect, last=last):
-                last["why"] = None
-                try:
-                    series = prometheus.panel(target, start)
-                    expectations.legend(target, series)
-                    expect(series, cluster)
-                except expectations.Unexpected as error:
-                    last["why"] = str(error)
-                return last["why"] is None
+            def holds(target=target, expect=expect):
+                series = prometheus.panel(target, start)
+                expectations.legend(target, series)
+                expect(series, cluster)
+                return True
 
-            wait(f"panel {key} shows what it should", holds, lambda last=last: last.get("why"))
+            until(f"panel {key} shows what it should", holds, retry=(expectations.Unexpected,))
     if left:
         raise Failed(f"expected, and not on the dashboard: {sorted(left)}")
     print(f"ok: {len(expectations.QUERIES)} queries of {len(file.graphs(dashboard))} panels return what they should")
@@ -221,17 +223,17 @@ def alert_files(folder):
 
 
 def alerts(prometheus):
-    evaluated = wait(
+    evaluated = until(
         "each alert has been evaluated",
         lambda: (rules := prometheus.rules()) and all(rule["health"] != "unknown" for rule in rules) and rules,
     )
     bad = [f"{rule['name']}: {rule.get('lastError')}" for rule in evaluated if rule["health"] != "ok"]
     if bad:
         raise Failed("alerts that cannot be evaluated: " + "; ".join(bad))
-    wait(
+    until(
         "no alert's condition holds, except that the archiver is absent",
         lambda: holding(prometheus) - LOOK_BACK == WITHOUT_ARCHIVER,
-        lambda: holding(prometheus),
+        why=lambda: holding(prometheus),
     )
     firing = {rule["name"] for rule in prometheus.rules() if rule["state"] == "firing"} - WITHOUT_ARCHIVER
     if firing:
@@ -252,7 +254,5 @@ def names(cluster, dashboard, prometheus):
 
 
 if __name__ == "__main__":
-    try:
+    with script():
         main()
-    except (Failed, DevError) as failure:
-        sys.exit(f"tests/dashboard/live.py: {failure}")

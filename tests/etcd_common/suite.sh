@@ -5,7 +5,7 @@ usage() {
     cat <<HELP
 usage: tests/etcd_$package/run [PROGRAM [TEST...]]
 
-Runs the package tests/$package of etcd. PROGRAM (default: kuberaft in the newest build) is linked as \`etcd\`; there is no wrapper.
+Runs the package tests/$package of etcd. PROGRAM (default: \$KUBERAFT, or the newest build) is linked as \`etcd\`; there is no wrapper.
 The suite uses fixed ports, so each test gets a network namespace of its own, with loopback only. Needs Go, curl, ip and unshare.
 
 Exits with 0 if the results match the lists in tests/etcd_$package: \`differences\` has the cases that pass on etcd and fail on
@@ -57,6 +57,7 @@ count() {
 compare() {
     local status=0 test log failed expected
     echo "$(count PASS) passed, $(count FAIL) failed, $(count SKIP) skipped by the suite itself"
+    [ $(($(count PASS) + $(count FAIL))) -gt 0 ] || { echo 'no test ran' >&2; status=1; }
     for test in $tests; do
         grep -qxF "?$test" <<<"$listed" && continue
         log=$logs/$test.log
@@ -77,13 +78,9 @@ run_suite() {
     read -ra tools <<<"$3"
     shift 3
     case ${1:-} in -h | --help) usage; return ;; esac
-    local root target program tool sources
+    local root program tool sources
     root=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
-    target=${CARGO_TARGET_DIR:-$root/target}
-    program=${1:-$target/release/kuberaft}
-    [ $# -gt 0 ] || [ "$program" -nt "$target/debug/kuberaft" ] || program=$target/debug/kuberaft
-    [ -x "$program" ] || { echo "there is no program '$program'; run cargo build first" >&2; return 2; }
-    program=$(realpath "$program")
+    program=$("$root/tests/harness/program" "${1:-}" debug release)
     version=$(sed -n 's|.*go\.etcd\.io/etcd/server/v3 \(v[^ ]*\).*|\1|p' "$root/bench/etcd/go.mod")
     listed=$(find "$root/tests/etcd_$package" \( -name differences -o -name environment \) -exec cat {} +)
 
@@ -95,7 +92,8 @@ run_suite() {
     cd "$built" || return
     # The flags of scripts/etcd, so that both share compiled packages.
     export CGO_ENABLED=0 GOFLAGS="${GOFLAGS:-} -trimpath -mod=mod"
-    build
+    # Both suites, and shards of one, share the directory.
+    { flock 9; build; } 9>lock
 
     ln -s "$program" "$work/etcd"
     for tool in "${tools[@]}"; do ln -s "$built/$tool" "$work"; done

@@ -1,12 +1,11 @@
 """The archivers' processes, and what their metrics have promised."""
 
-import http.client
 import subprocess
-from contextlib import closing
 from pathlib import Path
 from typing import NamedTuple
 
 from command import ENVIRONMENT
+from harness.net import NO_RESPONSE, metrics
 from history import SECOND_US, Era
 from node import Node
 from store import Store
@@ -75,13 +74,9 @@ class Archiver:
         """Returns the metrics without their prefix, or none if the process does not serve them yet."""
         self.check_exit()
         try:
-            with closing(http.client.HTTPConnection(self.metrics_addr, timeout=30)) as connection:
-                connection.request("GET", "/metrics")
-                lines = connection.getresponse().read().decode().splitlines()
-        except (OSError, http.client.HTTPException):
+            return {name.removeprefix("kuberaft_archive_"): value for name, value in metrics(self.metrics_addr).items()}
+        except NO_RESPONSE:
             return {}
-        samples = (line.split() for line in lines if not line.startswith("#"))
-        return {name.removeprefix("kuberaft_archive_"): float(value) for name, value in samples}
 
     def window(self) -> Window | None:
         metrics = self.metrics()

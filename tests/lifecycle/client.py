@@ -7,8 +7,9 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from random import Random
 
+from harness.net import Response
 from history import Era, History, Write, checksum_of, now_us
-from node import ROOT, Node, Response
+from node import ROOT, Node
 from verdict import Promise, Violation, Waiter, note
 
 # The first key of every cluster. It is never deleted.

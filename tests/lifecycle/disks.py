@@ -7,8 +7,9 @@ import members
 import oracle
 from client import LARGE_BYTES_MAX
 from cluster import Cluster, ClusterCopy, Copy
+from harness.wait import poll
 from node import Node
-from verdict import note, poll
+from verdict import note
 from volume import MIB, RESERVE_BYTES
 
 

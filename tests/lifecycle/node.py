@@ -1,7 +1,6 @@
 """One machine: its flags, its volume, its process and its HTTP port."""
 
 import base64
-import http.client
 import json
 import os
 import signal
@@ -11,6 +10,8 @@ from enum import Enum
 from pathlib import Path
 from typing import Any, NamedTuple
 
+from harness.net import Response, request
+from harness.process import spawn
 from volume import MIB, RESERVE_BYTES, Volume
 
 PASSWORD = "lifecycle"
@@ -34,16 +35,6 @@ class Mode(Enum):
     ETCD = "etcd"
 
 
-class Response(NamedTuple):
-    # 0 if there was no response.
-    status: int
-    body: bytes
-
-    def json(self) -> dict[str, Any]:
-        document: dict[str, Any] = json.loads(self.body) if self.body.startswith(b"{") else {}
-        return document
-
-
 class Flags(NamedTuple):
     # The members of --initial-cluster.
     listed: tuple["Node", ...]
@@ -56,7 +47,6 @@ class Flags(NamedTuple):
 class Node:
     def __init__(self, name: str, port: int, mode: Mode, program: str) -> None:
         self.name = name
-        self.port = port
         self.client_addr = f"127.0.0.1:{port}"
         self.peer_addr = f"127.0.0.1:{port + 1}"
         self.mode = mode
@@ -109,8 +99,8 @@ class Node:
         with self.log.open("ab", buffering=0) as log:
             log.write(f"\n$ {' '.join(command)}\n".encode())
             self.log_offset = log.tell()
-            self.started_at = time.monotonic()
-            self.process = subprocess.Popen(command, env=environment, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+        self.started_at = time.monotonic()
+        self.process = spawn(command, self.log, env=environment)
         self.was_ready = False
         self.has_served_values = False
         return self.process
@@ -144,15 +134,7 @@ class Node:
 
     def request(self, method: str, path: str, body: bytes | None = None, headers: dict[str, str] = ROOT,
                 timeout_s: float = 30) -> Response:
-        connection = http.client.HTTPConnection("127.0.0.1", self.port, timeout=timeout_s)
-        try:
-            connection.request(method, path, body, headers)
-            response = connection.getresponse()
-            return Response(response.status, response.read())
-        except (OSError, http.client.HTTPException):
-            return Response(0, b"")
-        finally:
-            connection.close()
+        return request(self.client_addr, method, path, body, headers, timeout_s)
 
     def get(self, path: str) -> Response:
         """Requests a path that needs no credentials."""

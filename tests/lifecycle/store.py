@@ -2,13 +2,13 @@
 
 import hashlib
 import hmac
-import http.client
-import subprocess
-from contextlib import closing, suppress
+from contextlib import suppress
 from datetime import UTC, datetime
 from pathlib import Path
 
 from command import S3_ADDR, S3_REGION, S3_SECRET, S3_USER
+from harness.net import request
+from harness.process import spawn
 from verdict import Waiter
 
 # Next to the logs, so that a failure keeps it. The S3 server also needs extended attributes, which a tmpfs may lack.
@@ -72,8 +72,7 @@ class Bucket(Store):
         self.url = f"s3://{PLACE}"
         self.waiter = waiter
         command = [server, "--quiet", "--access", S3_USER, "--secret", S3_SECRET, "--port", S3_ADDR, "posix", ROOT.resolve()]
-        with Path("s3.log").open("wb") as log:
-            self.process = subprocess.Popen(command, env={}, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+        self.process = spawn(command, Path("s3.log"), env={})
         self.insist("GET", "/")
 
     def put(self, name: str, content: bytes) -> None:
@@ -85,10 +84,7 @@ class Bucket(Store):
     def insist(self, method: str, path: str, body: bytes = b"") -> None:
         def succeeds() -> bool:
             assert self.process.poll() is None, "the S3 server has exited; see s3.log"
-            with suppress(OSError), closing(http.client.HTTPConnection(S3_ADDR, timeout=30)) as connection:
-                connection.request(method, path, body, signed_headers(method, path, body))
-                return connection.getresponse().status < 300
-            return False
+            return 200 <= request(S3_ADDR, method, path, body, signed_headers(method, path, body)).status < 300
 
         self.waiter.until(f"the S3 server accepts {method} {path}", succeeds)
 

@@ -1,10 +1,11 @@
 """How a sequence logs its steps, waits, and fails."""
 
-import time
 from collections.abc import Callable
 from datetime import UTC, datetime
 from enum import Enum
 from typing import TypeVar
+
+from harness.wait import poll
 
 T = TypeVar("T")
 
@@ -37,16 +38,3 @@ class Waiter:
         if result := poll(attempt, self.patience_s):
             return result
         raise Violation(Promise.NEVER_STUCK, f"waited {self.patience_s} s until {what}")
-
-
-def poll(attempt: Callable[[], T | None], duration_s: float) -> T | None:
-    """Returns the first result that is true, or None after the duration."""
-    end = time.monotonic() + duration_s
-    # Short pauses at first, to see the moment at which a node turns ready.
-    pause_s = 0.01
-    while not (result := attempt()):
-        if time.monotonic() > end:
-            return None
-        time.sleep(pause_s)
-        pause_s = min(pause_s * 1.3, 0.15)
-    return result

@@ -6,11 +6,12 @@ from concurrent.futures import ThreadPoolExecutor, wait
 from pathlib import Path
 from typing import NamedTuple
 
-from cases import IN_BYTES, REPLICATED, Case, combined
-from loads import Load
-from neighbour import Neighbour
-from node import CHART, GREEDY, KIB, MIB, NEIGHBOUR, SMALL, Node, running
-from pressure import Pressure, wait_until
+from harness.tenants.cases import IN_BYTES, REPLICATED, Case, combined
+from harness.tenants.loads import Load
+from harness.tenants.neighbour import Neighbour
+from harness.tenants.node import CHART, GREEDY, KIB, MIB, NEIGHBOUR, SMALL, Node, running
+from harness.tenants.pressure import Pressure
+from harness.wait import poll
 
 CONNECTION_BYTES = 64 * KIB
 OUTCOMES_BYTES = 64_000_000
@@ -51,7 +52,7 @@ class Trial:
         failures = [*self.neighbour.failures, *pressure.exceeded.values()]
         if missing := sorted({*self.resources, *IN_BYTES} - {*REPLICATED, *pressure.limits}):
             failures.append(f"/metrics has no limit for {', '.join(missing)}")
-        if audit and not wait_until(lambda: writes <= audit.writes, self.patience):
+        if audit and not poll(lambda: writes <= audit.writes, self.patience):
             lost = writes - audit.writes
             failures.append(f"the audit log lacks {len(lost)} of {len(writes)} writes, such as (user, revision) {max(lost)}")
         if self.outcome and self.neighbour.write_once() != self.outcome:

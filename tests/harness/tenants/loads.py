@@ -6,10 +6,10 @@ import uuid
 from collections.abc import Awaitable, Callable
 from typing import NamedTuple
 
-from crowd import Crowd
-from node import GREEDY, GREEDY_ROOT, KIB, MIB, Node
-from protocols import GATEWAY, GATEWAY_H2C, GRPC, H2C, HTTP1, WEBSOCKET, Protocol, basic, post
-from wire import Connection, Exchange, Refused, Request, call, head
+from .crowd import Crowd
+from .node import GREEDY, GREEDY_ROOT, KIB, MIB, Node
+from .protocols import GATEWAY, GATEWAY_H2C, GRPC, H2C, HTTP1, WEBSOCKET, Protocol, basic, post
+from .wire import Connection, Exchange, Refused, Request, call, head
 
 HTTP = (HTTP1, H2C)
 UNARY = (*HTTP, GRPC, GATEWAY)

@@ -4,7 +4,6 @@ import contextlib
 import http.client
 import json
 import re
-import socket
 import subprocess
 import tempfile
 from collections import Counter, defaultdict
@@ -12,10 +11,12 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import NamedTuple
 
-from audit import AuditReader
-from dev import Dev
-from protocols import HTTP1, bearer, post
-from wire import HOST, Refused, Request
+from ..cluster import Dev
+from ..net import free_ports
+from ..process import memory_bytes
+from .audit import AuditReader
+from .protocols import HTTP1, bearer, post
+from .wire import HOST, Refused, Request
 
 KIB, MIB = 1 << 10, 1 << 20
 PASSWORD = "sesame"
@@ -98,16 +99,7 @@ class Node:
         return dict(found)
 
     def memory(self, figure: str) -> int:
-        """VmRSS, or its peak VmHWM, in bytes."""
-        status = dict(line.split(":", 1) for line in Path(f"/proc/{self.pid}/status").read_text().splitlines())
-        if figure not in status:
-            raise ProcessLookupError("the node has exited")
-        return int(status[figure].split()[0]) * KIB
-
-
-def free_port() -> int:
-    with socket.create_server((HOST, 0)) as server:
-        return server.getsockname()[1]
+        return memory_bytes(self.pid, figure)
 
 
 @contextlib.contextmanager
@@ -118,7 +110,7 @@ def running(program: Path, budgets: Budgets, resources: set[str], parent: str | 
         if resources == {"leases"}:
             # The limit of leases follows the quota.
             budgets = budgets._replace(quota=2 * MIB)
-        etcd_ports = [free_port() for _ in range(budgets.ports - 1)]
+        etcd_ports = list(free_ports(budgets.ports - 1))
         flags = [f"--request-memory={budgets.request}", f"--answer-memory={budgets.answer}", f"--stream-memory={budgets.stream}",
                  f"--quota-bytes={budgets.quota}", "--auth-token-ttl=1h", *(f"--etcd-addr={HOST}:{port}" for port in etcd_ports)]
         if resources == {"disk_reads"}:

@@ -1,13 +1,13 @@
 """The cases that follow from the table in docs/limits.md."""
 
 import re
-from pathlib import Path
 from typing import NamedTuple
 
-from loads import LOADS, Load
-from protocols import Protocol
+from .. import ROOT
+from .loads import LOADS, Load
+from .protocols import Protocol
 
-PAGE = Path(__file__).resolve().parents[2] / "docs/limits.md"
+PAGE = ROOT / "docs/limits.md"
 HEADING = "## What a client can hold"
 REPLICATED = ("keys", "leases", "outcomes")
 IN_BYTES = ("streams", "stream_messages", "request_bodies", "responses", "compacted_rows", "translations", "watchers",
@@ -40,7 +40,7 @@ def resources() -> list[str]:
 
 def mismatches() -> list[str]:
     listed, loaded = set(resources()), {load.resource for load in LOADS}
-    found = [f"the resource `{name}` has no load in tests/tenants/loads.py" for name in sorted(listed - loaded)]
+    found = [f"the resource `{name}` has no load in tests/harness/tenants/loads.py" for name in sorted(listed - loaded)]
     if unlisted := sorted(loaded - listed):
         found.append(f'docs/limits.md has no row under "{HEADING}" for {", ".join(unlisted)}')
     return found

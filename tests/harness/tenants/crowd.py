@@ -9,9 +9,9 @@ from collections import Counter
 from collections.abc import AsyncIterator, Awaitable, Callable
 from typing import NamedTuple
 
-from node import Budgets
-from protocols import Protocol, bearer
-from wire import CLOSED, Connection, Exchange, Http2, Refused, Request, call
+from .node import Budgets
+from .protocols import Protocol, bearer
+from .wire import CLOSED, Connection, Exchange, Http2, Refused, Request, call
 
 STREAMS_PER_CONNECTION = 250
 # Of all crowds together. A load is there to hold a resource, and faster retries would only measure the CPU.

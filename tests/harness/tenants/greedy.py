@@ -9,10 +9,11 @@ import sys
 from collections import Counter
 from typing import NamedTuple
 
-from cases import Case
-from crowd import Crowd, Target
-from loads import LOADS
-from node import Budgets, Node
+from .. import ROOT
+from .cases import Case
+from .crowd import Crowd, Target
+from .loads import LOADS
+from .node import Budgets, Node
 
 
 class Report(NamedTuple):
@@ -34,8 +35,8 @@ class Greedy:
             "crowds": processes * sum(len(case.protocols) for case in cases),
             "cases": [(case.load.name, node.tokens.get(case.user), [each.name for each in case.protocols]) for case in cases],
         }
-        self.process = subprocess.Popen([sys.executable, "-B", __file__, json.dumps(plan)], text=True, stdin=subprocess.PIPE,
-                                        stdout=subprocess.PIPE, env=os.environ | {"PYTHONPATH": os.pathsep.join(sys.path)})
+        self.process = subprocess.Popen([sys.executable, "-B", "-m", __name__, json.dumps(plan)], cwd=ROOT / "tests",
+                                        text=True, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
 
     def reports(self) -> list[Report]:
         print(file=self.process.stdin, flush=True)

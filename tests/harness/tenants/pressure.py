@@ -2,25 +2,17 @@
 
 import time
 from collections import Counter
-from collections.abc import Callable
 
-from cases import Case
-from greedy import Greedy, Report
-from loads import Load
-from node import Node
+from ..wait import poll
+from .cases import Case
+from .greedy import Greedy, Report
+from .loads import Load
+from .node import Node
 
 # A load takes a resource in pieces, so a rest stays free.
 FULL = 0.85
 STALL_SECONDS = 1
-
-
-def wait_until(is_done: Callable[[], bool], seconds: float) -> bool:
-    deadline = time.monotonic() + seconds
-    while not is_done():
-        if time.monotonic() > deadline:
-            return False
-        time.sleep(0.05)
-    return True
+PAUSE_SECONDS = 0.05
 
 
 class Pressure:
@@ -76,9 +68,9 @@ class Pressure:
         greedy = Greedy(self.node, cases, processes, sharers)
         self.processes.append(greedy)
         if load.trigger:
-            wait_until(lambda: all(report.has_started and report.outcomes for report in greedy.reports()), seconds)
+            poll(lambda: all(report.has_started and report.outcomes for report in greedy.reports()), seconds, PAUSE_SECONDS)
             load.trigger(self.node)
-        return [] if wait_until(lambda: not self.unsaturated(greedy), seconds) else self.unsaturated(greedy)
+        return [] if poll(lambda: not self.unsaturated(greedy), seconds, PAUSE_SECONDS) else self.unsaturated(greedy)
 
     def revisions(self) -> list[int]:
         """Of the loads' recorded writes. Also fails if a load has crashed."""

@@ -5,9 +5,9 @@ import io
 import json
 from typing import Any, NamedTuple
 
-import wire
-from hpack import read_varint, varint
-from wire import Request
+from . import wire
+from .hpack import read_varint, varint
+from .wire import Request
 
 JSON = {"content-type": "application/json"}
 LEASE_SECONDS = 3600

@@ -6,9 +6,9 @@ import time
 import uuid
 from collections.abc import AsyncIterator
 
-from node import MIB, NEIGHBOUR, PASSWORD, PATIENCE_SECONDS, Node
-from protocols import GATEWAY, GRPC, H2C, HTTP1, WEBSOCKET, Grpc, Protocol, basic, bearer
-from wire import CLOSED, Connection, Exchange, Refused, Request, call
+from .node import MIB, NEIGHBOUR, PASSWORD, PATIENCE_SECONDS, Node
+from .protocols import GATEWAY, GRPC, H2C, HTTP1, WEBSOCKET, Grpc, Protocol, basic, bearer
+from .wire import CLOSED, Connection, Exchange, Refused, Request, call
 
 PROTOCOLS = (HTTP1, H2C, GRPC, GATEWAY)
 
