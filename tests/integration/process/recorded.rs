@@ -1,5 +1,5 @@
 //! The directories, the backup and the archive that `tests/fixtures/record-release` recorded open whole: with every key at every
-//! retained revision, the users and the leases.
+//! retained revision, the users and the leases. So does the follower of `tests/fixtures/record-follower`.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -17,12 +17,13 @@ use super::released::converge;
 use crate::harness::{Cluster, Node, fail, succeed};
 
 /// Add a folder here after recording it.
-const RECORDED: [&str; 5] = [
+const RECORDED: [&str; 6] = [
     "0.1.0/68e99d8-three-nodes",
     "0.1.0/format-7-three-nodes",
     "0.1.0/level-5-three-nodes",
     "0.1.0/level-6-three-nodes",
     "0.1.0/level-7-three-nodes",
+    "0.1.0/542dbfd-three-nodes",
 ];
 const ROOT: &str = "--user=root:root-sesame";
 
@@ -197,4 +198,25 @@ fn the_recorded_archive_replays_to_each_revision_and_is_restored() {
         }
         fixture.check_restore(&mut cluster, "archive");
     }
+}
+
+#[test]
+fn the_recorded_follower_keeps_its_phase_and_is_promoted() {
+    let mut cluster = Cluster::prepare(1, &[]);
+    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/0.1.0/542dbfd-follower.tar.gz");
+    tar::Archive::new(GzDecoder::new(File::open(file).unwrap())).unpack(cluster.nodes[0].data()).unwrap();
+    cluster.start_all();
+    let printed = |words: &[&str]| String::from_utf8(cluster.command(words).stdout).unwrap();
+    let status = printed(&["follow", "status", "--output=text"]);
+    assert!(status.contains("forwarding") && status.contains("at revision 5"), "{status}");
+
+    // Its source is gone.
+    cluster.insist(&["follow", "promote", "--force", "--yes"], &[]);
+    let node = &cluster.nodes[0];
+    assert_eq!(node.fetch("/v1/kv/seeded"), (200, "1".to_owned()));
+    assert_eq!(node.fetch("/v1/kv/leased"), (200, "3".to_owned()));
+    assert_eq!(node.fetch("/v1/kv/deleted").0, 404);
+    assert!(node.fetch("/v1/leases").1.contains(":600"));
+    assert!(printed(&["role", "list"]).contains("reader"));
+    node.put("new", "value").unwrap();
 }

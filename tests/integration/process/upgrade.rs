@@ -4,6 +4,7 @@ use std::env;
 use std::process::Command;
 
 use kuberaft::raft::FEATURE_LEVEL;
+use kuberaft::types::FeatureLevel;
 
 use super::access::{check_tenants, declare_tenants};
 use super::archive::{archived, archiver, start_archiver};
@@ -25,6 +26,14 @@ fn start_released(flags: &[&str]) -> Cluster {
     }
     cluster.start_all();
     cluster
+}
+
+fn until_level(cluster: &Cluster, expected: FeatureLevel) {
+    until("the cluster has the level of its members", || {
+        let levels =
+            cluster.nodes.iter().map(|node| node.status().map(|status| status.cluster_feature_level));
+        levels.into_iter().all(|level| level == Some(expected)).then_some(())
+    });
 }
 
 #[test]
@@ -56,11 +65,7 @@ fn a_cluster_of_a_release_is_upgraded_member_by_member_under_load() {
             load.progress(WRITES);
         }
     }
-    until("the cluster has the level of the new program", || {
-        let levels =
-            cluster.nodes.iter().map(|node| node.status().map(|status| status.cluster_feature_level));
-        levels.into_iter().all(|level| level == Some(FEATURE_LEVEL)).then_some(())
-    });
+    until_level(&cluster, FEATURE_LEVEL);
     load.progress(WRITES);
     load.stop().check(&cluster.nodes);
 
@@ -119,13 +124,17 @@ fn the_last_release_and_this_version_reach_equal_states_by_the_log_and_by_snapsh
 #[ignore = "needs the build of the last release; scripts/test --long runs it"]
 fn an_archive_of_the_last_release_is_continued_through_an_upgrade() {
     let mut cluster = start_released(&[]);
+    // From level 5, the log has the time of each write.
+    let released_level = cluster.nodes[0].status().unwrap().feature_level;
+    let has_write_times = released_level.0 >= 5;
+    until_level(&cluster, released_level);
     let directory = &cluster.directory.path().to_owned();
     let released_archiver = |cluster: &Cluster| {
         let mut command = Command::new(cluster.nodes[0].wrapper.last().unwrap());
         command.current_dir(directory);
         start_archiver(command, cluster, &["--to=archive"])
     };
-    // The last release dates its entries to the second, so each time keeps its distance from the writes.
+    // An earlier release dates its entries to the second, so each time keeps its distance from the writes.
     let write = |cluster: &Cluster, key: &str| {
         cluster.insist(&["put", key, "v"], &[]);
         let second = jiff::Timestamp::now().as_second() + 2;
@@ -137,7 +146,7 @@ fn an_archive_of_the_last_release_is_continued_through_an_upgrade() {
     let mut times = vec![(write(&cluster, "a"), "a")];
     archived(&cluster, 2, &[]);
     process.terminate();
-    let undated = write(&cluster, "b");
+    let before_restart = write(&cluster, "b");
     cluster.nodes[0].restart();
     cluster.ready();
     process = released_archiver(&cluster);
@@ -156,7 +165,12 @@ fn an_archive_of_the_last_release_is_continued_through_an_upgrade() {
     for (time, keys) in times {
         assert_eq!(restored(directory, &["--to-time", &time]), keys);
     }
-    let told = fail(directory, &["export", "--from=archive", "--to-time", &undated], 1);
-    assert!(told.contains("between revisions 2 and 3"), "{told}");
+    if has_write_times {
+        assert_eq!(restored(directory, &["--to-time", &before_restart]), "a b");
+    } else {
+        // The restarted member applied that write again, and no longer knows when it first did.
+        let told = fail(directory, &["export", "--from=archive", "--to-time", &before_restart], 1);
+        assert!(told.contains("between revisions 2 and 3"), "{told}");
+    }
     assert_eq!(restored(directory, &["--to-revision=3"]), "a b");
 }
