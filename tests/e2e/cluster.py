@@ -8,7 +8,9 @@ import os
 import re
 import subprocess
 import threading
-import time
+
+from harness import Failed
+from harness.wait import timed, until
 
 ROOT = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..")
 CHART = os.path.join(ROOT, "charts", "kuberaft")
@@ -19,10 +21,6 @@ SET = f"{RELEASE}-kuberaft"  # the chart's full name
 LATCH = f"{SET}-cluster"
 OPS_PORT = 7002  # plain HTTP, also where clients need TLS
 MEMBERS = "app.kubernetes.io/component=member"
-
-
-class Failed(Exception):
-    """What a row expected did not happen."""
 
 
 def command(*words, check=True, timeout=STUCK_S + 60, **options):
@@ -247,18 +245,13 @@ class Cluster:
 
     # Waiting
 
+    def until(self, what, attempt):
+        """The first result that is not empty. An OSError means that the API server is on its way back."""
+        return until(what, attempt, STUCK_S, pause_s=0.2, retry=(OSError,), why=self.picture)
+
     def wait_for(self, what, condition):
         """Returns how many seconds it took."""
-        began = time.monotonic()
-        while True:
-            try:
-                if condition():
-                    return time.monotonic() - began
-            except OSError:
-                pass  # the API server is on its way back
-            if time.monotonic() - began > STUCK_S:
-                raise Failed(f"waited {STUCK_S:.0f} s for {what}\n{self.picture()}")
-            time.sleep(0.2)
+        return timed(lambda: self.until(what, condition))
 
     def settle(self, members):
         return self.wait_for(f"{members} members", lambda: self.is_settled(members))

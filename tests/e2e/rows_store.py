@@ -50,7 +50,7 @@ class Store:
         """A call of the JSON gateway, repeated until it succeeds."""
         words = ["nsenter", "--net", f"--target={self.pids['kube-apiserver']}", "curl", "--silent", "--fail", "--max-time", "10",
                  "--noproxy", "*", *self.tls, f"{self.urls[name]}/v3/{path}", "--data", json.dumps(body)]
-        return until(self.cluster, f"{path} at {name}", lambda: json.loads(command(*words, check=False) or "{}"))
+        return self.cluster.until(f"{path} at {name}", lambda: json.loads(command(*words, check=False) or "{}"))
 
     def revision(self):
         """Returns when each node serves linearizable reads."""
@@ -61,7 +61,7 @@ class Store:
             status = self.ask(name, "maintenance/status")
             return (status.get("leader") == status["header"]["member_id"]) == is_leader
 
-        return until(self.cluster, "the store's leader", lambda: next(filter(has_role, self.names), None))
+        return self.cluster.until("the store's leader", lambda: next(filter(has_role, self.names), None))
 
     def inflict(self, fault, name):
         pid = self.processes()[name]
@@ -102,13 +102,6 @@ def flags(pid):
     """The flags of a process that have a value, by name."""
     with open(f"/proc/{pid}/cmdline") as line:
         return dict(re.findall(r"--([\w-]+)[=\0](?!--)([^\0]+)", line.read()))
-
-
-def until(cluster, what, attempt):
-    """The first result that is not empty."""
-    results = []
-    cluster.wait_for(what, lambda: results.append(attempt()) or results[-1])
-    return results[-1]
 
 
 def insist(what, step):
@@ -156,7 +149,7 @@ def expect_objects(cluster, path, names):
         status, body = cluster.proxy.request("GET", f"{path}?labelSelector={LABEL}", timeout=70)
         return status == 200 and json.loads(body)
 
-    found = {item["metadata"]["name"] for item in until(cluster, path, attempt)["items"]}
+    found = {item["metadata"]["name"] for item in cluster.until(path, attempt)["items"]}
     expect(found == set(names), f"{path}: lost {set(names) - found}, not deleted {found - set(names)}")
 
 
