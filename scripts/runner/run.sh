@@ -16,6 +16,8 @@ execute() (
     for need in ${needs_of[$suite]}; do
         provide "$need" || { echo "scripts/test: cannot provide '$need' for $suite"; exit 1; }
     done
+    # The program warns of variables that resemble its own, and some suites compare its output.
+    [[ " ${needs_of[$suite]} " == *' cluster '* ]] || unset "${!KUBERAFT_E2E_@}"
     [ "${tier_of[$suite]}" != long ] || export KUBERAFT_TEST_LONG=1
     # Tests on real processes mostly wait, so one more runs at a time than there are cores.
     export RUST_TEST_THREADS=${RUST_TEST_THREADS:-$(($(nproc) + 1))} PYTHONUNBUFFERED=1
