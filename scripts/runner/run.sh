@@ -24,6 +24,8 @@ execute() (
     echo "$SECONDS" >"$work/$suite.began"
     # A budget is a plan, and a slow machine may exceed it. This limit only ends a hang.
     local hang_s=$((1800 + 3 * ${budget_of[$suite]}))
+    # A batch suite may get no CPU time for as long as the live ones run.
+    [ "${lane_of[$suite]}" != batch ] || hang_s=$((hang_s + 4 * 3600))
     # timeout gives the command a process group, and passes signals on to all of it.
     timeout --verbose --kill-after=60 $hang_s bash -euo pipefail -c "${command_of[$suite]}" &
     local group=$!
