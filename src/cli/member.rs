@@ -8,6 +8,7 @@ use kuberaft_types::internal::{Column, Table};
 use super::client::{ClientFlags, block_on};
 use super::output::{Layout, Output};
 use super::{CliError, print};
+use crate::client::internal::finalize_upgrade;
 use crate::client::{
     ChangeResult, ClientError, MemberChange, MemberDetail, MemberToAdd, MembersReport, WriteOutcome,
 };
@@ -17,7 +18,7 @@ use crate::types::{Address, LogIndex, Name, NodeId};
 #[derive(Clone, Debug, Subcommand)]
 pub(super) enum MemberCommand {
     /// List members and their replication progress
-    List(ListMembers),
+    List(AllMembers),
     /// Add a node as a learner, which becomes a voter once it has caught up
     Add(Add),
     /// Promote a learner to voter
@@ -26,10 +27,12 @@ pub(super) enum MemberCommand {
     Demote(ChangeMember),
     /// Remove a member permanently
     Remove(ChangeMember),
+    /// Turn on the features of the members' version, after which the upgrade cannot be rolled back
+    FinalizeUpgrade(AllMembers),
 }
 
 #[derive(Clone, Debug, Args)]
-pub(super) struct ListMembers {
+pub(super) struct AllMembers {
     #[command(flatten)]
     client: ClientFlags,
 
@@ -99,6 +102,7 @@ pub(super) struct TransferLeader {
 pub(super) fn run(member: MemberCommand) -> Result<(), CliError> {
     match member {
         MemberCommand::List(args) => list(&args),
+        MemberCommand::FinalizeUpgrade(args) => finalize(&args),
         MemberCommand::Add(Add { name, id, peer_addr, learner, order }) => {
             let text = if learner {
                 format!("added {name} as a learner")
@@ -142,6 +146,19 @@ pub(super) fn transfer(args: &TransferLeader) -> Result<(), CliError> {
     show(*output, done, &text)
 }
 
+fn finalize(AllMembers { client, output }: &AllMembers) -> Result<(), CliError> {
+    let mut cluster = client.cluster()?;
+    let explain = |error: ClientError| match &error {
+        ClientError::Problem(problem) if problem.status == 404 => CliError::Failed(
+            "cannot finalize the upgrade: this endpoint runs an older version; upgrade all members first"
+                .into(),
+        ),
+        _ => client.explain(&error),
+    };
+    let done = block_on(async { finalize_upgrade(&mut cluster).await.map_err(explain) })?;
+    show(*output, done, "the cluster is at the highest feature level that its members support")
+}
+
 fn change(order: &Order, change: &MemberChange, text: &str) -> Result<(), CliError> {
     let Order { expected, client, output } = order;
     let mut cluster = client.cluster()?;
@@ -181,7 +198,7 @@ fn explain(client: &ClientFlags, error: &ClientError, already: String) -> CliErr
     }
 }
 
-fn list(args: &ListMembers) -> Result<(), CliError> {
+fn list(args: &AllMembers) -> Result<(), CliError> {
     let mut cluster = args.client.cluster()?;
     let report = block_on(async { cluster.members().await.map_err(|error| args.client.explain(&error)) })?;
     match args.output.layout() {

@@ -16,7 +16,7 @@ use super::client::{ClientFlags, block_on, unless_interrupted, with_likely_cause
 use super::outcome::Outcome;
 use super::output::{Layout, Output};
 use super::{CliError, print, terminal};
-use crate::client::wire::StoreUsage;
+use crate::client::internal::{StatusExtras, full_status};
 use crate::client::{Client, ClientError, Endpoint, StatusReport};
 use crate::config::Span;
 use crate::k8s::{RolloutProgress, StatefulSetRollout};
@@ -54,8 +54,8 @@ struct EndpointStatus {
     endpoint: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     status: Option<StatusReport>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    usage: Option<StoreUsage>,
+    #[serde(flatten)]
+    extras: StatusExtras,
     #[serde(skip_serializing_if = "Option::is_none")]
     error: Option<String>,
 }
@@ -180,7 +180,7 @@ async fn ask_all(args: &StatusFlags) -> Result<Vec<EndpointStatus>, CliError> {
             None => silent.push(EndpointStatus {
                 endpoint: member.name.clone(),
                 status: None,
-                usage: None,
+                extras: StatusExtras::default(),
                 error: Some(format!("{asked} does not know its client address")),
             }),
         }
@@ -204,11 +204,11 @@ async fn ask_each(args: &StatusFlags, endpoints: Vec<Endpoint>) -> Result<Vec<En
     let mut answers = asking.join_all().await;
     answers.sort_by_key(|(at, ..)| *at);
     let answers = answers.into_iter().map(|(_, endpoint, asked)| {
-        let (status, usage, error) = match asked {
-            Ok((status, usage)) => (Some(status), usage, None),
-            Err(error) => (None, None, Some(with_likely_cause(&error))),
+        let (status, extras, error) = match asked {
+            Ok((status, extras)) => (Some(status), extras, None),
+            Err(error) => (None, StatusExtras::default(), Some(with_likely_cause(&error))),
         };
-        EndpointStatus { endpoint: endpoint.to_string(), status, usage, error }
+        EndpointStatus { endpoint: endpoint.to_string(), status, extras, error }
     });
     Ok(answers.collect())
 }
@@ -216,9 +216,9 @@ async fn ask_each(args: &StatusFlags, endpoints: Vec<Endpoint>) -> Result<Vec<En
 async fn ask(
     endpoint: &Endpoint,
     tls: Option<&Connector>,
-) -> Result<(StatusReport, Option<StoreUsage>), ClientError> {
+) -> Result<(StatusReport, StatusExtras), ClientError> {
     let tls = tls.filter(|_| endpoint.is_tls);
-    Client::connect_with(&endpoint.address.to_string(), tls).await?.status_and_usage().await
+    full_status(&mut Client::connect_with(&endpoint.address.to_string(), tls).await?).await
 }
 
 fn table(answers: &[EndpointStatus]) -> String {
@@ -238,12 +238,20 @@ fn table(answers: &[EndpointStatus]) -> String {
             writeln!(text, "{}: {error}", answer.endpoint).expect("writing to a string cannot fail");
         }
     }
-    text + &summary(answers).unwrap_or_default()
+    text + &summary(answers).unwrap_or_default() + &rollback(answers).unwrap_or_default()
+}
+
+/// Says whether a rollback is possible, in the words of the most up-to-date node that knows.
+fn rollback(answers: &[EndpointStatus]) -> Option<String> {
+    let known =
+        answers.iter().filter_map(|answer| answer.status.as_ref().zip(answer.extras.rollback.as_ref()));
+    let (_, rollback) = known.max_by_key(|(status, _)| status.applied_index)?;
+    Some(format!("{}\n", terminal::escaped(rollback.summary.as_bytes())))
 }
 
 /// Describes the store, as the most up-to-date node has it.
 fn summary(answers: &[EndpointStatus]) -> Option<String> {
-    let known = answers.iter().filter_map(|answer| answer.status.as_ref().zip(answer.usage));
+    let known = answers.iter().filter_map(|answer| answer.status.as_ref().zip(answer.extras.usage));
     let (status, usage) = known.max_by_key(|(status, _)| status.applied_index)?;
     let quota = (usage.bytes * 100).checked_div(usage.quota_bytes).map_or_else(String::new, |percent| {
         let style = match percent {
@@ -321,7 +329,7 @@ mod tests {
         let answer = |status: Option<StatusReport>, error: Option<&str>| EndpointStatus {
             endpoint: "a:1".to_owned(),
             status,
-            usage: None,
+            extras: StatusExtras::default(),
             error: error.map(str::to_owned),
         };
         assert_eq!(unready(&answer(Some(report("one")), None)).unwrap(), "a:1: no leader");
@@ -335,7 +343,7 @@ mod tests {
         let answer = |endpoint: &str, cluster: Option<u64>| EndpointStatus {
             endpoint: endpoint.to_owned(),
             status: Some(StatusReport { cluster_id: cluster.map(ClusterId), ..report("one") }),
-            usage: None,
+            extras: StatusExtras::default(),
             error: None,
         };
         assert_eq!(
@@ -354,7 +362,7 @@ mod tests {
         let answer = |endpoint: &str, status: Option<StatusReport>, error: Option<&str>| EndpointStatus {
             endpoint: endpoint.to_owned(),
             status,
-            usage: None,
+            extras: StatusExtras::default(),
             error: error.map(str::to_owned),
         };
         console::set_colors_enabled(false);

@@ -22,20 +22,20 @@ const COUNT_BUCKETS: [f64; 13] =
     [1.0, 2.0, 4.0, 8.0, 16.0, 32.0, 64.0, 128.0, 256.0, 512.0, 1024.0, 2048.0, 4096.0];
 
 macro_rules! metrics {
-    ($( $(#[$doc:meta])* $field:ident : $kind:ident = $name:literal, $help:literal $(, [$($label:literal),+])? ; )+) => {
-        /// All metrics of one node. Field names are the metric names without the `kuberaft_` prefix.
+    ($(#[$about:meta])* struct $type:ident; $( $(#[$doc:meta])* $field:ident : $kind:ident = $name:literal, $help:literal $(, [$($label:literal),+])? ; )+) => {
+        $(#[$about])*
         #[derive(Clone)]
-        pub struct Metrics {
+        pub struct $type {
             registry: Registry,
             $( $(#[$doc])* #[doc = $help] pub $field: $kind, )+
         }
 
         /// Name, kind, labels and meaning of each metric, in the order above.
         #[cfg(test)]
-        const DESCRIPTIONS: &[(&str, &str, &[&str], &str)] =
+        pub(crate) const DESCRIPTIONS: &[(&str, &str, &[&str], &str)] =
             &[$( ($name, stringify!($kind), &[$($($label),+)?], $help) ),+];
 
-        impl Metrics {
+        impl $type {
             /// Registers every metric in a registry of its own.
             ///
             /// # Panics
@@ -49,11 +49,29 @@ macro_rules! metrics {
                 )+
                 Self { registry, $($field),+ }
             }
+
+            /// The text exposition of all metrics, those of the process included.
+            ///
+            /// # Errors
+            /// A metric that cannot be encoded.
+            pub fn render(&self) -> Result<Vec<u8>, prometheus::Error> {
+                let mut text = Vec::new();
+                TextEncoder::new().encode(&self.registry.gather(), &mut text)?;
+                Ok(text)
+            }
+        }
+
+        impl Default for $type {
+            fn default() -> Self {
+                Self::new()
+            }
         }
     };
 }
 
 metrics! {
+    /// All metrics of one node. Field names are the metric names without the `kuberaft_` prefix.
+    struct Metrics;
     raft_term: IntGauge = "kuberaft_raft_term", "Current term";
     raft_role: IntGaugeVec = "kuberaft_raft_role", "1 for this node's current role, 0 for the others", ["role"];
     raft_is_leader: IntGauge = "kuberaft_raft_is_leader", "1 while this node is the leader";
@@ -119,9 +137,9 @@ metrics! {
     wal_write_bytes_total: IntCounter = "etcd_disk_wal_write_bytes_total", "Bytes written to the log";
     kv_keys: IntGauge = "kuberaft_kv_keys", "Keys in the store";
     kv_bytes: IntGauge = "kuberaft_kv_bytes", "Bytes of keys, values and leases, as counted against the quota";
-    kv_quota_bytes: IntGauge = "kuberaft_kv_quota_bytes", "Quota for keys and leases in bytes; 0 until a leader has set it";
+    kv_quota_bytes: IntGauge = "kuberaft_kv_quota_bytes", "Quota for keys and leases in bytes, once a leader has set it";
     kv_memory_bytes: IntGauge = "kuberaft_kv_memory_bytes", "Bytes of keys, small values and leases, as counted against the memory quota";
-    kv_memory_quota_bytes: IntGauge = "kuberaft_kv_memory_quota_bytes", "Memory quota in bytes; 0 until a leader has set it";
+    kv_memory_quota_bytes: IntGauge = "kuberaft_kv_memory_quota_bytes", "Memory quota in bytes, once a leader has set it";
     storage_value_cache_bytes: IntGauge = "kuberaft_storage_value_cache_bytes", "Memory of the cached large values";
     storage_value_cache_max_bytes: IntGauge = "kuberaft_storage_value_cache_max_bytes", "Limit of that memory: --value-memory";
     storage_value_reads_total: IntCounter = "kuberaft_storage_value_reads_total", "Values that requests read from the disk, because they were not cached";
@@ -165,23 +183,24 @@ metrics! {
     build_info: IntGaugeVec = "kuberaft_build_info", "Always 1; what runs", ["version", "revision"];
 }
 
-impl Default for Metrics {
-    fn default() -> Self {
-        Self::new()
+/// For the other crates of the workspace. Not part of the API.
+#[doc(hidden)]
+pub mod internal {
+    use super::{Encoder, GaugeVec, IntCounterVec, IntGaugeVec, Make, Registry, TextEncoder};
+
+    metrics! {
+        /// What all members agree on. It is filled anew for each scrape, and a vector that was not set has no series.
+        struct ClusterMetrics;
+        elections_total: IntCounterVec = "kuberaft_cluster_elections_total", "Elections won in the whole cluster, by cause; survives restarts", ["cause"];
+        election_timestamp_seconds: GaugeVec = "kuberaft_election_timestamp_seconds", "Unix time of each of the cluster's last 16 elections", ["term", "from", "to", "cause"];
+        election_leaderless_seconds: GaugeVec = "kuberaft_election_leaderless_seconds", "Time from the old leader's last message to each of those elections", ["term", "from", "to", "cause"];
+        feature_level: IntGaugeVec = "kuberaft_cluster_feature_level", "The cluster's feature level";
+        rollback_possible: IntGaugeVec = "kuberaft_rollback_possible", "1 while the previous version can run in this cluster";
+        finalize_timestamp_seconds: IntGaugeVec = "kuberaft_upgrade_finalize_timestamp_seconds", "Unix time at which the upgrade becomes final, while that is scheduled";
     }
 }
 
 impl Metrics {
-    /// The text exposition of all metrics, those of the process included.
-    ///
-    /// # Errors
-    /// A metric that cannot be encoded.
-    pub fn render(&self) -> Result<Vec<u8>, prometheus::Error> {
-        let mut text = Vec::new();
-        TextEncoder::new().encode(&self.registry.gather(), &mut text)?;
-        Ok(text)
-    }
-
     /// The text exposition of some metrics under other names. Each of `aliases` is a metric, its other name, and what its
     /// label `peer` is called there.
     ///
@@ -359,7 +378,7 @@ mod tests {
                 || DESCRIPTIONS.iter().any(|(name, ..)| line.starts_with(&format!("| `{name}`")))
         };
         let listed: BTreeSet<_> = page.lines().filter(is_own).map(str::to_owned).collect();
-        let wanted: BTreeSet<_> = DESCRIPTIONS.iter().map(row).collect();
+        let wanted: BTreeSet<_> = DESCRIPTIONS.iter().chain(internal::DESCRIPTIONS).map(row).collect();
         let join =
             |one: &BTreeSet<String>, other| one.difference(other).cloned().collect::<Vec<_>>().join("\n");
         let (missing, extra) = (join(&wanted, &listed), join(&listed, &wanted));

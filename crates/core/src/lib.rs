@@ -4,6 +4,7 @@
 // The test runner names each test of `compat` here, so an attribute further down would not do.
 #![cfg_attr(all(clippy, test), allow(deprecated))]
 
+mod bulletin;
 #[cfg_attr(clippy, deprecated = "kept for released programs; the product uses the internal item")]
 mod compat;
 pub mod kv;
@@ -15,3 +16,9 @@ pub mod random;
 mod wall_time;
 
 use kuberaft_types::types;
+
+/// For the other crates of the workspace. Not part of the API.
+#[doc(hidden)]
+pub mod internal {
+    pub use super::bulletin::*;
+}

@@ -14,11 +14,11 @@ use super::messages::leasepb;
 use super::messages::mvccpb::KeyValue;
 use super::schema::{self, KEY_BUCKET, REVISION_BYTES, extras, revision};
 use super::{limits, member, users};
-use crate::kv::access::{ACCESS_LEVEL, Access};
-use crate::kv::follow::{FOLLOW_LEVEL, seeded};
+use crate::kv::access::Access;
+use crate::kv::follow::seeded;
 use crate::kv::internal::{AccessRecord, StateMachine, StateRecord};
 use crate::kv::{LeaseRecord, Row, Store, View};
-use crate::raft::{Configuration, Snapshot};
+use crate::raft::{Configuration, FEATURE_LEVEL, Snapshot};
 use crate::replica::snapshot::Cut;
 use crate::replica::snapshot::file::{About, FileError, Save};
 use crate::restore::error::RestoreError;
@@ -143,7 +143,8 @@ impl EtcdSnapshot {
     /// The system has no pipe or thread left.
     pub fn into_backup(self) -> io::Result<PipeReader> {
         let is_recent = self.view.access_index() > LogIndex(0) || limits::has_large_rows(&self.view);
-        let feature_level = if is_recent { ACCESS_LEVEL } else { FeatureLevel(0) };
+        // A new cluster starts at the highest level. From level 0 its first leader sees to that.
+        let feature_level = if is_recent { FEATURE_LEVEL } else { FeatureLevel(0) };
         let mut snapshot = Snapshot {
             position: FIRST,
             time: LogTime(0),
@@ -159,7 +160,7 @@ impl EtcdSnapshot {
         if self.view.access().follow().following().is_some() {
             // The source's members and level mean nothing to a follower.
             snapshot.configuration =
-                Configuration { feature_level: FOLLOW_LEVEL, ..Configuration::default() }.into();
+                Configuration { feature_level: FEATURE_LEVEL, ..Configuration::default() }.into();
         }
         let cut = Cut {
             to: NodeId(0),

@@ -9,9 +9,7 @@ use serde::de::DeserializeOwned;
 
 use super::admin::{json, json_request};
 use super::cluster::{ClusterClient, RequestKind};
-use super::connection::{
-    Client, ClientError, encode, parse_json, request, status_request, timeout_parameter,
-};
+use super::connection::{Client, ClientError, encode, parse_json, request, timeout_parameter};
 use super::wire::{
     FolderListing, GetRequest, HistoryPage, KeyEntry, LEASES_PREFIX, LeaseTime, OpReport, OpRequest,
     StatusReport, StoreUsage, Text, TxnReport, TxnRequest,
@@ -102,11 +100,6 @@ impl Client {
     /// # Errors
     /// As [`Client::request`].
     pub async fn status_and_usage(&mut self) -> Result<(StatusReport, Option<StoreUsage>), ClientError> {
-        #[derive(Deserialize)]
-        struct UsageField {
-            usage: Option<StoreUsage>,
-        }
-        let response = self.request(status_request()?).await?;
-        Ok((parse_json(&response)?, parse_json::<UsageField>(&response)?.usage))
+        super::internal::full_status(self).await.map(|(status, extras)| (status, extras.usage))
     }
 }

@@ -41,6 +41,8 @@ mod credentials;
 mod endpoint;
 mod follow;
 mod inspection;
+#[doc(hidden)]
+pub mod internal;
 mod keys;
 mod leases;
 mod lock;

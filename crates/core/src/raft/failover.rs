@@ -22,6 +22,7 @@ pub(super) struct LostLeader {
 
 /// Tells the core that its connection to `peer` broke, and that a new one was refused.
 pub fn note_refused(raft: &mut Raft, now: Instant, peer: NodeId) {
+    raft.node.leaders.note_refused(peer);
     let (node, Role::Follower(follower)) = (&mut raft.node, &mut raft.role) else { return };
     // Without the first two, one follower could depose a living leader. A lease is a promise to wait.
     let is_safe = node.settings.pre_vote && node.settings.check_quorum && !node.settings.lease_reads;

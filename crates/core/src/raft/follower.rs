@@ -58,6 +58,7 @@ impl Raft {
         }
         let election_deadline = self.node.draw_election_deadline(now);
         self.node.promise_no_vote(now);
+        self.node.note_leader(now, from, false);
         let following = self.following().expect("who has a leader follows it");
         following.follower.election_deadline = election_deadline;
         following.follower.leader_contact = Some(now);

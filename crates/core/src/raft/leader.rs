@@ -58,6 +58,8 @@ impl Raft {
             promotion_since: None,
             lease_given_up: false,
         };
+        let was_asked = matches!(&self.role, Role::Candidate(candidate) if candidate.transfer);
+        self.node.note_leader(now, self.node.id, was_asked);
         self.change_role(Role::Leader(Box::new(leader)), "won the election", out);
         out.push(Effect::Observe(Observation::ElectionWon { term: self.node.hard_state.term }));
         // Entries of earlier terms cannot be committed by counting, and what earlier leaders committed is not known. Both

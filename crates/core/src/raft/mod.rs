@@ -41,6 +41,7 @@ mod settings;
 mod snapshot;
 mod status;
 mod step;
+mod succession;
 #[cfg(test)]
 mod testing;
 mod timing;
@@ -76,5 +77,6 @@ pub mod internal {
     pub use super::caution::{Caution, Promised};
     pub use super::failover::note_refused;
     pub use super::room::{DiskRoom, ReserveLeft, rejects_growth, set_room};
+    pub use super::succession::{ElectionCause, Succession, succession};
     pub use super::wall_clock::set_wall_clock;
 }

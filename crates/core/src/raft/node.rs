@@ -12,6 +12,7 @@ use super::proposals::{Proposals, Resolved};
 use super::reads::Reads;
 use super::removal::RemovalNotices;
 use super::room::RoomState;
+use super::succession::LeaderHistory;
 use super::timing::Timing;
 use super::transfer::Handover;
 use super::trouble::DiskHealth;
@@ -45,6 +46,7 @@ pub(super) struct Node {
     pub(super) divergence: Divergence,
     /// The latest leader known, and its term.
     pub(super) last_leader: Option<(NodeId, Term)>,
+    pub(super) leaders: LeaderHistory,
     /// Role and term last reported.
     pub(super) reported: (RoleName, Term),
     /// The last entry that the state covers durably: the log up to it is not needed for a restart.
@@ -92,6 +94,7 @@ impl Node {
             told,
             divergence,
             last_leader: None,
+            leaders: LeaderHistory::default(),
             reported: (RoleName::Follower, hard_state.term),
             covered,
             trouble: DiskHealth::default(),

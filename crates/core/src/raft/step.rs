@@ -197,6 +197,7 @@ impl Raft {
             return;
         }
         if matches!(self.role, Role::Leader(_)) {
+            self.node.note_leader(now, self.node.id, false);
             self.lead(now, out, |leading, out| leading.on_heartbeat_due(now, out));
         } else {
             self.on_election_timeout(now, out);

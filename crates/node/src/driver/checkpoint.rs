@@ -161,6 +161,8 @@ pub(super) fn run<S: CheckpointStore>(
     metrics: &Metrics,
 ) -> Result<(), ReplicaFailure> {
     time_slice::lengthen();
+    let covered = state.lock().unwrap_or_else(PoisonError::into_inner).checkpoint().applied.index;
+    metrics.raft_snapshot_index.set(i64::try_from(covered.0).unwrap_or(i64::MAX));
     let mut size = SizeGauge::new(&metrics.storage_bytes);
     size.set(state.lock().unwrap_or_else(PoisonError::into_inner).size_bytes()?);
     let waiting = metrics.queue_length.with_label_values(&["checkpoint"]);

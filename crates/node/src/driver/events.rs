@@ -8,9 +8,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use serde::Serialize;
-use tokio::sync::broadcast;
+use tokio::sync::{broadcast, watch};
 
 use crate::raft::Observation;
+use crate::raft::internal::Succession;
 
 /// Events that are kept for listeners who come back, and how far a listener may lag.
 const KEPT: usize = 256;
@@ -44,6 +45,7 @@ pub struct Events(Arc<EventBuffer>);
 struct EventBuffer {
     kept: Mutex<VecDeque<Arc<Observed>>>,
     sender: broadcast::Sender<Arc<Observed>>,
+    succession: watch::Sender<Option<Succession>>,
 }
 
 /// Follows events without gaps, unless it lags.
@@ -64,11 +66,19 @@ pub enum NextEvent {
 
 impl Default for Events {
     fn default() -> Self {
-        Self(Arc::new(EventBuffer { kept: Mutex::default(), sender: broadcast::Sender::new(KEPT) }))
+        Self(Arc::new(EventBuffer {
+            kept: Mutex::default(),
+            sender: broadcast::Sender::new(KEPT),
+            succession: watch::Sender::default(),
+        }))
     }
 }
 
 impl Events {
+    pub(super) fn succession(&self) -> &watch::Sender<Option<Succession>> {
+        &self.0.succession
+    }
+
     /// Publishes what the core reports, but for measurements.
     pub(crate) fn publish(&self, observation: &Observation) {
         if matches!(

@@ -22,6 +22,7 @@ use crate::kv;
 use crate::kv::internal::SubmitResult;
 use crate::metrics::Metrics;
 use crate::raft::LatestTerms;
+use crate::raft::internal::Succession;
 // What a handle's users need of the core.
 pub use crate::raft::{
     AdminRefusal, Change, Configuration, Entry, Member, NewMember, Observation, Payload, PeerStatus, Refusal,
@@ -370,6 +371,12 @@ impl Handle {
     pub fn samples(&self) -> SampleStream {
         self.feeds.samples.follow()
     }
+}
+
+/// Returns how the latest leader came to lead, to read it or to wait for the next one.
+#[must_use]
+pub fn successions(replica: &Handle) -> watch::Receiver<Option<Succession>> {
+    replica.feeds.events.succession().subscribe()
 }
 
 async fn await_answer<T>(

@@ -70,10 +70,12 @@ pub use space_thread::FreeBytes;
 /// For the other crates of the workspace. Not part of the API.
 #[doc(hidden)]
 pub mod internal {
+    pub use super::handle::successions;
     pub use super::inbox::note_refused;
     pub(crate) use super::launch::launch;
     pub use super::launch::{ReplicaHost, launch_on_disk};
     pub use super::space_thread::set_low_peers;
+    pub(crate) use crate::raft::internal::ElectionCause;
 }
 
 /// Limits and intervals of the driver.

@@ -7,6 +7,7 @@ use std::time::Duration;
 use super::events::Events;
 use super::{OnConfiguration, clock};
 use crate::metrics::{IntGauge, Metrics, MutexMeter};
+use crate::raft::internal::succession;
 use crate::raft::{Configuration, Observation, Refusal, RefusalReason, RoleName, Status, VoteAnswer};
 use crate::replica::Core;
 use crate::replica::turn::WriteStages;
@@ -85,6 +86,11 @@ impl Observer {
     ) {
         self.watch_configuration(status);
         for observation in observations {
+            if matches!(observation, Observation::LeaderChanged { .. }) {
+                self.events.succession().send_replace(succession(core.raft()));
+                // A scrape must not pair the new role with the figures of the old one.
+                self.peers_due = now;
+            }
             self.on_observation(&observation);
             self.events.publish(&observation);
         }

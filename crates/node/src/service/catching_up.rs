@@ -103,6 +103,11 @@ impl Service {
         }
     }
 
+    /// Returns whether this node has caught up with a leader at any time since it started.
+    pub(crate) fn has_caught_up(&self) -> bool {
+        self.running.get().is_some_and(|running| matches!(running.catch_up.currency(), Currency::AsOf(_)))
+    }
+
     /// Fails unless this node serves stale reads.
     pub(crate) fn check_state(&self) -> Result<(), RequestError> {
         let is_complete = self.running()?.catch_up.is_complete();

@@ -1,10 +1,13 @@
 //! What the node says of itself: who it is, whether it is alive and ready, and if not, why.
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{PoisonError, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::{Arc, PoisonError, RwLockReadGuard, RwLockWriteGuard};
 use std::time::{Duration, Instant};
 
+use kuberaft_core::internal::ClusterFacts;
+
 use super::readiness::{CodedReason, Currency, Obstacle, ReadinessFacts, obstacles};
+use super::upgrade::ConnectedLevel;
 use super::{MemberAddress, Service, VerifyToken};
 use crate::driver::{Handle, ReplicaStatus};
 use crate::kv::access::AccessError;
@@ -33,6 +36,8 @@ pub(super) struct ProcessState {
     pub(super) lost: Option<String>,
     pub(super) mentioned: Option<String>,
     pub(super) had_leader: AtomicBool,
+    pub(super) facts: Arc<ClusterFacts>,
+    pub(super) levels: Option<ConnectedLevel>,
 }
 
 impl Service {
@@ -40,7 +45,7 @@ impl Service {
         self.known.read().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn known_mut(&self) -> RwLockWriteGuard<'_, ProcessState> {
+    pub(super) fn known_mut(&self) -> RwLockWriteGuard<'_, ProcessState> {
         self.known.write().unwrap_or_else(PoisonError::into_inner)
     }
 

@@ -41,6 +41,7 @@ mod snapshot_slots;
 #[cfg(test)]
 mod tests;
 mod time;
+mod upgrade;
 mod users;
 mod values;
 mod watch;
@@ -96,6 +97,7 @@ pub mod internal {
     pub use super::error::{RequestError, RequestFailure};
     pub use super::follow::{keep_following, set_source};
     pub use super::process_calls::ProcessCalls;
+    pub use super::upgrade::{ConnectedLevel, facts, set_facts, set_levels};
     pub use crate::ledger::limits_table;
 
     /// Has the service list members by these URLs.

@@ -17,7 +17,7 @@ use crate::membership::{
     check_new_member, check_peer_addr,
 };
 use crate::raft::{Change, NewMember};
-use crate::types::{ClusterId, LogIndex, NodeId};
+use crate::types::{ClusterId, FeatureLevel, LogIndex, NodeId};
 
 /// Nodes named in one request: more is refused.
 const NODES_MAX: usize = 64;
@@ -161,7 +161,8 @@ fn address_from_wire(wire: proto::MemberAddress) -> Result<(NodeId, String), Sta
 }
 
 pub(super) fn change_from_wire(wire: proto::ChangeRequest) -> Result<AdminRequest, Status> {
-    let proto::ChangeRequest { call: _, add, promote, demote, remove, expected, addresses } = wire;
+    let proto::ChangeRequest { call: _, add, promote, demote, remove, expected, addresses, feature_level } =
+        wire;
     if [add.len(), promote.len(), demote.len(), remove.len(), addresses.len()]
         .iter()
         .any(|count| *count > NODES_MAX)
@@ -175,8 +176,7 @@ pub(super) fn change_from_wire(wire: proto::ChangeRequest) -> Result<AdminReques
         demote: ids(demote),
         remove: ids(remove),
         addresses: addresses.into_iter().map(address_from_wire).collect::<Result<_, _>>()?,
-        // Only a leader raises it, and by itself.
-        feature_level: None,
+        feature_level: feature_level.map(FeatureLevel),
     };
     Ok(AdminRequest::Change { change, expected: expected.map(LogIndex) })
 }
@@ -221,14 +221,23 @@ impl RemoteCall<'_> {
                 }
                 AdminRequest::Change { change, expected } => {
                     let ids = |ids: Vec<NodeId>| ids.into_iter().map(|id| id.0).collect();
-                    let Change { add, promote, demote, remove, addresses, feature_level: _ } = change;
+                    let Change { add, promote, demote, remove, addresses, feature_level } = change;
+                    let feature_level = feature_level.map(|level| level.0);
                     let address = |(NodeId(node_id), peer_addr)| proto::MemberAddress { node_id, peer_addr };
                     let addresses = addresses.into_iter().map(address).collect();
                     let add = add.into_iter().map(member_to_wire).collect();
                     let (promote, demote, remove) = (ids(promote), ids(demote), ids(remove));
                     let expected = expected.map(|index| index.0);
-                    let change =
-                        proto::ChangeRequest { call, add, promote, demote, remove, expected, addresses };
+                    let change = proto::ChangeRequest {
+                        call,
+                        add,
+                        promote,
+                        demote,
+                        remove,
+                        expected,
+                        addresses,
+                        feature_level,
+                    };
                     client.change(change).await
                 }
                 AdminRequest::Transfer { to } => {

@@ -12,6 +12,8 @@ use crate::raft::Message;
 use crate::replica::admission;
 use crate::types::{FeatureLevel, NodeId};
 
+const BULLETIN_BYTES_MAX: usize = 32 << 10;
+
 /// Checks a whole frame, then hands its messages on. `is_gone`: the cluster has removed the sender for good.
 pub(super) fn deliver(
     frame: proto::Frame,
@@ -29,6 +31,9 @@ pub(super) fn deliver(
         return Err(Status::invalid_argument("too many messages in one frame"));
     }
     let messages = checked(frame.messages, understood).inspect_err(|_| contact.count_refused())?;
+    if !is_gone && (1..=BULLETIN_BYTES_MAX).contains(&frame.bulletin.len()) {
+        contact.set_bulletin(Some(&frame.bulletin));
+    }
     for message in messages.into_iter().filter(|message| !is_gone || is_answered_to_removed(message)) {
         if !sink(NodeId(route.from), message) {
             contact.count_drop();

@@ -502,7 +502,8 @@ async fn introduce(
         return Err(DialError::WrongNode { address, expected: target.id, found });
     }
     directory.record(target.id, &peer);
-    let first = proto::Frame { route: Some(route), introduction: Some(introduction), messages: Vec::new() };
+    let first =
+        proto::Frame { route: Some(route), introduction: Some(introduction), ..proto::Frame::default() };
     Ok((client, first, address))
 }
 

@@ -197,7 +197,7 @@ pub fn frame_samples() -> Vec<Vec<u8>> {
         raft::Promise::Appended { term, session, match_index, round, stickiness_ms }.into(),
     ];
     let messages = signals.into_iter().map(Message::from).chain(promises).map(super::convert::to_wire);
-    let frame = |message| proto::Frame { route: None, introduction: None, messages: vec![message] };
+    let frame = |message| proto::Frame { messages: vec![message], ..proto::Frame::default() };
     let mut samples = Vec::new();
     for message in messages {
         let frame = with_length(&frame(message).encode_to_vec());

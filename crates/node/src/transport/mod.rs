@@ -57,10 +57,17 @@ pub use snapshot_sender::{OnSnapshotEnd, StillLeads};
 pub mod internal {
     pub use super::directory::{directory_of, reporting_refusals};
     pub use super::elsewhere::watch_with;
+    pub use super::peers::{heard_bulletins, post_bulletin};
     pub use super::reports::member_reports;
     pub use super::service::serve_peers;
     pub use super::witness::{Testify, Witness};
     pub use crate::member_urls::{AdvertisedUrls, MemberUrls, dialled};
+
+    /// Returns the streams to the other members, once a replica runs.
+    #[must_use]
+    pub fn peers_of(service: &super::PeerService) -> Option<super::Peers> {
+        service.peers()
+    }
 }
 
 /// What a peer makes of a message: encoded, decoded and checked; `None` if its checks refuse it. For the simulator.

@@ -55,6 +55,8 @@ struct OutboxQueue {
     generation: u64,
     messages: VecDeque<(Message, usize)>,
     bytes: usize,
+    /// The latest one that was not sent yet. It also waits for the next stream.
+    bulletin: Option<Bytes>,
     waker: Option<Waker>,
 }
 
@@ -112,6 +114,17 @@ impl Outbox {
             waker.wake();
         }
         Ok(())
+    }
+
+    /// Sends `bulletin` ahead of the messages that wait.
+    pub(super) fn post(&self, bulletin: Bytes) {
+        let mut state = self.lock();
+        state.bulletin = Some(bulletin);
+        let waker = state.waker.take();
+        drop(state);
+        if let Some(waker) = waker {
+            waker.wake();
+        }
     }
 
     /// Opens the queue for a new stream; the one before ends. `first` is the stream's first frame.
@@ -209,6 +222,14 @@ impl Stream for Frames {
         if state.generation != self.generation {
             return Poll::Ready(None);
         }
+        // In a frame of its own, because one message may fill a frame.
+        if let Some(bulletin) = state.bulletin.take() {
+            return Poll::Ready(Some(proto::Frame {
+                route: self.route,
+                bulletin,
+                ..proto::Frame::default()
+            }));
+        }
         if state.messages.is_empty() {
             state.waker = Some(cx.waker().clone());
             return Poll::Pending;
@@ -226,7 +247,7 @@ impl Stream for Frames {
         self.outbox.length.set(to_gauge(state.messages.len()));
         drop(state);
         let messages = messages.into_iter().map(|(message, _)| convert::to_wire(message)).collect();
-        Poll::Ready(Some(proto::Frame { route: self.route, introduction: None, messages }))
+        Poll::Ready(Some(proto::Frame { route: self.route, messages, ..proto::Frame::default() }))
     }
 }
 

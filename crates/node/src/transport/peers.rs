@@ -1,8 +1,10 @@
 //! The outgoing streams to all peers.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, PoisonError, RwLock};
+use std::time::{Duration, Instant};
 
+use bytes::Bytes;
 use tokio::sync::{Notify, watch};
 use tokio::task::AbortHandle;
 
@@ -80,6 +82,27 @@ struct PeerLink {
     member: bool,
     /// Each incoming stream from this node holds a receiver, and ends when the link is dropped.
     contacts: watch::Sender<()>,
+    heard: HeardBulletin,
+}
+
+/// The latest bulletin on a peer's open stream, and when it came.
+type HeardBulletin = Arc<Mutex<Option<(Instant, Bytes)>>>;
+
+/// Sends a bulletin to all peers.
+pub fn post_bulletin(peers: &Peers, bulletin: &Bytes) {
+    let links = peers.0.links.read().unwrap_or_else(PoisonError::into_inner);
+    links.values().for_each(|link| link.outbox.post(bulletin.clone()));
+}
+
+/// Returns the latest bulletin of each peer, unless it is older than `age_max`.
+#[must_use]
+pub fn heard_bulletins(peers: &Peers, age_max: Duration) -> Vec<(NodeId, Bytes)> {
+    let links = peers.0.links.read().unwrap_or_else(PoisonError::into_inner);
+    let recent = |(id, link): (&NodeId, &PeerLink)| {
+        let (at, bulletin) = link.heard.lock().unwrap_or_else(PoisonError::into_inner).clone()?;
+        (at.elapsed() <= age_max).then_some((*id, bulletin))
+    };
+    links.iter().filter_map(recent).collect()
 }
 
 impl Peers {
@@ -215,7 +238,7 @@ impl Peers {
         let metrics = &self.0.context.metrics;
         let refusals = metrics.raft_messages_refused_total.with_label_values(&[&link.label]);
         let bytes = metrics.etcd_network_peer_received_bytes_total.with_label_values(&[&link.label]);
-        Contact { peers: self.clone(), id, drops, refusals, bytes, link_gone }
+        Contact { peers: self.clone(), id, drops, refusals, bytes, heard: Arc::clone(&link.heard), link_gone }
     }
 }
 
@@ -237,7 +260,17 @@ impl PeerLinks {
         let dialling = self.context.tasks.watched("stream to a peer", dial::keep_connected(target));
         let task = self.runtime.spawn(dialling).abort_handle();
         let contacts = watch::Sender::new(());
-        PeerLink { name: name.to_owned(), label, outbox, seen, task, snapshot: None, member: false, contacts }
+        PeerLink {
+            name: name.to_owned(),
+            label,
+            outbox,
+            seen,
+            task,
+            snapshot: None,
+            member: false,
+            contacts,
+            heard: Arc::default(),
+        }
     }
 
     /// Shows nothing any more of a peer that is gone, unless another one has its label: labels would only become more.
@@ -286,11 +319,18 @@ pub(super) struct Contact {
     drops: IntCounter,
     refusals: IntCounter,
     bytes: IntCounter,
+    heard: HeardBulletin,
     /// Taken only when dropped.
     link_gone: Option<watch::Receiver<()>>,
 }
 
 impl Contact {
+    pub(super) fn set_bulletin(&self, bulletin: Option<&[u8]>) {
+        // A copy, which does not keep the connection's whole buffer alive.
+        let heard = bulletin.map(|bytes| (Instant::now(), Bytes::copy_from_slice(bytes)));
+        *self.heard.lock().unwrap_or_else(PoisonError::into_inner) = heard;
+    }
+
     /// Counts a message that there was no room for.
     pub(super) fn count_drop(&self) {
         self.drops.inc();
@@ -319,6 +359,7 @@ impl Contact {
 
 impl Drop for Contact {
     fn drop(&mut self) {
+        self.set_bulletin(None);
         drop(self.link_gone.take());
         let mut links = self.peers.0.links.write().unwrap_or_else(PoisonError::into_inner);
         let idle = |link: &PeerLink| !link.member && link.contacts.is_closed();

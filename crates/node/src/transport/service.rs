@@ -408,6 +408,9 @@ impl peer_server::Peer for PeerService {
     ) -> Result<Response<proto::AdminResponse>, Status> {
         let connection = connection(&request);
         let request = request.into_inner();
+        if request.feature_level.is_some_and(|level| level != self.understood().0) {
+            return Err(Status::invalid_argument("the feature level is not that of this member"));
+        }
         let (call, change) = (request.call, administration::change_from_wire(request));
         self.on_admin_call(call, change, &connection).await.map(Response::new)
     }

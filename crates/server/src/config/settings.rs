@@ -108,6 +108,8 @@ pub struct NodeSettings {
     pub source: Option<kuberaft_node::source::SourceSettings>,
     /// By how much busy clients may raise the latency of other clients' writes, in percent.
     pub fairness_slack_percent: u16,
+    /// For how long an upgrade can be rolled back; `None`: until an administrator finalizes it.
+    pub finalize_after: Option<Duration>,
 }
 
 impl Default for NodeSettings {
@@ -174,6 +176,7 @@ impl Default for NodeSettings {
             memory_quota_bytes: None,
             value_memory_bytes: None,
             source: None,
+            finalize_after: Some(Duration::from_hours(24)),
             fairness_slack_percent: LaneLimits::default().slack_percent,
         }
     }

@@ -5,9 +5,10 @@
 
 use std::net::IpAddr;
 use std::str::FromStr;
+use std::time::Duration;
 
-use clap::builder::RangedU64ValueParser;
 use clap::value_parser;
+use kuberaft_core::internal::TEST_LEVEL;
 
 use super::cluster::InitialCluster;
 use super::definition::{Definition, address, boolean, choice, duration, list, path, size, text, value};
@@ -322,6 +323,12 @@ settings! {
     /// In Kubernetes, a new pod with that name replaces it after ten election timeouts.
     ReplaceAfter("replace-after") => duration(|s, v| s.node.replace_after = v).default("60s").under(CLUSTER),
 
+    /// How long an upgrade can be rolled back once all members have it, or `manual`
+    ///
+    /// The cluster keeps its feature level and its formats until then. `kuberaft member finalize-upgrade` ends that time early.
+    FinalizeAfter("finalize-after") =>
+        value("DURATION", window, |s, v| s.node.finalize_after = v).default("24h").under(CLUSTER),
+
     /// Reject all key requests while authentication is disabled (true or false)
     AuthRequired("auth-required") =>
         boolean(|s, v| s.node.access.auth.is_required = v).default("false").under(ACCESS_CONTROL),
@@ -474,9 +481,9 @@ settings! {
     TlsReloadInterval("tls-reload-interval") =>
         duration(|s, v| s.node.tls.reload_interval = v).default("30s").under(TLS),
 
-    /// Highest feature level that this node supports, for upgrade tests; level 1 exists only for such tests
+    /// Highest feature level that this node supports, for upgrade tests; levels 1 and 1000 exist only for such tests
     FeatureLevel("feature-level") =>
-        value("LEVEL", known_level(), |s, v| s.node.raft.feature_level = FeatureLevel(v)).hidden(),
+        value("LEVEL", known_level, |s, v| s.node.raft.feature_level = v).hidden(),
 
     /// Namespace of this pod
     KubeNamespace("kube-namespace") =>
@@ -544,8 +551,17 @@ impl Setting {
     }
 }
 
-fn known_level() -> RangedU64ValueParser {
-    value_parser!(u64).range(..=raft::Settings::default().feature_level.0)
+fn known_level(text: &str) -> Result<FeatureLevel, String> {
+    let level = text.parse().ok().map(FeatureLevel);
+    let known = level.filter(|level| *level <= raft::FEATURE_LEVEL || *level == TEST_LEVEL);
+    known.ok_or_else(|| format!("expected 0 to {}, or {TEST_LEVEL} for tests", raft::FEATURE_LEVEL))
+}
+
+fn window(text: &str) -> Result<Option<Duration>, &'static str> {
+    if text.trim().eq_ignore_ascii_case("manual") {
+        return Ok(None);
+    }
+    crate::input::duration(text).map(Some).ok_or("expected `manual`, or a duration such as 0s, 30m or 7d")
 }
 
 #[derive(Debug, thiserror::Error)]

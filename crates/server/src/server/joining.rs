@@ -8,6 +8,7 @@ use tokio::task::{JoinHandle, spawn_blocking};
 
 use super::addresses::{PeerAddresses, initial_cluster, member_names};
 use super::bootstrap_store::{BootstrapRecords, standing};
+use super::bulletins::Bulletins;
 use super::kubernetes::{Kubernetes, PodSecret};
 use super::listen::Listeners;
 use super::listening::Listening;
@@ -33,7 +34,7 @@ use crate::storage::data_dir::internal::recorded_contacts;
 use crate::storage::files::OsFiles;
 use crate::storage::state::internal::SledStore;
 use crate::supervision::Spawned;
-use crate::transport::internal::{Witness, member_reports};
+use crate::transport::internal::{Witness, member_reports, peers_of};
 use crate::transport::{
     self, BootstrapError, Neighbours, PeerService, Peers, PeersContext, ReplicaPort, Surroundings,
     SurroundingsFuture, bootstrap,
@@ -246,7 +247,9 @@ impl Joining {
             .await
             .map_err(io::Error::other)??;
         service.set_waiting(Some("asking the other members whether this node's data is up to date".into()));
-        match self.ask_before_start(formed.cluster_id, recovered.core.raft().status(driver::now())).await {
+        let status = recovered.core.raft().status(driver::now());
+        let log_term = status.latest_terms.last().map_or(status.term, |start| start.term);
+        match self.ask_before_start(formed.cluster_id, status).await {
             Ok(caution) => heed(&mut recovered.core, caution),
             Err(verdict) => {
                 let contacts = self.accept(verdict).await?;
@@ -257,6 +260,8 @@ impl Joining {
             }
         }
         let (handle, running) = self.run_replica(recovered, formed.cluster_id)?;
+        let peers = peers_of(&self.peer_service).ok_or(ServerError::Ended("the peer service"))?;
+        let bulletins = Bulletins::start(&self.listening, handle.clone(), peers, log_term);
         self.inquiry.testify_to(handle.clone());
         service.watch_threads(running.pulse());
         if let Some(kubernetes) = &mut self.kubernetes {
@@ -275,7 +280,17 @@ impl Joining {
             std::future::pending::<()>().await;
         });
         Ok(Some((
-            Serving { joined: self, lock, handle, versions, disks, announcing, following, refused },
+            Serving {
+                joined: self,
+                lock,
+                handle,
+                versions,
+                bulletins,
+                disks,
+                announcing,
+                following,
+                refused,
+            },
             running,
         )))
     }

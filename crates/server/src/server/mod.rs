@@ -10,6 +10,7 @@
 mod access;
 mod addresses;
 mod bootstrap_store;
+mod bulletins;
 mod clients;
 mod data;
 mod descriptors;

@@ -9,6 +9,7 @@ use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::ServerError;
+use super::bulletins::Bulletins;
 use super::draining::{Departure, Draining};
 use super::joining::Joining;
 use super::signals::Signals;
@@ -31,6 +32,7 @@ pub(super) struct Serving {
     pub(super) handle: Handle,
     /// Raises the cluster's feature level while this node leads.
     pub(super) versions: Spawned,
+    pub(super) bulletins: Bulletins,
     /// Asks followers about their disks while this node leads.
     pub(super) disks: Spawned,
     /// Says once that clients are served.
@@ -119,6 +121,7 @@ impl Serving {
         drop((self.versions, self.disks, self.announcing, self.following));
         // Blocks until the threads have flushed.
         let stopped = spawn_blocking(|| running.stop()).await;
+        self.bulletins.finish().await;
         self.joined.listening.peers_stop.send_replace(true);
         if let Err(error) = self.joined.peer_port.await {
             tracing::error!(%error, "the peer port failed");

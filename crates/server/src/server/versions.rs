@@ -1,12 +1,15 @@
-//! The feature level of the cluster: a leader raises it once all members' programs understand a higher one.
+//! The feature level of the cluster: a leader raises it once all members' programs understand a higher one, and the
+//! rollback window has passed.
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use kuberaft_core::internal::permitted_level;
+
 use crate::driver::{Change, Handle, ReplicaStatus, RoleName};
 use crate::membership::AdminRequest;
 use crate::service::Service;
-use crate::service::internal::ProcessCalls;
+use crate::service::internal::{ProcessCalls, facts, set_levels};
 use crate::transport::PeerDirectory;
 use crate::types::{FeatureLevel, NodeId};
 
@@ -17,13 +20,22 @@ const LONG_INTERVAL: Duration = Duration::from_secs(1);
 /// How long raising the level may take.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
+/// Returns the level with which a member last introduced itself. A request to join leaves an entry without a version.
+pub(super) fn level_of(directory: &PeerDirectory, id: NodeId) -> Option<FeatureLevel> {
+    directory.get(id).filter(|peer| !peer.version.is_empty()).map(|peer| peer.feature_level)
+}
+
 /// Looks again and again until it is dropped.
 pub(super) async fn keep_raising(service: Arc<Service>, directory: PeerDirectory) {
+    let peers = directory.clone();
+    set_levels(&service, Arc::new(move |id| peers.connected_for(id).and(level_of(&peers, id))));
     loop {
         tokio::time::sleep(INTERVAL).await;
         let Ok(status) = service.handle().map(Handle::status) else { continue };
-        let of_peer = |id| directory.get(id).map(|peer| peer.feature_level);
-        let own = service.settings.feature_level;
+        let of_peer = |id| level_of(&directory, id);
+        let finalization = facts(&service).finalization;
+        let own =
+            permitted_level(status.configuration.feature_level, service.settings.feature_level, finalization);
         let Some(level) = level_to_raise_to(&status, own, of_peer) else {
             if status.configuration.feature_level >= own {
                 tokio::time::sleep(LONG_INTERVAL).await;

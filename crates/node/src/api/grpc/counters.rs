@@ -18,6 +18,10 @@ use crate::etcd::DESCRIPTORS;
 use crate::metrics::{Histogram, IntCounter, IntCounterVec, Metrics};
 use crate::service::RequestClass;
 
+/// The codes that the dashboard and the alerts count as failures. A client that times out often cancels its call.
+const FAILURE_CODES: [&str; 6] =
+    ["Canceled", "DataLoss", "DeadlineExceeded", "Internal", "ResourceExhausted", "Unavailable"];
+
 /// Returns how a call counts in the node's load, if it is for keys.
 pub(super) fn class_of(path: &str) -> Option<RequestClass> {
     match path.strip_prefix(super::kv::SERVICE)? {
@@ -58,7 +62,7 @@ struct MethodCounters {
     requests: IntCounter,
     received: IntCounter,
     sent: IntCounter,
-    /// Of failures and of successes. They appear with the first call, since most methods are never called.
+    /// Of failures and of successes. Most methods are never called, so theirs appear with the first call.
     durations: [OnceLock<Vec<Histogram>>; 2],
     metrics: Arc<Metrics>,
 }
@@ -103,7 +107,7 @@ impl MethodCounters {
         let handled = metrics.grpc_server_handled_total.clone();
         // A rate of failures has data before the first failure.
         handled.with_label_values(&[kind, service, name, "Unavailable"]);
-        Self {
+        let counters = Self {
             labels: [kind, service, name].map(str::to_owned),
             started: metrics.grpc_server_started_total.with_label_values(&[kind, service, name]),
             succeeded: handled.with_label_values(&[kind, service, name, "OK"]),
@@ -118,7 +122,16 @@ impl MethodCounters {
             metrics: Arc::clone(metrics),
             handled,
             sent_bytes: metrics.etcd_network_client_grpc_sent_bytes_total.clone(),
+        };
+        // `rate()` misses whatever a series has counted before its first scrape, so these start at zero.
+        if kind == "unary" && matches!(service, "etcdserverpb.KV" | "etcdserverpb.Lease") {
+            for code in FAILURE_CODES {
+                counters.handled.with_label_values(&[kind, service, name, code]);
+            }
+            counters.histograms(false);
+            counters.histograms(true);
         }
+        counters
     }
 }
 

@@ -1,5 +1,7 @@
 //! `GET /metrics`.
 
+use std::time::Duration;
+
 use axum::extract::Request;
 use axum::http::{HeaderValue, header};
 use axum::response::IntoResponse;
@@ -7,22 +9,118 @@ use axum::response::IntoResponse;
 use super::access::permit;
 use super::problem::ProblemKinds;
 use super::{HttpResult, Problem, etcd_metrics};
+use crate::driver::internal::ElectionCause;
+use crate::driver::unix_ms;
+use crate::metrics::internal::ClusterMetrics;
 use crate::service::Service;
+use crate::service::internal::facts;
 
-/// What the series begin with that name a tenant.
-const TENANT_SERIES: &[u8] = b"kuberaft_tenant_";
+// Each list has beginnings of names.
+const OF_TENANTS: &[&str] = &["kuberaft_tenant_"];
+const OF_REPLICA: &[&str] = &[
+    "kuberaft_raft_differing_members",
+    "kuberaft_raft_election_timeout_seconds",
+    "kuberaft_raft_failure_tolerance",
+    "kuberaft_raft_leader_last_contact_seconds",
+    "kuberaft_raft_term",
+    "kuberaft_storage_free_bytes",
+    "kuberaft_storage_held_bytes",
+    "kuberaft_storage_value_cache_",
+];
+const OF_STATE: &[&str] = &[
+    "etcd_debugging_mvcc_compact_revision",
+    "etcd_debugging_mvcc_keys_total",
+    "etcd_mvcc_db_total_size_",
+    "kuberaft_auth_enabled",
+    "kuberaft_follow_verified_revision",
+    "kuberaft_kv_bytes",
+    "kuberaft_kv_compact_revision",
+    "kuberaft_kv_history_bytes",
+    "kuberaft_kv_keys",
+    "kuberaft_kv_leases",
+    "kuberaft_kv_memory_bytes",
+    "kuberaft_raft_learners",
+    "kuberaft_raft_snapshot_index",
+    "kuberaft_raft_voters",
+    "kuberaft_tenant_",
+];
+/// After a restart these begin below their last value, which `rate` would take for the reset of a counter.
+const OF_PROGRESS: &[&str] = &[
+    "etcd_debugging_mvcc_current_revision",
+    "etcd_server_proposals_applied_total",
+    "etcd_server_proposals_committed_total",
+    "kuberaft_raft_applied_index",
+    "kuberaft_raft_commit_index",
+    "kuberaft_raft_last_log_index",
+];
 
 pub(super) fn metrics(service: &Service, request: &Request, is_client_port: bool) -> HttpResult {
+    // Decided first: what is known now is known while the text is rendered.
+    let mut withheld = unknown(service);
     service.measure_memory();
     service.measure_access();
-    let mut text = service.metrics.render().map_err(|error| Problem::internal(error.to_string()))?;
-    if is_client_port && !service.may_see_tenants(&permit(request)) {
-        // All ports share one registry. A label's line breaks are escaped, so each series is one line.
-        let lines = text.split_inclusive(|byte| *byte == b'\n');
-        text = lines.filter(|line| !line.starts_with(TENANT_SERIES)).collect::<Vec<_>>().concat();
+    let mut text = Vec::new();
+    for part in [service.metrics.render(), of_cluster(service).render()] {
+        text.extend(part.map_err(|error| Problem::internal(error.to_string()))?);
     }
     text.extend(service.ledger.render_metrics().into_bytes());
     text.extend(etcd_metrics::render(service).map_err(Problem::internal)?);
+    if is_client_port && !service.may_see_tenants(&permit(request)) {
+        withheld.extend(OF_TENANTS);
+    }
+    // All ports share one registry. A label's line breaks are escaped, so each series is one line.
+    let is_shown = |line: &&[u8]| !withheld.iter().any(|name| line.starts_with(name.as_bytes()));
+    let text = text.split_inclusive(|byte| *byte == b'\n').filter(is_shown).collect::<Vec<_>>().concat();
     let kind = HeaderValue::from_static("text/plain; version=0.0.4; charset=utf-8");
     Ok(([(header::CONTENT_TYPE, kind)], text).into_response())
+}
+
+/// Returns the gauges whose values this member does not know yet.
+fn unknown(service: &Service) -> Vec<&'static str> {
+    let metrics = &service.metrics;
+    // The core sets it at the end of its first turn.
+    let has_run = metrics.raft_election_timeout_seconds.get() > 0.0;
+    let groups: [(bool, &[&str]); 7] = [
+        (has_run, OF_REPLICA),
+        (service.check_state().is_ok(), OF_STATE),
+        (service.has_caught_up(), OF_PROGRESS),
+        (metrics.raft_term.get() > 0, &["kuberaft_raft_term"]),
+        (metrics.storage_bytes.get() > 0, &["kuberaft_storage_bytes"]),
+        (metrics.kv_quota_bytes.get() > 0, &["kuberaft_kv_quota_bytes"]),
+        (metrics.kv_memory_quota_bytes.get() > 0, &["kuberaft_kv_memory_quota_bytes"]),
+    ];
+    groups.into_iter().filter(|(is_known, _)| !is_known).flat_map(|(_, names)| names).copied().collect()
+}
+
+fn of_cluster(service: &Service) -> ClusterMetrics {
+    const NO_LABELS: &[&str] = &[];
+    let metrics = ClusterMetrics::new();
+    let seconds = |ms| Duration::from_millis(ms).as_secs_f64();
+    if let Some(elections) = &facts(service).elections {
+        for cause in ElectionCause::ALL {
+            metrics.elections_total.with_label_values(&[cause.as_str()]);
+        }
+        for (cause, count) in elections.totals() {
+            metrics.elections_total.with_label_values(&[cause]).inc_by(count);
+        }
+        for election in elections.latest() {
+            let labels = [&election.term.to_string(), &election.from, &election.to, &election.cause];
+            metrics.election_timestamp_seconds.with_label_values(&labels).set(seconds(election.unix_ms));
+            if let Some(ms) = election.leaderless_ms {
+                metrics.election_leaderless_seconds.with_label_values(&labels).set(seconds(ms));
+            }
+        }
+    }
+    if let (Some(rollback), Ok(replica)) = (service.rollback(), service.handle()) {
+        let gauge = |value: u64| i64::try_from(value).unwrap_or(i64::MAX);
+        metrics.feature_level.with_label_values(NO_LABELS).set(gauge(replica.feature_level().0));
+        metrics.rollback_possible.with_label_values(NO_LABELS).set(rollback.possible.into());
+        if let Some(left_s) = rollback.finalizes_in_s {
+            metrics
+                .finalize_timestamp_seconds
+                .with_label_values(NO_LABELS)
+                .set(gauge(unix_ms() / 1000 + left_s));
+        }
+    }
+    metrics
 }

@@ -115,6 +115,14 @@ pub(super) async fn transfer(service: Arc<Service>, request: Request, started: I
     carry_out(&service, AdminRequest::Transfer { to }, deadline).await
 }
 
+/// `POST /v1/upgrade/finalize`.
+pub(super) async fn finalize(service: Arc<Service>, request: Request, started: Instant) -> HttpResult {
+    let Parameters { timeout, .. } = Parameters::parse(request.uri().query(), &["timeout"])?;
+    permit(&request).describe_change(|| "finalize the upgrade".to_owned());
+    let index = service.finalize_upgrade(service.time(started, timeout).deadline()).await?;
+    Ok(json(&ChangeResult { index }))
+}
+
 async fn carry_out(service: &Service, request: AdminRequest, deadline: Instant) -> HttpResult {
     Ok(json(&ChangeResult { index: service.change_cluster(request, deadline).await? }))
 }

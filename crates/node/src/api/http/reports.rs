@@ -10,6 +10,7 @@ use serde::Serialize;
 use tokio::time::{Interval, MissedTickBehavior, interval};
 
 use super::status::report;
+use crate::client::internal::RollbackReport;
 use crate::client::wire::StatusReport;
 use crate::driver::{EventStream, NextEvent, Sample, SampleStream, unix_ms};
 use crate::service::{ArchiveState, LoadSample, MemberFollowing, ReasonCode, Service};
@@ -42,6 +43,8 @@ struct StatusEvent {
     archive: Option<ArchiveState>,
     #[serde(skip_serializing_if = "Option::is_none")]
     follow: Option<MemberFollowing>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    rollback: Option<RollbackReport>,
 }
 
 #[derive(Serialize)]
@@ -104,6 +107,7 @@ pub(super) fn status_now(service: &Service) -> String {
         is_space_low: false,
         archive: service.archive_state(),
         follow: service.following(),
+        rollback: service.rollback(),
     };
     if let Ok(replica) = service.handle() {
         let status = replica.status();

@@ -35,6 +35,7 @@ pub(super) enum Route {
     Scenario,
     Member,
     Transfer,
+    Finalize,
     Snapshot,
     Archive,
     ArchiveProgress,
@@ -52,7 +53,7 @@ pub(super) enum Route {
 }
 
 /// Labels in the order of [`Route`].
-const ROUTES: [&str; 38] = [
+const ROUTES: [&str; 39] = [
     "/set",
     "/get",
     "/v1/kv/{key}",
@@ -77,6 +78,7 @@ const ROUTES: [&str; 38] = [
     "/v1/scenarios/{name}",
     "/v1/members/{id}",
     "/v1/leader/transfer",
+    "/v1/upgrade/finalize",
     "/v1/snapshot",
     "/v1/archive",
     "/v1/archive/progress",
@@ -117,6 +119,10 @@ const CODES: [&str; 18] = [
     "503", "504", "500",
 ];
 
+/// The routes for keys and leases.
+const DATA_ROUTES: [Route; 7] =
+    [Route::Set, Route::Get, Route::Kv, Route::Listing, Route::Txn, Route::Leases, Route::Lease];
+
 /// Counters and histograms, resolved.
 pub(super) struct RequestMetrics {
     total: IntCounterVec,
@@ -126,6 +132,12 @@ pub(super) struct RequestMetrics {
 
 impl RequestMetrics {
     pub(super) fn new(metrics: &Metrics) -> Self {
+        // `rate()` misses whatever a series has counted before its first scrape, so these start at zero.
+        for route in DATA_ROUTES {
+            for code in ["200", "429", "500", "503", "504"] {
+                metrics.http_requests_total.with_label_values(&[ROUTES[route as usize], code]);
+            }
+        }
         Self {
             total: metrics.http_requests_total.clone(),
             counters: std::array::from_fn(|_| Default::default()),

@@ -93,6 +93,7 @@ pub(super) fn router(shared: RouteState, gateway: &Gateway) -> Router {
         .route("/v1/members/{id}/promote", route(POST, Route::Member, members::change))
         .route("/v1/members/{id}/demote", route(POST, Route::Member, members::change))
         .route("/v1/leader/transfer", route(POST, Route::Transfer, members::transfer))
+        .route("/v1/upgrade/finalize", route(POST, Route::Finalize, members::finalize))
         .route(
             "/v1/follow",
             route(GET, Route::Follow, super::follow::status).merge(guarded(
@@ -131,7 +132,7 @@ fn need_of(route: Route) -> RouteNeed {
         R::Log | R::Follow => RouteNeed::Root,
         R::LogLevel | R::Snapshot | R::Archive => RouteNeed::Administrator,
         R::ArchiveProgress => RouteNeed::Report,
-        R::Member | R::Transfer => RouteNeed::Membership,
+        R::Member | R::Transfer | R::Finalize => RouteNeed::Membership,
         R::Compact => RouteNeed::Change,
         R::Status | R::Alarms | R::Members | R::Events | R::Cluster | R::ClusterEvents | R::Scenarios | R::Scenario
         | R::OpenApi | R::Livez | R::Readyz | R::Metrics | R::Ui | R::Version | R::Health | R::Other

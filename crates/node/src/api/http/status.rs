@@ -14,6 +14,7 @@ use super::json::json;
 use super::problem::ProblemKinds;
 use super::query::Parameters;
 use super::{HttpResult, Problem};
+use crate::client::internal::StatusExtras;
 use crate::client::wire::{AlarmEntry, AlarmsReport, LeaderReport, MemberReport, StatusReport, StoreUsage};
 use crate::driver::{Handle, Member, ReplicaStatus};
 use crate::service::{Alarm, ReasonCode, RequestError, Service};
@@ -22,17 +23,20 @@ use crate::types::{FeatureLevel, LogIndex, NodeId, Revision, Term};
 /// `GET /v1/status`.
 pub(super) fn status(service: &Service, request: &Request) -> HttpResult {
     #[derive(Serialize)]
-    struct StatusAndUsage {
+    struct FullStatus {
         #[serde(flatten)]
         status: StatusReport,
-        usage: StoreUsage,
+        #[serde(flatten)]
+        extras: StatusExtras,
     }
     Parameters::parse(request.uri().query(), &[])?;
     let (metrics, mut usage) = (&service.metrics, StoreUsage::default());
     [usage.keys, usage.bytes, usage.history_bytes, usage.quota_bytes] =
         [&metrics.kv_keys, &metrics.kv_bytes, &metrics.kv_history_bytes, &metrics.kv_quota_bytes]
             .map(|gauge| gauge.get().unsigned_abs());
-    Ok(json(&StatusAndUsage { status: report(service).0, usage }))
+    let status = report(service).0;
+    let extras = StatusExtras { usage: Some(usage), rollback: service.rollback() };
+    Ok(json(&FullStatus { status, extras }))
 }
 
 /// `GET /v1/alarms`.

@@ -425,7 +425,7 @@ fn frame(cluster_id: u64, from: u64, to: u64) -> proto::Frame {
     let introduction = proto::Introduction { name: "b".into(), ..proto::Introduction::default() };
     let route = Some(proto::Route::new(ClusterId(cluster_id), NodeId(from), NodeId(to)));
     let messages = vec![convert::to_wire(message(1))];
-    proto::Frame { route, introduction: Some(introduction), messages }
+    proto::Frame { route, introduction: Some(introduction), messages, ..proto::Frame::default() }
 }
 
 #[tokio::test]

@@ -45,7 +45,12 @@ fn attacks() -> Vec<proto::Message> {
 fn attack(from: u64, name: &str, to: u64, message: proto::Message) -> proto::Frame {
     let introduction = proto::Introduction { name: name.into(), ..proto::Introduction::default() };
     let route = Some(proto::Route::new(X, NodeId(from), NodeId(to)));
-    proto::Frame { route, introduction: Some(introduction), messages: vec![message] }
+    proto::Frame {
+        route,
+        introduction: Some(introduction),
+        messages: vec![message],
+        ..proto::Frame::default()
+    }
 }
 
 async fn refused(client: &mut PeerClient<tonic::transport::Channel>, frame: proto::Frame) -> tonic::Status {

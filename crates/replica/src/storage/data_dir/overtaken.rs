@@ -101,7 +101,7 @@ pub fn recorded_contacts(root: &Path) -> Result<Option<BTreeMap<String, String>>
 }
 
 /// Writes a file durably, whole or not at all.
-fn write(directory: &Path, name: &str, content: &impl Serialize) -> Result<(), StorageError> {
+pub(super) fn write(directory: &Path, name: &str, content: &impl Serialize) -> Result<(), StorageError> {
     let new = directory.join(format!("{name}.new"));
     let written =
         serde_json::to_vec(content).map_err(io::Error::other).and_then(|bytes| fs::write(&new, bytes));
@@ -111,7 +111,7 @@ fn write(directory: &Path, name: &str, content: &impl Serialize) -> Result<(), S
     sync(directory)
 }
 
-fn read<T: DeserializeOwned>(path: &Path) -> Result<Option<T>, StorageError> {
+pub(super) fn read<T: DeserializeOwned>(path: &Path) -> Result<Option<T>, StorageError> {
     match fs::read(path) {
         Ok(bytes) => {
             serde_json::from_slice(&bytes).map_err(|error| StorageError::damaged(path, error.to_string()))

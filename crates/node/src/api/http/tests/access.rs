@@ -3,7 +3,8 @@
 use super::*;
 use crate::service::AdminAccess;
 
-const ADMINISTRATION: [(&str, &str); 6] = [
+const ADMINISTRATION: [(&str, &str); 7] = [
+    ("POST", "/v1/upgrade/finalize"),
     ("POST", "/v1/members"),
     ("DELETE", "/v1/members/kuberaft-1"),
     ("POST", "/v1/members/kuberaft-1/promote"),

@@ -1,0 +1,210 @@
+//! What members tell each other outside the log: the cluster's elections, and the age of the rollback window.
+//!
+//! Neither can be a log entry, because the previous version must be able to apply every entry until an upgrade is final. So each
+//! member sends all others a [`Bulletin`] every second, and keeps what it has learned in its [`Notes`]. Safety depends on neither:
+//! a member that loses its notes learns them again.
+#![allow(missing_docs, reason = "fields whose names say it")]
+
+mod elections;
+#[cfg(test)]
+mod tests;
+mod window;
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+pub use self::elections::{Election, Elections};
+pub use self::window::{Finalization, TEST_LEVEL, permitted_level};
+use self::window::{WindowClock, WindowPeer, WindowReport};
+use crate::raft::Configuration;
+use crate::raft::internal::Succession;
+use crate::types::{FeatureLevel, Instant, NodeId, Term};
+
+const INTERVAL: Duration = Duration::from_secs(1);
+/// After an election, until the members agree on it.
+const SHORT_INTERVAL: Duration = Duration::from_millis(50);
+/// A member whose bulletins take longer is not waited for. Those of version 0.1.0 send none.
+pub const SILENCE_MAX: Duration = Duration::from_secs(3);
+
+/// What a member tells all others.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Bulletin {
+    /// The latest election, as the sender saw it.
+    witnessed: Option<Election>,
+    elections_digest: u32,
+    /// Only while another member's digest differs.
+    elections: Option<Elections>,
+    window: Option<WindowReport>,
+}
+
+impl Bulletin {
+    #[must_use]
+    pub fn encode(&self) -> Vec<u8> {
+        serde_json::to_vec(self).unwrap_or_default()
+    }
+
+    #[must_use]
+    pub fn decode(bytes: &[u8]) -> Option<Self> {
+        serde_json::from_slice(bytes).ok()
+    }
+}
+
+/// What a member remembers across restarts.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Notes {
+    /// The term of the latest leader that was seen.
+    term: Term,
+    elections: Elections,
+    window: WindowClock,
+}
+
+/// What a round takes into account.
+pub struct BoardInput<'a> {
+    pub now: Instant,
+    pub unix_ms: u64,
+    pub configuration: &'a Configuration,
+    pub succession: Option<Succession>,
+    /// The latest bulletins that are at most [`SILENCE_MAX`] old.
+    pub heard: &'a BTreeMap<NodeId, Bulletin>,
+    /// The level with which a member last introduced itself.
+    pub level_of: &'a dyn Fn(NodeId) -> Option<FeatureLevel>,
+}
+
+/// What a member has concluded from the bulletins.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ClusterFacts {
+    /// `None` until they have been compared with the others', so that their count never falls.
+    pub elections: Option<Elections>,
+    pub finalization: Finalization,
+}
+
+/// The result of a round.
+pub struct BoardOutput {
+    pub bulletin: Bulletin,
+    pub facts: ClusterFacts,
+    /// Until the next round, unless the leader changes.
+    pub pause: Duration,
+}
+
+/// One member's side of the exchange.
+pub struct BulletinBoard {
+    id: NodeId,
+    level: FeatureLevel,
+    finalize_after: Option<Duration>,
+    notes: Notes,
+    witnessed: Option<Election>,
+    is_compared: bool,
+}
+
+impl BulletinBoard {
+    /// Continues from `notes`, for a member whose log ended in `log_term` when it started.
+    #[must_use]
+    pub fn new(
+        id: NodeId,
+        level: FeatureLevel,
+        finalize_after: Option<Duration>,
+        mut notes: Notes,
+        log_term: Term,
+    ) -> Self {
+        // A version that keeps no notes has run on this directory since. That was a rollback, which ends the window.
+        if log_term > notes.term {
+            notes.window = WindowClock::Unknown;
+            notes.term = log_term;
+        }
+        Self { id, level, finalize_after, notes, witnessed: None, is_compared: false }
+    }
+
+    #[must_use]
+    pub fn notes(&self) -> &Notes {
+        &self.notes
+    }
+
+    /// Takes in what has happened, and returns what to tell the others.
+    pub fn round(&mut self, input: &BoardInput<'_>) -> BoardOutput {
+        for theirs in input.heard.values().filter_map(|bulletin| bulletin.elections.as_ref()) {
+            self.notes.elections.merge(theirs);
+        }
+        let is_settled = input.succession.is_some_and(|succession| self.follow(input, succession));
+        let elections = self.notes.elections.clone();
+        let elections_digest = elections.digest();
+        let all_agree = input.heard.values().all(|bulletin| bulletin.elections_digest == elections_digest);
+        // A member that cannot hear the others never agrees. It sends what it has, and that is merged by now.
+        let is_merged =
+            |theirs: &Bulletin| theirs.elections.is_some() || theirs.elections_digest == elections_digest;
+        let is_recent = input.succession.is_some_and(|latest| input.now.since(latest.at) < SILENCE_MAX);
+        self.is_compared |= is_settled && (!is_recent || input.heard.values().all(is_merged));
+        let (window, finalization) = self.time_window(input);
+        BoardOutput {
+            bulletin: Bulletin {
+                witnessed: self.witnessed.clone(),
+                elections_digest,
+                elections: (!all_agree).then(|| elections.clone()),
+                window,
+            },
+            facts: ClusterFacts { elections: self.is_compared.then_some(elections), finalization },
+            pause: if is_recent && !(is_settled && all_agree) { SHORT_INTERVAL } else { INTERVAL },
+        }
+    }
+
+    /// Records the election if this member has won it. Returns false while more is to be learned about it.
+    fn follow(&mut self, input: &BoardInput<'_>, succession: Succession) -> bool {
+        let Succession { term, leader, at, cause, previous } = succession;
+        let name = |id| input.configuration.member(id).map(|member| member.name.clone());
+        let age = input.now.since(at);
+        let before = self.witnessed.take_if(|witnessed| witnessed.term != term);
+        let own = self.witnessed.get_or_insert_with(|| Election {
+            term,
+            unix_ms: input.unix_ms.saturating_sub(millis(age)),
+            // The leader before may have been removed meanwhile.
+            from: previous
+                .and_then(|(id, _)| name(id).or(before.map(|before| before.to)))
+                .unwrap_or_default(),
+            to: name(leader).unwrap_or_default(),
+            cause: cause.as_str().into(),
+            leaderless_ms: previous.map(|(_, silence)| millis(silence)),
+        });
+        self.notes.term = self.notes.term.max(term);
+
+        let account = |id| input.heard.get(id)?.witnessed.as_ref().filter(|theirs| theirs.term == term);
+        let voters = &input.configuration.voters;
+        let witnesses = voters.keys().filter(|id| **id == self.id || account(*id).is_some()).count();
+        let has_waited = age >= SILENCE_MAX;
+        let has_majority = witnesses > voters.len() / 2;
+        let is_recorded = |elections: &Elections| elections.latest().iter().any(|known| known.term == term);
+        if leader == self.id && !is_recorded(&self.notes.elections) {
+            // A winner that has only just started does not know what happened. A member that has waited for it does.
+            let mut accounts = std::iter::once(&*own).chain(voters.keys().filter_map(account));
+            let informed = accounts.find(|account| account.leaderless_ms.is_some());
+            if informed.is_some() || witnesses == voters.len() || has_waited {
+                let told = informed.unwrap_or(own).clone();
+                self.notes.elections.record(Election { unix_ms: own.unix_ms, to: own.to.clone(), ..told });
+            }
+        }
+        has_waited || has_majority && is_recorded(&self.notes.elections)
+    }
+
+    fn time_window(&mut self, input: &BoardInput<'_>) -> (Option<WindowReport>, Finalization) {
+        // A node that joins has no configuration at first, and would take itself for the only member.
+        if input.configuration.feature_level >= self.level || input.configuration.member(self.id).is_none() {
+            self.notes.window = WindowClock::Unknown;
+            return (None, Finalization::Unscheduled);
+        }
+        let peer = |id| WindowPeer {
+            level: (input.level_of)(id),
+            is_heard: input.heard.contains_key(&id),
+            report: input.heard.get(&id).and_then(|bulletin| bulletin.window),
+        };
+        let others = input.configuration.members().into_keys().filter(|id| *id != self.id);
+        let peers: Vec<WindowPeer> = others.map(peer).collect();
+        let own = self.notes.window.advance(input.unix_ms, self.level, self.finalize_after, &peers);
+        (own, window::finalization(own, &peers))
+    }
+}
+
+fn millis(duration: Duration) -> u64 {
+    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
+}

@@ -1,0 +1,87 @@
+//! How the current leader came to lead, as this node saw it. No decision depends on it.
+
+use std::time::Duration;
+
+use super::Raft;
+use super::node::Node;
+use crate::types::{Instant, NodeId, Term};
+
+/// Why there was an election.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ElectionCause {
+    /// The leader asked the winner to take over. Only the winner knows.
+    HandOver,
+    /// The leader's port refused connections.
+    Crash,
+    /// The leader fell silent or stepped down.
+    Timeout,
+    /// No leader was seen since the start.
+    Start,
+}
+
+impl ElectionCause {
+    /// Every cause.
+    pub const ALL: [Self; 4] = [Self::HandOver, Self::Crash, Self::Timeout, Self::Start];
+
+    /// Returns its label in metrics.
+    #[must_use]
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::HandOver => "hand_over",
+            Self::Crash => "crash",
+            Self::Timeout => "timeout",
+            Self::Start => "start",
+        }
+    }
+}
+
+/// The beginning of a leader's term.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[expect(missing_docs, reason = "the names say it")]
+pub struct Succession {
+    pub term: Term,
+    pub leader: NodeId,
+    pub at: Instant,
+    pub cause: ElectionCause,
+    /// The leader before, and for how long it had not been heard.
+    pub previous: Option<(NodeId, Duration)>,
+}
+
+#[derive(Default)]
+pub(super) struct LeaderHistory {
+    latest: Option<Succession>,
+    heard: Instant,
+    has_refused: bool,
+}
+
+impl LeaderHistory {
+    pub(super) fn note_refused(&mut self, peer: NodeId) {
+        self.has_refused |= self.latest.is_some_and(|latest| latest.leader == peer);
+    }
+}
+
+impl Node {
+    /// Notes a sign of life of the current term's leader, which may be this node.
+    pub(super) fn note_leader(&mut self, now: Instant, leader: NodeId, was_asked: bool) {
+        let term = self.hard_state.term;
+        let history = &mut self.leaders;
+        if history.latest.is_none_or(|latest| latest.term < term) {
+            let previous = history.latest.map(|latest| (latest.leader, now.since(history.heard)));
+            let cause = match previous {
+                _ if was_asked => ElectionCause::HandOver,
+                None => ElectionCause::Start,
+                Some(_) if history.has_refused => ElectionCause::Crash,
+                Some(_) => ElectionCause::Timeout,
+            };
+            history.latest = Some(Succession { term, leader, at: now, cause, previous });
+        }
+        history.heard = now;
+        history.has_refused = false;
+    }
+}
+
+/// Returns how the latest leader that this node has seen came to lead.
+#[must_use]
+pub fn succession(raft: &Raft) -> Option<Succession> {
+    raft.node.leaders.latest
+}

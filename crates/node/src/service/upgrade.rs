@@ -1,0 +1,97 @@
+//! Whether the last upgrade can be rolled back, and its finalization by an administrator.
+
+use std::sync::Arc;
+
+use kuberaft_core::internal::{ClusterFacts, Finalization};
+use tokio::time::Instant;
+
+use super::{RequestError, Service};
+use crate::client::internal::RollbackReport;
+use crate::driver::Change;
+use crate::membership::{AdminError, AdminReason, AdminRequest};
+use crate::types::{FeatureLevel, LogIndex, NodeId};
+
+/// The feature level of the previous release.
+const PREVIOUS_LEVEL: FeatureLevel = FeatureLevel(7);
+
+/// Returns the feature level of another member, if this node is connected to it.
+pub type ConnectedLevel = Arc<dyn Fn(NodeId) -> Option<FeatureLevel> + Send + Sync>;
+
+/// Tells the service where to look up the other members' levels.
+pub fn set_levels(service: &Service, levels: ConnectedLevel) {
+    service.known_mut().levels = Some(levels);
+}
+
+/// Tells the service what the members' bulletins say.
+pub fn set_facts(service: &Service, facts: ClusterFacts) {
+    service.known_mut().facts = Arc::new(facts);
+}
+
+/// Returns what the members' bulletins say.
+#[must_use]
+pub fn facts(service: &Service) -> Arc<ClusterFacts> {
+    Arc::clone(&service.known().facts)
+}
+
+impl Service {
+    /// Returns whether a rollback is possible. A member that has not caught up may have missed the finalization.
+    pub(crate) fn rollback(&self) -> Option<RollbackReport> {
+        let level = self.handle().ok().filter(|_| self.has_caught_up())?.feature_level();
+        Some(describe(level, self.settings.feature_level, facts(self).finalization))
+    }
+
+    /// Raises the cluster to its members' level, and returns the index of the configuration that has it.
+    pub(crate) async fn finalize_upgrade(&self, deadline: Instant) -> Result<LogIndex, RequestError> {
+        self.read_barrier(deadline).await?;
+        let status = self.handle()?.status();
+        let own = self.settings.feature_level;
+        let is_final = status.configuration.feature_level >= own;
+        let levels = self.known().levels.clone();
+        for (id, member) in status.configuration.members().into_iter().filter(|(id, _)| *id != status.node_id)
+        {
+            let obstacle = match levels.as_ref().and_then(|level_of| level_of(id)) {
+                // It may come back with the old version.
+                None if !is_final => "is not responding; start it or remove it first".to_owned(),
+                Some(level) if level != own => format!(
+                    "supports feature level {level}, and {} level {own}; upgrade all members first",
+                    self.node.name
+                ),
+                _ => continue,
+            };
+            let why = format!("cannot finalize the upgrade: member {} {obstacle}", member.name);
+            return Err(AdminError::new(AdminReason::FeatureLevel, why).into());
+        }
+        if is_final {
+            return Ok(status.configuration_index);
+        }
+        let change = Change { feature_level: Some(own), ..Change::default() };
+        let request = AdminRequest::Change { change, expected: Some(status.configuration_index) };
+        let index = self.change_cluster(request, deadline).await?;
+        tracing::info!(level = %own, index = index.0, "an administrator has finalized the upgrade");
+        Ok(index)
+    }
+}
+
+fn describe(cluster: FeatureLevel, own: FeatureLevel, finalization: Finalization) -> RollbackReport {
+    if cluster >= own && cluster > PREVIOUS_LEVEL {
+        let summary = format!("A rollback is not possible: the cluster needs feature level {cluster}.");
+        return RollbackReport { possible: false, summary, finalizes_in_s: None };
+    }
+    let (until, finalizes_in_s) = match finalization {
+        _ if cluster >= own => (String::new(), None),
+        Finalization::Unscheduled => ("; not all members are known to be upgraded".into(), None),
+        Finalization::Manual => (" until an administrator finalizes the upgrade".into(), None),
+        Finalization::Overdue | Finalization::Due => (" only until all members respond".into(), Some(0)),
+        Finalization::After(left) => {
+            let seconds = left.as_secs();
+            let time = match seconds {
+                ..120 => format!("{seconds} s"),
+                120..7200 => format!("{} minutes", seconds / 60),
+                _ => format!("{} hours", seconds / 3600),
+            };
+            (format!(" for another {time}"), Some(seconds))
+        }
+    };
+    let summary = format!("A rollback to a version with feature level {cluster} is possible{until}.");
+    RollbackReport { possible: true, summary, finalizes_in_s }
+}
