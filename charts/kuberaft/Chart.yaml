@@ -2,8 +2,8 @@ apiVersion: v2
 name: kuberaft
 description: A Raft-replicated key-value store that runs itself on Kubernetes
 type: application
-version: 0.1.0
-appVersion: 0.1.0
+version: 0.1.1
+appVersion: 0.1.1
 kubeVersion: ">=1.30.0-0"
 home: https://github.com/kuberaft/kuberaft
 icon: https://raw.githubusercontent.com/kuberaft/kuberaft/main/charts/kuberaft/icon.svg
@@ -21,7 +21,7 @@ annotations:
   artifacthub.io/containsSecurityUpdates: "false"
   artifacthub.io/images: |
     - name: kuberaft
-      image: ghcr.io/kuberaft/kuberaft:0.1.0
+      image: ghcr.io/kuberaft/kuberaft:0.1.1
   artifacthub.io/links: |
     - name: Kubernetes guide
       url: https://github.com/kuberaft/kuberaft/blob/main/docs/kubernetes.md
@@ -33,12 +33,12 @@ annotations:
       url: https://github.com/kuberaft/kuberaft/issues
   artifacthub.io/changes: |
     - kind: added
-      description: A cluster that forms, scales and upgrades itself
+      description: Rollbacks until an upgrade is finalized (upgrade.finalizeAfter)
     - kind: added
-      description: Backups by a CronJob
-    - kind: added
-      description: A continuous archive, point-in-time restore, and encrypted backups
-    - kind: added
-      description: A hook that waits until an installation or upgrade is done
-    - kind: added
-      description: Following an etcd or another release, for a migration or as a standby
+      description: Use as a dependency, with an alias, a condition and any global values
+    - kind: changed
+      description: New claims for backups and the archive fit their retention
+    - kind: fixed
+      description: With backups enabled, `helm install --wait` no longer waits for the first backup
+    - kind: fixed
+      description: The dashboard shows every election, and the requests of etcd clients

@@ -6,6 +6,7 @@ replicaCount: 3
 global:
   # Registry for all images, as set by a parent chart; image.registry takes precedence
   imageRegistry: ""
+  # Added to imagePullSecrets. Other global values are ignored
   imagePullSecrets: []
 
 image:
@@ -31,6 +32,11 @@ maxMembers: 9
 
 # Preferred `topology.kubernetes.io/zone` for the leader. Changing it does not restart pods
 leaderZone: ""
+
+upgrade:
+  # How long a rollback stays possible after the last member was upgraded: a duration (0s finalizes at once), or manual
+  # to wait for `kuberaft member finalize-upgrade`; defaults to 24h
+  finalizeAfter: ""
 
 # Settings of `kuberaft serve` as environment variables, for example KUBERAFT_ELECTION_TIMEOUT: 1s. They override the
 # chart's own
@@ -369,7 +375,9 @@ backup:
   persistence:
     # Existing volume claim to use; if empty, one is created, and kept when the release is uninstalled
     existingClaim: ""
-    size: 10Gi
+    # If empty, an existing claim keeps its size, and a new one fits the retention at the full quota, up to 100Gi. Argo CD
+    # and `helm template` cannot tell the two apart and get 10Gi, so set it there (docs/kubernetes-backup.md)
+    size: ""
     # Storage class; empty uses the cluster's default
     storageClassName: ""
     accessModes: [ReadWriteOnce]
@@ -416,7 +424,8 @@ archive:
   persistence:
     # Existing volume claim to use; if empty, one is created, and kept when the release is uninstalled
     existingClaim: ""
-    size: 10Gi
+    # As in backup.persistence
+    size: ""
     # Storage class; empty uses the cluster's default
     storageClassName: ""
     accessModes: [ReadWriteOnce]
@@ -501,8 +510,9 @@ repairJob:
   mode: upgrade
 
 waitJob:
-  # Add a hook that makes `helm install` and `helm upgrade` wait until all pods are updated and ready, or fail
-  enabled: false
+  # Add a hook that makes `helm install` and `helm upgrade` wait until all pods are updated and ready, or fail. null
+  # waits only when a parent chart installs this one, and not for a restore or a follower
+  enabled: null
   # How long to wait; keep it below Helm's own --timeout, which defaults to 5 minutes
   timeoutSeconds: 270
   resources:

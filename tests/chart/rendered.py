@@ -88,6 +88,8 @@ def named(documents):
     found = {}
     for document in documents:
         name = document["metadata"]["name"]
+        # Its hash changes with the version.
+        name = document["metadata"]["name"] = re.sub(r"-bind-[0-9a-f]{6}$", "-bind-hash", name)
         suffix = name[len(full_name):] if name.startswith(full_name) else None
         key = f"{document['kind']} {name if suffix is None else '*' + suffix}"
         if key in found:
@@ -402,7 +404,8 @@ def check_network_policy(name, documents):
                     return True
         return False
 
-    pods = [(key, labels) for key, labels, _ in pod_templates(documents)]
+    # The pod that binds the backups' claim connects to nothing.
+    pods = [(key, labels) for key, labels, _ in pod_templates(documents) if labels["app.kubernetes.io/component"] != "bind"]
     recover = read(os.path.join(ROOT, "docs", "recovery.md")).partition("# recover.yaml")[2].partition("```")[0]
     recover = next(yaml.safe_load_all(textwrap.dedent("  " + recover)))
     # For another release than that of the page.

@@ -88,5 +88,9 @@ spec:
   {{- end }}
   resources:
     requests:
-      storage: {{ .persistence.size }}
+      {{- if not (or .persistence.size (include "kuberaft.claim.all" .root | fromJson)) }}
+      # Rendered without access to the cluster, where a claim of this size may exist. For a new one, set
+      # {{ .component }}.persistence.size: the retention needs {{ include "kuberaft.claim.neededGi" . }}Gi at the full quota.
+      {{- end }}
+      storage: {{ include "kuberaft.claim.size" . }}
 {{- end }}

@@ -1,5 +1,15 @@
 {{- define "kuberaft.name" -}}
-{{- default .Chart.Name .Values.nameOverride | trunc 52 | trimSuffix "-" }}
+{{- default .Chart.Name .Values.nameOverride | trunc 52 | trimAll "-_" }}
+{{- end }}
+
+{{- define "kuberaft.isDependency" -}}
+{{- if contains "/charts/" .Template.BasePath }}true{{ end }}
+{{- end }}
+
+{{/* The label `release` of metrics and alerts. The dashboard tells clusters apart by it, and a parent chart may have several. */}}
+{{- define "kuberaft.releaseLabel" -}}
+{{- $name := include "kuberaft.name" . }}
+{{- .Release.Name }}{{ if and (include "kuberaft.isDependency" .) (ne $name "kuberaft") }}-{{ $name }}{{ end }}
 {{- end }}
 
 {{/* Cut to 52 characters: a StatefulSet's pods and their controller revision hash need the rest of 63. */}}
@@ -7,7 +17,8 @@
 {{- if .Values.fullnameOverride }}
 {{- .Values.fullnameOverride | trunc 52 | trimSuffix "-" }}
 {{- else }}
-{{- $name := include "kuberaft.name" . }}
+{{- /* An alias may have capitals and underscores, which are valid in a label but not in a name. */}}
+{{- $name := include "kuberaft.name" . | lower | replace "_" "-" }}
 {{- if contains $name .Release.Name }}
 {{- .Release.Name | trunc 52 | trimSuffix "-" }}
 {{- else }}
@@ -55,7 +66,8 @@
 {{/* A registry replaces the host that the repository begins with, if it has one. */}}
 {{- define "kuberaft.image" -}}
 {{- $repository := .Values.image.repository }}
-{{- with default .Values.global.imageRegistry .Values.image.registry }}
+{{- $global := (.Values.global).imageRegistry }}
+{{- with .Values.image.registry | default (ternary $global "" (kindIs "string" $global)) | trimSuffix "/" }}
 {{- $host := splitList "/" $repository | first }}
 {{- if and (contains "/" $repository) (or (contains "." $host) (contains ":" $host) (eq $host "localhost")) }}
 {{- $repository = trimPrefix (printf "%s/" $host) $repository }}
@@ -69,11 +81,17 @@
 {{- end }}
 {{- end }}
 
-{{/* Secrets to pull the image with; as a name, or as a pod has them. */}}
+{{/* Secrets to pull the image with; as a name, or as a pod has them. The parent chart owns `global`, so other shapes are skipped. */}}
 {{- define "kuberaft.pullSecrets" -}}
 {{- $secrets := list }}
-{{- range concat (default list .Values.global.imagePullSecrets) .Values.imagePullSecrets }}
-{{- $secrets = append $secrets (ternary (dict "name" .) . (kindIs "string" .)) }}
+{{- $global := (.Values.global).imagePullSecrets }}
+{{- range $name := concat (ternary $global (list $global) (kindIs "slice" $global)) (default list .Values.imagePullSecrets) }}
+{{- if kindIs "map" $name }}
+{{- $name = $name.name }}
+{{- end }}
+{{- if and $name (kindIs "string" $name) }}
+{{- $secrets = append $secrets (dict "name" $name) }}
+{{- end }}
 {{- end }}
 {{- $secrets | uniq | toYaml }}
 {{- end }}
@@ -92,7 +110,8 @@
 {{- define "kuberaft.memberEnv" -}}
 {{- $variables := include "kuberaft.ownEnv" . | fromYamlArray }}
 {{- range $name, $value := .Values.config }}
-{{- $variables = append $variables (dict "name" $name "value" (toString $value)) }}
+{{- /* A number from a values file is a float, which toString prints with an exponent. */}}
+{{- $variables = append $variables (dict "name" $name "value" (ternary $value (toJson $value) (kindIs "string" $value))) }}
 {{- end }}
 {{- $variables = concat $variables .Values.extraEnv }}
 {{- $last := dict }}
@@ -106,6 +125,13 @@
 {{- end }}
 {{- end }}
 {{- toYaml $once }}
+{{- end }}
+
+{{/* The value that members get for a variable, if the chart can see it. Takes the context and the variable's name. */}}
+{{- define "kuberaft.setting" -}}
+{{- range include "kuberaft.memberEnv" (first .) | fromYamlArray }}
+{{- if eq .name (last $) }}{{ default "" .value }}{{ end }}
+{{- end }}
 {{- end }}
 
 {{- define "kuberaft.ownEnv" -}}
@@ -167,7 +193,11 @@
 {{- end }}
 {{- with .Values.quotaBytes }}
 - name: KUBERAFT_QUOTA_BYTES
-  value: {{ . }}
+  value: {{ quote . }}
+{{- end }}
+{{- with (.Values.upgrade).finalizeAfter }}
+- name: KUBERAFT_FINALIZE_AFTER
+  value: {{ quote . }}
 {{- end }}
 {{- if (.Values.archive).enabled }}
 - name: KUBERAFT_LOG_RETENTION_BYTES
@@ -244,7 +274,7 @@ app.kubernetes.io/name: {{ include "kuberaft.name" . }}
 app.kubernetes.io/instance: {{ .Release.Name }}
 app.kubernetes.io/version: {{ .Chart.AppVersion | quote }}
 app.kubernetes.io/managed-by: {{ .Release.Service }}
-helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
+helm.sh/chart: {{ printf "%s-%s" (.Chart.Name | trunc 52 | trimAll "-_") .Chart.Version | replace "+" "_" }}
 {{- with .Values.commonLabels }}
 {{ toYaml . }}
 {{- end }}

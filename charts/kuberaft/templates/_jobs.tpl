@@ -9,7 +9,7 @@ out of service meshes, because a proxy would keep it running.
 {{- define "kuberaft.apiJob" -}}
 {{- $root := .root }}
 {{- $name := printf "%s-%s" (include "kuberaft.fullname" $root) .component }}
-{{- $hash := list $root.Values $root.Chart.Version $root.Chart.AppVersion .ttl .attempt | toJson | sha256sum | trunc 6 }}
+{{- $hash := list $root.Values $name $root.Chart.Version $root.Chart.AppVersion .ttl .attempt | toJson | sha256sum | trunc 6 }}
 {{- $labels := printf "%s\napp.kubernetes.io/component: %s" (include "kuberaft.labels" $root) .component -}}
 apiVersion: batch/v1
 kind: Job

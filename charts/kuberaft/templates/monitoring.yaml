@@ -23,7 +23,7 @@ spec:
   {{- end }}
   selector:
     matchLabels:
-      app.kubernetes.io/instance: {{ .Release.Name }}
+      {{- include "kuberaft.jobLabels" . | nindent 6 }}
       app.kubernetes.io/component: {{ $component }}
   endpoints:
     - port: ops
@@ -31,7 +31,7 @@ spec:
       interval: {{ .Values.metrics.serviceMonitor.interval }}
       relabelings:
         - targetLabel: release
-          replacement: {{ .Release.Name }}
+          replacement: {{ include "kuberaft.releaseLabel" . | quote }}
         {{- with .Values.metrics.serviceMonitor.relabelings }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
@@ -62,7 +62,7 @@ spec:
   {{- if (.Values.archive).enabled }}
   {{- $rules = printf "%s%s" $rules (.Files.Get "alerts/archive.yaml" | splitList "groups:\n" | last) }}
   {{- end }}
-  {{- $rules = $rules | replace "NAMESPACE" .Release.Namespace | replace "RELEASE" .Release.Name }}
+  {{- $rules = $rules | replace "NAMESPACE" .Release.Namespace | replace "RELEASE" (include "kuberaft.releaseLabel" .) }}
   {{- $rules = $rules | replace "FULLNAME" (include "kuberaft.fullname" .) | replace "RUNBOOKS" .Values.metrics.prometheusRule.runbookUrl }}
   {{- $numbers := deepCopy (default dict .Values.metrics.prometheusRule.thresholds) }}
   {{- $excluded := default list .Values.metrics.prometheusRule.excludeRules }}

@@ -135,6 +135,8 @@ spec:
           image: {{ include "kuberaft.image" . }}
           imagePullPolicy: {{ .Values.image.pullPolicy }}
           args: [serve]
+          # Shows in the pod's status why a member exited, for example after a rollback that came too late.
+          terminationMessagePolicy: FallbackToLogsOnError
           env:
             {{- include "kuberaft.memberEnv" . | nindent 12 }}
           {{- with .Values.extraEnvFrom }}

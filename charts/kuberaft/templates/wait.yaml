@@ -1,4 +1,9 @@
-{{- if .Values.waitJob.enabled }}
+{{- /* A parent's hooks and `--wait` expect a store that serves. Copying data can take longer than any default timeout. */}}
+{{- $startsEmpty := not (or (.Values.follow).endpoints .Values.restore.url) }}
+{{- $replicas := include "kuberaft.replicas" . | int }}
+{{- $getsReady := and (gt $replicas 0) (le $replicas (int .Values.maxMembers)) }}
+{{- $isImplied := and (kindIs "invalid" .Values.waitJob.enabled) (include "kuberaft.isDependency" .) $startsEmpty $getsReady }}
+{{- if or .Values.waitJob.enabled $isImplied }}
 {{- $name := printf "%s-wait" (include "kuberaft.fullname" .) }}
 # Helm does not wait for a StatefulSet that replaces its pods itself; this hook does.
 apiVersion: batch/v1
@@ -10,7 +15,9 @@ metadata:
     {{- include "kuberaft.labels" . | nindent 4 }}
     app.kubernetes.io/component: wait
   annotations:
-    helm.sh/hook: post-install,post-upgrade,post-rollback
+    helm.sh/hook: post-install{{ if not $isImplied }},post-upgrade,post-rollback{{ end }}
+    # Before the hooks of a parent chart, which may use the store.
+    helm.sh/hook-weight: "-100"
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
 spec:
   # The pod itself continues until the time is over; it is only replaced if it is evicted.

@@ -29,6 +29,7 @@ added:
       jobLabel: app.kubernetes.io/name
       selector:
         matchLabels:
+          app.kubernetes.io/name: kuberaft
           app.kubernetes.io/instance: kv
           app.kubernetes.io/component: peers
       endpoints:
@@ -53,6 +54,7 @@ added:
     spec:
       selector:
         matchLabels:
+          app.kubernetes.io/name: kuberaft
           app.kubernetes.io/instance: kv
           app.kubernetes.io/component: archive
       endpoints:

@@ -1,4 +1,5 @@
 removed:
+- Job *-bind-hash
 - PersistentVolumeClaim *-backup
 changed:
   CronJob *-backup:

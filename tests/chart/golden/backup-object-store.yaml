@@ -68,6 +68,7 @@ added:
                     - ALL
                   readOnlyRootFilesystem: true
 removed:
+- Job *-bind-hash
 - PersistentVolumeClaim *-backup
 changed:
   CronJob *-backup:

@@ -32,6 +32,17 @@ changed:
         nodeAffinity: {}
     spec.timeZone:
       is: Europe/Berlin
+  Job *-bind-hash:
+    spec.template.spec.nodeSelector:
+      is:
+        disk: hdd
+    spec.template.spec.tolerations:
+      is:
+      - key: a
+        operator: Exists
+    spec.template.spec.affinity:
+      is:
+        nodeAffinity: {}
   PersistentVolumeClaim *-backup:
     metadata.annotations.a:
       is: b

@@ -80,6 +80,60 @@ added:
                 secret:
                   secretName: kv-kuberaft-peer
                   defaultMode: 288
+  Job *-bind-hash:
+    apiVersion: batch/v1
+    kind: Job
+    metadata:
+      name: kv-kuberaft-bind-hash
+      namespace: default
+      labels:
+        app.kubernetes.io/name: kuberaft
+        app.kubernetes.io/instance: kv
+        app.kubernetes.io/version: VERSION
+        app.kubernetes.io/managed-by: Helm
+        helm.sh/chart: kuberaft-VERSION
+        app.kubernetes.io/component: bind
+    spec:
+      template:
+        metadata:
+          labels:
+            app.kubernetes.io/part-of: kv
+            app.kubernetes.io/component: bind
+            sidecar.istio.io/inject: 'false'
+          annotations:
+            linkerd.io/inject: disabled
+        spec:
+          restartPolicy: Never
+          automountServiceAccountToken: false
+          enableServiceLinks: false
+          securityContext:
+            runAsGroup: 65532
+            runAsNonRoot: true
+            runAsUser: 65532
+            seccompProfile:
+              type: RuntimeDefault
+          containers:
+          - name: bind
+            image: ghcr.io/kuberaft/kuberaft:VERSION
+            imagePullPolicy: IfNotPresent
+            args:
+            - --version
+            resources:
+              limits:
+                memory: 128Mi
+              requests:
+                cpu: 10m
+                memory: 32Mi
+            securityContext:
+              allowPrivilegeEscalation: false
+              capabilities:
+                drop:
+                - ALL
+              readOnlyRootFilesystem: true
+          volumes:
+          - name: backups
+            persistentVolumeClaim:
+              claimName: kv-kuberaft-backup
   PersistentVolumeClaim *-backup:
     apiVersion: v1
     kind: PersistentVolumeClaim

@@ -3,6 +3,10 @@ changed:
     spec.jobTemplate.spec.template.spec.imagePullSecrets:
       is:
       - name: registry
+  Job *-bind-hash:
+    spec.template.spec.imagePullSecrets:
+      is:
+      - name: registry
   Job *-wait:
     spec.template.spec.imagePullSecrets:
       is:

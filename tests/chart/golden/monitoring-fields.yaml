@@ -73,8 +73,12 @@ added:
             runbook_url: https://github.com/kuberaft/kuberaft/blob/main/docs/runbooks/leader-changes-often.md
             summary: The leader of {{ $labels.namespace }}/{{ $labels.release }} changed {{ $value | printf "%.0f" }} times
               in 15 minutes
-          expr: max by (namespace, release) (increase(kuberaft_raft_leader_changes_total{namespace="default", service="kv-kuberaft-peers"}[15m]))
-            > 4
+          expr: "(sum by (namespace, release) (\n  max by (namespace, release, cause) (kuberaft_cluster_elections_total{namespace=\"\
+            default\", service=\"kv-kuberaft-peers\"})\n    - (max by (namespace, release, cause) (max_over_time(kuberaft_cluster_elections_total{namespace=\"\
+            default\", service=\"kv-kuberaft-peers\"}[5m] offset 15m))\n      or min_over_time(max by (namespace, release,\
+            \ cause) (kuberaft_cluster_elections_total{namespace=\"default\", service=\"kv-kuberaft-peers\"})[15m:1s])))\n\
+            \  or max by (namespace, release) (increase(kuberaft_raft_leader_changes_total{namespace=\"default\", service=\"\
+            kv-kuberaft-peers\"}[15m]))\n) > 4 # leaderChanges\n"
           for: 5m
           labels:
             namespace: default
@@ -157,6 +161,25 @@ added:
               }}'
           expr: sum by (namespace, release, reason) (rate(kuberaft_raft_proposals_failed_total{namespace="default", service="kv-kuberaft-peers"}[5m]))
             > 1
+          for: 5m
+          labels:
+            namespace: default
+            release: kv
+            severity: warning
+        - alert: KuberaftRequestsFailing
+          annotations:
+            description: Reads or writes time out, or the cluster cannot serve them.
+            runbook_url: https://github.com/kuberaft/kuberaft/blob/main/docs/runbooks/requests-failing.md
+            summary: '{{ $value | humanizePercentage }} of the {{ $labels.api }} requests to {{ $labels.namespace }}/{{ $labels.release
+              }} fail'
+          expr: "(label_replace(\n  sum by (namespace, release) (rate(grpc_server_handled_total{namespace=\"default\", service=\"\
+            kv-kuberaft-peers\", grpc_type=\"unary\", grpc_method!~\"Lock|Campaign\",\n      grpc_code=~\"Canceled|DataLoss|DeadlineExceeded|Internal|ResourceExhausted|Unavailable\"\
+            }[5m]))\n    / sum by (namespace, release) (rate(grpc_server_handled_total{namespace=\"default\", service=\"kv-kuberaft-peers\"\
+            , grpc_type=\"unary\"}[5m])),\n  \"api\", \"etcd\", \"\", \"\")\nor label_replace(\n  sum by (namespace, release)\
+            \ (rate(kuberaft_http_requests_total{namespace=\"default\", service=\"kv-kuberaft-peers\", route!~\"/livez|/readyz|/health|/metrics|/v3/.*\"\
+            ,\n      code=~\"429|499|5..\"}[5m]))\n    / sum by (namespace, release) (rate(kuberaft_http_requests_total{namespace=\"\
+            default\", service=\"kv-kuberaft-peers\", route!~\"/livez|/readyz|/health|/metrics|/v3/.*\"}[5m])),\n  \"api\"\
+            , \"HTTP\", \"\", \"\")\n) > 0.05\n"
           for: 5m
           labels:
             namespace: default
@@ -412,6 +435,7 @@ added:
       jobLabel: app.kubernetes.io/name
       selector:
         matchLabels:
+          app.kubernetes.io/name: kuberaft
           app.kubernetes.io/instance: kv
           app.kubernetes.io/component: peers
       endpoints:

@@ -1,9 +1,9 @@
 added:
-  Job *-recover-60674a:
+  Job *-recover-0565d3:
     apiVersion: batch/v1
     kind: Job
     metadata:
-      name: kv-kuberaft-recover-60674a
+      name: kv-kuberaft-recover-0565d3
       namespace: default
       labels:
         app.kubernetes.io/name: kuberaft

@@ -1,9 +1,9 @@
 added:
-  Job *-repair-e55dc4:
+  Job *-repair-e339bc:
     apiVersion: batch/v1
     kind: Job
     metadata:
-      name: kv-kuberaft-repair-e55dc4
+      name: kv-kuberaft-repair-e339bc
       namespace: default
       labels:
         app.kubernetes.io/name: kuberaft

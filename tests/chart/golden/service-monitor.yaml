@@ -16,6 +16,7 @@ added:
       jobLabel: app.kubernetes.io/name
       selector:
         matchLabels:
+          app.kubernetes.io/name: kuberaft
           app.kubernetes.io/instance: kv
           app.kubernetes.io/component: peers
       endpoints:

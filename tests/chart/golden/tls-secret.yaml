@@ -83,6 +83,60 @@ added:
               - name: client-tls
                 secret:
                   secretName: certificates
+  Job *-bind-hash:
+    apiVersion: batch/v1
+    kind: Job
+    metadata:
+      name: kv-kuberaft-bind-hash
+      namespace: default
+      labels:
+        app.kubernetes.io/name: kuberaft
+        app.kubernetes.io/instance: kv
+        app.kubernetes.io/version: VERSION
+        app.kubernetes.io/managed-by: Helm
+        helm.sh/chart: kuberaft-VERSION
+        app.kubernetes.io/component: bind
+    spec:
+      template:
+        metadata:
+          labels:
+            app.kubernetes.io/part-of: kv
+            app.kubernetes.io/component: bind
+            sidecar.istio.io/inject: 'false'
+          annotations:
+            linkerd.io/inject: disabled
+        spec:
+          restartPolicy: Never
+          automountServiceAccountToken: false
+          enableServiceLinks: false
+          securityContext:
+            runAsGroup: 65532
+            runAsNonRoot: true
+            runAsUser: 65532
+            seccompProfile:
+              type: RuntimeDefault
+          containers:
+          - name: bind
+            image: ghcr.io/kuberaft/kuberaft:VERSION
+            imagePullPolicy: IfNotPresent
+            args:
+            - --version
+            resources:
+              limits:
+                memory: 128Mi
+              requests:
+                cpu: 10m
+                memory: 32Mi
+            securityContext:
+              allowPrivilegeEscalation: false
+              capabilities:
+                drop:
+                - ALL
+              readOnlyRootFilesystem: true
+          volumes:
+          - name: backups
+            persistentVolumeClaim:
+              claimName: kv-kuberaft-backup
   Job *-wait:
     apiVersion: batch/v1
     kind: Job
@@ -98,6 +152,7 @@ added:
         app.kubernetes.io/component: wait
       annotations:
         helm.sh/hook: post-install,post-upgrade,post-rollback
+        helm.sh/hook-weight: '-100'
         helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
     spec:
       backoffLimit: 3

@@ -14,6 +14,7 @@ added:
         app.kubernetes.io/component: wait
       annotations:
         helm.sh/hook: post-install,post-upgrade,post-rollback
+        helm.sh/hook-weight: '-100'
         helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
     spec:
       backoffLimit: 3
