@@ -142,6 +142,69 @@ tests:
               description: As many voters are away as may be. The next loss leaves no majority.
               runbook_url: RUNBOOKS/failure-tolerance-zero.md
 
+  - name: six elections replace the pods of an old cluster, while one member is cut off
+    interval: 1m
+    input_series:
+      - { series: 'kuberaft_cluster_elections_total{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",instance="10.0.0.a1",pod="kv-a",cause="crash"}', values: '100x7 stale' }
+      - { series: 'kuberaft_cluster_elections_total{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",instance="10.0.0.a2",pod="kv-a",cause="crash"}', values: '_x9 106x21' }
+      - { series: 'kuberaft_cluster_elections_total{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",instance="10.0.0.b",pod="kv-b",cause="crash"}', values: '100x30' }
+    alert_rule_test:
+      - { eval_time: 7m, alertname: KuberaftLeaderChangesOften }
+      - eval_time: 20m
+        alertname: KuberaftLeaderChangesOften
+        exp_alerts:
+          - exp_labels: { severity: warning, namespace: NAMESPACE, release: RELEASE }
+            exp_annotations:
+              summary: The leader of NAMESPACE/RELEASE changed 6 times in 15 minutes
+              description: Each change costs a moment without writes. Disks or the network are too slow for the election timeout, or members restart.
+              runbook_url: RUNBOOKS/leader-changes-often.md
+      - { eval_time: 26m, alertname: KuberaftLeaderChangesOften }
+
+  - name: requests begin to time out; probes, missing keys, and cancelled watches and locks are no failures
+    interval: 1m
+    input_series:
+      - { series: 'grpc_server_handled_total{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",instance="10.0.0.a",pod="kv-a",grpc_type="unary",grpc_method="Range",grpc_code="OK"}', values: '0+10x25' }
+      - { series: 'grpc_server_handled_total{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",instance="10.0.0.a",pod="kv-a",grpc_type="unary",grpc_method="Lock",grpc_code="Canceled"}', values: '0+10x25' }
+      - { series: 'grpc_server_handled_total{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",instance="10.0.0.a",pod="kv-a",grpc_type="bidi_stream",grpc_method="Watch",grpc_code="Canceled"}', values: '0+10x25' }
+      - { series: 'grpc_server_handled_total{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",instance="10.0.0.a",pod="kv-a",grpc_type="unary",grpc_method="Range",grpc_code="Canceled"}', values: '0x10 10+10x14' }
+      - { series: 'grpc_server_handled_total{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",instance="10.0.0.a",pod="kv-a",grpc_type="unary",grpc_method="Txn",grpc_code="DeadlineExceeded"}', values: '0x10 10+10x14' }
+      - { series: 'kuberaft_http_requests_total{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",instance="10.0.0.a",pod="kv-a",route="/readyz",code="503"}', values: '0+10x25' }
+      - { series: 'kuberaft_http_requests_total{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",instance="10.0.0.a",pod="kv-a",route="/get",code="404"}', values: '0+30x25' }
+      - { series: 'kuberaft_http_requests_total{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",instance="10.0.0.a",pod="kv-a",route="/get",code="504"}', values: '0x10 10+10x14' }
+    alert_rule_test:
+      - { eval_time: 10m, alertname: KuberaftRequestsFailing }
+      - eval_time: 20m
+        alertname: KuberaftRequestsFailing
+        exp_alerts:
+          - exp_labels: { severity: warning, namespace: NAMESPACE, release: RELEASE, api: etcd }
+            exp_annotations:
+              summary: 50% of the etcd requests to NAMESPACE/RELEASE fail
+              description: Reads or writes time out, or the cluster cannot serve them.
+              runbook_url: RUNBOOKS/requests-failing.md
+          - exp_labels: { severity: warning, namespace: NAMESPACE, release: RELEASE, api: HTTP }
+            exp_annotations:
+              summary: 25% of the HTTP requests to NAMESPACE/RELEASE fail
+              description: Reads or writes time out, or the cluster cannot serve them.
+              runbook_url: RUNBOOKS/requests-failing.md
+
+  - name: a new member loads a snapshot, applies some entries, and stalls before it has caught up
+    interval: 1m
+    input_series:
+      - { series: 'etcd_server_snapshot_apply_in_progress_total{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",instance="10.0.0.a",pod="kv-a"}', values: '1x5 0x12' }
+      - { series: 'kuberaft_raft_apply_duration_seconds_count{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",instance="10.0.0.a",pod="kv-a"}', values: '0x5 1+1x4 5x7' }
+      - { series: 'kuberaft_queue_length{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",instance="10.0.0.a",pod="kv-a",queue="apply"}', values: '3x18' }
+    alert_rule_test:
+      - { eval_time: 5m, alertname: KuberaftApplyStalled }
+      - { eval_time: 10m, alertname: KuberaftApplyStalled }
+      - eval_time: 16m
+        alertname: KuberaftApplyStalled
+        exp_alerts:
+          - exp_labels: { severity: critical, namespace: NAMESPACE, release: RELEASE, pod: kv-a }
+            exp_annotations:
+              summary: NAMESPACE/kv-a no longer applies what is committed
+              description: It has not caught up since its start, and has applied nothing for two minutes.
+              runbook_url: RUNBOOKS/apply-stalled.md
+
   - name: everything is slow, stuck or refused
     interval: 15s
     input_series:

@@ -46,7 +46,15 @@ groups:
           description: As many voters are away as may be. The next loss leaves no majority.
           runbook_url: RUNBOOKS/failure-tolerance-zero.md
       - alert: KuberaftLeaderChangesOften
-        expr: max by (namespace, release) (increase(kuberaft_raft_leader_changes_total{namespace="NAMESPACE", service="FULLNAME-peers"}[15m])) > 4 # leaderChanges
+        # Every member reports the cluster's count, so it outlives the pods. If it is younger than the window, its lowest value
+        # is the base. Members of version 0.1.0 have only a count of their own.
+        expr: |
+          (sum by (namespace, release) (
+            max by (namespace, release, cause) (kuberaft_cluster_elections_total{namespace="NAMESPACE", service="FULLNAME-peers"})
+              - (max by (namespace, release, cause) (max_over_time(kuberaft_cluster_elections_total{namespace="NAMESPACE", service="FULLNAME-peers"}[5m] offset 15m))
+                or min by (namespace, release, cause) (min_over_time(kuberaft_cluster_elections_total{namespace="NAMESPACE", service="FULLNAME-peers"}[15m]))))
+            or max by (namespace, release) (increase(kuberaft_raft_leader_changes_total{namespace="NAMESPACE", service="FULLNAME-peers"}[15m]))
+          ) > 4 # leaderChanges
         for: 5m
         labels: { severity: warning, namespace: "NAMESPACE", release: "RELEASE" }
         annotations:
@@ -93,6 +101,19 @@ groups:
           summary: '{{ $labels.namespace }}/{{ $labels.pod }} no longer applies what is committed'
           description: '{{ $value }} committed entries wait and none was applied for two minutes. Reads there are old or refused.'
           runbook_url: RUNBOOKS/apply-stalled.md
+      # A member reports no indexes until it has caught up after its start.
+      - alert: KuberaftApplyStalled
+        expr: |
+          max by (namespace, release, pod) (increase(kuberaft_raft_apply_duration_seconds_count{namespace="NAMESPACE", service="FULLNAME-peers"}[2m]) == 0
+            and ignoring (queue) kuberaft_queue_length{namespace="NAMESPACE", service="FULLNAME-peers", queue="apply"} > 0
+            unless kuberaft_raft_applied_index{namespace="NAMESPACE", service="FULLNAME-peers"}
+            unless etcd_server_snapshot_apply_in_progress_total{namespace="NAMESPACE", service="FULLNAME-peers"} == 1)
+        for: 2m
+        labels: { severity: critical, namespace: "NAMESPACE", release: "RELEASE" }
+        annotations:
+          summary: '{{ $labels.namespace }}/{{ $labels.pod }} no longer applies what is committed'
+          description: It has not caught up since its start, and has applied nothing for two minutes.
+          runbook_url: RUNBOOKS/apply-stalled.md
       - alert: KuberaftLearnerStuck
         expr: |
           max by (namespace, release) (kuberaft_raft_learners{namespace="NAMESPACE", service="FULLNAME-peers"}
@@ -111,6 +132,27 @@ groups:
           summary: '{{ $value | humanize }} writes/s of {{ $labels.namespace }}/{{ $labels.release }} fail: {{ $labels.reason }}'
           description: Clients get 429, 503 or 504. The reason says whether load, a missing majority or leader changes are behind it.
           runbook_url: RUNBOOKS/proposals-failing.md
+      # Each API by itself, so that a busy one does not hide the other. A client that times out often cancels its call, which is
+      # normal only while it waits for a lock. Calls of the JSON gateway count as gRPC.
+      - alert: KuberaftRequestsFailing
+        expr: |
+          (label_replace(
+            sum by (namespace, release) (rate(grpc_server_handled_total{namespace="NAMESPACE", service="FULLNAME-peers", grpc_type="unary", grpc_method!~"Lock|Campaign",
+                grpc_code=~"Canceled|DataLoss|DeadlineExceeded|Internal|ResourceExhausted|Unavailable"}[5m]))
+              / sum by (namespace, release) (rate(grpc_server_handled_total{namespace="NAMESPACE", service="FULLNAME-peers", grpc_type="unary"}[5m])),
+            "api", "etcd", "", "")
+          or label_replace(
+            sum by (namespace, release) (rate(kuberaft_http_requests_total{namespace="NAMESPACE", service="FULLNAME-peers", route!~"/livez|/readyz|/health|/metrics|/v3/.*",
+                code=~"429|499|5.."}[5m]))
+              / sum by (namespace, release) (rate(kuberaft_http_requests_total{namespace="NAMESPACE", service="FULLNAME-peers", route!~"/livez|/readyz|/health|/metrics|/v3/.*"}[5m])),
+            "api", "HTTP", "", "")
+          ) > 0.05
+        for: 5m
+        labels: { severity: warning, namespace: "NAMESPACE", release: "RELEASE" }
+        annotations:
+          summary: '{{ $value | humanizePercentage }} of the {{ $labels.api }} requests to {{ $labels.namespace }}/{{ $labels.release }} fail'
+          description: Reads or writes time out, or the cluster cannot serve them.
+          runbook_url: RUNBOOKS/requests-failing.md
       - alert: KuberaftDiskFilling
         expr: |
           predict_linear(kubelet_volume_stats_available_bytes{namespace="NAMESPACE", persistentvolumeclaim=~"data-FULLNAME-[0-9]+"}[1h], 6 * 3600) < 0

@@ -75,10 +75,9 @@ added:
               in 15 minutes
           expr: "(sum by (namespace, release) (\n  max by (namespace, release, cause) (kuberaft_cluster_elections_total{namespace=\"\
             default\", service=\"kv-kuberaft-peers\"})\n    - (max by (namespace, release, cause) (max_over_time(kuberaft_cluster_elections_total{namespace=\"\
-            default\", service=\"kv-kuberaft-peers\"}[5m] offset 15m))\n      or min_over_time(max by (namespace, release,\
-            \ cause) (kuberaft_cluster_elections_total{namespace=\"default\", service=\"kv-kuberaft-peers\"})[15m:1s])))\n\
-            \  or max by (namespace, release) (increase(kuberaft_raft_leader_changes_total{namespace=\"default\", service=\"\
-            kv-kuberaft-peers\"}[15m]))\n) > 4 # leaderChanges\n"
+            default\", service=\"kv-kuberaft-peers\"}[5m] offset 15m))\n      or min by (namespace, release, cause) (min_over_time(kuberaft_cluster_elections_total{namespace=\"\
+            default\", service=\"kv-kuberaft-peers\"}[15m]))))\n  or max by (namespace, release) (increase(kuberaft_raft_leader_changes_total{namespace=\"\
+            default\", service=\"kv-kuberaft-peers\"}[15m]))\n) > 4 # leaderChanges\n"
           for: 5m
           labels:
             namespace: default
@@ -134,6 +133,21 @@ added:
             }\n    - kuberaft_raft_applied_index{namespace=\"default\", service=\"kv-kuberaft-peers\"}) > 1000\n  and max\
             \ by (namespace, release, pod) (delta(kuberaft_raft_applied_index{namespace=\"default\", service=\"kv-kuberaft-peers\"\
             }[2m])) == 0\n"
+          for: 2m
+          labels:
+            namespace: default
+            release: kv
+            severity: critical
+        - alert: KuberaftApplyStalled
+          annotations:
+            description: It has not caught up since its start, and has applied nothing for two minutes.
+            runbook_url: https://github.com/kuberaft/kuberaft/blob/main/docs/runbooks/apply-stalled.md
+            summary: '{{ $labels.namespace }}/{{ $labels.pod }} no longer applies what is committed'
+          expr: "max by (namespace, release, pod) (increase(kuberaft_raft_apply_duration_seconds_count{namespace=\"default\"\
+            , service=\"kv-kuberaft-peers\"}[2m]) == 0\n  and ignoring (queue) kuberaft_queue_length{namespace=\"default\"\
+            , service=\"kv-kuberaft-peers\", queue=\"apply\"} > 0\n  unless kuberaft_raft_applied_index{namespace=\"default\"\
+            , service=\"kv-kuberaft-peers\"}\n  unless etcd_server_snapshot_apply_in_progress_total{namespace=\"default\"\
+            , service=\"kv-kuberaft-peers\"} == 1)\n"
           for: 2m
           labels:
             namespace: default

@@ -3,16 +3,14 @@ changed:
     spec.groups[kuberaft].rules[4].expr:
       was: "(sum by (namespace, release) (\n  max by (namespace, release, cause) (kuberaft_cluster_elections_total{namespace=\"\
         default\", service=\"kv-kuberaft-peers\"})\n    - (max by (namespace, release, cause) (max_over_time(kuberaft_cluster_elections_total{namespace=\"\
-        default\", service=\"kv-kuberaft-peers\"}[5m] offset 15m))\n      or min_over_time(max by (namespace, release, cause)\
-        \ (kuberaft_cluster_elections_total{namespace=\"default\", service=\"kv-kuberaft-peers\"})[15m:1s])))\n  or max by\
-        \ (namespace, release) (increase(kuberaft_raft_leader_changes_total{namespace=\"default\", service=\"kv-kuberaft-peers\"\
-        }[15m]))\n) > 4 # leaderChanges\n"
+        default\", service=\"kv-kuberaft-peers\"}[5m] offset 15m))\n      or min by (namespace, release, cause) (min_over_time(kuberaft_cluster_elections_total{namespace=\"\
+        default\", service=\"kv-kuberaft-peers\"}[15m]))))\n  or max by (namespace, release) (increase(kuberaft_raft_leader_changes_total{namespace=\"\
+        default\", service=\"kv-kuberaft-peers\"}[15m]))\n) > 4 # leaderChanges\n"
       is: "(sum by (namespace, release) (\n  max by (namespace, release, cause) (kuberaft_cluster_elections_total{namespace=\"\
         default\", service=\"kv-kuberaft-peers\"})\n    - (max by (namespace, release, cause) (max_over_time(kuberaft_cluster_elections_total{namespace=\"\
-        default\", service=\"kv-kuberaft-peers\"}[5m] offset 15m))\n      or min_over_time(max by (namespace, release, cause)\
-        \ (kuberaft_cluster_elections_total{namespace=\"default\", service=\"kv-kuberaft-peers\"})[15m:1s])))\n  or max by\
-        \ (namespace, release) (increase(kuberaft_raft_leader_changes_total{namespace=\"default\", service=\"kv-kuberaft-peers\"\
-        }[15m]))\n) > 9 # leaderChanges\n"
+        default\", service=\"kv-kuberaft-peers\"}[5m] offset 15m))\n      or min by (namespace, release, cause) (min_over_time(kuberaft_cluster_elections_total{namespace=\"\
+        default\", service=\"kv-kuberaft-peers\"}[15m]))))\n  or max by (namespace, release) (increase(kuberaft_raft_leader_changes_total{namespace=\"\
+        default\", service=\"kv-kuberaft-peers\"}[15m]))\n) > 9 # leaderChanges\n"
     spec.groups[kuberaft].rules[6].expr:
       was: "histogram_quantile(0.99, sum by (namespace, release, pod, le) (\n  rate(kuberaft_storage_flush_duration_seconds_bucket{namespace=\"\
         default\", service=\"kv-kuberaft-peers\"}[5m]))) > 0.1 # flushSeconds\n"
@@ -23,12 +21,12 @@ changed:
         > 0.1
       is: max by (namespace, release, peer) (kuberaft_raft_peer_rtt_seconds{namespace="default", service="kv-kuberaft-peers"})
         > 0.05
-    spec.groups[kuberaft].rules[10].expr:
+    spec.groups[kuberaft].rules[11].expr:
       was: sum by (namespace, release, reason) (rate(kuberaft_raft_proposals_failed_total{namespace="default", service="kv-kuberaft-peers"}[5m]))
         > 1
       is: sum by (namespace, release, reason) (rate(kuberaft_raft_proposals_failed_total{namespace="default", service="kv-kuberaft-peers"}[5m]))
         > 0
-    spec.groups[kuberaft].rules[13].expr:
+    spec.groups[kuberaft].rules[14].expr:
       was: "min by (namespace, release, pod) (\n  clamp_min(kuberaft_storage_free_bytes{namespace=\"default\", service=\"\
         kv-kuberaft-peers\"}\n    - kuberaft_storage_held_bytes{namespace=\"default\", service=\"kv-kuberaft-peers\"}, 0)\n\
         \  or kuberaft_storage_free_bytes{namespace=\"default\", service=\"kv-kuberaft-peers\"})\n  < 1024 * 1024 * 512 #\
@@ -36,22 +34,22 @@ changed:
       is: "min by (namespace, release, pod) (\n  clamp_min(kuberaft_storage_free_bytes{namespace=\"default\", service=\"kv-kuberaft-peers\"\
         }\n    - kuberaft_storage_held_bytes{namespace=\"default\", service=\"kv-kuberaft-peers\"}, 0)\n  or kuberaft_storage_free_bytes{namespace=\"\
         default\", service=\"kv-kuberaft-peers\"})\n  < 1024 * 1024 * 2048 # diskFreeMiB\n"
-    spec.groups[kuberaft].rules[14].expr:
+    spec.groups[kuberaft].rules[15].expr:
       was: "max by (namespace, release, pod) (process_resident_memory_bytes{namespace=\"default\", service=\"kv-kuberaft-peers\"\
         })\n  / 1073741824 # memoryLimitBytes\n  > 0.85 # memoryRatio\n"
       is: "max by (namespace, release, pod) (process_resident_memory_bytes{namespace=\"default\", service=\"kv-kuberaft-peers\"\
         })\n  / 1610612736 # memoryLimitBytes\n  > 0.9 # memoryRatio\n"
-    spec.groups[kuberaft].rules[15].expr:
+    spec.groups[kuberaft].rules[16].expr:
       was: "max by (namespace, release) (kuberaft_kv_bytes{namespace=\"default\", service=\"kv-kuberaft-peers\"}\n  / kuberaft_kv_quota_bytes{namespace=\"\
         default\", service=\"kv-kuberaft-peers\"}) > 0.8 # quotaRatio\n"
       is: "max by (namespace, release) (kuberaft_kv_bytes{namespace=\"default\", service=\"kv-kuberaft-peers\"}\n  / kuberaft_kv_quota_bytes{namespace=\"\
         default\", service=\"kv-kuberaft-peers\"}) > 0.7 # quotaRatio\n"
-    spec.groups[kuberaft].rules[16].expr:
+    spec.groups[kuberaft].rules[17].expr:
       was: "max by (namespace, release) (kuberaft_kv_memory_bytes{namespace=\"default\", service=\"kv-kuberaft-peers\"}\n\
         \  / (kuberaft_kv_memory_quota_bytes{namespace=\"default\", service=\"kv-kuberaft-peers\"} > 0)) > 0.8 # quotaRatio\n"
       is: "max by (namespace, release) (kuberaft_kv_memory_bytes{namespace=\"default\", service=\"kv-kuberaft-peers\"}\n \
         \ / (kuberaft_kv_memory_quota_bytes{namespace=\"default\", service=\"kv-kuberaft-peers\"} > 0)) > 0.7 # quotaRatio\n"
-    spec.groups[kuberaft].rules[25].expr:
+    spec.groups[kuberaft].rules[26].expr:
       was: "min by (namespace, release, pod, use) (kuberaft_tls_certificate_expiry_seconds{namespace=\"default\", service=\"\
         kv-kuberaft-peers\", use!=\"peer_secret\"})\n    - time() < 86400 * 7 # certificateDays\n  or min by (namespace, release,\
         \ pod, use) (kuberaft_tls_certificate_expiry_seconds{namespace=\"default\", service=\"kv-kuberaft-peers\", use=\"\
@@ -60,7 +58,7 @@ changed:
         kv-kuberaft-peers\", use!=\"peer_secret\"})\n    - time() < 86400 * 21 # certificateDays\n  or min by (namespace,\
         \ release, pod, use) (kuberaft_tls_certificate_expiry_seconds{namespace=\"default\", service=\"kv-kuberaft-peers\"\
         , use=\"peer_secret\"})\n    - time() < 6 * 3600\n"
-    spec.groups[kuberaft].rules[27].expr:
+    spec.groups[kuberaft].rules[28].expr:
       was: "max by (namespace, release) (kuberaft_follow_lag_seconds{namespace=\"default\", service=\"kv-kuberaft-peers\"\
         }) > 30 # followLagSeconds\n  unless max by (namespace, release) (kuberaft_follow_has_problem{namespace=\"default\"\
         , service=\"kv-kuberaft-peers\"}) > 0\n"
