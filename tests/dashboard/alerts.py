@@ -10,7 +10,7 @@ MONITOR = os.path.join(ROOT, "charts", "kuberaft", "templates", "monitoring.yaml
 RUNBOOKS = os.path.join(ROOT, "docs", "runbooks")
 TESTS = os.path.join(ROOT, "tests", "chart", "alerts_test.yaml")
 # How the ServiceMonitor labels what is scraped; tests/dashboard/cluster.py does the same.
-LABELLED_BY = ["jobLabel: app.kubernetes.io/name", "port: ops", "targetLabel: release", "replacement: {{ .Release.Name }}"]
+LABELLED_BY = ["jobLabel: app.kubernetes.io/name", "port: ops", "targetLabel: release", "kuberaft.releaseLabel"]
 
 
 def read(path):

@@ -12,8 +12,11 @@ import json
 import os
 import sys
 
+sys.path.append(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+
 import alerts
 import dashboard as file
+from prometheus import DASHBOARD
 
 IMPORT = "import type { ClusterDashboard } from '../types';\n"
 
@@ -21,7 +24,7 @@ IMPORT = "import type { ClusterDashboard } from '../types';\n"
 def main():
     folder = sys.argv[1]
     os.makedirs(folder, exist_ok=True)
-    dashboard = file.load()
+    dashboard = DASHBOARD
     found = [f"charts/kuberaft/dashboards/kuberaft.json: {what}" for what in file.problems(dashboard)]
     found += alerts.problems()
     if found:

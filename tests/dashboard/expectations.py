@@ -1,238 +1,116 @@
-"""What each query of the dashboard must return from a cluster of three that had two elections, lost its majority, found
-it again and is under load."""
+"""What each panel must show at the end of live.py's elections and requests, by legend."""
 
 import math
+import time
+from collections import Counter
+from dataclasses import dataclass
 
-import dashboard as file
 import metrics_page
-from cluster import PODS
-
-ROUTES = {"/v1/kv/{key}"}
-LABEL_VALUES = metrics_page.label_values()
-# Access control has reasons of its own, for which no proposal fails.
-LABEL_VALUES["reason"] -= {"denied", "unauthenticated", "over_quota"}
-
-
-class Unexpected(Exception):
-    """A query's data is not as it should be; it may be soon."""
-
-
-def expect(holds, what, *seen):
-    if not holds:
-        raise Unexpected(f"{what}: {seen}"[:2000])
-
-
-def legend(target, series):
-    """Each label that the legend shows is there, and names differ."""
-    if "legendFormat" not in target:
-        return
-    labels = file.legend_labels(target["legendFormat"])
-    names = [tuple(each["metric"].get(label, "") for label in labels) for each in series]
-    expect(all(all(name) for name in names), f"a label of the legend {labels} is missing", names)
-    expect(len(set(names)) == len(names), "two series have one name", names)
-
-
-def points(series):
-    """The numbers of a series; NaN is where a quantile has no data."""
-    return [number for _, text in series["values"] if not math.isnan(number := float(text))]
-
-
-def by(label, series):
-    return {each["metric"][label]: points(each) for each in series}
-
-
-def one(series):
-    expect(len(series) == 1, "not one series", len(series))
-    numbers = points(series[0])
-    expect(numbers, "no number in it")
-    return numbers
-
-
-def by_pod(series):
-    found = by("pod", series)
-    expect(sorted(found) == PODS, "not one series for each pod", sorted(found))
-    expect(all(found.values()), "a pod without a number", found)
-    return found
-
-
-def is_now(wanted):
-    def check(series, cluster):
-        expect(one(series)[-1] == wanted(cluster), "not what the nodes say", one(series)[-1], wanted(cluster))
-
-    return check
-
-
-def leader_is_named(series, cluster):
-    expect(one(series) == [1], "not a leader", series)
-    named, actual = series[0]["metric"]["pod"], cluster.status()[0]["leader"]["name"]
-    expect(named == actual, "another leads", named, actual)
-
-
-def leaders_alternate(series, _cluster):
-    pods = by_pod(series)
-    expect(all(set(numbers) <= {0, 1} for numbers in pods.values()), "neither led nor not", pods)
-    expect(sum(numbers[-1] for numbers in pods.values()) == 1, "not one leader at the end", pods)
-    led = [pod for pod in pods if 1 in pods[pod]]
-    expect(len(led) >= 2, "the leader never changed", led)
-    at = {time for each in series for time, _ in each["values"]}
-    leaders = {time: [e["metric"]["pod"] for e in series if [time, "1"] in e["values"]] for time in sorted(at)}
-    order = [pods[0] for pods in leaders.values() if len(pods) == 1]
-    changes = sum(before != after for before, after in zip(order, order[1:]))
-    expect(changes >= 2, "fewer than two changes of the leader", order)
-
-
-def rises(series, _cluster):
-    pods = by_pod(series)
-    for pod, numbers in pods.items():
-        expect(numbers[-1] > numbers[0], "does not rise", pod, numbers)
-
-
-def term_rises(series, cluster):
-    rises(series, cluster)
-    ends = {numbers[-1] for numbers in by_pod(series).values()}
-    expect(len(ends) == 1, "the terms differ at the end", ends)
-    first = min(numbers[0] for numbers in by_pod(series).values())
-    expect(ends.pop() - first >= 2, "fewer than two elections", first)
-
-
-def happened(series, _cluster):
-    expect(max(one(series)) > 0, "never above zero", one(series))
-
-
-def granted(series, _cluster):
-    outcomes = by("outcome", series)
-    expect(set(outcomes) == LABEL_VALUES["outcome"], "other outcomes", set(outcomes))
-    expect(max(outcomes["granted"]) > 0, "no vote granted", outcomes["granted"])
-
-
-def between(low, high):
-    def check(series, _cluster):
-        for pod, numbers in by_pod(series).items():
-            expect(all(low <= number <= high for number in numbers), f"not from {low} to {high}", pod, numbers)
-
-    return check
-
-
-def ends_above_zero(series, _cluster):
-    # A node that has just begun has not measured yet and shows 0.
-    for pod, numbers in by_pod(series).items():
-        expect(numbers[-1] > 0 and min(numbers) >= 0, "not above zero", pod, numbers)
-
-
-def peers(low, high):
-    def check(series, _cluster):
-        found = by("peer", series)
-        expect(set(found) == set(PODS), "not every member was a peer of some leader", set(found))
-        for peer, numbers in found.items():
-            expect(all(low <= number <= high for number in numbers), f"not from {low} to {high}", peer, numbers)
-            expect(max(numbers) > low, f"never above {low}", peer)
-
-    return check
-
-
-def duration(numbers):
-    expect(numbers and all(0 < number < 30 for number in numbers), "not a duration", numbers)
-
-
-def durations_by(label, wanted):
-    def check(series, _cluster):
-        found = by(label, series)
-        expect(set(found) >= set(wanted), f"{label} is not all of {wanted}", set(found))
-        for value in wanted:
-            duration(found[value])
-
-    return check
-
-
-def a_duration(series, _cluster):
-    duration(one(series))
-
-
-def failures(series, _cluster):
-    reasons = by("reason", series)
-    expect(set(reasons) == LABEL_VALUES["reason"], "other reasons", set(reasons))
-    expect(max(reasons["no_leader"] + reasons["no_quorum"]) > 0, "nothing failed without a majority", reasons)
-
-
-def tolerance(series, _cluster):
-    numbers = one(series)
-    expect(numbers[-1] == 1 and set(numbers) == {0, 1}, "not one at the end, or never zero", numbers)
-
-
-def quota(series, _cluster):
-    numbers = one(series)
-    expect(len(set(numbers) - {0}) == 1 and numbers[-1] > 0, "not one quota that is kept", set(numbers))
-
-
-def all_three(series, _cluster):
-    expect(set(one(series)) == {3}, "not three", one(series))
-
-
-def routes(series, _cluster):
-    found = by("route", series)
-    expect(set(found) >= ROUTES, "a route is missing", set(found))
-    for route in ROUTES:
-        expect(max(found[route]) > 0, "no requests", route)
-
-
-def refusals(series, _cluster):
-    codes = by("code", series)
-    expect(max(codes.get("503", [0])) > 0, "no request was refused", codes)
-
-
-def queues(series, _cluster):
-    wanted = LABEL_VALUES["queue"] | {f"peer {pod}" for pod in PODS}
-    found = by("queue", series)
-    expect(set(found) == wanted, "other queues", set(found))
-    expect(all(number >= 0 for numbers in found.values() for number in numbers), "below zero", found)
-
-
-def directions(series, _cluster):
-    expect(set(by("direction", series)) == LABEL_VALUES["direction"], "other directions", series)
-
-
-def less_than_a_day(series, _cluster):
-    days = by("use", series)
-    expect(set(days) == {"peer_secret"} and 0.5 < days["peer_secret"][-1] < 1.01, "not the members' own certificates", days)
-
-
-QUERIES = {
-    ("Leader", "stat", "A"): leader_is_named,
-    ("Term", "stat", "A"): is_now(lambda cluster: max(status["term"] for status in cluster.status())),
-    ("Voters", "stat", "A"): is_now(lambda _: 3),
-    ("Failure tolerance", "stat", "A"): is_now(lambda _: 1),
-    ("Keys", "stat", "A"): lambda series, _: expect(0 < one(series)[-1] <= 100, "other keys than were written", series),
-    ("Spread", "stat", "A"): is_now(lambda _: 0),
-    ("Leader by pod", "state-timeline", "A"): leaders_alternate,
-    ("Term", "timeseries", "A"): term_rises,
-    ("Elections", "timeseries", "A"): happened,
-    ("Elections", "timeseries", "B"): happened,
-    ("Votes", "timeseries", "A"): granted,
-    ("Votes", "timeseries", "B"): granted,
-    ("Commit and applied index", "timeseries", "A"): rises,
-    ("Commit and applied index", "timeseries", "B"): rises,
-    ("Committed but not applied", "timeseries", "A"): between(0, 10_000),
-    ("Follower lag", "timeseries", "A"): peers(0, 100_000),
-    ("Flush latency", "timeseries", "A"): durations_by("pod", PODS),
-    ("Flush latency", "timeseries", "B"): durations_by("pod", PODS),
-    ("Commit latency", "timeseries", "A"): a_duration,
-    ("Commit latency", "timeseries", "B"): a_duration,
-    ("Peer round trip", "timeseries", "A"): peers(0, 30),
-    ("Proposals", "timeseries", "A"): happened,
-    ("Proposals", "timeseries", "B"): failures,
-    ("Proposals that wait", "timeseries", "A"): between(0, 1000),
-    ("Failure tolerance", "timeseries", "A"): tolerance,
-    ("Failure tolerance", "timeseries", "B"): all_three,
-    ("Storage", "timeseries", "A"): ends_above_zero,
-    ("Storage", "timeseries", "B"): ends_above_zero,
-    ("Size of the state", "timeseries", "A"): ends_above_zero,
-    ("Size of the state", "timeseries", "B"): ends_above_zero,
-    ("Size of the state", "timeseries", "C"): quota,
-    ("Memory", "timeseries", "A"): ends_above_zero,
-    ("Certificates", "timeseries", "A"): less_than_a_day,
-    ("Requests", "timeseries", "A"): routes,
-    ("Request errors", "timeseries", "A"): refusals,
-    ("Request latency", "timeseries", "A"): durations_by("route", ROUTES),
-    ("Queues", "timeseries", "A"): queues,
-    ("Snapshots", "timeseries", "A"): directions,
-}
+from cluster import ELECTION_TIMEOUT_S, PODS, QUOTA_BYTES, Cluster, Election
+from harness.net import metrics
+from prometheus import Json
+
+PUTS = 10
+ETCD_READS = 20
+LEASES = 2
+
+
+@dataclass(eq=False)
+class Between:
+    """Equals each number in a range."""
+
+    low: float
+    high: float = math.inf
+
+    def __eq__(self, number: object) -> bool:
+        return isinstance(number, int | float) and self.low <= number <= self.high
+
+    __hash__ = None
+
+
+POSITIVE = Between(1e-9)
+DURATION = Between(1e-6, 14)
+
+
+def about(number: float) -> Between:
+    return Between(number * 0.999, number * 1.001)
+
+
+def per_pod(value: object, *prefixes: str) -> Json:
+    return {prefix + pod: value for prefix in prefixes or [""] for pod in PODS}
+
+
+def of_requests(seconds: float) -> dict[str, Json]:
+    """Returns the values above zero in the time during which the leader served the requests, and refused one more put."""
+    return {
+        "Request rate": {"requests": about((PUTS + 1 + ETCD_READS) / seconds)},
+        "Failed requests": {},
+        "Requests": {"HTTP /v1/kv/{key}": about((PUTS + 1) / seconds), "etcd Range": about(ETCD_READS / seconds)},
+        "Request errors": {},
+        "Access refusals": {"over_quota": about(1 / seconds)},
+        "Request latency": {"HTTP /v1/kv/{key}": DURATION, "etcd Range": DURATION},
+        "Commit latency": {"p50": DURATION, "p99": DURATION},
+    }
+
+
+def at_rest(cluster: Cluster, elections: list[Election], began: float, step_s: int) -> dict[str, Json]:
+    """Returns the latest values. Sizes that the test does not determine are read from the leader."""
+    status = cluster.status(cluster.leader)
+    own = metrics(cluster.node(cluster.leader)["ops_addr"])
+    size = {name: own[f"kuberaft_kv_{name}_bytes"] for name in ("memory", "memory_quota", "history")}
+    labels = metrics_page.label_values()
+    causes = dict.fromkeys((name.split('"')[1] for name in own if name.startswith("kuberaft_cluster_elections_total")), 0)
+    age = Between(-1, time.time() - began + 2 * step_s)
+    failures = labels["reason"] - {"denied", "unauthenticated", "over_quota"}
+    return {
+        "Health": {"health": 3},
+        "Health over time": {"cluster": 3},
+        "Leader": {cluster.leader: 1},
+        "Failure tolerance": {"tolerance": 1},
+        "Failure tolerance over time": {"tolerance": 1},
+        "Members": {"up": 3, "voters": 3},
+        "Restarts": {"restarts": len({each.labels["from"] for each in elections if each.labels["cause"] != "timeout"})},
+        "Quotas": {"storage": own["kuberaft_kv_bytes"] / QUOTA_BYTES, "memory": size["memory"] / size["memory_quota"]},
+        "Keys": {"keys": PUTS + 2},
+        "Spread": {"spread": 0},
+        "Elections": {"elections": len(elections)},
+        "Elections by cause": causes | Counter(each.labels["cause"] for each in elections),
+        "Elections over time": causes,
+        "Longest without a leader": {"longest": Between(ELECTION_TIMEOUT_S / 2, age.high)},
+        "Term": {"term": status["term"]},
+        "Leader by pod": per_pod(2) | {cluster.leader: 3},
+        "Term by pod": per_pod(status["term"]),
+        "Votes": {f"{kind} {outcome}": Between(0, 10) for kind in ("vote", "pre-vote") for outcome in labels["outcome"]},
+        "Proposals": {"committed": Between(0, status["commit_index"])} | {f"failed: {reason}": 0 for reason in failures},
+        "Pending proposals": per_pod(0),
+        "Commit and applied index": per_pod(Between(PUTS + len(elections), status["commit_index"]), "commit ", "applied "),
+        "Committed but not applied": per_pod(0),
+        "Follower lag": dict.fromkeys(cluster.followers(), 0),
+        "Peer round trip": dict.fromkeys(cluster.followers(), DURATION),
+        "Snapshots": {"sent": 0, "received": 0},
+        "Queues": dict.fromkeys(labels["queue"], Between(0, 100)) | per_pod(Between(0, 100), "peer "),
+        "Uptime": per_pod(age),
+        "CPU": per_pod(Between(0, 4)),
+        "Memory": per_pod(Between(2**20, 2**30)),
+        "Storage": per_pod(POSITIVE, "", "free "),
+        "Flush latency": per_pod(DURATION, "p50 ", "p99 "),
+        "Certificates": {"peer_secret": Between(43_200, 87_000)},
+        "Storage quota": {"used": own["kuberaft_kv_bytes"], "quota": QUOTA_BYTES, "history": size["history"]},
+        "Memory quota": {"used": size["memory"], "quota": size["memory_quota"]},
+        "Watchers": per_pod(0) | {cluster.leader: 1},
+        "Leases": {"leases": LEASES},
+        "Tenants": {"tenant keys": 1, "tenant bytes": own['kuberaft_tenant_bytes{quota="tenant"}'] / 2**20},
+        "Archive lag": {"lag": age},
+        "Oldest restore point": {"age": age},
+        "Base backup": {"age": age},
+        "Archived log": {"written": Between(0, 2**20)},
+        "Archive problems": {"errors": Between(0), "gaps": 0, "rollbacks": 0, "damaged objects": 0},
+        "Phase": {"none": 1},
+        "Following problem": {"problem": 0},
+        "Time behind the source": {},
+        "Revisions behind the source": {},
+        "Versions": {status["version"]: 3},
+        "Feature level": {"level": own["kuberaft_cluster_feature_level"]},
+        "Rollback": {"rollback": own["kuberaft_rollback_possible"]},
+        "Finalization in": {},
+    }

@@ -1,256 +1,216 @@
 #!/usr/bin/env python3
-"""Runs every query of the dashboard and of the alerts against a real Prometheus, which scrapes a real cluster through
-elections, the loss of its majority and a total outage.
+"""Asserts the values of every panel, and the alerts' conditions, in a real Prometheus that scrapes a real cluster through
+elections, the loss of its quorum and a total outage.
 
 usage: tests/dashboard/live.py KUBERAFT
 
-KUBERAFT is the binary. Three nodes and Prometheus (from PATH) run on free ports of the loopback address, with their data
-in a temporary folder; all of them end with this, however it ends.
+KUBERAFT is the binary. The members and Prometheus (from PATH) run on free loopback ports, with their data in a temporary
+folder, and end with this script.
 """
 
 import json
 import os
+import signal
 import sys
 import tempfile
 import time
+from collections import Counter
+from collections.abc import Callable
 from contextlib import closing
 from pathlib import Path
 
 sys.path.append(str(Path(__file__).resolve().parents[1]))
 
-import dashboard as file
+import cases
 import expectations
 import metrics_page
-from cluster import NAMESPACE, PODS, RELEASE, SCRAPE_S, Cluster, Prometheus
-from harness import Failed
+from cluster import ELECTION_TIMEOUT_S, FLAGS, FULLNAME, NAMESPACE, PODS, RELEASE, Cluster, Election
+from expectations import DURATION, ETCD_READS, LEASES, PUTS, Between, about
+from harness import ROOT, Failed
+from harness.cluster import Dev
+from harness.net import request
 from harness.process import Processes, script
 from harness.wait import until
+from prometheus import DASHBOARD, PANELS, Json, Prometheus, View, render
 
-CHART = os.path.join(file.ROOT, "charts", "kuberaft")
+IS_LONG = bool(os.environ.get("KUBERAFT_TEST_LONG"))
+SCRAPE_S = 10 if IS_LONG else 2
+FAULTS = ["hand_over", "crash", "hand_over", "timeout", "crash", "hand_over"]
 # What `helm template` puts into the alerts' files.
-PLACEHOLDERS = {
-    "RUNBOOKS": "https://example.org",
-    "NAMESPACE": NAMESPACE,
-    "RELEASE": RELEASE,
-    "FULLNAME": f"{RELEASE}-kuberaft",
-    "BACKUP": f"{RELEASE}-kuberaft-backup",
-}
-# These look back at what this test does to the cluster, or at how fast the machine is: they may wait, and not fire.
-LOOK_BACK = {"KuberaftLeaderChangesOften", "KuberaftProposalsFailing", "KuberaftSlowFlush", "KuberaftSlowPeer"}
-# Alerts whose condition holds while one and while two of three members are down.
-WITHOUT_ONE = {"KuberaftMemberDown", "KuberaftFailureToleranceZero"}
-WITHOUT_MAJORITY = {"KuberaftNoLeader"}
-# No archiver runs here, which this alert must notice.
-WITHOUT_ARCHIVER = {"KuberaftArchiveStale"}
+PLACEHOLDERS = {"RUNBOOKS": "https://example.org", "NAMESPACE": NAMESPACE, "RELEASE": RELEASE, "FULLNAME": FULLNAME,
+                "BACKUP": f"{FULLNAME}-backup"}
+DEPEND_ON_MACHINE = {"KuberaftSlowFlush", "KuberaftSlowPeer", "KuberaftArchiveErrors"}
 
 
-def main():
-    if len(sys.argv) != 2:
-        sys.exit(__doc__)
-    began = time.monotonic()
-    with tempfile.TemporaryDirectory(prefix="kuberaft-dashboard-") as folder, closing(Processes(folder)) as processes:
-        with Cluster(processes, os.path.abspath(sys.argv[1]), folder) as cluster:
-            run(cluster, Prometheus(processes, folder, cluster, alert_files(folder)))
-    print(f"ok: the dashboard on a real cluster and a real Prometheus, in {time.monotonic() - began:.0f} s")
+def expect(what: str, found: object, wanted: object) -> None:
+    if found != wanted:
+        raise Failed(f"{what}: {found}, but expected {wanted}")
 
 
-def run(cluster, prometheus):
-    cluster.start()
-    prometheus.start()
-    start = time.time()
-    cluster.load()
-    until("the load is seen", lambda: positive(prometheus, "sum(rate(kuberaft_http_requests_total[4s]))"))
-    elections(cluster, prometheus, start)
-    majority_lost(cluster, prometheus, start)
-    cluster.load()
-    until("the load is seen again", lambda: positive(prometheus, "sum(rate(kuberaft_http_requests_total[4s]))"))
-    dashboard = file.load()
-    variables(dashboard, prometheus)
-    panels(dashboard, prometheus, cluster, start)
-    annotations(dashboard, prometheus, start)
-    alerts(prometheus)
-    names(cluster, dashboard, prometheus)
-    outage(cluster, prometheus)
+def await_values(view: View, wanted: Callable[[], dict[str, Json]]) -> None:
+    def differences() -> str:
+        return "\n".join(f"{title}: {found}, but expected {values}" for title, values in wanted().items()
+                         if (found := view.latest(title)) != values)
+
+    until("the panels have their values", lambda: not differences(), 60, pause_s=1, why=differences)
 
 
-def positive(prometheus, expression):
-    return any(float(series["value"][1]) > 0 for series in prometheus.instant(expression))
+def expect_rates(view: View, window: tuple[float, float], wanted: dict[str, Json]) -> None:
+    """Compares the values above zero. A window from one scrape of a member to another leaves rate() nothing to extrapolate."""
+    for title, values in wanted.items():
+        expect(title, {name: value for name, value in view.latest(title, window).items() if value}, values)
 
 
-def leader_seen(prometheus, start):
-    """The pod that alone leads, as the panels since `start` show it, and the highest term.
+def await_alerts(prometheus: Prometheus, *names: str) -> None:
+    """Waits until the conditions of just these alerts hold, however briefly."""
 
-    It leads at the last two of a panel's points: one that led between two points only would be on no panel, and the last
-    point alone may still change by a scrape that is under way.
-    """
-    leading = prometheus.panel({"expr": "kuberaft_raft_is_leader == 1"}, start)
-    times = sorted({at for series in leading for at, _ in series["values"]})[-2:]
-    led = {(at, series["metric"]["pod"]) for series in leading for at, _ in series["values"] if at in times}
-    pods = {pod for _, pod in led}
-    terms = [float(series["value"][1]) for series in prometheus.instant("kuberaft_raft_term")]
-    if len(led) != 2 or len(pods) != 1 or not terms or times[-1] < time.time() - 2 * SCRAPE_S:
-        return None
-    return pods.pop(), max(terms)
+    def holding() -> set[str]:
+        return {rule["name"] for rule in prometheus.rules() if prometheus.instant(rule["query"])} - DEPEND_ON_MACHINE
+
+    until(f"the alerts are {names}", lambda: holding() == {f"Kuberaft{name}" for name in names}, 60, pause_s=1, why=holding)
 
 
-def lag(cluster, prometheus, pod):
-    """Stops a follower until its lag is scraped. At this load, a scrape catches a running one behind only by luck."""
-    cluster.kill(pod)
-    until(f"Prometheus sees that {pod} lags", lambda: prometheus.instant(f'kuberaft_raft_peer_lag_entries{{peer="{pod}"}} > 10'))
-    cluster.start()
+def elect(cluster: Cluster, view: View) -> list[Election]:
+    """Freezes Prometheus during the faults, so that all fall between two scrapes on a machine of any speed."""
+    server = cluster.processes.running["prometheus"]
+    server.send_signal(signal.SIGSTOP)
+    elections = [cluster.depose(cause) for cause in FAULTS]
+    server.send_signal(signal.SIGCONT)
+    await_values(view, lambda: {"Elections": {"elections": len(FAULTS)}, "Leader": {cluster.leader: 1}})
+    view.prometheus.await_scrape(*PODS)
+
+    rows = []
+    for labels, earliest, latest in elections:
+        # The time without a leader counts from the last contact, which precedes the fault.
+        shortest = ELECTION_TIMEOUT_S / 2 if labels["cause"] == "timeout" else 0
+        rows.append(labels | {"when": Between(earliest * 1000 - 1, latest * 1000),
+                              "leaderless": Between(shortest, latest - earliest + ELECTION_TIMEOUT_S)})
+    expect("the history", view.history(), rows)
+    bars = {cause: sum(values) for cause, values in view.series("Elections over time").items() if any(values)}
+    expect("the bars", bars, Counter(FAULTS))
+    [annotation] = DASHBOARD["annotations"]["list"]
+    marks = {(float(value), render(annotation["titleFormat"], series["metric"]))
+             for series in view.query(annotation["target"]) for _, value in series["values"] if float(value) > view.start * 1000}
+    expect("the marks", sorted(marks), [(row["when"], f"{row['to']} was elected") for row in rows])
+    print(f"ok: {len(FAULTS)} elections between two scrapes are counted, listed and marked")
+    return elections
 
 
-def elections(cluster, prometheus, start):
-    first, term = until("Prometheus sees one leader", lambda: leader_seen(prometheus, start))
-    to = next(pod for pod in PODS if pod != first)
-    lag(cluster, prometheus, next(pod for pod in PODS if pod not in (first, to)))
-    cluster.transfer(to)
+def serve(cluster: Cluster, view: View) -> None:
+    """Sends a known number of requests to both APIs, and then gives the other panels something to show."""
+    address = cluster.node(cluster.leader)["client_addr"]
+    bench = "bench --protocol etcd --keys 1 --clients 1 --duration 0s"
+    cluster.run(f"{bench} --op put --requests 1")
+    cluster.run("quota set tenant --prefix tenant/ --max-bytes 1MiB --max-keys 1")
+    cluster.run("put tenant/a 1")
+    # The series of a client's own mistakes, such as 403, begin with the first one.
+    request(address, "PUT", "/v1/kv/tenant/refused", b"x")
+    before = view.prometheus.await_scrape(cluster.leader)
+    request(address, "PUT", "/v1/kv/tenant/refused", b"x")
+    for number in range(PUTS):
+        expect("a put", request(address, "PUT", f"/v1/kv/{number}", b"x").status, 200)
+    cluster.run(f"{bench} --op get --no-fill --requests {ETCD_READS}")
+    after = view.prometheus.await_scrape(cluster.leader)
+    expect_rates(view, (before, after), expectations.of_requests(after - before))
+    print("ok: the requests of both APIs are counted")
 
-    def follows():
-        seen = leader_seen(prometheus, start)
-        return seen if seen and seen[0] == to and seen[1] > term else None
-
-    _, term = until(f"Prometheus sees that {to} leads", follows)
-    print(f"election 1: leadership handed from {first} to {to}, term {term:.0f}")
-    lag(cluster, prometheus, first)
-    cluster.kill(to)
-
-    def elected():
-        seen = leader_seen(prometheus, start)
-        return seen if seen and seen[0] != to and seen[1] > term else None
-
-    leader, term = until("Prometheus sees another leader", elected)
-    until("the alerts see that a member is down", lambda: WITHOUT_ONE <= holding(prometheus), why=lambda: holding(prometheus))
-    cluster.start()
-    print(f"election 2: {to} killed, {leader} elected, term {term:.0f}")
-
-
-def majority_lost(cluster, prometheus, start):
-    """Two of three members die: requests fail, and the alerts' conditions hold."""
-    cluster.end_load()
-    leader, _ = until("Prometheus sees one leader", lambda: leader_seen(prometheus, start))
-    others = [pod for pod in PODS if pod != leader]
-    for pod in (leader, others[0]):
-        cluster.kill(pod)
-
-    def failing():
-        cluster.request_fails(others[1])
-        rate = 'sum(increase(kuberaft_http_requests_total{code="503"}[1m]))'
-        return positive(prometheus, rate) and WITHOUT_MAJORITY <= holding(prometheus)
-
-    until("Prometheus sees refused requests and no leader", failing)
-    cluster.start()
-    until("Prometheus sees one leader", lambda: leader_seen(prometheus, start))
-    print("majority lost and found again: requests were refused meanwhile")
+    archive = cluster.command(f"archive --interval 1s --metrics-addr {cluster.archiver}")
+    cluster.processes.start("archiver", *archive, "--to", cluster.processes.folder / "archive")
+    cluster.processes.start("watcher", *cluster.command("watch quiet"))
+    for _ in range(LEASES):
+        cluster.run("lease grant 1h")
 
 
-def outage(cluster, prometheus):
-    """All members die. The alert is pending for a minute before it fires; only a long run waits for that."""
-    cluster.end_load()
-    for pod in PODS:
-        cluster.kill(pod)
-    wanted = {"firing"} if os.environ.get("KUBERAFT_TEST_LONG") else {"pending", "firing"}
-
-    def state():
-        return next(rule["state"] for rule in prometheus.rules() if rule["name"] == "KuberaftAllMembersDown")
-
-    until("the alert on a total outage is raised", lambda: state() in wanted, why=state)
-    print(f"ok: with all members down, KuberaftAllMembersDown is {state()}")
+def check_names(expositions: list[str], prometheus: Prometheus) -> None:
+    queries = json.dumps([DASHBOARD, [rule["query"] for rule in prometheus.rules()]])
+    found = [*metrics_page.differences(expositions), *metrics_page.unknown(queries)]
+    expect("differences between docs/metrics.md and the members", found, [])
+    print("ok: docs/metrics.md names every metric that a member shows, and no other")
 
 
-def holding(prometheus):
-    """The alerts whose condition holds now, whether or not it did long enough."""
-    return {rule["name"] for rule in prometheus.rules() if prometheus.instant(rule["query"])}
+def lose_members(cluster: Cluster, view: View) -> None:
+    prometheus = view.prometheus
+    first, last = cluster.followers()
+    cluster.dev.send("kill", node=first)
+    cluster.run("put missed 1")
+    await_values(view, lambda: {"Health": {"health": 2}, "Failure tolerance": {"tolerance": 0}, "Members": {"up": 2, "voters": 3},
+                                "Follower lag": {first: Between(1), last: 0}})
+    await_alerts(prometheus, "LeaderChangesOften", "MemberDown", "FailureToleranceZero")
+
+    cluster.processes.end("archiver")
+    cluster.processes.end("watcher")
+    cluster.dev.send("kill", node=cluster.leader)
+    await_values(view, lambda: {"Health": {"health": 1}, "Failure tolerance": {"tolerance": -1}, "Leader": {"No leader": 0},
+                                "Leader by pod": {first: 0, cluster.leader: 0, last: 1}})
+    address = cluster.node(last)["client_addr"]
+    before = prometheus.await_scrape(last)
+    for _ in range(5):
+        request(address, "POST", "/v3/kv/range", b'{"key": "YQ=="}', {"Grpc-Timeout": "100m"})
+    request(address, "GET", "/v1/kv/0")
+    request(address, "GET", "/readyz")
+    after = prometheus.await_scrape(last)
+    expect_rates(view, (before, after), {
+        "Request errors": {"etcd DeadlineExceeded": about(5 / (after - before)), "HTTP 503": about(1 / (after - before))},
+        "Request latency": {"etcd Range": Between(0.1), "HTTP /v1/kv/{key}": DURATION},
+        "Failed requests": {"failed": about(1)}})
+    await_alerts(prometheus, "LeaderChangesOften", "NoLeader", "RequestsFailing", "ArchiveStale")
+
+    cluster.dev.send("kill", node=last)
+    await_values(view, lambda: {"Health": {"health": 0}, "Members": {"up": 0}, "Elections": {"elections": len(FAULTS)}})
+    # The alert is pending for a minute; only a long run waits for that.
+    state = "firing" if IS_LONG else "pending|firing"
+    alert = f'ALERTS{{alertname="KuberaftAllMembersDown", alertstate=~"{state}"}}'
+    until("the alert on a total outage is raised", lambda: prometheus.instant(alert), pause_s=0.5)
+    expect("alerts that cannot be evaluated", [rule for rule in prometheus.rules() if rule["health"] != "ok"], [])
+    print("ok: one, two and three lost members look different, and requests that time out count as failed")
 
 
-def variables(dashboard, prometheus):
-    values = {"datasource": "prometheus"}
-    for variable in dashboard["templating"]["list"]:
-        if variable["type"] != "query":
-            continue
-        query = file.substitute(variable["query"]["query"], values)
-        wanted = {"namespace": NAMESPACE, "release": RELEASE}[variable["name"]]
-        found = prometheus.label_values(query)
-        if found != [wanted]:
-            raise Failed(f"variable {variable['name']}: {query} gives {found} and not {[wanted]}")
-        values[variable["name"]] = wanted
-    print("ok: the variables offer the namespace and the release")
-
-
-def panels(dashboard, prometheus, cluster, start):
-    """Each query of each panel; while one's data is not yet as it should be, it is asked again."""
-    left = set(expectations.QUERIES)
-    for panel in file.graphs(dashboard):
-        for target in panel["targets"]:
-            key = (panel["title"], panel["type"], target["refId"])
-            expect = expectations.QUERIES.get(key)
-            if expect is None:
-                raise Failed(f"nothing is expected of {key}: enter it into tests/dashboard/expectations.py")
-            left.discard(key)
-
-            def holds(target=target, expect=expect):
-                series = prometheus.panel(target, start)
-                expectations.legend(target, series)
-                expect(series, cluster)
-                return True
-
-            until(f"panel {key} shows what it should", holds, retry=(expectations.Unexpected,))
-    if left:
-        raise Failed(f"expected, and not on the dashboard: {sorted(left)}")
-    print(f"ok: {len(expectations.QUERIES)} queries of {len(file.graphs(dashboard))} panels return what they should")
-
-
-def annotations(dashboard, prometheus, start):
-    for annotation in dashboard["annotations"]["list"]:
-        points = [value for series in prometheus.panel(annotation["target"], start) for value in series["values"]]
-        if not points:
-            raise Failed(f"annotation {annotation['name']!r} marks nothing, though there were elections")
-    print("ok: the elections are marked")
-
-
-def alert_files(folder):
-    """The alerts' files with the chart's placeholders filled in; their paths."""
-    paths = []
-    for name in sorted(os.listdir(os.path.join(CHART, "alerts"))):
-        with open(os.path.join(CHART, "alerts", name), encoding="utf-8") as source:
-            text = source.read()
+def alert_files(folder: Path) -> list[str]:
+    for source in (ROOT / "charts/kuberaft/alerts").iterdir():
+        text = source.read_text()
         for placeholder, value in PLACEHOLDERS.items():
             text = text.replace(placeholder, value)
-        paths.append(os.path.join(folder, name))
-        with open(paths[-1], "w", encoding="utf-8") as out:
-            out.write(text)
-    return paths
+        (folder / source.name).write_text(text)
+    return [str(folder / "*.yaml")]
 
 
-def alerts(prometheus):
-    evaluated = until(
-        "each alert has been evaluated",
-        lambda: (rules := prometheus.rules()) and all(rule["health"] != "unknown" for rule in rules) and rules,
-    )
-    bad = [f"{rule['name']}: {rule.get('lastError')}" for rule in evaluated if rule["health"] != "ok"]
-    if bad:
-        raise Failed("alerts that cannot be evaluated: " + "; ".join(bad))
-    until(
-        "no alert's condition holds, except that the archiver is absent",
-        lambda: holding(prometheus) - LOOK_BACK == WITHOUT_ARCHIVER,
-        why=lambda: holding(prometheus),
-    )
-    firing = {rule["name"] for rule in prometheus.rules() if rule["state"] == "firing"} - WITHOUT_ARCHIVER
-    if firing:
-        raise Failed(f"alerts fire on a healthy cluster: {firing}")
-    looking_back = sorted(holding(prometheus) & LOOK_BACK)
-    print(f"ok: {len(evaluated)} alerts are evaluated, and none fires for the members; still looking back: {looking_back or 'none'}")
+def run(processes: Processes, binary: str, dev: Dev) -> None:
+    began = time.time()
+    cluster = Cluster(processes, binary, dev)
+    prometheus = Prometheus(processes, SCRAPE_S, cluster.scrape_job(), alert_files(processes.folder))
+    prometheus.await_scrape(*PODS)
+    view = View(prometheus)
+    prometheus.await_scrape(*PODS)
+    elections = elect(cluster, view)
+    serve(cluster, view)
+
+    def at_rest() -> dict[str, Json]:
+        return expectations.at_rest(cluster, elections, began, SCRAPE_S)
+
+    prometheus.await_scrape(*PODS)
+    expect("panels without an expectation", PANELS.keys() - {*at_rest(), *expectations.of_requests(1), "Election history"}, set())
+    await_values(view, at_rest)
+    await_alerts(prometheus, "LeaderChangesOften")
+    print(f"ok: {len(PANELS)} panels have the right values")
+    expositions = cluster.metrics()
+    lose_members(cluster, view)
+    check_names(expositions, prometheus)
+    print(f"ok: the dashboard on a real cluster and a real Prometheus, in {time.time() - began:.0f} s")
 
 
-def names(cluster, dashboard, prometheus):
-    cluster.exceed_quota()
-    cluster.read_through_etcd_api()
-    found = list(metrics_page.differences(cluster.metrics()))
-    asked = json.dumps(dashboard) + json.dumps([rule["query"] for rule in prometheus.rules()])
-    found += metrics_page.unknown(asked)
-    if found:
-        raise Failed("docs/metrics.md and what the nodes show differ:\n  " + "\n  ".join(found))
-    print("ok: docs/metrics.md names every metric that a node shows, and no other")
+def main() -> None:
+    if len(sys.argv) != 2:
+        sys.exit(__doc__)
+    binary = os.path.abspath(sys.argv[1])
+    with (tempfile.TemporaryDirectory(prefix="kuberaft-dashboard-") as folder, closing(Processes(folder)) as processes,
+          Dev(binary, folder, len(PODS), FLAGS) as dev):
+        cases.check(Path(folder))
+        try:
+            run(processes, binary, dev)
+        except Failed:
+            for log in sorted(Path(folder).rglob("*.log")):
+                print(f"-- the end of {log.relative_to(folder)}:\n{log.read_text(errors='replace')[-2000:]}")
+            raise
 
 
 if __name__ == "__main__":

@@ -9,6 +9,8 @@ PAGE = os.path.join(ROOT, "docs", "metrics.md")
 ARCHIVER = os.path.join(ROOT, "crates", "archiver", "src", "archive_metrics.rs")
 # What the text format adds to a histogram's name, and to its labels.
 HISTOGRAM_PARTS = ("_bucket", "_sum", "_count")
+# A cluster has this only during an upgrade.
+OCCASIONAL = {"kuberaft_upgrade_finalize_timestamp_seconds"}
 
 
 def listed():
@@ -43,7 +45,7 @@ def shown(texts):
 def differences(texts):
     """In words, what the page and the nodes do not agree on."""
     page, nodes = listed(), shown(texts)
-    for name in sorted(page.keys() | nodes.keys()):
+    for name in sorted(page.keys() - OCCASIONAL | nodes.keys()):
         if name not in page:
             yield f"{name} is shown and not on the page"
         elif name not in nodes:

@@ -7,6 +7,7 @@ import type {
   FieldConfig as TimelineFieldConfig,
   Options as TimelineOptions,
 } from '@grafana/schema/dist/esm/raw/composable/statetimeline/panelcfg/x/StateTimelinePanelCfg_types.gen';
+import type { Options as TableOptions } from '@grafana/schema/dist/esm/raw/composable/table/panelcfg/x/TablePanelCfg_types.gen';
 import type {
   FieldConfig as TimeSeriesFieldConfig,
   Options as TimeSeriesOptions,
@@ -30,6 +31,7 @@ interface Target extends DataQuery {
   legendFormat: string;
   instant: boolean;
   range: boolean;
+  format?: 'table';
 }
 
 /**
@@ -49,13 +51,19 @@ type PanelOf<Type extends string, Options, Custom> = Omit<Panel, 'type' | 'optio
 };
 
 type AnyPanel =
-  | RowPanel
+  | PanelOf<'table', TableOptions, never>
   | PanelOf<'stat', StatOptions, never>
   | PanelOf<'state-timeline', TimelineOptions, TimelineFieldConfig>
   | PanelOf<'timeseries', TimeSeriesOptions, TimeSeriesFieldConfig>;
 
 /** What Prometheus' data source adds to an annotation and to a variable. */
-type Annotation = AnnotationQuery<DataQuery & { expr: string }> & { expr: string; titleFormat: string };
+type Annotation = AnnotationQuery<DataQuery & { expr: string }> & {
+  expr: string;
+  titleFormat: string;
+  textFormat: string;
+  tagKeys: string;
+  useValueForTime: boolean;
+};
 type Variable = VariableModel & { definition?: string };
 
 /** The dashboard of one cluster. */
@@ -63,7 +71,7 @@ export type ClusterDashboard = Json<
   Omit<Dashboard, 'panels' | 'annotations' | 'templating'> & {
     uid: string;
     title: string;
-    panels: AnyPanel[];
+    panels: (AnyPanel | (Omit<RowPanel, 'panels'> & { panels: AnyPanel[] }))[];
     annotations: { list: Annotation[] };
     templating: { list: Variable[] };
   }

@@ -1,0 +1,88 @@
+"""The dashboard's longer queries. In all PromQL here, `{%}` selects the chosen cluster."""
+
+# Members are scraped at different moments, so after a failover the latest samples can show two leaders, or none.
+CLAIMS = "(kuberaft_raft_term{%} and kuberaft_raft_is_leader{%} == 1)"
+LED_TERM = "max(kuberaft_raft_term{%} and kuberaft_raft_has_leader{%} == 1)"
+WINNER = f'kuberaft_election_timestamp_seconds{{%}} and on (term) count_values("term", {LED_TERM})'
+# The leader of the highest term: by its own sample, else by another member's record of its election, else the latest claim.
+LEADER = (f"group by (pod) ({CLAIMS} == scalar({LED_TERM})"
+          f' or on () label_replace({WINNER}, "pod", "$1", "to", "(.*)") or on () topk(1, {CLAIMS}))')
+
+# A replaced pod has a new address, and its old series linger for a while.
+HAS_LEADER = "max by (pod) (kuberaft_raft_has_leader{%})"
+ROLES = f"3 * {LEADER} or 1 + {HAS_LEADER} or 0 * max by (pod) (up{{%}})"
+
+
+def at_leader(metric: str) -> str:
+    return f"{metric}{{%}} and on (instance) topk(1, {CLAIMS})"
+
+
+VOTERS = "max(kuberaft_raft_voters{%} and kuberaft_raft_has_leader{%} == 1)"
+REPORTED_TOLERANCE = f"max({at_leader('kuberaft_raft_failure_tolerance')})"
+# Until a new leader is scraped, the members that follow it stand in for its report. -1 is an outage.
+TOLERANCE = f"{REPORTED_TOLERANCE} or clamp_min(sum({HAS_LEADER}) - floor({VOTERS} / 2) - 1, 0) or 0 * max(up{{%}}) - 1"
+DEGRADED = f"sum({HAS_LEADER}) < {VOTERS} or {REPORTED_TOLERANCE} < floor(({VOTERS} - 1) / 2)"
+HEALTH = f"2 * group({DEGRADED}) or 1 + 2 * max(kuberaft_raft_has_leader{{%}}) or 0 * max(up{{%}})"
+# Each series of a pod is one process, and each change within a series another.
+RESTARTS = "sum by (pod) (changes(process_start_time_seconds{%}[$__range]) + 1) - 1"
+
+
+def per_election(metric: str, window: str = "[$__range]") -> str:
+    return f"max by (term, from, to, cause) (max_over_time(kuberaft_election_{metric}_seconds{{%}}{window}))"
+
+
+ELECTED_AT = f"({per_election('timestamp')} > time() - $__range_s)"
+LEADERLESS = f"{per_election('leaderless')} and {ELECTED_AT}"
+TOTAL = "max by (cause) (kuberaft_cluster_elections_total{%})"
+LISTED = f"(count by (cause) {ELECTED_AT} or 0 * {TOTAL})"
+TOTAL_BEFORE = ("(max by (cause) (max_over_time(kuberaft_cluster_elections_total{%}[5m] offset $__range))"
+                f" or min_over_time({TOTAL}[$__range:$__interval]))")
+# The records have exact times, also of elections before the first scrape, and a reinstallation does not confuse them.
+# But members list only 16, so beyond that number the counter may know of more.
+ELECTIONS = f"({TOTAL} - {TOTAL_BEFORE} > {LISTED} and on () count{ELECTED_AT} >= 16) or {LISTED}"
+# `@ end()` lets a step see the elections that happened in it, and were scraped later.
+ELECTIONS_PER_STEP = (f"count by (cause) ({per_election('timestamp', '[$__range] @ end()')}"
+                      f" <= time() > time() - $__interval_ms / 1000) or 0 * {TOTAL}")
+
+# A member's own index leaps when it catches up, so this is the slope of the highest one.
+COMMIT = "kuberaft_raft_commit_index{%}"
+COMMIT_RATE = (f"clamp_min(max({COMMIT}) - max({COMMIT} offset $__rate_interval), 0)"
+               f" / (max(timestamp({COMMIT})) - max(timestamp({COMMIT} offset $__rate_interval)) > 0)")
+
+
+def rate(labels: str, selector: str) -> str:
+    return f"sum by ({labels}) (rate({selector}[$__rate_interval]))"
+
+
+def quantile(share: float, labels: str, histogram: str, matchers: str = "%") -> str:
+    buckets = rate(f"{labels}, le" if labels else "le", f"{histogram}_bucket{{{matchers}}}")
+    return f"histogram_quantile({share}, {buckets})"
+
+
+# Probes are not clients, and calls of the JSON gateway count as gRPC. KuberaftRequestsFailing has the same matchers.
+HTTP_ROUTES = '%, route!~"/livez|/readyz|/health|/metrics|/v3/.*"'
+HTTP = f"kuberaft_http_requests_total{{{HTTP_ROUTES}}}"
+HTTP_FAILED = f'kuberaft_http_requests_total{{{HTTP_ROUTES}, code=~"429|499|5.."}}'
+GRPC = 'grpc_server_handled_total{%, grpc_type="unary"}'
+# These wait for another client, so it is normal that they take long or are cancelled.
+WAITING = '"Lock|Campaign"'
+GRPC_FAILED = (f'grpc_server_handled_total{{%, grpc_type="unary", grpc_method!~{WAITING},'
+               ' grpc_code=~"Canceled|DataLoss|DeadlineExceeded|Internal|ResourceExhausted|Unavailable"}')
+REQUESTS = f"sum(rate({HTTP}[$__rate_interval]) or rate({GRPC}[$__rate_interval]))"
+FAILED_SHARE = f"sum(rate({HTTP_FAILED}[$__rate_interval]) or rate({GRPC_FAILED}[$__rate_interval])) / ({REQUESTS} > 0)"
+
+
+def usage(used: str, limit: str, labels: str = "") -> str:
+    return f"max by ({labels}) (kuberaft_{used}{{%}} / (kuberaft_{limit}{{%}} > 0))"
+
+
+def archive(metric: str) -> str:
+    return f"kuberaft_archive_{metric}{{%}}"
+
+
+def archive_age(event: str) -> str:
+    return f"time() - max({archive(f'{event}_timestamp_seconds')} > 0)"
+
+
+def while_following(metric: str) -> str:
+    return f'max({at_leader(metric)}) and on () kuberaft_follow_phase{{%, phase=~"shadow|forwarding|promoting|aborting"}} == 1'
