@@ -1,11 +1,13 @@
-"""The dashboard's queries, in a Prometheus on this machine that finds and scrapes the pods through the API server."""
+"""The dashboard's queries, in a Prometheus on this machine that scrapes the pods through the API server."""
 
+import json
 import shutil
 import tempfile
 from contextlib import closing
+from pathlib import Path
 
-from cluster import MEMBERS, OPS_PORT, RELEASE, SET, Cluster, names
-from dashboard.prometheus import Json, Prometheus, View
+from cluster import OPS_PORT, RELEASE, SET, Cluster, names
+from dashboard.prometheus import Prometheus, View
 from environment import Missing
 from harness.process import Processes
 from rows import Test, expect, row
@@ -14,22 +16,15 @@ DELETIONS = 10
 SCRAPE_S = 30
 
 
-def scrape_job(cluster: Cluster) -> Json:
-    """Labels the pods as the ServiceMonitor does, so a replaced pod has new series."""
-    proxy = f"127.0.0.1:{cluster.proxy.port}"
-    fixed = {"__address__": proxy, "namespace": cluster.namespace, "release": RELEASE, "service": f"{SET}-peers"}
-    return {
-        "kubernetes_sd_configs": [{"role": "pod", "api_server": f"http://{proxy}", "namespaces": {"names": [cluster.namespace]},
-                                   "selectors": [{"role": "pod", "label": MEMBERS}]}],
-        "relabel_configs": [
-            {"source_labels": ["__meta_kubernetes_pod_container_port_number"], "regex": str(OPS_PORT), "action": "keep"},
-            {"source_labels": ["__address__"], "target_label": "instance"},
-            {"source_labels": ["__meta_kubernetes_pod_name"], "target_label": "pod"},
-            {"source_labels": ["pod"], "target_label": "__metrics_path__",
-             "replacement": f"/api/v1/namespaces/{cluster.namespace}/pods/$1:{OPS_PORT}/proxy/metrics"},
-            *({"target_label": label, "replacement": value} for label, value in fixed.items()),
-        ],
-    }
+def write_targets(cluster: Cluster, file: Path) -> None:
+    """Labels the pods as the ServiceMonitor does, so a replaced pod has new series. Debian's Prometheus cannot discover pods."""
+    targets = [{"targets": [f"127.0.0.1:{cluster.proxy.port}"], "labels": {
+        "__metrics_path__": f"/api/v1/namespaces/{cluster.namespace}/pods/{name}:{OPS_PORT}/proxy/metrics",
+        "namespace": cluster.namespace, "release": RELEASE, "service": f"{SET}-peers", "pod": name,
+        "instance": f"{pod.found['status']['podIP']}:{OPS_PORT}"}} for name, pod in cluster.pods().items()]
+    draft = file.with_suffix(".new")
+    draft.write_text(json.dumps(targets))
+    draft.replace(file)
 
 
 def term(cluster: Cluster) -> int:
@@ -43,7 +38,10 @@ def elections_counted(test: Test) -> str:
         raise Missing("needs prometheus on PATH")
     cluster = test.cluster
     with tempfile.TemporaryDirectory(prefix="kuberaft-dashboard-") as folder, closing(Processes(folder)) as processes:
-        prometheus = Prometheus(processes, SCRAPE_S, scrape_job(cluster))
+        targets = Path(folder, "targets", "pods.json")
+        targets.parent.mkdir()
+        write_targets(cluster, targets)
+        prometheus = Prometheus(processes, SCRAPE_S, {"file_sd_configs": [{"files": [str(targets)]}]})
         prometheus.await_scrape(*names(3))
         first_term = term(cluster)
         view = View(prometheus)
@@ -54,6 +52,7 @@ def elections_counted(test: Test) -> str:
             cluster.delete(leader.name)
             cluster.wait_replaced({leader.name: leader.uid})
             cluster.settle(3)
+            write_targets(cluster, targets)
         prometheus.await_scrape(*names(3))
         cluster.until("the dashboard to name the leader", lambda: view.latest("Leader") == {cluster.leader(): 1})
         history = view.history()
