@@ -1,6 +1,7 @@
 """What Helm does with the chart as a whole: a rollback to the previous release, and an install by a parent chart."""
 
 import contextlib
+import json
 import os
 import shutil
 import tempfile
@@ -10,6 +11,7 @@ from cluster import CHART, RELEASE, ROOT, SET, STUCK_S, Failed, command, pod_nam
 from documented import block
 from environment import Missing
 from harness.commands import go
+from load import judge
 from rows import expect, row
 from rows_pods import wipe
 from rows_upgrade import images, is_rolled_out
@@ -101,6 +103,14 @@ def roll_back_too_late(test, old):
     return f"stops at {pod}, {measured.round}"
 
 
+def read_back(load):
+    """Finishes the load, with time to read and delete the writes of several rollouts on a busy machine."""
+    status, body = load.request("POST", "/finish", timeout=3 * STUCK_S)
+    expect(status == 200, f"the load does not finish: {status} {body[:500]!r}")
+    judge(json.loads(body))
+    load.remove()
+
+
 @row(is_fresh=True)
 def helm_rollback(test):
     """From the previous release: upgrade, lose a volume, `helm rollback`, upgrade; then finalize, and roll back too late."""
@@ -127,7 +137,7 @@ def helm_rollback(test):
     cluster.wait_for("the finalization", is_finalized)
     late = roll_back_too_late(test, old)
     roll(test, "third-upgrade", cluster.image, *upgrade)
-    test.load.finish()
+    read_back(test.load)
     cluster.purge()
     return f"back to {RELEASED} with a replaced volume, and forward again; after finalizing, a rollback {late}"
 
