@@ -14,7 +14,7 @@ VARIABLES = CLUSTER | intervals(300, 60)
 
 def series(metric: str, instance: str, values: object, **labels: object) -> Json:
     """Returns a series in promtool's notation, or a constant one. The pod's name is the first letter of the instance."""
-    name = metric if metric in ("up", "process_start_time_seconds") else f"kuberaft_{metric}"
+    name = metric if metric in ("up", "process_start_time_seconds", "etcd_server_is_learner") else f"kuberaft_{metric}"
     pairs = ",".join(f'{key}="{value}"' for key, value in (CLUSTER | {"instance": instance, "pod": instance[0]} | labels).items())
     return {"series": f"{name}{{{pairs}}}", "values": values if isinstance(values, str) else f"{values}x10"}
 
@@ -50,6 +50,8 @@ CASES: dict[str, tuple[list[Json], Json]] = {
         [*member("a", 9, tolerance=1), *member("b", 9), *member("c", 10), election(10, 400)], {"Leader": {'pod="b"': 1}}),
     "a cut-off candidate has the highest term": (
         [*member("a", 9, tolerance=0), *member("b", 9), *member("c", 50, has_leader=0)], {"Leader": {'pod="a"': 1}, "Health": 2}),
+    "a learner does not make up for a voter": (
+        [*member("a", 9, tolerance=1), *member("b", 9), *member("d", 9), series("etcd_server_is_learner", "d", 1)], {"Health": 2}),
     "no quorum, next to another cluster": (
         [*member("c", 9, has_leader=0), election(9, 400), *member("x", 9, tolerance=1, release="other")],
         {"Leader": {'pod="No leader"': 0}, "Failure tolerance": -1, "Health": 1}),

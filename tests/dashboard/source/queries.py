@@ -17,11 +17,12 @@ def at_leader(metric: str) -> str:
     return f"{metric}{{%}} and on (instance) topk(1, {CLAIMS})"
 
 
+LED_VOTERS = f"sum({HAS_LEADER} unless on (pod) etcd_server_is_learner{{%}} == 1)"
 VOTERS = "max(kuberaft_raft_voters{%} and kuberaft_raft_has_leader{%} == 1)"
 REPORTED_TOLERANCE = f"max({at_leader('kuberaft_raft_failure_tolerance')})"
 # Until a new leader is scraped, the members that follow it stand in for its report. -1 is an outage.
-TOLERANCE = f"{REPORTED_TOLERANCE} or clamp_min(sum({HAS_LEADER}) - floor({VOTERS} / 2) - 1, 0) or 0 * max(up{{%}}) - 1"
-DEGRADED = f"sum({HAS_LEADER}) < {VOTERS} or {REPORTED_TOLERANCE} < floor(({VOTERS} - 1) / 2)"
+TOLERANCE = f"{REPORTED_TOLERANCE} or clamp_min({LED_VOTERS} - floor({VOTERS} / 2) - 1, 0) or 0 * max(up{{%}}) - 1"
+DEGRADED = f"{LED_VOTERS} < {VOTERS} or {REPORTED_TOLERANCE} < floor(({VOTERS} - 1) / 2)"
 HEALTH = f"2 * group({DEGRADED}) or 1 + 2 * max(kuberaft_raft_has_leader{{%}}) or 0 * max(up{{%}})"
 # Each series of a pod is one process, and each change within a series another.
 RESTARTS = "sum by (pod) (changes(process_start_time_seconds{%}[$__range]) + 1) - 1"
