@@ -136,7 +136,9 @@ async fn look(args: &StatusFlags, rollout: Option<&StatefulSetRollout>) -> Resul
         }
     }
     let answers = ask_all(args).await?;
-    Ok(answers.iter().find_map(unready).map_or(Look::Ready(answers), Look::Missing))
+    // Only a release enables authentication by itself. Elsewhere, a script waits in order to do that next.
+    let missing = answers.iter().find_map(|answer| unready(answer).or_else(|| rollout.and(closed(answer))));
+    Ok(missing.map_or(Look::Ready(answers), Look::Missing))
 }
 
 /// That the nodes that answered are not of one cluster, and which is of which; `None` if they are.
@@ -160,6 +162,12 @@ fn unready(answer: &EndpointStatus) -> Option<String> {
         (None, error) => error.clone().unwrap_or_default(),
     };
     Some(format!("{}: {why}", answer.endpoint))
+}
+
+/// Why a ready member still refuses all keys.
+fn closed(answer: &EndpointStatus) -> Option<String> {
+    let why = "the declared users are not applied yet; see `kubectl get events`";
+    answer.extras.awaits_auth.then(|| format!("{}: {why}", answer.endpoint))
 }
 
 /// Asks all endpoints, or with `--members` the members that the first one with an answer knows of.

@@ -38,7 +38,7 @@ export interface Status {
   archive?: { age_ms: number; interval_ms: number; last_index: number; base_time_ms: number | null };
   /** Absent on an ordinary cluster. */
   follow?: Follow;
-  /** Absent until the member has caught up, and at older members. */
+  /** Absent until the member has the cluster's state, and at older members. */
   rollback?: { possible: boolean; summary: string };
 }
 

@@ -284,6 +284,7 @@ fn table(report: &SnapshotReport) -> String {
         ("KEYS", about.keys.to_string()),
         ("RECORDS", format!("{}, including history and leases", totals.records)),
         ("DIGEST", about.state_hash.clone()),
+        ("NEEDS", format!("feature level {}", about.configuration.feature_level)),
     ]);
     rows.extend(removed.iter().map(|file| ("REMOVED", file.display().to_string())));
     let rows = rows.into_iter().map(|(name, value)| [name.to_owned(), value]);

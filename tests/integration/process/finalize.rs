@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use crate::harness::{Cluster, Node, succeed, until};
+use crate::harness::{Cluster, Node, fail, succeed, until};
 
 const OLD: &str = "--feature-level=7";
 const NEW: &str = "--feature-level=1000";
@@ -50,7 +50,7 @@ fn window_start(node: &Node) -> u64 {
     until("the window is stored", || {
         let notes: Value =
             serde_json::from_slice(&std::fs::read(node.data().join("data/notes")).ok()?).unwrap();
-        notes["window"]["running"]["since_unix_ms"].as_u64()
+        notes["notes"]["window"]["running"]["since_unix_ms"].as_u64()
     })
 }
 
@@ -76,7 +76,15 @@ fn an_upgrade_can_be_rolled_back_until_an_administrator_finalizes_it() {
     roll(&mut cluster, &[OLD]);
     roll(&mut cluster, &[NEW, "--finalize-after=manual"]);
     all_say(&cluster, 7, "until an administrator finalizes");
-    assert!(window_start(&cluster.nodes[0]) > began);
+    until("the window has begun anew", || (window_start(&cluster.nodes[0]) > began).then_some(()));
+
+    cluster.nodes.iter_mut().for_each(Node::kill);
+    cluster.nodes[0].start();
+    cluster.nodes[0].gives_reason("no leader is known");
+    assert!(cluster.nodes[0].fetch("/v1/status").1.contains("unless the upgrade was finalized"));
+    cluster.nodes[1..].iter_mut().for_each(Node::start);
+    cluster.ready();
+    all_say(&cluster, 7, "until an administrator finalizes");
 
     let follower = cluster.other(cluster.leader());
     let address = cluster.nodes[follower].client.address();
@@ -101,4 +109,32 @@ fn released_levels_rise_at_once_and_new_ones_when_the_time_is_up() {
 #[test]
 fn a_new_cluster_starts_at_the_highest_level() {
     all_say(&Cluster::start_with(1, &[NEW, "--finalize-after=manual"]), 1000, "is not possible");
+}
+
+#[test]
+fn a_damaged_time_does_not_close_the_window() {
+    let mut cluster = Cluster::start_with(1, &[OLD]);
+    roll(&mut cluster, &[NEW]);
+    let node = &mut cluster.nodes[0];
+    let began = window_start(node).to_string();
+    node.stop();
+    let path = node.data().join("data/notes");
+    std::fs::write(&path, std::fs::read_to_string(&path).unwrap().replace(&began, "1")).unwrap();
+    node.start();
+    node.ready();
+    all_say(&cluster, 7, "possible for another 23 hours");
+}
+
+#[test]
+fn a_backup_of_a_later_version_is_not_restored() {
+    let cluster = Cluster::start_with(1, &[NEW]);
+    let directory = cluster.directory.path();
+    cluster.insist(&["snapshot", "save", "backup"], &[]);
+    let mut bytes = std::fs::read(directory.join("backup")).unwrap();
+    let at = bytes.windows(11).position(|text| text == b"level\":1000").unwrap();
+    bytes[at + 10] = b'1';
+    std::fs::write(directory.join("backup"), bytes).unwrap();
+    let told = fail(directory, &["snapshot", "restore", "backup", "--name=1", "--data-dir=new"], 1);
+    assert!(told.contains("needs feature level 1001"), "{told}");
+    assert!(!directory.join("new/data").exists());
 }

@@ -174,3 +174,47 @@ fn an_archive_of_the_last_release_is_continued_through_an_upgrade() {
     }
     assert_eq!(restored(directory, &["--to-revision=3"]), "a b");
 }
+
+#[test]
+#[ignore = "needs the build of the last release; scripts/test --long runs it"]
+fn a_rollback_finds_all_that_was_written_meanwhile_in_the_formats_of_the_last_release() {
+    let mut cluster = start_released(&["--replace-after=2s"]);
+    let directory = &cluster.directory.path().to_owned();
+    let wrapper = cluster.nodes[0].wrapper.clone();
+    for at in 0..3 {
+        let node = &mut cluster.nodes[at];
+        // The new version makes the last directory.
+        if at == 2 {
+            node.kill_and_empty()
+        } else {
+            node.stop()
+        }
+        node.wrapper.clear();
+        node.flags.push("--feature-level=1000".into());
+        node.start();
+        cluster.ready();
+    }
+    let mut process = archiver(&cluster, &[]);
+    archived(&cluster, 1, &[]);
+    let value = "large".repeat(1000);
+    cluster.insist(&["put", "meanwhile", &value], &[]);
+    archived(&cluster, 2, &[]);
+    process.terminate();
+    cluster.insist(&["snapshot", "save", "backup"], &[]);
+
+    for at in 0..3 {
+        let node = &mut cluster.nodes[at];
+        node.stop();
+        node.flags.pop();
+        node.wrapper.clone_from(&wrapper);
+        node.start();
+        cluster.ready();
+        assert_eq!(cluster.nodes[at].fetch("/get?key=meanwhile"), (200, value.clone()));
+    }
+    converge(&cluster);
+    for source in ["backup", "archive"] {
+        let mut export = Command::new(wrapper.last().unwrap());
+        let output = export.current_dir(directory).args(["export", "--from", source]).output().unwrap();
+        assert!(String::from_utf8_lossy(&output.stdout).contains(&value), "{source}: {output:?}");
+    }
+}

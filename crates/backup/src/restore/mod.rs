@@ -110,6 +110,16 @@ impl<'a> OpenBackup<'a> {
         let Self { file, mut reader } = self;
         let failed = |error| RestoreError::file(file, error);
         let about = reader.about().clone();
+        let needed = about.configuration.feature_level;
+        if !kuberaft_core::internal::is_supported(needed) {
+            let why = format!(
+                "snapshot {} needs feature level {needed}, and this version supports {}: restore it with a newer version, or \
+                 choose a backup from before the upgrade was finalized",
+                file.display(),
+                crate::raft::FEATURE_LEVEL
+            );
+            return Err(io::Error::new(io::ErrorKind::Unsupported, why).into());
+        }
         let (node_id, cluster_id) = (NodeId(random()?), new_cluster_id()?);
         let plan = refound(&RefoundingSource {
             node_id,

@@ -26,9 +26,12 @@ pub struct StatusExtras {
     /// What the store holds.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub usage: Option<StoreUsage>,
-    /// Absent until the member has caught up.
+    /// Absent until the member has the cluster's state.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rollback: Option<RollbackReport>,
+    /// Keys are refused until authentication is enabled in this cluster.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub awaits_auth: bool,
 }
 
 /// Returns the node's whole status.

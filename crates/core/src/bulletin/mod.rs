@@ -16,7 +16,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 pub use self::elections::{Election, Elections};
-pub use self::window::{Finalization, TEST_LEVEL, permitted_level};
+pub use self::window::{Finalization, TEST_LEVEL, is_supported, permitted_level};
 use self::window::{WindowClock, WindowPeer, WindowReport};
 use crate::raft::Configuration;
 use crate::raft::internal::Succession;

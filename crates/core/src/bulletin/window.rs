@@ -7,12 +7,19 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use crate::raft::FEATURE_LEVEL;
 use crate::types::FeatureLevel;
 
 /// Above every real level, and without features of its own. Tests of upgrades give it to `--feature-level`.
 pub const TEST_LEVEL: FeatureLevel = FeatureLevel(1000);
 /// Released versions raise the levels up to this one at once.
 const IMMEDIATE_LEVEL: FeatureLevel = FeatureLevel(7);
+
+/// Returns whether this program can run at `level`.
+#[must_use]
+pub fn is_supported(level: FeatureLevel) -> bool {
+    level <= FEATURE_LEVEL || level == TEST_LEVEL
+}
 
 /// When the cluster's level will rise to this member's.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -98,6 +98,12 @@ impl Service {
         self.known().mentioned.clone().or_else(|| is_closed.then(|| AccessError::NotEnabledYet.to_string()))
     }
 
+    /// Whether keys are refused until authentication is enabled here. A follower cannot enable it: it has its source's users.
+    pub(crate) fn awaits_auth(&self) -> bool {
+        let is_own = self.handle().is_ok_and(|replica| !replica.access().access().follow().is_passive());
+        self.auth.settings.is_required && is_own && !self.is_auth_enabled()
+    }
+
     /// Another member from the directory, or this node itself.
     #[must_use]
     pub fn find(&self, status: &ReplicaStatus, id: NodeId) -> Option<MemberAddress> {

@@ -34,10 +34,20 @@ pub fn facts(service: &Service) -> Arc<ClusterFacts> {
 }
 
 impl Service {
-    /// Returns whether a rollback is possible. A member that has not caught up may have missed the finalization.
+    /// Returns whether a rollback is possible, once this node has the cluster's state.
     pub(crate) fn rollback(&self) -> Option<RollbackReport> {
-        let level = self.handle().ok().filter(|_| self.has_caught_up())?.feature_level();
-        Some(describe(level, self.settings.feature_level, facts(self).finalization))
+        self.check_state().ok()?;
+        let may_be_stale = !self.has_caught_up();
+        let level = self.handle().ok()?.feature_level();
+        let own = self.settings.feature_level;
+        if may_be_stale && level < own {
+            let summary = format!(
+                "A rollback to a version with feature level {level} is possible, unless the upgrade was finalized while this \
+                 member was down."
+            );
+            return Some(RollbackReport { possible: true, summary, finalizes_in_s: None });
+        }
+        Some(describe(level, own, facts(self).finalization))
     }
 
     /// Raises the cluster to its members' level, and returns the index of the configuration that has it.
@@ -81,7 +91,9 @@ fn describe(cluster: FeatureLevel, own: FeatureLevel, finalization: Finalization
         _ if cluster >= own => (String::new(), None),
         Finalization::Unscheduled => ("; not all members are known to be upgraded".into(), None),
         Finalization::Manual => (" until an administrator finalizes the upgrade".into(), None),
-        Finalization::Overdue | Finalization::Due => (" only until all members respond".into(), Some(0)),
+        // The silent member may have a longer window.
+        Finalization::Overdue => (" at least until all members respond".into(), None),
+        Finalization::Due => (", but the upgrade is about to become final".into(), Some(0)),
         Finalization::After(left) => {
             let seconds = left.as_secs();
             let time = match seconds {

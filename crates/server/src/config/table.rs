@@ -8,7 +8,7 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use clap::value_parser;
-use kuberaft_core::internal::TEST_LEVEL;
+use kuberaft_core::internal::{TEST_LEVEL, is_supported};
 
 use super::cluster::InitialCluster;
 use super::definition::{Definition, address, boolean, choice, duration, list, path, size, text, value};
@@ -553,7 +553,7 @@ impl Setting {
 
 fn known_level(text: &str) -> Result<FeatureLevel, String> {
     let level = text.parse().ok().map(FeatureLevel);
-    let known = level.filter(|level| *level <= raft::FEATURE_LEVEL || *level == TEST_LEVEL);
+    let known = level.filter(|level| is_supported(*level));
     known.ok_or_else(|| format!("expected 0 to {}, or {TEST_LEVEL} for tests", raft::FEATURE_LEVEL))
 }
 

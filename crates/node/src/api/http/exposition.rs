@@ -32,6 +32,8 @@ const OF_STATE: &[&str] = &[
     "etcd_debugging_mvcc_keys_total",
     "etcd_mvcc_db_total_size_",
     "kuberaft_auth_enabled",
+    "kuberaft_follow_lag_",
+    "kuberaft_follow_phase",
     "kuberaft_follow_verified_revision",
     "kuberaft_kv_bytes",
     "kuberaft_kv_compact_revision",
@@ -111,7 +113,9 @@ fn of_cluster(service: &Service) -> ClusterMetrics {
             }
         }
     }
-    if let (Some(rollback), Ok(replica)) = (service.rollback(), service.handle()) {
+    if service.has_caught_up()
+        && let (Some(rollback), Ok(replica)) = (service.rollback(), service.handle())
+    {
         let gauge = |value: u64| i64::try_from(value).unwrap_or(i64::MAX);
         metrics.feature_level.with_label_values(NO_LABELS).set(gauge(replica.feature_level().0));
         metrics.rollback_possible.with_label_values(NO_LABELS).set(rollback.possible.into());

@@ -7,6 +7,7 @@ use std::time::Duration;
 use crate::metrics::{Histogram, IntCounter, IntCounterVec, Metrics};
 use crate::service::RequestClass;
 use axum::http::{Method, StatusCode};
+use tokio::time::Instant;
 
 /// The routes, as the `route` label names them.
 #[derive(Clone, Copy, Debug)]
@@ -113,10 +114,10 @@ impl fmt::Display for Route {
     }
 }
 
-/// The codes that are sent; any other counts as the last.
-const CODES: [&str; 18] = [
+/// The codes that are sent, and 499 for a request that its client abandoned; any other counts as the last.
+const CODES: [&str; 19] = [
     "200", "400", "401", "403", "404", "405", "409", "410", "412", "413", "415", "417", "421", "422", "429",
-    "503", "504", "500",
+    "499", "503", "504", "500",
 ];
 
 /// The routes for keys and leases.
@@ -134,7 +135,7 @@ impl RequestMetrics {
     pub(super) fn new(metrics: &Metrics) -> Self {
         // `rate()` misses whatever a series has counted before its first scrape, so these start at zero.
         for route in DATA_ROUTES {
-            for code in ["200", "429", "500", "503", "504"] {
+            for code in ["200", "429", "499", "500", "503", "504"] {
                 metrics.http_requests_total.with_label_values(&[ROUTES[route as usize], code]);
             }
         }
@@ -145,6 +146,10 @@ impl RequestMetrics {
         }
     }
 
+    pub(super) fn begin(&self, route: Route, started: Instant) -> PendingRequest<'_> {
+        PendingRequest { metrics: self, route, started, outcome: None }
+    }
+
     /// Counts one answered request.
     pub(super) fn observe(&self, route: Route, status: StatusCode, duration: Duration) {
         let code = CODES.iter().position(|code| *code == status.as_str()).unwrap_or(CODES.len() - 1);
@@ -153,5 +158,42 @@ impl RequestMetrics {
             .get_or_init(|| self.total.with_label_values(&[ROUTES[route], CODES[code]]))
             .inc();
         self.durations[route].observe(duration.as_secs_f64());
+    }
+}
+
+/// A request in progress. The server drops it if its client resets the stream, and it then counts as 499.
+pub(super) struct PendingRequest<'a> {
+    metrics: &'a RequestMetrics,
+    route: Route,
+    started: Instant,
+    outcome: Option<(StatusCode, Duration)>,
+}
+
+impl PendingRequest<'_> {
+    pub(super) fn finish(mut self, status: StatusCode, duration: Duration) {
+        self.outcome = Some((status, duration));
+    }
+}
+
+impl Drop for PendingRequest<'_> {
+    fn drop(&mut self) {
+        let abandoned = || (StatusCode::from_u16(499).expect("it has three digits"), self.started.elapsed());
+        let (status, duration) = self.outcome.unwrap_or_else(abandoned);
+        self.metrics.observe(self.route, status, duration);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_request_counts_once_also_if_it_is_abandoned() {
+        let metrics = Metrics::new();
+        let requests = RequestMetrics::new(&metrics);
+        requests.begin(Route::Txn, Instant::now()).finish(StatusCode::OK, Duration::ZERO);
+        drop(requests.begin(Route::Txn, Instant::now()));
+        let count = |code| metrics.http_requests_total.with_label_values(&["/v1/txn", code]).get();
+        assert_eq!(["200", "499", "500"].map(count), [1, 1, 0]);
     }
 }

@@ -306,6 +306,7 @@ async fn measure(
 ) -> Response<Body> {
     let (started, method, (mut parts, body)) =
         (Instant::now(), request.method().clone(), request.into_parts());
+    let pending = shared.requests.begin(route, started);
     // The gateway checks for itself, and refuses as etcd does.
     let checked = if matches!(route, Route::Gateway) {
         Ok(false)
@@ -338,7 +339,7 @@ async fn measure(
         }
     };
     let (response, duration) = (answer.unwrap_or_else(IntoResponse::into_response), started.elapsed());
-    shared.requests.observe(route, response.status(), duration);
+    pending.finish(response.status(), duration);
     if let Some(class) = route.class(&method) {
         let has_failed =
             response.status().is_server_error() || response.status() == StatusCode::TOO_MANY_REQUESTS;

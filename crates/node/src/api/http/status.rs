@@ -35,7 +35,8 @@ pub(super) fn status(service: &Service, request: &Request) -> HttpResult {
         [&metrics.kv_keys, &metrics.kv_bytes, &metrics.kv_history_bytes, &metrics.kv_quota_bytes]
             .map(|gauge| gauge.get().unsigned_abs());
     let status = report(service).0;
-    let extras = StatusExtras { usage: Some(usage), rollback: service.rollback() };
+    let extras =
+        StatusExtras { usage: Some(usage), rollback: service.rollback(), awaits_auth: service.awaits_auth() };
     Ok(json(&FullStatus { status, extras }))
 }
 

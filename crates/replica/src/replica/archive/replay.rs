@@ -8,7 +8,7 @@ use bytes::Bytes;
 use super::{ArchiveError, ArchivePage, StateStamp};
 use crate::kv::internal::{StateRecord, StateView, WallTime};
 use crate::kv::{Row, Store};
-use crate::raft::{ApplyInput, Committed, Entry, FEATURE_LEVEL};
+use crate::raft::{ApplyInput, Committed, Entry};
 use crate::replica::internal::BatchApply;
 use crate::replica::snapshot::file::{FileError, SnapshotReader};
 use crate::replica::snapshot::{Cut, PendingLoads};
@@ -203,7 +203,7 @@ impl PageReplay for Replay {
         let next = self.apply.applied().next();
         if cluster_id != self.cluster_id {
             return Err(ArchiveError::Foreign(cluster_id));
-        } else if level > FEATURE_LEVEL && level != kuberaft_core::internal::TEST_LEVEL {
+        } else if !kuberaft_core::internal::is_supported(level) {
             return Err(ArchiveError::Level(level));
         } else if first > next {
             return Err(ArchiveError::Gap(next, first.prev()));

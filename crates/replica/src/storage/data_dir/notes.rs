@@ -4,20 +4,35 @@
 use std::path::Path;
 
 use kuberaft_core::internal::Notes;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
 use super::overtaken::{read, write};
 use crate::storage::StorageError;
 
 const NOTES: &str = "notes";
 
+#[derive(Serialize, Deserialize)]
+struct StoredNotes {
+    crc: u32,
+    /// Untyped, because the checksum also covers the fields of later versions.
+    notes: Value,
+}
+
 /// Returns the notes in `root`, or empty ones if they are missing or unreadable.
 #[must_use]
 pub fn recorded_notes(root: &Path) -> Notes {
-    let notes = read(&root.join("data").join(NOTES)).unwrap_or_else(|_| {
-        tracing::warn!("cannot read the file data/{NOTES}; taking its content from the other members");
-        None
-    });
-    notes.unwrap_or_default()
+    let Some(stored) = read::<StoredNotes>(&root.join("data").join(NOTES)).transpose() else {
+        return Notes::default();
+    };
+    // With a wrong digit in its time, a cluster of one would finalize an upgrade at once.
+    let intact = stored.ok().filter(|stored| stored.crc == checksum(&stored.notes));
+    intact.and_then(|stored| serde_json::from_value(stored.notes).ok()).unwrap_or_else(|| {
+        tracing::warn!(
+            "ignoring the file data/{NOTES}, which is damaged or unreadable; it will be written anew"
+        );
+        Notes::default()
+    })
 }
 
 /// Replaces the notes in `root`, durably.
@@ -25,5 +40,10 @@ pub fn recorded_notes(root: &Path) -> Notes {
 /// # Errors
 /// [`StorageError::Disk`].
 pub fn record_notes(root: &Path, notes: &Notes) -> Result<(), StorageError> {
-    write(&root.join("data"), NOTES, notes)
+    let notes = serde_json::json!(notes);
+    write(&root.join("data"), NOTES, &StoredNotes { crc: checksum(&notes), notes })
+}
+
+fn checksum(notes: &Value) -> u32 {
+    crc32c::crc32c(notes.to_string().as_bytes())
 }

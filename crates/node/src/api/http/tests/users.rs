@@ -221,12 +221,14 @@ async fn a_node_that_requires_authentication_serves_no_key_before_it_is_enabled(
         assert_eq!(server.call(method, target, &[], &[]).await.code(503), "auth_required", "{target}");
     }
     assert_eq!(server.get("/readyz").await.status, 200, "or a rolling upgrade could not finish");
+    assert_eq!(server.get("/v1/status").await.json()["awaits_auth"], true);
     server
         .service
         .apply_declaration(&crate::api::http::desired_access(&declaration(&["root", "a"])).unwrap())
         .await
         .unwrap();
     put(&mut server.client_of("a"), "a/k").await.unwrap();
+    assert_eq!(server.get("/v1/status").await.json().get("awaits_auth"), None);
 }
 
 #[derive(Clone, Default)]
