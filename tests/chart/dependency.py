@@ -82,6 +82,11 @@ def check_collisions(helm):
             problem(f"{helm}: the names collide in release {release} with {values}")
         except Refused as error:
             expect(f"advice in {error}", f"another {advice}" in str(error), True)
+    try:
+        render(helm, {"meta": {}, "meta-leader": {}})
+        problem(f"{helm}: two Services have one name")
+    except Refused as error:
+        expect(f"advice in {error}", "another fullnameOverride" in str(error), True)
     render(helm, {"meta": {}, "events": {"fullnameOverride": "events"}}, release="meta-events")
     render(helm, {"meta": {}, "events": {}}, "--is-upgrade", release="a" * 48)
 

@@ -3,7 +3,10 @@ Renders nothing. Two copies of the chart in one release can get the same names, 
 so long that they are truncated. Their pods would then mix. Dependencies share nothing but `.Release`, so each records its names there.
 */}}
 {{- if include "kuberaft.isDependency" . }}
-{{- $names := dict (print "the name " (include "kuberaft.fullname" .)) "fullnameOverride" }}
+{{- $names := dict }}
+{{- range $suffix := list "" "-peers" "-leader" "-archive" }}
+{{- $_ := set $names (print "the name " (include "kuberaft.fullname" $) $suffix) "fullnameOverride" }}
+{{- end }}
 {{- $_ := set $names (print "the label app.kubernetes.io/name=" (include "kuberaft.name" .)) "nameOverride" }}
 {{- if .Values.backup.enabled }}
 {{- $_ := set $names (print "the CronJob " (include "kuberaft.backup" .)) "fullnameOverride" }}
