@@ -185,9 +185,9 @@ fn a_rollback_finds_all_that_was_written_meanwhile_in_the_formats_of_the_last_re
         let node = &mut cluster.nodes[at];
         // The new version makes the last directory.
         if at == 2 {
-            node.kill_and_empty()
+            node.kill_and_empty();
         } else {
-            node.stop()
+            node.stop();
         }
         node.wrapper.clear();
         node.flags.push("--feature-level=1000".into());

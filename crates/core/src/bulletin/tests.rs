@@ -119,9 +119,9 @@ fn every_election_counts_once_through_restarts_and_lost_volumes() {
         let mut trio = Trio::new();
         for crashes in 1..40 {
             if draw() == 0 {
-                trio.replace(draw())
+                trio.replace(draw());
             } else {
-                trio.restart(draw())
+                trio.restart(draw());
             }
             let from = trio.leader.to_string();
             trio.elect(draw());
