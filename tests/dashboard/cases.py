@@ -51,7 +51,8 @@ CASES: dict[str, tuple[list[Json], Json]] = {
     "a cut-off candidate has the highest term": (
         [*member("a", 9, tolerance=0), *member("b", 9), *member("c", 50, has_leader=0)], {"Leader": {'pod="a"': 1}, "Health": 2}),
     "a learner does not make up for a voter": (
-        [*member("a", 9, tolerance=1), *member("b", 9), *member("d", 9), series("etcd_server_is_learner", "d", 1)], {"Health": 2}),
+        [*member("a", 9, tolerance=1), *member("b", 9), *member("d", 9), series("etcd_server_is_learner", "d", 1)],
+        {"Health": 2}),
     "no quorum, next to another cluster": (
         [*member("c", 9, has_leader=0), election(9, 400), *member("x", 9, tolerance=1, release="other")],
         {"Leader": {'pod="No leader"': 0}, "Failure tolerance": -1, "Health": 1}),
