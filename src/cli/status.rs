@@ -7,7 +7,7 @@ use std::time::Duration;
 use clap::Args;
 use console::Style;
 use indicatif::{BinaryBytes, HumanCount};
-use kuberaft_types::internal::{Column, Table};
+use kuberaft_types::internal::{Column, Finding, Severity, Table};
 use serde::Serialize;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
@@ -16,7 +16,7 @@ use super::client::{ClientFlags, block_on, unless_interrupted, with_likely_cause
 use super::outcome::Outcome;
 use super::output::{Layout, Output};
 use super::{CliError, print, terminal};
-use crate::client::internal::{StatusExtras, full_status};
+use crate::client::internal::{QuotaUsage, StatusExtras, full_status};
 use crate::client::{Client, ClientError, Endpoint, StatusReport};
 use crate::config::Span;
 use crate::k8s::{RolloutProgress, StatefulSetRollout};
@@ -35,6 +35,10 @@ pub(super) struct StatusFlags {
     /// Query every member of the cluster, instead of only the endpoints
     #[arg(long)]
     members: bool,
+
+    /// Also list what is unwise in production, such as missing backups or TLS
+    #[arg(long)]
+    advice: bool,
 
     /// Wait up to this long for every endpoint to become ready
     #[arg(long, value_name = "DURATION")]
@@ -70,7 +74,7 @@ pub(super) fn run(args: &StatusFlags) -> Result<(), CliError> {
         },
     };
     let printed = match args.output.layout() {
-        Layout::Table => print::text(&table(&answers)),
+        Layout::Table => print::text(&(table(&answers) + &health(&answers, args.advice).unwrap_or_default())),
         Layout::Json => print::json(&answers),
     };
     if let Some(several) = several_clusters(&answers) {
@@ -233,7 +237,7 @@ fn table(answers: &[EndpointStatus]) -> String {
     const HEADINGS: [&str; 8] = ["ENDPOINT", "NAME", "ROLE", "TERM", "LEADER", "COMMIT", "APPLIED", "HEALTH"];
     let columns = HEADINGS.map(|heading| Column::left(Style::new().bold().apply_to(heading).to_string()));
     let rows: Vec<_> =
-        answers.iter().filter_map(|answer| Some(row(&answer.endpoint, answer.status.as_ref()?))).collect();
+        answers.iter().filter_map(|answer| Some(row(answer, answer.status.as_ref()?))).collect();
     // A table of no rows says nothing.
     let mut text = if rows.is_empty() { String::new() } else { Table::new(columns, rows).to_string() };
     for answer in answers {
@@ -259,22 +263,53 @@ fn rollback(answers: &[EndpointStatus]) -> Option<String> {
 
 /// Describes the store, as the most up-to-date node has it.
 fn summary(answers: &[EndpointStatus]) -> Option<String> {
-    let known = answers.iter().filter_map(|answer| answer.status.as_ref().zip(answer.extras.usage));
-    let (status, usage) = known.max_by_key(|(status, _)| status.applied_index)?;
-    let quota = (usage.bytes * 100).checked_div(usage.quota_bytes).map_or_else(String::new, |percent| {
-        let style = match percent {
-            ..80 => Style::new().green(),
-            80..100 => Style::new().yellow(),
-            _ => Style::new().red(),
-        };
-        format!(
-            " of the {} quota ({})",
-            BinaryBytes(usage.quota_bytes),
-            style.apply_to(format!("{percent}%"))
-        )
-    });
+    let known = answers.iter().filter_map(|answer| Some((answer.status.as_ref()?, answer.extras.usage?, &answer.extras.quota)));
+    let (status, usage, fuller) = known.max_by_key(|(status, ..)| status.applied_index)?;
+    // Older members report only this one.
+    let total = QuotaUsage { name: "quota".into(), flag: "--quota-bytes".into(), bytes: usage.bytes, quota_bytes: usage.quota_bytes };
+    let quota = fuller.as_ref().unwrap_or(&total);
+    let style = match quota.percent() {
+        ..80 => Style::new().green(),
+        80..100 => Style::new().yellow(),
+        _ => Style::new().red(),
+    };
+    let mut size = BinaryBytes(usage.bytes).to_string();
+    if quota.flag != total.flag {
+        size = format!("{size}; {}", BinaryBytes(quota.bytes));
+    }
+    if quota.quota_bytes > 0 {
+        let [name, flag] = [&quota.name, &quota.flag].map(|text| terminal::escaped(text.as_bytes()));
+        let percent = style.apply_to(format!("{}%", quota.percent()));
+        size = format!("{size} of the {} {name} ({percent}), set by {flag}", BinaryBytes(quota.quota_bytes));
+    }
     let (keys, plural) = (HumanCount(usage.keys), if usage.keys == 1 { "" } else { "s" });
-    Some(format!("\nRevision {}, {keys} key{plural}, {}{quota}\n", status.revision, BinaryBytes(usage.bytes)))
+    Some(format!("\nRevision {}, {keys} key{plural}, {size}\n", status.revision))
+}
+
+/// Shows the cluster's health in the words of the node that is best placed to know.
+fn health(answers: &[EndpointStatus], lists_advice: bool) -> Option<String> {
+    let known = answers.iter().filter_map(|answer| answer.status.as_ref().zip(answer.extras.health.as_ref()));
+    let (_, health) = known.max_by_key(|(status, _)| (status.leader.is_some(), status.term, status.role == "leader"))?;
+    let plain = |text: &str| styled(&Style::new(), text);
+    let colour = |severity| match severity {
+        Some(Severity::Critical) => Style::new().red(),
+        Some(Severity::Warning) => Style::new().yellow(),
+        Some(Severity::Advice) => Style::new().cyan(),
+        None => Style::new().green(),
+    };
+    let mut lines = vec![format!("\n{}: {}", styled(&colour(health.severity).bold(), &health.headline), plain(&health.summary))];
+    let (shown, hidden): (Vec<_>, Vec<_>) = health.findings.iter().partition(|finding| lists_advice || finding.severity != Severity::Advice);
+    for Finding { severity, summary, advice, detail, runbook, .. } in shown {
+        lines.push(format!("{}: {}", styled(&colour(Some(*severity)), severity.as_str()), plain(summary)));
+        lines.push(format!("  {}", plain(advice)));
+        lines.extend((!detail.is_empty()).then(|| format!("  Detail: {}", plain(detail))));
+        lines.push(format!("  {}", styled(&Style::new().dim(), runbook)));
+    }
+    if !hidden.is_empty() {
+        let plural = if hidden.len() == 1 { "" } else { "s" };
+        lines.push(format!("--advice lists {} suggestion{plural} for production.", hidden.len()));
+    }
+    Some(lines.join("\n") + "\n")
 }
 
 /// Styles text from a server. `console` leaves out the colours unless standard output is a terminal that wants them.
@@ -282,17 +317,19 @@ fn styled(style: &Style, text: &str) -> String {
     style.apply_to(terminal::escaped(text.as_bytes())).to_string()
 }
 
-fn row(endpoint: &str, status: &StatusReport) -> [String; 8] {
+fn row(answer: &EndpointStatus, status: &StatusReport) -> [String; 8] {
     let leader = status.leader.as_ref();
     let leader = leader.map(|leader| leader.name.clone().unwrap_or_else(|| leader.node_id.to_string()));
     let plain = Style::new();
-    let (health, colour) = match (status.healthy, status.reasons.is_empty()) {
+    let mut findings = answer.extras.health.iter().flat_map(|health| &health.findings);
+    let is_named = findings.any(|finding| finding.subject == status.name && finding.severity != Severity::Advice);
+    let (health, colour) = match (status.healthy, status.reasons.is_empty() && !is_named) {
         (true, true) => ("ok", Style::new().green()),
         (true, false) => ("warning", Style::new().yellow()),
         (false, _) => ("not ready", Style::new().red()),
     };
     [
-        endpoint.to_owned(),
+        answer.endpoint.clone(),
         styled(&plain, &status.name),
         styled(&if status.role == "leader" { Style::new().cyan() } else { Style::new() }, &status.role),
         status.term.to_string(),

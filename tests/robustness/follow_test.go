@@ -242,6 +242,7 @@ func (m *migration) sourceRequests(r *round) []model.EtcdRequest {
 		}
 	}
 	fences := map[uint64]bool{}
+	leases := leasesOfPuts{}
 	for _, e := range committed {
 		if e.GetType() != raftpb.EntryNormal {
 			continue
@@ -257,6 +258,7 @@ func (m *migration) sourceRequests(r *round) []model.EtcdRequest {
 		if len(fences) > 0 || request.Alarm != nil || request.AuthStatus != nil || request.AuthUserList != nil || request.AuthRoleList != nil {
 			e.Data = nil
 		}
+		leases.note(request.Txn)
 	}
 	if len(fences) == 0 {
 		r.problem("etcd is not fenced at the end")
@@ -267,5 +269,33 @@ func (m *migration) sourceRequests(r *round) []model.EtcdRequest {
 	require.NoError(r.t, errors.Join(log.Save(newest, committed), log.Close()))
 	requests, err := report.PersistedRequests(r.lg, []string{applied})
 	require.NoError(r.t, err)
+	leases.restore(requests)
 	return requests
+}
+
+// leasesOfPuts holds what the suite's reader omits: the lease of a put inside a transaction, which is how a follower forwards
+// every put. The traffic never repeats a value, so key and value identify a put.
+type leasesOfPuts map[model.PutOptions]int64
+
+func (l leasesOfPuts) note(txn *pb.TxnRequest) {
+	for _, op := range slices.Concat(txn.GetSuccess(), txn.GetFailure()) {
+		if put := op.GetRequestPut(); put.GetLease() != 0 {
+			l[model.PutOptions{Key: string(put.Key), Value: model.ToValueOrHash(string(put.Value))}] = put.Lease
+		}
+	}
+}
+
+func (l leasesOfPuts) restore(requests []model.EtcdRequest) {
+	for _, request := range requests {
+		if request.Txn == nil {
+			continue
+		}
+		for _, ops := range [][]model.EtcdOperation{request.Txn.OperationsOnSuccess, request.Txn.OperationsOnFailure} {
+			for i := range ops {
+				if lease, ok := l[ops[i].Put]; ok {
+					ops[i].Put.LeaseID = lease
+				}
+			}
+		}
+	}
 }

@@ -124,7 +124,7 @@ pub enum SaveError {
     #[error(transparent)]
     Store(#[from] StoreError),
     /// Every endpoint was asked in vain.
-    #[error("no node provided a snapshot; check --endpoints\n  {}", lines(.0))]
+    #[error("no node provided a snapshot{}\n  {}", likely_cause(.0), lines(.0))]
     NoNode(Vec<(Endpoint, SnapshotRefusal)>),
     /// The node stopped sending.
     #[error("the snapshot was interrupted: no data for {0:?}; nothing was saved")]
@@ -169,6 +169,21 @@ pub enum SnapshotRefusal {
     /// It was silent.
     #[error("no response within {0:?}")]
     Timeout(Duration),
+}
+
+fn likely_cause(refusals: &[(Endpoint, SnapshotRefusal)]) -> &'static str {
+    let problems = refusals.iter().filter_map(|(_, refusal)| match refusal {
+        SnapshotRefusal::Client(ClientError::Problem(problem)) => Some(problem),
+        _ => None,
+    });
+    if problems.clone().any(|problem| matches!(&*problem.code, "no_leader" | "no_quorum") && problem.reason.is_none()) {
+        ", because there is no quorum. `snapshot save FILE --consistency stale` saves a member's own state, which may lack \
+         the latest writes"
+    } else if problems.count() == 0 {
+        "; check --endpoints"
+    } else {
+        ""
+    }
 }
 
 fn lines(refusals: &[(Endpoint, SnapshotRefusal)]) -> String {

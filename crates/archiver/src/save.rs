@@ -10,7 +10,8 @@ use http_body_util::BodyExt;
 use crate::backup::{
     ArchiveStore, Backup, Keyring, Retention, Sealer, archive_bases, backups_in, verify_chunks,
 };
-use crate::client::{ClientError, Endpoint};
+use crate::client::internal::snapshot_within;
+use crate::client::{ClientError, Consistency, Endpoint};
 use crate::connection::ClusterAccess;
 use crate::error::{SaveError, SnapshotRefusal, StoreError};
 use crate::file::{FileTarget, Partial};
@@ -23,6 +24,8 @@ use crate::store::ShelfStore;
 
 /// A node may pause its snapshot for so long, whatever the time limit of its first word is.
 const PIECE_TIMEOUT_MIN: Duration = Duration::from_secs(30);
+/// A node that waits for a leader until the deadline gets this long to say so.
+const REFUSAL_TIME: Duration = Duration::from_secs(1);
 
 /// A snapshot that is where it was to go.
 pub struct Saved {
@@ -113,13 +116,14 @@ pub async fn prune(
 /// No node provides a whole snapshot, or the sink fails.
 pub async fn download(
     access: &ClusterAccess,
+    consistency: Consistency,
     sink: &mut SnapshotSink,
     keyring: &Keyring,
     observer: &dyn ArchiveObserver,
 ) -> Result<(), SaveError> {
     let mut refusals = Vec::new();
     for endpoint in &access.endpoints {
-        match tokio::time::timeout(access.timeout, ask(access, endpoint, observer.wants_size())).await {
+        match tokio::time::timeout(access.timeout + REFUSAL_TIME, ask(access, endpoint, consistency, observer.wants_size())).await {
             Ok(Ok((body, bytes))) => {
                 let timeout = access.timeout.max(PIECE_TIMEOUT_MIN);
                 return receive(body, bytes, sink, keyring.sealer(), timeout, observer).await;
@@ -135,11 +139,13 @@ pub async fn download(
 async fn ask(
     access: &ClusterAccess,
     endpoint: &Endpoint,
+    consistency: Consistency,
     wants_size: bool,
 ) -> Result<(hyper::body::Incoming, Option<u64>), ClientError> {
     let mut client = access.dial(endpoint).await?;
     let usage = if wants_size { client.status_and_usage().await?.1 } else { None };
-    let body = client.with_credentials(access.credentials.clone()).snapshot().await?.into_body();
+    let mut client = client.with_credentials(access.credentials.clone());
+    let body = snapshot_within(&mut client, consistency, access.timeout).await?.into_body();
     Ok((body, usage.map(|usage| usage.bytes + usage.history_bytes)))
 }
 

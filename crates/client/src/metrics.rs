@@ -186,7 +186,24 @@ metrics! {
 /// For the other crates of the workspace. Not part of the API.
 #[doc(hidden)]
 pub mod internal {
-    use super::{Encoder, GaugeVec, IntCounterVec, IntGaugeVec, Make, Registry, TextEncoder};
+    use std::time::Duration;
+
+    use prometheus::core::Collector;
+
+    use super::{Encoder, GaugeVec, IntCounterVec, IntGaugeVec, Make, Metrics, Registry, TextEncoder};
+
+    /// Returns the use of each certificate that is loaded, and the Unix time of its expiry.
+    #[must_use]
+    pub fn certificate_expiries(metrics: &Metrics) -> Vec<(String, Duration)> {
+        let families = metrics.tls_certificate_expiry_seconds.collect();
+        let series = families.iter().flat_map(prometheus::proto::MetricFamily::get_metric);
+        let expiries = series.filter_map(|one| {
+            let name = one.get_label().first()?.value();
+            let seconds = metrics.tls_certificate_expiry_seconds.with_label_values(&[name]).get();
+            Some((name.to_owned(), Duration::from_secs(seconds.try_into().ok()?)))
+        });
+        expiries.collect()
+    }
 
     metrics! {
         /// What all members agree on. It is filled anew for each scrape, and a vector that was not set has no series.
@@ -194,6 +211,8 @@ pub mod internal {
         elections_total: IntCounterVec = "kuberaft_cluster_elections_total", "Elections won in the whole cluster, by cause; survives restarts", ["cause"];
         election_timestamp_seconds: GaugeVec = "kuberaft_election_timestamp_seconds", "Unix time of each of the cluster's last 16 elections", ["term", "from", "to", "cause"];
         election_leaderless_seconds: GaugeVec = "kuberaft_election_leaderless_seconds", "Time from the old leader's last message to each of those elections", ["term", "from", "to", "cause"];
+        health_state: IntGaugeVec = "kuberaft_health_state", "1 for the cluster's state, as this member sees it", ["state"];
+        health_finding: IntGaugeVec = "kuberaft_health_finding", "1 for each finding; `subject` is a member's name, or empty for the cluster", ["code", "severity", "subject", "summary"];
         feature_level: IntGaugeVec = "kuberaft_cluster_feature_level", "The cluster's feature level";
         rollback_possible: IntGaugeVec = "kuberaft_rollback_possible", "1 while the previous version can run in this cluster";
         finalize_timestamp_seconds: IntGaugeVec = "kuberaft_upgrade_finalize_timestamp_seconds", "Unix time at which the upgrade becomes final, while that is scheduled";

@@ -7,6 +7,7 @@
 mod bulletin;
 #[cfg_attr(clippy, deprecated = "kept for released programs; the product uses the internal item")]
 mod compat;
+mod health;
 pub mod kv;
 pub mod membership;
 pub mod plant;
@@ -21,4 +22,5 @@ use kuberaft_types::types;
 #[doc(hidden)]
 pub mod internal {
     pub use super::bulletin::*;
+    pub use super::health::*;
 }

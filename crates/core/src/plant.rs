@@ -378,7 +378,7 @@ const ACCESS_BUGS: [(AccessPlant, &str, &str); 5] = [
 /// For the other crates of the workspace. Not part of the API.
 #[doc(hidden)]
 pub mod internal {
-    /// A bug in the state on disk.
+    /// A bug in the state on disk, or in the treatment of a sick member.
     #[derive(Clone, Copy, Debug, PartialEq, Eq)]
     pub enum StatePlant {
         /// Values are collected by a view that no durable checkpoint covers.
@@ -387,9 +387,21 @@ pub mod internal {
         CollectHistory,
         /// Apply takes a value that is not cached for an empty one.
         OutcomeDependsOnCache,
+        /// A checkpoint covers entries that the log has not flushed.
+        CheckpointAheadOfLog,
+        /// A sick leader takes any voter for its successor.
+        HandOverToSick,
+        /// A slow leader hands over however recent the last transfer is.
+        TransfersWithoutPause,
     }
 
     impl StatePlant {
+        /// Returns whether this bug is the one that is planted.
+        #[must_use]
+        pub fn is_in(self, planted: super::Planted) -> bool {
+            super::Planted::POSSIBLE && planted == self.planted()
+        }
+
         /// Plants this bug; nothing, if that is not [`Planted::POSSIBLE`](super::Planted::POSSIBLE).
         #[must_use]
         pub fn planted(self) -> super::Planted {
@@ -398,7 +410,7 @@ pub mod internal {
     }
 }
 
-const STATE_BUGS: [(StatePlant, &str, &str); 3] = [
+const STATE_BUGS: [(StatePlant, &str, &str); 6] = [
     (
         StatePlant::CollectHistory,
         "collect-history",
@@ -414,6 +426,9 @@ const STATE_BUGS: [(StatePlant, &str, &str); 3] = [
         "collect-ahead-of-checkpoint",
         "Values are collected although the durable checkpoint still needs them",
     ),
+    (StatePlant::CheckpointAheadOfLog, "checkpoint-ahead-of-log", "A checkpoint covers entries that the log has not flushed"),
+    (StatePlant::HandOverToSick, "hand-over-to-sick", "A sick leader hands over to a member that is sick too"),
+    (StatePlant::TransfersWithoutPause, "transfers-without-pause", "Leaders that are slow from leading hand over without a pause"),
 ];
 
 /// The bug that is planted, if any. Handed down with the settings of each part, so that it is no global switch.

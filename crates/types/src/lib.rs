@@ -4,6 +4,7 @@ mod backoff;
 #[cfg(feature = "fuzzing")]
 #[doc(hidden)]
 pub mod fuzz_input;
+mod health;
 mod names;
 mod table;
 pub mod types;
@@ -12,6 +13,7 @@ pub mod types;
 #[doc(hidden)]
 pub mod internal {
     pub use crate::backoff::Backoff;
+    pub use crate::health::{Finding, HealthReport, Severity};
     pub use crate::names::{on_one_line, shown_name};
     pub use crate::table::{Column, Table};
 }

@@ -8,12 +8,13 @@ use kuberaft_archiver::internal::{ClusterAccess, Shelf, SnapshotSink, download, 
 use kuberaft_backup::internal::Retention;
 
 use super::super::CliError;
-use super::super::client::{ClientFlags, block_on, unless_interrupted};
+use super::super::client::{ClientFlags, ReadMode, block_on, unless_interrupted};
 use super::super::file::Destination;
 use super::super::output::Output;
 use super::keys::KeyFlags;
 use super::notices::StderrObserver;
 use super::{SnapshotReport, report, table};
+use crate::client::Consistency;
 use crate::config::Span;
 
 pub(super) const OBJECT_STORES: &str =
@@ -33,6 +34,10 @@ pub(in crate::cli) struct SaveSnapshot {
     /// kuberaft-ID-20260131T120000Z.snapshot
     #[arg(long, value_name = "DIR|URL", visible_alias = "dir")]
     to: Option<PathBuf>,
+
+    /// linearizable, or stale to save the state of the first member that responds, even without a quorum
+    #[arg(long, value_enum, default_value_t, value_name = "NAME", hide_possible_values = true)]
+    consistency: ReadMode,
 
     #[command(flatten)]
     retention: RetentionFlags,
@@ -63,6 +68,11 @@ struct RetentionFlags {
 
 /// Saves a snapshot, then removes older ones, if that is asked for.
 pub(super) fn save(args: &SaveSnapshot) -> Result<(), CliError> {
+    let consistency = Consistency::from(args.consistency);
+    if consistency == Consistency::Stale && args.to.is_some() {
+        let why = "--consistency stale needs a FILE: under --to, an old state would pass for the newest backup";
+        return Err(CliError::Usage(why.to_owned()));
+    }
     block_on(async {
         let (shelf, keyring) = (args.to.as_deref().map(Shelf::at).transpose()?, args.keys.read()?);
         let destination = args.file.as_deref().map(Destination::of).transpose()?;
@@ -74,12 +84,15 @@ pub(super) fn save(args: &SaveSnapshot) -> Result<(), CliError> {
             (None, None) => return Err(CliError::Usage("pass a file, or a directory with --to".to_owned())),
         };
         let downloaded =
-            async { Ok(download(&access(&args.client)?, &mut sink, &keyring, &StderrObserver).await?) };
+            async { Ok(download(&access(&args.client)?, consistency, &mut sink, &keyring, &StderrObserver).await?) };
         if let Err(error) = unless_interrupted(downloaded).await {
             sink.abort(&StderrObserver).await;
             return Err(error);
         }
         let saved = finish(args.file.as_deref(), shelf.as_ref(), sink, &keyring, &StderrObserver).await?;
+        if consistency == Consistency::Stale {
+            note!("warning: no quorum has confirmed this backup; another member may have a later revision");
+        }
         let RetentionFlags { keep, keep_for } = args.retention;
         let removed = match &shelf {
             Some(shelf) => {

@@ -1,12 +1,16 @@
 //! For the other crates of the workspace. Not part of the API.
 
+use std::time::Duration;
+
 use bytes::Bytes;
-use hyper::Method;
+use hyper::body::Incoming;
+use hyper::{Method, Response, StatusCode};
+use kuberaft_types::internal::HealthReport;
 use serde::{Deserialize, Serialize};
 
 use super::cluster::{ClusterClient, RequestKind};
-use super::connection::{Client, ClientError, parse_json, request, status_request, timeout_parameter};
-use super::wire::{ChangeResult, StatusReport, StoreUsage};
+use super::connection::{Client, ClientError, parse_json, refused_by, request, status_request, timeout_parameter};
+use super::wire::{ChangeResult, Consistency, StatusReport, StoreUsage};
 
 /// Whether the previous version can still run in this cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -20,12 +24,39 @@ pub struct RollbackReport {
     pub finalizes_in_s: Option<u64>,
 }
 
+/// How full one of the store's quotas is.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct QuotaUsage {
+    /// For people.
+    pub name: String,
+    /// The flag that sets it.
+    pub flag: String,
+    /// What counts against it.
+    pub bytes: u64,
+    /// The limit.
+    pub quota_bytes: u64,
+}
+
+impl QuotaUsage {
+    /// Returns the used share, rounded down.
+    #[must_use]
+    pub fn percent(&self) -> u64 {
+        self.bytes.saturating_mul(100).checked_div(self.quota_bytes).unwrap_or(0)
+    }
+}
+
 /// The fields of `GET /v1/status` that the released [`StatusReport`] cannot take. Older members send none of them.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct StatusExtras {
     /// What the store holds.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub usage: Option<StoreUsage>,
+    /// The fuller of the two.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub quota: Option<QuotaUsage>,
+    /// Of the whole cluster.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub health: Option<HealthReport>,
     /// Absent until the member has the cluster's state.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rollback: Option<RollbackReport>,
@@ -41,6 +72,18 @@ pub struct StatusExtras {
 pub async fn full_status(client: &mut Client) -> Result<(StatusReport, StatusExtras), ClientError> {
     let response = client.request(status_request()?).await?;
     Ok((parse_json(&response)?, parse_json(&response)?))
+}
+
+/// As [`Client::snapshot`]. The node gives its reason within `timeout` if it cannot begin.
+///
+/// # Errors
+/// As [`Client::request`].
+pub async fn snapshot_within(client: &mut Client, consistency: Consistency, timeout: Duration) -> Result<Response<Incoming>, ClientError> {
+    // Older members refuse the parameter.
+    let stale = if consistency == Consistency::Stale { "&consistency=stale" } else { "" };
+    let target = format!("/v1/snapshot?timeout={}{stale}", timeout_parameter(Some(timeout)));
+    let response = client.send(request(Method::GET, target, Bytes::new())?).await?;
+    if response.status() == StatusCode::OK { Ok(response) } else { Err(refused_by(response).await) }
 }
 
 /// Raises the cluster to the feature level of its members.

@@ -1,7 +1,7 @@
-//! What members tell each other outside the log: the cluster's elections, and the age of the rollback window.
+//! What members tell each other outside the log: their health, the cluster's elections, and the age of the rollback window.
 //!
-//! Neither can be a log entry, because the previous version must be able to apply every entry until an upgrade is final. So each
-//! member sends all others a [`Bulletin`] every second, and keeps what it has learned in its [`Notes`]. Safety depends on neither:
+//! None can be a log entry, because the previous version must be able to apply every entry until an upgrade is final. So each
+//! member sends all others a [`Bulletin`] every second, and keeps what it has learned in its [`Notes`]. Safety depends on none:
 //! a member that loses its notes learns them again.
 #![allow(missing_docs, reason = "fields whose names say it")]
 
@@ -10,7 +10,7 @@ mod elections;
 mod tests;
 mod window;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -18,8 +18,9 @@ use serde::{Deserialize, Serialize};
 pub use self::elections::{Election, Elections};
 pub use self::window::{Finalization, TEST_LEVEL, is_supported, permitted_level};
 use self::window::{WindowClock, WindowPeer, WindowReport};
+use crate::health::{MemberConditions, Vitals};
 use crate::raft::Configuration;
-use crate::raft::internal::Succession;
+use crate::raft::internal::{ElectionCause, Succession};
 use crate::types::{FeatureLevel, Instant, NodeId, Term};
 
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -27,6 +28,7 @@ const INTERVAL: Duration = Duration::from_secs(1);
 const SHORT_INTERVAL: Duration = Duration::from_millis(50);
 /// A member whose bulletins take longer is not waited for. Those of version 0.1.0 send none.
 pub const SILENCE_MAX: Duration = Duration::from_secs(3);
+const CLOCK_LEAD_MAX_MS: u64 = 3_600_000;
 
 /// What a member tells all others.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -36,8 +38,13 @@ pub struct Bulletin {
     witnessed: Option<Election>,
     elections_digest: u32,
     /// Only while another member's digest differs.
+    #[serde(skip_serializing_if = "Option::is_none")]
     elections: Option<Elections>,
+    #[serde(skip_serializing_if = "Option::is_none")]
     window: Option<WindowReport>,
+    backup_unix_ms: Option<u64>,
+    /// The board leaves it to the caller.
+    pub health: Option<Box<(Vitals, MemberConditions)>>,
 }
 
 impl Bulletin {
@@ -60,6 +67,8 @@ pub struct Notes {
     term: Term,
     elections: Elections,
     window: WindowClock,
+    /// When any member last sent a whole backup.
+    backup_unix_ms: Option<u64>,
 }
 
 /// What a round takes into account.
@@ -68,6 +77,10 @@ pub struct BoardInput<'a> {
     pub unix_ms: u64,
     pub configuration: &'a Configuration,
     pub succession: Option<Succession>,
+    /// Members whose loss of the leadership is put down to their health.
+    pub ailing: &'a BTreeSet<NodeId>,
+    /// When this member last sent a whole backup.
+    pub backup_unix_ms: Option<u64>,
     /// The latest bulletins that are at most [`SILENCE_MAX`] old.
     pub heard: &'a BTreeMap<NodeId, Bulletin>,
     /// The level with which a member last introduced itself.
@@ -80,6 +93,7 @@ pub struct ClusterFacts {
     /// `None` until they have been compared with the others', so that their count never falls.
     pub elections: Option<Elections>,
     pub finalization: Finalization,
+    pub backup_unix_ms: Option<u64>,
 }
 
 /// The result of a round.
@@ -138,14 +152,22 @@ impl BulletinBoard {
         let is_recent = input.succession.is_some_and(|latest| input.now.since(latest.at) < SILENCE_MAX);
         self.is_compared |= is_settled && (!is_recent || input.heard.values().all(is_merged));
         let (window, finalization) = self.time_window(input);
+        let backups = input.heard.values().map(|theirs| theirs.backup_unix_ms);
+        // A time from a clock that is far ahead would stand for a recent backup until that day.
+        let is_plausible = |at: &u64| at.saturating_sub(input.unix_ms) < CLOCK_LEAD_MAX_MS;
+        let backups = backups.chain([input.backup_unix_ms, self.notes.backup_unix_ms]).flatten();
+        let backup_unix_ms = backups.filter(is_plausible).max();
+        self.notes.backup_unix_ms = backup_unix_ms;
         BoardOutput {
             bulletin: Bulletin {
                 witnessed: self.witnessed.clone(),
                 elections_digest,
                 elections: (!all_agree).then(|| elections.clone()),
                 window,
+                backup_unix_ms,
+                health: None,
             },
-            facts: ClusterFacts { elections: self.is_compared.then_some(elections), finalization },
+            facts: ClusterFacts { elections: self.is_compared.then_some(elections), finalization, backup_unix_ms },
             pause: if is_recent && !(is_settled && all_agree) { SHORT_INTERVAL } else { INTERVAL },
         }
     }
@@ -153,6 +175,8 @@ impl BulletinBoard {
     /// Records the election if this member has won it. Returns false while more is to be learned about it.
     fn follow(&mut self, input: &BoardInput<'_>, succession: Succession) -> bool {
         let Succession { term, leader, at, cause, previous } = succession;
+        let was_ailing = previous.is_some_and(|(id, _)| id != leader && input.ailing.contains(&id));
+        let cause = if was_ailing && cause != ElectionCause::Crash { ElectionCause::Health } else { cause };
         let name = |id| input.configuration.member(id).map(|member| member.name.clone());
         let age = input.now.since(at);
         let before = self.witnessed.take_if(|witnessed| witnessed.term != term);

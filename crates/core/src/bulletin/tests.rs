@@ -2,7 +2,6 @@
 
 use super::*;
 use crate::raft::Member;
-use crate::raft::internal::ElectionCause;
 use crate::random::Random;
 
 const HOUR: Duration = Duration::from_hours(1);
@@ -93,6 +92,8 @@ impl Trio {
             unix_ms: self.now.after(own.clock_ahead).0 / 1000,
             configuration: &configuration,
             succession: own.succession,
+            ailing: &BTreeSet::new(),
+            backup_unix_ms: None,
             heard: &heard,
             level_of: &|id| levels.get(&id).copied(),
         });

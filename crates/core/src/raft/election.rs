@@ -14,7 +14,7 @@ impl Raft {
             self.put_off_election(now, out);
             return;
         }
-        if !self.node.may_campaign(now) {
+        if !self.node.may_campaign(now) || self.node.leaves_election_to_others() {
             self.put_off_election(now, out);
             return;
         }

@@ -3,10 +3,10 @@
 //! The log begins behind `before`: the state covers that entry and all below it, which are committed.
 //!
 //! Invariants:
-//! - `before.index <= handed <= commit`; only what is committed and durable here is handed out.
+//! - `before.index <= handed <= commit`; only what is committed is handed out. It is durable here too, unless apply runs ahead.
 //! - `before.index <= applied`, but while a snapshot is being installed: then nothing is handed out.
 //! - `durable <= last.index`; an index above `durable` may be lost by a crash.
-//! - Every entry above `applied` is in the window, so applying never needs the disk.
+//! - Every entry above `applied` or `durable` is in the window, so applying never needs the disk.
 //! - `runs` holds `before`, then the first index of every later term, so a term look-up never needs the disk. Terms
 //!   below `before` are not known.
 
@@ -64,6 +64,8 @@ pub(super) struct Log {
     applied: LogIndex,
     /// The last entry that a snapshot covers which is not the applied state yet.
     installing: Option<LogIndex>,
+    /// Apply runs ahead of the flush while less than this is unflushed.
+    pub(super) ahead_bytes_max: usize,
 }
 
 /// Returns as many of the first entries as fit into `bytes_max`, but at least one, and their size.
@@ -119,6 +121,7 @@ impl Log {
             handed: recovered.applied,
             applied: recovered.applied,
             installing: None,
+            ahead_bytes_max: 0,
         };
         log.begin_behind(recovered.before);
         log
@@ -413,9 +416,17 @@ impl Log {
         entries
     }
 
+    /// A change of members is applied only once it is durable here, because a removal or a new feature level changes the data
+    /// directory.
+    ///
     /// A change of access is applied only once this node's disk says that it is committed. Otherwise the node could crash, and
     /// then serve stale reads by permissions and passwords that it had already withdrawn.
     fn is_held(&self, entry: &Entry) -> bool {
+        self.awaits_commit_record(entry)
+            || (self.ahead_bytes_max > 0 && entry.index > self.durable && matches!(entry.payload, Payload::Configuration(_)))
+    }
+
+    fn awaits_commit_record(&self, entry: &Entry) -> bool {
         entry.index > self.durable_commit
             && matches!(&entry.payload, Payload::Command(data) if is_access_change(data))
     }
@@ -426,7 +437,7 @@ impl Log {
             return false;
         }
         let place = usize::try_from(self.handed.next().0 - self.window_first().0).ok();
-        place.and_then(|place| self.window.get(place)).is_some_and(|next| self.is_held(next))
+        place.and_then(|place| self.window.get(place)).is_some_and(|next| self.awaits_commit_record(next))
     }
 
     /// Takes note that the latest append writes the commit index.
@@ -464,7 +475,7 @@ impl Log {
         self.applied = self.applied.max(index.min(self.handed));
         let installed = self.installing.take_if(|position| *position <= index).is_some();
         while self.window_bytes > self.cache_bytes
-            && self.window.front().is_some_and(|entry| entry.index <= self.applied)
+            && self.window.front().is_some_and(|entry| entry.index <= self.applied.min(self.durable))
         {
             if let Some(entry) = self.window.pop_front() {
                 self.window_bytes -= entry.size_bytes();
@@ -511,7 +522,7 @@ impl Log {
         assert!(*commit <= last.index, "{commit} is committed, but the log ends at {last}");
         assert!(*durable <= last.index, "{durable} is durable, but the log ends at {last}");
         assert!(
-            *handed <= *durable.max(&before.index),
+            *handed <= *durable.max(&before.index) || self.ahead_bytes_max > 0,
             "{handed} is handed to apply, but {durable} is durable and a snapshot covers {before}"
         );
         match self.installing {

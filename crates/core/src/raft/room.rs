@@ -22,7 +22,7 @@ use crate::types::{Instant, LogIndex, NodeId};
 
 /// Election timeouts without a commit after which a follower with a low disk uses its reserve. By then, the leader knows of that disk.
 const STALL_TIMEOUTS: u32 = 2;
-/// Elections that a node with a low disk leaves to the others.
+/// Elections that a sick node, or one with a low disk, leaves to the others.
 const ELECTIONS_SKIPPED: u32 = 2;
 
 /// How much of its reserve a low disk still has.
@@ -50,6 +50,8 @@ pub struct DiskRoom {
     pub closed_through: LogIndex,
     /// Members whose disks are low, as far as this node knows.
     pub low_peers: BTreeSet<NodeId>,
+    /// Members that lead only if no other can. This node may be one.
+    pub sick: BTreeSet<NodeId>,
     /// Returns whether a command adds no keys or leases. Commands are opaque to the core.
     pub frees_space: fn(&Bytes) -> bool,
 }
@@ -62,6 +64,7 @@ impl Default for DiskRoom {
             surplus_through: LogIndex(0),
             closed_through: LogIndex(0),
             low_peers: BTreeSet::new(),
+            sick: BTreeSet::new(),
             frees_space: |_| false,
         }
     }
@@ -162,6 +165,15 @@ impl Node {
 
     pub(super) fn note_skipped_election(&mut self) {
         self.room.skipped_elections = self.room.skipped_elections.saturating_add(1);
+    }
+
+    pub(super) fn is_sick(&self, id: NodeId) -> bool {
+        self.room.disk.sick.contains(&id)
+    }
+
+    /// Whether this node is sick, and still gives the others time to win.
+    pub(super) fn leaves_election_to_others(&self) -> bool {
+        self.is_sick(self.id) && self.room.skipped_elections < ELECTIONS_SKIPPED && !self.other_voters().is_empty()
     }
 
     /// Whether a node with a low disk stands for election because no other one has won. Without a leader, nobody could delete.

@@ -70,7 +70,8 @@ impl Default for Settings {
             batch_entries: 256,
             batch_bytes: 256 << 10,
             append_bytes_max: 1 << 20,
-            window_messages: 64,
+            // A follower with a slow disk acknowledges a second late, and its clients need the entries meanwhile.
+            window_messages: 512,
             window_bytes: 4 << 20,
             cache_bytes: 8 << 20,
             uncommitted_bytes_max: 64 << 20,

@@ -17,11 +17,13 @@ pub enum ElectionCause {
     Timeout,
     /// No leader was seen since the start.
     Start,
+    /// The leader was sick. The bulletins tell, not the core.
+    Health,
 }
 
 impl ElectionCause {
     /// Every cause.
-    pub const ALL: [Self; 4] = [Self::HandOver, Self::Crash, Self::Timeout, Self::Start];
+    pub const ALL: [Self; 5] = [Self::HandOver, Self::Crash, Self::Timeout, Self::Start, Self::Health];
 
     /// Returns its label in metrics.
     #[must_use]
@@ -31,6 +33,7 @@ impl ElectionCause {
             Self::Crash => "crash",
             Self::Timeout => "timeout",
             Self::Start => "start",
+            Self::Health => "health",
         }
     }
 }

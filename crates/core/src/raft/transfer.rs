@@ -96,7 +96,7 @@ impl Leading<'_> {
         }
     }
 
-    /// Of the others that answer and that `can_lead` accepts, the one whose log is furthest.
+    /// Of the others that answer and that `can_lead` accepts, the one whose log is furthest. Sick ones come last.
     pub(super) fn furthest_voter(&self, now: Instant, can_lead: impl Fn(NodeId) -> bool) -> Option<NodeId> {
         let timeout = self.node.election_timeout();
         let able = self
@@ -104,7 +104,7 @@ impl Leading<'_> {
             .progress
             .iter()
             .filter(|(id, progress)| progress.is_active(now, timeout) && can_lead(**id));
-        able.rev().max_by_key(|(_, progress)| progress.match_index).map(|(id, _)| *id)
+        able.rev().max_by_key(|(id, progress)| (!self.node.is_sick(**id), progress.match_index)).map(|(id, _)| *id)
     }
 
     /// Transfers leadership to `to`, because a change leaves this leader out.

@@ -43,6 +43,17 @@ impl DiskHealth {
     }
 }
 
+/// Lets apply run up to a window ahead of the flush. The caller must keep checkpoints at or below [`settled_index`].
+pub fn apply_ahead_of_flush(raft: &mut Raft) {
+    raft.node.log.ahead_bytes_max = raft.node.settings.window_bytes;
+}
+
+/// Returns the last entry that is both committed and durable here.
+#[must_use]
+pub fn settled_index(raft: &Raft) -> LogIndex {
+    raft.node.log.commit().min(raft.node.log.durable())
+}
+
 impl Raft {
     /// Looks whether the own disk hangs: a leader then lets another one lead.
     pub(super) fn watch_disk(&mut self, now: Instant, out: &mut Vec<Effect>) {
@@ -56,6 +67,10 @@ impl Raft {
         }
         let leads = matches!(self.role, Role::Leader(_));
         if leads && !self.node.settings.rules.may_lead_on_stalled_disk(&self.node.other_voters()) {
+            // This spares the others their election timeout.
+            if let Some(mut leading) = self.leading() {
+                leading.hand_over(now, out);
+            }
             self.become_follower(now, self.node.hard_state.term, None, "own disk stalls", out);
         }
     }
@@ -92,8 +107,8 @@ impl Raft {
 }
 
 impl Leading<'_> {
-    /// A leader without space asks a voter that holds its whole log to take over, another one each time, once in an
-    /// election timeout.
+    /// A leader without space, or with a stalled log, asks a voter that holds its whole log to take over, another one each time,
+    /// once in an election timeout.
     pub(super) fn hand_over(&mut self, now: Instant, out: &mut Vec<Effect>) {
         let asked = self.node.trouble.handed_over;
         if asked.is_some_and(|(at, _)| now.since(at) < self.node.election_timeout()) {
@@ -113,6 +128,8 @@ impl Leading<'_> {
             .progress
             .iter()
             .filter(|(id, progress)| is_voter(id) && holds_all(progress))
+            // A sick member with space is still better than a leader that refuses writes.
+            .filter(|(id, _)| self.node.is_space_low() || !self.node.is_sick(**id))
             .map(|(id, _)| *id)
             .collect();
         let next = able.iter().find(|id| asked.is_none_or(|(_, before)| **id > before));

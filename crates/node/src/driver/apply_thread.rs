@@ -3,6 +3,7 @@
 use std::sync::mpsc::{Receiver, RecvError};
 use std::time::{Duration, Instant};
 
+use kuberaft_core::internal::Stage;
 use tokio::sync::watch;
 
 use super::checkpoint::ChangesIn;
@@ -166,6 +167,7 @@ pub(super) fn run(
     let waiting = metrics.queue_length.with_label_values(&["checkpoint"]);
     let meter = MutexMeter::new(metrics, "store");
     let mut history = HistoryWatch::new(metrics);
+    let timer = &room.timers()[Stage::Apply];
     while let Ok(job) = next_job(&mut apply, &jobs) {
         let started = Instant::now();
         let has_entries = job.inputs.iter().any(|input| matches!(input, ApplyInput::Entries(_)));
@@ -179,7 +181,8 @@ pub(super) fn run(
         }
         let (mut out, is_tick) = (BatchOutput::default(), job.inputs.is_empty());
         let held = (!loads).then(|| meter.hold(()));
-        apply.apply_batch(job.inputs, &mut out).map_err(ApplyError::into_cause::<ReplicaFailure>)?;
+        let applied = timer.time(|| apply.apply_batch(job.inputs, &mut out), |_| has_entries);
+        applied.map_err(ApplyError::into_cause::<ReplicaFailure>)?;
         drop(held);
         if loads {
             tracing::info!(keys = apply.store().len(), took = ?started.elapsed(), "loaded a snapshot");
@@ -211,7 +214,7 @@ pub(super) fn run(
             .send_if_modified(|last| std::mem::replace(last, change.checkpoint.revision) != *last || wakes);
         // The checkpoint may be waiting for the disk.
         beat.waits();
-        if !changes.send(change) {
+        if !timer.time(|| changes.send(change), |_| false) {
             return Ok(());
         }
         waiting.set(i64::try_from(changes.len()).unwrap_or(i64::MAX));

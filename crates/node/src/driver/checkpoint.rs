@@ -4,6 +4,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use crossbeam_channel::{Receiver, RecvTimeoutError, Sender, TrySendError, bounded};
+use kuberaft_core::internal::Stage;
 
 use super::clock::now;
 use super::messages::Completion;
@@ -85,7 +86,7 @@ impl ChangesIn {
         }
         self.waiting.fetch_add(bytes, Ordering::Relaxed);
         self.bytes += bytes;
-        let is_urgent = change.installed || change.view.is_some();
+        let is_urgent = change.is_urgent();
         match self.changes.try_send(change) {
             Ok(()) => {}
             Err(TrySendError::Full(change)) => {
@@ -172,11 +173,8 @@ pub(super) fn run<S: CheckpointStore>(
         let written = {
             let state = &mut *state.lock().unwrap_or_else(PoisonError::into_inner);
             let (started, before) = (std::time::Instant::now(), state.checkpoint().applied);
-            let written = if is_last {
-                checkpointer.write(state)?
-            } else {
-                checkpointer.work_on(now(), changes.take(), state)?
-            };
+            let work = || if is_last { checkpointer.write(state) } else { checkpointer.work_on(now(), changes.take(), state) };
+            let written = room.timers()[Stage::Checkpoint].time(work, |written| matches!(written, Ok(Some(position)) if *position != before))?;
             let index = state.checkpoint().applied.index;
             metrics.raft_snapshot_index.set(i64::try_from(index.0).unwrap_or(i64::MAX));
             // The tick of an idle node commits nothing.

@@ -5,6 +5,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
 use crossbeam_channel::{Sender, TrySendError};
+use kuberaft_core::internal::Stage;
 use tokio::sync::{oneshot, watch};
 
 use super::clock;
@@ -29,7 +30,7 @@ pub use crate::raft::{
     RefusalReason, RoleName, WriteOutcome,
 };
 use crate::replica::SharedStore;
-use crate::replica::archive::ArchivePage;
+use crate::replica::archive::{ArchivePage, StateStamp};
 pub use crate::replica::snapshot::file::Save;
 pub use crate::replica::turn::WriteSource;
 pub use crate::replica::{LogPage, StoreGuard, StoreSummary};
@@ -146,6 +147,9 @@ impl Handle {
         metrics: &Metrics,
     ) -> Self {
         let (requests, gathering) = (requests.queue().clone(), Arc::new(Gathering::new(requests, metrics)));
+        if let Some(cache) = &feeds.cache {
+            cache.time_reads(Arc::clone(&feeds.room.timers()[Stage::Reads]));
+        }
         Self { gathering, requests, store, revision, status, feeds }
     }
 
@@ -231,6 +235,11 @@ impl Handle {
     /// The reason; returns within twice `timeout` and a second.
     pub async fn snapshot(&self, timeout: Duration) -> Result<Save, Refusal> {
         self.read_barrier(timeout).await?;
+        self.stale_snapshot(timeout).await
+    }
+
+    /// A snapshot of whatever this node has applied.
+    pub(crate) async fn stale_snapshot(&self, timeout: Duration) -> Result<Save, Refusal> {
         let (reply, answer) = oneshot::channel();
         self.ask(Request::Cut { reply })?;
         let cut = await_answer(answer, timeout).await?;
@@ -338,6 +347,11 @@ impl Handle {
     /// The last entry that is applied. The status shows it only after the core's next turn.
     pub(crate) fn applied_index(&self) -> LogIndex {
         self.feeds.stamps.since(LogIndex(u64::MAX)).1
+    }
+
+    /// Returns the applied index, and the revision and digest at that very index.
+    pub(crate) fn applied_stamp(&self) -> Option<StateStamp> {
+        self.feeds.stamps.latest()
     }
 
     /// Whether this node leads in `term`, as of the latest turn.

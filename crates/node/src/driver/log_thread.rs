@@ -6,6 +6,7 @@ use std::sync::mpsc::Receiver;
 use std::time::Instant;
 
 use crossbeam_channel::Sender;
+use kuberaft_core::internal::Stage;
 
 use super::Send;
 use super::checkpoint::SizeGauge;
@@ -37,6 +38,7 @@ pub(super) fn run<F: Files, S: CheckpointStore>(
     let mut size_bytes = SizeGauge::new(&metrics.storage_bytes);
     size_bytes.set(log.wal().size_bytes());
     let mut surplus = None;
+    let timer = &room.timers()[Stage::Log];
     while let Ok(first) = jobs.recv() {
         let (mut inputs, mut reads, mut count) = (Vec::new(), Vec::new(), 0);
         for job in once(first).chain(jobs.try_iter()) {
@@ -56,7 +58,8 @@ pub(super) fn run<F: Files, S: CheckpointStore>(
         let mut out = LogOutput::default();
         // A disk that does not answer is found out by the core, and no restart helps against it.
         beat.waits();
-        if let Err(error) = log.handle(inputs, &mut out) {
+        let handle = || log.handle(inputs, &mut out).map(|()| out.flush.is_some_and(|flush| flush.bytes > 0));
+        if let Err(error) = timer.time(handle, |has_flushed| matches!(has_flushed, Ok(true))) {
             let _ = done.send(Completion::Event(Event::AppendFailed));
             return Err(error.into());
         }
@@ -70,7 +73,7 @@ pub(super) fn run<F: Files, S: CheckpointStore>(
         }
         beat.works(Instant::now());
         for read in reads.into_iter().filter(|read| !read.reply.is_closed()) {
-            match log.page(read.from, read.entries_max) {
+            match timer.time(|| log.page(read.from, read.entries_max), |_| false) {
                 // Who asked may have gone.
                 Ok(page) => drop(read.reply.send(Ok(page))),
                 Err(error) => tracing::warn!(%error, "cannot read log entries for display"),

@@ -36,6 +36,7 @@ mod segments_thread;
 mod shutdown;
 mod snapshots;
 mod space_thread;
+mod stages;
 mod stamps;
 mod values_thread;
 
@@ -75,6 +76,7 @@ pub mod internal {
     pub(crate) use super::launch::launch;
     pub use super::launch::{ReplicaHost, launch_on_disk};
     pub use super::space_thread::set_low_peers;
+    pub use super::stages::{sample_stages, set_sick_members};
     pub(crate) use crate::raft::internal::ElectionCause;
 }
 

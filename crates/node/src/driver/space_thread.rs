@@ -9,6 +9,7 @@ use crossbeam_channel::{Receiver, RecvTimeoutError, Sender};
 
 use super::Handle;
 use super::messages::Completion;
+use super::stages::StageTimers;
 use crate::metrics::{IntGauge, Metrics};
 use crate::raft::Event;
 use crate::raft::internal::DiskRoom;
@@ -38,9 +39,14 @@ struct RoomFacts {
     rejects_growth: AtomicBool,
     /// Peers that have refused a connection. They come this way because the released events cannot carry them.
     refused: Mutex<Vec<NodeId>>,
+    timers: StageTimers,
 }
 
 impl SharedRoom {
+    pub(super) fn timers(&self) -> &StageTimers {
+        &self.0.timers
+    }
+
     pub(super) fn change(&self, change: impl FnOnce(&mut DiskRoom)) {
         change(&mut self.0.room.lock().unwrap_or_else(PoisonError::into_inner));
         self.0.has_changed.store(true, Ordering::Release);

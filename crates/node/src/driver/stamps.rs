@@ -34,6 +34,10 @@ impl Stamps {
         (later.copied().collect(), stamps.back().map_or(LogIndex(0), |last| last.index))
     }
 
+    pub(super) fn latest(&self) -> Option<StateStamp> {
+        self.lock().back().copied()
+    }
+
     fn lock(&self) -> MutexGuard<'_, VecDeque<StateStamp>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt, stream};
+use kuberaft_core::internal::ArchiveNews;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 
@@ -34,6 +35,13 @@ pub(crate) struct ArchiveState {
     #[serde(flatten)]
     progress: ArchiveProgress,
     age_ms: u64,
+}
+
+impl ArchiveState {
+    pub(super) fn news(&self) -> ArchiveNews {
+        let ArchiveProgress { interval_ms, base_time_ms, .. } = self.progress;
+        ArchiveNews { age_ms: self.age_ms, interval_ms, has_base: base_time_ms.is_some() }
+    }
 }
 
 impl Service {

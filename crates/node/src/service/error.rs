@@ -40,6 +40,10 @@ pub enum RequestFailure {
     Source,
     /// A follower has already forwarded a write with this idempotency key.
     Forwarded,
+    /// This member cannot serve, and others can.
+    Unfit,
+    /// The same, for a write of which nothing was done.
+    WriteTurnedAway,
 }
 
 /// What kind of error it is. Each protocol has its own names and numbers for them.
@@ -129,6 +133,8 @@ impl RequestError {
         match self.failure {
             RequestFailure::Denied(refusal) => code_of(refusal),
             RequestFailure::Failed(code) => code,
+            // Released clients go on to the next member after this code.
+            RequestFailure::Unfit | RequestFailure::WriteTurnedAway => ErrorCode::NoLeader,
             // The nearest of the released codes. No released function meets a stub or a source.
             RequestFailure::Unreadable | RequestFailure::Source | RequestFailure::Forwarded => {
                 ErrorCode::Timeout

@@ -6,9 +6,10 @@ use std::time::{Duration, Instant};
 
 use kuberaft_core::internal::ClusterFacts;
 
-use super::readiness::{CodedReason, Currency, Obstacle, ReadinessFacts, obstacles};
+use super::readiness::{CodedReason, Currency, Obstacle, ReadinessFacts, STALENESS_MAX, obstacles};
+use super::remedies::{health_round, staleness};
 use super::upgrade::ConnectedLevel;
-use super::{MemberAddress, Service, VerifyToken};
+use super::{ErrorCode, MemberAddress, RequestError, RequestFailure, Service, VerifyToken};
 use crate::driver::{Handle, ReplicaStatus};
 use crate::kv::access::AccessError;
 use crate::supervision::ThreadMonitor;
@@ -131,13 +132,30 @@ impl Service {
         known.waiting.is_none() && known.had_leader.load(Ordering::Relaxed)
     }
 
-    /// Completes when this node has been without a leader for longer than an election takes.
-    pub(crate) async fn leader_lost(&self) {
+    /// Fails if a stream that requires a leader would stay silent here although one is known.
+    fn check_led(&self) -> Result<(), RequestError> {
+        self.check_fit()?;
+        // No vitals may get through, for example if this node loses all large packets.
+        let is_behind = staleness(self).is_some_and(|age| age > STALENESS_MAX)
+            && !self.reasons_where(None, |obstacle| *obstacle == Obstacle::Behind).is_empty();
+        if is_behind {
+            let error = RequestError::new(ErrorCode::NoLeader, Obstacle::Behind.to_string());
+            return Err(RequestError { failure: RequestFailure::Unfit, ..error });
+        }
+        Ok(())
+    }
+
+    /// Completes when this node has been without a leader for longer than an election takes, or cannot keep up with it.
+    pub(crate) async fn leader_lost(&self) -> RequestError {
         let mut checks = 0;
         while checks < CHECKS_WITHOUT_LEADER {
             tokio::time::sleep(LEADER_INTERVAL).await;
+            if let Err(error) = self.check_led() {
+                return error;
+            }
             checks = if self.has_leader() { 0 } else { checks + 1 };
         }
+        RequestError::new(ErrorCode::NoLeader, "no leader is known at this node")
     }
 
     /// Completes after [`Service::drain`].
@@ -201,6 +219,7 @@ impl Service {
         let running = self.running.get();
         let late = running.filter(|_| status.is_none()).map(|running| running.replica.status());
         let is_loading = running.is_some_and(|running| running.replica.store().is_none());
+        let round = health_round(self);
         let known = self.known();
         let facts = ReadinessFacts {
             waiting: waiting.as_deref(),
@@ -209,6 +228,7 @@ impl Service {
             is_loading,
             currency: running.map_or(Currency::AsOf(Duration::ZERO), |running| running.catch_up.currency()),
             lag_entries_max: self.settings.ready_lag_entries_max,
+            remedies: &round.remedies,
         };
         let mut reasons = Vec::new();
         for obstacle in obstacles(&facts).into_iter().filter(is_wanted) {

@@ -49,6 +49,7 @@ impl Service {
         shown: Vec<Keys>,
         deadline: Instant,
     ) -> Result<TxnResult, RequestError> {
+        self.check_fit_to_write()?;
         if let Action::TxnWithLease { ttl_seconds, .. } = &command.action {
             check_ttl(*ttl_seconds)?;
         }
@@ -234,6 +235,7 @@ impl Service {
         encoded: Bytes,
         deadline: Instant,
     ) -> Result<TxnResult, RequestError> {
+        self.check_fit()?;
         if encoded.len() > EARLIER_ENTRY_BYTES_MAX && self.handle()?.feature_level() < ACCESS_LEVEL {
             let detail =
                 "a member runs a version that accepts at most 3 MiB per request: upgrade all members first";
@@ -372,6 +374,7 @@ impl Service {
         deadline: Instant,
     ) -> Result<StoreGuard<'_>, RequestError> {
         if consistency == Consistency::Linearizable {
+            self.check_fit()?;
             let allowed = left(deadline)?;
             let confirmed = self.handle()?.read_barrier(allowed).await;
             if confirmed.is_err() {

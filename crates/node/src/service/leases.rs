@@ -114,6 +114,7 @@ impl Service {
             }
         } else if !allowed.is_empty() {
             let renewing = async {
+                self.check_fit()?;
                 self.running()?.leases.renew(permit.holder(), allowed, deadline).await?;
                 // The entry is applied here.
                 self.loaded_store(deadline).await

@@ -2,6 +2,9 @@
 
 use std::io;
 use std::ops::ControlFlow;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::{Stream, stream};
@@ -14,14 +17,16 @@ use super::kv::read_refused;
 use super::snapshot_slots::DownloadSlot;
 use super::time::left;
 use super::{ErrorCode, Permit, RequestError, Service};
-use crate::driver::{NextEvent, Save};
+use crate::driver::{NextEvent, Save, unix_ms};
 use crate::ledger::Holder;
 use crate::logging;
 use crate::time_slice::in_background;
-use crate::types::{ClusterId, Revision};
+use crate::types::{ClusterId, Consistency, Revision};
 
 /// Pieces that wait for the client; one has up to 256 KiB, or is one large record.
 const PIECES_AHEAD: usize = 2;
+/// An ordinary election is over by then.
+const ELECTION_PATIENCE: Duration = Duration::from_secs(3);
 
 /// Writes a state in some format, piece by piece, until the end or until the receiver breaks. True if it was the end.
 pub(crate) type WriteBackup = fn(Save, &mut dyn FnMut(Bytes) -> ControlFlow<()>) -> bool;
@@ -61,18 +66,21 @@ impl Service {
         &self,
         deadline: Instant,
     ) -> Result<Backup<impl Stream<Item = io::Result<Bytes>> + use<>>, RequestError> {
-        self.snapshot_by(&Holder::default(), NATIVE_FORMAT, deadline).await
+        self.snapshot_by(&Holder::default(), NATIVE_FORMAT, Consistency::Linearizable, deadline).await
     }
 
     async fn snapshot_by(
         &self,
         holder: &Holder,
         format: WriteBackup,
+        consistency: Consistency,
         deadline: Instant,
     ) -> Result<Backup<impl Stream<Item = io::Result<Bytes>> + use<>>, RequestError> {
         let replica = self.handle()?;
         let turn = self.snapshots.take(holder, self.settings.snapshot_pace_time, deadline).await?;
-        let save = replica.snapshot(left(deadline)?).await.map_err(read_refused)?;
+        drop(self.fresh(consistency, deadline).await?);
+        let save = replica.stale_snapshot(left(deadline)?).await.map_err(read_refused)?;
+        let health = Arc::clone(&self.health);
         let (cluster_id, revision) = (save.about().cluster_id, save.about().revision);
         let (pieces_in, pieces) = mpsc::channel(PIECES_AHEAD);
         let (end_in, end) = oneshot::channel();
@@ -80,6 +88,9 @@ impl Service {
         spawn_blocking(move || {
             // What the snapshot holds is released before its slot is free.
             let is_whole = in_background(|| send(format, save, &runtime, &pieces_in, &turn));
+            if is_whole && consistency == Consistency::Linearizable {
+                health.backup_unix_ms.store(unix_ms(), Ordering::Relaxed);
+            }
             drop(turn);
             drop(pieces_in);
             let _ = end_in.send(is_whole);
@@ -101,10 +112,16 @@ impl Service {
         &self,
         permit: &Permit,
         format: WriteBackup,
+        consistency: Consistency,
         deadline: Instant,
     ) -> Result<Backup<impl Stream<Item = io::Result<Bytes>> + use<>>, RequestError> {
-        let backup = self.snapshot_by(permit.holder(), format, deadline).await?;
+        let backup = self.snapshot_by(permit.holder(), format, consistency, deadline).await?;
         self.require_root(permit, deadline).await.map(|()| backup)
+    }
+
+    /// Returns whether this node has no quorum, and not only for the moment of an election.
+    pub(crate) async fn has_lost_quorum(&self) -> bool {
+        self.read_barrier(Instant::now() + ELECTION_PATIENCE).await.is_err() && !self.has_quorum() && self.check_fit().is_ok()
     }
 
     /// What this node observes, from behind the event of number `after` on, until the replica ends or the server stops.

@@ -15,6 +15,7 @@ mod compaction_hashes;
 mod differences;
 mod error;
 mod explain;
+mod findings;
 mod folders;
 mod follow;
 mod health;
@@ -31,6 +32,7 @@ mod permit;
 mod process_calls;
 mod queue;
 mod readiness;
+mod remedies;
 mod reservations;
 mod rule_settings;
 #[cfg(any(test, feature = "fuzzing"))]
@@ -95,6 +97,8 @@ pub mod internal {
     pub use super::catching_up::{complete_start, until_ready};
     pub use super::cluster::{HeardReports, ListenToMember};
     pub use super::error::{RequestError, RequestFailure};
+    pub use super::findings::{keep_assessing, lasting_findings, latest_conditions};
+    pub use super::remedies::{HealthRound, backup_unix_ms, health_round, note_zone_transfer, set_health_round, staleness, take_zone_transfer};
     pub use super::follow::{keep_following, set_source};
     pub use super::process_calls::ProcessCalls;
     pub use super::upgrade::{ConnectedLevel, facts, set_facts, set_levels};
@@ -168,6 +172,7 @@ pub struct Service {
     measuring: std::sync::Mutex<()>,
     directory: MemberLookup,
     known: RwLock<ProcessState>,
+    health: Arc<remedies::SharedHealth>,
     running: OnceLock<Running>,
     draining: tokio::sync::watch::Sender<bool>,
     /// Whether the node has been ready since it started.
@@ -214,6 +219,7 @@ impl Service {
             compacted_memory,
             directory,
             known: RwLock::new(ProcessState { waiting, ..ProcessState::default() }),
+            health: Arc::default(),
             running: OnceLock::new(),
             draining: tokio::sync::watch::Sender::new(false),
             has_started: tokio::sync::watch::Sender::new(false),

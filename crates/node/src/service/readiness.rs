@@ -4,14 +4,15 @@
 use std::fmt;
 use std::time::Duration;
 
+use kuberaft_core::internal::{Ailment, Remedies};
 use serde::Serialize;
 
 use crate::driver::{ReplicaStatus, RoleName};
 use crate::membership::internal::awaits_promotion;
 use crate::types::LogIndex;
 
-/// A follower is ready while it has applied all that the leader had committed this long ago. That is several rounds of
-/// [`catching_up`](super::catching_up), so one slow read does not take a member out of service.
+/// Without the others' vitals, a follower is ready while it has applied all that the leader had committed this long ago. That is
+/// several rounds of [`catching_up`](super::catching_up), so one slow read does not take a member out of service.
 pub(super) const STALENESS_MAX: Duration = Duration::from_secs(10);
 
 /// How current a running replica's state is known to be.
@@ -37,6 +38,7 @@ pub(super) struct ReadinessFacts<'a> {
     pub(super) is_loading: bool,
     pub(super) currency: Currency,
     pub(super) lag_entries_max: u64,
+    pub(super) remedies: &'a Remedies,
 }
 
 /// Why a node is not ready.
@@ -46,6 +48,7 @@ pub(super) enum Obstacle<'a> {
     Astray(&'a str),
     Loading,
     Incomplete,
+    Stalled(Ailment),
     Unapplied(u64),
     NotVoting,
     NoLeader,
@@ -69,6 +72,7 @@ pub(crate) enum ReasonCode {
     AlarmRaised,
     Fenced,
     FollowTrouble,
+    DiskStalled,
 }
 
 /// A reason for people, and its code if it has one.
@@ -81,8 +85,10 @@ pub(super) fn obstacles<'a>(facts: &ReadinessFacts<'a>) -> Vec<Obstacle<'a>> {
     found.extend(facts.astray.map(Obstacle::Astray));
     found.extend(facts.is_loading.then_some(Obstacle::Loading));
     found.extend((facts.currency == Currency::Incomplete).then_some(Obstacle::Incomplete));
+    let Remedies { unfit, is_delay_shared, .. } = *facts.remedies;
+    found.extend(unfit.filter(|ailment| *ailment != Ailment::Stuck).map(Obstacle::Stalled));
     let lag = status.commit_index.0.saturating_sub(status.applied_index.0);
-    found.extend((lag > facts.lag_entries_max).then_some(Obstacle::Unapplied(lag)));
+    found.extend((lag > facts.lag_entries_max && !is_delay_shared).then_some(Obstacle::Unapplied(lag)));
     // Whoever sees it ready may stop the next voter.
     found.extend(awaits_promotion(&status.configuration, status.node_id).then_some(Obstacle::NotVoting));
 
@@ -90,8 +96,9 @@ pub(super) fn obstacles<'a>(facts: &ReadinessFacts<'a>) -> Vec<Obstacle<'a>> {
     let is_behind = match facts.currency {
         Currency::Incomplete => false,
         Currency::Unconfirmed => true,
+        Currency::AsOf(_) if unfit.is_some() => unfit == Some(Ailment::Stuck),
         // A leader lacks no entry. An entry that is slow to apply must not make all members unready at once.
-        Currency::AsOf(age) => age > STALENESS_MAX && status.role != RoleName::Leader,
+        Currency::AsOf(age) => age > STALENESS_MAX && status.role != RoleName::Leader && !is_delay_shared,
     };
     if status.leader.is_none() {
         found.push(Obstacle::NoLeader);
@@ -119,6 +126,7 @@ impl Obstacle<'_> {
         Some(match self {
             Self::Waiting(_) | Self::Astray(_) | Self::Loading => return None,
             Self::Incomplete | Self::Behind => ReasonCode::NotCaughtUp,
+            Self::Stalled(_) => ReasonCode::DiskStalled,
             Self::Unapplied(_) => ReasonCode::Unapplied,
             Self::NotVoting => ReasonCode::NotVoting,
             Self::NoLeader => ReasonCode::NoLeader,
@@ -139,6 +147,7 @@ impl fmt::Display for Obstacle<'_> {
             Self::Waiting(why) | Self::Astray(why) => why,
             Self::Loading => super::health::LOADING,
             Self::Incomplete => "this node has not caught up with a leader since it started",
+            Self::Stalled(ailment) => ailment.as_reason(),
             Self::Unapplied(lag) => return write!(f, "{lag} committed entries are not applied yet"),
             Self::NotVoting => "this node was added as a voter, and does not vote yet",
             Self::NoLeader => "no leader is known",
@@ -146,7 +155,7 @@ impl fmt::Display for Obstacle<'_> {
             Self::Unheard => {
                 "the leader does not hear from this node: messages to the leader are not arriving"
             }
-            Self::Behind => "this node has not caught up with the leader",
+            Self::Behind => Ailment::Stuck.as_reason(),
         })
     }
 }

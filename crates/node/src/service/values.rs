@@ -1,7 +1,9 @@
 //! Loads the values of a response. An I/O thread takes those that are cached, and never waits for the disk.
 
+use kuberaft_core::internal::Ailment;
 use tokio::time::Instant;
 
+use super::remedies::health_round;
 use super::{ErrorCode, RequestError, RequestFailure, Service, long_reads};
 use crate::kv::access::Principal;
 use crate::kv::internal::{Caching, StateMachine, ValueError, load_rows};
@@ -80,6 +82,11 @@ impl Service {
         rows.retain_mut(|row| !take_cached(row));
         if rows.is_empty() {
             return Ok(());
+        }
+        if health_round(self).remedies.unfit == Some(Ailment::ReadsStalled) {
+            // Each further read would hold a thread until the disk is back.
+            let error = RequestError::new(ErrorCode::Timeout, Ailment::ReadsStalled.as_reason());
+            return Err(RequestError { failure: RequestFailure::Unreadable, ..error });
         }
         let mut cold: Vec<Row> = rows.iter().map(|row| Row::clone(row)).collect();
         let read = move |_: &dyn Fn() -> bool| Some(load_rows(&mut cold, Caching::Fill).map(|()| cold));

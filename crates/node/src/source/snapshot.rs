@@ -10,6 +10,7 @@ use kuberaft_backup::follow::FollowError;
 use kuberaft_backup::internal::EtcdSnapshot;
 use tokio::sync::Mutex;
 use tokio::task::spawn_blocking;
+use tonic::metadata::MetadataValue;
 
 use super::SourceConnection;
 use super::connection::within;
@@ -62,7 +63,10 @@ impl SourceConnection {
         let place = &self.snapshots;
         let lost = |status| self.failure(&status);
         let mut client = MaintenanceClient::new(self.channel.clone()).max_decoding_message_size(usize::MAX);
-        let mut pieces = within(PIECE_TIMEOUT, client.snapshot(self.request(SnapshotRequest {})))
+        let mut request = self.request(SnapshotRequest {});
+        // A member that is cut off would send users and passwords that may have been withdrawn since.
+        request.metadata_mut().insert("hasleader", MetadataValue::from_static("true"));
+        let mut pieces = within(PIECE_TIMEOUT, client.snapshot(request))
             .await
             .map_err(lost)?
             .into_inner();

@@ -386,7 +386,9 @@ pub(super) async fn keep_connected(target: DialTarget) {
     let log = LogLimit::default();
     loop {
         let started = Instant::now();
-        let error = stream(&target, &mut order).await.explain();
+        let failure = stream(&target, &mut order).await.silence();
+        let error = failure.why.clone();
+        target.context.directory.set_failure(target.id, failure);
         if log.allows(&error) {
             tracing::warn!(peer = target.name, node_id = %target.id, "no stream to peer: {error}");
         }

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use super::proto;
 use crate::member_urls::{AdvertisedUrls, MemberUrls, dialled};
+use crate::membership::internal::MemberSilence;
 use crate::types::{FeatureLevel, NodeId};
 
 /// Names longer than this are not kept, nor more nodes than `NODES_MAX`: peers may be wrong, not costly.
@@ -36,6 +37,7 @@ pub struct PeerDirectory(
     Arc<Mutex<BTreeMap<NodeId, Instant>>>,
     pub(super) MemberUrls,
     pub(super) Option<OnRefused>,
+    Arc<Mutex<BTreeMap<NodeId, MemberSilence>>>,
 );
 
 impl PeerDirectory {
@@ -67,12 +69,22 @@ impl PeerDirectory {
     }
 
     pub(super) fn set_connected(&self, id: NodeId, is_connected: bool) {
+        self.4.lock().unwrap_or_else(PoisonError::into_inner).remove(&id);
         let mut since = self.1.lock().unwrap_or_else(PoisonError::into_inner);
         if is_connected {
             since.insert(id, Instant::now())
         } else {
             since.remove(&id)
         };
+    }
+
+    pub(super) fn set_failure(&self, id: NodeId, failure: MemberSilence) {
+        let mut failures = self.4.lock().unwrap_or_else(PoisonError::into_inner);
+        // Those of present members come back with their next attempt.
+        if failures.len() >= NODES_MAX {
+            failures.clear();
+        }
+        failures.insert(id, failure);
     }
 
     /// Adds the URLs that this node advertises.
@@ -111,10 +123,16 @@ impl PeerDirectory {
     }
 }
 
+/// Returns why there is no stream to `id`.
+#[must_use]
+pub fn last_failure(directory: &PeerDirectory, id: NodeId) -> Option<MemberSilence> {
+    directory.4.lock().unwrap_or_else(PoisonError::into_inner).get(&id).cloned()
+}
+
 /// A directory that advertises this node's `urls`, and records those of the others there.
 #[must_use]
 pub fn directory_of(urls: MemberUrls) -> PeerDirectory {
-    PeerDirectory(Arc::default(), Arc::default(), urls, None)
+    PeerDirectory(Arc::default(), Arc::default(), urls, None, Arc::default())
 }
 
 /// A clone of `directory` with which the dialling tasks report each peer that refuses connections just after its stream broke.

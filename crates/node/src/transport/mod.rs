@@ -55,7 +55,7 @@ pub use snapshot_sender::{OnSnapshotEnd, StillLeads};
 /// For the other crates of the workspace; not part of the API.
 #[doc(hidden)]
 pub mod internal {
-    pub use super::directory::{directory_of, reporting_refusals};
+    pub use super::directory::{directory_of, last_failure, reporting_refusals};
     pub use super::elsewhere::watch_with;
     pub use super::peers::{heard_bulletins, post_bulletin};
     pub use super::reports::member_reports;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use tokio::sync::{Notify, watch};
@@ -18,7 +18,8 @@ use crate::metrics::{IntCounter, Metrics};
 use crate::raft::Message;
 use crate::replica::snapshot::Cut;
 use crate::supervision::Tasks;
-use crate::types::{ClusterId, NodeId, ProposalId};
+use crate::driver;
+use crate::types::{self, ClusterId, NodeId, ProposalId};
 
 /// Names kept of nodes that were members once.
 const NAMES_MAX: usize = 256;
@@ -86,7 +87,7 @@ struct PeerLink {
 }
 
 /// The latest bulletin on a peer's open stream, and when it came.
-type HeardBulletin = Arc<Mutex<Option<(Instant, Bytes)>>>;
+type HeardBulletin = Arc<Mutex<Option<(types::Instant, Bytes)>>>;
 
 /// Sends a bulletin to all peers.
 pub fn post_bulletin(peers: &Peers, bulletin: &Bytes) {
@@ -94,13 +95,13 @@ pub fn post_bulletin(peers: &Peers, bulletin: &Bytes) {
     links.values().for_each(|link| link.outbox.post(bulletin.clone()));
 }
 
-/// Returns the latest bulletin of each peer, unless it is older than `age_max`.
+/// Returns the latest bulletin of each peer and the time of its arrival, unless it is older than `age_max`.
 #[must_use]
-pub fn heard_bulletins(peers: &Peers, age_max: Duration) -> Vec<(NodeId, Bytes)> {
+pub fn heard_bulletins(peers: &Peers, age_max: Duration) -> Vec<(NodeId, types::Instant, Bytes)> {
     let links = peers.0.links.read().unwrap_or_else(PoisonError::into_inner);
     let recent = |(id, link): (&NodeId, &PeerLink)| {
         let (at, bulletin) = link.heard.lock().unwrap_or_else(PoisonError::into_inner).clone()?;
-        (at.elapsed() <= age_max).then_some((*id, bulletin))
+        (driver::now().since(at) <= age_max).then_some((*id, at, bulletin))
     };
     links.iter().filter_map(recent).collect()
 }
@@ -327,7 +328,7 @@ pub(super) struct Contact {
 impl Contact {
     pub(super) fn set_bulletin(&self, bulletin: Option<&[u8]>) {
         // A copy, which does not keep the connection's whole buffer alive.
-        let heard = bulletin.map(|bytes| (Instant::now(), Bytes::copy_from_slice(bytes)));
+        let heard = bulletin.map(|bytes| (driver::now(), Bytes::copy_from_slice(bytes)));
         *self.heard.lock().unwrap_or_else(PoisonError::into_inner) = heard;
     }
 

@@ -4,10 +4,10 @@
 //! [`CheckpointWork::work_on`] does one thing at a time, so that the state store is free in between for a snapshot to be
 //! installed.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, VecDeque};
 use std::collections::hash_map::Entry;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use crate::kv::View;
@@ -31,6 +31,8 @@ const PIECE_BYTES: u64 = 4 * BYTES_PER_PIECE as u64;
 const PIECE_EVERY: Duration = Duration::from_millis(50);
 /// The same while no write would be delayed, or while writes are about to be rejected for lack of the space.
 const PIECE_EVERY_MIN: Duration = Duration::from_millis(1);
+/// Between two polls of the log's progress, while urgent changes wait for it.
+const LOG_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// What one batch changed, and what a checkpoint after it covers.
 pub struct BatchChanges {
@@ -51,6 +53,12 @@ impl BatchChanges {
     #[must_use]
     pub fn size_bytes(&self) -> usize {
         self.records.iter().map(StateRecord::size_bytes).sum()
+    }
+
+    /// Returns whether the checkpointer must not sleep on them.
+    #[must_use]
+    pub fn is_urgent(&self) -> bool {
+        self.installed || self.view.is_some()
     }
 }
 
@@ -79,6 +87,11 @@ pub struct Checkpointer {
     piece_every: Duration,
     /// The newest checkpoint found no room.
     is_short: bool,
+    /// The last entry that is committed and in the log, if apply may be further.
+    settled: Option<Arc<AtomicU64>>,
+    /// Changes that wait for it. The core bounds how far apply runs ahead.
+    unsettled: VecDeque<BatchChanges>,
+    poll_at: Option<Instant>,
 }
 
 impl Checkpointer {
@@ -96,10 +109,34 @@ impl Checkpointer {
     /// When [`CheckpointWork::work_on`] has something to do, if nothing changes before.
     #[must_use]
     pub fn next_at(&self) -> Instant {
-        match () {
+        let at = match () {
             () if self.is_due_early() => Instant(0),
             () if self.is_rewriting => self.due_at.min(self.piece_at),
             () => self.due_at,
+        };
+        self.poll_at.map_or(at, |poll_at| at.min(poll_at))
+    }
+
+    /// Keeps checkpoints from passing `settled`. After a power loss, a state that is ahead of its log would count as damage.
+    pub(super) fn stay_behind(&mut self, settled: Arc<AtomicU64>) {
+        self.settled = Some(settled);
+    }
+
+    /// Takes as many changes as fit before the next checkpoint, and as the log has flushed.
+    fn take_settled(&mut self, mut changes: impl Iterator<Item = BatchChanges>) {
+        while !self.is_full() {
+            // Read anew each time: a stale index would let the whole queue move in here, past its bound.
+            let settled = self.settled.as_ref().map_or(u64::MAX, |settled| settled.load(Ordering::Acquire));
+            if let Some(next) = self.unsettled.pop_front_if(|next| next.checkpoint.applied.index.0 <= settled) {
+                self.take(next);
+                continue;
+            }
+            let Some(next) = changes.next() else { return };
+            // Idle ticks go on while the log hangs.
+            self.unsettled.pop_back_if(|last| {
+                last.checkpoint.applied == next.checkpoint.applied && last.records.is_empty() && !last.is_urgent()
+            });
+            self.unsettled.push_back(next);
         }
     }
 
@@ -156,6 +193,7 @@ impl Checkpointer {
     /// # Errors
     /// As [`CheckpointWork::work_on`].
     pub fn write(&mut self, state: &mut impl CheckpointStore) -> Result<Option<LogPosition>, StorageError> {
+        self.take_settled(std::iter::empty());
         let view = self.view.take();
         if self.checkpoint.is_none() {
             return Ok(None);
@@ -231,14 +269,13 @@ impl CheckpointWork for Checkpointer {
     fn work_on(
         &mut self,
         now: Instant,
-        mut changes: impl Iterator<Item = BatchChanges>,
+        changes: impl Iterator<Item = BatchChanges>,
         state: &mut impl CheckpointStore,
     ) -> Result<Option<LogPosition>, StorageError> {
-        while !self.is_full()
-            && let Some(changes) = changes.next()
-        {
-            self.take(changes);
-        }
+        self.take_settled(changes);
+        let is_pressing = self.unsettled.iter().any(BatchChanges::is_urgent)
+            || self.unsettled.iter().map(BatchChanges::size_bytes).sum::<usize>() >= Self::DUE_BYTES;
+        self.poll_at = is_pressing.then(|| now.after(LOG_POLL_INTERVAL));
         let is_due = now >= self.due_at || self.is_due_early();
         let piece_is_due = if is_due { self.pieces_owed > 0 } else { now >= self.piece_at };
         if self.is_rewriting && piece_is_due {

@@ -1,10 +1,12 @@
 //! The consensus core, with its effects sorted by the part that carries them out.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use super::admission;
 use crate::kv::internal::WallTime;
-use crate::raft::internal::{DiskRoom, set_room};
+use crate::raft::internal::{DiskRoom, apply_ahead_of_flush, set_room, settled_index};
 use crate::raft::{
     AdminRefusal, ApplyInput, Effect, Event, HaltReason, LogInput, Message, Observation, Raft, Refusal,
 };
@@ -16,6 +18,8 @@ pub struct Core {
     durable: IoId,
     applied: LogIndex,
     held: Option<DeferredApply>,
+    /// The last entry that a checkpoint may cover.
+    settled: Arc<AtomicU64>,
 }
 
 /// What apply is to do once a snapshot is durably the state: no change of the state may reach the state store while
@@ -55,7 +59,13 @@ impl Core {
     /// Wraps a core whose entries up to `applied` have been applied.
     #[must_use]
     pub fn new(raft: Raft, applied: LogIndex) -> Self {
-        Self { raft, durable: IoId(0), applied, held: None }
+        Self { raft, durable: IoId(0), applied, held: None, settled: Arc::new(applied.0.into()) }
+    }
+
+    /// Lets apply run ahead of the flush, and returns the index that checkpoints must then wait for.
+    pub(super) fn apply_ahead(&mut self) -> Arc<AtomicU64> {
+        apply_ahead_of_flush(&mut self.raft);
+        Arc::clone(&self.settled)
     }
 
     /// The consensus state, to look at.
@@ -83,6 +93,7 @@ impl Core {
         let event = admission::without_unappliable(event, self.raft.feature_level(), out);
         let mut effects = Vec::new();
         self.raft.step(now, event, &mut effects);
+        self.settled.store(settled_index(&self.raft).0, Ordering::Release);
         for effect in effects {
             self.route(effect, out);
         }

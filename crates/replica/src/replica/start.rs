@@ -8,6 +8,7 @@ use super::recovery::{RecoveredReplica, RecoveryError, StoredReplica, recover};
 use super::snapshot::{Receiving, Shelf};
 use super::turn::{Credits, Dispatcher, LaneLimits, Waiters};
 use super::{Apply, Checkpointer, ReplicaLog, SharedStore};
+use crate::plant::internal::StatePlant;
 use crate::raft;
 use crate::storage::CheckpointStore;
 use crate::storage::files::{Files, OsFiles};
@@ -71,15 +72,20 @@ pub fn start_replica<F: Files, S: CheckpointStore, W: Waiters>(
     settings: StartSettings,
     now: Instant,
 ) -> ReplicaParts<F, S, W> {
-    let RecoveredReplica { core, log, apply, store, state, shelf, .. } = recovered;
+    let RecoveredReplica { mut core, log, apply, store, state, shelf, .. } = recovered;
     let StartSettings { first_id, credits, lanes, checkpoint_interval, disk_reserve_bytes } = settings;
     let file_bytes = value_file_bytes(disk_reserve_bytes);
     state.lock().unwrap_or_else(PoisonError::into_inner).set_disk_limits(disk_reserve_bytes, file_bytes);
+    let mut checkpointer = Checkpointer::new(now, checkpoint_interval, apply.view_wanted());
+    let settled = core.apply_ahead();
+    if !StatePlant::CheckpointAheadOfLog.is_in(core.raft().settings().rules.into()) {
+        checkpointer.stay_behind(settled);
+    }
     let mut dispatcher = Dispatcher::new(core, first_id, credits).with_lanes(lanes);
     dispatcher.memory_quota_bytes = apply.memory_quota_bytes();
     ReplicaParts {
         dispatcher,
-        checkpointer: Checkpointer::new(now, checkpoint_interval, apply.view_wanted()),
+        checkpointer,
         receiving: Receiving::new(shelf.clone(), disk_reserve_bytes),
         log,
         apply,

@@ -145,7 +145,7 @@ settings! {
     /// Make the leader step down when it loses contact with a quorum (true or false)
     CheckQuorum("check-quorum") => boolean(|s, v| s.node.raft.check_quorum = v).default("true").under(TIMING),
 
-    /// Make the leader step down when a disk write takes longer than this
+    /// Treat the disk as stalled when it does not respond for this long: a leader hands over
     ///
     /// The effective timeout is at least twice the election timeout.
     DiskStallTimeout("disk-stall-timeout") =>

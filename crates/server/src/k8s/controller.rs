@@ -23,7 +23,7 @@ use crate::membership::{
     AdminRequest, MemberHealth, Pod, Reconciliation, Workload, is_majority_on_one_node, reconcile,
 };
 use crate::service::Service;
-use crate::service::internal::{ProcessCalls, RequestError};
+use crate::service::internal::{ProcessCalls, RequestError, health_round, note_zone_transfer};
 use crate::types::{ClusterId, LogIndex, NodeId};
 
 /// Time between looks while nothing happens.
@@ -177,15 +177,18 @@ impl Controller {
         if inside.is_empty() {
             self.announce("LeaderZoneEmpty", format!("no member runs in the preferred zone {zone}"), true);
         }
+        let round = health_round(&self.service);
         let is_healthy = |health: &&MemberHealth| {
             let voter = led.configuration.voters.get(&health.id).filter(|voter| inside.contains(&voter.name));
             health.is_caught_up()
+                && !round.remedies.ailing.contains(&health.id)
                 && voter.is_some_and(|voter| pods.iter().any(|pod| pod.name == voter.name && pod.is_ready))
         };
         let healthy: Vec<NodeId> = led.health.iter().filter(is_healthy).map(|health| health.id).collect();
         if inside.contains(&self.kube.settings().pod) {
             self.zone.interrupt();
-        } else if let Some(to) = self.zone.successor(Instant::now(), &healthy) {
+        } else if let Some(to) = self.zone.successor(Instant::now(), &healthy, round.remedies.allows_zone_transfer) {
+            note_zone_transfer(&self.service);
             self.announce(
                 "LeaderMovesToZone",
                 format!("transferring leadership to a member in zone {zone}"),

@@ -13,10 +13,6 @@ use crate::types::NodeId;
 pub(super) const LEADER_ZONE: &str = "kuberaft.io/leader-zone";
 /// How long a member must have been healthy before it gets the leadership.
 const PATIENCE: Duration = Duration::from_secs(30);
-/// The patience doubles with each transfer, this many times at most: to 64 minutes.
-const DOUBLINGS_MAX: u32 = 7;
-/// Transfers are forgotten after this long without one.
-const FORGOTTEN_AFTER: Duration = Duration::from_hours(6);
 
 impl Kube {
     /// The pods in a zone. Their endpoints tell, so no right to read nodes is needed.
@@ -30,27 +26,21 @@ impl Kube {
 }
 
 /// Decides when a leader outside the zone hands over.
-///
-/// A member may be healthy as a follower and fail as the leader, so each transfer makes this node wait longer for the next.
 #[derive(Debug, Default)]
 pub(super) struct ZonePreference {
     healthy_since: BTreeMap<NodeId, Instant>,
-    /// How many transfers this node has started, and when the last one.
-    transfers: Option<(u32, Instant)>,
 }
 
 impl ZonePreference {
-    /// Takes the voters in the zone that are healthy now. Returns the one to hand over to, if it is time.
-    pub(super) fn successor(&mut self, now: Instant, healthy: &[NodeId]) -> Option<NodeId> {
+    /// Takes the voters in the zone that are healthy now, and whether the pause since the cluster's last transfer is over.
+    /// Returns the one to hand over to, if it is time.
+    pub(super) fn successor(&mut self, now: Instant, healthy: &[NodeId], has_paused: bool) -> Option<NodeId> {
         let since = |id: &NodeId| (*id, self.healthy_since.get(id).copied().unwrap_or(now));
         self.healthy_since = healthy.iter().map(since).collect();
-        let recent = self.transfers.filter(|(_, last)| now - *last < FORGOTTEN_AFTER);
-        let count = recent.map_or(0, |(count, _)| count);
         let (&id, &since) = self.healthy_since.iter().min_by_key(|(_, since)| **since)?;
-        if now - since < PATIENCE * (1 << count) {
+        if now - since < PATIENCE || !has_paused {
             return None;
         }
-        self.transfers = Some((DOUBLINGS_MAX.min(count + 1), now));
         self.interrupt();
         Some(id)
     }
@@ -70,21 +60,10 @@ mod tests {
         let (mut preference, start) = (ZonePreference::default(), Instant::now());
         let mut look = |seconds, healthy: &[u64]| {
             let healthy: Vec<_> = healthy.iter().copied().map(NodeId).collect();
-            preference.successor(start + Duration::from_secs(seconds), &healthy)
+            preference.successor(start + Duration::from_secs(seconds), &healthy, seconds != 50)
         };
         assert_eq!([look(0, &[2]), look(20, &[3]), look(30, &[2, 3]), look(49, &[2, 3])], [None; 4]);
-        assert_eq!(look(50, &[2, 3]), Some(NodeId(3)));
-    }
-
-    #[test]
-    fn a_member_that_always_fails_as_the_leader_gets_it_ever_more_rarely() {
-        let (mut preference, start) = (ZonePreference::default(), Instant::now());
-        let mut is_due = |seconds: &u64| {
-            preference.successor(start + Duration::from_secs(*seconds), &[NodeId(2)]).is_some()
-        };
-        let transfers: Vec<u64> = (0..12_000).step_by(10).filter(&mut is_due).collect();
-        assert_eq!(transfers, [30, 100, 230, 480, 970, 1_940, 3_870, 7_720, 11_570]);
-        assert!(is_due(&40_000), "the history is forgotten");
-        assert!(!is_due(&40_010) && is_due(&40_070));
+        assert_eq!(look(50, &[2, 3]), None, "the shared pause is not over");
+        assert_eq!(look(51, &[2, 3]), Some(NodeId(3)));
     }
 }

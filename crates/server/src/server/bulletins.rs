@@ -12,10 +12,11 @@ use tokio::time::{sleep, timeout};
 
 use super::listening::Listening;
 use super::versions::level_of;
+use super::vitals::VitalsWatch;
 use crate::driver::internal::successions;
 use crate::driver::{self, Handle};
 use crate::service::Service;
-use crate::service::internal::set_facts;
+use crate::service::internal::{backup_unix_ms, keep_assessing, set_facts};
 use crate::storage::data_dir::internal::{record_notes, recorded_notes};
 use crate::supervision::Spawned;
 use crate::transport::internal::{heard_bulletins, post_bulletin};
@@ -29,7 +30,7 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(10);
 pub(super) struct Bulletins {
     /// Its receiver is dropped once the last notes are stored.
     stop: watch::Sender<bool>,
-    _task: Spawned,
+    _tasks: [Spawned; 2],
 }
 
 impl Bulletins {
@@ -42,16 +43,20 @@ impl Bulletins {
         let board =
             BulletinBoard::new(replica.identity().1, level, node.config.finalize_after, notes, log_term);
         let service = Arc::clone(&node.service);
+        let assessing = node.tasks.spawn("findings", keep_assessing(Arc::clone(&service)));
+        let vitals = VitalsWatch::new(node, replica.clone());
         let exchange =
-            BulletinExchange { board, replica, peers, directory: node.directory.clone(), service, latest };
+            BulletinExchange { board, vitals, replica, peers, directory: node.directory.clone(), service, latest };
         let (stop, mut stopped) = watch::channel(false);
+        // On the clients' threads, a busy leader would take its own load for sickness.
+        let _on_peer_threads = node.peer_io.enter();
         let task = node.tasks.spawn("bulletins", async move {
             // Side by side, so that a slow disk delays no bulletin.
             tokio::join!(exchange.run(&mut stopped), keep_storing(&root, to_store));
             drop(stopped);
             std::future::pending::<()>().await;
         });
-        Self { stop, _task: task }
+        Self { stop, _tasks: [assessing, task] }
     }
 
     /// Stores the last notes. Without the latest term in them, the next start would suspect a rollback.
@@ -63,6 +68,7 @@ impl Bulletins {
 
 struct BulletinExchange {
     board: BulletinBoard,
+    vitals: VitalsWatch,
     replica: Handle,
     peers: Peers,
     directory: PeerDirectory,
@@ -86,23 +92,31 @@ impl BulletinExchange {
 
     fn round(&mut self) -> Duration {
         let heard = heard_bulletins(&self.peers, SILENCE_MAX).into_iter();
-        let heard: BTreeMap<_, _> =
-            heard.filter_map(|(id, bytes)| Some((id, Bulletin::decode(&bytes)?))).collect();
+        let mut heard: BTreeMap<_, _> = heard.filter_map(|(id, at, bytes)| Some((id, (at, Bulletin::decode(&bytes)?)))).collect();
+        let status = self.replica.status();
+        let (health, remedies) = self.vitals.round(&status, &mut heard);
+        let heard = heard.into_iter().map(|(id, (_, bulletin))| (id, bulletin)).collect();
         let succession = *successions(&self.replica).borrow();
-        let output = self.board.round(&BoardInput {
+        let mut output = self.board.round(&BoardInput {
             now: driver::now(),
             unix_ms: driver::unix_ms(),
-            configuration: &self.replica.status().configuration,
+            configuration: &status.configuration,
+            ailing: &remedies.ailing,
+            backup_unix_ms: backup_unix_ms(&self.service),
             succession,
             heard: &heard,
             level_of: &|id| level_of(&self.directory, id),
         });
+        output.bulletin.health = Some(health);
         post_bulletin(&self.peers, &output.bulletin.encode().into());
+        if let Some(to) = remedies.hand_over {
+            self.vitals.hand_over(&status, to);
+        }
         set_facts(&self.service, output.facts);
         if *self.latest.borrow() != *self.board.notes() {
             self.latest.send_replace(self.board.notes().clone());
         }
-        output.pause
+        output.pause.min(remedies.next_round.since(driver::now()))
     }
 }
 

@@ -69,11 +69,12 @@ impl Draining {
     async fn stop(mut self, ports: ClientPorts, listeners: Listeners) -> Result<(), ServerError> {
         let Listening { service, config, directory, .. } = &self.serving.joined.listening;
         let directory = directory.clone();
-        let is_connected = |id| directory.connected_for(id).is_some();
+        let sick = crate::service::internal::health_round(service).remedies.sick.clone();
+        let is_preferred = |id| directory.connected_for(id).is_some() && !sick.contains(&id);
         service.set_waiting(Some("this node is stopping".into()));
         let (handle, config) = (self.serving.handle.clone(), config.clone());
         let until = Instant::now() + config.shutdown_delay;
-        hand_over(&handle, &config, is_connected).await;
+        hand_over(&handle, &config, is_preferred).await;
         let mut handing_over = pin!(keep_handing_over(&handle, &config));
         let removed = tokio::select! {
             removed = self.serving.removed_before(&mut self.running, until) => removed?,
@@ -87,7 +88,7 @@ impl Draining {
             () = ports.close() => {}
             () = handing_over => {}
         }
-        hand_over(&handle, &config, is_connected).await;
+        hand_over(&handle, &config, is_preferred).await;
         self.serving.stop(self.running).await?;
         tracing::info!("stopped");
         Ok(())

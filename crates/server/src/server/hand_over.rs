@@ -16,10 +16,10 @@ const LOOK_INTERVAL: Duration = Duration::from_millis(100);
 const ROUND_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Lets another node lead, if this one does and there is another.
-pub(super) async fn hand_over(handle: &Handle, config: &NodeSettings, is_connected: impl Fn(NodeId) -> bool) {
+pub(super) async fn hand_over(handle: &Handle, config: &NodeSettings, is_preferred: impl Fn(NodeId) -> bool) {
     // The core counts a member that has just stopped as active for another election timeout.
     let mut status = handle.status();
-    status.peers = status.peers.iter().filter(|peer| is_connected(peer.id)).cloned().collect();
+    status.peers = status.peers.iter().filter(|peer| is_preferred(peer.id)).cloned().collect();
     hand_over_to(successor(&status, &[], false), handle, config).await;
 }
 

@@ -9,6 +9,10 @@ use crate::config::NodeSettings;
 /// What is assumed where nothing says how much there is, in bytes.
 const UNKNOWN_BYTES: u64 = 1 << 30;
 
+/// Files of cgroup v2.
+const HARD_LIMIT: &str = "memory.max";
+const SOFT_LIMIT: &str = "memory.high";
+
 /// Largest quota, unless one is given.
 pub(super) const QUOTA_BYTES_MAX: u64 = 8 << 30;
 
@@ -33,32 +37,35 @@ pub(super) fn cache_bytes(config: &NodeSettings) -> usize {
 
 /// A share of the memory that this process may use, within bounds, in bytes.
 pub(super) fn part(divisor: u64, least: usize, most: usize) -> usize {
-    usize::try_from(limit_bytes() / divisor).unwrap_or(usize::MAX).clamp(least, most)
+    // Above `memory.high` the kernel throttles the process, so caches and buffers stay below it. Quotas do not follow it: one that
+    // fell with an upgrade could leave an existing cluster full.
+    let bytes = limit_below(Path::new("/"), &[HARD_LIMIT, SOFT_LIMIT]);
+    usize::try_from(bytes / divisor).unwrap_or(usize::MAX).clamp(least, most)
 }
 
 /// The memory that this process may use, in bytes.
 fn limit_bytes() -> u64 {
-    limit_below(Path::new("/"))
+    limit_below(Path::new("/"), &[HARD_LIMIT])
 }
 
 /// With the files below `root`. A limit above what the machine has is none.
-fn limit_below(root: &Path) -> u64 {
+fn limit_below(root: &Path, names: &[&str]) -> u64 {
     let machine = machine_bytes(root).unwrap_or(u64::MAX);
-    let limits = cgroup_files(root).into_iter().filter_map(|path| number(&path));
+    let limits = names.iter().flat_map(|name| cgroup_files(root, name)).filter_map(|path| number(&path));
     let least = limits.chain([machine]).min().unwrap_or(machine);
     if least == u64::MAX { UNKNOWN_BYTES } else { least }
 }
 
 /// The files that may hold a limit: of version 2 and 1, of the process's own group, those above it, and the root, which
 /// is all that a container sees.
-fn cgroup_files(root: &Path) -> Vec<PathBuf> {
+fn cgroup_files(root: &Path, name: &str) -> Vec<PathBuf> {
     let groups = fs::read_to_string(root.join("proc/self/cgroup")).unwrap_or_default();
     let mut files = Vec::new();
     for line in groups.lines() {
         let mut parts = line.splitn(3, ':').skip(1);
         let (Some(controllers), Some(group)) = (parts.next(), parts.next()) else { continue };
         let (mount, file) = match controllers {
-            "" => ("sys/fs/cgroup", "memory.max"),
+            "" => ("sys/fs/cgroup", name),
             _ if controllers.split(',').any(|name| name == "memory") => {
                 ("sys/fs/cgroup/memory", "memory.limit_in_bytes")
             }
@@ -93,7 +100,7 @@ mod tests {
             fs::create_dir_all(path.parent().unwrap()).unwrap();
             fs::write(path, text).unwrap();
         }
-        limit_below(root.path())
+        limit_below(root.path(), &[HARD_LIMIT, SOFT_LIMIT])
     }
 
     #[test]
@@ -106,6 +113,8 @@ mod tests {
         assert_eq!(limit(&[machine, v2, ("sys/fs/cgroup/a/b/memory.max", "1048576\n")]), 1 << 20);
         assert_eq!(limit(&[machine, v2, ("sys/fs/cgroup/a/memory.max", "4096\n")]), 4096);
         assert_eq!(limit(&[machine, v2, ("sys/fs/cgroup/memory.max", "8192\n")]), 8192);
+        let high = ("sys/fs/cgroup/a/memory.high", "4096\n");
+        assert_eq!(limit(&[machine, v2, high, ("sys/fs/cgroup/a/b/memory.max", "8192\n")]), 4096);
         let v1 = ("proc/self/cgroup", "5:cpu,cpuacct:/a\n4:memory:/a\n0::/\n");
         let none = ("sys/fs/cgroup/memory/memory.limit_in_bytes", "9223372036854771712\n");
         assert_eq!(limit(&[machine, v1, none]), 2 << 20);

@@ -33,6 +33,7 @@ mod serving;
 mod signals;
 mod tls;
 mod versions;
+mod vitals;
 
 use std::future::Future;
 

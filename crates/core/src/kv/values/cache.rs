@@ -6,9 +6,10 @@
 use std::collections::VecDeque;
 use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
 
 use super::{Row, StoredValue};
+use crate::health::StageTimer;
 
 const PROBATION_PARTS: usize = 10;
 /// The unit of the clock, which must not wrap within the capacity.
@@ -24,6 +25,7 @@ pub struct ValueCache {
     pub(super) reads: AtomicUsize,
     failures: AtomicUsize,
     queues: Mutex<CacheQueues>,
+    timer: OnceLock<Arc<StageTimer>>,
 }
 
 /// Weak, so that a compacted value is freed at once, and keeps no file.
@@ -72,6 +74,18 @@ impl ValueCache {
         let [bytes, reads, failures] =
             [&self.bytes, &self.reads, &self.failures].map(|count| count.load(Relaxed));
         CacheUsage { bytes, bytes_max: self.bytes_max, reads, failures }
+    }
+
+    /// Times all reads of value files from now on. Only the first call counts.
+    pub fn time_reads(&self, timer: Arc<StageTimer>) {
+        self.timer.get_or_init(|| timer);
+    }
+
+    pub(super) fn timed<T>(&self, counts: bool, read: impl FnOnce() -> T) -> T {
+        match self.timer.get() {
+            Some(timer) => timer.time(read, |_| counts),
+            None => read(),
+        }
     }
 
     /// Counts a read that met damage.

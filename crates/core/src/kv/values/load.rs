@@ -57,11 +57,12 @@ fn read(mut wanted: Vec<Wanted>, mut take: impl FnMut(&Wanted, &[u8])) -> Result
         .map(|of_file| (of_file, ranges(of_file)))
         .collect();
     for (of_file, ranges) in files.iter().filter(|(_, ranges)| files.len() > 1 || ranges.len() > 1) {
-        of_file[0].home.source.announce(ranges);
+        let ValueHome { source, cache } = &*of_file[0].home;
+        cache.timed(false, || source.announce(ranges));
     }
     for (of_file, ranges) in files {
-        let source = &of_file[0].home.source;
-        for (run, bytes) in runs(of_file).zip(source.read(&ranges)?) {
+        let ValueHome { source, cache } = &*of_file[0].home;
+        for (run, bytes) in runs(of_file).zip(cache.timed(true, || source.read(&ranges))?) {
             for each in run {
                 let start =
                     usize::try_from(each.bytes.start - run[0].bytes.start).expect("the run is in memory");

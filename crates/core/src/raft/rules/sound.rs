@@ -230,10 +230,15 @@ impl Rules {
         leader_commit.min(verified)
     }
 
-    /// Up to where the log may be applied: what is committed, and durable here. What is applied is told to clients, and
-    /// a voter that is alone has no other copy (etcd #14370).
+    /// Up to where the log may be applied: what is committed. That is durable on a majority, so a slow disk here need not delay
+    /// clients. A voter that is alone commits only what it has flushed (etcd #14370).
     pub(in crate::raft) fn may_apply_through(self, log: &Log) -> LogIndex {
-        log.commit().min(log.durable())
+        // If the durable log ends in an earlier term, the disk may still hold other entries in the place of the committed ones.
+        // The bound is on the changes that wait in memory for their checkpoint.
+        let runs_ahead = log.commit() > log.durable().max(log.handed())
+            && log.term_at(log.durable()) == Some(log.last().term)
+            && log.unflushed_bytes(log.ahead_bytes_max) < log.ahead_bytes_max;
+        if runs_ahead { log.commit() } else { log.commit().min(log.durable()) }
     }
 }
 

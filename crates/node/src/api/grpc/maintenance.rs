@@ -27,7 +27,7 @@ use crate::kv::follow::FollowChange;
 use crate::membership::AdminRequest;
 use crate::service::{Permit, RequestError};
 use crate::source::AccessResponse;
-use crate::types::{NodeId, Revision};
+use crate::types::{Consistency, NodeId, Revision};
 
 /// How long another node may take to become the leader.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(10);
@@ -212,8 +212,15 @@ impl Maintenance for EtcdApi {
     ) -> Result<Response<Self::SnapshotStream>, Status> {
         let replica = self.service.handle()?.clone();
         let failures = replica.value_failures();
-        let backup =
-            self.service.snapshot_as(&permitted(request).0, write_etcd_snapshot, self.deadline()).await?;
+        let permit = permitted(request).0;
+        // etcd sends a member's own state, and its users count on that to rescue a cluster.
+        let consistency = if permit.waits_for_leader && self.service.has_lost_quorum().await {
+            tracing::warn!("sending a backup without a quorum: it may lack acknowledged writes");
+            Consistency::Stale
+        } else {
+            Consistency::Linearizable
+        };
+        let backup = self.service.snapshot_as(&permit, write_etcd_snapshot, consistency, self.deadline()).await?;
         let (header, version) = (self.header(backup.revision)?, self.service.settings.etcd_version.clone());
         let responses = backup.pieces.map(move |piece| match piece {
             Ok(blob) => Ok(SnapshotResponse { header, blob, version: version.clone(), ..Default::default() }),

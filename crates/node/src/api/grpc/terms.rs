@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep_until};
 use tonic::Status;
 
 use super::sending;
-use super::status::{NO_LEADER, NO_LEADER_YET, STOPPED, refuse};
+use super::status::{NO_LEADER_YET, STOPPED, refuse};
 use crate::api::request::kind::RequestKind;
 use crate::api::request::leader::check_leader;
 use crate::service::{ErrorCode, Service};
@@ -42,6 +42,9 @@ impl CallTerms {
             }
             _ => error.into(),
         })?;
+        if requires_leader && kind == RequestKind::Stream {
+            service.check_fit()?;
+        }
         let malformed =
             || Status::invalid_argument("`grpc-timeout` must be at most eight digits followed by a unit");
         let timeout =
@@ -86,7 +89,7 @@ impl CallTerms {
                 biased;
                 () = deadline => deadline_exceeded(),
                 () = service.stopping(), if is_open_ended => refuse(STOPPED),
-                () = service.leader_lost(), if is_open_ended && self.requires_leader => refuse(NO_LEADER),
+                error = service.leader_lost(), if is_open_ended && self.requires_leader => error.into(),
             }
         })
     }

@@ -10,7 +10,7 @@ use super::access::permit;
 use super::problem::ProblemKinds;
 use super::{HttpResult, Problem, etcd_metrics};
 use crate::driver::internal::ElectionCause;
-use crate::driver::unix_ms;
+use crate::driver::{Handle, unix_ms};
 use crate::metrics::internal::ClusterMetrics;
 use crate::service::Service;
 use crate::service::internal::facts;
@@ -98,6 +98,12 @@ fn of_cluster(service: &Service) -> ClusterMetrics {
     const NO_LABELS: &[&str] = &[];
     let metrics = ClusterMetrics::new();
     let seconds = |ms| Duration::from_millis(ms).as_secs_f64();
+    let health = service.health_report(service.handle().ok().map(Handle::status).as_ref());
+    metrics.health_state.with_label_values(&[&health.state]).set(1);
+    for finding in &health.findings {
+        let labels = [&finding.code, finding.severity.as_str(), &finding.subject, &finding.summary];
+        metrics.health_finding.with_label_values(&labels).set(1);
+    }
     if let Some(elections) = &facts(service).elections {
         for cause in ElectionCause::ALL {
             metrics.elections_total.with_label_values(&[cause.as_str()]);

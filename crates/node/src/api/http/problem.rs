@@ -112,7 +112,7 @@ impl From<RequestError> for Problem {
         };
         let (status, name) = match failure {
             RequestFailure::Denied(refusal) => access(refusal).unwrap_or((status, name)),
-            RequestFailure::Failed(_) => (status, name),
+            RequestFailure::Failed(_) | RequestFailure::Unfit | RequestFailure::WriteTurnedAway => (status, name),
             RequestFailure::Source | RequestFailure::Forwarded => {
                 (StatusCode::SERVICE_UNAVAILABLE, "no_source")
             }
@@ -120,6 +120,7 @@ impl From<RequestError> for Problem {
         };
         let reason = match failure {
             RequestFailure::Forwarded => Some(crate::client::wire::ALREADY_FORWARDED.into()),
+            RequestFailure::Unfit | RequestFailure::WriteTurnedAway => Some("member_unfit".into()),
             RequestFailure::Denied(AccessError::NoCredentials) => Some(NO_CREDENTIALS.into()),
             RequestFailure::Failed(ErrorCode::Administration(reason)) => Some(reason.code().into()),
             RequestFailure::Denied(_)

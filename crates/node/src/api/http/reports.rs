@@ -6,11 +6,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::stream::{self, BoxStream, StreamExt};
+use kuberaft_types::internal::HealthReport;
 use serde::Serialize;
 use tokio::time::{Interval, MissedTickBehavior, interval};
 
 use super::status::report;
-use crate::client::internal::RollbackReport;
+use crate::client::internal::{QuotaUsage, RollbackReport};
 use crate::client::wire::StatusReport;
 use crate::driver::{EventStream, NextEvent, Sample, SampleStream, unix_ms};
 use crate::service::{ArchiveState, LoadSample, MemberFollowing, ReasonCode, Service};
@@ -45,6 +46,9 @@ struct StatusEvent {
     follow: Option<MemberFollowing>,
     #[serde(skip_serializing_if = "Option::is_none")]
     rollback: Option<RollbackReport>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    quota: Option<QuotaUsage>,
+    health: HealthReport,
 }
 
 #[derive(Serialize)]
@@ -94,7 +98,7 @@ pub fn own_reports(service: Arc<Service>) -> BoxStream<'static, String> {
 
 /// The status of a node as it is now.
 pub(super) fn status_now(service: &Service) -> String {
-    let (status, reason_codes) = report(service);
+    let (status, reason_codes, health) = report(service);
     let mut event = StatusEvent {
         kind: "status",
         time_ms: unix_ms(),
@@ -108,6 +112,8 @@ pub(super) fn status_now(service: &Service) -> String {
         archive: service.archive_state(),
         follow: service.following(),
         rollback: service.rollback(),
+        quota: service.fuller_quota(),
+        health,
     };
     if let Ok(replica) = service.handle() {
         let status = replica.status();

@@ -6,11 +6,12 @@ use std::future::Future;
 use std::io;
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use axum::Router;
 use axum::http::uri::Scheme;
-use axum::http::{Request, Response, Version};
+use axum::http::{HeaderValue, header, Request, Response, Version};
 use futures_util::future::BoxFuture;
 use hyper::body::Incoming;
 use hyper::service::{Service as _, service_fn};
@@ -65,6 +66,8 @@ enum ServePhase {
     Serve,
     /// Finish what is under way, take nothing new.
     Drain,
+    /// The same for the connections that are open now. New ones are served.
+    Reconnect,
     /// End now.
     Abort,
 }
@@ -154,6 +157,7 @@ async fn run_port(
         biased;
         () = shutdown => {}
         () = accept(&listener, &access, &checked, &settings, &slots, &phase) => {}
+        () = send_clients_elsewhere(&service, &phase), if access.has_keys => {}
     }
     drop(listener);
     service.drain();
@@ -164,6 +168,19 @@ async fn run_port(
     let cut = slots.count();
     phase.send_replace(ServePhase::Abort);
     cut
+}
+
+/// Asks clients to reconnect while this member is unfit. One that came through a load balancer has no other way to the others.
+async fn send_clients_elsewhere(service: &Service, phase: &watch::Sender<ServePhase>) {
+    // It takes several probes until the balancer stops sending them back here.
+    const INTERVAL: Duration = Duration::from_secs(2);
+    loop {
+        service.unfit().await;
+        sleep(INTERVAL).await;
+        if service.check_fit().is_err() {
+            phase.send_replace(ServePhase::Reconnect);
+        }
+    }
 }
 
 /// Accepts until it is dropped.
@@ -193,7 +210,7 @@ async fn accept(
                     let wire = tokio::select! {
                         biased;
                         wire = Box::pin(access.begin(tcp, from, idle)) => wire,
-                        _ = phase.changed() => None,
+                        _ = phase.wait_for(|phase| matches!(phase, ServePhase::Drain | ServePhase::Abort)) => None,
                         _ = account.must_close() => None,
                     };
                     if let Some(wire) = wire {
@@ -273,7 +290,13 @@ impl CheckedRoutes {
         let response = match self.gate.admit(request, has_fragment, refusal) {
             Ok(request) => match &self.grpc {
                 Some(grpc) if is_grpc(&request) => grpc.answer(request).await,
-                _ => seal(self.router.call(request).await?, version),
+                _ => {
+                    let mut response = seal(self.router.call(request).await?, version);
+                    if version == Version::HTTP_11 && response.status().is_server_error() && self.service.check_fit().is_err() {
+                        response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
+                    }
+                    response
+                }
             },
             Err(response) => seal(*response, version),
         };
@@ -313,7 +336,9 @@ async fn serve_connection(
     let (counted, routes) = (activity.clone(), checked.clone());
     let fragments = Fragments::default();
     let wire = Watched::new(wire, activity.moved(), RequestLines::new(fragments.clone()));
+    let is_multiplexed = &AtomicBool::new(false);
     let service = service_fn(move |request: Request<Incoming>| {
+        is_multiplexed.store(request.version() == Version::HTTP_2, Ordering::Relaxed);
         let (kind, version) = (RequestKind::of(request.uri().path()), request.version());
         // HTTP/1 has its requests one after the other, in the order in which their heads came.
         let has_fragment = version != Version::HTTP_2 && fragments.is_in(counted.begun());
@@ -338,7 +363,9 @@ async fn serve_connection(
                 ended = connection.as_mut() => return ended.unwrap_or_else(|error| log_failure(&*error, &activity)),
                 reason = &mut must_close => return activity.log_close(reason),
                 changed = phase.changed() => match *phase.borrow_and_update() {
-                    ServePhase::Drain if changed.is_ok() => connection.as_mut().graceful_shutdown(),
+                    // Over HTTP/1, the end of an idle connection could cross a write, whose outcome would then be unknown.
+                    ServePhase::Reconnect if changed.is_ok() && !is_multiplexed.load(Ordering::Relaxed) => {}
+                    ServePhase::Drain | ServePhase::Reconnect if changed.is_ok() => connection.as_mut().graceful_shutdown(),
                     _ => return activity.log_close("the node is stopping, and --shutdown-timeout has passed"),
                 },
                 // One coarse timer a connection instead of one a request.

@@ -32,10 +32,10 @@ const PROGRESS_BYTES_MAX: usize = 1 << 10;
 /// `GET /v1/snapshot`.
 pub(super) async fn snapshot(service: Arc<Service>, request: Request, started: Instant) -> HttpResult {
     let permit = permit(&request);
-    let parameters = Parameters::parse(request.uri().query(), &["timeout"])?;
+    let parameters = Parameters::parse(request.uri().query(), &["consistency", "timeout"])?;
     let deadline = service.time(started, parameters.timeout).deadline();
     let Backup { cluster_id, revision, pieces } =
-        service.snapshot_as(&permit, crate::service::NATIVE_FORMAT, deadline).await?;
+        service.snapshot_as(&permit, crate::service::NATIVE_FORMAT, parameters.consistency, deadline).await?;
     let file = format!("attachment; filename=\"kuberaft-{cluster_id}-{revision}.snapshot\"");
     let headers = [
         (header::CONTENT_TYPE, "application/octet-stream".to_owned()),

@@ -7,6 +7,8 @@ use axum::body::Body;
 use axum::extract::Request;
 use axum::http::{Response, StatusCode};
 use axum::response::IntoResponse;
+use kuberaft_core::internal::Ailment;
+use kuberaft_types::internal::HealthReport;
 use serde::Serialize;
 use tokio::time::Instant;
 
@@ -17,6 +19,7 @@ use super::{HttpResult, Problem};
 use crate::client::internal::StatusExtras;
 use crate::client::wire::{AlarmEntry, AlarmsReport, LeaderReport, MemberReport, StatusReport, StoreUsage};
 use crate::driver::{Handle, Member, ReplicaStatus};
+use crate::service::internal::health_round;
 use crate::service::{Alarm, ReasonCode, RequestError, Service};
 use crate::types::{FeatureLevel, LogIndex, NodeId, Revision, Term};
 
@@ -34,9 +37,9 @@ pub(super) fn status(service: &Service, request: &Request) -> HttpResult {
     [usage.keys, usage.bytes, usage.history_bytes, usage.quota_bytes] =
         [&metrics.kv_keys, &metrics.kv_bytes, &metrics.kv_history_bytes, &metrics.kv_quota_bytes]
             .map(|gauge| gauge.get().unsigned_abs());
-    let status = report(service).0;
+    let (status, _, health) = report(service);
     let extras =
-        StatusExtras { usage: Some(usage), rollback: service.rollback(), awaits_auth: service.awaits_auth() };
+        StatusExtras { usage: Some(usage), quota: service.fuller_quota(), health: Some(health), rollback: service.rollback(), awaits_auth: service.awaits_auth() };
     Ok(json(&FullStatus { status, extras }))
 }
 
@@ -106,12 +109,17 @@ pub(super) async fn health(service: Arc<Service>, request: Request, started: Ins
     };
     let alarm = service.alarms().into_iter().find(|alarm| !excluded(alarm));
     let failure = |error: RequestError| format!("RANGE ERROR:{}", error.detail);
+    let unfit = health_round(&service).remedies.unfit.map_or("", Ailment::as_reason);
     let reason = match alarm {
         Some(alarm) => format!("ALARM {}", alarm.name),
         None if has("serializable=true") => service.check_state().err().map_or_else(String::new, failure),
         None if !service.has_leader() => "RAFT NO LEADER".into(),
+        None if !unfit.is_empty() => unfit.into(),
         None => {
-            let read = service.read_barrier(service.time(started, None).deadline()).await;
+            let read = tokio::select! {
+                read = service.read_barrier(service.time(started, None).deadline()) => read,
+                error = service.unfit() => Err(error),
+            };
             read.map_or_else(failure, |()| service.reasons_now().join("; "))
         }
     };
@@ -148,11 +156,12 @@ fn probe(request: &Request, checks: &[(&str, Vec<String>)]) -> Response<Body> {
     (StatusCode::SERVICE_UNAVAILABLE, text).into_response()
 }
 
-/// Returns the status, and the code of each of its reasons.
-pub(super) fn report(service: &Service) -> (StatusReport, Vec<Option<ReasonCode>>) {
+/// Returns the status, the code of each of its reasons, and the cluster's health.
+pub(super) fn report(service: &Service) -> (StatusReport, Vec<Option<ReasonCode>>, HealthReport) {
     let replica = service.handle().ok();
     let status = replica.map(Handle::status);
     let obstacles = service.coded_reasons(status.as_ref());
+    let health = service.health_report(status.as_ref());
     let healthy = obstacles.is_empty();
     let alarms = service.coded_alarms().map(|(alarm, code)| (alarm.detail, Some(code)));
     let mentioned = service.mentioned().map(|text| (text, None));
@@ -191,12 +200,19 @@ pub(super) fn report(service: &Service) -> (StatusReport, Vec<Option<ReasonCode>
         report.voters = members(service, &status, &status.configuration.voters);
         report.learners = members(service, &status, &status.configuration.learners);
     }
-    if let Some(replica) = replica {
+    // The core learns of an applied batch later. Whoever compares members needs the index, revision and digest of one moment.
+    if let Some(stamp) = replica.and_then(Handle::applied_stamp) {
+        report.applied_index = stamp.index;
+        report.commit_index = report.commit_index.max(stamp.index);
+        report.last_log_index = report.last_log_index.max(stamp.index);
+        report.revision = stamp.revision;
+        report.state_hash = format!("{:016x}", stamp.digest.value);
+    } else if let Some(replica) = replica {
         let store = replica.summary();
         report.revision = store.revision;
         report.state_hash = format!("{:016x}", store.hash);
     }
-    (report, codes)
+    (report, codes, health)
 }
 
 fn members(

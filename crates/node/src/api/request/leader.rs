@@ -11,7 +11,6 @@ use crate::service::{ErrorCode, RequestError, Service};
 
 /// The gRPC metadata, and the header by which etcd's gateway receives it.
 const NAMES: [&str; 2] = ["hasleader", "grpc-metadata-hasleader"];
-const LAST_EVENT: &[u8] = b"event: no_leader\ndata: no leader is known at this node\n\n";
 
 /// Returns whether the request requires a leader. Fails if it does and there is none, or if the header is malformed.
 pub(in crate::api) fn check_leader(service: &Service, headers: &HeaderMap) -> Result<bool, RequestError> {
@@ -24,6 +23,8 @@ pub(in crate::api) fn check_leader(service: &Service, headers: &HeaderMap) -> Re
         }
     }
     if is_required && !service.has_leader() {
+        // After "no leader", etcd's clients give up instead of trying the members that have one.
+        service.check_fit_to_write()?;
         return Err(RequestError::new(ErrorCode::NoLeader, "no leader is known at this node"));
     }
     Ok(is_required)
@@ -39,7 +40,7 @@ pub(in crate::api) fn while_led(events: Body, service: Arc<Service>) -> Body {
                 let is_between = matches!(&piece, Some(Ok(piece)) if piece.ends_with(b"\n\n"));
                 Some((piece?, Some((events, lost, is_between))))
             }
-            () = &mut lost, if is_between => Some((Ok(Bytes::from_static(LAST_EVENT)), None)),
+            error = &mut lost, if is_between => Some((Ok(Bytes::from(format!("event: no_leader\ndata: {error}\n\n"))), None)),
         }
     }))
 }

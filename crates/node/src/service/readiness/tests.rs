@@ -23,6 +23,10 @@ fn follower(configuration: Configuration) -> ReplicaStatus {
 }
 
 fn judge(status: &ReplicaStatus, currency: Currency) -> Vec<Obstacle<'_>> {
+    judge_with(status, currency, Remedies::default())
+}
+
+fn judge_with(status: &ReplicaStatus, currency: Currency, remedies: Remedies) -> Vec<Obstacle<'_>> {
     let status = Some(status);
     obstacles(&ReadinessFacts {
         waiting: None,
@@ -31,6 +35,7 @@ fn judge(status: &ReplicaStatus, currency: Currency) -> Vec<Obstacle<'_>> {
         is_loading: false,
         currency,
         lag_entries_max: 5,
+        remedies: Box::leak(Box::new(remedies)),
     })
 }
 
@@ -73,4 +78,17 @@ fn a_recovered_state_is_complete_from_the_entry_that_added_the_member() {
     founded.voters.values_mut().for_each(|founder| founder.session = Session(1));
     assert!(!at(1, founded.clone()));
     assert!(at(2, founded));
+}
+
+#[test]
+fn a_delay_counts_only_if_the_others_do_not_share_it() {
+    let status = ReplicaStatus { commit_index: LogIndex(9), ..follower(voters(&[1, 2, 3])) };
+    let old = Currency::AsOf(2 * STALENESS_MAX);
+    assert_eq!(judge(&status, old), [Obstacle::Unapplied(9), Obstacle::Behind]);
+    assert_eq!(judge_with(&status, old, Remedies { is_delay_shared: true, ..Remedies::default() }), []);
+
+    let leader = ReplicaStatus { role: RoleName::Leader, ..follower(voters(&[1, 2, 3])) };
+    let with = |ailment| judge_with(&leader, old, Remedies { unfit: Some(ailment), ..Remedies::default() });
+    assert_eq!(with(Ailment::Stuck), [Obstacle::Behind]);
+    assert_eq!(with(Ailment::ReadsStalled), [Obstacle::Stalled(Ailment::ReadsStalled)]);
 }

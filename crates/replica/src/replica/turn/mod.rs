@@ -48,7 +48,7 @@ pub struct Credits {
 
 impl Default for Credits {
     fn default() -> Self {
-        Self { log: 1024, apply: 32 }
+        Self { log: 2048, apply: 32 }
     }
 }
 

@@ -6,11 +6,15 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
+use kuberaft_core::internal::FindingCode;
+use kuberaft_types::internal::Finding;
 use tokio::sync::{Notify, watch};
 
 use crate::driver::{Configuration, Handle, NextEvent, Observation, ReplicaStatus, RoleName};
 use crate::k8s::{Announcement, Announcer};
 use crate::server::ServerError;
+use crate::service::Service;
+use crate::service::internal::lasting_findings;
 use crate::storage::StorageError;
 use crate::types::NodeId;
 
@@ -62,6 +66,24 @@ pub(super) async fn waits(announcer: Announcer, reasons: watch::Receiver<String>
             announcer.announce(warning("WaitsForCluster", &why));
             said = why;
         }
+    }
+}
+
+/// Announces lasting findings until dropped: those about this member, and all others while it leads or nobody does.
+pub(super) async fn findings(handle: Handle, service: Arc<Service>, announcer: Announcer) {
+    let mut lasting = lasting_findings(&service);
+    let mut before: Vec<Finding> = Vec::new();
+    while lasting.changed().await.is_ok() {
+        let now = lasting.borrow_and_update().clone();
+        let status = handle.status();
+        let speaks_for_all = status.leader.is_none_or(|leader| leader == status.node_id);
+        for finding in now.iter().filter(|finding| before.iter().all(|old| old.summary != finding.summary)) {
+            // What a member waits for has Events of its own, and is no warning during a rollout.
+            if (speaks_for_all || finding.subject == service.node.name) && finding.code != FindingCode::Waiting.as_str() {
+                announcer.announce(warning("HealthFinding", &format!("{} {}", finding.summary, finding.advice)));
+            }
+        }
+        before = now;
     }
 }
 

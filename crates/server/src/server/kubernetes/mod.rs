@@ -89,6 +89,8 @@ impl Kubernetes {
         }
         let controller = Controller::new(self.kube.clone(), Arc::clone(service), announcer.clone());
         let following = follow(handle.clone(), Arc::clone(&wake), announcer.clone());
+        let findings = announcements::findings(handle.clone(), Arc::clone(service), announcer.clone());
+        self.tasks.push(self.watched.spawn("announced findings", findings));
         let advising = advise(self.kube.clone(), handle.clone(), Arc::clone(service), announcer);
         self.tasks.push(self.watched.spawn("controller", controller.run(wake)));
         self.tasks.push(self.watched.spawn("announcements", following));

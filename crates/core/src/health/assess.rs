@@ -1,0 +1,270 @@
+//! The one function that makes findings. Every tool shows its result as it is.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use kuberaft_types::internal::{Finding, HealthReport, Severity};
+use serde::{Deserialize, Serialize};
+
+use super::catalog::{FindingCode, naming};
+use super::vitals::Vitals;
+use crate::membership::internal::{MemberSilence, SilenceCause};
+use crate::raft::Configuration;
+use crate::types::{NodeId, Term};
+
+/// A daily backup may fail once.
+const BACKUP_AGE_MAX: Duration = Duration::from_hours(48);
+/// An archiver is late after three of its intervals, and never before this.
+const ARCHIVE_LATE_MIN_MS: u64 = 60_000;
+const DETAIL_CHARS_MAX: usize = 1_000;
+
+/// Something that a member has noticed by itself.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Condition {
+    /// A string, so that an unknown one does not spoil the bulletin of a later version.
+    code: String,
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    detail: String,
+}
+
+impl Condition {
+    #[must_use]
+    pub fn new(code: FindingCode, detail: &str) -> Self {
+        Self { code: code.as_str().into(), detail: detail.chars().take(DETAIL_CHARS_MAX).collect() }
+    }
+}
+
+/// An archiver's latest report to a member.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ArchiveNews {
+    pub age_ms: u64,
+    pub interval_ms: u64,
+    pub has_base: bool,
+}
+
+/// What only one member knows, apart from its vitals.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct MemberConditions {
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub noticed: Vec<Condition>,
+    /// Members that it does not hear, and whether that has lasted for a while.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub unheard: BTreeMap<NodeId, bool>,
+    /// Equal for members that share a kernel.
+    pub machine: Option<u32>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub archive: Option<ArchiveNews>,
+}
+
+/// What is known of a member.
+#[derive(Clone, Debug)]
+pub enum MemberNews {
+    Heard(Box<(Vitals, MemberConditions)>),
+    /// It responds, but its version sends no vitals.
+    Older,
+    Silent(Option<MemberSilence>),
+}
+
+/// The cluster, as one member sees it.
+pub struct ClusterPicture<'a> {
+    pub own: NodeId,
+    pub own_name: &'a str,
+    /// Empty until it has joined.
+    pub configuration: &'a Configuration,
+    pub term: Term,
+    pub leader: Option<NodeId>,
+    /// False at a leader that no majority responds to.
+    pub has_quorum: bool,
+    /// Including the member itself.
+    pub members: &'a BTreeMap<NodeId, MemberNews>,
+    /// What follows from the replicated state.
+    pub of_state: &'a [Condition],
+    pub backup_age: Option<Duration>,
+}
+
+/// Returns the cluster's health.
+#[must_use]
+pub fn assess(picture: &ClusterPicture<'_>) -> HealthReport {
+    let mut findings = picture.of_members();
+    if picture.configuration.voters.is_empty() {
+        let summary = naming("{} has not joined a cluster yet.", picture.own_name);
+        return report("Starting", Some(Severity::Warning), summary, findings);
+    }
+    findings.extend(picture.of_state.iter().filter_map(|condition| finding(condition, "")));
+    findings.extend(picture.of_backups());
+    findings.extend(picture.of_layout().map(|code| code.about("", "")));
+    picture.summarize(findings)
+}
+
+fn report(headline: &str, severity: Option<Severity>, summary: String, mut findings: Vec<Finding>) -> HealthReport {
+    findings.sort();
+    findings.dedup_by(|later, first| {
+        let is_same = later.code == first.code && later.subject == first.subject;
+        if is_same && !first.advice.contains(&later.advice) {
+            first.advice = format!("{} {}", first.advice, later.advice);
+        }
+        is_same
+    });
+    let state = headline.to_lowercase().replace(' ', "_");
+    HealthReport { state, headline: headline.into(), severity, summary, findings }
+}
+
+fn finding(condition: &Condition, member: &str) -> Option<Finding> {
+    Some(FindingCode::parse(&condition.code)?.about(member, &condition.detail))
+}
+
+impl ClusterPicture<'_> {
+    fn name(&self, id: NodeId) -> Option<&str> {
+        if id == self.own { Some(self.own_name) } else { Some(&self.configuration.member(id)?.name) }
+    }
+
+    fn heard(&self) -> impl Iterator<Item = (NodeId, &Vitals, &MemberConditions)> + Clone {
+        self.members.iter().filter_map(|(id, news)| match news {
+            MemberNews::Heard(heard) => Some((*id, &heard.0, &heard.1)),
+            MemberNews::Older | MemberNews::Silent(_) => None,
+        })
+    }
+
+    /// Returns whether a member is unheard, and whether that has lasted. The leader's word counts, so that all members agree.
+    fn unheard(&self, id: NodeId) -> Option<bool> {
+        let conditions_of = |witness| self.heard().find(|(id, ..)| *id == witness).map(|(.., conditions)| conditions);
+        self.leader.and_then(conditions_of).or(conditions_of(self.own))?.unheard.get(&id).copied()
+    }
+
+    fn is_down(&self, id: NodeId) -> bool {
+        // Members notice a crash one after the other. Only a lasting disagreement is about a link.
+        let is_heard_by_any = self.heard().any(|(by, _, theirs)| by != id && !theirs.unheard.contains_key(&id));
+        self.unheard(id).is_some_and(|has_lasted| !(has_lasted && is_heard_by_any))
+    }
+
+    fn of_members(&self) -> Vec<Finding> {
+        let mut findings = Vec::new();
+        for (id, news) in self.members {
+            let Some(name) = self.name(*id) else { continue };
+            if self.is_down(*id) {
+                findings.push(member_down(name, news));
+            }
+            let MemberNews::Heard(heard) = news else { continue };
+            let (vitals, conditions) = &**heard;
+            findings.extend(vitals.ailment.map(|ailment| FindingCode::from(ailment).about(name, &vitals.evidence())));
+            // Only a cause is named, and not each of its effects.
+            let is_explained = self.leader.is_none() || vitals.ailment.is_some();
+            let effects = [FindingCode::CutOff, FindingCode::NotCaughtUp, FindingCode::Unapplied].map(FindingCode::as_str);
+            let causes = conditions.noticed.iter().filter(|noticed| !(is_explained && effects.contains(&&*noticed.code)));
+            findings.extend(causes.filter_map(|condition| finding(condition, name)));
+
+            let cut = conditions.unheard.iter().filter(|(other, has_lasted)| **has_lasted && !self.is_down(**other));
+            let cut: Vec<&str> = cut.filter_map(|(other, _)| self.name(*other)).collect();
+            if !cut.is_empty() {
+                findings.push(FindingCode::LinkDown.about(name, &format!("it does not hear {}", cut.join(", "))));
+            }
+        }
+        findings
+    }
+
+    fn of_backups(&self) -> Option<Finding> {
+        // An archiver moves between members, so only its latest report counts.
+        let latest = self.heard().filter_map(|(.., conditions)| conditions.archive).min_by_key(|news| news.age_ms);
+        Some(match latest {
+            Some(news) if news.age_ms > ARCHIVE_LATE_MIN_MS.max(news.interval_ms.saturating_mul(3)) => {
+                FindingCode::ArchiveLate.about("", &format!("its last report is {} s old", news.age_ms / 1000))
+            }
+            Some(news) if !news.has_base => FindingCode::ArchiveWithoutBase.about("", ""),
+            None if self.backup_age.is_none_or(|age| age > BACKUP_AGE_MAX) => FindingCode::NoRecentBackup.about("", ""),
+            Some(_) | None => return None,
+        })
+    }
+
+    fn of_layout(&self) -> impl Iterator<Item = FindingCode> {
+        let voters = &self.configuration.voters;
+        let machines = self.heard().filter(|(id, ..)| voters.contains_key(id)).filter_map(|(.., theirs)| theirs.machine);
+        let most = machines.clone().map(|one| machines.clone().filter(|other| *other == one).count()).max();
+        [
+            (voters.len() == 1, FindingCode::SingleVoter),
+            (voters.len().is_multiple_of(2), FindingCode::EvenVoters),
+            (voters.len() > 1 && most > Some(voters.len() / 2), FindingCode::MajorityOnOneMachine),
+        ]
+        .into_iter()
+        .filter_map(|(is_so, code)| is_so.then_some(code))
+    }
+
+    fn summarize(&self, mut findings: Vec<Finding>) -> HealthReport {
+        use FindingCode as Code;
+        let voters = &self.configuration.voters;
+        let majority = voters.len() / 2 + 1;
+        let heard = voters.iter().filter(|(id, _)| self.unheard(**id).is_none());
+        let heard: BTreeSet<&str> = heard.map(|(_, voter)| &*voter.name).collect();
+        let verb = if heard.len() == 1 { "is" } else { "are" };
+        let responding = format!("{} of {} voters {verb} responding", heard.len(), voters.len());
+        let critical = Some(Severity::Critical);
+
+        // A confirmed leader outweighs the count, which lags by a round.
+        let Some(leader) = self.leader.filter(|_| self.has_quorum) else {
+            let (headline, code, summary) = if heard.len() >= majority {
+                ("No leader", Code::NoLeader, format!("{responding}, which is enough to elect one."))
+            } else {
+                let elsewhere = " If the others can reach each other, they may have a leader that this node cannot see.";
+                let elsewhere = if voters.len() - heard.len() >= majority { elsewhere } else { "" };
+                ("No quorum", Code::NoQuorum, format!("{responding}, and an election needs {majority}.{elsewhere}"))
+            };
+            findings.push(code.about("", ""));
+            return report(headline, critical, summary, findings);
+        };
+
+        let who = naming("{} is the leader", self.name(leader).unwrap_or(&leader.to_string()));
+        let who = format!("{who} (term {}).", self.term);
+        let has = |subject: &str, codes: &[Code]| {
+            findings.iter().any(|found| found.subject == subject && codes.iter().any(|code| code.as_str() == found.code))
+        };
+        let without = |codes: &[Code]| heard.iter().filter(|name| !has(name, codes)).count();
+        // These members still vote, but do not help to commit new data for long.
+        let able = without(&[Code::DiskLow, Code::LogStalled, Code::ReadsStalled, Code::CheckpointStalled, Code::NotCaughtUp, Code::CutOff]);
+        let is_full = has("", &[Code::QuotaExceeded, Code::MemoryQuotaExceeded, Code::AlarmRaised])
+            || (heard.len() >= majority && without(&[Code::DiskLow]) < majority);
+        if has("", &[Code::Fenced]) {
+            let summary = format!("{who} Writes are refused, because a standby was promoted.");
+            return report("Fenced", critical, summary, findings);
+        }
+        if is_full {
+            let summary = format!("{who} New data is rejected until there is space for it.");
+            return report("Out of space", critical, summary, findings);
+        }
+        let unable = if able < heard.len() { format!(", but only {able} can store new data") } else { String::new() };
+        let summary = match voters.len() {
+            1 => format!("{who} It is the only voter."),
+            _ => format!("{who} {responding}{unable}; {}.", tolerance(able.checked_sub(majority))),
+        };
+        let worst = findings.iter().map(|found| found.severity).min().filter(|worst| *worst != Severity::Advice);
+        match worst {
+            _ if able < majority => report("Degraded", critical, summary, findings),
+            _ if able < voters.len() => report("Degraded", worst.or(Some(Severity::Warning)), summary, findings),
+            Some(_) => report("Needs attention", worst, summary, findings),
+            None => report("Healthy", None, summary, findings),
+        }
+    }
+}
+
+fn tolerance(spare: Option<usize>) -> String {
+    match spare {
+        None => "writes may stop".into(),
+        Some(0) => "one more failure would stop writes".into(),
+        Some(1) => "the cluster tolerates one failure".into(),
+        Some(2) => "the cluster tolerates two failures".into(),
+        Some(spare) => format!("the cluster tolerates {spare} failures"),
+    }
+}
+
+fn member_down(name: &str, news: &MemberNews) -> Finding {
+    let MemberNews::Silent(Some(silence)) = news else { return FindingCode::MemberDown.about(name, "") };
+    let finding = FindingCode::MemberDown.about(name, &silence.why);
+    let advice = match silence.cause {
+        None => return finding,
+        Some(SilenceCause::Refused) => "It refuses connections, so its process is probably not running.",
+        Some(SilenceCause::Certificate) => "The two nodes do not accept each other’s certificates.",
+        Some(SilenceCause::Unresolved) => "Its address cannot be resolved.",
+        Some(SilenceCause::Timeout) => "It does not respond in time. Its machine may be down, overloaded or cut off.",
+        Some(SilenceCause::Stranger) => "Something other than this member responds at its address.",
+    };
+    Finding { advice: advice.into(), ..finding }
+}

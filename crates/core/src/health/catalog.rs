@@ -1,0 +1,175 @@
+//! Every finding, with its words. `docs/health.md` lists them, and a test compares the two.
+
+use kuberaft_types::internal::{Finding, Severity, shown_name};
+
+use super::vitals::Ailment;
+
+const MANUAL: &str = "https://github.com/kuberaft/kuberaft/blob/main/docs/";
+
+pub(super) struct FindingText {
+    pub(super) code: &'static str,
+    pub(super) severity: Severity,
+    /// `{}` stands for a member. Without it, the finding is about the cluster.
+    pub(super) summary: &'static str,
+    advice: &'static str,
+    pub(super) page: &'static str,
+}
+
+macro_rules! findings {
+    ($($name:ident $code:literal $severity:ident $page:literal $summary:literal $advice:literal;)*) => {
+        /// A kind of finding. Its code is part of the HTTP API and of the metrics.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        pub enum FindingCode { $($name),* }
+
+        impl FindingCode {
+            pub(super) const ALL: &[Self] = &[$(Self::$name),*];
+
+            pub(super) fn text(self) -> FindingText {
+                match self {
+                    $(Self::$name => FindingText {
+                        code: $code, severity: Severity::$severity, summary: $summary, advice: $advice, page: $page,
+                    }),*
+                }
+            }
+        }
+    };
+}
+
+findings! {
+    NoQuorum "no_quorum" Critical "runbooks/no-leader.md" "No majority of the voters is responding."
+        "Writes and linearizable reads fail until enough members are back.";
+    NoLeader "no_leader" Critical "runbooks/no-leader.md" "There is no leader."
+        "Writes and linearizable reads fail until a majority elects one.";
+    QuotaExceeded "quota_exceeded" Critical "runbooks/near-quota.md" "The store has reached its quota."
+        "New data is rejected. Delete keys, or raise --quota-bytes on all members.";
+    MemoryQuotaExceeded "memory_quota_exceeded" Critical "runbooks/near-quota.md" "The store has reached its memory quota."
+        "New data is rejected. Delete keys, or give all members more memory and raise --memory-quota-bytes.";
+    AlarmRaised "alarm_raised" Critical "runbooks/near-quota.md" "An administrator has raised the NOSPACE alarm."
+        "New data is rejected until “etcdctl alarm disarm” clears it.";
+    Fenced "fenced" Critical "runbooks/fenced.md" "This cluster is fenced."
+        "It refuses writes, and its data may be out of date. Move its clients to the promoted standby.";
+    StateDiffers "state_differs" Critical "runbooks/state-differs.md" "The state of {} differs from another member's."
+        "Find out which copy is right before you replace any.";
+
+    MemberDown "member_down" Warning "runbooks/member-down.md" "{} is not responding."
+        "Check its process and the network.";
+    LinkDown "link_down" Warning "runbooks/slow-peer.md" "{} receives nothing from a member that is running."
+        "Check the network between the two, in both directions.";
+    LogStalled "log_stalled" Warning "runbooks/member-sick.md" "The disk of {} has stalled in a flush of the log."
+        "Other members take over if they can. Check the volume.";
+    ReadsStalled "reads_stalled" Warning "runbooks/member-sick.md" "The disk of {} has stalled in a read of values."
+        "Other members take over if they can. Check the volume.";
+    CheckpointStalled "checkpoint_stalled" Warning "runbooks/member-sick.md" "The disk of {} has stalled in a checkpoint."
+        "Other members take over if they can. Check the volume.";
+    SlowCpu "slow_cpu" Warning "runbooks/member-sick.md" "{} is slow: it gets much less CPU time than the others."
+        "Check its CPU limit, swapping, and the other work on its machine.";
+    SlowDisk "slow_disk" Warning "runbooks/member-sick.md" "{} is slow: its disk takes much longer than the others'."
+        "Check whether the volume is throttled, shared or failing.";
+    SlowNetwork "slow_network" Warning "runbooks/member-sick.md" "{} is slow: its messages take much longer than the others'."
+        "Check its network for packet loss. If it is far away on purpose, raise --heartbeat-interval.";
+    NotCaughtUp "not_caught_up" Warning "runbooks/member-sick.md" "The data is not up to date on {}."
+        "It is not ready until it has caught up with the leader.";
+    CutOff "cut_off" Warning "runbooks/slow-peer.md" "{} is not in touch with the leader."
+        "Writes and linearizable reads fail there. Check the network in both directions.";
+    Unapplied "unapplied" Warning "runbooks/apply-stalled.md" "Apply is behind on {}."
+        "Reads there wait until it has caught up.";
+    NotVoting "not_voting" Warning "runbooks/learner-stuck.md" "The promotion to voter is pending for {}."
+        "Do not stop another member until it is complete.";
+    Waiting "waiting" Warning "troubleshooting.md" "{} is waiting." "";
+    DiskLow "disk_low" Warning "runbooks/disk-low.md" "The disk is nearly full on {}."
+        "No new data is stored there. Enlarge the disk, delete other files, or delete keys and compact.";
+    LogDamaged "log_damaged" Warning "runbooks/log-damaged.md" "The log of {} is damaged."
+        "It may not start again. Replace its data while the others are healthy.";
+    ValueDamaged "value_damaged" Warning "runbooks/value-damaged.md" "{} has failed to read a value from its disk."
+        "Replace its data while the others are healthy.";
+    NearQuota "near_quota" Warning "runbooks/near-quota.md" "The store is near its quota."
+        "At the quota, new data is rejected. Delete keys, or raise --quota-bytes on all members.";
+    NearMemoryQuota "near_memory_quota" Warning "runbooks/near-quota.md" "The store is near its memory quota."
+        "At the quota, new data is rejected. Delete keys, or give all members more memory and raise --memory-quota-bytes.";
+    TenantNearQuota "tenant_near_quota" Warning "access.md" "A tenant is near its quota."
+        "Writes that would exceed it are rejected. “kuberaft quota list” shows which one it is.";
+    AccessNotApplied "access_not_applied" Warning "runbooks/access-not-applied.md" "The declared users and roles cannot be applied."
+        "The leader's log and Events say why.";
+    FollowTrouble "follow_trouble" Warning "runbooks/follow-stopped.md" "This cluster has trouble following its source."
+        "Its data may be out of date.";
+    ArchiveLate "archive_late" Warning "runbooks/archive.md" "The archiver has stopped reporting."
+        "Writes since its last report may not be in the archive.";
+    ArchiveWithoutBase "archive_without_base" Warning "runbooks/archive.md" "The archive has no current base backup."
+        "Its newest entries cannot be restored until the archiver has taken one.";
+    CertificateExpired "certificate_expired" Warning "runbooks/certificate-expiry.md" "A certificate of {} has expired."
+        "New connections fail until it is renewed.";
+
+    CertificateExpiring "certificate_expiring" Advice "runbooks/certificate-expiry.md" "A certificate of {} expires within a week."
+        "Renew it. The member reloads the files without a restart.";
+    NoAuthentication "no_authentication" Advice "access.md" "Authentication is disabled."
+        "Whoever reaches the client port can read and change every key.";
+    NoClientTls "no_client_tls" Advice "tls.md" "Clients connect without TLS."
+        "Values and passwords cross the network in plain text.";
+    NoRecentBackup "no_recent_backup" Advice "runbooks/backup-stale.md" "No backup is known from the last two days."
+        "Replication does not protect against a wrong delete. Schedule “kuberaft snapshot save”, or run an archiver.";
+    SingleVoter "single_voter" Advice "members.md" "There is only one voter."
+        "Three voters tolerate a failure.";
+    EvenVoters "even_voters" Advice "runbooks/even-voters.md" "The number of voters is even."
+        "One voter fewer would tolerate as many failures.";
+    MajorityOnOneMachine "majority_on_one_machine" Advice "runbooks/majority-on-one-node.md" "A majority of the voters runs on one machine."
+        "Losing that machine stops the cluster.";
+    SlowFlushes "slow_flushes" Advice "runbooks/slow-flush.md" "Flushes take over 25 ms on {}."
+        "Every write waits for a majority to flush. Use a faster disk.";
+}
+
+impl FindingCode {
+    #[must_use]
+    pub fn as_str(self) -> &'static str {
+        self.text().code
+    }
+
+    pub(super) fn parse(code: &str) -> Option<Self> {
+        Self::ALL.iter().copied().find(|known| known.as_str() == code)
+    }
+
+    /// Returns this finding about a member, or about its cluster if the sentence names no member.
+    pub(super) fn about(self, member: &str, detail: &str) -> Finding {
+        let FindingText { code, severity, summary, advice, page } = self.text();
+        // Without advice of its own, the finding passes on a member's message.
+        let (advice, detail) = if advice.is_empty() { (sentence(detail), "") } else { (advice.to_owned(), detail) };
+        Finding {
+            severity,
+            code: code.into(),
+            subject: if summary.contains("{}") { member.into() } else { String::new() },
+            summary: naming(summary, member),
+            advice,
+            detail: detail.into(),
+            runbook: format!("{MANUAL}{page}"),
+        }
+    }
+}
+
+impl From<Ailment> for FindingCode {
+    fn from(ailment: Ailment) -> Self {
+        match ailment {
+            Ailment::LogStalled => Self::LogStalled,
+            Ailment::ReadsStalled => Self::ReadsStalled,
+            Ailment::CheckpointStalled => Self::CheckpointStalled,
+            Ailment::SlowCpu => Self::SlowCpu,
+            Ailment::SlowDisk => Self::SlowDisk,
+            Ailment::SlowNetwork => Self::SlowNetwork,
+            Ailment::Stuck => Self::NotCaughtUp,
+        }
+    }
+}
+
+/// Puts a member in the place of `{}`. Its name keeps its case, so that it can be copied.
+pub(super) fn naming(text: &str, member: &str) -> String {
+    let noun = if text.starts_with("{}") { "Node" } else { "node" };
+    text.replacen("{}", &format!("{noun} {}", shown_name(member)), 1)
+}
+
+fn sentence(message: &str) -> String {
+    // A message may begin with the name of a pod.
+    let is_word = message.split(' ').next().is_some_and(|first| first.chars().all(char::is_alphabetic));
+    let mut text = format!("{}.", message.trim_end_matches('.'));
+    if let Some(initial) = text.get_mut(..1).filter(|_| is_word) {
+        initial.make_ascii_uppercase();
+    }
+    text
+}

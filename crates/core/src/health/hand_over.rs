@@ -1,0 +1,104 @@
+//! When a sick leader hands over, and to whom.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use super::diagnosis::{Comparison, SLOW_FACTOR};
+use super::monitor::MonitorInput;
+use super::pause::TransferPause;
+use super::vitals::{ReadService, Stage, Vitals};
+use crate::plant::Planted;
+use crate::plant::internal::StatePlant;
+use crate::types::{Instant, NodeId};
+
+/// An attempt holds up writes, so this doubles with every second one that fails. On a lossy link, the first few often do.
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
+const RETRY_DOUBLINGS_MAX: usize = 6;
+/// When a former leader's symptoms prove that it was right to hand over. By then, its figures are a follower's.
+const PROOF_TIME: Range<Duration> = Duration::from_secs(6)..Duration::from_secs(20);
+
+#[derive(Default)]
+pub(super) struct HandOverPolicy {
+    pub(super) pause: TransferPause,
+    attempts: Option<TransferAttempts>,
+    /// When this member's unproven transfer was.
+    unproven_at: Option<Instant>,
+}
+
+#[derive(Clone, Copy)]
+struct TransferAttempts {
+    count: usize,
+    next_at: Instant,
+    needs_proof: bool,
+}
+
+impl HandOverPolicy {
+    /// Returns the member to transfer the leadership to now.
+    pub(super) fn decide(
+        &mut self,
+        input: &MonitorInput<'_>,
+        members: &Comparison<'_>,
+        planted: Planted,
+    ) -> Option<NodeId> {
+        let now = input.now;
+        if input.leader != Some(members.id) {
+            self.follow_up(input, members);
+            return None;
+        }
+        let Some(ailment) = members.own.ailment else {
+            self.attempts.take_if(|attempts| attempts.next_at <= now);
+            return None;
+        };
+        // Followers write as much as their leader, so leading does not cause a stall. It stops all writes, and cannot wait.
+        let needs_proof = !ailment.is_stall();
+        let is_paused = needs_proof
+            && !self.pause.allows_health_transfer(now)
+            && !StatePlant::TransfersWithoutPause.is_in(planted);
+        if is_paused || self.attempts.is_some_and(|attempts| now < attempts.next_at) {
+            return None;
+        }
+        let successors = successors(input, members, planted);
+        let count = self.attempts.map_or(0, |attempts| attempts.count);
+        // In turn, because the best one may decline for a reason that vitals do not show, such as a full disk.
+        let to = successors[count.checked_rem(successors.len())?];
+        let next_at = now.after(RETRY_PAUSE * (1 << (count / 2).min(RETRY_DOUBLINGS_MAX)));
+        self.attempts = Some(TransferAttempts { count: count + 1, next_at, needs_proof });
+        Some(to)
+    }
+
+    fn follow_up(&mut self, input: &MonitorInput<'_>, members: &Comparison<'_>) {
+        let now = input.now;
+        if let Some(TransferAttempts { needs_proof, .. }) = self.attempts.take() {
+            self.pause.note_transfer(now, needs_proof);
+            self.unproven_at = needs_proof.then_some(now);
+        }
+        let leader = input.leader.and_then(|id| members.others.get(&id));
+        let has_stayed_here = members.own.has_symptoms && leader.is_some_and(|leader| !leader.has_symptoms);
+        if self.unproven_at.take_if(|at| has_stayed_here && PROOF_TIME.contains(&now.since(*at))).is_some() {
+            self.pause.note_proven(now);
+        }
+    }
+}
+
+/// Returns the voters that would lead better, the best first.
+fn successors(input: &MonitorInput<'_>, members: &Comparison<'_>, planted: Planted) -> Vec<NodeId> {
+    let own = members.own;
+    let stalled_ms = own.ailment.filter(|ailment| ailment.is_stall()).map(|_| own.of_disk(|stage| stage.waiting_ms));
+    let is_better = |theirs: &Vitals| match stalled_ms {
+        // Even a slow member is better than a stalled one, unless its disk is nearly as bad.
+        Some(stalled_ms) => theirs.of_disk(|stage| stage.peak_ms) <= stalled_ms / SLOW_FACTOR,
+        None => theirs.ailment.is_none() && !theirs.has_symptoms,
+    };
+    let in_touch = members.others.iter().filter(|(id, _)| input.in_touch.contains(id));
+    if StatePlant::HandOverToSick.is_in(planted) {
+        return in_touch.map(|(id, _)| *id).collect();
+    }
+    let mut able: Vec<_> =
+        in_touch.filter(|(_, theirs)| theirs.service != ReadService::None && is_better(theirs)).collect();
+    able.sort_by_key(|(id, theirs)| {
+        let flush_ms = theirs.stage(Stage::Log).map_or(0, |log| log.median_ms);
+        let network_ms = members.quorum_delay_ms(**id, theirs).unwrap_or(u32::MAX);
+        (theirs.ailment.is_some(), flush_ms.saturating_add(network_ms).saturating_add(theirs.late_ms))
+    });
+    able.into_iter().map(|(id, _)| *id).collect()
+}

@@ -1,0 +1,30 @@
+//! The one judgement of health.
+//!
+//! ```text
+//! stage timers ──▶ HealthMonitor ◀── vitals, in bulletins ──▶ the other members
+//!                     │       └──▶ Remedies ──▶ readiness, hand-over, elections
+//!                     ▼ ailments
+//! conditions ─────▶ assess ──▶ findings ──▶ status, web UI, metrics, log, Events
+//! ```
+//!
+//! Each member diagnoses only itself, by comparing its vitals with the others', and tells them the result. So all name the same
+//! member in the same words. Safety depends on none of this, and missing vitals mean that nothing is done.
+#![allow(missing_docs, reason = "fields whose names say it")]
+
+mod assess;
+mod catalog;
+mod diagnosis;
+mod hand_over;
+mod monitor;
+mod pause;
+mod series;
+#[cfg(test)]
+mod tests;
+mod timer;
+mod vitals;
+
+pub use self::assess::{ArchiveNews, ClusterPicture, Condition, MemberConditions, MemberNews, assess};
+pub use self::catalog::FindingCode;
+pub use self::monitor::{HealthMonitor, HeardVitals, MonitorInput, Remedies};
+pub use self::timer::{StageSample, StageTimer};
+pub use self::vitals::{Ailment, Stage, Vitals};

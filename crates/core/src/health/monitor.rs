@@ -1,0 +1,277 @@
+//! One member's rounds: it measures itself, compares that with the others' vitals, and decides what to do.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use super::diagnosis::{Comparison, SLOW_FACTOR, SlowScore};
+use super::hand_over::HandOverPolicy;
+use super::series::{RoundSpan, Series, millis};
+use super::timer::StageSample;
+use super::vitals::{Ailment, DISK_STAGES, LinkVitals, ReadService, Stage, StageVitals, Vitals};
+use crate::plant::Planted;
+use crate::raft::{Configuration, Settings};
+use crate::random::Random;
+use crate::types::{Instant, NodeId};
+
+/// Between rounds, plus up to [`ALERT_INTERVAL`]. Regular rounds could fall into step with a CPU throttle, and never see it.
+const CALM_INTERVAL: Duration = Duration::from_millis(900);
+/// The same after any member has seen a delay. Telling packet loss from chance takes dozens of samples.
+const ALERT_INTERVAL: Duration = Duration::from_millis(100);
+/// Between the linearizable reads by which a member tests itself.
+const PROBE_INTERVAL: Duration = Duration::from_secs(1);
+/// Older vitals do not show that their sender serves.
+const FRESH_FOR: Duration = Duration::from_secs(2);
+/// They still serve for comparison, since a lossy link has gaps.
+const KEPT_FOR: Duration = Duration::from_secs(5);
+const FLOOR_MIN: Duration = Duration::from_millis(50);
+/// Lost packets and throttling delay only some samples, so the median would miss them.
+const DELAY_PERCENTILE: u32 = 85;
+/// Messages queue behind entries, and only the leader's links carry any. So many bytes a second excuse a millisecond.
+const BYTES_PER_EXCUSED_MS: u64 = 40 << 10;
+
+/// Another member's vitals.
+#[derive(Clone, Debug)]
+pub struct HeardVitals {
+    /// By this member's clock.
+    pub received_at: Instant,
+    pub vitals: Vitals,
+}
+
+/// What a round takes into account.
+pub struct MonitorInput<'a> {
+    pub now: Instant,
+    pub configuration: &'a Configuration,
+    pub leader: Option<NodeId>,
+    /// At a leader: the members that respond to it.
+    pub in_touch: &'a [NodeId],
+    /// In the order of [`Stage`].
+    pub stages: [StageSample; Stage::COUNT],
+    /// How long ago the latest linearizable read began that has completed. One is made every second. `None` before the first.
+    pub staleness: Option<Duration>,
+    /// Written to the log since the start.
+    pub logged_bytes: u64,
+    /// The latest of each member.
+    pub heard: &'a BTreeMap<NodeId, HeardVitals>,
+}
+
+/// What a member does about its own health and that of the others.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Remedies {
+    /// Why it is not ready.
+    pub unfit: Option<Ailment>,
+    /// It is unfit and others serve, so it refuses requests at once.
+    pub turns_clients_away: bool,
+    /// Apply is held up at the others too, so being behind is no reason to be unready.
+    pub is_delay_shared: bool,
+    /// Members that lead only if no other can.
+    pub sick: BTreeSet<NodeId>,
+    /// Those, and members whose disks are about to count as stalled. A leader may step down before its next vitals say why.
+    pub ailing: BTreeSet<NodeId>,
+    /// Transfer the leadership to this member now.
+    pub hand_over: Option<NodeId>,
+    pub allows_zone_transfer: bool,
+    /// When the next round is due. An earlier one does no harm; a later one counts as a lack of CPU time.
+    pub next_round: Instant,
+}
+
+struct PeerWatch {
+    heard: HeardVitals,
+    delays: Series,
+}
+
+/// One member's watch over its health.
+pub struct HealthMonitor {
+    id: NodeId,
+    stall_timeout: Duration,
+    floor_ms: u32,
+    planted: Planted,
+    random: Random,
+    last_round: Instant,
+    next_round: Instant,
+    stages: [Series; Stage::COUNT],
+    lateness: Series,
+    load: Series,
+    logged_bytes: u64,
+    peers: BTreeMap<NodeId, PeerWatch>,
+    serves_since: Option<Instant>,
+    /// Since when others have served and this member has not.
+    behind_since: Option<Instant>,
+    turns_clients_away: bool,
+    slowness: SlowScore,
+    policy: HandOverPolicy,
+}
+
+impl HealthMonitor {
+    /// Returns a monitor whose first round is due at `now`.
+    #[must_use]
+    pub fn new(now: Instant, id: NodeId, settings: &Settings) -> Self {
+        Self {
+            id,
+            stall_timeout: settings.disk_stall_timeout.max(settings.election_timeout * 2),
+            // Whoever has lengthened the heartbeat interval expects long delays.
+            floor_ms: millis(FLOOR_MIN.max(settings.heartbeat_interval / 2)),
+            planted: settings.rules.into(),
+            random: Random::new(id.0, now.0),
+            last_round: now,
+            next_round: now,
+            stages: Default::default(),
+            lateness: Series::default(),
+            load: Series::default(),
+            logged_bytes: 0,
+            peers: BTreeMap::new(),
+            serves_since: None,
+            behind_since: None,
+            turns_clients_away: false,
+            slowness: SlowScore::default(),
+            policy: HandOverPolicy::default(),
+        }
+    }
+
+    /// Counts a transfer to the preferred zone towards the shared pause.
+    pub fn note_zone_transfer(&mut self, now: Instant) {
+        self.policy.pause.note_transfer(now, false);
+    }
+
+    /// Returns the vitals to send to all other members, and what to do.
+    pub fn round(&mut self, input: &MonitorInput<'_>) -> (Vitals, Remedies) {
+        let now = input.now;
+        let span = RoundSpan { now, length: now.since(std::mem::replace(&mut self.last_round, now)) };
+        self.listen(span, input);
+        let mut own = self.measure(span, input);
+        let stall = self.stall(&own, self.stall_timeout);
+        let mut remedies = self.judge_service(input, stall, &mut own);
+
+        let voters = &input.configuration.voters;
+        let peers = self.peers.iter().map(|(id, peer)| (*id, &peer.heard.vitals));
+        let measured = own.clone();
+        let members = Comparison {
+            id: self.id,
+            own: &measured,
+            is_voter: voters.contains_key(&self.id),
+            others: peers.clone().filter(|(id, _)| voters.contains_key(id)).collect(),
+            majority: voters.len() / 2 + 1,
+            floor_ms: self.floor_ms,
+            load_ms: self.load.percentile(DELAY_PERCENTILE).unwrap_or(0),
+        };
+        // A stall that has ended must not linger as slowness.
+        let symptom = members.symptom().filter(|_| stall.is_none());
+        own.ailment = stall.or(self.slowness.advance(span.length, symptom)).or(remedies.unfit);
+        own.has_symptoms = symptom.or(stall).or(remedies.unfit).is_some();
+        own.is_alert |= own.ailment.is_some() || own.service == ReadService::None;
+        remedies.hand_over = self.policy.decide(input, &Comparison { own: &own, ..members }, self.planted);
+        remedies.allows_zone_transfer = self.policy.pause.allows_zone_transfer(now);
+        own.transfers = self.policy.pause.to_share(now);
+
+        let mut is_alert = false;
+        for (id, vitals) in peers.chain([(self.id, &own)]) {
+            is_alert |= vitals.is_alert;
+            remedies.sick.extend(vitals.ailment.map(|_| id));
+            remedies.ailing.extend(vitals.ailment.or(self.stall(vitals, self.stall_timeout / 2)).map(|_| id));
+        }
+        let jitter = self.random.up_to_twice(ALERT_INTERVAL).saturating_sub(ALERT_INTERVAL);
+        let interval = jitter + if is_alert { ALERT_INTERVAL } else { CALM_INTERVAL };
+        own.next_ms = millis(interval);
+        self.next_round = now.after(interval);
+        (own, Remedies { next_round: self.next_round, ..remedies })
+    }
+
+    /// Takes the others' vitals, and measures the links by them.
+    fn listen(&mut self, span: RoundSpan, input: &MonitorInput<'_>) {
+        for (id, heard) in input.heard {
+            let new = || PeerWatch { heard: heard.clone(), delays: Series::default() };
+            self.peers.entry(*id).or_insert_with(new).heard.clone_from(heard);
+            self.policy.pause.merge(heard.received_at, heard.vitals.transfers.unwrap_or_default());
+        }
+        self.peers.retain(|_, peer| span.now.since(peer.heard.received_at) <= KEPT_FOR);
+        for PeerWatch { heard: HeardVitals { received_at, vitals }, delays } in self.peers.values_mut() {
+            let round_trip_ms = vitals.links.get(&self.id).map(|link| millis(received_at.since(Instant(link.echo_us))));
+            // After a retransmission, the delayed vitals are at once replaced by newer ones. Only the wait for them shows the loss.
+            let overdue_ms = millis(span.now.since(*received_at)).saturating_sub(vitals.next_ms);
+            delays.advance(span, Some(overdue_ms.max(round_trip_ms.unwrap_or(0))));
+        }
+    }
+
+    fn measure(&mut self, span: RoundSpan, input: &MonitorInput<'_>) -> Vitals {
+        let late = span.now.since(self.next_round);
+        self.lateness.advance(span, Some(millis(late)));
+        let bytes = input.logged_bytes.saturating_sub(std::mem::replace(&mut self.logged_bytes, input.logged_bytes));
+        let excused_ms = (bytes.saturating_mul(1000) / BYTES_PER_EXCUSED_MS).checked_div(millis(span.length).into());
+        self.load.advance(span, excused_ms.and_then(|ms| ms.try_into().ok()));
+
+        let stage = |(series, sample): (&mut Series, StageSample)| {
+            // While the whole process stood still, its disk was not to blame.
+            let waiting_ms = millis(sample.waiting.saturating_sub(late));
+            series.advance(span, sample.mean.map(millis).max(Some(waiting_ms).filter(|ms| *ms > 0)));
+            Some(StageVitals { waiting_ms, median_ms: series.percentile(50)?, peak_ms: series.peak() })
+        };
+        let stages: Vec<_> = self.stages.iter_mut().zip(input.stages).map(stage).collect();
+        let link = |peer: &PeerWatch| LinkVitals {
+            delay_ms: peer.delays.percentile(DELAY_PERCENTILE).unwrap_or(0),
+            echo_us: Instant(peer.heard.vitals.sent_us).after(span.now.since(peer.heard.received_at)).0,
+        };
+        let delays = self.peers.values().map(|peer| peer.delays.peak()).chain([self.lateness.peak()]);
+        let is_alert = delays.chain(stages.iter().flatten().map(|stage| stage.waiting_ms)).any(|ms| ms > self.floor_ms);
+        Vitals {
+            sent_us: span.now.0,
+            stages,
+            late_ms: self.lateness.percentile(DELAY_PERCENTILE).unwrap_or(0),
+            links: self.peers.iter().map(|(id, peer)| (*id, link(peer))).collect(),
+            is_alert,
+            ..Vitals::default()
+        }
+    }
+
+    fn stall(&self, vitals: &Vitals, after: Duration) -> Option<Ailment> {
+        let after_ms = millis(after).max(self.floor_ms);
+        let is_stalled = |stage| vitals.stage(stage).is_some_and(|stage| stage.waiting_ms >= after_ms);
+        DISK_STAGES.into_iter().find(|(stage, _)| is_stalled(*stage)).map(|(_, stall)| stall)
+    }
+
+    /// Decides whether clients should come here.
+    fn judge_service(&mut self, input: &MonitorInput<'_>, stall: Option<Ailment>, own: &mut Vitals) -> Remedies {
+        let now = input.now;
+        // With less, the phases of the members' probes would decide who seems to be behind.
+        let patience = self.stall_timeout.max(PROBE_INTERVAL * 3);
+        let unserved_for = input.staleness.map(|staleness| staleness.saturating_sub(PROBE_INTERVAL));
+        let serves = unserved_for.is_some_and(|time| time <= patience / 3);
+        self.serves_since = serves.then(|| self.serves_since.unwrap_or(now));
+        own.service = match self.serves_since {
+            None => ReadService::None,
+            Some(since) if now.since(since) < patience => ReadService::Resumed,
+            Some(_) => ReadService::Steady,
+        };
+
+        let is_fresh_voter = |(id, peer): &(&NodeId, &PeerWatch)| {
+            input.configuration.is_voter(**id) && now.since(peer.heard.received_at) <= FRESH_FOR
+        };
+        let mut others = self.peers.iter().filter(is_fresh_voter).map(|(_, peer)| &peer.heard.vitals);
+        let peak_ms = |vitals: &Vitals, stage| vitals.stage(stage).map_or(0, |stage| stage.peak_ms);
+        let mut serving = others.clone().filter(|theirs| theirs.service == ReadService::Steady);
+        let others_serve = serving.clone().next().is_some();
+        let is_delay_shared =
+            !others_serve && others.any(|theirs| peak_ms(theirs, Stage::Apply) >= millis(patience / 3));
+
+        // After a pause or a partition, the member gets a moment to catch up.
+        self.behind_since = (others_serve && !serves).then(|| self.behind_since.unwrap_or(now));
+        let is_left_behind = self.behind_since.is_some_and(|since| now.since(since) >= PROBE_INTERVAL);
+        let is_stale = unserved_for.is_some_and(|time| time >= patience);
+        // These two fail clients although the probe succeeds. A stalled checkpoint does no harm until apply waits for it.
+        let blocked = match stall {
+            Some(Ailment::LogStalled) => Some(Stage::Log),
+            Some(Ailment::ReadsStalled) => Some(Stage::Reads),
+            _ => None,
+        };
+        let is_blocked_alone = blocked
+            .is_some_and(|stage| serving.any(|theirs| peak_ms(theirs, stage) <= peak_ms(own, stage) / SLOW_FACTOR));
+        // It lasts until this member recovers. Otherwise each election among the others would make it ready for a moment.
+        let is_still_unfit = self.turns_clients_away && (is_stale || blocked.is_some());
+        self.turns_clients_away = is_blocked_alone || (is_stale && is_left_behind) || is_still_unfit;
+        let is_unfit = self.turns_clients_away || (is_stale && stall.is_some() && !is_delay_shared);
+        Remedies {
+            unfit: is_unfit.then(|| stall.unwrap_or(Ailment::Stuck)),
+            turns_clients_away: self.turns_clients_away,
+            is_delay_shared,
+            ..Remedies::default()
+        }
+    }
+}
