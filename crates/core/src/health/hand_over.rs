@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::diagnosis::{Comparison, SLOW_FACTOR};
 use super::monitor::MonitorInput;
 use super::pause::TransferPause;
-use super::vitals::{ReadService, Stage, Vitals};
+use super::vitals::{Ailment, ReadService, Stage, Vitals};
 use crate::plant::Planted;
 use crate::plant::internal::StatePlant;
 use crate::types::{Instant, NodeId};
@@ -93,12 +93,14 @@ fn successors(input: &MonitorInput<'_>, members: &Comparison<'_>, planted: Plant
     if StatePlant::HandOverToSick.is_in(planted) {
         return in_touch.map(|(id, _)| *id).collect();
     }
+    // Behind this leader's bad network, nobody may be able to serve.
+    let may_serve = |theirs: &Vitals| theirs.service != ReadService::None || own.ailment == Some(Ailment::SlowNetwork);
     let mut able: Vec<_> =
-        in_touch.filter(|(_, theirs)| theirs.service != ReadService::None && is_better(theirs)).collect();
+        in_touch.filter(|(_, theirs)| may_serve(theirs) && is_better(theirs)).collect();
     able.sort_by_key(|(id, theirs)| {
         let flush_ms = theirs.stage(Stage::Log).map_or(0, |log| log.median_ms);
         let network_ms = members.quorum_delay_ms(**id, theirs).unwrap_or(u32::MAX);
-        (theirs.ailment.is_some(), flush_ms.saturating_add(network_ms).saturating_add(theirs.late_ms))
+        (theirs.ailment.is_some(), theirs.service == ReadService::None, flush_ms.saturating_add(network_ms).saturating_add(theirs.late_ms))
     });
     able.into_iter().map(|(id, _)| *id).collect()
 }

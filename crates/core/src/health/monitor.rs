@@ -25,7 +25,7 @@ const FRESH_FOR: Duration = Duration::from_secs(2);
 const KEPT_FOR: Duration = Duration::from_secs(5);
 const FLOOR_MIN: Duration = Duration::from_millis(50);
 /// Lost packets and throttling delay only some samples, so the median would miss them.
-const DELAY_PERCENTILE: u32 = 85;
+const DELAY_PERCENTILE: u32 = 90;
 /// Messages queue behind entries, and only the leader's links carry any. So many bytes a second excuse a millisecond.
 const BYTES_PER_EXCUSED_MS: u64 = 40 << 10;
 

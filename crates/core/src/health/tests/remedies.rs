@@ -1,0 +1,252 @@
+//! Three monitors on virtual time, whose members have scripted faults.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
+
+use super::three_voters;
+use crate::health::{Ailment, HealthMonitor, HeardVitals, MonitorInput, Remedies, Stage, StageSample, Vitals};
+use crate::raft::Settings;
+use crate::random::Random;
+use crate::types::{Instant, NodeId};
+
+const fn ms(millis: u64) -> Duration {
+    Duration::from_millis(millis)
+}
+
+#[derive(Clone, Copy, Default)]
+struct Faults {
+    flush: Duration,
+    hangs: Option<(Stage, Instant)>,
+    /// Its probes complete no more.
+    is_blocked: bool,
+    /// It runs for a tenth of each such period.
+    throttle: Option<Duration>,
+    losses_per_thousand: u32,
+    is_old: bool,
+}
+
+struct Played {
+    monitor: HealthMonitor,
+    faults: Faults,
+    probed_at: Instant,
+    heard: BTreeMap<NodeId, HeardVitals>,
+    /// In order, by sender.
+    arriving: [VecDeque<HeardVitals>; 3],
+    vitals: Vitals,
+    remedies: Remedies,
+    was_unfit: bool,
+}
+
+struct Trio {
+    members: Vec<Played>,
+    now: Instant,
+    leader: usize,
+    transfers: usize,
+    throttles_leader: bool,
+    random: Random,
+}
+
+impl Trio {
+    fn new(seed: u64) -> Self {
+        let member = |id| Played {
+            monitor: HealthMonitor::new(Instant(seed), NodeId(id), &Settings::default()),
+            faults: Faults::default(),
+            probed_at: Instant(0),
+            heard: BTreeMap::new(),
+            arriving: Default::default(),
+            vitals: Vitals::default(),
+            remedies: Remedies::default(),
+            was_unfit: false,
+        };
+        let members = (0..3).map(member).collect();
+        let mut trio = Self { members, now: Instant(0), leader: 0, transfers: 0, throttles_leader: false, random: Random::from_seed(seed) };
+        trio.pass(10);
+        trio
+    }
+
+    fn pass(&mut self, seconds: u64) {
+        for _ in 0..seconds * 100 {
+            self.now = self.now.after(ms(10));
+            (0..3).for_each(|at| self.step(at));
+        }
+    }
+
+    fn step(&mut self, at: usize) {
+        let now = self.now;
+        let own = &mut self.members[at];
+        let faults = own.faults;
+        let throttle = faults.throttle.or((self.throttles_leader && at == self.leader).then_some(ms(300)));
+        if faults.is_old || throttle.is_some_and(|period| u128::from(now.0) % period.as_micros() >= period.as_micros() / 10) {
+            return;
+        }
+        for (from, queue) in (0..).zip(&mut own.arriving) {
+            while let Some(heard) = queue.pop_front_if(|heard| heard.received_at <= now) {
+                own.heard.insert(NodeId(from), HeardVitals { received_at: now, ..heard });
+            }
+        }
+        if !faults.is_blocked && now.since(own.probed_at) >= ms(1000) {
+            own.probed_at = now;
+        }
+        if now < own.remedies.next_round {
+            return;
+        }
+        let mut stages = [StageSample::default(); Stage::COUNT];
+        stages[Stage::Log as usize].mean = Some(faults.flush);
+        if let Some((stage, since)) = faults.hangs {
+            stages[stage as usize] = StageSample { waiting: now.since(since), mean: None };
+        }
+        (own.vitals, own.remedies) = own.monitor.round(&MonitorInput {
+            now,
+            configuration: &three_voters(),
+            leader: Some(NodeId(self.leader as u64)),
+            in_touch: &[0, 1, 2].map(NodeId),
+            stages,
+            staleness: Some(now.since(own.probed_at)),
+            logged_bytes: 0,
+            heard: &own.heard,
+        });
+        own.was_unfit |= own.remedies.unfit.is_some();
+        if let Some(to) = own.remedies.hand_over {
+            self.leader = usize::try_from(to.0).unwrap();
+            self.transfers += 1;
+        }
+        let vitals = own.vitals.clone();
+        for (_, other) in self.members.iter_mut().enumerate().filter(|(to, _)| *to != at) {
+            let is_lost = self.random.chance(faults.losses_per_thousand.max(other.faults.losses_per_thousand));
+            let received_at = now.after(ms(if is_lost { 200 } else { 0 }));
+            other.arriving[at].push_back(HeardVitals { received_at, vitals: vitals.clone() });
+        }
+    }
+
+    fn set_all(&mut self, faults: Faults) {
+        self.members.iter_mut().for_each(|member| member.faults = faults);
+    }
+
+    fn ailments(&self) -> [Option<Ailment>; 3] {
+        [0, 1, 2].map(|at| self.members[at].vitals.ailment)
+    }
+
+    fn were_unfit(&self) -> [bool; 3] {
+        [0, 1, 2].map(|at| self.members[at].was_unfit)
+    }
+}
+
+fn slownesses() -> [(Faults, Ailment); 4] {
+    let well = Faults::default();
+    [
+        (Faults { flush: ms(500), ..well }, Ailment::SlowDisk),
+        (Faults { throttle: Some(ms(100)), ..well }, Ailment::SlowCpu),
+        (Faults { throttle: Some(ms(1000)), ..well }, Ailment::SlowCpu),
+        (Faults { losses_per_thousand: 200, ..well }, Ailment::SlowNetwork),
+    ]
+}
+
+#[test]
+fn one_slow_leader_after_another_is_named_and_replaced() {
+    for seed in 0..10 {
+        let mut trio = Trio::new(seed);
+        for (count, (faults, ailment)) in (1..).zip(slownesses()) {
+            let sick = trio.leader;
+            trio.members[sick].faults = faults;
+            trio.pass(15);
+            assert_eq!(trio.transfers, count, "seed {seed}: {ailment:?}");
+            trio.pass(10);
+            assert_eq!(trio.ailments(), [0, 1, 2].map(|at| (at == sick).then_some(ailment)), "seed {seed}");
+            trio.set_all(Faults::default());
+            trio.pass(13);
+            assert_eq!((trio.ailments(), trio.were_unfit()), ([None; 3], [false; 3]));
+        }
+    }
+}
+
+#[test]
+fn nobody_is_slow_where_all_are_or_where_vitals_are_missing() {
+    for (faults, ailment) in slownesses() {
+        let mut trio = Trio::new(0);
+        trio.set_all(faults);
+        trio.pass(120);
+        trio.members[1].faults = Faults::default();
+        trio.members[2].faults.is_old = true;
+        trio.pass(60);
+        assert_eq!((trio.transfers, trio.ailments(), trio.were_unfit()), (0, [None; 3], [false; 3]), "{ailment:?}");
+    }
+}
+
+#[test]
+fn slowness_that_follows_the_leadership_moves_it_three_times_an_hour() {
+    let mut trio = Trio::new(0);
+    trio.throttles_leader = true;
+    trio.pass(3600);
+    assert_eq!((trio.transfers, trio.were_unfit()), (3, [false; 3]));
+    assert!(trio.members.iter().all(|member| !member.remedies.allows_zone_transfer));
+
+    trio.members[trio.leader].faults.hangs = Some((Stage::Checkpoint, trio.now));
+    trio.pass(5);
+    assert_eq!(trio.transfers, 4, "a stall does not wait for the pause");
+}
+
+#[test]
+fn a_stalled_leader_hands_over_to_a_sound_member_and_is_unfit_if_clients_would_wait() {
+    for (stage, is_blocked, is_unfit) in [
+        (Stage::Log, false, true),
+        (Stage::Reads, false, true),
+        (Stage::Checkpoint, false, false),
+        (Stage::Checkpoint, true, true),
+        (Stage::Apply, true, true),
+    ] {
+        let mut trio = Trio::new(0);
+        trio.members[0].faults = Faults { hangs: Some((stage, trio.now)), is_blocked, ..Faults::default() };
+        trio.members[1].faults.hangs = Some((Stage::Checkpoint, trio.now));
+        trio.pass(5);
+        assert_eq!((trio.leader, trio.transfers, trio.were_unfit()), (2, 1, [is_unfit, false, false]), "{stage:?}");
+        assert_eq!(trio.members[0].remedies.turns_clients_away, is_unfit);
+        trio.set_all(Faults::default());
+        trio.pass(1);
+        assert_eq!((trio.ailments(), trio.members[0].remedies.unfit), ([None; 3], None), "{stage:?}");
+    }
+}
+
+#[test]
+fn a_costly_entry_that_ends_at_different_times_makes_nobody_unfit() {
+    let mut trio = Trio::new(0);
+    trio.set_all(Faults { hangs: Some((Stage::Apply, trio.now)), is_blocked: true, ..Faults::default() });
+    trio.pass(30);
+    for at in [2, 1, 0] {
+        assert!(trio.members[at].remedies.is_delay_shared);
+        trio.members[at].faults = Faults::default();
+        trio.pass(1);
+    }
+    assert_eq!((trio.transfers, trio.were_unfit()), (0, [false; 3]));
+}
+
+#[test]
+fn one_long_pause_is_no_sickness() {
+    let mut trio = Trio::new(0);
+    trio.members[0].faults.is_old = true;
+    trio.pass(60);
+    trio.members[0].faults.is_old = false;
+    trio.pass(20);
+    assert_eq!((trio.transfers, trio.were_unfit()), (0, [false; 3]));
+}
+
+#[test]
+fn moves_to_the_zone_get_rarer_whoever_makes_them_and_never_delay_a_sick_leader() {
+    let mut trio = Trio::new(0);
+    for (at, pause_s) in [(0, 60), (1, 120), (2, 240)] {
+        trio.members[at].monitor.note_zone_transfer(trio.now);
+        trio.pass(pause_s - 2);
+        assert!(trio.members.iter().all(|member| !member.remedies.allows_zone_transfer));
+        trio.pass(4);
+        assert!(trio.members.iter().all(|member| member.remedies.allows_zone_transfer));
+    }
+    trio.members[1].monitor.note_zone_transfer(trio.now);
+    trio.members[0].faults.flush = ms(500);
+    trio.pass(15);
+    assert_eq!(trio.transfers, 1);
+}
+
+#[test]
+fn the_vitals_of_a_later_version_are_understood() {
+    let vitals: Vitals = serde_json::from_str(r#"{"ailment": "new", "stages": [null, null, null, null, null], "more": 1}"#).unwrap();
+    assert_eq!(vitals.ailment, Some(Ailment::Stuck));
+}
