@@ -54,6 +54,8 @@ pub(super) struct Log {
     /// Appends not yet durable, with the last index each makes durable.
     pending: VecDeque<(IoId, LogIndex)>,
     last_io: IoId,
+    /// The latest append that removes entries from the disk.
+    truncating_io: IoId,
     durable: LogIndex,
     commit: LogIndex,
     /// A restart applies at least the entries up to here without a leader.
@@ -114,6 +116,7 @@ impl Log {
             configurations: recovered.configurations,
             pending: VecDeque::new(),
             last_io: IoId(0),
+            truncating_io: IoId(0),
             durable: recovered.last.index,
             commit: recovered.applied,
             durable_commit: recovered.applied,
@@ -307,9 +310,15 @@ impl Log {
     /// Entries above `kept` are no longer there: neither durable, nor made so by appends on their way.
     fn lower_durable(&mut self, kept: LogIndex) {
         self.durable = self.durable.min(kept);
+        self.truncating_io = self.last_io.next();
         for (_, last_index) in &mut self.pending {
             *last_index = self.rules.makes_durable(*last_index, kept);
         }
+    }
+
+    /// Whether the disk may still hold entries above `durable` that were replaced in memory.
+    pub(super) fn is_truncating(&self) -> bool {
+        self.flushed_io() < self.truncating_io
     }
 
     /// Whether a snapshot has been taken over that is not the applied state yet.

@@ -169,3 +169,79 @@ fn truncation_takes_back_the_configuration() {
     assert!(log.configuration().is_none());
     assert_eq!(log.last(), at(1, 1));
 }
+
+/// Appends and commits an entry, which stays unflushed. Returns how many entries apply gets then.
+fn commit_unflushed(log: &mut Log, term: u64, payload: Payload) -> usize {
+    let index = log.last().index.next();
+    log.push(Entry { term: Term(term), index, time: LogTime(0), payload });
+    log.begin_io();
+    log.commit_to(index);
+    log.hand_out(10).len()
+}
+
+/// Returns how many entries apply gets once the oldest append is durable.
+fn flush_one(log: &mut Log) -> usize {
+    log.on_durable(log.flushed_io().next());
+    log.hand_out(10).len()
+}
+
+/// A durable log of these terms, whose first entry is applied.
+fn log_that_runs_ahead(terms: &[u64]) -> Log {
+    Log { ahead_bytes_max: 2_500, cache_bytes: 0, ..applied_log(terms, 1) }
+}
+
+#[test]
+fn apply_runs_ahead_of_the_flush_within_its_bound() {
+    let mut log = log_that_runs_ahead(&[1]);
+    for handed in [1, 1, 0] {
+        assert_eq!(commit_unflushed(&mut log, 1, Payload::Command(vec![0; 1_000].into())), handed);
+        log.on_applied(log.handed());
+        assert_eq!(log.window_first(), LogIndex(2), "unflushed entries stay in memory");
+    }
+    assert_eq!(flush_one(&mut log), 1);
+    log.assert_invariants();
+}
+
+#[test]
+fn apply_runs_ahead_only_once_an_entry_of_the_term_is_durable() {
+    let mut log = log_that_runs_ahead(&[1]);
+    assert_eq!(commit_unflushed(&mut log, 2, Payload::Noop), 0);
+    assert_eq!(commit_unflushed(&mut log, 2, Payload::Noop), 0);
+    assert_eq!(flush_one(&mut log), 2);
+}
+
+#[test]
+fn apply_does_not_run_ahead_while_the_disk_holds_replaced_entries() {
+    let mut log = log_that_runs_ahead(&[1, 2, 2]);
+    // The leader of term 3 has more entries of term 1.
+    log.truncate_from(LogIndex(2));
+    assert_eq!(commit_unflushed(&mut log, 1, Payload::Noop), 0);
+    assert_eq!(commit_unflushed(&mut log, 1, Payload::Noop), 0);
+    assert_eq!(flush_one(&mut log), 2);
+}
+
+#[test]
+fn apply_does_not_run_ahead_of_a_change_of_members() {
+    let mut log = log_that_runs_ahead(&[1]);
+    let change = Payload::Configuration(snapshot(at(1, 1), 1).configuration);
+    assert_eq!(commit_unflushed(&mut log, 1, change), 0);
+    assert_eq!(commit_unflushed(&mut log, 1, Payload::Noop), 0);
+    assert!(!log.needs_commit_record());
+    assert_eq!(flush_one(&mut log), 2);
+}
+
+#[test]
+fn apply_does_not_run_ahead_of_a_change_of_access() {
+    use crate::kv::access::{AccessChange, Principal};
+    use crate::kv::{Submission, Work};
+
+    let mut log = log_that_runs_ahead(&[1]);
+    let work = Work::Access(AccessChange::Enable);
+    let change = Submission { principal: Some(Principal::Member), shown: Vec::new(), work };
+    assert_eq!(commit_unflushed(&mut log, 1, Payload::Command(change.encode())), 0);
+    assert!(log.needs_commit_record());
+    log.begin_io();
+    log.note_commit_record();
+    assert_eq!(flush_one(&mut log), 0);
+    assert_eq!(flush_one(&mut log), 1);
+}

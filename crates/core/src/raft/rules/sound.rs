@@ -234,9 +234,11 @@ impl Rules {
     /// clients. A voter that is alone commits only what it has flushed (etcd #14370).
     pub(in crate::raft) fn may_apply_through(self, log: &Log) -> LogIndex {
         // If the durable log ends in an earlier term, the disk may still hold other entries in the place of the committed ones.
+        // So it may until a truncation is flushed: a new leader can replace entries by those of an earlier term.
         // The bound is on the changes that wait in memory for their checkpoint.
         let runs_ahead = log.commit() > log.durable().max(log.handed())
             && log.term_at(log.durable()) == Some(log.last().term)
+            && !log.is_truncating()
             && log.unflushed_bytes(log.ahead_bytes_max) < log.ahead_bytes_max;
         if runs_ahead { log.commit() } else { log.commit().min(log.durable()) }
     }
