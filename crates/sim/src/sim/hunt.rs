@@ -100,6 +100,7 @@ mod tests {
         ];
         let in_state = [
             StatePlant::CollectAheadOfCheckpoint,
+            StatePlant::CheckpointAheadOfLog,
             StatePlant::CollectHistory,
             StatePlant::OutcomeDependsOnCache,
         ]

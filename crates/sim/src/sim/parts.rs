@@ -163,6 +163,10 @@ impl Cluster {
                 let checked = self.invariants.installing(node, *io, snapshot, *hard_state, *keep_log, local);
                 self.check(checked);
             }
+            if let LogInput::Compact { through } = input {
+                let checked = self.invariants.stays_behind_log(node, "compaction", *through);
+                self.check(checked);
+            }
             let LogInput::Append(append) = input else { continue };
             let checked = self.invariants.appending(node, append, local);
             self.check(checked);
@@ -459,7 +463,13 @@ impl Cluster {
                 log.extend(entries.iter().map(|committed| (self.now, committed.entry.clone())));
             }
             checked = checked.and_then(|()| match input {
-                ApplyInput::Entries(entries) => self.invariants.applying(node, entries),
+                ApplyInput::Entries(entries) => {
+                    self.invariants.applying(node, entries)?;
+                    let bytes_max = self.setup.raft.window_bytes;
+                    entries
+                        .iter()
+                        .try_for_each(|next| self.invariants.may_run_ahead(node, &next.entry, bytes_max))
+                }
                 ApplyInput::Install { snapshot, .. } => self.invariants.installed(node, snapshot.position),
                 ApplyInput::Reads { .. } | ApplyInput::SendSnapshot { .. } => Ok(()),
             });

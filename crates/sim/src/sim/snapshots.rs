@@ -74,11 +74,17 @@ impl Cluster {
         let Process { checkpointer, changes, state, snapshots, .. } = self.process(node);
         snapshots.receiving.expire(now);
         let waiting = std::iter::from_fn(|| changes.pop_front());
-        let written = {
+        let (before, written) = {
             let mut state = state.lock().unwrap_or_else(PoisonError::into_inner);
-            checkpointer.work_on(now, waiting, &mut *state)
+            (state.checkpoint().applied, checkpointer.work_on(now, waiting, &mut *state))
         };
         let next_at = checkpointer.next_at();
+        if let Ok(Some(position)) = written
+            && position != before
+        {
+            let checked = self.invariants.stays_behind_log(node, "checkpoint", position.index);
+            self.check(checked);
+        }
         match written {
             Ok(Some(position)) => self.add(done_at, SimEvent::Checkpointed { node, incarnation, position }),
             Ok(None) => {}

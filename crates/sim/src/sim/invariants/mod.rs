@@ -10,6 +10,7 @@
 //! | leader completeness | the winner of a term holds all that was committed in earlier ones |
 //! | state-machine safety | one list of committed entries; each node commits and applies along it |
 //! | acknowledged is durable | a promise is compared with the sender's disk as it is sent; an entry that is committed first is on a majority's disks; what a leader believes of a follower is on that one's |
+//! | apply ahead of the flush, the state stays behind the log | see `ahead` |
 //! | leaders commit by entries of their own term | the last entry that a leader commits in a turn |
 //! | bounds | jobs on their way to log and apply, appends on their way to a follower, writes that a leader has not committed |
 //! | one vote a term | votes that left a node, across its restarts |
@@ -23,6 +24,7 @@
 //! | no lease ends early, and each ends | see `leases` |
 //! | members | see `members` |
 
+mod ahead;
 mod answers;
 mod copies;
 mod leases;
@@ -536,7 +538,7 @@ impl Invariants {
     /// A node is about to apply entries.
     ///
     /// # Errors
-    /// Entries that are not committed, not durable there, or not next.
+    /// Entries that are not next, or not committed. An entry counts as committed only once it was seen on a quorum's disks.
     pub fn applying(&mut self, node: usize, entries: &[Committed]) -> CheckResult {
         for Committed { entry, .. } in entries {
             let this = &mut self.nodes[node];
@@ -546,11 +548,10 @@ impl Invariants {
                 return broken("monotonic", what);
             }
             this.applied = index;
-            let is_durable = this.durable.has(index, mark);
             let is_agreed = self.agreed.get(place(index)).is_some_and(|agreed| agreed.mark == mark);
-            if !(is_durable && is_agreed) {
+            if !is_agreed {
                 let what = format!(
-                    "n{} applies {}: committed {is_agreed}, durable there {is_durable}",
+                    "n{} applies {}, which is not committed on a quorum's disks",
                     node + 1,
                     entry.position()
                 );
