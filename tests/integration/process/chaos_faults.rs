@@ -40,9 +40,9 @@ fn processes(folder: &Path) -> Vec<char> {
 }
 
 #[test]
-fn four_kinds_of_faults_are_survived_and_nothing_is_left_running() {
+fn five_kinds_of_faults_are_survived_and_nothing_is_left_running() {
     let folder = Folder::new();
-    let faults = ["--rounds", "4", "--faults", "kill,pause,cut,wipe", "--seed", "1", "--hold", "500ms"];
+    let faults = ["--rounds", "5", "--faults", "kill,pause,slow,cut,wipe", "--seed", "1", "--hold", "500ms"];
     let output = run(&folder, &faults);
     let (table, log) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
     assert!(output.status.success(), "{log}\n{table}");
@@ -50,9 +50,9 @@ fn four_kinds_of_faults_are_survived_and_nothing_is_left_running() {
         report(line);
     }
     let rounds: Vec<_> = table.lines().skip(1).take_while(|line| !line.is_empty()).collect();
-    assert_eq!(rounds.len(), 4, "{table}");
+    assert_eq!(rounds.len(), 5, "{table}");
     assert!(rounds.iter().all(|round| round.ends_with("yes")), "{table}");
-    for fault in ["kill:random", "pause:random", "cut:random", "wipe:random"] {
+    for fault in ["kill:random", "pause:random", "slow:random", "cut:random", "wipe:random"] {
         // Once among the rounds, once among the kinds.
         assert_eq!(table.matches(fault).count(), 2, "{table}");
         assert_eq!(log.matches(fault).count(), 1, "{log}");

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use rustix::process::Signal;
+use rustix::process::{Pid, Signal};
 use tempfile::TempDir;
 use tokio::net::TcpSocket;
 use tokio::time::timeout;
@@ -17,16 +17,18 @@ use super::faults::{Direction, StrikeKind};
 use super::health::ClusterHealth;
 use super::relays::{RelayMode, Relays};
 use super::target::{FaultError, FaultTarget};
+use super::throttle::Throttle;
 use super::under_tls::UnderTls;
 use super::{Names, NamesError, Reach};
 use crate::local::{LocalError, LocalNode, NodeProcess, STOP_TIMEOUT, reserve_port, secret_flags};
 use crate::tls::Connector;
 
 /// What can be done to it. The first is what is done to whom alone is named.
-pub const KINDS: [StrikeKind; 8] = [
+pub const KINDS: [StrikeKind; 9] = [
     StrikeKind::Kill,
     StrikeKind::Stop,
     StrikeKind::Pause,
+    StrikeKind::Slow,
     StrikeKind::Cut(Direction::Both),
     StrikeKind::Cut(Direction::Out),
     StrikeKind::Cut(Direction::In),
@@ -118,6 +120,7 @@ const REPLACE_AFTER: &str = "--replace-after=10s";
 pub struct DevCluster {
     members: Vec<DevMember>,
     relays: Relays,
+    throttle: Option<Throttle>,
     folder: DataFolder,
     reach: Arc<dyn Reach>,
     flags: Vec<OsString>,
@@ -178,7 +181,7 @@ impl DevCluster {
         let replace = (!flags.iter().any(is_given)).then(|| REPLACE_AFTER.into());
         let own = std::iter::once("--hide-peer-addr".into()).chain(replace);
         let flags = own.chain(secret).chain(flags).collect();
-        let mut cluster = Self { members, relays, folder, reach, flags };
+        let mut cluster = Self { throttle: None, members, relays, folder, reach, flags };
         cluster.start_those_down()?;
         Ok(cluster)
     }
@@ -186,6 +189,7 @@ impl DevCluster {
     /// Ends all nodes, those that do not within [`STOP_TIMEOUT`] or once `hurry` completes by force. Returns where data
     /// and logs are left, if they are.
     pub async fn end(mut self, keep: bool, hurry: impl Future<Output = ()>) -> Option<PathBuf> {
+        self.end_throttle().await;
         let mut running: Vec<NodeProcess> =
             self.members.iter_mut().filter_map(|member| member.running.take()).collect();
         for node in &running {
@@ -255,6 +259,12 @@ impl DevCluster {
         Ok(())
     }
 
+    async fn end_throttle(&mut self) {
+        if let Some(throttle) = self.throttle.take() {
+            throttle.end().await;
+        }
+    }
+
     fn pause(&mut self, victims: &[String]) {
         for member in self.struck(victims) {
             member.is_paused = true;
@@ -308,6 +318,12 @@ impl FaultTarget for DevCluster {
             StrikeKind::Stop => self.stop(victims).await?,
             StrikeKind::Wipe => self.wipe(victims).await?,
             StrikeKind::Pause => self.pause(victims),
+            StrikeKind::Slow => {
+                self.pause(victims);
+                let ids = self.struck(victims).filter_map(|member| member.running.as_ref()?.id());
+                let ids = ids.filter_map(|id| Pid::from_raw(id.try_into().ok()?)).collect();
+                self.throttle = Some(Throttle::start(ids));
+            }
             StrikeKind::Cut(direction) => self.relays.set(victims, *direction, RelayMode::Silent),
             StrikeKind::Refuse => self.relays.set(victims, Direction::Both, RelayMode::Refused),
             StrikeKind::Delete | StrikeKind::Force | StrikeKind::Command(_) => {
@@ -318,10 +334,11 @@ impl FaultTarget for DevCluster {
     }
 
     fn lasts(&self, kind: &StrikeKind) -> bool {
-        matches!(kind, StrikeKind::Pause | StrikeKind::Cut(_) | StrikeKind::Refuse)
+        matches!(kind, StrikeKind::Pause | StrikeKind::Slow | StrikeKind::Cut(_) | StrikeKind::Refuse)
     }
 
     async fn heal(&mut self) -> Result<(), FaultError> {
+        self.end_throttle().await;
         self.relays.heal();
         for member in self.members.iter_mut().filter(|member| member.is_paused) {
             member.is_paused = false;

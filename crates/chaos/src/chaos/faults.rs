@@ -13,6 +13,8 @@ pub enum StrikeKind {
     Stop,
     /// SIGSTOP, SIGCONT after the hold.
     Pause,
+    /// Runs for a tenth of the time during the hold.
+    Slow,
     /// Nothing passes between it and the other members, in these directions.
     Cut(Direction),
     /// Its connections with other members end, and new ones are refused.
@@ -68,6 +70,7 @@ impl fmt::Display for StrikeKind {
             Self::Kill => "kill",
             Self::Stop => "stop",
             Self::Pause => "pause",
+            Self::Slow => "slow",
             Self::Cut(Direction::Both) => "cut",
             Self::Cut(Direction::Out) => "cut-out",
             Self::Cut(Direction::In) => "cut-in",

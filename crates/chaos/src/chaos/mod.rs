@@ -42,6 +42,7 @@ mod sweep;
 mod tally;
 #[allow(missing_docs, reason = "internal")]
 pub(crate) mod target;
+mod throttle;
 #[allow(missing_docs, reason = "internal")]
 pub(crate) mod under_tls;
 
