@@ -323,6 +323,7 @@ pub mod internal {
     /// A node calls `own_arena` to move a thread to another arena of the allocator, which only the binary links.
     #[must_use]
     pub fn main(own_arena: Option<fn()>) -> ExitCode {
+        kuberaft_server::internal::hold_early_signals();
         let cli = arguments::parse();
         let is_detailed = cli.as_ref().is_ok_and(|cli| cli.detailed_exit_codes);
         match cli.and_then(|cli| dispatch(cli.command, own_arena)) {

@@ -35,7 +35,7 @@ pub mod internal {
     pub use crate::k8s::release::Release;
     pub use crate::k8s::repair::{RepairStep, RolloutRepair};
     pub use crate::recovery::interruption::InterruptibleRecovery;
-    pub use crate::server::process::{Program, run_node};
+    pub use crate::server::process::{Program, hold_early_signals, run_node};
 }
 
 use kuberaft_client::{client, input, metrics, tls};

@@ -20,12 +20,22 @@ pub struct Program {
     pub own_arena: Option<fn()>,
 }
 
+/// Holds signals for [`run_node`] from now on, if this is a container's first process. The kernel drops those that such a process has
+/// no handler for, and the kubelet sends only one: a pod that is deleted while it starts would run for its whole grace period.
+pub fn hold_early_signals() {
+    if std::process::id() == 1 {
+        // The handlers stay installed.
+        drop(Signals::listen());
+    }
+}
+
 /// Runs one node until SIGTERM or SIGINT. A second signal ends it at once: like a crash, which loses nothing that was
 /// acknowledged.
 ///
 /// # Errors
 /// Why it could not start or continue.
 pub fn run_node(config: &NodeSettings, log: &Lines, program: Program) -> Result<(), ServerError> {
+    let mut signals = Signals::listen()?;
     let connections = descriptors::raise_limit();
     // With few threads, one arena has little contention and wastes the least memory.
     let own_arena = program.own_arena.filter(|_| config.worker_threads > 2).unwrap_or(|| {});
@@ -39,7 +49,6 @@ pub fn run_node(config: &NodeSettings, log: &Lines, program: Program) -> Result<
         })
         .build()?;
     let ended = runtime.block_on(async {
-        let mut signals = Signals::listen()?;
         let threads = ThreadMonitor::default();
         let _ticking = threads.ticking("io", &runtime::Handle::current());
         let _ticking = threads.ticking("peers", peers.handle());

@@ -13,7 +13,11 @@ pub(super) struct Signals {
 }
 
 impl Signals {
+    /// Call it before any runtime runs.
     pub(super) fn listen() -> io::Result<Self> {
+        // This runtime never runs, so it cannot consume a held signal. Any later one delivers to these streams.
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_io().build()?;
+        let _entered = runtime.enter();
         Ok(Self {
             terminate: signal(SignalKind::terminate())?,
             interrupt: signal(SignalKind::interrupt())?,
