@@ -178,7 +178,7 @@ fn likely_cause(refusals: &[(Endpoint, SnapshotRefusal)]) -> &'static str {
     });
     if problems.clone().any(|problem| matches!(&*problem.code, "no_leader" | "no_quorum") && problem.reason.is_none()) {
         ", because there is no quorum. `snapshot save FILE --consistency stale` saves a member's own state, which may lack \
-         the latest writes"
+         the latest writes. If it serves no stale reads either, use `kuberaft recover`"
     } else if problems.count() == 0 {
         "; check --endpoints"
     } else {

@@ -5,6 +5,7 @@ use std::time::Duration;
 use bytes::{Buf, Bytes, BytesMut};
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
+use hyper::header::HeaderValue;
 use hyper::{Method, StatusCode};
 use tokio::time::{Instant, timeout, timeout_at};
 
@@ -80,10 +81,16 @@ async fn open(
     let since = since.map_or_else(String::new, |revision| format!("&since={revision}"));
     let target = format!("/v1/watch?{keys}{since}");
     let mut failures = 0;
+    // A watch that requires a leader ends at a member that is cut off or stalled. Where none has a leader, any member will do.
+    let mut prefers_leader = true;
     loop {
         let attempt = async {
             let mut client = cluster.connect().await?;
-            let response = client.send(request(Method::GET, target.clone(), Bytes::new())?).await?;
+            let mut request = request(Method::GET, target.clone(), Bytes::new())?;
+            if prefers_leader {
+                request.headers_mut().insert("hasleader", HeaderValue::from_static("true"));
+            }
+            let response = client.send(request).await?;
             if response.status() == StatusCode::OK {
                 return Ok(EventReader {
                     body: response.into_body(),
@@ -98,6 +105,10 @@ async fn open(
             Ok(Err(error)) => error,
             Err(_elapsed) => return Err(ClientError::Timeout { sent: false }),
         };
+        if let ClientError::Problem(problem) = &error && problem.code == "no_leader" {
+            // With a reason, the member knows of others that serve. They may not be among the endpoints.
+            prefers_leader &= problem.reason.is_some() && Instant::now() + cluster.timeout() / 2 < deadline;
+        }
         let is_final = matches!(&error, ClientError::Problem(problem) if problem.status < 429)
             || error.is_misunderstanding();
         if is_final || !cluster.move_on(&mut failures, deadline).await {

@@ -51,6 +51,8 @@ pub struct MemberConditions {
     /// Members that it does not hear, and whether that has lasted for a while.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub unheard: BTreeMap<NodeId, bool>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub leads_in: Option<Term>,
     /// Equal for members that share a kernel.
     pub machine: Option<u32>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -64,6 +66,14 @@ pub enum MemberNews {
     /// It responds, but its version sends no vitals.
     Older,
     Silent(Option<MemberSilence>),
+}
+
+impl MemberNews {
+    /// Returns whether the member's last word is that it leads an earlier term. An election is quicker than the news goes stale.
+    #[must_use]
+    pub fn is_deposed(&self, term: Term) -> bool {
+        matches!(self, Self::Heard(heard) if heard.1.leads_in.is_some_and(|led| led < term))
+    }
 }
 
 /// The cluster, as one member sees it.
@@ -129,7 +139,9 @@ impl ClusterPicture<'_> {
     /// Returns whether a member is unheard, and whether that has lasted. The leader's word counts, so that all members agree.
     fn unheard(&self, id: NodeId) -> Option<bool> {
         let conditions_of = |witness| self.heard().find(|(id, ..)| *id == witness).map(|(.., conditions)| conditions);
-        self.leader.and_then(conditions_of).or(conditions_of(self.own))?.unheard.get(&id).copied()
+        let leader = self.leader.and_then(conditions_of).filter(|leader| leader.leads_in == Some(self.term));
+        let is_deposed = self.leader != Some(id) && self.members.get(&id).is_some_and(|news| news.is_deposed(self.term));
+        leader.or(conditions_of(self.own))?.unheard.get(&id).copied().or(is_deposed.then_some(false))
     }
 
     fn is_down(&self, id: NodeId) -> bool {

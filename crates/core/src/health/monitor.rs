@@ -65,7 +65,9 @@ pub struct Remedies {
     pub is_delay_shared: bool,
     /// Members that lead only if no other can.
     pub sick: BTreeSet<NodeId>,
-    /// Those, and members whose disks are about to count as stalled. A leader may step down before its next vitals say why.
+    /// Those of them whose disks have stalled.
+    pub stalled: BTreeSet<NodeId>,
+    /// The sick, and members whose disks are about to count as stalled. A leader may step down before its next vitals say why.
     pub ailing: BTreeSet<NodeId>,
     /// Transfer the leadership to this member now.
     pub hand_over: Option<NodeId>,
@@ -166,6 +168,7 @@ impl HealthMonitor {
         for (id, vitals) in peers.chain([(self.id, &own)]) {
             is_alert |= vitals.is_alert;
             remedies.sick.extend(vitals.ailment.map(|_| id));
+            remedies.stalled.extend(vitals.ailment.filter(|ailment| ailment.is_stall()).map(|_| id));
             remedies.ailing.extend(vitals.ailment.or(self.stall(vitals, self.stall_timeout / 2)).map(|_| id));
         }
         let jitter = self.random.up_to_twice(ALERT_INTERVAL).saturating_sub(ALERT_INTERVAL);

@@ -76,7 +76,7 @@ pub use crate::types::WriteOutcome;
 pub mod internal {
     pub use super::caution::{Caution, Promised};
     pub use super::failover::note_refused;
-    pub use super::room::{DiskRoom, ReserveLeft, rejects_growth, set_room};
+    pub use super::room::{DiskRoom, ReserveLeft, is_stalled, rejects_growth, set_room};
     pub use super::succession::{ElectionCause, Succession, succession};
     pub use super::trouble::{apply_ahead_of_flush, settled_index};
     pub use super::wall_clock::set_wall_clock;

@@ -52,6 +52,8 @@ pub struct DiskRoom {
     pub low_peers: BTreeSet<NodeId>,
     /// Members that lead only if no other can. This node may be one.
     pub sick: BTreeSet<NodeId>,
+    /// Members whose disks have stalled. They may hold the whole log, but a majority that needs them will not commit for long.
+    pub stalled: BTreeSet<NodeId>,
     /// Returns whether a command adds no keys or leases. Commands are opaque to the core.
     pub frees_space: fn(&Bytes) -> bool,
 }
@@ -65,6 +67,7 @@ impl Default for DiskRoom {
             closed_through: LogIndex(0),
             low_peers: BTreeSet::new(),
             sick: BTreeSet::new(),
+            stalled: BTreeSet::new(),
             frees_space: |_| false,
         }
     }
@@ -96,6 +99,12 @@ pub fn rejects_growth(raft: &Raft, now: Instant) -> bool {
         Role::Leader(leader) => leader.rejects_growth(&raft.node, now),
         Role::Follower(_) | Role::PreCandidate(_) | Role::Candidate(_) => raft.node.is_space_low(),
     }
+}
+
+/// Returns whether a member's disk is known to have stalled.
+#[must_use]
+pub fn is_stalled(raft: &Raft, id: NodeId) -> bool {
+    raft.node.is_stalled(id)
 }
 
 impl Leader {
@@ -165,6 +174,10 @@ impl Node {
 
     pub(super) fn note_skipped_election(&mut self) {
         self.room.skipped_elections = self.room.skipped_elections.saturating_add(1);
+    }
+
+    pub(super) fn is_stalled(&self, id: NodeId) -> bool {
+        self.room.disk.stalled.contains(&id)
     }
 
     pub(super) fn is_sick(&self, id: NodeId) -> bool {

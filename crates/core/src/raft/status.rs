@@ -137,7 +137,7 @@ impl Raft {
             next_index: progress.next_index,
             is_learner: self.node.log.configuration().is_some_and(|c| c.is_learner(*id)),
             active: progress.is_active(now, self.node.election_timeout()),
-            caught_up: leader.is_caught_up(*id, last, self.node.settings.rules),
+            caught_up: leader.is_caught_up(*id, last, self.node.settings.rules) && !self.node.is_stalled(*id),
             silent_for: now.since(progress.last_contact),
             in_flight: progress.in_flight(),
             gets_snapshot: progress.gets_snapshot(),

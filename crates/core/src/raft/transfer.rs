@@ -89,7 +89,7 @@ impl Leading<'_> {
             return Err(AdminRefusal::Invalid("a learner cannot become the leader"));
         }
         let progress = self.leader.progress.get(&to).ok_or(AdminRefusal::NotAMember(to))?;
-        if progress.is_active(now, self.node.election_timeout()) {
+        if progress.is_active(now, self.node.election_timeout()) && !self.node.is_stalled(to) {
             Ok(to)
         } else {
             Err(AdminRefusal::NoTarget)

@@ -1,13 +1,11 @@
 //! The timers of a replica's stages, and what the core is told of sick members.
 
-use std::collections::BTreeSet;
 use std::ops::Index;
 use std::sync::Arc;
 
-use kuberaft_core::internal::{Stage, StageSample, StageTimer};
+use kuberaft_core::internal::{Remedies, Stage, StageSample, StageTimer};
 
 use super::{Handle, clock};
-use crate::types::NodeId;
 
 /// Clones share the timers.
 #[derive(Clone)]
@@ -33,7 +31,7 @@ pub fn sample_stages(replica: &Handle) -> [StageSample; Stage::COUNT] {
     replica.room().timers().0.each_ref().map(|timer| timer.take_sample())
 }
 
-/// Tells the core which members should lead only if no other can.
-pub fn set_sick_members(replica: &Handle, sick: BTreeSet<NodeId>) {
-    replica.room().change(|room| room.sick = sick);
+/// Tells the core which members it cannot count on.
+pub fn set_sick_members(replica: &Handle, remedies: &Remedies) {
+    replica.room().change(|room| { room.sick.clone_from(&remedies.sick); room.stalled.clone_from(&remedies.stalled); });
 }

@@ -1,7 +1,7 @@
 //! Gathers what [`assess`] needs to know of this member, and logs the findings that last.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, LazyLock, PoisonError};
+use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
@@ -32,10 +32,10 @@ const SLOW_FLUSH: Duration = Duration::from_millis(25);
 const FLUSHES_MIN: u32 = 50;
 
 /// Containers have host names of their own, but share the kernel's boot ID.
-static MACHINE: LazyLock<Option<u32>> = LazyLock::new(|| {
+fn machine() -> Option<u32> {
     let boot_id = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").ok()?;
     u32::from_str_radix(boot_id.get(..8)?, 16).ok()
-});
+}
 
 impl Service {
     /// Returns the cluster's health, with this member's part as of `status`.
@@ -95,7 +95,7 @@ impl Service {
             noticed.push(Condition::new(code, &format!("the {port} certificate has {} hours left", left_s.unwrap_or(0) / 3600)));
         }
         let archive = self.archive_state().map(|state| state.news());
-        MemberConditions { noticed, machine: *MACHINE, archive, ..MemberConditions::default() }
+        MemberConditions { noticed, machine: *self.health.machine.get_or_init(machine), archive, ..MemberConditions::default() }
     }
 
     /// Returns what every member can read from the replicated state.

@@ -235,7 +235,7 @@ impl Service {
         encoded: Bytes,
         deadline: Instant,
     ) -> Result<TxnResult, RequestError> {
-        self.check_fit()?;
+        self.check_fit_to_write()?;
         if encoded.len() > EARLIER_ENTRY_BYTES_MAX && self.handle()?.feature_level() < ACCESS_LEVEL {
             let detail =
                 "a member runs a version that accepts at most 3 MiB per request: upgrade all members first";

@@ -237,6 +237,8 @@ impl Service {
         password: &Password,
         deadline: Instant,
     ) -> Result<String, RequestError> {
+        // etcd's clients repeat a login by the rule for writes.
+        self.check_fit_to_write()?;
         self.latest_access(deadline).await?;
         let revision = self.verify_password(permit, name, password, deadline).await?;
         let (mut permit, user) =

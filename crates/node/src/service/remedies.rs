@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use kuberaft_core::internal::{Ailment, MemberConditions, MemberNews, Remedies};
@@ -32,6 +32,7 @@ pub(super) struct SharedHealth {
     pub(super) lasting: watch::Sender<Vec<Finding>>,
     /// Zero for never.
     pub(super) backup_unix_ms: AtomicU64,
+    pub(super) machine: OnceLock<Option<u32>>,
     has_moved_to_zone: AtomicBool,
 }
 

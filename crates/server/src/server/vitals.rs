@@ -19,7 +19,7 @@ use crate::service::internal::{
 };
 use crate::transport::PeerDirectory;
 use crate::transport::internal::last_failure;
-use crate::types::{Instant, NodeId};
+use crate::types::{Instant, NodeId, Term};
 
 /// The core gives up a transfer after an election timeout. This only bounds the wait for its outcome.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(10);
@@ -83,11 +83,12 @@ impl VitalsWatch {
             logged_bytes: self.service.metrics.wal_write_bytes_total.get(),
             heard: &heard,
         });
-        let conditions = MemberConditions { unheard: self.unheard(now, &members), ..latest_conditions(&self.service) };
+        let conditions = MemberConditions { unheard: self.unheard(now, status.term, &members), leads_in: (status.leader == Some(status.node_id)).then_some(status.term), ..latest_conditions(&self.service) };
         let own = Box::new((vitals, conditions));
         members.insert(status.node_id, MemberNews::Heard(own.clone()));
-        if remedies.sick != health_round(&self.service).remedies.sick {
-            set_sick_members(&self.replica, remedies.sick.clone());
+        let before = &health_round(&self.service).remedies;
+        if remedies.sick != before.sick || remedies.stalled != before.stalled {
+            set_sick_members(&self.replica, &remedies);
         }
         set_health_round(&self.service, HealthRound { remedies: remedies.clone(), members });
         (own, remedies)
@@ -100,8 +101,8 @@ impl VitalsWatch {
         !has_fallen_silent && !status.peers.iter().any(|peer| peer.id == id && peer.silent_for > SILENCE_MAX)
     }
 
-    fn unheard(&mut self, now: Instant, members: &BTreeMap<NodeId, MemberNews>) -> BTreeMap<NodeId, bool> {
-        let silent = members.iter().filter(|(_, news)| matches!(news, MemberNews::Silent(_)));
+    fn unheard(&mut self, now: Instant, term: Term, members: &BTreeMap<NodeId, MemberNews>) -> BTreeMap<NodeId, bool> {
+        let silent = members.iter().filter(|(_, news)| matches!(news, MemberNews::Silent(_)) || news.is_deposed(term));
         let silent: BTreeSet<NodeId> = silent.map(|(id, _)| *id).collect();
         self.unheard_since.retain(|id, _| silent.contains(id));
         let has_lasted = |id| (id, now.since(*self.unheard_since.entry(id).or_insert(now)) >= SILENCE_MAX);

@@ -19,7 +19,10 @@ fn missing(ids: &[u64]) -> MemberNews {
     heard(|_, conditions| conditions.unheard = ids.iter().map(|id| (NodeId(*id), true)).collect())
 }
 
-fn seen_by(own: u64, leader: Option<u64>, members: [MemberNews; 3]) -> HealthReport {
+fn seen_by(own: u64, leader: Option<u64>, mut members: [MemberNews; 3]) -> HealthReport {
+    if let Some(MemberNews::Heard(leader)) = leader.map(|id| &mut members[usize::try_from(id).unwrap()]) {
+        leader.1.leads_in = Some(Term(2));
+    }
     assess(&ClusterPicture {
         own: NodeId(own),
         own_name: &own.to_string(),
@@ -51,6 +54,12 @@ fn a_broken_link_and_an_older_member_are_not_taken_for_a_crash() {
     let report = seen_by(1, Some(0), [missing(&[]), missing(&[2]), MemberNews::Silent(None)]);
     assert_eq!(brief(&report), "needs_attention link_down:1");
     assert_eq!(brief(&seen_by(1, Some(0), [MemberNews::Older, missing(&[]), MemberNews::Older])), "healthy");
+}
+
+#[test]
+fn a_leader_that_has_not_noticed_its_successor_does_not_count_as_responding() {
+    let frozen = heard(|_, its| its.leads_in = Some(Term(1)));
+    assert_eq!(brief(&seen_by(1, Some(0), [missing(&[]), missing(&[]), frozen])), "degraded member_down:2");
 }
 
 #[test]

@@ -213,6 +213,8 @@ impl Maintenance for EtcdApi {
         let replica = self.service.handle()?.clone();
         let failures = replica.value_failures();
         let permit = permitted(request).0;
+        // After `Unavailable`, etcdctl would try this member again without end.
+        self.service.check_fit().map_err(|error| Status::failed_precondition(error.detail))?;
         // etcd sends a member's own state, and its users count on that to rescue a cluster.
         let consistency = if permit.waits_for_leader && self.service.has_lost_quorum().await {
             tracing::warn!("sending a backup without a quorum: it may lack acknowledged writes");

@@ -34,7 +34,7 @@ pub(super) struct CallTerms {
 impl CallTerms {
     /// Reads the metadata of a call that has just arrived, and refuses the call if it lacks the leader that it requires.
     pub(super) fn admit(service: &Service, kind: RequestKind, headers: &HeaderMap) -> Result<Self, Status> {
-        let requires_leader = check_leader(service, headers).map_err(|error| match error.code() {
+        let requires_leader = check_leader(service, headers, kind).map_err(|error| match error.code() {
             // etcd's clients give up a stream for good on the exact text "no leader". An etcd never sends it while it
             // starts or stops, because it does not listen then.
             ErrorCode::NoLeader if kind == RequestKind::Stream && !service.is_established() => {
@@ -42,9 +42,6 @@ impl CallTerms {
             }
             _ => error.into(),
         })?;
-        if requires_leader && kind == RequestKind::Stream {
-            service.check_fit()?;
-        }
         let malformed =
             || Status::invalid_argument("`grpc-timeout` must be at most eight digits followed by a unit");
         let timeout =

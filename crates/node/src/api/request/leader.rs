@@ -7,13 +7,14 @@ use axum::http::HeaderMap;
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 
+use super::kind::RequestKind;
 use crate::service::{ErrorCode, RequestError, Service};
 
 /// The gRPC metadata, and the header by which etcd's gateway receives it.
 const NAMES: [&str; 2] = ["hasleader", "grpc-metadata-hasleader"];
 
 /// Returns whether the request requires a leader. Fails if it does and there is none, or if the header is malformed.
-pub(in crate::api) fn check_leader(service: &Service, headers: &HeaderMap) -> Result<bool, RequestError> {
+pub(in crate::api) fn check_leader(service: &Service, headers: &HeaderMap, kind: RequestKind) -> Result<bool, RequestError> {
     let mut is_required = false;
     for (_, value) in headers.iter().filter(|(name, _)| NAMES.contains(&name.as_str())) {
         if value.as_bytes().eq_ignore_ascii_case(b"true") {
@@ -21,6 +22,9 @@ pub(in crate::api) fn check_leader(service: &Service, headers: &HeaderMap) -> Re
         } else if !value.as_bytes().eq_ignore_ascii_case(b"false") {
             return Err(RequestError::new(ErrorCode::Invalid, "`hasleader` must be `true` or `false`"));
         }
+    }
+    if is_required && matches!(kind, RequestKind::Stream | RequestKind::Events) {
+        service.check_fit()?;
     }
     if is_required && !service.has_leader() {
         // After "no leader", etcd's clients give up instead of trying the members that have one.

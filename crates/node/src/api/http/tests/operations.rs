@@ -46,7 +46,17 @@ async fn status_has_the_documented_fields() {
         "reasons": [],
         "usage": {"keys": 1, "bytes": 2, "history_bytes": 3, "quota_bytes": 4},
         "rollback": {"possible": true, "summary": "A rollback to a version with feature level 0 is possible."},
+        "quota": {"name": "quota", "flag": "--quota-bytes", "bytes": 2, "quota_bytes": 4},
+        "health": {
+            "state": "healthy",
+            "headline": "Healthy",
+            "severity": null,
+            "summary": "Node kuberaft-0 is the leader (term 4). 3 of 3 voters are responding; the cluster tolerates one failure.",
+            "findings": reply.json()["health"]["findings"],
+        },
     });
+    let codes: Vec<_> = expected["health"]["findings"].as_array().unwrap().iter().map(|found| &found["code"]).collect();
+    assert_eq!(codes, ["no_authentication", "no_client_tls", "no_recent_backup"]);
     assert_eq!(reply.json(), expected);
 }
 
