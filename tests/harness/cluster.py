@@ -64,12 +64,15 @@ class System(ABC):
     name: str
     folder: Path
     clients: list[str]
+    peers: list[str]
 
     def __init__(self, binary: str | Path, flags: Iterable[str] = (), count: int = NODES, *, has_sessions: bool = True) -> None:
         self.binary = str(binary)
         self.flags = list(flags)
         self.count = count
         self.has_sessions = has_sessions
+        # By a server's index: a command that goes in front of its own, and replaces itself with it.
+        self.wrappers: dict[int, list[str]] = {}
         self.cleanup = contextlib.ExitStack()
 
     @contextlib.contextmanager
@@ -136,7 +139,10 @@ class Kuberaft(System):
         flags = ["--insecure-peers", "--log-level", "warn", *self.flags]
         self.dev = self.cleanup.enter_context(Dev(self.binary, self.folder, self.count, flags))
         self.clients = [node["client_addr"] for node in self.dev.nodes]
+        self.peers = [node["peer_addr"] for node in self.dev.nodes]
         self.prepare()
+        for i in self.wrappers:
+            self.start_node(i)
         self.dev.send("start", program=self.program)
         self.dev.send("wait")
 
@@ -144,7 +150,7 @@ class Kuberaft(System):
         """Runs when the nodes have their addresses, before they start."""
 
     def start_node(self, i: int) -> None:
-        self.dev.send("start", node=self.dev.nodes[i]["name"], program=self.program)
+        self.dev.send("start", node=self.dev.nodes[i]["name"], program=[*self.wrappers.get(i, []), *self.program])
 
     def stop_node(self, i: int) -> None:
         self.dev.send("stop", node=self.dev.nodes[i]["name"])
@@ -168,6 +174,7 @@ class Kuberaft(System):
     def add_member(self) -> None:
         """Starts another server. It joins by itself."""
         self.clients.append(self.dev.send("add")["nodes"][-1]["client_addr"])
+        self.peers.append(self.dev.nodes[-1]["peer_addr"])
         self.start_node(-1)
 
 
@@ -191,7 +198,8 @@ class Etcd(System):
     def start_node(self, i: int, state: str = "existing") -> None:
         cluster = ",".join(f"n{n}=http://{peer}" for n, peer in enumerate(self.peers))
         client, peer = f"http://{self.clients[i]}", f"http://{self.peers[i]}"
-        self.processes.start(f"n{i}", self.binary, *self.subcommand, "--name", f"n{i}", "--data-dir", self.folder / f"{i}.data",
+        program = [*self.wrappers.get(i, []), self.binary, *self.subcommand]
+        self.processes.start(f"n{i}", *program, "--name", f"n{i}", "--data-dir", self.folder / f"{i}.data",
                              "--listen-client-urls", client, "--advertise-client-urls", client,
                              "--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer,
                              "--initial-cluster", cluster, "--initial-cluster-state", state, "--log-level", "error", *self.flags)

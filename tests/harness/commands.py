@@ -2,6 +2,7 @@
 
 import argparse
 import os
+import shutil
 import subprocess
 import sys
 from pathlib import Path
@@ -28,6 +29,8 @@ def output(*command: str | Path) -> str:
 
 def tool(name: str) -> str:
     """Returns the path of a tool, which scripts/tool may first install. $ETCD overrides that of etcd."""
+    if name in ("etcdctl", "etcdutl"):
+        return shutil.which(name) or go(ROOT / "tests/etcd_clients", "tool", "-n", name)
     command = [f"{ROOT}/scripts/etcd"] if name == "etcd" else [f"{ROOT}/scripts/tool", name]
     done = subprocess.run(command, stdout=subprocess.PIPE, text=True, check=False)
     if done.returncode != 0:

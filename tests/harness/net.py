@@ -1,5 +1,6 @@
 """Free loopback ports, and HTTP requests that bypass any proxy."""
 
+import base64
 import contextlib
 import http.client
 import json
@@ -64,9 +65,14 @@ def fetch(url: str, body: bytes | None = None, content_type: str = "application/
     return _opener.open(urllib.request.Request(url, body, {"content-type": content_type}), timeout=60)
 
 
+def etcd_json(**fields: object) -> bytes:
+    """Encodes a request of the etcd v3 API, with bytes as Base64."""
+    return json.dumps(fields, default=lambda data: base64.b64encode(data).decode()).encode()
+
+
 def call(client: str, path: str, **fields: object) -> Any:
     """Calls the etcd v3 API as JSON."""
-    with fetch(f"http://{client}/v3/{path}", json.dumps(fields).encode()) as response:
+    with fetch(f"http://{client}/v3/{path}", etcd_json(**fields)) as response:
         return json.load(response)
 
 
@@ -74,3 +80,9 @@ def metrics(address: str) -> dict[str, float]:
     """Returns the samples of a server's /metrics. A name includes its labels."""
     with fetch(f"http://{address}/metrics") as response:
         return {name: float(value) for name, value in re.findall(r"^(\w.*) (\S+)$", response.read().decode(), re.MULTILINE)}
+
+
+def labelled(address: str, name: str) -> list[tuple[dict[str, str], float]]:
+    """Returns the labels and the value of each sample of one metric."""
+    samples = metrics(address).items()
+    return [(dict(re.findall(r'(\w+)="([^"]*)"', sample)), value) for sample, value in samples if sample.startswith(name + "{")]

@@ -1,7 +1,10 @@
-"""Waiting for a condition."""
+"""Waiting for a condition, and work that goes on meanwhile."""
 
+import contextlib
+import threading
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from typing import TypeVar
 
 from . import Failed
@@ -42,6 +45,25 @@ def until(what: str, attempt: Callable[[], T | None], timeout_s: float = 120, *,
     if result := poll(guarded, timeout_s, pause_s):
         return result
     raise Failed(f"not within {timeout_s:g} s: {what}\n{why() if why else last_error}".rstrip())
+
+
+@contextlib.contextmanager
+def repeating(action: Callable[[], object], pause_s: float) -> Iterator[None]:
+    """Within it, a thread runs `action` again and again. An error stops the thread, and is raised at the end."""
+    done = threading.Event()
+
+    def repeat() -> None:
+        while not done.is_set():
+            action()
+            done.wait(pause_s)
+
+    with ThreadPoolExecutor(1) as pool:
+        thread = pool.submit(repeat)
+        try:
+            yield
+        finally:
+            done.set()
+        thread.result()
 
 
 def timed(action: Callable[[], object]) -> float:
