@@ -15,7 +15,7 @@ use super::{CliError, file, plant, print};
 use crate::config::Span;
 use crate::plant::Planted;
 use crate::sim::faults::FaultKind;
-use crate::sim::internal::{run_archive, run_follow};
+use crate::sim::internal::{run_archive, run_follow, run_sick};
 use crate::sim::lies::WireCodec;
 use crate::sim::mix::Mix;
 use crate::sim::run::{RunFailure, RunOutcome, RunPlan, run, shrink};
@@ -59,6 +59,9 @@ pub(super) struct Sim {
     /// Simulate a cluster that follows another one and is promoted
     #[arg(long, conflicts_with_all = ["mix", "plant", "archive", "tenants", "without"])]
     follow: bool,
+    /// Give every seed the phase in which members stay slow or stalled (with at least 3 nodes)
+    #[arg(long, conflicts_with_all = ["mix", "plant", "archive", "follow"])]
+    sick: bool,
     /// Kinds of faults to disable
     #[arg(long, value_name = "KIND,…", value_parser = list(parse_fault))]
     without: Vec<CommaSeparated<FaultKind>>,
@@ -158,6 +161,8 @@ impl Sim {
             run_archive(plan, keep)
         } else if self.follow {
             run_follow(plan, keep)
+        } else if self.sick {
+            run_sick(plan, keep)
         } else {
             run(plan, keep)
         }
@@ -282,11 +287,17 @@ fn run_seeds(args: &Sim) -> Result<(), CliError> {
     let found = found.into_inner().unwrap_or_else(std::sync::PoisonError::into_inner);
     match found {
         None => failed.map_or(Ok(()), Err),
-        Some((plan, failure)) if args.archive || args.follow => Err(CliError::Failed(format!(
+        Some((plan, failure)) if args.archive || args.follow || args.sick => Err(CliError::Failed(format!(
             "{}\nreplay: {} --{}",
             failure_text(plan.seed, &failure),
             command(&plan),
-            if args.archive { "archive" } else { "follow" }
+            if args.archive {
+                "archive"
+            } else if args.sick {
+                "sick"
+            } else {
+                "follow"
+            }
         ))),
         Some((plan, failure)) => Err(CliError::Failed(explain(plan, failure))),
     }

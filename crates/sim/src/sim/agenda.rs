@@ -8,6 +8,7 @@ use bytes::Bytes;
 use super::churn::Ask;
 use super::clients::{Reply, Token};
 use super::founding::{FounderEvent, Rpc};
+use super::health::HealthStep;
 use super::snapshots::{Heard, SnapshotMessage};
 use crate::raft::Message;
 use crate::types::{Instant, LogPosition, NodeId, RequestId};
@@ -96,6 +97,12 @@ pub(super) enum SimEvent {
         ids: (NodeId, NodeId),
         asked: u64,
         said: Box<SnapshotMessage>,
+    },
+    Health {
+        node: usize,
+        incarnation: u64,
+        epoch: u64,
+        step: HealthStep,
     },
     Restart {
         node: usize,

@@ -14,6 +14,7 @@ use super::clock::Clock;
 use super::disk::SimDisk;
 use super::files::SimFiles;
 use super::founding::{Founding, IDS, SimDirectory};
+use super::health::ClusterHealth;
 use super::invariants::{Broken, CheckResult, Invariants};
 use super::lies::Liar;
 use super::network::Network;
@@ -70,6 +71,7 @@ pub struct Cluster {
     pub(super) founding: Founding,
     pub(super) churn: Churn,
     pub(super) rollbacks: Rollbacks,
+    pub(super) health: ClusterHealth,
     /// A member that lies, if there is one.
     pub(super) liar: Option<Liar>,
     /// There was one: what nodes think implausible is no fault of theirs.
@@ -114,6 +116,7 @@ impl Cluster {
             founding: Founding::new(setup.nodes),
             churn,
             rollbacks: Rollbacks::default(),
+            health: ClusterHealth::default(),
             liar: None,
             had_liar: false,
             is_calm: false,
@@ -236,12 +239,13 @@ impl Cluster {
             | SimEvent::Stopped { node, incarnation }
             | SimEvent::Checkpointed { node, incarnation, .. }
             | SimEvent::SnapshotHeard { node, incarnation, .. }
+            | SimEvent::Health { node, incarnation, .. }
             | SimEvent::ReadStore { node, incarnation, .. } => {
                 let machine = &self.machines[node];
                 if machine.incarnation != incarnation || machine.process.is_none() {
                     return;
                 }
-                let until = machine.paused_until;
+                let until = machine.paused_until.max(self.hold_up(node, &event).unwrap_or_default());
                 if until > self.now {
                     self.add(until, event);
                 } else {
@@ -269,6 +273,7 @@ impl Cluster {
             SimEvent::LogDone { .. } => self.on_log_done(node),
             SimEvent::ApplyDone { .. } => self.on_apply_done(node),
             SimEvent::Checkpoint { .. } => self.on_checkpoint(node),
+            SimEvent::Health { epoch, step, .. } => self.on_health(node, epoch, step),
             SimEvent::Publish { .. } => self.on_publish(node),
             SimEvent::PreparationFailed { why, .. } => self.halt(node, &why),
             SimEvent::Started { .. } => self.on_started(node),

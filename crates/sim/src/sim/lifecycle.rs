@@ -131,6 +131,7 @@ impl Cluster {
     pub(super) fn on_started(&mut self, node: usize) {
         self.process(node).runs = true;
         self.invariants.started(node);
+        self.start_monitor(node);
         self.prepare_segment(node);
         if self.machines[node].free_bytes < RESERVE_BYTES {
             self.tell_space(node);

@@ -11,6 +11,7 @@
 //! 8. [`mix`], [`lies`], [`faults`], [`run`]: a seed from begin to verdict; [`hunt`]: seeds until one fails
 //! 9. `archive`: archivers, their store and restores, next to such a cluster
 //! 10. `follow`: a follower and its promotion, next to a simulated source
+//! 11. `health`: members that stay slow or stalled, and the monitors that deal with them
 
 mod agenda;
 mod archive;
@@ -24,6 +25,7 @@ pub mod faults;
 mod files;
 mod follow;
 mod founding;
+mod health;
 pub mod hunt;
 pub mod invariants;
 mod leases;
@@ -50,6 +52,7 @@ pub mod workload;
 pub mod internal {
     pub use super::archive::run_archive;
     pub use super::follow::run_follow;
+    pub use super::run::sick::run_sick;
 }
 
 #[cfg(test)]

@@ -3,6 +3,9 @@
 use crate::random::Random;
 use crate::types::Instant;
 
+/// TCP's shortest retransmission timeout, in microseconds.
+const RETRANSMISSION_MICROS: u64 = 200_000;
+
 /// How links behave while they are not cut.
 #[derive(Clone, Copy, Debug)]
 pub struct NetworkTraits {
@@ -54,6 +57,8 @@ struct Link {
     refused: bool,
     /// Additional delay in microseconds.
     slow: u64,
+    /// Of a thousand messages, how many wait for a retransmission.
+    packet_loss: u32,
     last_arrival: Instant,
 }
 
@@ -99,6 +104,11 @@ impl Network {
         self.link(from, to).slow = micros;
     }
 
+    /// Loses packets of one direction. As in TCP, that delays a message and all behind it.
+    pub(super) fn set_packet_loss(&mut self, from: usize, to: usize, of_thousand: u32) {
+        self.link(from, to).packet_loss = of_thousand;
+    }
+
     /// Cuts every link between two groups: the nodes for which `in_first` says true, and the others.
     pub fn split(&mut self, in_first: impl Fn(usize) -> bool) {
         for from in 0..self.nodes {
@@ -114,6 +124,7 @@ impl Network {
     pub fn mend(&mut self) {
         for link in &mut self.links {
             (link.cut, link.refused, link.slow) = (false, false, 0);
+            link.packet_loss = 0;
         }
     }
 
@@ -142,10 +153,14 @@ impl Network {
         if straggling > 0 && self.random.chance(straggling) {
             delay *= self.random.between(2, 100);
         }
+        let packet_loss = self.link(from, to).packet_loss;
+        if packet_loss > 0 && self.random.chance(packet_loss) {
+            delay += RETRANSMISSION_MICROS;
+        }
         let link = self.link(from, to);
         let at = Instant(now.0 + delay + link.slow);
         // In a stream, a message waits for those before it.
-        let at = if reorders { at } else { at.max(link.last_arrival) };
+        let at = if reorders && packet_loss == 0 { at } else { at.max(link.last_arrival) };
         link.last_arrival = link.last_arrival.max(at);
         at
     }

@@ -12,6 +12,7 @@ use super::clients::{Reply, Token};
 use super::clock::Clock;
 use super::files::SimFiles;
 use super::founding::{Founder, SimDirectory};
+use super::health::NodeHealth;
 use super::setup::Setup;
 use super::snapshots::{RESERVE_BYTES, Snapshots};
 use super::state::{SharedStateDisk, SimStaging, SimState};
@@ -153,6 +154,7 @@ pub(super) struct Process {
     pub(super) apply_job: Option<ApplyJob<Tokens>>,
     pub(super) changes: VecDeque<BatchChanges>,
     pub(super) checkpointer: Checkpointer,
+    pub(super) health: Option<NodeHealth>,
     /// Clients that it has not answered.
     pub(super) waiting: BTreeSet<Token>,
     /// Its recovery is done, and its core has not ended.
@@ -208,6 +210,7 @@ impl Process {
             apply_job: None,
             changes: VecDeque::new(),
             checkpointer,
+            health: None,
             waiting: BTreeSet::new(),
             runs: false,
             stops: false,

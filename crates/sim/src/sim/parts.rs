@@ -3,6 +3,8 @@
 
 use std::path::Path;
 
+use kuberaft_core::internal::Stage;
+
 use super::agenda::SimEvent;
 use super::clients::{Reply, Token};
 use super::cluster::Cluster;
@@ -383,11 +385,15 @@ impl Cluster {
         let files = self.machines[node].files.clone();
         files.disk().begin(self.now);
         files.disk().delay_to(begin);
+        self.hold_up_flush(node);
         if !self.process(node).start_log_job() {
             return;
         }
         self.invariants.writing(node);
         let at = files.disk().end().max(begin);
+        if self.process(node).log_job.as_ref().is_some_and(|job| job.out.flush.is_some()) {
+            self.time_stage(node, Stage::Log, at);
+        }
         let incarnation = self.incarnation(node);
         self.add(at, SimEvent::LogDone { node, incarnation });
     }
@@ -451,6 +457,7 @@ impl Cluster {
             return;
         }
         let wait = 1 + self.wake_time();
+        self.time_stage(node, Stage::Apply, Instant(self.now.0 + wait));
         let incarnation = self.incarnation(node);
         self.add_in(wait, SimEvent::ApplyDone { node, incarnation });
     }
@@ -514,6 +521,9 @@ impl Cluster {
 
     /// A read is linearizable now: the request's own task reads the store a little later.
     fn serve(&mut self, node: usize, token: Token) {
+        if self.end_probe(node, token, None) {
+            return;
+        }
         let wait = self.wake_time();
         let incarnation = self.incarnation(node);
         self.add_in(wait, SimEvent::ReadStore { node, incarnation, token });

@@ -72,7 +72,8 @@ impl Cluster {
             self.on_read_store(node, token);
             return;
         }
-        if process.requests.len() >= limit {
+        let is_unfit = process.health.as_ref().is_some_and(|health| health.remedies.turns_clients_away);
+        if is_unfit || process.requests.len() >= limit {
             self.reply(token, Reply::Ended(Ending::NotApplied));
             return;
         }
@@ -97,6 +98,9 @@ impl Cluster {
 
     /// A node answers one of those who wait for it.
     pub(super) fn answer(&mut self, node: usize, token: Token, mut reply: Reply) {
+        if self.end_probe(node, token, Some(&reply)) {
+            return;
+        }
         self.process(node).waiting.remove(&token);
         if let Reply::Ended(Ending::Answered(answered)) = &mut reply
             && let Ok(result) = &mut answered.answer

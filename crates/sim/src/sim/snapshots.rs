@@ -5,6 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 use std::sync::PoisonError;
 
+use kuberaft_core::internal::Stage;
+
 use super::agenda::SimEvent;
 use super::cluster::Cluster;
 use super::network::Fate;
@@ -82,6 +84,7 @@ impl Cluster {
         if let Ok(Some(position)) = written
             && position != before
         {
+            self.time_stage(node, Stage::Checkpoint, done_at);
             let checked = self.invariants.stays_behind_log(node, "checkpoint", position.index);
             self.check(checked);
         }
@@ -281,8 +284,8 @@ impl Cluster {
         self.tell_space(node);
     }
 
-    /// Tells a node's process of its disk's room.
-    pub(super) fn tell_space(&mut self, node: usize) {
+    /// Tells each core whose disks are low, and whom its monitor takes for sick.
+    pub(super) fn tell_rooms(&mut self) {
         // A real leader asks its followers for this.
         let low = self.machines.iter().filter(|machine| machine.free_bytes < RESERVE_BYTES);
         let low_peers: BTreeSet<_> = low.map(|machine| machine.id).collect();
@@ -292,9 +295,16 @@ impl Cluster {
             let room =
                 DiskRoom { reserve: reading.reserve, low_peers: low_peers.clone(), ..DiskRoom::default() };
             if let Some(process) = machine.process.as_mut().filter(|process| process.runs) {
-                set_disk_room(&mut process.dispatcher, machine.clock.local(now), room);
+                let sick =
+                    process.health.as_ref().map(|health| health.remedies.sick.clone()).unwrap_or_default();
+                set_disk_room(&mut process.dispatcher, machine.clock.local(now), DiskRoom { sick, ..room });
             }
         }
+    }
+
+    /// Tells a node's process of its disk's room.
+    pub(super) fn tell_space(&mut self, node: usize) {
+        self.tell_rooms();
         let low = self.machines[node].free_bytes < RESERVE_BYTES;
         if let Some(process) = self.machines[node].process.as_mut().filter(|process| process.runs) {
             process.done(Completion::Event(if low { Event::SpaceLow } else { Event::SpaceFreed }));

@@ -14,7 +14,7 @@ use crate::plant::Planted;
 use crate::raft::Observation;
 use crate::types::Instant;
 
-fn plan(seed: u64) -> RunPlan {
+pub(super) fn plan(seed: u64) -> RunPlan {
     let nodes = if seed.is_multiple_of(4) { 5 } else { 3 };
     RunPlan {
         seed,

@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::answers::Replay;
 use super::{CheckResult, Invariants, broken};
 use crate::kv::Action;
-use crate::types::{Instant, LogIndex, Term};
+use crate::types::{Instant, LeaseId, LogIndex, Term};
 
 impl Invariants {
     /// This node leads this term, and would serve a read without asking anybody.
@@ -24,6 +24,10 @@ impl Invariants {
             winner + 1
         );
         broken("a lease ends before its leader's reign", what)
+    }
+
+    pub(in crate::sim) fn lease_exists(&self, id: LeaseId) -> bool {
+        self.replay.model.leases().any(|lease| lease.id == id)
     }
 
     /// When the last lease should have ended, if nobody has renewed one since `from`, and if each new leader gives all leases

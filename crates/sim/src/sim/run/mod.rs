@@ -2,12 +2,14 @@
 //! which the right things must.
 
 mod endure;
+pub(super) mod sick;
 
 use std::any::Any;
 use std::collections::BTreeSet;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
 
+use self::sick::SickPhase;
 use super::clients::{ClientCall, Ending};
 use super::cluster::Cluster;
 use super::disk::Crash;
@@ -82,20 +84,25 @@ pub struct RunFailure {
 /// Runs a plan; `keep` keeps all that happens, for a reader.
 #[must_use]
 pub fn run(plan: &RunPlan, keep: bool) -> RunOutcome {
-    let mut setup = Setup::from_seed(plan.seed, plan.nodes);
-    plan.mix().shape(plan.nodes, &mut setup);
-    if let Some(clients) = plan.clients {
-        setup.clients = clients;
-    }
-    setup.raft.rules = plan.planted.into();
-    run_as(plan, setup, keep)
+    run_phases(plan, plan.setup(), SickPhase::of(plan), keep)
 }
 
 /// Runs a plan with a cluster of another make than its seed says.
+#[cfg(test)]
 pub(super) fn run_as(plan: &RunPlan, setup: Setup, keep: bool) -> RunOutcome {
+    run_phases(plan, setup, None, keep)
+}
+
+fn run_phases(plan: &RunPlan, mut setup: Setup, sickness: Option<SickPhase>, keep: bool) -> RunOutcome {
+    let mut without = plan.without.clone();
+    if sickness.is_some() {
+        setup = SickPhase::shape(plan.nodes, setup);
+        // The phase needs all members, so no disk is damaged or goes back.
+        without.insert(FaultKind::BitFlip);
+    }
     let mut runner = Runner {
         cluster: Cluster::new(setup),
-        faults: Faults::new(plan.seed, plan.without.clone()),
+        faults: Faults::new(plan.seed, without),
         random: Random::new(plan.seed, 6),
         mix: plan.mix(),
     };
@@ -104,11 +111,13 @@ pub(super) fn run_as(plan: &RunPlan, setup: Setup, keep: bool) -> RunOutcome {
         runner.cluster.liar = Some(Liar::of(plan.seed, nodes, plan.wire));
         runner.cluster.had_liar = true;
     }
-    runner.cluster.rollbacks.is_on = has_rollbacks(plan) && !runner.cluster.setup().founds;
+    runner.cluster.rollbacks.is_on =
+        has_rollbacks(plan) && !runner.cluster.setup().founds && sickness.is_none();
+    runner.cluster.monitor_health(sickness.is_some());
     if keep {
         runner.cluster.trace.keep();
     }
-    let panicked = catch_unwind(AssertUnwindSafe(|| runner.run(plan.time))).err();
+    let panicked = catch_unwind(AssertUnwindSafe(|| runner.run(plan.time, sickness))).err();
     let mut outcome = runner.outcome(panicked);
     if plan.mix() == Mix::Liar && !Lie::of(plan.seed).is_survivable() {
         // All that is owed then is that nobody panics.
@@ -132,7 +141,7 @@ struct Runner {
 }
 
 impl Runner {
-    fn run(&mut self, time: Duration) {
+    fn run(&mut self, time: Duration, sickness: Option<SickPhase>) {
         let end = Instant(0).after(time);
         // From a stream of its own, so that the other faults of a seed stay as they are.
         let mut random = Random::new(self.cluster.setup().seed, 91);
@@ -160,6 +169,9 @@ impl Runner {
         }
         if self.goes_on() && matches!(self.mix, Mix::OneWay | Mix::RefusedPush) {
             self.must_endure();
+        }
+        if let Some(phase) = sickness.filter(|_| self.goes_on()) {
+            self.must_bear_sickness(phase);
         }
         if self.goes_on() {
             self.heal();
@@ -392,6 +404,16 @@ pub(crate) fn panic_message(payload: &(dyn Any + Send)) -> String {
 }
 
 impl RunPlan {
+    fn setup(&self) -> Setup {
+        let mut setup = Setup::from_seed(self.seed, self.nodes);
+        self.mix().shape(self.nodes, &mut setup);
+        if let Some(clients) = self.clients {
+            setup.clients = clients;
+        }
+        setup.raft.rules = self.planted.into();
+        setup
+    }
+
     /// What kind of network it has.
     #[must_use]
     pub fn mix(&self) -> Mix {
