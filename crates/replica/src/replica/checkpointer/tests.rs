@@ -299,3 +299,62 @@ fn renewals_of_a_lease_take_one_record_and_restore_to_the_same_state() {
     checkpointer.records.into_iter().for_each(|record| restored.load(record));
     assert_eq!((restored.hash(), restored.lease(lease).unwrap().key_count()), (store.hash(), 1));
 }
+
+/// Returns a checkpointer that waits for the log, and the log's progress.
+fn gated(writes: &Writes) -> (Checkpointer, Arc<AtomicU64>) {
+    let settled = Arc::<AtomicU64>::default();
+    let mut checkpointer = writes.checkpointer(SECOND);
+    checkpointer.stay_behind(Arc::clone(&settled));
+    (checkpointer, settled)
+}
+
+#[test]
+fn a_checkpoint_covers_only_what_the_log_has_flushed() {
+    let mut state = RecordingStore { records_max: usize::MAX, ..RecordingStore::default() };
+    let mut writes = Writes::default();
+    let (mut checkpointer, settled) = gated(&writes);
+    let due = checkpointer.next_at();
+    assert_eq!(checkpointer.work_on(due, writes.by_ref().take(5), &mut state).unwrap(), None);
+    assert_eq!(state.records, 0);
+
+    settled.store(2, Ordering::Release);
+    checkpointer.work_on(due.after(SECOND), iter::empty(), &mut state).unwrap();
+    assert_eq!((state.checkpoint.applied.index, state.records), (LogIndex(2), 2));
+
+    // The last checkpoint of a process that stops is no exception.
+    settled.store(4, Ordering::Release);
+    checkpointer.write(&mut state).unwrap();
+    assert_eq!((state.checkpoint.applied.index, state.records), (LogIndex(4), 4));
+}
+
+#[test]
+fn a_rewrite_begins_as_soon_as_the_log_has_reached_its_view() {
+    let mut state = RecordingStore::default();
+    let mut writes = Writes::default();
+    let (mut checkpointer, settled) = gated(&writes);
+    writes.view_wanted.store(true, Ordering::Relaxed);
+    checkpointer.work_on(Instant(0), writes.by_ref().take(3), &mut state).unwrap();
+    assert!(state.begun.is_empty());
+    let poll_at = checkpointer.next_at();
+    assert_eq!(poll_at, Instant(0).after(LOG_POLL_INTERVAL));
+
+    settled.store(3, Ordering::Release);
+    checkpointer.work_on(poll_at, iter::empty(), &mut state).unwrap();
+    assert!(matches!(state.begun[..], [(1, _)]), "{:?}", state.begun);
+}
+
+#[test]
+fn idle_ticks_do_not_pile_up_while_the_log_hangs() {
+    let mut writes = Writes::default();
+    let (mut checkpointer, _) = gated(&writes);
+    let write = writes.next().unwrap();
+    let ticks = iter::repeat_n(write.checkpoint.clone(), 100).map(|checkpoint| BatchChanges {
+        records: Vec::new(),
+        checkpoint,
+        installed: false,
+        live_bytes: 0,
+        view: None,
+    });
+    checkpointer.work_on(Instant(0), iter::once(write).chain(ticks), &mut RecordingStore::default()).unwrap();
+    assert_eq!(checkpointer.unsettled.len(), 2);
+}
