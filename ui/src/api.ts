@@ -40,6 +40,34 @@ export interface Status {
   follow?: Follow;
   /** Absent until the member has the cluster's state, and at older members. */
   rollback?: { possible: boolean; summary: string };
+  /** The fuller of the store's two quotas. */
+  quota?: { name: string; flag: string; bytes: number; quota_bytes: number };
+  /** Absent at older members. */
+  health?: HealthReport;
+}
+
+export type Severity = 'critical' | 'warning' | 'advice';
+
+/** What a member concludes about its cluster; see docs/health.md. */
+export interface HealthReport {
+  headline: string;
+  /** Null if the cluster is healthy. */
+  severity: Severity | null;
+  summary: string;
+  /** The worst first. */
+  findings: Finding[];
+}
+
+export interface Finding {
+  severity: Severity;
+  code: string;
+  /** A member's name; empty for the whole cluster. */
+  subject: string;
+  summary: string;
+  advice: string;
+  detail?: string;
+  /** A URL. */
+  runbook: string;
 }
 
 /** How a cluster stands to its source. Only the leader knows the lag and the problem. */
@@ -65,7 +93,6 @@ export interface Load {
   failed: number;
   keys: number;
   bytes: number;
-  quota_bytes: number;
   watchers: number;
   leases: number;
   apply_lag: number;
@@ -117,7 +144,7 @@ export interface From {
 }
 
 export type Report = From &
-  (({ kind: 'status' } & Status) | ({ kind: 'sent' } & Sent) | ({ kind: 'load' } & Load) | { kind: 'silent'; why: string; cause: string | null } | Observed);
+  (({ kind: 'status' } & Status) | ({ kind: 'sent' } & Sent) | ({ kind: 'load' } & Load) | { kind: 'silent' } | Observed);
 
 /** What this port and this visitor may do. */
 export interface Allows {

@@ -46,6 +46,3 @@ export const clock = (at: number) => new Date(at).toLocaleTimeString('en-GB');
 export const dateAndTime = (date: Date) => date.toLocaleString('en-GB', { dateStyle: 'medium', timeStyle: 'medium' });
 
 export const capitalized = (text: string) => text.charAt(0).toUpperCase() + text.slice(1);
-
-/** "a", "a and b", "a, b and c". */
-export const joined = (names: string[]) => new Intl.ListFormat('en-GB').format(names);

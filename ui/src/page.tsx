@@ -73,7 +73,7 @@ function Page() {
       </header>
       <main>
         {/* A scenario has a cluster of its own, which the banner would contradict. */}
-        {current.value !== 'learn' && <Health listsProblems={['overview', 'cluster'].includes(current.value)} />}
+        {current.value !== 'learn' && <Health listsFindings={['overview', 'cluster'].includes(current.value)} />}
         <View />
       </main>
       <Source />

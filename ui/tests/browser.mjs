@@ -50,6 +50,17 @@ export const record = (selector) => (page) => page.addInitScript((wanted) => {
 }, selector);
 export const recorded = (page) => page.evaluate(() => [...globalThis.texts]);
 
+/** From now on, passes each member's status through `change`, which runs in the browser. Replaces the previous change. */
+export const rewriteStatus = (page, change, argument) => page.evaluate(`{
+  globalThis.parseJson ??= JSON.parse;
+  JSON.parse = (text) => {
+    const report = parseJson(text);
+    if (report?.kind === 'status') (${change})(report, ${JSON.stringify(argument)});
+    return report;
+  };
+  undefined;
+}`);
+
 export const visit = (page, view) => page.getByRole('navigation', { name: 'Views' }).getByRole('link', { name: view }).click();
 
 /** Sees that the page fits a phone and a desktop, and takes pictures. Much faster than `inEveryLook`. */

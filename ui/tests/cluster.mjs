@@ -1,5 +1,5 @@
 // Real clusters for the tests of the page, run by `kuberaft dev --scripted` (docs/cli.md).
-import { execFileSync, spawn } from 'node:child_process';
+import { execFile, execFileSync, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -24,6 +24,11 @@ export async function status(url) {
   const response = await fetch(`${url}/v1/status`, { signal: AbortSignal.timeout(2_000) });
   return response.json();
 }
+
+/** Returns what `kuberaft status` prints through one node, whatever its exit code. */
+export const printedStatus = (url) => new Promise((resolve) => {
+  execFile(PROGRAM, ['status', '--advice', '--output=table', `--endpoints=${url}`], (_, stdout) => resolve(stdout));
+});
 
 /** Nodes with TLS between them. With `hasRelays`, each reaches each other one through a relay, which `cut` needs. */
 export class Cluster {
@@ -92,6 +97,25 @@ export class Cluster {
 
   kill(node, signal = 'SIGKILL') {
     process.kill(node.pid, signal);
+  }
+
+  /** Keeps a node frozen for 90% of the time while `body` runs. */
+  async throttle(node, body) {
+    const stop = new AbortController();
+    const freezing = (async () => {
+      while (!stop.signal.aborted) {
+        this.kill(node, 'SIGSTOP');
+        await pause(450);
+        this.kill(node, 'SIGCONT');
+        await pause(50);
+      }
+    })();
+    try {
+      await body();
+    } finally {
+      stop.abort();
+      await freezing;
+    }
   }
 
   /** Starts nodes that were killed, and waits until the cluster is ready. */

@@ -39,19 +39,16 @@ describe('follow', () => {
     await says(page, 'Healthy');
 
     await report({ phase: 'fenced' });
-    await says(page, 'Fenced');
-    await linksTo(page, 'fenced');
+    await reads(page, 'Phase', 'Fenced');
     await assertFits(page, 'fenced');
 
     await report({ phase: 'stopped', problem: 'the source has compacted revision 1201' });
     await region(page, 'Follow').getByText('compacted revision 1201').waitFor();
-    await says(page, 'Needs attention');
-    await linksTo(page, 'follow-stopped');
     await inEveryLook(page, 'follow-stopped');
     await close(page);
   });
 
-  test('a real shadow names its source, catches up, and offers no writes', async (context) => {
+  test('a real shadow names its source, catches up, offers no writes, and reports the loss of its source', async (context) => {
     const shadow = await Cluster.start(1, [`--follow=${source.url}`]);
     context.after(() => shadow.stop());
     const page = await open(shadow.url, 'overview');
@@ -65,6 +62,10 @@ describe('follow', () => {
     await row(page, 'copied').click();
     await page.getByText('this cluster is a read-only shadow').waitFor();
     await page.getByRole('button', { name: 'Edit', disabled: true }).waitFor();
+    for (const node of source.nodes) source.kill(node);
+    await visit(page, 'Overview');
+    await says(page, 'Needs attention');
+    await linksTo(page, 'follow-stopped');
     await close(page);
   });
 });

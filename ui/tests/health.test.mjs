@@ -23,7 +23,7 @@ describe('health', () => {
       await says(page, new RegExp(`Node ${leader.name} .*3 of 3`));
       await page.evaluate(() => globalThis.texts.clear());
       cluster.kill(leader, signal);
-      const successor = `Node (?!${leader.name})\\d (?!follows)`;
+      const successor = `Node (?!${leader.name})\\d `;
       await says(page, new RegExp(`${successor}.*2 of 3`));
       assert.deepEqual((await recorded(page)).filter((text) => new RegExp(`${successor}.*3 of 3`).test(text)), []);
       await says(page, /Degraded.*one more failure would stop writes/);
@@ -37,14 +37,14 @@ describe('health', () => {
     const problems = region(page, 'What is wrong');
     await says(page, '3 of 3');
     await cluster.cut(here, other);
-    await problems.getByText('only the link between the two is down').waitFor();
+    await problems.getByText(`Node ${here.name} receives nothing from a member that is running.`).waitFor();
     await says(page, /Needs attention.*3 of 3 voters are responding; the cluster tolerates one failure/);
     cluster.kill(other);
     await problems.getByText(`Node ${other.name} is not responding.`).waitFor();
     await inEveryLook(page, 'problem', () => assertInView(problems));
     cluster.kill(leader);
     await says(page, /No quorum.*1 of 3 voters is responding, and an election needs 2/);
-    await problems.getByText(`There is no leader on node ${here.name}.`).waitFor();
+    await problems.getByText('No majority of the voters is responding.').waitFor();
     await problems.locator('code', { hasText: /tls/i }).first().waitFor({ state: 'attached' });
     assert.deepEqual((await recorded(page)).filter((text) => /tls|https?:|os error/i.test(text)), []);
     await problems.getByText('Details').first().click();

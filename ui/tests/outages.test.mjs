@@ -1,9 +1,10 @@
-// Every view in each outage: one member down, no quorum, full disks and a lost connection.
+// Every view in each outage, and that `kuberaft status` and the metrics describe it in the same words.
+import assert from 'node:assert/strict';
 import { statfsSync } from 'node:fs';
 import { tmpdir } from 'node:os';
-import { test } from 'node:test';
-import { assertFits, assertInView, button, close, inEveryLook, open, region, row, says, visit } from './browser.mjs';
-import { Cluster, until } from './cluster.mjs';
+import { after, before, describe, test } from 'node:test';
+import { assertFits, assertInView, button, close, inEveryLook, open, region, rewriteStatus, row, says, visit } from './browser.mjs';
+import { Cluster, printedStatus, status, until } from './cluster.mjs';
 
 const OPEN_BAR = '.track [title^="Leader"]:not([title*=" to "])';
 
@@ -27,11 +28,38 @@ async function put(node, key, body) {
   await until(`${key} is written`, async () => (await fetch(address, { method: 'PUT', body })).ok && (await fetch(address)).ok);
 }
 
-async function checkViews(page, outage, banner, checks) {
-  await says(page, banner);
+/** Compares the open view with `kuberaft status` and the metrics of its node. All must have this headline and this finding. */
+async function assertSameWords(page, node, headline, finding) {
+  const printed = await printedStatus(node.url);
+  const metrics = await (await fetch(`${node.opsUrl}/metrics`)).text();
+  const findings = [...printed.matchAll(/^(critical|warning|advice): (.*)\n {2}(.*)/gm)];
+  const summaries = findings.map(([, , summary]) => summary);
+  assert.ok(summaries.includes(finding), printed);
+
+  const measured = [...metrics.matchAll(/^kuberaft_health_finding\{.*summary="(.*)"\} 1$/gm)].map(([, summary]) => summary);
+  assert.deepEqual(measured.toSorted(), summaries.toSorted());
+  assert.deepEqual(metrics.match(/^kuberaft_health_state.*/gm), [`kuberaft_health_state{state="${headline.toLowerCase().replaceAll(' ', '_')}"} 1`]);
+
+  const sentence = printed.match(new RegExp(`^${headline}: (.*)`, 'm'))?.[1];
+  assert.deepEqual(await page.locator('.sentence > *').allTextContents(), [headline, sentence]);
+  const [link] = await page.locator('.banner a').allTextContents();
+  if (link) assert.equal(link.replace(/ \(\d+ more problems?\)$/, ''), summaries[0]);
+  else assert.deepEqual(await page.locator('.findings p').allTextContents(), findings.map(([, , summary, advice]) => `${summary} ${advice} Runbook`));
+}
+
+/** The three are read at different moments, so this retries, and fails with the remaining difference. */
+async function awaitSameWords(...what) {
+  await until('the same words', () => assertSameWords(...what).then(() => true)).catch(() => assertSameWords(...what));
+}
+
+/** Visits every view, and takes pictures of those with a check. Without a `node`, only the web UI knows of the outage. */
+async function checkViews(page, outage, { node, headline, finding }, checks) {
+  await says(page, headline);
   for (const view of ['Overview', 'Cluster', 'Members', 'Timeline', 'Learn', 'Keys']) {
     await visit(page, view);
-    if (view !== 'Learn') await says(page, banner);
+    await page.locator('nav [aria-current="page"]', { hasText: view }).waitFor();
+    await (node ? awaitSameWords(page, node, headline, finding) : says(page, headline));
+    if (!checks[view]) continue;
     await checks[view]();
     await assertFits(page, `outage-${outage}-${view.toLowerCase()}`);
   }
@@ -42,7 +70,7 @@ test('one member down, seen by a page that opens afterwards', async (context) =>
   cluster.kill(leader);
   await put(here, 'kept', 'x');
   const page = await open(here.url, 'overview');
-  await checkViews(page, 'down', 'Degraded', {
+  await checkViews(page, 'down', { node: here, headline: 'Degraded', finding: `Node ${leader.name} is not responding.` }, {
     async Overview() {
       await page.getByRole('row', { name: `Node ${leader.name} not reporting` }).waitFor();
       const mark = { hasText: new RegExp(`node (?!${leader.name})\\d won the election`) };
@@ -81,7 +109,7 @@ test('no quorum, and its return', async (context) => {
   cluster.kill(other);
   cluster.kill(leader);
   await shows(page, 'Stale read');
-  await checkViews(page, 'no-quorum', 'No quorum', {
+  await checkViews(page, 'no-quorum', { node: here, headline: 'No quorum', finding: 'No majority of the voters is responding.' }, {
     async Overview() {
       await counts(page.getByRole('cell', { name: 'not reporting' }), 2);
       await shows(region(page, 'Tenants'), 'no quorum');
@@ -121,14 +149,14 @@ test('full disks', async (context) => {
   const { bavail, bsize } = statfsSync(tmpdir());
   const { here } = await start(context, [`--disk-reserve=${Math.ceil((2 * bavail * bsize) / 2 ** 20)}MiB`]);
   const page = await open(here.url, 'overview');
-  await checkViews(page, 'disk', 'Out of space', {
+  await checkViews(page, 'disk', { node: here, headline: 'Out of space', finding: 'The disk is nearly full on node 1.' }, {
     async Overview() {
-      await shows(region(page, 'What is wrong'), 'The disk is nearly full on node 1, node 2 and node 3.');
+      await counts(region(page, 'What is wrong').getByText('The disk is nearly full'), 3);
       await counts(page.getByRole('cell', { name: '(low)' }), 3);
     },
     Cluster: () => counts(page.locator('.disc', { hasText: 'disk low' }), 3),
     async Members() {
-      await counts(page.getByRole('cell', { name: 'disk low' }), 3);
+      await counts(page.getByRole('cell', { name: 'The disk is nearly full' }), 3);
       await counts(button(page, 'Remove'), 3);
       await counts(button(page, 'Make leader'), 0);
     },
@@ -143,35 +171,117 @@ test('full disks', async (context) => {
   await close(page);
 });
 
-test('a lost connection, whether it is closed or falls silent', async (context) => {
-  const { cluster, here } = await start(context);
-  await put(here, 'kept', 'x');
-  const relay = await cluster.forward(here.url);
-  const page = await open(`http://${relay.addr}`, 'members');
-  await says(page, 'Healthy');
-  await counts(button(page, 'Make leader'), 2);
-  await relay.set('refused');
-  await checkViews(page, 'disconnected', 'Disconnected', {
-    Overview: () => counts(page.getByRole('cell', { name: 'unknown' }), 3),
-    Cluster: () => counts(page.locator('.disc.unknown'), 3),
-    async Members() {
-      await counts(page.locator('.members .role', { hasText: 'unknown' }), 3);
-      await counts(page.locator('table button'), 0);
-    },
-    Timeline: () => shows(page, 'disconnected at'),
-    Learn: () => isDisabled(page, 'Transfer leadership'),
-    async Keys() {
-      await shows(page, 'Cannot list the keys');
-      await isDisabled(page, 'Create');
-    },
+describe('one cluster whose members keep running', () => {
+  let cluster;
+  let here;
+  let other;
+  before(async () => {
+    cluster = await Cluster.start(3, ['--memory-quota-bytes=1MiB']);
+    [here, other] = cluster.nodes.filter((node) => node !== cluster.firstLeader);
+    await put(here, 'kept', 'x');
   });
-  await relay.set('open');
-  await says(page, 'Healthy');
-  await row(page, 'kept').waitFor();
+  after(() => cluster?.stop());
 
-  cluster.kill(here, 'SIGSTOP');
-  await says(page, 'Disconnected');
-  cluster.kill(here, 'SIGCONT');
-  await says(page, 'Healthy');
-  await close(page);
+  test('a lost connection, whether it is closed or falls silent', async () => {
+    const relay = await cluster.forward(here.url);
+    const page = await open(`http://${relay.addr}`, 'members');
+    await says(page, 'Healthy');
+    await counts(button(page, 'Make leader'), 2);
+    await relay.set('refused');
+    await checkViews(page, 'disconnected', { headline: 'Disconnected' }, {
+      Overview: () => counts(page.getByRole('cell', { name: 'unknown' }), 3),
+      Cluster: () => counts(page.locator('.disc.unknown'), 3),
+      async Members() {
+        await counts(page.locator('.members .role', { hasText: 'unknown' }), 3);
+        await counts(page.locator('table button'), 0);
+      },
+      Timeline: () => shows(page, 'disconnected at'),
+      Learn: () => isDisabled(page, 'Transfer leadership'),
+      async Keys() {
+        await shows(page, 'Cannot list the keys');
+        await isDisabled(page, 'Create');
+      },
+    });
+    await relay.set('open');
+    await says(page, 'Healthy');
+    await row(page, 'kept').waitFor();
+
+    cluster.kill(here, 'SIGSTOP');
+    await says(page, 'Disconnected');
+    cluster.kill(here, 'SIGCONT');
+    await says(page, 'Healthy');
+    await close(page);
+  });
+
+  test('advice is collapsed, and leaves the cluster healthy', async () => {
+    const page = await open(here.url, 'overview');
+    await awaitSameWords(page, here, 'Healthy', 'Authentication is disabled.');
+    await counts(region(page, 'What is wrong'), 0);
+    assert.ok(await page.getByText('Authentication is disabled.').isHidden());
+    await page.getByText(/\d suggestions for production/).click();
+    await shows(page, 'Authentication is disabled.');
+    await assertFits(page, 'advice');
+    await close(page);
+  });
+
+  test('the reports of a stalled member and of older ones', async () => {
+    const page = await open(here.url, 'keys?key=kept');
+    await isDisabled(page, 'Edit', false);
+    await rewriteStatus(page, (report) => Object.assign(report, { reasons: ['stalled'], reason_codes: ['disk_stalled'] }));
+    await shows(page, 'Stale read');
+    await shows(page, 'this node’s disk is stalled');
+    await isDisabled(page, 'Edit');
+
+    await visit(page, 'Cluster');
+    await rewriteStatus(page, (report, name) => {
+      if (report.name === name) Object.assign(report, { health: undefined, reason_codes: undefined, reasons: ['less than --disk-reserve is free'] });
+    }, other.name);
+    await says(page, 'Needs attention');
+    await shows(region(page, 'What is wrong'), 'It reports: less than --disk-reserve is free.');
+    await counts(page.locator('.disc.sick', { hasText: 'disk low' }), 1);
+    await rewriteStatus(page, (report) => delete report.health);
+    await says(page, /Health unknown.*Reload/);
+    await close(page);
+  });
+
+  test('near the memory quota, and at it', async () => {
+    let count = 0;
+    /** Values this small stay in memory. Each call takes a few percent of the quota. */
+    const fill = async () => {
+      const success = Array.from({ length: 100 }, () => ({ request_put: { key: btoa(`fill/${count++}`), value: btoa('x'.repeat(400)) } }));
+      await fetch(`${here.url}/v3/kv/txn`, { method: 'POST', body: JSON.stringify({ success }) });
+      return (await status(here.url)).health.findings.map(({ code }) => code);
+    };
+    const page = await open(here.url, 'overview');
+    const showsQuota = (colour) => async () => {
+      await page.locator('.quota', { hasText: /(8\d|9\d|10\d)% of the 1 MiB memory quota --memory-quota-bytes/ }).locator(`.meter.${colour}`).waitFor();
+    };
+    await until('the quota is near', async () => (await fill()).includes('near_memory_quota'));
+    await checkViews(page, 'near-quota', { node: here, headline: 'Needs attention', finding: 'The store is near its memory quota.' }, { Overview: showsQuota('amber') });
+    await until('the quota is reached', async () => (await fill()).includes('memory_quota_exceeded'));
+    await checkViews(page, 'at-quota', { node: here, headline: 'Out of space', finding: 'The store has reached its memory quota.' }, { Overview: showsQuota('red') });
+    await fetch(`${here.url}/v3/kv/deleterange`, { method: 'POST', body: JSON.stringify({ key: btoa('fill/'), range_end: btoa('fill0') }) });
+    await says(page, 'Healthy');
+    await close(page);
+  });
+
+  test('a follower that is frozen for 90% of the time', async () => {
+    const leader = await until('a leader', async () => (await status(here.url)).leader);
+    const slow = cluster.nodes.find((node) => node !== here && node.name !== leader.name);
+    const finding = `Node ${slow.name} is slow: it gets much less CPU time than the others.`;
+    await cluster.throttle(slow, async () => {
+      const page = await open(here.url, 'members');
+      await shows(page, finding);
+      await checkViews(page, 'slow', { node: here, headline: 'Needs attention', finding }, {
+        Overview: () => page.getByRole('rowheader', { name: `Node ${slow.name} slow CPU` }).waitFor(),
+        Cluster: () => counts(page.locator('.disc.sick', { hasText: 'slow CPU' }), 1),
+        async Members() {
+          await shows(page.locator('tr.sick'), finding);
+          await counts(button(page, 'Make leader'), 1);
+        },
+        Timeline: () => shows(barsOf(page, slow), 'slow CPU'),
+      });
+      await close(page);
+    });
+  });
 });

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { join } from 'node:path';
 import { after, before, describe, test } from 'node:test';
-import { assertInView, close, inEveryLook, open, region, says } from './browser.mjs';
+import { assertInView, close, inEveryLook, open, region, rewriteStatus, says } from './browser.mjs';
 import { Cluster, pause, until } from './cluster.mjs';
 
 /** Waits until the legend of a chart has a matching value. */
@@ -86,17 +86,17 @@ describe('the overview of three nodes', () => {
 
     archiver.kill('SIGKILL');
     for (let at = 4; at < 9; at++) await send(first, 'PUT', `/v1/kv//shop/${at}`, at);
-    await page.getByText('Tenant shop is at 90% of its quota').waitFor();
+    await page.getByText('A tenant is near its quota.').waitFor();
     assert.doesNotMatch(await page.locator('.sentence').innerText(), /Healthy/);
     for (let at = 0; at < 3; at++) await send(first, 'PUT', `/v1/kv/large/${at}`, 'x'.repeat(1_100_000));
     await region(page, 'Archive').getByText(/^[1-9]\d* entries$/).waitFor();
-    // Ten minutes pass.
-    await page.evaluate(() => {
-      const { parse } = JSON;
-      JSON.parse = (text) => parse(text, (name, value) => (name === 'age_ms' ? value + 600_000 : value));
-    });
+    await page.getByRole('row', { name: /shop/ }).locator('.meter.amber').waitFor();
+    // The real finding takes a minute.
+    const late = { severity: 'warning', code: 'archive_late', subject: '', summary: 'The archiver has stopped reporting.' };
+    await rewriteStatus(page, (report, finding) => report.health.findings.push(finding), late);
+    await region(page, 'Archive').locator('.bad', { hasText: 'ago' }).waitFor();
     const problems = region(page, 'What is wrong');
-    for (const text of [/The archiver has not reported for 1\d min/, 'Tenant shop is at 90% of its quota', /The store is at 8\d% of its quota/]) await problems.getByText(text).waitFor();
+    for (const text of [late.summary, 'A tenant is near its quota.', 'The store is near its quota.']) await problems.getByText(text).waitFor();
     await says(page, 'Needs attention');
     await inEveryLook(page, 'overview-warnings', () => assertInView(problems));
     await close(page);

@@ -32,7 +32,7 @@ describe('three nodes of kuberaft dev', () => {
       await page.route('**/v1/auth', (route) => route.fulfill({ json: { enabled: true, user: 'user'.repeat(30), root: true, permissions: [] } }));
       await page.addInitScript(() => {
         const { parse } = JSON;
-        JSON.parse = (text) => parse(text, (field, value) => (field === 'name' && /^\d$/.test(value) ? 'member'.repeat(10) + value : value));
+        JSON.parse = (text) => parse(text, (field, value) => (['name', 'summary'].includes(field) ? value.replace(/^\d$|(?<=Node )\d/, `${'member'.repeat(10)}$&`) : value));
       });
     };
     const page = await open(dev.url, 'overview', { prepare });

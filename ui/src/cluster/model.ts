@@ -1,7 +1,6 @@
 // What the page knows of the cluster: a plain value, changed by one report at a time.
 
 import type { Follow, From, Observed, Report, Status } from '../api';
-import { codeOfOlderMember } from '../health/older-members';
 
 /** A member, as far as it has said anything. */
 export interface Member {
@@ -12,10 +11,8 @@ export interface Member {
   heardAt: number;
   /** What the member's clock shows less than the page's. */
   behindMs: number;
-  /** Set while it sends no reports. `why` is empty until the node has given up on it too. */
-  silent: { since: number; noticedAt: number; why: string; cause: string | null } | null;
-  /** When its latest status was taken, by the browser's clock. */
-  statusAt: number;
+  /** Set while it sends no reports. */
+  silent: { since: number } | null;
 }
 
 /** Something that happened, at a time of the page's clock. */
@@ -33,8 +30,6 @@ export const EMPTY: Model = { here: null, members: new Map(), happenings: [] };
 
 /** A status is due every 250 ms. */
 const OVERDUE_MS = 600;
-/** Allows for messages that were under way when a member failed. */
-const IN_FLIGHT_MS = 100;
 /** A node keeps 256 of them. */
 const HAPPENINGS_MAX = 2_000;
 
@@ -42,20 +37,19 @@ export function take(model: Model, report: Report, now: number): Model {
   if (report.kind === 'sent' || report.kind === 'load') return model;
   const id = report.node_id ?? report.name;
   const known = model.members.get(id);
-  const fresh: Member = { id, name: report.name, status: null, heardAt: now, behindMs: 0, silent: null, statusAt: 0 };
+  const fresh: Member = { id, name: report.name, status: null, heardAt: now, behindMs: 0, silent: null };
   const before = known ?? fresh;
   if (report.kind === 'status') {
     const status = report as Status & Report;
     // The report that was under way for the shortest time tells the clocks' difference best.
     const behindMs = before.status ? Math.min(before.behindMs, now - report.time_ms) : now - report.time_ms;
-    const member = { ...before, status, heardAt: now, behindMs, silent: null, statusAt: report.time_ms + behindMs };
+    const member = { ...before, status, heardAt: now, behindMs, silent: null };
     const members = new Map(model.members).set(id, member);
-    if (id === model.here) markOverdue(members, before.heardAt);
+    if (id === model.here) markOverdue(members, status, before.heardAt);
     return { ...model, here: model.here ?? id, members: current(members, model.here ?? id) };
   }
   if (report.kind === 'silent') {
-    const { why, cause } = report as { why: string; cause: string | null };
-    const silent = { since: before.heardAt, noticedAt: now, ...before.silent, why, cause };
+    const silent = { since: before.heardAt };
     return { ...model, members: new Map(model.members).set(id, { ...before, silent }) };
   }
   const happening = { ...(report as Observed & From), at: report.time_ms + before.behindMs };
@@ -65,12 +59,13 @@ export function take(model: Model, report: Report, now: number): Model {
 }
 
 /**
- * A frozen or unplugged member closes no connection, and the node waits two seconds before it reports that. `at` is when the
- * node's own previous status arrived, so a pause of the browser or of the node makes nobody overdue.
+ * A frozen or unplugged member closes no connection, so the node may find it down before it gives up on its reports. `at` is when
+ * the node's own previous status arrived, so a pause of the browser or of the node makes nobody overdue.
  */
-function markOverdue(members: Map<string, Member>, at: number): void {
+function markOverdue(members: Map<string, Member>, { health }: Status, at: number): void {
   for (const member of members.values()) {
-    if (!member.silent && at - member.heardAt > OVERDUE_MS) members.set(member.id, { ...member, silent: { since: member.heardAt, noticedAt: at, why: '', cause: null } });
+    const isDown = health?.findings.some(({ code, subject }) => code === 'member_down' && subject === member.name);
+    if (isDown && at - member.heardAt > OVERDUE_MS) members.set(member.id, { ...member, silent: { since: member.heardAt } });
   }
 }
 
@@ -90,18 +85,12 @@ export function listed(model: Model): Member[] {
   const status = model.here === null ? null : model.members.get(model.here)?.status;
   const named = [...(status?.voters ?? []), ...(status?.learners ?? [])];
   const unheard = named.filter(({ node_id }) => !model.members.has(node_id)).map(({ node_id, name }) => ({
-    id: node_id, name, status: null, heardAt: 0, behindMs: 0, silent: null, statusAt: 0,
+    id: node_id, name, status: null, heardAt: 0, behindMs: 0, silent: null,
   }));
   return [...model.members.values(), ...unheard].sort((a, b) => byNumber.compare(a.name, b.name));
 }
 
 export const isReporting = (member: Member) => member.status !== null && !member.silent;
-
-/** Returns whether a member is reporting a reason with one of these codes. */
-export function hasReason({ status, silent }: Member, ...codes: string[]): boolean {
-  if (!status || silent) return false;
-  return (status.reason_codes ?? status.reasons.map(codeOfOlderMember)).some((code) => code !== null && codes.includes(code));
-}
 
 /** Returns the leader's follow state, or without a leader this node's. Null on an ordinary cluster. */
 export function followOf(model: Model): Follow | null {
@@ -124,25 +113,4 @@ export function nameOf(model: Model, id: string | null | undefined): string {
   if (!id) return 'nobody';
   const name = listed(model).find((member) => member.id === id)?.name;
   return name === undefined ? `node ${id.slice(0, 6)}…` : called(name);
-}
-
-/** Whether a member responds to the leader. Null if there is no leader to ask. */
-export function isResponding(model: Model, id: string): boolean | null {
-  const leader = leaderOf(model);
-  if (!leader?.status) return null;
-  if (leader.id === id) return true;
-  const peer = leader.status.peers.find((one) => one.node_id === id);
-  if (!peer) return null;
-  if (peer.silent_ms >= silenceOf(leader.status)) return false;
-  // A new leader starts every `silent_ms` at zero, even that of its dead predecessor. Only an acknowledgement is evidence.
-  const hasAcknowledged = peer.match_index > 0;
-  const member = model.members.get(id);
-  if (!member?.silent) return hasAcknowledged || member?.status?.term === leader.status.term;
-  // It may have died a moment ago, or only its link to this node is down. Then the leader keeps hearing from it.
-  return hasAcknowledged && leader.statusAt - peer.silent_ms > member.silent.noticedAt + IN_FLIGHT_MS;
-}
-
-/** After this time without a response a member counts as silent, in milliseconds. */
-function silenceOf(status: Status): number {
-  return Math.max(2 * status.election_timeout_ms, 1_000);
 }

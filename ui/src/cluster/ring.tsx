@@ -15,6 +15,7 @@ export interface Disc {
   value?: string;
   note?: string;
   isHere?: boolean;
+  isSick?: boolean;
   /** How long a follower waits for its leader, and how long it has waited already. */
   timer?: { timeoutMs: number; waitedMs: number } | null;
   isLit?: boolean;
@@ -131,10 +132,10 @@ function ArrowView({ arrow: { from, to, tone, label, isLost }, at }: { arrow: Ar
 }
 
 function DiscView({ disc, at }: { disc: Disc; at: { x: number; y: number } }): JSX.Element {
-  const { id, name, role, term, value, note, isHere, timer, isLit } = disc;
+  const { id, name, role, term, value, note, isHere, isSick, timer, isLit } = disc;
   const words = role === 'silent' ? 'unreachable' : role.replace('_', '-');
   return (
-    <g class={`disc ${role} ${isHere ? 'here' : ''} ${isLit ? 'lit' : ''}`} transform={`translate(${at.x} ${at.y})`}>
+    <g class={`disc ${role} ${isHere ? 'here' : ''} ${isSick ? 'sick' : ''} ${isLit ? 'lit' : ''}`} transform={`translate(${at.x} ${at.y})`}>
       <circle class="body" r={RADIUS} />
       {timer && <Timer id={id} {...timer} />}
       <text class="name" y={-10} textLength={name.length > 9 ? 80 : undefined} lengthAdjust="spacingAndGlyphs">{name.length > 11 ? `…${name.slice(-10)}` : name}</text>

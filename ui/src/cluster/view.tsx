@@ -4,11 +4,12 @@ import { useSignal } from '@preact/signals';
 import { useEffect, useMemo } from 'preact/hooks';
 import type { Sent } from '../api';
 import { elapsed } from '../format';
+import { isDown, memberHas, problemLabel } from '../health/findings';
 import { seesEverything } from '../login/session';
 import { Entries } from './entries';
 import { isConnected, model, onSent } from './feed';
 import { Flights, toneOf } from './flights';
-import { type Member, type Model, hasReason, isResponding, leaderOf, listed, nameOf } from './model';
+import { type Member, type Model, leaderOf, listed, nameOf } from './model';
 import { type Disc, type Edge, Ring, restartTimer, way } from './ring';
 import { Strips } from './strip';
 import { refusal } from '../timeline/elections';
@@ -55,16 +56,25 @@ function disc(known: Model, member: Member): Disc {
   const { id, name, status, silent } = member;
   const isHere = id === known.here;
   if (!isConnected.value) return { id, name, role: 'unknown', term: null, isHere };
+  const problem = problemLabel(member);
   if (silent || !status) {
-    return { id, name, role: 'silent', term: null, isHere, note: silent && status ? `for ${elapsed(Date.now() - silent.since)}` : 'no report yet' };
+    return { id, name, role: 'silent', term: null, isHere, note: problem ?? (silent && status ? `for ${elapsed(Date.now() - silent.since)}` : 'no report yet') };
   }
+  if (isDown(member)) return { id, name, role: 'silent', term: null, isHere };
   const isLearner = status.learners.some((learner) => learner.node_id === id);
   const timer =
     status.role === 'follower' && !isLearner && status.leader_silent_ms !== null
       ? { timeoutMs: status.election_timeout_ms, waitedMs: status.leader_silent_ms }
       : null;
   const progress = isLearner ? 'learner' : `commit ${status.commit_index.toLocaleString('en')}`;
-  return { id, name, role: status.role, term: status.term, isHere, timer, note: hasReason(member, 'disk_low') ? 'disk low' : progress };
+  return { id, name, role: status.role, term: status.term, isHere, timer, isSick: problem !== undefined, note: problem ?? progress };
+}
+
+function isCutFrom(leader: Member, other: Member): boolean {
+  const { peers, election_timeout_ms } = leader.status!;
+  // The finding names only one end of a link.
+  const isOtherEnd = peers.some(({ node_id, silent_ms }) => node_id === other.id && silent_ms > election_timeout_ms);
+  return memberHas(other, 'member_down', 'cut_off') || (memberHas(leader, 'link_down') && isOtherEnd);
 }
 
 /** The leader's links, and those that are cut. */
@@ -76,7 +86,7 @@ function edges(known: Model, members: Member[]): Edge[] {
       if (from >= to) return;
       const isCutHere = [a, b].some((one) => one.silent) && [a.id, b.id].includes(known.here ?? '');
       const other = a.id === leader?.id ? b : b.id === leader?.id ? a : null;
-      const isCutThere = other && isResponding(known, other.id) === false;
+      const isCutThere = leader && other && isCutFrom(leader, other);
       found.push({ from, to, state: isCutHere || isCutThere ? 'cut' : other ? 'led' : 'idle' });
     }),
   );

@@ -2,20 +2,31 @@
 
 import { computed } from '@preact/signals';
 import { isConnected, model } from '../cluster/feed';
-import { followOf, hasReason } from '../cluster/model';
+import { followOf } from '../cluster/model';
+import { reasonCodes } from './older-members';
 
-/** Linearizable reads would wait for their timeout, and each would hold one of the browser's six connections. */
-export const lacksQuorum = computed(() => {
-  const here = model.value.members.get(model.value.here ?? '');
-  if (!here?.status) return false;
-  return here.status.leader === null || hasReason(here, 'no_leader', 'no_quorum', 'unheard');
+/** The reasons with which a node serves neither writes nor linearizable reads, each as a clause. */
+const OBSTACLES = Object.entries({
+  disk_stalled: 'this node’s disk is stalled',
+  no_leader: 'this node has no quorum',
+  no_quorum: 'this node has no quorum',
+  unheard: 'this node is not in touch with the leader',
+  not_caught_up: 'this node is not up to date',
 });
+
+const obstacle = computed(() => {
+  const status = model.value.members.get(model.value.here ?? '')?.status;
+  if (!status) return null;
+  // A node that is still starting gives no coded reason.
+  const codes = [...reasonCodes(status), status.leader === null && 'no_leader'];
+  return OBSTACLES.find(([code]) => codes.includes(code))?.[1] ?? null;
+});
+
+/** Linearizable reads would fail or wait for their timeout, and each would hold one of the browser's six connections. */
+export const readsStale = computed(() => obstacle.value !== null);
 
 /** Why no change can commit, as a clause. Null if one can. */
-export const outage = computed(() => {
-  if (!isConnected.value) return 'this node is not responding';
-  return lacksQuorum.value ? 'this node has no quorum' : null;
-});
+export const outage = computed(() => (isConnected.value ? obstacle.value : 'this node is not responding'));
 
 /** Why keys can be neither written nor deleted, as a clause. Null if they can. */
 export const readOnlyReason = computed(() => {

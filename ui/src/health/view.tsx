@@ -1,40 +1,45 @@
-// The banner with the cluster's health, and the list of problems below it.
+// The banner with the cluster's health, and the findings below it.
 
-import { isConnected, model, samples } from '../cluster/feed';
+import type { Finding } from '../api';
 import { counted } from '../format';
-import { tenantProblems } from '../overview/tenants';
-import { type Problem, problemsOf } from './problems';
-import { summarize } from './summary';
+import { health, problems } from './findings';
 
-const RUNBOOKS = 'https://github.com/kuberaft/kuberaft/blob/main/docs/runbooks';
-
-/** Without `listsProblems`, the banner links to the overview instead. */
-export function Health({ listsProblems }: { listsProblems: boolean }) {
-  const summary = summarize(model.value, isConnected.value);
-  const problems = isConnected.value ? [...problemsOf(model.value, samples.value), ...tenantProblems()] : [];
-  const { tone, headline } = summary.tone === 'good' && problems.length > 0 ? { tone: 'careful', headline: 'Needs attention' } : summary;
-  const listed = listsProblems ? problems : [];
+/** Without `listsFindings`, the banner names the worst problem and links to the overview. */
+export function Health({ listsFindings }: { listsFindings: boolean }) {
+  const { severity, headline, summary, findings } = health.value;
+  const [worst, ...others] = problems.value;
+  const advice = findings.filter((finding) => finding.severity === 'advice');
   return (
     <>
-      <div class={`banner ${tone}`}>
-        <p class="sentence" role="status"><strong>{headline}</strong> <span>{summary.text}</span></p>
-        {!listsProblems && problems.length > 0 && <a href="#overview">{counted(problems.length, 'problem')}</a>}
+      <div class={`banner ${severity === null ? 'good' : severity === 'critical' ? 'bad' : 'careful'}`}>
+        <p class="sentence" role="status"><strong>{headline}</strong> <span>{summary}</span></p>
+        {!listsFindings && worst && <a href="#overview">{worst.summary}{others.length > 0 && ` (${counted(others.length, 'more problem')})`}</a>}
       </div>
-      {listed.length > 0 && (
+      {listsFindings && worst && (
         <section class="problems" aria-labelledby="problems">
           <h2 id="problems">What is wrong</h2>
-          <ul>{listed.map((problem) => <ProblemItem key={problem.id} problem={problem} />)}</ul>
+          <Findings findings={problems.value} />
         </section>
+      )}
+      {listsFindings && advice.length > 0 && (
+        <details class="advice">
+          <summary class="soft">{`${counted(advice.length, 'suggestion')} for production`}</summary>
+          <Findings findings={advice} />
+        </details>
       )}
     </>
   );
 }
 
-function ProblemItem({ problem: { title, advice, detail, runbook } }: { problem: Problem }) {
+function Findings({ findings }: { findings: Finding[] }) {
   return (
-    <li>
-      <p><strong>{title}.</strong> {advice} {runbook && <a href={`${RUNBOOKS}/${runbook}.md`} rel="noreferrer">Runbook</a>}</p>
-      {detail && <details><summary>Details</summary><code>{detail}</code></details>}
-    </li>
+    <ul class="findings">
+      {findings.map(({ code, subject, summary, advice, detail, runbook }) => (
+        <li key={`${code} ${subject}`}>
+          <p><strong>{summary}</strong> {advice} {runbook && <a href={runbook} rel="noreferrer">Runbook</a>}</p>
+          {detail && <details><summary>Details</summary><code>{detail}</code></details>}
+        </li>
+      ))}
+    </ul>
   );
 }

@@ -5,7 +5,7 @@ import { useEffect } from 'preact/hooks';
 import { type Refused, ask, askJson, post } from '../api';
 import { isConnected } from '../cluster/feed';
 import { counted, dateAndTime, size } from '../format';
-import { lacksQuorum, outage, readOnlyReason } from '../health/availability';
+import { outage, readOnlyReason, readsStale } from '../health/availability';
 import { type Text, idOf, pathOf, textOf, visible } from './bytes';
 import { Editor } from './editor';
 import { type Entry, page } from './store';
@@ -55,7 +55,7 @@ function Existing({ name, entry, onSaved, onDeleted }: ExistingProps) {
       .then((found) => { if (!isOver) [value.value, error.value] = [found, '']; })
       .catch((refused: Refused) => { if (!isOver) [value.value, error.value] = [null, refused.code === 'key_not_found' ? 'This key does not exist.' : refused.message]; });
     return () => { isOver = true; };
-  }, [changedAt, savedAt.value, lacksQuorum.value, isConnected.value]);
+  }, [changedAt, savedAt.value, readsStale.value, isConnected.value]);
   const cancel = () => { action.value = null; };
   const remove = ({ revision }: Value) =>
     ask(pathOf(name), { method: 'DELETE', headers: { 'If-Match': `"${revision}"` } }).then(onDeleted, (refused: Refused) => {

@@ -5,7 +5,7 @@
 
 import { signal } from '@preact/signals';
 import { type Refused, askJson, untilEvent } from '../api';
-import { lacksQuorum } from '../health/availability';
+import { readsStale } from '../health/availability';
 import { learnWhatIsAllowed } from '../login/session';
 import { type Text, encoded } from './bytes';
 
@@ -53,14 +53,14 @@ export function browse(prefix: Text, cursor: string | undefined): () => void {
   const query = `prefix=${encoded(prefix)}`;
   const stop = new AbortController();
   let fading: ReturnType<typeof setTimeout> | undefined;
-  /** Ends a listing or a watch when the quorum is lost or regained. */
+  /** Ends a listing or a watch when the node stops or resumes serving linearizable reads. */
   let round = new AbortController();
-  const unsubscribe = lacksQuorum.subscribe(() => round.abort());
+  const unsubscribe = readsStale.subscribe(() => round.abort());
 
   const refresh = async () => {
     round = new AbortController();
     const started = performance.now();
-    const isStale = lacksQuorum.peek();
+    const isStale = readsStale.peek();
     const found = await askJson<Page>(`/v1/folders?${query}${cursor ? `&cursor=${cursor}` : ''}${isStale ? '&consistency=stale' : ''}`, { signal: round.signal });
     if (round.signal.aborted) return;
     freshAfter.value = page.peek()?.revision ?? Infinity;

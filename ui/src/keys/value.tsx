@@ -3,7 +3,7 @@
 import { useSignal } from '@preact/signals';
 import { useMemo } from 'preact/hooks';
 import { ask } from '../api';
-import { lacksQuorum } from '../health/availability';
+import { readsStale } from '../health/availability';
 import { type Text, hexOf, pathOf, textOf, visible } from './bytes';
 import { formatJson, isJson } from './json';
 
@@ -11,7 +11,7 @@ export interface Value {
   bytes: Uint8Array;
   revision: number;
   version: number;
-  /** Read from the node's own copy, without a quorum. */
+  /** Read from the node's own copy, which no quorum has confirmed. */
   isStale: boolean;
 }
 
@@ -19,7 +19,7 @@ export interface Value {
 export const SHOWN_BYTES = 64 << 10;
 
 export async function read(key: Text, at?: number): Promise<Value> {
-  const isStale = lacksQuorum.peek();
+  const isStale = readsStale.peek();
   const query = new URLSearchParams(isStale ? { consistency: 'stale' } : {});
   if (at !== undefined) query.set('revision', String(at));
   const response = await ask(pathOf(key) + (query.size > 0 ? `?${query}` : ''));

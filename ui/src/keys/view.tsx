@@ -57,7 +57,7 @@ function KeyBrowser() {
           {folders.map((folder, at) => <button key={at} type="button" onClick={() => open(folder)}><bdi>{relative(folder, folders[at - 1] ?? '')}</bdi></button>)}
         </nav>
         {error.value && <p role="alert" class="bad">{`${found ? 'This list may be out of date' : 'Cannot list the keys'}: ${error.value}`}</p>}
-        {found?.isStale && <p role="alert" class="notice"><strong>Stale read.</strong> {`Without a quorum, this is the node’s own copy at revision ${found.revision}. Newer writes may be missing.`}</p>}
+        {found?.isStale && <p role="alert" class="notice"><strong>Stale read.</strong> {`This is the node’s own copy at revision ${found.revision}. Newer writes may be missing.`}</p>}
         {!found && !error.value && <p class="soft">Loading…</p>}
         {found && <Rows found={found} parent={folders.at(-1) ?? ''} chosen={entry?.key} onFolder={open} linkOf={(key) => linkTo(prefix, key)} />}
         {(found?.cursor || cursors.value.length > 0) && (

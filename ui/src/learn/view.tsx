@@ -4,9 +4,9 @@ import { useSignal } from '@preact/signals';
 import { useEffect } from 'preact/hooks';
 import { type Refused, askJson, post } from '../api';
 import { isConnected, model } from '../cluster/feed';
-import { called, leaderOf } from '../cluster/model';
-import { capitalized } from '../format';
+import { leaderOf } from '../cluster/model';
 import { outage } from '../health/availability';
+import { Health } from '../health/view';
 import { allows } from '../login/session';
 import { INTRODUCTION } from './introduction';
 import { Player } from './player';
@@ -72,7 +72,8 @@ function TryIt() {
   return (
     <section class="try" aria-labelledby="try">
       <h2 id="try">Try it on this cluster</h2>
-      <p>{leader && `${capitalized(called(leader.name))} is the leader. `}A transfer makes the most up-to-date follower start an election. Clients pause for a few milliseconds.</p>
+      <Health listsFindings={false} />
+      <p>A transfer makes the most up-to-date follower start an election. Clients pause for a few milliseconds.</p>
       <button type="button" disabled={!leader} onClick={transfer}>Transfer leadership</button> <output aria-live="polite">{result.value}</output>
       {outage.value && <p class="soft">{`Leadership cannot be transferred while ${outage.value}.`}</p>}
     </section>

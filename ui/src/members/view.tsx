@@ -4,8 +4,9 @@ import { useSignal } from '@preact/signals';
 import { useRef } from 'preact/hooks';
 import { type Refused, post } from '../api';
 import { isConnected, model } from '../cluster/feed';
-import { type Member, called, hasReason, isReporting, isResponding, leaderOf, listed } from '../cluster/model';
+import { type Member, called, leaderOf, listed } from '../cluster/model';
 import { outage } from '../health/availability';
+import { isDown, memberHas, problemsOf } from '../health/findings';
 import { allows, identity } from '../login/session';
 
 interface Action {
@@ -17,6 +18,9 @@ interface Action {
   typed?: string;
   run: () => Promise<Response>;
 }
+
+/** A member with one of these findings is not offered a promotion or the leadership. */
+const UNSUITED = ['member_down', 'cut_off', 'not_caught_up', 'disk_low', 'log_stalled', 'reads_stalled', 'checkpoint_stalled', 'slow_cpu', 'slow_disk', 'slow_network'];
 
 const FIGURES = [['Term', 'term'], ['Committed', 'commit_index'], ['Applied', 'applied_index'], ['Last entry', 'last_log_index']] as const;
 
@@ -30,7 +34,6 @@ export function MembersView() {
   const obstacle = outage.value ?? (leader ? null : 'no leader is reporting');
   const rollback = (leader?.status?.rollback ?? known.members.get(known.here ?? '')?.status?.rollback)?.summary;
   const showsActions = mayChange && !obstacle;
-  const isDown = (member: Member) => isConnected.value && !isReporting(member) && !isResponding(known, member.id);
   return (
     <section aria-labelledby="members">
       <h2 id="members">Members</h2>
@@ -44,18 +47,18 @@ export function MembersView() {
           </tr></thead>
           <tbody>
             {members.map((member) => (
-              <tr key={member.id} class={isDown(member) ? 'down' : ''}>
+              <tr key={member.id} class={isDown(member) ? 'down' : problemsOf(member).length > 0 ? 'sick' : ''}>
                 <th scope="row">{member.name}{member.id === known.here && <span class="soft"> (this node)</span>}</th>
                 <td class="role">
-                  {isConnected.value ? role(member, leader, isResponding(known, member.id)) : 'unknown'}
-                  {isConnected.value && hasReason(member, 'disk_low') && <span class="bad">, disk low</span>}
+                  {isConnected.value ? role(member, leader) : 'unknown'}
+                  {!isDown(member) && problemsOf(member).map(({ code, summary }) => <p key={code} class="careful">{summary}</p>)}
                 </td>
                 {FIGURES.map(([label, field]) => (
                   <td key={label} class="number" data-label={label}>{member.silent ? '–' : (member.status?.[field].toLocaleString('en') ?? '–')}</td>
                 ))}
                 <td data-label="Version">{member.status?.version ?? '–'}</td>
                 <td class="id" data-label="ID"><code>{member.id}</code></td>
-                {showsActions && <td class="actions">{actions(member, leader, isResponding(known, member.id)).map((action) => <button key={action.name} type="button" onClick={() => { asked.value = action; }}>{action.name}</button>)}</td>}
+                {showsActions && <td class="actions">{actions(member, leader).map((action) => <button key={action.name} type="button" onClick={() => { asked.value = action; }}>{action.name}</button>)}</td>}
               </tr>
             ))}
           </tbody>
@@ -76,12 +79,13 @@ function isLearner(member: Member, leader: Member | null): boolean {
   return leader?.status?.learners.some((learner) => learner.node_id === member.id) ?? false;
 }
 
-function role(member: Member, leader: Member | null, isHeard: boolean | null): string {
-  if (member.silent || !member.status) return isHeard ? 'unreachable from this node' : 'not responding';
+function role(member: Member, leader: Member | null): string {
+  if (isDown(member)) return 'not responding';
+  if (member.silent || !member.status) return 'not reporting to this node';
   return member.status.role.replace('_', '-') + (isLearner(member, leader) ? ', learner' : '');
 }
 
-function actions(member: Member, leader: Member | null, isHeard: boolean | null): Action[] {
+function actions(member: Member, leader: Member | null): Action[] {
   if (!leader) return [];
   const path = `/v1/members/${member.id}`;
   const { name } = member;
@@ -91,7 +95,7 @@ function actions(member: Member, leader: Member | null, isHeard: boolean | null)
     typed: name,
     run: () => post(path, undefined, 'DELETE'),
   };
-  const takesEntries = isHeard && !hasReason(member, 'disk_low');
+  const takesEntries = !memberHas(member, ...UNSUITED);
   if (isLearner(member, leader)) {
     if (!takesEntries) return [remove];
     return [{ name: 'Promote', question: `Promote ${called(name)} to a voter?`, run: () => post(`${path}/promote`) }, remove];

@@ -6,11 +6,10 @@ import { useEffect } from 'preact/hooks';
 import type { LatencyCounts } from '../api';
 import { model, samples } from '../cluster/feed';
 import { called, listed, nameOf } from '../cluster/model';
-import { capitalized, clock, compact, counted, latency, percent, size } from '../format';
-import { NEAR_QUOTA } from '../health/problems';
+import { capitalized, clock, compact, counted, latency, size } from '../format';
 import { leaderships } from '../timeline/leaderships';
 import { Chart, type Mark } from './chart';
-import { Meter } from './meter';
+import { Quota } from './quota';
 import { STEP_MS, type Sample, type Slice, quantile, requests, slices, sum } from './samples';
 
 export function LoadCharts() {
@@ -81,12 +80,7 @@ function Cards({ all, marks }: { all: Slice[]; marks: Mark[] }) {
         <Chart label="Size of keys and leases" times={times} marks={marks} format={size} topMin={1_024} unitStep={1_024} series={[
           { name: 'Stored', colour: 'violet', values: over((found) => replicated(found)!.bytes) },
         ]} />
-        {store && store.quota_bytes > 0 && (
-          <p class="quota">
-            <Meter share={store.bytes / store.quota_bytes} warnsAt={NEAR_QUOTA} label="Use of the quota" />
-            <span>{`${percent(store.bytes / store.quota_bytes)} of the ${size(store.quota_bytes)} quota`}</span>
-          </p>
-        )}
+        <Quota />
       </Card>
       <Card title="Lag" note="entries, at the slowest member">
         <Chart label="Lag in entries" times={times} marks={marks} format={compact} topMin={10} series={[

@@ -1,8 +1,9 @@
 // The memory and disk of each member, from its latest load sample.
 
 import { isConnected, model, samples } from '../cluster/feed';
-import { type Member, called, hasReason, isReporting, listed } from '../cluster/model';
+import { type Member, called, isReporting, listed } from '../cluster/model';
 import { capitalized, size } from '../format';
+import { isDown, memberHas, problemLabel } from '../health/findings';
 
 export function Resources() {
   return (
@@ -15,7 +16,10 @@ export function Resources() {
         </tr></thead>
         <tbody>
           {listed(model.value).map((member) => (
-            <tr key={member.id}><th scope="row">{capitalized(called(member.name))}</th><Figures member={member} /></tr>
+            <tr key={member.id}>
+              <th scope="row">{capitalized(called(member.name))} <span class="tag">{problemLabel(member)}</span></th>
+              <Figures member={member} />
+            </tr>
           ))}
         </tbody>
       </table>
@@ -27,9 +31,9 @@ const sizeIfKnown = (bytes: number | null | undefined) => (bytes == null ? '–'
 
 function Figures({ member }: { member: Member }) {
   if (!isConnected.value) return <td colSpan={3} class="number soft">unknown</td>;
-  if (!isReporting(member)) return <td colSpan={3} class="number bad">not reporting</td>;
+  if (!isReporting(member) || isDown(member)) return <td colSpan={3} class="number bad">not reporting</td>;
   const sample = samples.value.get(member.id)?.at(-1);
-  const isLow = hasReason(member, 'disk_low');
+  const isLow = memberHas(member, 'disk_low');
   return (
     <>
       <td class="number">{sizeIfKnown(sample?.memory_bytes)}</td>

@@ -1,11 +1,10 @@
 // Tenant quotas and their usage. The node returns only those that the user may see.
 
-import { signal, useSignal } from '@preact/signals';
+import { useSignal } from '@preact/signals';
 import { useEffect } from 'preact/hooks';
 import { type Refused, askJson } from '../api';
-import { percent, size, whole } from '../format';
+import { size, whole } from '../format';
 import { outage } from '../health/availability';
-import type { Problem } from '../health/problems';
 import { type Text, visible, visibleName } from '../keys/bytes';
 import { allows, identity, needsLogin, seesEverything } from '../login/session';
 import { Meter } from './meter';
@@ -17,23 +16,13 @@ interface Tenant {
 }
 
 const REFRESH_MS = 5_000;
+/** The finding `tenant_near_quota` needs no login and so names no tenant. The meters show which one it means. */
 const WARNS_AT = 0.9;
 /** Rows before "Show all". */
 const SHOWN = 8;
 
-/** Fullest first. Null while the table is not shown or has not loaded. */
-const tenants = signal<Tenant[] | null>(null);
-
 const shareOf = (used: number, limit: number | null) => (limit === null ? 0 : limit === 0 ? 1 : used / limit);
 const fullness = ({ quota, bytes, keys }: Tenant) => Math.max(shareOf(bytes, quota.max_bytes), shareOf(keys, quota.max_keys));
-
-export function tenantProblems(): Problem[] {
-  const [fullest, ...others] = (tenants.value ?? []).filter((tenant) => fullness(tenant) >= WARNS_AT);
-  if (!fullest) return [];
-  const title = `Tenant ${visibleName(fullest.quota.name)} is at ${percent(fullness(fullest))} of its quota`;
-  const more = others.length > 0 ? ` ${whole(others.length)} more ${others.length === 1 ? 'is' : 'are'} at ${percent(WARNS_AT)} or above.` : '';
-  return [{ id: 'tenants', title, advice: `Writes that would exceed it are rejected.${more}` }];
-}
 
 export function Tenants() {
   return (
@@ -49,6 +38,7 @@ export function Tenants() {
 }
 
 function TenantTable() {
+  const tenants = useSignal<Tenant[] | null>(null);
   const [error, showsAll] = [useSignal(''), useSignal(false)];
   useEffect(() => {
     let timer: ReturnType<typeof setTimeout> | undefined;
@@ -61,10 +51,10 @@ function TenantTable() {
     };
     void load();
     return () => {
-      [isOver, tenants.value] = [true, null];
+      isOver = true;
       clearTimeout(timer);
     };
-  }, [error]);
+  }, [error, tenants]);
   const all = tenants.value;
   if (all === null) return <p class="soft">{error.value ? `Cannot load the tenants: ${error.value}` : 'Loading…'}</p>;
   if (all.length === 0) {
@@ -92,5 +82,5 @@ function TenantTable() {
 
 function Usage({ used, limit, format, label }: { used: number; limit: number | null; format: (value: number) => string; label: string }) {
   if (limit === null) return <td>{format(used)} <span class="soft">(no limit)</span></td>;
-  return <td>{format(used)} <span class="soft">of {format(limit)}</span> <Meter share={shareOf(used, limit)} warnsAt={WARNS_AT} label={label} /></td>;
+  return <td>{format(used)} <span class="soft">of {format(limit)}</span> <Meter share={shareOf(used, limit)} isNear={shareOf(used, limit) >= WARNS_AT} isFull={used >= limit} label={label} /></td>;
 }

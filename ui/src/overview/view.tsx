@@ -2,6 +2,7 @@
 
 import { model } from '../cluster/feed';
 import { counted, elapsed } from '../format';
+import { clusterHas } from '../health/findings';
 import { archiveOf } from './archive';
 import { FollowCard } from './follow';
 import { LoadCharts } from './load';
@@ -29,7 +30,7 @@ function ArchiveCard() {
       <h2 id="archive">Archive</h2>
       {archive ? (
         <dl class="facts">
-          <div><dt>Last sync</dt><dd class={archive.isStale ? 'bad' : ''}>{elapsed(archive.ageMs)} ago</dd></div>
+          <div><dt>Last sync</dt><dd class={clusterHas('archive_late') ? 'bad' : ''}>{elapsed(archive.ageMs)} ago</dd></div>
           <div><dt>Not yet archived</dt><dd>{counted(archive.behind, 'entry', 'entries')}</dd></div>
           <div><dt>Base backup</dt>{archive.baseAgeMs === null ? <dd class="bad">none yet</dd> : <dd>{elapsed(archive.baseAgeMs)} ago</dd>}</div>
         </dl>

@@ -57,5 +57,5 @@ function isRecognized(model: Model, { id, term }: Leadership): boolean {
 /** Returns the time of the leader's latest status, if it still led then. */
 function lastStatusAt(model: Model, { id, term }: Leadership): number | null {
   const leader = model.members.get(id);
-  return leader?.status?.role === 'leader' && leader.status.term === term ? leader.statusAt : null;
+  return leader?.status?.role === 'leader' && leader.status.term === term ? leader.heardAt : null;
 }

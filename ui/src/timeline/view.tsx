@@ -5,6 +5,7 @@ import { useMemo } from 'preact/hooks';
 import { isConnected, model } from '../cluster/feed';
 import { type Happening, type Model, called, listed, nameOf } from '../cluster/model';
 import { capitalized, clock } from '../format';
+import { isDown, problemLabel } from '../health/findings';
 import { Player } from '../learn/player';
 import { elections, replay } from './elections';
 import { leaderships } from './leaderships';
@@ -61,7 +62,7 @@ function Bars({ known }: { known: Model }) {
     <div class="bars" role="img" aria-label="Leadership of each member over time. The lists below have the same information.">
       {members.map((member) => (
         <div key={member.id}>
-          <span class={`who ${member.silent ? 'bad' : ''}`}>{member.silent && '✕ '}{member.name}</span>
+          <span class={`who ${isDown(member) ? 'bad' : ''}`}>{isDown(member) && '✕ '}{member.name} <span class="tag">{problemLabel(member)}</span></span>
           <span class="track">
             {spans.filter(({ id, to }) => id === member.id && (to ?? now) > begin).map(({ term, from, to }) => (
               <span key={term} class={`term-${term % 6}`} style={{ left: `${share(from)}%`, width: `${share(to ?? now) - share(from)}%` }} title={`Leader of term ${term} from ${clock(from)}${to ? ` to ${clock(to)}` : ''}`} />
