@@ -36,6 +36,8 @@ annotations:
       description: Rollbacks until an upgrade is finalized (upgrade.finalizeAfter)
     - kind: added
       description: Use as a dependency, with an alias, a condition and any global values
+    - kind: added
+      description: The alert KuberaftMemberSick, and the members' findings on the dashboard
     - kind: changed
       description: New claims for backups and the archive fit their retention
     - kind: fixed

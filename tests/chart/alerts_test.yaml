@@ -882,3 +882,29 @@ tests:
               description: It refuses all writes. If a standby has taken over, its reads are stale.
               runbook_url: RUNBOOKS/fenced.md
       - { eval_time: 8m, alertname: KuberaftFenced }
+
+  - name: one member is stalled, and one is slow with good moments
+    interval: 15s
+    input_series:
+      - { series: 'kuberaft_health_finding{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",pod="kv-a",code="checkpoint_stalled",severity="warning",subject="kv-c",summary="The disk of node kv-c has stalled in a checkpoint."}', values: '1x16 stale' }
+      - { series: 'kuberaft_health_finding{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",pod="kv-b",code="checkpoint_stalled",severity="warning",subject="kv-c",summary="The disk of node kv-c has stalled in a checkpoint."}', values: '1x16 stale' }
+      - { series: 'kuberaft_health_finding{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",pod="kv-a",code="slow_cpu",severity="warning",subject="kv-b",summary="Node kv-b is slow: it gets much less CPU time than the others."}', values: '1x7 stale _ 1x6 stale' }
+      # Neither a stall of one minute nor advice alerts.
+      - { series: 'kuberaft_health_finding{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",pod="kv-a",code="reads_stalled",severity="warning",subject="kv-a",summary="The disk of node kv-a has stalled in a read of values."}', values: '1x4 stale' }
+      - { series: 'kuberaft_health_finding{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",pod="kv-a",code="slow_flushes",severity="advice",subject="kv-a",summary="Flushes take over 25 ms on node kv-a."}', values: '1x24' }
+    alert_rule_test:
+      - { eval_time: 2m, alertname: KuberaftMemberSick }
+      - eval_time: 3m
+        alertname: KuberaftMemberSick
+        exp_alerts:
+          - exp_labels: { severity: warning, namespace: NAMESPACE, release: RELEASE, subject: kv-c, code: checkpoint_stalled, summary: 'The disk of node kv-c has stalled in a checkpoint.' }
+            exp_annotations:
+              summary: 'The disk of node kv-c has stalled in a checkpoint.'
+              description: The other members of NAMESPACE/RELEASE take over its work if they can, but it needs a repair before another one fails.
+              runbook_url: RUNBOOKS/member-sick.md
+          - exp_labels: { severity: warning, namespace: NAMESPACE, release: RELEASE, subject: kv-b, code: slow_cpu, summary: 'Node kv-b is slow: it gets much less CPU time than the others.' }
+            exp_annotations:
+              summary: 'Node kv-b is slow: it gets much less CPU time than the others.'
+              description: The other members of NAMESPACE/RELEASE take over its work if they can, but it needs a repair before another one fails.
+              runbook_url: RUNBOOKS/member-sick.md
+      - { eval_time: 6m, alertname: KuberaftMemberSick }

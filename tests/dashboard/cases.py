@@ -34,9 +34,34 @@ def total(instance: str, values: object, cause: str = "crash") -> Json:
     return series("cluster_elections_total", instance, values, cause=cause)
 
 
+def report(instance: str, state: str, **severities: str) -> list[Json]:
+    """Returns a member's health, with a finding of each code."""
+    findings = [series("health_finding", instance, 1, code=code, severity=severity, summary="Text.")
+                for code, severity in severities.items()]
+    return [series("health_state", instance, 1, state=state), *findings]
+
+
+def rows(**severities: int) -> Json:
+    return {f'code="{code}", summary="Text."': number for code, number in severities.items()}
+
+
 LAST_SIXTEEN = [election(term, f"_x9 {500 + term}x1") for term in range(16)]
 # The series, and what each panel's first query returns: a number, or numbers by their labels.
 CASES: dict[str, tuple[list[Json], Json]] = {
+    "a slow leader has handed over, and is not scraped since": (
+        [*member("a", 9, tolerance=1), *member("b", 10, tolerance=1), *member("c", 10), *report("a", "healthy"),
+         *report("c", "healthy"), *report("b", "needs_attention", slow_disk="warning", no_client_tls="advice"),
+         election(10, 400, "health")],
+        {"Health": 4, "Findings": rows(slow_disk=2, no_client_tls=1), "Elections by cause": {'cause="health"': 1}}),
+    "the leader is an older member": (
+        [*member("a", 9, tolerance=1), *member("b", 9), *member("c", 9), *report("c", "out_of_space", quota_exceeded="critical")],
+        {"Health": 5, "Findings": rows(quota_exceeded=3)}),
+    "the only member that reports is cut off": (
+        [*member("a", 9, tolerance=0), *member("b", 9), *member("c", 50, has_leader=0),
+         *report("c", "no_quorum", no_quorum="critical")], {"Health": 2, "Findings": {}}),
+    "a member starts during an election": (
+        [*member("a", 0, has_leader=0), *member("b", 9, has_leader=0), *report("a", "starting"), *report("b", "no_leader")],
+        {"Health": 7}),
     "the new leader is scraped before the old one": (
         [*member("a", 9, tolerance=1), *member("b", 10, tolerance=0), *member("c", 9)],
         {"Leader": {'pod="b"': 1}, "Leader by pod": {'pod="a"': 2, 'pod="b"': 3, 'pod="c"': 2}, "Failure tolerance": 0,

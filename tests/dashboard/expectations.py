@@ -53,6 +53,12 @@ def of_requests(seconds: float) -> dict[str, Json]:
     }
 
 
+def findings(status: Json) -> dict[str, int]:
+    """Returns the rows of the findings that agree with a member's status."""
+    return {each["summary"]: 1 + ["advice", "warning", "critical"].index(each["severity"])
+            for each in status["health"]["findings"]}
+
+
 def at_rest(cluster: Cluster, elections: list[Election], began: float, step_s: int) -> dict[str, Json]:
     """Returns the latest values. Sizes that the test does not determine are read from the leader."""
     status = cluster.status(cluster.leader)
@@ -63,8 +69,9 @@ def at_rest(cluster: Cluster, elections: list[Election], began: float, step_s: i
     age = Between(-1, time.time() - began + 2 * step_s)
     failures = labels["reason"] - {"denied", "unauthenticated", "over_quota"}
     return {
-        "Health": {"health": 3},
-        "Health over time": {"cluster": 3},
+        "Health": {"health": 4},
+        "Health over time": {"cluster": 4},
+        "Findings": findings(status) | {"A tenant is near its quota.": 2},
         "Leader": {cluster.leader: 1},
         "Failure tolerance": {"tolerance": 1},
         "Failure tolerance over time": {"tolerance": 1},

@@ -25,7 +25,7 @@ import cases
 import expectations
 import metrics_page
 from cluster import ELECTION_TIMEOUT_S, FLAGS, FULLNAME, NAMESPACE, PODS, RELEASE, Cluster, Election
-from expectations import DURATION, ETCD_READS, LEASES, PUTS, Between, about
+from expectations import DURATION, ETCD_READS, LEASES, PUTS, Between, about, findings
 from harness import ROOT, Failed
 from harness.cluster import Dev
 from harness.net import request
@@ -39,7 +39,7 @@ FAULTS = ["hand_over", "crash", "hand_over", "timeout", "crash", "hand_over"]
 # What `helm template` puts into the alerts' files.
 PLACEHOLDERS = {"RUNBOOKS": "https://example.org", "NAMESPACE": NAMESPACE, "RELEASE": RELEASE, "FULLNAME": FULLNAME,
                 "BACKUP": f"{FULLNAME}-backup"}
-DEPEND_ON_MACHINE = {"KuberaftSlowFlush", "KuberaftSlowPeer", "KuberaftArchiveErrors"}
+DEPEND_ON_MACHINE = {"KuberaftSlowFlush", "KuberaftSlowPeer", "KuberaftMemberSick", "KuberaftArchiveErrors"}
 
 
 def expect(what: str, found: object, wanted: object) -> None:
@@ -76,7 +76,7 @@ def elect(cluster: Cluster, view: View) -> list[Election]:
     server.send_signal(signal.SIGSTOP)
     elections = [cluster.depose(cause) for cause in FAULTS]
     server.send_signal(signal.SIGCONT)
-    await_values(view, lambda: {"Elections": {"elections": len(FAULTS)}, "Leader": {cluster.leader: 1}})
+    await_values(view, lambda: {"Elections": {"elections": len(FAULTS)}, "Leader": {cluster.leader: 1}, "Health": {"health": 3}})
     view.prometheus.await_scrape(*PODS)
 
     rows = []
@@ -134,14 +134,16 @@ def lose_members(cluster: Cluster, view: View) -> None:
     cluster.dev.send("kill", node=first)
     cluster.run("put missed 1")
     await_values(view, lambda: {"Health": {"health": 2}, "Failure tolerance": {"tolerance": 0}, "Members": {"up": 2, "voters": 3},
-                                "Follower lag": {first: Between(1), last: 0}})
+                                "Follower lag": {first: Between(1), last: 0},
+                                "Findings": findings(cluster.status(cluster.leader)) | {f"Node {first} is not responding.": 2}})
     await_alerts(prometheus, "LeaderChangesOften", "MemberDown", "FailureToleranceZero")
 
     cluster.processes.end("archiver")
     cluster.processes.end("watcher")
     cluster.dev.send("kill", node=cluster.leader)
     await_values(view, lambda: {"Health": {"health": 1}, "Failure tolerance": {"tolerance": -1}, "Leader": {"No leader": 0},
-                                "Leader by pod": {first: 0, cluster.leader: 0, last: 1}})
+                                "Leader by pod": {first: 0, cluster.leader: 0, last: 1},
+                                "Findings": findings(cluster.status(last))})
     address = cluster.node(last)["client_addr"]
     before = prometheus.await_scrape(last)
     for _ in range(5):

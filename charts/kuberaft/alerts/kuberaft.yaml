@@ -90,6 +90,17 @@ groups:
           summary: The leader of {{ $labels.namespace }}/{{ $labels.release }} waits {{ $value | humanizeDuration }} for {{ $labels.peer }}
           description: A heartbeat takes a third of the election timeout or more to be answered.
           runbook_url: RUNBOOKS/slow-peer.md
+      - alert: KuberaftMemberSick
+        # Any member's report counts, because the sick one may not be scraped. The range bridges its good moments.
+        expr: |
+          max by (namespace, release, subject, code, summary) (max_over_time(kuberaft_health_finding{namespace="NAMESPACE", service="FULLNAME-peers",
+            code=~"(log|reads|checkpoint)_stalled|slow_(cpu|disk|network)"}[1m]))
+        for: 3m
+        labels: { severity: warning, namespace: "NAMESPACE", release: "RELEASE" }
+        annotations:
+          summary: '{{ $labels.summary }}'
+          description: The other members of {{ $labels.namespace }}/{{ $labels.release }} take over its work if they can, but it needs a repair before another one fails.
+          runbook_url: RUNBOOKS/member-sick.md
       - alert: KuberaftApplyStalled
         expr: |
           max by (namespace, release, pod) (kuberaft_raft_commit_index{namespace="NAMESPACE", service="FULLNAME-peers"}

@@ -123,6 +123,19 @@ added:
             namespace: default
             release: kv
             severity: warning
+        - alert: KuberaftMemberSick
+          annotations:
+            description: The other members of {{ $labels.namespace }}/{{ $labels.release }} take over its work if they can,
+              but it needs a repair before another one fails.
+            runbook_url: https://github.com/kuberaft/kuberaft/blob/main/docs/runbooks/member-sick.md
+            summary: '{{ $labels.summary }}'
+          expr: "max by (namespace, release, subject, code, summary) (max_over_time(kuberaft_health_finding{namespace=\"default\"\
+            , service=\"kv-kuberaft-peers\",\n  code=~\"(log|reads|checkpoint)_stalled|slow_(cpu|disk|network)\"}[1m]))\n"
+          for: 3m
+          labels:
+            namespace: default
+            release: kv
+            severity: warning
         - alert: KuberaftApplyStalled
           annotations:
             description: '{{ $value }} committed entries wait and none was applied for two minutes. Reads there are old or

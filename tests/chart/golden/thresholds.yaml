@@ -21,12 +21,12 @@ changed:
         > 0.1
       is: max by (namespace, release, peer) (kuberaft_raft_peer_rtt_seconds{namespace="default", service="kv-kuberaft-peers"})
         > 0.05
-    spec.groups[kuberaft].rules[11].expr:
+    spec.groups[kuberaft].rules[12].expr:
       was: sum by (namespace, release, reason) (rate(kuberaft_raft_proposals_failed_total{namespace="default", service="kv-kuberaft-peers"}[5m]))
         > 1
       is: sum by (namespace, release, reason) (rate(kuberaft_raft_proposals_failed_total{namespace="default", service="kv-kuberaft-peers"}[5m]))
         > 0
-    spec.groups[kuberaft].rules[14].expr:
+    spec.groups[kuberaft].rules[15].expr:
       was: "min by (namespace, release, pod) (\n  clamp_min(kuberaft_storage_free_bytes{namespace=\"default\", service=\"\
         kv-kuberaft-peers\"}\n    - kuberaft_storage_held_bytes{namespace=\"default\", service=\"kv-kuberaft-peers\"}, 0)\n\
         \  or kuberaft_storage_free_bytes{namespace=\"default\", service=\"kv-kuberaft-peers\"})\n  < 1024 * 1024 * 512 #\
@@ -34,22 +34,22 @@ changed:
       is: "min by (namespace, release, pod) (\n  clamp_min(kuberaft_storage_free_bytes{namespace=\"default\", service=\"kv-kuberaft-peers\"\
         }\n    - kuberaft_storage_held_bytes{namespace=\"default\", service=\"kv-kuberaft-peers\"}, 0)\n  or kuberaft_storage_free_bytes{namespace=\"\
         default\", service=\"kv-kuberaft-peers\"})\n  < 1024 * 1024 * 2048 # diskFreeMiB\n"
-    spec.groups[kuberaft].rules[15].expr:
+    spec.groups[kuberaft].rules[16].expr:
       was: "max by (namespace, release, pod) (process_resident_memory_bytes{namespace=\"default\", service=\"kv-kuberaft-peers\"\
         })\n  / 1073741824 # memoryLimitBytes\n  > 0.85 # memoryRatio\n"
       is: "max by (namespace, release, pod) (process_resident_memory_bytes{namespace=\"default\", service=\"kv-kuberaft-peers\"\
         })\n  / 1610612736 # memoryLimitBytes\n  > 0.9 # memoryRatio\n"
-    spec.groups[kuberaft].rules[16].expr:
+    spec.groups[kuberaft].rules[17].expr:
       was: "max by (namespace, release) (kuberaft_kv_bytes{namespace=\"default\", service=\"kv-kuberaft-peers\"}\n  / kuberaft_kv_quota_bytes{namespace=\"\
         default\", service=\"kv-kuberaft-peers\"}) > 0.8 # quotaRatio\n"
       is: "max by (namespace, release) (kuberaft_kv_bytes{namespace=\"default\", service=\"kv-kuberaft-peers\"}\n  / kuberaft_kv_quota_bytes{namespace=\"\
         default\", service=\"kv-kuberaft-peers\"}) > 0.7 # quotaRatio\n"
-    spec.groups[kuberaft].rules[17].expr:
+    spec.groups[kuberaft].rules[18].expr:
       was: "max by (namespace, release) (kuberaft_kv_memory_bytes{namespace=\"default\", service=\"kv-kuberaft-peers\"}\n\
         \  / (kuberaft_kv_memory_quota_bytes{namespace=\"default\", service=\"kv-kuberaft-peers\"} > 0)) > 0.8 # quotaRatio\n"
       is: "max by (namespace, release) (kuberaft_kv_memory_bytes{namespace=\"default\", service=\"kv-kuberaft-peers\"}\n \
         \ / (kuberaft_kv_memory_quota_bytes{namespace=\"default\", service=\"kv-kuberaft-peers\"} > 0)) > 0.7 # quotaRatio\n"
-    spec.groups[kuberaft].rules[26].expr:
+    spec.groups[kuberaft].rules[27].expr:
       was: "min by (namespace, release, pod, use) (kuberaft_tls_certificate_expiry_seconds{namespace=\"default\", service=\"\
         kv-kuberaft-peers\", use!=\"peer_secret\"})\n    - time() < 86400 * 7 # certificateDays\n  or min by (namespace, release,\
         \ pod, use) (kuberaft_tls_certificate_expiry_seconds{namespace=\"default\", service=\"kv-kuberaft-peers\", use=\"\
@@ -58,7 +58,7 @@ changed:
         kv-kuberaft-peers\", use!=\"peer_secret\"})\n    - time() < 86400 * 21 # certificateDays\n  or min by (namespace,\
         \ release, pod, use) (kuberaft_tls_certificate_expiry_seconds{namespace=\"default\", service=\"kv-kuberaft-peers\"\
         , use=\"peer_secret\"})\n    - time() < 6 * 3600\n"
-    spec.groups[kuberaft].rules[28].expr:
+    spec.groups[kuberaft].rules[29].expr:
       was: "max by (namespace, release) (kuberaft_follow_lag_seconds{namespace=\"default\", service=\"kv-kuberaft-peers\"\
         }) > 30 # followLagSeconds\n  unless max by (namespace, release) (kuberaft_follow_has_problem{namespace=\"default\"\
         , service=\"kv-kuberaft-peers\"}) > 0\n"

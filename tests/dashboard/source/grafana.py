@@ -94,13 +94,15 @@ def timeline(title: str, description: str, queries: dict[str, str], states: Stat
         "tooltip": {"mode": "single", "sort": "none"}})
 
 
-def table(title: str, description: str, queries: dict[str, str], columns: dict[str, tuple[str, Json]], absent: str) -> Json:
+def table(title: str, description: str, queries: dict[str, str], columns: dict[str, tuple[str, Json]], absent: str, *,
+          size: tuple[int, int] = (16, 8)) -> Json:
     """Returns a table that joins its queries on their labels, and sorts by the first column, descending.
 
-    `columns` has the heading and the properties of each field. The values of query A are in the field `Value #A`.
+    `columns` has the heading and the properties of each field. The values of query A are in the field `Value #A`,
+    or in `Value` if it is the only query.
     """
     headings = {field: heading for field, (heading, _) in columns.items()}
-    built = panel("table", title, description, queries, (16, 8), {"unit": "none", "noValue": absent}, {
+    built = panel("table", title, description, queries, size, {"unit": "none", "noValue": absent}, {
         "frameIndex": 0, "showHeader": True, "sortBy": [{"displayName": next(iter(headings.values())), "desc": True}]})
     for target in built["targets"]:
         target["format"] = "table"

@@ -4,12 +4,15 @@ import queries as q
 from grafana import graph, mapping, name_stat, stat, table, timeline, with_series
 from queries import quantile, rate
 
-HEALTH = {0: ("OUTAGE: all down", "dark-red"), 1: ("OUTAGE: no quorum", "red"), 2: ("Degraded", "orange"),
-          3: ("Healthy", "green")}
+HEALTH = {0: ("All down", "dark-red"), 1: ("No quorum", "red"), 2: ("Degraded", "orange"), 3: ("Healthy", "green"),
+          4: ("Needs attention", "yellow"), 5: ("Out of space", "red"), 6: ("Fenced", "red"), 7: ("No leader", "red"),
+          8: ("Starting", "yellow")}
+SEVERITIES = {1: ("advice", "text"), 2: ("warning", "orange"), 3: ("critical", "red")}
 ROLES = {0: ("down", "dark-red"), 1: ("no leader", "orange"), 2: ("follower", "semi-dark-blue"), 3: ("leader", "green")}
 # Any other cause appears under its label.
 CAUSES = {"hand_over": ("hand-over", "green"), "crash": ("crash", "red"), "timeout": ("timeout", "orange"),
-          "start": ("start", "blue")}
+          "start": ("start", "blue"), "health": ("health", "purple")}
+COLORED_TEXT = {"color": {"mode": "fixed", "fixedColor": "text"}, "custom.cellOptions": {"type": "color-text"}}
 
 
 def by_pod(metric: str) -> str:
@@ -18,8 +21,8 @@ def by_pod(metric: str) -> str:
 
 OPEN = {
     "Health": [
-        stat("Health", "Degraded: the cluster serves, but a voter is down or cut off. Outage: no member knows a leader, "
-             "or Prometheus reaches no member.", {"health": q.HEALTH}, states=HEALTH, absent=("No members", "dark-red"),
+        stat("Health", "The state that the members report, as in `kuberaft status`. The findings say why. All down: "
+             "Prometheus reaches no member.", {"health": q.HEALTH}, states=HEALTH, absent=("No members", "dark-red"),
              width=8, colorMode="background"),
         name_stat("Leader", "The leader of the highest term.", "pod", q.LEADER, ("No leader", "red"), "green"),
         stat("Failure tolerance", "Voters that may fail before writes stop.", {"tolerance": q.TOLERANCE}, color="red",
@@ -29,6 +32,13 @@ OPEN = {
              color="red", steps={1: "text"}, textMode="value_and_name"),
         stat("Restarts", "Restarts and replaced pods in the time range. Those of one pod between two scrapes count as one.",
              {"restarts": f"sum({q.RESTARTS})"}, color="green", steps={1: "yellow"}),
+        table("Findings", "What the members find wrong, the worst first. Advice does not affect the health. "
+              "`kuberaft status --advice` and the web UI add what to do.", {"{{summary}}": q.FINDINGS}, {
+                  "Value": ("Severity", {"mappings": [mapping(SEVERITIES)], "custom.width": 120, "custom.align": "left",
+                                         **COLORED_TEXT}),
+                  "summary": ("Finding", {}),
+                  "code": ("Code", {"custom.width": 240}),
+              }, "No findings reported", size=(24, 6)),
         stat("Request rate", "Requests over HTTP and unary calls of the etcd API.", {"requests": q.REQUESTS}, "reqps"),
         stat("Failed requests", "The share of requests on both APIs that timed out or that the cluster could not serve.",
              {"failed": q.FAILED_SHARE}, "percentunit", color="green", steps={0.01: "orange", 0.05: "red"},
@@ -48,7 +58,8 @@ OPEN = {
         stat("Elections", "Elections won in the time range, including those between two scrapes.",
              {"elections": f"sum({q.ELECTIONS})"}),
         with_series(stat("Elections by cause", "Hand-over: the leader chose a successor. Crash: its port refused connections. "
-                         "Timeout: it fell silent. Start: no member had seen a leader since it started.",
+                         "Timeout: it fell silent. Start: no member had seen a leader since it started. "
+                         "Health: a slow or stalled leader handed over.",
                          {"{{cause}}": q.ELECTIONS}, width=12, textMode="value_and_name"), CAUSES),
         stat("Longest without a leader", "The longest time without a leader before an election in the time range.",
              {"longest": f"max({q.LEADERLESS})"}, "s", color="green", steps={1: "orange", 5: "red"},
@@ -62,8 +73,7 @@ OPEN = {
                   "term": ("Term", {}),
                   "from": ("From", {"unit": "string", "noValue": "-"}),
                   "to": ("To", {"unit": "string"}),
-                  "cause": ("Why", {"mappings": [mapping(CAUSES)], "color": {"mode": "fixed", "fixedColor": "text"},
-                                    "custom.cellOptions": {"type": "color-text"}}),
+                  "cause": ("Why", {"mappings": [mapping(CAUSES)], **COLORED_TEXT}),
                   "Value #B": ("Without a leader", {"unit": "s", "mappings": [
                       {"type": "special", "options": {"match": "null+nan", "result": {"text": "unknown"}}}]}),
               }, "No elections in this time range"),

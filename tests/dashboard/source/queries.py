@@ -23,7 +23,26 @@ REPORTED_TOLERANCE = f"max({at_leader('kuberaft_raft_failure_tolerance')})"
 # Until a new leader is scraped, the members that follow it stand in for its report. -1 is an outage.
 TOLERANCE = f"{REPORTED_TOLERANCE} or clamp_min({LED_VOTERS} - floor({VOTERS} / 2) - 1, 0) or 0 * max(up{{%}}) - 1"
 DEGRADED = f"{LED_VOTERS} < {VOTERS} or {REPORTED_TOLERANCE} < floor(({VOTERS} - 1) / 2)"
-HEALTH = f"2 * group({DEGRADED}) or 1 + 2 * max(kuberaft_raft_has_leader{{%}}) or 0 * max(up{{%}})"
+INFERRED_HEALTH = f"2 * group({DEGRADED}) or 1 + 2 * max(kuberaft_raft_has_leader{{%}}) or 0 * max(up{{%}})"
+
+# The member whose report counts, as in `kuberaft status`: one that knows a leader, in the highest term, preferably the leader.
+# There is none if only older members know a leader, because a member that is cut off from them sees an outage.
+REPORTER = ("topk(1, 2 * kuberaft_raft_term{%} + kuberaft_raft_is_leader{%}"
+            " and kuberaft_raft_has_leader{%} == scalar(max(kuberaft_raft_has_leader{%}))"
+            " and on (instance) kuberaft_health_state{%})")
+
+
+def reported(metric: str, label: str, numbers: dict[str, int]) -> str:
+    """Returns the reporter's series of a metric, with the values of a label as numbers, which Grafana can colour and sort."""
+    numbered = " or ".join(f'{number} * {metric}{{%, {label}="{value}"}}' for value, number in numbers.items())
+    return f"({numbered}) and on (instance) {REPORTER}"
+
+
+STATES = {"no_quorum": 1, "degraded": 2, "healthy": 3, "needs_attention": 4, "out_of_space": 5, "fenced": 6, "no_leader": 7,
+          "starting": 8}
+HEALTH = f"max({reported('kuberaft_health_state', 'state', STATES)}) or {INFERRED_HEALTH}"
+SEVERITIES = {"advice": 1, "warning": 2, "critical": 3}
+FINDINGS = f"max by (summary, code) ({reported('kuberaft_health_finding', 'severity', SEVERITIES)})"
 # Each series of a pod is one process, and each change within a series another.
 RESTARTS = "sum by (pod) (changes(process_start_time_seconds{%}[$__range]) + 1) - 1"
 
