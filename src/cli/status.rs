@@ -263,10 +263,17 @@ fn rollback(answers: &[EndpointStatus]) -> Option<String> {
 
 /// Describes the store, as the most up-to-date node has it.
 fn summary(answers: &[EndpointStatus]) -> Option<String> {
-    let known = answers.iter().filter_map(|answer| Some((answer.status.as_ref()?, answer.extras.usage?, &answer.extras.quota)));
+    let known = answers
+        .iter()
+        .filter_map(|answer| Some((answer.status.as_ref()?, answer.extras.usage?, &answer.extras.quota)));
     let (status, usage, fuller) = known.max_by_key(|(status, ..)| status.applied_index)?;
     // Older members report only this one.
-    let total = QuotaUsage { name: "quota".into(), flag: "--quota-bytes".into(), bytes: usage.bytes, quota_bytes: usage.quota_bytes };
+    let total = QuotaUsage {
+        name: "quota".into(),
+        flag: "--quota-bytes".into(),
+        bytes: usage.bytes,
+        quota_bytes: usage.quota_bytes,
+    };
     let quota = fuller.as_ref().unwrap_or(&total);
     let style = match quota.percent() {
         ..80 => Style::new().green(),
@@ -289,7 +296,8 @@ fn summary(answers: &[EndpointStatus]) -> Option<String> {
 /// Shows the cluster's health in the words of the node that is best placed to know.
 fn health(answers: &[EndpointStatus], lists_advice: bool) -> Option<String> {
     let known = answers.iter().filter_map(|answer| answer.status.as_ref().zip(answer.extras.health.as_ref()));
-    let (_, health) = known.max_by_key(|(status, _)| (status.leader.is_some(), status.term, status.role == "leader"))?;
+    let (_, health) =
+        known.max_by_key(|(status, _)| (status.leader.is_some(), status.term, status.role == "leader"))?;
     let plain = |text: &str| styled(&Style::new(), text);
     let colour = |severity| match severity {
         Some(Severity::Critical) => Style::new().red(),
@@ -297,8 +305,13 @@ fn health(answers: &[EndpointStatus], lists_advice: bool) -> Option<String> {
         Some(Severity::Advice) => Style::new().cyan(),
         None => Style::new().green(),
     };
-    let mut lines = vec![format!("\n{}: {}", styled(&colour(health.severity).bold(), &health.headline), plain(&health.summary))];
-    let (shown, hidden): (Vec<_>, Vec<_>) = health.findings.iter().partition(|finding| lists_advice || finding.severity != Severity::Advice);
+    let mut lines = vec![format!(
+        "\n{}: {}",
+        styled(&colour(health.severity).bold(), &health.headline),
+        plain(&health.summary)
+    )];
+    let (shown, hidden): (Vec<_>, Vec<_>) =
+        health.findings.iter().partition(|finding| lists_advice || finding.severity != Severity::Advice);
     for Finding { severity, summary, advice, detail, runbook, .. } in shown {
         lines.push(format!("{}: {}", styled(&colour(Some(*severity)), severity.as_str()), plain(summary)));
         lines.push(format!("  {}", plain(advice)));
@@ -322,7 +335,8 @@ fn row(answer: &EndpointStatus, status: &StatusReport) -> [String; 8] {
     let leader = leader.map(|leader| leader.name.clone().unwrap_or_else(|| leader.node_id.to_string()));
     let plain = Style::new();
     let mut findings = answer.extras.health.iter().flat_map(|health| &health.findings);
-    let is_named = findings.any(|finding| finding.subject == status.name && finding.severity != Severity::Advice);
+    let is_named =
+        findings.any(|finding| finding.subject == status.name && finding.severity != Severity::Advice);
     let (health, colour) = match (status.healthy, status.reasons.is_empty() && !is_named) {
         (true, true) => ("ok", Style::new().green()),
         (true, false) => ("warning", Style::new().yellow()),

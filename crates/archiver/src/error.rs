@@ -176,7 +176,10 @@ fn likely_cause(refusals: &[(Endpoint, SnapshotRefusal)]) -> &'static str {
         SnapshotRefusal::Client(ClientError::Problem(problem)) => Some(problem),
         _ => None,
     });
-    if problems.clone().any(|problem| matches!(&*problem.code, "no_leader" | "no_quorum") && problem.reason.is_none()) {
+    if problems
+        .clone()
+        .any(|problem| matches!(&*problem.code, "no_leader" | "no_quorum") && problem.reason.is_none())
+    {
         ", because there is no quorum. `snapshot save FILE --consistency stale` saves a member's own state, which may lack \
          the latest writes. If it serves no stale reads either, use `kuberaft recover`"
     } else if problems.count() == 0 {

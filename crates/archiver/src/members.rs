@@ -67,7 +67,9 @@ async fn save(settings: &ArchiverSettings, member: usize) -> Result<About, Membe
     // That member is known to respond, and to be of the right cluster.
     access.endpoints.sort_by_key(|endpoint| *endpoint != settings.endpoints[member]);
     let mut sink = SnapshotSink::on(shelf)?;
-    if let Err(error) = download(&access, crate::client::Consistency::Linearizable, &mut sink, keyring, &**observer).await {
+    if let Err(error) =
+        download(&access, crate::client::Consistency::Linearizable, &mut sink, keyring, &**observer).await
+    {
         sink.abort(&**observer).await;
         return Err(error.into());
     }

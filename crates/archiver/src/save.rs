@@ -123,7 +123,12 @@ pub async fn download(
 ) -> Result<(), SaveError> {
     let mut refusals = Vec::new();
     for endpoint in &access.endpoints {
-        match tokio::time::timeout(access.timeout + REFUSAL_TIME, ask(access, endpoint, consistency, observer.wants_size())).await {
+        match tokio::time::timeout(
+            access.timeout + REFUSAL_TIME,
+            ask(access, endpoint, consistency, observer.wants_size()),
+        )
+        .await
+        {
             Ok(Ok((body, bytes))) => {
                 let timeout = access.timeout.max(PIECE_TIMEOUT_MIN);
                 return receive(body, bytes, sink, keyring.sealer(), timeout, observer).await;

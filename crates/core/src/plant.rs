@@ -426,9 +426,21 @@ const STATE_BUGS: [(StatePlant, &str, &str); 6] = [
         "collect-ahead-of-checkpoint",
         "Values are collected although the durable checkpoint still needs them",
     ),
-    (StatePlant::CheckpointAheadOfLog, "checkpoint-ahead-of-log", "A checkpoint covers entries that the log has not flushed"),
-    (StatePlant::HandOverToSick, "hand-over-to-sick", "A sick leader hands over to a member that is sick too"),
-    (StatePlant::TransfersWithoutPause, "transfers-without-pause", "Leaders that are slow from leading hand over without a pause"),
+    (
+        StatePlant::CheckpointAheadOfLog,
+        "checkpoint-ahead-of-log",
+        "A checkpoint covers entries that the log has not flushed",
+    ),
+    (
+        StatePlant::HandOverToSick,
+        "hand-over-to-sick",
+        "A sick leader hands over to a member that is sick too",
+    ),
+    (
+        StatePlant::TransfersWithoutPause,
+        "transfers-without-pause",
+        "Leaders that are slow from leading hand over without a pause",
+    ),
 ];
 
 /// The bug that is planted, if any. Handed down with the settings of each part, so that it is no global switch.

@@ -70,7 +70,8 @@ struct RetentionFlags {
 pub(super) fn save(args: &SaveSnapshot) -> Result<(), CliError> {
     let consistency = Consistency::from(args.consistency);
     if consistency == Consistency::Stale && args.to.is_some() {
-        let why = "--consistency stale needs a FILE: under --to, an old state would pass for the newest backup";
+        let why =
+            "--consistency stale needs a FILE: under --to, an old state would pass for the newest backup";
         return Err(CliError::Usage(why.to_owned()));
     }
     block_on(async {
@@ -83,8 +84,9 @@ pub(super) fn save(args: &SaveSnapshot) -> Result<(), CliError> {
             (Some(Destination::Output), None) => SnapshotSink::stream(Path::new("-"), Box::new(stdout()))?,
             (None, None) => return Err(CliError::Usage("pass a file, or a directory with --to".to_owned())),
         };
-        let downloaded =
-            async { Ok(download(&access(&args.client)?, consistency, &mut sink, &keyring, &StderrObserver).await?) };
+        let downloaded = async {
+            Ok(download(&access(&args.client)?, consistency, &mut sink, &keyring, &StderrObserver).await?)
+        };
         if let Err(error) = unless_interrupted(downloaded).await {
             sink.abort(&StderrObserver).await;
             return Err(error);

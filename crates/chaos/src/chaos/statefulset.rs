@@ -282,7 +282,8 @@ impl FaultTarget for KubeCluster {
             StrikeKind::Command(name) => self.command(name, victims).await,
             StrikeKind::Kill
             | StrikeKind::Stop
-            | StrikeKind::Pause | StrikeKind::Slow
+            | StrikeKind::Pause
+            | StrikeKind::Slow
             | StrikeKind::Cut(_)
             | StrikeKind::Refuse => Err(FaultError::Unsupported { kind: kind.clone(), target: "pods" }),
         }

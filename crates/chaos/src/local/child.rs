@@ -65,7 +65,7 @@ impl NodeProcess {
     }
 
     /// Returns the id of the process, until it is known to have ended.
-    pub(super) fn id(&self) -> Option<u32> {
+    pub(crate) fn id(&self) -> Option<u32> {
         self.child.id()
     }
 

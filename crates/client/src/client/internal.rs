@@ -9,7 +9,9 @@ use kuberaft_types::internal::HealthReport;
 use serde::{Deserialize, Serialize};
 
 use super::cluster::{ClusterClient, RequestKind};
-use super::connection::{Client, ClientError, parse_json, refused_by, request, status_request, timeout_parameter};
+use super::connection::{
+    Client, ClientError, parse_json, refused_by, request, status_request, timeout_parameter,
+};
 use super::wire::{ChangeResult, Consistency, StatusReport, StoreUsage};
 
 /// Whether the previous version can still run in this cluster.
@@ -78,7 +80,11 @@ pub async fn full_status(client: &mut Client) -> Result<(StatusReport, StatusExt
 ///
 /// # Errors
 /// As [`Client::request`].
-pub async fn snapshot_within(client: &mut Client, consistency: Consistency, timeout: Duration) -> Result<Response<Incoming>, ClientError> {
+pub async fn snapshot_within(
+    client: &mut Client,
+    consistency: Consistency,
+    timeout: Duration,
+) -> Result<Response<Incoming>, ClientError> {
     // Older members refuse the parameter.
     let stale = if consistency == Consistency::Stale { "&consistency=stale" } else { "" };
     let target = format!("/v1/snapshot?timeout={}{stale}", timeout_parameter(Some(timeout)));

@@ -105,7 +105,9 @@ async fn open(
             Ok(Err(error)) => error,
             Err(_elapsed) => return Err(ClientError::Timeout { sent: false }),
         };
-        if let ClientError::Problem(problem) = &error && problem.code == "no_leader" {
+        if let ClientError::Problem(problem) = &error
+            && problem.code == "no_leader"
+        {
             // With a reason, the member knows of others that serve. They may not be among the endpoints.
             prefers_leader &= problem.reason.is_some() && Instant::now() + cluster.timeout() / 2 < deadline;
         }

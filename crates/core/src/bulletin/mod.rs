@@ -167,7 +167,11 @@ impl BulletinBoard {
                 backup_unix_ms,
                 health: None,
             },
-            facts: ClusterFacts { elections: self.is_compared.then_some(elections), finalization, backup_unix_ms },
+            facts: ClusterFacts {
+                elections: self.is_compared.then_some(elections),
+                finalization,
+                backup_unix_ms,
+            },
             pause: if is_recent && !(is_settled && all_agree) { SHORT_INTERVAL } else { INTERVAL },
         }
     }

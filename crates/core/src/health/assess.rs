@@ -107,7 +107,12 @@ pub fn assess(picture: &ClusterPicture<'_>) -> HealthReport {
     picture.summarize(findings)
 }
 
-fn report(headline: &str, severity: Option<Severity>, summary: String, mut findings: Vec<Finding>) -> HealthReport {
+fn report(
+    headline: &str,
+    severity: Option<Severity>,
+    summary: String,
+    mut findings: Vec<Finding>,
+) -> HealthReport {
     findings.sort();
     findings.dedup_by(|later, first| {
         let is_same = later.code == first.code && later.subject == first.subject;
@@ -138,15 +143,18 @@ impl ClusterPicture<'_> {
 
     /// Returns whether a member is unheard, and whether that has lasted. The leader's word counts, so that all members agree.
     fn unheard(&self, id: NodeId) -> Option<bool> {
-        let conditions_of = |witness| self.heard().find(|(id, ..)| *id == witness).map(|(.., conditions)| conditions);
+        let conditions_of =
+            |witness| self.heard().find(|(id, ..)| *id == witness).map(|(.., conditions)| conditions);
         let leader = self.leader.and_then(conditions_of).filter(|leader| leader.leads_in == Some(self.term));
-        let is_deposed = self.leader != Some(id) && self.members.get(&id).is_some_and(|news| news.is_deposed(self.term));
+        let is_deposed =
+            self.leader != Some(id) && self.members.get(&id).is_some_and(|news| news.is_deposed(self.term));
         leader.or(conditions_of(self.own))?.unheard.get(&id).copied().or(is_deposed.then_some(false))
     }
 
     fn is_down(&self, id: NodeId) -> bool {
         // Members notice a crash one after the other. Only a lasting disagreement is about a link.
-        let is_heard_by_any = self.heard().any(|(by, _, theirs)| by != id && !theirs.unheard.contains_key(&id));
+        let is_heard_by_any =
+            self.heard().any(|(by, _, theirs)| by != id && !theirs.unheard.contains_key(&id));
         self.unheard(id).is_some_and(|has_lasted| !(has_lasted && is_heard_by_any))
     }
 
@@ -159,17 +167,27 @@ impl ClusterPicture<'_> {
             }
             let MemberNews::Heard(heard) = news else { continue };
             let (vitals, conditions) = &**heard;
-            findings.extend(vitals.ailment.map(|ailment| FindingCode::from(ailment).about(name, &vitals.evidence())));
+            findings.extend(
+                vitals.ailment.map(|ailment| FindingCode::from(ailment).about(name, &vitals.evidence())),
+            );
             // Only a cause is named, and not each of its effects.
             let is_explained = self.leader.is_none() || vitals.ailment.is_some();
-            let effects = [FindingCode::CutOff, FindingCode::NotCaughtUp, FindingCode::Unapplied].map(FindingCode::as_str);
-            let causes = conditions.noticed.iter().filter(|noticed| !(is_explained && effects.contains(&&*noticed.code)));
+            let effects = [FindingCode::CutOff, FindingCode::NotCaughtUp, FindingCode::Unapplied]
+                .map(FindingCode::as_str);
+            let causes = conditions
+                .noticed
+                .iter()
+                .filter(|noticed| !(is_explained && effects.contains(&&*noticed.code)));
             findings.extend(causes.filter_map(|condition| finding(condition, name)));
 
-            let cut = conditions.unheard.iter().filter(|(other, has_lasted)| **has_lasted && !self.is_down(**other));
+            let cut = conditions
+                .unheard
+                .iter()
+                .filter(|(other, has_lasted)| **has_lasted && !self.is_down(**other));
             let cut: Vec<&str> = cut.filter_map(|(other, _)| self.name(*other)).collect();
             if !cut.is_empty() {
-                findings.push(FindingCode::LinkDown.about(name, &format!("it does not hear {}", cut.join(", "))));
+                findings
+                    .push(FindingCode::LinkDown.about(name, &format!("it does not hear {}", cut.join(", "))));
             }
         }
         findings
@@ -177,20 +195,25 @@ impl ClusterPicture<'_> {
 
     fn of_backups(&self) -> Option<Finding> {
         // An archiver moves between members, so only its latest report counts.
-        let latest = self.heard().filter_map(|(.., conditions)| conditions.archive).min_by_key(|news| news.age_ms);
+        let latest =
+            self.heard().filter_map(|(.., conditions)| conditions.archive).min_by_key(|news| news.age_ms);
         Some(match latest {
             Some(news) if news.age_ms > ARCHIVE_LATE_MIN_MS.max(news.interval_ms.saturating_mul(3)) => {
-                FindingCode::ArchiveLate.about("", &format!("its last report is {} s old", news.age_ms / 1000))
+                FindingCode::ArchiveLate
+                    .about("", &format!("its last report is {} s old", news.age_ms / 1000))
             }
             Some(news) if !news.has_base => FindingCode::ArchiveWithoutBase.about("", ""),
-            None if self.backup_age.is_none_or(|age| age > BACKUP_AGE_MAX) => FindingCode::NoRecentBackup.about("", ""),
+            None if self.backup_age.is_none_or(|age| age > BACKUP_AGE_MAX) => {
+                FindingCode::NoRecentBackup.about("", "")
+            }
             Some(_) | None => return None,
         })
     }
 
     fn of_layout(&self) -> impl Iterator<Item = FindingCode> {
         let voters = &self.configuration.voters;
-        let machines = self.heard().filter(|(id, ..)| voters.contains_key(id)).filter_map(|(.., theirs)| theirs.machine);
+        let machines =
+            self.heard().filter(|(id, ..)| voters.contains_key(id)).filter_map(|(.., theirs)| theirs.machine);
         let most = machines.clone().map(|one| machines.clone().filter(|other| *other == one).count()).max();
         [
             (voters.len() == 1, FindingCode::SingleVoter),
@@ -216,9 +239,14 @@ impl ClusterPicture<'_> {
             let (headline, code, summary) = if heard.len() >= majority {
                 ("No leader", Code::NoLeader, format!("{responding}, which is enough to elect one."))
             } else {
-                let elsewhere = " If the others can reach each other, they may have a leader that this node cannot see.";
+                let elsewhere =
+                    " If the others can reach each other, they may have a leader that this node cannot see.";
                 let elsewhere = if voters.len() - heard.len() >= majority { elsewhere } else { "" };
-                ("No quorum", Code::NoQuorum, format!("{responding}, and an election needs {majority}.{elsewhere}"))
+                (
+                    "No quorum",
+                    Code::NoQuorum,
+                    format!("{responding}, and an election needs {majority}.{elsewhere}"),
+                )
             };
             findings.push(code.about("", ""));
             return report(headline, critical, summary, findings);
@@ -227,11 +255,20 @@ impl ClusterPicture<'_> {
         let who = naming("{} is the leader", self.name(leader).unwrap_or(&leader.to_string()));
         let who = format!("{who} (term {}).", self.term);
         let has = |subject: &str, codes: &[Code]| {
-            findings.iter().any(|found| found.subject == subject && codes.iter().any(|code| code.as_str() == found.code))
+            findings
+                .iter()
+                .any(|found| found.subject == subject && codes.iter().any(|code| code.as_str() == found.code))
         };
         let without = |codes: &[Code]| heard.iter().filter(|name| !has(name, codes)).count();
         // These members still vote, but do not help to commit new data for long.
-        let able = without(&[Code::DiskLow, Code::LogStalled, Code::ReadsStalled, Code::CheckpointStalled, Code::NotCaughtUp, Code::CutOff]);
+        let able = without(&[
+            Code::DiskLow,
+            Code::LogStalled,
+            Code::ReadsStalled,
+            Code::CheckpointStalled,
+            Code::NotCaughtUp,
+            Code::CutOff,
+        ]);
         let is_full = has("", &[Code::QuotaExceeded, Code::MemoryQuotaExceeded, Code::AlarmRaised])
             || (heard.len() >= majority && without(&[Code::DiskLow]) < majority);
         if has("", &[Code::Fenced]) {
@@ -242,15 +279,19 @@ impl ClusterPicture<'_> {
             let summary = format!("{who} New data is rejected until there is space for it.");
             return report("Out of space", critical, summary, findings);
         }
-        let unable = if able < heard.len() { format!(", but only {able} can store new data") } else { String::new() };
+        let unable =
+            if able < heard.len() { format!(", but only {able} can store new data") } else { String::new() };
         let summary = match voters.len() {
             1 => format!("{who} It is the only voter."),
             _ => format!("{who} {responding}{unable}; {}.", tolerance(able.checked_sub(majority))),
         };
-        let worst = findings.iter().map(|found| found.severity).min().filter(|worst| *worst != Severity::Advice);
+        let worst =
+            findings.iter().map(|found| found.severity).min().filter(|worst| *worst != Severity::Advice);
         match worst {
             _ if able < majority => report("Degraded", critical, summary, findings),
-            _ if able < voters.len() => report("Degraded", worst.or(Some(Severity::Warning)), summary, findings),
+            _ if able < voters.len() => {
+                report("Degraded", worst.or(Some(Severity::Warning)), summary, findings)
+            }
             Some(_) => report("Needs attention", worst, summary, findings),
             None => report("Healthy", None, summary, findings),
         }
@@ -275,7 +316,9 @@ fn member_down(name: &str, news: &MemberNews) -> Finding {
         Some(SilenceCause::Refused) => "It refuses connections, so its process is probably not running.",
         Some(SilenceCause::Certificate) => "The two nodes do not accept each other’s certificates.",
         Some(SilenceCause::Unresolved) => "Its address cannot be resolved.",
-        Some(SilenceCause::Timeout) => "It does not respond in time. Its machine may be down, overloaded or cut off.",
+        Some(SilenceCause::Timeout) => {
+            "It does not respond in time. Its machine may be down, overloaded or cut off."
+        }
         Some(SilenceCause::Stranger) => "Something other than this member responds at its address.",
     };
     Finding { advice: advice.into(), ..finding }

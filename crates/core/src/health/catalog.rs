@@ -131,7 +131,8 @@ impl FindingCode {
     pub(super) fn about(self, member: &str, detail: &str) -> Finding {
         let FindingText { code, severity, summary, advice, page } = self.text();
         // Without advice of its own, the finding passes on a member's message.
-        let (advice, detail) = if advice.is_empty() { (sentence(detail), "") } else { (advice.to_owned(), detail) };
+        let (advice, detail) =
+            if advice.is_empty() { (sentence(detail), "") } else { (advice.to_owned(), detail) };
         Finding {
             severity,
             code: code.into(),

@@ -50,7 +50,8 @@ impl Comparison<'_> {
     pub(super) fn quorum_delay_ms(&self, id: NodeId, vitals: &Vitals) -> Option<u32> {
         let delay = |from: &Vitals, to: NodeId| from.links.get(&to).map(|link| link.delay_ms);
         // Each end sees the losses of one direction best.
-        let links = self.others.iter().filter_map(|(peer, theirs)| delay(vitals, *peer).max(delay(theirs, id)));
+        let links =
+            self.others.iter().filter_map(|(peer, theirs)| delay(vitals, *peer).max(delay(theirs, id)));
         reached_by(self.majority - 1, links)
     }
 
@@ -61,7 +62,8 @@ impl Comparison<'_> {
         if self.is_slow_in(loaded_floor_ms, |vitals| Some(vitals.late_ms)) {
             return Some(Ailment::SlowCpu);
         }
-        let is_slow = |stage, floor_ms| self.is_slow_in(floor_ms, |vitals| Some(vitals.stage(stage)?.median_ms));
+        let is_slow =
+            |stage, floor_ms| self.is_slow_in(floor_ms, |vitals| Some(vitals.stage(stage)?.median_ms));
         if is_slow(Stage::Log, self.floor_ms)
             || is_slow(Stage::Reads, self.floor_ms)
             || is_slow(Stage::Checkpoint, self.floor_ms.saturating_mul(CHECKPOINT_LENIENCE))

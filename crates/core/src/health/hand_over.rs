@@ -83,7 +83,8 @@ impl HandOverPolicy {
 /// Returns the voters that would lead better, the best first.
 fn successors(input: &MonitorInput<'_>, members: &Comparison<'_>, planted: Planted) -> Vec<NodeId> {
     let own = members.own;
-    let stalled_ms = own.ailment.filter(|ailment| ailment.is_stall()).map(|_| own.of_disk(|stage| stage.waiting_ms));
+    let stalled_ms =
+        own.ailment.filter(|ailment| ailment.is_stall()).map(|_| own.of_disk(|stage| stage.waiting_ms));
     let is_better = |theirs: &Vitals| match stalled_ms {
         // Even a slow member is better than a stalled one, unless its disk is nearly as bad.
         Some(stalled_ms) => theirs.of_disk(|stage| stage.peak_ms) <= stalled_ms / SLOW_FACTOR,
@@ -94,13 +95,17 @@ fn successors(input: &MonitorInput<'_>, members: &Comparison<'_>, planted: Plant
         return in_touch.map(|(id, _)| *id).collect();
     }
     // Behind this leader's bad network, nobody may be able to serve.
-    let may_serve = |theirs: &Vitals| theirs.service != ReadService::None || own.ailment == Some(Ailment::SlowNetwork);
-    let mut able: Vec<_> =
-        in_touch.filter(|(_, theirs)| may_serve(theirs) && is_better(theirs)).collect();
+    let may_serve =
+        |theirs: &Vitals| theirs.service != ReadService::None || own.ailment == Some(Ailment::SlowNetwork);
+    let mut able: Vec<_> = in_touch.filter(|(_, theirs)| may_serve(theirs) && is_better(theirs)).collect();
     able.sort_by_key(|(id, theirs)| {
         let flush_ms = theirs.stage(Stage::Log).map_or(0, |log| log.median_ms);
         let network_ms = members.quorum_delay_ms(**id, theirs).unwrap_or(u32::MAX);
-        (theirs.ailment.is_some(), theirs.service == ReadService::None, flush_ms.saturating_add(network_ms).saturating_add(theirs.late_ms))
+        (
+            theirs.ailment.is_some(),
+            theirs.service == ReadService::None,
+            flush_ms.saturating_add(network_ms).saturating_add(theirs.late_ms),
+        )
     });
     able.into_iter().map(|(id, _)| *id).collect()
 }

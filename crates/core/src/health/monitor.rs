@@ -98,6 +98,7 @@ pub struct HealthMonitor {
     serves_since: Option<Instant>,
     /// Since when others have served and this member has not.
     behind_since: Option<Instant>,
+    others_served_at: Instant,
     turns_clients_away: bool,
     slowness: SlowScore,
     policy: HandOverPolicy,
@@ -123,6 +124,7 @@ impl HealthMonitor {
             peers: BTreeMap::new(),
             serves_since: None,
             behind_since: None,
+            others_served_at: now,
             turns_clients_away: false,
             slowness: SlowScore::default(),
             policy: HandOverPolicy::default(),
@@ -187,7 +189,8 @@ impl HealthMonitor {
         }
         self.peers.retain(|_, peer| span.now.since(peer.heard.received_at) <= KEPT_FOR);
         for PeerWatch { heard: HeardVitals { received_at, vitals }, delays } in self.peers.values_mut() {
-            let round_trip_ms = vitals.links.get(&self.id).map(|link| millis(received_at.since(Instant(link.echo_us))));
+            let round_trip_ms =
+                vitals.links.get(&self.id).map(|link| millis(received_at.since(Instant(link.echo_us))));
             // After a retransmission, the delayed vitals are at once replaced by newer ones. Only the wait for them shows the loss.
             let overdue_ms = millis(span.now.since(*received_at)).saturating_sub(vitals.next_ms);
             delays.advance(span, Some(overdue_ms.max(round_trip_ms.unwrap_or(0))));
@@ -197,8 +200,10 @@ impl HealthMonitor {
     fn measure(&mut self, span: RoundSpan, input: &MonitorInput<'_>) -> Vitals {
         let late = span.now.since(self.next_round);
         self.lateness.advance(span, Some(millis(late)));
-        let bytes = input.logged_bytes.saturating_sub(std::mem::replace(&mut self.logged_bytes, input.logged_bytes));
-        let excused_ms = (bytes.saturating_mul(1000) / BYTES_PER_EXCUSED_MS).checked_div(millis(span.length).into());
+        let bytes =
+            input.logged_bytes.saturating_sub(std::mem::replace(&mut self.logged_bytes, input.logged_bytes));
+        let excused_ms =
+            (bytes.saturating_mul(1000) / BYTES_PER_EXCUSED_MS).checked_div(millis(span.length).into());
         self.load.advance(span, excused_ms.and_then(|ms| ms.try_into().ok()));
 
         let stage = |(series, sample): (&mut Series, StageSample)| {
@@ -213,7 +218,8 @@ impl HealthMonitor {
             echo_us: Instant(peer.heard.vitals.sent_us).after(span.now.since(peer.heard.received_at)).0,
         };
         let delays = self.peers.values().map(|peer| peer.delays.peak()).chain([self.lateness.peak()]);
-        let is_alert = delays.chain(stages.iter().flatten().map(|stage| stage.waiting_ms)).any(|ms| ms > self.floor_ms);
+        let is_alert =
+            delays.chain(stages.iter().flatten().map(|stage| stage.waiting_ms)).any(|ms| ms > self.floor_ms);
         Vitals {
             sent_us: span.now.0,
             stages,
@@ -231,7 +237,12 @@ impl HealthMonitor {
     }
 
     /// Decides whether clients should come here.
-    fn judge_service(&mut self, input: &MonitorInput<'_>, stall: Option<Ailment>, own: &mut Vitals) -> Remedies {
+    fn judge_service(
+        &mut self,
+        input: &MonitorInput<'_>,
+        stall: Option<Ailment>,
+        own: &mut Vitals,
+    ) -> Remedies {
         let now = input.now;
         // With less, the phases of the members' probes would decide who seems to be behind.
         let patience = self.stall_timeout.max(PROBE_INTERVAL * 3);
@@ -264,12 +275,21 @@ impl HealthMonitor {
             Some(Ailment::ReadsStalled) => Some(Stage::Reads),
             _ => None,
         };
-        let is_blocked_alone = blocked
-            .is_some_and(|stage| serving.any(|theirs| peak_ms(theirs, stage) <= peak_ms(own, stage) / SLOW_FACTOR));
-        // It lasts until this member recovers. Otherwise each election among the others would make it ready for a moment.
-        let is_still_unfit = self.turns_clients_away && (is_stale || blocked.is_some());
+        let is_blocked_alone = blocked.is_some_and(|stage| {
+            serving.any(|theirs| peak_ms(theirs, stage) <= peak_ms(own, stage) / SLOW_FACTOR)
+        });
+        // It outlasts an election among the others, but not their loss: the last member must be of what use it can.
+        if others_serve {
+            self.others_served_at = now;
+        }
+        let may_others_serve = now.since(self.others_served_at) < patience * 3;
+        let is_still_unfit = self.turns_clients_away && may_others_serve && (is_stale || blocked.is_some());
         self.turns_clients_away = is_blocked_alone || (is_stale && is_left_behind) || is_still_unfit;
-        let is_unfit = self.turns_clients_away || (is_stale && stall.is_some() && !is_delay_shared);
+        // A sole voter keeps leading with a stalled log, and its probe keeps succeeding.
+        let stops_all_writes =
+            blocked == Some(Stage::Log) && input.configuration.voters.keys().eq([&self.id]);
+        let is_unfit =
+            stops_all_writes || self.turns_clients_away || (is_stale && stall.is_some() && !is_delay_shared);
         Remedies {
             unfit: is_unfit.then(|| stall.unwrap_or(Ailment::Stuck)),
             turns_clients_away: self.turns_clients_away,

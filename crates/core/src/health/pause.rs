@@ -71,7 +71,8 @@ impl TransferPause {
             record.wait_ms = record.wait_ms.saturating_sub(std::mem::take(&mut record.age_ms));
             if is_unproven {
                 record.unproven = record.unproven.saturating_add(1);
-                record.wait_ms = millis(HEALTH_PAUSES[usize::from(record.unproven).min(HEALTH_PAUSES.len() - 1)]);
+                record.wait_ms =
+                    millis(HEALTH_PAUSES[usize::from(record.unproven).min(HEALTH_PAUSES.len() - 1)]);
             }
         });
     }

@@ -132,7 +132,7 @@ impl Vitals {
 
     /// Returns the measurement behind the ailment.
     pub(super) fn evidence(&self) -> String {
-        match self.ailment {
+        match self.ailment.filter(|_| self.has_symptoms) {
             None | Some(Ailment::Stuck) => String::new(),
             Some(Ailment::SlowCpu) => format!("its timers fire {} ms late", self.late_ms),
             Some(Ailment::SlowDisk) => format!("it takes {} ms", self.of_disk(|stage| stage.median_ms)),

@@ -432,7 +432,9 @@ impl Log {
     /// then serve stale reads by permissions and passwords that it had already withdrawn.
     fn is_held(&self, entry: &Entry) -> bool {
         self.awaits_commit_record(entry)
-            || (self.ahead_bytes_max > 0 && entry.index > self.durable && matches!(entry.payload, Payload::Configuration(_)))
+            || (self.ahead_bytes_max > 0
+                && entry.index > self.durable
+                && matches!(entry.payload, Payload::Configuration(_)))
     }
 
     fn awaits_commit_record(&self, entry: &Entry) -> bool {

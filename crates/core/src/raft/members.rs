@@ -135,7 +135,10 @@ impl Leading<'_> {
             self.leader.progress.get(id).is_some_and(|progress| progress.is_active(now, timeout))
         };
         let is_there = |id: &&NodeId| {
-            **id == self.node.id || (is_active(id) && !self.node.is_stalled(**id) && self.leader.is_caught_up(**id, last, rules))
+            **id == self.node.id
+                || (is_active(id)
+                    && !self.node.is_stalled(**id)
+                    && self.leader.is_caught_up(**id, last, rules))
         };
         let (active, voters) = (next.voters.keys().filter(is_there).count(), next.voters.len());
         if rules.may_enter_joint(active, voters) {

@@ -51,7 +51,7 @@ impl Leading<'_> {
                 continue;
             }
             let progress = self.leader.progress.get_mut(id).expect("every other member has progress");
-            let is_active = progress.is_active(now, timeout);
+            let is_active = progress.is_active(now, timeout) && !self.node.is_stalled(*id);
             if is_active && rules.is_caught_up(progress.match_index, last, earlier) {
                 progress.caught_up_since.get_or_insert(now);
             } else {

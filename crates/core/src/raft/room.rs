@@ -186,7 +186,9 @@ impl Node {
 
     /// Whether this node is sick, and still gives the others time to win.
     pub(super) fn leaves_election_to_others(&self) -> bool {
-        self.is_sick(self.id) && self.room.skipped_elections < ELECTIONS_SKIPPED && !self.other_voters().is_empty()
+        self.is_sick(self.id)
+            && self.room.skipped_elections < ELECTIONS_SKIPPED
+            && !self.other_voters().is_empty()
     }
 
     /// Whether a node with a low disk stands for election because no other one has won. Without a leader, nobody could delete.

@@ -104,7 +104,9 @@ impl Leading<'_> {
             .progress
             .iter()
             .filter(|(id, progress)| progress.is_active(now, timeout) && can_lead(**id));
-        able.rev().max_by_key(|(id, progress)| (!self.node.is_sick(**id), progress.match_index)).map(|(id, _)| *id)
+        able.rev()
+            .max_by_key(|(id, progress)| (!self.node.is_sick(**id), progress.match_index))
+            .map(|(id, _)| *id)
     }
 
     /// Transfers leadership to `to`, because a change leaves this leader out.

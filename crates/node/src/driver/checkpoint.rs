@@ -173,8 +173,15 @@ pub(super) fn run<S: CheckpointStore>(
         let written = {
             let state = &mut *state.lock().unwrap_or_else(PoisonError::into_inner);
             let (started, before) = (std::time::Instant::now(), state.checkpoint().applied);
-            let work = || if is_last { checkpointer.write(state) } else { checkpointer.work_on(now(), changes.take(), state) };
-            let written = room.timers()[Stage::Checkpoint].time(work, |written| matches!(written, Ok(Some(position)) if *position != before))?;
+            let work = || {
+                if is_last {
+                    checkpointer.write(state)
+                } else {
+                    checkpointer.work_on(now(), changes.take(), state)
+                }
+            };
+            let written = room.timers()[Stage::Checkpoint]
+                .time(work, |written| matches!(written, Ok(Some(position)) if *position != before))?;
             let index = state.checkpoint().applied.index;
             metrics.raft_snapshot_index.set(i64::try_from(index.0).unwrap_or(i64::MAX));
             // The tick of an idle node commits nothing.

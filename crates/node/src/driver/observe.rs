@@ -326,7 +326,12 @@ impl Observer {
             gauge.set(i64::try_from(lag).unwrap_or(i64::MAX));
         }
         let is_active = |id: &&NodeId| **id == self.node_id || peers.get(*id).is_some_and(|peer| peer.active);
-        let active = configuration.voters.keys().filter(is_active).filter(|id| !crate::raft::internal::is_stalled(core.raft(), **id)).count();
+        let active = configuration
+            .voters
+            .keys()
+            .filter(is_active)
+            .filter(|id| !crate::raft::internal::is_stalled(core.raft(), **id))
+            .count();
         let tolerance = active.saturating_sub(configuration.voters.len() / 2 + 1);
         metrics.raft_failure_tolerance.set(i64::try_from(tolerance).unwrap_or(i64::MAX));
     }

@@ -33,5 +33,8 @@ pub fn sample_stages(replica: &Handle) -> [StageSample; Stage::COUNT] {
 
 /// Tells the core which members it cannot count on.
 pub fn set_sick_members(replica: &Handle, remedies: &Remedies) {
-    replica.room().change(|room| { room.sick.clone_from(&remedies.sick); room.stalled.clone_from(&remedies.stalled); });
+    replica.room().change(|room| {
+        room.sick.clone_from(&remedies.sick);
+        room.stalled.clone_from(&remedies.stalled);
+    });
 }

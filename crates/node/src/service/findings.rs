@@ -5,7 +5,9 @@ use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use kuberaft_core::internal::{ClusterPicture, Condition, FindingCode, MemberConditions, MemberNews, Vitals, assess};
+use kuberaft_core::internal::{
+    ClusterPicture, Condition, FindingCode, MemberConditions, MemberNews, Vitals, assess,
+};
 use kuberaft_types::internal::{Finding, HealthReport, Severity};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
@@ -50,7 +52,8 @@ impl Service {
             Some(MemberNews::Heard(heard)) => (heard.0, heard.1.unheard),
             _ => (Vitals::default(), BTreeMap::new()),
         };
-        members.insert(own, MemberNews::Heard(Box::new((vitals, MemberConditions { unheard, ..conditions }))));
+        members
+            .insert(own, MemberNews::Heard(Box::new((vitals, MemberConditions { unheard, ..conditions }))));
         assess(&ClusterPicture {
             own,
             own_name: &self.node.name,
@@ -60,19 +63,27 @@ impl Service {
             has_quorum: status.is_some_and(|status| status.has_quorum),
             members: &members,
             of_state: &self.state_conditions(),
-            backup_age: facts(self).backup_unix_ms.map(|at| Duration::from_millis(unix_ms().saturating_sub(at))),
+            backup_age: facts(self)
+                .backup_unix_ms
+                .map(|at| Duration::from_millis(unix_ms().saturating_sub(at))),
         })
     }
 
     /// Returns what only this member can know.
     fn conditions(&self, status: Option<&ReplicaStatus>) -> MemberConditions {
         let alarms = self.coded_alarms().map(|(alarm, code)| (alarm.detail, Some(code)));
-        let reasons = self.coded_reasons(status).into_iter().chain(alarms).chain(self.mentioned().map(|text| (text, None)));
-        let mut noticed: Vec<Condition> = reasons.filter_map(|(text, code)| condition_of(code, &text)).collect();
+        let reasons = self
+            .coded_reasons(status)
+            .into_iter()
+            .chain(alarms)
+            .chain(self.mentioned().map(|text| (text, None)));
+        let mut noticed: Vec<Condition> =
+            reasons.filter_map(|(text, code)| condition_of(code, &text)).collect();
 
         let metrics = &self.metrics;
         let flushes = &metrics.storage_flush_duration_seconds;
-        let flush_count = u32::try_from(flushes.get_sample_count()).ok().filter(|count| *count >= FLUSHES_MIN);
+        let flush_count =
+            u32::try_from(flushes.get_sample_count()).ok().filter(|count| *count >= FLUSHES_MIN);
         let certificates = certificate_expiries(metrics);
         let flags = [
             (metrics.raft_differing_members.get() > 0, FindingCode::StateDiffers),
@@ -80,10 +91,15 @@ impl Service {
             (self.handle().is_ok_and(|replica| replica.value_failures() > 0), FindingCode::ValueDamaged),
             (metrics.auth_declaration_failing.get() > 0, FindingCode::AccessNotApplied),
             (metrics.kube_majority_on_one_node.get() > 0, FindingCode::MajorityOnOneMachine),
-            (flush_count.is_some_and(|count| flushes.get_sample_sum() > (SLOW_FLUSH * count).as_secs_f64()), FindingCode::SlowFlushes),
+            (
+                flush_count
+                    .is_some_and(|count| flushes.get_sample_sum() > (SLOW_FLUSH * count).as_secs_f64()),
+                FindingCode::SlowFlushes,
+            ),
             (certificates.iter().all(|(port, _)| port != "client"), FindingCode::NoClientTls),
         ];
-        noticed.extend(flags.into_iter().filter(|(is_so, _)| *is_so).map(|(_, code)| Condition::new(code, "")));
+        noticed
+            .extend(flags.into_iter().filter(|(is_so, _)| *is_so).map(|(_, code)| Condition::new(code, "")));
         for (port, expiry) in certificates {
             let left_s = expiry.as_secs().checked_sub(unix_ms() / 1000);
             let code = match left_s {
@@ -92,24 +108,36 @@ impl Service {
                 Some(..CERTIFICATE_NOTICE_S) if port != "peer_secret" => FindingCode::CertificateExpiring,
                 Some(_) => continue,
             };
-            noticed.push(Condition::new(code, &format!("the {port} certificate has {} hours left", left_s.unwrap_or(0) / 3600)));
+            noticed.push(Condition::new(
+                code,
+                &format!("the {port} certificate has {} hours left", left_s.unwrap_or(0) / 3600),
+            ));
         }
         let archive = self.archive_state().map(|state| state.news());
-        MemberConditions { noticed, machine: *self.health.machine.get_or_init(machine), archive, ..MemberConditions::default() }
+        MemberConditions {
+            noticed,
+            machine: *self.health.machine.get_or_init(machine),
+            archive,
+            ..MemberConditions::default()
+        }
     }
 
     /// Returns what every member can read from the replicated state.
     fn state_conditions(&self) -> Vec<Condition> {
         let is_raised = !self.raised_alarms().is_empty();
         let is_open = !self.is_auth_enabled();
-        let Some(store) = self.check_state().and(self.handle()).ok().and_then(Handle::store) else { return Vec::new() };
+        let Some(store) = self.check_state().and(self.handle()).ok().and_then(Handle::store) else {
+            return Vec::new();
+        };
         let is_near = |used: u64, limit: Option<u64>| {
             limit.is_some_and(|limit| u128::from(used) * 100 >= u128::from(limit) * TENANT_NEAR_PERCENT)
         };
         // The status needs no credentials, so the tenant is not named.
-        let has_full_tenant = (store.tenant_usage())
-            .any(|usage| is_near(usage.bytes, usage.quota.bytes_max) || is_near(usage.keys, usage.quota.keys_max));
-        let exceeded = [store.quota(), store.memory_quota()].map(|quota| quota.is_some_and(|quota| quota.is_exceeded));
+        let has_full_tenant = (store.tenant_usage()).any(|usage| {
+            is_near(usage.bytes, usage.quota.bytes_max) || is_near(usage.keys, usage.quota.keys_max)
+        });
+        let exceeded =
+            [store.quota(), store.memory_quota()].map(|quota| quota.is_some_and(|quota| quota.is_exceeded));
         drop(store);
 
         let flags = [
@@ -117,8 +145,12 @@ impl Service {
             (is_open, FindingCode::NoAuthentication),
             (has_full_tenant, FindingCode::TenantNearQuota),
         ];
-        let mut found: Vec<_> = flags.into_iter().filter(|(is_so, _)| *is_so).map(|(_, code)| Condition::new(code, "")).collect();
-        let codes = [(FindingCode::NearQuota, FindingCode::QuotaExceeded), (FindingCode::NearMemoryQuota, FindingCode::MemoryQuotaExceeded)];
+        let mut found: Vec<_> =
+            flags.into_iter().filter(|(is_so, _)| *is_so).map(|(_, code)| Condition::new(code, "")).collect();
+        let codes = [
+            (FindingCode::NearQuota, FindingCode::QuotaExceeded),
+            (FindingCode::NearMemoryQuota, FindingCode::MemoryQuotaExceeded),
+        ];
         for ((usage, is_exceeded), (near, full)) in self.quotas().into_iter().zip(exceeded).zip(codes) {
             if is_exceeded || usage.percent() >= NEAR_QUOTA_PERCENT {
                 let detail = format!("{}% of {} KiB is used", usage.percent(), usage.quota_bytes >> 10);
@@ -132,7 +164,12 @@ impl Service {
         let metrics = &self.metrics;
         [
             ("quota", "--quota-bytes", &metrics.kv_bytes, &metrics.kv_quota_bytes),
-            ("memory quota", "--memory-quota-bytes", &metrics.kv_memory_bytes, &metrics.kv_memory_quota_bytes),
+            (
+                "memory quota",
+                "--memory-quota-bytes",
+                &metrics.kv_memory_bytes,
+                &metrics.kv_memory_quota_bytes,
+            ),
         ]
         .map(|(name, flag, used, limit)| QuotaUsage {
             name: name.into(),
@@ -145,7 +182,8 @@ impl Service {
     /// Returns the quota that will be reached first.
     pub(crate) fn fuller_quota(&self) -> Option<QuotaUsage> {
         let [total, memory] = self.quotas();
-        Some(if memory.percent() > total.percent() { memory } else { total }).filter(|usage| usage.quota_bytes > 0)
+        Some(if memory.percent() > total.percent() { memory } else { total })
+            .filter(|usage| usage.quota_bytes > 0)
     }
 }
 
@@ -186,14 +224,19 @@ pub fn keep_assessing(service: Arc<Service>) -> BoxFuture<'static, ()> {
             let status = service.handle().ok().map(Handle::status);
             let conditions = service.conditions(status.as_ref());
             service.health.conditions.lock().unwrap_or_else(PoisonError::into_inner).clone_from(&conditions);
-            let HealthReport { severity, mut findings, .. } = service.assess_with(status.as_ref(), conditions);
+            let HealthReport { severity, mut findings, .. } =
+                service.assess_with(status.as_ref(), conditions);
 
             first_seen.retain(|summary, _| findings.iter().any(|finding| finding.summary == *summary));
             findings.retain(|finding| {
                 finding.severity != Severity::Advice
-                    && first_seen.entry(finding.summary.clone()).or_insert_with(Instant::now).elapsed() >= LASTING_AFTER
+                    && first_seen.entry(finding.summary.clone()).or_insert_with(Instant::now).elapsed()
+                        >= LASTING_AFTER
             });
-            service.health.lasting.send_if_modified(|lasting| log_changes(&std::mem::replace(lasting, findings), lasting));
+            service
+                .health
+                .lasting
+                .send_if_modified(|lasting| log_changes(&std::mem::replace(lasting, findings), lasting));
             sleep(if severity.is_some() { TROUBLED_INTERVAL } else { CALM_INTERVAL }).await;
         }
     })
@@ -201,7 +244,8 @@ pub fn keep_assessing(service: Arc<Service>) -> BoxFuture<'static, ()> {
 
 /// Returns whether there are any.
 fn log_changes(before: &[Finding], now: &[Finding]) -> bool {
-    let is_in = |list: &[Finding], finding: &Finding| list.iter().any(|other| other.summary == finding.summary);
+    let is_in =
+        |list: &[Finding], finding: &Finding| list.iter().any(|other| other.summary == finding.summary);
     let mut has_changed = false;
     for Finding { code, summary, advice, .. } in now.iter().filter(|finding| !is_in(before, finding)) {
         tracing::warn!(code, "{summary} {advice}");

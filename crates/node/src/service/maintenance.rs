@@ -78,6 +78,8 @@ impl Service {
     ) -> Result<Backup<impl Stream<Item = io::Result<Bytes>> + use<>>, RequestError> {
         let replica = self.handle()?;
         let turn = self.snapshots.take(holder, self.settings.snapshot_pace_time, deadline).await?;
+        // Even a stale one: it could hang halfway, when the client can no longer turn to another member.
+        self.check_fit()?;
         drop(self.fresh(consistency, deadline).await?);
         let save = replica.stale_snapshot(left(deadline)?).await.map_err(read_refused)?;
         let health = Arc::clone(&self.health);
@@ -121,7 +123,9 @@ impl Service {
 
     /// Returns whether this node has no quorum, and not only for the moment of an election.
     pub(crate) async fn has_lost_quorum(&self) -> bool {
-        self.read_barrier(Instant::now() + ELECTION_PATIENCE).await.is_err() && !self.has_quorum() && self.check_fit().is_ok()
+        self.read_barrier(Instant::now() + ELECTION_PATIENCE).await.is_err()
+            && !self.has_quorum()
+            && self.check_fit().is_ok()
     }
 
     /// What this node observes, from behind the event of number `after` on, until the replica ends or the server stops.

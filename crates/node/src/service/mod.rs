@@ -98,9 +98,12 @@ pub mod internal {
     pub use super::cluster::{HeardReports, ListenToMember};
     pub use super::error::{RequestError, RequestFailure};
     pub use super::findings::{keep_assessing, lasting_findings, latest_conditions};
-    pub use super::remedies::{HealthRound, backup_unix_ms, health_round, note_zone_transfer, set_health_round, staleness, take_zone_transfer};
     pub use super::follow::{keep_following, set_source};
     pub use super::process_calls::ProcessCalls;
+    pub use super::remedies::{
+        HealthRound, backup_unix_ms, health_round, note_zone_transfer, set_health_round, staleness,
+        take_zone_transfer,
+    };
     pub use super::upgrade::{ConnectedLevel, facts, set_facts, set_levels};
     pub use crate::ledger::limits_table;
 

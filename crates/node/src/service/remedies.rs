@@ -39,7 +39,8 @@ pub(super) struct SharedHealth {
 /// Puts a round's remedies into effect.
 pub fn set_health_round(service: &Service, round: HealthRound) {
     let turns_clients_away = round.remedies.turns_clients_away;
-    let has_changed = service.health.turns_clients_away.swap(turns_clients_away, Ordering::Relaxed) != turns_clients_away;
+    let has_changed =
+        service.health.turns_clients_away.swap(turns_clients_away, Ordering::Relaxed) != turns_clients_away;
     service.health.round.send_if_modified(|latest| {
         *latest = Arc::new(round);
         has_changed

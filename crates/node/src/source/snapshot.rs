@@ -66,10 +66,7 @@ impl SourceConnection {
         let mut request = self.request(SnapshotRequest {});
         // A member that is cut off would send users and passwords that may have been withdrawn since.
         request.metadata_mut().insert("hasleader", MetadataValue::from_static("true"));
-        let mut pieces = within(PIECE_TIMEOUT, client.snapshot(request))
-            .await
-            .map_err(lost)?
-            .into_inner();
+        let mut pieces = within(PIECE_TIMEOUT, client.snapshot(request)).await.map_err(lost)?.into_inner();
         let snapshot = DownloadedSnapshot(place.path.clone());
         let mut file = File::options()
             .write(true)

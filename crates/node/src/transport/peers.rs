@@ -13,12 +13,12 @@ use super::directory::PeerDirectory;
 use super::outbox::{Outbox, SendError};
 use super::settings::TransportSettings;
 use super::snapshot_sender::{self, OnSnapshotEnd, SendGuard, StillLeads};
+use crate::driver;
 use crate::membership::Local;
 use crate::metrics::{IntCounter, Metrics};
 use crate::raft::Message;
 use crate::replica::snapshot::Cut;
 use crate::supervision::Tasks;
-use crate::driver;
 use crate::types::{self, ClusterId, NodeId, ProposalId};
 
 /// Names kept of nodes that were members once.

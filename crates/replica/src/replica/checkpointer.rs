@@ -4,8 +4,8 @@
 //! [`CheckpointWork::work_on`] does one thing at a time, so that the state store is free in between for a snapshot to be
 //! installed.
 
-use std::collections::{HashMap, VecDeque};
 use std::collections::hash_map::Entry;
+use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
@@ -127,14 +127,17 @@ impl Checkpointer {
         while !self.is_full() {
             // Read anew each time: a stale index would let the whole queue move in here, past its bound.
             let settled = self.settled.as_ref().map_or(u64::MAX, |settled| settled.load(Ordering::Acquire));
-            if let Some(next) = self.unsettled.pop_front_if(|next| next.checkpoint.applied.index.0 <= settled) {
+            if let Some(next) = self.unsettled.pop_front_if(|next| next.checkpoint.applied.index.0 <= settled)
+            {
                 self.take(next);
                 continue;
             }
             let Some(next) = changes.next() else { return };
             // Idle ticks go on while the log hangs.
             self.unsettled.pop_back_if(|last| {
-                last.checkpoint.applied == next.checkpoint.applied && last.records.is_empty() && !last.is_urgent()
+                last.checkpoint.applied == next.checkpoint.applied
+                    && last.records.is_empty()
+                    && !last.is_urgent()
             });
             self.unsettled.push_back(next);
         }

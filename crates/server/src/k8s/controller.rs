@@ -187,7 +187,9 @@ impl Controller {
         let healthy: Vec<NodeId> = led.health.iter().filter(is_healthy).map(|health| health.id).collect();
         if inside.contains(&self.kube.settings().pod) {
             self.zone.interrupt();
-        } else if let Some(to) = self.zone.successor(Instant::now(), &healthy, round.remedies.allows_zone_transfer) {
+        } else if let Some(to) =
+            self.zone.successor(Instant::now(), &healthy, round.remedies.allows_zone_transfer)
+        {
             note_zone_transfer(&self.service);
             self.announce(
                 "LeaderMovesToZone",

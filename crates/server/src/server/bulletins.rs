@@ -45,8 +45,15 @@ impl Bulletins {
         let service = Arc::clone(&node.service);
         let assessing = node.tasks.spawn("findings", keep_assessing(Arc::clone(&service)));
         let vitals = VitalsWatch::new(node, replica.clone());
-        let exchange =
-            BulletinExchange { board, vitals, replica, peers, directory: node.directory.clone(), service, latest };
+        let exchange = BulletinExchange {
+            board,
+            vitals,
+            replica,
+            peers,
+            directory: node.directory.clone(),
+            service,
+            latest,
+        };
         let (stop, mut stopped) = watch::channel(false);
         // On the clients' threads, a busy leader would take its own load for sickness.
         let _on_peer_threads = node.peer_io.enter();
@@ -92,7 +99,8 @@ impl BulletinExchange {
 
     fn round(&mut self) -> Duration {
         let heard = heard_bulletins(&self.peers, SILENCE_MAX).into_iter();
-        let mut heard: BTreeMap<_, _> = heard.filter_map(|(id, at, bytes)| Some((id, (at, Bulletin::decode(&bytes)?)))).collect();
+        let mut heard: BTreeMap<_, _> =
+            heard.filter_map(|(id, at, bytes)| Some((id, (at, Bulletin::decode(&bytes)?)))).collect();
         let status = self.replica.status();
         let (health, remedies) = self.vitals.round(&status, &mut heard);
         let heard = heard.into_iter().map(|(id, (_, bulletin))| (id, bulletin)).collect();

@@ -7,7 +7,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kuberaft_core::internal::{
-    Bulletin, HealthMonitor, HeardVitals, MemberConditions, MemberNews, MonitorInput, Remedies, SILENCE_MAX, Vitals,
+    Bulletin, HealthMonitor, HeardVitals, MemberConditions, MemberNews, MonitorInput, Remedies, SILENCE_MAX,
+    Vitals,
 };
 
 use super::listening::Listening;
@@ -56,7 +57,10 @@ impl VitalsWatch {
         let mut heard = BTreeMap::new();
         let mut members = BTreeMap::new();
         for id in status.configuration.members().into_keys().filter(|id| *id != status.node_id) {
-            let news = match bulletins.get_mut(&id).and_then(|(at, bulletin)| Some((*at, bulletin.health.take()?))) {
+            let news = match bulletins
+                .get_mut(&id)
+                .and_then(|(at, bulletin)| Some((*at, bulletin.health.take()?)))
+            {
                 Some((received_at, health)) => {
                     self.heard_at.insert(id, received_at);
                     heard.insert(id, HeardVitals { received_at, vitals: health.0.clone() });
@@ -72,7 +76,8 @@ impl VitalsWatch {
         if take_zone_transfer(&self.service) {
             self.monitor.note_zone_transfer(now);
         }
-        let in_touch: Vec<NodeId> = status.peers.iter().filter(|peer| peer.active).map(|peer| peer.id).collect();
+        let in_touch: Vec<NodeId> =
+            status.peers.iter().filter(|peer| peer.active).map(|peer| peer.id).collect();
         let (vitals, remedies) = self.monitor.round(&MonitorInput {
             now,
             configuration: &status.configuration,
@@ -83,7 +88,11 @@ impl VitalsWatch {
             logged_bytes: self.service.metrics.wal_write_bytes_total.get(),
             heard: &heard,
         });
-        let conditions = MemberConditions { unheard: self.unheard(now, status.term, &members), leads_in: (status.leader == Some(status.node_id)).then_some(status.term), ..latest_conditions(&self.service) };
+        let conditions = MemberConditions {
+            unheard: self.unheard(now, status.term, &members),
+            leads_in: (status.leader == Some(status.node_id)).then_some(status.term),
+            ..latest_conditions(&self.service)
+        };
         let own = Box::new((vitals, conditions));
         members.insert(status.node_id, MemberNews::Heard(own.clone()));
         let before = &health_round(&self.service).remedies;
@@ -101,8 +110,14 @@ impl VitalsWatch {
         !has_fallen_silent && !status.peers.iter().any(|peer| peer.id == id && peer.silent_for > SILENCE_MAX)
     }
 
-    fn unheard(&mut self, now: Instant, term: Term, members: &BTreeMap<NodeId, MemberNews>) -> BTreeMap<NodeId, bool> {
-        let silent = members.iter().filter(|(_, news)| matches!(news, MemberNews::Silent(_)) || news.is_deposed(term));
+    fn unheard(
+        &mut self,
+        now: Instant,
+        term: Term,
+        members: &BTreeMap<NodeId, MemberNews>,
+    ) -> BTreeMap<NodeId, bool> {
+        let silent =
+            members.iter().filter(|(_, news)| matches!(news, MemberNews::Silent(_)) || news.is_deposed(term));
         let silent: BTreeSet<NodeId> = silent.map(|(id, _)| *id).collect();
         self.unheard_since.retain(|id, _| silent.contains(id));
         let has_lasted = |id| (id, now.since(*self.unheard_since.entry(id).or_insert(now)) >= SILENCE_MAX);

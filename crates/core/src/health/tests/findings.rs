@@ -6,7 +6,10 @@ use std::time::Duration;
 use kuberaft_types::internal::HealthReport;
 
 use super::three_voters;
-use crate::health::{Ailment, ArchiveNews, ClusterPicture, Condition, FindingCode, MemberConditions, MemberNews, Vitals, assess};
+use crate::health::{
+    Ailment, ArchiveNews, ClusterPicture, Condition, FindingCode, MemberConditions, MemberNews, Vitals,
+    assess,
+};
 use crate::types::{NodeId, Term};
 
 fn heard(change: impl FnOnce(&mut Vitals, &mut MemberConditions)) -> MemberNews {
@@ -37,7 +40,10 @@ fn seen_by(own: u64, leader: Option<u64>, mut members: [MemberNews; 3]) -> Healt
 }
 
 fn brief(report: &HealthReport) -> String {
-    report.findings.iter().fold(report.state.clone(), |text, found| format!("{text} {}:{}", found.code, found.subject))
+    report
+        .findings
+        .iter()
+        .fold(report.state.clone(), |text, found| format!("{text} {}:{}", found.code, found.subject))
 }
 
 #[test]
@@ -45,7 +51,10 @@ fn leader_and_follower_name_a_dead_member_in_the_same_words() {
     let members = [missing(&[2]), missing(&[2]), MemberNews::Silent(None)];
     let report = seen_by(0, Some(0), members.clone());
     assert_eq!(brief(&report), "degraded member_down:2");
-    assert_eq!(report.summary, "Node 0 is the leader (term 2). 2 of 3 voters are responding; one more failure would stop writes.");
+    assert_eq!(
+        report.summary,
+        "Node 0 is the leader (term 2). 2 of 3 voters are responding; one more failure would stop writes."
+    );
     assert_eq!(seen_by(1, Some(0), members), report);
 }
 
@@ -65,25 +74,36 @@ fn a_leader_that_has_not_noticed_its_successor_does_not_count_as_responding() {
 #[test]
 fn a_cause_hides_its_effects() {
     let effect = || vec![Condition::new(FindingCode::CutOff, "")];
-    let stalled = heard(|vitals, conditions| (vitals.ailment, conditions.noticed) = (Some(Ailment::LogStalled), effect()));
+    let stalled = heard(|vitals, conditions| {
+        (vitals.ailment, conditions.noticed) = (Some(Ailment::LogStalled), effect())
+    });
     assert_eq!(brief(&seen_by(0, Some(0), [missing(&[]), missing(&[]), stalled])), "degraded log_stalled:2");
-    let alone = heard(|_, conditions| (conditions.unheard, conditions.noticed) = ([1, 2].map(|id| (NodeId(id), true)).into(), effect()));
+    let alone = heard(|_, conditions| {
+        (conditions.unheard, conditions.noticed) = ([1, 2].map(|id| (NodeId(id), true)).into(), effect())
+    });
     let report = seen_by(0, None, [alone, MemberNews::Silent(None), MemberNews::Silent(None)]);
     assert_eq!(brief(&report), "no_quorum no_quorum: member_down:1 member_down:2");
 }
 
 #[test]
 fn advice_leaves_a_cluster_healthy() {
-    let on = |machines: [u32; 3]| brief(&seen_by(0, Some(0), machines.map(|id| heard(|_, its| its.machine = Some(id)))));
+    let on = |machines: [u32; 3]| {
+        brief(&seen_by(0, Some(0), machines.map(|id| heard(|_, its| its.machine = Some(id)))))
+    };
     assert_eq!(on([1, 2, 3]), "healthy");
     assert_eq!(on([1, 2, 2]), "healthy majority_on_one_machine:");
 }
 
 #[test]
 fn only_the_latest_report_of_the_archiver_counts() {
-    let reported = |age_ms| heard(|_, its| its.archive = Some(ArchiveNews { age_ms, interval_ms: 1000, has_base: true }));
+    let reported = |age_ms| {
+        heard(|_, its| its.archive = Some(ArchiveNews { age_ms, interval_ms: 1000, has_base: true }))
+    };
     assert_eq!(brief(&seen_by(0, Some(0), [900_000, 500, 70_000].map(reported))), "healthy");
-    assert_eq!(brief(&seen_by(0, Some(0), [900_000, 80_000, 70_000].map(reported))), "needs_attention archive_late:");
+    assert_eq!(
+        brief(&seen_by(0, Some(0), [900_000, 80_000, 70_000].map(reported))),
+        "needs_attention archive_late:"
+    );
 }
 
 #[test]
@@ -91,7 +111,13 @@ fn the_manual_lists_every_finding() {
     let page = include_str!("../../../../../docs/health.md");
     let row = |code: &FindingCode| {
         let found = code.about("N", "");
-        format!("| [`{}`]({}) | {} | {} |", found.code, code.text().page, found.severity.as_str(), found.summary)
+        format!(
+            "| [`{}`]({}) | {} | {} |",
+            found.code,
+            code.text().page,
+            found.severity.as_str(),
+            found.summary
+        )
     };
     let listed: Vec<_> = page.lines().filter(|line| line.starts_with("| [`")).collect();
     assert_eq!(listed, FindingCode::ALL.iter().map(row).collect::<Vec<_>>());

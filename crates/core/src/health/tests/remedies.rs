@@ -4,7 +4,9 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use super::three_voters;
-use crate::health::{Ailment, HealthMonitor, HeardVitals, MonitorInput, Remedies, Stage, StageSample, Vitals};
+use crate::health::{
+    Ailment, HealthMonitor, HeardVitals, MonitorInput, Remedies, Stage, StageSample, Vitals,
+};
 use crate::raft::Settings;
 use crate::random::Random;
 use crate::types::{Instant, NodeId};
@@ -59,7 +61,14 @@ impl Trio {
             was_unfit: false,
         };
         let members = (0..3).map(member).collect();
-        let mut trio = Self { members, now: Instant(0), leader: 0, transfers: 0, throttles_leader: false, random: Random::from_seed(seed) };
+        let mut trio = Self {
+            members,
+            now: Instant(0),
+            leader: 0,
+            transfers: 0,
+            throttles_leader: false,
+            random: Random::from_seed(seed),
+        };
         trio.pass(10);
         trio
     }
@@ -76,7 +85,10 @@ impl Trio {
         let own = &mut self.members[at];
         let faults = own.faults;
         let throttle = faults.throttle.or((self.throttles_leader && at == self.leader).then_some(ms(300)));
-        if faults.is_old || throttle.is_some_and(|period| u128::from(now.0) % period.as_micros() >= period.as_micros() / 10) {
+        if faults.is_old
+            || throttle
+                .is_some_and(|period| u128::from(now.0) % period.as_micros() >= period.as_micros() / 10)
+        {
             return;
         }
         for (from, queue) in (0..).zip(&mut own.arriving) {
@@ -112,7 +124,8 @@ impl Trio {
         }
         let vitals = own.vitals.clone();
         for (_, other) in self.members.iter_mut().enumerate().filter(|(to, _)| *to != at) {
-            let is_lost = self.random.chance(faults.losses_per_thousand.max(other.faults.losses_per_thousand));
+            let is_lost =
+                self.random.chance(faults.losses_per_thousand.max(other.faults.losses_per_thousand));
             let received_at = now.after(ms(if is_lost { 200 } else { 0 }));
             other.arriving[at].push_back(HeardVitals { received_at, vitals: vitals.clone() });
         }
@@ -168,7 +181,11 @@ fn nobody_is_slow_where_all_are_or_where_vitals_are_missing() {
         trio.members[1].faults = Faults::default();
         trio.members[2].faults.is_old = true;
         trio.pass(60);
-        assert_eq!((trio.transfers, trio.ailments(), trio.were_unfit()), (0, [None; 3], [false; 3]), "{ailment:?}");
+        assert_eq!(
+            (trio.transfers, trio.ailments(), trio.were_unfit()),
+            (0, [None; 3], [false; 3]),
+            "{ailment:?}"
+        );
     }
 }
 
@@ -198,7 +215,11 @@ fn a_stalled_leader_hands_over_to_a_sound_member_and_is_unfit_if_clients_would_w
         trio.members[0].faults = Faults { hangs: Some((stage, trio.now)), is_blocked, ..Faults::default() };
         trio.members[1].faults.hangs = Some((Stage::Checkpoint, trio.now));
         trio.pass(5);
-        assert_eq!((trio.leader, trio.transfers, trio.were_unfit()), (2, 1, [is_unfit, false, false]), "{stage:?}");
+        assert_eq!(
+            (trio.leader, trio.transfers, trio.were_unfit()),
+            (2, 1, [is_unfit, false, false]),
+            "{stage:?}"
+        );
         assert_eq!(trio.members[0].remedies.turns_clients_away, is_unfit);
         trio.set_all(Faults::default());
         trio.pass(1);
@@ -217,6 +238,17 @@ fn a_costly_entry_that_ends_at_different_times_makes_nobody_unfit() {
         trio.pass(1);
     }
     assert_eq!((trio.transfers, trio.were_unfit()), (0, [false; 3]));
+}
+
+#[test]
+fn the_last_member_turns_nobody_away() {
+    let mut trio = Trio::new(0);
+    trio.members[2].faults.is_blocked = true;
+    trio.pass(5);
+    assert!(trio.members[2].remedies.turns_clients_away);
+    trio.members[..2].iter_mut().for_each(|member| member.faults.is_old = true);
+    trio.pass(15);
+    assert!(!trio.members[2].remedies.turns_clients_away);
 }
 
 #[test]
@@ -247,6 +279,8 @@ fn moves_to_the_zone_get_rarer_whoever_makes_them_and_never_delay_a_sick_leader(
 
 #[test]
 fn the_vitals_of_a_later_version_are_understood() {
-    let vitals: Vitals = serde_json::from_str(r#"{"ailment": "new", "stages": [null, null, null, null, null], "more": 1}"#).unwrap();
+    let vitals: Vitals =
+        serde_json::from_str(r#"{"ailment": "new", "stages": [null, null, null, null, null], "more": 1}"#)
+            .unwrap();
     assert_eq!(vitals.ailment, Some(Ailment::Stuck));
 }

@@ -222,7 +222,8 @@ impl Maintenance for EtcdApi {
         } else {
             Consistency::Linearizable
         };
-        let backup = self.service.snapshot_as(&permit, write_etcd_snapshot, consistency, self.deadline()).await?;
+        let backup =
+            self.service.snapshot_as(&permit, write_etcd_snapshot, consistency, self.deadline()).await?;
         let (header, version) = (self.header(backup.revision)?, self.service.settings.etcd_version.clone());
         let responses = backup.pieces.map(move |piece| match piece {
             Ok(blob) => Ok(SnapshotResponse { header, blob, version: version.clone(), ..Default::default() }),

@@ -59,7 +59,9 @@ const DETAIL_BYTES_MAX: usize = 2 << 10;
 /// An error as etcd would name it. What etcd does not know keeps its own words.
 pub(super) fn status(error: &RequestError) -> Status {
     let mut status = in_etcds_words(error);
-    if matches!(status.code(), Code::ResourceExhausted | Code::PermissionDenied) || error.failure == RequestFailure::WriteTurnedAway {
+    if matches!(status.code(), Code::ResourceExhausted | Code::PermissionDenied)
+        || error.failure == RequestFailure::WriteTurnedAway
+    {
         let mut detail = String::new();
         for character in error.detail.chars() {
             if matches!(character, ' '..='~') {
@@ -83,7 +85,10 @@ fn in_etcds_words(error: &RequestError) -> Status {
         // etcd's Go client repeats a write at another member only after this exact text (`isSafeRetryMutableRPC`).
         RequestFailure::WriteTurnedAway => return Status::unavailable("there is no connection available"),
         // After this code, etcd's clients repeat a read, and resume a watch, at another member.
-        RequestFailure::Unfit | RequestFailure::Unreadable | RequestFailure::Source | RequestFailure::Forwarded => {
+        RequestFailure::Unfit
+        | RequestFailure::Unreadable
+        | RequestFailure::Source
+        | RequestFailure::Forwarded => {
             return Status::unavailable(error.detail.clone());
         }
     };

@@ -112,7 +112,9 @@ impl From<RequestError> for Problem {
         };
         let (status, name) = match failure {
             RequestFailure::Denied(refusal) => access(refusal).unwrap_or((status, name)),
-            RequestFailure::Failed(_) | RequestFailure::Unfit | RequestFailure::WriteTurnedAway => (status, name),
+            RequestFailure::Failed(_) | RequestFailure::Unfit | RequestFailure::WriteTurnedAway => {
+                (status, name)
+            }
             RequestFailure::Source | RequestFailure::Forwarded => {
                 (StatusCode::SERVICE_UNAVAILABLE, "no_source")
             }

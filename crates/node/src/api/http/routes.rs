@@ -312,7 +312,8 @@ async fn measure(
         Ok(false)
     } else {
         let admitted = access::admit(&shared.service, &mut parts, need, started).await;
-        admitted.and_then(|()| check_leader(&shared.service, &parts.headers, RequestKind::of(parts.uri.path())))
+        admitted
+            .and_then(|()| check_leader(&shared.service, &parts.headers, RequestKind::of(parts.uri.path())))
     };
     let answer = match checked {
         Ok(requires_leader) => {

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use axum::Router;
 use axum::http::uri::Scheme;
-use axum::http::{HeaderValue, header, Request, Response, Version};
+use axum::http::{HeaderValue, Request, Response, Version, header};
 use futures_util::future::BoxFuture;
 use hyper::body::Incoming;
 use hyper::service::{Service as _, service_fn};
@@ -292,7 +292,10 @@ impl CheckedRoutes {
                 Some(grpc) if is_grpc(&request) => grpc.answer(request).await,
                 _ => {
                     let mut response = seal(self.router.call(request).await?, version);
-                    if version == Version::HTTP_11 && response.status().is_server_error() && self.service.check_fit().is_err() {
+                    if version == Version::HTTP_11
+                        && response.status().is_server_error()
+                        && self.service.check_fit().is_err()
+                    {
                         response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
                     }
                     response

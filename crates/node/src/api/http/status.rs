@@ -38,8 +38,13 @@ pub(super) fn status(service: &Service, request: &Request) -> HttpResult {
         [&metrics.kv_keys, &metrics.kv_bytes, &metrics.kv_history_bytes, &metrics.kv_quota_bytes]
             .map(|gauge| gauge.get().unsigned_abs());
     let (status, _, health) = report(service);
-    let extras =
-        StatusExtras { usage: Some(usage), quota: service.fuller_quota(), health: Some(health), rollback: service.rollback(), awaits_auth: service.awaits_auth() };
+    let extras = StatusExtras {
+        usage: Some(usage),
+        quota: service.fuller_quota(),
+        health: Some(health),
+        rollback: service.rollback(),
+        awaits_auth: service.awaits_auth(),
+    };
     Ok(json(&FullStatus { status, extras }))
 }
 

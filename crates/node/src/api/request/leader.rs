@@ -14,7 +14,11 @@ use crate::service::{ErrorCode, RequestError, Service};
 const NAMES: [&str; 2] = ["hasleader", "grpc-metadata-hasleader"];
 
 /// Returns whether the request requires a leader. Fails if it does and there is none, or if the header is malformed.
-pub(in crate::api) fn check_leader(service: &Service, headers: &HeaderMap, kind: RequestKind) -> Result<bool, RequestError> {
+pub(in crate::api) fn check_leader(
+    service: &Service,
+    headers: &HeaderMap,
+    kind: RequestKind,
+) -> Result<bool, RequestError> {
     let mut is_required = false;
     for (_, value) in headers.iter().filter(|(name, _)| NAMES.contains(&name.as_str())) {
         if value.as_bytes().eq_ignore_ascii_case(b"true") {

@@ -79,8 +79,11 @@ pub(super) async fn findings(handle: Handle, service: Arc<Service>, announcer: A
         let speaks_for_all = status.leader.is_none_or(|leader| leader == status.node_id);
         for finding in now.iter().filter(|finding| before.iter().all(|old| old.summary != finding.summary)) {
             // What a member waits for has Events of its own, and is no warning during a rollout.
-            if (speaks_for_all || finding.subject == service.node.name) && finding.code != FindingCode::Waiting.as_str() {
-                announcer.announce(warning("HealthFinding", &format!("{} {}", finding.summary, finding.advice)));
+            if (speaks_for_all || finding.subject == service.node.name)
+                && finding.code != FindingCode::Waiting.as_str()
+            {
+                announcer
+                    .announce(warning("HealthFinding", &format!("{} {}", finding.summary, finding.advice)));
             }
         }
         before = now;

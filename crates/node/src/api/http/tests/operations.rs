@@ -55,7 +55,8 @@ async fn status_has_the_documented_fields() {
             "findings": reply.json()["health"]["findings"],
         },
     });
-    let codes: Vec<_> = expected["health"]["findings"].as_array().unwrap().iter().map(|found| &found["code"]).collect();
+    let codes: Vec<_> =
+        expected["health"]["findings"].as_array().unwrap().iter().map(|found| &found["code"]).collect();
     assert_eq!(codes, ["no_authentication", "no_client_tls", "no_recent_backup"]);
     assert_eq!(reply.json(), expected);
 }
