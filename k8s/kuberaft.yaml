@@ -319,6 +319,11 @@ spec:
           image: ghcr.io/kuberaft/kuberaft:0.1.1
           imagePullPolicy: IfNotPresent
           args: [serve]
+          # A first process loses SIGTERM while it is being loaded. This takes as long as that, unlike a sleep of whole seconds.
+          lifecycle:
+            preStop:
+              exec:
+                command: [/usr/local/bin/kuberaft, --version]
           # Shows in the pod's status why a member exited, for example after a rollback that came too late.
           terminationMessagePolicy: FallbackToLogsOnError
           env:

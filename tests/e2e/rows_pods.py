@@ -1,6 +1,7 @@
 """Pods and volumes that go away."""
 
 import random
+import time
 
 from cluster import Failed, names, pod_name
 from environment import PodCut
@@ -8,6 +9,8 @@ from rows import expect, percentile, row, spread
 
 GRACEFUL_P99_MAX_S = 0.1
 FORCED_P50_MAX_S, FORCED_MAX_S = 1.0, 3.0
+# Far below the grace period, after which the kubelet kills a member that has missed its signal.
+STOP_MAX_S = 90
 
 
 def delete(test, name, victims, force=False):
@@ -57,6 +60,30 @@ def two_deleted(test):
 def all_deleted(test):
     """All pods at once."""
     return str(delete(test, "all", names(3)))
+
+
+@row()
+def deleted_while_starting(test):
+    """Pods are deleted as they start. The kubelet sends one SIGTERM, which PID 1 loses if it has no handler yet."""
+    cluster = test.cluster
+    test.load.finish()
+
+    def stop_all():
+        cluster.scale(0)
+        deadline = time.monotonic() + STOP_MAX_S
+        took = cluster.wait_for("the pods to go", lambda: not cluster.pods() or time.monotonic() > deadline)
+        left = cluster.pods()
+        expect(not left, f"{', '.join(left)} did not stop within {STOP_MAX_S} s")
+        return took
+
+    stop_all()
+    stops = []
+    for delay_s in (0.3, 0.5, 0.7, 1.0, 1.5):
+        cluster.scale(3)
+        test.sleep(delay_s)
+        stops.append(stop_all())
+    test.prepare()
+    return f"{len(stops)} times; the slowest stop took {max(stops):.0f} s"
 
 
 @row()

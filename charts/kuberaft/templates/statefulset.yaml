@@ -135,6 +135,11 @@ spec:
           image: {{ include "kuberaft.image" . }}
           imagePullPolicy: {{ .Values.image.pullPolicy }}
           args: [serve]
+          # A first process loses SIGTERM while it is being loaded. This takes as long as that, unlike a sleep of whole seconds.
+          lifecycle:
+            preStop:
+              exec:
+                command: [/usr/local/bin/kuberaft, --version]
           # Shows in the pod's status why a member exited, for example after a rollback that came too late.
           terminationMessagePolicy: FallbackToLogsOnError
           env:
