@@ -77,6 +77,9 @@ impl Service {
             .into_iter()
             .chain(alarms)
             .chain(self.mentioned().map(|text| (text, None)));
+        // It lists the errors of the connections to the other members, each of which has a finding of its own.
+        let lost = self.known().lost.clone();
+        let reasons = reasons.filter(|(text, _)| Some(text) != lost.as_ref());
         let mut noticed: Vec<Condition> =
             reasons.filter_map(|(text, code)| condition_of(code, &text)).collect();
 

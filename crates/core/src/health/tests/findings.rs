@@ -86,6 +86,14 @@ fn a_cause_hides_its_effects() {
 }
 
 #[test]
+fn what_refuses_writes_decides_the_state() {
+    let with = |code| heard(|_, its| its.noticed = vec![Condition::new(code, "")]);
+    let at_two = |code| brief(&seen_by(0, Some(0), [missing(&[]), with(code), with(code)]));
+    assert_eq!(at_two(FindingCode::Fenced), "fenced fenced:");
+    assert_eq!(at_two(FindingCode::DiskLow), "out_of_space disk_low:1 disk_low:2");
+}
+
+#[test]
 fn advice_leaves_a_cluster_healthy() {
     let on = |machines: [u32; 3]| {
         brief(&seen_by(0, Some(0), machines.map(|id| heard(|_, its| its.machine = Some(id)))))
