@@ -145,6 +145,13 @@ impl ClusterPicture<'_> {
     fn unheard(&self, id: NodeId) -> Option<bool> {
         let conditions_of =
             |witness| self.heard().find(|(id, ..)| *id == witness).map(|(.., conditions)| conditions);
+        // A member that has just come back knows that before the leader's next bulletin says so.
+        let is_in_touch = |own: &MemberConditions| {
+            own.noticed.iter().all(|noticed| noticed.code != FindingCode::CutOff.as_str())
+        };
+        if id == self.own && conditions_of(id).is_some_and(is_in_touch) {
+            return None;
+        }
         let leader = self.leader.and_then(conditions_of).filter(|leader| leader.leads_in == Some(self.term));
         let is_deposed =
             self.leader != Some(id) && self.members.get(&id).is_some_and(|news| news.is_deposed(self.term));

@@ -65,6 +65,7 @@ impl Ailment {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[expect(clippy::struct_field_names, reason = "the unit")]
 pub(super) struct StageVitals {
     #[serde(rename = "w")]
     pub(super) waiting_ms: u32,

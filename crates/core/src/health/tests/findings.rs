@@ -56,6 +56,15 @@ fn leader_and_follower_name_a_dead_member_in_the_same_words() {
         "Node 0 is the leader (term 2). 2 of 3 voters are responding; one more failure would stop writes."
     );
     assert_eq!(seen_by(1, Some(0), members), report);
+    assert_eq!(
+        brief(&seen_by(
+            2,
+            Some(0),
+            [0, 1, 2].map(|id| heard(|_, its| its.unheard.extend((id < 2).then_some((NodeId(2), false)))))
+        )),
+        "healthy",
+        "it is back"
+    );
 }
 
 #[test]
@@ -75,11 +84,11 @@ fn a_leader_that_has_not_noticed_its_successor_does_not_count_as_responding() {
 fn a_cause_hides_its_effects() {
     let effect = || vec![Condition::new(FindingCode::CutOff, "")];
     let stalled = heard(|vitals, conditions| {
-        (vitals.ailment, conditions.noticed) = (Some(Ailment::LogStalled), effect())
+        (vitals.ailment, conditions.noticed) = (Some(Ailment::LogStalled), effect());
     });
     assert_eq!(brief(&seen_by(0, Some(0), [missing(&[]), missing(&[]), stalled])), "degraded log_stalled:2");
     let alone = heard(|_, conditions| {
-        (conditions.unheard, conditions.noticed) = ([1, 2].map(|id| (NodeId(id), true)).into(), effect())
+        (conditions.unheard, conditions.noticed) = ([1, 2].map(|id| (NodeId(id), true)).into(), effect());
     });
     let report = seen_by(0, None, [alone, MemberNews::Silent(None), MemberNews::Silent(None)]);
     assert_eq!(brief(&report), "no_quorum no_quorum: member_down:1 member_down:2");

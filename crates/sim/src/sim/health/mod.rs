@@ -135,7 +135,7 @@ impl Cluster {
                 health.heard.insert(from, HeardVitals { received_at: local, vitals: *vitals });
             }
             HealthStep::Probe if status.leader.is_none() => {
-                self.plan_health(node, now.after(PROBE_RETRY), step)
+                self.plan_health(node, now.after(PROBE_RETRY), step);
             }
             HealthStep::Probe => {
                 health.probe_began = now;
@@ -217,7 +217,7 @@ impl Cluster {
             }
             _ if is_probe => self.plan_health(node, now.after(PROBE_RETRY), HealthStep::Probe),
             (Some(health), Some(Reply::Ended(Ending::Answered(_)))) if token == CANARY => {
-                health.written_at = now
+                health.written_at = now;
             }
             _ => {}
         }

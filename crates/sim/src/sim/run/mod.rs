@@ -96,7 +96,7 @@ pub(super) fn run_as(plan: &RunPlan, setup: Setup, keep: bool) -> RunOutcome {
 fn run_phases(plan: &RunPlan, mut setup: Setup, sickness: Option<SickPhase>, keep: bool) -> RunOutcome {
     let mut without = plan.without.clone();
     if sickness.is_some() {
-        setup = SickPhase::shape(plan.nodes, setup);
+        setup = SickPhase::shape(plan.nodes, &setup);
         // The phase needs all members, so no disk is damaged or goes back.
         without.insert(FaultKind::BitFlip);
     }

@@ -89,7 +89,7 @@ impl SickPhase {
     }
 
     /// Gives a cluster fixed members, and production's timeouts, windows and queues, for which the deadlines hold.
-    pub(super) fn shape(nodes: usize, setup: Setup) -> Setup {
+    pub(super) fn shape(nodes: usize, setup: &Setup) -> Setup {
         let raft::Settings { lease_reads, cache_bytes, trailing_entries, rules, .. } = setup.raft;
         let usual = Setup::calm(setup.seed, nodes);
         Setup {
@@ -103,7 +103,7 @@ impl SickPhase {
             request_queue: usual.request_queue,
             credits: usual.credits,
             checkpoint_interval: setup.checkpoint_interval.min(usual.checkpoint_interval),
-            ..setup
+            ..*setup
         }
     }
 }
