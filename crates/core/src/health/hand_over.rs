@@ -100,7 +100,9 @@ fn successors(input: &MonitorInput<'_>, members: &Comparison<'_>, planted: Plant
     let mut able: Vec<_> = in_touch.filter(|(_, theirs)| may_serve(theirs) && is_better(theirs)).collect();
     able.sort_by_key(|(id, theirs)| {
         let flush_ms = theirs.stage(Stage::Log).map_or(0, |log| log.median_ms);
-        let network_ms = members.quorum_delay_ms(**id, theirs).unwrap_or(u32::MAX);
+        // Two followers share one link, so only their links to this leader tell which of them is far away.
+        let to_here_ms = theirs.links.get(&members.id).map_or(0, |link| link.delay_ms);
+        let network_ms = members.quorum_delay_ms(**id, theirs).unwrap_or(u32::MAX).saturating_add(to_here_ms);
         (
             theirs.ailment.is_some(),
             theirs.service == ReadService::None,

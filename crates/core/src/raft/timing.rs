@@ -60,13 +60,14 @@ impl Samples {
 pub(super) struct Timing {
     timeout: Duration,
     flushes: Samples,
-    /// This node's latest election, and when it began, until somebody answers.
-    election: Option<(Term, Instant)>,
+    /// This node's latest elections, and when each began, until somebody answers. One would not do: a voter with a slow disk
+    /// grants pre-votes at once, so the next election begins before its vote arrives, again and again.
+    elections: VecDeque<(Term, Instant)>,
 }
 
 impl Timing {
     pub(super) fn new(settings: &Settings) -> Self {
-        Self { timeout: settings.election_timeout, flushes: Samples::default(), election: None }
+        Self { timeout: settings.election_timeout, flushes: Samples::default(), elections: VecDeque::new() }
     }
 
     pub(super) fn note_flush(&mut self, took: Duration) {
@@ -74,7 +75,16 @@ impl Timing {
     }
 
     pub(super) fn note_election(&mut self, now: Instant, term: Term) {
-        self.election = Some((term, now));
+        if self.elections.len() == SAMPLES {
+            self.elections.pop_front();
+        }
+        self.elections.push_back((term, now));
+    }
+
+    /// Returns when the election of `term` began, if this is the first answer to it or to any later one.
+    fn take_election(&mut self, term: Term) -> Option<Instant> {
+        let place = self.elections.iter().position(|(asked, _)| *asked == term)?;
+        self.elections.drain(..=place).next_back().map(|(_, began)| began)
     }
 
     fn set(&mut self, timeout: Duration, settings: &Settings) {
@@ -138,9 +148,22 @@ impl Node {
     /// Somebody answered this node's request for votes in `term`, maybe too late to be of use. At most doubles the
     /// timeout: the one who answered may have been away.
     pub(super) fn note_vote_answer(&mut self, now: Instant, term: Term) {
-        let Some((_, began)) = self.timing.election.take_if(|(asked, _)| *asked == term) else { return };
+        let Some(began) = self.timing.take_election(term) else { return };
         let timeout = self.timing.timeout;
         let needed = now.since(began).saturating_mul(2).min(timeout * 2);
         self.timing.set(timeout.max(needed), &self.settings);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_vote_that_arrives_during_a_later_election_is_measured_once() {
+        let mut timing = Timing::new(&Settings::default());
+        (1..=3).for_each(|term| timing.note_election(Instant(term), Term(term)));
+        let began = [2, 2, 1, 3].map(|term| timing.take_election(Term(term)));
+        assert_eq!(began, [Some(Instant(2)), None, None, Some(Instant(3))]);
     }
 }

@@ -222,6 +222,12 @@ impl SickPhase {
         cluster.illness(node).filter(|_| !is_shared).map(|(illness, _)| illness)
     }
 
+    fn is_majority_well(self, cluster: &Cluster) -> bool {
+        let nodes = cluster.setup().nodes;
+        let well = (0..nodes).filter(|node| self.handicap(cluster, *node).is_none()).count();
+        well > nodes / 2
+    }
+
     fn check_member(self, cluster: &Cluster, node: usize, onset: Instant) -> CheckResult {
         let number = node + 1;
         let health = cluster
@@ -229,13 +235,15 @@ impl SickPhase {
             .ok_or_else(|| Broken { rule: "liveness", what: format!("n{number} has ended") })?;
         let unfit = health.remedies.unfit;
         let gap = cluster.now().since(health.read_at.min(health.written_at).max(onset));
+        // If every majority has a sick member, an election and each commit after it wait for that one.
+        let gap_max = if self.is_majority_well(cluster) { SERVICE_GAP_MAX } else { SERVICE_GAP_MAX * 2 };
         if self.handicap(cluster, node).is_some() {
-            return demand(gap <= SERVICE_GAP_MAX || unfit.is_some(), "a ready member serves", || {
+            return demand(gap <= gap_max || unfit.is_some(), "a ready member serves", || {
                 format!("n{number} is ready, and has not served for {gap:?}")
             });
         }
         demand(unfit.is_none(), "a well member is fit", || format!("n{number} is unready: {unfit:?}"))?;
-        demand(gap <= SERVICE_GAP_MAX, "the others serve", || format!("n{number} has not served for {gap:?}"))
+        demand(gap <= gap_max, "the others serve", || format!("n{number} has not served for {gap:?}"))
     }
 
     fn check_leadership(self, cluster: &Cluster, onset: Instant, elections: usize) -> CheckResult {
@@ -256,12 +264,10 @@ impl SickPhase {
             })?;
         }
         let Some(leader) = cluster.leader() else { return Ok(()) };
-        let nodes = cluster.setup().nodes;
-        let well = (0..nodes).filter(|node| self.handicap(cluster, *node).is_none()).count();
         let deadline = match self.handicap(cluster, leader) {
             Some(illness) if illness.is_stall() => STALL_DEADLINE,
             // Slowness is measured against a majority.
-            Some(_) if well > nodes / 2 => SLOW_DEADLINE,
+            Some(_) if self.is_majority_well(cluster) => SLOW_DEADLINE,
             _ => return Ok(()),
         };
         demand(cluster.now().since(onset) <= deadline, "a sick leader is replaced", || {
