@@ -67,7 +67,8 @@ need_cluster() {
         # An idle cluster takes CPU time from the other suites, so each suite starts its own. A killed run may have left one.
         trap '"$provider" down' EXIT
         "$provider" down
-        variables=$("$provider" up) && eval "$variables" || return
+        # Kubelets on one machine race for the socket of device plugins, and the loser exits. A second `up` starts only that one.
+        variables=$("$provider" up || "$provider" up) && eval "$variables" || return
     fi
     export KUBERAFT_E2E_IMAGE=localhost/kuberaft:$suite
     kubectl get nodes && "${make_image:-pack_program}" "$work/image.tar" "$KUBERAFT_E2E_IMAGE" && "$provider" load "$work/image.tar"
