@@ -149,6 +149,11 @@ pub struct Partial {
 }
 
 impl Partial {
+    pub(crate) fn clear(&mut self) -> Result<(), StoreError> {
+        let cleared = self.file.set_len(0).and_then(|()| std::io::Seek::rewind(&mut self.file));
+        cleared.map_err(|error| StoreError::file("write", &self.path, error))
+    }
+
     /// Between the name that the file is to have and what tells writers apart.
     pub(crate) const MARK: &str = ".partial-";
 

@@ -109,7 +109,7 @@ pub async fn prune(
     pruned.await.map_err(|error| SaveError::NotPruned { saved: saved.path.clone(), error })
 }
 
-/// Writes the snapshot of the first endpoint that provides one to `sink`. If this fails or is cancelled, call
+/// Writes the snapshot of the first endpoint that provides a whole one to `sink`. If this fails or is cancelled, call
 /// [`SnapshotSink::abort`].
 ///
 /// # Errors
@@ -121,7 +121,7 @@ pub async fn download(
     keyring: &Keyring,
     observer: &dyn ArchiveObserver,
 ) -> Result<(), SaveError> {
-    let mut refusals = Vec::new();
+    let (mut refusals, mut broken) = (Vec::new(), None);
     for endpoint in &access.endpoints {
         match tokio::time::timeout(
             access.timeout + REFUSAL_TIME,
@@ -131,13 +131,20 @@ pub async fn download(
         {
             Ok(Ok((body, bytes))) => {
                 let timeout = access.timeout.max(PIECE_TIMEOUT_MIN);
-                return receive(body, bytes, sink, keyring.sealer(), timeout, observer).await;
+                match receive(body, bytes, sink, keyring.sealer(), timeout, observer).await {
+                    Err(error @ (SaveError::Broken(_) | SaveError::Stalled(_)))
+                        if sink.start_over(observer).await? =>
+                    {
+                        broken = Some(error)
+                    }
+                    received => return received,
+                }
             }
             Ok(Err(error)) => refusals.push((endpoint.clone(), SnapshotRefusal::Client(error))),
             Err(_) => refusals.push((endpoint.clone(), SnapshotRefusal::Timeout(access.timeout))),
         }
     }
-    Err(SaveError::NoNode(refusals))
+    Err(broken.unwrap_or(SaveError::NoNode(refusals)))
 }
 
 /// Returns the snapshot, and about how many bytes it has.

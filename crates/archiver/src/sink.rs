@@ -97,6 +97,19 @@ impl SnapshotSink {
         }
     }
 
+    /// Discards what was written. Returns false if that has already been passed on.
+    pub(crate) async fn start_over(&mut self, observer: &dyn ArchiveObserver) -> Result<bool, StoreError> {
+        match self {
+            Self::Replaces(partial) => partial.clear()?,
+            Self::Streams(_) => return Ok(false),
+            Self::Uploads(upload) => {
+                let new = Self::on(&Shelf::Bucket(upload.bucket.clone()))?;
+                std::mem::replace(self, new).abort(observer).await;
+            }
+        }
+        Ok(true)
+    }
+
     /// Cleans up after a failure.
     pub async fn abort(self, observer: &dyn ArchiveObserver) {
         if let Self::Uploads(upload) = self

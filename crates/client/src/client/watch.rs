@@ -58,6 +58,8 @@ impl KeyWatch {
             };
             let Some(event) = events.next().await else {
                 self.events = None;
+                // The same member would break off at the same value again.
+                self.cluster.move_on(&mut 0, Instant::now() + self.cluster.timeout()).await;
                 continue;
             };
             self.through = event.id.map(Revision).or(self.through);
