@@ -30,7 +30,7 @@ const SETTLE_KUBE: Duration = Duration::from_mins(10);
 
 const HELP: &str = "\
 A fault is KIND:WHOM. KIND alone targets a random member; WHOM alone uses the first kind.
-  kinds for a local cluster:     kill, stop, pause, slow, cut, cut-out, cut-in, refuse, wipe
+  kinds for a local cluster:     kill, stop, pause, slow, cut, cut-out, cut-in, refuse, wipe, corrupt
   kinds in Kubernetes (--kube):  delete, force, wipe, and each --command
   whom:                          leader, follower, random, two, all
 
@@ -56,7 +56,7 @@ pub(super) struct StrikeFlags {
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..=100_000))]
     rounds: Option<u32>,
 
-    /// Faults to inject [default: all but slow; in Kubernetes, all that lose no volume]
+    /// Faults to inject [default: all but slow and corrupt; in Kubernetes, all that lose no volume]
     ///
     /// Every fault runs once before any is repeated.
     #[arg(long, value_name = "FAULT,…", value_parser = list(str::parse::<String>))]

@@ -24,7 +24,7 @@ use crate::local::{LocalError, LocalNode, NodeProcess, STOP_TIMEOUT, reserve_por
 use crate::tls::Connector;
 
 /// What can be done to it. The first is what is done to whom alone is named.
-pub const KINDS: [StrikeKind; 9] = [
+pub const KINDS: [StrikeKind; 10] = [
     StrikeKind::Kill,
     StrikeKind::Stop,
     StrikeKind::Pause,
@@ -34,6 +34,7 @@ pub const KINDS: [StrikeKind; 9] = [
     StrikeKind::Cut(Direction::In),
     StrikeKind::Refuse,
     StrikeKind::Wipe,
+    StrikeKind::Corrupt,
 ];
 
 /// What is done unless told otherwise.
@@ -121,6 +122,7 @@ pub struct DevCluster {
     members: Vec<DevMember>,
     relays: Relays,
     throttle: Option<Throttle>,
+    corruptions: usize,
     folder: DataFolder,
     reach: Arc<dyn Reach>,
     flags: Vec<OsString>,
@@ -181,7 +183,7 @@ impl DevCluster {
         let replace = (!flags.iter().any(is_given)).then(|| REPLACE_AFTER.into());
         let own = std::iter::once("--hide-peer-addr".into()).chain(replace);
         let flags = own.chain(secret).chain(flags).collect();
-        let mut cluster = Self { throttle: None, members, relays, folder, reach, flags };
+        let mut cluster = Self { throttle: None, corruptions: 0, members, relays, folder, reach, flags };
         cluster.start_those_down()?;
         Ok(cluster)
     }
@@ -317,6 +319,15 @@ impl FaultTarget for DevCluster {
             StrikeKind::Kill => self.kill(victims).await,
             StrikeKind::Stop => self.stop(victims).await?,
             StrikeKind::Wipe => self.wipe(victims).await?,
+            StrikeKind::Corrupt => {
+                self.kill(victims).await;
+                let turn = self.corruptions;
+                self.corruptions += 1;
+                for path in self.struck(victims).map(|member| member.node.data.clone()) {
+                    super::corrupt::corrupt(&path, turn)
+                        .map_err(|error| FaultError::Corrupt { path, error })?;
+                }
+            }
             StrikeKind::Pause => self.pause(victims),
             StrikeKind::Slow => {
                 self.pause(victims);

@@ -21,6 +21,8 @@ pub enum StrikeKind {
     Refuse,
     /// Ended at once, its data removed, and started again.
     Wipe,
+    /// Ended at once, a file of its data damaged, and started again.
+    Corrupt,
     /// Its pod is deleted, with the time to stop that it wants.
     Delete,
     /// Its pod is deleted with a grace period of zero.
@@ -76,6 +78,7 @@ impl fmt::Display for StrikeKind {
             Self::Cut(Direction::In) => "cut-in",
             Self::Refuse => "refuse",
             Self::Wipe => "wipe",
+            Self::Corrupt => "corrupt",
             Self::Delete => "delete",
             Self::Force => "force",
             Self::Command(name) => name,
@@ -129,8 +132,8 @@ pub enum PlanError {
         WHOM.map(|(_, name)| name).join(", ")
     )]
     UnknownFault { text: String, kinds: Vec<StrikeKind> },
-    #[error("--faults: wipe:{whom} would destroy a majority of the disks, which no cluster survives")]
-    WipesMajority { whom: &'static str },
+    #[error("--faults: {kind}:{whom} would destroy a majority of the disks, which no cluster survives")]
+    WipesMajority { kind: StrikeKind, whom: &'static str },
 }
 
 /// Whether this names whom a fault strikes.
@@ -152,9 +155,10 @@ pub fn parse(text: &str, kinds: &[StrikeKind]) -> Result<Fault, PlanError> {
     };
     match fault {
         None => Err(PlanError::UnknownFault { text: text.to_owned(), kinds: kinds.to_vec() }),
-        Some(Fault { kind: StrikeKind::Wipe, whom: whom @ (Whom::Two | Whom::All) }) => {
-            Err(PlanError::WipesMajority { whom: whom.name() })
-        }
+        Some(Fault {
+            kind: kind @ (StrikeKind::Wipe | StrikeKind::Corrupt),
+            whom: whom @ (Whom::Two | Whom::All),
+        }) => Err(PlanError::WipesMajority { kind, whom: whom.name() }),
         Some(fault) => Ok(fault),
     }
 }

@@ -17,6 +17,7 @@
 
 #[allow(missing_docs, clippy::missing_errors_doc, reason = "internal")]
 pub(crate) mod control;
+mod corrupt;
 #[allow(missing_docs, reason = "internal")]
 pub(crate) mod dev;
 #[allow(missing_docs, clippy::missing_errors_doc, clippy::must_use_candidate, reason = "internal")]

@@ -284,6 +284,7 @@ impl FaultTarget for KubeCluster {
             | StrikeKind::Stop
             | StrikeKind::Pause
             | StrikeKind::Slow
+            | StrikeKind::Corrupt
             | StrikeKind::Cut(_)
             | StrikeKind::Refuse => Err(FaultError::Unsupported { kind: kind.clone(), target: "pods" }),
         }

@@ -23,6 +23,8 @@ pub enum FaultError {
     Exited { obituary: String },
     #[error("cannot delete {}: {error}", path.display())]
     Wipe { path: PathBuf, error: io::Error },
+    #[error("cannot damage the data in {}: {error}", path.display())]
+    Corrupt { path: PathBuf, error: io::Error },
     #[error("fault `{kind}` is not supported for {target}")]
     Unsupported { kind: StrikeKind, target: &'static str },
     #[error(transparent)]
