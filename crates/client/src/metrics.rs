@@ -100,9 +100,9 @@ metrics! {
     storage_bytes: IntGauge = "kuberaft_storage_bytes", "Size of the log and state files in the data directory";
     storage_free_bytes: IntGauge = "kuberaft_storage_free_bytes", "Free space on the data directory's disk";
     storage_held_bytes: IntGauge = "kuberaft_storage_held_bytes", "Free space that is held for the next rewrite of small rows, in addition to the disk reserve";
-    storage_scrubbed_bytes_total: IntCounter = "kuberaft_storage_scrubbed_bytes_total", "Bytes of older log segments scrubbed for corruption";
-    storage_scrub_end_seconds: IntGauge = "kuberaft_storage_scrub_end_seconds", "Unix time of the last scrub that found all older log segments intact; 0 before the first";
-    storage_damaged_segments: IntGauge = "kuberaft_storage_damaged_segments", "Older log segments found to be corrupt";
+    storage_scrubbed_bytes_total: IntCounter = "kuberaft_storage_scrubbed_bytes_total", "Bytes that the scrub has read";
+    storage_scrub_end_seconds: IntGauge = "kuberaft_storage_scrub_end_seconds", "Unix time of the last scrub that found the log intact; 0 before the first";
+    storage_damaged_segments: IntGauge = "kuberaft_storage_damaged_segments", "Log segments that are damaged, and not dropped yet";
     raft_peer_rtt_seconds: GaugeVec = "kuberaft_raft_peer_rtt_seconds", "Latest heartbeat round-trip time, measured by the leader", ["peer"];
     raft_peer_lag_entries: IntGaugeVec = "kuberaft_raft_peer_lag_entries", "Entries of the leader's log that the peer has not acknowledged", ["peer"];
     raft_peer_send_failures_total: IntCounterVec = "kuberaft_raft_peer_send_failures_total", "Messages dropped before they were sent", ["peer"];
@@ -143,7 +143,7 @@ metrics! {
     storage_value_cache_bytes: IntGauge = "kuberaft_storage_value_cache_bytes", "Memory of the cached large values";
     storage_value_cache_max_bytes: IntGauge = "kuberaft_storage_value_cache_max_bytes", "Limit of that memory: --value-memory";
     storage_value_reads_total: IntCounter = "kuberaft_storage_value_reads_total", "Values that requests read from the disk, because they were not cached";
-    storage_value_read_failures_total: IntCounter = "kuberaft_storage_value_read_failures_total", "Reads of value files that met damage or a disk error, including those of the scrubber";
+    storage_value_read_failures_total: IntCounter = "kuberaft_storage_value_read_failures_total", "Reads of value files that met damage or a disk error, including those of the scrub and those that were repaired";
     kv_history_bytes: IntGauge = "kuberaft_kv_history_bytes", "Bytes of MVCC history";
     kv_history_cuts_total: IntCounterVec = "kuberaft_kv_history_cuts_total", "Compactions of history ahead of its retention, by cause: `quota`, `size` or `disk`", ["cause"];
     kv_compact_revision: IntGauge = "kuberaft_kv_compact_revision", "Oldest revision that can still be read; 0 before the first compaction";
@@ -206,13 +206,15 @@ pub mod internal {
     }
 
     metrics! {
-        /// What all members agree on. It is filled anew for each scrape, and a vector that was not set has no series.
+        /// What outlasts the process, or is computed on demand. It is filled anew for each scrape, and a vector that was not set has no series.
         struct ClusterMetrics;
         elections_total: IntCounterVec = "kuberaft_cluster_elections_total", "Elections won in the whole cluster, by cause; survives restarts", ["cause"];
         election_timestamp_seconds: GaugeVec = "kuberaft_election_timestamp_seconds", "Unix time of each of the cluster's last 16 elections", ["term", "from", "to", "cause"];
         election_leaderless_seconds: GaugeVec = "kuberaft_election_leaderless_seconds", "Time from the old leader's last message to each of those elections", ["term", "from", "to", "cause"];
         health_state: IntGaugeVec = "kuberaft_health_state", "1 for the cluster's state, as this member sees it", ["state"];
         health_finding: IntGaugeVec = "kuberaft_health_finding", "1 for each finding; `subject` is a member's name, or empty for the cluster", ["code", "severity", "subject", "summary"];
+        repairs_total: IntCounterVec = "kuberaft_storage_repairs_total", "Repairs of this member's data, by kind; survives restarts", ["kind"];
+        damaged_values: IntGaugeVec = "kuberaft_storage_damaged_values", "Values and value files that are known to be damaged, and are not repaired yet";
         feature_level: IntGaugeVec = "kuberaft_cluster_feature_level", "The cluster's feature level";
         rollback_possible: IntGaugeVec = "kuberaft_rollback_possible", "1 while the previous version can run in this cluster";
         finalize_timestamp_seconds: IntGaugeVec = "kuberaft_upgrade_finalize_timestamp_seconds", "Unix time at which the upgrade becomes final, while that is scheduled";

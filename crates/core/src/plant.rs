@@ -393,6 +393,12 @@ pub mod internal {
         HandOverToSick,
         /// A slow leader hands over however recent the last transfer is.
         TransfersWithoutPause,
+        /// A value from a peer is used without a look at its digest.
+        UnverifiedPeerValue,
+        /// A member that has lost its log fetches the state and keeps its ID.
+        VoteAfterLostLog,
+        /// A damaged member sets its data aside once it has asked for its removal.
+        SetAsideBeforeRemoval,
     }
 
     impl StatePlant {
@@ -410,7 +416,7 @@ pub mod internal {
     }
 }
 
-const STATE_BUGS: [(StatePlant, &str, &str); 6] = [
+const STATE_BUGS: [(StatePlant, &str, &str); 9] = [
     (
         StatePlant::CollectHistory,
         "collect-history",
@@ -440,6 +446,21 @@ const STATE_BUGS: [(StatePlant, &str, &str); 6] = [
         StatePlant::TransfersWithoutPause,
         "transfers-without-pause",
         "Leaders that are slow from leading hand over without a pause",
+    ),
+    (
+        StatePlant::UnverifiedPeerValue,
+        "unverified-peer-value",
+        "A value from a peer is used without being verified",
+    ),
+    (
+        StatePlant::VoteAfterLostLog,
+        "vote-after-lost-log",
+        "A member that has lost its log votes again under the same ID",
+    ),
+    (
+        StatePlant::SetAsideBeforeRemoval,
+        "set-aside-before-removal",
+        "A damaged member sets its data aside before its removal is committed",
     ),
 ];
 

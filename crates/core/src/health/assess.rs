@@ -25,12 +25,24 @@ pub struct Condition {
     code: String,
     #[serde(default, skip_serializing_if = "String::is_empty")]
     detail: String,
+    /// The member that it is about, if that is not the one that has noticed it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    subject: Option<String>,
 }
 
 impl Condition {
     #[must_use]
     pub fn new(code: FindingCode, detail: &str) -> Self {
-        Self { code: code.as_str().into(), detail: detail.chars().take(DETAIL_CHARS_MAX).collect() }
+        Self {
+            code: code.as_str().into(),
+            detail: detail.chars().take(DETAIL_CHARS_MAX).collect(),
+            subject: None,
+        }
+    }
+
+    #[must_use]
+    pub fn about(self, member: &str) -> Self {
+        Self { subject: Some(member.into()), ..self }
     }
 }
 
@@ -57,6 +69,15 @@ pub struct MemberConditions {
     pub machine: Option<u32>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub archive: Option<ArchiveNews>,
+}
+
+impl MemberConditions {
+    /// Returns whether the member has damage that is not repaired yet.
+    #[must_use]
+    pub fn has_damage(&self) -> bool {
+        let codes = [FindingCode::LogDamaged, FindingCode::StateDamaged, FindingCode::ValueDamaged];
+        self.noticed.iter().any(|noticed| codes.iter().any(|code| code.as_str() == noticed.code))
+    }
 }
 
 /// What is known of a member.
@@ -126,7 +147,10 @@ fn report(
 }
 
 fn finding(condition: &Condition, member: &str) -> Option<Finding> {
-    Some(FindingCode::parse(&condition.code)?.about(member, &condition.detail))
+    Some(
+        FindingCode::parse(&condition.code)?
+            .about(condition.subject.as_deref().unwrap_or(member), &condition.detail),
+    )
 }
 
 impl ClusterPicture<'_> {

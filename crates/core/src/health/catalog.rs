@@ -79,9 +79,12 @@ findings! {
     DiskLow "disk_low" Warning "runbooks/disk-low.md" "The disk is nearly full on {}."
         "No new data is stored there. Enlarge the disk, delete other files, or delete keys and compact.";
     LogDamaged "log_damaged" Warning "runbooks/log-damaged.md" "The log of {} is damaged."
-        "It may not start again. Replace its data while the others are healthy.";
+        "It drops the damaged part, unless repairs are off. Do not restart it before, and check its disk.";
+    StateDamaged "state_damaged" Warning "runbooks/log-damaged.md" "The stored state of {} is damaged."
+        "It writes the state again, unless repairs are off or the disk is full. Check its disk.";
     ValueDamaged "value_damaged" Warning "runbooks/value-damaged.md" "{} has failed to read a value from its disk."
-        "Replace its data while the others are healthy.";
+        "It takes another member's copy if it can. If this lasts, its log names the key and the way out.";
+    RepairBlocked "repair_blocked" Warning "runbooks/repair-blocked.md" "{} is damaged and cannot repair itself." "";
     NearQuota "near_quota" Warning "runbooks/near-quota.md" "The store is near its quota."
         "At the quota, new data is rejected. Delete keys, or raise --quota-bytes on all members.";
     NearMemoryQuota "near_memory_quota" Warning "runbooks/near-quota.md" "The store is near its memory quota."
@@ -101,6 +104,8 @@ findings! {
 
     CertificateExpiring "certificate_expiring" Advice "runbooks/certificate-expiry.md" "A certificate of {} expires within a week."
         "Renew it. The member reloads the files without a restart.";
+    Repaired "repaired" Advice "repair.md" "{} has repaired its data in the last 24 hours."
+        "Check its disk, and delete any data that it has set aside.";
     NoAuthentication "no_authentication" Advice "access.md" "Authentication is disabled."
         "Whoever reaches the client port can read and change every key.";
     NoClientTls "no_client_tls" Advice "tls.md" "Clients connect without TLS."

@@ -17,6 +17,7 @@ mod diagnosis;
 mod hand_over;
 mod monitor;
 mod pause;
+mod repairs;
 mod series;
 #[cfg(test)]
 mod tests;
@@ -26,5 +27,6 @@ mod vitals;
 pub use self::assess::{ArchiveNews, ClusterPicture, Condition, MemberConditions, MemberNews, assess};
 pub use self::catalog::FindingCode;
 pub use self::monitor::{HealthMonitor, HeardVitals, MonitorInput, Remedies};
+pub use self::repairs::{RepairKind, RepairRecord};
 pub use self::timer::{StageSample, StageTimer};
 pub use self::vitals::{Ailment, Stage, Vitals};

@@ -12,8 +12,9 @@ pub use super::record::{LeaseOwner, OwnerRecord, StateRecord};
 pub use super::submission::{SubmitError, SubmitResult};
 pub use super::times::{TimeError, TimeMark, mark_time, revision_at, stored_bytes, time_of_revision};
 pub use super::values::{
-    CacheUsage, Caching, LARGE_VALUE_BYTES, ValueCache, ValueCheck, ValueError, ValueHome, ValueSource,
-    load_rows, whole_records,
+    CacheUsage, Caching, LARGE_VALUE_BYTES, PeerCopy, PeerSearch, Repairs, ValueCache, ValueError,
+    ValueFault, ValueHome, ValueName, ValuePeers, ValueSource, copy_for_peer, load_rows, scrub_rows,
+    whole_records,
 };
 use super::{Answer, Command, MigratedState, Model, Store, Submission, View};
 #[cfg_attr(clippy, expect(deprecated))]

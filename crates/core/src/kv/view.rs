@@ -157,6 +157,13 @@ impl View {
         self.history.row_at(newest, at).filter(|row| !row.is_deletion())
     }
 
+    /// The row that a key got at `revision`, if it is still kept, be it only as a previous value.
+    pub(super) fn row_of(&self, key: &[u8], revision: RowRevision) -> Option<&Row> {
+        let is_wanted = |row: &&Row| row.revision() == revision && row.key() == key;
+        let change = self.history.iter_from(revision).next().map(RowChange::row);
+        change.filter(is_wanted).or_else(|| self.row_at(self.keys.get(key)?, revision.main).filter(is_wanted))
+    }
+
     /// All changes from a revision on, in order. Those of one revision belong together.
     ///
     /// # Errors

@@ -23,6 +23,7 @@ mod new_member;
 mod reconcile;
 mod refounding;
 mod removal;
+mod repair;
 mod reservation;
 pub mod rollout;
 mod senders;
@@ -61,8 +62,11 @@ pub use workload::{MemberHealth, Pod, Workload, is_majority_on_one_node};
 /// For the other crates of the workspace. Not part of the API.
 #[doc(hidden)]
 pub mod internal {
+    pub use super::repair::{Loss, RepairAction, RepairCase, RepairGuard, Soundness};
     pub use super::silence::{MemberSilence, SilenceCause};
     pub use super::testimony::{Lineage, LogSummary, Testimony};
-    pub use super::verdict::{LeaderCheck, Verdict, on_answer, on_call, on_list, on_start};
+    pub use super::verdict::{
+        LeaderCheck, Verdict, awaited_at_start, is_bystander, on_answer, on_call, on_list, on_start,
+    };
     pub use super::voting::{awaits_promotion, replacement};
 }

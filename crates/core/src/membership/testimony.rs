@@ -70,7 +70,7 @@ impl From<Status> for LogSummary {
 
 impl LogSummary {
     /// Returns the term of an entry, if the log has it and it is of one of the latest terms.
-    fn term_at(&self, index: LogIndex) -> Option<Term> {
+    pub(super) fn term_at(&self, index: LogIndex) -> Option<Term> {
         let run = self.terms.iter().rfind(|run| run.index <= index).filter(|_| index <= self.last);
         run.map(|run| run.term)
     }

@@ -2,7 +2,7 @@
 //!
 //! | the directory | proof | verdict |
 //! | --- | --- | --- |
-//! | is of a cluster that was recovered or restored elsewhere | the successor, at an address that this node knows | stop |
+//! | is of a cluster that was recovered or restored elsewhere | the successor, at the address of a member | stop |
 //! | was empty, and founded a cluster in a member's place | that member's cluster calls | rejoin |
 //! | is a copy from when it was the only voter | a member that has committed more | rejoin |
 //! | is a copy from before its first entry, and knows nobody | a member that counts it as a voter calls | rejoin |
@@ -55,6 +55,32 @@ pub fn on_start(own: &Testimony, answers: &[Testimony]) -> Result<Caution, Verdi
         }
     }
     on_fork(own, answers, log.term).map_or(Ok(caution), Err)
+}
+
+/// Returns the listed nodes of which one must respond before `own` starts. A sole voter would serve at once, but its directory may be
+/// a copy from before they joined.
+#[must_use]
+pub fn awaited_at_start<'a>(own: &'a Testimony, list: &'a InitialCluster) -> Vec<&'a str> {
+    // After a recovery or a removal, the list may well name nodes that are gone for good.
+    let Some(log) = own.log.as_ref().filter(|log| log.has_sole_voter(own.node_id) && own.has_no_past())
+    else {
+        return Vec::new();
+    };
+    let never_votes = |name: &str| {
+        log.configuration.learners.values().any(|learner| learner.stays_learner && learner.name == name)
+    };
+    list.others(&own.name).map(|listed| listed.name.as_str()).filter(|name| !never_votes(name)).collect()
+}
+
+/// Returns whether `answer`, from the address of the node `asked`, is of a copy of this cluster that takes no member's place. Lists
+/// outlive members, and a removed member's machine is a likely place for a restore drill.
+#[must_use]
+pub fn is_bystander(own: &Testimony, asked: &str, answer: &Testimony) -> bool {
+    let Some(log) = own.log.as_ref().filter(|_| answer.succeeds(own)) else { return false };
+    let members = log.configuration.members();
+    // A copy from before the cluster grew knows its later members only from the list.
+    let knows_members = members.len() > 1 || !log.configuration.removed.is_empty();
+    knows_members && members.values().all(|member| member.name != asked)
 }
 
 /// Returns the log of `peer`, if it says anything about the cluster of `own`.
@@ -168,11 +194,11 @@ pub fn on_list(
     answers: &BTreeMap<String, HelloAnswer>,
     known: &BTreeMap<String, Testimony>,
 ) -> Astray {
-    // These will stop or rejoin, and have no say meanwhile.
+    // These will stop or rejoin, or are mere copies, and have no say.
     let must_give_way = |name: &String, answer: &HelloAnswer| {
         let testimony = known.get(name).filter(|other| answer.cluster_id == Some(other.cluster_id));
         answer.cluster_id.is_some_and(|id| own.lineage.predecessors.contains(&id))
-            || testimony.is_some_and(|other| own.succeeds(other))
+            || testimony.is_some_and(|other| own.succeeds(other) || is_bystander(own, name, other))
     };
     let mut answers = answers.clone();
     answers.retain(|name, answer| !must_give_way(name, answer));

@@ -69,9 +69,11 @@ impl Raft {
                 }
             }
         }
-        let unwanted = limits.trailing.max(forced).min(spared);
+        let damaged = node.room.disk.damaged_through;
+        let unwanted = limits.trailing.max(forced).min(spared).max(damaged);
         let through = node.settings.rules.may_drop_through(&node.log, node.covered, unwanted);
-        let is_pressing = node.is_space_low() || node.room.disk.surplus_through.max(forced) > before;
+        let is_pressing =
+            node.is_space_low() || node.room.disk.surplus_through.max(forced).max(damaged) > before;
         let step = if is_pressing { 1 } else { (node.settings.trailing_entries / STEPS).max(1) };
         if through.0 < before.0.saturating_add(step) {
             return;

@@ -463,8 +463,12 @@ impl Leading<'_> {
         // Late: the follower was removed, or what was sent to it was lost and it is probed, before the disk answered.
         let Some(progress) = progress.get_mut(&peer) else { return };
         let Flow::Replicate(window) = &mut progress.flow else { return };
+        // A read that has failed is repeated after the next heartbeat, and not in a loop.
+        let has_failed = entries.is_empty();
         window.read_ahead.on_loaded(entries);
-        send_waiting(&outgoing, peer, progress, out);
+        if !has_failed {
+            send_waiting(&outgoing, peer, progress, out);
+        }
     }
 }
 

@@ -48,6 +48,8 @@ pub struct DiskRoom {
     pub surplus_through: LogIndex,
     /// The entries up to here are in closed segments. Dropping later ones frees nothing.
     pub closed_through: LogIndex,
+    /// The entries up to here share a segment with damage, and go as soon as a checkpoint covers them.
+    pub damaged_through: LogIndex,
     /// Members whose disks are low, as far as this node knows.
     pub low_peers: BTreeSet<NodeId>,
     /// Members that lead only if no other can. This node may be one.
@@ -65,6 +67,7 @@ impl Default for DiskRoom {
             is_short: false,
             surplus_through: LogIndex(0),
             closed_through: LogIndex(0),
+            damaged_through: LogIndex(0),
             low_peers: BTreeSet::new(),
             sick: BTreeSet::new(),
             stalled: BTreeSet::new(),

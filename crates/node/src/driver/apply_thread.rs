@@ -9,13 +9,14 @@ use tokio::sync::watch;
 use super::checkpoint::ChangesIn;
 use super::core_thread::CoreSender;
 use super::messages::{Callers, Completion};
+use super::repair_thread::GIVE_UP_DISK_AFTER;
 use super::shutdown::ReplicaFailure;
 use super::snapshots::SendSnapshot;
 use super::space_thread::SharedRoom;
 use super::stamps::Stamps;
 use super::unix_ms;
 use crate::kv::View;
-use crate::kv::internal::StateRecord;
+use crate::kv::internal::{PeerSearch, StateRecord, ValueError, ValueFault};
 use crate::metrics::{Metrics, MutexMeter};
 use crate::raft::ApplyInput;
 use crate::replica::archive::StateStamp;
@@ -30,6 +31,8 @@ const IDLE_AFTER: Duration = Duration::from_millis(5);
 
 /// etcd's default for a slow apply.
 const SLOW_APPLY: Duration = Duration::from_millis(100);
+
+const VALUE_RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
 pub(super) struct ApplyQueues {
     pub(super) jobs: Receiver<ApplyJob<Callers>>,
@@ -152,10 +155,35 @@ fn stamp(apply: &Apply) -> StateStamp {
     }
 }
 
+/// Applies a batch, and waits for a value as long as the disk or a peer may yet supply it. Returns false if the replica stops first.
+fn apply_patiently(
+    apply: &mut Apply,
+    mut inputs: Vec<ApplyInput>,
+    out: &mut BatchOutput,
+    (stop, beat): (&crossbeam_channel::Receiver<()>, &Beat),
+) -> Result<bool, ApplyError> {
+    let mut first_failure = None;
+    while let Err(failure) = apply.apply_batch(inputs, out) {
+        let failing_for = first_failure.get_or_insert_with(Instant::now).elapsed();
+        let may_pass = |(error, _): &(ValueError, _)| {
+            error.search == PeerSearch::Unanswered
+                || (error.fault == ValueFault::Disk && failing_for < GIVE_UP_DISK_AFTER)
+        };
+        inputs = apply.take_interrupted().filter(may_pass).ok_or(failure)?.1;
+        // A restart would not help.
+        beat.waits();
+        if stop.recv_timeout(VALUE_RETRY_INTERVAL).is_err_and(|error| error.is_disconnected()) {
+            return Ok(false);
+        }
+    }
+    Ok(true)
+}
+
 /// Runs until the core drops the queue, or until an entry cannot be applied.
 pub(super) fn run(
     mut apply: Apply,
     queues: ApplyQueues,
+    stop: &crossbeam_channel::Receiver<()>,
     send_snapshot: &SendSnapshot,
     metrics: &Metrics,
     beat: &Beat,
@@ -181,8 +209,11 @@ pub(super) fn run(
         }
         let (mut out, is_tick) = (BatchOutput::default(), job.inputs.is_empty());
         let held = (!loads).then(|| meter.hold(()));
-        let applied = timer.time(|| apply.apply_batch(job.inputs, &mut out), |_| has_entries);
-        applied.map_err(ApplyError::into_cause::<ReplicaFailure>)?;
+        let applied =
+            timer.time(|| apply_patiently(&mut apply, job.inputs, &mut out, (stop, beat)), |_| has_entries);
+        if !applied.map_err(ApplyError::into_cause::<ReplicaFailure>)? {
+            return Ok(());
+        }
         drop(held);
         if loads {
             tracing::info!(keys = apply.store().len(), took = ?started.elapsed(), "loaded a snapshot");

@@ -238,11 +238,15 @@ impl Handle {
         self.stale_snapshot(timeout).await
     }
 
-    /// A snapshot of whatever this node has applied.
-    pub(crate) async fn stale_snapshot(&self, timeout: Duration) -> Result<Save, Refusal> {
+    pub(crate) async fn cut(&self, timeout: Duration) -> Result<crate::replica::snapshot::Cut, Refusal> {
         let (reply, answer) = oneshot::channel();
         self.ask(Request::Cut { reply })?;
-        let cut = await_answer(answer, timeout).await?;
+        await_answer(answer, timeout).await
+    }
+
+    /// A snapshot of whatever this node has applied.
+    pub(crate) async fn stale_snapshot(&self, timeout: Duration) -> Result<Save, Refusal> {
+        let cut = self.cut(timeout).await?;
         let ReplicaStatus { cluster_id, node_id, .. } = self.status();
         let id = getrandom::u64().unwrap_or(clock::now().0);
         let taken = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();

@@ -9,6 +9,7 @@ use tokio::sync::watch;
 use super::apply_thread::{self, ApplyQueues};
 use super::core_thread::{self, CoreQueues, CoreTurns, SharedCore};
 use super::handle::ReplicaFeeds;
+use super::repair_thread::{Caretaker, locked};
 use super::samples::Samples;
 use super::shutdown::Threads;
 use super::snapshots::{self, SnapshotInbox};
@@ -17,14 +18,13 @@ use super::{
     DriverSettings, Events, FreeBytes, Handle, Inbox, Outlets, RunningReplica, checkpoint, clock, inbox,
     log_thread, messages, observe, scrub_thread, segments_thread,
 };
-use crate::kv::internal::ValueCache;
 use crate::kv::internal::stored_bytes;
 use crate::metrics::Metrics;
 use crate::replica::Apply;
+use crate::replica::SharedStore;
 use crate::replica::internal::{ReplicaParts, StartSettings, start_replica};
 use crate::replica::recovery::RecoveredReplica;
 use crate::replica::turn::{Credits, LaneLimits};
-use crate::replica::{ReplicaLog, SharedStore};
 use crate::storage::files::{Files, OsFiles};
 use crate::storage::internal::CheckpointStore;
 use crate::storage::state::internal::SledStore;
@@ -91,21 +91,30 @@ fn watch_space(
     Ok(lives)
 }
 
-/// Starts the threads that look after the log and the values; they end once the senders are dropped.
-fn scrub<F: Files, S: CheckpointStore>(
+/// Starts the threads that find and repair damage; they end once the sender is dropped.
+fn take_care<F: Files, S: CheckpointStore>(
     threads: &mut Threads,
-    log: &mut ReplicaLog<F, S>,
     (state, store): (&Arc<Mutex<S>>, &SharedStore),
+    feeds: &ReplicaFeeds,
     settings: &DriverSettings,
     metrics: &Metrics,
-) -> std::io::Result<(Option<Arc<ValueCache>>, impl Send + use<F, S>)> {
-    let (cache, interval) =
-        (state.lock().unwrap_or_else(PoisonError::into_inner).value_cache(), settings.log_scrub_interval);
-    let values = cache
-        .clone()
-        .map(|cache| super::values_thread::start(threads, store.clone(), cache, interval))
-        .transpose()?;
-    Ok((cache, (values, scrub_thread::start(threads, log.wal().scrub(), state, interval, metrics)?)))
+) -> std::io::Result<(Arc<Caretaker<F, S>>, Sender<()>)> {
+    let (lives, stop) = bounded(0);
+    let care = Arc::new(Caretaker {
+        state: Arc::clone(state),
+        store: store.clone(),
+        cache: feeds.cache.clone().unwrap_or_default(),
+        room: feeds.room.clone(),
+        metrics: metrics.clone(),
+        scrub_interval: settings.log_scrub_interval,
+        stop,
+        segments: Mutex::default(),
+        log_failures: Mutex::default(),
+    });
+    let (scrubs, repairs) = (Arc::clone(&care), Arc::clone(&care));
+    threads.spawn("scrub", move |_| scrub_thread::run(&scrubs))?;
+    threads.spawn("repair", move |_| repairs.keep_repairing())?;
+    Ok((care, lives))
 }
 
 /// Makes the queues, has `connect` give them to clients and peers, and starts the threads.
@@ -117,7 +126,7 @@ pub(crate) fn launch<F: Files, S: CheckpointStore>(
 ) -> std::io::Result<(Handle, RunningReplica)> {
     let (begin, start) = (clock::now(), start_settings(settings, lanes));
     let (credits, (requests_in, requests)) = (start.credits, bounded(settings.request_queue));
-    let ReplicaParts { dispatcher, mut log, apply, checkpointer, receiving, store, state, shelf } =
+    let ReplicaParts { dispatcher, log, apply, checkpointer, receiving, store, state, shelf } =
         start_replica(replica, start, begin);
     let (messages_in, messages) = bounded(settings.message_queue);
     // One for each job on its way; the log's thread may add one more when it fails, the segments' one now and then.
@@ -145,11 +154,12 @@ pub(crate) fn launch<F: Files, S: CheckpointStore>(
     let waiting = inbox::InboxBudget::new(settings.message_queue_bytes);
     let inbox = Inbox::new(shared.sender(messages_in), waiting, done_in.clone(), snapshots.clone());
     let (revision, revisions) = watch::channel(apply.checkpoint().revision);
-    let (cache, scrub_lives) = scrub(&mut threads, &mut log, (&state, &store), settings, &metrics)?;
+    let cache = locked(&state).value_cache();
     let feeds =
         ReplicaFeeds { cache, events: events.clone(), samples: samples.clone(), ..ReplicaFeeds::default() };
     let (stamps, room, reserve_bytes) =
         (feeds.stamps.clone(), feeds.room.clone(), settings.disk_reserve_bytes);
+    let (care, care_lives) = take_care(&mut threads, (&state, &store), &feeds, settings, &metrics)?;
     let to_core = shared.sender(requests_in.clone());
     let handle = Handle::new(to_core, store, revisions, Arc::clone(&status), feeds, &metrics);
     let Outlets { send, send_snapshot, on_configuration } = connect(&handle, &inbox);
@@ -166,18 +176,17 @@ pub(crate) fn launch<F: Files, S: CheckpointStore>(
     let waiting = metrics.queue_length.with_label_values(&["segments"]);
     threads.spawn("segments", move |_| segments_thread::run(&segments, &waiting))?;
     threads.spawn("apply", {
-        let (metrics, done) = (metrics.clone(), shared.sender(done_in.clone()));
+        let (metrics, done, stop) = (metrics.clone(), shared.sender(done_in.clone()), care.stop.clone());
         let queues =
             ApplyQueues { jobs: apply_jobs, done, changes: changes_in, revision, stamps, room: room.clone() };
-        move |beat| apply_thread::run(apply, queues, &send_snapshot, &metrics, beat)
+        move |beat| apply_thread::run(apply, queues, &stop, &send_snapshot, &metrics, beat)
     })?;
     threads.spawn("log", {
-        let (send, metrics, done) = (Arc::clone(&send), metrics.clone(), shared.sender(done_in));
-        let room = room.clone();
+        let (send, done) = (Arc::clone(&send), shared.sender(done_in));
         move |beat| {
             time_slice::shorten();
-            let _ends_others = (scrub_lives, space_lives);
-            log_thread::run((log, reserve_bytes, room), &log_jobs, &done, &segments_in, &send, &metrics, beat)
+            let _ends_others = (care_lives, space_lives);
+            log_thread::run((log, reserve_bytes), &log_jobs, &done, &segments_in, &send, &care, beat)
         }
     })?;
     threads.spawn("core", {

@@ -1,8 +1,7 @@
 //! The log's thread: group commit. Everything that waits is written and flushed at once.
 
 use std::iter::once;
-use std::sync::Arc;
-use std::sync::mpsc::Receiver;
+use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::Instant;
 
 use crossbeam_channel::Sender;
@@ -11,12 +10,12 @@ use kuberaft_core::internal::Stage;
 use super::Send;
 use super::checkpoint::SizeGauge;
 use super::core_thread::CoreSender;
-use super::messages::{Completion, LogJob, SegmentJob};
+use super::messages::{Completion, LogJob, LogRead, SegmentJob};
+use super::repair_thread::{Caretaker, ROUND_INTERVAL};
 use super::shutdown::ReplicaFailure;
-use super::space_thread::SharedRoom;
-use crate::metrics::{IntGauge, Metrics};
+use crate::metrics::IntGauge;
 use crate::raft::Event;
-use crate::replica::internal::log_surplus;
+use crate::replica::internal::{log_surplus, note_log_failure};
 use crate::replica::{LogOutput, ReplicaLog};
 use crate::storage::files::Files;
 use crate::storage::internal::CheckpointStore;
@@ -24,22 +23,31 @@ use crate::supervision::Beat;
 
 /// Runs until the core drops the queue, or until the disk fails.
 pub(super) fn run<F: Files, S: CheckpointStore>(
-    (mut log, reserve_bytes, room): (ReplicaLog<F, S>, u64, SharedRoom),
+    (mut log, reserve_bytes): (ReplicaLog<F, S>, u64),
     jobs: &Receiver<LogJob>,
     done: &CoreSender<Completion>,
     segments: &Sender<SegmentJob<F>>,
     send: &Send,
-    metrics: &Metrics,
+    care: &Caretaker<F, S>,
     beat: &Beat,
 ) -> Result<(), ReplicaFailure> {
-    let send = Arc::clone(send);
+    let Caretaker { metrics, room, .. } = care;
     let waiting = metrics.queue_length.with_label_values(&["segments"]);
-    hand_out(&mut log, segments, &waiting);
     let mut size_bytes = SizeGauge::new(&metrics.storage_bytes);
-    size_bytes.set(log.wal().size_bytes());
-    let mut surplus = None;
+    let (mut surplus, mut tend_at) = (None, Instant::now());
     let timer = &room.timers()[Stage::Log];
-    while let Ok(first) = jobs.recv() {
+    loop {
+        if Instant::now() >= tend_at {
+            tend_at = Instant::now() + ROUND_INTERVAL;
+            timer.time(|| care.tend_log(&mut log), |_| false)?;
+        }
+        size_bytes.set(log.wal().size_bytes());
+        hand_out(&mut log, segments, &waiting);
+        let first = match jobs.recv_timeout(ROUND_INTERVAL) {
+            Ok(first) => first,
+            Err(RecvTimeoutError::Timeout) => continue,
+            Err(RecvTimeoutError::Disconnected) => return Ok(()),
+        };
         let (mut inputs, mut reads, mut count) = (Vec::new(), Vec::new(), 0);
         for job in once(first).chain(jobs.try_iter()) {
             count += 1;
@@ -73,11 +81,7 @@ pub(super) fn run<F: Files, S: CheckpointStore>(
         }
         beat.works(Instant::now());
         for read in reads.into_iter().filter(|read| !read.reply.is_closed()) {
-            match timer.time(|| log.page(read.from, read.entries_max), |_| false) {
-                // Who asked may have gone.
-                Ok(page) => drop(read.reply.send(Ok(page))),
-                Err(error) => tracing::warn!(%error, "cannot read log entries for display"),
-            }
+            timer.time(|| show_page(&mut log, read), |()| false);
         }
         let found = log_surplus(&log);
         if surplus.replace(found) != Some(found) {
@@ -92,12 +96,20 @@ pub(super) fn run<F: Files, S: CheckpointStore>(
         if done.send(Completion::Log { jobs: count, events }).is_err() {
             return Ok(());
         }
-        size_bytes.set(log.wal().size_bytes());
-        hand_out(&mut log, segments, &waiting);
         beat.waits();
         log.wal().trim_cache();
     }
-    Ok(())
+}
+
+fn show_page<F: Files, S: CheckpointStore>(log: &mut ReplicaLog<F, S>, read: LogRead) {
+    match log.page(read.from, read.entries_max) {
+        // Who asked may have gone.
+        Ok(page) => drop(read.reply.send(Ok(page))),
+        Err(error) => {
+            tracing::warn!(%error, "cannot read log entries for display");
+            note_log_failure(log, &error);
+        }
+    }
 }
 
 /// Hands out the work of the segments thread, if there is some and that thread is free; otherwise later.

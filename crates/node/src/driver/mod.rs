@@ -30,6 +30,7 @@ mod log_thread;
 mod memory_replica;
 mod messages;
 mod observe;
+mod repair_thread;
 mod samples;
 mod scrub_thread;
 mod segments_thread;
@@ -38,7 +39,7 @@ mod snapshots;
 mod space_thread;
 mod stages;
 mod stamps;
-mod values_thread;
+mod value_cache;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -75,6 +76,7 @@ pub mod internal {
     pub use super::inbox::note_refused;
     pub(crate) use super::launch::launch;
     pub use super::launch::{ReplicaHost, launch_on_disk};
+    pub use super::repair_thread::{log_summary, repairs_of};
     pub use super::space_thread::set_low_peers;
     pub use super::stages::{sample_stages, set_sick_members};
     pub(crate) use crate::raft::internal::ElectionCause;
@@ -93,7 +95,7 @@ pub struct DriverSettings {
     pub checkpoint_interval: Duration,
     /// With less free space on the data directory's disk the node takes no entries; in bytes, 0: never.
     pub disk_reserve_bytes: u64,
-    /// Time between two times that the log's older segments are read again; zero: never.
+    /// Time between two scrubs of the stored data; zero: never.
     pub log_scrub_interval: Duration,
 }
 

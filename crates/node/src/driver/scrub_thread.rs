@@ -1,119 +1,277 @@
-//! The thread that reads the log's older segments again, slowly.
-//!
-//! Damage that the state covers does not end the node: it serves and votes without that segment, and a second damaged
-//! member at the same time must not cost the cluster its majority. It is reported until the segment is gone, since
-//! neither a start nor a follower that lags can do without it. Damage that the state does not cover ends the node.
+//! The thread that reads all stored data again, slowly, so that damage is repaired while the other copies are still good.
 
-use std::io;
 use std::ops::ControlFlow;
-use std::sync::{Arc, Mutex, PoisonError};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
 
-use crossbeam_channel::{Receiver, RecvTimeoutError, Sender, bounded};
-
-use super::shutdown::{ReplicaFailure, Threads};
-use crate::metrics::Metrics;
+use super::repair_thread::{Caretaker, GIVE_UP_DISK_AFTER, GIVE_UP_FILE_AFTER, ROUND_INTERVAL, locked};
+use super::shutdown::ReplicaFailure;
+use super::{unix_ms, value_cache};
+use crate::kv::Row;
+use crate::kv::internal::scrub_rows;
 use crate::storage::StorageError;
+use crate::storage::data_dir::internal::ScrubPlace;
 use crate::storage::files::Files;
 use crate::storage::internal::CheckpointStore;
-use crate::storage::wal::{DamagedSegment, Scrub};
+use crate::storage::state::internal::{SledPart, scrub_sled, with_sled};
+use crate::storage::wal::Pacer;
+use crate::time_slice;
 use crate::types::LogIndex;
 
-/// Most bytes that are read in a second.
-const BYTES_PER_SECOND: u32 = 4 << 20;
+/// Bytes per second: usually, and after a read has met damage.
+const CALM_RATE: u64 = 4 << 20;
+const ALARMED_RATE: u64 = 64 << 20;
+/// A value that stays damaged must not keep the scrub running.
+const ALARM_INTERVAL: Duration = Duration::from_hours(1);
+const SAVE_INTERVAL: Duration = Duration::from_secs(2);
+/// Values are read so many bytes at a time. Their stubs are taken in larger lots, since that sorts all rows, but not all at once,
+/// since a stub keeps a collected file on the disk.
+const READ_BYTES: usize = 1 << 20;
+const LOT_BYTES: usize = 256 << 20;
 
-pub(super) fn pause_for(bytes: usize) -> Duration {
-    Duration::from_secs(1) * u32::try_from(bytes).unwrap_or(u32::MAX) / BYTES_PER_SECOND
+struct Scrubber<'a, F, S> {
+    care: &'a Caretaker<F, S>,
+    directory: Option<PathBuf>,
+    place: ScrubPlace,
+    saved_at: Instant,
+    rate: u64,
+    /// Since when each pass has had a file that it could not read, and whether this one has.
+    failing_since: Option<Instant>,
+    has_failed: bool,
+    is_log_intact: bool,
 }
 
-/// Starts the thread; it ends once what is returned is dropped.
-pub(super) fn start<F: Files, S: CheckpointStore + 'static>(
-    threads: &mut Threads,
-    scrub: Scrub<F>,
-    state: &Arc<Mutex<S>>,
-    interval: Duration,
-    metrics: &Metrics,
-) -> io::Result<Sender<()>> {
-    let (lives, stop) = bounded(0);
-    let (state, metrics) = (Arc::clone(state), metrics.clone());
-    threads.spawn("scrub", move |_| run(&scrub, &state, interval, &stop, &metrics))?;
-    Ok(lives)
-}
-
-/// Reads all closed segments once in each `interval`, until the other side of `stop` is gone.
-fn run<F: Files, S: CheckpointStore>(
-    scrub: &Scrub<F>,
-    state: &Mutex<S>,
-    interval: Duration,
-    stop: &Receiver<()>,
-    metrics: &Metrics,
-) -> Result<(), ReplicaFailure> {
-    let waits = |time| stop.recv_timeout(time) == Err(RecvTimeoutError::Timeout);
-    if interval.is_zero() {
-        // Only for its end.
-        let _ = stop.recv();
+pub(super) fn run<F: Files, S: CheckpointStore>(care: &Caretaker<F, S>) -> Result<(), ReplicaFailure> {
+    time_slice::lengthen();
+    value_cache::warm(care.view(), &care.cache, &|time| care.waits(time));
+    if care.scrub_interval.is_zero() {
+        let _ = care.stop.recv();
         return Ok(());
     }
-    while waits(interval) {
-        let mut pace = |bytes: usize| {
-            metrics.storage_scrubbed_bytes_total.inc_by(bytes as u64);
-            if waits(pause_for(bytes)) { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
-        };
-        match scrub.pass(&mut pace) {
-            Ok(None) => return Ok(()),
-            Ok(Some(damaged)) => {
-                let covered = state.lock().unwrap_or_else(PoisonError::into_inner).checkpoint().applied.index;
-                report(damaged, covered, metrics)?;
-            }
-            Err(error) => tracing::warn!(%error, "cannot scrub older log segments"),
-        }
-    }
-    Ok(())
+    let directory = with_sled(&care.state, |sled| sled.directory());
+    let place = directory.as_deref().map(ScrubPlace::read).unwrap_or_default();
+    let mut scrubber = Scrubber {
+        care,
+        directory,
+        place,
+        saved_at: Instant::now(),
+        rate: CALM_RATE,
+        failing_since: None,
+        has_failed: false,
+        is_log_intact: true,
+    };
+    Ok(scrubber.keep_scrubbing()?)
 }
 
-fn report(damaged: Vec<DamagedSegment>, covered: LogIndex, metrics: &Metrics) -> Result<(), ReplicaFailure> {
-    let count = damaged.len();
-    metrics.storage_damaged_segments.set(i64::try_from(count).unwrap_or(i64::MAX));
-    for DamagedSegment { damage, through } in damaged {
-        if through > covered {
-            return Err(ReplicaFailure::Storage(StorageError::Damaged(damage)));
+/// Without repairs, damage that the state covers does not end the node: a second damaged member must not cost the majority.
+fn ends_node(repairs: bool, closed_through: Option<LogIndex>, covered: LogIndex) -> bool {
+    !repairs && closed_through > Some(covered)
+}
+
+impl<F: Files, S: CheckpointStore> Scrubber<'_, F, S> {
+    fn keep_scrubbing(&mut self) -> Result<(), StorageError> {
+        let Caretaker { cache, metrics, scrub_interval, .. } = self.care;
+        let interval_ms = u64::try_from(scrub_interval.as_millis()).unwrap_or(u64::MAX).max(1);
+        if self.place.began_ms == 0 {
+            self.place.began_ms = unix_ms();
+            self.save();
         }
-        tracing::error!(
-            %damage,
-            "an old segment of the log is damaged. This node keeps running, but cannot restart: while \
-             the others are healthy, stop it, move its data directory aside and let it rejoin"
-        );
+        let (mut failures, mut alarmed_at) = (0, None::<Instant>);
+        loop {
+            metrics.storage_scrub_end_seconds.set(i64::try_from(self.place.clean_ms / 1000).unwrap_or(0));
+            if !self.care.waits(ROUND_INTERVAL.min(*scrub_interval)) {
+                return Ok(());
+            }
+            let is_alarmed = cache.usage().failures > failures
+                && alarmed_at.is_none_or(|at| at.elapsed() > ALARM_INTERVAL);
+            let is_due = self.place.next.is_some()
+                || unix_ms().abs_diff(self.place.began_ms) >= interval_ms
+                || self.failing_since.is_some_and(|since| since.elapsed() >= GIVE_UP_DISK_AFTER);
+            if !(is_due || is_alarmed) || !self.care.has_directory() {
+                continue;
+            }
+            let needed_rate = metrics.storage_bytes.get().unsigned_abs().saturating_mul(2000) / interval_ms;
+            self.rate = needed_rate.max(if is_alarmed { ALARMED_RATE } else { CALM_RATE });
+            alarmed_at = is_alarmed.then(Instant::now).or(alarmed_at);
+            self.pass()?;
+            self.save();
+            failures = cache.usage().failures;
+        }
     }
-    if count == 0 {
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        metrics.storage_scrub_end_seconds.set(i64::try_from(now.as_secs()).unwrap_or(i64::MAX));
+
+    /// Runs until the pass has ended, or the replica stops.
+    fn pass(&mut self) -> Result<(), StorageError> {
+        let parts = [Self::scrub_log, Self::scrub_values, Self::scrub_indexes, Self::scrub_sled];
+        if self.place.next.is_none() {
+            self.place = ScrubPlace { began_ms: unix_ms(), next: Some((0, 0)), ..self.place };
+        }
+        while let Some((part, from)) = self.place.next.filter(|(part, _)| *part < parts.len()) {
+            parts[part](self, from)?;
+            if !self.care.waits(Duration::ZERO) {
+                return Ok(());
+            }
+            self.place.next = Some((part + 1, 0));
+        }
+        self.place.next = None;
+        if std::mem::replace(&mut self.is_log_intact, true) {
+            self.place.clean_ms = unix_ms();
+        }
+        if !std::mem::take(&mut self.has_failed) {
+            self.failing_since = None;
+        }
+        Ok(())
     }
-    Ok(())
+
+    fn save(&mut self) {
+        self.directory.iter().for_each(|directory| self.place.write(directory));
+        self.saved_at = Instant::now();
+    }
+
+    /// Notes that the current part continues at `next`. Returns false if the replica stops.
+    fn reaches(&mut self, next: u64) -> bool {
+        let goes_on = self.care.waits(Duration::ZERO);
+        if let Some((_, from)) = self.place.next.as_mut().filter(|_| goes_on) {
+            *from = next;
+        }
+        if self.saved_at.elapsed() >= SAVE_INTERVAL {
+            self.save();
+        }
+        goes_on
+    }
+
+    fn pace(&self, bytes: usize) -> ControlFlow<()> {
+        self.care.metrics.storage_scrubbed_bytes_total.inc_by(bytes as u64);
+        let pause = Duration::from_micros(bytes as u64 * 1_000_000 / self.rate);
+        if self.care.waits(pause) { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+    }
+
+    /// Runs a check, and repeats it while the disk cannot read. Returns the damage, and fails if new files are unreadable too.
+    fn check(
+        &mut self,
+        run: impl Fn(Pacer<'_>) -> Result<(), StorageError>,
+    ) -> Result<Option<StorageError>, StorageError> {
+        let mut first_failure = None;
+        loop {
+            let Err(error) = run(&mut |bytes| self.pace(bytes)) else { return Ok(None) };
+            let damage = match &error {
+                StorageError::Damaged(_) => return Ok(Some(error)),
+                StorageError::Disk { operation: "read", path, source } => {
+                    StorageError::damaged(path, format!("it cannot be read: {source}"))
+                }
+                _ => {
+                    tracing::warn!(%error, "a file was not scrubbed");
+                    return Ok(None);
+                }
+            };
+            let since = *first_failure.get_or_insert_with(Instant::now);
+            if since.elapsed() >= GIVE_UP_FILE_AFTER {
+                let is_again = !std::mem::replace(&mut self.has_failed, true);
+                if !self.care.cache.repairs.has_peers() {
+                    return Ok(Some(damage));
+                }
+                let has_lasted = self.failing_since.get_or_insert(since).elapsed() >= GIVE_UP_DISK_AFTER;
+                return if is_again && has_lasted { Err(error) } else { Ok(Some(damage)) };
+            }
+            if !self.care.waits(ROUND_INTERVAL) {
+                return Ok(None);
+            }
+        }
+    }
+
+    fn scrub_log(&mut self, from: u64) -> Result<(), StorageError> {
+        let care = self.care;
+        let segments = Arc::clone(&locked(&care.segments));
+        for segment in segments.iter().filter(|segment| segment.sequence >= from) {
+            if !self.reaches(segment.sequence) {
+                break;
+            }
+            let Some(damage) = self.check(|pace| segment.run(Some(pace)))? else { continue };
+            // A segment that has just been compacted looks the same.
+            let is_listed =
+                || locked(&care.segments).iter().any(|listed| listed.sequence == segment.sequence);
+            if !(is_listed() && care.waits(2 * ROUND_INTERVAL) && is_listed()) {
+                continue;
+            }
+            if ends_node(
+                care.cache.repairs.is_enabled(),
+                segment.through,
+                locked(&care.state).checkpoint().applied.index,
+            ) {
+                return Err(damage);
+            }
+            self.is_log_intact = false;
+            locked(&care.log_failures).push(damage);
+        }
+        Ok(())
+    }
+
+    #[expect(clippy::unnecessary_wraps, reason = "all parts have one signature")]
+    fn scrub_values(&mut self, mut from: u64) -> Result<(), StorageError> {
+        // Later values wait for the next pass, or a busy store would never see the end of this one.
+        let end = self.care.store.summary().revision.0;
+        while let Some(view) =
+            self.care.view().filter(|view| from <= end && view.size_bytes() > view.resident_bytes())
+        {
+            let rows = view.rows_by_revision().into_iter();
+            let mut stubs = rows
+                .filter(move |row| row.is_stub() && (from..=end).contains(&row.mod_revision().0))
+                .peekable();
+            let (mut lot, mut bytes, mut last) = (Vec::<Vec<Row>>::new(), 0, from);
+            while let Some(row) = stubs.next_if(|next| bytes < LOT_BYTES || next.mod_revision().0 == last) {
+                let batch = bytes / READ_BYTES;
+                (bytes, last) = (bytes + row.value_len(), row.mod_revision().0);
+                lot.resize_with(batch + 1, Vec::new);
+                lot[batch].push(row);
+            }
+            from = stubs.next().map_or(u64::MAX, |next| next.mod_revision().0);
+            drop((stubs, view));
+            for rows in lot.into_iter().filter(|rows| !rows.is_empty()) {
+                if !self.reaches(rows[0].mod_revision().0) {
+                    return Ok(());
+                }
+                // What stays damaged has been logged, and the repair thread tries it again.
+                let _ = (scrub_rows(&rows), self.pace(rows.iter().map(Row::value_len).sum()));
+            }
+        }
+        Ok(())
+    }
+
+    fn scrub_indexes(&mut self, from: u64) -> Result<(), StorageError> {
+        let files = with_sled(&self.care.state, |sled| sled.value_checks()).unwrap_or_default();
+        for (at, file) in (0..).zip(files).filter(|(at, _)| *at >= from) {
+            if self.reaches(at)
+                && let Some(StorageError::Damaged(damage)) = self.check(|pace| file.run(Some(pace)))?
+            {
+                file.give_up(&damage.what);
+            }
+        }
+        Ok(())
+    }
+
+    fn scrub_sled(&mut self, from: u64) -> Result<(), StorageError> {
+        let state = &self.care.state;
+        for (at, part) in (0..).zip([SledPart::Identity, SledPart::Generation]).filter(|(at, _)| *at >= from)
+        {
+            if self.reaches(at)
+                && let Some(StorageError::Damaged(damage)) =
+                    self.check(|pace| scrub_sled(state, part, pace))?
+            {
+                with_sled(state, |sled| sled.give_up(part, &damage.what));
+            }
+        }
+        Ok(())
+    }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::path::PathBuf;
-
     use super::*;
-    use crate::storage::Damage;
-
-    fn damaged(through: u64) -> Vec<DamagedSegment> {
-        let damage =
-            Damage { path: PathBuf::from("wal/1"), offset: Some(9), index: None, what: "gone".into() };
-        vec![DamagedSegment { damage, through: LogIndex(through) }]
-    }
 
     #[test]
     fn damage_ends_the_node_only_where_its_state_needs_the_segment() {
-        let metrics = Metrics::new();
-        assert!(report(damaged(10), LogIndex(10), &metrics).is_ok());
-        assert_eq!(metrics.storage_damaged_segments.get(), 1);
-        assert_eq!(metrics.storage_scrub_end_seconds.get(), 0);
-        let failure = report(damaged(11), LogIndex(10), &metrics).unwrap_err();
-        assert_eq!(failure.exit_code(), 3);
-        assert!(report(Vec::new(), LogIndex(10), &metrics).is_ok());
-        assert_eq!(metrics.storage_damaged_segments.get(), 0);
-        assert!(metrics.storage_scrub_end_seconds.get() > 0);
+        let ends = |repairs, through: Option<u64>| ends_node(repairs, through.map(LogIndex), LogIndex(10));
+        assert!(ends(false, Some(11)));
+        assert!(!ends(false, Some(10)) && !ends(false, None) && !ends(true, Some(11)));
     }
 }

@@ -40,9 +40,15 @@ struct RoomFacts {
     /// Peers that have refused a connection. They come this way because the released events cannot carry them.
     refused: Mutex<Vec<NodeId>>,
     timers: StageTimers,
+    /// From the repair thread: whether sled is damaged, and how many value files are.
+    file_damage: Mutex<(bool, usize)>,
 }
 
 impl SharedRoom {
+    pub(super) fn file_damage(&self) -> &Mutex<(bool, usize)> {
+        &self.0.file_damage
+    }
+
     pub(super) fn timers(&self) -> &StageTimers {
         &self.0.timers
     }

@@ -88,10 +88,17 @@ impl Service {
         let flush_count =
             u32::try_from(flushes.get_sample_count()).ok().filter(|count| *count >= FLUSHES_MIN);
         let certificates = certificate_expiries(metrics);
+        let (is_state_damaged, damaged_values) = self.handle().map(Handle::damage).unwrap_or_default();
+        let repaired = self.repairs().recent(unix_ms());
+        noticed.extend(
+            repaired.map(|kind| Condition::new(FindingCode::Repaired, &format!("it {}", kind.deed()))),
+        );
+        noticed.extend(self.health.blocked.lock().unwrap_or_else(PoisonError::into_inner).values().cloned());
         let flags = [
             (metrics.raft_differing_members.get() > 0, FindingCode::StateDiffers),
             (metrics.storage_damaged_segments.get() > 0, FindingCode::LogDamaged),
-            (self.handle().is_ok_and(|replica| replica.value_failures() > 0), FindingCode::ValueDamaged),
+            (is_state_damaged, FindingCode::StateDamaged),
+            (damaged_values > 0, FindingCode::ValueDamaged),
             (metrics.auth_declaration_failing.get() > 0, FindingCode::AccessNotApplied),
             (metrics.kube_majority_on_one_node.get() > 0, FindingCode::MajorityOnOneMachine),
             (

@@ -101,8 +101,8 @@ pub mod internal {
     pub use super::follow::{keep_following, set_source};
     pub use super::process_calls::ProcessCalls;
     pub use super::remedies::{
-        HealthRound, backup_unix_ms, health_round, note_zone_transfer, set_health_round, staleness,
-        take_zone_transfer,
+        HealthRound, backup_unix_ms, health_round, note_blocked_repair, note_zone_transfer, set_health_round,
+        set_repairs, staleness, take_zone_transfer,
     };
     pub use super::upgrade::{ConnectedLevel, facts, set_facts, set_levels};
     pub use crate::ledger::limits_table;
@@ -256,7 +256,9 @@ impl Service {
         listen_to: ListenToMember,
     ) {
         self.start_with(replica, administrator, listen_to, |replica| {
-            let is_complete = !self.rules.waits_until_ready && readiness::was_complete(&replica.status());
+            let is_complete = !self.rules.waits_until_ready && readiness::was_complete(&replica.status())
+// The entries that are left may withdraw permissions.
+&& !crate::driver::internal::repairs_of(replica).is_some_and(crate::kv::internal::Repairs::has_cut_replay);
             CatchUp::follow(replica, is_complete)
         });
     }

@@ -2,10 +2,12 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
-use kuberaft_core::internal::{Ailment, MemberConditions, MemberNews, Remedies};
+use kuberaft_core::internal::{
+    Ailment, Condition, FindingCode, MemberConditions, MemberNews, Remedies, RepairRecord,
+};
 use kuberaft_types::internal::Finding;
 use tokio::sync::watch;
 
@@ -34,10 +36,16 @@ pub(super) struct SharedHealth {
     pub(super) backup_unix_ms: AtomicU64,
     pub(super) machine: OnceLock<Option<u32>>,
     has_moved_to_zone: AtomicBool,
+    repairs: Mutex<RepairRecord>,
+    /// Why members have given up their repairs, until they are heard again.
+    pub(super) blocked: Mutex<BTreeMap<NodeId, Condition>>,
 }
 
 /// Puts a round's remedies into effect.
 pub fn set_health_round(service: &Service, round: HealthRound) {
+    let is_away =
+        |id: &NodeId| round.members.get(id).is_some_and(|news| !matches!(news, MemberNews::Heard(_)));
+    service.health.blocked.lock().unwrap_or_else(PoisonError::into_inner).retain(|id, _| is_away(id));
     let turns_clients_away = round.remedies.turns_clients_away;
     let has_changed =
         service.health.turns_clients_away.swap(turns_clients_away, Ordering::Relaxed) != turns_clients_away;
@@ -79,7 +87,26 @@ pub fn take_zone_transfer(service: &Service) -> bool {
     service.health.has_moved_to_zone.swap(false, Ordering::Relaxed)
 }
 
+/// Sets the repairs that findings and metrics show.
+pub fn set_repairs(service: &Service, record: &RepairRecord) {
+    service.health.repairs.lock().unwrap_or_else(PoisonError::into_inner).clone_from(record);
+}
+
+/// Records why another member cannot repair itself. It is about to exit, so the others speak for it.
+pub fn note_blocked_repair(service: &Service, member: NodeId, why: &str) {
+    if let Ok(replica) = service.handle()
+        && let Some(known) = replica.status().configuration.member(member)
+    {
+        let condition = Condition::new(FindingCode::RepairBlocked, why).about(&known.name);
+        service.health.blocked.lock().unwrap_or_else(PoisonError::into_inner).insert(member, condition);
+    }
+}
+
 impl Service {
+    pub(crate) fn repairs(&self) -> RepairRecord {
+        self.health.repairs.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
     /// Fails if this member cannot serve and others can.
     pub(crate) fn check_fit(&self) -> Result<(), RequestError> {
         if !self.health.turns_clients_away.load(Ordering::Relaxed) {

@@ -14,10 +14,7 @@ use crate::types::LogTime;
 impl From<ValueError> for RequestError {
     fn from(error: ValueError) -> Self {
         // The path is for the operator, who finds it in the log.
-        let detail = format!(
-            "this member cannot read a value from its disk ({}): ask another member, and see this one's log",
-            error.what
-        );
+        let detail = format!("this member cannot read a value from its disk: {}", error.what);
         Self { failure: RequestFailure::Unreadable, ..Self::new(ErrorCode::Timeout, detail) }
     }
 }
@@ -42,8 +39,8 @@ pub(crate) fn take_cached(row: &mut Row) -> bool {
 }
 
 impl Service {
-    /// Tries a write that looks into values on a copy of the state, if this is the only voter. An entry that needs a damaged value
-    /// would end each of its starts, and no other member could repair it.
+    /// Tries a write that looks into values on a copy of the state. An entry that needs a value of which no member has a good copy
+    /// would end them all, at each start.
     pub(super) async fn rehearse(
         &self,
         holder: &Holder,
@@ -51,11 +48,14 @@ impl Service {
         deadline: Instant,
     ) -> Result<(), RequestError> {
         let status = self.handle()?.status();
-        if status.configuration.voters.len() > 1 {
-            return Ok(());
-        }
+        let is_alone = status.configuration.voters.len() == 1;
+        // A cached value is a good copy, and the others will have applied the entry long before a restart could lose it.
+        let is_in_doubt = |row: &Row| row.is_stub() && (is_alone || row.cached().is_none());
         let mut store = match self.loaded_store(deadline).await? {
-            store if store.reads_stubs(txn) && store.live_bytes() > store.resident_bytes() => {
+            store
+                if store.live_bytes() > store.resident_bytes()
+                    && txn.reads_values(&|key| store.get(key).is_some_and(is_in_doubt)) =>
+            {
                 Store::copy_of(&store)
             }
             _ => return Ok(()),

@@ -363,6 +363,23 @@ impl Asker<'_> {
     }
 }
 
+/// Asks the member `name` for a change, on behalf of a member that runs no replica.
+///
+/// # Errors
+/// Why it was not done, or that this is not known.
+pub async fn ask_for_change(
+    asker: &Asker<'_>,
+    name: &str,
+    change: Change,
+    expected: LogIndex,
+) -> AdminOutcome {
+    let Asker { local, cluster_id, resolver, settings, .. } = asker;
+    let route = Some(proto::Route::new(*cluster_id, local.node_id, NodeId(0)));
+    let call = proto::AdminCall { route, forwarded: false, again: false, timeout_ms: millis(JOIN_TIMEOUT) };
+    let asked = RemoteCall { name, call, peer_urls: Vec::new(), timeout: JOIN_TIMEOUT, resolver, settings };
+    asked.send(AdminRequest::Change { change, expected: Some(expected) }).await
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

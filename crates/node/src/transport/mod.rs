@@ -26,6 +26,8 @@ mod outbox;
 mod peers;
 mod proto;
 mod question;
+mod repair_client;
+mod repair_service;
 mod reports;
 mod senders;
 mod service;
@@ -55,9 +57,12 @@ pub use snapshot_sender::{OnSnapshotEnd, StillLeads};
 /// For the other crates of the workspace; not part of the API.
 #[doc(hidden)]
 pub mod internal {
+    pub use super::administration::ask_for_change;
     pub use super::directory::{directory_of, last_failure, reporting_refusals};
     pub use super::elsewhere::watch_with;
     pub use super::peers::{heard_bulletins, post_bulletin};
+    pub use super::repair_client::{Consultation, consult, fetch_state, value_peers};
+    pub use super::repair_service::{RepairPort, serve_repairs};
     pub use super::reports::member_reports;
     pub use super::service::serve_peers;
     pub use super::witness::{Testify, Witness};

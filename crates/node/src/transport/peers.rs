@@ -1,6 +1,7 @@
 //! The outgoing streams to all peers.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::AtomicU32;
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::Duration;
 
@@ -80,6 +81,8 @@ struct PeerLink {
     task: AbortHandle,
     /// A snapshot on its way, or the last one that was.
     snapshot: Option<AbortHandle>,
+    /// Snapshots that have failed in a row.
+    failed_snapshots: Arc<AtomicU32>,
     member: bool,
     /// Each incoming stream from this node holds a receiver, and ends when the link is dropped.
     contacts: watch::Sender<()>,
@@ -138,7 +141,13 @@ impl Peers {
             drop(links);
             return drop(report);
         };
-        let sending = snapshot_sender::send(Arc::clone(context), link.name.clone(), cut, report);
+        let sending = snapshot_sender::send(
+            Arc::clone(context),
+            link.name.clone(),
+            cut,
+            report,
+            Arc::clone(&link.failed_snapshots),
+        );
         let task = self.0.runtime.spawn(sending).abort_handle();
         if let Some(before) = link.snapshot.replace(task) {
             before.abort();
@@ -211,6 +220,11 @@ impl Peers {
         self.0.names.read().unwrap_or_else(PoisonError::into_inner).get(&id).cloned()
     }
 
+    pub(super) fn member_ids(&self) -> Vec<NodeId> {
+        let links = self.0.links.read().unwrap_or_else(PoisonError::into_inner);
+        links.iter().filter(|(_, link)| link.member).map(|(id, _)| *id).collect()
+    }
+
     /// The name of every member.
     pub(super) fn member_names(&self) -> Vec<String> {
         let links = self.0.links.read().unwrap_or_else(PoisonError::into_inner);
@@ -268,6 +282,7 @@ impl PeerLinks {
             seen,
             task,
             snapshot: None,
+            failed_snapshots: Arc::default(),
             member: false,
             contacts,
             heard: Arc::default(),

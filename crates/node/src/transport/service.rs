@@ -1,12 +1,12 @@
 //! The peer port: answers questions, accepts membership, receives streams. Serves before this node belongs to a
 //! cluster and on, as peers ask at any time.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use futures_util::future::BoxFuture;
 use futures_util::stream::BoxStream;
 use tokio::net::TcpListener;
-use tokio::sync::{Mutex, watch};
+use tokio::sync::{Mutex, Semaphore, watch};
 use tonic::{Request, Response, Status, Streaming};
 
 use super::administration;
@@ -19,6 +19,7 @@ use super::incoming::{PeerConnection, incoming};
 use super::log_limit::LogLimit;
 use super::peers::{Contact, Peers};
 use super::proto::{self, peer_server};
+use super::repair_service::RepairPort;
 use super::reports::{Listeners, LocalReports};
 use super::senders::{Neighbours, Vouched, first_of};
 use super::witness::WitnessState;
@@ -27,7 +28,7 @@ use crate::membership::{
     Administrator, Bootstrap, BootstrapInput, BootstrapRecord, BootstrapStep, ContactRefused, Formed,
     HelloAnswer, Intent, Local, Standing,
 };
-use crate::raft::{Configuration, Message};
+use crate::raft::{Configuration, MEMBERS_MAX, Message};
 use crate::replica::snapshot::Receive;
 use crate::types::{ClusterId, FeatureLevel, Instant, Name, NodeId};
 
@@ -62,6 +63,9 @@ pub(super) struct PeerServiceState {
     pub(super) vouched: Vouched,
     pub(super) listeners: Listeners,
     pub(super) witness: WitnessState,
+    pub(super) repairs: OnceLock<RepairPort>,
+    /// One for each member that may be fetching values.
+    pub(super) value_reads: Arc<Semaphore>,
     /// Held while something is made durable, so that membership is accepted once.
     pub(super) bootstrap: Mutex<Bootstrap>,
     /// Whether this node has become a member; an error if the store failed, and nothing may be accepted any more.
@@ -89,6 +93,8 @@ impl PeerService {
             vouched: Vouched::default(),
             listeners: Listeners::default(),
             witness: WitnessState::default(),
+            repairs: OnceLock::new(),
+            value_reads: Arc::new(Semaphore::new(MEMBERS_MAX)),
             bootstrap: Mutex::new(bootstrap),
             entered: watch::Sender::new(None),
             replica: watch::Sender::new(None),
@@ -423,6 +429,36 @@ impl peer_server::Peer for PeerService {
         let proto::TransferRequest { call, to } = request.into_inner();
         let transfer = Ok(administration::transfer_from_wire(to));
         self.on_admin_call(call, transfer, &connection).await.map(Response::new)
+    }
+
+    async fn consult(
+        &self,
+        request: Request<proto::ConsultRequest>,
+    ) -> Result<Response<proto::ConsultResponse>, Status> {
+        let (connection, request) = (connection(&request), request.into_inner());
+        self.answer("consultation", &sender(request.route), self.on_consult(request, &connection).await)
+    }
+
+    async fn fetch_values(
+        &self,
+        request: Request<proto::ValuesRequest>,
+    ) -> Result<Response<proto::ValuesResponse>, Status> {
+        let (connection, request) = (connection(&request), request.into_inner());
+        self.answer(
+            "request for values",
+            &sender(request.route),
+            self.on_fetch_values(request, &connection).await,
+        )
+    }
+
+    type FetchStateStream = BoxStream<'static, Result<proto::StatePart, Status>>;
+
+    async fn fetch_state(
+        &self,
+        request: Request<proto::StateRequest>,
+    ) -> Result<Response<Self::FetchStateStream>, Status> {
+        let (connection, route) = (connection(&request), request.get_ref().route);
+        self.answer("request for the state", &sender(route), self.on_fetch_state(route, &connection).await)
     }
 
     type ObserveStream = BoxStream<'static, Result<proto::Report, Status>>;

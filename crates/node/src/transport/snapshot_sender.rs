@@ -2,6 +2,8 @@
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::time::Duration;
 
 use tokio::sync::mpsc;
 use tokio::task::spawn_blocking;
@@ -19,6 +21,8 @@ use crate::types::Term;
 
 /// Chunks that are ready while one is on its way. HTTP/2's windows hold back the rest.
 const CHUNKS_AHEAD: usize = 2;
+/// The pauses after failed transfers are 0, 1, 3 and then 7 s.
+const PAUSE_DOUBLINGS_MAX: u32 = 3;
 
 /// Told of every snapshot's end, once, from a runtime thread or from the one that hands it over.
 pub type OnSnapshotEnd = Arc<dyn Fn(SnapshotOutcome) + Send + Sync>;
@@ -55,7 +59,13 @@ struct OutgoingSnapshot {
 }
 
 /// Sends until the receiver has it all, or until there is no point in it.
-pub(super) async fn send(context: Arc<PeersContext>, name: String, cut: Cut, mut report: SendGuard) {
+pub(super) async fn send(
+    context: Arc<PeersContext>,
+    name: String,
+    cut: Cut,
+    mut report: SendGuard,
+    failures: Arc<AtomicU32>,
+) {
     let route = proto::Route::new(context.cluster_id, context.local.node_id, cut.to);
     let id = match getrandom::u64() {
         Ok(id) => id,
@@ -70,9 +80,14 @@ pub(super) async fn send(context: Arc<PeersContext>, name: String, cut: Cut, mut
             transfer.context.metrics.raft_snapshots_sent_total.inc();
             tracing::info!(peer = transfer.name, %position, "sent a snapshot");
             report.outcome.sent = Some(position);
+            failures.store(0, Ordering::Relaxed);
         }
         Err(error) => {
             tracing::warn!(peer = transfer.name, %position, "failed to send a snapshot: {error}");
+            drop(transfer);
+            // The core begins the next transfer as soon as it hears of this one's end.
+            let doublings = failures.fetch_add(1, Ordering::Relaxed).min(PAUSE_DOUBLINGS_MAX);
+            tokio::time::sleep(Duration::from_secs((1 << doublings) - 1)).await;
         }
     }
 }

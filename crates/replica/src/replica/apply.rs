@@ -1,5 +1,6 @@
 //! The state machine's part: applies, answers, replaces the state by a snapshot, cuts snapshots for others.
 
+use std::iter::once;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -10,8 +11,8 @@ use super::snapshot::{Cut, PendingLoads};
 use super::turn::Completion;
 use super::{BatchChanges, SharedStore, StoreGuard};
 use crate::kv::internal::{
-    ClockReading, StateMachine, StateRecord, SubmitResult, holds_previous, mark_time, release_previous,
-    stored_bytes, time_of,
+    ClockReading, StateMachine, StateRecord, SubmitResult, ValueError, holds_previous, mark_time,
+    release_previous, stored_bytes, time_of,
 };
 use crate::kv::{self, Action, BriefWork, Command, CommandError, Submission, TxnResult, Work};
 use crate::raft::{ApplyInput, Committed, Configuration, Event, Payload, Snapshot};
@@ -41,6 +42,8 @@ pub struct Apply {
     configuration: (LogIndex, Arc<Configuration>),
     view_wanted: Arc<AtomicBool>,
     retention: Retention,
+    /// Why the last batch has stopped, and what is left of it.
+    interrupted: Option<(ValueError, Vec<ApplyInput>)>,
 }
 
 /// A committed entry that this program cannot apply. Without it, the state would differ from the other replicas'.
@@ -128,6 +131,7 @@ impl Apply {
             configuration: (covered.configuration_index, Arc::clone(&covered.configuration)),
             view_wanted: Arc::default(),
             retention: Retention::default(),
+            interrupted: None,
         }
     }
 
@@ -204,15 +208,23 @@ impl Apply {
     fn until_install(
         &mut self,
         store: &mut StoreWriter<'_>,
-        inputs: impl Iterator<Item = ApplyInput>,
+        mut inputs: impl Iterator<Item = ApplyInput>,
         out: &mut BatchOutput,
     ) -> Result<Option<(Snapshot, StagedId)>, ApplyError> {
         let mut work = BriefWork::default();
-        for input in inputs {
+        while let Some(input) = inputs.next() {
             match input {
                 ApplyInput::Entries(entries) => {
-                    for committed in entries {
-                        self.apply(store, &mut work, committed, out)?;
+                    let mut entries = entries.into_iter();
+                    while let Some(committed) = entries.next() {
+                        let before = (self.applied, self.time);
+                        if let Some(error) = self.apply(store, &mut work, &committed, out)? {
+                            // The entry has changed nothing but a mark of the time, which it may set again.
+                            (self.applied, self.time) = before;
+                            let rest = ApplyInput::Entries(once(committed).chain(entries).collect());
+                            self.interrupted = Some((error.clone(), once(rest).chain(inputs).collect()));
+                            return Err(StorageError::from(error).into());
+                        }
                     }
                 }
                 // They are answered at the end of the batch.
@@ -272,7 +284,7 @@ impl Apply {
         work: &mut BriefWork,
         submission: Submission,
         changes: &mut Vec<StateRecord>,
-    ) -> Result<SubmitResult, StorageError> {
+    ) -> Result<SubmitResult, ValueError> {
         let loads = match &submission.work {
             Work::Command(Command {
                 action: Action::Txn(txn) | Action::TxnWithLease { txn, .. }, ..
@@ -305,13 +317,14 @@ impl Apply {
         Ok(answer)
     }
 
+    /// Applies one entry, or returns why a value that it needs cannot be loaded.
     fn apply(
         &mut self,
         store: &mut StoreWriter<'_>,
         work: &mut BriefWork,
-        committed: Committed,
+        committed: &Committed,
         out: &mut BatchOutput,
-    ) -> Result<(), ApplyError> {
+    ) -> Result<Option<ValueError>, Unappliable> {
         let Committed { entry, proposal } = committed;
         assert!(
             entry.index == self.applied.index.next(),
@@ -329,14 +342,16 @@ impl Apply {
         let is_migrated = matches!(&entry.payload, Payload::Command(data) if Command::is_migrated(data));
         let sets_mark = entry.time.0 / MARK_MICROS != self.time.0 / MARK_MICROS;
         (self.applied, self.time) = (position, entry.time);
-        match entry.payload {
+        match &entry.payload {
             Payload::Noop => {}
             Payload::Command(data) => {
-                if let Some(wall) = time_of(&data) {
+                if let Some(wall) = time_of(data) {
                     mark_time(store, ClockReading { wall, log: entry.time }, &mut out.changes);
                 }
             }
-            Payload::Configuration(configuration) => self.configuration = (entry.index, configuration),
+            Payload::Configuration(configuration) => {
+                self.configuration = (entry.index, Arc::clone(configuration))
+            }
         }
         if let Some(submission) = submission {
             let answer = match submission.work {
@@ -346,17 +361,20 @@ impl Apply {
                 Work::Command(command) if is_migrated => store
                     .execute_migrated(entry.index, entry.time, command, &mut out.changes)
                     .map_err(Into::into),
-                _ => self.execute(store, work, submission, &mut out.changes)?,
+                _ => match self.execute(store, work, submission, &mut out.changes) {
+                    Ok(answer) => answer,
+                    Err(error) => return Ok(Some(error)),
+                },
             };
             if let Some(id) = proposal {
-                out.answers.push((id, answer));
+                out.answers.push((*id, answer));
             }
         }
         self.release_previous(store);
         if sets_mark {
             out.marks.push((self.applied.index, store.digest()));
         }
-        Ok(())
+        Ok(None)
     }
 }
 
@@ -374,6 +392,9 @@ pub trait BatchApply {
     /// # Panics
     /// A gap between entries.
     fn apply_batch(&mut self, inputs: Vec<ApplyInput>, out: &mut BatchOutput) -> Result<(), ApplyError>;
+
+    /// If the last batch has failed for lack of a value, returns why, and the rest of it. That may be applied with the same output.
+    fn take_interrupted(&mut self) -> Option<(ValueError, Vec<ApplyInput>)>;
 
     /// Returns what has cut history short since the last call.
     fn take_history_cuts(&mut self) -> Vec<HistoryCut>;
@@ -399,6 +420,10 @@ impl BatchApply for Apply {
             self.install(snapshot, staged, out)?;
         }
         Ok(())
+    }
+
+    fn take_interrupted(&mut self) -> Option<(ValueError, Vec<ApplyInput>)> {
+        self.interrupted.take()
     }
 
     fn take_history_cuts(&mut self) -> Vec<HistoryCut> {

@@ -2,6 +2,7 @@
 
 use std::sync::{Arc, Mutex, PoisonError};
 
+use super::log_repair::{LogRepair, note_log_failure};
 use super::shared_store::read_store;
 use super::snapshot::Shelf;
 use crate::raft::{AppendEntries, Entry, Event, HardState, LogInput, Message, Snapshot};
@@ -15,7 +16,8 @@ pub const TRAILING_BYTES: u64 = 64 << 20;
 
 /// The write-ahead log's part. It shares the state store with the part that writes checkpoints.
 pub struct ReplicaLog<F: Files, S: CheckpointStore> {
-    wal: Wal<F>,
+    pub(super) wal: Wal<F>,
+    pub(super) repair: LogRepair,
     state: Arc<Mutex<S>>,
     shelf: Shelf<S::Staging>,
     /// Bytes of closed segments that are kept although the core does not need them.
@@ -77,6 +79,7 @@ impl<F: Files, S: CheckpointStore> ReplicaLog<F, S> {
             trailing_bytes: TRAILING_BYTES,
             is_short_of_space: false,
             unneeded: None,
+            repair: LogRepair::default(),
         }
     }
 
@@ -156,12 +159,22 @@ impl<F: Files, S: CheckpointStore> ReplicaLog<F, S> {
             out.events.push(Event::Appended { io });
         }
         for LoadRequest { peer, from, through, bytes_max } in loads {
-            let entries = self.wal.read(from, through, bytes_max)?;
+            let entries = match self.wal.read(from, through, bytes_max) {
+                // The follower gets a snapshot once the damage is dropped.
+                Err(error @ (StorageError::Damaged(_) | StorageError::Disk { .. }))
+                    if self.repair.is_enabled =>
+                {
+                    note_log_failure(self, &error);
+                    Vec::new()
+                }
+                read => read?,
+            };
             out.events.push(Event::Loaded { peer, entries });
         }
         let Some(through) = compact.or_else(|| self.unneeded.filter(|_| self.is_short_of_space)) else {
             return Ok(());
         };
+        self.repair.released = self.repair.released.max(through);
         let retained = if self.is_short_of_space { 0 } else { self.retained_bytes };
         let dropped = if retained == 0 { through } else { through.min(self.wal.before_newest(retained)) };
         self.unneeded = (dropped < through).then_some(through);
@@ -197,6 +210,7 @@ impl<F: Files, S: CheckpointStore> ReplicaLog<F, S> {
             read_store(&*state)
         };
         self.shelf.set_installed(staged, Box::new(load));
+        self.repair.released = self.repair.released.max(snapshot.position.index);
         if !keep_log {
             return self.wal.reset(snapshot.position, hard_state);
         }

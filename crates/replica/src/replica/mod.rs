@@ -12,6 +12,7 @@ pub mod archive;
 mod checkpointer;
 mod lanes;
 mod log;
+mod log_repair;
 pub mod recovery;
 mod retention;
 mod room;
@@ -42,6 +43,7 @@ pub mod internal {
     pub use super::archive::replay::PageReplay;
     pub use super::checkpointer::{BatchChanges, CheckpointWork};
     pub use super::log::{TRAILING_BYTES, log_surplus, set_trailing_bytes};
+    pub use super::log_repair::{LogCondition, note_log_failure, tend_log};
     pub use super::retention::{HistoryCut, TwoQuotas};
     pub use super::room::{RoomGauge, RoomReading, frees_space, quota_of_volume, volume_bytes};
     pub use super::routing::heed;

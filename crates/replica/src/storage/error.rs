@@ -181,6 +181,15 @@ impl StorageError {
         Self::Damaged(Damage { path: path.to_owned(), offset: None, index: None, what: what.into() })
     }
 
+    /// For `map_err` on a read of what was once written: a missing or short file is damage.
+    pub(crate) fn of_read(path: &Path) -> impl FnOnce(io::Error) -> Self {
+        move |error| match error.kind() {
+            io::ErrorKind::NotFound => Self::damaged(path, "the file is missing"),
+            io::ErrorKind::UnexpectedEof => Self::damaged(path, "the file is too short"),
+            _ => Self::disk("read", path)(error),
+        }
+    }
+
     /// For `map_err` on a system call. What a healthy disk refuses, too, is told as [`StorageError::Unusable`].
     #[doc(hidden)]
     pub fn disk(operation: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Self {
@@ -218,6 +227,9 @@ fn whose(path: &Path) -> String {
 
 impl From<crate::kv::internal::ValueError> for StorageError {
     fn from(error: crate::kv::internal::ValueError) -> Self {
+        if error.fault == crate::kv::internal::ValueFault::Disk {
+            return Self::Disk { operation: "read", path: error.path, source: io::Error::other(error.what) };
+        }
         Self::damaged(&error.path, error.what)
     }
 }

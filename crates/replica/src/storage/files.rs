@@ -198,7 +198,7 @@ impl File for fs::File {
         use rustix::fs::{FallocateFlags, fallocate};
 
         match rustix::io::retry_on_intr(|| fallocate(self, FallocateFlags::KEEP_SIZE, 0, bytes)) {
-            Err(rustix::io::Errno::OPNOTSUPP) => Ok(false),
+            Err(rustix::io::Errno::OPNOTSUPP | rustix::io::Errno::NOSYS) => Ok(false),
             reserved => reserved.map_err(io::Error::from).and_then(|()| self.set_len(bytes)).map(|()| true),
         }
     }

@@ -83,7 +83,7 @@ pub fn verify(root: &Path) -> Result<DataDirReport, StorageError> {
     let generation = SledStore::current_generation(&database)?;
     let others = generations(&data)?.into_iter().filter(|other| *other != generation).collect();
     copy.take(&generation_path(&data, generation))?;
-    let state = SledStore::open_copy(database, &copy.path, &data)?;
+    let state = SledStore::open_copy(database, &copy.path, &data, false)?;
     let (mut rows, mut outcomes) = (0, 0);
     let decode = if identity.is_legacy() { legacy::decode_stored } else { StateRecord::decode };
     state.restore_with(decode, &mut |record| match record {

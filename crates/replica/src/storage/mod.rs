@@ -54,4 +54,6 @@ pub mod internal {
     pub use super::data_dir::log_place::{find_log, place_log, refuse_lost_data};
     pub use super::data_dir::unfinished::{Invocation, Marker, abandon_recovery, abandon_restore};
     pub use super::state::internal::{CheckpointStore, StagingArea};
+    pub use super::wal::salvage::salvage_log;
+    pub use super::wal::scrub::{SegmentCheck, segment_checks};
 }

@@ -98,14 +98,21 @@ pub(super) fn enough_bytes(reserve_bytes: u64) -> u64 {
     reserve_bytes.saturating_add(reserve_bytes / 4)
 }
 
-/// Bytes that are free for this process on the disk that holds `path`.
+/// Below this many free inodes, each counts as so many bytes. The default reserve then keeps 48 of them for segments and rewrites.
+const INODES_PLENTY: u64 = 128;
+const BYTES_PER_INODE: u64 = 4 << 20;
+
+/// Bytes that are free for this process on the disk that holds `path`. Space for which no file can be made is not free.
 ///
 /// # Errors
 /// [`StorageError::Disk`].
 pub fn free_bytes(path: &Path) -> Result<u64, StorageError> {
     let space =
         rustix::fs::statvfs(path).map_err(|error| StorageError::disk("statvfs", path)(error.into()))?;
-    Ok(space.f_bavail.saturating_mul(space.f_frsize))
+    // A file system that makes inodes on demand reports none at all.
+    let inodes = if space.f_files == 0 { u64::MAX } else { space.f_favail };
+    let by_inodes = if inodes < INODES_PLENTY { inodes * BYTES_PER_INODE } else { u64::MAX };
+    Ok(space.f_bavail.saturating_mul(space.f_frsize).min(by_inodes))
 }
 
 #[cfg(test)]

@@ -110,6 +110,8 @@ pub struct NodeSettings {
     pub fairness_slack_percent: u16,
     /// For how long an upgrade can be rolled back; `None`: until an administrator finalizes it.
     pub finalize_after: Option<Duration>,
+    /// Whether damaged data is repaired, and not only reported.
+    pub repairs: bool,
 }
 
 impl Default for NodeSettings {
@@ -177,6 +179,7 @@ impl Default for NodeSettings {
             value_memory_bytes: None,
             source: None,
             finalize_after: Some(Duration::from_hours(24)),
+            repairs: true,
             fairness_slack_percent: LaneLimits::default().slack_percent,
         }
     }

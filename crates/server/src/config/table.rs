@@ -94,6 +94,11 @@ settings! {
     /// empty store. Cannot be used with --discovery kube.
     FormCluster("form-cluster") => boolean(|s, v| s.node.may_form_cluster = v).default("true").under(CLUSTER),
 
+    /// Repair damaged data from memory or from the other members
+    ///
+    /// If false, damage is only reported, and the node exits with code 3 if it needs the data.
+    AutoRepair("auto-repair") => boolean(|s, v| s.node.repairs = v).default("true").under(CLUSTER),
+
     /// How to discover the other members: static (--initial-cluster) or kube (this pod's StatefulSet)
     Discovery("discovery") => choice("HOW", |s, v| s.discovery = v).default("static").under(CLUSTER),
 
@@ -185,7 +190,7 @@ settings! {
     CheckpointInterval("checkpoint-interval") =>
         duration(|s, v| s.node.checkpoint_interval = v).default("5s").under(TIMING),
 
-    /// Interval between scrubs, which slowly reread older log segments to detect corruption; 0 disables them
+    /// Interval between scrubs, which slowly reread all stored data to detect corruption; 0 disables them
     LogScrubInterval("log-scrub-interval") =>
         duration(|s, v| s.node.log_scrub_interval = v).default("24h").under(TIMING),
 

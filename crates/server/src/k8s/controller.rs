@@ -8,6 +8,7 @@ use std::time::Duration;
 use futures_util::StreamExt;
 use kube::ResourceExt;
 use kube::runtime::{WatchStreamExt, watcher};
+use kuberaft_core::internal::MemberNews;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until};
 
@@ -278,7 +279,25 @@ impl Controller {
         pods: &[Pod],
         has_surplus: bool,
     ) -> Result<bool, KubeError> {
-        match rollout::next(led.node_id, &led.configuration, &led.health, workload, pods) {
+        let round = health_round(&self.service);
+        let damaged = round
+            .members
+            .iter()
+            .find(|(_, news)| matches!(news, MemberNews::Heard(heard) if heard.1.has_damage()));
+        let damaged = damaged.and_then(|(id, _)| led.configuration.member(*id));
+        let step =
+            match (rollout::next(led.node_id, &led.configuration, &led.health, workload, pods), damaged) {
+                // A restart would take away the memory or the peer that the repair needs. A pod that is down has neither to give.
+                (RolloutStep::Evict { pod, .. }, Some(member))
+                    if pods.iter().any(|seen| seen.name == pod && seen.is_ready) =>
+                {
+                    RolloutStep::Wait {
+                        why: format!("{} has damaged data that is not repaired yet", member.name),
+                    }
+                }
+                (step, _) => step,
+            };
+        match step {
             RolloutStep::Done => {
                 self.go_on();
                 Ok(false)

@@ -10,6 +10,7 @@ use tokio::time::Instant;
 use super::hand_over::{hand_over, keep_handing_over};
 use super::listen::Listeners;
 use super::listening::{ClientPorts, Listening};
+use super::repair::RepairCause;
 use super::serving::Serving;
 use super::signals::Signals;
 use super::{NodeExit, ServerError, at_once, overtaken};
@@ -25,12 +26,14 @@ pub(super) struct Draining {
     pub(super) departure: Option<Departure>,
 }
 
-/// Why a node sets its data aside, and starts again as another one.
+/// Why a node starts again in the same process.
 pub(super) enum Departure {
     /// This entry removed it from its cluster.
     Removed(LogIndex),
     /// It ran alone, while the members with these peer addresses went on without it.
     Displaced(BTreeMap<String, String>),
+    /// Its replica cannot go on with its data.
+    Repair(RepairCause),
 }
 
 impl Draining {
@@ -49,16 +52,22 @@ impl Draining {
         };
         let mut leaving = pin!(async {
             match departure {
-                Departure::Removed(index) => Box::pin(self.leave(ports, index)).await,
-                Departure::Displaced(contacts) => Box::pin(self.make_way(ports, contacts)).await,
+                Departure::Removed(index) => Box::pin(self.leave(ports, index)).await?,
+                Departure::Displaced(contacts) => Box::pin(self.make_way(ports, contacts)).await?,
+                Departure::Repair(cause) => {
+                    // Other threads may have failed on the same damage, which the repair examines anew.
+                    let _ = tokio::join!(ports.close(), Box::pin(self.serving.stop(self.running)));
+                    return Ok(NodeExit::Repair(listeners, cause));
+                }
             }
+            Ok(NodeExit::Again(listeners))
         });
         tokio::select! {
-            done = &mut leaving => done.map(|()| NodeExit::Again(listeners)),
+            done = &mut leaving => done,
             signal = signals.next() => {
                 tracing::info!(signal, "stopping once the data is set aside");
                 tokio::select! {
-                    done = &mut leaving => done.map(|()| NodeExit::Stopped),
+                    done = &mut leaving => done.map(|_| NodeExit::Stopped),
                     signal = signals.next() => Ok(at_once(signal)),
                 }
             }

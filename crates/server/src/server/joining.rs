@@ -13,6 +13,7 @@ use super::kubernetes::{Kubernetes, PodSecret};
 use super::listen::Listeners;
 use super::listening::Listening;
 use super::overtaken::{self, Inquiry};
+use super::repair::{RepairWatch, check_not_replaced};
 use super::seeding::{self, Seeder};
 use super::serving::Serving;
 use super::{ServerError, access, clients, data, memory, ready, recovery, told, versions};
@@ -91,6 +92,7 @@ impl Listening {
         let member_of = data.identity().cluster_id;
         if let Some(cluster_id) = member_of {
             overtaken::check_not_overtaken(&self.config.data_dir, cluster_id)?;
+            check_not_replaced(&self.config)?;
         }
         let waits = |why| self.service.set_waiting(Some(why));
         let (metrics, tasks) = (&self.metrics, &self.tasks);
@@ -157,7 +159,7 @@ impl Listening {
         Some(self.tasks.spawn("keys of service accounts", following))
     }
 
-    fn local(&self, node_id: NodeId) -> Local {
+    pub(super) fn local(&self, node_id: NodeId) -> Local {
         Local {
             node_id,
             name: self.config.name.to_string(),
@@ -167,7 +169,7 @@ impl Listening {
     }
 
     /// How peers are spoken to. Administrators are known by the same secret.
-    fn peer_settings(&self, pod_secret: Option<&PodSecret>) -> transport::TransportSettings {
+    pub(super) fn peer_settings(&self, pod_secret: Option<&PodSecret>) -> transport::TransportSettings {
         let tls = pod_secret.map(PodSecret::tls).or_else(|| self.tls.peer.clone());
         if let Some(tls) = tls.clone() {
             let has_token =
@@ -242,10 +244,7 @@ impl Joining {
         metrics.cluster_info.with_label_values(&[&formed.cluster_id.to_string()]).set(1);
         service.set_waiting(Some("reading the log".into()));
         let data = self.records.take().ok_or(ServerError::Ended("the bootstrap"))?;
-        let (raft, cache_bytes) = (clients::raft_settings(config), memory::cache_bytes(config));
-        let (mut recovered, lock) = spawn_blocking(move || recovery::recover(data, raft, cache_bytes))
-            .await
-            .map_err(io::Error::other)??;
+        let (mut recovered, lock) = recovery::recover(data, config).await?;
         service.set_waiting(Some("asking the other members whether this node's data is up to date".into()));
         let status = recovered.core.raft().status(driver::now());
         let log_term = status.latest_terms.last().map_or(status.term, |start| start.term);
@@ -261,6 +260,7 @@ impl Joining {
         }
         let (handle, running) = self.run_replica(recovered, formed.cluster_id)?;
         let peers = peers_of(&self.peer_service).ok_or(ServerError::Ended("the peer service"))?;
+        let repairs = RepairWatch::start(&self.listening, &handle, &self.peer_service, peers.clone());
         let bulletins = Bulletins::start(&self.listening, handle.clone(), peers, log_term);
         self.inquiry.testify_to(handle.clone());
         service.watch_threads(running.pulse());
@@ -286,6 +286,7 @@ impl Joining {
                 handle,
                 versions,
                 bulletins,
+                repairs,
                 disks,
                 announcing,
                 following,

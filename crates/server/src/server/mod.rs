@@ -28,6 +28,7 @@ mod overtaken;
 pub(crate) mod process;
 mod ready;
 mod recovery;
+mod repair;
 mod seeding;
 mod serving;
 mod signals;
@@ -53,6 +54,7 @@ pub use error::ServerError;
 pub use kubernetes::kept_secret;
 use listen::Listeners;
 use listening::Listening;
+use repair::RepairCause;
 use signals::Signals;
 
 /// What all lives of a node in this process share.
@@ -71,6 +73,8 @@ enum NodeExit {
     AtOnce,
     /// It starts again as another node: its cluster has removed it, has gone on without it, or has given it a reserved id.
     Again(Listeners),
+    /// It starts again if its data can be repaired.
+    Repair(Listeners, RepairCause),
 }
 
 /// One life of a node. Each phase is made of the one before it: [`listening`], [`joining`], [`serving`], [`draining`].
@@ -80,7 +84,7 @@ async fn live(
     process: &ProcessContext<'_>,
     signals: &mut Signals,
 ) -> Result<NodeExit, ServerError> {
-    let exits_when_removed = config.exits_when_removed;
+    let NodeSettings { exits_when_removed, repairs, .. } = config;
     let (listening, ports) = Listening::start(config, &listeners, process)?;
     let tasks = listening.tasks.clone();
     let joining = Box::pin(async { Box::pin(listening.open(&listeners).await?.join()).await });
@@ -93,12 +97,20 @@ async fn live(
                 signal = signals.next() => Ok(at_once(signal)),
             };
         }
-        joined = joining => joined?,
+        joined = joining => joined,
         ended = tasks.ended() => return Err(ended.into()),
     };
-    let Some((serving, running)) = joined else {
-        ports.close().await;
-        return Ok(NodeExit::Again(listeners));
+    let (serving, running) = match joined {
+        Ok(Some(joined)) => joined,
+        Ok(None) => {
+            ports.close().await;
+            return Ok(NodeExit::Again(listeners));
+        }
+        Err(error) => {
+            let cause = RepairCause::of(error, repairs)?;
+            ports.close().await;
+            return Ok(NodeExit::Repair(listeners, cause));
+        }
     };
     // Large: it holds what is left of the node.
     let draining = Box::pin(serving.run(running, signals)).await?;

@@ -17,9 +17,11 @@ use super::ServerError;
 use super::joining::Joining;
 use super::kubernetes;
 use crate::config::NodeSettings;
+use crate::driver::internal::log_summary;
 use crate::driver::{Handle, ReplicaFailure};
 use crate::membership::internal::{
-    LeaderCheck, Lineage, LogSummary, Testimony, Verdict, on_answer, on_call, on_list, on_start,
+    LeaderCheck, Lineage, LogSummary, Testimony, Verdict, awaited_at_start, is_bystander, on_answer, on_call,
+    on_list, on_start,
 };
 use crate::membership::{Astray, HelloAnswer, InitialCluster, Local};
 use crate::raft::Status;
@@ -29,6 +31,7 @@ use crate::storage::data_dir::internal::{
 };
 use crate::storage::{AuditRecord, Cause, Lock, StorageError};
 use crate::transport::internal::Witness;
+use crate::transport::{Resolver, who_answers};
 use crate::types::{ClusterId, LogIndex};
 
 /// Longest delay of a start by members that neither respond nor refuse the connection, or that still read their logs.
@@ -103,18 +106,7 @@ impl Inquiry {
 
     /// Testifies from now on to the state of a running replica.
     pub(super) fn testify_to(&self, handle: Handle) {
-        self.testify(handle.status().cluster_id, move || {
-            let status = handle.status();
-            Some(LogSummary {
-                term: status.term,
-                leader: status.leader,
-                last: status.last_log_index,
-                commit: status.commit_index,
-                terms: status.log_terms.to_vec(),
-                configuration: (*status.configuration).clone(),
-                configuration_index: status.configuration_index,
-            })
-        });
+        self.testify(handle.status().cluster_id, move || Some(log_summary(&handle)));
     }
 
     /// Judges what the nodes of the member list say of their clusters.
@@ -144,17 +136,19 @@ impl Joining {
         self.inquiry.testify(cluster_id, move || Some(log.clone()));
         let own = self.inquiry.own();
         let mut names = self.names_to_ask(&own);
-        // The other pods may be members that this directory has never heard of.
-        if let Some(kubernetes) = self.kubernetes.as_ref().filter(|_| is_alone)
-            && let Ok(Some(pods)) =
-                timeout_at(Instant::now() + START_TIMEOUT, kubernetes.stateful_set().pods()).await
-        {
-            names.extend(pods.others(&own.name).map(|pod| pod.name.clone()));
-        }
         let resolver = self.addresses.known_resolver();
+        if is_alone {
+            // The other pods may be members that this directory has never heard of.
+            names.extend(self.await_listed(&own, &resolver).await);
+        }
         let answers = Mutex::new(BTreeMap::new());
         let ask = async |name: &String| loop {
-            let answer = self.inquiry.witness.ask(name, &resolver, 0).await?;
+            let answer = self
+                .inquiry
+                .witness
+                .ask(name, &resolver, 0)
+                .await
+                .filter(|answer| !is_bystander(&own, name, answer))?;
             let leader = answer.log.as_ref().map(|log| log.leader);
             let leads = answer.cluster_id == cluster_id && leader == Some(Some(answer.node_id));
             answers.lock().unwrap_or_else(PoisonError::into_inner).insert(name.clone(), answer);
@@ -180,6 +174,65 @@ impl Joining {
             return Err(verdict);
         }
         Ok(caution)
+    }
+
+    /// Waits, after a restart, for one of [`awaited_at_start`]. Returns the names of the other listed nodes, or pods.
+    async fn await_listed(&self, own: &Testimony, resolver: &Resolver) -> Vec<String> {
+        let mut is_logged = false;
+        loop {
+            let list = match &self.kubernetes {
+                Some(kubernetes) => {
+                    timeout_at(Instant::now() + START_TIMEOUT, kubernetes.stateful_set().pods())
+                        .await
+                        .ok()
+                        .flatten()
+                }
+                None => Some(self.addresses.listed().clone()),
+            };
+            let Some(list) = list else { return Vec::new() };
+            let awaited = awaited_at_start(own, &list);
+            if self.inquiry.listens_until.is_none()
+                || awaited.is_empty()
+                || self.is_any_up(own, &list, resolver).await
+            {
+                return list.others(&own.name).map(|other| other.name.clone()).collect();
+            }
+            let way_out = if self.kubernetes.is_some() {
+                "scale to one replica"
+            } else {
+                "list only this node in --initial-cluster"
+            };
+            let why = format!(
+                "waiting for one of {} to respond: this node is the only voter that its data knows, and the data may be a copy \
+                 from before they joined. Start one of them, or {way_out}",
+                awaited.join(", ")
+            );
+            if !std::mem::replace(&mut is_logged, true) {
+                tracing::warn!("{why}");
+            }
+            self.listening.service.set_waiting(Some(why));
+            sleep(LISTEN_TIME).await;
+        }
+    }
+
+    /// Whether a node of the list responds, and none of this cluster is still reading its log.
+    async fn is_any_up(&self, own: &Testimony, list: &InitialCluster, resolver: &Resolver) -> bool {
+        let mut is_any_up = false;
+        for (name, hello) in who_answers(&self.local, list, resolver, &self.settings).await {
+            let Ok(hello) = hello else { continue };
+            if hello.cluster_id == Some(own.cluster_id)
+                && self
+                    .inquiry
+                    .witness
+                    .ask(&name, resolver, 0)
+                    .await
+                    .is_some_and(|answer| answer.log.is_none())
+            {
+                return false;
+            }
+            is_any_up = true;
+        }
+        is_any_up
     }
 
     /// Returns once another node proves that this one must not go on.
@@ -226,7 +279,8 @@ impl Joining {
                         known().remove(&name);
                         continue;
                     };
-                    if let Some(verdict) = on_answer(&self.inquiry.own(), &answer) {
+                    let own = self.inquiry.own();
+                    if let Some(verdict) = on_answer(&own, &answer).filter(|_| !is_bystander(&own, &name, &answer)) {
                         return verdict;
                     }
                     known().insert(name, answer);

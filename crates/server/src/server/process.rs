@@ -1,10 +1,12 @@
 //! What lasts as long as the process: its threads and its listeners. A node may live several times in it.
 
+use std::time::{Duration, Instant};
+
 use tokio::runtime;
 
 use super::listen::Listeners;
 use super::signals::Signals;
-use super::{NodeExit, ProcessContext, ServerError, descriptors, kubernetes, live};
+use super::{NodeExit, ProcessContext, ServerError, descriptors, kubernetes, live, repair};
 use crate::config::NodeSettings;
 use crate::config::error::Spelling;
 use crate::logging::Lines;
@@ -52,21 +54,13 @@ pub fn run_node(config: &NodeSettings, log: &Lines, program: Program) -> Result<
         let threads = ThreadMonitor::default();
         let _ticking = threads.ticking("io", &runtime::Handle::current());
         let _ticking = threads.ticking("peers", peers.handle());
-        let mut listeners = Listeners::bind(config, program.spell).await?;
-        loop {
-            let process =
-                ProcessContext { log, connections, threads: &threads, peer_io: peers.handle().clone() };
-            match Box::pin(live(config.clone(), listeners, &process, &mut signals)).await {
-                Ok(NodeExit::Again(again)) => listeners = again,
-                Ok(ended) => return Ok(ended),
-                Err(error) => {
-                    if let Some(settings) = &config.kubernetes {
-                        kubernetes::announce_end(settings, &error).await;
-                    }
-                    return Err(error);
-                }
-            }
+        let listeners = Listeners::bind(config, program.spell).await?;
+        let process = ProcessContext { log, connections, threads: &threads, peer_io: peers.handle().clone() };
+        let ended = Box::pin(keep_living(config, listeners, &process, &mut signals)).await;
+        if let Err(error) = &ended {
+            kubernetes::announce_end(config, error).await;
         }
+        ended
     });
     if matches!(ended, Ok(NodeExit::AtOnce) | Err(_)) {
         // What still runs is not waited for: it may stand still.
@@ -74,6 +68,38 @@ pub fn run_node(config: &NodeSettings, log: &Lines, program: Program) -> Result<
         peers.shutdown_background();
     }
     ended.map(|_| ())
+}
+
+/// A start finds one damage at a time, but a repair that does not hold must not loop. A life of some length resets the count.
+const REPAIRS_IN_A_ROW_MAX: usize = 5;
+const SETTLED_AFTER: Duration = Duration::from_mins(1);
+
+async fn keep_living(
+    config: &NodeSettings,
+    listeners: Listeners,
+    process: &ProcessContext<'_>,
+    signals: &mut Signals,
+) -> Result<NodeExit, ServerError> {
+    let (mut exit, mut repairs) = (NodeExit::Again(listeners), 0);
+    loop {
+        exit = match exit {
+            NodeExit::Again(listeners) => {
+                let begun = Instant::now();
+                let exit = Box::pin(live(config.clone(), listeners, process, signals)).await?;
+                repairs = if begun.elapsed() > SETTLED_AFTER { 0 } else { repairs };
+                exit
+            }
+            NodeExit::Repair(listeners, cause) if repairs == REPAIRS_IN_A_ROW_MAX => {
+                cause.unrepaired(Some("new damage follows each repair. Replace the disk"))?;
+                NodeExit::Again(listeners)
+            }
+            NodeExit::Repair(listeners, cause) => {
+                repairs += 1;
+                Box::pin(repair::run(config.clone(), (listeners, cause), process, signals)).await?
+            }
+            ended => return Ok(ended),
+        };
+    }
 }
 
 /// Each peer has one stream in each direction, so more threads would find no work.

@@ -2,25 +2,42 @@
 
 use std::io;
 
-use super::ServerError;
+use super::{ServerError, clients, memory};
+use crate::config::NodeSettings;
 use crate::driver;
 use crate::raft;
 use crate::replica::internal::recover_on_disk;
 use crate::replica::recovery::{RecoveredReplica, RecoveryError, StoredReplica};
 use crate::storage::files::OsFiles;
-use crate::storage::internal::OpenedData;
+use crate::storage::internal::{CheckpointStore, OpenedData};
 use crate::storage::state::internal::SledStore;
 use crate::storage::wal::TornTail;
 use crate::storage::{DataDir, Lock};
 
 /// The replica, and what keeps other processes out of its data directory.
-pub(super) fn recover(
+pub(super) async fn recover(
+    data: DataDir,
+    config: &NodeSettings,
+) -> Result<(RecoveredReplica<OsFiles, SledStore>, Lock), ServerError> {
+    let (settings, cache_bytes, repairs) =
+        (clients::raft_settings(config), memory::cache_bytes(config), config.repairs);
+    tokio::task::spawn_blocking(move || read(data, settings, cache_bytes, repairs))
+        .await
+        .map_err(io::Error::other)?
+}
+
+fn read(
     data: DataDir,
     settings: raft::Settings,
     cache_bytes: usize,
+    repairs: bool,
 ) -> Result<(RecoveredReplica<OsFiles, SledStore>, Lock), ServerError> {
-    let OpenedData { lock, identity, wal, recovered: found, state } = OpenedData::of(data)?;
+    let OpenedData { lock, identity, wal, recovered: found, state } =
+        OpenedData::with_repairs(data, repairs)?;
     state.cache_values(cache_bytes);
+    if let Some(cache) = state.value_cache().filter(|_| repairs) {
+        cache.repairs.enable(settings.rules.into());
+    }
     if let Some(torn) = &found.torn_tail {
         report_torn_tail(torn);
     }

@@ -12,6 +12,7 @@ use super::ServerError;
 use super::bulletins::Bulletins;
 use super::draining::{Departure, Draining};
 use super::joining::Joining;
+use super::repair::{RepairCause, RepairWatch};
 use super::signals::Signals;
 use crate::config::Join;
 use crate::driver::{Handle, ReplicaFailure, RunningReplica};
@@ -33,6 +34,7 @@ pub(super) struct Serving {
     /// Raises the cluster's feature level while this node leads.
     pub(super) versions: Spawned,
     pub(super) bulletins: Bulletins,
+    pub(super) repairs: RepairWatch,
     /// Asks followers about their disks while this node leads.
     pub(super) disks: Spawned,
     /// Says once that clients are served.
@@ -61,7 +63,11 @@ impl Serving {
                 tracing::info!(signal, "stopping");
                 None
             }
-            index = self.removed(&mut running) => Some(Departure::Removed(index?)),
+            index = self.removed(&mut running) => Some(match index {
+                Ok(index) => Departure::Removed(index),
+                Err(error) => Departure::Repair(RepairCause::of(error, self.joined.listening.config.repairs)?),
+            }),
+            () = self.outgrown() => Some(Departure::Repair(RepairCause::NoRoom)),
             index = self.misplaced(rejoins) => Some(Departure::Removed(index?)),
             verdict = self.joined.overtaken() => Some(Departure::Displaced(self.joined.accept(verdict).await?)),
         };
@@ -118,7 +124,7 @@ impl Serving {
 
     /// Ends the replica with its last flush, then the peer port. Nothing else uses the data directory then.
     pub(super) async fn stop(self, running: RunningReplica) -> Result<Lock, ServerError> {
-        drop((self.versions, self.disks, self.announcing, self.following));
+        drop((self.versions, self.disks, self.announcing, self.following, self.repairs));
         // Blocks until the threads have flushed.
         let stopped = spawn_blocking(|| running.stop()).await;
         self.bulletins.finish().await;

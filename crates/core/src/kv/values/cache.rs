@@ -8,7 +8,7 @@ use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
 
-use super::{Row, StoredValue};
+use super::{Repairs, Row, StoredValue};
 use crate::health::StageTimer;
 
 const PROBATION_PARTS: usize = 10;
@@ -18,6 +18,8 @@ const TICK_BYTES: usize = 256;
 /// The cache of one member.
 #[derive(Default)]
 pub struct ValueCache {
+    /// It is here because every stub leads to the cache.
+    pub repairs: Repairs,
     bytes_max: usize,
     value_bytes_min: usize,
     bytes: AtomicUsize,
@@ -89,7 +91,7 @@ impl ValueCache {
     }
 
     /// Counts a read that met damage.
-    pub fn count_failure(&self) {
+    pub(super) fn count_failure(&self) {
         self.failures.fetch_add(1, Relaxed);
     }
 

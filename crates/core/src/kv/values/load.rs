@@ -2,15 +2,15 @@
 
 use std::ops::Range;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::{Arc, OnceLock, Weak};
+use std::sync::{Arc, OnceLock};
 
-use super::{StoredValue, ValueError, ValueHome, cache};
+use super::{StoredValue, ValueError, ValueFault, ValueHome, cache};
 use crate::kv::{CompareTarget, Keys, Op, Row, SortBy, StateRecord, Store, Txn, View};
 
 /// Two values that are at most this far apart are read at once.
 const GAP_BYTES_MAX: u64 = 4 << 10;
 /// What [`whole_records`] loads at a time.
-const BATCH_BYTES: usize = 1 << 20;
+pub(super) const BATCH_BYTES: usize = 1 << 20;
 const BATCH_RECORDS: usize = 1024;
 
 /// What a load means for the cache.
@@ -25,15 +25,23 @@ pub enum Caching {
 }
 
 /// A value that must come from its file.
-struct Wanted {
+#[derive(Clone)]
+pub(super) struct Wanted {
     /// Its place in the caller's list.
-    at: usize,
-    stored: Arc<StoredValue>,
-    home: Arc<ValueHome>,
-    bytes: Range<u64>,
+    pub(super) at: usize,
+    pub(super) stored: Arc<StoredValue>,
+    pub(super) home: Arc<ValueHome>,
+    pub(super) bytes: Range<u64>,
 }
 
+pub(super) type FailedRead = (Wanted, ValueError);
+
 impl Wanted {
+    /// Those of `rows` that are in a file, cached or not.
+    pub(super) fn all(rows: &[Row]) -> Vec<Self> {
+        rows.iter().enumerate().filter_map(|(at, row)| Self::of(at, row.stored()?)).collect()
+    }
+
     fn of(at: usize, stored: &Arc<StoredValue>) -> Option<Self> {
         let slot = stored.slot();
         let bytes = slot.offset..slot.offset + u64::from(stored.length);
@@ -49,7 +57,8 @@ fn ranges(of_file: &[Wanted]) -> Vec<Range<u64>> {
     runs(of_file).map(|run| run[0].bytes.start..run[run.len() - 1].bytes.end).collect()
 }
 
-fn read(mut wanted: Vec<Wanted>, mut take: impl FnMut(&Wanted, &[u8])) -> Result<(), ValueError> {
+/// Hands out the values that are intact, and returns the others.
+pub(super) fn read(mut wanted: Vec<Wanted>, mut take: impl FnMut(&Wanted, &[u8])) -> Vec<FailedRead> {
     // Files hold their values in the order of the revisions.
     wanted.sort_unstable_by_key(|each| (each.stored.main, each.bytes.start));
     let files: Vec<_> = wanted
@@ -60,28 +69,58 @@ fn read(mut wanted: Vec<Wanted>, mut take: impl FnMut(&Wanted, &[u8])) -> Result
         let ValueHome { source, cache } = &*of_file[0].home;
         cache.timed(false, || source.announce(ranges));
     }
+    let mut failed = Vec::new();
     for (of_file, ranges) in files {
-        let ValueHome { source, cache } = &*of_file[0].home;
-        for (run, bytes) in runs(of_file).zip(cache.timed(true, || source.read(&ranges))?) {
-            for each in run {
-                let start =
-                    usize::try_from(each.bytes.start - run[0].bytes.start).expect("the run is in memory");
-                let value = &bytes[start..][..each.stored.length as usize];
-                if crc32c::crc32c(value) != each.stored.crc {
-                    return Err(source
-                        .damaged(format!("a bad checksum in the value of revision {}", each.stored.main)));
-                }
+        read_file(of_file, &ranges, &mut take, &mut failed);
+    }
+    failed
+}
+
+fn read_file(
+    wanted: &[Wanted],
+    ranges: &[Range<u64>],
+    take: &mut impl FnMut(&Wanted, &[u8]),
+    failed: &mut Vec<FailedRead>,
+) {
+    let ValueHome { source, cache } = &*wanted[0].home;
+    let content = match (cache.timed(true, || source.read(ranges)), wanted) {
+        (Ok(content), _) => content,
+        (Err(error), [one]) => return failed.push((one.clone(), error)),
+        // The neighbours of a bad sector may be the last good copies.
+        (Err(_), _) => {
+            return wanted.chunks(1).for_each(|one| read_file(one, &self::ranges(one), take, failed));
+        }
+    };
+    for (run, bytes) in runs(wanted).zip(content) {
+        for each in run {
+            let start = usize::try_from(each.bytes.start - run[0].bytes.start).expect("the run is in memory");
+            let value = &bytes[start..][..each.stored.length as usize];
+            if crc32c::crc32c(value) == each.stored.crc {
                 take(each, value);
+            } else {
+                failed.push((
+                    each.clone(),
+                    ValueError::new(source.path(), ValueFault::Changed, "a bad checksum"),
+                ));
             }
         }
     }
-    Ok(())
 }
 
-/// Replaces the stubs among `rows` with their whole rows. It waits for the disk if need be.
+/// Returns good copies for the reads that failed among `rows`, by their places.
+fn repair(rows: &[Row], failed: Vec<FailedRead>) -> Result<Vec<(usize, Row)>, ValueError> {
+    let Some((first, error)) = failed.first() else { return Ok(Vec::new()) };
+    let cache = Arc::clone(&first.home.cache);
+    if error.fault != ValueFault::Revoked {
+        cache.count_failure();
+    }
+    cache.repairs.replace(rows, failed)
+}
+
+/// Replaces the stubs among `rows` with their whole rows. It waits for the disk, and after a failure for the other members.
 ///
 /// # Errors
-/// A value cannot be read, or is not the one that was stored.
+/// No good copy of a value was found.
 pub fn load_rows(rows: &mut [Row], caching: Caching) -> Result<(), ValueError> {
     let mut wanted = Vec::new();
     for (at, row) in rows.iter_mut().enumerate() {
@@ -92,7 +131,7 @@ pub fn load_rows(rows: &mut [Row], caching: Caching) -> Result<(), ValueError> {
             None => wanted.extend(Wanted::of(at, stored)),
         }
     }
-    read(wanted, |Wanted { at, stored, home, .. }, value| {
+    let failed = read(wanted, |Wanted { at, stored, home, .. }, value| {
         let whole = rows[*at].completed(value);
         home.cache.reads.fetch_add((caching == Caching::Fill).into(), Relaxed);
         let is_new = caching != Caching::Bypass && stored.slot().whole.replace(whole.clone()).is_none();
@@ -100,7 +139,11 @@ pub fn load_rows(rows: &mut [Row], caching: Caching) -> Result<(), ValueError> {
             home.cache.admit(stored, cache::charge(&whole), caching == Caching::Fill);
         }
         rows[*at] = whole;
-    })
+    });
+    for (at, whole) in repair(rows, failed)? {
+        rows[at] = whole;
+    }
+    Ok(())
 }
 
 /// Loads the rows among `records` a batch at a time, past the cache. Nothing may be used after the first error.
@@ -134,32 +177,16 @@ pub fn whole_records(
     .flatten()
 }
 
-/// A slow pass over all stored values of a state. It keeps neither them nor their files from being freed.
-pub struct ValueCheck(std::vec::IntoIter<Weak<StoredValue>>);
-
-impl ValueCheck {
-    /// Of the values that `state` has.
-    #[must_use]
-    pub fn of(state: &View) -> Self {
-        let rows = state.rows_by_revision().into_iter();
-        Self(rows.filter_map(|row| row.stored().map(Arc::downgrade)).collect::<Vec<_>>().into_iter())
+/// Reads the values of `rows` from the disk, whether they are cached or not, and repairs them.
+///
+/// # Errors
+/// No good copy of a value was found. All others are repaired.
+pub fn scrub_rows(rows: &[Row]) -> Result<(), ValueError> {
+    let wanted = Wanted::all(rows);
+    for of_file in wanted.chunk_by(|a, b| Arc::ptr_eq(&a.home, &b.home)) {
+        of_file[0].home.source.evict();
     }
-}
-
-/// Verifies the next values in their files, whether they are cached or not. Each item has their bytes, and the result.
-impl Iterator for ValueCheck {
-    type Item = (usize, Result<(), ValueError>);
-
-    fn next(&mut self) -> Option<Self::Item> {
-        let (mut wanted, mut bytes) = (Vec::new(), 0);
-        while bytes < BATCH_BYTES
-            && let Some(next) = self.0.find_map(|stored| Wanted::of(0, &stored.upgrade()?))
-        {
-            bytes += next.stored.length as usize;
-            wanted.push(next);
-        }
-        (bytes > 0).then(|| (bytes, read(wanted, |_, _| ())))
-    }
+    repair(rows, read(wanted, |_, _| ())).map(drop)
 }
 
 /// The three places where the state machine looks into a value: a compare, a put that keeps it, and a sort. Not part of the API.

@@ -12,15 +12,17 @@
 
 mod cache;
 mod load;
+mod repair;
 #[cfg(test)]
 mod tests;
 
 use std::ops::Range;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 pub use cache::{CacheUsage, ValueCache};
-pub use load::{Caching, ValueCheck, load_rows, whole_records};
+pub use load::{Caching, load_rows, scrub_rows, whole_records};
+pub use repair::{PeerCopy, Repairs, ValueName, ValuePeers, copy_for_peer};
 
 use super::Row;
 use crate::types::Revision;
@@ -36,6 +38,43 @@ pub struct ValueError {
     pub path: PathBuf,
     /// What is wrong.
     pub what: String,
+    /// Of which kind that is.
+    pub fault: ValueFault,
+    /// Why the other members were of no help.
+    pub search: PeerSearch,
+}
+
+/// How a read of a value has failed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ValueFault {
+    /// Other bytes are in its place.
+    Changed,
+    /// Its place is gone, or not known.
+    Missing,
+    /// The disk gave an error, which says nothing about the content.
+    Disk,
+    /// It was compacted, and its file has been freed.
+    Revoked,
+}
+
+/// Why no peer has supplied a value. If their reasons differ, the last of these counts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum PeerSearch {
+    /// Repairs are off.
+    NotAsked,
+    /// All copies are damaged.
+    Lost,
+    /// A peer may still have it.
+    Unanswered,
+    /// The cluster no longer needs it.
+    Compacted,
+}
+
+impl ValueError {
+    /// Returns the error of a read, before any peer is asked.
+    pub fn new(path: &Path, fault: ValueFault, what: impl Into<String>) -> Self {
+        Self { path: path.to_owned(), what: what.into(), fault, search: PeerSearch::NotAsked }
+    }
 }
 
 /// Reads one file of values.
@@ -49,8 +88,22 @@ pub trait ValueSource: Send + Sync + std::panic::RefUnwindSafe {
     /// The file cannot be read.
     fn read(&self, ranges: &[Range<u64>]) -> Result<Vec<Vec<u8>>, ValueError>;
 
-    /// Reports that what was read is not what was stored.
-    fn damaged(&self, what: String) -> ValueError;
+    /// Returns the file's name, for messages.
+    fn path(&self) -> &Path;
+
+    /// Has the next read come from the disk, and not from the page cache. A hint.
+    fn evict(&self) {}
+
+    /// Writes verified values back to their offsets. Returns whether they are durable.
+    fn restore(&self, _values: &[(u64, &[u8])]) -> bool {
+        false
+    }
+
+    /// Has the whole file written anew.
+    fn give_up(&self, _why: &str) {}
+
+    /// Logs a value that is not repaired.
+    fn report(&self, _error: &ValueError) {}
 }
 
 /// A file in which stubs have their values. Its count of references tells whether any still does.

@@ -7,9 +7,9 @@ use crate::kv::access::{AccessChange, Principal};
 use crate::kv::internal::MEMORY_QUOTA_LEVEL;
 use crate::kv::{
     Answer, Command, Compare, CompareTarget, Condition, Keys, Op, RangeRequest, Relation, Sort, SortBy,
-    StateRecord, Store, Submission, Txn, TxnError, Work,
+    StateRecord, Store, Submission, Txn, TxnError, View, Work,
 };
-use crate::types::{LogIndex, LogTime};
+use crate::types::{LogIndex, LogTime, NodeId};
 
 #[derive(Default)]
 struct MemoryFile(Mutex<Vec<u8>>);
@@ -23,8 +23,31 @@ impl ValueSource for MemoryFile {
             .collect())
     }
 
-    fn damaged(&self, what: String) -> ValueError {
-        ValueError { path: "file".into(), what }
+    fn path(&self) -> &Path {
+        Path::new("file")
+    }
+
+    fn restore(&self, values: &[(u64, &[u8])]) -> bool {
+        for (offset, value) in values {
+            self.0.lock().unwrap()[usize::try_from(*offset).unwrap()..][..value.len()].copy_from_slice(value);
+        }
+        true
+    }
+}
+
+/// Member 1 sends wrong bytes, and member 2 has this state.
+struct TwoPeers(View);
+
+impl ValuePeers for TwoPeers {
+    fn members(&self) -> Vec<NodeId> {
+        vec![NodeId(1), NodeId(2)]
+    }
+
+    fn fetch(&self, peer: NodeId, names: &[ValueName]) -> Vec<PeerCopy> {
+        let copy = |name| {
+            if peer.0 == 1 { PeerCopy::Value(vec![1; 900].into()) } else { copy_for_peer(&self.0, name) }
+        };
+        names.iter().map(copy).collect()
     }
 }
 
@@ -94,7 +117,34 @@ fn a_damaged_value_is_an_error_and_changes_nothing() {
         assert_eq!(store.hash(), before);
     }
     assert!(whole_records(store.state_records()).next().unwrap().is_err());
-    assert!(ValueCheck::of(&store).any(|(_, checked)| checked.is_err()));
+    assert!(scrub_rows(&store.rows_by_revision()).is_err());
+}
+
+#[test]
+fn a_damaged_value_comes_from_the_peer_that_has_a_good_copy() {
+    let (mut store, file, home) = filled(512);
+    let (mut other, other_file, _) = filled(512);
+    run(&mut other, Txn::put(key(0), value(1), Condition::Always)).unwrap();
+    let peers: Arc<dyn ValuePeers> = Arc::new(TwoPeers(other.view()));
+    let repairs = &home.cache.repairs;
+    repairs.enable(crate::plant::Planted::NONE);
+    repairs.fetch_from(&peers);
+    let intact = file.0.lock().unwrap().clone();
+    let flip = |file: &MemoryFile, number: usize| file.0.lock().unwrap()[900 * number] ^= 1;
+    for (file, number) in [(&file, 0), (&file, 1), (&other_file, 1)] {
+        flip(file, number);
+    }
+
+    let [compare, ..] = readers();
+    store.loading(|store| run(store, compare)).unwrap().unwrap();
+    assert!(store.get(&key(9)).is_none());
+    let lost = store.get(&key(1)).unwrap().whole().unwrap_err();
+    assert!(lost.search == PeerSearch::Lost && lost.what.contains("key \"0001\""), "{lost}");
+    assert_eq!(repairs.suspects(), 1);
+
+    flip(&other_file, 1);
+    assert_eq!(repairs.retry(&store, false), None);
+    assert!(repairs.suspects() == 0 && *file.0.lock().unwrap() == intact);
 }
 
 #[test]

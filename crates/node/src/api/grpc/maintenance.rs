@@ -211,7 +211,6 @@ impl Maintenance for EtcdApi {
         request: Request<SnapshotRequest>,
     ) -> Result<Response<Self::SnapshotStream>, Status> {
         let replica = self.service.handle()?.clone();
-        let failures = replica.value_failures();
         let permit = permitted(request).0;
         // After `Unavailable`, etcdctl would try this member again without end.
         self.service.check_fit().map_err(|error| Status::failed_precondition(error.detail))?;
@@ -228,8 +227,8 @@ impl Maintenance for EtcdApi {
         let responses = backup.pieces.map(move |piece| match piece {
             Ok(blob) => Ok(SnapshotResponse { header, blob, version: version.clone(), ..Default::default() }),
             // After `Unavailable`, etcdctl would try this member again without end.
-            Err(_) if replica.value_failures() > failures => Err(Status::data_loss(
-                "this member cannot read a value from its disk: ask another member, and see this one's log",
+            Err(_) if replica.damage().1 > 0 => Err(Status::data_loss(
+                "this member cannot read a value from its disk: ask another member, and see this one's log for the key",
             )),
             Err(error) => {
                 tracing::warn!("aborted a response: {error}");

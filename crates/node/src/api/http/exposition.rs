@@ -104,6 +104,16 @@ fn of_cluster(service: &Service) -> ClusterMetrics {
         let labels = [&finding.code, finding.severity.as_str(), &finding.subject, &finding.summary];
         metrics.health_finding.with_label_values(&labels).set(1);
     }
+    if let Ok(replica) = service.handle() {
+        let repairs = service.repairs();
+        for kind in kuberaft_core::internal::RepairKind::ALL {
+            metrics.repairs_total.with_label_values(&[kind.as_str()]).inc_by(repairs.total(kind));
+        }
+        metrics
+            .damaged_values
+            .with_label_values::<&str>(&[])
+            .set(i64::try_from(replica.damage().1).unwrap_or(i64::MAX));
+    }
     if let Some(elections) = &facts(service).elections {
         for cause in ElectionCause::ALL {
             metrics.elections_total.with_label_values(&[cause.as_str()]);

@@ -206,11 +206,21 @@ fn replay<F: Files, S: CheckpointStore>(
         let entries = wal.read(apply.applied().next(), through, PIECE_BYTES)?;
         let committed = entries.into_iter().map(|entry| Committed { entry, proposal: None });
         let mut out = BatchOutput::default();
-        apply
-            .apply_batch(vec![ApplyInput::Entries(committed.collect())], &mut out)
-            .map_err(ApplyError::into_cause::<RecoveryError>)?;
-        state.write(&out.changes)?;
-        state.commit(apply.checkpoint())?;
+        let applied = apply.apply_batch(vec![ApplyInput::Entries(committed.collect())], &mut out);
+        // The peers that have the value may be waiting for one of this member's, so only a running replica asks them.
+        let deferred =
+            apply.take_interrupted().and(state.value_cache()).filter(|cache| cache.repairs.is_enabled());
+        if deferred.is_none() {
+            applied.map_err(ApplyError::into_cause::<RecoveryError>)?;
+        }
+        if apply.applied() > state.checkpoint().applied.index {
+            state.write(&out.changes)?;
+            state.commit(apply.checkpoint())?;
+        }
+        if let Some(cache) = deferred {
+            cache.repairs.note_cut_replay();
+            break;
+        }
     }
     Ok(())
 }

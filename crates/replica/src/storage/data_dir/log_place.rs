@@ -73,7 +73,8 @@ pub fn refuse_lost_data(root: &Path, wal_dir: &Path) -> Result<(), StorageError>
     let is_any_log =
         |path: &PathBuf| is_log(path) || path.extension().is_some_and(|extension| extension == "wal");
     let Some(found) = list(wal_dir).unwrap_or_default().into_iter().find(is_any_log) else { return Ok(()) };
-    if linked(&root.join("data")).is_some() || DataDir::has_log(root)? {
+    let only_joins = super::overtaken::recorded_contacts(root)?.is_some();
+    if only_joins || linked(&root.join("data")).is_some() || DataDir::has_log(root)? {
         return Ok(());
     }
     super::refuse_foreign(root)?;

@@ -8,7 +8,8 @@
 //! <data-dir>/data/state-<number>/   the applied state, a generation each
 //! <data-dir>/data/values/ its large values
 //! <data-dir>/data/wal/    the log; there once the node belongs to a cluster. May be a link: see `log_place.rs`
-//! <data-dir>/data/notes   elections, and the time of the last upgrade: see `notes.rs`
+//! <data-dir>/data/notes, repairs, scrub   what a member can do without: see `notes.rs`
+//! <data-dir>/data.damaged*/ what a repair has set aside: see `damaged.rs`
 //! <data-dir>/data.removed/  the data of the node before, which its cluster removed: see `set_aside.rs`
 //! <data-dir>/data.displaced/  the data of a node that ran alone while its cluster went on: see `overtaken.rs`
 //! <data-dir>/data.before-recovery/  the data as it was before `kuberaft recover`: see `remade.rs`
@@ -22,6 +23,7 @@
 //! the state, which is damage.) A recorded id without a log is damage.
 
 mod audit;
+mod damaged;
 pub(super) mod foreign;
 pub(super) mod log_place;
 mod migration;
@@ -62,7 +64,8 @@ pub use set_aside::{Tombstone, kept_aside, set_aside};
 /// For the other crates of the workspace; not part of the API.
 #[doc(hidden)]
 pub mod internal {
-    pub use super::notes::{record_notes, recorded_notes};
+    pub use super::damaged::{DamagedData, Examination, examine, loss_of, state_bytes};
+    pub use super::notes::{ScrubPlace, record_notes, record_repairs, recorded_notes, recorded_repairs};
     pub use super::opened::OpenedData;
     pub use super::overtaken::{
         displace, fork_path, record_fork, record_successor, recorded_contacts, recorded_fork,

@@ -28,11 +28,18 @@ impl OpenedData {
     ///
     /// # Panics
     /// If the node does not belong to a cluster yet: see [`Identity::cluster_id`].
-    pub fn of(mut directory: DataDir) -> Result<Self, StorageError> {
+    pub fn of(directory: DataDir) -> Result<Self, StorageError> {
+        Self::with_repairs(directory, false)
+    }
+
+    /// As [`OpenedData::of`]. With `repairs`, a member that has peers does without the value files that are damaged.
+    #[allow(clippy::missing_errors_doc, clippy::missing_panics_doc)]
+    pub fn with_repairs(mut directory: DataDir, repairs: bool) -> Result<Self, StorageError> {
         let cluster_id = directory.identity.cluster_id.expect("only a member has a log");
         let owner = Owner { node_id: directory.identity.node_id, cluster_id };
         super::log_place::settle(&mut directory)?;
-        let state = SledStore::open(directory.database.clone(), &directory.data)?;
+        let state =
+            SledStore::open_copy(directory.database.clone(), &directory.data, &directory.data, repairs)?;
         let (wal, recovered) = Wal::open(OsFiles, &directory.wal_path(), owner, directory.options)?;
         check_fit(&directory.data, &recovered, state.checkpoint())?;
         state.remove_others()?;

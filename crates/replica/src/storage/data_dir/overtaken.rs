@@ -27,7 +27,7 @@ pub(super) const WHOLE: &str = "data.rejoining";
 pub(super) const DISPLACED: &str = "data.displaced";
 const SUPERSEDED: &str = "superseded";
 const FORKED: &str = "forked";
-const CONTACTS: &str = "contacts";
+pub(super) const CONTACTS: &str = "contacts";
 
 /// Returns the file that records the successor of the data in `root`.
 #[must_use]
@@ -97,7 +97,11 @@ pub fn displace(
 /// # Errors
 /// [`StorageError::Disk`], [`StorageError::Damaged`].
 pub fn recorded_contacts(root: &Path) -> Result<Option<BTreeMap<String, String>>, StorageError> {
-    read(&root.join("data").join(CONTACTS))
+    match read(&root.join("data").join(CONTACTS)) {
+        // That the file exists is what matters most, and a member's log has the addresses.
+        Err(StorageError::Damaged(_)) => Ok(Some(BTreeMap::new())),
+        contacts => contacts,
+    }
 }
 
 /// Writes a file durably, whole or not at all.

@@ -18,7 +18,9 @@ use std::path::{Path, PathBuf};
 use serde::{Deserialize, Serialize};
 
 use super::super::{Lock, StorageError};
-use super::{Database, Identity, exists, migration, overtaken, prepare, read_identity, remade, sync};
+use super::{
+    Database, Identity, damaged, exists, migration, overtaken, prepare, read_identity, remade, sync,
+};
 use crate::types::{ClusterId, LogIndex, NodeId};
 
 /// Item of sled's tree `meta`.
@@ -58,7 +60,8 @@ pub fn set_aside(root: &Path, _lock: &Lock, removed_by: LogIndex) -> Result<Path
 }
 
 /// What is to become `data`, and where `data` goes then.
-pub(super) const REPLACEMENTS: [(&str, &str); 4] = [
+pub(super) const REPLACEMENTS: [(&str, &str); 5] = [
+    (damaged::WHOLE, damaged::DAMAGED),
     ("data.next", "data.removed"),
     (overtaken::WHOLE, overtaken::DISPLACED),
     (remade::WHOLE, remade::BEFORE),
@@ -97,23 +100,25 @@ pub(super) fn finish(root: &Path) -> Result<(), StorageError> {
 /// Frees the name `aside` for `data`. What is there is removed only if it certainly is of the same cluster as what comes:
 /// then that is a later state of it. Data of another cluster may be all that is left of it, so it keeps a name of its own.
 fn make_way(root: &Path, aside: &Path, data: &Path) -> Result<(), StorageError> {
-    let (there, comes) = (cluster_of(aside), cluster_of(data));
-    // What a displaced node wrote on its own is in no later state.
-    if there.is_some() && there == comes && !aside.ends_with(overtaken::DISPLACED) {
+    // What a displaced node wrote on its own is in no later state, and damaged data stands in for nothing.
+    let is_unique = aside.ends_with(overtaken::DISPLACED) || aside.ends_with(damaged::DAMAGED);
+    if !is_unique && cluster_of(aside).is_some_and(|there| Some(there) == cluster_of(data)) {
         return fs::remove_dir_all(aside).map_err(StorageError::disk("remove", aside));
     }
-    let mut number = 1_u64;
-    let numbered = loop {
-        let mut name = aside.as_os_str().to_owned();
-        name.push(format!(".{number}"));
-        let path = PathBuf::from(name);
-        if !exists(&path)? {
-            break path;
-        }
-        number += 1;
-    };
-    rename(aside, &numbered)?;
+    rename(aside, &free_name(aside)?)?;
     sync(root)
+}
+
+/// Returns `wanted`, with a number behind it if that name is taken.
+pub(super) fn free_name(wanted: &Path) -> Result<PathBuf, StorageError> {
+    let (mut path, mut number) = (wanted.to_owned(), 0_u64);
+    while exists(&path)? {
+        number += 1;
+        let mut name = wanted.as_os_str().to_owned();
+        name.push(format!(".{number}"));
+        path = name.into();
+    }
+    Ok(path)
 }
 
 /// The cluster of a data directory; `None` if it has none or cannot be read.
@@ -133,7 +138,7 @@ pub fn kept_aside(root: &Path) -> Result<Vec<(PathBuf, u64)>, StorageError> {
         let path = entry.map_err(StorageError::disk("list", root))?.path();
         let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
         let is_aside = |aside: &str| name == aside || name.starts_with(&format!("{aside}."));
-        if REPLACEMENTS.iter().any(|(_, aside)| is_aside(aside)) {
+        if is_aside(damaged::DAMAGED_STATE) || REPLACEMENTS.iter().any(|(_, aside)| is_aside(aside)) {
             let bytes = size_bytes(&path)?;
             kept.push((path, bytes));
         }
@@ -143,7 +148,7 @@ pub fn kept_aside(root: &Path) -> Result<Vec<(PathBuf, u64)>, StorageError> {
 }
 
 /// What the files below a directory take on the disk.
-fn size_bytes(directory: &Path) -> Result<u64, StorageError> {
+pub(super) fn size_bytes(directory: &Path) -> Result<u64, StorageError> {
     let mut bytes = 0;
     for entry in fs::read_dir(directory).map_err(StorageError::disk("list", directory))? {
         let entry = entry.map_err(StorageError::disk("list", directory))?;

@@ -2,16 +2,21 @@
 
 use std::fs::File;
 use std::io::{self, ErrorKind};
+use std::os::unix::fs::MetadataExt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 use crc32c::{crc32c, crc32c_append};
 use kuberaft_types::internal::Backoff;
+use rustix::fs::{CWD, RenameFlags, renameat_with};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use crate::storage::data_dir::sync;
 use crate::storage::descriptors::{are_used_up, wait_for};
+use crate::storage::files::{File as _, Files, OsFiles};
 use crate::storage::{StorageError, sync_file_range};
 
 /// sled puts pages of more than a quarter of this into files that it never flushes. A page holds at most 17 values. It
@@ -30,11 +35,16 @@ const OPENED: &str = "opened";
 
 /// An open sled directory. Writes are plain inserts and one flush, never batches or transactions: those flush
 /// twice, and plain inserts already survive a crash as a prefix.
+///
+/// Only one thread at a time may use it. If a flush seals a buffer that another thread is still writing to, sled records a failure
+/// of that buffer without waking the flush (`exit_reservation`).
 #[derive(Clone)]
 pub(in crate::storage) struct Database {
     path: PathBuf,
     db: sled::Db,
     meta: sled::Tree,
+    /// sled's file. It stays usable if its name is lost, until the directory has been written anew.
+    file: Arc<File>,
 }
 
 impl Database {
@@ -46,9 +56,15 @@ impl Database {
             .cache_capacity(CACHE_BYTES)
             .flush_every_ms(None);
         remove_unfinished(path)?;
+        let name = path.join("db");
+        // After a failed flush, Linux keeps the unwritten pages as clean. sled would build on them, and lose all at the next boot.
+        if let Ok(file) = OsFiles.open_read_only(&name) {
+            file.forget_cached();
+        }
         let db = open_free(path, &config)?;
         let meta = guarded(path, || db.open_tree(META))?;
-        let database = Self { path: path.to_owned(), db, meta };
+        let file = Arc::new(OsFiles.open(&name).map_err(StorageError::disk("open", &name))?);
+        let database = Self { path: path.to_owned(), db, meta, file };
         let opened: u64 = database.get(OPENED)?.unwrap_or(0);
         sync_file_range::check(|| {
             database.put(OPENED, &(opened + 1))?;
@@ -70,18 +86,52 @@ impl Database {
     /// What sled's files take on disk, in bytes.
     pub(super) fn size_bytes(&self) -> Result<u64, StorageError> {
         // sled's own measure opens a directory, and there may be no descriptors left.
-        let path = self.path.join("db");
-        Ok(std::fs::metadata(&path).map_err(StorageError::disk("stat", &path))?.len())
+        self.file.size_bytes().map_err(StorageError::disk("stat", &self.path))
     }
 
     /// Takes the disk space of the next `bytes` that sled appends to its file, so that writing them cannot fail for
     /// lack of it: what is merely free may be another's a moment later. Whether there is so much; true where the file
     /// system cannot take space ahead.
     pub(super) fn make_room(&self, bytes: u64) -> Result<bool, StorageError> {
-        let path = self.path.join("db");
-        let file = wait_for(&path, || File::options().write(true).open(&path));
-        let file = file.map_err(StorageError::disk("allocate", &path))?;
-        reserve(&path, file.metadata().map(|found| (&file, found.len())), bytes)
+        reserve(&self.path.join("db"), self.file.size_bytes().map(|end| (&*self.file, end)), bytes)
+    }
+
+    /// Whether a file that a start needs has lost its name.
+    pub(super) fn is_unlinked(&self) -> bool {
+        let is_missing = |name| self.path.join(name).try_exists().is_ok_and(|exists| !exists);
+        is_missing("conf") || is_missing("db") || self.file.metadata().is_ok_and(|file| file.nlink() == 0)
+    }
+
+    /// All items of `meta` that do not change by opening it, as they are stored.
+    pub(super) fn items(&self) -> Result<Vec<(sled::IVec, sled::IVec)>, StorageError> {
+        let is_kept = |item: &sled::Result<(sled::IVec, _)>| {
+            !item.as_ref().is_ok_and(|(key, _)| &key[..] == OPENED.as_bytes())
+        };
+        guarded(&self.path, || self.meta.iter().filter(is_kept).collect())
+    }
+
+    /// Replaces the directory with a new one that has only the items of `meta`. Returns false if there is no room for that.
+    pub(super) fn rewrite(&mut self) -> Result<bool, StorageError> {
+        let (items, new) = (self.items()?, self.path.with_extension("new"));
+        let write = || {
+            super::generation::remove(&new)?;
+            let copy = Self::open(&new)?;
+            items
+                .into_iter()
+                .try_for_each(|(key, value)| guarded(&new, || copy.meta.insert(key, value)).map(drop))?;
+            copy.flush()?;
+            ["conf", "db", "."].into_iter().try_for_each(|name| sync(&new.join(name)))
+        };
+        match write() {
+            Err(error) if error.is_full() => return Ok(false),
+            written => written?,
+        }
+        let flags = if self.path.exists() { RenameFlags::EXCHANGE } else { RenameFlags::empty() };
+        let exchanged = renameat_with(CWD, &new, CWD, &self.path, flags);
+        exchanged.map_err(|error| StorageError::disk("exchange", &self.path)(error.into()))?;
+        sync(&self.path.join(".."))?;
+        *self = Self::open_existing(&self.path)?;
+        super::generation::remove(&new).map(|()| true)
     }
 
     pub(super) fn path(&self) -> &Path {
@@ -124,7 +174,7 @@ impl Database {
 }
 
 /// What sled's segments take in the directory `path`: they stay as they were when it was made.
-fn segment_bytes(path: &Path) -> usize {
+pub(super) fn segment_bytes(path: &Path) -> usize {
     let conf = std::fs::read(path.join("conf")).unwrap_or_default();
     let conf = String::from_utf8_lossy(&conf);
     let noted = conf.lines().find_map(|line| line.strip_prefix("segment_size: ")?.parse().ok());

@@ -44,7 +44,7 @@ const BATCH_VALUE_BYTES: u64 = 512 << 10;
 pub(super) struct Generation {
     pub(super) number: u64,
     path: PathBuf,
-    database: Database,
+    pub(super) database: Database,
     blocks: sled::Tree,
     block: Block,
     pub(super) values: LargeValues,
@@ -80,6 +80,7 @@ impl Generation {
         number: u64,
         layout: ValueLayout,
         since: &Recorded,
+        repairs: bool,
     ) -> Result<(Self, Recorded), StorageError> {
         let path = path(data, number);
         let database = Database::open_existing(&path)?;
@@ -93,7 +94,10 @@ impl Generation {
             Some(values) => (values.single_bytes, &values.files[..]),
             None => (newest.contents.value_bytes, &[][..]),
         };
-        let files = ValueFiles::open(OsFiles, value_directory, files)?;
+        // Only a stub with a digest can do without its file, and only if there is a member to ask.
+        let has_peers = newest.configuration.members().len() > 1;
+        let tolerates = repairs && has_peers && layout == ValueLayout::Digests && single_bytes == 0;
+        let files = ValueFiles::open_tolerant(OsFiles, value_directory, files, tolerates)?;
         let values = LargeValues::open(&path, layout, single_bytes, files)?;
         let mut generation = Self::new(number, path, database, values)?;
         generation.written = newest.contents;
@@ -111,6 +115,15 @@ impl Generation {
         let blocks = database.tree(BLOCKS)?;
         let (block, written, last) = (Block::default(), Contents::default(), Last::default());
         Ok(Self { number, path, database, blocks, block, values, written, last })
+    }
+
+    /// Reads and verifies all blocks in `database`, without their large values.
+    pub(super) fn contents_of(database: Database) -> Result<Contents, StorageError> {
+        let path = database.path().to_owned();
+        let values =
+            LargeValues::open(&path, ValueLayout::Inline, 0, ValueFiles::open(OsFiles, &path, &[])?)?;
+        let generation = Self::new(0, path, database, values)?;
+        Ok(generation.read_blocks(0, u64::MAX, StateRecord::decode, &mut drop)?.contents)
     }
 
     /// Blocks above the newest checkpoint are of one that a crash cut short; the log has their entries.
@@ -328,8 +341,7 @@ impl Generation {
     pub(super) fn close(self) -> (Remains, ValueFiles<OsFiles>) {
         let Self { path, database, blocks, values, .. } = self;
         drop((database, blocks, values.single));
-        wait_until_closed(&path);
-        (Remains(path), values.files)
+        (Remains::of_closed(path), values.files)
     }
 }
 
@@ -340,6 +352,12 @@ pub(super) struct Remains(PathBuf);
 const SMALL_BYTES: u64 = 16 << 20;
 
 impl Remains {
+    /// Of a directory whose last handle has been dropped.
+    pub(super) fn of_closed(path: PathBuf) -> Self {
+        wait_until_closed(&path);
+        Self(path)
+    }
+
     /// Frees some of its space. False once nothing is left of it.
     pub(super) fn shrink(&mut self) -> Result<bool, StorageError> {
         let has_shrunk = |name| {
@@ -375,7 +393,7 @@ fn wait_until_closed(path: &Path) {
     }
 }
 
-fn remove(path: &Path) -> Result<(), StorageError> {
+pub(super) fn remove(path: &Path) -> Result<(), StorageError> {
     use std::io::ErrorKind::{DirectoryNotEmpty, NotFound};
     match wait_for(path, || fs::remove_dir_all(path)) {
         Err(error) if !matches!(error.kind(), NotFound | DirectoryNotEmpty) => {

@@ -30,6 +30,7 @@ mod large_values;
 mod rewrite;
 mod rules;
 mod scratch;
+mod sled_copy;
 mod sled_state;
 mod store;
 #[cfg(test)]
@@ -59,10 +60,12 @@ pub mod internal {
     pub use super::garbage::{Garbage, StateBytes, Survey};
     pub use super::rules::StateRules;
     pub use super::scratch::Scratch;
+    pub use super::sled_state::repair::{SledPart, scrub_sled, with_sled};
     pub use super::sled_state::{SledStagingArea, SledStore};
     pub use super::store::{CheckpointStore, LiveState, StagingArea};
     pub use super::value_files::{
-        Collection, CollectionGoal, CollectionPiece, Located, RecordedFile, ValueFiles, ValueReader,
+        Collection, CollectionGoal, CollectionPiece, FileCheck, Located, RecordedFile, ValueFiles,
+        ValueReader,
     };
     pub use super::values::{BlockItem, RowStub};
 

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use super::value_files::homes::read_ranges;
 use crate::kv::Store;
 use crate::kv::internal::{
-    LARGE_VALUE_BYTES, StateMachine, StateRecord, ValueCache, ValueError, ValueHome, ValueSource,
+    LARGE_VALUE_BYTES, StateMachine, StateRecord, ValueCache, ValueError, ValueFault, ValueHome, ValueSource,
 };
 use crate::types::Revision;
 
@@ -35,11 +35,12 @@ struct ScratchFile {
 
 impl ValueSource for ScratchFile {
     fn read(&self, ranges: &[Range<u64>]) -> Result<Vec<Vec<u8>>, ValueError> {
-        read_ranges(&self.file, ranges).map_err(|error| self.damaged(error.to_string()))
+        read_ranges(&self.file, ranges)
+            .map_err(|error| ValueError::new(&self.path, ValueFault::Disk, error.to_string()))
     }
 
-    fn damaged(&self, what: String) -> ValueError {
-        ValueError { path: self.path.clone(), what }
+    fn path(&self) -> &Path {
+        &self.path
     }
 }
 

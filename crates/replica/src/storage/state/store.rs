@@ -115,6 +115,11 @@ pub trait CheckpointStore: Send + 'static {
         None
     }
 
+    /// Returns this store if it is the one on sled, whose files a node scrubs and repairs.
+    fn as_sled(&mut self) -> Option<&mut super::SledStore> {
+        None
+    }
+
     /// Bounds the replaced files that readers hold. Returns whether [`CheckpointStore::continue_rewrite`] can free one.
     fn tend_replaced_files(&mut self) -> bool {
         false

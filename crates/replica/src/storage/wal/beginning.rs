@@ -60,6 +60,35 @@ impl<F: Files> Wal<F> {
         Ok(())
     }
 
+    pub(crate) fn has_segment(&self, path: &Path) -> bool {
+        self.segments.iter().any(|segment| segment.path == path)
+    }
+
+    /// Makes sure that the log can begin behind the segment `path`, and returns the last entry before that beginning.
+    pub(crate) fn continue_behind(&mut self, path: &Path) -> Result<LogIndex, StorageError> {
+        self.flush()?;
+        let begins_behind = |through: &LogIndex| {
+            self.segments[beginning(&self.segments, None, *through, self.options.rules)].path.as_path() > path
+        };
+        if let Some(through) = self.segments.iter().map(|segment| segment.before.index).find(begins_behind) {
+            return Ok(through);
+        }
+        let rolled = self.keep_directory().and_then(|()| self.roll(segment::RECORDS_BEGIN));
+        self.poisoned = rolled.is_err();
+        rolled.map(|()| self.before_active())
+    }
+
+    /// The whole directory may be what is lost.
+    fn keep_directory(&self) -> Result<(), StorageError> {
+        if self.files.list(&self.directory).is_ok() {
+            return Ok(());
+        }
+        self.files
+            .create_directory(&self.directory)
+            .map_err(StorageError::disk("create", &self.directory))?;
+        segment::sync_directory(&self.files, &self.directory.join(".."))
+    }
+
     /// The last entry before the segment that records are added to.
     pub(crate) fn before_active(&self) -> LogIndex {
         self.active().before.index
@@ -135,9 +164,9 @@ impl<F: Files> SegmentRemoval<F> {
     pub fn run_paced(&self, pause: &dyn Fn()) -> Result<(), StorageError> {
         for path in &self.paths {
             // An open file keeps its space. The name goes first, so that a crash leaves no shortened segment.
-            let file = self.files.open(path).map_err(StorageError::disk("open", path))?;
+            let file = self.files.open(path);
             remove(&self.files, &self.directory, std::slice::from_ref(path))?;
-            while file.free_part() {
+            while file.as_ref().is_ok_and(File::free_part) {
                 pause();
             }
         }
@@ -152,7 +181,10 @@ pub(super) fn remove<F: Files>(
     segments: &[PathBuf],
 ) -> Result<(), StorageError> {
     for path in segments {
-        files.unlink(path).map_err(StorageError::disk("unlink", path))?;
+        match files.unlink(path) {
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => {}
+            unlinked => unlinked.map_err(StorageError::disk("unlink", path))?,
+        }
         segment::sync_directory(files, directory)?;
     }
     Ok(())

@@ -369,12 +369,24 @@ pub(super) fn header_bytes(offset: u64) -> usize {
 
 /// The length that a record at the start of `bytes` (from file offset `offset`) claims, if its header is good.
 pub(super) fn record_length(bytes: &[u8], offset: u64, salt: u32) -> Option<usize> {
+    record_head(bytes, offset, salt).map(|(header, _)| header.bytes as usize)
+}
+
+/// Whether the file ends within the head of a record. No write does that, because a segment has its length beforehand.
+pub(super) fn is_cut(bytes: &[u8], offset: u64) -> bool {
+    let magic = RECORD_MAGIC.to_le_bytes();
+    (1..header_bytes(offset)).contains(&bytes.len())
+        && bytes.starts_with(&magic[..bytes.len().min(magic.len())])
+}
+
+/// The head of a record at the start of `bytes`, and its checksum, whatever has become of its entries.
+pub(super) fn record_head(bytes: &[u8], offset: u64, salt: u32) -> Option<(RecordHeader, u32)> {
     if bytes.get(..4)? != RECORD_MAGIC.to_le_bytes() {
         return None;
     }
     let head = bytes.get(..header_bytes(offset))?;
     let fields = strip_marks(head, offset)?;
-    RecordHeader::decode(&fields, offset, salt).map(|(header, _)| header.bytes as usize)
+    RecordHeader::decode(&fields, offset, salt)
 }
 
 /// Looks for a record at the start of `bytes`, which are those of the file from `offset` to the segment's end.

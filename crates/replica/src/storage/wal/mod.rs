@@ -42,8 +42,9 @@ mod newest;
 mod positions;
 mod read;
 mod rules;
+pub(super) mod salvage;
 mod scan;
-mod scrub;
+pub(super) mod scrub;
 mod segment;
 #[cfg(test)]
 mod tests;

@@ -122,10 +122,7 @@ impl ReadWindow {
         if !is_loaded {
             let bytes = usize::try_from(needed.max(AHEAD_BYTES).min(rest)).expect("segments fit into memory");
             self.bytes.resize(bytes, 0);
-            segment
-                .file
-                .read_at(&mut self.bytes, offset)
-                .map_err(StorageError::disk("read", &segment.path))?;
+            segment.file.read_at(&mut self.bytes, offset).map_err(StorageError::of_read(&segment.path))?;
             self.segment = place.segment;
             self.start = offset;
         }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use super::format::{
     ALIGNMENT, DecodeHeader, EntryView, HEADER_BLOCK_BYTES, HeaderError, NUMBER_MAX, ParsedRecord,
-    SegmentHeader, WalRecord, any_record_behind, find_record, used_behind,
+    SegmentHeader, WalRecord, any_record_behind, find_record, is_cut, used_behind,
 };
 use super::positions::{Positions, RecordPlace};
 use super::segment::{self, Segment};
@@ -268,6 +268,9 @@ impl<H> Scan<H> {
                 }
                 ParsedRecord::Changed(what) => return Err(self.damage_here(&path, what)),
                 ParsedRecord::Torn if !is_last => return Err(self.damage_here(&path, "an incomplete record")),
+                ParsedRecord::Nothing if is_cut(&content[at..], self.end) => {
+                    return Err(self.damage_here(&path, "the segment ends within a record"));
+                }
                 ParsedRecord::Nothing | ParsedRecord::Torn => {
                     return self.end_here(&path, content, at, is_last, salt);
                 }

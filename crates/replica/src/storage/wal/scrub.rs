@@ -1,7 +1,7 @@
-//! Reads the log's older segments again while the log runs, to find what a disk lost before it is needed.
+//! Reads the log again while it runs, to find what a disk lost before it is needed.
 //!
-//! Looks at closed segments only: nobody writes to them. Reads through the disk's cache of the kernel are no proof of
-//! what the disk holds, so that is dropped first. A segment that is removed meanwhile is left out.
+//! Reads through the kernel's cache are no proof of what the disk holds, so that is dropped first. The open segment is read as far as
+//! it was flushed when the check was planned.
 
 use std::io;
 use std::ops::ControlFlow;
@@ -39,6 +39,7 @@ pub type Pacer<'a> = &'a mut dyn FnMut(usize) -> ControlFlow<()>;
 enum ScrubStop {
     Stopped,
     Damaged(Damage),
+    Unreadable(io::Error),
 }
 
 /// Where the chain of records stands behind a segment.
@@ -68,14 +69,24 @@ impl<F: Files> Scrub<F> {
             let (path, next) = (self.path(pair[0]), self.path(pair[1]));
             let (Some(file), Some(next_file)) = (self.open(&path)?, self.open(&next)?) else { continue };
             // One that is damaged is found as a segment of its own; the newest was read as the log was opened.
-            let Some((next, _)) = header(&next_file) else { continue };
+            let Ok(Some((next, _))) = header(&next_file) else { continue };
             let expected = Chain { record: next.record, crc: next.previous };
-            match self.check(&path, &file, expected, pace) {
+            let checked = self.check(&path, &file, (expected, true), pace).map_err(|stop| match stop {
+                ScrubStop::Stopped => None,
+                ScrubStop::Damaged(damage) => Some(damage),
+                ScrubStop::Unreadable(error) => Some(Damage {
+                    path: path.clone(),
+                    offset: Some(0),
+                    index: None,
+                    what: format!("it cannot be read: {error}"),
+                }),
+            });
+            match checked {
                 Ok(()) => {}
-                Err(ScrubStop::Stopped) => return Ok(None),
+                Err(None) => return Ok(None),
                 // A segment shrinks after its removal.
-                Err(ScrubStop::Damaged(_)) if self.open(&path)?.is_none() => {}
-                Err(ScrubStop::Damaged(damage)) => {
+                Err(Some(_)) if self.open(&path)?.is_none() => {}
+                Err(Some(damage)) => {
                     damaged.push(DamagedSegment { damage, through: next.before.index });
                 }
             }
@@ -97,13 +108,21 @@ impl<F: Files> Scrub<F> {
     }
 
     /// Checks all of a segment's records, and that the next segment continues behind the last one.
-    fn check(&self, path: &Path, file: &F::File, expected: Chain, pace: Pacer<'_>) -> Result<(), ScrubStop> {
+    fn check(
+        &self,
+        path: &Path,
+        file: &F::File,
+        (expected, is_closed): (Chain, bool),
+        pace: Pacer<'_>,
+    ) -> Result<(), ScrubStop> {
         let damaged = |offset: u64, what: String| {
             ScrubStop::Damaged(Damage { path: path.to_owned(), offset: Some(offset), index: None, what })
         };
-        let unreadable = |error: io::Error| damaged(0, format!("it cannot be read: {error}"));
+        let unreadable = ScrubStop::Unreadable;
         file.forget_cached();
-        let Some((header, salt)) = header(file).filter(|(header, _)| header.owner == self.owner) else {
+        let Some((header, salt)) =
+            header(file).map_err(unreadable)?.filter(|(header, _)| header.owner == self.owner)
+        else {
             return Err(damaged(0, "bad segment header".into()));
         };
         let mut reader =
@@ -111,6 +130,9 @@ impl<F: Files> Scrub<F> {
         let mut chain = Chain { record: header.record, crc: salt };
         let mut at = segment::RECORDS_BEGIN;
         loop {
+            if !is_closed && chain == expected {
+                return Ok(());
+            }
             let head =
                 reader.load(at, format::header_bytes(at), pace).map_err(|error| error.or(unreadable))?;
             let length = format::record_length(head, at, salt).unwrap_or(0);
@@ -140,10 +162,59 @@ impl<F: Files> Scrub<F> {
 }
 
 /// A segment's header, if it is a good one.
-fn header<H: File>(file: &H) -> Option<(SegmentHeader, u32)> {
+fn header<H: File>(file: &H) -> io::Result<Option<(SegmentHeader, u32)>> {
     let mut block = vec![0; HEADER_BLOCK_BYTES];
-    file.read_at(&mut block, 0).ok()?;
-    SegmentHeader::decode(&block).ok()
+    match file.read_at(&mut block, 0) {
+        Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Ok(None),
+        read => read.map(|()| SegmentHeader::decode(&block).ok()),
+    }
+}
+
+/// One segment, and what its file must hold. The segment may have been compacted by the time of the check.
+pub struct SegmentCheck<F> {
+    scrub: Scrub<F>,
+    bytes: u64,
+    end: Chain,
+    /// The segment's number.
+    pub sequence: u64,
+    /// Its last entry, if it is closed.
+    pub through: Option<LogIndex>,
+}
+
+/// Returns a check for each segment of a log, the oldest first.
+pub fn segment_checks<F: Files>(wal: &Wal<F>) -> Vec<SegmentCheck<F>> {
+    let check = |(at, segment): (usize, &segment::Segment<F::File>)| {
+        let next = wal.segments.get(at + 1);
+        let (record, crc) = next.map_or((wal.next_record, wal.previous), |next| next.follows);
+        let through = next.map(|next| next.before.index);
+        SegmentCheck {
+            scrub: wal.scrub(),
+            bytes: segment.bytes,
+            end: Chain { record, crc },
+            sequence: segment.sequence,
+            through,
+        }
+    };
+    wal.segments.iter().enumerate().map(check).collect()
+}
+
+impl<F: Files> SegmentCheck<F> {
+    /// Checks that the file is there and, with `pace`, reads its records.
+    ///
+    /// # Errors
+    /// [`StorageError::Damaged`], [`StorageError::Disk`].
+    pub fn run(&self, pace: Option<Pacer<'_>>) -> Result<(), StorageError> {
+        let path = self.scrub.path(self.sequence);
+        let file = self.scrub.files.open_read_only(&path).map_err(StorageError::of_read(&path))?;
+        if file.size_bytes().map_err(StorageError::of_read(&path))? < self.bytes {
+            return Err(StorageError::damaged(&path, "the file is too short"));
+        }
+        match pace.map(|pace| self.scrub.check(&path, &file, (self.end, self.through.is_some()), pace)) {
+            None | Some(Ok(()) | Err(ScrubStop::Stopped)) => Ok(()),
+            Some(Err(ScrubStop::Damaged(damage))) => Err(StorageError::Damaged(damage)),
+            Some(Err(ScrubStop::Unreadable(error))) => Err(StorageError::of_read(&path)(error)),
+        }
+    }
 }
 
 /// A part of a file in memory.

@@ -26,6 +26,8 @@ pub(super) struct Segment<H> {
     /// Checksum of the header: where the chain of its records begins, and what ties them to this file.
     pub(super) salt: u32,
     pub(super) sequence: u64,
+    /// The number of its first record, and the checksum of the record before, by its header.
+    pub(super) follows: (u64, u32),
     /// The last entry before it, by its header.
     pub(super) before: LogPosition,
     /// Hard state before its first record, by its header.
@@ -47,6 +49,7 @@ impl<H> Segment<H> {
             bytes,
             salt,
             sequence: header.sequence,
+            follows: (header.record, header.previous),
             before: header.before,
             hard_state: header.hard_state,
             last_hard_state: header.hard_state,

@@ -12,8 +12,9 @@ use std::sync::Arc;
 use tokio::sync::{Notify, watch};
 
 use super::ServerError;
+use crate::config::NodeSettings;
 use crate::driver::{Handle, NewMember};
-use crate::k8s::{Announcer, Controller, Kube, PodAddresses, PodSettings, Publisher};
+use crate::k8s::{Announcement, Announcer, Controller, Kube, PodAddresses, PodSettings, Publisher};
 use crate::membership::latch::{self, Latch, Wake};
 use crate::membership::{
     AdminError, AdminFuture, AdminReason, InitialCluster, InitialMember, JoinOrigin, Permission, PodCheck,
@@ -109,10 +110,18 @@ pub(super) fn place(settings: &PodSettings) -> Place {
 }
 
 /// Says as an Event why a pod's node ends, where someone should have a look. Waits for the API server, but not for long.
-pub(super) async fn announce_end(settings: &PodSettings, error: &ServerError) {
-    let Some(announcement) = announcements::end(error) else { return };
-    if let Ok(kube) = Kube::connect(settings.clone()).await {
-        Publisher::new(&kube).publish(&announcement).await;
+pub(super) async fn announce_end(config: &NodeSettings, error: &ServerError) {
+    if let Some(Announcement { reason, note, .. }) = announcements::end(error) {
+        publish(config, reason, note).await;
+    }
+}
+
+/// Publishes a warning, if this is a pod, and waits for that: the tasks of a life may end before they have.
+pub(super) async fn publish(config: &NodeSettings, reason: &'static str, note: String) {
+    if let Some(settings) = &config.kubernetes
+        && let Ok(kube) = Kube::connect(settings.clone()).await
+    {
+        Publisher::new(&kube).publish(&Announcement { reason, note, is_warning: true }).await;
     }
 }
 

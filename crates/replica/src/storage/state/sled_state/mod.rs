@@ -1,12 +1,16 @@
 //! The state store on sled.
 
+mod fetched;
 mod reclaim;
+pub(super) mod repair;
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use self::reclaim::Reclaim;
+use self::repair::SledPart;
 use super::blocks::{DecodeRecord, Last};
 use super::database::{Database, SEGMENT_BYTES};
 use super::generation::{self, Generation};
@@ -22,7 +26,7 @@ use crate::kv::internal::{StateRecord, StateView};
 use crate::storage::StorageError;
 use crate::storage::data_dir::{raise_value_layout, value_layout};
 use crate::storage::files::OsFiles;
-use crate::types::{FeatureLevel, LogPosition};
+use crate::types::{FeatureLevel, LogPosition, RowRevision};
 
 const CURRENT: &str = "current";
 /// Dead records in sled's blocks that are not worth a rewrite, in bytes.
@@ -58,6 +62,9 @@ pub struct SledStore {
     undigested_bytes: AtomicU64,
     /// Number of the next generation.
     next: AtomicU64,
+    /// What is to be written anew, and whether the next round attempts that.
+    damaged: BTreeSet<SledPart>,
+    is_repair_due: bool,
 }
 
 /// A staged generation of [`SledStore`]. Dropping it removes it.
@@ -80,7 +87,7 @@ impl SledStore {
 
     /// Reads the newest checkpoint and removes what was written above it.
     pub(in crate::storage) fn open(meta: Database, data: &Path) -> Result<Self, StorageError> {
-        Self::open_copy(meta, data, data)
+        Self::open_copy(meta, data, data, false)
     }
 
     /// As [`SledStore::open`], for a copy of the sled directories in `original`. The value files are read where they are.
@@ -88,11 +95,12 @@ impl SledStore {
         meta: Database,
         data: &Path,
         original: &Path,
+        repairs: bool,
     ) -> Result<Self, StorageError> {
         let current = Self::current(&meta)?;
         let places = (data, &*original.join(value_files::DIRECTORY));
         let (generation, newest) =
-            Generation::open(places, current.generation, value_layout(&meta)?, &current.since)?;
+            Generation::open(places, current.generation, value_layout(&meta)?, &current.since, repairs)?;
         let last = generation::list(data)?.last().copied().unwrap_or_default();
         Ok(Self {
             data: data.to_owned(),
@@ -105,6 +113,8 @@ impl SledStore {
             inline_value_bytes: AtomicU64::new(0),
             undigested_bytes: AtomicU64::new(0),
             next: AtomicU64::new(last + 1),
+            damaged: BTreeSet::new(),
+            is_repair_due: false,
         })
     }
 
@@ -123,6 +133,7 @@ impl SledStore {
     pub(in crate::storage) fn remove_others(&self) -> Result<(), StorageError> {
         let values = &self.generation.values;
         values.files.remove_others()?;
+        Self::remove_scratch(&self.data)?;
         if values.layout >= ValueLayout::Files {
             values.trim_single(u64::MAX)?;
         }
@@ -154,6 +165,7 @@ impl SledStore {
         self.committed = generation.written;
         self.meta.put(CURRENT, &CurrentGeneration { generation: generation.number, since })?;
         self.meta.flush()?;
+        self.note_rewritten(SledPart::Generation);
         self.checkpoint = checkpoint;
         *self.inline_value_bytes.get_mut() = 0;
         let (remains, files) = std::mem::replace(&mut self.generation, generation).close();
@@ -187,6 +199,12 @@ impl SledStore {
                 reader.contents, self.committed, checkpoint.revision
             );
             return Err(self.generation.damaged(&what));
+        }
+        // Nothing would tell the values of format 5 from those of a lost first file.
+        if reader.inline_value_bytes > 0
+            && self.generation.values.files.first_revision() == Some(RowRevision::default())
+        {
+            return Err(self.generation.damaged("the first value file is damaged"));
         }
         self.undigested_bytes.store(reader.undigested_bytes, Ordering::Relaxed);
         self.inline_value_bytes.store(reader.inline_value_bytes, Ordering::Relaxed);
@@ -322,6 +340,10 @@ impl CheckpointStore for SledStore {
 
     fn value_cache(&self) -> Option<Arc<ValueCache>> {
         self.generation.values.files.cache()
+    }
+
+    fn as_sled(&mut self) -> Option<&mut Self> {
+        Some(self)
     }
 
     fn tend_replaced_files(&mut self) -> bool {

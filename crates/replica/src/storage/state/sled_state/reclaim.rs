@@ -179,8 +179,8 @@ impl SledStore {
     }
 
     pub(super) fn is_survey_due(&self, live_bytes: u64) -> Result<bool, StorageError> {
-        if self.is_at_work() {
-            return Ok(false);
+        if self.is_at_work() || self.is_repair_due {
+            return Ok(!self.is_at_work());
         }
         let (stored, free_bytes) = (self.stored_bytes()?, free_bytes(&self.data)?);
         let live = Garbage::estimate_live(stored, live_bytes, self.reclaim.surveyed_blocks());
@@ -212,6 +212,9 @@ impl SledStore {
 
     /// Plans a round from the live records of the newest checkpoint. With `always_rewrites`, sled's garbage does not matter.
     pub(super) fn begin_round(&mut self, live: LiveState, always_rewrites: bool) -> Result<(), StorageError> {
+        let repairs = std::mem::take(&mut self.is_repair_due);
+        let always_rewrites =
+            always_rewrites || (repairs && self.damaged.contains(&super::SledPart::Generation));
         let free_bytes = free_bytes(&self.data)?;
         if self.generation.values.layout < ValueLayout::Files {
             let copy_bytes = sled_bytes_max(self.committed.bytes) + self.committed.value_bytes;

@@ -2,6 +2,8 @@
 
 use std::collections::VecDeque;
 
+use kuberaft_core::internal::RepairKind;
+
 use super::ValueFiles;
 use super::group::{ENTRY_BYTES, FileWriter};
 use super::plan::{CollectionGoal, FileUse, plan};
@@ -51,10 +53,27 @@ impl<F: Files> ValueFiles<F> {
         let start_of = |first: RowRevision| live.partition_point(|row| row.revision() < first);
         let starts: Vec<usize> = files.iter().map(|file| start_of(file.first)).chain([live.len()]).collect();
         let rows = |from: usize, to: usize| live[starts[from]..starts[to]].iter().copied();
-        let uses: Vec<FileUse> = (0..files.len())
-            .map(|at| FileUse { bytes: files[at].bytes, live_bytes: copied_bytes(rows(at, at + 1)) })
-            .collect();
-        let runs = plan(&uses, goal);
+        let cache = self.cache();
+        let missed = cache.as_ref().map(|cache| cache.repairs.missed()).unwrap_or_default();
+        let repairs = cache.is_some_and(|cache| cache.repairs.is_enabled());
+        let (mut runs, mut uses) = (Vec::new(), Vec::new());
+        for (at, file) in files.iter().enumerate() {
+            let live_bytes = copied_bytes(rows(at, at + 1));
+            let is_broken = live_bytes > 0 && self.directory.is_broken(file.number);
+            // A copy would end at that value, in every round.
+            let is_stuck = !missed.is_empty()
+                && rows(at, at + 1).any(|row| missed.binary_search(&row.revision()).is_ok());
+            runs.extend((is_broken && repairs && !is_stuck).then_some(at..at + 1));
+            // To the plan, both look like full files without garbage.
+            let full = goal.file_bytes_max.max(1);
+            uses.push(if is_broken || is_stuck {
+                FileUse { bytes: full, live_bytes: full }
+            } else {
+                FileUse { bytes: file.bytes, live_bytes }
+            });
+        }
+        // After the others, which make room.
+        runs.splice(..0, plan(&uses, goal));
         if runs.iter().any(|run| run.end == files.len()) {
             self.close();
         }
@@ -120,7 +139,7 @@ impl<F: Files> Collection<F> {
         }
         let mut loaded = rows.clone();
         if load_rows(&mut loaded, Caching::Bypass).is_err() {
-            // The file has reported its damage. It stays as it is, so that the member can serve all other values.
+            // No member has supplied a value. Its file stays as it is, so that the member can serve all other values.
             self.skip(files);
             return Ok(piece);
         }
@@ -130,6 +149,13 @@ impl<F: Files> Collection<F> {
         self.output.as_mut().map_or(Ok(()), FileWriter::flush)?;
         // Files without a live value go together, because each switch costs a flush.
         while let Some(job) = self.jobs.pop_front_if(|job| job.rows.is_empty()) {
+            let broken = files
+                .closed
+                .iter()
+                .filter(|file| job.replaces.contains(&file.number) && files.directory.is_broken(file.number));
+            if let (count @ 1.., Some(cache)) = (broken.count(), files.cache()) {
+                cache.repairs.count(RepairKind::ValueFile, count);
+            }
             let replaced = files.closed.extract_if(.., |file| job.replaces.contains(&file.number));
             files.unlisted.extend(replaced.map(|file| file.number));
             if let Some(mut output) = self.output.take()

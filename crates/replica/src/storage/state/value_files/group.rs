@@ -17,7 +17,7 @@ use crc32c::{crc32c, crc32c_append};
 
 use super::{ListedFile, ValueDirectory};
 use crate::kv::Row;
-use crate::kv::internal::ValueHome;
+use crate::kv::internal::{LARGE_VALUE_BYTES, ValueHome};
 use crate::storage::StorageError;
 use crate::storage::files::{File, Files, OsFiles};
 use crate::storage::state::database::reserve;
@@ -77,15 +77,52 @@ impl<H: File> OpenFile<H> {
         path: PathBuf,
         bytes: u64,
     ) -> Result<Self, StorageError> {
-        let file = files.open_read_only(&path).map_err(|error| match error.kind() {
-            ErrorKind::NotFound => StorageError::damaged(&path, "the file is missing"),
-            _ => StorageError::disk("open", &path)(error),
-        })?;
-        let found = file.size_bytes().map_err(StorageError::disk("stat", &path))?;
+        Self::check_length(files, &path, bytes)?;
+        Self::open_any_length(files, path, bytes)
+    }
+
+    pub(super) fn check_length(
+        files: &impl Files<File = H>,
+        path: &Path,
+        bytes: u64,
+    ) -> Result<(), StorageError> {
+        let found = files
+            .open_read_only(path)
+            .and_then(|file| file.size_bytes())
+            .map_err(StorageError::of_read(path))?;
         if found < bytes {
-            return Err(StorageError::damaged(&path, format!("it has {found} bytes instead of {bytes}")));
+            return Err(StorageError::damaged(path, format!("it has {found} bytes instead of {bytes}")));
         }
+        Ok(())
+    }
+
+    pub(super) fn open_any_length(
+        files: &impl Files<File = H>,
+        path: PathBuf,
+        bytes: u64,
+    ) -> Result<Self, StorageError> {
+        let file = files.open_read_only(&path).map_err(StorageError::of_read(&path))?;
         Ok(Self { path, file, bytes, home: None })
+    }
+
+    /// Returns the offset of the first intact index behind a damaged one, or else the file's end.
+    pub(super) fn index_behind(&self, number: u64, offset: u64) -> Result<u64, StorageError> {
+        const INDEX_BYTES_MAX: usize = HEAD_BYTES + ENTRY_BYTES * (GROUP_BYTES / LARGE_VALUE_BYTES);
+        let end = self.bytes.min(self.file.size_bytes().map_err(StorageError::of_read(&self.path))?);
+        let mut window = Vec::new();
+        for start in (offset + 1..end).step_by(GROUP_BYTES) {
+            self.read(&mut window, start, (end - start).min((GROUP_BYTES + INDEX_BYTES_MAX) as u64))?;
+            let index_at = |at: usize| {
+                let bytes =
+                    HEAD_BYTES + ENTRY_BYTES * window.get(at + 4..at + HEAD_BYTES)?.get_u32_le() as usize;
+                let index = window.get(at..at + bytes).filter(|_| bytes <= INDEX_BYTES_MAX)?;
+                decode_index(number, start + at as u64, index).map(|_| start + at as u64)
+            };
+            if let Some(found) = (0..window.len()).find_map(index_at) {
+                return Ok(found);
+            }
+        }
+        Ok(self.bytes)
     }
 
     /// Replaces the content of `buffer` with `bytes` from `offset` on.
@@ -98,7 +135,7 @@ impl<H: File> OpenFile<H> {
             ));
         };
         buffer.resize(length, 0);
-        self.file.read_at(buffer, offset).map_err(StorageError::disk("read", &self.path))
+        self.file.read_at(buffer, offset).map_err(StorageError::of_read(&self.path))
     }
 
     /// Returns the index of the group at `offset`, and the offset of its first value.
@@ -131,7 +168,7 @@ pub(super) struct FileWriter<F: Files> {
     /// The stubs of that group with their offsets in `values`, and those of written groups with their offsets in the file.
     grouped: Vec<(Row, u64)>,
     unplaced: Vec<(Row, u64)>,
-    is_flushed: bool,
+    pub(super) is_flushed: bool,
     is_name_durable: bool,
 }
 
@@ -186,10 +223,20 @@ impl<F: Files> FileWriter<F> {
 
     fn file(&mut self) -> io::Result<&F::File> {
         let files = &self.directory.files;
+        let create =
+            |path: &Path| files.create_directory(&self.directory.path).and_then(|()| files.create(path));
         let file = match self.file.take() {
             Some(file) => file,
-            None if self.is_name_durable => files.open(&self.path())?,
-            None => files.create_directory(&self.directory.path).and_then(|()| files.create(&self.path()))?,
+            None if self.is_name_durable => match files.open(&self.path()) {
+                // The checkpoint goes on behind a hole, and the file is rebuilt like any other that is damaged.
+                Err(error) if error.kind() == ErrorKind::NotFound => {
+                    self.directory.home(self.number).ok_or(error)?.source.give_up("the file is missing");
+                    self.is_name_durable = false;
+                    create(&self.path())?
+                }
+                opened => opened?,
+            },
+            None => create(&self.path())?,
         };
         Ok(self.file.insert(file))
     }

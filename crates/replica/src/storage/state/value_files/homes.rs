@@ -4,13 +4,17 @@
 //! for as long as a stub refers to it: that of a compacted row in a slow response or a backup.
 
 use std::collections::BTreeMap;
+use std::io::{self, ErrorKind};
 use std::ops::Range;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use crate::kv::internal::{ValueCache, ValueError, ValueHome, ValueSource};
+use crate::kv::internal::{ValueCache, ValueError, ValueFault, ValueHome, ValueSource};
 use crate::storage::files::{File, Files};
+
+/// The offset of a value whose place in its file is not known.
+pub(super) const NOWHERE: u64 = 1 << 62;
 
 /// The files of one directory that stubs may refer to.
 pub(super) struct Homes<F: Files> {
@@ -29,8 +33,8 @@ struct FileSource<F: Files> {
     files: F,
     path: PathBuf,
     reach: Mutex<FileReach<F::File>>,
-    cache: Arc<ValueCache>,
-    is_reported: AtomicBool,
+    /// It is to be written anew.
+    is_broken: AtomicBool,
 }
 
 // A read leaves nothing half changed.
@@ -51,22 +55,20 @@ impl<F: Files> Homes<F> {
         let cache = self.cache.clone()?;
         let shared = self.named.entry(path.clone()).or_insert_with(|| {
             let (files, reach) = (files.clone(), Mutex::new(FileReach::ByName));
-            let source = Arc::new(FileSource {
-                files,
-                path,
-                reach,
-                cache: Arc::clone(&cache),
-                is_reported: false.into(),
-            });
+            let source = Arc::new(FileSource { files, path, reach, is_broken: false.into() });
             SharedFile { home: Arc::new(ValueHome { source: source.clone(), cache }), source }
         });
         Some(Arc::clone(&shared.home))
     }
 
-    /// Takes a file that is about to be unlinked. Returns it if its space can be freed now.
-    pub(super) fn retire(&mut self, path: &std::path::Path, file: F::File) -> Option<F::File> {
-        let Some(shared) = self.named.remove(path).filter(SharedFile::is_held) else { return Some(file) };
-        *shared.source.reach() = FileReach::Open(Arc::new(file));
+    pub(super) fn is_broken(&self, path: &Path) -> bool {
+        self.named.get(path).is_some_and(|shared| shared.source.is_broken.load(Ordering::Relaxed))
+    }
+
+    /// Takes a file that is about to be unlinked, if it is still there. Returns it if its space can be freed now.
+    pub(super) fn retire(&mut self, path: &Path, file: Option<F::File>) -> Option<F::File> {
+        let Some(shared) = self.named.remove(path).filter(SharedFile::is_held) else { return file };
+        *shared.source.reach() = FileReach::Open(Arc::new(file?));
         self.unlinked.push(shared);
         None
     }
@@ -105,19 +107,30 @@ impl<F: Files> FileSource<F> {
         self.reach.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    fn is_named(&self) -> bool {
+        matches!(*self.reach(), FileReach::ByName)
+    }
+
     fn open(&self) -> Result<Arc<F::File>, ValueError> {
-        match &*self.reach() {
-            FileReach::ByName => self
-                .files
-                .open_read_only(&self.path)
-                .map(Arc::new)
-                .map_err(|error| self.damaged(error.to_string())),
+        let opened = match &*self.reach() {
+            FileReach::ByName => self.files.open_read_only(&self.path).map(Arc::new),
             FileReach::Open(file) => Ok(Arc::clone(file)),
-            FileReach::Gone => Err(ValueError {
-                path: self.path.clone(),
-                what: "it was compacted during the read, and its disk space was needed".into(),
-            }),
-        }
+            FileReach::Gone => {
+                let what = "it was compacted during the read, and its disk space was needed";
+                return Err(ValueError::new(&self.path, ValueFault::Revoked, what));
+            }
+        };
+        opened.map_err(|error| self.failed(&error))
+    }
+
+    fn failed(&self, error: &io::Error) -> ValueError {
+        let what = match error.kind() {
+            ErrorKind::NotFound => "the file is missing",
+            ErrorKind::UnexpectedEof => "the file is too short",
+            _ => return ValueError::new(&self.path, ValueFault::Disk, error.to_string()),
+        };
+        self.give_up(what);
+        ValueError::new(&self.path, ValueFault::Missing, what)
     }
 }
 
@@ -130,19 +143,47 @@ impl<F: Files> ValueSource for FileSource<F> {
     }
 
     fn read(&self, ranges: &[Range<u64>]) -> Result<Vec<Vec<u8>>, ValueError> {
-        read_ranges(&*self.open()?, ranges).map_err(|error| self.damaged(error.to_string()))
+        if ranges.iter().any(|range| range.start >= NOWHERE) {
+            return Err(ValueError::new(&self.path, ValueFault::Missing, "the file is damaged"));
+        }
+        read_ranges(&*self.open()?, ranges).map_err(|error| self.failed(&error))
     }
 
-    fn damaged(&self, what: String) -> ValueError {
-        let error = ValueError { path: self.path.clone(), what };
-        self.cache.count_failure();
-        if !self.is_reported.swap(true, Ordering::Relaxed) {
-            tracing::error!(
-                "{error}. To repair this member, stop it while the others are healthy, move its data directory aside and let it \
-                 rejoin. If it is the only member, restore a backup"
-            );
+    fn path(&self) -> &Path {
+        &self.path
+    }
+
+    fn evict(&self) {
+        if let Ok(file) = self.open() {
+            file.forget_cached();
         }
-        error
+    }
+
+    fn restore(&self, values: &[(u64, &[u8])]) -> bool {
+        if !self.is_named() {
+            return false;
+        }
+        let written = self.files.open(&self.path).and_then(|file| {
+            values.iter().try_for_each(|(offset, value)| file.write_at(value, *offset))?;
+            file.sync_data()
+        });
+        match &written {
+            Ok(()) => {
+                tracing::warn!(path = %self.path.display(), values = values.len(), "repaired damaged values, which had bad checksums")
+            }
+            Err(error) => self.give_up(&format!("a repaired value cannot be written: {error}")),
+        }
+        written.is_ok()
+    }
+
+    fn give_up(&self, why: &str) {
+        if self.is_named() && !self.is_broken.swap(true, Ordering::Relaxed) {
+            tracing::warn!(path = %self.path.display(), "a value file is damaged: {why}");
+        }
+    }
+
+    fn report(&self, error: &ValueError) {
+        tracing::error!("{error}");
     }
 }
 

@@ -18,6 +18,7 @@
 //! A stub in memory is told the place of its value once that is in a listed file. A value that was just written is in the cache of
 //! values, so it is evicted from the page cache.
 
+mod check;
 mod collection;
 mod group;
 pub(super) mod homes;
@@ -32,6 +33,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use serde::{Deserialize, Serialize};
 
+pub use check::FileCheck;
 pub use collection::{Collection, CollectionPiece};
 #[cfg(any(test, feature = "fuzzing"))]
 pub(super) use group::decode_index;
@@ -70,6 +72,8 @@ struct ValueDirectory<F: Files> {
     files: F,
     path: PathBuf,
     next_number: Arc<AtomicU64>,
+    /// A stub whose place is lost with a part of its file gets its value from a peer.
+    tolerates_damage: bool,
 }
 
 impl<F: Files> ValueDirectory<F> {
@@ -119,11 +123,17 @@ pub struct ValueFiles<F: Files> {
     /// Files that are no longer listed, and the one of them that is being freed.
     unlisted: VecDeque<u64>,
     freeing: Option<F::File>,
+    /// A listed file could not be opened.
+    is_incomplete: bool,
 }
 
 impl ValueFiles<OsFiles> {
     /// Takes the disk space of the next `count` values, which have `bytes` in all. Returns whether there is so much.
     pub(super) fn make_room(&mut self, count: u64, bytes: u64) -> Result<bool, StorageError> {
+        // New values do not go into a file that is about to be replaced, or that no start would find.
+        if self.open.as_ref().is_some_and(|open| open.is_flushed && self.directory.is_broken(open.number())) {
+            self.close();
+        }
         if count == 0 { Ok(true) } else { self.writer().make_room(count, bytes) }
     }
 }
@@ -134,22 +144,41 @@ impl<F: Files> ValueFiles<F> {
     /// # Errors
     /// A file is missing, too short or damaged, or cannot be read.
     pub fn open(files: F, directory: &Path, recorded: &[RecordedFile]) -> Result<Self, StorageError> {
+        Self::open_tolerant(files, directory, recorded, false)
+    }
+
+    /// As [`ValueFiles::open`]. With `tolerates_damage`, only the disk's errors count, here and when the state is loaded.
+    #[allow(clippy::missing_errors_doc)]
+    pub fn open_tolerant(
+        files: F,
+        directory: &Path,
+        recorded: &[RecordedFile],
+        tolerates_damage: bool,
+    ) -> Result<Self, StorageError> {
         let directory = ValueDirectory {
             files,
             path: directory.to_owned(),
             next_number: Arc::default(),
+            tolerates_damage,
             homes: Arc::new(Mutex::new(homes::Homes::new())),
         };
-        let highest = directory.numbers()?.into_iter().max().unwrap_or(0);
+        let highest =
+            directory.numbers()?.into_iter().chain(recorded.iter().map(|file| file.0)).max().unwrap_or(0);
         directory.next_number.store(highest + 1, Ordering::Relaxed);
         let mut opened = Self::empty(directory, FILE_BYTES);
         for &RecordedFile(number, bytes) in recorded {
-            let file = OpenFile::open(&opened.directory.files, opened.directory.path_of(number), bytes)?;
-            let (index, _) = file.read_index(number, 0)?;
-            opened.closed.push(ListedFile { number, bytes, first: index[0].revision });
+            let file = OpenFile::open(&opened.directory.files, opened.directory.path_of(number), bytes);
+            let first = match file.and_then(|file| file.read_index(number, 0)) {
+                Err(StorageError::Damaged(_)) if tolerates_damage => {
+                    opened.is_incomplete = true;
+                    opened.directory.first_after(opened.closed.last().copied())?
+                }
+                read => read?.0[0].revision,
+            };
+            opened.closed.push(ListedFile { number, bytes, first });
         }
         // Otherwise a node that restarts often would have many small files.
-        let last = opened.closed.pop_if(|last| last.bytes < FILE_BYTES);
+        let last = opened.closed.pop_if(|last| last.bytes < FILE_BYTES && !opened.is_incomplete);
         opened.open = last.map(|last| FileWriter::resume(opened.directory.clone(), last));
         Ok(opened)
     }
@@ -162,6 +191,7 @@ impl<F: Files> ValueFiles<F> {
             open: None,
             unlisted: VecDeque::new(),
             freeing: None,
+            is_incomplete: false,
         }
     }
 
@@ -274,12 +304,8 @@ impl<F: Files> ValueFiles<F> {
         {
             // An open file keeps its space, so that it can be freed in parts. Flushes wait while the disk discards one.
             let path = self.directory.path_of(number);
-            self.freeing = self
-                .directory
-                .files
-                .open(&path)
-                .ok()
-                .and_then(|file| self.directory.homes().retire(&path, file));
+            let file = self.directory.files.open(&path).ok();
+            self.freeing = self.directory.homes().retire(&path, file);
             self.directory.unlink(number)?;
         }
         self.freeing.take_if(|file| at_once || !file.free_part());
@@ -299,6 +325,10 @@ impl<F: Files> ValueFiles<F> {
     /// # Errors
     /// A file cannot be removed.
     pub fn remove_others(&self) -> Result<(), StorageError> {
+        // If sled has lost its newest list, the other files hold the values of those that seem to be missing.
+        if self.is_incomplete {
+            return Ok(());
+        }
         let own: Vec<u64> = self.numbers().collect();
         let mut others = self.directory.numbers()?.into_iter().filter(|number| !own.contains(number));
         others.try_for_each(|number| self.directory.unlink(number))

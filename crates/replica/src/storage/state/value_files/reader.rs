@@ -11,7 +11,7 @@ use crate::kv::internal::StateRecord;
 use crate::storage::StorageError;
 use crate::storage::files::{File, Files};
 use crate::storage::state::values::{BlockItem, RowStub};
-use crate::types::Revision;
+use crate::types::{Revision, RowRevision};
 
 /// Two values that are at most this far apart are read at once.
 const GAP_BYTES_MAX: u64 = 32 << 10;
@@ -34,6 +34,8 @@ pub struct ValueReader<F: Files> {
     /// What is left of the current group, and where its next value, or else the next group, begins.
     index: VecDeque<IndexEntry>,
     offset: u64,
+    /// The damaged file that may have had values between the last one and the next.
+    gap: Option<u64>,
     /// Keys whose latest row so far was skipped.
     skipped: HashSet<Box<[u8]>>,
     /// The latest revision that has replaced a skipped row, and the latest compaction.
@@ -45,10 +47,17 @@ impl<F: Files> ValueFiles<F> {
     /// Returns a reader of all that is flushed.
     #[must_use]
     pub fn reader(&self) -> ValueReader<F> {
+        self.directory.reader(self.listed().collect())
+    }
+}
+
+impl<F: Files> ValueDirectory<F> {
+    pub(super) fn reader(&self, later: VecDeque<ListedFile>) -> ValueReader<F> {
         ValueReader {
-            directory: self.directory.clone(),
+            directory: self.clone(),
             single: None,
-            later: self.listed().collect(),
+            later,
+            gap: None,
             current: None,
             index: VecDeque::new(),
             offset: 0,
@@ -86,6 +95,13 @@ impl<F: Files> ValueReader<F> {
         }
         let BlockItem::Stub(stub) = &stored else { return Ok(Some(Located { stored, place: None })) };
         let place = self.find(stub)?;
+        if let Some(number) = self.gap.filter(|_| place.is_none()) {
+            let lost =
+                || StorageError::damaged(&self.directory.path_of(number), "a value without a digest is lost");
+            let (home, row) = self.directory.home(number).zip(stub.in_memory()).ok_or_else(lost)?;
+            home.place(&row, super::homes::NOWHERE);
+            return Ok(Some(Located { stored: BlockItem::Whole(StateRecord::Row(row)), place: None }));
+        }
         if place.is_none() {
             self.skipped.insert(stub.row().key().into());
             return Ok(None);
@@ -122,6 +138,7 @@ impl<F: Files> ValueReader<F> {
         while let Some(entry) = self.peek()?.filter(|entry| entry.revision <= wanted) {
             let offset = self.offset;
             self.index.pop_front();
+            self.gap = None;
             self.offset += u64::from(entry.length);
             if entry.revision == wanted {
                 return Ok(self.current.as_ref().map(|(_, file)| (Arc::clone(file), offset)));
@@ -130,23 +147,61 @@ impl<F: Files> ValueReader<F> {
         Ok(None)
     }
 
+    /// Reads all indexes that are left, and returns the last revision in them.
+    pub(super) fn last_revision(&mut self) -> Result<Option<RowRevision>, StorageError> {
+        let mut last = None;
+        while let Some(entry) = self.peek()? {
+            self.index.pop_front();
+            self.offset += u64::from(entry.length);
+            last = Some(entry.revision);
+        }
+        Ok(last)
+    }
+
     /// Returns the next value of all files.
     fn peek(&mut self) -> Result<Option<IndexEntry>, StorageError> {
         while self.index.is_empty() {
-            if let Some((number, file)) = self.current.as_ref().filter(|(_, file)| self.offset < file.bytes) {
-                let (index, values_at) = file.read_index(*number, self.offset)?;
-                self.index = index.into();
-                self.offset = values_at;
+            if let Some((number, file)) = self.current.clone().filter(|(_, file)| self.offset < file.bytes) {
+                self.offset = match self.tolerate(number, file.read_index(number, self.offset))? {
+                    Some((index, values_at)) => {
+                        self.index = index.into();
+                        values_at
+                    }
+                    None => file.index_behind(number, self.offset)?,
+                };
             } else if let Some(ListedFile { number, bytes, .. }) = self.later.pop_front() {
-                let mut file = OpenFile::open(&self.directory.files, self.directory.path_of(number), bytes)?;
-                file.home = self.directory.home(number);
-                self.current = Some((number, Arc::new(file)));
+                let path = self.directory.path_of(number);
+                self.tolerate(number, OpenFile::check_length(&self.directory.files, &path, bytes))?;
+                let file =
+                    self.tolerate(number, OpenFile::open_any_length(&self.directory.files, path, bytes))?;
+                self.current = file.map(|mut file| {
+                    file.home = self.directory.home(number);
+                    (number, Arc::new(file))
+                });
                 self.offset = 0;
             } else {
                 break;
             }
         }
         Ok(self.index.front().copied())
+    }
+
+    /// Returns `None` for damage to the file `number` that peers can make up for.
+    fn tolerate<T>(
+        &mut self,
+        number: u64,
+        result: Result<T, StorageError>,
+    ) -> Result<Option<T>, StorageError> {
+        match result {
+            Err(StorageError::Damaged(damage)) if self.directory.tolerates_damage => {
+                if let Some(home) = self.directory.home(number) {
+                    home.source.give_up(&damage.what);
+                }
+                self.gap = Some(number);
+                Ok(None)
+            }
+            result => result.map(Some),
+        }
     }
 }
 

@@ -1,0 +1,58 @@
+//! Fills the cache of values after a start, and measures it.
+
+use std::time::Duration;
+
+use super::Handle;
+use crate::kv::internal::{Caching, ValueCache, load_rows};
+use crate::kv::{Row, View};
+use crate::metrics::Metrics;
+
+/// The cache is filled with this much at a time, and a pause in between, which leaves the disk to requests.
+const WARM_BYTES: usize = 1 << 20;
+const WARM_PAUSE: Duration = Duration::from_millis(10);
+
+/// Loads the newest values of `view`, until the cache is full or `waits` returns false.
+pub(super) fn warm(view: Option<View>, cache: &ValueCache, waits: &dyn Fn(Duration) -> bool) {
+    let view = view.filter(|view| view.size_bytes() > view.resident_bytes());
+    for mut rows in view.map(|view| newest(&view, cache.usage().bytes_max)).unwrap_or_default() {
+        let has_room = cache.usage().bytes + 2 * WARM_BYTES <= cache.usage().bytes_max;
+        // After a failure, the scrub that follows is more urgent.
+        if !has_room || !waits(WARM_PAUSE) || load_rows(&mut rows, Caching::Warm).is_err() {
+            break;
+        }
+    }
+}
+
+/// The stubs of the keys that were written last, in batches.
+fn newest(view: &View, bytes_max: usize) -> Vec<Vec<Row>> {
+    let rows = view.rows_by_revision().into_iter().rev();
+    let (mut batches, mut bytes) = (vec![Vec::new()], 0);
+    for row in rows.filter(|row| row.is_stub() && view.get(row.key()) == Some(row)) {
+        bytes += row.value_len();
+        if bytes > bytes_max {
+            break;
+        }
+        batches.resize_with(1 + bytes / WARM_BYTES, Vec::new);
+        batches[bytes / WARM_BYTES].push(row);
+    }
+    batches
+}
+
+impl Handle {
+    /// Brings the metrics of the cache up to date.
+    pub(crate) fn measure_values(&self, metrics: &Metrics) {
+        let usage = self.value_cache().map(ValueCache::usage).unwrap_or_default();
+        for (gauge, bytes) in [
+            (&metrics.storage_value_cache_bytes, usage.bytes),
+            (&metrics.storage_value_cache_max_bytes, usage.bytes_max),
+        ] {
+            gauge.set(i64::try_from(bytes).unwrap_or(i64::MAX));
+        }
+        for (counter, count) in [
+            (&metrics.storage_value_reads_total, usage.reads),
+            (&metrics.storage_value_read_failures_total, usage.failures),
+        ] {
+            counter.inc_by((count as u64).saturating_sub(counter.get()));
+        }
+    }
+}

@@ -1,0 +1,195 @@
+//! What a damaged member asks of the others: values while it runs, and advice or the whole state while it cannot.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use tokio::task::spawn_blocking;
+use tokio::time::timeout;
+use tonic::Code;
+use tonic::transport::Channel;
+
+use super::administration::Asker;
+use super::dial::{self, DialError};
+use super::peers::Peers;
+use super::proto::{self, peer_client::PeerClient, value_copy::Outcome};
+use super::snapshot_convert::{chunk_from_wire, header_from_wire};
+use crate::kv::internal::{PeerCopy, ValueName, ValuePeers};
+use crate::membership::internal::Soundness;
+use crate::replica::admission::check_snapshot;
+use crate::replica::snapshot::{IncomingSnapshot, ReceivedSnapshot};
+use crate::storage::state::internal::SledStagingArea;
+use crate::types::NodeId;
+
+/// The refusal of a node that has no replica yet.
+pub(super) const STARTING: &str = "this node is still starting";
+/// Short enough that a request with the default deadline gets to the next peer.
+const VALUES_TIMEOUT: Duration = Duration::from_secs(2);
+/// It doubles after each timeout up to this, for large values on a slow link.
+const VALUES_DOUBLINGS_MAX: u32 = 3;
+const STATE_PART_TIMEOUT: Duration = Duration::from_mins(1);
+
+struct ValueFetcher {
+    peers: Peers,
+    runtime: tokio::runtime::Handle,
+    links: Mutex<BTreeMap<NodeId, ValueLink>>,
+}
+
+#[derive(Clone, Default)]
+struct ValueLink {
+    client: Option<PeerClient<Channel>>,
+    /// In a row.
+    failures: u32,
+}
+
+/// Returns the other members as a source of values. Its calls wait for `runtime`, so they must not come from its threads.
+#[must_use]
+pub fn value_peers(peers: Peers, runtime: tokio::runtime::Handle) -> Arc<dyn ValuePeers> {
+    Arc::new(ValueFetcher { peers, runtime, links: Mutex::default() })
+}
+
+impl ValueFetcher {
+    fn links(&self) -> MutexGuard<'_, BTreeMap<NodeId, ValueLink>> {
+        self.links.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl ValuePeers for ValueFetcher {
+    fn members(&self) -> Vec<NodeId> {
+        let (mut members, mut links) = (self.peers.member_ids(), self.links());
+        links.retain(|id, _| members.contains(id));
+        let is_away = |id: NodeId| self.peers.context().directory.connected_for(id).is_none();
+        members.sort_by_cached_key(|id| (is_away(*id), links.get(id).map_or(0, |link| link.failures)));
+        members
+    }
+
+    fn fetch(&self, peer: NodeId, names: &[ValueName]) -> Vec<PeerCopy> {
+        let ValueLink { client, failures } = self.links().get(&peer).cloned().unwrap_or_default();
+        let wire = |ValueName { key, revision }: &ValueName| proto::ValueName {
+            key: key.clone(),
+            revision: revision.main.0,
+            sub: revision.sub,
+        };
+        let asking = fetch_values(self.peers.clone(), peer, client, names.iter().map(wire).collect());
+        let is_connected = self.peers.context().directory.connected_for(peer).is_some();
+        let patience =
+            VALUES_TIMEOUT * if is_connected { 1 << failures.min(VALUES_DOUBLINGS_MAX) } else { 1 };
+        let (result_in, result) = std::sync::mpsc::channel();
+        self.runtime.spawn(async move { drop(result_in.send(timeout(patience, asking).await)) });
+        let (link, copies) = match result.recv() {
+            Ok(Ok(Ok((client, copies)))) => (ValueLink { client: Some(client), failures: 0 }, copies),
+            failed => {
+                // A version that serves no values will never have one, and apply must not wait for it.
+                let is_older = matches!(failed, Ok(Ok(Err(error))) if is_unknown_call(&error));
+                let copies = if is_older { vec![PeerCopy::Damaged; names.len()] } else { Vec::new() };
+                (ValueLink { client: None, failures: failures.saturating_add(1) }, copies)
+            }
+        };
+        self.links().insert(peer, link);
+        copies
+    }
+}
+
+fn is_unknown_call(error: &DialError) -> bool {
+    matches!(error, DialError::Status(status) if status.code() == Code::Unimplemented)
+}
+
+async fn fetch_values(
+    peers: Peers,
+    peer: NodeId,
+    known: Option<PeerClient<Channel>>,
+    names: Vec<proto::ValueName>,
+) -> Result<(PeerClient<Channel>, Vec<PeerCopy>), DialError> {
+    let context = peers.context();
+    let request = proto::ValuesRequest {
+        route: Some(proto::Route::new(context.cluster_id, context.local.node_id, peer)),
+        names,
+    };
+    let copy = |wire: proto::ValueCopy| match wire.outcome() {
+        Outcome::Found => PeerCopy::Value(wire.value),
+        Outcome::Damaged => PeerCopy::Damaged,
+        Outcome::Compacted => PeerCopy::Compacted,
+        Outcome::Unspecified => PeerCopy::Unknown,
+    };
+    let ask = |mut client: PeerClient<Channel>, request: proto::ValuesRequest| async move {
+        let copies = client.fetch_values(request).await?.into_inner().copies;
+        Ok((client, copies.into_iter().map(copy).collect()))
+    };
+    // The peer may have restarted or moved since the last request.
+    if let Some(client) = known
+        && let fetched @ Ok(_) = ask(client, request.clone()).await
+    {
+        return fetched;
+    }
+    let name = peers.name(peer).ok_or_else(|| DialError::NoAddress(peer.to_string()))?;
+    ask(dial::connect(&name, &context.resolver, 0, &context.settings).await?.0, request).await
+}
+
+/// How a node has responded to [`consult`].
+#[allow(missing_docs)]
+pub enum Consultation {
+    Member(Box<Soundness>),
+    Starting,
+    /// Its version does not know the question.
+    Older,
+    Silent,
+}
+
+impl Asker<'_> {
+    fn route(&self) -> proto::Route {
+        proto::Route::new(self.cluster_id, self.local.node_id, NodeId(0))
+    }
+}
+
+/// Asks the node `name` how sound it is. If `blocked` is not empty, it is told instead why the asker gives up.
+pub async fn consult(asker: &Asker<'_>, name: &str, blocked: &str) -> Consultation {
+    let asking = async {
+        let (mut client, address) = dial::connect(name, asker.resolver, 0, asker.settings).await?;
+        let request = proto::ConsultRequest { route: Some(asker.route()), blocked: blocked.into() };
+        dial::ask(&address, asker.settings, client.consult(request)).await
+    };
+    match asking.await {
+        Ok(response) => {
+            serde_json::from_slice(&response.soundness).map_or(Consultation::Older, Consultation::Member)
+        }
+        Err(error) if is_unknown_call(&error) => Consultation::Older,
+        Err(DialError::Status(status)) if status.message() == STARTING => Consultation::Starting,
+        Err(_) => Consultation::Silent,
+    }
+}
+
+/// Writes the state of the member `name` to `staging`, and verifies it. It is boxed so that it is compiled here, with optimization.
+#[must_use]
+pub fn fetch_state<'a>(
+    asker: &'a Asker<'_>,
+    (name, id): (&'a str, NodeId),
+    staging: SledStagingArea,
+) -> BoxFuture<'a, Result<ReceivedSnapshot<SledStagingArea>, super::StoreError>> {
+    Box::pin(async move {
+        let (mut client, _) = dial::connect(name, asker.resolver, 0, asker.settings).await?;
+        let asked = client.fetch_state(proto::StateRequest { route: Some(asker.route()) }).await;
+        let mut parts = asked.map_err(DialError::from)?.into_inner();
+        let mut part = next_part(&mut parts).await?;
+        let header = header_from_wire(part.header.as_ref().ok_or("the state has no header")?)?;
+        check_snapshot(&header.snapshot, asker.settings.feature_level)?;
+        let mut incoming = IncomingSnapshot::new(id, header, staging);
+        loop {
+            let chunk = chunk_from_wire(part.chunk.ok_or("a part of the state is empty")?)?;
+            let is_last;
+            (is_last, incoming) =
+                spawn_blocking(move || incoming.take(&chunk).map(|is_last| (is_last, incoming))).await??;
+            if is_last {
+                return Ok(spawn_blocking(move || incoming.finish()).await??);
+            }
+            part = next_part(&mut parts).await?;
+        }
+    })
+}
+
+async fn next_part(
+    parts: &mut tonic::Streaming<proto::StatePart>,
+) -> Result<proto::StatePart, super::StoreError> {
+    let part = timeout(STATE_PART_TIMEOUT, parts.message()).await?.map_err(DialError::from)?;
+    Ok(part.ok_or("the sender has ended the transfer; see its log")?)
+}

@@ -1,0 +1,144 @@
+//! What the peer port does for a damaged member: it says how sound this one is, and sends values or the whole state.
+
+use std::ops::ControlFlow;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::stream::{BoxStream, StreamExt};
+use tokio::sync::mpsc;
+use tokio::task::spawn_blocking;
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::Status;
+
+use super::convert::GRPC_BYTES_MAX;
+use super::incoming::PeerConnection;
+use super::proto::{self, value_copy::Outcome};
+use super::service::PeerService;
+use super::snapshot_convert::{chunk_to_wire, header_to_wire};
+use crate::driver::Handle;
+use crate::kv::internal::{PeerCopy, ValueName, copy_for_peer};
+use crate::metrics::Metrics;
+use crate::time_slice::in_background;
+use crate::types::{NodeId, Revision, RowRevision};
+
+const CUT_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// What a running replica gives to the peer port for that.
+#[allow(missing_docs)]
+pub struct RepairPort {
+    pub replica: Handle,
+    pub metrics: Metrics,
+    /// Told why a member gives up its repair.
+    pub on_blocked: Arc<dyn Fn(NodeId, &str) + Send + Sync>,
+}
+
+/// Has `service` help damaged members from now on.
+pub fn serve_repairs(service: &PeerService, port: RepairPort) {
+    let _ = service.0.repairs.set(port);
+}
+
+impl PeerService {
+    /// Admits a node of this cluster. With `needs_member`, one that was removed does not count.
+    fn admit_damaged(
+        &self,
+        route: Option<proto::Route>,
+        connection: &PeerConnection,
+        needs_member: bool,
+    ) -> Result<(&RepairPort, NodeId), Status> {
+        let route = self.check_route(route)?;
+        let port = self.0.repairs.get().ok_or_else(|| Status::unavailable(super::repair_client::STARTING))?;
+        let (status, from) = (port.replica.status(), NodeId(route.from));
+        if status.cluster_id.0 != route.cluster_id {
+            return Err(Status::failed_precondition(format!(
+                "this node belongs to cluster {}",
+                status.cluster_id
+            )));
+        }
+        if needs_member {
+            let member = status.configuration.member(from);
+            let member = member.ok_or_else(|| Status::permission_denied("only members can fetch data"))?;
+            self.is_certified(connection, &member.name)?;
+            connection.prove();
+        }
+        Ok((port, from))
+    }
+
+    pub(super) async fn on_consult(
+        &self,
+        request: proto::ConsultRequest,
+        connection: &PeerConnection,
+    ) -> Result<proto::ConsultResponse, Status> {
+        let gives_up = !request.blocked.is_empty();
+        let (port, from) = self.admit_damaged(request.route, connection, gives_up)?;
+        if gives_up {
+            (port.on_blocked)(from, &request.blocked);
+            return Ok(proto::ConsultResponse::default());
+        }
+        let soundness = serde_json::to_vec(&port.replica.soundness(&port.metrics).await);
+        Ok(proto::ConsultResponse {
+            soundness: soundness.map_err(|error| Status::internal(error.to_string()))?.into(),
+        })
+    }
+
+    pub(super) async fn on_fetch_values(
+        &self,
+        request: proto::ValuesRequest,
+        connection: &PeerConnection,
+    ) -> Result<proto::ValuesResponse, Status> {
+        let (port, _) = self.admit_damaged(request.route, connection, true)?;
+        // A disk that hangs must not take a thread for each request.
+        let turn = Arc::clone(&self.0.value_reads).acquire_owned().await;
+        let replica = port.replica.clone();
+        let read = move || {
+            let (_turn, mut bytes) = (turn, 0);
+            let Some(view) = replica.store().map(|store| store.view()) else { return Vec::new() };
+            let copy = |proto::ValueName { key, revision, sub }| {
+                let name = ValueName { key, revision: RowRevision { main: Revision(revision), sub } };
+                let (outcome, value) = match copy_for_peer(&view, &name) {
+                    PeerCopy::Value(value) => (Outcome::Found, value),
+                    PeerCopy::Damaged => (Outcome::Damaged, bytes::Bytes::new()),
+                    PeerCopy::Compacted => (Outcome::Compacted, bytes::Bytes::new()),
+                    PeerCopy::Unknown => (Outcome::Unspecified, bytes::Bytes::new()),
+                };
+                bytes += value.len() + size_of::<proto::ValueCopy>();
+                (bytes < GRPC_BYTES_MAX).then(|| proto::ValueCopy { outcome: outcome.into(), value })
+            };
+            request.names.into_iter().map_while(copy).collect()
+        };
+        let copies = spawn_blocking(read).await.map_err(|error| Status::internal(error.to_string()))?;
+        Ok(proto::ValuesResponse { copies })
+    }
+
+    pub(super) async fn on_fetch_state(
+        &self,
+        route: Option<proto::Route>,
+        connection: &PeerConnection,
+    ) -> Result<BoxStream<'static, Result<proto::StatePart, Status>>, Status> {
+        let (RepairPort { replica, metrics, .. }, from) = self.admit_damaged(route, connection, true)?;
+        // The state must reach at least to where the asker's log begins.
+        let cut = async {
+            replica.read_barrier(CUT_TIMEOUT).await.ok()?;
+            replica.cut(CUT_TIMEOUT).await.ok()
+        };
+        let cut =
+            cut.await.ok_or_else(|| Status::unavailable("this node is not in touch with a majority"))?;
+        tracing::info!(to = %from, position = %cut.snapshot.position, "sending the state to a member that repairs itself");
+        let sent = metrics.raft_snapshot_bytes_total.with_label_values(&["sent"]);
+        let (parts_in, parts) = mpsc::channel(2);
+        let read = move || {
+            // The transfer is never resumed, so any ID will do.
+            let id = cut.snapshot.position.index.0;
+            let mut header = Some(header_to_wire(cut.header(id), route.unwrap_or_default()));
+            cut.chunks(id, 0, |chunk| {
+                sent.inc_by(chunk.records.len() as u64);
+                let part =
+                    proto::StatePart { header: header.take(), chunk: Some(chunk_to_wire(chunk, id, None)) };
+                parts_in.blocking_send(Ok(part)).map_or(ControlFlow::Break(()), ControlFlow::Continue)
+            });
+        };
+        spawn_blocking(|| in_background(read));
+        let mut stopping = self.0.stopping.subscribe();
+        let stopped = async move { drop(stopping.wait_for(|stopping| *stopping).await) };
+        Ok(ReceiverStream::new(parts).take_until(Box::pin(stopped)).boxed())
+    }
+}

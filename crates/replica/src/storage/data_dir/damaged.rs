@@ -1,0 +1,179 @@
+//! A data directory on which no replica can start: what it has lost, and the changes that repair it.
+//!
+//! ```text
+//! <data-dir>/data.damaged-state/  the state that the leader's has replaced
+//! <data-dir>/data.repaired/       the directory of the member's successor, whole: it is to become `data`
+//! <data-dir>/data.damaged/        the replaced member's data
+//! ```
+
+use std::ops::ControlFlow;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use kuberaft_core::internal::RepairRecord;
+use kuberaft_core::membership::internal::Loss;
+
+use super::overtaken::{CONTACTS, fork_path, successor_path, write};
+use super::set_aside::{finish, free_name, rename, size_bytes};
+use super::{Identity, Tombstone, exists, log_place, notes, prepare, read_identity, sync};
+use crate::raft::Configuration;
+use crate::storage::files::OsFiles;
+use crate::storage::state::{Database, SledStagingArea, SledStore};
+use crate::storage::wal::salvage::{any_owner, salvage_log};
+use crate::storage::wal::{Options, Owner, RecoveredLog, Wal, inspect};
+use crate::storage::{Checkpoint, CheckpointStore, Lock, StorageError, check_fit};
+use crate::types::{LogIndex, LogPosition, NodeId};
+
+pub(super) const WHOLE: &str = "data.repaired";
+pub(super) const DAMAGED: &str = "data.damaged";
+pub(super) const DAMAGED_STATE: &str = "data.damaged-state";
+
+/// What [`examine`] has found.
+pub enum Examination {
+    /// Only records that the checkpoint covers were damaged, and they are dropped.
+    LogRestarted(Lock),
+    /// It takes the other members.
+    Incomplete(Box<DamagedData>),
+    /// It takes a human.
+    Unrepairable,
+}
+
+/// A locked directory that lacks something.
+#[allow(missing_docs)]
+pub struct DamagedData {
+    pub owner: Owner,
+    pub loss: Loss,
+    /// As far as they can be read.
+    pub committed: LogPosition,
+    pub configuration: Option<Arc<Configuration>>,
+    root: PathBuf,
+    _lock: Lock,
+}
+
+fn unless_damaged<T>(result: Result<T, StorageError>) -> Result<Option<T>, StorageError> {
+    match result {
+        Err(StorageError::Damaged(_)) => Ok(None),
+        result => result.map(Some),
+    }
+}
+
+fn open_identity(data: &Path) -> Result<(Database, Identity), StorageError> {
+    let database = Database::open_existing(&data.join("sled"))?;
+    let identity = read_identity(&database, data)?;
+    if !identity.is_legacy() {
+        SledStore::current_generation(&database)?;
+    }
+    Ok((database, identity))
+}
+
+/// Returns what a replica has lost that cannot start, and its last entry that is known to be committed. Log and checkpoint are given
+/// if they can be read.
+#[must_use]
+pub fn loss_of(log: Option<&RecoveredLog>, checkpoint: Option<&Checkpoint>) -> (Loss, LogPosition) {
+    let covered = checkpoint.map(|checkpoint| checkpoint.applied).unwrap_or_default();
+    let Some(log) = log else { return (Loss::Promises, covered) };
+    let has_lost_its_end = covered.index >= log.before.index
+        && checkpoint.is_some_and(|checkpoint| check_fit(Path::new(""), log, checkpoint).is_err());
+    let index = log.commit_index;
+    let term = log.runs.iter().rfind(|run| run.index <= index).unwrap_or(&log.before).term;
+    let committed = if index > covered.index { LogPosition { index, term } } else { covered };
+    (if has_lost_its_end { Loss::Promises } else { Loss::State }, committed)
+}
+
+/// Finds out what the directory `root` has lost, after a start or a replica has failed on it. `wait` is as in [`Lock::acquire`].
+///
+/// # Errors
+/// Any but [`StorageError::Damaged`].
+pub fn examine(
+    root: &Path,
+    options: Options,
+    wait: &mut dyn FnMut(&str) -> ControlFlow<()>,
+) -> Result<Examination, StorageError> {
+    let mut lock = Lock::acquire(root, wait)?;
+    let (data, wal) = (root.join("data"), root.join("data/wal"));
+    let is_overtaken = exists(&successor_path(root))? || exists(&fork_path(root))?;
+    if is_overtaken || unless_damaged(log_place::lock_linked(&data, &mut lock))?.is_none() {
+        return Ok(Examination::Unrepairable);
+    }
+    let (database, identity) = unless_damaged(open_identity(&data))?.unzip();
+    let owner = match identity {
+        Some(identity) if identity.is_legacy() => None,
+        Some(Identity { node_id, cluster_id: Some(cluster_id), .. }) => Some(Owner { node_id, cluster_id }),
+        _ => any_owner(&OsFiles, &wal),
+    };
+    let Some(owner) = owner else { return Ok(Examination::Unrepairable) };
+    SledStore::remove_scratch(&data)?;
+    let (has_identity, has_log) = (database.is_some(), Wal::exists(&OsFiles, &wal)?);
+    let log = has_log.then(|| unless_damaged(inspect(&OsFiles, &wal, Some(owner), &mut |_| {})));
+    let log = log.transpose()?.flatten().map(|inspected| inspected.recovered);
+    let state = database
+        .map(|database| unless_damaged(SledStore::open_copy(database, &data, &data, true)))
+        .transpose()?
+        .flatten();
+    if let Some(state) = state.as_ref().filter(|_| has_log && log.is_none()) {
+        state.cache_values(0);
+        let is_intact = unless_damaged(state.restore(&mut drop))?.is_some();
+        if is_intact && salvage_log(&OsFiles, &wal, (owner, options), state.checkpoint())? {
+            return Ok(Examination::LogRestarted(lock));
+        }
+    }
+    let checkpoint = state.as_ref().map(CheckpointStore::checkpoint);
+    let (loss, committed) = loss_of(log.as_ref(), checkpoint);
+    let in_log = log.and_then(|mut log| Some(log.configurations.pop()?.1));
+    Ok(Examination::Incomplete(Box::new(DamagedData {
+        owner,
+        loss: if has_identity { loss } else { Loss::Promises },
+        committed,
+        configuration: in_log.or_else(|| Some(Arc::clone(&checkpoint?.configuration))),
+        root: root.to_owned(),
+        _lock: lock,
+    })))
+}
+
+/// Returns the disk space that the state in `root` takes.
+///
+/// # Errors
+/// [`StorageError::Disk`].
+pub fn state_bytes(root: &Path) -> Result<u64, StorageError> {
+    SledStore::directories(&root.join("data"))?.iter().map(|path| size_bytes(path)).sum()
+}
+
+#[allow(clippy::missing_errors_doc, reason = "as any write")]
+impl DamagedData {
+    /// Deletes the state, to make room for a newer one.
+    pub fn discard_state(&self) -> Result<(), StorageError> {
+        SledStore::discard(&self.root.join("data"))
+    }
+
+    /// Returns the place for the leader's state.
+    pub fn stage(&self) -> Result<SledStagingArea, StorageError> {
+        let data = self.root.join("data");
+        SledStore::stage_fetched(&open_identity(&data)?.0, &data)
+    }
+
+    /// Sets the state aside, and installs a sealed `staging`. The next start fits the log to it, as after any snapshot.
+    pub fn install(&self, staging: SledStagingArea, checkpoint: &Checkpoint) -> Result<(), StorageError> {
+        let (data, aside) = (self.root.join("data"), free_name(&self.root.join(DAMAGED_STATE))?);
+        SledStore::install_fetched(&open_identity(&data)?.0, (&data, &aside), staging, checkpoint)
+    }
+
+    /// Sets the data of the member `name` aside, which the entry `removed_by` has removed. The new directory never forms a cluster.
+    pub fn set_aside(
+        &self,
+        name: &str,
+        removed_by: LogIndex,
+        successor: Option<NodeId>,
+        record: &RepairRecord,
+    ) -> Result<(), StorageError> {
+        let Self { root, owner: Owner { node_id, cluster_id }, .. } = self;
+        let mut identity = Identity::new(root, name)?;
+        identity.node_id = successor.unwrap_or(identity.node_id);
+        identity.retired = Some(Tombstone { cluster_id: *cluster_id, node_id: *node_id, removed_by });
+        let new = prepare(root, &identity, &[])?;
+        write(&new, CONTACTS, &record.contacts)?;
+        notes::write_note(&new, notes::REPAIRS, record)?;
+        rename(&new, &root.join(WHOLE))?;
+        sync(root)?;
+        finish(root)
+    }
+}
