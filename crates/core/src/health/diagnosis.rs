@@ -80,6 +80,9 @@ impl Comparison<'_> {
 /// Turns symptoms into a lasting diagnosis. It drains instead of resetting, because packet loss leaves good moments.
 #[derive(Default)]
 pub(super) struct SlowScore {
+    /// Of all symptoms together, since a throttled process shows now as late timers, and now as late messages.
+    total: Duration,
+    /// These only choose the name.
     scores: [Duration; Self::KINDS.len()],
     diagnosis: Option<Ailment>,
 }
@@ -88,17 +91,36 @@ impl SlowScore {
     const KINDS: [Ailment; 3] = [Ailment::SlowNetwork, Ailment::SlowDisk, Ailment::SlowCpu];
 
     pub(super) fn advance(&mut self, passed: Duration, symptom: Option<Ailment>) -> Option<Ailment> {
-        for (kind, score) in Self::KINDS.into_iter().zip(&mut self.scores) {
-            *score = if symptom == Some(kind) {
-                SLOW_AFTER.min(*score + passed.min(STEP_MAX))
+        let step = |score: Duration, rises: bool| {
+            if rises {
+                SLOW_AFTER.min(score + passed.min(STEP_MAX))
             } else {
                 score.saturating_sub(passed / 2)
-            };
-            if *score == SLOW_AFTER {
-                self.diagnosis = Some(kind);
             }
-            self.diagnosis.take_if(|diagnosis| *diagnosis == kind && *score < SLOW_AFTER / 2);
+        };
+        self.total = step(self.total, symptom.is_some());
+        for (kind, score) in Self::KINDS.into_iter().zip(&mut self.scores) {
+            *score = step(*score, symptom == Some(kind));
         }
+        let (likeliest, score) = Self::KINDS.into_iter().zip(self.scores).max_by_key(|(_, score)| *score)?;
+        if score == SLOW_AFTER || (self.total == SLOW_AFTER && self.diagnosis.is_none()) {
+            self.diagnosis = Some(likeliest);
+        }
+        self.diagnosis.take_if(|_| self.total < SLOW_AFTER / 2);
         self.diagnosis
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn symptoms_that_take_turns_add_up() {
+        let mut score = SlowScore::default();
+        let symptoms = [Ailment::SlowCpu, Ailment::SlowCpu, Ailment::SlowNetwork].into_iter().cycle();
+        let diagnoses: Vec<_> =
+            symptoms.take(8).map(|symptom| score.advance(Duration::from_secs(1), Some(symptom))).collect();
+        assert_eq!(diagnoses[6..], [None, Some(Ailment::SlowCpu)]);
     }
 }
