@@ -245,3 +245,21 @@ fn a_testimony_survives_the_wire() {
     assert_eq!(Testimony::decode(&testimony.encode()), Some(testimony));
     assert_eq!(Testimony::decode(b""), None);
 }
+
+#[test]
+fn a_restored_copy_counts_only_in_the_place_of_a_member() {
+    let (production, drill) = (node(X, 1, &[1, 2], &[3]), recovered(&[X], node(Y, 12, &[12], &[1, 2, 3])));
+    assert!(is_bystander(&production, "n3", &drill));
+    assert!(!is_bystander(&production, "n2", &drill));
+    assert!(!is_bystander(&node(X, 1, &[1], &[]), "n3", &drill), "it may be a copy from before n3 joined");
+}
+
+#[test]
+fn only_a_sole_voter_without_a_past_waits_for_its_list() {
+    let member = |id| InitialMember { name: name(id), address: format!("{}:1", name(id)) };
+    let list = InitialCluster::new([1, 2, 3].map(member).into()).unwrap();
+    assert_eq!(awaited_at_start(&node(X, 1, &[1], &[]), &list), ["n2", "n3"]);
+    for own in [node(X, 1, &[1, 2], &[]), node(X, 1, &[1], &[2, 3]), recovered(&[X], node(Y, 1, &[1], &[]))] {
+        assert!(awaited_at_start(&own, &list).is_empty());
+    }
+}

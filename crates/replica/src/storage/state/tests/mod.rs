@@ -2,6 +2,7 @@
 
 mod collection;
 mod crash;
+mod scrub;
 mod values;
 
 use std::fs::File;

@@ -7,6 +7,7 @@ mod layout;
 mod memory;
 mod newest;
 mod removal;
+mod salvage;
 mod scrub;
 
 use std::collections::{BTreeMap, BTreeSet};

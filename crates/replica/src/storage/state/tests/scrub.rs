@@ -1,0 +1,49 @@
+//! The scrub of sled objects to what a start would object to, and to nothing else.
+
+use std::ops::ControlFlow;
+use std::os::unix::fs::FileExt;
+use std::sync::Mutex;
+
+use super::*;
+use crate::storage::state::internal::{SledPart, scrub_sled};
+
+#[test]
+fn checkpoints_during_a_scrub_are_no_damage() {
+    let directory = temporary();
+    let state = Mutex::new(open(directory.path()));
+    state.lock().unwrap().set_disk_limits(0, 1 << 20);
+    commit(&mut state.lock().unwrap(), 1..=30_000);
+    let mut next = 30_001;
+    let mut write = |_| {
+        commit(&mut state.lock().unwrap(), next..=next + 2_999);
+        next += 3_000;
+        ControlFlow::Continue(())
+    };
+    scrub_sled(&state, SledPart::Generation, &mut write).unwrap();
+    assert!(next > 60_000);
+    assert_eq!(state.lock().unwrap().damage(), (false, 0));
+}
+
+#[test]
+fn both_directories_are_written_again_from_memory() {
+    for (part, name) in [(SledPart::Identity, "sled/db"), (SledPart::Generation, "state-1/db")] {
+        let directory = temporary();
+        let mut state = open(directory.path());
+        state.set_disk_limits(0, 1 << 20);
+        commit(&mut state, 1..=100);
+        let file = File::options().write(true).open(directory.path().join(name)).unwrap();
+        file.write_all_at(&[7; 4000], 20).unwrap();
+
+        let state = Mutex::new(state);
+        scrub_sled(&state, part, &mut |_| ControlFlow::Continue(())).unwrap();
+        let mut state = state.into_inner().unwrap();
+        assert_eq!(state.damage(), (true, 0), "{name}");
+        state.repair().unwrap();
+        if state.needs_rewrite(u64::MAX / 1024).unwrap() {
+            state.begin_rewrite(checkpoint(100).applied, Box::new(applied(1..=100).into_iter())).unwrap();
+        }
+        while state.continue_rewrite().unwrap() {}
+        assert_eq!(state.damage(), (false, 0), "{name}");
+        check(state, directory.path(), &checkpoint(100), &applied(1..=100));
+    }
+}
