@@ -135,7 +135,7 @@ pub async fn download(
                     Err(error @ (SaveError::Broken(_) | SaveError::Stalled(_)))
                         if sink.start_over(observer).await? =>
                     {
-                        broken = Some(error)
+                        broken = Some(error);
                     }
                     received => return received,
                 }

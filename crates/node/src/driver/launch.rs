@@ -92,6 +92,7 @@ fn watch_space(
 }
 
 /// Starts the threads that find and repair damage; they end once the sender is dropped.
+#[expect(clippy::type_complexity, reason = "a pair")]
 fn take_care<F: Files, S: CheckpointStore>(
     threads: &mut Threads,
     (state, store): (&Arc<Mutex<S>>, &SharedStore),
@@ -100,7 +101,7 @@ fn take_care<F: Files, S: CheckpointStore>(
     metrics: &Metrics,
 ) -> std::io::Result<(Arc<Caretaker<F, S>>, Sender<()>)> {
     let (lives, stop) = bounded(0);
-    let care = Arc::new(Caretaker {
+    let keeper = Arc::new(Caretaker {
         state: Arc::clone(state),
         store: store.clone(),
         cache: feeds.cache.clone().unwrap_or_default(),
@@ -111,10 +112,10 @@ fn take_care<F: Files, S: CheckpointStore>(
         segments: Mutex::default(),
         log_failures: Mutex::default(),
     });
-    let (scrubs, repairs) = (Arc::clone(&care), Arc::clone(&care));
+    let (scrubs, repairs) = (Arc::clone(&keeper), Arc::clone(&keeper));
     threads.spawn("scrub", move |_| scrub_thread::run(&scrubs))?;
     threads.spawn("repair", move |_| repairs.keep_repairing())?;
-    Ok((care, lives))
+    Ok((keeper, lives))
 }
 
 /// Makes the queues, has `connect` give them to clients and peers, and starts the threads.
@@ -159,7 +160,7 @@ pub(crate) fn launch<F: Files, S: CheckpointStore>(
         ReplicaFeeds { cache, events: events.clone(), samples: samples.clone(), ..ReplicaFeeds::default() };
     let (stamps, room, reserve_bytes) =
         (feeds.stamps.clone(), feeds.room.clone(), settings.disk_reserve_bytes);
-    let (care, care_lives) = take_care(&mut threads, (&state, &store), &feeds, settings, &metrics)?;
+    let (keeper, care_lives) = take_care(&mut threads, (&state, &store), &feeds, settings, &metrics)?;
     let to_core = shared.sender(requests_in.clone());
     let handle = Handle::new(to_core, store, revisions, Arc::clone(&status), feeds, &metrics);
     let Outlets { send, send_snapshot, on_configuration } = connect(&handle, &inbox);
@@ -176,7 +177,7 @@ pub(crate) fn launch<F: Files, S: CheckpointStore>(
     let waiting = metrics.queue_length.with_label_values(&["segments"]);
     threads.spawn("segments", move |_| segments_thread::run(&segments, &waiting))?;
     threads.spawn("apply", {
-        let (metrics, done, stop) = (metrics.clone(), shared.sender(done_in.clone()), care.stop.clone());
+        let (metrics, done, stop) = (metrics.clone(), shared.sender(done_in.clone()), keeper.stop.clone());
         let queues =
             ApplyQueues { jobs: apply_jobs, done, changes: changes_in, revision, stamps, room: room.clone() };
         move |beat| apply_thread::run(apply, queues, &stop, &send_snapshot, &metrics, beat)
@@ -186,7 +187,7 @@ pub(crate) fn launch<F: Files, S: CheckpointStore>(
         move |beat| {
             time_slice::shorten();
             let _ends_others = (care_lives, space_lives);
-            log_thread::run((log, reserve_bytes), &log_jobs, &done, &segments_in, &send, &care, beat)
+            log_thread::run((log, reserve_bytes), &log_jobs, &done, &segments_in, &send, &keeper, beat)
         }
     })?;
     threads.spawn("core", {

@@ -85,6 +85,7 @@ impl<F: Files, S: CheckpointStore> Caretaker<F, S> {
     pub(super) fn keep_repairing(&self) -> Result<(), ReplicaFailure> {
         let (mut round, mut damaged_rounds) = (0_u64, 0_u64);
         let (mut failing_since, mut has_given_up) = (None, false);
+        let mut retry_at = Instant::now();
         while self.waits(ROUND_INTERVAL) {
             round += 1;
             if !self.has_directory() {
@@ -93,7 +94,12 @@ impl<F: Files, S: CheckpointStore> Caretaker<F, S> {
             if round.is_multiple_of(PRESENCE_ROUNDS) && !self.scrub_interval.is_zero() {
                 self.check_presence();
             }
-            self.retry_values(&mut failing_since, &mut has_given_up)?;
+            let began = Instant::now();
+            if began >= retry_at {
+                self.retry_values(&mut failing_since, &mut has_given_up)?;
+                // Values that are lost for good must not keep all members busy.
+                retry_at = Instant::now() + (began.elapsed() * 10).min(GIVE_UP_DISK_AFTER / 3);
+            }
             let damage = with_sled(&self.state, |sled| sled.damage()).unwrap_or_default();
             *locked(self.room.file_damage()) = damage;
             damaged_rounds = if damage == (false, 0) { 0 } else { damaged_rounds + 1 };

@@ -376,8 +376,9 @@ pub async fn ask_for_change(
     let Asker { local, cluster_id, resolver, settings, .. } = asker;
     let route = Some(proto::Route::new(*cluster_id, local.node_id, NodeId(0)));
     let call = proto::AdminCall { route, forwarded: false, again: false, timeout_ms: millis(JOIN_TIMEOUT) };
-    let asked = RemoteCall { name, call, peer_urls: Vec::new(), timeout: JOIN_TIMEOUT, resolver, settings };
-    asked.send(AdminRequest::Change { change, expected: Some(expected) }).await
+    RemoteCall { name, call, peer_urls: Vec::new(), timeout: JOIN_TIMEOUT, resolver, settings }
+        .send(AdminRequest::Change { change, expected: Some(expected) })
+        .await
 }
 
 #[cfg(test)]

@@ -168,8 +168,8 @@ pub fn fetch_state<'a>(
 ) -> BoxFuture<'a, Result<ReceivedSnapshot<SledStagingArea>, super::StoreError>> {
     Box::pin(async move {
         let (mut client, _) = dial::connect(name, asker.resolver, 0, asker.settings).await?;
-        let asked = client.fetch_state(proto::StateRequest { route: Some(asker.route()) }).await;
-        let mut parts = asked.map_err(DialError::from)?.into_inner();
+        let opened = client.fetch_state(proto::StateRequest { route: Some(asker.route()) }).await;
+        let mut parts = opened.map_err(DialError::from)?.into_inner();
         let mut part = next_part(&mut parts).await?;
         let header = header_from_wire(part.header.as_ref().ok_or("the state has no header")?)?;
         check_snapshot(&header.snapshot, asker.settings.feature_level)?;

@@ -23,13 +23,15 @@ use crate::types::{NodeId, Revision, RowRevision};
 
 const CUT_TIMEOUT: Duration = Duration::from_secs(5);
 
+type OnBlocked = Arc<dyn Fn(NodeId, &str) + Send + Sync>;
+
 /// What a running replica gives to the peer port for that.
 #[allow(missing_docs)]
 pub struct RepairPort {
     pub replica: Handle,
     pub metrics: Metrics,
     /// Told why a member gives up its repair.
-    pub on_blocked: Arc<dyn Fn(NodeId, &str) + Send + Sync>,
+    pub on_blocked: OnBlocked,
 }
 
 /// Has `service` help damaged members from now on.

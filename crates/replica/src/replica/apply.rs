@@ -350,7 +350,7 @@ impl Apply {
                 }
             }
             Payload::Configuration(configuration) => {
-                self.configuration = (entry.index, Arc::clone(configuration))
+                self.configuration = (entry.index, Arc::clone(configuration));
             }
         }
         if let Some(submission) = submission {

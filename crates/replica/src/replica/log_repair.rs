@@ -42,7 +42,7 @@ pub struct LogCondition {
 pub fn note_log_failure<F: Files, S: CheckpointStore>(log: &mut ReplicaLog<F, S>, error: &StorageError) {
     match error {
         StorageError::Damaged(damage) if !log.repair.found.contains(damage) => {
-            log.repair.found.push(damage.clone())
+            log.repair.found.push(damage.clone());
         }
         StorageError::Disk { path, source, .. } => {
             log.repair.unreadable =

@@ -21,6 +21,7 @@ use crate::types::{Address, Name};
 
 /// All settings of a node. A new setting is a field here, because the types of the groups are released and cannot grow.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "independent settings")]
 pub struct NodeSettings {
     /// This node's name.
     pub name: Name,

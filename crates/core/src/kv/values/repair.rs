@@ -18,6 +18,8 @@ use crate::types::{NodeId, RowRevision};
 
 /// Values that are remembered for another attempt. Further ones wait for the next read or scrub.
 const SUSPECTS_MAX: usize = 1024;
+/// So many are in memory at a time during that attempt.
+const RETRY_BATCH: usize = 16;
 
 /// Names a value on every member.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -158,19 +160,18 @@ impl Repairs {
             stub.is_some() || revision.main > state.revision()
         });
         let mut disk_error = None;
-        for stub in stubs.chunks(1) {
-            let failed =
-                read(Wanted::all(stub), |_, _| drop(self.state().suspects.remove(&stub[0].revision())));
+        for batch in stubs.chunks(RETRY_BATCH) {
+            let failed = read(Wanted::all(batch), |intact, _| {
+                drop(self.state().suspects.remove(&batch[intact.at].revision()))
+            });
             for (wanted, error) in failed.iter().filter(|(_, error)| error.fault == ValueFault::Disk) {
                 if gives_up_files {
                     wanted.home.source.give_up(&error.what);
                 }
                 disk_error = Some(error.clone());
             }
-            // The remaining values would each wait for the same silent peer.
-            if self.replace(stub, failed).is_err_and(|error| error.search == PeerSearch::Unanswered) {
-                break;
-            }
+            // What is still missed stays a suspect.
+            let _ = self.replace(batch, failed);
         }
         disk_error
     }

@@ -71,7 +71,7 @@ impl<F: Files> Scrub<F> {
             // One that is damaged is found as a segment of its own; the newest was read as the log was opened.
             let Ok(Some((next, _))) = header(&next_file) else { continue };
             let expected = Chain { record: next.record, crc: next.previous };
-            let checked = self.check(&path, &file, (expected, true), pace).map_err(|stop| match stop {
+            let checked = self.check(&path, &file, (expected, None), pace).map_err(|stop| match stop {
                 ScrubStop::Stopped => None,
                 ScrubStop::Damaged(damage) => Some(damage),
                 ScrubStop::Unreadable(error) => Some(Damage {
@@ -112,14 +112,15 @@ impl<F: Files> Scrub<F> {
         &self,
         path: &Path,
         file: &F::File,
-        (expected, is_closed): (Chain, bool),
+        (expected, open_bytes): (Chain, Option<u64>),
         pace: Pacer<'_>,
     ) -> Result<(), ScrubStop> {
         let damaged = |offset: u64, what: String| {
             ScrubStop::Damaged(Damage { path: path.to_owned(), offset: Some(offset), index: None, what })
         };
         let unreadable = ScrubStop::Unreadable;
-        file.forget_cached();
+        // Without the pages ahead of it, each append to the open segment would first have to read.
+        open_bytes.map_or_else(|| file.forget_cached(), |bytes| file.forget_cached_before(bytes));
         let Some((header, salt)) =
             header(file).map_err(unreadable)?.filter(|(header, _)| header.owner == self.owner)
         else {
@@ -130,7 +131,7 @@ impl<F: Files> Scrub<F> {
         let mut chain = Chain { record: header.record, crc: salt };
         let mut at = segment::RECORDS_BEGIN;
         loop {
-            if !is_closed && chain == expected {
+            if open_bytes.is_some() && chain == expected {
                 return Ok(());
             }
             let head =
@@ -175,6 +176,8 @@ pub struct SegmentCheck<F> {
     scrub: Scrub<F>,
     bytes: u64,
     end: Chain,
+    /// How much is written of it, if it is open.
+    open_bytes: Option<u64>,
     /// The segment's number.
     pub sequence: u64,
     /// Its last entry, if it is closed.
@@ -191,6 +194,7 @@ pub fn segment_checks<F: Files>(wal: &Wal<F>) -> Vec<SegmentCheck<F>> {
             scrub: wal.scrub(),
             bytes: segment.bytes,
             end: Chain { record, crc },
+            open_bytes: next.is_none().then_some(wal.end),
             sequence: segment.sequence,
             through,
         }
@@ -209,7 +213,7 @@ impl<F: Files> SegmentCheck<F> {
         if file.size_bytes().map_err(StorageError::of_read(&path))? < self.bytes {
             return Err(StorageError::damaged(&path, "the file is too short"));
         }
-        match pace.map(|pace| self.scrub.check(&path, &file, (self.end, self.through.is_some()), pace)) {
+        match pace.map(|pace| self.scrub.check(&path, &file, (self.end, self.open_bytes), pace)) {
             None | Some(Ok(()) | Err(ScrubStop::Stopped)) => Ok(()),
             Some(Err(ScrubStop::Damaged(damage))) => Err(StorageError::Damaged(damage)),
             Some(Err(ScrubStop::Unreadable(error))) => Err(StorageError::of_read(&path)(error)),

@@ -80,7 +80,9 @@ impl PeerCouncil<'_> {
             }
         }
         if patient.is_running {
-            others.iter_mut().for_each(|other| other.in_touch.clear());
+            for other in &mut others {
+                other.in_touch.clear();
+            }
         } else if let Some(newest) = others.iter().max_by_key(|other| other.log.configuration_index) {
             // Members may have come since this one last ran.
             self.addresses.configure(&newest.log.configuration);

@@ -169,7 +169,7 @@ impl<F: Files> ValueSource for FileSource<F> {
         });
         match &written {
             Ok(()) => {
-                tracing::warn!(path = %self.path.display(), values = values.len(), "repaired damaged values, which had bad checksums")
+                tracing::warn!(path = %self.path.display(), values = values.len(), "repaired damaged values, which had bad checksums");
             }
             Err(error) => self.give_up(&format!("a repaired value cannot be written: {error}")),
         }
