@@ -379,7 +379,29 @@ tests:
               description: Once it has ended, no new connection to or from that member is accepted.
               runbook_url: RUNBOOKS/certificate-expiry.md
 
-  - name: a damaged value, and a memory quota that is first unset and then nearly reached
+  - name: damage that is repaired within a minute, and a value whose repair takes longer
+    interval: 15s
+    input_series:
+      - { series: 'kuberaft_storage_damaged_segments{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",pod="kv-a"}', values: '0x3 1x2 0x40' }
+      - { series: 'kuberaft_storage_damaged_values{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",pod="kv-a"}', values: '0x3 1x2 0x40' }
+      - { series: 'kuberaft_storage_value_read_failures_total{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",pod="kv-a"}', values: '0x3 1x43' }
+      - { series: 'kuberaft_storage_damaged_values{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",pod="kv-b"}', values: '0x11 2x15 0x19' }
+      - { series: 'kuberaft_storage_value_read_failures_total{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",pod="kv-b"}', values: '0x11 2x35' }
+    alert_rule_test:
+      - { eval_time: 1m30s, alertname: KuberaftLogDamaged }
+      - { eval_time: 1m30s, alertname: KuberaftValueDamaged }
+      - { eval_time: 3m30s, alertname: KuberaftValueDamaged }
+      - eval_time: 4m
+        alertname: KuberaftValueDamaged
+        exp_alerts:
+          - exp_labels: { severity: critical, namespace: NAMESPACE, release: RELEASE, pod: kv-b }
+            exp_annotations:
+              summary: NAMESPACE/kv-b cannot read a value from its disk
+              description: The member has not repaired it yet. Reads of that value and backups fail unless another member supplies it.
+              runbook_url: RUNBOOKS/value-damaged.md
+      - { eval_time: 8m, alertname: KuberaftValueDamaged }
+
+  - name: a damaged value at a member without the gauge, and a memory quota that is first unset and then nearly reached
     interval: 15s
     input_series:
       - { series: 'kuberaft_storage_value_read_failures_total{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",instance="10.0.0.a",pod="kv-a"}', values: '0x30 1x40' }
@@ -394,7 +416,7 @@ tests:
           - exp_labels: { severity: critical, namespace: NAMESPACE, release: RELEASE, pod: kv-a }
             exp_annotations:
               summary: NAMESPACE/kv-a cannot read a value from its disk
-              description: Reads of that value and backups fail at this member. Replace it while the others are ready.
+              description: The member has not repaired it yet. Reads of that value and backups fail unless another member supplies it.
               runbook_url: RUNBOOKS/value-damaged.md
       - eval_time: 15m
         alertname: KuberaftNearMemoryQuota
@@ -427,7 +449,7 @@ tests:
           - exp_labels: { severity: critical, namespace: NAMESPACE, release: RELEASE, pod: kv-b }
             exp_annotations:
               summary: The disk of NAMESPACE/kv-b changed 2 file(s) of its log
-              description: The member runs without them, but it cannot start again with this data. Replace it while the others are ready.
+              description: The member has not repaired that yet, and serves from its memory.
               runbook_url: RUNBOOKS/log-damaged.md
 
   # Times are seconds since 1970, when these tests begin; runs are due every four hours.

@@ -101,6 +101,10 @@ CASES: dict[str, tuple[list[Json], Json]] = {
         [*member("a", 1, tolerance=1), series("follow_phase", "a", 1, phase="shadow"), series("follow_lag_seconds", "a", 7),
          series("follow_lag_revisions", "a", 30)],
         {"Phase": {'phase="shadow"': 1}, "Time behind the source": 7, "Revisions behind the source": 30}),
+    "one member has repaired values, and another was replaced before its first scrape": (
+        [series("storage_repairs_total", "a", "0x7 2x2", kind="value"), series("storage_repairs_total", "a", 0, kind="log"),
+         series("storage_repairs_total", "b", "_x9 1x1", kind="replacement")],
+        {"Repairs": {'kind="value", pod="a"': 2, 'kind="replacement", pod="b"': 1}}),
     "an upgrade waits": (
         [series("rollback_possible", "a", 1), series("upgrade_finalize_timestamp_seconds", "a", 1000)],
         {"Rollback": 1, "Finalization in": 400}),

@@ -102,6 +102,7 @@ def at_rest(cluster: Cluster, elections: list[Election], began: float, step_s: i
         "Storage": per_pod(POSITIVE, "", "free "),
         "Flush latency": per_pod(DURATION, "p50 ", "p99 "),
         "Certificates": {"peer_secret": Between(43_200, 87_000)},
+        "Repairs": {},
         "Storage quota": {"used": own["kuberaft_kv_bytes"], "quota": QUOTA_BYTES, "history": size["history"]},
         "Memory quota": {"used": size["memory"], "quota": size["memory_quota"]},
         "Watchers": per_pod(0) | {cluster.leader: 1},

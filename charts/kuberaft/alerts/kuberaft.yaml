@@ -250,15 +250,20 @@ groups:
         labels: { severity: critical, namespace: "NAMESPACE", release: "RELEASE" }
         annotations:
           summary: The disk of {{ $labels.namespace }}/{{ $labels.pod }} changed {{ $value }} file(s) of its log
-          description: The member runs without them, but it cannot start again with this data. Replace it while the others are ready.
+          description: The member has not repaired that yet, and serves from its memory.
           runbook_url: RUNBOOKS/log-damaged.md
       - alert: KuberaftValueDamaged
-        expr: max by (namespace, release, pod) (kuberaft_storage_value_read_failures_total{namespace="NAMESPACE", service="FULLNAME-peers"}) > 0
+        # The counter includes repaired damage, so it only stands in for members that lack the gauge.
+        expr: |
+          (
+            max by (namespace, release, pod) (kuberaft_storage_damaged_values{namespace="NAMESPACE", service="FULLNAME-peers"})
+            or max by (namespace, release, pod) (kuberaft_storage_value_read_failures_total{namespace="NAMESPACE", service="FULLNAME-peers"})
+          ) > 0
         for: 1m
         labels: { severity: critical, namespace: "NAMESPACE", release: "RELEASE" }
         annotations:
           summary: '{{ $labels.namespace }}/{{ $labels.pod }} cannot read a value from its disk'
-          description: Reads of that value and backups fail at this member. Replace it while the others are ready.
+          description: The member has not repaired it yet. Reads of that value and backups fail unless another member supplies it.
           runbook_url: RUNBOOKS/value-damaged.md
       - alert: KuberaftClusterIdMismatch
         expr: count by (namespace, release) (count by (namespace, release, cluster_id) (kuberaft_cluster_info{namespace="NAMESPACE", service="FULLNAME-peers"})) > 1

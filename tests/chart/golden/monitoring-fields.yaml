@@ -319,8 +319,7 @@ added:
             severity: critical
         - alert: KuberaftLogDamaged
           annotations:
-            description: The member runs without them, but it cannot start again with this data. Replace it while the others
-              are ready.
+            description: The member has not repaired that yet, and serves from its memory.
             runbook_url: https://github.com/kuberaft/kuberaft/blob/main/docs/runbooks/log-damaged.md
             summary: The disk of {{ $labels.namespace }}/{{ $labels.pod }} changed {{ $value }} file(s) of its log
           expr: max by (namespace, release, pod) (kuberaft_storage_damaged_segments{namespace="default", service="kv-kuberaft-peers"})
@@ -332,11 +331,13 @@ added:
             severity: critical
         - alert: KuberaftValueDamaged
           annotations:
-            description: Reads of that value and backups fail at this member. Replace it while the others are ready.
+            description: The member has not repaired it yet. Reads of that value and backups fail unless another member supplies
+              it.
             runbook_url: https://github.com/kuberaft/kuberaft/blob/main/docs/runbooks/value-damaged.md
             summary: '{{ $labels.namespace }}/{{ $labels.pod }} cannot read a value from its disk'
-          expr: max by (namespace, release, pod) (kuberaft_storage_value_read_failures_total{namespace="default", service="kv-kuberaft-peers"})
-            > 0
+          expr: "(\n  max by (namespace, release, pod) (kuberaft_storage_damaged_values{namespace=\"default\", service=\"\
+            kv-kuberaft-peers\"})\n  or max by (namespace, release, pod) (kuberaft_storage_value_read_failures_total{namespace=\"\
+            default\", service=\"kv-kuberaft-peers\"})\n) > 0\n"
           for: 1m
           labels:
             namespace: default

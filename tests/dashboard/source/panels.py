@@ -138,6 +138,8 @@ COLLAPSED = {
               {f"p{p} " + "{{pod}}": quantile(p / 100, "pod", "kuberaft_storage_flush_duration_seconds") for p in (50, 99)}, "s"),
         graph("Certificates", "Time until the first certificate of each kind expires. Members renew peer_secret themselves.",
               {"{{use}}": "min by (use) (kuberaft_tls_certificate_expiry_seconds{%}) - time()"}, "s", absent="No TLS"),
+        graph("Repairs", "Damage that each member has repaired since it started, by kind. Check that member's disk.",
+              {"{{kind}} {{pod}}": "max by (kind, pod) (kuberaft_storage_repairs_total{%} > 0)"}, width=24, absent="No repairs"),
     ],
     "Quotas, watchers, leases and tenants": [
         graph("Storage quota", "Keys, values and leases against their quota, and the MVCC history.",
