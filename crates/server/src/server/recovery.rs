@@ -2,6 +2,8 @@
 
 use std::io;
 
+use kuberaft_core::plant::Planted;
+
 use super::{ServerError, clients, memory};
 use crate::config::NodeSettings;
 use crate::driver;
@@ -36,7 +38,7 @@ fn read(
         OpenedData::with_repairs(data, repairs)?;
     state.cache_values(cache_bytes);
     if let Some(cache) = state.value_cache().filter(|_| repairs) {
-        cache.repairs.enable(settings.rules.into());
+        cache.repairs.enable(Planted::from(settings.rules));
     }
     if let Some(torn) = &found.torn_tail {
         report_torn_tail(torn);

@@ -58,6 +58,10 @@ impl StoreRules {
         }
     }
 
+    pub(in crate::kv) fn takes_copy(self, is_same: bool) -> bool {
+        SOUND.takes_copy(is_same) || StatePlant::UnverifiedPeerValue.is_in(self.planted)
+    }
+
     pub(in crate::kv) fn count(self, there: usize, remembered: impl FnOnce() -> usize) -> usize {
         if self.planted.is(Plant::CountIgnoresSweep) { remembered() } else { SOUND.count(there, remembered) }
     }

@@ -36,6 +36,11 @@ impl StoreRules {
         true
     }
 
+    /// Whether a peer's copy of a value is used: only if it has the digest that the stub has.
+    pub(in crate::kv) fn takes_copy(self, is_same: bool) -> bool {
+        is_same
+    }
+
     /// How many keys there are. Deleted ones do not count, although their rows are `remembered` until a compaction is swept.
     pub(in crate::kv) fn count(self, there: usize, _remembered: impl FnOnce() -> usize) -> usize {
         there

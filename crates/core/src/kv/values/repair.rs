@@ -11,9 +11,8 @@ use bytes::Bytes;
 use super::load::{BATCH_BYTES, FailedRead, Wanted, read};
 use super::{PeerSearch, ValueError, ValueFault};
 use crate::health::RepairKind;
+use crate::kv::rules::StoreRules;
 use crate::kv::{Row, View};
-use crate::plant::Planted;
-use crate::plant::internal::StatePlant;
 use crate::types::{NodeId, RowRevision};
 
 /// Values that are remembered for another attempt. Further ones wait for the next read or scrub.
@@ -58,7 +57,7 @@ pub struct Repairs(Mutex<RepairsState>);
 #[derive(Default)]
 struct RepairsState {
     is_enabled: bool,
-    planted: Planted,
+    rules: StoreRules,
     /// Weak, because the transport holds the store, whose stubs lead here.
     peers: Option<Weak<dyn ValuePeers>>,
     suspects: BTreeMap<RowRevision, SuspectValue>,
@@ -86,10 +85,10 @@ impl Repairs {
     }
 
     /// Turns repairs on. Until then, damage is only reported.
-    pub fn enable(&self, planted: Planted) {
+    pub fn enable(&self, rules: impl Into<StoreRules>) {
         let mut state = self.state();
         state.is_enabled = true;
-        state.planted = planted;
+        state.rules = rules.into();
     }
 
     /// See [`Repairs::enable`].
@@ -206,7 +205,7 @@ impl Repairs {
             search.error.search = if peers.is_some() { PeerSearch::Lost } else { PeerSearch::Unanswered };
         }
         let Some(peers) = peers else { return };
-        let trusts = StatePlant::UnverifiedPeerValue.is_in(self.state().planted);
+        let rules = self.state().rules;
         for peer in peers.members() {
             let mut open = searches.iter_mut().filter(|search| search.found.is_none()).peekable();
             let mut responds = true;
@@ -222,7 +221,7 @@ impl Repairs {
                 let mut copies = if responds { peers.fetch(peer, &names) } else { Vec::new() }.into_iter();
                 responds = copies.len() > 0;
                 for search in batch {
-                    search.take(copies.next().unwrap_or(PeerCopy::Unknown), trusts);
+                    search.take(copies.next().unwrap_or(PeerCopy::Unknown), rules);
                 }
             }
         }
@@ -260,7 +259,7 @@ impl ValueSearch {
         ValueName { key: self.stub.shared_key(), revision: self.stub.revision() }
     }
 
-    fn take(&mut self, copy: PeerCopy, trusts: bool) {
+    fn take(&mut self, copy: PeerCopy, rules: StoreRules) {
         let stub = &self.stub;
         let outcome = match copy {
             PeerCopy::Value(value) => {
@@ -273,7 +272,7 @@ impl ValueSearch {
                     stub.lease(),
                 );
                 let is_same = whole.digest() == stub.digest() && whole.value_crc() == stub.value_crc();
-                self.found = (is_same || trusts).then_some(whole);
+                self.found = rules.takes_copy(is_same).then_some(whole);
                 PeerSearch::Lost
             }
             PeerCopy::Damaged => PeerSearch::Lost,
