@@ -85,13 +85,18 @@ class Disks:
         return (self.rules / f"{member}.hit").exists()
 
 
+def build_slow_disk(folder: str | Path, *flags: str) -> str:
+    program = f"{folder}/slow_disk"
+    output("cc", "-pthread", *flags, "-o", program, Path(__file__).with_name("slow_disk.c"))
+    require("the seccomp of Linux 5.19", program, f"{folder}/trial", "true")
+    return program
+
+
 @contextlib.contextmanager
 def faulty_disks(system: System) -> Iterator[Disks]:
     """Even without a fault, each flush and read then costs a round trip to another process."""
     with tempfile.TemporaryDirectory(prefix="kuberaft-disks-") as folder:
-        program = f"{folder}/slow_disk"
-        output("cc", "-pthread", "-o", program, Path(__file__).with_name("slow_disk.c"))
-        require("the seccomp of Linux 5.19", program, f"{folder}/trial", "true")
+        program = build_slow_disk(folder)
         with wrapped(system, lambda i: [program, f"{folder}/{i}"]):
             yield Disks(Path(folder))
 

@@ -1,7 +1,9 @@
 // usage: slow_disk RULE PROGRAM [ARGUMENT...]
 //
-// Becomes PROGRAM. While the file RULE says "flush|read MILLISECONDS PATTERN", those calls wait that long if their file matches
-// the pattern. A call that waits creates the file RULE.hit.
+// Becomes PROGRAM. While the file RULE says "KIND MILLISECONDS PATTERN [ERRNO [SPARED]]", calls of that kind wait that long if
+// their file matches the pattern, or fail if ERRNO is not 0. The first SPARED of them pass. Each other creates the file RULE.hit.
+//
+// The kinds are flush and read, and with -DWRITES also write and allocate.
 //
 // A seccomp filter passes the calls to a child process. Unlike a preloaded library, that also works for Go and for static programs.
 #define _GNU_SOURCE
@@ -33,22 +35,36 @@ static _Noreturn void fail(const char *what) {
     exit(1);
 }
 
-static int delay_ms(const struct seccomp_notif *call) {
+struct fault {
+    int delay_ms, error, spared;
+};
+
+static const char *kind_of(int number) {
+    switch (number) {
+    case SYS_pread64: return "read";
+    case SYS_pwrite64: return "write";
+    case SYS_fallocate: return "allocate";
+    default: return "flush";
+    }
+}
+
+static struct fault fault_of(const struct seccomp_notif *call) {
+    const struct fault none = {0};
     FILE *rule = fopen(rule_path, "r");
-    if (!rule) return 0;
-    char kind[8], pattern[256];
-    int ms;
-    int fields = fscanf(rule, "%7s %d %255s", kind, &ms, pattern);
+    if (!rule) return none;
+    char kind[16], pattern[256];
+    struct fault fault = none;
+    int fields = fscanf(rule, "%15s %d %255s %d %d", kind, &fault.delay_ms, pattern, &fault.error, &fault.spared);
     fclose(rule);
-    if (fields != 3 || strcmp(kind, call->data.nr == SYS_pread64 ? "read" : "flush") != 0) return 0;
+    if (fields < 3 || strcmp(kind, kind_of(call->data.nr)) != 0) return none;
 
     char link[64], path[PATH_MAX] = {0};
     snprintf(link, sizeof link, "/proc/%u/fd/%d", call->pid, (int)call->data.args[0]);
-    return readlink(link, path, sizeof path - 1) > 0 && fnmatch(pattern, path, FNM_EXTMATCH) == 0 ? ms : 0;
+    return readlink(link, path, sizeof path - 1) > 0 && fnmatch(pattern, path, FNM_EXTMATCH) == 0 ? fault : none;
 }
 
-static void resume(struct seccomp_notif *call) {
-    struct seccomp_notif_resp response = {.id = call->id, .flags = SECCOMP_USER_NOTIF_FLAG_CONTINUE};
+static void resume(struct seccomp_notif *call, int error) {
+    struct seccomp_notif_resp response = {.id = call->id, .error = -error, .flags = error ? 0 : SECCOMP_USER_NOTIF_FLAG_CONTINUE};
     ioctl(listener, SECCOMP_IOCTL_NOTIF_SEND, &response);
     free(call);
 }
@@ -56,9 +72,15 @@ static void resume(struct seccomp_notif *call) {
 static void *hold(void *call) {
     close(creat(hit_path, 0600));
     // The rule is read at each step, so that removing it releases the call.
-    for (int waited_ms = 0; waited_ms < delay_ms(call); waited_ms += STEP_MS) usleep(STEP_MS * 1000);
-    resume(call);
+    for (int waited_ms = 0; waited_ms < fault_of(call).delay_ms; waited_ms += STEP_MS) usleep(STEP_MS * 1000);
+    resume(call, fault_of(call).error);
     return NULL;
+}
+
+static int is_spared(const struct seccomp_notif *call) {
+    static int matches;
+    struct fault fault = fault_of(call);
+    return (fault.delay_ms == 0 && fault.error == 0) || matches++ < fault.spared;
 }
 
 static void supervise(pid_t program) {
@@ -67,7 +89,7 @@ static void supervise(pid_t program) {
         struct seccomp_notif *call = calloc(1, sizeof *call);
         pthread_t thread;
         if (ioctl(listener, SECCOMP_IOCTL_NOTIF_RECV, call) != 0) free(call);
-        else if (delay_ms(call) == 0) resume(call);
+        else if (is_spared(call)) resume(call, 0);
         else if (pthread_create(&thread, NULL, hold, call) == 0) pthread_detach(thread);
         else fail("pthread_create");
     }
@@ -86,6 +108,10 @@ int main(int argc, char **argv) {
         INTERCEPT(SYS_fsync),
         INTERCEPT(SYS_fdatasync),
         INTERCEPT(SYS_pread64),
+#ifdef WRITES
+        INTERCEPT(SYS_pwrite64),
+        INTERCEPT(SYS_fallocate),
+#endif
         BPF_STMT(BPF_RET | BPF_K, SECCOMP_RET_ALLOW),
     };
     struct sock_fprog filter = {sizeof steps / sizeof *steps, steps};

@@ -29,6 +29,8 @@ class Copy(NamedTuple):
     flags: Flags
     # Whether the node was the only member.
     was_alone: bool
+    # Whether its cluster had never been recovered or restored, and had removed no member.
+    had_only_grown: bool = False
 
 
 class ClusterCopy(NamedTuple):
@@ -66,10 +68,15 @@ class Cluster:
         self.cluster_copies: list[ClusterCopy] = []
         self.backups: list[Backup] = []
         self.files_made = 0
+        self.founding_id: str | None = None
+        self.has_removed = False
 
     @property
     def history(self) -> History:
         return self.client.history
+
+    def has_only_grown(self) -> bool:
+        return self.history.cluster_id == self.founding_id and not self.has_removed
 
     def new_path(self, name: str) -> Path:
         self.files_made += 1
@@ -88,7 +95,7 @@ class Cluster:
             node.program = self.previous if on_previous and self.previous else self.program
             self.start(node)
         status = self.waiter.until("the cluster has formed", lambda: oracle.ready_status(self.members[0]))
-        self.history.cluster_id = status["cluster_id"]
+        self.history.cluster_id = self.founding_id = status["cluster_id"]
         self.waiter.until("all founders are ready", lambda: all(map(oracle.ready_status, self.members)))
         self.client.put(ANCHOR)
         password = self.new_path("password")

@@ -9,8 +9,10 @@ from client import LARGE_BYTES_MAX
 from cluster import Cluster, ClusterCopy, Copy
 from harness.wait import poll
 from node import Node
-from verdict import note
+from verdict import Promise, Violation, note
 from volume import MIB, RESERVE_BYTES
+
+DATA_DAMAGED = 3
 
 
 def copy(cluster: Cluster, random: Random) -> None:
@@ -27,7 +29,8 @@ def copy(cluster: Cluster, random: Random) -> None:
     for node in cluster.members:
         path = cluster.new_path(node.name)
         node.volume.copy_to(path)
-        copies[node] = Copy(path, node.node_id, cluster.history.cluster_id, node.flags, was_alone=len(cluster.members) == 1)
+        copies[node] = Copy(path, node.node_id, cluster.history.cluster_id, node.flags, was_alone=len(cluster.members) == 1,
+                            had_only_grown=cluster.has_only_grown())
     cluster.copies += copies.items()
     cluster.cluster_copies.append(ClusterCopy(copies, cluster.history.until(cluster.history.revision)))
     for node in running:
@@ -86,10 +89,13 @@ def reinstate(cluster: Cluster, node: Node, may_be_alone: bool, must_decide: boo
     if node.exit_code() is not None:
         note(f"  {node} exits with {node.exit_code()}; empty its directory")
         if must_decide:
+            if node.exit_code() == DATA_DAMAGED:
+                raise Violation(Promise.NEVER_STUCK, f"{node} does not replace itself, although all others are sound")
             oracle.check_refusal(node)
         members.start_empty(cluster, node)
     cluster.suspects.remove(node)
     cluster.converge()
+    node.volume.remove_set_aside("data.damaged*")
 
 
 def wipe(cluster: Cluster, random: Random) -> None:
@@ -131,11 +137,15 @@ def put_back(cluster: Cluster, random: Random) -> None:
         # It may serve as a clone of the cluster for a moment, and the manual forbids archiving a clone to the same place.
         cluster.archive.kill_archivers()
     node.volume.put_back(earlier.path)
+    node.volume.forget_repairs()
     node.is_new = False
     cluster.start(node)
     disturb(cluster, random)
     # An early copy of a joining node may be as good as empty, and then its flags decide what it does.
     may_be_alone = earlier.was_alone or (earlier.flags.joins and node.lists_only_itself())
+    # Such a sole voter waits for a node that it lists, however long that takes.
+    if earlier.had_only_grown and is_same_member and not node.lists_only_itself():
+        may_be_alone = False
     reinstate(cluster, node, may_be_alone, must_decide=is_same_member)
 
 

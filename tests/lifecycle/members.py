@@ -162,6 +162,7 @@ def expel(cluster: Cluster, node: Node, random: Random) -> None:
     node_id = node.node_id
     witness = next(other for other in cluster.sound() if other is not node)
     cluster.suspects.add(node)
+    cluster.has_removed = True
 
     def is_removed() -> bool:
         ids = member_ids(witness)

@@ -56,6 +56,7 @@ class Node:
         self.log = Path(f"{name}.log")
         self.process: subprocess.Popen[bytes] | None = None
         self.is_paused = False
+        self.scrubs_often = False
         self.log_offset = 0
         self.started_at = 0.0
 
@@ -96,6 +97,8 @@ class Node:
         assert self.process is None, f"{self} is running"
         command = [self.program, *self.arguments(quota_bytes), *more]
         environment = TUNING | (self.flags.following or {})
+        if self.scrubs_often:
+            environment["KUBERAFT_LOG_SCRUB_INTERVAL"] = "1s"
         with self.log.open("ab", buffering=0) as log:
             log.write(f"\n$ {' '.join(command)}\n".encode())
             self.log_offset = log.tell()

@@ -12,6 +12,7 @@ from typing import NamedTuple
 
 import archives
 import backups
+import corruption
 import disks
 import members
 import recoveries
@@ -62,6 +63,7 @@ ACTIONS = {
     "put-back": Action(disks.put_back, 4, allows_previous=False),
     "put-all-back": Action(disks.put_all_back, 1, allows_previous=False),
     "fill": Action(disks.fill, 3, allows_previous=False),
+    "damage": Action(corruption.corrupt, 4, allows_previous=False),
     "recover": Action(recoveries.recover, 3, allows_previous=False),
     "save": Action(backups.save, 2),
     "restore": Action(backups.restore, 3, allows_previous=False),

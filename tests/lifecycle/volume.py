@@ -34,6 +34,10 @@ class Volume:
         for path in self.data_dir.glob(pattern):
             shutil.rmtree(path)
 
+    def forget_repairs(self) -> None:
+        """Resets the daily limits on repairs, as if a day had passed."""
+        (self.data_dir / "data/repairs").unlink(missing_ok=True)
+
     def copy_to(self, target: Path) -> None:
         """Copies the data directory, which nothing may write to meanwhile."""
         copy_tree(self.data_dir, target)

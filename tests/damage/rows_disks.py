@@ -1,0 +1,208 @@
+"""Disks that are full, or that fail a call."""
+
+import contextlib
+import ctypes
+import errno
+import itertools
+import os
+import shutil
+import time
+from functools import partial
+from pathlib import Path
+
+from harness import damage
+from harness.commands import output
+from harness.faults import Unsupported, require
+from harness.wait import poll, repeating, until
+from member import Member
+from rows_guards import HARMS, expect_refusal
+from trial import COLD, DATA_DAMAGED, DISK_FAILED, ROWS, SCRUBBING, Row, Trial, equal, long_row, row
+
+MIB = 1 << 20
+CLONE_NEWNS = 0x20000
+
+
+def mount_tmpfs(t: Trial, path: Path, options: str = "size=256M") -> None:
+    """Mounts a disk that only this row and the processes that it starts later can see."""
+    if ctypes.CDLL(None, use_errno=True).unshare(CLONE_NEWNS) != 0:
+        raise Unsupported(f"needs root, for a mount namespace: {os.strerror(ctypes.get_errno())}")
+    output("mount", "--make-rprivate", "/")
+    output("mount", "-t", "tmpfs", "-o", options, "damage", path)
+    t.cleanup.callback(output, "umount", "--lazy", path)
+
+
+def fill(disk: Path, left_bytes: int = 0) -> Path:
+    """Takes the free space, and returns the file that has it."""
+    filler = disk / "filler"
+    with filler.open("ab", buffering=0) as file:
+        while (excess := shutil.disk_usage(disk).free - left_bytes) > 0:
+            try:
+                file.write(bytes(min(excess, MIB)))
+            except OSError as error:
+                equal(error.errno, errno.ENOSPC)
+    return filler
+
+
+def write_until_disk_fails(t: Trial, victim: Member) -> None:
+    # Out of the trial's sight, since it is meant to exit.
+    t.members.remove(victim)
+    rounds = itertools.count()
+    t.until(f"{victim} exits", lambda: t.fill(f"round-{next(rounds)}", 300, 300, batch=100) or victim.exit_code() is not None)
+    victim.exits_with(DISK_FAILED)
+    t.members.append(victim)
+
+
+@long_row
+def failed_flush(t: Trial) -> None:
+    """A flush of sled fails, the member restarts, and later the page cache is lost."""
+    t.use_wal_dir()
+    victim = t.members[-1]
+    pool = t.folder / "pool"
+    pool.mkdir()
+    mount_tmpfs(t, pool, "size=300M")
+    image = pool / "image"
+    output("truncate", "--size=256M", image)
+    require("mkfs.ext4", "mkfs.ext4", "-q", "-b", "4096", "-E", "lazy_itable_init=0,lazy_journal_init=0", image)
+    output("fallocate", "--length=256M", image)
+    require("a loop device", "mount", "-o", "loop", image, victim.volume)
+    t.cleanup.callback(output, "umount", "--lazy", victim.volume)
+    t.begin()
+    # A snapshot would replace the state, and hide the damage.
+    for member in t.members[:-1]:
+        member.stop()
+        member.start(trailing_entries="10000")
+        t.settle()
+    # The volume becomes thin. Its metadata keeps its blocks, so only new data fails when the pool is full.
+    require("fstrim", "fstrim", victim.volume)
+    filler = fill(pool)
+    write_until_disk_fails(t, victim)
+    filler.unlink()
+    victim.start()
+    t.check_sound()
+    t.fill("later", 2000, 300, batch=100)
+    t.checkpoint()
+    victim.stop()
+    output("umount", victim.volume)
+    output("mount", "-o", "loop", image, victim.volume)
+    t.cli("debug", "verify", victim.dir)
+    victim.start()
+    t.finish()
+
+
+@row
+def failed_write_in_sled(t: Trial) -> None:
+    """A write error in sled ends the process, instead of leaving a flush waiting."""
+    victim = t.members[-1]
+    victim.intercept_disk()
+    t.begin()
+    with victim.failing("write", damage.STATE, errno.EIO):
+        write_until_disk_fails(t, victim)
+    victim.start()
+    t.finish()
+
+
+@row
+def no_fallocate(t: Trial) -> None:
+    """A member works where fallocate returns ENOSYS."""
+    member = t.use_one_member()
+    member.intercept_disk()
+    member.settings["log_segment_bytes"] = "1MiB"
+    with member.failing("allocate", "data/wal/*", errno.ENOSYS) as hit:
+        member.start()
+        # Only segments for large records are allocated.
+        t.until("a segment is allocated", lambda: t.fill("large", 4, MIB // 8, batch=1) or hit.exists())
+        t.fill("large", 16, MIB // 8, batch=1)
+        t.finish()
+    equal(os.strerror(errno.ENOSYS) in member.output(), False)
+
+
+@long_row
+def no_free_inodes(t: Trial) -> None:
+    """A disk without inodes counts as low, and the member goes on when some are free."""
+    victim = t.members[-1]
+    mount_tmpfs(t, victim.volume, "size=256M,nr_inodes=5000")
+    t.begin()
+    hoard = victim.volume / "hoard"
+    hoard.mkdir()
+    numbers = itertools.count()
+
+    def take_inodes() -> None:
+        with contextlib.suppress(OSError):
+            for number in numbers:
+                (hoard / str(number)).touch()
+
+    # The member frees some by trimming its log.
+    with repeating(take_inodes, 0.1):
+        time.sleep(3)
+        t.expect_finding("disk_low", victim)
+        t.fill("meanwhile", 100)
+        time.sleep(3)
+    shutil.rmtree(hoard)
+    t.finish()
+
+
+@long_row
+def snapshot_does_not_fit(t: Trial) -> None:
+    """A lagging member has room for the leader's state, but not next to its own."""
+    victim = t.members[-1]
+    mount_tmpfs(t, victim.volume)
+    t.begin()
+    t.fill("bulk", 160, MIB // 4, batch=1)
+    t.checkpoint()
+    victim.stop()
+    t.leave_behind()
+    fill(victim.volume, 36 * MIB)
+    victim.start()
+    t.settle()
+    t.expect_repair(victim, "snapshot")
+    t.finish()
+
+
+@long_row
+def no_room_for_two_copies(t: Trial) -> None:
+    """Damaged data is not deleted to make room for its replacement."""
+    victim = t.members[-1]
+    mount_tmpfs(t, victim.volume)
+    t.begin()
+    t.fill("bulk", 160, MIB // 4, batch=1)
+    t.checkpoint()
+    victim.stop()
+    victim.lose_log_end()
+    filler = fill(victim.volume, 30 * MIB)
+    expect_refusal([victim], "space|room")
+    t.expect_finding("repair_blocked", victim)
+    filler.unlink()
+    victim.start()
+    t.finish(replaced=victim)
+
+
+def full_disk(kind: str, t: Trial) -> None:
+    victim = t.members[-1]
+    victim.settings |= SCRUBBING
+    mount_tmpfs(t, victim.volume)
+    t.begin()
+    if kind in ("snapshot", "replacement"):
+        victim.stop()
+        HARMS[kind](victim)
+        victim.start()
+        # The disk fills after the guards have seen room.
+        until("the data is set aside", victim.set_aside, t.patience_s, pause_s=0.001, check=t.check_alive)
+        filler = fill(victim.volume)
+    else:
+        fill(victim.volume)
+        # A member on a full disk drops its older segments anyway.
+        (HARMS | {"log": Member.lose_log_end})[kind](victim)
+        filler = fill(victim.volume)
+        equal(victim.get(COLD), (200, t.values[COLD]))
+    poll(victim.exit_code, 10)
+    filler.unlink()
+    # A disk that is full to the last byte may end the process.
+    if poll(victim.exit_code, 2) in (DATA_DAMAGED, DISK_FAILED):
+        victim.kill()
+        victim.start()
+    t.expect_scrub(victim)
+    t.finish(replaced=victim if kind == "replacement" else None)
+
+
+for each in HARMS:
+    ROWS[f"full_disk/{each}"] = Row(partial(full_disk, each), True, "A repair meets a full disk, and ends when there is room.")

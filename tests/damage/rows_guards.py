@@ -1,0 +1,207 @@
+"""Repairs that must not happen, and repairs that are killed."""
+
+import itertools
+import shutil
+from collections.abc import Callable
+from functools import partial
+from pathlib import Path
+
+from harness import Failed, damage
+from member import Member
+from trial import COLD, DATA_DAMAGED, ROWS, SCRUBBING, SMALL, Row, Trial, equal, long_row, mentions, row
+
+WAY_OUT = "repair-blocked|recover|[Rr]eplace|[Mm]ove "
+
+
+def contents(member: Member) -> dict[Path, bytes]:
+    """Returns the log and the values. sled's files change whenever they are opened."""
+    return {path: path.read_bytes() for path in member.files(damage.SEGMENTS) + member.files(damage.VALUES)}
+
+
+def expect_refusal(members: list[Member], *patterns: str) -> None:
+    """Starts these members. Each must exit with code 3 and such a message, and leave its data as it was."""
+    before = {member: (member.set_aside(), contents(member)) for member in members}
+    for member in members:
+        member.start()
+    for member in members:
+        mentions(member.exits_with(DATA_DAMAGED), *patterns)
+        if (member.set_aside(), contents(member)) != before[member]:
+            raise Failed(f"{member} has changed or moved its data")
+
+
+def voter_ids(member: Member) -> set[str]:
+    return {voter["node_id"] for voter in member.status()["voters"]}
+
+
+@row
+def two_damaged_logs(t: Trial) -> None:
+    """Nothing is moved, and the message says what to do. A recovery then keeps all values."""
+    survivor, *victims = t.begin()
+    for member in victims:
+        member.kill()
+        member.lose_log_end()
+    expect_refusal(victims, "majority", "recover")
+    equal(voter_ids(survivor), set(t.ids.values()))
+    survivor.kill()
+    t.cli("recover", "--data-dir", survivor.dir, "--yes")
+    survivor.start()
+    t.until("the survivor serves without the nodes that it lists", lambda: survivor.get(COLD).status == 200)
+    for member in victims:
+        shutil.rmtree(member.dir)
+        member.start()
+    t.check_sound()
+
+
+@long_row
+def other_member_down(t: Trial) -> None:
+    """A state is not replaced while another member is down. The next start tries again."""
+    _, absent, victim = t.begin()
+    absent.stop()
+    victim.stop()
+    victim.lose_state()
+    expect_refusal([victim], "majority")
+    absent.start()
+    t.write({"quorum": b"is back"})
+    victim.start()
+    t.finish()
+
+
+@long_row
+def wal_dir_missing(t: Trial) -> None:
+    """A log whose disk is not mounted is no reason for a replacement."""
+    t.use_wal_dir()
+    *_, victim = t.begin()
+    victim.stop()
+    log = (victim.dir / "data/wal").resolve()
+    unmounted = log.rename(t.folder / "unmounted")
+    victim.start()
+    victim.exits_with(DATA_DAMAGED)
+    unmounted.rename(log)
+    victim.start()
+    t.finish()
+
+
+def exceed_limit(t: Trial, harm: Callable[[Member], None], allowed: int) -> None:
+    leader, _, victim = t.begin()
+    for _ in range(allowed):
+        victim.stop()
+        harm(victim)
+        victim.start()
+        t.check_sound()
+        t.fill("more", 30)
+        t.checkpoint()
+    voters = voter_ids(leader)
+    victim.stop()
+    harm(victim)
+    expect_refusal([victim], "already", WAY_OUT)
+    t.expect_finding("repair_blocked", victim)
+    equal(voter_ids(leader), voters)
+
+
+@row
+def one_replacement_a_day(t: Trial) -> None:
+    """A second replacement is refused, and the others report that."""
+    exceed_limit(t, Member.lose_log_end, 1)
+
+
+@long_row
+def three_snapshots_a_day(t: Trial) -> None:
+    """A fourth snapshot is refused, and the others report that."""
+    exceed_limit(t, Member.lose_state, 3)
+
+
+@row
+def repair_turned_off(t: Trial) -> None:
+    """With --auto-repair=false, damage is only reported, until an entry or a start needs the data."""
+    victim = t.members[-1]
+    victim.settings |= SCRUBBING
+    victim.flags.append("--auto-repair=false")
+    t.begin()
+    t.flip_value(victim, COLD)
+    equal(victim.get(COLD).status // 100, 5)
+    t.expect_finding("value_damaged", victim)
+    damage.flip(victim.files(damage.SEGMENTS)[-1], damage.IN_FIRST_RECORD)
+    t.expect_finding("log_damaged", victim)
+    damage.flip_content(victim.files(damage.STATE), t.values[SMALL])
+    t.expect_finding("state_damaged", victim)
+    equal(victim.repairs(), set())
+    t.compare(COLD)
+    victim.exits_with(DATA_DAMAGED)
+    expect_refusal([victim])
+    equal(victim.set_aside(), [])
+
+
+def flip_old_record(member: Member) -> None:
+    damage.flip(member.files(damage.SEGMENTS)[-2], damage.IN_FIRST_RECORD)
+
+
+HARMS: dict[str, Callable[[Member], None]] = {
+    "replacement": Member.lose_log_end,
+    "snapshot": Member.lose_state,
+    "state": Member.lose_state,
+    "value_file": lambda member: damage.truncate(member.files(damage.VALUES)[0]),
+    "log": flip_old_record,
+}
+
+
+def kill_at_flush(t: Trial, victim: Member, number: int, begin: Callable[[], None], is_done: Callable[[], object]) -> bool:
+    """Kills the member at that flush after `begin`. Returns False if it was done before."""
+    with victim.hanging(number) as hit:
+        begin()
+        t.until(f"the repair ends or reaches flush {number}", lambda: hit.exists() or is_done())
+        victim.kill()
+        return hit.exists()
+
+
+def killed_again_and_again(kind: str, t: Trial) -> None:
+    *_, victim = t.begin()
+    victim.stop()
+    victim.intercept_disk()
+    HARMS[kind](victim)
+    for number in itertools.count(0, 3):
+        t.write({f"meanwhile/{number}": b"written"})
+        if not kill_at_flush(t, victim, number, victim.start, victim.is_ready):
+            break
+    victim.start()
+    t.finish(replaced=victim if kind == "replacement" else None)
+
+
+def killed_at_each_flush(kind: str, t: Trial) -> None:
+    victim = t.members[-1]
+    victim.intercept_disk()
+    t.begin()
+    harm = partial(HARMS[kind], victim)
+    for number in itertools.count(0, t.stride):
+        victim.stop()
+        t.cli("debug", "verify", victim.dir)
+        # Resets the daily limits.
+        (victim.dir / "data/repairs").unlink(missing_ok=True)
+        for name in victim.set_aside():
+            shutil.rmtree(victim.dir / name)
+        if kind == "state":
+            victim.start(**SCRUBBING)
+            t.settle()
+        else:
+            harm()
+        begin = harm if kind == "state" else victim.start
+        was_killed = kill_at_flush(t, victim, number, begin, lambda: victim.is_ready() and kind in victim.repairs())
+        victim.start()
+        t.check_sound()
+        if kind == "replacement":
+            equal(t.replaced(), [victim])
+            victim.files("data.damaged/values/*")
+            t.ids[victim] = victim.status()["node_id"]
+        if not was_killed:
+            break
+        # The next round needs two segments. Small values keep the value files small.
+        t.fill("more", 300, 400, batch=100)
+        t.compact()
+        t.checkpoint()
+    print(f"killed/{kind}: {number // t.stride} points", flush=True)
+    t.finish()
+
+
+for each in HARMS:
+    ROWS[f"killed/{each}"] = Row(partial(killed_at_each_flush, each), True, "For each of its flushes, a repair is killed there.")
+for each in ("replacement", "snapshot"):
+    ROWS[f"crash_loop/{each}"] = Row(partial(killed_again_and_again, each), False, "One repair is killed later at each start.")
