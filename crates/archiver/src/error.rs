@@ -130,7 +130,9 @@ pub enum SaveError {
     #[error("the snapshot was interrupted: no data for {0:?}; nothing was saved")]
     Stalled(Duration),
     /// The connection broke.
-    #[error("the snapshot was interrupted: {0}; nothing was saved")]
+    #[error(
+        "the snapshot was interrupted: {0}; nothing was saved (if the member gave up, its log says why, and `kuberaft doctor` shows damage)"
+    )]
     Broken(hyper::Error),
     /// The node's response had no content.
     #[error("the node sent no snapshot")]

@@ -37,17 +37,19 @@ fn lead(cluster: &Cluster, at: usize) {
     });
 }
 
-/// The node stops with the reason, and is a voter with all data again once its directory is moved aside.
+/// Without repairs, the node stops with the reason. With them, it sets its data aside and rejoins.
 fn check_stops_and_rejoins(cluster: &mut Cluster, at: usize) {
     let node = &mut cluster.nodes[at];
     let before = node.log().len();
+    node.flags.push("--auto-repair=false".into());
     node.start();
     assert_eq!(node.ended().code(), Some(3));
     let log = node.log().split_off(before);
     assert!(log.contains("is an earlier copy") && log.contains("move the directory aside"), "{log}");
-    fs::rename(node.data(), node.data().with_extension("aside")).unwrap();
+    node.flags.pop();
     node.start();
     assert!(holds(node, "later"));
+    assert!(node.data().join("data.damaged").is_dir());
 }
 
 #[test]

@@ -103,7 +103,9 @@ fn every_kind_of_read_gets_a_value_from_the_disk() {
 fn a_damaged_value_fails_its_reads_and_backups_and_a_write_that_needs_it() {
     let mut cluster = cold(2, 4096, &["--log-scrub-interval=100ms"]);
     flip(&cluster.nodes[0].data().join("data/values/1"), 100, 1);
-    until("the scrubber finds it", || cluster.nodes[0].log().contains("To repair this member").then_some(()));
+    until("the scrubber finds it", || {
+        cluster.nodes[0].log().contains("a bad checksum in the value").then_some(())
+    });
     assert!(!cluster.command(&["snapshot", "save", "backup"]).status.success());
     let node = &mut cluster.nodes[0];
     assert!(node.metric("kuberaft_storage_value_read_failures_total") > Some(0));

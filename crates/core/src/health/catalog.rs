@@ -105,7 +105,7 @@ findings! {
     CertificateExpiring "certificate_expiring" Advice "runbooks/certificate-expiry.md" "A certificate of {} expires within a week."
         "Renew it. The member reloads the files without a restart.";
     Repaired "repaired" Advice "repair.md" "{} has repaired its data in the last 24 hours."
-        "Check its disk, and delete any data that it has set aside.";
+        "Check its disk. Keep any data that it has set aside until the cluster is healthy.";
     NoAuthentication "no_authentication" Advice "access.md" "Authentication is disabled."
         "Whoever reaches the client port can read and change every key.";
     NoClientTls "no_client_tls" Advice "tls.md" "Clients connect without TLS."

@@ -7,8 +7,10 @@
 use serde::{Deserialize, Serialize};
 
 use super::removed_by;
+use super::rollout::RolloutStep;
 use super::testimony::LogSummary;
 use super::voting::awaits_promotion;
+use super::workload::Pod;
 use crate::health::{RepairKind, RepairRecord};
 use crate::plant::Planted;
 use crate::plant::internal::StatePlant;
@@ -32,6 +34,8 @@ pub struct Soundness {
     pub log: LogSummary,
     /// It has just completed a linearizable read, has no damage, and knows of no member whose state differs.
     pub is_sound: bool,
+    /// It would be sound, but for damage that it has yet to repair.
+    pub is_repairing: bool,
     /// The last entry that it has applied, and its digest after that.
     pub digest: Option<(LogIndex, u64)>,
     /// What a copy of its state takes on a disk.
@@ -79,6 +83,13 @@ pub enum RepairGuard {
          directories, and run `kuberaft recover` on a sound one or restore a backup"
     )]
     NoSoundMajority,
+    #[error("node {0} has damage too, and has not repaired it yet. If that lasts, its log names the way out")]
+    OtherRepairing(String),
+    #[error(
+        "another cluster responds at a member's address. If it was recovered or restored from this one, give this node a new \
+         directory, so that it joins"
+    )]
+    OtherCluster,
     #[error(
         "no majority of the voters exists without it. Run `kuberaft recover` on a sound member, or restore a backup"
     )]
@@ -94,7 +105,7 @@ pub enum RepairGuard {
     Forked(LogIndex),
     #[error("the cluster has no member with its ID and name. Give this node its own directory, or a new one")]
     Stranger,
-    #[error("another process runs as this member, so this directory is a copy. Stop this node")]
+    #[error("another process runs as this member, so this directory is a copy. Stop this node for good")]
     Running,
     #[error("another member is being added or replaced. Wait for it, or remove it")]
     Busy {
@@ -110,6 +121,12 @@ pub enum RepairGuard {
 }
 
 impl RepairGuard {
+    /// Returns whether the others are at work on what is in the way.
+    #[must_use]
+    pub fn is_progressing(&self) -> bool {
+        matches!(self, Self::Busy { is_progressing: true } | Self::OtherRepairing(_))
+    }
+
     /// Returns whether waiting for the others is of no use.
     #[must_use]
     pub fn is_final(&self) -> bool {
@@ -161,8 +178,14 @@ impl RepairCase<'_> {
         let known = newest.map(|log| &log.configuration).filter(|known| known.is_voter(self.node_id));
         match known {
             Some(known) if !known.has_quorum(|id| id != self.node_id) => RepairGuard::TooFewVoters,
-            _ => RepairGuard::NoSoundMajority,
+            _ => self.repairing().map_or(RepairGuard::NoSoundMajority, RepairGuard::OtherRepairing),
         }
+    }
+
+    /// Names a member that serves despite its damage. The cluster then has a quorum, and a recovery would be the wrong advice.
+    fn repairing(&self) -> Option<String> {
+        let other = self.others.iter().find(|other| other.is_repairing)?;
+        Some(other.log.configuration.member(other.node_id)?.name.clone())
     }
 
     fn check_guards(&self, leader: &Soundness) -> Result<(), RepairGuard> {
@@ -214,6 +237,21 @@ impl RepairCase<'_> {
         };
         let change = Change { remove: vec![self.node_id], add: vec![new], ..Change::default() };
         Some(RepairAction::Replace { leader: name, successor, change, expected: *expected })
+    }
+}
+
+/// Holds a rollout back while the member `damaged` is not repaired yet.
+///
+/// A restart would take away the memory or the peer that the repair needs. A pod that is down has neither to give.
+#[must_use]
+pub fn unless_repairing(step: RolloutStep, damaged: Option<&str>, pods: &[Pod]) -> RolloutStep {
+    match (step, damaged) {
+        (RolloutStep::Evict { pod, .. }, Some(name))
+            if pods.iter().any(|seen| seen.name == pod && seen.is_ready) =>
+        {
+            RolloutStep::Wait { why: format!("{name} has damaged data that is not repaired yet") }
+        }
+        (step, _) => step,
     }
 }
 

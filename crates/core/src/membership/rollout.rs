@@ -139,6 +139,7 @@ impl PodMembers<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::membership::repair::unless_repairing;
     use crate::raft::Member;
 
     fn configuration() -> Configuration {
@@ -186,6 +187,15 @@ mod tests {
         assert_eq!(step(&pods(["old", "new", "new"])), RolloutStep::HandOver(NodeId(2)));
         assert_eq!(step(&pods(["new", "old", "new"])), evict(1));
         assert_eq!(step(&pods(["new", "new", "new"])), RolloutStep::Done);
+    }
+
+    #[test]
+    fn damage_holds_back_only_the_eviction_of_a_ready_pod() {
+        let mut pods = pods(["old"; 3]);
+        assert_eq!(unless_repairing(step(&pods), None, &pods), evict(1));
+        assert!(matches!(unless_repairing(step(&pods), Some("kv-2"), &pods), RolloutStep::Wait { .. }));
+        pods[1].is_ready = false;
+        assert_eq!(unless_repairing(step(&pods), Some("kv-2"), &pods), evict(1));
     }
 
     #[test]

@@ -162,6 +162,7 @@ impl Handle {
             version: env!("CARGO_PKG_VERSION").into(),
             log: log_summary(self),
             is_sound: is_current && is_intact && metrics.raft_differing_members.get() == 0,
+            is_repairing: is_current && !is_intact,
             digest: self.applied_stamp().map(|stamp| (stamp.index, stamp.digest.value)),
             // Value files take their content once, and sled up to 2.5 times, plus two segments.
             copy_bytes: self.store().map_or(0, |store| {

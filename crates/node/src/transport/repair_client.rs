@@ -24,6 +24,7 @@ use crate::types::NodeId;
 
 /// The refusal of a node that has no replica yet.
 pub(super) const STARTING: &str = "this node is still starting";
+pub(super) const FOREIGN: &str = "this node belongs to another cluster";
 /// Short enough that a request with the default deadline gets to the next peer.
 const VALUES_TIMEOUT: Duration = Duration::from_secs(2);
 /// It doubles after each timeout up to this, for large values on a slow link.
@@ -133,6 +134,8 @@ pub enum Consultation {
     Starting,
     /// Its version does not know the question.
     Older,
+    /// It belongs to another cluster.
+    Foreign,
     Silent,
 }
 
@@ -155,6 +158,7 @@ pub async fn consult(asker: &Asker<'_>, name: &str, blocked: &str) -> Consultati
         }
         Err(error) if is_unknown_call(&error) => Consultation::Older,
         Err(DialError::Status(status)) if status.message() == STARTING => Consultation::Starting,
+        Err(DialError::Status(status)) if status.message() == FOREIGN => Consultation::Foreign,
         Err(_) => Consultation::Silent,
     }
 }

@@ -51,10 +51,7 @@ impl PeerService {
         let port = self.0.repairs.get().ok_or_else(|| Status::unavailable(super::repair_client::STARTING))?;
         let (status, from) = (port.replica.status(), NodeId(route.from));
         if status.cluster_id.0 != route.cluster_id {
-            return Err(Status::failed_precondition(format!(
-                "this node belongs to cluster {}",
-                status.cluster_id
-            )));
+            return Err(Status::failed_precondition(super::repair_client::FOREIGN));
         }
         if needs_member {
             let member = status.configuration.member(from);

@@ -9,6 +9,7 @@ use futures_util::StreamExt;
 use kube::ResourceExt;
 use kube::runtime::{WatchStreamExt, watcher};
 use kuberaft_core::internal::MemberNews;
+use kuberaft_core::membership::internal::unless_repairing;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until};
 
@@ -285,19 +286,8 @@ impl Controller {
             .iter()
             .find(|(_, news)| matches!(news, MemberNews::Heard(heard) if heard.1.has_damage()));
         let damaged = damaged.and_then(|(id, _)| led.configuration.member(*id));
-        let step =
-            match (rollout::next(led.node_id, &led.configuration, &led.health, workload, pods), damaged) {
-                // A restart would take away the memory or the peer that the repair needs. A pod that is down has neither to give.
-                (RolloutStep::Evict { pod, .. }, Some(member))
-                    if pods.iter().any(|seen| seen.name == pod && seen.is_ready) =>
-                {
-                    RolloutStep::Wait {
-                        why: format!("{} has damaged data that is not repaired yet", member.name),
-                    }
-                }
-                (step, _) => step,
-            };
-        match step {
+        let step = rollout::next(led.node_id, &led.configuration, &led.health, workload, pods);
+        match unless_repairing(step, damaged.map(|member| member.name.as_str()), pods) {
             RolloutStep::Done => {
                 self.go_on();
                 Ok(false)

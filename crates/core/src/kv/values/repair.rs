@@ -291,7 +291,7 @@ impl ValueSearch {
                 "no member has a good copy, so write the key again, for example from a backup, or delete it"
             }
             PeerSearch::Unanswered => {
-                "no member that responds has a good copy, so start the others and try again"
+                "no member that responds has a good copy, so start any that is down, or else write the key again, for example from a backup"
             }
             PeerSearch::Compacted => "the other members have compacted it",
         };

@@ -25,6 +25,7 @@ fn judge(
             configuration_index: LogIndex(1),
         },
         is_sound: true,
+        is_repairing: false,
         digest: Some((LogIndex(9), 7)),
         copy_bytes: 100,
         in_touch: vec![NodeId(3)],
@@ -51,6 +52,10 @@ fn judge(
 fn each_guard_holds_by_itself() {
     let guard = |change: fn(&mut Soundness, &mut Soundness)| judge(&RepairRecord::default(), change).err();
     assert_eq!(guard(|_, _| ()), None);
+    assert_eq!(
+        guard(|leader, _| (leader.is_sound, leader.is_repairing) = (false, true)),
+        Some(RepairGuard::OtherRepairing("2".into()))
+    );
     assert_eq!(guard(|_, other| other.is_sound = false), Some(RepairGuard::NoSoundMajority));
     assert_eq!(guard(|_, other| other.digest = Some((LogIndex(9), 8))), Some(RepairGuard::NoSoundMajority));
     assert_eq!(guard(|_, other| other.version = "2".into()), Some(RepairGuard::OtherVersion));

@@ -228,7 +228,7 @@ impl Maintenance for EtcdApi {
             Ok(blob) => Ok(SnapshotResponse { header, blob, version: version.clone(), ..Default::default() }),
             // After `Unavailable`, etcdctl would try this member again without end.
             Err(_) if replica.damage().1 > 0 => Err(Status::data_loss(
-                "this member cannot read a value from its disk: ask another member, and see this one's log for the key",
+                "this member cannot read a value, and no other member supplied it: its log names the key; write that key again or delete it",
             )),
             Err(error) => {
                 tracing::warn!("aborted a response: {error}");

@@ -206,7 +206,7 @@ impl Witness {
                     news.push(if is_replaced {
                         normal(
                             "MemberReplaced",
-                            format!("{name} was replaced by node {id}, with a new volume"),
+                            format!("{name} was replaced by node {id}, which starts without data"),
                         )
                     } else {
                         normal("MemberJoined", format!("{name} (node {id}) has joined the cluster"))

@@ -70,13 +70,14 @@ impl PeerCouncil<'_> {
         if responses.is_empty() {
             return Ok((Err(RepairGuard::TooFewVoters), false));
         }
+        let has_foreign_peer = responses.iter().any(|response| matches!(response, Consultation::Foreign));
         let (mut others, mut is_any_starting, mut has_older_peer) = (Vec::new(), false, false);
         for response in responses {
             match response {
                 Consultation::Member(soundness) => others.push(*soundness),
                 Consultation::Starting => is_any_starting = true,
                 Consultation::Older => has_older_peer = true,
-                Consultation::Silent => {}
+                Consultation::Foreign | Consultation::Silent => {}
             }
         }
         if patient.is_running {
@@ -105,6 +106,11 @@ impl PeerCouncil<'_> {
             has_older_peer,
             planted: self.config.raft.rules.into(),
         };
-        Ok((case.judge(), is_any_starting))
+        let judgement = match case.judge() {
+            // Damage is a likely reason for a recovery. To advise another one would make a second cluster.
+            Err(RepairGuard::NoSoundMajority) if has_foreign_peer => Err(RepairGuard::OtherCluster),
+            judgement => judgement,
+        };
+        Ok((judgement, is_any_starting))
     }
 }

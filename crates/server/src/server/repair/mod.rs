@@ -175,7 +175,9 @@ impl Listening {
         };
         let mut treatment = Treatment { node: self, council, patient, data: data.into() };
         let Some(why) = treatment.run().await? else { return Ok(()) };
-        if !treatment.patient.discards_state {
+        // The others would blame the member of which this node is a copy.
+        let is_copy = why == RepairGuard::Running.to_string();
+        if !treatment.patient.discards_state && !is_copy {
             treatment.council.ask(&why).await;
         }
         cause.unrepaired(Some(&why))
@@ -239,8 +241,7 @@ impl Treatment<'_> {
                     }
                 },
                 Err(guard) => {
-                    let is_progressing =
-                        is_any_starting || guard == RepairGuard::Busy { is_progressing: true };
+                    let is_progressing = is_any_starting || guard.is_progressing();
                     if is_progressing && begun.elapsed() < PATIENCE_MAX {
                         hopeful_at = Instant::now();
                     }

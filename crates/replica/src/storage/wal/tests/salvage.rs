@@ -58,3 +58,14 @@ fn a_running_log_finds_damage_in_its_open_segment_and_leaves_it_behind() {
     assert_eq!(failures(&wal), 0);
     assert_eq!(open(&files).unwrap().1.hard_state.voted_for, Some(NodeId(60)));
 }
+
+#[test]
+fn a_segment_that_is_cut_anywhere_in_its_records_is_damaged() {
+    let (whole, _) = mixed();
+    let name = segment::name(open(&whole).unwrap().0.active().sequence);
+    for length in 4096..format::used_behind(&whole.content(&name), 0).end {
+        let cut = whole.fork();
+        cut.change(&name, |content| content.truncate(length));
+        assert!(matches!(open(&cut), Err(StorageError::Damaged(_))), "{length}");
+    }
+}
