@@ -372,11 +372,11 @@ pub(super) fn record_length(bytes: &[u8], offset: u64, salt: u32) -> Option<usiz
     record_head(bytes, offset, salt).map(|(header, _)| header.bytes as usize)
 }
 
-/// Whether the file ends within the head of a record. No write does that, because a segment has its length beforehand.
+/// Whether the file ends within the head of a record, or where one would begin. No write does that: a segment has its length
+/// beforehand, and [`record_bytes_max`] leaves at least one byte behind the last record and its padding.
 pub(super) fn is_cut(bytes: &[u8], offset: u64) -> bool {
     let magic = RECORD_MAGIC.to_le_bytes();
-    (1..header_bytes(offset)).contains(&bytes.len())
-        && bytes.starts_with(&magic[..bytes.len().min(magic.len())])
+    bytes.len() < header_bytes(offset) && bytes.starts_with(&magic[..bytes.len().min(magic.len())])
 }
 
 /// The head of a record at the start of `bytes`, and its checksum, whatever has become of its entries.
