@@ -15,7 +15,7 @@ use super::{CliError, file, plant, print};
 use crate::config::Span;
 use crate::plant::Planted;
 use crate::sim::faults::FaultKind;
-use crate::sim::internal::{run_archive, run_follow, run_sick};
+use crate::sim::internal::{run_archive, run_damage, run_follow, run_sick};
 use crate::sim::lies::WireCodec;
 use crate::sim::mix::Mix;
 use crate::sim::run::{RunFailure, RunOutcome, RunPlan, run, shrink};
@@ -62,6 +62,9 @@ pub(super) struct Sim {
     /// Give every seed the phase in which members stay slow or stalled (with at least 3 nodes)
     #[arg(long, conflicts_with_all = ["mix", "plant", "archive", "follow"])]
     sick: bool,
+    /// Damage the members' files after the faults, and check that they repair them (with at least 3 nodes)
+    #[arg(long, conflicts_with_all = ["mix", "plant", "archive", "follow", "sick"])]
+    damage: bool,
     /// Kinds of faults to disable
     #[arg(long, value_name = "KIND,…", value_parser = list(parse_fault))]
     without: Vec<CommaSeparated<FaultKind>>,
@@ -163,9 +166,22 @@ impl Sim {
             run_follow(plan, keep)
         } else if self.sick {
             run_sick(plan, keep)
+        } else if self.damage {
+            run_damage(plan, keep).0
         } else {
             run(plan, keep)
         }
+    }
+
+    /// Returns the flag that selects another kind of run than the usual one.
+    fn mode(&self) -> Option<&'static str> {
+        let modes = [
+            (self.archive, "archive"),
+            (self.follow, "follow"),
+            (self.sick, "sick"),
+            (self.damage, "damage"),
+        ];
+        modes.into_iter().find_map(|(is_set, flag)| is_set.then_some(flag))
     }
 
     fn jobs(&self) -> usize {
@@ -285,22 +301,11 @@ fn run_seeds(args: &Sim) -> Result<(), CliError> {
     print(&format!("{}\n", tally.told(started.elapsed())));
     let failed = failed.into_inner().unwrap_or_else(std::sync::PoisonError::into_inner);
     let found = found.into_inner().unwrap_or_else(std::sync::PoisonError::into_inner);
-    match found {
-        None => failed.map_or(Ok(()), Err),
-        Some((plan, failure)) if args.archive || args.follow || args.sick => Err(CliError::Failed(format!(
-            "{}\nreplay: {} --{}",
-            failure_text(plan.seed, &failure),
-            command(&plan),
-            if args.archive {
-                "archive"
-            } else if args.sick {
-                "sick"
-            } else {
-                "follow"
-            }
-        ))),
-        Some((plan, failure)) => Err(CliError::Failed(explain(plan, failure))),
-    }
+    let Some((plan, failure)) = found else { return failed.map_or(Ok(()), Err) };
+    Err(CliError::Failed(match args.mode() {
+        Some(flag) => format!("{}\nreplay: {} --{flag}", failure_text(plan.seed, &failure), command(&plan)),
+        None => explain(plan, failure),
+    }))
 }
 
 /// Of several seeds that failed at once, the smallest is shown.

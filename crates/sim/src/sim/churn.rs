@@ -284,7 +284,7 @@ impl Cluster {
     }
 
     /// Empties a node's disk, which makes it another node, and starts it: it waits to be made a member.
-    fn provision(&mut self, node: usize) {
+    pub(super) fn provision(&mut self, node: usize) {
         self.end_process(node, Crash::PowerLost, "its disk is emptied");
         self.invariants.lost(node);
         let seed = self.churn.random.next_u64();

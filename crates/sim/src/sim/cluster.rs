@@ -19,6 +19,7 @@ use super::invariants::{Broken, CheckResult, Invariants};
 use super::lies::Liar;
 use super::network::Network;
 use super::node::{Machine, MachineState};
+use super::repair::ClusterRepairs;
 use super::rollback::Rollbacks;
 use super::setup::Setup;
 use super::state::SharedStateDisk;
@@ -72,6 +73,7 @@ pub struct Cluster {
     pub(super) churn: Churn,
     pub(super) rollbacks: Rollbacks,
     pub(super) health: ClusterHealth,
+    pub(super) repairs: ClusterRepairs,
     /// A member that lies, if there is one.
     pub(super) liar: Option<Liar>,
     /// There was one: what nodes think implausible is no fault of theirs.
@@ -117,6 +119,7 @@ impl Cluster {
             churn,
             rollbacks: Rollbacks::default(),
             health: ClusterHealth::default(),
+            repairs: ClusterRepairs::default(),
             liar: None,
             had_liar: false,
             is_calm: false,

@@ -46,6 +46,15 @@ pub enum Crash {
     PowerLost,
 }
 
+/// What happens to a file behind its owner's back.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum FileHarm {
+    Flip,
+    Truncate,
+    Delete,
+    DeleteNewest,
+}
+
 /// The disk's content and what is on its way to it.
 pub struct SimDisk {
     random: Random,
@@ -78,6 +87,15 @@ struct FileContent {
     durable: Vec<u8>,
     /// In order.
     written: Vec<UnflushedWrite>,
+}
+
+impl FileContent {
+    fn flip(&mut self, at: usize, random: &mut Random) {
+        let bit = 1 << random.below(8);
+        for byte in self.durable.get_mut(at).into_iter().chain(self.cached.get_mut(at)) {
+            *byte ^= bit;
+        }
+    }
 }
 
 /// A write that is not known to be on the disk.
@@ -296,12 +314,45 @@ impl SimDisk {
         let content = &mut self.files[file];
         let used = content.durable.iter().rposition(|byte| *byte != 0).map_or(1, |last| last + 1);
         let at = self.random.index(used);
-        let bit = 1 << self.random.below(8);
-        content.durable[at] ^= bit;
-        if let Some(byte) = content.cached.get_mut(at) {
-            *byte ^= bit;
-        }
+        content.flip(at, &mut self.random);
         Some((path, at))
+    }
+
+    /// Damages one of the numbered files in `directory`, and returns what it did. No operation may be under way.
+    pub(super) fn harm(&mut self, directory: &Path, harm: FileHarm, random: &mut Random) -> String {
+        self.settle(self.free_at);
+        let mut names = self.list(directory);
+        names.retain(|name| u64::from_str_radix(name, 16).is_ok());
+        let name =
+            if harm == FileHarm::DeleteNewest { names.last() } else { names.get(random.index(names.len())) };
+        let Some(path) = name.map(|name| directory.join(name)) else { return "no file".into() };
+        let FileContent { cached, durable, .. } = &mut self.files[self.names[&path]];
+        let at = random.index(cached.iter().rposition(|byte| *byte != 0).map_or(1, |last| last + 1));
+        match harm {
+            FileHarm::Flip => self.files[self.names[&path]].flip(at, random),
+            FileHarm::Truncate => {
+                cached.truncate(at);
+                durable.truncate(at);
+            }
+            FileHarm::Delete | FileHarm::DeleteNewest => {
+                // The journal takes all earlier changes of names with it.
+                self.names.remove(&path);
+                self.renamed.clear();
+                self.durable_names.clone_from(&self.names);
+            }
+        }
+        format!("{harm:?} {}, byte {at}", path.display())
+    }
+
+    /// Flips a bit of `bytes` in each file that has them.
+    pub(super) fn flip_within(&mut self, bytes: &[u8], random: &mut Random) {
+        self.settle(self.free_at);
+        for file in self.names.values() {
+            let content = &mut self.files[*file];
+            if let Some(at) = content.cached.windows(bytes.len()).position(|found| found == bytes) {
+                content.flip(at + random.index(bytes.len()), random);
+            }
+        }
     }
 
     pub(super) fn list(&self, directory: &Path) -> Vec<String> {

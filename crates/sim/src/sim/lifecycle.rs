@@ -25,7 +25,10 @@ impl Cluster {
     /// Starts a node if it may be started and does not run.
     pub(super) fn restart_planned(&mut self, node: usize) {
         let machine = &self.machines[node];
-        if machine.process.is_none() && machine.founder.is_none() && machine.standing == MachineState::Fit {
+        let runs = machine.process.is_some()
+            || machine.founder.is_some()
+            || self.repairs.patients.contains_key(&node);
+        if !runs && machine.standing == MachineState::Fit {
             self.start(node);
         }
     }
@@ -39,6 +42,9 @@ impl Cluster {
         machine.incarnation += 1;
         (machine.fuse, machine.paused_until) = (None, self.now);
         files.disk().begin(self.now);
+        if self.has_asked_for_replacement(node) {
+            return self.examine(node);
+        }
         let recovered = match self.settle_directory(node) {
             Ok(Some(cluster_id)) => self.recover(node, Owner { node_id: id, cluster_id }),
             Ok(None) => return self.start_founder(node),
@@ -59,6 +65,8 @@ impl Cluster {
                     // As if the process had been killed while it started.
                     self.machines[node].files.disk().crash(self.now, Crash::Killed);
                     self.plan_restart(node);
+                } else if self.machines[node].flipped && self.setup.failures.damages_files {
+                    self.examine(node);
                 } else if self.machines[node].flipped {
                     self.machines[node].standing = MachineState::Damaged;
                 } else {
@@ -74,7 +82,9 @@ impl Cluster {
         let machine = &self.machines[node];
         let (files, directory) = (machine.files.clone(), Path::new(DIRECTORY));
         let (wal, found) = Wal::open(files, directory, owner, options(&self.setup))?;
-        let state = machine.state.open().started(self.setup.planted())?;
+        let repairs = self.setup.failures.damages_files;
+        let state = if repairs { machine.state.open_for_repairs()? } else { machine.state.open() };
+        let state = state.started(self.setup.planted())?;
         let begins_anew = check_fit(directory, &found, state.checkpoint())? == Fit::BeginsAnew;
         let entries = match found.before.index.next() {
             first if first <= found.last.index => wal.read(first, found.last.index, usize::MAX)?,
@@ -108,11 +118,18 @@ impl Cluster {
         self.machines[node].state.begin(flushed_at, Instant(flushed_at.0 + RECOVERY_MICROS));
         // Caches of a few rows, of another size in each process.
         state.cache_values(usize::from(first_id.to_le_bytes()[1] % 4) * 150);
+        let cache = state
+            .value_cache()
+            .filter(|_| repairs)
+            .inspect(|cache| cache.repairs.enable(self.setup.planted()));
         let disk = StoredReplica { node_id, wal, found, state };
         // A run that is recorded for an archive spends its time on that instead.
         let settings = raft::Settings { self_checks: self.applied_log.is_none(), ..self.setup.raft.clone() };
         let mut recovered = recover(disk, settings, seed, now)?;
         let applied = recovered.applied;
+        if cache.is_some_and(|cache| cache.repairs.has_cut_replay()) {
+            self.invariants.replayed_only(node, applied);
+        }
         self.trace.note(self.now, [9, node as u64, last.index.0], || Happening::Started {
             node,
             term: hard_state.term,
@@ -132,6 +149,7 @@ impl Cluster {
         self.process(node).runs = true;
         self.invariants.started(node);
         self.start_monitor(node);
+        self.start_repairs(node);
         self.prepare_segment(node);
         if self.machines[node].free_bytes < RESERVE_BYTES {
             self.tell_space(node);
@@ -196,6 +214,8 @@ impl Cluster {
 
     pub(super) fn end_process(&mut self, node: usize, crash: Crash, why: &str) {
         let now = self.now;
+        self.repairs.patients.remove(&node);
+        self.repairs.ports.table().stores.remove(&node);
         let machine = &mut self.machines[node];
         machine.fuse = None;
         machine.spoiled = false;

@@ -12,6 +12,7 @@
 //! 9. `archive`: archivers, their store and restores, next to such a cluster
 //! 10. `follow`: a follower and its promotion, next to a simulated source
 //! 11. `health`: members that stay slow or stalled, and the monitors that deal with them
+//! 12. `repair`: what members do about damaged files
 
 mod agenda;
 mod archive;
@@ -36,6 +37,7 @@ pub mod mix;
 pub mod network;
 mod node;
 mod parts;
+mod repair;
 mod requests;
 mod rollback;
 pub mod run;
@@ -52,6 +54,7 @@ pub mod workload;
 pub mod internal {
     pub use super::archive::run_archive;
     pub use super::follow::run_follow;
+    pub use super::run::damage::run_damage;
     pub use super::run::sick::run_sick;
 }
 

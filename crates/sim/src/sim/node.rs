@@ -13,12 +13,13 @@ use super::clock::Clock;
 use super::files::SimFiles;
 use super::founding::{Founder, SimDirectory};
 use super::health::NodeHealth;
+use super::repair::NodeRepairs;
 use super::setup::Setup;
 use super::snapshots::{RESERVE_BYTES, Snapshots};
 use super::state::{SharedStateDisk, SimStaging, SimState};
 use crate::kv::access::{Need, Principal, Right};
 use crate::kv::internal::WallTime;
-use crate::kv::internal::{StateMachine, StateRecord, SubmitError, SubmitResult};
+use crate::kv::internal::{PeerSearch, StateMachine, StateRecord, SubmitError, SubmitResult, ValueError};
 use crate::kv::{
     self, Delivery, LeaseTimer, OpResult, RangeRequest, RevisionError, TxnResult, WatchHub, WatcherId,
 };
@@ -126,6 +127,34 @@ pub(super) struct AppliedJob {
     pub(super) cuts: Vec<Cut>,
 }
 
+/// Why a job was not finished.
+pub(super) enum ApplyStop {
+    /// It met a read that was made to fail.
+    Unreadable,
+    /// A peer may yet supply a value.
+    Waits,
+    Damaged(ValueError),
+}
+
+/// What is left of a job, and what it has led to so far.
+pub(super) struct ApplyProgress {
+    inputs: Vec<ApplyInput>,
+    places: BTreeMap<ProposalId, LogIndex>,
+    out: BatchOutput,
+}
+
+impl ApplyProgress {
+    fn new(inputs: Vec<ApplyInput>) -> Self {
+        let entries = inputs.iter().filter_map(|input| match input {
+            ApplyInput::Entries(entries) => Some(entries),
+            _ => None,
+        });
+        let places =
+            entries.flatten().filter_map(|entry| Some((entry.proposal?, entry.entry.index))).collect();
+        Self { inputs, places, out: BatchOutput::default() }
+    }
+}
+
 /// The log's part at work.
 pub(super) struct LogJob {
     pub(super) jobs: usize,
@@ -136,8 +165,8 @@ pub(super) struct LogJob {
 pub(super) struct Process {
     pub(super) dispatcher: Dispatcher<Tokens>,
     pub(super) log: ReplicaLog<SimFiles, SimState>,
-    apply: Apply,
-    store: SharedStore,
+    pub(super) apply: Apply,
+    pub(super) store: SharedStore,
     pub(super) hub: WatchHub,
     pub(super) leases: LeaseTimer,
     /// When the hub will be told of changes, if there are any.
@@ -155,6 +184,9 @@ pub(super) struct Process {
     pub(super) changes: VecDeque<BatchChanges>,
     pub(super) checkpointer: Checkpointer,
     pub(super) health: Option<NodeHealth>,
+    pub(super) repairs: Option<NodeRepairs>,
+    /// Apply waits for a value.
+    pub(super) interrupted: Option<ApplyProgress>,
     /// Clients that it has not answered.
     pub(super) waiting: BTreeSet<Token>,
     /// Its recovery is done, and its core has not ended.
@@ -211,6 +243,8 @@ impl Process {
             changes: VecDeque::new(),
             checkpointer,
             health: None,
+            repairs: None,
+            interrupted: None,
             waiting: BTreeSet::new(),
             runs: false,
             stops: false,
@@ -256,10 +290,7 @@ impl Process {
         id: WatcherId,
         bytes_max: usize,
     ) -> Result<Delivery, RevisionError> {
-        let store = self.apply.store();
-        let mut delivery = self.hub.take(id, &store, bytes_max)?;
-        delivery.changes.iter_mut().filter_map(kv::RowChange::valued_row).for_each(super::requests::load);
-        Ok(delivery)
+        self.hub.take(id, &self.apply.store(), bytes_max)
     }
 
     pub(super) fn raft(&self) -> &Raft {
@@ -324,21 +355,25 @@ impl Process {
         self.apply_job.is_some()
     }
 
-    /// Carries out the job that apply has taken. `None` if it met a read that was made to fail.
-    pub(super) fn finish_apply_job(&mut self) -> Option<AppliedJob> {
-        let job = self.apply_job.take().expect("a job is under way");
-        let entries = job.inputs.iter().filter_map(|input| match input {
-            ApplyInput::Entries(entries) => Some(entries),
-            _ => None,
-        });
-        let places: BTreeMap<ProposalId, LogIndex> =
-            entries.flatten().filter_map(|entry| Some((entry.proposal?, entry.entry.index))).collect();
-        let mut out = BatchOutput::default();
-        let applied = self.apply.apply_batch(job.inputs, &mut out);
-        if applied.as_ref().is_err_and(|error| error.to_string().contains(super::files::UNREADABLE)) {
-            return None;
+    /// Carries out the job that apply has taken, or what is left of it.
+    pub(super) fn finish_apply_job(&mut self) -> Result<AppliedJob, ApplyStop> {
+        let mut job = self.apply_job.take().expect("a job is under way");
+        let ApplyProgress { inputs, places, mut out } =
+            self.interrupted.take().unwrap_or_else(|| ApplyProgress::new(std::mem::take(&mut job.inputs)));
+        if let Err(failure) = self.apply.apply_batch(inputs, &mut out) {
+            let why = failure.to_string();
+            return Err(match self.apply.take_interrupted() {
+                _ if why.contains(super::files::UNREADABLE) => ApplyStop::Unreadable,
+                Some((error, inputs)) if error.search == PeerSearch::Unanswered => {
+                    self.interrupted = Some(ApplyProgress { inputs, places, out });
+                    self.apply_job = Some(job);
+                    ApplyStop::Waits
+                }
+                Some((error, _)) if self.repairs.is_some() => ApplyStop::Damaged(error),
+                _ => panic!("{why}"),
+            });
         }
-        applied.unwrap_or_else(|error| panic!("{error}"));
+
         let writers = job.writers.into_iter().map(|(id, token)| (id, (token, places.get(&id).copied())));
         let answers = out.answer(writers.collect());
         let told = |((token, place), answer): ((Token, Option<LogIndex>), SubmitResult)| {
@@ -347,7 +382,7 @@ impl Process {
         let written = answers.map(told).collect();
         self.changes.push_back(self.apply.batch_changes(out.changes.clone(), out.installed));
         self.done.push_back(self.apply.report_batch(&mut out));
-        Some(AppliedJob { written, ready: job.readers, changes: out.changes, cuts: out.cuts })
+        Ok(AppliedJob { written, ready: job.readers, changes: out.changes, cuts: out.cuts })
     }
 
     /// Changes the state in memory as no entry did: it remembers a request that nobody made. What is written to disk

@@ -11,13 +11,15 @@ use super::cluster::Cluster;
 use super::disk::Crash;
 use super::lies::LieVerdict;
 use super::network::Fate;
-use super::node::{Completion, Process, Tokens};
+use super::node::{AppliedJob, ApplyStop, Completion, Process, Tokens};
 use super::trace::{Happening, words};
-use crate::kv::internal::WallTime;
+use crate::kv::internal::{PeerSearch, WallTime};
 use crate::raft::{ApplyInput, Event, HaltReason, LogInput, Message, Observation, RoleName, Signal};
 use crate::replica::internal::set_wall_clock;
 use crate::replica::turn::{End, Task};
 use crate::types::{Instant, LogIndex, NodeId};
+
+const VALUE_RETRY_MICROS: u64 = 200_000;
 
 impl Cluster {
     pub(super) fn process(&mut self, node: usize) -> &mut Process {
@@ -322,7 +324,7 @@ impl Cluster {
         }
     }
 
-    fn finish_apply_job(&mut self, node: usize) -> Option<super::node::AppliedJob> {
+    fn finish_apply_job(&mut self, node: usize) -> Result<AppliedJob, ApplyStop> {
         let is_unreadable = self.setup.failures.fails_reads && self.clients_run && self.random.chance(20);
         self.machines[node].state.set_unreadable(is_unreadable);
         let applied = self.process(node).finish_apply_job();
@@ -481,9 +483,12 @@ impl Cluster {
                 ApplyInput::Reads { .. } | ApplyInput::SendSnapshot { .. } => Ok(()),
             });
         }
-        let Some(applied) = self.finish_apply_job(node) else {
-            self.check(checked);
-            return self.halt(node, "an entry needs a value that cannot be read");
+        let applied = match self.finish_apply_job(node) {
+            Ok(applied) => applied,
+            Err(stop) => {
+                self.check(checked);
+                return self.on_apply_stopped(node, stop);
+            }
         };
         let index = self.process(node).applied();
         checked = checked.and_then(|()| self.invariants.check_records(node, &applied.changes));
@@ -515,6 +520,25 @@ impl Cluster {
         self.wake_apply(node);
         self.finish(node);
         self.wake(node);
+    }
+
+    fn on_apply_stopped(&mut self, node: usize, stop: ApplyStop) {
+        match stop {
+            ApplyStop::Unreadable => self.halt(node, "an entry needs a value that cannot be read"),
+            ApplyStop::Waits => {
+                self.tell(|| format!("n{} waits for a value", node + 1));
+                self.repairs.count("wait for a value", 1);
+                self.add_in(
+                    VALUE_RETRY_MICROS,
+                    SimEvent::ApplyDone { node, incarnation: self.incarnation(node) },
+                );
+            }
+            ApplyStop::Damaged(error) => {
+                self.repairs.stranded.extend((error.search == PeerSearch::Compacted).then_some(node));
+                self.end_process(node, Crash::Killed, &error.to_string());
+                self.examine(node);
+            }
+        }
     }
 
     // --- clients

@@ -104,8 +104,9 @@ impl Cluster {
         self.process(node).waiting.remove(&token);
         if let Reply::Ended(Ending::Answered(answered)) = &mut reply
             && let Ok(result) = &mut answered.answer
+            && !load_all(result, &mut |row| self.load(node, row))
         {
-            load_all(result);
+            reply = Reply::Ended(Ending::Unknown);
         }
         self.reply(token, reply);
     }
@@ -149,20 +150,13 @@ impl Cluster {
     }
 }
 
-/// Loads a row as a response does. The model then compares every byte.
-pub(super) fn load(row: &mut Row) {
-    *row = row.whole().unwrap_or_else(|error| panic!("{error}"));
-}
-
-fn load_all(result: &mut TxnResult) {
-    for op in &mut result.results {
-        match op {
-            OpResult::Put { previous, .. } => previous.iter_mut().for_each(load),
-            OpResult::Delete { previous, .. } => previous.iter_mut().for_each(load),
-            OpResult::Range(found) => found.rows.iter_mut().for_each(load),
-            OpResult::Txn(result) => load_all(result),
-        }
-    }
+fn load_all(result: &mut TxnResult, load: &mut dyn FnMut(&mut Row) -> bool) -> bool {
+    result.results.iter_mut().all(|op| match op {
+        OpResult::Put { previous, .. } => previous.iter_mut().all(&mut *load),
+        OpResult::Delete { previous, .. } => previous.iter_mut().all(&mut *load),
+        OpResult::Range(found) => found.rows.iter_mut().all(&mut *load),
+        OpResult::Txn(result) => load_all(result, load),
+    })
 }
 
 fn micros(duration: Duration) -> u64 {

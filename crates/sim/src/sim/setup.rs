@@ -82,6 +82,8 @@ pub(super) struct SystemFailures {
     pub(super) refuses_connections: bool,
     /// Apply sometimes cannot read a value.
     pub(super) fails_reads: bool,
+    /// Files get damaged, and nodes repair them.
+    pub(super) damages_files: bool,
 }
 
 impl Setup {
@@ -219,6 +221,7 @@ impl Setup {
             failures: SystemFailures {
                 refuses_connections: Random::new(seed, 81).chance(500),
                 fails_reads: Random::new(seed, 82).chance(200),
+                damages_files: false,
             },
             // Somewhat more than the largest keys take, so that history does not fit in, and no put is refused.
             quota_bytes: Random::new(seed, 16).chance(300).then_some(keys_bytes_max(&workload)),

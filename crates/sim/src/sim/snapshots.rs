@@ -136,7 +136,9 @@ impl Cluster {
         let said = Box::new(match chunk {
             Some(number) => {
                 let at = usize::try_from(number).expect("a chunk in memory");
-                SnapshotMessage::Chunk(id, outgoing.chunks[at].clone())
+                // The chunks end early at a value that cannot be read.
+                let Some(chunk) = outgoing.chunks.get(at) else { return self.end_sending(node, id, false) };
+                SnapshotMessage::Chunk(id, chunk.clone())
             }
             None => SnapshotMessage::Offer(outgoing.header.clone()),
         });
@@ -297,7 +299,13 @@ impl Cluster {
             if let Some(process) = machine.process.as_mut().filter(|process| process.runs) {
                 let sick =
                     process.health.as_ref().map(|health| health.remedies.sick.clone()).unwrap_or_default();
-                set_disk_room(&mut process.dispatcher, machine.clock.local(now), DiskRoom { sick, ..room });
+                let damaged_through =
+                    process.repairs.as_ref().map(|repairs| repairs.log.damaged_through).unwrap_or_default();
+                set_disk_room(
+                    &mut process.dispatcher,
+                    machine.clock.local(now),
+                    DiskRoom { sick, damaged_through, ..room },
+                );
             }
         }
     }

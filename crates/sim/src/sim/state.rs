@@ -3,10 +3,14 @@
 //! A list of records stands in for sled. Values go to the real value files and through the real collection, on a simulated disk
 //! that loses power at each crash.
 
+mod damage;
+
 use std::io;
 use std::mem;
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use kuberaft_core::internal::RepairKind;
 
 use super::disk::{Crash, DiskTraits, SimDisk};
 use super::files::SimFiles;
@@ -51,6 +55,10 @@ pub(super) struct StateDisk {
     pending: Option<PendingCheckpoint>,
     /// Nothing more can be staged.
     is_full: bool,
+    /// No start can read `records`.
+    is_damaged: bool,
+    /// The earlier checkpoints of this generation, each with its count of records. Only runs with damage keep them.
+    earlier: Vec<(usize, Committed)>,
 }
 
 impl Default for StateDisk {
@@ -61,6 +69,8 @@ impl Default for StateDisk {
             current: Committed::default(),
             pending: None,
             is_full: false,
+            is_damaged: false,
+            earlier: Vec::new(),
         }
     }
 }
@@ -106,6 +116,9 @@ pub(super) struct SimState {
     /// Checkpoints that were asked for while a round was due.
     due_checkpoints: u64,
     is_due: std::cell::Cell<bool>,
+    tolerates_damage: bool,
+    has_bad_records: bool,
+    is_repair_due: bool,
 }
 
 /// A rewrite under way.
@@ -135,11 +148,17 @@ impl SharedStateDisk {
     /// Opens it for a process.
     #[must_use]
     pub(super) fn open(&self) -> SimState {
+        self.open_tolerant(false).expect("the values of a durable checkpoint are durable")
+    }
+
+    fn open_tolerant(&self, tolerates_damage: bool) -> Result<SimState, StorageError> {
         let disk = self.disk();
-        let values = ValueFiles::open(disk.files.clone(), Path::new("values"), &disk.current.files);
-        let mut values = values.expect("the values of a durable checkpoint are durable");
+        if disk.is_damaged {
+            return Err(StorageError::damaged(Path::new("sled"), "a bad checksum"));
+        }
+        let mut values = disk.value_files(tolerates_damage)?;
         values.set_file_bytes(FILE_BYTES);
-        SimState {
+        Ok(SimState {
             disk: Arc::clone(&self.0),
             rules: StateRules::default(),
             checkpoint: disk.current.checkpoint.clone(),
@@ -149,7 +168,10 @@ impl SharedStateDisk {
             surveyed_blocks: 0,
             due_checkpoints: 0,
             is_due: false.into(),
-        }
+            tolerates_damage,
+            has_bad_records: false,
+            is_repair_due: false,
+        })
     }
 
     /// Whether reads of value files fail.
@@ -186,14 +208,27 @@ impl SharedStateDisk {
                 Before::Generation(records) => disk.records = records,
             }
             disk.current = committed;
+            disk.earlier.clear();
         }
     }
 }
 
 impl StateDisk {
+    fn value_files(&self, tolerates_damage: bool) -> Result<ValueFiles<SimFiles>, StorageError> {
+        ValueFiles::open_tolerant(
+            self.files.clone(),
+            Path::new("values"),
+            &self.current.files,
+            tolerates_damage,
+        )
+    }
+
     /// Looks up each value of the durable checkpoint in the recorded files, as a start does.
-    fn find_values(&self) -> Result<(), StorageError> {
-        let files = ValueFiles::open(self.files.clone(), Path::new("values"), &self.current.files)?;
+    fn find_values(&self, tolerates_damage: bool) -> Result<(), StorageError> {
+        let files = self.value_files(tolerates_damage)?;
+        if tolerates_damage {
+            files.set_cache(ValueCache::new(0, VALUE_BYTES_MIN));
+        }
         let mut reader = files.reader();
         for stored in &self.records {
             reader.locate(stored.clone())?;
@@ -203,6 +238,8 @@ impl StateDisk {
 
     /// The records of another generation take the place of the current ones.
     fn switch(&mut self, records: Vec<BlockItem>) {
+        self.is_damaged = false;
+        self.earlier.clear();
         let old = mem::replace(&mut self.records, records);
         if let Some(pending) = &mut self.pending
             && let Before::First(count) = pending.records
@@ -224,14 +261,16 @@ impl SimState {
     }
 
     fn record(&self) {
-        self.disk().current =
-            Committed { checkpoint: self.checkpoint.clone(), files: self.values.recorded() };
+        let committed = Committed { checkpoint: self.checkpoint.clone(), files: self.values.recorded() };
+        let disk = &mut *self.disk();
+        disk.earlier.extend(self.tolerates_damage.then(|| (disk.records.len(), committed.clone())));
+        disk.current = committed;
     }
 
     /// Panics if a crash now would leave a checkpoint without one of its values. The next checkpoint hides such a loss within
     /// moments, so a random crash would hardly ever find it.
     fn assert_restorable(&self) {
-        let found = self.disk().find_values();
+        let found = self.disk().find_values(self.tolerates_damage);
         found.expect("a collection keeps the values of the durable checkpoint");
     }
 
@@ -245,6 +284,7 @@ impl SimState {
         if !self.rules.may_collect(at, self.checkpoint.applied) {
             return;
         }
+        self.is_repair_due = false;
         let survey = Survey::new(live);
         let large = self.rules.kept(survey.large_rows(VALUE_BYTES_MIN, RowRevision::default()));
         let live = survey.bytes(&large);
@@ -252,7 +292,9 @@ impl SimState {
         let garbage = self.garbage(|_| live);
         self.collection = Some(self.values.begin_collection(&large, garbage.goal(FILE_BYTES)));
         // A view that is ahead of the checkpoint only gets here by a planted bug, which is one of the collection.
-        if at == self.checkpoint.applied && (always_rewrites || garbage.needs_rewrite()) {
+        if at == self.checkpoint.applied
+            && (always_rewrites || self.has_bad_records || garbage.needs_rewrite())
+        {
             let next = self.disk().records.len();
             self.rewrite = Some(SimRewrite { live: survey.into_records(), written: Vec::new(), next });
         }
@@ -262,14 +304,19 @@ impl SimState {
         let stub = |record: StateRecord| {
             large(&record).map(RowStub::by_revision).map_or(BlockItem::Whole(record), BlockItem::Stub)
         };
+        // A repair has a deadline, so its pieces are nearer to the real size.
+        let piece = if self.tolerates_damage { 32 * PIECE_RECORDS } else { PIECE_RECORDS };
         let count = rewrite.written.len();
-        rewrite.written.extend(rewrite.live.by_ref().take(PIECE_RECORDS).map(stub));
+        rewrite.written.extend(rewrite.live.by_ref().take(piece).map(stub));
         if rewrite.written.len() == count {
             let mut disk = self.disk();
-            let end = disk.records.len().min(rewrite.next + PIECE_RECORDS);
+            let end = disk.records.len().min(rewrite.next + piece);
             rewrite.written.extend_from_slice(&disk.records[rewrite.next..end]);
             rewrite.next = end;
             if end == disk.records.len() {
+                if let Some(cache) = self.values.cache().filter(|_| disk.is_damaged && self.has_bad_records) {
+                    cache.repairs.count(RepairKind::State, 1);
+                }
                 return disk.switch(rewrite.written);
             }
         }
@@ -366,7 +413,7 @@ impl CheckpointStore for SimState {
 
     fn needs_rewrite(&self, live_bytes: u64) -> Result<bool, StorageError> {
         let garbage = self.garbage(|stored| Garbage::estimate_live(stored, live_bytes, self.surveyed_blocks));
-        self.is_due.set(garbage.needs_collection() || garbage.needs_rewrite());
+        self.is_due.set(self.is_repair_due || garbage.needs_collection() || garbage.needs_rewrite());
         Ok(self.is_due.get())
     }
 

@@ -9,7 +9,7 @@ use super::agenda::SimEvent;
 use super::cluster::Cluster;
 use super::trace::Happening;
 use crate::kv::access::Need;
-use crate::kv::{Keys, WatcherId};
+use crate::kv::{Keys, RowChange, WatcherId};
 use crate::random::Random;
 use crate::types::{Instant, Revision};
 
@@ -152,12 +152,14 @@ impl Cluster {
         let WatchStream { node, id, .. } = stream;
         let SimWatcher { through, bytes_max, pace, .. } = self.watchers.all[watcher];
         let after = through.unwrap_or_default();
-        let Ok(delivery) = self.process(node).take_changes(id, bytes_max) else {
+        let Ok(mut delivery) = self.process(node).take_changes(id, bytes_max) else {
             let compacted = self.process(node).store().compact_revision();
             self.close_watch(watcher);
             return self.begin_at_compacted(watcher, node, after, compacted);
         };
-        if !self.is_calm && self.watchers.random.chance(30) {
+        let is_loaded =
+            delivery.changes.iter_mut().filter_map(RowChange::valued_row).all(|row| self.load(node, row));
+        if !is_loaded || (!self.is_calm && self.watchers.random.chance(30)) {
             return self.break_watch(watcher);
         }
         let checked = self.invariants.delivered(&self.watchers.all[watcher].keys, after, &delivery);

@@ -7,6 +7,7 @@
 //! | ready for changes | its leader has committed an entry of its own term |
 //! | voters change by steps | other voters only in a joint configuration whose old ones are those before; every two quorums of consecutive committed configurations share a node |
 //! | removed permanently | no removed id is a member again; only who was removed is told so |
+//! | a voter keeps its data | a node sets its data aside only once no committed configuration in force names it |
 //! | sessions | a member's session is the entry that added it |
 //! | promoted when caught up | a new voter's disk, and a majority of the voters to be, lacks few entries, or only late ones |
 //! | handed over whole | a node that is asked to start an election at once holds all that the leader's log held |
@@ -44,6 +45,15 @@ impl Invariants {
         let log = std::mem::take(&mut self.nodes[node]).durable;
         // It may be lost again before anybody starts with the new one.
         self.members.gone.entry(self.ids[node]).or_insert(log);
+    }
+
+    /// A damaged node takes its data out of use.
+    pub(in crate::sim) fn setting_aside(&self, node: usize) -> CheckResult {
+        let committed = self.members.committed.as_ref();
+        if committed.is_some_and(|(_, configuration)| configuration.member(self.ids[node]).is_none()) {
+            return Ok(());
+        }
+        broken("a voter keeps its data", format!("n{} sets its data aside, and is still a member", node + 1))
     }
 
     /// A node of this id has a new disk: what an earlier one held does not count.

@@ -64,6 +64,45 @@ impl Invariants {
         Ok(())
     }
 
+    /// A node that does not run has taken the leader's state. Its log has the term and vote `found`.
+    ///
+    /// # Errors
+    /// The state is not committed, or the node could now vote against what it has promised.
+    pub(in crate::sim) fn fetched(
+        &mut self,
+        node: usize,
+        snapshot: &Snapshot,
+        found: HardState,
+    ) -> CheckResult {
+        let LogPosition { index, term } = snapshot.position;
+        // As recovery does.
+        let hard_state = if found.term < term { HardState { term, voted_for: None } } else { found };
+        let this = &mut self.nodes[node];
+        let promised = this.durable.hard_state;
+        if hard_state.term <= promised.term
+            && hard_state != promised
+            && (hard_state.term < promised.term || promised.voted_for.is_some())
+        {
+            return broken(
+                "a restart loses nothing",
+                format!("n{} goes on with {hard_state:?}; flushed was {promised:?}", node + 1),
+            );
+        }
+        if self.agreed.get(place(index)).is_some_and(|agreed| this.durable.has(index, agreed.mark)) {
+            return self.is_sound(node, snapshot);
+        }
+        // The next start finishes it, like an installation that a crash has cut short.
+        this.writing = this.queued.len() + 1;
+        self.installing(node, IoId(0), snapshot, hard_state, false, Instant(0))
+    }
+
+    /// A start has left the committed entries after `applied` to the running replica.
+    pub(in crate::sim) fn replayed_only(&mut self, node: usize, applied: LogIndex) {
+        let this = &mut self.nodes[node];
+        this.commit = applied;
+        this.applied = applied;
+    }
+
     /// A snapshot is of what was agreed on.
     fn is_sound(&self, node: usize, snapshot: &Snapshot) -> CheckResult {
         let LogPosition { index, term } = snapshot.position;

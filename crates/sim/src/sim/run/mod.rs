@@ -1,6 +1,7 @@
 //! One seed from begin to verdict: a time of faults, in which nothing wrong may happen; then a time without, in
 //! which the right things must.
 
+pub(super) mod damage;
 mod endure;
 pub(super) mod sick;
 
@@ -84,6 +85,9 @@ pub struct RunFailure {
 /// Runs a plan; `keep` keeps all that happens, for a reader.
 #[must_use]
 pub fn run(plan: &RunPlan, keep: bool) -> RunOutcome {
+    if damage::is_in_repairs(plan.planted) {
+        return damage::run_damage(plan, keep).0;
+    }
     run_phases(plan, plan.setup(), SickPhase::of(plan), keep)
 }
 
@@ -141,7 +145,7 @@ struct Runner {
 }
 
 impl Runner {
-    fn run(&mut self, time: Duration, sickness: Option<SickPhase>) {
+    fn suffer_faults(&mut self, time: Duration) {
         let end = Instant(0).after(time);
         // From a stream of its own, so that the other faults of a seed stay as they are.
         let mut random = Random::new(self.cluster.setup().seed, 91);
@@ -167,6 +171,10 @@ impl Runner {
             }
             self.cluster.must_settle_rollback(self.patience());
         }
+    }
+
+    fn run(&mut self, time: Duration, sickness: Option<SickPhase>) {
+        self.suffer_faults(time);
         if self.goes_on() && matches!(self.mix, Mix::OneWay | Mix::RefusedPush) {
             self.must_endure();
         }

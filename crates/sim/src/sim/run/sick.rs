@@ -108,8 +108,19 @@ impl SickPhase {
     }
 }
 
-fn demand(holds: bool, rule: &'static str, what: impl FnOnce() -> String) -> CheckResult {
+pub(super) fn demand(holds: bool, rule: &'static str, what: impl FnOnce() -> String) -> CheckResult {
     if holds { Ok(()) } else { Err(Broken { rule, what: what() }) }
+}
+
+impl Cluster {
+    /// Returns whether all nodes follow one leader, have applied the same, and have nothing to do.
+    pub(super) fn is_quiet(&self) -> bool {
+        let is_idle = |node: usize| {
+            self.machines[node].process.as_ref().is_some_and(|process| process.runs && !process.is_working())
+        };
+        (0..self.setup.nodes).all(|node| is_idle(node) && self.applied(node) == self.applied(0))
+            && self.is_led()
+    }
 }
 
 impl Runner {
@@ -131,21 +142,10 @@ impl Runner {
     fn settle(&mut self) -> Result<usize, Broken> {
         let limit = self.cluster.now().after(self.patience());
         let cluster = &mut self.cluster;
-        let nodes = cluster.setup().nodes;
         // The faults may have earned a pause between transfers, which would excuse a slow leader.
         cluster.monitor_health(false);
-        let is_quiet = |cluster: &Cluster| {
-            let is_idle = |node: usize| {
-                cluster.machines[node]
-                    .process
-                    .as_ref()
-                    .is_some_and(|process| process.runs && !process.is_working())
-            };
-            (0..nodes).all(is_idle)
-                && cluster.is_led()
-                && (0..nodes).all(|node| cluster.applied(node) == cluster.applied(0))
-        };
-        let has_settled = cluster.run_until(limit, is_quiet);
+
+        let has_settled = cluster.run_until(limit, Cluster::is_quiet);
         cluster.monitor_health(true);
         cluster.run_to(cluster.now().after(WARM_UP));
         let unsettled = || Broken { rule: "liveness", what: "nodes do not settle".to_owned() };

@@ -1,0 +1,85 @@
+//! The other nodes as a source of values. A fetch takes no simulated time, because production blocks on it.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use crate::kv::internal::{PeerCopy, ValueName, ValuePeers, copy_for_peer};
+use crate::kv::{Row, View};
+use crate::replica::SharedStore;
+use crate::sim::cluster::Cluster;
+use crate::types::NodeId;
+
+#[derive(Clone, Default)]
+pub(in crate::sim) struct ValuePorts(Arc<Mutex<PortTable>>);
+
+#[derive(Default)]
+pub(in crate::sim) struct PortTable {
+    pub(in crate::sim) stores: BTreeMap<usize, SharedStore>,
+    /// This node neither gets nor sends values.
+    pub(in crate::sim) silent: Option<usize>,
+    /// This node sends each value with a wrong bit.
+    pub(in crate::sim) liar: Option<usize>,
+    pub(in crate::sim) lies: u64,
+}
+
+struct SimPeers {
+    node: usize,
+    nodes: usize,
+    ports: ValuePorts,
+}
+
+impl PortTable {
+    fn view(&self, asker: usize, peer: usize) -> Option<View> {
+        let is_reached = asker != peer && self.silent.is_none_or(|silent| silent != asker && silent != peer);
+        Some(self.stores.get(&peer).filter(|_| is_reached)?.read()?.view())
+    }
+}
+
+impl ValuePorts {
+    pub(in crate::sim) fn table(&self) -> MutexGuard<'_, PortTable> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Serves the values of a node, and returns its way to the others.
+    pub(super) fn open(&self, node: usize, nodes: usize, store: SharedStore) -> Arc<dyn ValuePeers> {
+        self.table().stores.insert(node, store);
+        Arc::new(SimPeers { node, nodes, ports: self.clone() })
+    }
+
+    /// Returns whether `asker` reaches an honest node with a good copy.
+    pub(super) fn can_supply(&self, asker: usize, row: &Row) -> bool {
+        let name = ValueName { key: row.key().to_vec().into(), revision: row.revision() };
+        let table = self.table();
+        let honest = table.stores.keys().filter(|peer| table.liar != Some(**peer));
+        honest
+            .filter_map(|peer| table.view(asker, *peer))
+            .any(|view| matches!(copy_for_peer(&view, &name), PeerCopy::Value(_)))
+    }
+}
+
+impl ValuePeers for SimPeers {
+    fn members(&self) -> Vec<NodeId> {
+        (1..self.nodes).map(|step| NodeId(((self.node + step) % self.nodes) as u64 + 1)).collect()
+    }
+
+    fn fetch(&self, peer: NodeId, names: &[ValueName]) -> Vec<PeerCopy> {
+        let peer = Cluster::index_of(peer);
+        let mut table = self.ports.table();
+        let Some(view) = table.view(self.node, peer) else { return Vec::new() };
+        let respond = |name| match copy_for_peer(&view, name) {
+            PeerCopy::Value(value) if table.liar == Some(peer) => {
+                table.lies += 1;
+                let mut wrong = value.to_vec();
+                wrong[0] ^= 1;
+                PeerCopy::Value(wrong.into())
+            }
+            copy @ (PeerCopy::Compacted | PeerCopy::Unknown) => {
+                let has_it = view.rows_by_revision().iter().any(|row| row.revision() == name.revision);
+                assert!(!has_it, "n{} has {name:?}, and responds with {copy:?}", peer + 1);
+                copy
+            }
+            copy => copy,
+        };
+        names.iter().map(respond).collect()
+    }
+}

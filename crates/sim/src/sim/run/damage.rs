@@ -1,0 +1,365 @@
+//! The phase in which files are damaged, and nobody helps. The members must repair themselves, and must leave their data alone where
+//! no repair is safe.
+
+#[cfg(test)]
+mod tests;
+
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::path::Path;
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use super::sick::{SickPhase, demand};
+use super::{RunOutcome, RunPlan, Runner};
+use crate::kv::{Compare, CompareTarget, Keys, Relation, Txn};
+use crate::plant::Planted;
+use crate::plant::internal::StatePlant;
+use crate::random::Random;
+use crate::sim::clients::ClientCall;
+use crate::sim::cluster::{Cluster, DIRECTORY};
+use crate::sim::disk::{Crash, FileHarm};
+use crate::sim::faults::{FaultKind, Faults};
+use crate::sim::invariants::{Broken, CheckResult};
+use crate::sim::mix::Mix;
+use crate::sim::repair::RepairCounts;
+use crate::sim::setup::Setup;
+use crate::types::{Condition, Instant};
+
+const EPISODES: usize = 2;
+const TICK: Duration = Duration::from_millis(100);
+/// Crashes and partitions go on for so long after the damage.
+const TROUBLE: Duration = Duration::from_secs(3);
+const SERVICE_GAP_MAX: Duration = Duration::from_secs(5);
+const REPAIR_DEADLINE: Duration = Duration::from_mins(1);
+/// Long enough that blocked members exit and start again.
+const BLOCKED_TIME: Duration = Duration::from_secs(20);
+const DAY_MS: u64 = 86_400_000;
+/// Clients do not know these keys, so only a repair gets rid of damage to their values.
+const COLD_KEYS: usize = 8;
+
+/// As [`run`](super::run), with the phase after the faults. The network is the usual one, and there are at least three nodes.
+#[must_use]
+pub fn run_damage(plan: &RunPlan, keep: bool) -> (RunOutcome, RepairCounts) {
+    let plan = &RunPlan { mix: Some(Mix::Usual), nodes: plan.nodes.max(3), ..plan.clone() };
+    let without = plan.without.iter().copied().chain([FaultKind::BitFlip]).collect();
+    let mut runner = Runner {
+        cluster: Cluster::new(shape(plan)),
+        faults: Faults::new(plan.seed, without),
+        random: Random::new(plan.seed, 94),
+        mix: Mix::Usual,
+    };
+    if keep {
+        runner.cluster.trace.keep();
+    }
+    let panicked = catch_unwind(AssertUnwindSafe(|| {
+        runner.suffer_faults(plan.time);
+        if let Err(Broken { rule, what }) = runner.must_bear_damage() {
+            runner.cluster.report(rule, format!("{what}: {}", runner.cluster.summary()));
+        }
+    }));
+    let mut counts = std::mem::take(&mut runner.cluster.repairs.counts);
+    counts.insert("wrong value", runner.cluster.repairs.ports.table().lies);
+    (runner.outcome(panicked.err()), counts)
+}
+
+/// Returns whether a bug shows only in this phase.
+pub(super) fn is_in_repairs(planted: Planted) -> bool {
+    [StatePlant::UnverifiedPeerValue, StatePlant::VoteAfterLostLog, StatePlant::SetAsideBeforeRemoval]
+        .iter()
+        .any(|bug| bug.is_in(planted))
+}
+
+fn shape(plan: &RunPlan) -> Setup {
+    let mut setup = SickPhase::shape(plan.nodes, &plan.setup());
+    setup.failures.damages_files = true;
+    setup.failures.fails_reads = false;
+    setup.segment_bytes = 16 << 10;
+    setup.checkpoint_interval = setup.checkpoint_interval.clamp(100_000, 400_000);
+    setup.checkpoint_micros = 20_000;
+    setup.workload.value_bytes = 2048;
+    setup.workload.txns = setup.workload.txns.max(300);
+    setup.workload.think = 50_000 * setup.clients as u64;
+    setup
+}
+
+/// What is damaged in one episode.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Blight {
+    /// Each cold value on all members but one, which differs from value to value.
+    Values,
+    /// The value files of all members but one.
+    ValueFiles,
+    /// The logs and records of all members. They have the rest only in memory, so none crashes.
+    Running,
+    /// Anything on less than half of the members.
+    Minority,
+    /// The newest segment on half of the members or more, while they are stopped.
+    Majority,
+}
+
+struct Episode<'a> {
+    cluster: &'a mut Cluster,
+    random: &'a mut Random,
+    blight: Blight,
+    victims: Vec<usize>,
+    /// Who is cut off.
+    laggard: Option<usize>,
+    /// When each node last had a reason not to serve.
+    excused_at: Vec<Instant>,
+}
+
+impl Runner {
+    fn must_bear_damage(&mut self) -> CheckResult {
+        let (nodes, patience) = (self.cluster.setup().nodes, self.patience());
+        self.cluster.run_until(self.cluster.now().after(patience), Cluster::is_quiet);
+        self.cluster.monitor_health(true);
+        for number in 1..=EPISODES {
+            let Self { cluster, random, .. } = self;
+            let (blight, count) = match random.below(10) {
+                0 if number == EPISODES => (Blight::Majority, nodes.div_ceil(2) + random.index(2)),
+                0..2 => (Blight::Values, nodes),
+                2..4 => (Blight::ValueFiles, nodes - 1),
+                4 => (Blight::Running, nodes),
+                _ => (Blight::Minority, (nodes - 1) / 2),
+            };
+            let victims = (0..nodes).cycle().skip(random.index(nodes)).take(count).collect();
+            let excused_at = vec![cluster.now(); nodes];
+            let mut episode = Episode { cluster, random, blight, victims, laggard: None, excused_at };
+            episode.prepare(patience)?;
+            episode.strike();
+            if blight == Blight::Majority {
+                return episode.must_keep_data();
+            }
+            if !episode.heals()? {
+                return Ok(());
+            }
+        }
+        self.cluster.monitor_health(false);
+
+        self.must_recover();
+        Ok(())
+    }
+}
+
+fn cold(number: usize) -> (String, String) {
+    (format!("cold{number}"), format!("cold value {number:~<60}"))
+}
+
+impl Episode<'_> {
+    fn nodes(&self) -> std::ops::Range<usize> {
+        0..self.cluster.setup().nodes
+    }
+
+    /// Spreads the cold values over the files, and waits for a moment in which no disk works.
+    fn prepare(&mut self, patience: Duration) -> CheckResult {
+        self.cluster.repairs.unix_ms += DAY_MS;
+        for (key, value) in (0..COLD_KEYS).map(cold) {
+            if self.cluster.value(0, key.as_bytes()).is_none() {
+                self.cluster.put(0, &key, &value);
+                self.cluster.run_to(self.cluster.now().after(TICK));
+            }
+        }
+
+        let is_idle = |cluster: &Cluster| {
+            cluster.is_quiet()
+                && cluster.machines.iter().all(|machine| machine.files.disk().end() <= cluster.now())
+        };
+        let has_settled = self.cluster.run_until(self.cluster.now().after(patience), is_idle);
+        demand(has_settled, "liveness", || "nodes do not settle".to_owned())
+    }
+
+    fn strike(&mut self) {
+        let blight = self.blight;
+        self.cluster.tell(|| format!("damage: {blight:?}"));
+        self.excused_at.fill(self.cluster.now());
+        // Never the one with the last good copy.
+        self.cluster.repairs.ports.table().liar = match blight {
+            Blight::ValueFiles => Some(self.random.pick(&self.victims)),
+            Blight::Minority => Some(self.random.index(self.nodes().len())),
+            _ => None,
+        };
+        for node in self.victims.clone() {
+            self.cluster.machines[node].flipped = true;
+            if blight == Blight::Majority || (blight == Blight::Minority && self.random.chance(600)) {
+                self.crash(node);
+            }
+            for _ in 0..self.random.between(1, 3) {
+                let what = self.harm(node);
+                self.cluster.tell(|| format!("n{} is damaged: {what}", node + 1));
+            }
+        }
+    }
+
+    fn harm(&mut self, node: usize) -> String {
+        let Self { cluster, random, blight, .. } = self;
+        let machine = &cluster.machines[node];
+        let harm = random.pick(&[FileHarm::Flip, FileHarm::Flip, FileHarm::Truncate, FileHarm::Delete]);
+        match (blight, random.below(8)) {
+            (Blight::Values, _) => {
+                for number in (0..COLD_KEYS).filter(|number| number % cluster.machines.len() != node) {
+                    machine.state.harm_values(|disk, _| disk.flip_within(cold(number).1.as_bytes(), random));
+                }
+                "cold values".into()
+            }
+            (Blight::Majority, _) => {
+                machine.files.disk().harm(Path::new(DIRECTORY), FileHarm::DeleteNewest, random)
+            }
+            (Blight::ValueFiles, _) | (Blight::Minority, 0..2) => {
+                machine.state.harm_values(|disk, directory| disk.harm(directory, harm, random))
+            }
+            (_, 2) if machine.process.is_none() => {
+                machine.state.truncate_records(random);
+                "its latest checkpoints".into()
+            }
+            (_, 2..4) => {
+                machine.state.harm_records();
+                "its records".into()
+            }
+            _ => machine.files.disk().harm(Path::new(DIRECTORY), harm, random),
+        }
+    }
+
+    fn crash(&mut self, node: usize) {
+        self.cluster.crash(node, self.random.pick(&[Crash::Killed, Crash::PowerLost]), "told to");
+    }
+
+    /// Runs until all members are sound voters. Returns false if half of them need a value that the others have compacted.
+    fn heals(&mut self) -> Result<bool, Broken> {
+        let onset = self.cluster.now();
+        let trouble_ends = onset.after(self.random.up_to_twice(TROUBLE / 2));
+        loop {
+            let is_troubled = self.cluster.now() < trouble_ends;
+            self.tick(is_troubled)?;
+            if is_troubled || self.random.chance(700) {
+                continue;
+            }
+            let unsound = self.nodes().find_map(|node| Some((node, self.cluster.audit(node).err()?)));
+            let Some((node, why)) = unsound else {
+                self.cluster.machines.iter_mut().for_each(|machine| machine.flipped = false);
+                self.cluster.repairs.stranded.clear();
+                return Ok(true);
+            };
+            let is_late = self.cluster.now().since(onset) >= REPAIR_DEADLINE;
+            if is_late && 2 * self.cluster.repairs.stranded.len() >= self.nodes().len() {
+                self.cluster.repairs.count("stranded majority", 1);
+                return Ok(false);
+            }
+            demand(!is_late, "damage heals", || {
+                format!("{:?}: n{} is not sound after {REPAIR_DEADLINE:?}: {why}", self.blight, node + 1)
+            })?;
+        }
+    }
+
+    fn must_keep_data(&mut self) -> CheckResult {
+        self.cluster.repairs.count("damaged majority", 1);
+        let records = |cluster: &Cluster| -> Vec<_> {
+            (0..cluster.setup().nodes)
+                .map(|node| cluster.repairs.records.get(&node).cloned().unwrap_or_default())
+                .collect()
+        };
+        let (before, end) = (records(self.cluster), self.cluster.now().after(BLOCKED_TIME));
+        while self.cluster.now() < end {
+            self.tick(false)?;
+        }
+        let after = records(self.cluster);
+        demand(
+            self.victims.iter().all(|node| before[*node] == after[*node]),
+            "a voter keeps its data",
+            || format!("a repair without a sound majority: {after:?}"),
+        )
+    }
+
+    fn tick(&mut self, is_troubled: bool) -> CheckResult {
+        let end = self.cluster.now().after(TICK);
+        self.disturb_network(is_troubled);
+        for node in self.nodes() {
+            if self.cluster.is_running(node) {
+                self.ask(node);
+            }
+            if !self.random.chance(300) {
+                continue;
+            }
+            if self.cluster.is_running(node) {
+                self.cluster.tend(node, self.random.chance(300));
+            } else {
+                self.cluster.treat(node);
+                self.cluster.restart(node);
+            }
+            if is_troubled
+                && self.blight != Blight::Running
+                && self.may_disturb(node)
+                && self.random.chance(80)
+            {
+                // In the middle of what that step has given the disk to do.
+                let (now, done_at) = (self.cluster.now(), self.cluster.with_disk(node, |disk| disk.end()));
+                self.cluster.run_to(Instant(self.random.between(now.0, done_at.max(now).0)));
+                self.crash(node);
+            }
+        }
+        self.cluster.run_to(end);
+        self.cluster.violation().map_or(Ok(()), |violation| Err(violation.broken.clone()))?;
+        self.check_service()
+    }
+
+    /// A deleted file still takes values, so the one member with intact files must not miss any.
+    fn may_disturb(&self, node: usize) -> bool {
+        self.blight != Blight::ValueFiles || self.victims.contains(&node)
+    }
+
+    fn disturb_network(&mut self, is_troubled: bool) {
+        if is_troubled && self.random.chance(850) {
+            return;
+        }
+        let node = self.random.index(self.nodes().len());
+        let silent = (is_troubled && self.random.chance(700)).then_some(node);
+        self.cluster.repairs.ports.table().silent = silent;
+        let laggard = silent.filter(|_| self.may_disturb(node) && self.random.chance(600));
+        if std::mem::replace(&mut self.laggard, laggard) != laggard {
+            self.cluster.tell(|| format!("cut off: {:?}", laggard.map(|node| node + 1)));
+            self.cluster.network.mend();
+            self.cluster.network.split(|node| Some(node) == laggard);
+        }
+    }
+
+    /// Adds canary writes, and reads and compares of cold values, to the clients' load.
+    fn ask(&mut self, node: usize) {
+        let (key, value) = cold(self.random.index(COLD_KEYS));
+        let now = self.cluster.now();
+        if self.cluster.health_of(node).is_some_and(|health| now.since(health.written_at) > 5 * TICK) {
+            self.cluster.write_canary(node);
+        } else if self.random.chance(100) {
+            self.cluster.get(node, &key);
+        } else if self.random.chance(100) {
+            let compare = Compare {
+                keys: Keys::One(key.into()),
+                relation: Relation::Equal,
+                target: CompareTarget::Value(value.into()),
+            };
+            let put =
+                Txn::put("k0".into(), Bytes::from(format!("equal {node} {}", now.0)), Condition::Always);
+            self.cluster.ask(
+                node,
+                ClientCall::Write(Txn { compares: [compare].into_iter().collect(), ..put }.into()),
+            );
+        }
+    }
+
+    /// While a majority is up, each of its members must complete writes and linearizable reads.
+    fn check_service(&mut self) -> CheckResult {
+        let cluster = &*self.cluster;
+        let is_up = |node: &usize| cluster.is_running(*node) && self.laggard != Some(*node);
+        let has_majority = 2 * self.nodes().filter(is_up).count() > self.nodes().len();
+        for node in self.nodes() {
+            let Some(health) = cluster.health_of(node).filter(|_| has_majority && is_up(&node)) else {
+                self.excused_at[node] = cluster.now();
+                continue;
+            };
+            let gap = cluster.now().since(health.read_at.min(health.written_at).max(self.excused_at[node]));
+            demand(gap <= SERVICE_GAP_MAX, "the others serve", || {
+                format!("{:?}: n{} has not served for {gap:?}", self.blight, node + 1)
+            })?;
+        }
+        Ok(())
+    }
+}

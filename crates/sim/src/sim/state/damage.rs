@@ -1,0 +1,68 @@
+//! Damage to the applied state, and the checks that find it.
+
+use std::ops::ControlFlow;
+use std::path::Path;
+
+use super::{SharedStateDisk, SimState, VALUE_BYTES_MIN};
+use crate::kv::Store;
+use crate::kv::internal::{StateMachine, scrub_rows};
+use crate::random::Random;
+use crate::sim::disk::SimDisk;
+use crate::storage::StorageError;
+use crate::storage::internal::CheckpointStore;
+
+impl SharedStateDisk {
+    /// Opens it as a node with repairs does.
+    pub(in crate::sim) fn open_for_repairs(&self) -> Result<SimState, StorageError> {
+        self.open_tolerant(true)
+    }
+
+    pub(in crate::sim) fn harm_values<T>(&self, harm: impl FnOnce(&mut SimDisk, &Path) -> T) -> T {
+        harm(&mut self.disk().files.disk(), Path::new("values"))
+    }
+
+    /// Makes the records unreadable.
+    pub(in crate::sim) fn harm_records(&self) {
+        self.disk().is_damaged = true;
+    }
+
+    /// Goes back to an earlier checkpoint, as a truncated sled does. No process may run.
+    pub(in crate::sim) fn truncate_records(&self, random: &mut Random) {
+        let mut disk = self.disk();
+        let mut earlier = std::mem::take(&mut disk.earlier);
+        if !earlier.is_empty() {
+            let (count, committed) = earlier.swap_remove(random.index(earlier.len()));
+            disk.records.truncate(count);
+            disk.current = committed;
+        }
+    }
+
+    /// Loads the checkpoint and reads all of its values, without repairs.
+    pub(in crate::sim) fn audit(&self) -> Result<(), StorageError> {
+        let state = self.open_tolerant(false)?;
+        state.cache_values(0);
+        state.check_indexes(true);
+        if state.values.broken() > 0 {
+            return Err(StorageError::damaged(Path::new("values"), "an index is damaged"));
+        }
+        let mut store = Store::at(state.checkpoint.revision).with_stubs(VALUE_BYTES_MIN);
+        state.restore(&mut |record| store.load(record))?;
+        Ok(scrub_rows(&store.view().rows_by_revision())?)
+    }
+}
+
+impl SimState {
+    fn check_indexes(&self, scrubs: bool) {
+        for file in self.values.checks() {
+            file.run(scrubs.then_some(&mut |_| ControlFlow::Continue(()))).expect("the disk works");
+        }
+    }
+
+    /// Returns whether something is to be written anew, which the next round of reclaiming then does.
+    pub(in crate::sim) fn check_files(&mut self, scrubs: bool) -> bool {
+        self.check_indexes(scrubs);
+        self.has_bad_records = self.disk().is_damaged && (scrubs || self.has_bad_records);
+        self.is_repair_due = self.has_bad_records || self.values.broken() > 0;
+        self.is_repair_due
+    }
+}
