@@ -104,14 +104,16 @@ fn a_damaged_value_fails_its_reads_and_backups_and_a_write_that_needs_it() {
     let mut cluster = cold(2, 4096, &["--log-scrub-interval=100ms"]);
     flip(&cluster.nodes[0].data().join("data/values/1"), 100, 1);
     until("the scrubber finds it", || {
-        cluster.nodes[0].log().contains("a bad checksum in the value").then_some(())
+        cluster.nodes[0].log().contains("no member has a good copy").then_some(())
     });
     assert!(!cluster.command(&["snapshot", "save", "backup"]).status.success());
     let node = &mut cluster.nodes[0];
     assert!(node.metric("kuberaft_storage_value_read_failures_total") > Some(0));
     for (status, text) in [node.fetch("/v1/kv/0"), node.call_etcd("kv/range", &json!({"key": "MA=="}))] {
         assert!(
-            status == 503 && text.contains("a bad checksum in the value of revision 2"),
+            status == 503
+                && text.contains("a bad checksum at the value of key")
+                && text.contains("revision 2"),
             "{status} {text}"
         );
     }

@@ -161,7 +161,7 @@ impl Repairs {
         let mut disk_error = None;
         for batch in stubs.chunks(RETRY_BATCH) {
             let failed = read(Wanted::all(batch), |intact, _| {
-                drop(self.state().suspects.remove(&batch[intact.at].revision()))
+                drop(self.state().suspects.remove(&batch[intact.at].revision()));
             });
             for (wanted, error) in failed.iter().filter(|(_, error)| error.fault == ValueFault::Disk) {
                 if gives_up_files {

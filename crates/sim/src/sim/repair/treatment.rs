@@ -76,10 +76,12 @@ impl Cluster {
         let (machine, status) = (&self.machines[node], self.status(node)?);
         let process = machine.process.as_ref()?;
         let peers = process.raft().peers(machine.clock.local(self.now));
+        let is_current = status.leader.is_some() && process.applied() >= barrier;
         Some(Soundness {
             node_id: machine.id,
             version: String::new(),
-            is_sound: status.leader.is_some() && process.applied() >= barrier && self.is_intact(node),
+            is_sound: is_current && self.is_intact(node),
+            is_repairing: is_current && !self.is_intact(node),
             log: status.into(),
             digest: Some((process.applied(), process.store().hash())),
             copy_bytes: 0,

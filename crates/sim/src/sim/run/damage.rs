@@ -323,6 +323,7 @@ impl Episode<'_> {
     }
 
     /// Adds canary writes, and reads and compares of cold values, to the clients' load.
+    #[allow(clippy::same_functions_in_if_condition, reason = "each call draws anew")]
     fn ask(&mut self, node: usize) {
         let (key, value) = cold(self.random.index(COLD_KEYS));
         let now = self.cluster.now();
