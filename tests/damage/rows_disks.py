@@ -147,7 +147,7 @@ def snapshot_does_not_fit(t: Trial) -> None:
     victim = t.members[-1]
     mount_tmpfs(t, victim.volume)
     t.begin()
-    t.fill("bulk", 160, MIB // 4, batch=1)
+    t.fill_bulk(40)
     t.checkpoint()
     victim.stop()
     t.leave_behind()
@@ -164,7 +164,7 @@ def no_room_for_two_copies(t: Trial) -> None:
     victim = t.members[-1]
     mount_tmpfs(t, victim.volume)
     t.begin()
-    t.fill("bulk", 160, MIB // 4, batch=1)
+    t.fill_bulk(40)
     t.checkpoint()
     victim.stop()
     victim.lose_log_end()

@@ -69,6 +69,7 @@ class Trial:
         for member in self.members:
             member.listed = list(self.members)
         self.values: dict[str, bytes] = {}
+        self.bulk: dict[str, bytes] = {}
         self.ids: dict[Member, str] = {}
 
     def new_node(self, name: str) -> Member:
@@ -150,6 +151,12 @@ class Trial:
         for first in range(0, count, batch):
             self.write({f"{prefix}/{number:04}": os.urandom(size_bytes) for number in range(first, min(first + batch, count))})
 
+    def fill_bulk(self, mebibytes: int) -> None:
+        """Writes values that would take too long as JSON. Their keys come after all others."""
+        self.bulk = {f"~{number}": os.urandom(1 << 20) for number in range(mebibytes)}
+        for key, value in self.bulk.items():
+            equal(self.running()[0].request("PUT", f"/v1/kv/{key}", value).status, 200)
+
     def compare(self, key: str) -> None:
         """Sends, only once, a write that every member must read this value to apply."""
         comparison = {"key": key.encode(), "target": "VALUE", "result": "EQUAL", "value": self.values[key]}
@@ -210,10 +217,11 @@ class Trial:
         page = {"more": True}
         while page.get("more"):
             last = base64.b64decode(rows[-1]["key"]) if rows else b""
-            page = member.call("kv/range", key=last + b"\0", range_end=b"\0", limit=64)
+            page = member.call("kv/range", key=last + b"\0", range_end=b"~", limit=64)
             rows += page.get("kvs", [])
         found = {base64.b64decode(each["key"]).decode(): base64.b64decode(each.get("value", "")) for each in rows}
-        if wrong := sorted({key for key, _ in found.items() ^ self.values.items()}):
+        found |= {key: member.get(key).body for key in self.bulk}
+        if wrong := sorted({key for key, _ in found.items() ^ (self.values | self.bulk).items()}):
             raise Failed(f"{member} has {len(wrong)} wrong or missing values, such as {wrong[:3]}")
 
     def check_sound(self) -> None:
