@@ -29,7 +29,7 @@ def names():
 
 
 def problems():
-    """In words: alerts without a page or a test, pages without an alert."""
+    """In words: alerts without a page or a test, pages without an alert or a finding."""
     alerts, tests, pages = names(), read(TESTS), set(os.listdir(RUNBOOKS))
     for alert, page in alerts.items():
         title = ", ".join(name for name in alerts if alerts[name] == page)
@@ -44,8 +44,9 @@ def problems():
             yield f"{alert}: no test in which it fires"
         if all("exp_alerts" in case for case in cases):
             yield f"{alert}: no test in which it does not fire"
-    for page in sorted(pages - set(alerts.values())):
-        yield f"docs/runbooks/{page}: no alert has it"
+    of_findings = re.findall(r"(?m)^\| \[`\w+`\]\(runbooks/([\w.-]+)", read(os.path.join(ROOT, "docs", "health.md")))
+    for page in sorted(pages - {*alerts.values(), *of_findings}):
+        yield f"docs/runbooks/{page}: no alert or finding has it"
     for part in LABELLED_BY:
         if part not in read(MONITOR):
             yield f"the ServiceMonitor no longer has {part!r}: label the targets of tests/dashboard/cluster.py like it"
