@@ -3,7 +3,7 @@
 import os
 import time
 
-from cluster import MEMBERS, SET, Failed, names, pod_name
+from cluster import MEMBERS, OPS_PORT, SET, Failed, names, pod_name
 from rows import expect, row
 
 
@@ -21,6 +21,13 @@ def is_rolled_out(cluster, members=3):
 
 def term(cluster):
     return max(status["term"] for status in cluster.statuses(names(3)))
+
+
+def expect_one_move(cluster, before):
+    moves = term(cluster) - before
+    metrics = (cluster.ask(names(1)[0], "/metrics", OPS_PORT) or "").splitlines()
+    history = [line for line in metrics if line.startswith("kuberaft_cluster_election")]
+    expect(moves == 1, f"{moves} terms passed since term {before}; the leader should move once: {history}")
 
 
 @row(is_quick=True)
@@ -51,8 +58,7 @@ def rollout(test):
         cluster.wait_for("the newest template everywhere", lambda: is_rolled_out(cluster))
         measured.whole()
     expect(ready and min(ready) >= 2, f"fewer than two members were ready: {ready}")
-    moves = term(cluster) - before
-    expect(moves == 1, f"{moves} terms passed; the leader should move once")
+    expect_one_move(cluster, before)
     return f"{measured.round}; never fewer than {min(ready)} of 3 ready, the leader moved once"
 
 
@@ -82,8 +88,7 @@ def next_image(test):
     kept = uids & {pod.uid for pod in cluster.pods().values()}
     expect(not kept, f"{len(kept)} pods were not replaced")
     expect(ready and min(ready) >= 4, f"fewer than four members were ready: {ready}")
-    moves = term(cluster) - before
-    expect(moves == 1, f"{moves} terms passed; the leader should move once")
+    expect_one_move(cluster, before)
     # Further rows are about the image under test.
     cluster.upgrade()
     back = cluster.wait_for("the image under test everywhere", lambda: is_rolled_out(cluster, 5))
