@@ -15,8 +15,10 @@ fn checkpoints_during_a_scrub_are_no_damage() {
     commit(&mut state.lock().unwrap(), 1..=30_000);
     let mut next = 30_001;
     let mut write = |_| {
-        commit(&mut state.lock().unwrap(), next..=next + 2_999);
-        next += 3_000;
+        // Each write gives the scrub more to copy, so large ones without end would take minutes.
+        let last = next + if next < 60_000 { 2_999 } else { 9 };
+        commit(&mut state.lock().unwrap(), next..=last);
+        next = last + 1;
         ControlFlow::Continue(())
     };
     scrub_sled(&state, SledPart::Generation, &mut write).unwrap();
