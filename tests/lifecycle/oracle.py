@@ -75,9 +75,10 @@ def check_outdated(node: Node, history: History) -> None:
             raise
 
 
-def read_state(node: Node, with_values: bool = True) -> tuple[State] | None:
-    """Reads all keys linearizably. The tuple tells an empty store from a failed read."""
-    response = node.request("GET", "/v1/kv?prefix=" + ("" if with_values else "&keys_only"), headers=STREAM)
+def read_state(node: Node, with_values: bool = True, query: str = "") -> tuple[State] | None:
+    """Reads all keys, by default linearizably. The tuple tells an empty store from a failed read."""
+    parameters = filter(None, ["prefix=", "" if with_values else "keys_only", query])
+    response = node.request("GET", "/v1/kv?" + "&".join(parameters), headers=STREAM)
     if response.status == 401:
         raise Violation(Promise.NOTHING_LOST, f"{node} does not accept root's password: {response}")
     if response.status != 200:

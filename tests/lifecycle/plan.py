@@ -13,6 +13,7 @@ from typing import NamedTuple
 import archives
 import backups
 import corruption
+import crossings
 import disks
 import members
 import recoveries
@@ -48,6 +49,8 @@ STANDBY_ACTIONS = {
     "abort-switch": Action(standbys.abort, 0, allows_previous=False),
 }
 STEPS_PER_STANDBY = 8
+# No seed draws these: `run --crossings` gives each a sequence of its own.
+CROSSING_ACTIONS = {name: Action(run, 0, allows_previous=False) for name, run in crossings.CROSSINGS.items()}
 ACTIONS = {
     NOTHING: Action(lambda _cluster, _random: None, 0),
     "restart": Action(members.restart, 3),
@@ -76,6 +79,7 @@ ACTIONS = {
     "read-archive": Action(archives.read, 0),
     **ARCHIVE_ACTIONS,
     **STANDBY_ACTIONS,
+    **CROSSING_ACTIONS,
 }
 
 

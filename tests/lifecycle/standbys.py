@@ -46,14 +46,19 @@ def check_read_only(cluster: Cluster, nodes: list[Node]) -> None:
     cluster.until(f"{nodes} refuse writes", lambda: all(map(refuses, nodes)))
 
 
-def follow(cluster: Cluster, nodes: list[Node]) -> None:
-    """Starts the nodes as a shadow of the cluster."""
-    note(f"  {nodes} follow {cluster.members}")
-    variables = {"KUBERAFT_FOLLOW": ",".join(node.client_addr for node in cluster.members)}
+def follow_variables(cluster: Cluster, addresses: list[str]) -> dict[str, str]:
+    variables = {"KUBERAFT_FOLLOW": ",".join(addresses)}
     if cluster.history.has_auth:
         password = cluster.new_path("password")
         password.write_text(PASSWORD)
         variables |= {"KUBERAFT_FOLLOW_USER": "root", "KUBERAFT_FOLLOW_PASSWORD_FILE": str(password)}
+    return variables
+
+
+def follow(cluster: Cluster, nodes: list[Node], relays: list[str] | None = None) -> None:
+    """Starts the nodes as a shadow of the cluster."""
+    note(f"  {nodes} follow {cluster.members}")
+    variables = follow_variables(cluster, relays or [node.client_addr for node in cluster.members])
 
     def is_shadow(node: Node) -> bool:
         cluster.check_exit(node)

@@ -14,6 +14,7 @@ class Promise(Enum):
     NOTHING_LOST = "nothing is lost"
     EXIT_CODE = "exit code 0 is true"
     READY = "ready is true"
+    ONE_CURRENT = "one cluster is current"
     METRICS = "the archiver's metrics are true"
     NEVER_STUCK = "never stuck"
     NO_PANIC = "no panic"
