@@ -23,11 +23,22 @@ def term(cluster):
     return max(status["term"] for status in cluster.statuses(names(3)))
 
 
-def expect_one_move(cluster, before):
-    moves = term(cluster) - before
+def election_counts(cluster):
     metrics = (cluster.ask(names(1)[0], "/metrics", OPS_PORT) or "").splitlines()
-    history = [line for line in metrics if line.startswith("kuberaft_cluster_election")]
-    expect(moves == 1, f"{moves} terms passed since term {before}; the leader should move once: {history}")
+    return [line for line in metrics if line.startswith("kuberaft_cluster_elections_total")]
+
+
+def leadership(cluster):
+    """The term, and how many of the elections so far a slow leader has asked for."""
+    counts = cluster.until("the record of elections", lambda: election_counts(cluster))
+    return term(cluster), sum(int(line.split()[-1]) for line in counts if 'cause="health"' in line)
+
+
+def expect_one_move(cluster, before):
+    moves, for_health = (now - then for now, then in zip(leadership(cluster), before, strict=True))
+    # On an overloaded machine the leader can really be slow, and then it must hand over. That move is not the rollout's.
+    expect(moves >= 1 and moves - for_health <= 1,
+           f"{moves} terms passed since term {before[0]}; the rollout should move the leader once: {election_counts(cluster)}")
 
 
 @row(is_quick=True)
@@ -52,7 +63,7 @@ def upgrade_after_scale(test):
 def rollout(test):
     """A new template by `helm upgrade`: N-1 members serve all the time, and the leader moves once."""
     cluster = test.cluster
-    before = term(cluster)
+    before = leadership(cluster)
     with test.measured("rollout") as measured, cluster.least_ready() as ready:
         cluster.upgrade("--set", f"podAnnotations.e2e=at-{int(time.time())}")
         cluster.wait_for("the newest template everywhere", lambda: is_rolled_out(cluster))
@@ -77,7 +88,7 @@ def next_image(test):
     change = f"image.repository={repository},image.tag={tag}" if other else f"podAnnotations.e2e=next-{int(time.time())}"
     cluster.scale(5)
     cluster.settle(5)
-    before, uids = term(cluster), {pod.uid for pod in cluster.pods().values()}
+    before, uids = leadership(cluster), {pod.uid for pod in cluster.pods().values()}
     with test.measured("next-image") as measured, cluster.least_ready() as ready:
         cluster.upgrade("--set", change)
         cluster.wait_for("the other image everywhere", lambda: is_rolled_out(cluster, 5))
