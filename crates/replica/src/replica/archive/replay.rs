@@ -6,9 +6,11 @@ use std::path::Path;
 use bytes::Bytes;
 
 use super::{ArchiveError, ArchivePage, StateStamp};
-use crate::kv::internal::{StateRecord, StateView, WallTime};
-use crate::kv::{Row, Store};
-use crate::raft::{ApplyInput, Committed, Entry};
+use crate::kv::access::AccessChange;
+use crate::kv::follow::FollowChange;
+use crate::kv::internal::{StateRecord, StateView, WallTime, time_of, with_time};
+use crate::kv::{Row, Store, Submission, Work};
+use crate::raft::{ApplyInput, Committed, Entry, Payload};
 use crate::replica::internal::BatchApply;
 use crate::replica::snapshot::file::{FileError, SnapshotReader};
 use crate::replica::snapshot::{Cut, PendingLoads};
@@ -166,6 +168,11 @@ impl Replay {
             let mut fork = Apply::new(SharedStore::new(store), PendingLoads::default(), &covered);
             for entry in entries {
                 self.kept = Some(Replayed { cut: fork.cut(), unix_ms: self.unix_ms });
+                if let Some(part) = mirrored_through(&entry, goal) {
+                    apply_batch(&mut fork, &mut self.scratch, vec![part])?;
+                    self.kept = Some(Replayed { cut: fork.cut(), unix_ms: self.unix_ms });
+                    break;
+                }
                 apply_batch(&mut fork, &mut self.scratch, vec![entry])?;
                 if fork.store().revision() > goal {
                     break;
@@ -174,6 +181,21 @@ impl Replay {
         }
         Ok(())
     }
+}
+
+/// Returns the first part of an entry with which a follower has copied `goal` and later revisions at once.
+fn mirrored_through(entry: &Entry, goal: Revision) -> Option<Entry> {
+    let Payload::Command(data) = &entry.payload else { return None };
+    let mut submission = Submission::decode(data).ok()?;
+    let Work::Access(AccessChange::Follow(change)) = &mut submission.work else { return None };
+    let FollowChange::Mirror(revisions) = &mut **change else { return None };
+    let last = revisions.iter().position(|mirrored| mirrored.revision == goal)?;
+    if revisions.drain(last + 1..).count() == 0 {
+        return None;
+    }
+    let part = submission.encode();
+    let payload = Payload::Command(time_of(data).map_or_else(|| part.clone(), |time| with_time(time, &part)));
+    Some(Entry { payload, ..entry.clone() })
 }
 
 /// What a restore needs of a [`Replay`] beyond its released methods.
