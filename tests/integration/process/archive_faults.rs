@@ -263,6 +263,32 @@ fn the_retention_of_backups_leaves_the_bases_of_an_archive() {
 }
 
 #[test]
+fn the_retention_of_backups_leaves_a_base_that_the_log_has_yet_to_reach() {
+    let cluster = start_node();
+    let directory = cluster.directory.path();
+    let mut process = archiver(&cluster, &[]);
+    archived(&cluster, 1, &[]);
+    process.terminate();
+    for file in fs::read_dir(directory.join("archive"))
+        .unwrap()
+        .map(|file| file.unwrap().path())
+        .filter(|path| path.is_file())
+    {
+        fs::remove_file(file).unwrap();
+    }
+    // The first of these is where an archiver would have put the base that its log lacks. The second is an ordinary backup.
+    let url = format!("file://{}/archive", directory.display());
+    for value in ["base", "expired", "newest"] {
+        cluster.nodes[0].put("a", value).unwrap();
+        let second = jiff::Timestamp::now().as_second();
+        until("backups get another name", || (jiff::Timestamp::now().as_second() > second).then_some(()));
+        assert!(cluster.command(&["snapshot", "save", "--to", &url, "--keep=1"]).status.success());
+    }
+    assert_eq!(succeed(directory, &["get", "a", "--from", &url, "--revision=2"]).trim(), "base");
+    assert!(!run(directory, &["get", "a", "--from", &url, "--revision=3"]).status.success());
+}
+
+#[test]
 fn enabling_authentication_warns_of_a_running_archiver() {
     let cluster = start_node();
     let directory = cluster.directory.path();

@@ -149,7 +149,14 @@ pub(in crate::archive) fn superseded(catalog: &Catalog) -> Vec<Item> {
 /// Whether a backup may be the base of an archived state. Only the archiver knows how long those are to be kept.
 pub(in crate::archive) fn may_be_base(catalog: &Catalog, name: &str) -> bool {
     let Some(base) = catalog.base(name) else { return !catalog.objects().is_empty() };
-    catalog
+    let is_in_log = catalog
         .timelines()
-        .any(|objects| catalog.touching(objects[0].timeline.number, base.id.index).next().is_some())
+        .any(|objects| catalog.touching(objects[0].timeline.number, base.id.index).next().is_some());
+    // A base is ahead of the log until the archiver's next upload. It was taken because no other base leads to the log's end.
+    let is_awaited = catalog.objects().last().is_some_and(|last| {
+        let next = catalog.usable_bases().find(|other| other.id.index > last.last.index);
+        next == Some(base)
+            && Router::new(catalog, Evidence::Listed).route(last.timeline.number, last.last).is_none()
+    });
+    is_in_log || is_awaited
 }
