@@ -89,8 +89,9 @@ pub(super) fn etcd(flags: &EtcdFlags, own_arena: Option<fn()>) -> Result<(), Cli
         return print::text(&version());
     }
     let mut notices = Notices::default();
-    let Start { config, forces_new_cluster } =
+    let Start { mut config, forces_new_cluster } =
         flags.start(&std::env::vars_os().collect::<Vec<_>>(), &mut notices)?;
+    config.extras.marks_member = true;
     if let Some(wal_dir) = &config.extras.wal_dir {
         find_log(&config.data_dir, wal_dir)?;
         if config.may_form_cluster {

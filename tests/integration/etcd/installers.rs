@@ -183,3 +183,24 @@ fn an_added_member_is_reached_at_its_second_url() {
     );
     replicates(&mut nodes);
 }
+
+#[test]
+fn an_installer_finds_the_folder_of_a_member_and_etcd_does_not_start_there() {
+    let Some(server) = super::etcd_or_skip() else { return };
+    let mut node = EtcdNode::new("default");
+    let flags = format!(
+        "--data-dir=etcd --listen-peer-urls=http://{0} --initial-advertise-peer-urls=http://{0}",
+        node.peer.address()
+    );
+    start(&mut node, &flags);
+    node.ready();
+    node.insist("kv/put", &json!({"key": "YQ=="}));
+    node.process.terminate();
+    assert!(node.folder.path().join("etcd/member/wal").is_dir());
+    let mut etcd = super::start_etcd(&server, &node.folder, &node.client, &node.peer);
+    assert!(!until("etcd ends", || etcd.has_ended()).success());
+    start(&mut node, &flags);
+    node.ready();
+    assert_eq!(node.insist("kv/range", &json!({"key": "YQ=="}))["count"], "1");
+    assert!(!node.log().contains("does not serve"), "{}", node.log());
+}

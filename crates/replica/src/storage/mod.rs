@@ -52,6 +52,7 @@ pub mod internal {
     pub use super::data_dir::foreign::BOLT_MAGIC;
     pub use super::data_dir::internal::{NewState, OpenedData};
     pub use super::data_dir::log_place::{find_log, place_log, refuse_lost_data};
+    pub use super::data_dir::member_mark::mark_as_member;
     pub use super::data_dir::unfinished::{Invocation, Marker, abandon_recovery, abandon_restore};
     pub use super::state::internal::{CheckpointStore, StagingArea};
     pub use super::wal::salvage::salvage_log;

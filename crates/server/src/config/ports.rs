@@ -45,6 +45,7 @@ pub enum ListenPlace {
 
 /// What else only etcd's flags can ask for.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent settings")]
 pub struct EtcdExtras {
     /// Where peers are served, in place of the peer address.
     pub peer_listeners: Vec<ListenPlace>,
@@ -62,6 +63,8 @@ pub struct EtcdExtras {
     pub ops_listeners: Vec<ClientListener>,
     /// Client listeners with TLS that also take connections without it.
     pub also_plain: Vec<ListenPlace>,
+    /// The data directory gets the folder by which installers recognize an existing member.
+    pub marks_member: bool,
     /// Set `SO_REUSEPORT`.
     pub reuses_ports: bool,
     /// The log is appended to these.

@@ -14,7 +14,7 @@ use super::listening::Listening;
 use super::{ServerError, kubernetes};
 use crate::config::NodeSettings;
 use crate::driver::FreeBytes;
-use crate::storage::internal::place_log;
+use crate::storage::internal::{mark_as_member, place_log};
 use crate::storage::space;
 use crate::storage::wal::Options;
 use crate::storage::{Ballast, DataDir, StorageError, kept_aside};
@@ -50,12 +50,16 @@ impl Listening {
         let options = Options { segment_bytes: self.config.log_segment_bytes, ..Options::default() };
         let place = self.config.kubernetes.as_ref().map(kubernetes::place);
         let wal_dir = self.config.extras.wal_dir.clone();
+        let marks_member = self.config.extras.marks_member;
         let open = move || {
             let mut data = DataDir::open(&root, &name, options, &mut wait)?;
             if let Some(place) = place {
                 data.settle_in(&place)?;
             }
             place_log(&mut data, wal_dir.as_deref())?;
+            if marks_member {
+                mark_as_member(&root)?;
+            }
             warn_of_kept(&root);
             Ok::<_, StorageError>(data)
         };

@@ -26,6 +26,7 @@ mod audit;
 mod damaged;
 pub(super) mod foreign;
 pub(super) mod log_place;
+pub(super) mod member_mark;
 mod migration;
 mod notes;
 mod opened;
