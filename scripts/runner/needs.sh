@@ -11,7 +11,7 @@ tools=' actionlint cargo-deny coredns helm helm4 kube-apiserver kubeadm kubectl 
 # What a need relies on. It is a table, so that all packages can be installed before the first suite starts.
 declare -A implied_by=(
     [rust]='cc make' [clippy]=rust [debug]=rust [release]=rust [planted]=rust [released]=rust [cargo-deny]=rust
-    [etcd]=go [s3]=go [helm]=go [helm4]=go [kube-apiserver]=go [coredns]=go [actionlint]='go shellcheck'
+    [etcd]=go [earlier-etcds]=go [s3]=go [helm]=go [helm4]=go [kube-apiserver]=go [coredns]=go [actionlint]='go shellcheck'
     [chart-python]=python3 [cluster]='python3 curl openssl helm helm4 kubectl'
 )
 
@@ -109,7 +109,8 @@ need_release() { use_program release; }
 need_planted() { use_program planted; }
 
 need_released() { KUBERAFT_RELEASED=$(scripts/released "$1") && export KUBERAFT_RELEASED; }
-need_etcd() { ETCD=$(scripts/etcd) && export ETCD; }
+need_etcd() { ETCD=$(scripts/etcd) && ETCDUTL=$(scripts/tool etcdutl) && export ETCD ETCDUTL; }
+need_earlier-etcds() { ETCD_3_5=$(scripts/tool etcd-3.5) && ETCD_3_6=$(scripts/tool etcd-3.6) && export ETCD_3_5 ETCD_3_6; }
 need_s3() { S3_SERVER=$(scripts/s3-server) && export S3_SERVER; }
 
 # The chart's tests look up the types of the Kubernetes API in Python packages, installed where only they see them.
