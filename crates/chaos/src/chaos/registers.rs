@@ -266,10 +266,13 @@ mod tests {
 
     /// What a client of a member that does this has recorded after 20 operations.
     async fn recorded(does: Does) -> ClientHistory {
+        // Only silence may run into the timeout, however busy the machine is.
+        let timeout =
+            if matches!(does, Does::Nothing) { Duration::from_millis(20) } else { Duration::from_secs(30) };
         let reach = Arc::new(Scripted::new(&[("a", does)]));
         let mut register = Register {
             id: 0,
-            client: MemberClient::new(reach, Duration::from_millis(20), 0),
+            client: MemberClient::new(reach, timeout, 0),
             clock: LoadClock::start(),
             interval: Duration::from_millis(1),
             random: Random::new(1, 0),
