@@ -161,13 +161,24 @@ impl Administration<'_> {
         }
         self.send(if flags.force { FollowAction::Force } else { FollowAction::Promote }).await?;
         let after = self.settled(flags.waiting.wait).await?;
-        if after.phase != FollowStage::Promoted {
-            return Err(CliError::Failed(format!(
-                "the promotion was given up, and has left no fence: {}",
-                after.abort_reason.unwrap_or_default()
-            )));
+        match (after.phase, &after.abort_reason) {
+            (FollowStage::Promoted, _) => {}
+            // The reason outlasts the abort, which ends only when the fence is lifted. A recovery forgets both.
+            (_, Some(why)) => {
+                return Err(CliError::Failed(format!(
+                    "the promotion was given up, and has left no fence: {why}"
+                )));
+            }
+            (phase, None) => {
+                return Err(CliError::Failed(format!(
+                    "the promotion has not completed, and the source may be fenced. The phase is now {}: see `kuberaft follow status`",
+                    phase.as_str()
+                )));
+            }
         }
-        note!("Promoted. Next, stop the source: clients that are left there read stale data.");
+        note!(
+            "Promoted. Next, stop the source. An etcd goes on serving stale reads, and lets clients believe that they hold their locks."
+        );
         Ok(after)
     }
 
@@ -187,7 +198,10 @@ impl Administration<'_> {
                 "If another cluster has taken over, both will take writes and diverge. Lift the fence?",
             )
         } else {
-            (FollowAction::Fence, "All writes will fail, and no lease will expire. Fence this cluster?")
+            (
+                FollowAction::Fence,
+                "All writes, renewals and linearizable reads will fail, and no lease will expire. Fence this cluster?",
+            )
         };
         ask(flags.yes, question)?;
         self.send(action).await
@@ -218,8 +232,12 @@ fn plan(report: &FollowReport) -> String {
         lines.push(format!("warning: in the last 30 s, the source had writes that were not forwarded by this cluster ({count}). Clients that \
              stay there cannot write, read stale data, and believe that they still hold their locks"));
     }
-    lines.extend(report.problem.iter().map(|problem| format!("warning: {problem}")));
+    lines.extend(warnings(report));
     lines.join("\n")
+}
+
+fn warnings(report: &FollowReport) -> impl Iterator<Item = String> {
+    report.warnings.iter().chain(&report.problem).map(|warning| format!("warning: {warning}"))
 }
 
 fn forced_plan(report: &FollowReport) -> String {
@@ -228,11 +246,17 @@ fn forced_plan(report: &FollowReport) -> String {
         |ms| format!("That includes all writes up to {} s ago", ms.div_ceil(1000)),
     );
     let mut lines = vec![
-        "A forced promotion does not fence the source. Make sure that no client can reach it.".to_owned(),
-        format!("  - This cluster has the source's revisions up to {}. {age}.", report.revision),
+        "A forced promotion does not wait for the source. Make sure that no client can reach it.".to_owned(),
+        // Of the stopped followers, only a restored or recovered one can be forced, and its revision was raised.
+        if report.phase == FollowStage::Stopped {
+            "  - This cluster has the source's writes only up to its backup or its recovery.".into()
+        } else {
+            format!("  - This cluster has the source's revisions up to {}. {age}.", report.revision)
+        },
         "  - Later writes are lost, and so are the latest leases and changes of users.".into(),
         "  - The revision is raised and the history is compacted, so all watchers list again.".into(),
         "  - A lock may be held in both clusters at once.".into(),
+        "  - Whenever this cluster reaches the source, it fences it. For a drill, restart it without --follow first.".into(),
     ];
     if let Some(count @ 1..) = report.lag_revisions {
         lines.push(format!("warning: the source was last seen {count} revisions ahead"));
@@ -240,6 +264,7 @@ fn forced_plan(report: &FollowReport) -> String {
     if report.problem.is_none() {
         lines.push("warning: the source seems to work. Without --force, nothing is lost".into());
     }
+    lines.extend(warnings(report));
     lines.join("\n")
 }
 
@@ -276,5 +301,6 @@ fn table(report: &FollowReport) -> String {
         ));
         rows.extend(report.abort_reason.clone().map(|why| ("LAST ABORT", why)));
     }
+    rows.extend(report.warnings.iter().map(|warning| ("WARNING", warning.clone())));
     rows.iter().map(|(name, value)| format!("{name:<12} {value}\n")).collect::<Vec<_>>().concat()
 }

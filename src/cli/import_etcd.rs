@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use kuberaft_backup::internal::{EtcdSnapshot, Restoration};
+use kuberaft_backup::internal::{EtcdSnapshot, EtcdTrust, Restoration};
 
 use super::CliError;
 use super::snapshot::{RestoreTarget, restore_backup};
@@ -30,6 +30,10 @@ pub(super) struct ImportEtcdFlags {
     #[arg(long)]
     skip_hash_check: bool,
 
+    /// Confirm that etcd was shut down cleanly, so that unapplied entries at the end of its log may be left out
+    #[arg(long)]
+    stopped_cleanly: bool,
+
     /// The --key-bytes-max that the nodes will run with
     ///
     /// A longer key fails the import, because no request could access it.
@@ -51,7 +55,8 @@ pub(super) fn import_etcd(args: &ImportEtcdFlags) -> Result<(), CliError> {
 fn convert(args: &ImportEtcdFlags, restoration: &Restoration) -> Result<(), CliError> {
     let file = &args.file;
     let file_bytes = EtcdSnapshot::file_bytes(file);
-    let snapshot = EtcdSnapshot::open_with(file, args.skip_hash_check, Some(&args.target.data_dir))?;
+    let trust = EtcdTrust { skips_checksum: args.skip_hash_check, was_stopped_cleanly: args.stopped_cleanly };
+    let snapshot = EtcdSnapshot::open_with(file, trust, Some(&args.target.data_dir))?;
     check_keys(&snapshot, args)?;
     for warning in snapshot.history_warning.iter().chain(&snapshot.log_warnings) {
         note!("warning: {warning}");

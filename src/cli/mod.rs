@@ -46,6 +46,7 @@ mod member;
 mod moment;
 mod outcome;
 mod output;
+mod passwords;
 mod place;
 mod plant;
 mod process_tree;
@@ -101,7 +102,7 @@ struct Cli {
 /// Scripts parse the first line. A test holds the others to the table that the upgrade notes go by.
 const VERSION: &str = concat!(
     env!("CARGO_PKG_VERSION"),
-    "\nfeature level: 7\ndata directory format: 8\nbackup format: 3\narchived log format: 2"
+    "\nfeature level: 8\ndata directory format: 8\nbackup format: 3\narchived log format: 2"
 );
 
 const EXIT_CODES: &str =
@@ -331,7 +332,7 @@ pub mod internal {
             Err(CliError::Flags(error)) => report_usage(&error),
             Err(error) => {
                 if !matches!(error, CliError::Reported(_) | CliError::Negative(_)) {
-                    note!("error: {error}");
+                    note!("error: {}", super::passwords::without_passwords(&error.to_string()));
                 }
                 ExitCode::from(if is_detailed { error.detailed_exit_code() } else { error.exit_code() })
             }
@@ -391,6 +392,12 @@ fn dispatch(command: CliCommand, own_arena: Option<fn()>) -> Result<(), CliError
 
 /// Prints what clap says, be it an error or the help that was asked for.
 fn report_usage(error: &clap::Error) -> ExitCode {
+    let text = error.to_string();
+    let hidden = passwords::without_passwords(&text);
+    if error.use_stderr() && hidden != text {
+        note!("{}", hidden.trim_end());
+        return ExitCode::from(2);
+    }
     // The text of a mistake is lost if it cannot be printed, and its exit code is not.
     match print::reader_may_go(error.print()) {
         Err(failure) if !error.use_stderr() => {

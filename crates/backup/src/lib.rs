@@ -37,9 +37,12 @@ pub mod internal {
     pub use crate::calendar::{parse_rfc3339, rfc3339, stamp, utc};
     pub use crate::etcd::export::write_etcd_snapshot;
     pub use crate::etcd::hash::etcd_hash;
-    pub use crate::etcd::import::EtcdSnapshot;
+    pub use crate::etcd::import::{EtcdSnapshot, EtcdTrust};
     pub use crate::etcd::messages::{authpb, key_value, leasepb, mvccpb, permission_message, signed};
     pub use crate::etcd::schema::{KEY_BUCKET, extras};
+    pub use crate::follow::extras::FollowExtras;
+    pub use crate::follow::fence::foreign_fence;
+    pub use crate::follow::leader::lead_with;
     #[cfg(feature = "encryption")]
     pub use crate::keyring::{KeyFileError, Keyring, Sealer, UnsealError, generate_key};
     pub use crate::names::{Backup, newest};

@@ -3,84 +3,13 @@
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use kuberaft::client::Consistency;
-use serde_json::{Value, json};
+use serde_json::json;
 
+use super::STEADY;
+use super::following::{Etcd, call, follower_of, run, status_shows};
 use super::generator::{Generator, Operation};
 use super::side::{Answer, Side};
-use super::{STEADY, etcd_or_skip, start_etcd};
-use crate::harness::{Authority, Cluster, Folder, Port, Process, exchange, runtime, until};
-
-struct Etcd {
-    process: Process,
-    server: String,
-    folder: Folder,
-    ports: [Port; 2],
-}
-
-impl Etcd {
-    fn start() -> Option<Self> {
-        let (server, folder, ports) = (etcd_or_skip()?, Folder::new(), [Port::reserve(), Port::reserve()]);
-        let etcd =
-            Self { process: start_etcd(&server, &folder, &ports[0], &ports[1]), server, folder, ports };
-        etcd.ready();
-        Some(etcd)
-    }
-
-    fn ready(&self) {
-        drop(runtime().block_on(Side::connect(&self.ports[0].address(), None)));
-    }
-
-    /// The new one has the same cluster ID.
-    fn replace(&mut self) {
-        self.process.kill();
-        self.folder = Folder::new();
-        self.process = start_etcd(&self.server, &self.folder, &self.ports[0], &self.ports[1]);
-        self.ready();
-    }
-
-    fn call(&self, path: &str, request: &Value) -> Value {
-        call(&self.ports[0], path, request)
-    }
-
-    fn put(&self, key: &str, value: &str) -> Value {
-        self.call("kv/put", &json!({"key": STANDARD.encode(key), "value": STANDARD.encode(value)}))
-    }
-
-    fn follower(&self, size: usize) -> Cluster {
-        follower_of(&self.ports[0], size, &[])
-    }
-}
-
-fn call(port: &Port, path: &str, request: &Value) -> Value {
-    let body = request.to_string();
-    let request = format!(
-        "POST /v3/{path} HTTP/1.0\r\nHost: localhost\r\nContent-Length: {}\r\n\r\n{body}",
-        body.len()
-    );
-    let response = String::from_utf8(exchange(port, request.as_bytes())).unwrap();
-    serde_json::from_str(response.split_once("\r\n\r\n").unwrap().1).unwrap_or_else(|_| panic!("{response}"))
-}
-
-fn follower_of(source: &Port, size: usize, more: &[&str]) -> Cluster {
-    Cluster::start_with(size, &[&[&format!("--follow={}", source.address()), STEADY], more].concat())
-}
-
-/// Returns all that a command prints.
-#[track_caller]
-fn run(cluster: &Cluster, words: &str, code: i32) -> String {
-    let output = cluster.command(&words.split(' ').collect::<Vec<_>>());
-    let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
-    assert_eq!(output.status.code(), Some(code), "{words}: {text}");
-    text
-}
-
-fn status_shows(cluster: &Cluster, part: &str) {
-    until(format!("the status shows {part}"), || {
-        String::from_utf8_lossy(&cluster.command(&["follow", "status", "-o=json"]).stdout)
-            .contains(part)
-            .then_some(())
-    });
-}
+use crate::harness::{Authority, Cluster, Port, exchange, runtime, until};
 
 #[test]
 fn a_follower_responds_like_an_etcd_while_it_forwards_and_after_its_promotion() {
@@ -341,6 +270,32 @@ fn the_recorded_directory_of_a_follower_opens() {
 }
 
 #[test]
+fn the_recorded_directory_of_feature_level_8_has_the_hash_of_its_etcd() {
+    let mut cluster = Cluster::prepare(1, &[]);
+    let archive = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/0.1.1/level-8-follower.tar.gz");
+    let data = cluster.nodes[0].data();
+    std::fs::create_dir_all(&data).unwrap();
+    assert!(
+        std::process::Command::new("tar")
+            .args(["-xzf", archive, "-C"])
+            .arg(&data)
+            .status()
+            .unwrap()
+            .success()
+    );
+    cluster.start_all();
+    let etcds: serde_json::Value =
+        serde_json::from_slice(&std::fs::read(data.join("hash.json")).unwrap()).unwrap();
+    let request = json!({"revision": etcds["header"]["revision"]});
+    until("the log is applied", || {
+        (call(&cluster.nodes[0].client, "maintenance/hashkv", &request)["hash"] == etcds["hash"])
+            .then_some(())
+    });
+    assert!(etcds["hash"].is_number());
+    assert_eq!(run(&cluster, "get large11 --consistency=stale", 0).trim().len(), 1 << 20);
+}
+
+#[test]
 fn a_refusal_of_the_source_is_named_and_a_restored_follower_can_be_forced() {
     let primary = Cluster::start_with(1, &[STEADY]);
     let mut standby = follower_of(&primary.nodes[0].client, 1, &[]);
@@ -360,5 +315,16 @@ fn a_refusal_of_the_source_is_named_and_a_restored_follower_can_be_forced() {
     assert!(run(&standby, "follow status", 1).contains("restored or recovered"));
     run(&standby, "follow promote --force --yes", 0);
     run(&standby, "follow fence --yes", 0);
-    assert_eq!(run(&standby, "get t1", 0).trim(), "v");
+    assert_eq!(run(&standby, "get t1 --consistency=stale", 0).trim(), "v");
+}
+
+#[test]
+fn a_refused_url_is_shown_without_its_password() {
+    let folder = crate::harness::Folder::new();
+    for words in [["serve", "--follow"], ["status", "--endpoints"], ["etcd", "--listen-client-urls"]] {
+        let output =
+            crate::harness::run(folder.path(), &[words[0], words[1], "http://root:open,sesame@127.0.0.1:1"]);
+        let said = String::from_utf8(output.stderr).unwrap();
+        assert!(!output.status.success() && !said.contains("open") && !said.contains("sesame"), "{said}");
+    }
 }

@@ -46,8 +46,12 @@ fn the_last_leader_is_imported_without_its_uncommitted_entries_and_its_revision_
 
     let mut cluster = Cluster::prepare(1, &[]);
     let data = cluster.nodes[0].data();
-    let imported =
-        run(leader.folder.path(), &["import-etcd", "etcd", "--name=1", "--data-dir", data.to_str().unwrap()]);
+    let import =
+        ["import-etcd", "etcd", "--name=1", "--data-dir", data.to_str().unwrap(), "--stopped-cleanly"];
+    // The copy of a crashed member looks the same, if it lacks the temporary file.
+    let refused = run(leader.folder.path(), &import[..5]);
+    assert!(!refused.status.success() && String::from_utf8(refused.stderr).unwrap().contains("partial copy"));
+    let imported = run(leader.folder.path(), &import);
     let said = String::from_utf8(imported.stderr).unwrap();
     assert!(
         imported.status.success() && said.contains("left out uncommitted") && said.contains("puts: 1"),

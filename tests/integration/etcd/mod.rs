@@ -8,12 +8,16 @@
 
 mod command;
 mod corners;
+mod earlier_versions;
+mod fences;
 mod follow;
+mod following;
 mod generator;
 mod installers;
 mod last_leader;
 mod members;
 mod migration;
+mod shadow;
 mod side;
 mod users;
 

@@ -38,7 +38,12 @@ impl Cluster {
         let statuses = || self.nodes.iter().map(Node::status).collect::<Option<Vec<_>>>();
         let raised_by = until("the feature level is raised", || {
             let statuses = statuses()?;
-            let level = statuses.iter().map(|status| status.feature_level).min()?;
+            // A new cluster takes on the highest level in one step. A recorded one goes no further than 7 until it is finalized.
+            let level = statuses
+                .iter()
+                .map(|status| status.feature_level)
+                .min()?
+                .min(kuberaft::types::FeatureLevel(7));
             // A member that does not run holds the level back.
             let is_whole = statuses.iter().all(|status| status.voters.len() == statuses.len());
             let is_raised = statuses.iter().all(|status| status.cluster_feature_level >= level);

@@ -26,9 +26,10 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A port that nobody else is given: bound, but never listened on, which leaves it to the one process that is
 /// told of it, again and again.
+#[derive(Clone)]
 pub(crate) struct Port {
     pub(crate) number: u16,
-    _held: Socket,
+    _held: std::sync::Arc<Socket>,
 }
 
 impl Port {
@@ -37,7 +38,7 @@ impl Port {
         socket.set_reuse_address(true).unwrap();
         socket.bind(&SocketAddr::from(([127, 0, 0, 1], 0)).into()).unwrap();
         let number = socket.local_addr().unwrap().as_socket().unwrap().port();
-        Self { number, _held: socket }
+        Self { number, _held: socket.into() }
     }
 
     pub(crate) fn address(&self) -> String {

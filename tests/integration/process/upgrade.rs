@@ -65,6 +65,7 @@ fn a_cluster_of_a_release_is_upgraded_member_by_member_under_load() {
             load.progress(WRITES);
         }
     }
+    cluster.insist(&["member", "finalize-upgrade"], &[]);
     until_level(&cluster, FEATURE_LEVEL);
     load.progress(WRITES);
     load.stop().check(&cluster.nodes);

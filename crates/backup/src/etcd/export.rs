@@ -13,7 +13,7 @@ use super::messages::mvccpb::KeyValue;
 use super::messages::{authpb, key_value, leasepb, permission_message, signed};
 use super::schema::{self, KEY_BUCKET, extras, revision_key};
 use crate::kv::access::{Access, Role, User};
-use crate::kv::internal::{OwnerRecord, StateRecord, StateView, whole_records};
+use crate::kv::internal::{OwnerRecord, StateRecord, StateView, empty_rows, whole_records};
 use crate::kv::{LeaseRecord, Row, View};
 use crate::replica::snapshot::file::Save;
 use crate::types::Revision;
@@ -47,7 +47,8 @@ pub fn write_etcd_snapshot(save: Save, take: &mut dyn FnMut(Bytes) -> ControlFlo
     // etcd takes its revision from the last row, and a restore has raised ours beyond that. `etcdutl` marks a raised revision
     // with an empty row, too.
     let last = rows.last().map_or(Revision::EMPTY_STORE, Row::mod_revision).max(view.compact_revision());
-    let raised = (view.revision() > last).then(|| (revision_key(view.revision(), 0), Vec::new()));
+    let mut empty = empty_rows(view.access()).to_vec();
+    empty.extend(Some(view.revision()).filter(|raised| *raised > last && empty.last() != Some(raised)));
     // Each row is released as it is sent, so a slow client holds less and less of a state that has moved on.
     drop(view);
 
@@ -55,7 +56,7 @@ pub fn write_etcd_snapshot(save: Save, take: &mut dyn FnMut(Bytes) -> ControlFlo
     let mut discard = |_: &[u8]| ControlFlow::Continue(());
     let layout = write_buckets(
         BoltWriter::new(&mut discard),
-        rows.iter().map(blank_row).chain(raised.clone()),
+        with_empty_rows(rows.iter().map(blank_row), &empty),
         &buckets,
     );
     let ControlFlow::Continue(layout) = layout else { unreachable!("nothing breaks this pass") };
@@ -80,9 +81,18 @@ pub fn write_etcd_snapshot(save: Save, take: &mut dyn FnMut(Bytes) -> ControlFlo
         ControlFlow::Continue(())
     };
     let is_sent = send(&layout.first_pages()).is_continue()
-        && write_buckets(BoltWriter::new(&mut send), items.chain(raised), &buckets).is_continue();
+        && write_buckets(BoltWriter::new(&mut send), with_empty_rows(items, &empty), &buckets).is_continue();
     piece.extend_from_slice(digest.finish().as_ref());
     is_sent && take(piece.into()).is_continue()
+}
+
+/// Merges rows without a key into `items`, by revision.
+fn with_empty_rows(items: impl Iterator<Item = Item>, empty: &[Revision]) -> impl Iterator<Item = Item> {
+    let mut items = items.peekable();
+    let mut empty = empty.iter().map(|revision| (revision_key(*revision, 0), Vec::new())).peekable();
+    std::iter::from_fn(move || {
+        empty.next_if(|empty| items.peek().is_none_or(|item| empty.0 < item.0)).or_else(|| items.next())
+    })
 }
 
 fn write_buckets(
@@ -176,7 +186,7 @@ fn small_buckets(view: &View, (index, term): (u64, u64)) -> SmallBuckets {
         (schema::MEMBERS_BUCKET, Vec::new()),
         (b"members_removed", Vec::new()),
         (b"cluster", Vec::new()),
-        (b"alarm", Vec::new()),
+        (schema::ALARM_BUCKET, Vec::new()),
     ];
     for (_, items) in &mut buckets {
         items.sort_unstable();

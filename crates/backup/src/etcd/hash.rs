@@ -4,7 +4,8 @@
 use crc32c::crc32c_append;
 
 use super::export::hash_row;
-use super::schema::KEY_BUCKET;
+use super::schema::{KEY_BUCKET, revision_key};
+use crate::kv::internal::empty_rows;
 use crate::kv::{Keys, RangeRequest, RevisionError, Row, RowChange, View};
 use crate::types::Revision;
 
@@ -17,16 +18,30 @@ pub fn etcd_hash(view: &View, at: Revision) -> Result<u32, RevisionError> {
     let compacted = view.compact_revision();
     let rows =
         |at| view.range(&RangeRequest { at, ..RangeRequest::new(Keys::prefix(b"")) }).map(|found| found.rows);
+    // To etcd, the empty rows are versions of one key that is never deleted. So a compaction leaves only the last.
+    let mut empty: Vec<Revision> =
+        empty_rows(view.access()).iter().copied().filter(|row| *row <= at).collect();
+    let last = empty.last().copied();
+    empty.retain(|row| *row > compacted || Some(*row) == last);
     let mut base = Vec::new();
     if compacted > Revision(0) {
         base = rows(at)?;
-        if base.is_empty() {
+        if base.is_empty() && empty.is_empty() {
             base = rows(compacted)?;
         }
         base.retain(|row| row.mod_revision() <= compacted);
         base.sort_unstable_by_key(Row::revision);
     }
-    let hash = base.iter().fold(crc32c_append(0, KEY_BUCKET), hash_row);
-    let later = view.changes(compacted.next())?.map(RowChange::row);
-    Ok(later.take_while(|row| row.mod_revision() <= at).fold(hash, hash_row))
+    let later =
+        view.changes(compacted.next())?.map(RowChange::row).take_while(|row| row.mod_revision() <= at);
+    let hash_empty = |hash, revision| crc32c_append(hash, &revision_key(revision, 0));
+    let mut empty = empty.into_iter().peekable();
+    let mut hash = crc32c_append(0, KEY_BUCKET);
+    for row in base.iter().chain(later) {
+        while let Some(earlier) = empty.next_if(|empty| *empty < row.mod_revision()) {
+            hash = hash_empty(hash, earlier);
+        }
+        hash = hash_row(hash, row);
+    }
+    Ok(empty.fold(hash, hash_empty))
 }

@@ -1,6 +1,6 @@
 //! The state of an etcd, from the file that `etcdctl snapshot save` writes or from the data directory of a stopped member.
 //!
-//! It becomes a backup of kuberaft, so that from there on it is verified and restored as any other one. Alarms are left out.
+//! It becomes a backup of kuberaft, so that from there on it is verified and restored as any other one.
 
 use std::fs::File;
 use std::io::{self, PipeReader, Read};
@@ -16,7 +16,7 @@ use super::schema::{self, KEY_BUCKET, REVISION_BYTES, extras, revision};
 use super::{limits, member, users};
 use crate::kv::access::Access;
 use crate::kv::follow::seeded;
-use crate::kv::internal::{AccessRecord, StateMachine, StateRecord};
+use crate::kv::internal::{AccessRecord, StateMachine, StateRecord, with_etcd_remains};
 use crate::kv::{LeaseRecord, Row, Store, View};
 use crate::raft::{Configuration, FEATURE_LEVEL, Snapshot};
 use crate::replica::snapshot::Cut;
@@ -33,6 +33,15 @@ use crate::types::{
 const FIRST: LogPosition = LogPosition { index: LogIndex(1), term: Term(1) };
 /// etcd's file has whole pages. So one that is so much longer has a checksum at its end.
 const SECTOR_BYTES: u64 = 512;
+
+/// What the user vouches for, because etcd's files cannot show it.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct EtcdTrust {
+    /// The file is whole, although it has no valid checksum.
+    pub skips_checksum: bool,
+    /// The data directory is that of a member that was shut down cleanly.
+    pub was_stopped_cleanly: bool,
+}
 
 /// What was found in a snapshot of etcd.
 pub struct EtcdSnapshot {
@@ -71,14 +80,14 @@ impl EtcdSnapshot {
     /// # Errors
     /// [`RestoreError::File`]; [`RestoreError::TooLarge`] names the keys whose values are too large.
     pub fn open(path: &Path, unchecked: bool) -> Result<Self, RestoreError> {
-        Self::open_with(path, unchecked, None)
+        Self::open_with(path, EtcdTrust { skips_checksum: unchecked, ..EtcdTrust::default() }, None)
     }
 
     /// As [`Self::open`], with the large values in files in `scratch`.
     ///
     /// # Errors
     /// As there.
-    pub fn open_with(path: &Path, unchecked: bool, scratch: Option<&Path>) -> Result<Self, RestoreError> {
+    pub fn open_with(path: &Path, trust: EtcdTrust, scratch: Option<&Path>) -> Result<Self, RestoreError> {
         let (member, is_folder) = (member::folder_of(path), path.is_dir());
         let mut log_warnings = Vec::new();
         let mut open = || {
@@ -93,10 +102,10 @@ impl EtcdSnapshot {
             };
             let mut file = File::open(database).map_err(FileError::Io)?;
             member::lock(&file)?;
-            verify(&mut file, unchecked || is_folder)?;
+            verify(&mut file, trust.skips_checksum || is_folder)?;
             let bolt = Bolt::open(file)?;
             if let Some(member) = member.as_ref().filter(|member| is_folder || member.join("wal").exists()) {
-                log_warnings = member::check_log(member, &bolt)?;
+                log_warnings = member::check_log(member, &bolt, trust.was_stopped_cleanly)?;
             }
             read(&bolt, scratch)
         };
@@ -251,6 +260,7 @@ fn read(bolt: &Bolt, scratch: Option<&Path>) -> Result<(View, Option<About>), Fi
         load_owners(bolt, &mut store)?;
     }
     let mut before = RowRevision::default();
+    let mut empty_rows = Vec::new();
     bolt.each(&keys, &mut |key, value| {
         let at = revision(key).ok_or(NO_REVISION)?;
         if at <= before {
@@ -258,18 +268,46 @@ fn read(bolt: &Bolt, scratch: Option<&Path>) -> Result<(View, Option<About>), Fi
         }
         before = at;
         // `etcdutl snapshot restore --bump-revision` stores a revision without a change.
-        if !value.is_empty() {
+        if value.is_empty() {
+            empty_rows.push(at.main);
+        } else {
             scratch.load(&mut store, StateRecord::Row(row(at, key.len() > REVISION_BYTES, value)?));
         }
         Ok(())
     })?;
-    let access = access.map_or_else(|| users::read(bolt), Ok)?;
+    empty_rows.dedup();
+    // kuberaft's own file has one more empty row if its revision was raised, but only its extras say which ones it hashes.
+    let access = match access {
+        Some(access) => access,
+        None => with_etcd_remains(users::read(bolt)?, empty_rows, fences(bolt)?),
+    };
     if access != Access::default() {
         let record = AccessRecord::new(&access, FIRST.index)
             .map_err(|error| FileError::Io(io::Error::other(error)))?;
         store.load(StateRecord::Access(record));
     }
     Ok((store.view(), origin))
+}
+
+/// Returns the IDs of the alarms `CORRUPT`. The restore lifts them, but must say so: a follower may have taken over.
+fn fences(bolt: &Bolt) -> Result<Vec<u64>, FileError> {
+    const CORRUPT: i32 = 2;
+    #[derive(Message)]
+    struct StoredAlarm {
+        #[prost(uint64, tag = "1")]
+        member_id: u64,
+        #[prost(int32, tag = "2")]
+        kind: i32,
+    }
+    let mut fences = Vec::new();
+    if let Some(alarms) = bolt.bucket(schema::ALARM_BUCKET)? {
+        bolt.each(&alarms, &mut |key, _| {
+            let alarm = StoredAlarm::decode(key).map_err(|error| error.to_string())?;
+            fences.extend((alarm.kind == CORRUPT).then_some(alarm.member_id));
+            Ok(())
+        })?;
+    }
+    Ok(fences)
 }
 
 /// Gives the leases of kuberaft's own snapshot their users.

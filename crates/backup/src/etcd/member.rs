@@ -41,7 +41,11 @@ pub(super) fn lock(database: &File) -> Result<(), FileError> {
 
 /// Refuses a member whose log may have acknowledged writes that its database lacks. Returns warnings about all else
 /// that the import leaves out.
-pub(super) fn check_log(member: &Path, database: &Bolt) -> Result<Vec<String>, FileError> {
+pub(super) fn check_log(
+    member: &Path,
+    database: &Bolt,
+    was_stopped_cleanly: bool,
+) -> Result<Vec<String>, FileError> {
     let applied = database
         .value(schema::META_BUCKET, schema::CONSISTENT_INDEX)?
         .and_then(|index| index.try_into().ok());
@@ -66,7 +70,16 @@ pub(super) fn check_log(member: &Path, database: &Bolt) -> Result<Vec<String>, F
         is_before_3_5: database.value(schema::META_BUCKET, schema::TERM)?.is_none(),
         has_peers: count_members(database)? > 1,
     };
-    let mut warnings = facts.judge(log.pending, log.commit).map_err(refusal)?;
+    let mut warnings = facts.judge(log.pending.clone(), log.commit).map_err(refusal)?;
+    // A copy may lack that file, and nothing else tells a crash from a clean stop. So its absence alone excuses no entry.
+    let crashed = StoppedMember { is_clean: false, ..facts };
+    if !was_stopped_cleanly && crashed.judge(log.pending.clone(), log.commit).is_err() {
+        return Err(refusal(format!(
+            "its database lacks {} of its write-ahead log. If etcd has crashed or this is a partial copy, they may have been \
+             acknowledged. {ADVICE}. If you know that etcd was shut down cleanly, pass --stopped-cleanly",
+            describe(&log.pending)
+        )));
+    }
     if log.has_v2_writes || has_v2_snapshot(member)? {
         warnings.push(V2_WARNING.into());
     }

@@ -10,6 +10,7 @@ pub(super) const AUTH_BUCKET: &[u8] = b"auth";
 pub(super) const USERS_BUCKET: &[u8] = b"authUsers";
 pub(super) const ROLES_BUCKET: &[u8] = b"authRoles";
 pub(super) const MEMBERS_BUCKET: &[u8] = b"members";
+pub(super) const ALARM_BUCKET: &[u8] = b"alarm";
 
 /// In the bucket `meta`: the last entry that the database has.
 pub(super) const CONSISTENT_INDEX: &[u8] = b"consistent_index";

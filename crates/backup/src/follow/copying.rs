@@ -20,7 +20,8 @@ impl<H: FollowHost> Round<'_, H> {
     pub(super) async fn copy_compaction(&self) -> Result<(), FollowError> {
         let known = self.host.view().await?.compact_revision();
         match self.source.compacted_beyond(known).await? {
-            Some(compacted) => self.compact(compacted).await,
+            // As far as this cluster has come: the mirror may be waiting for the room that this makes.
+            Some(compacted) => self.compact(compacted.min(self.host.revision())).await,
             None => Ok(()),
         }
     }
@@ -68,7 +69,10 @@ impl<H: FollowHost> Round<'_, H> {
                     .into(),
             )),
             Some(found) if view.access().with_users_of(&found) != *view.access() => {
-                self.step(FollowStep::Users(found.into())).await
+                // Any user of a fenced etcd 3.5 can make itself root. The fence is checked last, so the users are from before it.
+                let is_trusted = self.extras.guards_users_when_fenced(&self.source).await?
+                    || self.source.fences().await?.is_empty();
+                if is_trusted { self.step(FollowStep::Users(found.into())).await } else { Ok(()) }
             }
             _ => Ok(()),
         }

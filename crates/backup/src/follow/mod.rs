@@ -7,20 +7,23 @@
 
 mod copying;
 mod error;
+pub(crate) mod extras;
+pub(crate) mod fence;
+pub(crate) mod leader;
 mod mirror;
+mod pacing;
 pub mod ports;
 mod promotion;
 mod routing;
+mod succession;
 
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use futures_util::future::join_all;
-
 pub use self::error::FollowError;
+use self::extras::{FollowExtras, NoExtras};
 use self::ports::{FollowEvent, FollowHost, FollowSource};
 pub use self::routing::{RequestKind, catch_up, route};
-use crate::kv::follow::{FollowChange, FollowFault, FollowPhase, FollowStep, SourceLink};
+use crate::kv::follow::{FollowChange, FollowFault, FollowStep, SourceLink};
 use crate::types::Revision;
 
 /// The ID of a fence that was raised by hand.
@@ -31,7 +34,7 @@ pub const MANUAL_FENCE: u64 = 1;
 pub enum FollowTask {
     /// Copies revisions.
     Mirror,
-    /// Promotes and aborts.
+    /// Promotes and aborts, and afterwards settles which of the two clusters is the primary.
     Promotion,
     /// Measures the lag, and copies compactions and leases.
     Upkeep,
@@ -58,114 +61,17 @@ impl FollowBug {
     }
 }
 
-/// What the tasks of one leader share.
-struct FollowLeader<'a, H> {
-    host: &'a H,
-    verify_interval: Duration,
-    /// The watch was opened again. A restored etcd keeps its ID, so only the hash tells whether it is still the same store.
-    wants_hash: AtomicBool,
-}
-
 /// One round of a task, on one connection to the source and in one epoch.
 struct Round<'a, H: FollowHost> {
     host: &'a H,
+    extras: &'a dyn FollowExtras<H::Source>,
     source: H::Source,
     link: &'a SourceLink,
 }
 
 /// Does the leader's work until it is dropped.
 pub async fn lead(host: &impl FollowHost, verify_interval: Duration) {
-    use FollowTask::{Mirror, Promotion, Upkeep, Users, Verification};
-    let leader = FollowLeader { host, verify_interval, wants_hash: AtomicBool::new(true) };
-    join_all([Mirror, Promotion, Upkeep, Users, Verification].map(|task| leader.repeat(task))).await;
-}
-
-impl<H: FollowHost> FollowLeader<'_, H> {
-    async fn repeat(&self, task: FollowTask) {
-        let host = self.host;
-        let mut succeeded_at = host.now();
-        let mut failing_since = None;
-        loop {
-            let state = host.state();
-            let is_due = task != FollowTask::Verification
-                || self.wants_hash.load(Ordering::Relaxed)
-                || host.now() >= succeeded_at + self.verify_interval;
-            let result = match state.following() {
-                Some(link) if is_due => self.run(task, link).await,
-                None if task == FollowTask::Promotion
-                    && state.fences.iter().any(|id| *id != MANUAL_FENCE) =>
-                {
-                    promotion::resume(host).await
-                }
-                _ => Ok(()),
-            };
-            if is_due && result.is_ok() {
-                succeeded_at = host.now();
-            }
-            let error = result.err().filter(|error| *error != FollowError::Superseded);
-            let epoch = state.following().map(|link| link.epoch);
-            failing_since = error
-                .as_ref()
-                .map(|_| failing_since.filter(|(of, _)| *of == epoch).unwrap_or((epoch, host.now())));
-            if let (Some(link), Some(error), Some((_, since))) = (state.following(), &error, failing_since)
-                && let Some(step) = promotion::reaction(task, link, error, host.now().saturating_sub(since))
-            {
-                // If this fails, the next round finds the same.
-                let _ = host.propose(FollowChange::Step(link.epoch, step)).await;
-            }
-            let pause = pause_of(task, state.following(), error.is_some());
-            host.observe(FollowEvent::Outcome(task, error));
-            host.pause_within(epoch, pause).await;
-        }
-    }
-
-    async fn run(&self, task: FollowTask, link: &SourceLink) -> Result<(), FollowError> {
-        let is_calm = link.phase == FollowPhase::Following;
-        let has_work = match task {
-            // Even a stopped follower lifts its fence.
-            FollowTask::Promotion => link.epoch > 0,
-            FollowTask::Mirror | FollowTask::Upkeep => link.fault.is_none(),
-            FollowTask::Users | FollowTask::Verification => link.fault.is_none() && is_calm,
-        };
-        if !has_work {
-            return Ok(());
-        }
-        let round = Round { host: self.host, source: self.host.connect(Some(link.cluster_id)).await?, link };
-        match task {
-            FollowTask::Mirror => round.mirror(&self.wants_hash).await,
-            FollowTask::Promotion => round.promote().await,
-            FollowTask::Upkeep => {
-                // First, because it makes room for a mirror that has paused.
-                round.copy_compaction().await?;
-                round.catch_up().await?;
-                // A list from before the fence must not overwrite the one from after it.
-                if is_calm { round.copy_leases(0).await } else { Ok(()) }
-            }
-            FollowTask::Users => {
-                round.copy_users().await?;
-                // Once another follower has taken over, this one is current with a source that no longer counts.
-                round.is_fenced().await.map(drop)
-            }
-            FollowTask::Verification => {
-                // A hash reads the whole source, so it is not asked for while it could not be compared.
-                round.catch_up().await?;
-                self.wants_hash.store(false, Ordering::Relaxed);
-                round.verify().await.inspect_err(|_| self.wants_hash.store(true, Ordering::Relaxed))
-            }
-        }
-    }
-}
-
-fn pause_of(task: FollowTask, link: Option<&SourceLink>, has_failed: bool) -> Duration {
-    let is_promoting = link.is_some_and(|link| link.phase != FollowPhase::Following);
-    Duration::from_millis(match task {
-        // Clients may be waiting for these.
-        FollowTask::Mirror if has_failed => 100,
-        FollowTask::Promotion if is_promoting => 200,
-        FollowTask::Verification | FollowTask::Users if has_failed => 10_000,
-        FollowTask::Verification | FollowTask::Users => 2_000,
-        _ => 1_000,
-    })
+    leader::lead_with(host, &NoExtras, verify_interval).await;
 }
 
 impl<H: FollowHost> Round<'_, H> {

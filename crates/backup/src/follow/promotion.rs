@@ -1,19 +1,17 @@
 //! Fences the source, drains the watch and takes over; or lifts the fence again.
-//!
-//! The fence is a `CORRUPT` alarm, whose member ID is made of the follower's ID and the epoch. So a late request to lift the fence of an
-//! aborted promotion cannot lift that of the next one, a late request to raise it can be recognized, and two followers see each other.
 
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use super::fence::{fence_id, foreign_fence, is_raised_by};
+use super::pacing::BRIEF_HASH_BYTES;
 use super::ports::{FollowHost, FollowSource};
 use super::{FollowBug, FollowError, FollowTask, Round};
-use crate::kv::follow::{FollowChange, FollowPhase, FollowStep, SourceLink};
+use crate::kv::follow::{FollowPhase, FollowStep, SourceLink};
 
-const EPOCH_MASK: u64 = (1 << 24) - 1;
 /// A promotion that keeps failing is given up. It would block all writes, or complete when nobody expects it any more.
 const PATIENCE: Duration = Duration::from_secs(20);
-/// Writes wait while the source is fenced. Up to these sizes, repeating the checks there takes a fraction of a second.
-const FENCED_HASH_BYTES: u64 = 64 << 20;
+/// Writes wait while the source is fenced. Up to this many leases, reading all TTLs again takes a fraction of a second.
 const FENCED_LEASES: usize = 120;
 
 /// Returns what to record after a task has been failing for some time.
@@ -33,33 +31,11 @@ pub(super) fn reaction(
     (is_promoting && (is_lasting || failing_for >= PATIENCE)).then(|| FollowStep::GiveUp(error.to_string()))
 }
 
-/// Lets a fenced cluster follow the standby that has taken over from it.
-pub(super) async fn resume(host: &impl FollowHost) -> Result<(), FollowError> {
-    let source = host.connect(None).await?;
-    let last = host.revision();
-    match source
-        .state()
-        .await?
-        .link
-        .filter(|link| link.cluster_id == host.cluster_id())
-        .map(|link| link.phase)
-    {
-        Some(FollowPhase::Promoted(at)) if at == last => {
-            host.propose(FollowChange::Resume(source.cluster_id(), last)).await
-        }
-        Some(FollowPhase::Fencing | FollowPhase::Aborting) => Ok(()),
-        _ => Err(FollowError::Blocked(format!(
-            "cluster {} has not taken over from this one at revision {last}, so this one does not follow it",
-            source.cluster_id()
-        ))),
-    }
-}
-
 impl<H: FollowHost> Round<'_, H> {
     /// Does the work of the present phase.
-    pub(super) async fn promote(&self) -> Result<(), FollowError> {
+    pub(super) async fn promote(&self, hashed_epoch: &AtomicU64) -> Result<(), FollowError> {
         match self.link.phase {
-            FollowPhase::Preparing => self.prepare().await,
+            FollowPhase::Preparing => self.prepare(hashed_epoch).await,
             FollowPhase::Fencing => self.take_over().await,
             FollowPhase::Aborting => {
                 self.lift_old_fences().await?;
@@ -70,7 +46,7 @@ impl<H: FollowHost> Round<'_, H> {
         }
     }
 
-    async fn prepare(&self) -> Result<(), FollowError> {
+    async fn prepare(&self, hashed_epoch: &AtomicU64) -> Result<(), FollowError> {
         self.is_fenced().await?;
         if self.source.state().await?.following().is_some() {
             return Err(FollowError::Blocked(
@@ -86,7 +62,11 @@ impl<H: FollowHost> Round<'_, H> {
         }
         drop(view);
         self.copy_users().await?;
-        self.verify().await?;
+        // A slow hash can make the next step time out. The retry must not hold up the source again.
+        if hashed_epoch.load(Ordering::Relaxed) != self.link.epoch {
+            self.verify().await?;
+            hashed_epoch.store(self.link.epoch, Ordering::Relaxed);
+        }
         self.copy_leases(usize::MAX).await?;
         self.catch_up().await?;
         self.step(FollowStep::Prepared).await
@@ -98,6 +78,10 @@ impl<H: FollowHost> Round<'_, H> {
         if self.host.state().following().is_none_or(|link| link.epoch != self.link.epoch) {
             return Err(FollowError::Superseded);
         }
+        if !self.extras.guards_users_when_fenced(&self.source).await? {
+            // The last chance for such a source.
+            self.copy_users().await?;
+        }
         self.source.set_fence(self.fence_id(), true).await?;
         if FollowBug::PromotesBeforeDrain.is_in(self.host) {
             self.copy_leases(FENCED_LEASES).await?;
@@ -106,7 +90,7 @@ impl<H: FollowHost> Round<'_, H> {
         let last = self.catch_up().await?;
         self.copy_leases(FENCED_LEASES).await?;
         self.copy_users().await?;
-        let is_small = self.host.view().await?.size_bytes() <= FENCED_HASH_BYTES;
+        let is_small = self.host.view().await?.size_bytes() <= BRIEF_HASH_BYTES;
         if is_small {
             self.verify().await?;
         } else {
@@ -118,21 +102,23 @@ impl<H: FollowHost> Round<'_, H> {
                 "somebody has disarmed the alarm that fences the source".into(),
             ));
         }
+        // In etcd 3.5, only the latest alarm has an effect, although all of them are listed.
+        if !self.extras.refuses_writes(&self.source).await? {
+            return Err(FollowError::Blocked(
+                "the source takes writes in spite of the fence, as etcd 3.5 does after the alarm NOSPACE: make room there first".into(),
+            ));
+        }
         self.step(FollowStep::Drained(last)).await
     }
 
     fn fence_id(&self) -> u64 {
-        self.host.cluster_id().0 & !EPOCH_MASK | self.link.epoch & EPOCH_MASK
-    }
-
-    fn is_own(&self, fence: u64) -> bool {
-        (fence ^ self.fence_id()) & !EPOCH_MASK == 0
+        fence_id(self.host.cluster_id(), self.link.epoch)
     }
 
     /// Returns whether this epoch's fence stands. Somebody else's is an error.
     pub(super) async fn is_fenced(&self) -> Result<bool, FollowError> {
         let fences = self.source.fences().await?;
-        match fences.iter().find(|fence| !self.is_own(**fence)) {
+        match foreign_fence(self.host.cluster_id(), &fences) {
             Some(other) => Err(FollowError::Blocked(format!(
                 "the source already has the alarm CORRUPT, with the ID {other:x}: it is corrupt, it was fenced by hand, or another \
                  follower has taken over"
@@ -143,7 +129,7 @@ impl<H: FollowHost> Round<'_, H> {
 
     async fn lift_old_fences(&self) -> Result<(), FollowError> {
         for fence in self.source.fences().await? {
-            if self.is_own(fence) && fence < self.fence_id() {
+            if is_raised_by(self.host.cluster_id(), fence) && fence < self.fence_id() {
                 self.source.set_fence(fence, false).await?;
             }
         }

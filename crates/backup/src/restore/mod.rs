@@ -2,9 +2,9 @@
 //! decided in `membership`; how it survives a crash, in [`NewData`].
 
 pub(crate) mod error;
-mod logins;
 pub(crate) mod ownership;
 pub(crate) mod restoration;
+mod succeeding;
 pub(crate) mod survivor;
 
 use std::io::{self, Read};
@@ -12,8 +12,9 @@ use std::path::Path;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use self::error::RestoreError;
-use self::logins::VoidingLogins;
 use self::ownership::Ownership;
+use self::succeeding::{OldState, SucceedingState};
+use crate::kv::internal::OldFences;
 use crate::membership::{Refounding, RefoundingSource, first_revision, refound};
 use crate::raft::Snapshot;
 use crate::replica::snapshot::file::{About, SnapshotReader, Totals};
@@ -36,7 +37,7 @@ pub struct Restored {
     pub node_id: NodeId,
     /// The revision that it begins with.
     pub revision: Revision,
-    /// What is left to be done about the owner of the files.
+    /// What is left to be done about the owner of the files, or about a fence.
     pub warning: Option<String>,
 }
 
@@ -134,19 +135,32 @@ impl<'a> OpenBackup<'a> {
         let new = NewData::begin(root, lock, remake, Options::default())?;
         // An import has no time.
         let saved_us = Some(about.taken_unix_ms.saturating_mul(1_000)).filter(|saved_us| *saved_us > 0);
+        let mut fence_warning = None;
         let (staging, snapshot, revision) = if let Some(issued) = issued {
-            let staging =
-                VoidingLogins::new(new.stage_state()?, raised(about.revision.max(issued), saved_us)?, &plan);
-            let content = reader.restore(staging).map_err(failed)?;
+            let old = OldState::new(about.revision, about.taken_unix_ms, about.time, OldFences::Lifted);
+            let first = raised(about.revision.max(issued), saved_us)?;
+            let content = reader
+                .restore(SucceedingState::new(new.stage_state()?, first, &plan, old))
+                .map_err(failed)?;
+            fence_warning = content.staging.warning;
             (content.staging.staging, content.snapshot, raised(content.revision.max(issued), saved_us)?)
         } else {
             let content = reader.restore(new.stage_state()?).map_err(failed)?;
             (content.staging, content.snapshot, content.revision)
         };
         new.install_state(staging, checkpoint(snapshot, revision, &plan), &plan.record())?;
-        let warning = ownership.and_then(|owner| owner.restore());
+        let warning = warnings(ownership, fence_warning);
         Ok(Restored { about, totals: reader.totals(), cluster_id, node_id, revision, warning })
     }
+}
+
+/// Gives the files back to their owner, and returns what the user must know about that and about a fence.
+fn warnings(ownership: Option<Ownership>, fence: Option<&str>) -> Option<String> {
+    let owner = ownership.and_then(|owner| owner.restore());
+    owner
+        .into_iter()
+        .chain(fence.map(str::to_owned))
+        .reduce(|first, second| format!("{first}. Also, {second}"))
 }
 
 /// A revision above every one that clients may have seen before. A revision or an `ETag` from before then never fits a

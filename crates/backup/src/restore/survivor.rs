@@ -3,9 +3,10 @@
 use std::path::{Path, PathBuf};
 
 use super::error::RestoreError;
-use super::logins::VoidingLogins;
-use super::{checkpoint, raised, record};
-use crate::kv::internal::{StateRecord, StateView, whole_records};
+use super::ownership::Ownership;
+use super::succeeding::{OldState, SucceedingState};
+use super::{checkpoint, raised, record, warnings};
+use crate::kv::internal::{OldFences, StateRecord, StateView, whole_records};
 use crate::membership::Refounding;
 use crate::replica::recovery::Survivor;
 use crate::storage::internal::{NewState, StagingArea};
@@ -28,7 +29,7 @@ pub struct Succession {
 }
 
 impl Succession {
-    /// Replaces the data in `root`, and returns where the old data is kept.
+    /// Replaces the data in `root`, and returns where the old data is kept, and a warning about the files' owner or a fence.
     ///
     /// # Errors
     /// As any write, whereupon the directory is as it was.
@@ -37,13 +38,16 @@ impl Succession {
         root: &Path,
         lock: &Lock,
         survivor: Survivor,
-    ) -> Result<Option<PathBuf>, RestoreError> {
+    ) -> Result<(Option<PathBuf>, Option<String>), RestoreError> {
+        let ownership = Ownership::of(root);
         let Self { cause, old_cluster_id, old_place, plan, mut remake } = self;
         let record = record(cause, old_cluster_id, remake.cluster_id, survivor.snapshot.position, &plan)?;
+        let old =
+            OldState::new(survivor.view.revision(), record.unix_ms, survivor.snapshot.time, OldFences::Kept);
         remake.audit.push(AuditRecord { from: old_place, to: remake.place.clone(), ..record });
         let new = NewData::begin(root, lock, remake, Options::default())?;
         let revision = raised(survivor.view.revision(), None)?;
-        let mut staging = VoidingLogins::new(new.stage_state()?, revision, &plan);
+        let mut staging = SucceedingState::new(new.stage_state()?, revision, &plan, old);
         // The old cluster may have replaced uncommitted entries, and shown watchers other changes with the same revisions.
         // No position in such a history is safe to resume from.
         let may_have_forked = survivor.uncommitted() > 0 && !plan.dropped.is_empty();
@@ -53,10 +57,8 @@ impl Succession {
             staging.write(&[record.map_err(crate::storage::StorageError::from)?])?;
         }
         staging.seal()?;
-        Ok(new.install_state(
-            staging.staging,
-            checkpoint(survivor.snapshot, revision, &plan),
-            &plan.record(),
-        )?)
+        let covered = checkpoint(survivor.snapshot, revision, &plan);
+        let before = new.install_state(staging.staging, covered, &plan.record())?;
+        Ok((before, warnings(ownership, staging.warning)))
     }
 }

@@ -28,7 +28,13 @@ impl View {
         }
         // The state just before the next change is always one that this store had.
         let next = self.changes_since(revision).next();
-        revision.max(next.map_or(self.revision(), |change| change.row().mod_revision().prev()))
+        let before_next = next.map_or(self.revision(), |change| change.row().mod_revision().prev());
+        if before_next <= revision {
+            return revision;
+        }
+        // So is the state just before a mark. That is all that shows a base which was restored again before its first write.
+        let mut marked = self.times.since(revision).map(|mark| mark.revision.prev());
+        marked.find(|marked| *marked >= revision).map_or(before_next, |marked| marked.min(before_next))
     }
 
     /// Refuses a read at a revision that is not available; 0 stands for the present one.

@@ -252,6 +252,11 @@ impl History {
         more
     }
 
+    /// Returns this history with the earlier compact revision `revision`. It lacks what was swept since.
+    pub(super) fn uncompacted(&self, revision: Revision) -> Self {
+        Self { compacted: revision, forgotten: self.sum_before(revision), ..self.clone() }
+    }
+
     /// Whether [`History::release_previous`] has something to do.
     pub(super) fn holds_previous(&self) -> bool {
         if self.released == self.compacted {

@@ -1,7 +1,10 @@
 //! What other crates of the workspace need of the state machine. It is not part of the API.
 
-pub use super::access::restored::{is_ahead_of_restored, without_logins};
+pub use super::access::restored::{
+    OldFences, empty_rows, is_ahead_of_restored, with_etcd_remains, without_logins,
+};
 pub use super::codec::{AccessRecord, check_decodable};
+pub use super::follow::abridged::{ABRIDGED_LEVEL, AbridgedRevision};
 pub use super::holdings::{Holding, lease_bytes, leases_of_user, outcomes_of_user, user_of_lease};
 pub use super::limits::{
     HOLDINGS_LEVEL, OUTCOME_BYTES_MAX, OUTCOME_BYTES_MIN, OUTCOMES_BYTES_MAX, USER_OUTCOMES_BYTES_MIN,
@@ -16,6 +19,7 @@ pub use super::values::{
     ValueFault, ValueHome, ValueName, ValuePeers, ValueSource, copy_for_peer, load_rows, scrub_rows,
     whole_records,
 };
+pub use super::watch::compacted::{CompactedHistory, keep_compacted, release_compacted};
 use super::{Answer, Command, MigratedState, Model, Store, Submission, View};
 #[cfg_attr(clippy, expect(deprecated))]
 pub use crate::compat::{released_answer, released_record};

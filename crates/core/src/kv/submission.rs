@@ -130,6 +130,7 @@ impl Store {
         }
         let access = match change {
             AccessChange::Follow(change) => self.follow(at, change, changes)?,
+            AccessChange::FollowAbridged(copy) => self.follow(at, &copy.completed(self), changes)?,
             _ => Some(self.access().changed(change)?),
         };
         if let Some(access) = access.filter(|access| access != self.access()) {

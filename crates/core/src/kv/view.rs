@@ -180,6 +180,11 @@ impl View {
         self.history.iter_from(RowRevision { main: from, sub: 0 })
     }
 
+    /// Returns a view that has only the changes, from the earlier compact revision `from` on. Nothing since may be swept yet.
+    pub(super) fn history_from(&self, from: Revision) -> Self {
+        Self { history: self.history.uncompacted(from), rules: self.rules, ..Self::at(self.revision) }
+    }
+
     /// Counts the changes after a revision, and all that are remembered.
     pub(super) fn history_counts(&self, after: Revision) -> (ChangeCounts, ChangeCounts) {
         (self.history.count_from(after.min(self.revision).next()), self.history.count_from(Revision(0)))

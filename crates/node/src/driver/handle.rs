@@ -320,6 +320,14 @@ impl Handle {
         self.store.on_compaction(Box::new(observe));
     }
 
+    /// Has apply call `take` with the history that an entry has compacted. It must not block.
+    pub(crate) fn on_compacted_history(
+        &self,
+        take: impl Fn(kv::internal::CompactedHistory) + Send + Sync + 'static,
+    ) {
+        crate::replica::internal::on_compacted_history(&self.store, Box::new(take));
+    }
+
     /// The cluster's feature level, as of the latest turn.
     #[must_use]
     pub fn feature_level(&self) -> FeatureLevel {

@@ -46,6 +46,9 @@ impl Service {
         let report = self.following()?.report;
         let (name, detail, code) = if report.phase == FollowStage::Fenced {
             ("CORRUPT", AccessError::Fenced.to_string(), ReasonCode::Fenced)
+        } else if report.phase == FollowStage::Promoted {
+            // An old primary that has returned needs a human, but must not make the new one fail its health checks.
+            return None;
         } else {
             ("FOLLOW", report.problem?, ReasonCode::FollowTrouble)
         };

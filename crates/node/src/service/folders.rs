@@ -47,7 +47,7 @@ impl Service {
         consistency: Consistency,
         deadline: Instant,
     ) -> Result<FolderPage, RequestError> {
-        let view = self.reading(permit, &Keys::prefix(&prefix), consistency, deadline).await?.view();
+        let view = self.reading(permit, &Keys::prefix(&prefix), consistency, false, deadline).await?.view();
         let list = move |is_cancelled: &dyn Fn() -> bool| {
             FolderScan { view: &view, rows_left: SCANNED_ROWS_MAX, is_cancelled }.page(&prefix, from, limit)
         };

@@ -145,17 +145,24 @@ impl Service {
         Ok(())
     }
 
-    /// Completes when this node has been without a leader for longer than an election takes, or cannot keep up with it.
+    /// Completes when this node has been without a leader for longer than an election takes, or cannot keep up with it, or
+    /// when its cluster is no longer the current one.
     pub(crate) async fn leader_lost(&self) -> RequestError {
         let mut checks = 0;
+        let mut stale = None;
         while checks < CHECKS_WITHOUT_LEADER {
             tokio::time::sleep(LEADER_INTERVAL).await;
             if let Err(error) = self.check_led() {
                 return error;
             }
-            checks = if self.has_leader() { 0 } else { checks + 1 };
+            // Behind a fence, the same delay lets a standby drain its watch.
+            stale = self.handle().ok().and_then(|replica| self.check_current(&replica.access()).err());
+            checks = if self.has_leader() && stale.is_none() { 0 } else { checks + 1 };
         }
-        RequestError::new(ErrorCode::NoLeader, "no leader is known at this node")
+        RequestError::new(
+            ErrorCode::NoLeader,
+            stale.map_or("no leader is known at this node".into(), |error| error.detail),
+        )
     }
 
     /// Completes after [`Service::drain`].

@@ -47,8 +47,10 @@ impl Service {
         deadline: Instant,
     ) -> Result<KeyHistory, RequestError> {
         self.validate_key(&key)?;
-        let view =
-            self.reading(permit, &Keys::One(key.clone()), Consistency::Linearizable, deadline).await?.view();
+        let view = self
+            .reading(permit, &Keys::One(key.clone()), Consistency::Linearizable, true, deadline)
+            .await?
+            .view();
         let scan = move |is_cancelled: &dyn Fn() -> bool| page(&view, &key, since, is_cancelled).transpose();
         self.run_long_read(permit.holder(), deadline, scan).await?
     }
@@ -83,14 +85,31 @@ impl Service {
         // Until then, a write could still change the result.
         tokio::time::sleep(time.since(now)).await;
         let view = self.readable(permit, Need::AnyUser, Consistency::Linearizable, deadline).await?.view();
+        let (last, is_current) = (view.revision(), self.check_current(&view));
         let scan = move |_: &dyn Fn() -> bool| {
             Some(
                 revision_at(&view, time, wall_time())
                     .map(|revision| (revision, time_of_revision(&view, revision))),
             )
         };
-        self.run_long_read(permit.holder(), deadline, scan).await?.map_err(unknown_time)
+        let found = self.run_long_read(permit.holder(), deadline, scan).await?.map_err(unknown_time)?;
+        // Behind a fence, another cluster may have had a later revision by then.
+        if found.0 == last { is_current.map(|()| found) } else { Ok(found) }
     }
+}
+
+/// Refuses a read at a revision that is compacted, or that a restore has skipped.
+pub(super) fn check_retained(view: &View, at: Revision) -> Result<(), RequestError> {
+    view.check_available(at).map_err(|_| compacted(view.first_available(at)))
+}
+
+/// Returns the error for a revision that is gone. `next` is the first later one that is not.
+pub(super) fn compacted(next: Revision) -> RequestError {
+    let error = RevisionError::Compacted;
+    RequestError::new(
+        ErrorCode::Compacted,
+        format!("{error}: the history begins at revision {next}; an archive may have earlier states"),
+    )
 }
 
 fn unknown_time(error: TimeError) -> RequestError {
@@ -127,7 +146,7 @@ fn page(
         page.oldest = view.get_at(key, floor)?.filter(|row| row.mod_revision() < floor).cloned();
     }
     let (mut bytes, from) = (0, since.map_or(floor, |since| Revision(since.0.saturating_add(1))));
-    for (scanned, change) in view.changes(from)?.enumerate() {
+    for (scanned, change) in view.changes(from).map_err(|_| compacted(floor))?.enumerate() {
         if scanned % BATCH_CHANGES == 0 && is_cancelled() {
             return Ok(None);
         }

@@ -7,6 +7,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 use super::audit::{AuditLevel, AuditLine, Subject};
 use super::explain::{missing_for, quotas_of};
 use super::health::LOADING;
+use super::history::check_retained;
 use super::leases::check_ttl;
 use super::long_reads;
 use super::permit::Permit;
@@ -193,6 +194,11 @@ impl Service {
         let _held = self.hold_txn(permit, txn)?;
         let view =
             self.readable(permit, Need::Txn(txn), consistency, deadline).await.map(|store| store.view());
+        // As in etcd, one without operations counts as stale. But it is how clients ask whether they still hold a lock.
+        let accepts_stale =
+            consistency == Consistency::Stale && !(txn.success.is_empty() && txn.failure.is_empty());
+        let view = view
+            .and_then(|view| if accepts_stale { Ok(view) } else { self.check_current(&view).map(|()| view) });
         self.note(
             permit,
             AuditLevel::All,
@@ -278,14 +284,20 @@ impl Service {
     }
 
     /// The state from which `permit` may read `keys`. The guard makes apply wait.
+    ///
+    /// If the read `is_timeless`, as one of an earlier revision is, a fenced cluster serves it too.
     pub(super) async fn reading(
         &self,
         permit: &Permit,
         keys: &Keys,
         consistency: Consistency,
+        is_timeless: bool,
         deadline: Instant,
     ) -> Result<StoreGuard<'_>, RequestError> {
-        let store = self.readable(permit, Need::Keys(Right::Read, keys), consistency, deadline).await;
+        let mut store = self.readable(permit, Need::Keys(Right::Read, keys), consistency, deadline).await;
+        if consistency == Consistency::Linearizable && !is_timeless {
+            store = store.and_then(|store| self.check_current(&store).map(|()| store));
+        }
         self.metrics.mvcc_range_total.inc_by(store.is_ok().into());
         self.note(
             permit,
@@ -308,9 +320,14 @@ impl Service {
         self.validate_key(&key)?;
         let keys = Keys::One(key);
         // The guard makes apply wait, so nothing happens under it but sharing the row.
-        let (store, key) = (self.reading(permit, &keys, consistency, deadline).await?, keys.first());
+        let is_timeless = at.is_some_and(|at| at != Revision(0));
+        let (store, key) =
+            (self.reading(permit, &keys, consistency, is_timeless, deadline).await?, keys.first());
         let found = match at {
-            Some(at) => store.check_available(at).and_then(|()| store.get_at(key, at))?,
+            Some(at) => {
+                check_retained(&store, at)?;
+                store.get_at(key, at)?
+            }
             None => store.get(key),
         };
         Ok((found.cloned(), store.revision()))
@@ -325,14 +342,15 @@ impl Service {
         deadline: Instant,
     ) -> Result<(RangeResult, Revision), RequestError> {
         let view = {
-            let store = self.reading(permit, &request.keys, consistency, deadline).await?;
+            let store =
+                self.reading(permit, &request.keys, consistency, self.is_timeless(request), deadline).await?;
             if matches!(request.keys, Keys::One(_)) && request.at == Revision(0) {
                 return Ok((store.range(request)?, store.revision()));
             }
             // Apply does not wait for the reader of a view, but it must copy what it changes meanwhile.
             store.view()
         };
-        view.check_available(request.at)?;
+        check_retained(&view, request.at)?;
         let revision = view.revision();
         if view.is_brief_range(request) && request.sort.is_none_or(|sort| sort.by != SortBy::Value) {
             return Ok((view.range(request)?, revision));

@@ -87,7 +87,11 @@ impl Service {
         if let Err(error) = self.await_audit_room(permit, deadline).await {
             return vec![Err(error); leases.len()];
         }
-        let unexpired = self.check_unexpired(permit, deadline).await;
+        // A holder that has stayed behind a fence must learn that it has lost its locks.
+        let unexpired = self
+            .check_unexpired(permit, deadline)
+            .await
+            .and_then(|()| self.check_current(&self.handle()?.access()));
         let mut results: Vec<_> =
             leases.iter().map(|lease| unexpired.clone().and(check_id(*lease)).map(|()| 0)).collect();
         let lines: Vec<_> =
@@ -123,6 +127,7 @@ impl Service {
             for (lease, result) in leases.iter().zip(&mut results).filter(|(_, result)| result.is_ok()) {
                 *result = store.as_ref().map_err(Clone::clone).and_then(|store| {
                     self.judge(store, permit, need(*lease))?;
+                    self.check_current(store)?;
                     store.lease(*lease).map(|lease| lease.record().ttl_seconds).ok_or_else(no_lease)
                 });
             }
@@ -167,6 +172,9 @@ impl Service {
             checked.as_ref().map(|()| Some(view.revision())),
         );
         checked?;
+        if self.follower().is_some() && view.access().follow().fences.is_empty() {
+            self.check_current(&view)?;
+        }
         if let Some(follower) = self.follower()
             && let Some(mut found) = Box::pin(follower.leases(&view, Some(lease), deadline)).await?
         {
@@ -176,6 +184,9 @@ impl Service {
         }
         let view = self.after_promotion(view, permit, need, deadline).await?;
         let remaining = self.running()?.leases.timer().remaining(lease, &view);
+        // Behind a fence, the standby still needs the granted TTL.
+        let remaining =
+            remaining.map(|left| if self.check_current(&view).is_ok() { left } else { Duration::ZERO });
         Ok(view.lease(lease).cloned().zip(remaining))
     }
 

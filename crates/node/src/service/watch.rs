@@ -2,21 +2,24 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
-use tokio::sync::{Notify, watch};
+use tokio::sync::{Notify, mpsc, watch};
+use tokio::task::spawn_blocking;
 use tokio::time::{Instant, timeout};
 
 use super::audit::{AuditLevel, Subject};
+use super::history::compacted;
 use super::permit::Permit;
 use super::{RequestError, Service};
 use crate::driver::Handle;
 use crate::kv::access::Need;
-use crate::kv::{Delivery, Keys, RevisionError, Store, WatchHub, WatcherId};
+use crate::kv::internal::{CompactedHistory, keep_compacted, release_compacted};
+use crate::kv::{Delivery, Keys, Store, WatchHub, WatcherId};
 use crate::ledger::{Budget, Resource, Share};
 use crate::metrics::{IntGauge, Metered, Metrics, MutexMeter};
-use crate::types::{LogIndex, Revision};
+use crate::types::{self, LogIndex, Revision};
 
 /// About as much is delivered at one time, in bytes of keys and values.
 const DELIVERY_BYTES: usize = 128 << 10;
@@ -28,6 +31,9 @@ const WATCHER_BYTES: usize = 256;
 /// Between two checks whether a replica without watchers has stopped.
 const IDLE_INTERVAL: Duration = Duration::from_millis(100);
 
+/// Between two checks whether compacted history is still needed.
+const RELEASE_INTERVAL: Duration = Duration::from_millis(250);
+
 /// The watchers of a running replica.
 pub(super) struct Watchers {
     state: Mutex<State>,
@@ -35,6 +41,9 @@ pub(super) struct Watchers {
     count: IntGauge,
     first_added: Notify,
     memory: Budget,
+    /// What apply has compacted, on its way to the hub. Apply must not wait for the hub's lock, whose holder may wait for apply.
+    compacted: Arc<Mutex<Vec<CompactedHistory>>>,
+    started: Instant,
 }
 
 struct State {
@@ -137,8 +146,25 @@ impl Watchers {
         let (meter, count) = (MutexMeter::new(metrics, "watch_hub"), metrics.kv_watchers.clone());
         let hub = WatchHub::new(&Store::at(replica.summary().revision));
         let state = State { hub, streams: BTreeMap::new(), access_index: LogIndex(0) };
-        let watchers =
-            Arc::new(Self { state: Mutex::new(state), meter, count, first_added: Notify::new(), memory });
+        let watchers = Arc::new(Self {
+            state: Mutex::new(state),
+            meter,
+            count,
+            first_added: Notify::new(),
+            memory,
+            compacted: Arc::default(),
+            started: Instant::now(),
+        });
+        let (announce, announced) = mpsc::channel(1);
+        let inbox = Arc::downgrade(&watchers.compacted);
+        replica.on_compacted_history(move |history| {
+            if let Some(inbox) = inbox.upgrade() {
+                inbox.lock().unwrap_or_else(PoisonError::into_inner).push(history);
+                // If it is full, the task wakes anyway.
+                let _ = announce.try_send(());
+            }
+        });
+        tokio::spawn(Self::release_history(Arc::downgrade(&watchers), announced));
         let (following, replica, mut revision) = (Arc::clone(&watchers), replica.clone(), replica.revision());
         tokio::spawn(async move {
             loop {
@@ -155,11 +181,43 @@ impl Watchers {
         watchers
     }
 
+    /// Frees compacted history as soon as the hub can do without it.
+    async fn release_history(watchers: Weak<Self>, mut announced: mpsc::Receiver<()>) {
+        let mut is_kept = false;
+        loop {
+            if is_kept {
+                tokio::time::sleep(RELEASE_INTERVAL).await;
+            } else if announced.recv().await.is_none() {
+                return;
+            }
+            let Some(watchers) = watchers.upgrade() else { return };
+            let mut state = watchers.state();
+            let now = watchers.collect_compacted(&mut state.hub);
+            let released;
+            (released, is_kept) = release_compacted(&mut state.hub, now);
+            drop(state);
+            if !released.is_empty() {
+                spawn_blocking(move || drop(released));
+            }
+        }
+    }
+
+    /// Gives the hub what apply has compacted so far, and returns the hub's time.
+    fn collect_compacted(&self, hub: &mut WatchHub) -> types::Instant {
+        let now = types::Instant(0).after(self.started.elapsed());
+        for history in self.compacted.lock().unwrap_or_else(PoisonError::into_inner).drain(..) {
+            keep_compacted(hub, history, now);
+        }
+        now
+    }
+
     /// What a watcher of `stream` has to deliver next. `None` while a snapshot loads.
     fn take(&self, id: WatcherId, stream: &WatchStream) -> Option<Result<Delivery, RequestError>> {
         let mut state = self.state();
         // The hub is locked already: nothing that this view lacks can be published to it.
         let view = stream.replica.store()?.view();
+        // After the view was taken, so that no compaction of it is missing.
+        self.collect_compacted(&mut state.hub);
         let checked =
             stream.permit.judge(&view, stream.is_auth_required, |who| state.hub.authorize(id, &view, who));
         Some(checked.and_then(|()| Ok(state.hub.take(id, &view, DELIVERY_BYTES)?)))
@@ -222,7 +280,7 @@ impl WatchStream {
     ) -> Result<WatcherId, RequestError> {
         let from = from.unwrap_or_else(|| self.revision().next());
         if self.first_available(from) > from {
-            return Err(RevisionError::Compacted.into());
+            return Err(compacted(self.first_available(from)));
         }
         let bytes = WATCHER_BYTES + keys.size_bytes();
         self.memory.merge(self.watchers.memory.try_acquire(self.permit.holder(), bytes)?);

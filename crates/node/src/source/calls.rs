@@ -19,6 +19,15 @@ use crate::types::{ClusterId, LeaseId, Revision};
 
 const HASH_TIMEOUT: Duration = Duration::from_mins(10);
 
+/// What serves a connection, as far as that matters to a follower.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum SourceKind {
+    Kuberaft,
+    Etcd,
+    /// A cluster with a member of that version. Each alarm replaces the checks of earlier alarms, and those of permissions.
+    Etcd35,
+}
+
 /// etcd uses -1 for "none".
 pub(super) fn unsigned(number: i64) -> u64 {
     u64::try_from(number).unwrap_or(0)
@@ -35,6 +44,33 @@ impl SourceConnection {
         let found: pb::LeaseTimeToLiveResponse =
             self.call("/etcdserverpb.Lease/LeaseTimeToLive", request, QUICK).await?;
         Ok((found.granted_ttl > 0).then(|| (unsigned(found.granted_ttl), unsigned(found.ttl))))
+    }
+
+    pub(crate) async fn kind(&self) -> Result<SourceKind, FollowError> {
+        let ask = || async {
+            if self.access().await?.is_some() {
+                return Ok(SourceKind::Kuberaft);
+            }
+            let status: pb::StatusResponse =
+                self.call("/etcdserverpb.Maintenance/Status", (), PATIENT).await?;
+            // The storage keeps the older version until all members are upgraded.
+            let is_3_5 =
+                [status.version, status.storage_version].iter().any(|version| version.starts_with("3.5."));
+            Ok(if is_3_5 { SourceKind::Etcd35 } else { SourceKind::Etcd })
+        };
+        self.kind.get_or_try_init(ask).await.copied()
+    }
+
+    /// Returns whether a fence refuses the deletion of an empty range. A put could raise the alarm `NOSPACE` instead.
+    pub(crate) async fn refuses_writes(&self) -> Result<bool, FollowError> {
+        let nothing =
+            pb::DeleteRangeRequest { key: "\0\x01".into(), range_end: "\0\0".into(), prev_kv: false };
+        match self.call::<_, pb::DeleteRangeResponse>("/etcdserverpb.KV/DeleteRange", nothing, PATIENT).await
+        {
+            Ok(_) => Ok(false),
+            Err(FollowError::Fenced) => Ok(true),
+            Err(error) => Err(error),
+        }
     }
 
     /// Returns `None` for an etcd.
@@ -97,6 +133,7 @@ impl FollowSource for SourceConnection {
     }
 
     async fn hash(&self) -> Result<SourceHash, FollowError> {
+        let _hashing = self.hashing.lock().await;
         // For a named revision, etcd may return the hash from before a compaction.
         let found: pb::HashKvResponse = self
             .call("/etcdserverpb.Maintenance/HashKV", pb::HashKvRequest { revision: 0 }, HASH_TIMEOUT)

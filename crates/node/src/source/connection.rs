@@ -18,8 +18,8 @@ use tonic::transport::Channel;
 use tonic::{Code, Extensions, Request, Status};
 use tonic_prost::ProstCodec;
 
-use super::SourceClient;
 use super::snapshot::SnapshotPlace;
+use super::{SourceClient, SourceKind, SourceTrouble};
 use crate::channel::{self, Dial};
 use crate::client::Endpoint;
 use crate::etcd::etcdserverpb as pb;
@@ -41,8 +41,12 @@ const STREAM_WINDOW: u32 = 16 << 20;
 pub struct SourceConnection {
     pub(super) channel: Channel,
     pub(super) cluster_id: ClusterId,
-    credentials: MetadataMap,
+    pub(super) credentials: MetadataMap,
     has_failed: Arc<AtomicBool>,
+    /// Locked while the member computes a hash for this follower.
+    pub(super) hashing: Arc<Mutex<()>>,
+    pub(super) kind: Arc<tokio::sync::OnceCell<SourceKind>>,
+    pub(super) trouble: Arc<SourceTrouble>,
     pub(super) continuity: Arc<tokio::sync::OnceCell<()>>,
     /// The last read of the revision, and when it began.
     pub(super) last_read: Arc<Mutex<Option<(Instant, Revision)>>>,
@@ -93,12 +97,15 @@ impl SourceConnection {
             cluster_id: ClusterId(0),
             credentials: MetadataMap::new(),
             has_failed: Arc::default(),
+            hashing: Arc::default(),
+            kind: Arc::default(),
+            trouble: Arc::clone(&client.trouble),
             continuity: Arc::default(),
             last_read: Arc::default(),
             snapshots: Arc::clone(&client.snapshots),
         };
-        let refused = |status: Status| match (status.message(), status.source()) {
-            ("etcdserver: user name is empty", _) => {
+        let explain = |status: Status| match (status.message(), status.source()) {
+            _ if requires_login(&status) => {
                 "it requires authentication: pass --follow-user and --follow-password-file".into()
             }
             (_, Some(_)) if !endpoint.is_tls => {
@@ -108,6 +115,15 @@ impl SourceConnection {
                 format!("{}; it may require --tls-cert and --tls-key", describe(&status))
             }
             _ => describe(&status),
+        };
+        let refused = |status: Status| {
+            let is_denied =
+                status.code() == Code::PermissionDenied || status.message().contains("authentication failed");
+            client
+                .trouble
+                .refusals
+                .fetch_add((is_denied || requires_login(&status)).into(), Ordering::Relaxed);
+            explain(status)
         };
         if let Some((name, file)) = &settings.user {
             let login = pb::AuthenticateRequest {
@@ -183,7 +199,10 @@ impl SourceConnection {
     /// Classifies an error, and retires the connection if another one may do better. Calls that are under way go on.
     pub(super) fn failure(&self, status: &Status) -> FollowError {
         let error = classify(status);
-        if matches!(error, FollowError::Lost(_) | FollowError::Unreachable(_)) {
+        self.trouble.refusals.fetch_add(requires_login(status).into(), Ordering::Relaxed);
+        // etcd applies nothing while it hashes. To leave it for that would only lead to another hash.
+        let is_busy = status.code() == Code::DeadlineExceeded && self.hashing.try_lock().is_err();
+        if matches!(error, FollowError::Lost(_) | FollowError::Unreachable(_)) && !is_busy {
             self.has_failed.store(true, Ordering::Relaxed);
         }
         error
@@ -197,6 +216,10 @@ pub(super) async fn within<T>(
     timeout(time, call)
         .await
         .unwrap_or_else(|_| Err(Status::deadline_exceeded(format!("no response within {time:?}"))))
+}
+
+fn requires_login(status: &Status) -> bool {
+    status.message() == "etcdserver: user name is empty"
 }
 
 fn causes(status: &Status) -> impl Iterator<Item = &(dyn Error + 'static)> {

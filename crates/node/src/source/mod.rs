@@ -4,20 +4,24 @@
 mod calls;
 mod connection;
 mod continuity;
+mod responses;
 mod snapshot;
 mod watch;
 mod writes;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
 use kuberaft_backup::follow::FollowError;
 use kuberaft_backup::follow::ports::FollowSource;
+use kuberaft_types::internal::Backoff;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
+pub(crate) use self::calls::SourceKind;
 pub use self::connection::SourceConnection;
 pub use self::snapshot::DownloadedSnapshot;
 use self::snapshot::SnapshotPlace;
@@ -27,6 +31,11 @@ use crate::types::{ClusterId, Password};
 
 /// The one call that a kuberaft source has beyond etcd's. It takes an empty message, and returns [`AccessResponse`].
 pub(crate) const ACCESS_CALL: &str = "/kuberaft.Standby/Access";
+
+/// Between attempts to connect. Clients may be waiting for the end of an outage.
+const UNREACHABLE: Backoff = Backoff::between(Duration::from_millis(25), Duration::from_secs(1));
+/// The same after an attempt that only an administrator can help. Each costs the source a check of the password.
+const REFUSED: Backoff = Backoff::between(Duration::from_millis(500), Duration::from_secs(30));
 
 #[derive(prost::Message)]
 pub(crate) struct AccessResponse {
@@ -56,12 +65,24 @@ pub struct SourceClient {
     pub(crate) settings: SourceSettings,
     read_password: ReadPassword,
     snapshots: Arc<SnapshotPlace>,
+    trouble: Arc<SourceTrouble>,
     dialled: Mutex<Dialled>,
+}
+
+/// What one connection has met, and the others must know.
+#[derive(Default)]
+struct SourceTrouble {
+    /// How often the source has refused this follower's credentials, or the lack of them.
+    refusals: AtomicU64,
+    /// etcd could not send the next response of the watch in one piece.
+    needs_fragments: AtomicBool,
 }
 
 #[derive(Default)]
 struct Dialled {
     next_endpoint: usize,
+    /// After failed attempts: whether the last one was refused, the next pauses, and the end of the present one.
+    backoff: Option<(bool, Backoff, Instant)>,
     last: Option<(Instant, Result<SourceConnection, FollowError>)>,
 }
 
@@ -73,6 +94,7 @@ impl SourceClient {
             settings,
             read_password,
             snapshots: Arc::new(SnapshotPlace::new(directory)),
+            trouble: Arc::default(),
             dialled: Mutex::default(),
         }
     }
@@ -82,15 +104,17 @@ impl SourceClient {
         let asked = Instant::now();
         let is_expected = |found: &SourceConnection| expected.is_none_or(|id| id == found.cluster_id());
         let mut dialled = self.dialled.lock().await;
+        let is_pausing = dialled.backoff.as_ref().is_some_and(|(_, _, until)| Instant::now() < *until);
         match &dialled.last {
             Some((_, Ok(connection))) if connection.is_usable() && is_expected(connection) => {
                 return Ok(connection.clone());
             }
             // All who have waited for one attempt share its failure.
-            Some((ended, Err(error))) if *ended >= asked => return Err(error.clone()),
+            Some((ended, Err(error))) if *ended >= asked || is_pausing => return Err(error.clone()),
             _ => {}
         }
         let endpoints = &self.settings.endpoints;
+        let refusals = self.trouble.refusals.load(Ordering::Relaxed);
         let mut result = Err(FollowError::Unreachable("there is no endpoint".into()));
         for _ in endpoints {
             let endpoint = &endpoints[dialled.next_endpoint];
@@ -106,6 +130,15 @@ impl SourceClient {
                 (Err(_), _) if matches!(result, Err(FollowError::WrongSource(..))) => {}
                 (Err(why), _) => result = Err(FollowError::Unreachable(format!("{endpoint}: {why}"))),
             }
+        }
+        let is_refused = self.trouble.refusals.load(Ordering::Relaxed) > refusals
+            || matches!(result, Err(FollowError::WrongSource(..)));
+        let earlier = dialled.backoff.take().filter(|(was_refused, ..)| *was_refused == is_refused);
+        if result.is_err() {
+            let mut backoff =
+                earlier.map_or(if is_refused { REFUSED } else { UNREACHABLE }, |(_, backoff, _)| backoff);
+            let until = Instant::now() + backoff.pause();
+            dialled.backoff = Some((is_refused, backoff, until));
         }
         dialled.last = Some((Instant::now(), result.clone()));
         result

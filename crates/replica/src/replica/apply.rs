@@ -10,6 +10,7 @@ use super::shared_store::StoreWriter;
 use super::snapshot::{Cut, PendingLoads};
 use super::turn::Completion;
 use super::{BatchChanges, SharedStore, StoreGuard};
+use crate::kv::access::AccessChange;
 use crate::kv::internal::{
     ClockReading, StateMachine, StateRecord, SubmitResult, ValueError, holds_previous, mark_time,
     release_previous, stored_bytes, time_of,
@@ -289,6 +290,7 @@ impl Apply {
             Work::Command(Command {
                 action: Action::Txn(txn) | Action::TxnWithLease { txn, .. }, ..
             }) => store.reads_stubs(txn),
+            Work::Access(AccessChange::FollowAbridged(_)) => true,
             _ => false,
         };
 
@@ -308,6 +310,7 @@ impl Apply {
         let answer = answer.inspect_err(|_| changes.truncate(before))?;
         if store.compact_revision() > compacted {
             self.retention.note_compaction(store.compact_revision(), was_asked);
+            self.store.offer_history(store, compacted);
         }
         if let Some((observe, before)) = observed
             && before.compact_revision() < store.compact_revision()

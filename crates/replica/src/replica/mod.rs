@@ -47,6 +47,7 @@ pub mod internal {
     pub use super::retention::{HistoryCut, TwoQuotas};
     pub use super::room::{RoomGauge, RoomReading, frees_space, quota_of_volume, volume_bytes};
     pub use super::routing::heed;
+    pub use super::shared_store::on_compacted_history;
     pub use super::snapshot::incoming::NoStaging;
     pub use super::snapshot::receiving::set_replaced_bytes;
     pub use super::start::{ReplicaParts, StartSettings, recover_on_disk, start_replica};

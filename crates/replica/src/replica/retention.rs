@@ -13,6 +13,9 @@ const PROPOSAL_MICROS: u64 = 1_000_000;
 /// History is forgotten in steps: of what is kept, one part in so many at a time.
 const STEPS: u64 = 10;
 
+/// The default of [`RetentionSettings::bytes`]. It protects the memory, so it ends where the memory quota begins.
+const DEFAULT_BYTES: u64 = 64 << 20;
+
 /// Less history than this would not help a disk that is low.
 const LOW_DISK_HISTORY_BYTES: u64 = 1 << 20;
 
@@ -49,7 +52,8 @@ pub struct RetentionSettings {
     pub micros: u64,
     /// How many revisions are kept, and up to a tenth more; `u64::MAX`: any number.
     pub revisions: u64,
-    /// Bytes of history that are kept at least. More is kept only up to a third of the rest.
+    /// Bytes of history that are kept at least. More is kept only up to a third of the rest. The default sets no bound on a store
+    /// that has a memory quota.
     pub bytes: u64,
     /// See [`QuotaRecord::bytes`](crate::kv::QuotaRecord::bytes). `None`: the cluster's quota stays as it is.
     pub quota_bytes: Option<u64>,
@@ -57,7 +61,7 @@ pub struct RetentionSettings {
 
 impl Default for RetentionSettings {
     fn default() -> Self {
-        Self { micros: 10 * 60 * 1_000_000, revisions: u64::MAX, bytes: 64 << 20, quota_bytes: None }
+        Self { micros: 10 * 60 * 1_000_000, revisions: u64::MAX, bytes: DEFAULT_BYTES, quota_bytes: None }
     }
 }
 
@@ -182,7 +186,8 @@ impl Retention {
         let middle =
             Revision(compacted.0.midpoint(state.revision().0)).max(compacted.next()).min(state.revision());
         let rest_bytes = state.size_bytes() - state.history_bytes();
-        let is_large = state.history_bytes() > bytes.max(rest_bytes / 3);
+        let is_bounded = bytes != DEFAULT_BYTES || state.memory_quota().is_none();
+        let is_large = is_bounded && state.history_bytes() > bytes.max(rest_bytes / 3);
         let early = self.for_low_disk(now, state).map(|revision| (revision, HistoryCut::Disk));
         let early = early.or(is_large.then_some((middle, HistoryCut::Size)));
         let early = early.filter(|(revision, _)| Some(*revision) > expired.max(Some(compacted)));
@@ -210,8 +215,8 @@ mod tests {
     use bytes::Bytes;
 
     use super::*;
-    use crate::kv::internal::StateMachine;
-    use crate::kv::{Condition, Store, Txn};
+    use crate::kv::internal::{StateMachine, StateRecord};
+    use crate::kv::{Condition, QuotaRecord, Store, Txn};
     use crate::types::LogIndex;
 
     /// Writes at that many seconds, and returns what is due then, which is applied.
@@ -242,6 +247,17 @@ mod tests {
             (0..150).filter_map(|seconds| write(&mut store, &mut retention, seconds, 1 << 20)).collect();
         assert_eq!(due.first(), Some(&33));
         assert!(due.len() > 1 && store.view().history_bytes() <= 66 << 20, "{due:?}");
+    }
+
+    #[test]
+    fn a_store_with_a_memory_quota_keeps_its_history_while_the_quotas_have_room() {
+        let (mut store, mut retention) = (Store::default(), Retention::default());
+        store.load(StateRecord::MemoryQuota(QuotaRecord {
+            index: LogIndex(0),
+            bytes: 1 << 30,
+            is_exceeded: false,
+        }));
+        assert_eq!((0..80).find_map(|seconds| write(&mut store, &mut retention, seconds, 1 << 20)), None);
     }
 
     #[test]

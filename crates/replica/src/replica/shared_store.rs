@@ -9,13 +9,16 @@
 use std::ops::{Deref, DerefMut};
 use std::sync::{Arc, OnceLock, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
-use crate::kv::internal::StateMachine;
+use crate::kv::internal::{CompactedHistory, StateMachine};
 use crate::kv::{QuotaRecord, Store, View};
 use crate::storage::{CheckpointStore, StorageError};
 use crate::types::Revision;
 
 /// Receives the state before a compaction, and the revision of that compaction.
 pub(super) type OnCompaction = Box<dyn Fn(View, Revision) + Send + Sync>;
+
+/// Receives the history that an entry has compacted, before any reader sees the state without it.
+type OnCompactedHistory = Box<dyn Fn(CompactedHistory) + Send + Sync>;
 
 /// The applied state. Clones share it.
 #[derive(Clone)]
@@ -24,6 +27,7 @@ pub struct SharedStore {
     /// See [`SharedStore::access`].
     access: Arc<RwLock<Arc<View>>>,
     on_compaction: Arc<OnceLock<OnCompaction>>,
+    on_compacted_history: Arc<OnceLock<OnCompactedHistory>>,
 }
 
 impl Default for SharedStore {
@@ -109,6 +113,7 @@ impl SharedStore {
             slot: Arc::new(RwLock::new(StoreSlot { store, unloaded: None })),
             access,
             on_compaction: Arc::default(),
+            on_compacted_history: Arc::default(),
         }
     }
 
@@ -120,6 +125,13 @@ impl SharedStore {
 
     pub(super) fn compaction_observer(&self) -> Option<&OnCompaction> {
         self.on_compaction.get()
+    }
+
+    /// Hands over the history of `state` from its earlier compact revision `before` on, if anybody wants it.
+    pub(super) fn offer_history(&self, state: &View, before: Revision) {
+        if let Some(take) = self.on_compacted_history.get() {
+            take(CompactedHistory::of(state, before));
+        }
     }
 
     /// [`View::access_only`] of the state. Every request asks for it, so it does not wait for apply or for a snapshot.
@@ -209,6 +221,11 @@ impl StoreSummary {
             quota: state.quota(),
         }
     }
+}
+
+/// Has apply call `take` whenever an entry compacts, for whatever reason. It must not block. Only the first call counts.
+pub fn on_compacted_history(store: &SharedStore, take: OnCompactedHistory) {
+    let _ = store.on_compacted_history.set(take);
 }
 
 /// A store for the records of the newest checkpoint.

@@ -135,6 +135,7 @@ impl SettingsBuilder {
         limits::check_clients(&node.clients)?;
         self.tls.complete(&mut node.tls)?;
         node.source = self.source.complete(&node)?;
+        node.is_verify_interval_set = self.source.verify_interval.is_some();
         node.worker_threads = self
             .worker_threads
             .map_or_else(|| settings::worker_threads(settings::cores(), self.cpus), usize::from);

@@ -31,7 +31,18 @@ pub(super) struct GivenEndpoint {
     is_tls: Option<bool>,
 }
 
-pub(super) fn endpoints(text: &str) -> Result<Vec<GivenEndpoint>, AddressError> {
+#[derive(Debug, thiserror::Error)]
+pub(super) enum EndpointError {
+    #[error(transparent)]
+    Address(#[from] AddressError),
+    #[error("a URL cannot hold a user or a password: pass --follow-user and --follow-password-file")]
+    Credentials,
+}
+
+pub(super) fn endpoints(text: &str) -> Result<Vec<GivenEndpoint>, EndpointError> {
+    if text.contains('@') {
+        return Err(EndpointError::Credentials);
+    }
     let endpoint = |text: &str| {
         let (is_tls, rest) = match text.split_once("://") {
             Some(("http", rest)) => (Some(false), rest),

@@ -107,6 +107,8 @@ pub struct NodeSettings {
     pub value_memory_bytes: Option<usize>,
     /// `--follow`.
     pub source: Option<kuberaft_node::source::SourceSettings>,
+    /// The source's `verify_interval` is not the default.
+    pub is_verify_interval_set: bool,
     /// By how much busy clients may raise the latency of other clients' writes, in percent.
     pub fairness_slack_percent: u16,
     /// For how long an upgrade can be rolled back; `None`: until an administrator finalizes it.
@@ -179,6 +181,7 @@ impl Default for NodeSettings {
             memory_quota_bytes: None,
             value_memory_bytes: None,
             source: None,
+            is_verify_interval_set: false,
             finalize_after: Some(Duration::from_hours(24)),
             repairs: true,
             fairness_slack_percent: LaneLimits::default().slack_percent,

@@ -254,10 +254,9 @@ settings! {
     AutoCompactionMode("auto-compaction-mode") =>
         choice("MODE", |s, v| s.history.mode = v).default("periodic").under(STORAGE),
 
-    /// How much history to keep for watches and reads at earlier revisions; 0 keeps as much as fits [default: 10m,
-    /// but no more than 64MiB or a third of the keys' size, whichever is larger]
+    /// How much history to keep for watches and reads at earlier revisions; 0 keeps as much as fits [default: 10m]
     ///
-    /// Only the quota cuts short a retention that is set.
+    /// A full quota cuts it short. Unless this is set, so does a full disk.
     AutoCompactionRetention("auto-compaction-retention") =>
         text("DURATION|COUNT", |s, v| s.history.retention = Some(v)).under(STORAGE),
 
@@ -420,7 +419,8 @@ settings! {
     FollowSecretFile("follow-secret-file") =>
         path("FILE", |s, v| s.source.tls.administrator = Some(v)).under(FOLLOWING).long_help_only(),
 
-    /// Time between comparisons of the hashes; each makes one member of the source read all its data [default: 5m]
+    /// Time between comparisons of the hashes; each makes one member of the source read all its data [default: 5m for
+    /// each 64MiB of data, and at least 5m]
     FollowVerifyInterval("follow-verify-interval") =>
         duration(|s, v| s.source.verify_interval = Some(v)).under(FOLLOWING).long_help_only(),
 

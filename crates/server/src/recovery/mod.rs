@@ -314,9 +314,8 @@ impl Recovery {
             plan,
             remake,
         };
-        let ownership = Ownership::of(&root);
-        let before = succession.install(&root, &lock, survivor)?;
-        Ok(RecoveryOutcome { before, warning: ownership.and_then(|owner| owner.restore()) })
+        let (before, warning) = succession.install(&root, &lock, survivor)?;
+        Ok(RecoveryOutcome { before, warning })
     }
 }
 

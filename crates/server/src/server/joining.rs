@@ -383,7 +383,12 @@ impl Joining {
         };
         launch_on_disk(recovered, host, &limits, &|handle, inbox| {
             if let Some(seeder) = &self.seeder {
-                set_source(&self.listening.service, handle.clone(), Arc::clone(&seeder.source));
+                set_source(
+                    &self.listening.service,
+                    handle.clone(),
+                    Arc::clone(&seeder.source),
+                    config.is_verify_interval_set,
+                );
             }
             self.connect(cluster_id, handle, inbox)
         })

@@ -82,6 +82,9 @@ pub struct FollowReport {
     pub problem: Option<String>,
     /// Why the last promotion was given up.
     pub abort_reason: Option<String>,
+    /// What to know before a promotion, such as a limit that the source's keys exceed.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
 }
 
 /// What an administrator asks. Each may be repeated.

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use super::{Access, AccessError, Permission, ROOT, Role, SignerKey, TenantQuota, User};
 use crate::kv::Keys;
 use crate::kv::follow::FollowChange;
+use crate::kv::follow::abridged::AbridgedRevision;
 
 /// Keys for signing tokens that are trusted at a time. A member registers one at the first login after each start.
 const SIGNERS_MAX: usize = 32;
@@ -55,6 +56,9 @@ pub enum AccessChange {
     /// Follow, promote or fence. Only a store can apply it.
     #[doc(hidden)]
     Follow(Box<FollowChange>),
+    /// Copy a revision of the source that is too large otherwise.
+    #[doc(hidden)]
+    FollowAbridged(Box<AbridgedRevision>),
 }
 
 /// Users, roles and quotas that are managed as one document. They replace others of the same names.
@@ -153,14 +157,7 @@ impl Access {
                 self.delete_role(name);
             }
             AccessChange::GrantPermission(name, permission) => self.grant(name, permission)?,
-            AccessChange::RevokePermission(name, keys) => {
-                let mut permissions = self.permissions_of(name)?;
-                let revoked = permissions.extract_if(.., |given| given.keys == *keys).count();
-                if revoked == 0 {
-                    return Err(AccessError::PermissionNotGranted);
-                }
-                self.set_role(name, permissions);
-            }
+            AccessChange::RevokePermission(name, keys) => self.revoke(name, keys)?,
             AccessChange::SetQuota(name, _) | AccessChange::DeleteQuota(name)
                 if self.is_quota_declared(name) =>
             {
@@ -178,7 +175,9 @@ impl Access {
                 self.trust(key);
                 return Ok(false);
             }
-            AccessChange::SetMemoryQuota(_) | AccessChange::Follow(_) => return Ok(false),
+            AccessChange::SetMemoryQuota(_) | AccessChange::Follow(_) | AccessChange::FollowAbridged(_) => {
+                return Ok(false);
+            }
             AccessChange::RaiseAlarm(member) => return Ok(self.set_alarm(*member, true)),
             AccessChange::ClearAlarm(member) => return Ok(self.set_alarm(*member, false)),
         }
@@ -261,6 +260,16 @@ impl Access {
             same.for_each(|given| given.rights = permission.rights);
         } else {
             permissions.push(permission.clone());
+        }
+        self.set_role(name, permissions);
+        Ok(())
+    }
+
+    fn revoke(&mut self, name: &str, keys: &Keys) -> Result<(), AccessError> {
+        let mut permissions = self.permissions_of(name)?;
+        let revoked = permissions.extract_if(.., |given| given.keys == *keys).count();
+        if revoked == 0 {
+            return Err(AccessError::PermissionNotGranted);
         }
         self.set_role(name, permissions);
         Ok(())
@@ -363,6 +372,7 @@ impl fmt::Display for AccessChange {
                 is_enabled.map_or(Ok(()), |on| write!(f, ", enabled: {on}"))
             }
             Self::Follow(change) => write!(f, "{change}"),
+            Self::FollowAbridged(copy) => write!(f, "copy revision {} of the source", copy.revision()),
             Self::TrustSigner(_) => write!(f, "register a key for tokens"),
             Self::SetMemoryQuota(bytes) => write!(f, "set the memory quota to {bytes} bytes"),
             Self::RaiseAlarm(member) => write!(f, "raise the alarm NOSPACE of member {member:x}"),

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 
 use super::{AccessChange, Declaration, DeclaredUser, Permission, Principal, ROOT, Rights, TenantQuota};
+use crate::kv::follow::FollowChange;
 use crate::kv::limits::HOLDINGS_LEVEL;
 use crate::kv::{Action, Command, Condition, Keys, StateRecord, Store, Submission, Txn, Work};
 use crate::types::{LeaseId, LogIndex, LogTime};
@@ -17,7 +18,12 @@ pub fn submissions(data: &[u8]) {
     if submission.principal.is_some() {
         assert_eq!(submission.encode(), crate::wall_time::without_time(&data));
     }
-    let is_change = matches!(submission.work, Work::Access(_)) && submission.shown.is_empty();
+    let is_routine = |change: &AccessChange| match change {
+        AccessChange::Follow(change) => matches!(**change, FollowChange::Mirror(_)),
+        other => matches!(other, AccessChange::SetMemoryQuota(_) | AccessChange::FollowAbridged(_)),
+    };
+    let is_change = matches!(&submission.work, Work::Access(change) if !is_routine(change))
+        && submission.shown.is_empty();
     assert_eq!(crate::kv::is_access_change(&data), is_change);
     let (mut store, mut written) = (Store::default(), Vec::new());
     let earlier = examples().into_iter().take(3);

@@ -21,6 +21,6 @@ pub use check::{Need, Principal, Requirement, requirements};
 pub use error::AccessError;
 pub use permission::{Permission, Right, Rights, Role};
 pub use state::{ACCESS_LEVEL, Access, ROOT, SignerKey, TenantQuota, User};
-pub(super) use state::{InForce, RaisedAlarms};
+pub(super) use state::{EmptyRows, InForce, RaisedAlarms};
 pub(super) use tenants::Growth;
 pub use tenants::TenantUsage;

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use super::Role;
 use crate::kv::AccessRecord;
 use crate::kv::follow::FollowState;
-use crate::types::{FeatureLevel, LogIndex};
+use crate::types::{FeatureLevel, LogIndex, Revision};
 
 /// The feature level that access control needs.
 pub const ACCESS_LEVEL: FeatureLevel = FeatureLevel(3);
@@ -35,7 +35,14 @@ pub struct Access {
     pub(in crate::kv) signers: Vec<SignerKey>,
     pub(in crate::kv) alarms: RaisedAlarms,
     pub(in crate::kv) follow: FollowState,
+    pub(in crate::kv) empty_rows: EmptyRows,
 }
+
+/// The revisions at which an imported etcd has a row without a key, in rising order. They need feature level 8.
+///
+/// `etcdutl snapshot restore --bump-revision` writes one. No client sees it, but it is part of etcd's hash for good.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(in crate::kv) struct EmptyRows(pub(in crate::kv) Vec<Revision>);
 
 /// The member IDs for which an administrator has raised the alarm `NOSPACE`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -76,6 +83,7 @@ impl Default for Access {
             signers: Vec::new(),
             alarms: RaisedAlarms::default(),
             follow: FollowState::default(),
+            empty_rows: EmptyRows::default(),
         }
     }
 }

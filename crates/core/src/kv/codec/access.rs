@@ -6,7 +6,7 @@
 //! | principal | 1 kind: anonymous (0); member (1); user (2): text, optional 8 login |
 //! | change | 1 kind, from 1 in the order of [`AccessChange`], then its fields |
 //! | declaration | optional 1 enabled; lists of text, optional hash and list of roles; of text and list of permissions; of text and quota |
-//! | state | 1 enabled, 1 declared, 8 revision, 8 revision when disabled; lists of users, roles, quotas, names of declared quotas, signers; a list of 8 alarm if it is not empty; the state of `follow.rs` if there is one |
+//! | state | 1 enabled, 1 declared, 8 revision, 8 revision when disabled; lists of users, roles, quotas, names of declared quotas, signers; a list of 8 alarm if it is not empty; the state of `follow.rs` if there is one; 4 mark and a list of 8 revision if there are empty rows |
 //! | user | text, optional hash, list of roles, 8 revision of the password, 1 declared |
 //! | role | text, list of permissions, 1 declared |
 //! | permission | 1 read (0), write (1) or both (2), keys |
@@ -21,6 +21,7 @@ use std::sync::Arc;
 
 use bytes::{BufMut, Bytes};
 
+use super::follow::{EMPTY_ROWS_MARK, STATE_MARK};
 use super::{
     CommandError, Malformed, Undecodable, UnknownKind, VERSION, decode_command, length, outcome_bytes, take,
     take_bytes, take_u32, take_u64,
@@ -90,11 +91,15 @@ pub fn check_decodable(data: &Bytes) -> Result<(), CommandError> {
 /// Returns whether `data` encodes a change of [`Access`]. The core asks this of every entry, so it only looks at the first bytes.
 pub(crate) fn is_access_change(data: &[u8]) -> bool {
     // The memory quota and mirrored revisions change no permission.
-    !matches!(change_of(data), None | Some([18, ..] | [19, 0, ..]))
+    !matches!(change_of(data), None | Some([18 | 20, ..] | [19, 0, ..]))
 }
 
 pub(super) fn is_about_following(data: &[u8]) -> bool {
     matches!(change_of(data), Some([19, ..]))
+}
+
+pub(super) fn is_abridged(data: &[u8]) -> bool {
+    matches!(change_of(data), Some([20, ..]))
 }
 
 pub(super) fn sets_memory_quota(data: &[u8]) -> bool {
@@ -280,7 +285,8 @@ fields!(Access {
     declared_quotas,
     signers,
     alarms,
-    follow
+    follow,
+    empty_rows
 });
 fields!(User { password_hash, roles, password_at, is_declared });
 fields!(Permission { rights, keys });
@@ -310,6 +316,7 @@ variants!(AccessChange {
     17 => ClearAlarm(member),
     18 => SetMemoryQuota(bytes),
     19 => Follow(change),
+    20 => FollowAbridged(revision),
 });
 
 /// It takes no bytes while it is empty.
@@ -321,7 +328,7 @@ impl Field for RaisedAlarms {
     }
 
     fn read(rest: &mut Bytes) -> Decoded<Self> {
-        if rest.is_empty() || rest.starts_with(&super::follow::STATE_MARK) {
+        if rest.is_empty() || rest.starts_with(&STATE_MARK) || rest.starts_with(&EMPTY_ROWS_MARK) {
             return Ok(Self::default());
         }
         let members: Vec<u64> = Field::read(rest)?;

@@ -1,10 +1,12 @@
-//! The bytes of following, which need feature level 7. A struct is its fields, and an enum the number of its variant and then its
-//! fields, each as in `access.rs`.
+//! The bytes of following, which need feature level 7, or 8 for abridged revisions and empty rows. A struct is its fields, and an enum
+//! the number of its variant and then its fields, each as in `access.rs`.
 
 use bytes::{BufMut, Bytes};
 
 use super::access::{Decoded, Field, fields, variants};
 use super::{Malformed, UnknownKind, take, take_u64};
+use crate::kv::access::EmptyRows;
+use crate::kv::follow::abridged::AbridgedRevision;
 use crate::kv::follow::{
     FollowChange, FollowFault, FollowPhase, FollowState, FollowStep, MirroredChange, MirroredRevision,
     SourceLink,
@@ -13,9 +15,12 @@ use crate::types::{ClusterId, LeaseId, Revision};
 
 /// The state follows the optional list of alarms, which never has the count 0.
 pub(super) const STATE_MARK: [u8; 4] = [0; 4];
+/// Nor does that list ever have this count.
+pub(super) const EMPTY_ROWS_MARK: [u8; 4] = [0xff; 4];
 
 fields!(SourceLink { cluster_id, phase, epoch, forwards, verified, fault, abort_reason });
 fields!(MirroredRevision { revision, changes });
+fields!(AbridgedRevision { revision, kept });
 variants!(MirroredChange { 0 => Put { key, value, lease, create_revision, version }, 1 => Delete(keys), 2 => DeleteLeased(id) });
 variants!(FollowPhase { 0 => Following, 1 => Preparing, 2 => Fencing, 3 => Aborting, 4 => Promoted(last), 5 => Forced(last) });
 variants!(FollowFault {
@@ -46,6 +51,25 @@ impl Field for FollowState {
         take::<4>(rest)?;
         let state = Self { link: Field::read(rest)?, fences: Field::read(rest)? };
         if state == Self::default() { Err(Malformed("an empty state of following")) } else { Ok(state) }
+    }
+}
+
+impl Field for EmptyRows {
+    fn write(&self, out: &mut Vec<u8>) {
+        if !self.0.is_empty() {
+            out.put_slice(&EMPTY_ROWS_MARK);
+            self.0.write(out);
+        }
+    }
+
+    fn read(rest: &mut Bytes) -> Decoded<Self> {
+        if !rest.starts_with(&EMPTY_ROWS_MARK) {
+            return Ok(Self::default());
+        }
+        take::<4>(rest)?;
+        let revisions: Vec<Revision> = Field::read(rest)?;
+        let is_canonical = !revisions.is_empty() && revisions.is_sorted_by(|a, b| a < b);
+        if is_canonical { Ok(Self(revisions)) } else { Err(Malformed("empty rows out of order")) }
     }
 }
 

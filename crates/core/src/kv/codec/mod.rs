@@ -172,6 +172,7 @@ impl Command {
     pub fn feature_level(data: &[u8]) -> FeatureLevel {
         match data.first() {
             _ if access::sets_memory_quota(data) => super::quota::MEMORY_QUOTA_LEVEL,
+            _ if access::is_abridged(data) => super::follow::abridged::ABRIDGED_LEVEL,
             _ if access::is_about_following(data) => super::follow::FOLLOW_LEVEL,
             Some(&VERSION_2) => FeatureLevel(1),
             Some(&access::SUBMISSION) => ACCESS_LEVEL,

@@ -21,6 +21,7 @@ impl View {
             Work::Access(change) => matches!(
                 change,
                 AccessChange::Follow(_)
+                    | AccessChange::FollowAbridged(_)
                     | AccessChange::TrustSigner(_)
                     | AccessChange::SetMemoryQuota(_)
                     | AccessChange::ClearAlarm(_)
@@ -29,7 +30,7 @@ impl View {
                 Action::SetQuota(_) => true,
                 // It claims the idempotency key of a forwarded write.
                 Action::Txn(txn) => txn.is_read_only(),
-                // As in etcd, so that no session ends during a promotion.
+                // The service refuses to confirm them, but they were applied at every level so far.
                 Action::Renew(_) => !follows,
                 _ => false,
             },

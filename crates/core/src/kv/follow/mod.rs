@@ -9,6 +9,7 @@
 //! Each arrow begins a new *epoch*. The leader's steps name the epoch in which they were decided, so those of a deposed leader, or
 //! from before an abort, do nothing. The state is part of [`Access`]: it changes rarely, and each request checks it.
 
+pub(super) mod abridged;
 mod apply;
 mod change;
 mod mirror;
@@ -19,6 +20,7 @@ pub use self::change::{FollowChange, FollowStep};
 pub use self::mirror::{MirroredChange, MirroredRevision, is_provisional};
 use super::access::Access;
 use super::access::AccessError;
+use super::access::restored::OldFences;
 use super::{AccessRecord, StateRecord, Store, View};
 use crate::types::{ClusterId, FeatureLevel, LogIndex, Revision};
 
@@ -153,11 +155,29 @@ impl FollowState {
         self.following().is_some() || !self.fences.is_empty()
     }
 
-    /// A restored follower stays read-only, because its source may still take writes.
-    pub(super) fn restore(&mut self) {
-        self.fences.clear();
+    /// Makes this the state of a new cluster, and returns what that means for fences.
+    pub(super) fn restore(&mut self, fences: OldFences) -> Option<&'static str> {
+        // A restored follower stays read-only, because its source may still take writes.
         if let Some(link) = self.link.as_mut().filter(|link| !link.is_promoted()) {
+            let may_have_fenced = link.phase != FollowPhase::Following;
             *link = SourceLink { fault: Some(FollowFault::Restored), ..SourceLink::new(link.cluster_id, 0) };
+            return may_have_fenced.then_some(
+                "this data is from the middle of a promotion, so the source may be fenced. `kuberaft follow status` shows that once \
+                 the node runs",
+            );
+        }
+        match fences {
+            _ if self.fences.is_empty() => None,
+            OldFences::Kept => Some(
+                "the cluster was fenced, and still is. If no other cluster has taken over, run `kuberaft follow fence --lift`",
+            ),
+            OldFences::Lifted => {
+                self.fences.clear();
+                Some(
+                    "this data is of a cluster that was fenced by the alarm CORRUPT, and the new cluster is not. If another cluster \
+                     has taken over, both will take writes",
+                )
+            }
         }
     }
 }
@@ -178,6 +198,7 @@ impl Access {
             signers: self.signers.clone(),
             alarms: self.alarms.clone(),
             follow: self.follow.clone(),
+            empty_rows: self.empty_rows.clone(),
             ..source.clone()
         };
         let disabled_at =
@@ -199,6 +220,7 @@ impl Access {
 pub fn seeded(view: View, source: ClusterId, index: LogIndex) -> Result<View, AccessError> {
     let mut access = Access::default().with_users_of(view.access());
     access.follow.link = Some(SourceLink::new(source, 0));
+    access.empty_rows.clone_from(&view.access().empty_rows);
     let mut store = Store::of(view);
     store.load(StateRecord::Access(AccessRecord::new(&access, index)?));
     Ok(store.view())

@@ -130,3 +130,44 @@ fn the_ttl_of_a_lease_is_read_again_after_its_first_key() {
     change(store, created(2, &[("a", 7)]));
     assert!(is_provisional(store.lease(LeaseId(7)).unwrap()));
 }
+
+#[test]
+fn an_abridged_revision_makes_the_same_rows_and_needs_its_level() {
+    let mut plain = follower();
+    change(&mut plain, created(2, &[("kept", 0), ("changed", 0)]));
+    let mut short = plain.fork();
+    let put = |(key, value): (&'static str, &'static str)| MirroredChange::Put {
+        key: key.into(),
+        value: value.into(),
+        lease: LeaseId(7),
+        create_revision: Revision(2),
+        version: 2,
+    };
+    let revision = MirroredRevision {
+        revision: Revision(3),
+        changes: [("changed", "w"), ("kept", "v")].map(put).into(),
+    };
+    let abridged = abridged::AbridgedRevision::new(revision.clone(), &short);
+    assert_eq!(abridged.kept, [1]);
+    let work = Work::Access(AccessChange::FollowAbridged(abridged.into()));
+    let encoded = Submission { principal: None, shown: Vec::new(), work: work.clone() }.encode();
+    assert_eq!(Command::feature_level(&encoded), abridged::ABRIDGED_LEVEL);
+    change(&mut plain, FollowChange::Mirror(vec![revision]));
+    for _ in 0..2 {
+        submit(&mut short, work.clone()).unwrap();
+        assert_eq!((short.hash(), short.revision()), (plain.hash(), Revision(3)));
+    }
+}
+
+#[test]
+fn empty_rows_go_with_any_alarms_and_fences_and_outlast_a_copy_of_users() {
+    use crate::kv::internal::{empty_rows, with_etcd_remains};
+    let alarmed = Access::default().changed(&AccessChange::RaiseAlarm(3)).unwrap();
+    for (access, fences) in
+        [Access::default(), alarmed].into_iter().flat_map(|it| [(it.clone(), vec![]), (it, vec![1])])
+    {
+        let access = with_etcd_remains(access, vec![Revision(5), Revision(9)], fences);
+        assert_eq!(Access::decode(access.encode().into()).as_ref(), Ok(&access));
+        assert_eq!(empty_rows(&access.with_users_of(&Access::default())), [Revision(5), Revision(9)]);
+    }
+}

@@ -3,12 +3,13 @@
 //! The history is the real queue: a watcher only has a position in it. The queue of a watcher holds references to the
 //! rows of its next changes, so that a change costs work for those who watch its key, and none for all others. A
 //! watcher that does not take its changes loses its queue, and later reads them from the history. So it never delays
-//! the store or another watcher, and misses nothing.
+//! the store or another watcher, and misses nothing. If that history is compacted meanwhile, the hub [keeps it](compacted) for a while.
 //!
 //! What a watcher receives is **ordered** by revision, **unique**, **reliable** (no change is skipped), **atomic** (all
 //! changes of a revision come together) and **resumable** from any revision that is not compacted. The last revision
 //! that a delivery covers is a **bookmark**: all matching changes up to it were delivered.
 
+pub(super) mod compacted;
 mod interest;
 #[cfg(test)]
 mod tests;
@@ -18,6 +19,7 @@ use std::collections::{BTreeMap, VecDeque};
 use super::access::{AccessError, Need, Principal};
 use super::{Keys, RevisionError, Row, RowChange, StoreRules, View};
 use crate::types::Revision;
+use compacted::KeptHistory;
 use interest::Interest;
 
 /// Most changes in the queue of one watcher.
@@ -43,6 +45,8 @@ pub struct WatchHub {
     next_id: u64,
     queued_bytes: usize,
     rules: StoreRules,
+    /// The oldest first.
+    compacted: VecDeque<KeptHistory>,
 }
 
 #[derive(Debug)]
@@ -77,6 +81,7 @@ impl WatchHub {
             next_id: 0,
             queued_bytes: 0,
             rules: state.rules(),
+            compacted: VecDeque::new(),
         }
     }
 
@@ -140,10 +145,10 @@ impl WatchHub {
         mut wake: impl FnMut(WatcherId),
     ) {
         debug_assert!(revision >= self.revision, "published {revision} after {}", self.revision);
-        self.revision = revision;
+        let first = std::mem::replace(&mut self.revision, revision).next();
         let Some(changes) = changes else {
             for (id, watcher) in &mut self.watchers {
-                self.queued_bytes -= watcher.fall_behind();
+                self.queued_bytes -= watcher.fall_behind(first);
                 wake(*id);
             }
             return;
@@ -162,7 +167,7 @@ impl WatchHub {
                     wake(id);
                 }
                 if self.queued_bytes + bytes > ALL_QUEUES_BYTES_MAX || !watcher.push(change, bytes) {
-                    self.queued_bytes -= watcher.fall_behind();
+                    self.queued_bytes -= watcher.fall_behind(change.row().mod_revision());
                 } else if watcher.queue.is_some() {
                     self.queued_bytes += bytes;
                 }
@@ -213,7 +218,8 @@ impl WatchHub {
             return Ok(Delivery { through: watcher.next.prev(), ..Delivery::default() });
         }
         let Some(queue) = &mut watcher.queue else {
-            return watcher.catch_up(rules, now, revision, bytes_max);
+            let kept = self.compacted.iter().find_map(|kept| kept.from(watcher.next));
+            return watcher.catch_up(rules, kept.unwrap_or(now), revision, bytes_max);
         };
         let mut changes = Vec::new();
         let mut bytes = 0;
@@ -248,8 +254,17 @@ impl Watcher {
         true
     }
 
+    /// Returns the first revision that it may still need, if its queue has all that matters before `unqueued`.
+    ///
+    /// That can be far beyond `next`, which stands still while nothing changes the watcher's keys.
+    fn needs(&self, unqueued: Revision) -> Revision {
+        let Some(queue) = &self.queue else { return self.next };
+        self.next.max(queue.front().map_or(unqueued, |change| change.row().mod_revision()))
+    }
+
     /// Gives the queue up, and returns the bytes that it held.
-    fn fall_behind(&mut self) -> usize {
+    fn fall_behind(&mut self, unqueued: Revision) -> usize {
+        self.next = self.needs(unqueued);
         self.queue = None;
         std::mem::take(&mut self.queued_bytes)
     }
@@ -285,9 +300,11 @@ impl Watcher {
                 changes.push(rules.event(change));
             }
         }
-        self.next = revision.next();
-        self.queue = Some(VecDeque::new());
-        Ok(Delivery { changes, through: revision, more: false })
+        // A history that was kept ends earlier than the store's.
+        let through = revision.min(now.revision());
+        self.next = through.next();
+        self.queue = (through == revision).then(VecDeque::new);
+        Ok(Delivery { changes, through, more: through < revision })
     }
 }
 

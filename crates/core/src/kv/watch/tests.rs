@@ -249,3 +249,98 @@ fn a_watcher_crosses_the_revisions_that_a_restore_skipped_but_cannot_begin_among
         assert_eq!(shown(&watched.take(early, 1).unwrap()), [(revision, "a".into())]);
     }
 }
+
+mod compacted {
+    use std::time::Duration;
+
+    use super::super::compacted::{CompactedHistory, keep_compacted, release_compacted};
+    use super::*;
+    use crate::kv::Op;
+    use crate::types::Instant;
+
+    const KEYS: usize = QUEUE_CHANGES_MAX + 1;
+
+    impl Watched {
+        fn fill(&mut self) {
+            (0..KEYS).for_each(|number| self.put(&format!("a{number}"), 1));
+            self.publish();
+        }
+
+        fn delete_all(&mut self) {
+            self.apply(Txn {
+                success: [Op::Delete(Keys::prefix(b"a"))].into_iter().collect(),
+                ..Txn::default()
+            });
+        }
+
+        /// Writes another key, and compacts everything before it.
+        fn compact(&mut self) -> CompactedHistory {
+            self.put("other", 1);
+            let before = self.store.compact_revision();
+            self.apply(Action::Compact(self.store.revision()));
+            let history = CompactedHistory::of(&self.store, before);
+            while self.store.sweep() {}
+            history
+        }
+
+        fn drain(&mut self, id: WatcherId) -> Result<usize, RevisionError> {
+            let delivery = self.hub.take(id, &self.store, 1)?;
+            Ok(delivery.changes.len() + if delivery.more { self.drain(id)? } else { 0 })
+        }
+    }
+
+    #[test]
+    fn an_idle_watcher_gets_a_large_delete_although_its_last_event_is_compacted() {
+        let mut watched = Watched::default();
+        watched.fill();
+        let id = watched.hub.watch(Keys::prefix(b"a"), None);
+        for _ in 0..2 {
+            watched.put("other", 1);
+            watched.publish();
+        }
+        watched.apply(Action::Compact(watched.store.revision()));
+        watched.delete_all();
+        watched.publish();
+        assert_eq!(watched.drain(id), Ok(KEYS));
+    }
+
+    #[test]
+    fn a_watcher_gets_what_is_compacted_before_its_turn_until_the_time_is_up() {
+        for (is_published, seconds, expected) in
+            [(true, 29, Ok(KEYS + 2)), (false, 29, Ok(KEYS + 2)), (true, 30, Err(RevisionError::Compacted))]
+        {
+            let mut watched = Watched::default();
+            watched.fill();
+            let id = watched.hub.watch(Keys::prefix(b""), None);
+            watched.delete_all();
+            if is_published {
+                watched.publish();
+            }
+            for _ in 0..2 {
+                let history = watched.compact();
+                keep_compacted(&mut watched.hub, history, Instant(0));
+            }
+            let now = Instant(0).after(Duration::from_secs(seconds));
+            release_compacted(&mut watched.hub, now);
+            watched.publish();
+            assert_eq!(watched.drain(id), expected);
+            assert!(!release_compacted(&mut watched.hub, now).1, "nobody needs it any more");
+        }
+    }
+
+    #[test]
+    fn a_watcher_that_does_not_read_keeps_a_bounded_history() {
+        let mut watched = Watched::default();
+        let id = watched.hub.watch(Keys::prefix(b""), None);
+        // Unlike a value, a key stays in memory.
+        let key = "k".repeat(1 << 20);
+        for _ in 0..40 {
+            watched.put(&key, 1);
+            let history = watched.compact();
+            keep_compacted(&mut watched.hub, history, Instant(0));
+            watched.publish();
+        }
+        assert!(!release_compacted(&mut watched.hub, Instant(0)).0.is_empty());
+        assert_eq!(watched.drain(id), Err(RevisionError::Compacted));
+    }
+}

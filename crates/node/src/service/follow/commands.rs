@@ -1,13 +1,15 @@
 //! What an administrator asks of a follower.
 
 use kuberaft_backup::follow::MANUAL_FENCE;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout_at};
 
+use super::fences::left_fence;
+use super::forwarding::NO_FLAG;
 use super::status::stage_of;
 use crate::client::wire::{FollowAction, FollowStage};
 use crate::driver::unix_ms;
 use crate::kv::access::{AccessChange, AccessError};
-use crate::kv::follow::{FollowChange, FollowState};
+use crate::kv::follow::{FollowChange, FollowFault, FollowState, SourceLink};
 use crate::membership::first_revision;
 use crate::service::{Permit, RequestError, RequestFailure, Service, random_id};
 use crate::types::Revision;
@@ -30,6 +32,11 @@ impl Service {
             // A source that is wrong or gone is reported at once, and leaves nothing pending.
             self.catch_up_with_source(deadline).await?;
         }
+        if action == FollowAction::Abort
+            && let Some(link) = state.following().filter(|link| link.fault == Some(FollowFault::Restored))
+        {
+            self.check_no_fence_left(link, deadline).await?;
+        }
         let changes = match action {
             FollowAction::Forward => vec![FollowChange::Forward],
             FollowAction::Shadow => vec![FollowChange::Shadow],
@@ -44,6 +51,25 @@ impl Service {
             self.change_following(permit, change, deadline).await?;
         }
         Ok(())
+    }
+
+    /// Fails unless the source shows that it is not fenced. A recovery has forgotten whether this cluster had fenced it.
+    async fn check_no_fence_left(&self, link: &SourceLink, deadline: Instant) -> Result<(), RequestError> {
+        let found = match self.follower.get() {
+            Some(follower) => timeout_at(deadline, follower.look_for_fence(link)).await.map_or_else(
+                |_| Err("it does not respond".into()),
+                |found| found.map_err(|error| error.to_string()),
+            ),
+            None => Err(NO_FLAG.to_owned()),
+        };
+        let why = match found {
+            Ok(None) => return Ok(()),
+            Ok(Some(id)) => left_fence(id),
+            Err(why) => {
+                format!("the source may be fenced from before the recovery, and cannot be asked: {why}")
+            }
+        };
+        Err(RequestError::refused(AccessError::WrongPhase, why))
     }
 
     pub(crate) async fn change_following(

@@ -9,7 +9,7 @@ use tokio::time::{Instant, timeout_at};
 use super::Follower;
 use crate::driver::WriteOutcome;
 use crate::kv::access::AccessError;
-use crate::kv::follow::{FollowChange, is_provisional};
+use crate::kv::follow::{FollowChange, FollowPhase, is_provisional};
 use crate::kv::internal::{StateMachine, StateRecord};
 use crate::kv::{
     Action, Command, IdempotencyKey, Lease, LeaseRecord, Op, OpResult, Row, Store, Submission, Txn,
@@ -24,7 +24,7 @@ const ECHO_TIMEOUT: Duration = Duration::from_secs(1);
 pub(super) const NO_FLAG: &str =
     "this cluster follows another one, but this member was started without --follow";
 
-fn unavailable(detail: String, outcome: WriteOutcome) -> RequestError {
+pub(super) fn unavailable(detail: String, outcome: WriteOutcome) -> RequestError {
     RequestError {
         failure: RequestFailure::Source,
         outcome,
@@ -86,6 +86,12 @@ impl Follower {
                 if let Some(own) = own.filter(|own| only.is_none() && !is_provisional(own)) {
                     leases.push(own.clone());
                 } else if let Some((ttl_seconds, remaining_seconds)) = source.lease_time(id).await? {
+                    // A fenced source confirms no time. The promotion will end that soon, one way or the other.
+                    let is_fencing =
+                        self.state().following().is_some_and(|link| link.phase == FollowPhase::Fencing);
+                    if remaining_seconds == 0 && is_fencing {
+                        return Err(FollowError::Fenced);
+                    }
                     let mut copy = Store::copy_of(view);
                     copy.load(StateRecord::Lease(LeaseRecord {
                         index: LogIndex(0),

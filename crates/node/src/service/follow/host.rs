@@ -4,19 +4,20 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use kuberaft_backup::follow::ports::{FollowEvent, FollowHost};
 use kuberaft_backup::follow::{FollowError, FollowTask};
-use kuberaft_backup::internal::etcd_hash;
+use kuberaft_backup::internal::{FollowExtras, etcd_hash};
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, timeout};
 
 use crate::driver::{Handle, Refusal, WriteSource};
 use crate::kv::access::{AccessChange, AccessError, Principal};
 use crate::kv::follow::{FollowChange, FollowState, FollowStep};
-use crate::kv::internal::SubmitError;
+use crate::kv::internal::{ABRIDGED_LEVEL, AbridgedRevision, SubmitError};
 use crate::kv::{Submission, View, Work};
 use crate::service::RequestError;
-use crate::source::{SourceClient, SourceConnection};
+use crate::source::{SourceClient, SourceConnection, SourceKind};
 use crate::types::{ClusterId, Revision};
 
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -24,6 +25,9 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 pub(in crate::service) struct Follower {
     pub(super) replica: Handle,
     pub(super) source: Arc<SourceClient>,
+    is_interval_set: bool,
+    /// The ID of somebody else's fence at the source.
+    pub(super) source_fence: Mutex<Option<u64>>,
     /// The origin of [`FollowHost::now`].
     pub(super) started: Instant,
     progress: Mutex<FollowProgress>,
@@ -41,10 +45,12 @@ pub(super) struct FollowProgress {
 }
 
 impl Follower {
-    pub(super) fn new(replica: Handle, source: Arc<SourceClient>) -> Self {
+    pub(super) fn new(replica: Handle, source: Arc<SourceClient>, is_interval_set: bool) -> Self {
         Self {
             replica,
             source,
+            is_interval_set,
+            source_fence: Mutex::default(),
             started: Instant::now(),
             progress: Mutex::default(),
             forwarded: Mutex::default(),
@@ -70,6 +76,50 @@ impl Follower {
             }
         };
         timeout(time, waiting).await.is_ok()
+    }
+
+    async fn submit(&self, change: AccessChange) -> Result<(), FollowError> {
+        let entry =
+            Submission { principal: Some(Principal::Member), shown: Vec::new(), work: Work::Access(change) }
+                .encode();
+        match self.replica.submit(WriteSource::System, entry, TIMEOUT).await.map_err(delayed)? {
+            Err(SubmitError::Denied { refusal: AccessError::WrongPhase, .. }) => Err(FollowError::Superseded),
+            Err(error) => Err(FollowError::Blocked(error.to_string())),
+            Ok(_) => Ok(()),
+        }
+    }
+}
+
+impl FollowExtras<SourceConnection> for Follower {
+    fn stretches_verification(&self) -> bool {
+        !self.is_interval_set
+    }
+
+    fn propose_abridged(&self, revision: AbridgedRevision) -> BoxFuture<'_, Result<(), FollowError>> {
+        Box::pin(async move {
+            if self.replica.feature_level() < ABRIDGED_LEVEL {
+                return Err(FollowError::Blocked(format!(
+                    "following has paused, because revision {} of the source needs feature level {ABRIDGED_LEVEL}: upgrade all members, \
+                     and run `kuberaft member finalize-upgrade`",
+                    revision.revision()
+                )));
+            }
+            self.submit(AccessChange::FollowAbridged(revision.into())).await
+        })
+    }
+
+    fn refuses_writes<'a>(
+        &'a self,
+        source: &'a SourceConnection,
+    ) -> BoxFuture<'a, Result<bool, FollowError>> {
+        Box::pin(source.refuses_writes())
+    }
+
+    fn guards_users_when_fenced<'a>(
+        &'a self,
+        source: &'a SourceConnection,
+    ) -> BoxFuture<'a, Result<bool, FollowError>> {
+        Box::pin(async { Ok(source.kind().await? != SourceKind::Etcd35) })
     }
 }
 
@@ -129,19 +179,7 @@ impl FollowHost for Follower {
             FollowChange::Mirror(_) | FollowChange::Compact(_) | FollowChange::Step(_, FollowStep::Leases(_))
         );
         let line = (!is_routine).then(|| change.to_string());
-        let entry = Submission {
-            principal: Some(Principal::Member),
-            shown: Vec::new(),
-            work: Work::Access(AccessChange::Follow(change.into())),
-        }
-        .encode();
-        match self.replica.submit(WriteSource::System, entry, TIMEOUT).await.map_err(delayed)? {
-            Err(SubmitError::Denied { refusal: AccessError::WrongPhase, .. }) => {
-                return Err(FollowError::Superseded);
-            }
-            Err(error) => return Err(FollowError::Blocked(error.to_string())),
-            Ok(_) => {}
-        }
+        self.submit(AccessChange::Follow(change.into())).await?;
         if let Some(step) = line {
             tracing::info!(step, "the follower has taken a step");
         }

@@ -1,15 +1,17 @@
 //! This member's part in following another cluster. [`kuberaft_backup::follow`] has the decisions.
 
 mod commands;
+mod fences;
 mod forwarding;
 mod host;
 mod status;
+mod warnings;
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use kuberaft_backup::follow::lead;
 use kuberaft_backup::follow::ports::FollowHost;
+use kuberaft_backup::internal::lead_with;
 use tokio::time::sleep;
 
 pub(super) use self::host::Follower;
@@ -22,8 +24,10 @@ use crate::source::SourceClient;
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Gives a service its source. Call it before the service gets its replica.
-pub fn set_source(service: &Service, replica: Handle, source: Arc<SourceClient>) {
-    service.follower.get_or_init(|| Follower::new(replica, source));
+///
+/// Unless `is_interval_set`, the time between two comparisons of hashes grows with the store.
+pub fn set_source(service: &Service, replica: Handle, source: Arc<SourceClient>, is_interval_set: bool) {
+    service.follower.get_or_init(|| Follower::new(replica, source, is_interval_set));
 }
 
 /// Follows whenever this member leads. Returns only if the cluster turns out to have data of its own, so that `--follow` is wrong.
@@ -40,24 +44,30 @@ async fn supervise(service: Arc<Service>) {
     if follower.state() == crate::kv::follow::FollowState::default() {
         return;
     }
+    futures_util::future::join(lead_when_elected(follower), follower.watch_fences()).await;
+}
+
+async fn lead_when_elected(follower: &Follower) {
+    let mut was_passive = true;
     loop {
-        if !follower.state().is_passive() {
+        let is_passive = follower.state().is_passive();
+        if std::mem::replace(&mut was_passive, is_passive) && !is_passive {
             tracing::info!(
-                "this cluster takes writes itself: --follow has no effect, unless the source takes over from it"
+                "this cluster takes writes itself: --follow only serves to fence one of the two clusters after a forced promotion, or to \
+                 follow again after a switch"
             );
         }
-        while !follower.state().is_passive() {
-            sleep(4 * POLL_INTERVAL).await;
-        }
+        // No client of a primary waits for these tasks.
+        let interval = if is_passive { POLL_INTERVAL } else { 4 * POLL_INTERVAL };
         let term = follower.replica.identity().2;
-        let has_work = || follower.replica.leads(term) && follower.state().is_passive();
+        let has_work = || follower.replica.leads(term) && follower.state().is_passive() == is_passive;
         if has_work() {
             follower.forget_progress();
             tokio::select! {
-                () = Box::pin(lead(follower, follower.source.settings.verify_interval)) => {}
-                () = async { while has_work() { sleep(POLL_INTERVAL).await; } } => {}
+                () = Box::pin(lead_with(follower, follower, follower.source.settings.verify_interval)) => {}
+                () = async { while has_work() { sleep(interval).await; } } => {}
             }
         }
-        sleep(POLL_INTERVAL).await;
+        sleep(interval).await;
     }
 }

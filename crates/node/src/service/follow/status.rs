@@ -6,17 +6,19 @@ use std::time::Duration;
 
 use futures_util::StreamExt;
 use futures_util::future::join_all;
-use kuberaft_backup::follow::FollowError;
 use kuberaft_backup::follow::ports::FollowHost;
+use kuberaft_backup::follow::{FollowError, FollowTask};
 use serde::{Deserialize, Serialize};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::Follower;
+use super::fences::left_fence;
 use super::forwarding::NO_FLAG;
+use super::warnings::warnings_about_limits;
 use crate::client::wire::{FollowReport, FollowStage};
 use crate::driver::unix_ms;
 use crate::kv::View;
-use crate::kv::follow::{FollowPhase, FollowState};
+use crate::kv::follow::{FollowFault, FollowPhase, FollowState};
 use crate::kv::internal::time_of_revision;
 use crate::service::{Permit, RequestError, Service};
 use crate::types::{LeaseId, NodeId, Revision};
@@ -112,7 +114,11 @@ impl Service {
             report.source_cluster_id = Some(link.cluster_id);
             report.verified_revision = link.verified;
             report.abort_reason.clone_from(&link.abort_reason);
-            report.problem = link.fault.map(|fault| FollowError::Fault(fault).to_string());
+            let fence = self.follower.get().and_then(Follower::source_fence);
+            report.problem = link.fault.map(|fault| match fence.filter(|_| fault == FollowFault::Restored) {
+                Some(id) => format!("{}. Also, {}", FollowError::Fault(fault), left_fence(id)),
+                None => FollowError::Fault(fault).to_string(),
+            });
             report.was_forced = matches!(link.phase, FollowPhase::Forced(_));
             if let FollowPhase::Promoted(last) | FollowPhase::Forced(last) = link.phase {
                 report.source_revision = Some(last);
@@ -121,7 +127,11 @@ impl Service {
         if state.following().is_some() && self.follower.get().is_none() {
             report.problem.get_or_insert(NO_FLAG.into());
         }
-        if let Some(follower) = self.leading_follower().filter(|_| state.is_passive()) {
+        if let Some(follower) = self.leading_follower().filter(|_| !state.is_passive()) {
+            // Other tasks may have failed just before the promotion.
+            let returned = follower.progress().problems.get(&FollowTask::Promotion).map(ToString::to_string);
+            report.problem = report.problem.or(returned.filter(|_| report.was_forced));
+        } else if let Some(follower) = self.leading_follower() {
             let progress = follower.progress();
             report.source_revision = progress.source_revision.map(|seen| seen.max(report.revision));
             report.lag_revisions = report.source_revision.map(|source| source.0 - report.revision.0);
@@ -148,7 +158,7 @@ impl Service {
         let view = self.loaded_store(deadline).await?.view();
         let status = self.handle()?.status();
         let mut members = Vec::new();
-        if view.access().follow().is_passive() {
+        if *view.access().follow() != FollowState::default() {
             sleep(RESPONSE_TIME).await;
             members =
                 join_all(status.configuration.members().into_keys().map(|id| self.following_of(id))).await;
@@ -164,11 +174,23 @@ impl Service {
             report.current_ms_ago = report.current_ms_ago.or(other.current_ms_ago);
             report.problem = report.problem.or_else(|| other.problem.clone());
         }
+        let is_before_promotion = matches!(report.phase, FollowStage::Shadow | FollowStage::Forwarding);
+        if is_before_promotion {
+            let (view, keys, values) =
+                (view.clone(), self.settings.key_bytes_max, self.settings.value_bytes_max);
+            let scan = move |_: &dyn Fn() -> bool| Some(warnings_about_limits(&view, keys, values));
+            report.warnings = self.run_long_read(permit.holder(), deadline, scan).await?;
+        }
         if view.access().follow().following().is_some() {
             report.unforwarded_writes = Some(
                 self.run_long_read(permit.holder(), deadline, move |_| Some(unforwarded(&view, &members)))
                     .await?,
             );
+        }
+        if let Some(follower) = self.follower.get().filter(|_| is_before_promotion) {
+            report
+                .warnings
+                .extend(timeout_at(deadline, follower.warning_about_source()).await.ok().flatten());
         }
         Ok(report)
     }

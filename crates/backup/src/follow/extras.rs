@@ -1,0 +1,40 @@
+//! What a node offers beyond the released [`ports`](super::ports), which cannot gain a method.
+
+use futures_util::future::{BoxFuture, ready};
+
+use super::FollowError;
+use crate::kv::follow::FollowFault;
+use crate::kv::internal::AbridgedRevision;
+
+/// Further calls to the own member, and to a source of the type `S`.
+pub trait FollowExtras<S>: Sync {
+    /// Whether the time between two comparisons of hashes is a default, which may grow with the store.
+    fn stretches_verification(&self) -> bool;
+    /// Replicates a revision, and waits until this member has applied it.
+    fn propose_abridged(&self, revision: AbridgedRevision) -> BoxFuture<'_, Result<(), FollowError>>;
+    /// Sends a write that would change nothing, and returns whether a fence has refused it.
+    fn refuses_writes<'a>(&'a self, source: &'a S) -> BoxFuture<'a, Result<bool, FollowError>>;
+    /// Whether only administrators can change users while the source is fenced.
+    fn guards_users_when_fenced<'a>(&'a self, source: &'a S) -> BoxFuture<'a, Result<bool, FollowError>>;
+}
+
+/// For a host that has only the ports. It takes the source's word for its fence.
+pub(super) struct NoExtras;
+
+impl<S> FollowExtras<S> for NoExtras {
+    fn stretches_verification(&self) -> bool {
+        false
+    }
+
+    fn propose_abridged(&self, revision: AbridgedRevision) -> BoxFuture<'_, Result<(), FollowError>> {
+        Box::pin(ready(Err(FollowFault::TooLarge(revision.revision()).into())))
+    }
+
+    fn refuses_writes<'a>(&'a self, _: &'a S) -> BoxFuture<'a, Result<bool, FollowError>> {
+        Box::pin(ready(Ok(true)))
+    }
+
+    fn guards_users_when_fenced<'a>(&'a self, _: &'a S) -> BoxFuture<'a, Result<bool, FollowError>> {
+        Box::pin(ready(Ok(true)))
+    }
+}

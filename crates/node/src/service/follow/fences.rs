@@ -1,0 +1,86 @@
+//! Keeps a cluster from passing for the current one once it knows that another may have taken over.
+
+use std::sync::PoisonError;
+use std::time::Duration;
+
+use kuberaft_backup::follow::FollowError;
+use kuberaft_backup::follow::ports::{FollowHost, FollowSource};
+use kuberaft_backup::internal::foreign_fence;
+use tokio::time::sleep;
+
+use super::Follower;
+use super::forwarding::unavailable;
+use crate::driver::WriteOutcome;
+use crate::kv::access::AccessError;
+use crate::kv::follow::SourceLink;
+use crate::kv::{Keys, RangeRequest, View};
+use crate::service::{RequestError, Service};
+use crate::types::Revision;
+
+const FENCE_INTERVAL: Duration = Duration::from_secs(2);
+
+impl Follower {
+    /// Looks for a fence of somebody else at the source. Every member does, because each serves reads.
+    pub(super) async fn watch_fences(&self) {
+        loop {
+            match self.state().following() {
+                // A source that has gone away stays as fenced as it was.
+                Some(link) => drop(self.look_for_fence(link).await),
+                None => *self.source_fence.lock().unwrap_or_else(PoisonError::into_inner) = None,
+            }
+            sleep(FENCE_INTERVAL).await;
+        }
+    }
+
+    pub(super) async fn look_for_fence(&self, link: &SourceLink) -> Result<Option<u64>, FollowError> {
+        let fences = self.source.connect(Some(link.cluster_id)).await?.fences().await?;
+        let found = foreign_fence(self.cluster_id(), &fences);
+        *self.source_fence.lock().unwrap_or_else(PoisonError::into_inner) = found;
+        Ok(found)
+    }
+
+    /// Returns what the last look has found.
+    pub(super) fn source_fence(&self) -> Option<u64> {
+        *self.source_fence.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Says what a fence at the source means for a follower that was restored or recovered.
+///
+/// It may have raised that fence under its old ID, but must not lift it: other members of the old cluster may have been promoted.
+pub(super) fn left_fence(id: u64) -> String {
+    format!(
+        "the source takes no writes: it has the alarm CORRUPT with the ID {id:x}, possibly from a promotion of this cluster before its \
+         recovery. If no other cluster has taken over, lift it there with `etcdctl alarm disarm` or `kuberaft follow fence --lift`"
+    )
+}
+
+impl Service {
+    /// Whether the response to a range stays true when another cluster takes over. A follower makes such reads to drain a fenced source.
+    pub(in crate::service) fn is_timeless(&self, request: &RangeRequest) -> bool {
+        let asks_only_for_revision =
+            request.count_only && matches!(&request.keys, Keys::One(key) if key[..] == [0]);
+        // A follower of this cluster sees its fence by itself. It would not see that of this cluster's source.
+        let shows_its_fence =
+            || self.handle().is_ok_and(|replica| replica.access().access().follow().following().is_none());
+        request.at != Revision(0) || asks_only_for_revision && shows_its_fence()
+    }
+
+    /// Fails if `state` may lack writes that another cluster has acknowledged.
+    pub(in crate::service) fn check_current(&self, state: &View) -> Result<(), RequestError> {
+        let state = state.access().follow();
+        if !state.fences.is_empty() {
+            return Err(AccessError::Fenced.into());
+        }
+        let Some(link) = state.following() else { return Ok(()) };
+        let why = match (link.fault, self.follower.get().and_then(Follower::source_fence)) {
+            (Some(fault), _) => FollowError::Fault(fault).to_string(),
+            (None, Some(_)) => {
+                "the source is fenced, so another cluster may have taken over: see `kuberaft follow status`"
+                    .into()
+            }
+            (None, None) => return Ok(()),
+        };
+        Err(unavailable(why, WriteOutcome::NotApplied))
+    }
+}
