@@ -184,7 +184,7 @@ fn a_standby_with_the_same_quota_survives_the_cleanup_of_a_full_primary() {
     let flags = [STEADY, "--memory-quota-bytes=512KiB", "--auto-compaction-retention=24h"];
     let primary = Cluster::start_with(1, &flags);
     let port = &primary.nodes[0].client;
-    let batches = (0..).take_while(|batch| add_jobs(port, *batch, 128)).count();
+    let batches = (0..1_000).take_while(|batch| add_jobs(port, *batch, 128)).count();
     assert!(batches * 128 > 4_096, "the delete must overflow a watcher's queue");
     let mut standby = follower_of(port, 1, &flags[1..]);
     run(&primary, "del jobs/00000/00000", 0);
