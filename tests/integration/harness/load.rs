@@ -354,7 +354,7 @@ pub(crate) fn read_all(node: &Node, keys: &Arc<Vec<Bytes>>, consistency: Consist
             let mut operations = Vec::new();
             for key in keys.iter().skip(reader).step_by(READERS) {
                 let invoked_at = now();
-                let answer = read_patiently(&mut connection, key, consistency).await;
+                let answer = read_patiently(&mut connection, &address, key, consistency).await;
                 let returned = Some(Returned { at: now(), answer });
                 operations.push(Operation {
                     client,
@@ -372,7 +372,12 @@ pub(crate) fn read_all(node: &Node, keys: &Arc<Vec<Bytes>>, consistency: Consist
 }
 
 /// Leadership may move at any time; reading back can wait.
-async fn read_patiently(client: &mut Client, key: &[u8], consistency: Consistency) -> CallOutcome {
+async fn read_patiently(
+    client: &mut Client,
+    address: &str,
+    key: &[u8],
+    consistency: Consistency,
+) -> CallOutcome {
     let deadline = std::time::Instant::now() + PATIENCE;
     loop {
         match read(client, key, consistency).await {
@@ -380,6 +385,11 @@ async fn read_patiently(client: &mut Client, key: &[u8], consistency: Consistenc
             Err(ClientError::Problem(problem)) if matches!(problem.status, 429 | 503 | 504) => {
                 assert!(std::time::Instant::now() < deadline, "no service for {PATIENCE:?}: {problem}");
                 sleep(REFUSED_PAUSE).await;
+            }
+            // A member that still counts as unfit closes its connections.
+            Err(ClientError::NotSent(_) | ClientError::Broken(_)) if std::time::Instant::now() < deadline => {
+                sleep(REFUSED_PAUSE).await;
+                *client = Client::connect(address).await.unwrap();
             }
             Err(error) => panic!("cannot read {} back: {error}", key.escape_ascii()),
         }

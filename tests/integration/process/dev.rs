@@ -4,17 +4,23 @@ use std::fs;
 use std::net::TcpListener;
 use std::path::Path;
 use std::process::Stdio;
+use std::sync::atomic::{AtomicU32, Ordering};
 
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::harness::{Folder, Process, fail, program, succeed, until};
 
 /// The first of so many ports that are free, one after the other.
+///
+/// They lie below the range that the kernel hands out: a connection of another test could take one of those before its node listens.
 fn base_port(count: u16) -> u16 {
+    const BLOCK_PORTS: u16 = 20;
+    static BLOCKS_TAKEN: AtomicU32 = AtomicU32::new(0);
+    assert!(count <= BLOCK_PORTS);
     until("ports in a row are free", || {
-        let first = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
-        let is_free = |port| TcpListener::bind(("127.0.0.1", port)).is_ok();
-        (first < u16::MAX - count && (first..first + count).all(is_free)).then_some(first)
+        let block = (std::process::id() * 7 + BLOCKS_TAKEN.fetch_add(1, Ordering::Relaxed)) % 400;
+        let first = 20_000 + u16::try_from(block).unwrap() * BLOCK_PORTS;
+        (first..first + count).all(|port| TcpListener::bind(("127.0.0.1", port)).is_ok()).then_some(first)
     })
 }
 
