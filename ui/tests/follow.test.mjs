@@ -49,7 +49,8 @@ describe('follow', () => {
   });
 
   test('a real shadow names its source, catches up, offers no writes, and reports the loss of its source', async (context) => {
-    const shadow = await Cluster.start(1, [`--follow=${source.url}`]);
+    await fetch(`${source.url}/v1/kv/large`, { method: 'PUT', body: 'x'.repeat(5_000) });
+    const shadow = await Cluster.start(1, [`--follow=${source.url}`, '--value-bytes-max=4096']);
     context.after(() => shadow.stop());
     const page = await open(shadow.url, 'overview');
     await reads(page, 'Phase', 'Shadow');
@@ -57,7 +58,8 @@ describe('follow', () => {
     const { revision } = await (await fetch(`${source.url}/v1/kv/copied`, { method: 'PUT', body: 'x' })).json();
     await reads(page, 'Revision', String(revision));
     await reads(page, 'Lag', '0 revisions');
-    await assertFits(page, 'shadow');
+    await region(page, 'Follow').getByText('above --value-bytes-max').waitFor();
+    await inEveryLook(page, 'follow-shadow');
     await visit(page, 'Keys');
     await row(page, 'copied').click();
     await page.getByText('this cluster is a read-only shadow').waitFor();

@@ -1,9 +1,12 @@
 // The state of a cluster that follows another one, or that was fenced in favour of its standby.
 
-import type { Follow } from '../api';
+import { useSignal } from '@preact/signals';
+import { useEffect } from 'preact/hooks';
+import { type Follow, askJson } from '../api';
 import { isConnected, model } from '../cluster/feed';
 import { followOf } from '../cluster/model';
 import { capitalized, counted, whole } from '../format';
+import { seesEverything } from '../login/session';
 
 const PHASES: Record<Follow['phase'], string> = {
   shadow: 'This cluster copies every change from its source, and refuses writes.',
@@ -38,6 +41,19 @@ export function FollowCard() {
       </dl>
       <p class="soft">{PHASES[phase]}</p>
       {problem && <p class="bad"><strong>Problem:</strong> {problem}</p>}
+      {(phase === 'shadow' || phase === 'forwarding') && seesEverything.value && <Warnings />}
     </section>
   );
+}
+
+/** What to know before a promotion. The node scans all keys for this, so it is requested once for each visit. */
+function Warnings() {
+  const warnings = useSignal<string[]>([]);
+  useEffect(() => {
+    void askJson<{ warnings?: string[] }>('/v1/follow').then(
+      (report) => { warnings.value = report.warnings ?? []; },
+      (refused: Error) => { warnings.value = [`The source was not checked against this cluster’s limits: ${refused.message}`]; },
+    );
+  }, [warnings]);
+  return <>{warnings.value.map((warning) => <p key={warning}><strong>Warning:</strong> {warning}</p>)}</>;
 }
