@@ -6,42 +6,48 @@ use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 
 use crate::service::Service;
-use crate::service::internal::{ProcessCalls, complete_start, until_ready};
+use crate::service::internal::{ProcessCalls, RequestError, complete_start, until_ready};
 use crate::types::Address;
 
 /// Longest wait for the read with which a change of the address begins.
 const READ_TIMEOUT: Duration = Duration::from_secs(5);
+const RETRY_INTERVAL: Duration = Duration::from_millis(250);
+const RETRIES_MAX: usize = 240;
 
 /// Waits until the node is ready, and logs it. The text is etcd's, as test suites look for it. To be dropped when the node
-/// stops: it keeps the replica until then, or until clients are served.
+/// stops: it keeps the replica until then, or until clients are served and its address is recorded.
 pub(super) async fn announce(service: Arc<Service>, peer_addr: Option<Address>) {
     until_ready(&service).await;
-    if let Some(address) = peer_addr {
-        record_address(&service, &address).await;
-    }
+    // Before the first client, who may add a member.
+    let mut recorded = record_address(&service, peer_addr.as_ref()).await;
     complete_start(&service);
-    drop(service);
     tracing::info!("ready to serve client requests");
     if let Err(error) = notify_systemd() {
         tracing::warn!(%error, "cannot tell systemd that this node is ready (NOTIFY_SOCKET)");
     }
+    // Members that join meanwhile change the configuration too, and only one change runs at a time.
+    for _ in 0..RETRIES_MAX {
+        if recorded.is_err() {
+            sleep(RETRY_INTERVAL).await;
+            recorded = record_address(&service, peer_addr.as_ref()).await;
+        }
+    }
+    if let Err(error) = recorded {
+        tracing::warn!(%error, "cannot record this member's peer address");
+    }
+    drop(service);
     std::future::pending::<()>().await;
 }
 
-/// The only member of a restored or imported cluster has no address yet. The next member would need it.
-async fn record_address(service: &Service, address: &Address) {
-    let Ok(status) = service.handle().map(crate::driver::Handle::status) else { return };
-    let members = status.configuration.members();
-    if members.len() == 1
-        && members.get(&status.node_id).is_some_and(|own| own.peer_addr.is_none())
-        && let Err(error) =
-            service.move_by_id(status.node_id, address.to_string(), Instant::now() + READ_TIMEOUT).await
-    {
-        tracing::warn!(%error, %address, "cannot record this member's peer address");
-    }
+/// The founder of a restored, imported or seeded cluster has no address yet. New members need it, and so does `recover`.
+async fn record_address(service: &Service, address: Option<&Address>) -> Result<(), RequestError> {
+    let status = service.handle()?.status();
+    let is_missing = status.configuration.member(status.node_id).is_some_and(|own| own.peer_addr.is_none());
+    let Some(address) = address.filter(|_| is_missing) else { return Ok(()) };
+    service.move_by_id(status.node_id, address.to_string(), Instant::now() + READ_TIMEOUT).await
 }
 
 /// `sd_notify(3)`. A name that begins with `@` is in the abstract namespace.
