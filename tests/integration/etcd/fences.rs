@@ -92,6 +92,39 @@ fn a_primary_that_returns_after_a_forced_promotion_is_fenced_whichever_reaches_t
 }
 
 #[test]
+fn an_old_primary_that_refuses_the_login_is_reported_as_unfenced() {
+    let Some(mut etcd) = Etcd::start() else { return };
+    let standby = etcd.follower(1);
+    super::shadow::enable_auth(&etcd);
+    etcd.process.terminate();
+    run(&standby, "follow promote --force --yes", 0);
+    etcd.resume_unchecked();
+    status_shows(&standby, "cannot be fenced");
+}
+
+/// The others may join before a seeded founder is ready. Without its address, `recover` cannot tell whether it runs.
+#[test]
+fn a_member_records_its_address_also_after_others_have_joined() {
+    let mut cluster = Cluster::start_with(2, &[STEADY, "--hide-peer-addr"]);
+    for node in &mut cluster.nodes {
+        node.stop();
+        node.flags.retain(|flag| flag != "--hide-peer-addr");
+    }
+    cluster.start_all();
+    until("both addresses are recorded", || {
+        let members = cluster.nodes[0].fetch("/v1/members").1;
+        cluster.nodes.iter().all(|node| members.contains(&node.peer.address())).then_some(())
+    });
+    cluster.nodes.iter_mut().for_each(crate::harness::Node::stop);
+    let data = cluster.nodes[0].data();
+    let recovered = crate::harness::run(
+        cluster.directory.path(),
+        &["recover", "--yes", "--data-dir", data.to_str().unwrap()],
+    );
+    assert!(recovered.status.success(), "{recovered:?}");
+}
+
+#[test]
 fn a_recovered_follower_reports_a_fence_and_does_not_claim_to_have_lifted_it() {
     let mut primary = Cluster::start_with(1, &[STEADY]);
     let mut standby = follower_of(&primary.nodes[0].client, 1, &[]);

@@ -31,9 +31,14 @@ impl Etcd {
 
     /// Starts it again on its directory, after it has ended.
     pub(super) fn resume(&mut self) {
+        self.resume_unchecked();
+        self.ready();
+    }
+
+    /// The same without the wait, which has no credentials.
+    pub(super) fn resume_unchecked(&mut self) {
         self.process =
             start_etcd_with(&self.server, &self.folder, (&self.ports[0], &self.ports[1]), self.flags);
-        self.ready();
     }
 
     pub(super) fn ready(&self) {

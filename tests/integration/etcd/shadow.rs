@@ -56,7 +56,7 @@ fn a_wrong_password_is_tried_less_and_less_often() {
     assert!(attempts <= 2 + began.elapsed().as_secs(), "{attempts}");
 }
 
-fn enable_auth(etcd: &Etcd) {
+pub(super) fn enable_auth(etcd: &Etcd) {
     etcd.call("auth/user/add", &json!({"name": "root", "password": "sesame"}));
     etcd.call("auth/user/grant", &json!({"user": "root", "role": "root"}));
     assert!(etcd.call("auth/enable", &json!({}))["header"].is_object());

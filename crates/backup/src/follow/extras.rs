@@ -10,6 +10,8 @@ use crate::kv::internal::AbridgedRevision;
 pub trait FollowExtras<S>: Sync {
     /// Whether the time between two comparisons of hashes is a default, which may grow with the store.
     fn stretches_verification(&self) -> bool;
+    /// Whether the last attempt to connect has reached a server, which refused the login.
+    fn is_login_refused(&self) -> BoxFuture<'_, bool>;
     /// Replicates a revision, and waits until this member has applied it.
     fn propose_abridged(&self, revision: AbridgedRevision) -> BoxFuture<'_, Result<(), FollowError>>;
     /// Sends a write that would change nothing, and returns whether a fence has refused it.
@@ -24,6 +26,10 @@ pub(super) struct NoExtras;
 impl<S> FollowExtras<S> for NoExtras {
     fn stretches_verification(&self) -> bool {
         false
+    }
+
+    fn is_login_refused(&self) -> BoxFuture<'_, bool> {
+        Box::pin(ready(false))
     }
 
     fn propose_abridged(&self, revision: AbridgedRevision) -> BoxFuture<'_, Result<(), FollowError>> {

@@ -24,6 +24,14 @@ struct FollowLeader<'a, H: FollowHost> {
     hashed_epoch: AtomicU64,
 }
 
+/// What a task keeps from one round to the next.
+#[derive(Default)]
+struct TaskMemory {
+    hashed_at: Option<Duration>,
+    /// The round's calls have succeeded. To back off would report the fence long after it is lifted.
+    has_only_found_fence: bool,
+}
+
 /// Does the leader's work until it is dropped.
 pub async fn lead_with<H: FollowHost>(
     host: &H,
@@ -44,7 +52,7 @@ pub async fn lead_with<H: FollowHost>(
 impl<H: FollowHost> FollowLeader<'_, H> {
     async fn repeat(&self, task: FollowTask) {
         let host = self.host;
-        let mut hashed_at = None;
+        let mut memory = TaskMemory::default();
         // In which epoch and since when the task fails, and how often in a row.
         let mut failing: Option<(Option<u64>, Duration)> = None;
         let mut failures = 0;
@@ -53,8 +61,8 @@ impl<H: FollowHost> FollowLeader<'_, H> {
             let epoch = state.following().map(|link| link.epoch);
             let (began, revision) = (host.now(), host.revision());
             let result = match state.following() {
-                Some(link) => self.run(task, link, failures, &mut hashed_at).await,
-                None if task == FollowTask::Promotion => succession::settle(host, &state).await,
+                Some(link) => self.run(task, link, failures, &mut memory).await,
+                None if task == FollowTask::Promotion => succession::settle(host, self.extras, &state).await,
                 None => Ok(()),
             };
             let error = result.err().filter(|error| *error != FollowError::Superseded);
@@ -72,8 +80,10 @@ impl<H: FollowHost> FollowLeader<'_, H> {
                 failures = 0;
             }
             let is_promoting = state.following().is_some_and(|link| link.phase != FollowPhase::Following);
-            let pause = pacing::pause(task, is_promoting, error.as_ref(), failures);
-            failures = failures.saturating_add(error.is_some().into());
+            let has_only_found_fence = std::mem::take(&mut memory.has_only_found_fence);
+            let failure = error.as_ref().filter(|_| !has_only_found_fence);
+            let pause = pacing::pause(task, is_promoting, failure, failures);
+            failures = failures.saturating_add(failure.is_some().into());
             host.observe(FollowEvent::Outcome(task, error));
             host.pause_within(epoch, pause).await;
         }
@@ -84,7 +94,7 @@ impl<H: FollowHost> FollowLeader<'_, H> {
         task: FollowTask,
         link: &SourceLink,
         failures: u32,
-        hashed_at: &mut Option<Duration>,
+        memory: &mut TaskMemory,
     ) -> Result<(), FollowError> {
         let is_calm = link.phase == FollowPhase::Following;
         let has_work = match task {
@@ -93,7 +103,7 @@ impl<H: FollowHost> FollowLeader<'_, H> {
             FollowTask::Mirror | FollowTask::Upkeep => link.fault.is_none(),
             FollowTask::Users => link.fault.is_none() && is_calm,
             FollowTask::Verification => {
-                link.fault.is_none() && is_calm && self.is_hash_due(*hashed_at).await?
+                link.fault.is_none() && is_calm && self.is_hash_due(memory.hashed_at).await?
             }
         };
         if !has_work {
@@ -114,14 +124,16 @@ impl<H: FollowHost> FollowLeader<'_, H> {
             FollowTask::Users => {
                 round.copy_users().await?;
                 // Once another follower has taken over, this one is current with a source that no longer counts.
-                round.is_fenced().await.map(drop)
+                let found = round.is_fenced().await;
+                memory.has_only_found_fence = matches!(found, Err(FollowError::Blocked(_)));
+                found.map(drop)
             }
             FollowTask::Verification => {
                 // A hash reads the whole source, so it is not asked for while it could not be compared.
                 round.catch_up().await?;
                 self.wants_hash.store(false, Ordering::Relaxed);
                 let verified = round.verify().await;
-                *hashed_at = Some(self.host.now());
+                memory.hashed_at = Some(self.host.now());
                 verified.inspect_err(|_| self.wants_hash.store(true, Ordering::Relaxed))
             }
         }

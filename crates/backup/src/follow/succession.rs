@@ -1,5 +1,6 @@
 //! Settles which of two clusters is the primary, once neither follows the other.
 
+use super::extras::FollowExtras;
 use super::fence::fence_id;
 use super::ports::{FollowHost, FollowSource};
 use super::{FollowError, MANUAL_FENCE};
@@ -7,14 +8,26 @@ use crate::kv::follow::{FollowChange, FollowPhase, FollowState, SourceLink};
 use crate::types::{ClusterId, Revision};
 
 /// Does one round for a cluster that follows nothing.
-pub(super) async fn settle(host: &impl FollowHost, state: &FollowState) -> Result<(), FollowError> {
+pub(super) async fn settle<H: FollowHost>(
+    host: &H,
+    extras: &dyn FollowExtras<H::Source>,
+    state: &FollowState,
+) -> Result<(), FollowError> {
     if state.fences.iter().any(|id| *id != MANUAL_FENCE) {
         return resume(host).await;
     }
     // A cluster that was fenced by hand is giving way, possibly to its old source.
     let Some(link) = state.link.as_ref().filter(|_| state.fences.is_empty()) else { return Ok(()) };
-    // That the other cluster is gone is the normal case.
-    let Ok(other) = host.connect(None).await else { return Ok(()) };
+    let other = match host.connect(None).await {
+        Ok(other) => other,
+        Err(error) if matches!(link.phase, FollowPhase::Forced(_)) && extras.is_login_refused().await => {
+            return Err(FollowError::Blocked(format!(
+                "a cluster is running at the old primary's address and may take writes, but cannot be fenced: {error}"
+            )));
+        }
+        // That the other cluster is gone is the normal case.
+        Err(_) => return Ok(()),
+    };
     if let FollowPhase::Forced(last) = link.phase
         && other.cluster_id() == link.cluster_id
     {

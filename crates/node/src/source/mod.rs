@@ -99,6 +99,15 @@ impl SourceClient {
         }
     }
 
+    /// Returns whether the last attempt to connect has failed at the login.
+    pub(crate) async fn is_login_refused(&self) -> bool {
+        let dialled = self.dialled.lock().await;
+        matches!(
+            (&dialled.backoff, &dialled.last),
+            (Some((true, ..)), Some((_, Err(FollowError::Unreachable(_)))))
+        )
+    }
+
     /// Returns a connection to a member that has a quorum.
     pub async fn connect(&self, expected: Option<ClusterId>) -> Result<SourceConnection, FollowError> {
         let asked = Instant::now();

@@ -95,6 +95,10 @@ impl FollowExtras<SourceConnection> for Follower {
         !self.is_interval_set
     }
 
+    fn is_login_refused(&self) -> BoxFuture<'_, bool> {
+        Box::pin(self.source.is_login_refused())
+    }
+
     fn propose_abridged(&self, revision: AbridgedRevision) -> BoxFuture<'_, Result<(), FollowError>> {
         Box::pin(async move {
             if self.replica.feature_level() < ABRIDGED_LEVEL {
