@@ -1,6 +1,6 @@
 //! The check that every request passes, and the permit that it yields.
 //!
-//! [`Service::admit`] authenticates a request and checks what its route needs. The methods that touch keys take the
+//! [`Service::authorize`] authenticates a request and checks what its route needs. The methods that touch keys take the
 //! [`Permit`], and check it against the very state that they read. Apply checks each write once more.
 
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
@@ -104,7 +104,7 @@ impl AuthMethod {
     }
 }
 
-/// Proof that a request passed [`Service::admit`]. The default is that of a request without credentials, so code that loses
+/// Proof that a request passed [`Service::authorize`]. The default is that of a request without credentials, so code that loses
 /// its permit is refused.
 #[derive(Clone, Default)]
 pub(crate) struct Permit {
@@ -229,7 +229,7 @@ impl Permit {
 
 impl Service {
     /// Authenticates a request for `call`, which is its method and path, and checks what the route needs.
-    pub(crate) async fn admit(
+    pub(crate) async fn authorize(
         &self,
         credentials: Credentials<'_>,
         call: (&str, &str),

@@ -49,6 +49,15 @@ impl Service {
         threads
     }
 
+    /// As [`Service::start_on`], before the replica has caught up.
+    #[cfg(test)]
+    pub(crate) fn join_on(&self, replica: &MemoryReplica) {
+        let administrator = Arc::new(Administration::alone(replica));
+        self.start_with(replica.handle.clone(), administrator, no_members(), |replica| {
+            CatchUp::follow(replica, false)
+        });
+    }
+
     /// Serves from `replica`, which is to be kept.
     pub fn start_on(&self, replica: &MemoryReplica) {
         let administrator = Arc::new(Administration::alone(replica));

@@ -5,28 +5,23 @@ use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
 use kuberaft_backup::internal::permission_message;
 use tokio::time::Instant;
-use tonic::{Request, Response, Status};
+use tonic::Status;
 
 use super::status::{NO_PERMISSION, refuse};
-use super::{EtcdApi, keys, permitted};
+use super::{Call, keys};
 use crate::etcd::authpb::permission::Type;
-use crate::etcd::etcdserverpb::auth_server::Auth;
 use crate::etcd::{authpb, etcdserverpb as pb};
 use crate::kv::Keys;
 use crate::kv::access::{AccessChange, AccessError, Permission, ROOT, Rights};
-use crate::service::{Permit, RequestError, Service};
+use crate::service::{RequestError, Service};
 use crate::types::Password;
 
-type Reply<M> = Result<Response<M>, Status>;
+type Reply<M> = Result<M, Status>;
 
-impl EtcdApi {
+impl Call {
     /// Makes a change, and returns the header of its response.
-    async fn change_access(
-        &self,
-        permit: &Permit,
-        change: AccessChange,
-    ) -> Result<Option<pb::ResponseHeader>, Status> {
-        self.header(self.service.change_access(permit, change, self.deadline()).await?)
+    async fn change_access(&self, change: AccessChange) -> Result<Option<pb::ResponseHeader>, Status> {
+        self.header(self.service.change_access(&self.permit, change, self.deadline()).await?)
     }
 
     /// The hash of `password` or, if that is empty, the one that the client has made.
@@ -52,77 +47,75 @@ fn permission(given: Option<authpb::Permission>) -> Result<Permission, Status> {
     Ok(Permission { rights, keys: keys::keys(&given.key, &given.range_end) })
 }
 
-#[tonic::async_trait]
-impl Auth for EtcdApi {
-    async fn auth_enable(&self, request: Request<pb::AuthEnableRequest>) -> Reply<pb::AuthEnableResponse> {
-        let header = self.change_access(&permitted(request).0, AccessChange::Enable).await?;
-        Ok(Response::new(pb::AuthEnableResponse { header }))
+impl Call {
+    pub(super) async fn auth_enable(&self, _: pb::AuthEnableRequest) -> Reply<pb::AuthEnableResponse> {
+        let header = self.change_access(AccessChange::Enable).await?;
+        Ok(pb::AuthEnableResponse { header })
     }
 
-    async fn auth_disable(&self, request: Request<pb::AuthDisableRequest>) -> Reply<pb::AuthDisableResponse> {
-        let header = self.change_access(&permitted(request).0, AccessChange::Disable).await?;
-        Ok(Response::new(pb::AuthDisableResponse { header }))
+    pub(super) async fn auth_disable(&self, _: pb::AuthDisableRequest) -> Reply<pb::AuthDisableResponse> {
+        let header = self.change_access(AccessChange::Disable).await?;
+        Ok(pb::AuthDisableResponse { header })
     }
 
-    async fn auth_status(&self, _: Request<pb::AuthStatusRequest>) -> Reply<pb::AuthStatusResponse> {
+    pub(super) async fn auth_status(&self, _: pb::AuthStatusRequest) -> Reply<pb::AuthStatusResponse> {
         let view = self.service.latest_access(self.deadline()).await?;
         let (enabled, auth_revision) = (view.access().is_enabled(), view.access().revision());
-        Ok(Response::new(pb::AuthStatusResponse { header: self.header_now()?, enabled, auth_revision }))
+        Ok(pb::AuthStatusResponse { header: self.header_now()?, enabled, auth_revision })
     }
 
-    async fn authenticate(
+    pub(super) async fn authenticate(
         &self,
-        request: Request<pb::AuthenticateRequest>,
+        request: pb::AuthenticateRequest,
     ) -> Reply<pb::AuthenticateResponse> {
-        let (permit, pb::AuthenticateRequest { name, password }) = permitted(request);
-        let token = self.service.login(&permit, &name, &Password::new(password), self.deadline()).await?;
-        Ok(Response::new(pb::AuthenticateResponse { header: self.header_now()?, token }))
+        let pb::AuthenticateRequest { name, password } = request;
+        let token =
+            self.service.login(&self.permit, &name, &Password::new(password), self.deadline()).await?;
+        Ok(pb::AuthenticateResponse { header: self.header_now()?, token })
     }
 
-    async fn user_add(&self, request: Request<pb::AuthUserAddRequest>) -> Reply<pb::AuthUserAddResponse> {
-        let (permit, pb::AuthUserAddRequest { name, password, options, hashed_password }) =
-            permitted(request);
+    pub(super) async fn user_add(&self, request: pb::AuthUserAddRequest) -> Reply<pb::AuthUserAddResponse> {
+        let pb::AuthUserAddRequest { name, password, options, hashed_password } = request;
         let hash = match options {
             Some(authpb::UserAddOptions { no_password: true }) => None,
             _ => Some(self.new_hash(password, &hashed_password, self.deadline()).await?),
         };
-        let header = self.change_access(&permit, AccessChange::AddUser(name, hash)).await?;
-        Ok(Response::new(pb::AuthUserAddResponse { header }))
+        let header = self.change_access(AccessChange::AddUser(name, hash)).await?;
+        Ok(pb::AuthUserAddResponse { header })
     }
 
-    async fn user_get(&self, request: Request<pb::AuthUserGetRequest>) -> Reply<pb::AuthUserGetResponse> {
-        let (permit, pb::AuthUserGetRequest { name }) = permitted(request);
-        let visible = self.service.visible_access(&permit, self.deadline()).await?;
+    pub(super) async fn user_get(&self, request: pb::AuthUserGetRequest) -> Reply<pb::AuthUserGetResponse> {
+        let pb::AuthUserGetRequest { name } = request;
+        let visible = self.service.visible_access(&self.permit, self.deadline()).await?;
         if !visible.shows_user(&name) {
-            return Err(self.service.deny(&permit).into());
+            return Err(self.service.deny(&self.permit).into());
         }
         let user =
             visible.view.access().users().get(&name).ok_or(RequestError::from(AccessError::UserNotFound))?;
         let roles = user.roles().iter().cloned().collect();
-        Ok(Response::new(pb::AuthUserGetResponse { header: self.header(visible.view.revision())?, roles }))
+        Ok(pb::AuthUserGetResponse { header: self.header(visible.view.revision())?, roles })
     }
 
-    async fn user_list(&self, request: Request<pb::AuthUserListRequest>) -> Reply<pb::AuthUserListResponse> {
-        let visible = self.service.visible_access(&permitted(request).0, self.deadline()).await?;
+    pub(super) async fn user_list(&self, _: pb::AuthUserListRequest) -> Reply<pb::AuthUserListResponse> {
+        let visible = self.service.visible_access(&self.permit, self.deadline()).await?;
         let users = visible.users().map(|(name, _)| name.clone()).collect();
-        Ok(Response::new(pb::AuthUserListResponse { header: self.header(visible.view.revision())?, users }))
+        Ok(pb::AuthUserListResponse { header: self.header(visible.view.revision())?, users })
     }
 
-    async fn user_delete(
+    pub(super) async fn user_delete(
         &self,
-        request: Request<pb::AuthUserDeleteRequest>,
+        request: pb::AuthUserDeleteRequest,
     ) -> Reply<pb::AuthUserDeleteResponse> {
-        let (permit, pb::AuthUserDeleteRequest { name }) = permitted(request);
-        let header = self.change_access(&permit, AccessChange::DeleteUser(name)).await?;
-        Ok(Response::new(pb::AuthUserDeleteResponse { header }))
+        let pb::AuthUserDeleteRequest { name } = request;
+        let header = self.change_access(AccessChange::DeleteUser(name)).await?;
+        Ok(pb::AuthUserDeleteResponse { header })
     }
 
-    async fn user_change_password(
+    pub(super) async fn user_change_password(
         &self,
-        request: Request<pb::AuthUserChangePasswordRequest>,
+        request: pb::AuthUserChangePasswordRequest,
     ) -> Reply<pb::AuthUserChangePasswordResponse> {
-        let (permit, pb::AuthUserChangePasswordRequest { name, password, hashed_password }) =
-            permitted(request);
+        let pb::AuthUserChangePasswordRequest { name, password, hashed_password } = request;
         // As in etcd, no password at all locks the user out.
         let is_lock = password.is_empty() && hashed_password.is_empty();
         let hash = if is_lock {
@@ -130,80 +123,79 @@ impl Auth for EtcdApi {
         } else {
             self.new_hash(password, &hashed_password, self.deadline()).await?
         };
-        let header = self.change_access(&permit, AccessChange::SetPassword(name, hash)).await?;
-        Ok(Response::new(pb::AuthUserChangePasswordResponse { header }))
+        let header = self.change_access(AccessChange::SetPassword(name, hash)).await?;
+        Ok(pb::AuthUserChangePasswordResponse { header })
     }
 
-    async fn user_grant_role(
+    pub(super) async fn user_grant_role(
         &self,
-        request: Request<pb::AuthUserGrantRoleRequest>,
+        request: pb::AuthUserGrantRoleRequest,
     ) -> Reply<pb::AuthUserGrantRoleResponse> {
-        let (permit, pb::AuthUserGrantRoleRequest { user, role }) = permitted(request);
-        let header = self.change_access(&permit, AccessChange::GrantRole(user, role)).await?;
-        Ok(Response::new(pb::AuthUserGrantRoleResponse { header }))
+        let pb::AuthUserGrantRoleRequest { user, role } = request;
+        let header = self.change_access(AccessChange::GrantRole(user, role)).await?;
+        Ok(pb::AuthUserGrantRoleResponse { header })
     }
 
-    async fn user_revoke_role(
+    pub(super) async fn user_revoke_role(
         &self,
-        request: Request<pb::AuthUserRevokeRoleRequest>,
+        request: pb::AuthUserRevokeRoleRequest,
     ) -> Reply<pb::AuthUserRevokeRoleResponse> {
-        let (permit, pb::AuthUserRevokeRoleRequest { name, role }) = permitted(request);
-        let header = self.change_access(&permit, AccessChange::RevokeRole(name, role)).await?;
-        Ok(Response::new(pb::AuthUserRevokeRoleResponse { header }))
+        let pb::AuthUserRevokeRoleRequest { name, role } = request;
+        let header = self.change_access(AccessChange::RevokeRole(name, role)).await?;
+        Ok(pb::AuthUserRevokeRoleResponse { header })
     }
 
-    async fn role_add(&self, request: Request<pb::AuthRoleAddRequest>) -> Reply<pb::AuthRoleAddResponse> {
-        let (permit, pb::AuthRoleAddRequest { name }) = permitted(request);
-        let header = self.change_access(&permit, AccessChange::AddRole(name)).await?;
-        Ok(Response::new(pb::AuthRoleAddResponse { header }))
+    pub(super) async fn role_add(&self, request: pb::AuthRoleAddRequest) -> Reply<pb::AuthRoleAddResponse> {
+        let pb::AuthRoleAddRequest { name } = request;
+        let header = self.change_access(AccessChange::AddRole(name)).await?;
+        Ok(pb::AuthRoleAddResponse { header })
     }
 
-    async fn role_get(&self, request: Request<pb::AuthRoleGetRequest>) -> Reply<pb::AuthRoleGetResponse> {
-        let (permit, pb::AuthRoleGetRequest { role: name }) = permitted(request);
-        let visible = self.service.visible_access(&permit, self.deadline()).await?;
+    pub(super) async fn role_get(&self, request: pb::AuthRoleGetRequest) -> Reply<pb::AuthRoleGetResponse> {
+        let pb::AuthRoleGetRequest { role: name } = request;
+        let visible = self.service.visible_access(&self.permit, self.deadline()).await?;
         if !visible.shows_role(&name) {
-            return Err(self.service.deny(&permit).into());
+            return Err(self.service.deny(&self.permit).into());
         }
         let role =
             visible.view.access().roles().get(&name).ok_or(RequestError::from(AccessError::RoleNotFound))?;
         let everything = [Permission { rights: Rights::ReadWrite, keys: Keys::From(Bytes::new()) }];
         let permissions = if name == ROOT { &everything } else { role.permissions() };
         let perm = permissions.iter().map(permission_message).collect();
-        Ok(Response::new(pb::AuthRoleGetResponse { header: self.header(visible.view.revision())?, perm }))
+        Ok(pb::AuthRoleGetResponse { header: self.header(visible.view.revision())?, perm })
     }
 
-    async fn role_list(&self, request: Request<pb::AuthRoleListRequest>) -> Reply<pb::AuthRoleListResponse> {
-        let visible = self.service.visible_access(&permitted(request).0, self.deadline()).await?;
+    pub(super) async fn role_list(&self, _: pb::AuthRoleListRequest) -> Reply<pb::AuthRoleListResponse> {
+        let visible = self.service.visible_access(&self.permit, self.deadline()).await?;
         let roles = visible.roles().map(|(name, _)| name.clone()).collect();
-        Ok(Response::new(pb::AuthRoleListResponse { header: self.header(visible.view.revision())?, roles }))
+        Ok(pb::AuthRoleListResponse { header: self.header(visible.view.revision())?, roles })
     }
 
-    async fn role_delete(
+    pub(super) async fn role_delete(
         &self,
-        request: Request<pb::AuthRoleDeleteRequest>,
+        request: pb::AuthRoleDeleteRequest,
     ) -> Reply<pb::AuthRoleDeleteResponse> {
-        let (permit, pb::AuthRoleDeleteRequest { role }) = permitted(request);
-        let header = self.change_access(&permit, AccessChange::DeleteRole(role)).await?;
-        Ok(Response::new(pb::AuthRoleDeleteResponse { header }))
+        let pb::AuthRoleDeleteRequest { role } = request;
+        let header = self.change_access(AccessChange::DeleteRole(role)).await?;
+        Ok(pb::AuthRoleDeleteResponse { header })
     }
 
-    async fn role_grant_permission(
+    pub(super) async fn role_grant_permission(
         &self,
-        request: Request<pb::AuthRoleGrantPermissionRequest>,
+        request: pb::AuthRoleGrantPermissionRequest,
     ) -> Reply<pb::AuthRoleGrantPermissionResponse> {
-        let (permit, pb::AuthRoleGrantPermissionRequest { name, perm }) = permitted(request);
-        let header =
-            self.change_access(&permit, AccessChange::GrantPermission(name, permission(perm)?)).await?;
-        Ok(Response::new(pb::AuthRoleGrantPermissionResponse { header }))
+        let pb::AuthRoleGrantPermissionRequest { name, perm } = request;
+        let header = self.change_access(AccessChange::GrantPermission(name, permission(perm)?)).await?;
+        Ok(pb::AuthRoleGrantPermissionResponse { header })
     }
 
-    async fn role_revoke_permission(
+    pub(super) async fn role_revoke_permission(
         &self,
-        request: Request<pb::AuthRoleRevokePermissionRequest>,
+        request: pb::AuthRoleRevokePermissionRequest,
     ) -> Reply<pb::AuthRoleRevokePermissionResponse> {
-        let (permit, pb::AuthRoleRevokePermissionRequest { role, key, range_end }) = permitted(request);
+        let pb::AuthRoleRevokePermissionRequest { role, key, range_end } = request;
         let change = AccessChange::RevokePermission(role, keys::keys(&key, &range_end));
-        let header = self.change_access(&permit, change).await?;
-        Ok(Response::new(pb::AuthRoleRevokePermissionResponse { header }))
+        let header = self.change_access(change).await?;
+        Ok(pb::AuthRoleRevokePermissionResponse { header })
     }
 }

@@ -1,9 +1,8 @@
 //! etcd's service `Cluster`. A [`Reservation`] shows as a member that has not started.
 
-use tonic::{Request, Response, Status};
+use tonic::Status;
 
-use super::{EtcdApi, Scheme, describe_change};
-use crate::etcd::etcdserverpb::cluster_server::Cluster;
+use super::Call;
 use crate::etcd::etcdserverpb::{
     Member, MemberAddRequest, MemberAddResponse, MemberListRequest, MemberListResponse, MemberPromoteRequest,
     MemberPromoteResponse, MemberRemoveRequest, MemberRemoveResponse, MemberUpdateRequest,
@@ -14,9 +13,10 @@ use crate::membership::{AdminError, AdminReason, Reservation, check_peer_addr};
 use crate::service::RequestError;
 use crate::types::{Address, NodeId, Revision};
 
-impl EtcdApi {
+impl Call {
     /// All members. etcd names them by URLs. Those for clients have the scheme by which the request came.
-    fn members(&self, Scheme(scheme): Scheme) -> Result<Vec<Member>, Status> {
+    fn members(&self) -> Result<Vec<Member>, Status> {
+        let scheme = if self.is_https { "https" } else { "http" };
         let status = self.service.handle()?.status();
         let url = |address: &str| format!("{scheme}://{address}");
         let peer_scheme = if self.service.settings.has_peer_tls { "https" } else { "http" };
@@ -81,75 +81,63 @@ fn peer_addr(urls: &[String]) -> Result<String, RequestError> {
         .ok_or_else(|| AdminError::new(AdminReason::Invalid, "invalid peer URL").into())
 }
 
-fn scheme<M>(request: &Request<M>) -> Scheme {
-    request.extensions().get().copied().unwrap_or_default()
-}
-
-#[tonic::async_trait]
-impl Cluster for EtcdApi {
-    async fn member_add(
-        &self,
-        request: Request<MemberAddRequest>,
-    ) -> Result<Response<MemberAddResponse>, Status> {
-        let (address, is_learner) =
-            (self.first_peer_addr(&request.get_ref().peer_ur_ls)?, request.get_ref().is_learner);
-        describe_change(&request, |_| {
+impl Call {
+    pub(super) async fn member_add(&self, request: MemberAddRequest) -> Result<MemberAddResponse, Status> {
+        let (address, is_learner) = (self.first_peer_addr(&request.peer_ur_ls)?, request.is_learner);
+        self.permit.describe_change(|| {
             format!("add a {} at {address}", if is_learner { "learner" } else { "member" })
         });
         let NodeId(id) = self.service.add_reservation(address, is_learner, self.deadline()).await?;
-        let members = self.members(scheme(&request))?;
-        let peer_ur_ls = request.into_inner().peer_ur_ls;
+        let members = self.members()?;
+        let peer_ur_ls = request.peer_ur_ls;
         let member = Some(Member { id, peer_ur_ls, is_learner, ..Member::default() });
-        Ok(Response::new(MemberAddResponse { header: self.members_header()?, member, members }))
+        Ok(MemberAddResponse { header: self.members_header()?, member, members })
     }
 
-    async fn member_remove(
+    pub(super) async fn member_remove(
         &self,
-        request: Request<MemberRemoveRequest>,
-    ) -> Result<Response<MemberRemoveResponse>, Status> {
-        describe_change(&request, |asked| format!("remove member {}", NodeId(asked.id)));
-        self.service.remove_by_id(NodeId(request.get_ref().id), self.deadline()).await?;
-        let members = self.members(scheme(&request))?;
-        Ok(Response::new(MemberRemoveResponse { header: self.members_header()?, members }))
+        request: MemberRemoveRequest,
+    ) -> Result<MemberRemoveResponse, Status> {
+        self.permit.describe_change(|| format!("remove member {}", NodeId(request.id)));
+        self.service.remove_by_id(NodeId(request.id), self.deadline()).await?;
+        let members = self.members()?;
+        Ok(MemberRemoveResponse { header: self.members_header()?, members })
     }
 
-    async fn member_update(
+    pub(super) async fn member_update(
         &self,
-        request: Request<MemberUpdateRequest>,
-    ) -> Result<Response<MemberUpdateResponse>, Status> {
-        let address = self.first_peer_addr(&request.get_ref().peer_ur_ls)?;
-        let MemberUpdateRequest { id, peer_ur_ls: wanted } = request.get_ref();
+        request: MemberUpdateRequest,
+    ) -> Result<MemberUpdateResponse, Status> {
+        let address = self.first_peer_addr(&request.peer_ur_ls)?;
+        let MemberUpdateRequest { id, peer_ur_ls: wanted } = &request;
         let advertised = self.urls_of(NodeId(*id), self.service.handle()?.status().node_id).peer;
         if wanted.iter().any(|url| *url != wanted[0]) && !wanted.iter().all(|url| advertised.contains(url)) {
             return Err(Status::invalid_argument(
                 "to give a member several peer URLs, first restart it with them in --initial-advertise-peer-urls",
             ));
         }
-        describe_change(&request, |asked| format!("move member {} to {address}", NodeId(asked.id)));
-        self.service.move_by_id(NodeId(request.get_ref().id), address, self.deadline()).await?;
-        let members = self.members(scheme(&request))?;
-        Ok(Response::new(MemberUpdateResponse { header: self.members_header()?, members }))
+        self.permit.describe_change(|| format!("move member {} to {address}", NodeId(request.id)));
+        self.service.move_by_id(NodeId(request.id), address, self.deadline()).await?;
+        let members = self.members()?;
+        Ok(MemberUpdateResponse { header: self.members_header()?, members })
     }
 
-    async fn member_list(
-        &self,
-        request: Request<MemberListRequest>,
-    ) -> Result<Response<MemberListResponse>, Status> {
-        if request.get_ref().linearizable {
+    pub(super) async fn member_list(&self, request: MemberListRequest) -> Result<MemberListResponse, Status> {
+        if request.linearizable {
             self.service.read_barrier(self.deadline()).await?;
         }
-        let members = self.members(scheme(&request))?;
-        Ok(Response::new(MemberListResponse { header: self.members_header()?, members }))
+        let members = self.members()?;
+        Ok(MemberListResponse { header: self.members_header()?, members })
     }
 
-    async fn member_promote(
+    pub(super) async fn member_promote(
         &self,
-        request: Request<MemberPromoteRequest>,
-    ) -> Result<Response<MemberPromoteResponse>, Status> {
-        describe_change(&request, |asked| format!("promote member {}", NodeId(asked.id)));
-        self.service.promote_by_id(NodeId(request.get_ref().id), self.deadline()).await?;
+        request: MemberPromoteRequest,
+    ) -> Result<MemberPromoteResponse, Status> {
+        self.permit.describe_change(|| format!("promote member {}", NodeId(request.id)));
+        self.service.promote_by_id(NodeId(request.id), self.deadline()).await?;
         self.service.metrics.learner_promote_successes.inc();
-        let members = self.members(scheme(&request))?;
-        Ok(Response::new(MemberPromoteResponse { header: self.members_header()?, members }))
+        let members = self.members()?;
+        Ok(MemberPromoteResponse { header: self.members_header()?, members })
     }
 }

@@ -1,60 +1,29 @@
 //! Counts gRPC calls and their bytes, as etcd's interceptors do.
 
-use std::collections::HashMap;
 use std::pin::Pin;
 use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll, ready};
-use std::time::Instant;
 
 use axum::body::{Body, HttpBody};
-use axum::http::{HeaderMap, HeaderValue, Response};
+use axum::http::HeaderMap;
 use bytes::Bytes;
 use http_body_util::BodyExt;
 use hyper::body::{Frame, SizeHint};
-use prost_reflect::{DescriptorPool, MethodDescriptor};
+use prost_reflect::MethodDescriptor;
+use tokio::time::Instant;
 use tonic::Code;
 
-use crate::etcd::DESCRIPTORS;
+use super::GrpcResult;
 use crate::metrics::{Histogram, IntCounter, IntCounterVec, Metrics};
-use crate::service::RequestClass;
 
 /// The codes that the dashboard and the alerts count as failures. A client that times out often cancels its call.
 const FAILURE_CODES: [&str; 6] =
     ["Canceled", "DataLoss", "DeadlineExceeded", "Internal", "ResourceExhausted", "Unavailable"];
 
-/// Returns how a call counts in the node's load, if it is for keys.
-pub(super) fn class_of(path: &str) -> Option<RequestClass> {
-    match path.strip_prefix(super::kv::SERVICE)? {
-        "Range" => Some(RequestClass::Read),
-        "Put" | "DeleteRange" => Some(RequestClass::Write),
-        "Txn" => Some(RequestClass::Txn),
-        _ => None,
-    }
-}
-
-/// Returns the status among headers or trailers. There are one or two, so a search is faster than hashing the name.
-pub(super) fn status_in(headers: &HeaderMap) -> Option<&HeaderValue> {
-    headers.iter().find_map(|(name, value)| (name.as_str() == "grpc-status").then_some(value))
-}
-
-/// Whether a unary call failed for a reason other than its own request.
-pub(super) fn has_failed(response: &HeaderMap) -> bool {
-    let code = status_in(response).map(|status| Code::from_bytes(status.as_bytes()));
-    matches!(
-        code,
-        Some(Code::Unavailable | Code::DeadlineExceeded | Code::ResourceExhausted | Code::Internal)
-    )
-}
-
-/// The counters of each method, by its path.
-pub(super) struct CallCounters {
-    methods: HashMap<String, Arc<MethodCounters>, foldhash::fast::RandomState>,
-    received_bytes: IntCounter,
-}
-
-struct MethodCounters {
+pub(super) struct MethodCounters {
     /// Type, service and method.
     labels: [String; 3],
+    takes_stream: bool,
     started: IntCounter,
     succeeded: IntCounter,
     handled: IntCounterVec,
@@ -75,8 +44,13 @@ pub(super) struct CountedCall {
 }
 
 impl MethodCounters {
-    fn takes_stream(&self) -> bool {
-        matches!(self.labels[0].as_str(), "client_stream" | "bidi_stream")
+    pub(super) fn begin(self: Arc<Self>, began: Instant) -> CountedCall {
+        self.started.inc();
+        self.requests.inc();
+        if !self.takes_stream {
+            self.received.inc();
+        }
+        CountedCall { method: self, code: Code::Cancelled, began }
     }
 
     fn histograms(&self, has_succeeded: bool) -> &[Histogram] {
@@ -96,7 +70,7 @@ impl MethodCounters {
         })
     }
 
-    fn new(method: &MethodDescriptor, metrics: &Arc<Metrics>) -> Self {
+    pub(super) fn new(method: &MethodDescriptor, metrics: &Arc<Metrics>) -> Self {
         let kind = match (method.is_client_streaming(), method.is_server_streaming()) {
             (false, false) => "unary",
             (false, true) => "server_stream",
@@ -109,6 +83,7 @@ impl MethodCounters {
         handled.with_label_values(&[kind, service, name, "Unavailable"]);
         let counters = Self {
             labels: [kind, service, name].map(str::to_owned),
+            takes_stream: method.is_client_streaming(),
             started: metrics.grpc_server_started_total.with_label_values(&[kind, service, name]),
             succeeded: handled.with_label_values(&[kind, service, name, "OK"]),
             requests: metrics.client_requests_total.with_label_values(&[if kind == "unary" {
@@ -135,67 +110,33 @@ impl MethodCounters {
     }
 }
 
-impl CallCounters {
-    pub(super) fn new(metrics: &Metrics) -> Self {
-        let pool = DescriptorPool::decode(DESCRIPTORS).expect("the build has made the descriptors");
-        let (mut methods, metrics) = (HashMap::default(), &Arc::new(metrics.clone()));
-        for service in pool.services() {
-            let path = |method: &MethodDescriptor| format!("/{}/{}", service.full_name(), method.name());
-            methods.extend(
-                service
-                    .methods()
-                    .map(|method| (path(&method), Arc::new(MethodCounters::new(&method, metrics)))),
-            );
+/// Counts a stream of requests as it is read.
+pub(super) fn count_requests(metrics: &Metrics, call: Option<&CountedCall>, body: Body) -> Body {
+    let received_bytes = metrics.etcd_network_client_grpc_received_bytes_total.clone();
+    let received = call.map(|call| call.method.received.clone());
+    let mut messages = MessageStarts::default();
+    Body::new(body.map_frame(move |frame| {
+        received_bytes.inc_by(frame.data_ref().map_or(0, Bytes::len) as u64);
+        if let (Some(received), Some(data)) = (&received, frame.data_ref()) {
+            received.inc_by(messages.count(data));
         }
-        Self { methods, received_bytes: metrics.etcd_network_client_grpc_received_bytes_total.clone() }
-    }
-
-    /// `None` for a path that is not one of etcd's methods.
-    pub(super) fn begin(&self, path: &str) -> Option<CountedCall> {
-        let method = Arc::clone(self.methods.get(path)?);
-        method.started.inc();
-        method.requests.inc();
-        if !method.takes_stream() {
-            method.received.inc();
-        }
-        Some(CountedCall { method, code: Code::Cancelled, began: Instant::now() })
-    }
-
-    pub(super) fn count_request(&self, bytes: usize) {
-        self.received_bytes.inc_by(bytes as u64);
-    }
-
-    /// Counts a stream of requests as it is read.
-    pub(super) fn count_requests(&self, path: &str, body: Body) -> Body {
-        let (method, mut messages) = (
-            self.methods.get(path).filter(|method| method.takes_stream()).cloned(),
-            MessageStarts::default(),
-        );
-        let received = self.received_bytes.clone();
-        Body::new(body.map_frame(move |frame| {
-            received.inc_by(frame.data_ref().map_or(0, Bytes::len) as u64);
-            if let (Some(method), Some(data)) = (&method, frame.data_ref()) {
-                method.received.inc_by(messages.count(data));
-            }
-            frame
-        }))
-    }
+        frame
+    }))
 }
 
 impl CountedCall {
     /// The call lasts as long as the body of its response.
-    pub(super) fn respond(mut self, response: Response<Body>) -> Response<Body> {
-        if self.note(response.headers()) {
-            return response;
-        }
-        response.map(|body| Body::new(CountedBody { body, call: self, messages: MessageStarts::default() }))
+    pub(super) fn respond(mut self, result: GrpcResult) -> GrpcResult {
+        let response = result.inspect_err(|status| self.code = status.code())?;
+        Ok(response
+            .map(|body| Body::new(CountedBody { body, call: self, messages: MessageStarts::default() })))
     }
 
-    /// Returns whether there is a status.
-    fn note(&mut self, headers: &HeaderMap) -> bool {
-        let status = status_in(headers);
-        self.code = status.map_or(self.code, |status| Code::from_bytes(status.as_bytes()));
-        status.is_some()
+    fn note(&mut self, trailers: &HeaderMap) {
+        // There are one or two, so a search is faster than hashing the name.
+        if let Some((_, status)) = trailers.iter().find(|(name, _)| name.as_str() == "grpc-status") {
+            self.code = Code::from_bytes(status.as_bytes());
+        }
     }
 }
 

@@ -1,13 +1,11 @@
 //! etcd's service `Election`: who of some clients leads.
 
-use std::pin::Pin;
+use futures_util::stream;
+use tonic::Status;
 
-use futures_util::{Stream, stream};
-use tonic::{Request, Response, Status};
-
+use super::Call;
 use super::keys::{key_value, lease_id, signed};
-use super::{EtcdApi, permitted};
-use crate::etcd::v3electionpb::election_server::Election;
+use super::sending::Messages;
 use crate::etcd::v3electionpb::{
     CampaignRequest, CampaignResponse, LeaderKey, LeaderRequest, LeaderResponse, ProclaimRequest,
     ProclaimResponse, ResignRequest, ResignResponse,
@@ -15,7 +13,7 @@ use crate::etcd::v3electionpb::{
 use crate::service::{ElectionObserver, QueuePlace};
 use crate::types::Revision;
 
-impl EtcdApi {
+impl Call {
     async fn next_leader(&self, observer: &mut ElectionObserver) -> Result<LeaderResponse, Status> {
         let leader = observer.next(&self.service).await?;
         Ok(LeaderResponse {
@@ -31,49 +29,37 @@ fn place(leader: Option<LeaderKey>) -> Result<QueuePlace, Status> {
     Ok(QueuePlace { key: leader.key, created, lease: lease_id(leader.lease) })
 }
 
-#[tonic::async_trait]
-impl Election for EtcdApi {
-    async fn campaign(
-        &self,
-        request: Request<CampaignRequest>,
-    ) -> Result<Response<CampaignResponse>, Status> {
-        let (permit, CampaignRequest { name, lease, value }) = permitted(request);
-        let place = self.service.campaign(&permit, &name, lease_id(lease), value).await?;
+impl Call {
+    pub(super) async fn campaign(&self, request: CampaignRequest) -> Result<CampaignResponse, Status> {
+        let CampaignRequest { name, lease, value } = request;
+        let place = self.service.campaign(&self.permit, &name, lease_id(lease), value).await?;
         let leader = LeaderKey {
             name,
             key: place.key,
             rev: signed(place.created.0),
             lease: place.lease.0.cast_signed(),
         };
-        Ok(Response::new(CampaignResponse { header: self.header_now()?, leader: Some(leader) }))
+        Ok(CampaignResponse { header: self.header_now()?, leader: Some(leader) })
     }
 
-    async fn proclaim(
-        &self,
-        request: Request<ProclaimRequest>,
-    ) -> Result<Response<ProclaimResponse>, Status> {
-        let (permit, ProclaimRequest { leader, value }) = permitted(request);
-        let revision = self.service.proclaim(&permit, &place(leader)?, value).await?;
-        Ok(Response::new(ProclaimResponse { header: self.header(revision)? }))
+    pub(super) async fn proclaim(&self, request: ProclaimRequest) -> Result<ProclaimResponse, Status> {
+        let ProclaimRequest { leader, value } = request;
+        let revision = self.service.proclaim(&self.permit, &place(leader)?, value).await?;
+        Ok(ProclaimResponse { header: self.header(revision)? })
     }
 
-    async fn leader(&self, request: Request<LeaderRequest>) -> Result<Response<LeaderResponse>, Status> {
-        let (permit, LeaderRequest { name }) = permitted(request);
-        let (found, revision) = self.service.candidates(&permit, &name, 1).await?;
+    pub(super) async fn leader(&self, request: LeaderRequest) -> Result<LeaderResponse, Status> {
+        let LeaderRequest { name } = request;
+        let (found, revision) = self.service.candidates(&self.permit, &name, 1).await?;
         let leader = found.first().ok_or_else(|| Status::unknown("election: no leader"))?;
-        let leader = &self.service.load_value(permit.holder(), leader.clone(), self.deadline()).await?;
+        let leader = &self.service.load_value(self.permit.holder(), leader.clone(), self.deadline()).await?;
         let (header, kv) = (self.header(revision)?, Some(key_value(leader, false)));
-        Ok(Response::new(LeaderResponse { header, kv }))
+        Ok(LeaderResponse { header, kv })
     }
 
-    type ObserveStream = Pin<Box<dyn Stream<Item = Result<LeaderResponse, Status>> + Send>>;
-
-    async fn observe(
-        &self,
-        request: Request<LeaderRequest>,
-    ) -> Result<Response<Self::ObserveStream>, Status> {
-        let (permit, LeaderRequest { name }) = permitted(request);
-        let observer = self.service.observe(&permit, &name).await?;
+    pub(super) async fn observe(&self, request: LeaderRequest) -> Result<Messages<LeaderResponse>, Status> {
+        let LeaderRequest { name } = request;
+        let observer = self.service.observe(&self.permit, &name).await?;
         let leaders = stream::unfold(Some((self.clone(), observer)), |state| async move {
             let (api, mut observer) = state?;
             match api.next_leader(&mut observer).await {
@@ -81,12 +67,12 @@ impl Election for EtcdApi {
                 Err(status) => Some((Err(status), None)),
             }
         });
-        Ok(Response::new(Box::pin(leaders)))
+        Ok(Box::pin(leaders))
     }
 
-    async fn resign(&self, request: Request<ResignRequest>) -> Result<Response<ResignResponse>, Status> {
-        let (permit, ResignRequest { leader }) = permitted(request);
-        let revision = self.service.leave(&permit, &place(leader)?).await?;
-        Ok(Response::new(ResignResponse { header: self.header(revision)? }))
+    pub(super) async fn resign(&self, request: ResignRequest) -> Result<ResignResponse, Status> {
+        let ResignRequest { leader } = request;
+        let revision = self.service.leave(&self.permit, &place(leader)?).await?;
+        Ok(ResignResponse { header: self.header(revision)? })
     }
 }

@@ -9,7 +9,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, Wake, Waker};
 
 use axum::body::Body;
-use axum::http::Response;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use futures_util::future::BoxFuture;
 use futures_util::task::AtomicWaker;
@@ -19,11 +18,10 @@ use hyper::body::Frame;
 use prost::Message;
 use tonic::Status;
 
-use super::terms::CallTerms;
 use super::unary::decode;
-use super::{EtcdApi, PREFIX_BYTES, STREAMED_BYTES_MAX, keys, sending};
+use super::{Call, GrpcResult, PREFIX_BYTES, STREAMED_BYTES_MAX, keys, sending};
 use crate::etcd::etcdserverpb::{LeaseKeepAliveRequest, LeaseKeepAliveResponse};
-use crate::service::{ErrorCode, Permit};
+use crate::service::ErrorCode;
 use crate::types::LeaseId;
 
 /// Renewals of one stream in one batch.
@@ -32,8 +30,7 @@ const RENEWALS_MAX: usize = 256;
 const RESPONSE_BYTES: usize = 64;
 
 struct KeepAliveCall {
-    api: EtcdApi,
-    permit: Permit,
+    api: Call,
     /// `None` once the client has sent all of its requests.
     body: Option<Body>,
     received: BytesMut,
@@ -41,17 +38,13 @@ struct KeepAliveCall {
     failure: Option<Status>,
 }
 
-impl EtcdApi {
-    pub(super) fn keep_alive(&self, permit: Permit, terms: CallTerms, body: Body) -> Response<Body> {
-        let call = KeepAliveCall {
-            api: self.clone(),
-            permit,
-            body: Some(body),
-            received: BytesMut::new(),
-            failure: None,
-        };
-        let interruption = Interruption::new(terms.interruption(Arc::clone(&self.service)));
-        sending::response(stream::unfold(Some(Box::new((call, interruption))), |state| async move {
+impl Call {
+    #[expect(clippy::unnecessary_wraps, reason = "the table of methods has one type for such handlers")]
+    pub(super) fn keep_alive(&self, body: Body) -> GrpcResult {
+        let call =
+            KeepAliveCall { api: self.clone(), body: Some(body), received: BytesMut::new(), failure: None };
+        let interruption = Interruption::new(self.terms.interruption(Arc::clone(&self.service)));
+        Ok(sending::response(stream::unfold(Some(Box::new((call, interruption))), |state| async move {
             let mut state = state?;
             let responses = tokio::select! {
                 biased;
@@ -62,7 +55,7 @@ impl EtcdApi {
                 Ok(Some(responses)) => (Ok(Frame::data(responses)), Some(state)),
                 ended => (Ok(sending::last_frame(ended.err().as_ref())), None),
             })
-        }))
+        })))
     }
 }
 
@@ -119,7 +112,7 @@ impl KeepAliveCall {
     async fn renew(&mut self, leases: &[LeaseId]) -> Result<Bytes, Status> {
         // Made first: a lease may end right after its renewal, and then at a later revision than the client hears.
         let header = self.api.header_now()?;
-        let renewed = self.api.service.renew_leases_as(&self.permit, leases, self.api.deadline()).await;
+        let renewed = self.api.service.renew_leases_as(&self.api.permit, leases, self.api.deadline()).await;
         let mut responses = Vec::with_capacity(RESPONSE_BYTES * leases.len());
         for (lease, renewed) in leases.iter().zip(renewed) {
             let ttl = match renewed {

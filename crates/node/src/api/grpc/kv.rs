@@ -1,31 +1,21 @@
 //! etcd's service `KV`.
-//!
-//! The gRPC library does not serve it. The library encodes each message in one piece, and gives each call two streams with
-//! a buffer of 8 KiB each. These calls are the most frequent ones, and their answers can be as large as the store.
 
 use std::time::Duration;
 
-use axum::body::Body;
-use axum::http::Response;
-use bytes::Bytes;
-use futures_util::StreamExt;
 use smallvec::smallvec;
 use tokio::time::{Instant, sleep};
 use tonic::Status;
 
 use super::late::LateMessage;
-use super::unary::{decode, decode_txn};
-use super::{EtcdApi, SMALL_BYTES, keys, sending};
+use super::{Call, keys};
 use crate::driver::{Refusal, RefusalReason};
 use crate::etcd::etcdserverpb::{
     CompactionRequest, CompactionResponse, DeleteRangeRequest, PutRequest, RangeRequest, TxnRequest,
 };
 use crate::kv::{Action, Filter, Keys, Op, OpResult, RangeResult, Txn, TxnResult};
-use crate::service::{Permit, RequestError};
+use crate::service::RequestError;
 use crate::types::{Consistency, Revision};
 
-/// What the paths of all calls begin with.
-pub(super) const SERVICE: &str = "/etcdserverpb.KV/";
 /// Between two checks whether compacted history has left the memory.
 const SWEEP_INTERVAL: Duration = Duration::from_millis(5);
 /// A response of a stream ends with the key that makes it this large.
@@ -37,61 +27,35 @@ fn consistency(serializable: bool) -> Consistency {
     if serializable { Consistency::Stale } else { Consistency::Linearizable }
 }
 
-impl EtcdApi {
-    /// Answers a call of `method` whose request has come completely.
-    pub(super) async fn kv(
-        &self,
-        permit: &Permit,
-        method: &str,
-        body: Bytes,
-        deadline: Instant,
-    ) -> Result<Response<Body>, Status> {
-        // Boxed, since the runtime copies the future of each request, which has the size of its largest call.
-        let answer = match method {
-            "Range" => Box::pin(self.range(permit, decode(body)?, deadline)).await,
-            "RangeStream" => Box::pin(self.range_stream(permit, decode(body)?, deadline)).await,
-            "Put" => Box::pin(self.put(permit, decode(body)?, deadline)).await,
-            "DeleteRange" => Box::pin(self.delete_range(permit, decode(body)?, deadline)).await,
-            "Txn" => Box::pin(self.txn(permit, decode_txn(body)?, deadline)).await,
-            "Compact" => Box::pin(self.compact(permit, decode(body)?, deadline)).await,
-            _ => Err(Status::unimplemented("unknown method of the KV service")),
-        }?;
-        match self.frames(permit.holder(), answer, SMALL_BYTES, deadline).await {
-            Ok(frames) => Ok(sending::response(frames.chain(sending::trailers(None)))),
-            Err(error) if matches!(method, "Range" | "RangeStream") => Err(error.into()),
-            Err(error) => Err(error.after_write().into()),
-        }
-    }
-
+impl Call {
     /// Carries out a single operation that changes something. Returns the store's revision after that.
     async fn change(
         &self,
-        permit: &Permit,
         op: Op,
         shown: Option<Keys>,
         deadline: Instant,
     ) -> Result<(Revision, Option<OpResult>), Status> {
         let txn = Txn { success: smallvec![op], ..Txn::default() };
-        let TxnResult { revision, mut results, .. } =
-            self.service.write_showing(permit, txn.into(), shown.into_iter().collect(), deadline).await?;
+        let TxnResult { revision, mut results, .. } = self
+            .service
+            .write_showing(&self.permit, txn.into(), shown.into_iter().collect(), deadline)
+            .await?;
         Ok((revision, results.pop()))
     }
 
-    async fn range(
+    pub(super) async fn range(
         &self,
-        permit: &Permit,
         request: RangeRequest,
         deadline: Instant,
     ) -> Result<LateMessage, Status> {
         let wanted = keys::range(&request)?;
         let (found, revision) =
-            self.service.range_as(permit, &wanted, consistency(request.serializable), deadline).await?;
+            self.service.range_as(&self.permit, &wanted, consistency(request.serializable), deadline).await?;
         keys::range_response(&request, found, self.header(revision)?).framed()
     }
 
-    async fn range_stream(
+    pub(super) async fn range_stream(
         &self,
-        permit: &Permit,
         request: RangeRequest,
         deadline: Instant,
     ) -> Result<LateMessage, Status> {
@@ -104,7 +68,7 @@ impl EtcdApi {
             return Err(Status::unimplemented("RangeStream does not support revision filters"));
         }
         let (found, revision) =
-            self.service.range_as(permit, &wanted, consistency(request.serializable), deadline).await?;
+            self.service.range_as(&self.permit, &wanted, consistency(request.serializable), deadline).await?;
         let response = |found, header| {
             LateMessage::default().with_message(RANGE_RESPONSE, keys::range_response(&request, found, header))
         };
@@ -122,59 +86,53 @@ impl EtcdApi {
         responses.with_frame(response(RangeResult { rows, ..found }, self.header(revision)?))
     }
 
-    async fn put(
+    pub(super) async fn put(
         &self,
-        permit: &Permit,
         mut request: PutRequest,
         deadline: Instant,
     ) -> Result<LateMessage, Status> {
         let (put, shown) = (keys::put(&request)?, keys::shown_by_put(&request));
         // They would keep the request in memory until the put is applied.
         (request.key, request.value) = Default::default();
-        let (revision, result) = self.change(permit, put, shown, deadline).await?;
+        let (revision, result) = self.change(put, shown, deadline).await?;
         let Some(OpResult::Put { previous, .. }) = result else { unreachable!("a put has this result") };
         keys::put_response(&request, previous, self.header(revision)?).framed()
     }
 
-    async fn delete_range(
+    pub(super) async fn delete_range(
         &self,
-        permit: &Permit,
         request: DeleteRangeRequest,
         deadline: Instant,
     ) -> Result<LateMessage, Status> {
         let (revision, result) =
-            self.change(permit, keys::delete(&request)?, keys::shown_by_delete(&request), deadline).await?;
+            self.change(keys::delete(&request)?, keys::shown_by_delete(&request), deadline).await?;
         let Some(OpResult::Delete { deleted, previous }) = result else {
             unreachable!("a deletion has this result")
         };
         keys::delete_response(&request, (deleted, previous), self.header(revision)?).framed()
     }
 
-    async fn txn(
-        &self,
-        permit: &Permit,
-        request: TxnRequest,
-        deadline: Instant,
-    ) -> Result<LateMessage, Status> {
+    pub(super) async fn txn(&self, request: TxnRequest, deadline: Instant) -> Result<LateMessage, Status> {
         let txn = keys::txn(&request)?;
         let result = if txn.is_read_only() && keys::is_serializable(&request) {
-            self.service.read_txn_as(permit, &txn, Consistency::Stale, deadline).await?
+            self.service.read_txn_as(&self.permit, &txn, Consistency::Stale, deadline).await?
         } else {
-            self.service.write_showing(permit, txn.into(), keys::shown_by_txn(&request), deadline).await?
+            self.service
+                .write_showing(&self.permit, txn.into(), keys::shown_by_txn(&request), deadline)
+                .await?
         };
         let header = self.header(result.revision)?;
         keys::txn_response(&request, result, header).framed()
     }
 
-    async fn compact(
+    pub(super) async fn compact(
         &self,
-        permit: &Permit,
         request: CompactionRequest,
         deadline: Instant,
     ) -> Result<LateMessage, Status> {
         // Everything before revision 1 is compacted from the start.
         let revision = Revision(u64::try_from(request.revision).unwrap_or(0));
-        let result = self.service.write_as(permit, Action::Compact(revision).into(), deadline).await?;
+        let result = self.service.write_as(&self.permit, Action::Compact(revision).into(), deadline).await?;
         let replica = self.service.handle()?;
         while request.physical && replica.store().is_some_and(|store| !store.is_swept()) {
             if Instant::now() >= deadline {

@@ -1,27 +1,25 @@
 //! etcd's service `Lock`.
 
 use bytes::Bytes;
-use tonic::{Request, Response, Status};
+use tonic::Status;
 
+use super::Call;
 use super::keys::lease_id;
-use super::{EtcdApi, permitted};
-use crate::etcd::v3lockpb::lock_server::Lock;
 use crate::etcd::v3lockpb::{LockRequest, LockResponse, UnlockRequest, UnlockResponse};
 use crate::kv::Txn;
 use crate::types::Condition;
 
-#[tonic::async_trait]
-impl Lock for EtcdApi {
-    async fn lock(&self, request: Request<LockRequest>) -> Result<Response<LockResponse>, Status> {
-        let (permit, LockRequest { name, lease }) = permitted(request);
-        let place = self.service.acquire(&permit, &name, lease_id(lease), Bytes::new()).await?;
-        Ok(Response::new(LockResponse { header: self.header_now()?, key: place.key }))
+impl Call {
+    pub(super) async fn lock(&self, request: LockRequest) -> Result<LockResponse, Status> {
+        let LockRequest { name, lease } = request;
+        let place = self.service.acquire(&self.permit, &name, lease_id(lease), Bytes::new()).await?;
+        Ok(LockResponse { header: self.header_now()?, key: place.key })
     }
 
-    async fn unlock(&self, request: Request<UnlockRequest>) -> Result<Response<UnlockResponse>, Status> {
-        let (permit, UnlockRequest { key }) = permitted(request);
+    pub(super) async fn unlock(&self, request: UnlockRequest) -> Result<UnlockResponse, Status> {
+        let UnlockRequest { key } = request;
         let delete = Txn::delete(key, Condition::Always);
-        let result = self.service.write_as(&permit, delete.into(), self.deadline()).await?;
-        Ok(Response::new(UnlockResponse { header: self.header(result.revision)? }))
+        let result = self.service.write_as(&self.permit, delete.into(), self.deadline()).await?;
+        Ok(UnlockResponse { header: self.header(result.revision)? })
     }
 }

@@ -1,21 +1,20 @@
 //! etcd's service `Maintenance`.
+#![allow(clippy::unused_async, reason = "the table of methods awaits every handler")]
 
 use std::collections::BTreeSet;
-use std::pin::Pin;
 use std::time::Duration;
 
-use axum::body::Body;
-use futures_util::{Stream, StreamExt};
+use futures_util::StreamExt;
 use kuberaft_backup::internal::{etcd_hash, write_etcd_snapshot};
 use tokio::time::Instant;
-use tonic::{Request, Response, Status};
+use tonic::Status;
 
 use super::late::LateMessage;
+use super::sending::Messages;
 use super::status::{BAD_TRANSFEREE, NO_LEADER, NOT_LEADER, refuse};
-use super::{EtcdApi, SMALL_BYTES, describe_change, keys, permitted, sending};
+use super::{Call, keys};
 use crate::driver::RoleName;
 use crate::etcd::etcdserverpb::alarm_request::AlarmAction;
-use crate::etcd::etcdserverpb::maintenance_server::Maintenance;
 use crate::etcd::etcdserverpb::{
     AlarmMember, AlarmRequest, AlarmResponse, AlarmType, DefragmentRequest, DefragmentResponse,
     HashKvRequest, HashKvResponse, HashRequest, HashResponse, MoveLeaderRequest, MoveLeaderResponse,
@@ -25,7 +24,7 @@ use crate::kv::RevisionError;
 use crate::kv::access::AccessChange;
 use crate::kv::follow::FollowChange;
 use crate::membership::AdminRequest;
-use crate::service::{Permit, RequestError};
+use crate::service::RequestError;
 use crate::source::AccessResponse;
 use crate::types::{Consistency, NodeId, Revision};
 
@@ -34,17 +33,12 @@ const TRANSFER_TIMEOUT: Duration = Duration::from_secs(10);
 /// Hashing gigabytes takes longer than a request may.
 const HASH_TIMEOUT: Duration = Duration::from_mins(10);
 
-impl EtcdApi {
+impl Call {
     /// Serves the part of an alarm call that is about `CORRUPT`, with which a standby fences this cluster.
-    async fn fences(
-        &self,
-        permit: &Permit,
-        asked: (AlarmAction, AlarmType),
-        id: u64,
-    ) -> Result<Vec<AlarmMember>, Status> {
+    async fn fences(&self, asked: (AlarmAction, AlarmType), id: u64) -> Result<Vec<AlarmMember>, Status> {
         let raised = self.service.handle()?.access().access().follow().fences.clone();
         let change = async |change| {
-            self.service.change_following(permit, change, self.deadline()).await.map(|()| vec![id])
+            self.service.change_following(&self.permit, change, self.deadline()).await.map(|()| vec![id])
         };
         let ids = match asked {
             (AlarmAction::Get, AlarmType::None | AlarmType::Corrupt) => raised,
@@ -61,33 +55,18 @@ impl EtcdApi {
     }
 
     /// Serves [`ACCESS_CALL`](crate::source::ACCESS_CALL).
-    pub(super) async fn access_for_standby(
-        &self,
-        permit: &Permit,
-        deadline: Instant,
-    ) -> Result<hyper::Response<Body>, Status> {
+    pub(super) async fn access_for_standby(&self, (): (), deadline: Instant) -> Result<LateMessage, Status> {
         self.service.read_barrier(deadline).await?;
         let encoded = self.service.handle()?.access().access().encode().into();
-        self.service.require_root(permit, deadline).await?;
-        let frames = self
-            .frames(
-                permit.holder(),
-                LateMessage::of(&AccessResponse { encoded }).framed()?,
-                SMALL_BYTES,
-                deadline,
-            )
-            .await?;
-        Ok(sending::response(frames.chain(sending::trailers(None))))
+        self.service.require_root(&self.permit, deadline).await?;
+        LateMessage::of(&AccessResponse { encoded }).framed()
     }
-}
 
-#[tonic::async_trait]
-impl Maintenance for EtcdApi {
     /// An alarm that the node raised cannot be cleared: it ends by itself once its cause is gone.
-    async fn alarm(&self, request: Request<AlarmRequest>) -> Result<Response<AlarmResponse>, Status> {
-        let (permit, AlarmRequest { action, alarm: wanted, member_id }) = permitted(request);
+    pub(super) async fn alarm(&self, request: AlarmRequest) -> Result<AlarmResponse, Status> {
+        let AlarmRequest { action, alarm: wanted, member_id } = request;
         if action != i32::from(AlarmAction::Get) {
-            self.service.require_root(&permit, self.deadline()).await?;
+            self.service.require_root(&self.permit, self.deadline()).await?;
         }
         // `etcdctl endpoint health` is a linearizable read and this call. Its user may stop the next voter afterwards.
         self.service.await_promotion(self.deadline()).await?;
@@ -102,10 +81,10 @@ impl Maintenance for EtcdApi {
         let mut members = self.service.latest_access(self.deadline()).await?.access().alarms().clone();
         let own = self.service.space_alarms().into_iter().next();
         let change = async |change| {
-            let changed = self.service.change_access(&permit, change, self.deadline()).await;
+            let changed = self.service.change_access(&self.permit, change, self.deadline()).await;
             changed.map(|_| BTreeSet::from([member_id]))
         };
-        let fences = self.fences(&permit, (action, wanted), member_id).await?;
+        let fences = self.fences((action, wanted), member_id).await?;
         let members = match (action, wanted) {
             (_, AlarmType::Corrupt) | (AlarmAction::Activate, AlarmType::None) => BTreeSet::new(),
             (AlarmAction::Get, _) => {
@@ -127,18 +106,18 @@ impl Maintenance for EtcdApi {
             },
         };
         let named = |member_id| AlarmMember { member_id, alarm: AlarmType::Nospace.into() };
-        Ok(Response::new(AlarmResponse {
+        Ok(AlarmResponse {
             header: self.header_now()?,
             alarms: members.into_iter().map(named).chain(fences).collect(),
-        }))
+        })
     }
 
-    async fn status(&self, _: Request<StatusRequest>) -> Result<Response<StatusResponse>, Status> {
+    pub(super) async fn status(&self, _: StatusRequest) -> Result<StatusResponse, Status> {
         let replica = self.service.handle()?;
         let (status, bytes) = (replica.status(), keys::signed(replica.summary().size_bytes));
         let no_leader = status.leader.is_none().then(|| refuse(NO_LEADER).message().to_owned());
         let alarms = self.service.alarms().into_iter().map(|alarm| format!("alarm:{}", alarm.name));
-        Ok(Response::new(StatusResponse {
+        Ok(StatusResponse {
             header: self.header_now()?,
             version: self.service.settings.etcd_version.clone(),
             db_size: bytes,
@@ -152,26 +131,22 @@ impl Maintenance for EtcdApi {
             is_learner: status.configuration.is_learner(status.node_id),
             storage_version: self.service.settings.etcd_version.clone(),
             ..StatusResponse::default()
-        }))
+        })
     }
 
     /// There is nothing to do: space is given back all the time.
-    async fn defragment(
-        &self,
-        _: Request<DefragmentRequest>,
-    ) -> Result<Response<DefragmentResponse>, Status> {
-        Ok(Response::new(DefragmentResponse { header: None }))
+    pub(super) async fn defragment(&self, _: DefragmentRequest) -> Result<DefragmentResponse, Status> {
+        Ok(DefragmentResponse { header: None })
     }
 
-    async fn hash(&self, _: Request<HashRequest>) -> Result<Response<HashResponse>, Status> {
+    pub(super) async fn hash(&self, _: HashRequest) -> Result<HashResponse, Status> {
         let hash = self.service.handle()?.summary().hash;
         // The lower half is as good as the whole.
         let hash = u32::try_from(hash & u64::from(u32::MAX)).unwrap_or_default();
-        Ok(Response::new(HashResponse { header: self.header_now()?, hash }))
+        Ok(HashResponse { header: self.header_now()?, hash })
     }
 
-    async fn hash_kv(&self, request: Request<HashKvRequest>) -> Result<Response<HashKvResponse>, Status> {
-        let (permit, request) = permitted(request);
+    pub(super) async fn hash_kv(&self, request: HashKvRequest) -> Result<HashKvResponse, Status> {
         let view = self.service.loaded_store(self.deadline()).await?.view();
         let (now, compacted) = (view.revision(), view.compact_revision());
         let (at, named) = match u64::try_from(request.revision) {
@@ -189,40 +164,34 @@ impl Maintenance for EtcdApi {
                 let hashing = move |_: &dyn Fn() -> bool| Some(etcd_hash(&view, at));
                 let hash = self
                     .service
-                    .run_long_read(permit.holder(), Instant::now() + HASH_TIMEOUT, hashing)
+                    .run_long_read(self.permit.holder(), Instant::now() + HASH_TIMEOUT, hashing)
                     .await?;
                 (hash.map_err(RequestError::from)?, compacted)
             }
         };
-        Ok(Response::new(HashKvResponse {
+        Ok(HashKvResponse {
             header: self.header(now)?,
             hash,
             // As in etcd, −1 is a store that was never compacted.
             compact_revision: if compacted == Revision(0) { -1 } else { keys::signed(compacted.0) },
             hash_revision: keys::signed(at.0),
-        }))
+        })
     }
 
-    type SnapshotStream = Pin<Box<dyn Stream<Item = Result<SnapshotResponse, Status>> + Send>>;
-
     /// A backup in etcd's format.
-    async fn snapshot(
-        &self,
-        request: Request<SnapshotRequest>,
-    ) -> Result<Response<Self::SnapshotStream>, Status> {
+    pub(super) async fn snapshot(&self, _: SnapshotRequest) -> Result<Messages<SnapshotResponse>, Status> {
         let replica = self.service.handle()?.clone();
-        let permit = permitted(request).0;
         // After `Unavailable`, etcdctl would try this member again without end.
         self.service.check_fit().map_err(|error| Status::failed_precondition(error.detail))?;
         // etcd sends a member's own state, and its users count on that to rescue a cluster.
-        let consistency = if permit.waits_for_leader && self.service.has_lost_quorum().await {
+        let consistency = if self.permit.waits_for_leader && self.service.has_lost_quorum().await {
             tracing::warn!("sending a backup without a quorum: it may lack acknowledged writes");
             Consistency::Stale
         } else {
             Consistency::Linearizable
         };
         let backup =
-            self.service.snapshot_as(&permit, write_etcd_snapshot, consistency, self.deadline()).await?;
+            self.service.snapshot_as(&self.permit, write_etcd_snapshot, consistency, self.deadline()).await?;
         let (header, version) = (self.header(backup.revision)?, self.service.settings.etcd_version.clone());
         let responses = backup.pieces.map(move |piece| match piece {
             Ok(blob) => Ok(SnapshotResponse { header, blob, version: version.clone(), ..Default::default() }),
@@ -235,15 +204,12 @@ impl Maintenance for EtcdApi {
                 Err(Status::unavailable(error.to_string()))
             }
         });
-        Ok(Response::new(Box::pin(responses)))
+        Ok(Box::pin(responses))
     }
 
-    async fn move_leader(
-        &self,
-        request: Request<MoveLeaderRequest>,
-    ) -> Result<Response<MoveLeaderResponse>, Status> {
-        describe_change(&request, |asked| format!("transfer leadership to {}", NodeId(asked.target_id)));
-        let (status, to) = (self.service.handle()?.status(), NodeId(request.into_inner().target_id));
+    pub(super) async fn move_leader(&self, request: MoveLeaderRequest) -> Result<MoveLeaderResponse, Status> {
+        self.permit.describe_change(|| format!("transfer leadership to {}", NodeId(request.target_id)));
+        let (status, to) = (self.service.handle()?.status(), NodeId(request.target_id));
         if status.role != RoleName::Leader {
             return Err(refuse(NOT_LEADER));
         }
@@ -254,6 +220,6 @@ impl Maintenance for EtcdApi {
             let transfer = AdminRequest::Transfer { to: Some(to) };
             self.service.change_cluster(transfer, Instant::now() + TRANSFER_TIMEOUT).await?;
         }
-        Ok(Response::new(MoveLeaderResponse { header: None }))
+        Ok(MoveLeaderResponse { header: None })
     }
 }

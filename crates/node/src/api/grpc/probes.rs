@@ -1,21 +1,21 @@
 //! The standard health service of gRPC: load balancers and clients ask it whether to send requests here.
+#![allow(clippy::unused_async, reason = "the table of methods awaits every handler")]
 
-use std::pin::Pin;
 use std::time::Duration;
 
-use futures_util::{Stream, stream};
+use futures_util::stream;
 use tokio::time::{MissedTickBehavior, interval};
-use tonic::{Request, Response, Status};
+use tonic::Status;
 use tonic_health::pb::health_check_response::ServingStatus;
-use tonic_health::pb::health_server::Health;
 use tonic_health::pb::{HealthCheckRequest, HealthCheckResponse};
 
-use super::EtcdApi;
+use super::Call;
+use super::sending::Messages;
 
 /// Between two looks for those who want to hear of changes.
 const WATCH_INTERVAL: Duration = Duration::from_secs(1);
 
-impl EtcdApi {
+impl Call {
     fn health(&self) -> HealthCheckResponse {
         let is_ready = self.service.reasons_now().is_empty();
         let status = if is_ready { ServingStatus::Serving } else { ServingStatus::NotServing };
@@ -29,23 +29,20 @@ fn check_name(HealthCheckRequest { service }: &HealthCheckRequest) -> Result<(),
     if is_known { Ok(()) } else { Err(Status::not_found("unknown service")) }
 }
 
-#[tonic::async_trait]
-impl Health for EtcdApi {
-    async fn check(
+impl Call {
+    pub(super) async fn check_health(
         &self,
-        request: Request<HealthCheckRequest>,
-    ) -> Result<Response<HealthCheckResponse>, Status> {
-        check_name(request.get_ref())?;
-        Ok(Response::new(self.health()))
+        request: HealthCheckRequest,
+    ) -> Result<HealthCheckResponse, Status> {
+        check_name(&request)?;
+        Ok(self.health())
     }
 
-    type WatchStream = Pin<Box<dyn Stream<Item = Result<HealthCheckResponse, Status>> + Send>>;
-
-    async fn watch(
+    pub(super) async fn watch_health(
         &self,
-        request: Request<HealthCheckRequest>,
-    ) -> Result<Response<Self::WatchStream>, Status> {
-        check_name(request.get_ref())?;
+        request: HealthCheckRequest,
+    ) -> Result<Messages<HealthCheckResponse>, Status> {
+        check_name(&request)?;
         let mut ticks = interval(WATCH_INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let state = (self.clone(), ticks, None);
@@ -58,6 +55,6 @@ impl Health for EtcdApi {
                 }
             }
         });
-        Ok(Response::new(Box::pin(changes)))
+        Ok(Box::pin(changes))
     }
 }

@@ -10,16 +10,17 @@ use std::time::Duration;
 
 use axum::body::Body;
 use axum::http::{HeaderMap, HeaderValue, Response, header};
-use bytes::Bytes;
+use bytes::{BufMut, Bytes};
 use futures_util::future::Either;
 use futures_util::{Stream, StreamExt, stream};
 use http_body_util::StreamBody;
 use hyper::body::Frame;
+use prost::Message;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep};
 use tonic::Status;
 
-use super::EtcdApi;
+use super::Call;
 use super::late::{LateMessage, PIECE_BYTES};
 use crate::ledger::Holder;
 use crate::service::{RequestError, Service, Share};
@@ -30,16 +31,26 @@ const COMPACTION_INTERVAL: Duration = Duration::from_millis(500);
 
 /// An error resets the stream. That is the only way to end it within a message.
 pub(super) type BodyFrame = Result<Frame<Bytes>, RequestError>;
+pub(super) type Messages<M> = stream::BoxStream<'static, Result<M, Status>>;
 
-impl EtcdApi {
+impl Call {
+    /// Ends a call with `message`, which is framed.
+    pub(super) async fn reply(
+        &self,
+        message: LateMessage,
+        deadline: Instant,
+    ) -> Result<Response<Body>, RequestError> {
+        Ok(response(self.frames(message, super::SMALL_BYTES, deadline).await?.chain(trailers(None))))
+    }
+
     /// The frames of a message. One above `free_bytes` waits for memory, until `deadline` at most.
     pub(super) async fn frames(
         &self,
-        holder: &Holder,
         mut message: LateMessage,
         free_bytes: usize,
         deadline: Instant,
     ) -> Result<impl Stream<Item = BodyFrame> + Send + use<>, RequestError> {
+        let holder = self.permit.holder();
         if message.size_bytes() <= super::SMALL_BYTES && message.window_bytes() > 0 {
             self.service.load_values(holder, message.window(), deadline).await?;
         }
@@ -134,4 +145,22 @@ pub(super) fn response(frames: impl Stream<Item = BodyFrame> + Send + 'static) -
     let mut response = Response::new(Body::new(StreamBody::new(frames)));
     response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("application/grpc"));
     response
+}
+
+/// Sends each message in a frame of its own, until the stream ends or fails.
+pub(super) fn streamed<M: Message + 'static>(messages: Messages<M>) -> Response<Body> {
+    response(stream::unfold(Some(messages), |messages| async move {
+        let mut messages = messages?;
+        Some(match messages.next().await {
+            Some(Ok(message)) => {
+                let bytes = message.encoded_len();
+                let mut framed = Vec::with_capacity(super::PREFIX_BYTES + bytes);
+                // The first byte stays zero, which says that it is not compressed.
+                framed.put_uint(bytes as u64, super::PREFIX_BYTES);
+                message.encode_raw(&mut framed);
+                (Ok(Frame::data(framed.into())), Some(messages))
+            }
+            end => (Ok(last_frame(end.and_then(Result::err).as_ref())), None),
+        })
+    }))
 }

@@ -4,36 +4,30 @@ use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::body::{Body, HttpBody};
-use axum::http::{HeaderMap, HeaderName, Response};
+use axum::body::Body;
+use axum::http::{HeaderMap, HeaderName};
 use futures_util::future::BoxFuture;
 use futures_util::stream;
 use http_body_util::{BodyExt, StreamBody};
 use tokio::time::{Instant, sleep_until};
 use tonic::Status;
 
-use super::sending;
 use super::status::{NO_LEADER_YET, STOPPED, refuse};
-use crate::api::request::kind::RequestKind;
+use super::{CallTerms, GrpcResult, sending};
 use crate::api::request::leader::check_leader;
+use crate::api::request::operation::RequestKind;
 use crate::service::{ErrorCode, Service};
 
 const GRPC_TIMEOUT: HeaderName = HeaderName::from_static("grpc-timeout");
-/// Longest wait of a call for a node that starts. Its client retries after that.
-const START_WAIT_MAX: Duration = Duration::from_mins(1);
-
-/// When a call must end early.
-#[derive(Clone, Copy)]
-pub(super) struct CallTerms {
-    pub(super) kind: RequestKind,
-    pub(super) started: Instant,
-    pub(super) timeout: Option<Duration>,
-    pub(super) requires_leader: bool,
-}
 
 impl CallTerms {
     /// Reads the metadata of a call that has just arrived, and refuses the call if it lacks the leader that it requires.
-    pub(super) fn admit(service: &Service, kind: RequestKind, headers: &HeaderMap) -> Result<Self, Status> {
+    pub(super) fn of_metadata(
+        service: &Service,
+        kind: RequestKind,
+        headers: &HeaderMap,
+        started: Instant,
+    ) -> Result<Self, Status> {
         let requires_leader = check_leader(service, headers, kind).map_err(|error| match error.code() {
             // etcd's clients give up a stream for good on the exact text "no leader". An etcd never sends it while it
             // starts or stops, because it does not listen then.
@@ -46,24 +40,7 @@ impl CallTerms {
             || Status::invalid_argument("`grpc-timeout` must be at most eight digits followed by a unit");
         let timeout =
             headers.get(GRPC_TIMEOUT).map(|value| parse_timeout(value.as_bytes()).ok_or_else(malformed));
-        Ok(Self { kind, started: Instant::now(), timeout: timeout.transpose()?, requires_leader })
-    }
-
-    /// Holds the call until the node has started. The wait counts against the client's deadline, but not against the node's.
-    pub(super) async fn await_start(&mut self, service: &Service) -> Result<(), Status> {
-        let longest = self.timeout.map_or(START_WAIT_MAX, |timeout| timeout.min(START_WAIT_MAX));
-        if let Err(error) = service.await_start(self.started + longest).await {
-            return Err(self.explain(Status::unavailable(format!("this node is not ready: {error}"))));
-        }
-        let now = Instant::now();
-        self.timeout = self.timeout.map(|timeout| timeout.saturating_sub(now - self.started));
-        self.started = now;
-        Ok(())
-    }
-
-    /// The same terms for a stream that ends by itself.
-    pub(super) fn bounded(self) -> Self {
-        Self { kind: RequestKind::Bounded, ..self }
+        Ok(Self { kind, started, timeout: timeout.transpose()?, requires_leader })
     }
 
     /// Reports a failure after the client's deadline as that. Never earlier: etcd's Go client would repeat a write.
@@ -91,24 +68,18 @@ impl CallTerms {
         })
     }
 
-    /// Runs a call of the gRPC library, whose frames are whole messages, until it ends or is interrupted.
-    pub(super) async fn enforce(
-        self,
-        service: Arc<Service>,
-        call: impl Future<Output = Response<Body>>,
-    ) -> Response<Body> {
+    /// Runs a call until it ends or is interrupted. The frames of a stream must be whole messages.
+    pub(super) async fn enforce(self, service: Arc<Service>, call: BoxFuture<'_, GrpcResult>) -> GrpcResult {
         let mut interruption = self.interruption(service);
         let response = tokio::select! {
             biased;
-            response = call => response,
-            status = &mut interruption => return status.into_http(),
+            response = call => response?,
+            status = &mut interruption => return Err(status),
         };
-        if !matches!(self.kind, RequestKind::Stream | RequestKind::Snapshot)
-            || response.body().is_end_stream()
-        {
-            return response;
+        if !matches!(self.kind, RequestKind::Stream | RequestKind::Snapshot) {
+            return Ok(response);
         }
-        response.map(|body| {
+        Ok(response.map(|body| {
             Body::new(StreamBody::new(stream::unfold(Some((body, interruption)), |state| async move {
                 let (mut body, mut interruption) = state?;
                 let frame = tokio::select! {
@@ -119,7 +90,7 @@ impl CallTerms {
                 let continues = frame.as_ref().is_ok_and(hyper::body::Frame::is_data);
                 Some((frame, continues.then_some((body, interruption))))
             })))
-        })
+        }))
     }
 }
 

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Body;
-use axum::http::Response;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::{StreamExt, stream};
@@ -16,13 +15,12 @@ use tonic_prost::ProstDecoder;
 
 use super::late::{LateEvent, LateMessage};
 use super::status::{STOPPED, refuse, status};
-use super::terms::CallTerms;
-use super::{EtcdApi, GrpcRoutes, STREAMED_BYTES_MAX, keys, sending};
+use super::{Call, GrpcResult, GrpcRoutes, STREAMED_BYTES_MAX, keys, sending};
 use crate::etcd::etcdserverpb::watch_create_request::FilterType;
 use crate::etcd::etcdserverpb::watch_request::RequestUnion;
 use crate::etcd::etcdserverpb::{WatchCreateRequest, WatchRequest, WatchResponse};
 use crate::kv::{Delivery, Keys, RevisionError, RowChange, WatcherId};
-use crate::service::{ErrorCode, Permit, RequestError, WatchStream};
+use crate::service::{ErrorCode, RequestError, WatchStream};
 use crate::types::Revision;
 
 /// Id of a watcher that was refused, and of an answer that is about all watchers of the stream.
@@ -34,29 +32,29 @@ const FREE_BYTES: usize = 256 << 10;
 /// Keeps a client at its limit of watchers from taking a core with more requests.
 const LIMIT_PAUSE: Duration = Duration::from_millis(20);
 
-impl EtcdApi {
+impl Call {
     /// Begins a call. As with `KV`, the gRPC library does not encode the responses: one revision can be very large.
-    pub(super) fn watch(&self, permit: Permit, terms: CallTerms, body: Body) -> Response<Body> {
-        let stream = match self.service.watch_stream_as(permit.clone()) {
+    pub(super) fn watch(&self, body: Body) -> GrpcResult {
+        let stream = match self.service.watch_stream_as(self.permit.clone()) {
             Ok(stream) => stream,
             // etcd's Go client ends a watch for good on the text "no leader". It tries again after any other text.
             Err(error) if error.code() == ErrorCode::NoLeader => {
-                return GrpcRoutes::refuse(body, Status::unavailable("this node does not serve watches yet"));
+                return Err(GrpcRoutes::refuse(
+                    body,
+                    Status::unavailable("this node does not serve watches yet"),
+                ));
             }
-            Err(error) => return GrpcRoutes::refuse(body, error),
+            Err(error) => return Err(GrpcRoutes::refuse(body, error)),
         };
         let decoder = ProstDecoder::new(BufferSettings::new(REQUEST_BUFFER_BYTES, REQUEST_BUFFER_BYTES));
         let requests = Streaming::new_request(decoder, body, None, Some(STREAMED_BYTES_MAX));
-        let call = Box::new(WatchCall::new(self.clone(), permit, requests, stream, terms));
+        let call = Box::new(WatchCall::new(self.clone(), requests, stream));
         let responses = stream::unfold(Some(call), |call| async move {
             let mut call = call?;
             let frames = async {
                 let Some(response) = call.next().await? else { return Ok(None) };
                 // After this code, clients resume where they were.
-                let frames = call
-                    .api
-                    .frames(call.permit.holder(), response.framed()?, FREE_BYTES, call.api.deadline())
-                    .await;
+                let frames = call.api.frames(response.framed()?, FREE_BYTES, call.api.deadline()).await;
                 frames.map(Some).map_err(|error| {
                     tracing::warn!("aborted a watch stream: {error}");
                     Status::unavailable(error.detail)
@@ -67,14 +65,13 @@ impl EtcdApi {
                 ended => (sending::trailers(ended.err().as_ref()).right_stream(), None),
             })
         });
-        sending::response(responses.flatten())
+        Ok(sending::response(responses.flatten()))
     }
 }
 
 /// One stream.
 struct WatchCall {
-    api: EtcdApi,
-    permit: Permit,
+    api: Call,
     requests: Streaming<WatchRequest>,
     /// The client may still send requests.
     is_open: bool,
@@ -126,22 +123,15 @@ enum ProgressRequest {
 }
 
 impl WatchCall {
-    fn new(
-        api: EtcdApi,
-        permit: Permit,
-        requests: Streaming<WatchRequest>,
-        stream: WatchStream,
-        terms: CallTerms,
-    ) -> Self {
+    fn new(api: Call, requests: Streaming<WatchRequest>, stream: WatchStream) -> Self {
         let interval = api.service.settings.watch_progress_interval;
         let mut progress_due = interval_at(Instant::now() + interval, interval);
         progress_due.set_missed_tick_behavior(MissedTickBehavior::Delay);
         Self {
             stream,
             progress_due,
-            interruption: terms.interruption(Arc::clone(&api.service)),
+            interruption: api.terms.interruption(Arc::clone(&api.service)),
             api,
-            permit,
             requests,
             is_open: true,
             is_at_limit: false,
@@ -209,7 +199,8 @@ impl WatchCall {
         match request {
             RequestUnion::CreateRequest(request) => {
                 let keys = watched_keys(&request);
-                let checked = self.api.service.check_watch(&self.permit, &keys, self.api.deadline()).await;
+                let checked =
+                    self.api.service.check_watch(&self.api.permit, &keys, self.api.deadline()).await;
                 let now = self.stream.revision();
                 let begun = match checked {
                     Err(error) if request.start_revision >= 0 => Err(refusal_reason(&error)?),
@@ -335,7 +326,7 @@ impl WatchCall {
         if !error.is_denial() {
             return self.end_compacted(watch_id, next);
         }
-        self.api.service.note_cancelled(&self.permit, keys.as_deref(), error);
+        self.api.service.note_cancelled(&self.api.permit, keys.as_deref(), error);
         let cancel_reason = refusal_reason(error)?;
         self.send(&WatchResponse { canceled: true, cancel_reason, ..self.response(watch_id, next.prev())? });
         Ok(())

@@ -15,7 +15,7 @@ use hyper::body::{Frame, SizeHint};
 
 use super::buffers::{Buffers, FRAME_CHARGE_MAX, Output, UnsentData};
 use super::hangup::HangupProbe;
-use crate::api::request::kind::RequestKind;
+use crate::api::request::operation::RequestKind;
 use crate::ledger::StreamCharge;
 use crate::tls::{Idle, LastActivity};
 

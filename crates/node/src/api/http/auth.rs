@@ -1,19 +1,16 @@
 //! The routes below `/v1/auth`: logins, users, roles and tenant quotas.
 
-use std::sync::Arc;
-
 use axum::extract::Request;
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use serde_json::json;
 use tokio::time::Instant;
 
-use super::access::permit;
 use super::declaration::{desired_access, permission, permission_entry, quota};
 use super::json::{json, json_held, parse, read_json};
 use super::problem::ProblemKinds;
 use super::query::Parameters;
-use super::{HttpResult, Problem};
+use super::{Call, HttpResult, Problem};
 use crate::api::request::body::ReceivedBody;
 use crate::client::wire::{
     AccessChangeReport, AccessRequest, AuthReport, CheckReport, CheckRequest, LoginReport, LoginRequest,
@@ -26,36 +23,32 @@ use crate::types::Password;
 /// Longest body but that of a declaration: some names and keys.
 const BODY_BYTES_MAX: usize = 16 << 10;
 
-fn deadline(service: &Service, request: &Request, started: Instant) -> Result<Instant, Problem> {
+fn deadline(call: &Call, request: &Request) -> Result<Instant, Problem> {
     let parameters = Parameters::parse(request.uri().query(), &["timeout"])?;
-    Ok(service.time(started, parameters.timeout).deadline())
+    Ok(call.time(parameters.timeout).deadline())
 }
 
-async fn body<T: DeserializeOwned>(
-    service: &Service,
-    request: Request,
-    started: Instant,
-) -> Result<(T, Instant), Problem> {
-    let time = service.time(started, Parameters::parse(request.uri().query(), &["timeout"])?.timeout);
-    let ReceivedBody { bytes, deadline, .. } = read_json(service, request, BODY_BYTES_MAX, time).await?;
+async fn body<T: DeserializeOwned>(call: &Call, request: Request) -> Result<(T, Instant), Problem> {
+    let time = call.time(Parameters::parse(request.uri().query(), &["timeout"])?.timeout);
+    let ReceivedBody { bytes, deadline, .. } = read_json(call, request, BODY_BYTES_MAX, time).await?;
     Ok((parse(&bytes)?, deadline))
 }
 
 /// `GET /v1/auth`. A caller without credentials learns whether it needs some.
-pub(super) async fn whoami(service: Arc<Service>, request: Request, started: Instant) -> HttpResult {
-    let (permit, deadline) = (permit(&request), deadline(&service, &request, started)?);
-    let view = service.latest_access(deadline).await?;
+pub(super) async fn whoami(call: &Call, request: Request) -> HttpResult {
+    let deadline = deadline(call, &request)?;
+    let view = call.service.latest_access(deadline).await?;
     let access = view.access();
     let mut report = AuthReport::default();
     (report.enabled, report.auth_revision) = (access.is_enabled(), access.revision());
     (report.method, report.root) =
-        (permit.method().as_str().into(), *permit.principal() == Principal::Member);
-    if let Some((leases, outcomes)) = service.holdings_of(&permit) {
+        (call.permit.method().as_str().into(), *call.permit.principal() == Principal::Member);
+    if let Some((leases, outcomes)) = call.service.holdings_of(&call.permit) {
         let usage = report.usage.get_or_insert_default();
         (usage.leases, usage.max_leases) = (leases.held, leases.limit);
         (usage.outcome_bytes, usage.max_outcome_bytes) = (outcomes.held, outcomes.limit);
     }
-    if let Principal::User { name, .. } = permit.principal() {
+    if let Principal::User { name, .. } = call.permit.principal() {
         report.user = Some(name.to_string());
         if let Some(user) = access.users().get(&**name) {
             let roles = user.roles().iter().filter_map(|role| access.roles().get(role));
@@ -64,60 +57,59 @@ pub(super) async fn whoami(service: Arc<Service>, request: Request, started: Ins
             (report.root, report.roles) = (user.is_root(), user.roles().iter().cloned().collect());
         }
     }
-    json_held(&service, &permit, &report, deadline).await
+    json_held(call, &report, deadline).await
 }
 
 /// `POST /v1/auth/login`.
-pub(super) async fn login(service: Arc<Service>, request: Request, started: Instant) -> HttpResult {
-    let permit = permit(&request);
-    let (LoginRequest { name, password }, deadline) = body(&service, request, started).await?;
-    Ok(json(&LoginReport { token: service.login(&permit, &name, &password, deadline).await? }))
+pub(super) async fn login(call: &Call, request: Request) -> HttpResult {
+    let (LoginRequest { name, password }, deadline) = body(call, request).await?;
+    Ok(json(&LoginReport { token: call.service.login(&call.permit, &name, &password, deadline).await? }))
 }
 
 /// `POST /v1/auth/check`.
-pub(super) async fn check(service: Arc<Service>, request: Request, started: Instant) -> HttpResult {
-    let permit = permit(&request);
-    let (CheckRequest { permission: asked, user }, deadline) = body(&service, request, started).await?;
+pub(super) async fn check(call: &Call, request: Request) -> HttpResult {
+    let (CheckRequest { permission: asked, user }, deadline) = body(call, request).await?;
     let asked = permission(&asked).map_err(Problem::bad_request)?;
     let rights: &[Right] = match asked.rights {
         Rights::Read => &[Right::Read],
         Rights::Write => &[Right::Write],
         Rights::ReadWrite => &[Right::Read, Right::Write],
     };
-    let allowed = service.would_allow(&permit, user.as_deref(), (rights, &asked.keys), deadline).await?;
+    let allowed =
+        call.service.would_allow(&call.permit, user.as_deref(), (rights, &asked.keys), deadline).await?;
     Ok(json(&CheckReport { allowed }))
 }
 
 /// `GET /v1/auth/users`.
-pub(super) async fn users(service: Arc<Service>, request: Request, started: Instant) -> HttpResult {
-    let (permit, deadline) = (permit(&request), deadline(&service, &request, started)?);
-    let visible = service.visible_access(&permit, deadline).await?;
+pub(super) async fn users(call: &Call, request: Request) -> HttpResult {
+    let deadline = deadline(call, &request)?;
+    let visible = call.service.visible_access(&call.permit, deadline).await?;
     let users = visible.users().map(|(name, user)| {
         let mut entry = UserEntry::default();
         (entry.name, entry.roles) = (name.clone(), user.roles().iter().cloned().collect());
         (entry.has_password, entry.declared) = (user.password_hash().is_some(), user.is_declared());
         entry
     });
-    json_held(&service, &permit, &json!({ "users": users.collect::<Vec<_>>() }), deadline).await
+    json_held(call, &json!({ "users": users.collect::<Vec<_>>() }), deadline).await
 }
 
 /// `GET /v1/auth/roles`.
-pub(super) async fn roles(service: Arc<Service>, request: Request, started: Instant) -> HttpResult {
-    let (permit, deadline) = (permit(&request), deadline(&service, &request, started)?);
-    let visible = service.visible_access(&permit, deadline).await?;
+pub(super) async fn roles(call: &Call, request: Request) -> HttpResult {
+    let deadline = deadline(call, &request)?;
+    let visible = call.service.visible_access(&call.permit, deadline).await?;
     let roles = visible.roles().map(|(name, role)| {
         let mut entry = RoleEntry::default();
         (entry.name, entry.declared) = (name.clone(), role.is_declared());
         entry.permissions = role.permissions().iter().map(permission_entry).collect();
         entry
     });
-    json_held(&service, &permit, &json!({ "roles": roles.collect::<Vec<_>>() }), deadline).await
+    json_held(call, &json!({ "roles": roles.collect::<Vec<_>>() }), deadline).await
 }
 
 /// `GET /v1/auth/quotas`.
-pub(super) async fn quotas(service: Arc<Service>, request: Request, started: Instant) -> HttpResult {
-    let (permit, deadline) = (permit(&request), deadline(&service, &request, started)?);
-    let visible = service.visible_access(&permit, deadline).await?;
+pub(super) async fn quotas(call: &Call, request: Request) -> HttpResult {
+    let deadline = deadline(call, &request)?;
+    let visible = call.service.visible_access(&call.permit, deadline).await?;
     let quotas = visible.quotas().map(|TenantUsage { name, quota, bytes, keys }| {
         let mut entry = QuotaEntry::default();
         entry.quota = QuotaLimits::new(name, &quota.prefix, quota.bytes_max, quota.keys_max);
@@ -125,24 +117,23 @@ pub(super) async fn quotas(service: Arc<Service>, request: Request, started: Ins
             (bytes, keys, visible.view.access().is_quota_declared(name));
         entry
     });
-    json_held(&service, &permit, &json!({ "quotas": quotas.collect::<Vec<_>>() }), deadline).await
+    json_held(call, &json!({ "quotas": quotas.collect::<Vec<_>>() }), deadline).await
 }
 
 /// `POST /v1/auth/changes`.
-pub(super) async fn change(service: Arc<Service>, request: Request, started: Instant) -> HttpResult {
-    let permit = permit(&request);
-    let (wanted, deadline) = body(&service, request, started).await?;
+pub(super) async fn change(call: &Call, request: Request) -> HttpResult {
+    let (wanted, deadline) = body(call, request).await?;
     let keys = |entry| permission(&entry).map_err(Problem::bad_request);
     let change = match wanted {
         AccessRequest::SetEnabled(true) => AccessChange::Enable,
         AccessRequest::SetEnabled(false) => AccessChange::Disable,
         AccessRequest::AddUser { name, password: None } => AccessChange::AddUser(name, None),
         AccessRequest::AddUser { name, password: Some(password) } => {
-            AccessChange::AddUser(name, Some(hash(&service, &password, deadline).await?))
+            AccessChange::AddUser(name, Some(hash(&call.service, &password, deadline).await?))
         }
         AccessRequest::DeleteUser { name } => AccessChange::DeleteUser(name),
         AccessRequest::SetPassword { name, password } => {
-            AccessChange::SetPassword(name, hash(&service, &password, deadline).await?)
+            AccessChange::SetPassword(name, hash(&call.service, &password, deadline).await?)
         }
         AccessRequest::GrantRole { user, role } => AccessChange::GrantRole(user, role),
         AccessRequest::RevokeRole { user, role } => AccessChange::RevokeRole(user, role),
@@ -158,7 +149,7 @@ pub(super) async fn change(service: Arc<Service>, request: Request, started: Ins
         AccessRequest::DeleteQuota { name } => AccessChange::DeleteQuota(name),
         _ => return Err(Problem::bad_request("this node does not support the requested change")),
     };
-    service.change_access(&permit, change, deadline).await?;
+    call.service.change_access(&call.permit, change, deadline).await?;
     Ok(json(&AccessChangeReport::default()))
 }
 
@@ -170,14 +161,12 @@ async fn hash(service: &Service, password: &Password, deadline: Instant) -> Resu
 }
 
 /// `PUT /v1/auth/declared`. It takes as long as its passwords take to hash.
-pub(super) async fn declare(service: Arc<Service>, request: Request, started: Instant) -> HttpResult {
-    let (permit, is_dry_run) =
-        (permit(&request), Parameters::parse(request.uri().query(), &["dry_run"])?.is_dry_run);
-    let received =
-        read_json(&service, request, service.settings.request_bytes_max, service.time(started, None)).await?;
+pub(super) async fn declare(call: &Call, request: Request) -> HttpResult {
+    let is_dry_run = Parameters::parse(request.uri().query(), &["dry_run"])?.is_dry_run;
+    let received = read_json(call, request, call.service.settings.request_bytes_max, call.time(None)).await?;
     let desired = desired_access(&parse(&received.bytes)?).map_err(Problem::bad_request)?;
     drop(received);
     let mut report = AccessChangeReport::default();
-    report.changes = service.declare_as(&permit, &desired, is_dry_run).await?;
+    report.changes = call.service.declare_as(&call.permit, &desired, is_dry_run).await?;
     Ok(json(&report))
 }

@@ -21,7 +21,8 @@ use super::events::KEEP_ALIVE;
 use super::json::json as answer;
 use super::query::Parameters;
 use super::reports::{own_reports, status_now};
-use super::{HttpResult, access};
+use super::{Call, HttpResult};
+use crate::api::request::caller::credentials;
 use crate::driver::unix_ms;
 use crate::membership::internal::{MemberSilence, SilenceCause};
 use crate::service::{HeardReports, Service};
@@ -34,20 +35,20 @@ const MEMBERS_INTERVAL: Duration = Duration::from_secs(1);
 
 /// `GET /v1/cluster`: every member's status as it was told just now, or why it was not. And what the caller may do through
 /// this port, which has keys or not.
-pub(super) async fn cluster(service: Arc<Service>, request: Request, has_keys: bool) -> HttpResult {
+pub(super) async fn cluster(call: &Call, request: Request, has_keys: bool) -> HttpResult {
     Parameters::parse(request.uri().query(), &[])?;
-    let may_administer = has_keys && access::may_administer(&service, &request);
+    let caller = credentials(request.headers(), request.extensions().get()).caller;
+    let may_administer = has_keys && call.service.may_administer(&call.permit, caller);
     let asked = Instant::now();
-    let own = async { (service.node_id(), service.node.name.clone(), Ok(status_now(&service)), asked) };
-    let others = join_all(others(&service).into_iter().map(|(id, name)| {
-        let service = &service;
-        async move {
-            let told = match service.listen_to_member(id) {
-                Ok(mut reports) => next_of(&mut reports).await,
-                Err(error) => Err(MemberSilence::unexplained(error.detail)),
-            };
-            (Some(id), name, told, Instant::now())
-        }
+    let own = async {
+        (call.service.node_id(), call.service.node.name.clone(), Ok(status_now(&call.service)), asked)
+    };
+    let others = join_all(others(&call.service).into_iter().map(|(id, name)| async move {
+        let told = match call.service.listen_to_member(id) {
+            Ok(mut reports) => next_of(&mut reports).await,
+            Err(error) => Err(MemberSilence::unexplained(error.detail)),
+        };
+        (Some(id), name, told, Instant::now())
     }));
     let (own, others) = tokio::join!(own, others);
     let members: Vec<Value> = std::iter::once(own)
@@ -63,16 +64,15 @@ pub(super) async fn cluster(service: Arc<Service>, request: Request, has_keys: b
         })
         .collect();
     let allows = json!({ "keys": has_keys, "administration": may_administer });
-    Ok(answer(&json!({ "through": service.node.name, "allows": allows, "members": members })))
+    Ok(answer(&json!({ "through": call.service.node.name, "allows": allows, "members": members })))
 }
 
 /// `GET /v1/cluster/events`: what all members say of themselves, in one stream of server-sent events.
-pub(super) fn events(service: &Arc<Service>, request: &Request) -> HttpResult {
+pub(super) fn events(call: &Call, request: &Request) -> HttpResult {
     Parameters::parse(request.uri().query(), &[])?;
-    let reports = ClusterReports::new(Arc::clone(service));
+    let reports = ClusterReports::new(Arc::clone(&call.service));
     let next = |mut reports: ClusterReports| async move { Some((reports.next().await, reports)) };
-    let events =
-        service.limit_event_stream(super::access::permit(request).holder(), stream::unfold(reports, next))?;
+    let events = call.service.limit_event_stream(call.permit.holder(), stream::unfold(reports, next))?;
     let events = events.map(|report| Ok::<_, Infallible>(Event::default().data(report)));
     Ok(Sse::new(events).keep_alive(KeepAlive::new().interval(KEEP_ALIVE)).into_response())
 }

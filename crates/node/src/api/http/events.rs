@@ -13,12 +13,10 @@ use axum::response::IntoResponse;
 use axum::response::sse::{Event, KeepAlive, Sse};
 use futures_util::StreamExt;
 
-use super::access::permit;
 use super::problem::ProblemKinds;
 use super::query::Parameters;
-use super::{HttpResult, Problem};
+use super::{Call, HttpResult, Problem};
 use crate::driver::{NextEvent, Observed};
-use crate::service::Service;
 
 /// A comment is sent after this much silence, so that proxies keep the connection and a client that is gone is
 /// noticed.
@@ -26,10 +24,10 @@ pub(super) const KEEP_ALIVE: Duration = Duration::from_secs(15);
 const LAST_EVENT_ID: HeaderName = HeaderName::from_static("last-event-id");
 
 /// `GET /v1/events`.
-pub(super) fn events(service: &Service, request: &Request) -> HttpResult {
+pub(super) fn events(call: &Call, request: &Request) -> HttpResult {
     Parameters::parse(request.uri().query(), &[])?;
     let after = last_event_id(request.headers())?;
-    let events = service.follow_events(permit(request).holder(), after)?.map(|next| {
+    let events = call.service.follow_events(call.permit.holder(), after)?.map(|next| {
         Ok::<_, Infallible>(match next {
             NextEvent::Event(observed) => event(&observed),
             NextEvent::Missed(count) => Event::default().event("missed").data(count.to_string()),

@@ -2,13 +2,11 @@
 
 use std::time::Duration;
 
-use axum::extract::Request;
 use axum::http::{HeaderValue, header};
 use axum::response::IntoResponse;
 
-use super::access::permit;
 use super::problem::ProblemKinds;
-use super::{HttpResult, Problem, etcd_metrics};
+use super::{Call, HttpResult, Problem, etcd_metrics};
 use crate::driver::internal::ElectionCause;
 use crate::driver::{Handle, unix_ms};
 use crate::metrics::internal::ClusterMetrics;
@@ -56,18 +54,18 @@ const OF_PROGRESS: &[&str] = &[
     "kuberaft_raft_last_log_index",
 ];
 
-pub(super) fn metrics(service: &Service, request: &Request, is_client_port: bool) -> HttpResult {
+pub(super) fn metrics(call: &Call, is_client_port: bool) -> HttpResult {
     // Decided first: what is known now is known while the text is rendered.
-    let mut withheld = unknown(service);
-    service.measure_memory();
-    service.measure_access();
+    let mut withheld = unknown(&call.service);
+    call.service.measure_memory();
+    call.service.measure_access();
     let mut text = Vec::new();
-    for part in [service.metrics.render(), of_cluster(service).render()] {
+    for part in [call.service.metrics.render(), of_cluster(&call.service).render()] {
         text.extend(part.map_err(|error| Problem::internal(error.to_string()))?);
     }
-    text.extend(service.ledger.render_metrics().into_bytes());
-    text.extend(etcd_metrics::render(service).map_err(Problem::internal)?);
-    if is_client_port && !service.may_see_tenants(&permit(request)) {
+    text.extend(call.service.ledger.render_metrics().into_bytes());
+    text.extend(etcd_metrics::render(&call.service).map_err(Problem::internal)?);
+    if is_client_port && !call.service.may_see_tenants(&call.permit) {
         withheld.extend(OF_TENANTS);
     }
     // All ports share one registry. A label's line breaks are escaped, so each series is one line.

@@ -1,23 +1,19 @@
 //! `GET /v1/folders`: the keys below a prefix as folders, with counts and sizes.
 
-use std::sync::Arc;
-
 use axum::extract::Request;
 use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use bytes::Bytes;
 use serde::Serialize;
-use tokio::time::Instant;
 
-use super::access::permit;
 use super::json::json_held;
 use super::problem::ProblemKinds;
 use super::query::Parameters;
 use super::txn::entry;
-use super::{HttpResult, Problem};
+use super::{Call, HttpResult, Problem};
 use crate::client::wire::{KeyEntry, Text};
 use crate::kv::Row;
-use crate::service::{FolderUsage, Service};
+use crate::service::FolderUsage;
 use crate::types::Revision;
 
 /// Folders and keys on a page, by default and at most.
@@ -48,16 +44,18 @@ struct SizedKey {
     bytes: usize,
 }
 
-pub(super) async fn folders(service: Arc<Service>, request: Request, started: Instant) -> HttpResult {
-    let permit = permit(&request);
+pub(super) async fn folders(call: &Call, request: Request) -> HttpResult {
     let known = ["prefix", "limit", "cursor", "consistency", "timeout"];
     let parameters = Parameters::parse(request.uri().query(), &known)?;
-    let deadline = service.time(started, parameters.timeout).deadline();
+    let deadline = call.time(parameters.timeout).deadline();
     let prefix = parameters.prefix.unwrap_or_default();
     let from = parameters.cursor.map_or_else(|| Ok(prefix.clone()), |cursor| first_key(&cursor, &prefix))?;
     let limit = parameters.limit.unwrap_or(PAGE_ENTRIES).min(PAGE_ENTRIES_MAX);
     let limit = usize::try_from(limit).unwrap_or(usize::MAX);
-    let page = service.folders_as(&permit, (prefix, from), limit, parameters.consistency, deadline).await?;
+    let page = call
+        .service
+        .folders_as(&call.permit, (prefix, from), limit, parameters.consistency, deadline)
+        .await?;
     let folder = |FolderUsage { prefix, count, bytes }| FolderEntry { prefix: Text(prefix), count, bytes };
     let key = |row: Row| SizedKey { entry: entry(&row, true), bytes: row.key().len() + row.value_len() };
     let report = FoldersReport {
@@ -67,7 +65,7 @@ pub(super) async fn folders(service: Arc<Service>, request: Request, started: In
         keys: page.rows.into_iter().map(key).collect(),
         cursor: page.next.map(|key| BASE64_URL_SAFE_NO_PAD.encode(key)),
     };
-    json_held(&service, &permit, &report, deadline).await
+    json_held(call, &report, deadline).await
 }
 
 /// Decodes a cursor. It holds no revision, so a page can be refreshed for as long as someone looks at it.

@@ -17,7 +17,7 @@ use tokio::time::{Sleep, sleep};
 
 use super::activity::Activity;
 use super::keepalive::TcpKeepalive;
-use crate::api::request::kind::RequestKind;
+use crate::api::request::operation::RequestKind;
 use crate::ledger::PortSlot;
 use crate::tls::Wire;
 

@@ -1,31 +1,25 @@
 //! `GET /v1/history` and `GET /v1/revision`: the retained changes of one key, and the times of revisions.
 
-use std::sync::Arc;
-
 use axum::extract::Request;
 use kuberaft_backup::internal::rfc3339;
-use tokio::time::Instant;
 
-use super::access::permit;
 use super::json::{json, json_within, reserve_for};
 use super::problem::ProblemKinds;
 use super::query::Parameters;
 use super::txn::entry;
 use super::watch::change_entry;
-use super::{HttpResult, Problem};
+use super::{Call, HttpResult, Problem};
 use crate::client::wire::{ChangeEntry, HistoryPage, WatchEvent};
 use crate::kv::RowChange;
-use crate::service::Service;
 
-pub(super) async fn history(service: Arc<Service>, request: Request, started: Instant) -> HttpResult {
-    let permit = permit(&request);
+pub(super) async fn history(call: &Call, request: Request) -> HttpResult {
     let parameters = Parameters::parse(request.uri().query(), &["key", "since", "timeout"])?;
-    let deadline = service.time(started, parameters.timeout).deadline();
+    let deadline = call.time(parameters.timeout).deadline();
     let key = parameters.key.ok_or_else(|| Problem::bad_request("the parameter `key` is required"))?;
-    let mut found = service.history_as(&permit, key, parameters.since, deadline).await?;
+    let mut found = call.service.history_as(&call.permit, key, parameters.since, deadline).await?;
     let rows: Vec<_> =
         found.oldest.iter_mut().chain(found.changes.iter_mut().filter_map(RowChange::valued_row)).collect();
-    let share = reserve_for(&service, &permit, rows, false, deadline).await?;
+    let share = reserve_for(&call.service, &call.permit, rows, false, deadline).await?;
     let oldest = found.oldest.iter().map(|row| (row.mod_revision(), ChangeEntry::Put(entry(row, false))));
     let later = found.changes.iter().map(|change| (change.row().mod_revision(), change_entry(change)));
     let event = |(revision, change)| WatchEvent { revision, changes: vec![change] };
@@ -33,16 +27,17 @@ pub(super) async fn history(service: Arc<Service>, request: Request, started: In
     page.events = oldest.chain(later).map(event).collect();
     page.times = found.times.iter().map(|(revision, time)| (*revision, rfc3339(*time))).collect();
     (page.revision, page.compact_revision, page.next) = (found.revision, found.compact_revision, found.next);
-    json_within(&service, &permit, &page, share, deadline).await
+    json_within(&call.service, &call.permit, &page, share, deadline).await
 }
 
-pub(super) async fn revision(service: Arc<Service>, request: Request, started: Instant) -> HttpResult {
-    let permit = permit(&request);
+pub(super) async fn revision(call: &Call, request: Request) -> HttpResult {
     let parameters = Parameters::parse(request.uri().query(), &["revision", "time", "timeout"])?;
-    let deadline = service.time(started, parameters.timeout).deadline();
+    let deadline = call.time(parameters.timeout).deadline();
     let (revision, time) = match (parameters.revision, parameters.time) {
-        (Some(revision), None) => (revision, service.time_of_revision_as(&permit, revision, deadline).await?),
-        (None, Some(time)) => service.revision_at_as(&permit, time, deadline).await?,
+        (Some(revision), None) => {
+            (revision, call.service.time_of_revision_as(&call.permit, revision, deadline).await?)
+        }
+        (None, Some(time)) => call.service.revision_at_as(&call.permit, time, deadline).await?,
         _ => {
             return Err(Problem::bad_request(
                 "exactly one of the parameters `revision` and `time` is required",

@@ -8,7 +8,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::time::Instant;
 
-use super::access::permit;
+use super::Call;
 use super::problem::ProblemKinds;
 use super::{HttpResult, Problem};
 use crate::api::request::body::{Framing, ReceivedBody, SMALL_BYTES, body_of, held, receive};
@@ -23,8 +23,7 @@ pub(super) fn json(body: &impl Serialize) -> Response<Body> {
 
 /// An answer that may be large.
 pub(super) async fn json_held(
-    service: &Service,
-    permit: &Permit,
+    Call { service, permit, .. }: &Call,
     body: &impl Serialize,
     deadline: Instant,
 ) -> HttpResult {
@@ -108,12 +107,12 @@ fn answer(body: Body) -> Response<Body> {
 
 /// Reads a request's body. If it is not empty, its `Content-Type` must be JSON, which no form of a web page has.
 pub(super) async fn read_json(
-    service: &Service,
+    Call { service, permit, .. }: &Call,
     request: Request,
     bytes_max: usize,
     time: Time,
 ) -> Result<ReceivedBody, Problem> {
-    let (is_json, permit) = (is_json(request.headers()), permit(&request));
+    let is_json = is_json(request.headers());
     let received =
         receive(request.into_body(), Framing::Plain, bytes_max, time, (service, permit.holder())).await?;
     if !received.bytes.is_empty() && !is_json {

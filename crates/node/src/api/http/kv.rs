@@ -1,17 +1,14 @@
 //! Reading and writing keys.
 
-use std::sync::Arc;
-
 use axum::body::Body;
 use axum::extract::Request;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Response, header};
 use bytes::Bytes;
 use tokio::time::Instant;
 
-use super::access::permit;
 use super::problem::ProblemKinds;
 use super::query::{Parameters, decode_key, parse_condition, parse_idempotency_key};
-use super::{HttpResult, Problem, leases};
+use super::{Call, HttpResult, Problem, leases};
 use crate::api::request::body::{Framing, ReceivedBody, SMALL_BYTES, held, is_empty, receive};
 use crate::client::wire::{KV_PREFIX, X_CREATE_REVISION, X_REVISION, X_VERSION};
 use crate::kv::Row;
@@ -25,35 +22,37 @@ const BYTES: HeaderValue = HeaderValue::from_static("application/octet-stream");
 const JSON: HeaderValue = HeaderValue::from_static("application/json");
 
 /// `GET|POST /set?key=K&value=V`.
-pub(super) async fn set(service: Arc<Service>, mut request: Request, started: Instant) -> HttpResult {
-    let permit = permit(&request);
+pub(super) async fn set(call: &Call, mut request: Request) -> HttpResult {
     let body = std::mem::take(request.body_mut());
     let parameters = Parameters::parse(request.uri().query(), &["key", "value", "timeout"])?;
     let key = parameters.key.ok_or_else(|| missing("key"))?;
     let value = parameters.value.ok_or_else(|| missing("value"))?;
     let idempotency_key = parse_idempotency_key(request.headers())?;
     refuse_conditions(request.headers(), &[header::IF_MATCH, header::IF_NONE_MATCH])?;
-    check_target(&service, &request)?;
-    let deadline = service.time(started, parameters.timeout).deadline();
+    check_target(&call.service, &request)?;
+    let deadline = call.time(parameters.timeout).deadline();
     // An empty body may still have been announced.
     if !is_empty(body, deadline).await? {
         return Err(Problem::bad_request("`/set` takes no body: pass the key and value in the query"));
     }
     let txn = Txn::put(key, value, Condition::Always);
-    took_effect(service.write_as(&permit, Command { action: txn.into(), idempotency_key }, deadline).await?)?;
+    took_effect(
+        call.service
+            .write_as(&call.permit, Command { action: txn.into(), idempotency_key }, deadline)
+            .await?,
+    )?;
     Ok(answer("ok".into(), TEXT))
 }
 
 /// `GET /get?key=K`.
-pub(super) async fn get(service: Arc<Service>, request: Request, started: Instant) -> HttpResult {
-    let permit = permit(&request);
+pub(super) async fn get(call: &Call, request: Request) -> HttpResult {
     let parameters = Parameters::parse(request.uri().query(), &["key", "consistency", "timeout"])?;
     refuse_conditions(request.headers(), &[header::IF_MATCH])?;
     let key = parameters.key.ok_or_else(|| missing("key"))?;
-    let deadline = service.time(started, parameters.timeout).deadline();
-    let (found, _) = service.read_as(&permit, key, None, parameters.consistency, deadline).await?;
+    let deadline = call.time(parameters.timeout).deadline();
+    let (found, _) = call.service.read_as(&call.permit, key, None, parameters.consistency, deadline).await?;
     let (value, share) =
-        value_of(&service, &permit, found.ok_or_else(Problem::key_not_found)?, deadline).await?;
+        value_of(&call.service, &call.permit, found.ok_or_else(Problem::key_not_found)?, deadline).await?;
     let kind = if std::str::from_utf8(&value).is_ok() { TEXT } else { BYTES };
     Ok(answer(shared_body(value, share), kind))
 }
@@ -81,16 +80,17 @@ fn shared_body(value: Bytes, share: Option<Share>) -> Body {
 }
 
 /// `GET /v1/kv/{key}`.
-pub(super) async fn kv_get(service: Arc<Service>, request: Request, started: Instant) -> HttpResult {
-    let permit = permit(&request);
+pub(super) async fn kv_get(call: &Call, request: Request) -> HttpResult {
     let parameters = Parameters::parse(request.uri().query(), &["revision", "consistency", "timeout"])?;
     refuse_conditions(request.headers(), &[header::IF_MATCH])?;
     let key = key_of(&request)?;
-    let deadline = service.time(started, parameters.timeout).deadline();
-    let (found, revision) =
-        service.read_as(&permit, key, parameters.revision, parameters.consistency, deadline).await?;
+    let deadline = call.time(parameters.timeout).deadline();
+    let (found, revision) = call
+        .service
+        .read_as(&call.permit, key, parameters.revision, parameters.consistency, deadline)
+        .await?;
     let row = found.ok_or_else(Problem::key_not_found)?;
-    let (value, share) = value_of(&service, &permit, row.clone(), deadline).await?;
+    let (value, share) = value_of(&call.service, &call.permit, row.clone(), deadline).await?;
     let mut response = answer(shared_body(value, share), BYTES);
     let headers = response.headers_mut();
     headers.insert(header::ETAG, etag(row.mod_revision()));
@@ -101,20 +101,24 @@ pub(super) async fn kv_get(service: Arc<Service>, request: Request, started: Ins
 }
 
 /// `PUT /v1/kv/{key}`.
-pub(super) async fn kv_put(service: Arc<Service>, request: Request, started: Instant) -> HttpResult {
-    let permit = permit(&request);
+pub(super) async fn kv_put(call: &Call, request: Request) -> HttpResult {
     let parameters = Parameters::parse(request.uri().query(), &["timeout", "encoding", "lease", "ttl"])?;
     let key = key_of(&request)?;
     // Before the body is read.
-    service.validate_key(&key)?;
+    call.service.validate_key(&key)?;
     let condition = parse_condition(request.headers())?;
     let idempotency_key = parse_idempotency_key(request.headers())?;
-    let time = service.time(started, parameters.timeout);
-    let body_bytes_max = check_target(&service, &request)?.min(service.settings.value_bytes_max);
+    let time = call.time(parameters.timeout);
+    let body_bytes_max = check_target(&call.service, &request)?.min(call.service.settings.value_bytes_max);
     // The share is kept until the request is answered.
-    let ReceivedBody { bytes: value, share: _share, deadline } =
-        receive(request.into_body(), Framing::Plain, body_bytes_max, time, (&service, permit.holder()))
-            .await?;
+    let ReceivedBody { bytes: value, share: _share, deadline } = receive(
+        request.into_body(),
+        Framing::Plain,
+        body_bytes_max,
+        time,
+        (&call.service, call.permit.holder()),
+    )
+    .await?;
     let txn = Txn::put(key, value, condition);
     let action = match (parameters.lease, parameters.ttl_seconds) {
         (Some(_), Some(_)) => return Err(Problem::bad_request("`lease` and `ttl` are mutually exclusive")),
@@ -126,9 +130,9 @@ pub(super) async fn kv_put(service: Arc<Service>, request: Request, started: Ins
     };
     let command = Command { action, idempotency_key };
     let written = if parameters.is_encoding_2 {
-        Box::pin(service.write_encoding_2(&permit, command, deadline)).await?
+        Box::pin(call.service.write_encoding_2(&call.permit, command, deadline)).await?
     } else {
-        service.write_as(&permit, command, deadline).await?
+        call.service.write_as(&call.permit, command, deadline).await?
     };
     let (revision, OpResult::Put { create_revision, version, .. }) = took_effect(written)? else {
         return Err(Problem::internal("a put returned the result of a different operation"));
@@ -142,15 +146,14 @@ pub(super) async fn kv_put(service: Arc<Service>, request: Request, started: Ins
 }
 
 /// `DELETE /v1/kv/{key}`.
-pub(super) async fn kv_delete(service: Arc<Service>, request: Request, started: Instant) -> HttpResult {
-    let permit = permit(&request);
+pub(super) async fn kv_delete(call: &Call, request: Request) -> HttpResult {
     let parameters = Parameters::parse(request.uri().query(), &["timeout"])?;
     let key = key_of(&request)?;
     let condition = parse_condition(request.headers())?;
     let idempotency_key = parse_idempotency_key(request.headers())?;
-    let deadline = service.time(started, parameters.timeout).deadline();
+    let deadline = call.time(parameters.timeout).deadline();
     let command = Command { action: Txn::delete(key, condition).into(), idempotency_key };
-    let (revision, _) = took_effect(service.write_as(&permit, command, deadline).await?)?;
+    let (revision, _) = took_effect(call.service.write_as(&call.permit, command, deadline).await?)?;
     let mut response = answer(format!("{{\"revision\":{revision}}}\n").into(), JSON);
     response.headers_mut().insert(X_REVISION, revision.0.into());
     Ok(response)

@@ -12,12 +12,11 @@ use bytes::Bytes;
 use futures_util::{TryStreamExt, stream};
 use tokio::time::Instant;
 
-use super::access::permit;
 use super::json::{encode, encoded_body, json, json_within, reserve_for};
 use super::problem::ProblemKinds;
 use super::query::{Parameters, parse_idempotency_key};
 use super::txn::entry;
-use super::{HttpResult, Problem};
+use super::{Call, HttpResult, Problem};
 use crate::client::wire::{DeletedReport, KeyPage, X_REVISION};
 use crate::kv::{Command, Keys, Op, OpResult, RangeRequest, RangeResult, Row, Txn};
 use crate::service::{Permit, RequestError, Service, Time};
@@ -33,15 +32,14 @@ const PAGE_BYTES: usize = 1 << 20;
 const LINES: &str = "application/x-ndjson";
 
 /// `GET /v1/kv?prefix=P`: a page of keys, or all of them on a line each if the client accepts that.
-pub(super) async fn list(service: Arc<Service>, request: Request, started: Instant) -> HttpResult {
-    let permit = permit(&request);
+pub(super) async fn list(call: &Call, request: Request) -> HttpResult {
     let known =
         ["prefix", "limit", "cursor", "keys_only", "count_only", "revision", "consistency", "timeout"];
     let parameters = Parameters::parse(request.uri().query(), &known)?;
-    let time = service.time(started, parameters.timeout);
+    let time = call.time(parameters.timeout);
     let are_lines = accepts_lines(request.headers());
     let selection = Selection {
-        permit,
+        permit: call.permit.clone(),
         prefix: parameters.prefix.unwrap_or_default(),
         keys_only: parameters.keys_only,
         count_only: parameters.count_only,
@@ -61,20 +59,27 @@ pub(super) async fn list(service: Arc<Service>, request: Request, started: Insta
     }
     let limit = parameters.limit.unwrap_or(if are_lines { u64::MAX } else { PAGE_KEYS });
     let (consistency, deadline) = (parameters.consistency, time.deadline());
-    let mut first = selection.read(&service, &from, limit, consistency, deadline).await?;
+    let mut first = selection.read(&call.service, &from, limit, consistency, deadline).await?;
     if are_lines {
         let headers = [
             (header::CONTENT_TYPE, LINES.to_owned()),
             (header::CACHE_CONTROL, "no-store".to_owned()),
             (X_REVISION, first.revision.to_string()),
         ];
-        let lines = Lines { service, selection, time, first: Some(first), next: None, left: limit };
+        let lines = Lines {
+            service: Arc::clone(&call.service),
+            selection,
+            time,
+            first: Some(first),
+            next: None,
+            left: limit,
+        };
         let pages = stream::try_unfold(lines, Lines::read).map_err(axum::Error::new);
         let bytes = pages.map_ok(Body::into_data_stream).try_flatten();
         return Ok((headers, Body::from_stream(bytes)).into_response());
     }
     let share = reserve_for(
-        &service,
+        &call.service,
         &selection.permit,
         first.rows.iter_mut().collect(),
         selection.keys_only,
@@ -87,7 +92,7 @@ pub(super) async fn list(service: Arc<Service>, request: Request, started: Insta
         keys: first.rows.iter().map(|row| entry(row, selection.keys_only)).collect(),
         cursor: first.next.as_ref().map(Cursor::encode),
     };
-    json_within(&service, &selection.permit, &page, share, deadline).await
+    json_within(&call.service, &selection.permit, &page, share, deadline).await
 }
 
 /// Whether the client asks for JSON lines.
@@ -232,16 +237,18 @@ impl Cursor {
 }
 
 /// `DELETE /v1/kv?prefix=P`.
-pub(super) async fn delete(service: Arc<Service>, request: Request, started: Instant) -> HttpResult {
-    let permit = permit(&request);
+pub(super) async fn delete(call: &Call, request: Request) -> HttpResult {
     let parameters = Parameters::parse(request.uri().query(), &["prefix", "timeout"])?;
     // An empty prefix deletes all keys, so it must be written.
     let prefix =
         parameters.prefix.ok_or_else(|| Problem::bad_request("query parameter `prefix` is missing"))?;
     let idempotency_key = parse_idempotency_key(request.headers())?;
-    let deadline = service.time(started, parameters.timeout).deadline();
+    let deadline = call.time(parameters.timeout).deadline();
     let txn = Txn { success: [Op::Delete(Keys::prefix(&prefix))].into_iter().collect(), ..Txn::default() };
-    let result = service.write_as(&permit, Command { action: txn.into(), idempotency_key }, deadline).await?;
+    let result = call
+        .service
+        .write_as(&call.permit, Command { action: txn.into(), idempotency_key }, deadline)
+        .await?;
     let deleted = match result.results.first() {
         Some(OpResult::Delete { deleted, .. }) => *deleted,
         _ => return Err(Problem::internal("a delete returned the result of a different operation")),

@@ -1,20 +1,15 @@
 //! `GET /v1/log`: this node's log, without values.
 
-use std::sync::Arc;
-
 use axum::extract::Request;
 use bytes::Bytes;
 use serde::Serialize;
-use tokio::time::Instant;
 
-use super::HttpResult;
-use super::access::permit;
 use super::json::json;
 use super::query::Parameters;
+use super::{Call, HttpResult};
 use crate::client::wire::Text;
 use crate::driver::{Entry, Payload};
 use crate::kv::{Action, Op, Submission, Txn, Work};
-use crate::service::Service;
 use crate::types::{LogIndex, Term};
 
 /// Entries in an answer if the client does not say how many.
@@ -51,15 +46,17 @@ struct EntryReport {
 }
 
 /// Without `from`: the last entries.
-pub(super) async fn log(service: Arc<Service>, request: Request, started: Instant) -> HttpResult {
-    let permit = permit(&request);
+pub(super) async fn log(call: &Call, request: Request) -> HttpResult {
     let parameters = Parameters::parse(request.uri().query(), &["from", "limit", "timeout"])?;
-    let deadline = service.time(started, parameters.timeout).deadline();
+    let deadline = call.time(parameters.timeout).deadline();
     let limit = parameters.limit.unwrap_or(ENTRIES).min(ENTRIES_MAX);
-    let last = service.handle()?.status().last_log_index;
+    let last = call.service.handle()?.status().last_log_index;
     let from = parameters.from.unwrap_or(LogIndex((last.0 + 1).saturating_sub(limit)));
-    let page = service.log_as(&permit, from, usize::try_from(limit).unwrap_or(usize::MAX), deadline).await?;
-    let status = service.handle()?.status();
+    let page = call
+        .service
+        .log_as(&call.permit, from, usize::try_from(limit).unwrap_or(usize::MAX), deadline)
+        .await?;
+    let status = call.service.handle()?.status();
     Ok(json(&LogReport {
         first_index: page.first,
         last_index: status.last_log_index,

@@ -1,16 +1,12 @@
 //! `GET` and `PUT /v1/log-level`: which lines this node logs.
 
-use std::sync::Arc;
-
 use axum::extract::Request;
 use axum::http::Method;
-use tokio::time::Instant;
 
-use super::access::permit;
 use super::json::{json, parse, read_json};
 use super::problem::ProblemKinds;
 use super::query::Parameters;
-use super::{HttpResult, Problem};
+use super::{Call, HttpResult, Problem};
 use crate::api::request::body::ReceivedBody;
 use crate::client::wire::LogLevel;
 use crate::service::Service;
@@ -19,14 +15,13 @@ use crate::service::Service;
 const BODY_BYTES_MAX: usize = 2 << 10;
 
 /// Tells the level or, with a body, changes it until the node's next start.
-pub(super) async fn log_level(service: Arc<Service>, request: Request, started: Instant) -> HttpResult {
+pub(super) async fn log_level(call: &Call, request: Request) -> HttpResult {
     let parameters = Parameters::parse(request.uri().query(), &["timeout"])?;
     if request.method() == Method::PUT {
-        let time = service.time(started, parameters.timeout);
-        let permit = permit(&request);
-        let ReceivedBody { bytes, .. } = read_json(&service, request, BODY_BYTES_MAX, time).await?;
+        let time = call.time(parameters.timeout);
+        let ReceivedBody { bytes, .. } = read_json(call, request, BODY_BYTES_MAX, time).await?;
         let LogLevel { level } = parse(&bytes)?;
-        permit.describe_change(|| format!("set the log level to {level}"));
+        call.permit.describe_change(|| format!("set the log level to {level}"));
         Service::change_log_level(&level)?;
     }
     let level =

@@ -1,17 +1,14 @@
 //! Members: who they are, changes of them, and another leader.
 
-use std::sync::Arc;
-
 use axum::extract::Request;
 use axum::http::Method;
 use tokio::time::Instant;
 
-use super::access::permit;
 use super::json::{json, parse, read_json};
 use super::problem::ProblemKinds;
 use super::query::{Parameters, decode_key};
 use super::status::leader_report;
-use super::{HttpResult, Problem};
+use super::{Call, HttpResult, Problem};
 use crate::api::request::body::ReceivedBody;
 use crate::client::wire::{
     ChangeResult, MEMBERS_PREFIX, MemberDetail, MemberToAdd, MembersReport, TransferTo,
@@ -67,31 +64,30 @@ fn detail(service: &Service, status: &ReplicaStatus, id: NodeId, member: &Member
 }
 
 /// `POST /v1/members`.
-pub(super) async fn add(service: Arc<Service>, request: Request, started: Instant) -> HttpResult {
+pub(super) async fn add(call: &Call, request: Request) -> HttpResult {
     let Parameters { timeout, expected, .. } =
         Parameters::parse(request.uri().query(), &["timeout", "expected"])?;
-    let permit = permit(&request);
     let ReceivedBody { bytes: body, deadline, .. } =
-        read_json(&service, request, BODY_BYTES_MAX, service.time(started, timeout)).await?;
+        read_json(call, request, BODY_BYTES_MAX, call.time(timeout)).await?;
     let MemberToAdd { node_id: id, name, peer_addr, stays_learner } = parse(&body)?;
-    permit.describe_change(|| {
+    call.permit.describe_change(|| {
         format!("add member {name} ({id}) at {}", peer_addr.as_deref().unwrap_or("its name"))
     });
     let new = NewMember { id, name, peer_addr, stays_learner };
     let change = Change { add: vec![new], ..Change::default() };
-    carry_out(&service, AdminRequest::Change { change, expected }, deadline).await
+    carry_out(&call.service, AdminRequest::Change { change, expected }, deadline).await
 }
 
 /// `DELETE /v1/members/{id}`, `POST /v1/members/{id}/promote` and `POST /v1/members/{id}/demote`.
-pub(super) async fn change(service: Arc<Service>, request: Request, started: Instant) -> HttpResult {
+pub(super) async fn change(call: &Call, request: Request) -> HttpResult {
     let Parameters { timeout, expected, .. } =
         Parameters::parse(request.uri().query(), &["timeout", "expected"])?;
     let path = request.uri().path().strip_prefix(MEMBERS_PREFIX).unwrap_or_default();
     let (member, action) = path.split_once('/').unwrap_or((path, ""));
     let member = decode_key(member)?;
     let member = std::str::from_utf8(&member).map_err(|_| Problem::bad_request("the path is not UTF-8"))?;
-    let ids = vec![service.resolve_member(member)?];
-    permit(&request)
+    let ids = vec![call.service.resolve_member(member)?];
+    call.permit
         .describe_change(|| format!("{} member {member}", if action.is_empty() { "remove" } else { action }));
     let change = match (request.method(), action) {
         (&Method::DELETE, "") => Change { remove: ids, ..Change::default() },
@@ -99,27 +95,27 @@ pub(super) async fn change(service: Arc<Service>, request: Request, started: Ins
         (&Method::POST, "demote") => Change { demote: ids, ..Change::default() },
         _ => return Err(Problem::method_not_allowed()),
     };
-    let deadline = service.time(started, timeout).deadline();
-    carry_out(&service, AdminRequest::Change { change, expected }, deadline).await
+    let deadline = call.time(timeout).deadline();
+    carry_out(&call.service, AdminRequest::Change { change, expected }, deadline).await
 }
 
 /// `POST /v1/leader/transfer`.
-pub(super) async fn transfer(service: Arc<Service>, request: Request, started: Instant) -> HttpResult {
-    let permit = permit(&request);
+pub(super) async fn transfer(call: &Call, request: Request) -> HttpResult {
     let Parameters { timeout, .. } = Parameters::parse(request.uri().query(), &["timeout"])?;
     let ReceivedBody { bytes: body, deadline, .. } =
-        read_json(&service, request, BODY_BYTES_MAX, service.time(started, timeout)).await?;
+        read_json(call, request, BODY_BYTES_MAX, call.time(timeout)).await?;
     let TransferTo { to } = if body.is_empty() { TransferTo::default() } else { parse(&body)? };
-    permit.describe_change(|| format!("transfer leadership to {}", to.as_deref().unwrap_or("any voter")));
-    let to = to.map(|member| service.resolve_member(&member)).transpose()?;
-    carry_out(&service, AdminRequest::Transfer { to }, deadline).await
+    call.permit
+        .describe_change(|| format!("transfer leadership to {}", to.as_deref().unwrap_or("any voter")));
+    let to = to.map(|member| call.service.resolve_member(&member)).transpose()?;
+    carry_out(&call.service, AdminRequest::Transfer { to }, deadline).await
 }
 
 /// `POST /v1/upgrade/finalize`.
-pub(super) async fn finalize(service: Arc<Service>, request: Request, started: Instant) -> HttpResult {
+pub(super) async fn finalize(call: &Call, request: Request) -> HttpResult {
     let Parameters { timeout, .. } = Parameters::parse(request.uri().query(), &["timeout"])?;
-    permit(&request).describe_change(|| "finalize the upgrade".to_owned());
-    let index = service.finalize_upgrade(service.time(started, timeout).deadline()).await?;
+    call.permit.describe_change(|| "finalize the upgrade".to_owned());
+    let index = call.service.finalize_upgrade(call.time(timeout).deadline()).await?;
     Ok(json(&ChangeResult { index }))
 }
 

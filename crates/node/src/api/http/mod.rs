@@ -3,7 +3,6 @@
 //! [`serve`] runs it on a listener. It translates between HTTP and the [`Service`](crate::service::Service), which does the
 //! work. The other end of the wire is [`client`](crate::client).
 
-mod access;
 mod activity;
 mod auth;
 mod buffers;
@@ -27,12 +26,14 @@ mod listing;
 mod log;
 mod log_level;
 mod members;
+mod page;
 mod port;
 mod problem;
 mod query;
 mod reports;
 mod request_metrics;
 mod resets;
+mod router;
 mod routes;
 mod scenarios;
 mod serve;
@@ -67,6 +68,7 @@ pub mod internal {
 use axum::body::Body;
 use axum::http::Response;
 
+use super::request::call::Call;
 use crate::client::wire::Problem;
 
 /// How a request ends.

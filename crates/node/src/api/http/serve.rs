@@ -9,15 +9,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use axum::Router;
 use axum::http::uri::Scheme;
 use axum::http::{HeaderValue, Request, Response, Version, header};
 use futures_util::future::BoxFuture;
 use hyper::body::Incoming;
-use hyper::service::{Service as _, service_fn};
+use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
 use hyper_util::server::conn::auto;
-use hyper_util::service::TowerToHyperService;
 use kuberaft_types::internal::Backoff;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, UnixListener};
@@ -31,14 +29,15 @@ use super::gate::{Fragments, Gate, RequestLines, is_grpc, seal};
 use super::hangup::ClientSocket;
 use super::keepalive::{PingTimer, TcpKeepalive};
 use super::port::{PortAccess, PortListener};
-use super::request_metrics::RequestMetrics;
-use super::routes::{RouteState, operations, router};
+use super::request_metrics::RouteMetrics;
+use super::router::{HttpRoute, HttpRoutes};
+use super::routes::NO_PATH;
 use super::small_frames::JoinedFrames;
 use super::stream_memory::{self, CONNECTION_WINDOW_BYTES, STREAM_WINDOW_BYTES};
 use super::{ConnectionSettings, HttpSettings, resets};
-use crate::api::grpc::{Gateway, GrpcRoutes, KEEP_ALIVE};
+use crate::api::grpc::{Gateway, GrpcRoutes, MethodRoute};
 use crate::api::request::caller::ClientOrigin;
-use crate::api::request::kind::RequestKind;
+use crate::api::request::operation::Operation;
 use crate::ledger::{PortConnections, Resource};
 use crate::service::Service;
 use crate::tls::{Acceptor, Idle, Watched};
@@ -235,11 +234,26 @@ async fn accept(
 /// The routes behind the checks that all requests pass.
 struct CheckedRoutes {
     gate: Gate,
-    router: TowerToHyperService<Router>,
+    http: HttpRoutes,
     /// Only clients' ports have it.
-    grpc: Option<GrpcRoutes>,
+    grpc: Option<Arc<GrpcRoutes>>,
     service: Arc<Service>,
     connections: ConnectionSettings,
+}
+
+/// Where a request leads. It is looked up once.
+enum FoundRoute {
+    Http(HttpRoute),
+    Grpc(Arc<GrpcRoutes>, MethodRoute),
+}
+
+impl FoundRoute {
+    fn operation(&self) -> &Operation {
+        match self {
+            Self::Http(route) => &route.operation,
+            Self::Grpc(_, route) => route.operation(),
+        }
+    }
 }
 
 impl CheckedRoutes {
@@ -249,49 +263,48 @@ impl CheckedRoutes {
         settings: &HttpSettings,
         connections: ConnectionSettings,
     ) -> Arc<Self> {
-        let requests = Arc::new(RequestMetrics::new(&service.metrics));
-        let scenarios = settings.scenarios.clone();
-        let shared = RouteState { service: Arc::clone(service), requests: Arc::clone(&requests), scenarios };
-        let tls = access.tls.clone();
-        let (router, grpc) = if access.has_keys {
-            let grpc = GrpcRoutes::new(Arc::clone(service));
-            let scheme = if tls.is_some() { Scheme::HTTPS } else { Scheme::HTTP };
-            let gateway = Gateway::new(Arc::clone(service), grpc.clone(), scheme);
-            (router(shared, &gateway), Some(grpc))
-        } else {
-            (operations(shared), None)
-        };
-        let gate = Gate::new(settings.allowed_hosts.clone(), tls, requests);
+        let grpc = access.has_keys.then(|| Arc::new(GrpcRoutes::new(Arc::clone(service))));
+        let scheme = if access.tls.is_some() { Scheme::HTTPS } else { Scheme::HTTP };
+        let gateway = grpc.clone().map(|grpc| Gateway::new(grpc, scheme));
+        let http = HttpRoutes::new(Arc::clone(service), settings.scenarios.clone(), gateway);
+        let refused = RouteMetrics::new(&NO_PATH.operation, &service.metrics);
+        let gate = Gate::new(settings.allowed_hosts.clone(), access.tls.clone(), refused);
         let stream_memory =
             connections.stream_memory_bytes.unwrap_or(ConnectionSettings::STREAM_MEMORY_BYTES);
         service.ledger.set_stream_memory(&service.settings, stream_memory);
-        let (router, service) = (TowerToHyperService::new(router), Arc::clone(service));
-        Arc::new(Self { gate, router, grpc, service, connections })
+        Arc::new(Self { gate, http, grpc, service: Arc::clone(service), connections })
+    }
+
+    fn find(&self, request: &Request<Incoming>) -> FoundRoute {
+        let path = request.uri().path();
+        match &self.grpc {
+            Some(grpc) if is_grpc(request) => FoundRoute::Grpc(Arc::clone(grpc), grpc.find(path)),
+            _ => FoundRoute::Http(self.http.find(request.method(), path)),
+        }
     }
 
     async fn answer(
         self: Arc<Self>,
+        route: FoundRoute,
         request: Request<Incoming>,
         origin: ClientOrigin,
         has_fragment: bool,
         in_progress: InProgress,
     ) -> Result<Response<ResponseBody>, Infallible> {
         // Here and not on arrival: of a burst on a new connection, the first request has authenticated by now.
-        let (mut request, charge) = stream_memory::admit(in_progress.buffers(), request, in_progress.kind);
+        let (mut request, charge) = stream_memory::charge(in_progress.buffers(), request, in_progress.kind);
         // The rest of a burst would go on allocating until the end of the turn.
         let charge = origin.account.check_open().and(charge);
         let (charge, refusal) =
             charge.map_or_else(|refusal| (None, Some(refusal)), |charge| (Some(charge), None));
-        let is_unasked = matches!(in_progress.kind, RequestKind::Stream | RequestKind::Events)
-            && request.uri().path() != KEEP_ALIVE;
-        let output = if is_unasked { Output::Events } else { Output::Replies };
+        let output = if route.operation().sends_events { Output::Events } else { Output::Replies };
         request.extensions_mut().insert(origin);
         let version = request.version();
-        let response = match self.gate.admit(request, has_fragment, refusal) {
-            Ok(request) => match &self.grpc {
-                Some(grpc) if is_grpc(&request) => grpc.answer(request).await,
-                _ => {
-                    let mut response = seal(self.router.call(request).await?, version);
+        let response = match self.gate.pass(request, has_fragment, refusal) {
+            Ok(request) => match route {
+                FoundRoute::Grpc(grpc, route) => grpc.respond(route, request).await,
+                FoundRoute::Http(route) => {
+                    let mut response = seal(self.http.respond(route, request).await, version);
                     if version == Version::HTTP_11
                         && response.status().is_server_error()
                         && self.service.check_fit().is_err()
@@ -342,12 +355,12 @@ async fn serve_connection(
     let is_multiplexed = &AtomicBool::new(false);
     let service = service_fn(move |request: Request<Incoming>| {
         is_multiplexed.store(request.version() == Version::HTTP_2, Ordering::Relaxed);
-        let (kind, version) = (RequestKind::of(request.uri().path()), request.version());
+        let (route, version) = (routes.find(&request), request.version());
         // HTTP/1 has its requests one after the other, in the order in which their heads came.
         let has_fragment = version != Version::HTTP_2 && fragments.is_in(counted.begun());
-        let in_progress = InProgress::begin(&counted, kind, version);
+        let in_progress = InProgress::begin(&counted, route.operation().kind, version);
         // The HTTP library and the runtime move this future several times, and it is large.
-        Box::pin(routes.clone().answer(request, origin.clone(), has_fragment, in_progress))
+        Box::pin(routes.clone().answer(route, request, origin.clone(), has_fragment, in_progress))
     });
     let executor = RequestExecutor::default();
     let builder = connection_builder(&checked.connections, &activity, executor.clone());

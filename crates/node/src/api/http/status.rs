@@ -1,7 +1,6 @@
 //! What this node knows of itself and of its cluster.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use axum::body::Body;
 use axum::extract::Request;
@@ -10,12 +9,11 @@ use axum::response::IntoResponse;
 use kuberaft_core::internal::Ailment;
 use kuberaft_types::internal::HealthReport;
 use serde::Serialize;
-use tokio::time::Instant;
 
 use super::json::json;
 use super::problem::ProblemKinds;
 use super::query::Parameters;
-use super::{HttpResult, Problem};
+use super::{Call, HttpResult, Problem};
 use crate::client::internal::StatusExtras;
 use crate::client::wire::{AlarmEntry, AlarmsReport, LeaderReport, MemberReport, StatusReport, StoreUsage};
 use crate::driver::{Handle, Member, ReplicaStatus};
@@ -105,31 +103,34 @@ pub(super) fn version(service: &Service) -> Response<Body> {
 /// `GET /health`, as etcd has it: whether there is no alarm, a leader confirms a read, and the node is ready.
 /// `?exclude=NOSPACE` looks over that alarm, and `?serializable=true` asks only whether stale reads are served, as a liveness
 /// probe needs it. Other parameters of probes are not looked at.
-pub(super) async fn health(service: Arc<Service>, request: Request, started: Instant) -> HttpResult {
+pub(super) async fn health(call: &Call, request: Request) -> HttpResult {
     let query = request.uri().query().unwrap_or_default();
     let has = |wanted: &str| query.split('&').any(|parameter| parameter == wanted);
     // A liveness probe must not restart a follower because its source is away.
     let excluded = |alarm: &Alarm| {
         has(&format!("exclude={}", alarm.name)) || alarm.name == "FOLLOW" && has("serializable=true")
     };
-    let alarm = service.alarms().into_iter().find(|alarm| !excluded(alarm));
+    let alarm = call.service.alarms().into_iter().find(|alarm| !excluded(alarm));
     let failure = |error: RequestError| format!("RANGE ERROR:{}", error.detail);
-    let unfit = health_round(&service).remedies.unfit.map_or("", Ailment::as_reason);
+    let unfit = health_round(&call.service).remedies.unfit.map_or("", Ailment::as_reason);
     let reason = match alarm {
         Some(alarm) => format!("ALARM {}", alarm.name),
-        None if has("serializable=true") => service.check_state().err().map_or_else(String::new, failure),
-        None if !service.has_leader() => "RAFT NO LEADER".into(),
+        None if has("serializable=true") => {
+            call.service.check_state().err().map_or_else(String::new, failure)
+        }
+        None if !call.service.has_leader() => "RAFT NO LEADER".into(),
         None if !unfit.is_empty() => unfit.into(),
         None => {
             let read = tokio::select! {
-                read = service.read_barrier(service.time(started, None).deadline()) => read,
-                error = service.unfit() => Err(error),
+                read = call.service.read_barrier(call.time(None).deadline()) => read,
+                error = call.service.unfit() => Err(error),
             };
-            read.map_or_else(failure, |()| service.reasons_now().join("; "))
+            read.map_or_else(failure, |()| call.service.reasons_now().join("; "))
         }
     };
     let is_healthy = reason.is_empty();
-    let checks = if is_healthy { &service.metrics.health_success } else { &service.metrics.health_failures };
+    let checks =
+        if is_healthy { &call.service.metrics.health_success } else { &call.service.metrics.health_failures };
     checks.inc();
     let mut response = json(&serde_json::json!({"health": is_healthy.to_string(), "reason": reason}));
     if !is_healthy {

@@ -20,7 +20,7 @@ use hyper::body::{Frame, Incoming, SizeHint};
 use super::buffers::Buffers;
 use super::gate::is_grpc;
 use crate::api::request::body::{FREE_BYTES, Framing, STREAMED_BYTES_MAX};
-use crate::api::request::kind::RequestKind;
+use crate::api::request::operation::RequestKind;
 use crate::ledger::StreamCharge;
 use crate::service::{ErrorCode, RequestError};
 
@@ -77,7 +77,7 @@ struct Arrival {
 }
 
 /// Charges a new request. The charge is for the life of its stream; without one, refuse the request.
-pub(super) fn admit(
+pub(super) fn charge(
     buffers: &Arc<Buffers>,
     request: Request<Incoming>,
     kind: RequestKind,

@@ -1,16 +1,12 @@
 //! `POST /v1/txn`: a transaction in JSON.
 
-use std::sync::Arc;
-
 use axum::extract::Request;
-use tokio::time::Instant;
 
-use super::access::permit;
 use super::json::{json_within, parse, read_json, reserve_for};
 use super::listing::{PAGE_KEYS_MAX, page_len};
 use super::problem::ProblemKinds;
 use super::query::{Parameters, parse_idempotency_key};
-use super::{HttpResult, Problem};
+use super::{Call, HttpResult, Problem};
 use crate::api::request::body::ReceivedBody;
 use crate::client::wire::{
     CompareRequest, DeleteRequest, GetRequest, KeyEntry, OpReport, OpRequest, Operand, PutRequest,
@@ -19,26 +15,27 @@ use crate::client::wire::{
 use crate::kv::{
     Command, Compare, CompareTarget, Keys, Op, OpResult, Ops, RangeRequest, Relation, Row, Txn, TxnResult,
 };
-use crate::service::{RequestError, Service};
+use crate::service::RequestError;
 use crate::types::{LeaseId, Revision};
 
 /// `POST /v1/txn`.
-pub(super) async fn txn(service: Arc<Service>, request: Request, started: Instant) -> HttpResult {
-    let permit = permit(&request);
+pub(super) async fn txn(call: &Call, request: Request) -> HttpResult {
     let parameters = Parameters::parse(request.uri().query(), &["timeout"])?;
     let idempotency_key = parse_idempotency_key(request.headers())?;
-    let time = service.time(started, parameters.timeout);
+    let time = call.time(parameters.timeout);
     // The share is kept until the request is answered.
     let ReceivedBody { bytes, share: _share, deadline } =
-        read_json(&service, request, service.settings.request_bytes_max, time).await?;
+        read_json(call, request, call.service.settings.request_bytes_max, time).await?;
     let wanted: TxnRequest = parse(&bytes)?;
     let command = Command { action: parse_txn(&wanted)?.into(), idempotency_key };
-    let mut result = service.write_as(&permit, command, deadline).await?;
+    let mut result = call.service.write_as(&call.permit, command, deadline).await?;
     let mut stubs = Vec::new();
     shown_stubs(&wanted, &mut result, &mut 0, &mut stubs);
-    let share =
-        reserve_for(&service, &permit, stubs, false, deadline).await.map_err(RequestError::after_write)?;
-    let answer = json_within(&service, &permit, &report(&wanted, &result, &mut 0), share, deadline).await;
+    let share = reserve_for(&call.service, &call.permit, stubs, false, deadline)
+        .await
+        .map_err(RequestError::after_write)?;
+    let answer =
+        json_within(&call.service, &call.permit, &report(&wanted, &result, &mut 0), share, deadline).await;
     answer.map_err(|_| RequestError::unanswered().into())
 }
 

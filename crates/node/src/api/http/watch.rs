@@ -16,12 +16,11 @@ use axum::response::IntoResponse;
 use futures_util::{StreamExt, stream};
 use tokio::time::{Instant, timeout};
 
-use super::access::permit;
 use super::events::last_event_id;
 use super::problem::ProblemKinds;
 use super::query::Parameters;
 use super::txn::entry;
-use super::{HttpResult, Problem};
+use super::{Call, HttpResult, Problem};
 use crate::api::request::body::SMALL_BYTES;
 use crate::client::wire::{ChangeEntry, Text};
 use crate::kv::{Keys, RowChange};
@@ -36,12 +35,11 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(15);
 const PIECE_BYTES: usize = 128 << 10;
 
 /// `GET /v1/watch`.
-pub(super) async fn watch(service: Arc<Service>, request: Request, started: Instant) -> HttpResult {
-    let permit = permit(&request);
+pub(super) async fn watch(call: &Call, request: Request) -> HttpResult {
     let parameters = Parameters::parse(request.uri().query(), &["key", "prefix", "since"])?;
     let keys = match (parameters.key, parameters.prefix) {
         (Some(key), None) => {
-            service.validate_key(&key)?;
+            call.service.validate_key(&key)?;
             Keys::One(key)
         }
         (None, prefix) => Keys::prefix(&prefix.unwrap_or_default()),
@@ -50,11 +48,11 @@ pub(super) async fn watch(service: Arc<Service>, request: Request, started: Inst
         }
     };
     let since = last_event_id(request.headers())?.map(Revision).or(parameters.since);
-    let watch = service.watch_as(&permit, keys, since, service.time(started, None).deadline()).await?;
+    let watch = call.service.watch_as(&call.permit, keys, since, call.time(None).deadline()).await?;
     // A client whose connection breaks before the first change knows from where to continue, too.
     let begin = stream::once(ready(progress(&watch)));
     let feed = EventFeed {
-        service,
+        service: Arc::clone(&call.service),
         watch,
         changes: VecDeque::new(),
         is_within_event: false,

@@ -7,7 +7,7 @@ use axum::http::HeaderMap;
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 
-use super::kind::RequestKind;
+use super::operation::RequestKind;
 use crate::service::{ErrorCode, RequestError, Service};
 
 /// The gRPC metadata, and the header by which etcd's gateway receives it.

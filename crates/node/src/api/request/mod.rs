@@ -2,7 +2,8 @@
 //! it requires a leader.
 
 pub(super) mod body;
+pub(super) mod call;
 pub(super) mod caller;
 pub(super) mod headers;
-pub(super) mod kind;
 pub(super) mod leader;
+pub(super) mod operation;

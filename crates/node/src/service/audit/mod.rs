@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep};
 pub use queue::AuditLog;
 pub(super) use subject::Subject;
 
-use super::permit::Permit;
+use super::permit::{Permit, RouteNeed};
 use super::{ErrorCode, RequestError, RequestFailure, Service};
 use crate::driver::WriteOutcome;
 use crate::kv::Keys;
@@ -70,9 +70,9 @@ impl AuditLine<'_> {
         self.service.finish(self.permit, self.level, self.subject.take(), subject, result);
     }
 
-    /// Ends the line of a route by the status of its response.
-    pub(crate) fn end_with_status(mut self, is_ok: bool, status: &str) {
-        self.push(if is_ok { "ok" } else { "failed" }, (!is_ok).then_some(status));
+    /// Ends the line of a route with the error that its client gets.
+    pub(crate) fn end_route(mut self, error: Option<&str>) {
+        self.push(if error.is_none() { "ok" } else { "failed" }, error);
     }
 
     fn push(&mut self, outcome: &str, error: Option<&str>) {
@@ -140,9 +140,9 @@ impl Service {
         }
     }
 
-    /// Begins the line of a route.
-    pub(crate) fn begin_route<'a>(&'a self, permit: &'a Permit, level: AuditLevel) -> AuditLine<'a> {
-        self.begin(permit, level, Subject::None)
+    /// Begins the line of a route, if routes with this need have one.
+    pub(crate) fn begin_route<'a>(&'a self, permit: &'a Permit, need: RouteNeed) -> Option<AuditLine<'a>> {
+        Some(self.begin(permit, need.audit_level()?, Subject::None))
     }
 
     /// Begins the line of a request that may take effect although its client does not wait for it.

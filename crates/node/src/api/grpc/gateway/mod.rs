@@ -12,82 +12,28 @@ use std::time::Duration;
 use axum::body::Body;
 use axum::http::request::Parts;
 use axum::http::uri::Scheme;
-use axum::http::{HeaderValue, Method, Request, Response, StatusCode, Uri, header};
+use axum::http::{Method, Request, Response, StatusCode, Uri, header};
 use axum::response::IntoResponse;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use futures_util::{StreamExt, stream};
 use http_body_util::BodyExt;
 use prost::Message;
 use prost_reflect::{
-    DescriptorPool, DeserializeOptions, DynamicMessage, Kind, MessageDescriptor, MethodDescriptor,
-    SerializeOptions,
+    DeserializeOptions, DynamicMessage, Kind, MessageDescriptor, MethodDescriptor, SerializeOptions,
 };
 use serde_json::{Value, json};
 use tokio::time::Instant;
 use tonic::{Code, Status};
 
-use super::needs::need_of;
+use super::methods::METHODS;
 use super::status::DETAIL;
-use super::{Authorized, GrpcRoutes, PREFIX_BYTES, SMALL_BYTES, STREAMED_BYTES_MAX};
+use super::{Call, GrpcRoutes, MethodRoute, PREFIX_BYTES, SMALL_BYTES, STREAMED_BYTES_MAX};
 use crate::api::request::body::{FREE_BYTES, Framing, discard, held, receive};
-use crate::etcd::DESCRIPTORS;
+use crate::api::request::operation::RequestKind;
 use crate::input;
 use crate::ledger::{Holder, Resource, Share};
 use crate::service::{RouteNeed, Service};
 
-/// Paths below `/v3/` and the calls that they stand for, as in etcd.
-const CALLS: [(&str, &str, &str); 50] = [
-    ("kv/range", "etcdserverpb.KV", "Range"),
-    ("kv/put", "etcdserverpb.KV", "Put"),
-    ("kv/deleterange", "etcdserverpb.KV", "DeleteRange"),
-    ("kv/txn", "etcdserverpb.KV", "Txn"),
-    ("kv/compaction", "etcdserverpb.KV", "Compact"),
-    ("watch", "etcdserverpb.Watch", "Watch"),
-    ("lease/grant", "etcdserverpb.Lease", "LeaseGrant"),
-    ("lease/revoke", "etcdserverpb.Lease", "LeaseRevoke"),
-    ("lease/keepalive", "etcdserverpb.Lease", "LeaseKeepAlive"),
-    ("lease/timetolive", "etcdserverpb.Lease", "LeaseTimeToLive"),
-    ("lease/leases", "etcdserverpb.Lease", "LeaseLeases"),
-    ("kv/lease/revoke", "etcdserverpb.Lease", "LeaseRevoke"),
-    ("kv/lease/timetolive", "etcdserverpb.Lease", "LeaseTimeToLive"),
-    ("kv/lease/leases", "etcdserverpb.Lease", "LeaseLeases"),
-    ("cluster/member/add", "etcdserverpb.Cluster", "MemberAdd"),
-    ("cluster/member/remove", "etcdserverpb.Cluster", "MemberRemove"),
-    ("cluster/member/update", "etcdserverpb.Cluster", "MemberUpdate"),
-    ("cluster/member/list", "etcdserverpb.Cluster", "MemberList"),
-    ("cluster/member/promote", "etcdserverpb.Cluster", "MemberPromote"),
-    ("maintenance/alarm", "etcdserverpb.Maintenance", "Alarm"),
-    ("maintenance/status", "etcdserverpb.Maintenance", "Status"),
-    ("maintenance/defragment", "etcdserverpb.Maintenance", "Defragment"),
-    ("maintenance/hash", "etcdserverpb.Maintenance", "Hash"),
-    ("maintenance/hashkv", "etcdserverpb.Maintenance", "HashKV"),
-    ("maintenance/snapshot", "etcdserverpb.Maintenance", "Snapshot"),
-    ("maintenance/transfer-leadership", "etcdserverpb.Maintenance", "MoveLeader"),
-    ("auth/status", "etcdserverpb.Auth", "AuthStatus"),
-    ("auth/authenticate", "etcdserverpb.Auth", "Authenticate"),
-    ("auth/enable", "etcdserverpb.Auth", "AuthEnable"),
-    ("auth/disable", "etcdserverpb.Auth", "AuthDisable"),
-    ("auth/user/add", "etcdserverpb.Auth", "UserAdd"),
-    ("auth/user/get", "etcdserverpb.Auth", "UserGet"),
-    ("auth/user/list", "etcdserverpb.Auth", "UserList"),
-    ("auth/user/delete", "etcdserverpb.Auth", "UserDelete"),
-    ("auth/user/changepw", "etcdserverpb.Auth", "UserChangePassword"),
-    ("auth/user/grant", "etcdserverpb.Auth", "UserGrantRole"),
-    ("auth/user/revoke", "etcdserverpb.Auth", "UserRevokeRole"),
-    ("auth/role/add", "etcdserverpb.Auth", "RoleAdd"),
-    ("auth/role/get", "etcdserverpb.Auth", "RoleGet"),
-    ("auth/role/list", "etcdserverpb.Auth", "RoleList"),
-    ("auth/role/delete", "etcdserverpb.Auth", "RoleDelete"),
-    ("auth/role/grant", "etcdserverpb.Auth", "RoleGrantPermission"),
-    ("auth/role/revoke", "etcdserverpb.Auth", "RoleRevokePermission"),
-    ("lock/lock", "v3lockpb.Lock", "Lock"),
-    ("lock/unlock", "v3lockpb.Lock", "Unlock"),
-    ("election/campaign", "v3electionpb.Election", "Campaign"),
-    ("election/proclaim", "v3electionpb.Election", "Proclaim"),
-    ("election/leader", "v3electionpb.Election", "Leader"),
-    ("election/observe", "v3electionpb.Election", "Observe"),
-    ("election/resign", "v3electionpb.Election", "Resign"),
-];
 /// A message takes several times its size while it becomes JSON.
 const ANSWER_BYTES_MAX: usize = 32 << 20;
 /// The message and its JSON.
@@ -103,26 +49,41 @@ const CLIENT_CLOSED_REQUEST: u16 = 499;
 #[derive(Clone)]
 pub(in crate::api) struct Gateway {
     service: Arc<Service>,
-    grpc: GrpcRoutes,
-    calls: Arc<BTreeMap<&'static str, MethodDescriptor>>,
+    grpc: Arc<GrpcRoutes>,
+    /// By their paths below `/v3/`.
+    calls: Arc<BTreeMap<&'static str, (MethodRoute, MethodDescriptor)>>,
     /// Of the clients' URLs.
     scheme: Scheme,
 }
 
+/// The result of the check that comes before the body is read.
+struct Authorized(Result<Call, Status>, MethodRoute);
+
 impl Gateway {
-    pub(in crate::api) fn new(service: Arc<Service>, grpc: GrpcRoutes, scheme: Scheme) -> Self {
-        let pool = DescriptorPool::decode(DESCRIPTORS).expect("the build has made the descriptors");
-        let calls = CALLS.map(|(path, service, method)| {
-            let service = pool.get_service_by_name(service).expect("the build has all services");
-            let method = service.methods().find(|found| found.name() == method);
-            (path, method.expect("the build has all methods"))
-        });
-        Self { service, grpc, calls: Arc::new(calls.into()), scheme }
+    pub(in crate::api) fn new(grpc: Arc<GrpcRoutes>, scheme: Scheme) -> Self {
+        let described = super::descriptors();
+        let paths =
+            METHODS.iter().flat_map(|row| row.json_paths.iter().map(|path| (*path, row.operation.name)));
+        let calls = paths.map(|(path, name)| (path, (grpc.find(name), described[name].clone()))).collect();
+        Self { service: Arc::clone(&grpc.service), grpc, calls: Arc::new(calls), scheme }
     }
 
-    /// Answers the request for the call with this path below `/v3/`.
-    pub(in crate::api) async fn answer(&self, call: &str, request: Request<Body>) -> Response<Body> {
-        self.call(call, request).await.unwrap_or_else(|status| {
+    fn find(&self, path: &str) -> Option<&(MethodRoute, MethodDescriptor)> {
+        self.calls.get(path.splitn(3, '/').nth(2)?)
+    }
+
+    /// Returns how long a request for this path can last.
+    pub(in crate::api) fn kind_of(&self, path: &str) -> RequestKind {
+        let operation = self.find(path).map(|(route, _)| route.operation());
+        // A body holds all requests, so a stream that only replies ends with it.
+        operation
+            .filter(|found| found.sends_events || !found.takes_stream)
+            .map_or(RequestKind::Bounded, |found| found.kind)
+    }
+
+    /// Answers a request for a path below `/v3/`.
+    pub(in crate::api) async fn answer(&self, request: Request<Body>) -> Response<Body> {
+        self.call(request).await.unwrap_or_else(|status| {
             let code =
                 StatusCode::from_u16(http_status(status.code())).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
             let detail =
@@ -131,15 +92,16 @@ impl Gateway {
         })
     }
 
-    async fn call(&self, call: &str, request: Request<Body>) -> Result<Response<Body>, Status> {
-        let method = self.calls.get(call).ok_or_else(|| Status::not_found("Not Found"))?;
+    async fn call(&self, request: Request<Body>) -> Result<Response<Body>, Status> {
+        let (route, method) =
+            self.find(request.uri().path()).ok_or_else(|| Status::not_found("Not Found"))?;
         let (mut parts, body) = request.into_parts();
         if parts.method != Method::POST {
-            return self.upgrade(method, parts).await;
+            return self.upgrade(route, method, parts).await;
         }
-        let mut authorized = self.authorize(method, &mut parts).await;
-        let messages = if let Ok((terms, permit)) = &mut authorized.0 {
-            let is_open = matches!(need_of(parts.uri.path()), RouteNeed::Nothing | RouteNeed::Optional)
+        let mut authorized = self.authorize(route, &mut parts).await;
+        let messages = if let Ok(Call { terms, permit, .. }) = &mut authorized.0 {
+            let is_open = matches!(route.operation().need, RouteNeed::Nothing | RouteNeed::Optional)
                 || *permit.holder() == Holder::Strangers;
             let bytes_max =
                 if is_open { STREAMED_BYTES_MAX } else { self.service.settings.request_bytes_max };
@@ -166,7 +128,7 @@ impl Gateway {
         };
         // A call with one request takes its own share of the memory for requests, but may have to wait for it.
         let waiting = self.service.hold(&authorized.holder(), messages.len().saturating_sub(FREE_BYTES))?;
-        let mut answers = self.begin(method, (parts, authorized), Body::from(messages)).await?;
+        let mut answers = self.begin(method, authorized, Body::from(messages)).await?;
         if method.is_server_streaming() {
             return Ok(as_json(Body::from_stream(answers.lines().flat_map(move |(line, share)| {
                 let _kept = &waiting;
@@ -181,27 +143,24 @@ impl Gateway {
     }
 
     /// Turns the head of a request into that of its gRPC call, and checks it.
-    async fn authorize(&self, method: &MethodDescriptor, parts: &mut Parts) -> Authorized {
-        let path = format!("/{}/{}", method.parent_service().full_name(), method.name());
-        let target = Uri::builder().scheme(self.scheme.clone()).authority("localhost").path_and_query(path);
-        (parts.method, parts.uri) = (Method::POST, target.build().expect("the names of methods are ASCII"));
-        // All others stay: they say who asks.
-        parts.headers.remove(header::CONTENT_LENGTH);
-        parts.headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/grpc"));
-        Authorized(self.grpc.authorize(parts).await)
+    async fn authorize(&self, route: &MethodRoute, parts: &mut Parts) -> Authorized {
+        let operation = route.operation();
+        let target =
+            Uri::builder().scheme(self.scheme.clone()).authority("localhost").path_and_query(operation.name);
+        parts.uri = target.build().expect("the names of methods are ASCII");
+        Authorized(self.grpc.check_head(operation, parts, Instant::now()).await, route.clone())
     }
 
     /// Makes the gRPC call, with these messages as gRPC sends them.
     async fn begin(
         &self,
         method: &MethodDescriptor,
-        (mut parts, authorized): (Parts, Authorized),
+        authorized: Authorized,
         messages: Body,
     ) -> Result<Answers, Status> {
         let (service, holder) = (Arc::clone(&self.service), authorized.holder());
-        parts.extensions.insert(authorized);
-        let (parts, body) = self.grpc.answer(Request::from_parts(parts, messages)).await.into_parts();
-        check(Status::from_header_map(&parts.headers))?;
+        let Authorized(admitted, route) = authorized;
+        let body = self.grpc.run(route.begin(), admitted, messages).await?.into_body();
         Ok(Answers {
             service,
             holder,
@@ -216,7 +175,7 @@ impl Gateway {
 
 impl Authorized {
     fn holder(&self) -> Holder {
-        self.0.as_ref().map_or(Holder::Strangers, |(_, permit)| permit.holder().clone())
+        self.0.as_ref().map_or(Holder::Strangers, |call| call.permit.holder().clone())
     }
 }
 

@@ -25,8 +25,8 @@ use tokio_tungstenite::tungstenite::protocol::frame::coding::{Data, OpCode};
 use tokio_tungstenite::tungstenite::protocol::{Role, WebSocketConfig};
 use tonic::Status;
 
-use super::super::{Authorized, SMALL_BYTES, STREAMED_BYTES_MAX};
-use super::{Gateway, TRANSLATION_TIMEOUT, report, requests};
+use super::super::{MethodRoute, SMALL_BYTES, STREAMED_BYTES_MAX};
+use super::{Authorized, Gateway, TRANSLATION_TIMEOUT, report, requests};
 use crate::api::request::caller::ClientOrigin;
 use crate::ledger::Resource;
 
@@ -36,6 +36,7 @@ impl Gateway {
     /// Accepts the handshake, and serves the call once the connection is handed over.
     pub(super) async fn upgrade(
         &self,
+        route: &MethodRoute,
         method: &MethodDescriptor,
         mut parts: Parts,
     ) -> Result<Response<Body>, Status> {
@@ -69,7 +70,7 @@ impl Gateway {
             parts.headers.insert(header::AUTHORIZATION, token);
             response.headers_mut().insert(header::SEC_WEBSOCKET_PROTOCOL, HeaderValue::from_static("Bearer"));
         }
-        let authorized = self.authorize(method, &mut parts).await;
+        let authorized = self.authorize(route, &mut parts).await;
         // As a stream of events, it ends when the node stops.
         let turn = self.service.limit_event_stream(&authorized.holder(), stream::pending::<()>())?;
         let origin = parts.extensions.get::<ClientOrigin>().cloned();
@@ -79,7 +80,7 @@ impl Gateway {
             let mut turn = pin!(turn);
             let evicted = async { Some(origin.as_ref()?.account.must_close().await) };
             tokio::select! {
-                () = gateway.relay(&method, (parts, authorized), connection) => {}
+                () = gateway.relay(&method, authorized, connection) => {}
                 Some(_) = evicted => {}
                 _ = turn.next() => {}
             }
@@ -87,7 +88,7 @@ impl Gateway {
         Ok(response)
     }
 
-    async fn relay(&self, method: &MethodDescriptor, head: (Parts, Authorized), connection: Upgraded) {
+    async fn relay(&self, method: &MethodDescriptor, head: Authorized, connection: Upgraded) {
         // Base64 takes a third more than bytes.
         let bytes_max = Some(2 * STREAMED_BYTES_MAX);
         let limits = WebSocketConfig::default()

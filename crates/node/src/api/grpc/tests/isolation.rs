@@ -13,6 +13,7 @@ use tonic::Status;
 
 use super::*;
 use crate::api::grpc::GrpcRoutes;
+use crate::api::grpc::methods::METHODS;
 use crate::api::http::tests::isolation::{HIDDEN, shows_hidden};
 use crate::etcd::DESCRIPTORS;
 use crate::etcd::etcdserverpb::DeleteRangeRequest;
@@ -62,7 +63,8 @@ async fn attempt(
     if let Some(token) = token {
         request = request.header("token", token);
     }
-    let (head, mut body) = routes.answer(request.body(Body::from(framed)).unwrap()).await.into_parts();
+    let request = request.body(Body::from(framed)).unwrap();
+    let (head, mut body) = routes.respond(routes.find(request.uri().path()), request).await.into_parts();
     let (mut status, mut text) = (Status::from_header_map(&head.headers), format!("{:?}", head.headers));
     // The health service reports for ever.
     while let Some(frame) = body.frame().await.filter(|_| !method.full_name().starts_with("grpc.health")) {
@@ -106,6 +108,43 @@ async fn no_method_shows_or_changes_another_tenants_keys() {
     let mut further = served(&server, lease, Some(&token)).await;
     further.retain(|method| !open.contains(&method.as_str()));
     assert_eq!(further, ["Cluster/MemberList", "Maintenance/Alarm", "Maintenance/Status"]);
+}
+
+#[test]
+fn every_described_method_has_one_row_that_fits_it() {
+    for (path, described) in crate::api::grpc::descriptors() {
+        let rows = METHODS.iter().filter(|row| row.operation.name == path);
+        let takes_stream: Vec<_> = rows.map(|row| row.operation.takes_stream).collect();
+        assert_eq!(takes_stream, [described.is_client_streaming()], "{path}");
+    }
+}
+
+/// A member that joins has an empty state, in which authentication is disabled.
+#[tokio::test]
+async fn no_row_serves_a_client_without_permission_not_even_at_a_member_that_joins() {
+    let open = "/etcdserverpb.Auth/AuthStatus";
+    for (server, expected) in
+        [(TestServer::with_secrets().await.0, vec![open]), (TestServer::joining().await, vec![])]
+    {
+        let routes = GrpcRoutes::new(server.service.clone());
+        let mut allowed = Vec::new();
+        for path in METHODS.iter().map(|row| row.operation.name).filter(|path| !path.starts_with("/grpc.")) {
+            // A watch refuses each of its requests, so it gets one: for the key `k`.
+            let message: &[u8] =
+                if path.ends_with("/Watch") { b"\0\0\0\0\x05\x0a\x03\x0a\x01k" } else { &[0; 5] };
+            let response =
+                routes.respond(routes.find(path), Request::post(path).body(message.into()).unwrap()).await;
+            let text = match Status::from_header_map(response.headers()) {
+                Some(status) => status.to_string(),
+                None => format!("{:?}", response.into_body().frame().await.unwrap().unwrap()),
+            };
+            let refusals = ["user name is empty", "permission denied", "authentication failed", "leader"];
+            if !refusals.iter().any(|refusal| text.contains(refusal)) {
+                allowed.push(path);
+            }
+        }
+        assert_eq!(allowed, expected);
+    }
 }
 
 fn signed<M>(message: M, token: &str) -> tonic::Request<M> {

@@ -5,7 +5,6 @@ mod hosts;
 mod promises;
 mod request_line;
 
-use std::sync::Arc;
 use std::time::SystemTime;
 
 use axum::body::Body;
@@ -19,7 +18,7 @@ pub(super) use request_line::{Fragments, RequestLines};
 
 use super::Problem;
 use super::problem::ProblemKinds;
-use super::request_metrics::{RequestMetrics, Route};
+use super::request_metrics::RouteMetrics;
 use crate::api::grpc::GrpcRoutes;
 use crate::api::request::body::discard;
 use crate::api::request::headers::any_of;
@@ -36,17 +35,17 @@ const SEC_FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
 pub(super) struct Gate {
     hosts: Vec<AllowedHost>,
     tls: Option<Acceptor>,
-    requests: Arc<RequestMetrics>,
+    requests: RouteMetrics,
 }
 
 impl Gate {
-    pub(super) fn new(hosts: Vec<AllowedHost>, tls: Option<Acceptor>, requests: Arc<RequestMetrics>) -> Self {
+    pub(super) fn new(hosts: Vec<AllowedHost>, tls: Option<Acceptor>, requests: RouteMetrics) -> Self {
         Self { hosts, tls, requests }
     }
 
     /// The request, if a route may see it; else the answer. `has_fragment`: what came as its target was longer than
     /// what the HTTP library shows. `refusal`: why the connection has no room for it.
-    pub(super) fn admit(
+    pub(super) fn pass(
         &self,
         request: Request<Body>,
         has_fragment: bool,
@@ -56,13 +55,13 @@ impl Gate {
         let problem = match checked.map(|()| refusal.or_else(|| promises::check(&request).err())) {
             Ok(None) => return Ok(request),
             Ok(Some(error)) if is_grpc(&request) => {
-                return Err(Box::new(GrpcRoutes::refuse(request.into_body(), error)));
+                return Err(Box::new(GrpcRoutes::refuse(request.into_body(), error).into_http()));
             }
             Ok(Some(error)) => error.into(),
             Err(problem) => problem,
         };
         let mut response = problem.into_response();
-        self.requests.observe(Route::Other, response.status(), std::time::Duration::ZERO);
+        self.requests.observe(response.status(), std::time::Duration::ZERO);
         if has_fragment {
             // What follows on the connection is not looked at any more.
             response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));

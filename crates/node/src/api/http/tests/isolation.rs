@@ -2,14 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use axum::http::uri::Scheme;
 use serde_json::json;
 
 use super::*;
-use crate::api::grpc::{Gateway, GrpcRoutes};
-use crate::api::http::request_metrics::RequestMetrics;
-use crate::api::http::routes::{RouteState, router};
+use crate::api::http::routes::{FOR_CLIENTS, REPORTS};
 use crate::client::wire::{AccessRequest, QuotaLimits};
+use crate::driver::{Refusal, RefusalReason};
 use crate::kv::{Keys, RangeRequest};
 use crate::service::AuditLog;
 use crate::types::{Condition, IdempotencyKey, LeaseId};
@@ -47,6 +45,14 @@ impl TestServer {
         (server, lease)
     }
 
+    /// Has not caught up, and reaches no leader.
+    pub(in crate::api) async fn joining() -> Self {
+        let server = Self::start_without_replica(TestSettings::default()).await;
+        server.replica.refuse(Some(Refusal::not_applied(RefusalReason::NoLeader)));
+        server.service.join_on(&server.replica);
+        server
+    }
+
     /// All that a tenant must not be able to change.
     pub(in crate::api) fn protected(&self, lease: LeaseId) -> String {
         let store = self.replica.handle.store().unwrap();
@@ -75,16 +81,8 @@ impl TestServer {
     }
 }
 
-/// The paths that the router itself knows.
-fn paths(server: &TestServer) -> BTreeSet<String> {
-    let (service, settings) = (Arc::clone(&server.service), HttpSettings::default());
-    let gateway = Gateway::new(service.clone(), GrpcRoutes::new(service.clone()), Scheme::HTTP);
-    let requests = Arc::new(RequestMetrics::new(&service.metrics));
-    let shown =
-        format!("{:?}", router(RouteState { service, requests, scenarios: settings.scenarios }, &gateway));
-    let paths =
-        shown.split('"').filter(|text| text.starts_with('/') && *text != "/" && !text.contains("__private"));
-    paths.map(str::to_owned).collect()
+fn paths() -> BTreeSet<&'static str> {
+    REPORTS.iter().chain(FOR_CLIENTS).map(|route| route.path).chain(["/v1/kv/"]).collect()
 }
 
 /// The routes that served any of the attempts on the other tenant's keys.
@@ -101,7 +99,7 @@ async fn served(server: &TestServer, lease: LeaseId, authorization: &str) -> Vec
         json!({"permission": {"access": "read", "prefix": "b/"}, "user": "b"}).to_string(),
         json!({"key": "Yi8=", "range_end": "YjA="}).to_string(),
     ];
-    for path in paths(server) {
+    for path in paths() {
         let target = path
             .replace("{*key}", "b/hidden/key")
             .replace("{*call}", "kv/range")
@@ -129,7 +127,7 @@ async fn served(server: &TestServer, lease: LeaseId, authorization: &str) -> Vec
 async fn no_route_shows_or_changes_another_tenants_keys() {
     let (server, lease) = TestServer::with_secrets().await;
     let token = format!("Authorization: Bearer {}\r\n", server.token_of("a").await);
-    assert!(paths(&server).len() > 35 && paths(&server).contains("/v3beta/{*call}"), "{:?}", paths(&server));
+    assert!(paths().len() > 35 && paths().contains("/v3beta/{*call}"), "{:?}", paths());
     let open = "/health /livez /metrics /readyz /ui /ui/page.css /ui/page.js /v1/alarms /v1/auth /v1/cluster \
                 /v1/cluster/events /v1/events /v1/members /v1/openapi.json /v1/scenarios /v1/status /version";
     let open: Vec<_> = open.split_whitespace().map(|path| format!("GET {path}")).collect();
@@ -154,4 +152,26 @@ async fn no_route_shows_or_changes_another_tenants_keys() {
         server.attempt("GET /v1/kv?prefix=", &as_root, "").await.1.contains(HIDDEN),
         "a leak would be seen"
     );
+}
+
+/// A member that joins has an empty state, in which authentication is disabled.
+#[tokio::test]
+async fn no_row_serves_a_client_without_permission_at_a_member_that_joins() {
+    let server = TestServer::joining().await;
+    for route in FOR_CLIENTS {
+        let target = route
+            .path
+            .replace("{*key}", "k")
+            .replace("{*call}", "cluster/member/list")
+            .replace("{id}", "0000000000000002");
+        for method in route.methods.split(',') {
+            let login =
+                if target.ends_with("login") { r#"{"name": "root", "password": "guess"}"# } else { "" };
+            let (status, text) =
+                server.attempt(&format!("{method} {target}"), "Via: elsewhere\r\n", login).await;
+            let is_gateway_read = status == 405 && target.starts_with("/v3");
+            assert!(matches!(status, 403 | 503) || is_gateway_read, "{method} {target}: {text}");
+        }
+    }
+    assert_eq!(server.replica.proposals.load(std::sync::atomic::Ordering::SeqCst), 0);
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::*;
+use crate::api::http::routes::{FOR_CLIENTS, REPORTS};
 
 const METHODS: [&str; 4] = ["get", "put", "post", "delete"];
 /// Parameters that only tests use.
@@ -14,9 +15,9 @@ fn resolve<'a>(document: &'a Value, value: &'a Value) -> &'a Value {
     document.pointer(&target[1..]).unwrap_or_else(|| panic!("{target} is not there"))
 }
 
-/// Paths of `/v1`, `/get` and `/set` in the source of the routes.
+/// Paths of `/v1`, `/get` and `/set` in the table of routes.
 fn routed() -> BTreeSet<String> {
-    let texts = include_str!("../routes.rs").split('"').skip(1).step_by(2);
+    let texts = REPORTS.iter().chain(FOR_CLIENTS).map(|route| route.path);
     let paths = texts.filter(|text| text.starts_with("/v1/") || ["/get", "/set"].contains(text));
     paths.map(|path| path.replace("{*", "{")).collect()
 }

@@ -1,0 +1,175 @@
+//! Takes an HTTP request from its path to its response.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::body::{Body, HttpBody};
+use axum::extract::Request;
+use axum::http::{HeaderValue, Method, Response, StatusCode, header};
+use axum::response::IntoResponse;
+use tokio::time::Instant;
+
+use super::problem::ProblemKinds;
+use super::query::Parameters;
+use super::request_metrics::RouteMetrics;
+use super::routes::{FOR_CLIENTS, NO_METHOD, NO_PATH, REPORTS, Route, RouteHandler};
+use super::{HttpResult, Problem, Scenarios};
+use crate::api::grpc::Gateway;
+use crate::api::request::body::discard;
+use crate::api::request::call::{CallTerms, RequestRecord, admit, finish};
+use crate::api::request::leader::{check_leader, while_led};
+use crate::api::request::operation::{Operation, RequestKind};
+use crate::client::wire::KV_PREFIX;
+use crate::service::{RouteNeed, Service};
+
+/// Everything that an HTTP request can reach on one port.
+pub(super) struct HttpRoutes {
+    service: Arc<Service>,
+    pub(super) scenarios: Scenarios,
+    /// Only clients' ports have it.
+    gateway: Option<Gateway>,
+    /// Begins with the two that refuse.
+    rows: Vec<(&'static Route, RouteMetrics)>,
+    /// The numbers of a path's rows, and all their methods.
+    paths: matchit::Router<(Vec<usize>, HeaderValue)>,
+}
+
+/// Where a request leads.
+pub(super) struct HttpRoute {
+    pub(super) operation: Operation,
+    row: usize,
+    /// The methods of its path, if its own is not one of them.
+    allowed: Option<HeaderValue>,
+}
+
+const NO_PATH_ROW: usize = 0;
+const NO_METHOD_ROW: usize = 1;
+
+impl HttpRoutes {
+    pub(super) fn new(service: Arc<Service>, scenarios: Scenarios, gateway: Option<Gateway>) -> Self {
+        let for_clients = FOR_CLIENTS.iter().filter(|_| gateway.is_some());
+        let routes = [&NO_PATH, &NO_METHOD].into_iter().chain(REPORTS).chain(for_clients);
+        let rows: Vec<_> =
+            routes.map(|route| (route, RouteMetrics::new(&route.operation, &service.metrics))).collect();
+        let mut numbers = BTreeMap::<&str, Vec<usize>>::new();
+        for (number, (route, _)) in rows.iter().enumerate().skip(NO_METHOD_ROW + 1) {
+            numbers.entry(route.path).or_default().push(number);
+            // The wildcard does not match an empty key. The handlers say what is wrong with it.
+            if route.path.starts_with(KV_PREFIX) {
+                numbers.entry(KV_PREFIX).or_default().push(number);
+            }
+        }
+        let mut paths = matchit::Router::new();
+        for (path, numbers) in numbers {
+            let methods: Vec<_> = numbers.iter().map(|number| rows[*number].0.methods).collect();
+            let methods = methods.join(",").parse().expect("methods are ASCII");
+            paths.insert(path, (numbers, methods)).expect("the table's paths do not overlap");
+        }
+        Self { service, scenarios, gateway, rows, paths }
+    }
+
+    pub(super) fn has_keys(&self) -> bool {
+        self.gateway.is_some()
+    }
+
+    pub(super) fn find(&self, method: &Method, path: &str) -> HttpRoute {
+        let takes_method = |row: &&usize| self.rows[**row].0.methods.split(',').any(|taken| taken == method);
+        let (row, allowed) = match self.paths.at(path).map(|found| found.value) {
+            Ok((rows, methods)) => rows
+                .iter()
+                .find(takes_method)
+                .map_or_else(|| (NO_METHOD_ROW, Some(methods.clone())), |row| (*row, None)),
+            Err(_) => (NO_PATH_ROW, None),
+        };
+        let route = self.rows[row].0;
+        let operation = match (&self.gateway, route.handler) {
+            // The operations port is plain text, so it takes no credentials.
+            (None, _) => Operation { need: RouteNeed::Nothing, ..route.operation },
+            (Some(gateway), RouteHandler::Gateway) => route.operation.lasting(gateway.kind_of(path)),
+            _ => route.operation,
+        };
+        HttpRoute { operation, row, allowed }
+    }
+
+    /// There is no tracing span: at tens of thousands of requests a second it would cost more than the request.
+    pub(super) async fn respond(&self, found: HttpRoute, request: Request) -> Response<Body> {
+        let (route, metrics) = &self.rows[found.row];
+        let operation = &found.operation;
+        let method = request.method().clone();
+        let started = Instant::now();
+        let pending = metrics.begin(started);
+        let mut response = match (route.handler, &self.gateway) {
+            (RouteHandler::Gateway, Some(gateway)) => Box::pin(translate(gateway, request)).await,
+            (handler, _) => self.run(operation, handler, request, started).await.into_response(),
+        };
+        let (status, took) = (response.status(), started.elapsed());
+        pending.finish(status, took);
+        let is_unserved = status.is_server_error() || status == StatusCode::TOO_MANY_REQUESTS;
+        let record = RequestRecord {
+            operation,
+            method: method.as_str(),
+            took,
+            status: status.as_u16().into(),
+            is_unserved,
+        };
+        finish(&self.service, &record);
+        response.headers_mut().extend(found.allowed.map(|methods| (header::ALLOW, methods)));
+        // A response to HEAD keeps the length of the body that it omits.
+        if let Some(bytes) = response.size_hint().exact() {
+            response.headers_mut().entry(header::CONTENT_LENGTH).or_insert_with(|| bytes.into());
+        }
+        if method == Method::HEAD { response.map(|_| Body::empty()) } else { response }
+    }
+
+    async fn run(
+        &self,
+        operation: &Operation,
+        handler: RouteHandler,
+        request: Request,
+        started: Instant,
+    ) -> HttpResult {
+        let service = &self.service;
+        let (head, body) = request.into_parts();
+        // The handler parses the query. Only the wait for a state is long enough to need the client's timeout before that.
+        let timeout = head.uri.query().filter(|_| !service.knows_access()).and_then(timeout_in);
+        let terms = CallTerms { kind: operation.kind, started, timeout, requires_leader: false };
+        let admitted =
+            admit(service, operation, (head.method.as_str(), &head), terms).await.and_then(|mut call| {
+                call.terms.requires_leader = check_leader(service, &head.headers, operation.kind)?;
+                Ok(call)
+            });
+        let call = match admitted {
+            Ok(call) => call,
+            Err(error) => {
+                discard(body);
+                return Err(error.into());
+            }
+        };
+        let request = Request::from_parts(head, body);
+        let line = service.begin_route(&call.permit, operation.need);
+        let result = match handler {
+            RouteHandler::Now(handler) => handler(self, &call, &request),
+            RouteHandler::Later(handler) => handler(self, &call, request).await,
+            RouteHandler::Gateway => unreachable!("a port has the gateway's rows only if it has a gateway"),
+        };
+        if let Some(line) = line {
+            line.end_route(result.as_ref().err().map(|problem| &*problem.detail));
+        }
+        if call.terms.requires_leader && operation.kind == RequestKind::Events {
+            return Ok(result?.map(|events| while_led(events, Arc::clone(service))));
+        }
+        result
+    }
+}
+
+async fn translate(gateway: &Gateway, request: Request) -> Response<Body> {
+    if request.method() == Method::POST || request.headers().contains_key(header::SEC_WEBSOCKET_KEY) {
+        return gateway.answer(request).await;
+    }
+    ([(header::ALLOW, "POST")], Problem::method_not_allowed()).into_response()
+}
+
+fn timeout_in(query: &str) -> Option<Duration> {
+    Parameters::parse(query.split('&').find(|pair| pair.starts_with("timeout=")), &["timeout"]).ok()?.timeout
+}

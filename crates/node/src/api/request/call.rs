@@ -1,0 +1,100 @@
+//! The path of every request, whatever its protocol: [`admit`], the handler, and [`finish`].
+
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::http::request::Parts;
+use tokio::time::Instant;
+
+use super::caller::credentials;
+use super::operation::{Operation, RequestKind, StartWait};
+use crate::service::{Credentials, Permit, RequestError, RequestFailure, Service, Time};
+
+/// Longest wait of a call for a node that starts. Its client retries after that.
+const START_WAIT_MAX: Duration = Duration::from_mins(1);
+
+/// When a request must end early.
+#[derive(Clone, Copy)]
+pub(in crate::api) struct CallTerms {
+    pub(in crate::api) kind: RequestKind,
+    pub(in crate::api) started: Instant,
+    pub(in crate::api) timeout: Option<Duration>,
+    pub(in crate::api) requires_leader: bool,
+}
+
+/// A request that was admitted. It is all that a handler gets besides the request's content.
+#[derive(Clone)]
+pub(in crate::api) struct Call {
+    pub(in crate::api) service: Arc<Service>,
+    pub(in crate::api) permit: Permit,
+    pub(in crate::api) terms: CallTerms,
+    /// Whether its target is an `https` URL.
+    pub(in crate::api) is_https: bool,
+}
+
+impl Call {
+    /// Returns the request's time, which its client may have `asked` to shorten.
+    pub(in crate::api) fn time(&self, asked: Option<Duration>) -> Time {
+        self.service.time(self.terms.started, asked)
+    }
+}
+
+/// Waits for the node's start, checks credentials and permission, and finds who is charged. gRPC has an empty `method`.
+pub(in crate::api) async fn admit(
+    service: &Arc<Service>,
+    operation: &Operation,
+    (method, head): (&str, &Parts),
+    mut terms: CallTerms,
+) -> Result<Call, RequestError> {
+    if operation.waits_for >= StartWait::Readiness && service.is_starting() {
+        let longest = terms.timeout.map_or(START_WAIT_MAX, |timeout| timeout.min(START_WAIT_MAX));
+        Box::pin(service.await_start(terms.started + longest)).await.map_err(|error| RequestError {
+            failure: RequestFailure::Unfit,
+            detail: format!("this node is not ready: {error}").into(),
+            ..error
+        })?;
+        // The wait counts against the client's deadline, but not against the node's.
+        let now = Instant::now();
+        terms.timeout = terms.timeout.map(|timeout| timeout.saturating_sub(now - terms.started));
+        terms.started = now;
+    }
+    let deadline = service.time(terms.started, terms.timeout).deadline();
+    if operation.waits_for == StartWait::Replica {
+        service.await_replica(deadline).await;
+    }
+    let credentials = Credentials {
+        is_for_stream: operation.takes_stream,
+        ..credentials(&head.headers, head.extensions.get())
+    };
+    let permit = service.authorize(credentials, (method, head.uri.path()), operation.need, deadline).await?;
+    Ok(Call { service: Arc::clone(service), permit, terms, is_https: head.uri.scheme_str() == Some("https") })
+}
+
+/// What has become of a request by the time its response begins.
+pub(in crate::api) struct RequestRecord<'a> {
+    pub(in crate::api) operation: &'a Operation,
+    /// Empty for gRPC.
+    pub(in crate::api) method: &'a str,
+    pub(in crate::api) took: Duration,
+    /// HTTP's status, or gRPC's code.
+    pub(in crate::api) status: i32,
+    /// It has failed for a reason other than its own content.
+    pub(in crate::api) is_unserved: bool,
+}
+
+/// Feeds all that observes requests across protocols: the load samples and the log of slow requests.
+pub(in crate::api) fn finish(service: &Service, record: &RequestRecord<'_>) {
+    if let Some(class) = record.operation.class {
+        service.count_request(class, record.took, record.is_unserved);
+    }
+    if record.operation.kind != RequestKind::Queued {
+        service.note_duration(record, record.status, record.took);
+    }
+}
+
+impl fmt::Display for RequestRecord<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(format!("{} {}", self.method, self.operation.name).trim_start())
+    }
+}
