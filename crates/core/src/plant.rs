@@ -378,7 +378,7 @@ const ACCESS_BUGS: [(AccessPlant, &str, &str); 5] = [
 /// For the other crates of the workspace. Not part of the API.
 #[doc(hidden)]
 pub mod internal {
-    /// A bug in the state on disk, or in the treatment of a sick member.
+    /// A bug in the state on disk, in the treatment of a sick member, or in a shortcut of Raft.
     #[derive(Clone, Copy, Debug, PartialEq, Eq)]
     pub enum StatePlant {
         /// Values are collected by a view that no durable checkpoint covers.
@@ -399,6 +399,10 @@ pub mod internal {
         VoteAfterLostLog,
         /// A damaged member sets its data aside once it has asked for its removal.
         SetAsideBeforeRemoval,
+        /// A follower responds to no empty append, as if each only told of a commit.
+        HeartbeatTakenForNotice,
+        /// A follower's question confirms its reads, even if it and the leader are no quorum.
+        AnyQuestionConfirms,
     }
 
     impl StatePlant {
@@ -416,7 +420,17 @@ pub mod internal {
     }
 }
 
-const STATE_BUGS: [(StatePlant, &str, &str); 9] = [
+const STATE_BUGS: [(StatePlant, &str, &str); 11] = [
+    (
+        StatePlant::HeartbeatTakenForNotice,
+        "heartbeat-taken-for-notice",
+        "A follower acknowledges no empty append, as if each were a commit notice",
+    ),
+    (
+        StatePlant::AnyQuestionConfirms,
+        "any-question-confirms",
+        "A follower's ReadIndex request confirms its reads, even if it and the leader are no quorum",
+    ),
     (
         StatePlant::CollectHistory,
         "collect-history",

@@ -13,6 +13,7 @@ impl Follower {
             leader_contact: None,
             unheard_since: None,
             verified: LogIndex(0),
+            acknowledged: None,
             echoed_round: 0,
         }
     }
@@ -69,6 +70,8 @@ impl Raft {
 impl Following<'_> {
     fn on_append(&mut self, now: Instant, from: NodeId, append: Append, out: &mut Vec<Effect>) {
         let Append { term, session, prev, entries, commit_index, round, unheard, .. } = append;
+        let repeats_acknowledgement =
+            self.follower.acknowledged.take() == Some(prev.index) && entries.is_empty();
         self.node.tell_state(now, out);
         self.note_unheard(now, unheard, out);
         self.node.note_leader_log(now, entries.last().map_or(prev.index, |entry| entry.index), commit_index);
@@ -93,9 +96,20 @@ impl Following<'_> {
         // Foreign: no correct leader sends these entries, and the reason was reported.
         let Some(taken) = self.take_entries(now, from, entries, out) else { return };
         let match_index = LogIndex(prev.index.0 + taken);
+        let commit_before = self.node.log.commit();
         self.advance_commit(match_index, commit_index);
-        let stickiness_ms = self.node.stickiness_ms();
-        self.answer_append(from, Promise::Appended { term, session, match_index, round, stickiness_ms }, out);
+        self.follower.acknowledged = Some(match_index);
+        let is_new_round = round > self.follower.echoed_round;
+        let is_notice =
+            self.node.settings.rules.is_commit_notice(is_new_round, self.node.log.commit() > commit_before);
+        if !(repeats_acknowledgement && is_notice) {
+            let stickiness_ms = self.node.stickiness_ms();
+            self.answer_append(
+                from,
+                Promise::Appended { term, session, match_index, round, stickiness_ms },
+                out,
+            );
+        }
         self.forward_proposals(now, out);
         self.move_reads(now, out);
     }

@@ -286,6 +286,7 @@ impl Leading<'_> {
             round: self.leader.round,
             log: &self.node.log,
             settings: &self.node.settings,
+            watched: &self.node.room.disk.watched,
             told_timeout_ms: self.node.told_timeout_ms(),
         };
         (outgoing, &mut self.leader.progress)
@@ -430,12 +431,16 @@ impl Leading<'_> {
         self.settle_configuration(now, out)
     }
 
-    /// Tells the followers whose clients wait for this commit, unless an append has just told them.
+    /// Tells the followers whose clients wait for this commit, as writers or watchers, unless an append has just told them. The
+    /// others learn of it from the next append or heartbeat, which saves a message for each write.
     fn tell_commit(&mut self, out: &mut Vec<Effect>) {
         let commit = self.node.log.commit();
         let (outgoing, progress) = self.outgoing();
         for (to, progress) in progress {
-            if progress.commit_sent < commit.min(progress.forwarded_through) {
+            // A follower can commit only what it was sent, so one that lags is not told again and again.
+            let is_watched = outgoing.watched.contains(to) && matches!(progress.flow, Flow::Replicate(_));
+            let watched_through = if is_watched { progress.next_index.prev() } else { LogIndex(0) };
+            if progress.commit_sent < commit.min(progress.forwarded_through.max(watched_through)) {
                 send_heartbeat(&outgoing, *to, progress, out);
             }
         }

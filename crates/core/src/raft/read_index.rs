@@ -5,9 +5,24 @@ use std::cmp::Reverse;
 use super::leader::Leading;
 use super::reads::Confirming;
 use super::{Effect, Signal};
-use crate::types::{Instant, NodeId};
+use crate::types::{Instant, NodeId, ReadId};
 
 impl Leading<'_> {
+    /// Responds to a follower's question: at once if the two are a quorum, as among three voters, and otherwise after a round.
+    pub(super) fn on_read_index(&mut self, now: Instant, from: NodeId, id: ReadId, out: &mut Vec<Effect>) {
+        let rules = self.node.settings.rules;
+        let index = self.node.log.commit();
+        if rules.may_read(index, self.leader.noop_index)
+            && rules.question_confirms(self.configuration(), self.node.id, from)
+        {
+            let term = self.node.hard_state.term;
+            out.push(Effect::Send { to: from, signal: Signal::ReadIndexAt { id, term, index } });
+        } else {
+            self.node.reads.add_remote(from, id);
+            self.move_reads(now, out);
+        }
+    }
+
     /// Starts what the waiting reads need: nothing if the lease allows them, else a round.
     pub(super) fn move_reads(&mut self, now: Instant, out: &mut Vec<Effect>) {
         let commit = self.node.log.commit();

@@ -1,5 +1,7 @@
 //! What a leader sends to one follower, and when.
 
+use std::collections::BTreeSet;
+
 use super::log::Log;
 use super::progress::{Flow, Progress};
 use super::{Append, Effect, Entry, Settings, Signal};
@@ -11,6 +13,7 @@ pub(super) struct AppendContext<'a> {
     pub(super) round: u64,
     pub(super) log: &'a Log,
     pub(super) settings: &'a Settings,
+    pub(super) watched: &'a BTreeSet<NodeId>,
     pub(super) told_timeout_ms: u32,
 }
 

@@ -29,6 +29,8 @@ pub(super) struct Follower {
     pub(super) unheard_since: Option<Instant>,
     /// Last entry known to equal the leader's (of this term).
     pub(super) verified: LogIndex,
+    /// What the response to the last append has acknowledged, or will after its flush. `None` after a rejection.
+    pub(super) acknowledged: Option<LogIndex>,
     /// Latest read round echoed to the leader.
     pub(super) echoed_round: u64,
 }

@@ -56,6 +56,8 @@ pub struct DiskRoom {
     pub sick: BTreeSet<NodeId>,
     /// Members whose disks have stalled. They may hold the whole log, but a majority that needs them will not commit for long.
     pub stalled: BTreeSet<NodeId>,
+    /// Members that have watchers, and so learn of each commit at once.
+    pub watched: BTreeSet<NodeId>,
     /// Returns whether a command adds no keys or leases. Commands are opaque to the core.
     pub frees_space: fn(&Bytes) -> bool,
 }
@@ -69,6 +71,7 @@ impl Default for DiskRoom {
             closed_through: LogIndex(0),
             damaged_through: LogIndex(0),
             low_peers: BTreeSet::new(),
+            watched: BTreeSet::new(),
             sick: BTreeSet::new(),
             stalled: BTreeSet::new(),
             frees_space: |_| false,

@@ -352,8 +352,7 @@ impl Raft {
 
     fn on_read_index(&mut self, now: Instant, from: NodeId, id: ReadId, out: &mut Vec<Effect>) {
         if let Some(mut leading) = self.leading() {
-            leading.node.reads.add_remote(from, id);
-            leading.move_reads(now, out);
+            leading.on_read_index(now, from, id, out);
         } else {
             out.push(Effect::Send { to: from, signal: Signal::ReadIndexRefused { id } });
         }

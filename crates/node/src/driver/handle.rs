@@ -184,6 +184,14 @@ impl Handle {
         await_answer(answer, timeout).await
     }
 
+    /// Has a follower exchange a message with its leader now. So the leader learns before the next heartbeat that there are
+    /// watchers here, and this node learns what is committed.
+    pub(crate) fn contact_leader(&self) {
+        if self.status().role == RoleName::Follower {
+            let _ = self.ask(Request::Read { timeout: GRACE, reply: oneshot::channel().0 });
+        }
+    }
+
     /// Changes the members; refused unless this node leads. `expected` is the index of the configuration that must be
     /// in force. Returns the index of the entry that completed the change.
     ///

@@ -94,11 +94,31 @@ impl Inbox {
     }
 }
 
-/// Tells the core that the stream to `peer` broke, and that a new connection was refused.
-pub fn note_refused(replica: &super::Handle, inbox: &Inbox, peer: NodeId) {
-    replica.room().add_refused(peer);
-    // It wakes the core. If the queue is full, a turn is about to come anyway.
-    let _ = inbox.messages.queue().try_send(FromPeer(Event::Timeout, None));
+/// What the transport learns of a peer besides its messages.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PeerNews {
+    /// The stream to it broke, and a new connection was refused.
+    Refused,
+    /// Whether any of its clients watches keys.
+    HasWatchers(bool),
+}
+
+/// Tells the core.
+pub fn note_news(replica: &super::Handle, inbox: &Inbox, peer: NodeId, news: PeerNews) {
+    match news {
+        PeerNews::Refused => {
+            replica.room().add_refused(peer);
+            // It wakes the core. If the queue is full, a turn is about to come anyway.
+            let _ = inbox.messages.queue().try_send(FromPeer(Event::Timeout, None));
+        }
+        PeerNews::HasWatchers(has_watchers) => {
+            let configuration = replica.status().configuration;
+            replica.room().change(|room| {
+                room.watched.retain(|id| *id != peer && configuration.member(*id).is_some());
+                room.watched.extend(has_watchers.then_some(peer));
+            });
+        }
+    }
 }
 
 #[cfg(test)]

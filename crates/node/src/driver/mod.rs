@@ -73,7 +73,7 @@ pub use space_thread::FreeBytes;
 #[doc(hidden)]
 pub mod internal {
     pub use super::handle::successions;
-    pub use super::inbox::note_refused;
+    pub use super::inbox::{PeerNews, note_news};
     pub(crate) use super::launch::launch;
     pub use super::launch::{ReplicaHost, launch_on_disk};
     pub use super::repair_thread::{log_summary, repairs_of};

@@ -285,7 +285,8 @@ impl WatchStream {
         let bytes = WATCHER_BYTES + keys.size_bytes();
         self.memory.merge(self.watchers.memory.try_acquire(self.permit.holder(), bytes)?);
         let mut state = self.watchers.state();
-        if state.hub.is_empty() {
+        let is_first = state.hub.is_empty();
+        if is_first {
             state.publish(&self.replica);
             self.watchers.first_added.notify_one();
         }
@@ -293,6 +294,9 @@ impl WatchStream {
         state.streams.insert(id, (Arc::clone(&self.ready), bytes));
         drop(state);
         self.watchers.count.inc();
+        if is_first {
+            self.replica.contact_leader();
+        }
         self.ids.insert(id, from.prev());
         self.begins.insert((from.prev(), id));
         self.ready.add(id);

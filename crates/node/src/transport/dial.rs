@@ -19,6 +19,7 @@ use super::peers::PeersContext;
 use super::proto::{self, peer_client::PeerClient};
 use super::settings::TransportSettings;
 use crate::channel::{self, Dial};
+use crate::driver::internal::PeerNews;
 use crate::listener::as_stream;
 use crate::member_urls::UNIX_PREFIX;
 use crate::membership::Local;
@@ -424,8 +425,13 @@ async fn stream(target: &DialTarget, order: &mut DialOrder) -> DialError {
     let open = Open(target);
     target.context.directory.set_connected(target.id, true);
     let sent = target.sent_bytes.clone();
-    let count = move |frame: &proto::Frame| sent.inc_by(prost::Message::encoded_len(frame) as u64);
-    let ended = client.stream(futures_util::StreamExt::inspect(target.outbox.open(first), count)).await;
+    let watchers = target.context.metrics.kv_watchers.clone();
+    let complete = move |frame| {
+        let frame = proto::Frame { has_watchers: watchers.get() > 0, ..frame };
+        sent.inc_by(prost::Message::encoded_len(&frame) as u64);
+        frame
+    };
+    let ended = client.stream(futures_util::StreamExt::map(target.outbox.open(first), complete)).await;
     drop(open);
     tokio::spawn(report_if_gone(Arc::clone(&target.context), target.id, target.name.clone(), address));
     match ended {
@@ -444,7 +450,7 @@ async fn report_if_gone(context: Arc<PeersContext>, id: NodeId, name: String, ad
             tokio::time::sleep(pause).await;
             let connected = connect_at(&name, &address, settings).await;
             if connected.is_err_and(|error| error.silence().cause == Some(SilenceCause::Refused)) {
-                report(id);
+                report(id, PeerNews::Refused);
             }
         }
     };

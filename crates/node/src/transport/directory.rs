@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::{Duration, Instant};
 
 use super::proto;
+use crate::driver::internal::PeerNews;
 use crate::member_urls::{AdvertisedUrls, MemberUrls, dialled};
 use crate::membership::internal::MemberSilence;
 use crate::types::{FeatureLevel, NodeId};
@@ -28,7 +29,7 @@ pub struct PeerInfo {
     pub feature_level: FeatureLevel,
 }
 
-type OnRefused = Arc<dyn Fn(NodeId) + Send + Sync>;
+type OnNews = Arc<dyn Fn(NodeId, PeerNews) + Send + Sync>;
 
 /// The latest introduction of each peer. Clones share it.
 #[derive(Clone, Default)]
@@ -36,7 +37,7 @@ pub struct PeerDirectory(
     Arc<RwLock<BTreeMap<NodeId, PeerInfo>>>,
     Arc<Mutex<BTreeMap<NodeId, Instant>>>,
     pub(super) MemberUrls,
-    pub(super) Option<OnRefused>,
+    pub(super) Option<OnNews>,
     Arc<Mutex<BTreeMap<NodeId, MemberSilence>>>,
 );
 
@@ -135,11 +136,11 @@ pub fn directory_of(urls: MemberUrls) -> PeerDirectory {
     PeerDirectory(Arc::default(), Arc::default(), urls, None, Arc::default())
 }
 
-/// A clone of `directory` with which the dialling tasks report each peer that refuses connections just after its stream broke.
+/// A clone of `directory` with which the streams report what they learn of peers besides their messages.
 #[must_use]
-pub fn reporting_refusals(
+pub fn reporting_news(
     directory: &PeerDirectory,
-    report: impl Fn(NodeId) + Send + Sync + 'static,
+    report: impl Fn(NodeId, PeerNews) + Send + Sync + 'static,
 ) -> PeerDirectory {
     let mut reporting = directory.clone();
     reporting.3 = Some(Arc::new(report));

@@ -347,6 +347,12 @@ impl Contact {
         *self.heard.lock().unwrap_or_else(PoisonError::into_inner) = heard;
     }
 
+    pub(super) fn report_watchers(&self, has_watchers: bool) {
+        if let Some(report) = &self.peers.0.context.directory.3 {
+            report(self.id, driver::internal::PeerNews::HasWatchers(has_watchers));
+        }
+    }
+
     /// Counts a message that there was no room for.
     pub(super) fn count_drop(&self) {
         self.drops.inc();

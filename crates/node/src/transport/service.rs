@@ -280,7 +280,11 @@ impl PeerService {
         contact: &Contact,
     ) -> Result<(), Status> {
         let from = NodeId(route.from);
+        let mut has_watchers = None;
         loop {
+            if has_watchers.replace(frame.has_watchers) != Some(frame.has_watchers) {
+                contact.report_watchers(frame.has_watchers);
+            }
             let is_gone = !self.is_member(from) && self.is_removed(from);
             contact.count_bytes(prost::Message::encoded_len(&frame));
             deliver(frame, route, is_gone, sink, (contact, self.understood()))?;

@@ -413,9 +413,9 @@ impl Joining {
                 Arc::new(move |outcome| core.snapshot_sent(outcome))
             },
             still_leads: Arc::new(move |term| leads.leads(term)),
-            directory: transport::internal::reporting_refusals(directory, {
+            directory: transport::internal::reporting_news(directory, {
                 let (handle, inbox) = (handle.clone(), inbox.clone());
-                move |peer| driver::internal::note_refused(&handle, &inbox, peer)
+                move |peer, news| driver::internal::note_news(&handle, &inbox, peer, news)
             }),
             metrics: metrics.clone(),
             settings: self.settings.clone(),

@@ -102,6 +102,7 @@ mod tests {
             StatePlant::CollectAheadOfCheckpoint,
             StatePlant::CheckpointAheadOfLog,
             StatePlant::CollectHistory,
+            StatePlant::HeartbeatTakenForNotice,
             StatePlant::OutcomeDependsOnCache,
         ]
         .map(StatePlant::planted);

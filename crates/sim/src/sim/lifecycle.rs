@@ -151,6 +151,7 @@ impl Cluster {
         self.start_monitor(node);
         self.start_repairs(node);
         self.prepare_segment(node);
+        self.tell_rooms();
         if self.machines[node].free_bytes < RESERVE_BYTES {
             self.tell_space(node);
         }

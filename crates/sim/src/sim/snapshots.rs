@@ -291,6 +291,8 @@ impl Cluster {
         // A real leader asks its followers for this.
         let low = self.machines.iter().filter(|machine| machine.free_bytes < RESERVE_BYTES);
         let low_peers: BTreeSet<_> = low.map(|machine| machine.id).collect();
+        // So that each run has followers that get commit notices, and others that do not.
+        let watched: BTreeSet<_> = self.machines.iter().step_by(2).map(|machine| machine.id).collect();
         let now = self.now;
         for machine in &mut self.machines {
             let reading = RoomGauge::new(RESERVE_BYTES).read(machine.free_bytes, 0);
@@ -304,7 +306,7 @@ impl Cluster {
                 set_disk_room(
                     &mut process.dispatcher,
                     machine.clock.local(now),
-                    DiskRoom { sick, damaged_through, ..room },
+                    DiskRoom { sick, damaged_through, watched: watched.clone(), ..room },
                 );
             }
         }

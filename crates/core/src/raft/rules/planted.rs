@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::sound;
+use crate::plant::internal::StatePlant;
 use crate::plant::{Plant, Planted};
 use crate::raft::lease::RoundTrip;
 use crate::raft::log::Log;
@@ -188,6 +189,11 @@ impl Rules {
         SOUND.commit_at_follower(log, verified, leader_commit)
     }
 
+    pub(in crate::raft) fn is_commit_notice(self, is_new_round: bool, commits_more: bool) -> bool {
+        SOUND.is_commit_notice(is_new_round, commits_more)
+            || StatePlant::HeartbeatTakenForNotice.is_in(self.planted)
+    }
+
     pub(in crate::raft) fn may_apply_through(self, log: &Log) -> LogIndex {
         if self.has(Plant::ApplyBeforeCommit) {
             log.durable()
@@ -224,6 +230,16 @@ impl Rules {
             waits_for.to_mut().voters.extend(removed.map(|(id, _)| (*id, Member::default())));
         }
         SOUND.is_confirmed(&waits_for, reads, echoed) || self.has(Plant::ReadWithoutRound)
+    }
+
+    pub(in crate::raft) fn question_confirms(
+        self,
+        configuration: &Configuration,
+        leader: NodeId,
+        asker: NodeId,
+    ) -> bool {
+        SOUND.question_confirms(configuration, leader, asker)
+            || StatePlant::AnyQuestionConfirms.is_in(self.planted)
     }
 
     pub(in crate::raft) fn answers(self, answer: ReadId, question: ReadId) -> bool {

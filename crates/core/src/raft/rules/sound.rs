@@ -230,6 +230,12 @@ impl Rules {
         leader_commit.min(verified)
     }
 
+    /// Whether an empty append only tells of a commit, so that an acknowledgement need not be repeated for it. A heartbeat begins
+    /// a new round and always gets one, which makes up for any that was lost.
+    pub(in crate::raft) fn is_commit_notice(self, is_new_round: bool, commits_more: bool) -> bool {
+        commits_more && !is_new_round
+    }
+
     /// Up to where the log may be applied: what is committed. That is durable on a majority, so a slow disk here need not delay
     /// clients. A voter that is alone commits only what it has flushed (etcd #14370).
     pub(in crate::raft) fn may_apply_through(self, log: &Log) -> LogIndex {
@@ -262,6 +268,17 @@ impl Rules {
         echoed: impl Fn(NodeId) -> u64,
     ) -> bool {
         configuration.has_quorum(|id| echoed(id) >= reads.round)
+    }
+
+    /// Whether a follower's question confirms its own reads. It asks only the leader of its term, and only after the reads have
+    /// come, so it was in no later term than this leader is. If the two are a quorum, no later leader had been elected by then.
+    pub(in crate::raft) fn question_confirms(
+        self,
+        configuration: &Configuration,
+        leader: NodeId,
+        asker: NodeId,
+    ) -> bool {
+        configuration.has_quorum(|id| id == leader || id == asker)
     }
 
     /// Whether the leader's answer `answer` is the one to this question. An earlier question's answer may name an index

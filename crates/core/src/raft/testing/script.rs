@@ -217,8 +217,12 @@ fn set_room(cluster: &mut TestCluster, args: &mut ArgumentConsumer) -> Result<()
     let low_peers = args.take_key("low").map_or(Ok(Vec::new()), parse::nodes)?.into_iter().collect();
     let sick = args.take_key("sick").map_or(Ok(Vec::new()), parse::nodes)?.into_iter().collect();
     let stalled = args.take_key("stalled").map_or(Ok(Vec::new()), parse::nodes)?.into_iter().collect();
+    let watched = args.take_key("watched").map_or(Ok(Vec::new()), parse::nodes)?.into_iter().collect();
     let frees_space = |command: &Bytes| command.starts_with(b"del");
-    cluster.set_room(id, DiskRoom { reserve, low_peers, sick, stalled, frees_space, ..DiskRoom::default() });
+    cluster.set_room(
+        id,
+        DiskRoom { reserve, low_peers, sick, stalled, watched, frees_space, ..DiskRoom::default() },
+    );
     Ok(())
 }
 
