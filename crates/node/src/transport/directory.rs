@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::{Duration, Instant};
 
+use tokio::sync::watch;
+
 use super::proto;
 use crate::driver::internal::PeerNews;
 use crate::member_urls::{AdvertisedUrls, MemberUrls, dialled};
@@ -39,6 +41,7 @@ pub struct PeerDirectory(
     pub(super) MemberUrls,
     pub(super) Option<OnNews>,
     Arc<Mutex<BTreeMap<NodeId, MemberSilence>>>,
+    Arc<watch::Sender<()>>,
 );
 
 impl PeerDirectory {
@@ -77,6 +80,8 @@ impl PeerDirectory {
         } else {
             since.remove(&id)
         };
+        drop(since);
+        self.5.send_replace(());
     }
 
     pub(super) fn set_failure(&self, id: NodeId, failure: MemberSilence) {
@@ -133,7 +138,13 @@ pub fn last_failure(directory: &PeerDirectory, id: NodeId) -> Option<MemberSilen
 /// A directory that advertises this node's `urls`, and records those of the others there.
 #[must_use]
 pub fn directory_of(urls: MemberUrls) -> PeerDirectory {
-    PeerDirectory(Arc::default(), Arc::default(), urls, None, Arc::default())
+    PeerDirectory(Arc::default(), Arc::default(), urls, None, Arc::default(), Arc::default())
+}
+
+/// Returns what changes whenever a stream to a peer opens or closes.
+#[must_use]
+pub fn stream_changes(directory: &PeerDirectory) -> watch::Receiver<()> {
+    directory.5.subscribe()
 }
 
 /// A clone of `directory` with which the streams report what they learn of peers besides their messages.

@@ -58,7 +58,7 @@ pub use snapshot_sender::{OnSnapshotEnd, StillLeads};
 #[doc(hidden)]
 pub mod internal {
     pub use super::administration::ask_for_change;
-    pub use super::directory::{directory_of, last_failure, reporting_news};
+    pub use super::directory::{directory_of, last_failure, reporting_news, stream_changes};
     pub use super::elsewhere::watch_with;
     pub use super::peers::{heard_bulletins, post_bulletin};
     pub use super::repair_client::{Consultation, consult, fetch_state, value_peers};

@@ -11,7 +11,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::memory;
 use crate::config::NodeSettings;
-use crate::driver::internal::set_low_peers;
+use crate::driver::internal::{set_low_peers, successions};
 use crate::driver::{PeerStatus, RoleName};
 use crate::replica::internal::{TwoQuotas, quota_of_volume, volume_bytes};
 use crate::service::Service;
@@ -70,6 +70,7 @@ pub(super) async fn watch_followers(service: Arc<Service>) {
     loop {
         sleep(POLL_INTERVAL).await;
         let Ok(replica) = service.handle() else { continue };
+        let mut elections = successions(replica);
         let status = replica.status();
         let peers = if status.role == RoleName::Leader { &status.peers[..] } else { &[] };
         let known = low.clone();
@@ -94,6 +95,10 @@ pub(super) async fn watch_followers(service: Arc<Service>) {
         }
         if low != known {
             set_low_peers(replica, low.clone());
+        }
+        if status.role != RoleName::Leader {
+            // A turn announces a new leader just before its status shows it, so the announcement may have been missed.
+            let _ = timeout(QUESTION_INTERVAL, elections.changed()).await;
         }
     }
 }

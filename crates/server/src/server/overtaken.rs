@@ -17,7 +17,7 @@ use super::ServerError;
 use super::joining::Joining;
 use super::kubernetes;
 use crate::config::NodeSettings;
-use crate::driver::internal::log_summary;
+use crate::driver::internal::{log_summary, successions};
 use crate::driver::{Handle, ReplicaFailure};
 use crate::membership::internal::{
     LeaderCheck, Lineage, LogSummary, Testimony, Verdict, awaited_at_start, is_bystander, on_answer, on_call,
@@ -30,7 +30,7 @@ use crate::storage::data_dir::internal::{
     displace, fork_path, record_fork, record_successor, recorded_fork, recorded_successor, successor_path,
 };
 use crate::storage::{AuditRecord, Cause, Lock, StorageError};
-use crate::transport::internal::Witness;
+use crate::transport::internal::{Witness, stream_changes};
 use crate::transport::{Resolver, who_answers};
 use crate::types::{ClusterId, LogIndex};
 
@@ -42,6 +42,8 @@ const AFTER_LEADER_TIMEOUT: Duration = Duration::from_millis(200);
 const STARTING_INTERVAL: Duration = Duration::from_millis(20);
 /// Pause between questions to a member that does not respond. It may be about to start with a disk that knows no other member.
 const ASK_INTERVAL: Duration = Duration::from_millis(100);
+/// The same while there is nobody to ask, unless a write, an election or a stream gives a reason to look sooner.
+const CALM_INTERVAL: Duration = Duration::from_secs(2);
 /// Other nodes without a stream are asked in one of so many rounds.
 const ROUNDS_PER_ASK: usize = 5;
 /// How long a sole voter that restarts listens for such questions before it serves. Reading its log counts toward that.
@@ -236,10 +238,10 @@ impl Joining {
     }
 
     /// Returns once another node proves that this one must not go on.
-    pub(super) async fn overtaken(&self) -> Verdict {
+    pub(super) async fn overtaken(&self, replica: &Handle) -> Verdict {
         tokio::select! {
             verdict = self.judge_calls() => verdict,
-            verdict = self.keep_asking() => verdict,
+            verdict = self.keep_asking(replica) => verdict,
         }
     }
 
@@ -257,7 +259,7 @@ impl Joining {
         }
     }
 
-    async fn keep_asking(&self) -> Verdict {
+    async fn keep_asking(&self, replica: &Handle) -> Verdict {
         let known = || self.inquiry.known.lock().unwrap_or_else(PoisonError::into_inner);
         let resolver = &self.addresses.known_resolver();
         let ask = |name: String, attempt: usize| async move {
@@ -270,7 +272,24 @@ impl Joining {
         let mut awaited = BTreeSet::<String>::new();
         let mut round = 0_usize;
         let mut leaders = LeaderCheck::new(self.inquiry.own());
+        let mut revisions = replica.revision();
+        let mut elections = successions(replica);
+        let mut streams = stream_changes(&self.listening.directory);
+        let mut calm_rounds = 0;
         loop {
+            let next_round = async {
+                // Not after the first, because a change is announced just before the status shows it.
+                if calm_rounds >= 2 {
+                    tokio::select! {
+                        Ok(()) = revisions.changed() => {}
+                        Ok(()) = elections.changed() => {}
+                        Ok(()) = streams.changed() => {}
+                        () = sleep(CALM_INTERVAL) => {}
+                    }
+                    calm_rounds = 0;
+                }
+                ticks.tick().await
+            };
             tokio::select! {
                 Some((answer, name)) = asked.next() => {
                     let (answer, name): (Option<Testimony>, String) = (answer, name);
@@ -289,11 +308,12 @@ impl Joining {
                         return verdict;
                     }
                 }
-                _ = ticks.tick() => {
+                _ = next_round => {
                     let own = self.inquiry.own();
                     let mut names = self.names_to_ask(&own);
                     names.extend(leaders.observe(&own));
                     known().retain(|name, _| names.contains(name));
+                    calm_rounds = if names.is_empty() { calm_rounds + 1 } else { 0 };
                     for name in names {
                         // A pod finds its peers by itself, so it need not be called in a hurry.
                         let is_missed = self.kubernetes.is_none() && is_member(&own, &name) && !known().contains_key(&name);

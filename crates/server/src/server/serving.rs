@@ -69,7 +69,7 @@ impl Serving {
             }),
             () = self.outgrown() => Some(Departure::Repair(RepairCause::NoRoom)),
             index = self.misplaced(rejoins) => Some(Departure::Removed(index?)),
-            verdict = self.joined.overtaken() => Some(Departure::Displaced(self.joined.accept(verdict).await?)),
+            verdict = self.joined.overtaken(&self.handle) => Some(Departure::Displaced(self.joined.accept(verdict).await?)),
         };
         Ok(Draining { serving: self, running, departure })
     }
