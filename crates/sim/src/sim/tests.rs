@@ -173,6 +173,8 @@ fn a_request_between_regions_takes_one_or_two_round_trips() {
                     cluster.run_to(Instant(begin + ms * 1_000));
                     matches!(cluster.clients.take_ending(token), Some(Ending::Answered(_)))
                 });
+                // A follower and its leader are a quorum of three.
+                let round_trips = if !is_write && members == 3 { 1 } else { round_trips };
                 let expected = 100 * round_trips..100 * round_trips + 10;
                 assert!(
                     expected.contains(&took_ms.unwrap()),

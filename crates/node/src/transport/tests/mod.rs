@@ -268,6 +268,25 @@ impl Traffic {
 }
 
 #[tokio::test]
+async fn each_change_of_whether_a_peer_has_watchers_is_reported_before_its_next_message() {
+    use crate::driver::internal::PeerNews::HasWatchers;
+    let addresses = Addresses::default();
+    let members = [(1, NAMES[0]), (2, NAMES[1])];
+    let (report, reported) = std::sync::mpsc::channel();
+    let mut leader = start(&addresses, NAMES[0], 1, member_of(X)).await;
+    leader.directory =
+        super::internal::reporting_news(&leader.directory, move |_, news| _ = report.send(news));
+    let follower = start(&addresses, NAMES[1], 2, member_of(X)).await;
+    let [mut receiver, sender] = [&leader, &follower].map(|peer| peer.run(X, &members));
+    for (watchers, expected) in [(0, Some(false)), (1, Some(true)), (2, None), (0, Some(false))] {
+        sender.metrics.kv_watchers.set(watchers);
+        sender.send(1, 7).await;
+        receiver.receive().await;
+        assert_eq!(reported.try_iter().last(), expected.map(HasWatchers), "{watchers}");
+    }
+}
+
+#[tokio::test]
 async fn three_empty_nodes_form_one_cluster_and_talk() {
     let addresses = Addresses::default();
     let mut nodes = Vec::new();
