@@ -18,6 +18,14 @@ WORKLOADS = {
     "Linearizable reads, one client": ("reads", "1"),
     "Lease renewals, 1,024 clients": ("lease renewals", "1024"),
 }
+# The same for the rate and the figure in docs/measured/everyday.md.
+EVERYDAY = {
+    "From a write to its watch event, p99, ms": ("100", "From a write to its event, p99"),
+    "Write, median, ms": ("100", "Write, median"),
+    "Linearizable read, median, ms": ("100", "Linearizable read, median"),
+    "CPU of all members, % of a core": ("100", "CPU"),
+    "Resident memory of all members, MiB": ("100", "Resident memory"),
+}
 
 
 def read(path: str) -> str:
@@ -41,7 +49,12 @@ def figures() -> str:
     compared = "docs/measured/etcd.md"
     columns = [name.lower() for name in row("etcd.md", r"load \| clients")]
     version = find(r"etcd (\d+\.\d+\.\d+)", compared)[1]
-    lines = [f"| Workload | Per second | Ratio to etcd {version} |", "| --- | ---: | ---: |"]
+    lines = [f"| At 100 writes/s, with TLS and watchers | kuberaft | etcd {version} |", "| --- | ---: | ---: |"]
+    for name, (rate, figure) in EVERYDAY.items():
+        found = row("everyday.md", rf"{rate} \| {figure}")
+        lines.append(f"| {name} | {found[2]} | {found[3]} |")
+
+    lines += ["", f"| Saturated, with values of 128 bytes unless noted | Per second | Ratio to etcd {version} |", "| --- | ---: | ---: |"]
     for name, (load, clients) in WORKLOADS.items():
         line = find(rf"^\| {load} \| {clients} \| etcd .*\n(.*\| kuberaft .*)", compared)[1]
         ours = dict(zip(columns, cells(line), strict=True))
