@@ -58,6 +58,7 @@ fn an_old_primary_and_its_second_standby_confirm_no_read_no_lease_and_no_watch()
             assert!(run(stale, words, 0).contains("old"), "{words}");
         }
     }
+    assert_eq!([&old, &other].map(|stale| stale.nodes[0].fetch("/v1/leases").0), [200, 503]);
     run(&chained, "get k --timeout=1s", 1);
     run(&old, "follow fence --lift --yes", 0);
     until("the standby serves again", || other.command(&["get", "k"]).status.success().then_some(()));

@@ -200,6 +200,18 @@ fn a_standby_with_the_same_quota_survives_the_cleanup_of_a_full_primary() {
 }
 
 #[test]
+fn a_standby_with_the_same_quota_keeps_up_with_overwrites_of_many_times_that_quota() {
+    let flags = [STEADY, "--quota-bytes=1MiB", "--memory-quota-bytes=1MiB"];
+    let primary = Cluster::start_with(1, &flags);
+    let standby = follower_of(&primary.nodes[0].client, 1, &flags[1..]);
+    let overwrite =
+        |number| primary.nodes[0].put(&format!("k{}", number % 8), vec![0; 64 << 10]).unwrap().revision.0;
+    reaches(&standby, overwrite(0));
+    reaches(&standby, (0..240).map(overwrite).max().unwrap());
+    run(&standby, "follow promote --yes", 0);
+}
+
+#[test]
 fn the_archive_of_a_follower_has_each_revision_that_was_copied_at_once() {
     let primary = Cluster::start_with(1, &[STEADY]);
     let mut standby = follower_of(&primary.nodes[0].client, 1, &[]);

@@ -155,6 +155,17 @@ impl<H: FollowHost> Round<'_, H> {
     }
 
     async fn check_room(&self) -> Result<(), FollowError> {
+        let view = self.host.view().await?;
+        if !view.has_outgrown_quota() {
+            return Ok(());
+        }
+        let has_history = view.compact_revision() < view.revision();
+        drop(view);
+        // The upkeep would make room only every few seconds, because it waits for this task in between. A busy source drops the
+        // history of its watchers sooner. A failure here must not end the watch, and the upkeep reports it.
+        if has_history {
+            let _ = self.copy_compaction().await;
+        }
         if self.host.view().await?.has_outgrown_quota() {
             let why = "following has paused, because the source's keys and history exceed this cluster's quota: raise --quota-bytes \
                        or --memory-quota-bytes before the source compacts";

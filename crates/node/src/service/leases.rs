@@ -200,6 +200,10 @@ impl Service {
         let checked = self.judge(&view, permit, Need::AllLeases);
         self.note(permit, AuditLevel::All, Subject::None, checked.as_ref().map(|()| Some(view.revision())));
         checked?;
+        // A fenced cluster lists them, because its standby copies them once more.
+        if view.access().follow().fences.is_empty() {
+            self.check_current(&view)?;
+        }
         if let Some(follower) = self.follower()
             && let Some(found) = Box::pin(follower.leases(&view, None, deadline)).await?
         {
