@@ -119,14 +119,14 @@ pub(super) const METHODS: &[Method] = &[
     method("/v3electionpb.Election/Leader", User, unary!(leader), &["election/leader"]),
     method("/v3electionpb.Election/Observe", User, responses!(observe), &["election/observe"]).lasting(Stream),
     method("/v3electionpb.Election/Resign", User, unary!(resign), &["election/resign"]),
+    // As in etcd, which has it, the permission is checked first.
+    method("/etcdserverpb.Maintenance/Downgrade", Root, Unknown, &[]),
     method(ACCESS_CALL, Report, keys!(access_for_standby), &[]),
     method("/grpc.health.v1.Health/Check", Nothing, unary!(check_health), &[]).at_once(),
     method("/grpc.health.v1.Health/Watch", Nothing, responses!(watch_health), &[]).lasting(Stream).at_once(),
     method("/grpc.reflection.v1.ServerReflection/ServerReflectionInfo", Nothing, Reflection, &[]).at_once(),
 ];
 
-/// Such as `Downgrade`. As in etcd, the permission is checked first.
-pub(super) const UNKNOWN_OF_ETCD: Method = method("/etcdserverpb.", Root, Unknown, &[]);
 /// A peer that dials a client port learns its mistake from this, even before the node can check credentials.
 pub(super) const UNKNOWN: Method = method("other", Nothing, Unknown, &[]).at_once();
 

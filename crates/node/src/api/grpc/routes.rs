@@ -12,7 +12,7 @@ use tonic::{Code, Status};
 use tower::ServiceExt;
 
 use super::counters::{CountedCall, MethodCounters, count_requests};
-use super::methods::{METHODS, Method, MethodHandler, UNKNOWN, UNKNOWN_OF_ETCD};
+use super::methods::{METHODS, Method, MethodHandler, UNKNOWN};
 use super::{Call, CallTerms, GrpcResult, PREFIX_BYTES};
 use crate::api::request::body::{Framing, STREAMED_BYTES_MAX, discard, receive};
 use crate::api::request::call::{RequestRecord, admit, finish};
@@ -73,10 +73,7 @@ impl GrpcRoutes {
     }
 
     pub(in crate::api) fn find(&self, path: &str) -> MethodRoute {
-        self.methods.get(path).cloned().unwrap_or_else(|| {
-            let is_of_etcd = path.starts_with(UNKNOWN_OF_ETCD.operation.name);
-            MethodRoute { method: if is_of_etcd { &UNKNOWN_OF_ETCD } else { &UNKNOWN }, counters: None }
-        })
+        self.methods.get(path).cloned().unwrap_or(MethodRoute { method: &UNKNOWN, counters: None })
     }
 
     pub(in crate::api) async fn respond(&self, route: MethodRoute, request: Request<Body>) -> Response<Body> {

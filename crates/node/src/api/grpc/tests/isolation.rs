@@ -147,6 +147,16 @@ async fn no_row_serves_a_client_without_permission_not_even_at_a_member_that_joi
     }
 }
 
+#[tokio::test]
+async fn an_unknown_method_is_unimplemented_for_a_tenant_too() {
+    let (server, _) = TestServer::with_secrets().await;
+    let (routes, path) = (GrpcRoutes::new(server.service.clone()), "/etcdserverpb.Lease/Future");
+    let request =
+        Request::post(path).header("token", server.token_of("a").await).body(Body::empty()).unwrap();
+    let response = routes.respond(routes.find(path), request).await;
+    assert_eq!(Status::from_header_map(response.headers()).unwrap().code(), Code::Unimplemented);
+}
+
 fn signed<M>(message: M, token: &str) -> tonic::Request<M> {
     let mut request = tonic::Request::new(message);
     request.metadata_mut().insert("token", token.parse().unwrap());
