@@ -177,7 +177,7 @@ impl Administration<'_> {
             }
         }
         note!(
-            "Promoted. Next, stop the source. An etcd goes on serving stale reads, and lets clients believe that they hold their locks."
+            "Promoted. Next, stop the source. An etcd, or a kuberaft 0.1.0, goes on serving stale reads, and lets clients believe that they hold their locks."
         );
         Ok(after)
     }
