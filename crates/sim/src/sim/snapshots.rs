@@ -291,8 +291,9 @@ impl Cluster {
         // A real leader asks its followers for this.
         let low = self.machines.iter().filter(|machine| machine.free_bytes < RESERVE_BYTES);
         let low_peers: BTreeSet<_> = low.map(|machine| machine.id).collect();
-        // So that each run has followers that get commit notices, and others that do not.
-        let watched: BTreeSet<_> = self.machines.iter().step_by(2).map(|machine| machine.id).collect();
+        // Only every other member, since one of an earlier release does not report its watchers.
+        let reporting = self.machines.iter().step_by(2).filter(|_| self.setup.watchers > 0);
+        let watched: BTreeSet<_> = reporting.map(|machine| machine.id).collect();
         let now = self.now;
         for machine in &mut self.machines {
             let reading = RoomGauge::new(RESERVE_BYTES).read(machine.free_bytes, 0);

@@ -12,7 +12,11 @@ fn plan(seed: u64) -> RunPlan {
 fn fixed_seeds_heal_with_every_kind_of_repair() {
     let mut missing = RepairKind::ALL.map(RepairKind::as_str).to_vec();
     missing.extend(["log at a start", "wait for a value", "cut replay", "wrong value", "damaged majority"]);
-    for seed in 0..24 {
+    for seed in 0..200 {
+        // Any change to the protocol changes which seeds meet the rarest kinds.
+        if seed >= 24 && missing.is_empty() {
+            break;
+        }
         let (outcome, counts) = run_damage(&plan(seed), false);
         assert_eq!(outcome.failure, None, "seed {seed}");
         missing.retain(|what| counts.get(what).is_none_or(|count| *count == 0));
