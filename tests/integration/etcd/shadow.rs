@@ -24,6 +24,34 @@ fn hash_at(port: &Port, revision: u64) -> serde_json::Value {
     call(port, "maintenance/hashkv", &json!({"revision": revision}))["hash"].clone()
 }
 
+/// Compares etcd's own hash with the one that a follower computes from a snapshot.
+fn check_hash_of_snapshot(etcd: &Etcd) {
+    let path = etcd.folder.path().join("hashed.db");
+    // etcd's hash of an empty store depends on how far a compaction has come, and a lease may expire in between.
+    until("the snapshot has etcd's hash", || {
+        fs::write(&path, runtime().block_on(save(&etcd.ports[0].address()))).unwrap();
+        let ours = kuberaft_backup::internal::hash_of_snapshot(&path).unwrap();
+        let theirs = etcd.call("maintenance/hashkv", &json!({}));
+        (theirs["hash"] == ours.hash && revision_of(&theirs) == ours.revision.0).then_some(())
+    });
+}
+
+#[test]
+fn a_large_etcd_is_compared_without_the_call_that_stops_its_writes() {
+    let Some(etcd) = Etcd::start() else { return };
+    let compacted = revision_of(&etcd.put("gone", "v"));
+    etcd.call("kv/compaction", &json!({"revision": compacted}));
+    etcd.call("kv/deleterange", &json!({"key": encoded("gone")}));
+    check_hash_of_snapshot(&etcd);
+    etcd.put("large", &"v".repeat(1 << 20));
+    for _ in 0..65 {
+        etcd.call("kv/put", &json!({"key": encoded("large"), "ignore_value": true}));
+    }
+    let before = calls_of(&etcd, "HashKV");
+    assert!(run(&etcd.follower(1), "follow promote --yes", 0).contains("equal hashes at revision 69"));
+    assert_eq!(calls_of(&etcd, "HashKV"), before);
+}
+
 #[test]
 fn a_delete_of_many_small_keys_arrives_on_the_open_watch() {
     let Some(server) = etcd_or_skip() else { return };
@@ -120,6 +148,7 @@ fn an_etcd_with_a_raised_revision_is_followed_and_imported_with_its_hash() {
         let compacted = revision_of(&etcd.put("gone", "v"));
         etcd.call("kv/compaction", &json!({"revision": compacted, "physical": true}));
         let last = revision_of(&etcd.call("kv/deleterange", &json!({"key": encoded("gone")})));
+        check_hash_of_snapshot(&etcd);
         until("the hashes are equal", || {
             (hash_at(&shadow.nodes[0].client, last) == hash_at(&etcd.ports[0], last)).then_some(())
         });
@@ -277,6 +306,7 @@ pub(super) fn shadow_an_etcd(server: String) {
     let mut etcd = Etcd::start_with(server, &[]);
     let port = etcd.ports[0].clone();
     let restart = |round| {
+        check_hash_of_snapshot(&etcd);
         if round % 2 == 0 {
             etcd.process.terminate();
             etcd.resume();

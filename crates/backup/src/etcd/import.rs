@@ -183,7 +183,7 @@ impl EtcdSnapshot {
 }
 
 /// Compares the checksum at the end of the file with its content.
-fn verify(file: &mut File, unchecked: bool) -> Result<(), FileError> {
+pub(super) fn verify(file: &mut File, unchecked: bool) -> Result<(), FileError> {
     let bytes = file.metadata().map_err(FileError::Io)?.len();
     let Some(content_bytes) =
         bytes.checked_sub(SHA256_OUTPUT_LEN as u64).filter(|_| bytes % SECTOR_BYTES > 0)
@@ -223,11 +223,8 @@ fn read_extras(bolt: &Bolt) -> Result<Option<(About, Access)>, FileError> {
     Ok(Some((about, Access::decode(access.into()).map_err(|why| damaged(why.into()))?)))
 }
 
-fn read(bolt: &Bolt, scratch: Option<&Path>) -> Result<(View, Option<About>), FileError> {
-    let (origin, access) = read_extras(bolt)?.unzip();
-    let missing = |name: &str| FileError::Damaged { at: 0, what: format!("bucket `{name}` is missing") };
-    let keys = bolt.bucket(KEY_BUCKET)?.ok_or_else(|| missing("key"))?;
-    let (mut compacted, mut leases) = (Revision(0), Vec::new());
+pub(super) fn compact_revision(bolt: &Bolt) -> Result<Revision, FileError> {
+    let mut compacted = Revision(0);
     if let Some(meta) = bolt.bucket(schema::META_BUCKET)? {
         bolt.each(&meta, &mut |key, value| {
             // A compaction that was only scheduled has hidden the earlier revisions, too.
@@ -237,6 +234,15 @@ fn read(bolt: &Bolt, scratch: Option<&Path>) -> Result<(View, Option<About>), Fi
             Ok(())
         })?;
     }
+    Ok(compacted)
+}
+
+fn read(bolt: &Bolt, scratch: Option<&Path>) -> Result<(View, Option<About>), FileError> {
+    let (origin, access) = read_extras(bolt)?.unzip();
+    let missing = |name: &str| FileError::Damaged { at: 0, what: format!("bucket `{name}` is missing") };
+    let keys = bolt.bucket(KEY_BUCKET)?.ok_or_else(|| missing("key"))?;
+    let compacted = compact_revision(bolt)?;
+    let mut leases = Vec::new();
     if let Some(bucket) = bolt.bucket(schema::LEASE_BUCKET)? {
         bolt.each(&bucket, &mut |_, value| {
             leases.extend(lease(value)?);
@@ -324,7 +330,7 @@ fn load_owners(bolt: &Bolt, store: &mut Store) -> Result<(), FileError> {
     })
 }
 
-const NO_REVISION: &str = "a change without a revision";
+pub(super) const NO_REVISION: &str = "a change without a revision";
 
 fn row(at: RowRevision, is_deletion: bool, value: &[u8]) -> Result<Row, String> {
     let found = KeyValue::decode(value).map_err(|error| error.to_string())?;

@@ -5,6 +5,7 @@
 
 mod bolt;
 pub(crate) mod export;
+pub(crate) mod file_hash;
 pub(crate) mod hash;
 pub(crate) mod import;
 pub(crate) mod limits;

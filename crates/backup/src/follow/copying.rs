@@ -1,12 +1,15 @@
 //! Copies what a watch does not show, and compares the result with the source.
 
 use std::collections::BTreeSet;
+use std::pin::pin;
 use std::time::Duration;
 
-use futures_util::future::try_join_all;
+use futures_util::future::{Either, select, try_join_all};
 
+use super::pacing::BRIEF_HASH_BYTES;
 use super::ports::{FollowHost, FollowSource, SourceHash};
 use super::{FollowBug, FollowError, Round};
+use crate::kv::View;
 use crate::kv::follow::{FollowChange, FollowFault, FollowStep, is_provisional};
 use crate::types::{LeaseId, Revision};
 
@@ -15,6 +18,8 @@ const LEASES_PER_ENTRY: usize = 16_384;
 /// etcd's hash can depend on how far a compaction has come, so one difference proves nothing.
 const HASH_ATTEMPTS: u32 = 3;
 const HASH_PAUSE: Duration = Duration::from_millis(500);
+/// By then, the source has chosen the revision of its hash, and an earlier compaction has been copied.
+const HASH_START_TIME: Duration = Duration::from_secs(2);
 
 impl<H: FollowHost> Round<'_, H> {
     pub(super) async fn copy_compaction(&self) -> Result<(), FollowError> {
@@ -78,14 +83,36 @@ impl<H: FollowHost> Round<'_, H> {
         }
     }
 
+    /// Returns the source's hash. If that takes long, it adds the state from soon after its start: a source that compacts more
+    /// often than it can be hashed would otherwise never be compared.
+    async fn source_hash(&self) -> Result<(SourceHash, Option<View>), FollowError> {
+        if self.host.view().await?.size_bytes() <= BRIEF_HASH_BYTES {
+            return Ok((self.source.hash().await?, None));
+        }
+        let early = async {
+            self.host.pause_within(Some(self.link.epoch), HASH_START_TIME).await;
+            self.catch_up().await?;
+            self.host.view().await
+        };
+        match select(self.extras.hash_of_large(&self.source), pin!(early)).await {
+            Either::Left((hash, _)) => Ok((hash?, None)),
+            Either::Right((early, hash)) => Ok((hash.await?, early.ok())),
+        }
+    }
+
     /// Compares the hashes at the source's present revision.
     pub(super) async fn verify(&self) -> Result<(), FollowError> {
         let mut differences = 0;
         loop {
-            let SourceHash { revision, compacted, hash } = self.source.hash().await?;
+            let (SourceHash { revision, compacted, hash }, early) = self.source_hash().await?;
             self.host.reach(revision).await?;
             self.compact(compacted).await?;
-            let view = self.host.view().await?;
+            let view = match early
+                .filter(|view| view.compact_revision() == compacted && view.revision() >= revision)
+            {
+                Some(view) => view,
+                None => self.host.view().await?,
+            };
             if view.compact_revision() != compacted {
                 return Err(FollowError::Delayed(format!(
                     "the hashes can be compared only once the source has compacted to revision {}",

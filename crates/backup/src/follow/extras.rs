@@ -3,6 +3,7 @@
 use futures_util::future::{BoxFuture, ready};
 
 use super::FollowError;
+use super::ports::{FollowSource, SourceHash};
 use crate::kv::follow::FollowFault;
 use crate::kv::internal::AbridgedRevision;
 
@@ -14,6 +15,8 @@ pub trait FollowExtras<S>: Sync {
     fn is_login_refused(&self) -> BoxFuture<'_, bool>;
     /// Replicates a revision, and waits until this member has applied it.
     fn propose_abridged(&self, revision: AbridgedRevision) -> BoxFuture<'_, Result<(), FollowError>>;
+    /// Returns the hash of a source whose writes must not wait for it.
+    fn hash_of_large<'a>(&'a self, source: &'a S) -> BoxFuture<'a, Result<SourceHash, FollowError>>;
     /// Sends a write that would change nothing, and returns whether a fence has refused it.
     fn refuses_writes<'a>(&'a self, source: &'a S) -> BoxFuture<'a, Result<bool, FollowError>>;
     /// Whether only administrators can change users while the source is fenced.
@@ -23,7 +26,11 @@ pub trait FollowExtras<S>: Sync {
 /// For a host that has only the ports. It takes the source's word for its fence.
 pub(super) struct NoExtras;
 
-impl<S> FollowExtras<S> for NoExtras {
+impl<S: FollowSource> FollowExtras<S> for NoExtras {
+    fn hash_of_large<'a>(&'a self, source: &'a S) -> BoxFuture<'a, Result<SourceHash, FollowError>> {
+        Box::pin(source.hash())
+    }
+
     fn stretches_verification(&self) -> bool {
         false
     }

@@ -6,7 +6,7 @@ use super::{FollowError, FollowTask};
 
 /// etcd holds up the writes at a member while it hashes. Up to this size, that takes a fraction of a second.
 pub(super) const BRIEF_HASH_BYTES: u64 = 64 << 20;
-/// The least time between two hashes, for each [`BRIEF_HASH_BYTES`]. A slow hash makes calls time out, and must not cause the next.
+/// The least time between two hashes, for each [`BRIEF_HASH_BYTES`]. Each reads the whole source.
 const HASH_SPACING: Duration = Duration::from_secs(10);
 
 /// Returns the pause after a round, which has ended with `error` after `earlier_failures` in a row.

@@ -1,4 +1,4 @@
-//! Downloads the source's snapshot: for the seed, and for etcd's password hashes, which no other call returns.
+//! Downloads the source's snapshot: for the seed, for the hash of a large etcd, and for etcd's password hashes, which no other call returns.
 
 use std::fs::{self, File};
 use std::io::{self, Write};
@@ -7,7 +7,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use kuberaft_backup::follow::FollowError;
-use kuberaft_backup::internal::EtcdSnapshot;
+use kuberaft_backup::follow::ports::SourceHash;
+use kuberaft_backup::internal::{EtcdSnapshot, hash_of_snapshot};
 use tokio::sync::Mutex;
 use tokio::task::spawn_blocking;
 use tonic::metadata::MetadataValue;
@@ -22,6 +23,8 @@ use crate::storage::space::free_bytes;
 const PIECE_TIMEOUT: Duration = Duration::from_mins(1);
 /// A download leaves this much to the log.
 const SPARE_BYTES: u64 = 128 << 20;
+/// If the kernel wrote gigabytes back at once, the log's flushes would wait behind them.
+const FLUSH_BYTES: usize = 4 << 20;
 
 /// Whether authentication is enabled, and its revision.
 type UsersVersion = (bool, u64);
@@ -37,7 +40,12 @@ pub struct DownloadedSnapshot(pub PathBuf);
 
 impl Drop for DownloadedSnapshot {
     fn drop(&mut self) {
+        // The name goes at once, for the next download. The last close frees the blocks, which can take seconds.
+        let open = File::open(&self.0);
         let _ = fs::remove_file(&self.0);
+        if let Ok(runtime) = tokio::runtime::Handle::try_current() {
+            runtime.spawn_blocking(move || drop(open));
+        }
     }
 }
 
@@ -75,20 +83,38 @@ impl SourceConnection {
             .mode(0o600)
             .open(&place.path)
             .map_err(|error| place.failed(error))?;
+        let mut unflushed_bytes = 0;
         while let Some(piece) = within(PIECE_TIMEOUT, pieces.message()).await.map_err(lost)? {
             let path = place.path.clone();
+            unflushed_bytes += piece.blob.len();
+            let flushes = unflushed_bytes >= FLUSH_BYTES;
+            unflushed_bytes %= FLUSH_BYTES;
             let written = spawn_blocking(move || {
                 if free_bytes(&path)
                     .is_ok_and(|free| free < piece.remaining_bytes.saturating_add(SPARE_BYTES))
                 {
                     return Err(io::Error::other("the disk has too little free space"));
                 }
-                file.write_all(&piece.blob).map(|()| file)
+                file.write_all(&piece.blob)?;
+                if flushes {
+                    file.sync_data()?;
+                }
+                Ok(file)
             });
             file =
                 written.await.map_err(|error| place.failed(error))?.map_err(|error| place.failed(error))?;
         }
         Ok(snapshot)
+    }
+
+    pub(crate) async fn hash_of_snapshot(&self) -> Result<SourceHash, FollowError> {
+        let place = &self.snapshots;
+        let _file = place.users.lock().await;
+        let snapshot = self.download().await?;
+        let path = snapshot.0.clone();
+        let hashed =
+            spawn_blocking(move || crate::time_slice::in_background(|| hash_of_snapshot(&path))).await;
+        hashed.map_err(|error| place.failed(error))?.map_err(|error| place.failed(error))
     }
 
     pub(super) async fn users_of_snapshot(&self, version: UsersVersion) -> Result<Access, FollowError> {

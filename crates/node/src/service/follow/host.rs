@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use kuberaft_backup::follow::ports::{FollowEvent, FollowHost};
+use kuberaft_backup::follow::ports::{FollowEvent, FollowHost, FollowSource, SourceHash};
 use kuberaft_backup::follow::{FollowError, FollowTask};
 use kuberaft_backup::internal::{FollowExtras, etcd_hash};
 use tokio::task::spawn_blocking;
@@ -109,6 +109,18 @@ impl FollowExtras<SourceConnection> for Follower {
                 )));
             }
             self.submit(AccessChange::FollowAbridged(revision.into())).await
+        })
+    }
+
+    fn hash_of_large<'a>(
+        &'a self,
+        source: &'a SourceConnection,
+    ) -> BoxFuture<'a, Result<SourceHash, FollowError>> {
+        Box::pin(async {
+            match source.kind().await? {
+                SourceKind::Kuberaft => source.hash().await,
+                SourceKind::Etcd | SourceKind::Etcd35 => source.hash_of_snapshot().await,
+            }
         })
     }
 
