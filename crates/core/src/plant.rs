@@ -399,8 +399,8 @@ pub mod internal {
         VoteAfterLostLog,
         /// A damaged member sets its data aside once it has asked for its removal.
         SetAsideBeforeRemoval,
-        /// A follower responds to no empty append, as if each only told of a commit.
-        HeartbeatTakenForNotice,
+        /// A follower takes the commit index of a notice without comparing the logs.
+        NoticeUnchecked,
         /// A follower's question confirms its reads, even if it and the leader are no quorum.
         AnyQuestionConfirms,
     }
@@ -422,9 +422,9 @@ pub mod internal {
 
 const STATE_BUGS: [(StatePlant, &str, &str); 11] = [
     (
-        StatePlant::HeartbeatTakenForNotice,
-        "heartbeat-taken-for-notice",
-        "A follower acknowledges no empty append, as if each were a commit notice",
+        StatePlant::NoticeUnchecked,
+        "notice-unchecked",
+        "A follower trusts a commit notice without checking that its log matches the leader's",
     ),
     (
         StatePlant::AnyQuestionConfirms,

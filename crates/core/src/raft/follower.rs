@@ -79,7 +79,7 @@ impl Following<'_> {
         // the log matching property). If not, the leader must go back. Only what this message compared is acknowledged, and
         // not the end of the log: behind it may be entries of an earlier leader that this one will replace.
         let (prev, entries) = self.node.log.skip_covered(prev, entries);
-        if !self.node.log.matches(prev) {
+        if !self.node.settings.rules.continues_log(&self.node.log, prev, &entries) {
             if self.node.asks_for_nothing(now) && prev.index > self.node.log.last().index {
                 // It lacks entries that it has no room for. Asking for them would have them sent for nothing.
                 self.echo_round(from, term, session, round, out);

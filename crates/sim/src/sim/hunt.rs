@@ -102,7 +102,8 @@ mod tests {
             StatePlant::CollectAheadOfCheckpoint,
             StatePlant::CheckpointAheadOfLog,
             StatePlant::CollectHistory,
-            StatePlant::HeartbeatTakenForNotice,
+            StatePlant::AnyQuestionConfirms,
+            StatePlant::NoticeUnchecked,
             StatePlant::OutcomeDependsOnCache,
         ]
         .map(StatePlant::planted);
@@ -111,7 +112,8 @@ mod tests {
         {
             let plan = |seed| RunPlan {
                 seed,
-                nodes: 3,
+                // Any two of three voters are a quorum.
+                nodes: if StatePlant::AnyQuestionConfirms.is_in(planted) { 5 } else { 3 },
                 time: Duration::from_secs(10),
                 clients: None,
                 mix: None,

@@ -269,7 +269,10 @@ impl Cluster {
 
     /// False if the message is known to be lost.
     fn send(&mut self, from: usize, to: NodeId, message: Message) -> bool {
-        let checked = self.invariants.sending(from, to, &message);
+        let mut checked = self.invariants.sending(from, to, &message);
+        if !self.setup.raft.lease_reads && !self.had_liar {
+            checked = checked.and_then(|()| self.invariants.check_read_quorum(from, to, &message));
+        }
         self.check(checked);
         let ids = (self.machines[from].id, to);
         let to = Self::index_of(to);

@@ -189,9 +189,11 @@ impl Rules {
         SOUND.commit_at_follower(log, verified, leader_commit)
     }
 
-    pub(in crate::raft) fn is_commit_notice(self, is_new_round: bool, commits_more: bool) -> bool {
-        SOUND.is_commit_notice(is_new_round, commits_more)
-            || StatePlant::HeartbeatTakenForNotice.is_in(self.planted)
+    pub(in crate::raft) fn continues_log(self, log: &Log, prev: LogPosition, entries: &[Entry]) -> bool {
+        let is_trusted = entries.is_empty()
+            && prev.index <= log.last().index
+            && StatePlant::NoticeUnchecked.is_in(self.planted);
+        SOUND.continues_log(log, prev, entries) || is_trusted
     }
 
     pub(in crate::raft) fn may_apply_through(self, log: &Log) -> LogIndex {

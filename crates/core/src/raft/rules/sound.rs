@@ -230,6 +230,11 @@ impl Rules {
         leader_commit.min(verified)
     }
 
+    /// Whether an append fits this log (paper, 5.3). One without entries must fit too, because its commit index is adopted.
+    pub(in crate::raft) fn continues_log(self, log: &Log, prev: LogPosition, _entries: &[Entry]) -> bool {
+        log.matches(prev)
+    }
+
     /// Whether an empty append only tells of a commit, so that an acknowledgement need not be repeated for it. A heartbeat begins
     /// a new round and always gets one, which makes up for any that was lost.
     pub(in crate::raft) fn is_commit_notice(self, is_new_round: bool, commits_more: bool) -> bool {

@@ -19,6 +19,7 @@
 //! | one state | rows by revision are the model's; remembered outcomes by index, and digests of the whole state by applied index are equal on all nodes |
 //! | linearizable, whole transactions | see `answers` |
 //! | a watch keeps its promises | see `watches` |
+//! | a read has a quorum | see `reads` |
 //! | permissions hold | see `permissions` |
 //! | a lease ends before its leader's reign | who has a lease by its own clock leads the newest term that anybody won |
 //! | no lease ends early, and each ends | see `leases` |
@@ -31,6 +32,7 @@ mod leases;
 mod members;
 mod pace;
 mod permissions;
+mod reads;
 mod snapshots;
 mod state;
 mod watches;
@@ -105,6 +107,7 @@ pub struct Invariants {
     members: MembershipHistory,
     states: States,
     replay: Replay,
+    reads: reads::ReadEvidence,
     /// The time, if clocks agree well enough to check what depends on it.
     pub(super) now: Option<Instant>,
     winners: BTreeMap<Term, (usize, NodeId)>,
@@ -135,6 +138,7 @@ impl Invariants {
             members: MembershipHistory::default(),
             states: States::default(),
             replay: Replay::default(),
+            reads: reads::ReadEvidence::default(),
             now: None,
             winners: BTreeMap::new(),
             votes: BTreeMap::new(),
