@@ -54,7 +54,8 @@ def figures() -> str:
         found = row("everyday.md", rf"{rate} \| {figure}")
         lines.append(f"| {name} | {found[2]} | {found[3]} |")
 
-    lines += ["", f"| Saturated, with values of 128 bytes unless noted | Per second | Ratio to etcd {version} |", "| --- | ---: | ---: |"]
+    header = f"| Saturated, with values of 128 bytes unless noted | Per second | Ratio to etcd {version} |"
+    lines += ["", header, "| --- | ---: | ---: |"]
     for name, (load, clients) in WORKLOADS.items():
         line = find(rf"^\| {load} \| {clients} \| etcd .*\n(.*\| kuberaft .*)", compared)[1]
         ours = dict(zip(columns, cells(line), strict=True))
