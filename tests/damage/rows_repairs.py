@@ -207,7 +207,8 @@ def scrub_survives_restarts(t: Trial) -> None:
         victim.kill()
         victim.start(log_scrub_interval="10s")
         t.settle()
-        return bool(poll(victim.repairs, 3, pause_s=0.5))
+        # The log of all runs, not the counter: a repair between the last poll and the kill would never be counted again.
+        return bool(poll(lambda: "repaired damaged values" in victim.log.read_text(errors="replace"), 3, pause_s=0.5))
 
     until("the scrub finds the value", is_repaired_in_a_short_run, t.patience_s)
     t.finish()
