@@ -114,6 +114,8 @@ describe('five nodes of kuberaft dev', () => {
     const relay = await dev.forward(dev.url);
     const page = await open(`http://${relay.addr}`, 'cluster');
     await says(page, '5 of 5 voters are responding; the cluster tolerates two failures');
+    // The verdict comes from one member, and can be there before the others have reported their roles.
+    await page.locator('.disc.follower').nth(3).waitFor();
     assert.equal(await page.locator('.disc.follower').count(), 4);
     await inEveryLook(page, 'five');
     await close(page);
