@@ -6,7 +6,7 @@ use std::path::Path;
 use clap::{Arg, ArgMatches, Command, CommandFactory, FromArgMatches};
 use kuberaft_server::internal::expand_home_in_paths;
 
-use super::{Cli, CliCommand, CliError, context, etcd, help, ui, variables};
+use super::{Cli, CliCommand, CliError, context, etcd, help, hints, ui, variables};
 
 /// Returns the command. Warns of misspelt variables.
 pub(super) fn parse() -> Result<Cli, CliError> {
@@ -39,7 +39,9 @@ pub(super) fn match_arguments(
     let mut arguments = etcd::with_double_dashes(arguments);
     let (command, of_context) = context::apply(command, &arguments, contexts)?;
     arguments.splice(flags_at..flags_at, of_context);
-    command.try_get_matches_from(&arguments).map_err(CliError::Flags)
+    command
+        .try_get_matches_from(&arguments)
+        .map_err(|error| CliError::Flags(hints::with_meant_command(error)))
 }
 
 /// Moves connection flags from before the command to behind it, and returns where the command's name ends.

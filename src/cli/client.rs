@@ -86,6 +86,16 @@ impl ClientFlags {
         }
     }
 
+    /// As [`ClientFlags::explain`], for a route that earlier versions lack and that has no other reason for status 404.
+    pub(super) fn explain_new_route(&self, error: &ClientError) -> CliError {
+        match error {
+            ClientError::Problem(problem) if problem.status == 404 => CliError::Failed(
+                "this endpoint is an ops port, or a member that is too old for this command: ask another one, or upgrade it".into(),
+            ),
+            _ => self.explain(error),
+        }
+    }
+
     /// A write's failure, as told to people: also whether it may have been applied.
     pub(super) fn explain_write(&self, error: &ClientError) -> CliError {
         match (self.explain(error), error.outcome()) {

@@ -12,7 +12,10 @@ pub(super) const GROUPS: [(&str, &[&str]); 8] = [
         &["get", "put", "del", "list", "edit", "history", "du", "ttl", "watch", "txn", "compact"],
     ),
     ("Coordinate clients", &["lease", "lock", "elect"]),
-    ("Operate a cluster", &["status", "ui", "member", "transfer-leader", "log-level", "repair-rollout"]),
+    (
+        "Operate a cluster",
+        &["status", "top", "ui", "member", "transfer-leader", "log-level", "repair-rollout"],
+    ),
     ("Control access", &["whoami", "user", "role", "auth", "quota"]),
     ("Back up and migrate", &["snapshot", "archive", "recover", "export", "import", "import-etcd", "follow"]),
     ("Debug and test", &["report", "debug", "bench", "chaos", "sim", "scenario"]),

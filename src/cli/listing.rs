@@ -4,6 +4,7 @@ use std::ffi::OsString;
 use std::os::unix::ffi::OsStringExt;
 
 use clap::{Arg, ArgAction, Args, value_parser};
+pub(super) use kuberaft_types::internal::on_one_line as shown;
 
 use super::client::{ClientFlags, ReadMode, block_on};
 use super::moment::MomentFlags;
@@ -103,9 +104,4 @@ fn show(entry: &KeyEntry, format: Format) -> Result<(), CliError> {
         Format::Json => print::json(entry),
         Format::Text => print::text(&format!("{}\n", shown(&entry.key.0))),
     }
-}
-
-/// Puts bytes on one line, escaping only control characters and what is not UTF-8.
-pub(super) fn shown(bytes: &[u8]) -> String {
-    super::terminal::escaped(bytes).replace('\n', "\\n").replace('\r', "\\r").replace('\t', "\\t")
 }

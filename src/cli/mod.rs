@@ -29,6 +29,7 @@ mod flag_order;
 mod follow;
 mod forwarding;
 mod help;
+mod hints;
 mod history;
 mod import;
 mod import_etcd;
@@ -64,6 +65,7 @@ mod sim;
 mod snapshot;
 mod status;
 mod terminal;
+mod top;
 mod tree;
 mod txn;
 mod ui;
@@ -130,9 +132,9 @@ enum CliCommand {
     List(Box<listing::List>),
     /// Edit a value in your editor
     Edit(Box<edit::EditFlags>),
-    /// Show the earlier values of a key
+    /// Show the earlier values of a key, or the changes below a prefix
     History(Box<history::HistoryFlags>),
-    /// Show key counts and sizes by prefix
+    /// Show key counts and sizes by prefix, or the largest keys
     Du(Box<du::DuFlags>),
     /// Show the time until a key expires
     Ttl(Box<key_ttl::TtlFlags>),
@@ -159,6 +161,8 @@ enum CliCommand {
     Ui(Box<ui::UiFlags>),
     /// Show the health of the nodes and the size of the store
     Status(Box<status::StatusFlags>),
+    /// Show the busiest clients and keys, and the slowest requests
+    Top(Box<top::TopFlags>),
     /// Show, forward or promote a cluster that follows another one
     #[command(subcommand)]
     Follow(follow::FollowCommand),
@@ -332,7 +336,7 @@ pub mod internal {
             Err(CliError::Flags(error)) => report_usage(&error),
             Err(error) => {
                 if !matches!(error, CliError::Reported(_) | CliError::Negative(_)) {
-                    note!("error: {}", super::passwords::without_passwords(&error.to_string()));
+                    note!("error: {}", super::hints::presentable(&error.to_string()));
                 }
                 ExitCode::from(if is_detailed { error.detailed_exit_code() } else { error.exit_code() })
             }
@@ -366,6 +370,7 @@ fn dispatch(command: CliCommand, own_arena: Option<fn()>) -> Result<(), CliError
         CliCommand::LogLevel(args) => log_level::run(&args),
         CliCommand::Ui(args) => ui::run(&args),
         CliCommand::Status(args) => status::run(&args),
+        CliCommand::Top(args) => top::run(&args),
         CliCommand::Report(args) => report::run(&args),
         CliCommand::Member(args) => member::run(*args),
         CliCommand::User(command) => access::user::run(*command),
@@ -393,7 +398,7 @@ fn dispatch(command: CliCommand, own_arena: Option<fn()>) -> Result<(), CliError
 /// Prints what clap says, be it an error or the help that was asked for.
 fn report_usage(error: &clap::Error) -> ExitCode {
     let text = error.to_string();
-    let hidden = passwords::without_passwords(&text);
+    let hidden = hints::usage_message(error);
     if error.use_stderr() && hidden != text {
         note!("{}", hidden.trim_end());
         return ExitCode::from(2);

@@ -1,4 +1,4 @@
-// The web UI: six views of one cluster, through the node that serves it.
+// The web UI: seven views of one cluster, through the node that serves it.
 
 import { computed, effect, signal } from '@preact/signals';
 import { render } from 'preact';
@@ -16,10 +16,12 @@ import { Account } from './login/view';
 import { MembersView } from './members/view';
 import { OverviewView } from './overview/view';
 import { TimelineView } from './timeline/view';
+import { TopView } from './top/view';
 
 const VIEWS = {
   overview: { name: 'Overview', View: OverviewView },
   keys: { name: 'Keys', View: KeysView },
+  top: { name: 'Top', View: TopView },
   cluster: { name: 'Cluster', View: ClusterView },
   members: { name: 'Members', View: MembersView },
   timeline: { name: 'Timeline', View: TimelineView },

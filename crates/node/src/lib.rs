@@ -20,6 +20,7 @@ pub mod service;
 pub mod source;
 pub mod supervision;
 pub mod time_slice;
+mod traffic;
 pub mod transport;
 
 use kuberaft_client::{client, input, metrics, tls};

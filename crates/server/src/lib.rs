@@ -20,7 +20,9 @@ pub mod server;
 pub mod internal {
     pub use crate::config::builder::SettingsBuilder;
     pub use crate::config::cluster::list_peers;
-    pub use crate::config::error::{SettingError, SettingProblem, Spelling, TomlError, ValueError};
+    pub use crate::config::error::{
+        SettingError, SettingProblem, Spelling, TomlError, ValueError, explain_number, explain_toml,
+    };
     pub use crate::config::flags::{load_settings, parse_flags};
     pub use crate::config::home::expand_home_in_paths;
     pub use crate::config::ports::EtcdExtras;

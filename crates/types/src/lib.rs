@@ -5,7 +5,8 @@ mod backoff;
 #[doc(hidden)]
 pub mod fuzz_input;
 mod health;
-mod names;
+mod key_group;
+mod shown;
 mod table;
 pub mod types;
 
@@ -14,6 +15,7 @@ pub mod types;
 pub mod internal {
     pub use crate::backoff::Backoff;
     pub use crate::health::{Finding, HealthReport, Severity};
-    pub use crate::names::{on_one_line, shown_name};
+    pub use crate::key_group::key_group;
+    pub use crate::shown::{escaped, on_one_line, shortened, shown_key, shown_name};
     pub use crate::table::{Column, Table};
 }

@@ -136,8 +136,7 @@ fn shown_names(names: &[String]) -> String {
 
 /// Bytes as people can read them.
 fn shown(Text(bytes): &Text) -> String {
-    std::str::from_utf8(bytes)
-        .map_or_else(|_| super::listing::shown(bytes), |text| text.escape_debug().to_string())
+    super::listing::shown(bytes)
 }
 
 fn access_name(permission: &PermissionEntry) -> &'static str {

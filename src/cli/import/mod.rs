@@ -1,10 +1,12 @@
 //! `kuberaft import`.
 
+mod preview;
 mod source;
 
 use std::path::PathBuf;
 
 use clap::Args;
+use kuberaft_types::internal::shown_key;
 use serde::Serialize;
 
 use super::client::{ClientFlags, block_on};
@@ -16,12 +18,11 @@ use crate::client::wire::{OpRequest, PutRequest, TxnRequest};
 use crate::client::{ClientError, ClusterClient};
 use crate::service::TXN_OPS_MAX;
 use crate::types::{Condition, Revision};
+use preview::{ImportPreview, current_entries};
 use source::{Exporter, KeySource, SourceKey};
 
 /// A transaction has objects of at most this length in total, in bytes, or a single object.
 const TXN_BYTES: usize = 512 << 10;
-/// An error shows at most so much of a key.
-const KEY_SHOWN_CHARS: usize = 80;
 
 const DETAILS: &str = "\
 The input is a sequence or an array of JSON objects. Each has a `key` and a `value`: a string, or \
@@ -34,6 +35,7 @@ run it again.
 
 Examples:
   kuberaft import keys.jsonl
+  kuberaft export app/ --revision 7 | kuberaft import --dry-run
   etcdctl get --prefix '' -w json | kuberaft import --from etcd
   consul kv export | kuberaft import --from consul";
 
@@ -48,6 +50,10 @@ pub(super) struct ImportFlags {
     /// The program that wrote the file [default: kuberaft, with a warning if the file looks like another format]
     #[arg(long, value_enum, value_name = "PROGRAM")]
     from: Option<Exporter>,
+
+    /// Write nothing, and list the keys that would be created, overwritten or skipped
+    #[arg(long)]
+    dry_run: bool,
 
     #[command(flatten)]
     keys: KeyFlags,
@@ -99,6 +105,7 @@ fn import_keys(args: &ImportFlags) -> Result<(), CliError> {
         cluster: args.client.cluster()?,
         pending: Vec::new(),
         report: ImportReport::default(),
+        preview: args.dry_run.then(|| ImportPreview::new(args.answer.output)),
     };
     let mut source =
         KeySource::open(&args.file, args.from, &args.keys, &progress::file_bar("Importing", &args.file))?;
@@ -112,6 +119,9 @@ fn import_keys(args: &ImportFlags) -> Result<(), CliError> {
         }
     });
     drop(source);
+    if let Some(preview) = &importer.preview {
+        return ended.and_then(|()| preview.show_summary());
+    }
     let ImportReport { revision, imported, left_out } = &importer.report;
     ended.map_err(|error| CliError::Failed(format!("{error}\nkeys imported before that: {imported}")))?;
     match args.answer.output {
@@ -131,6 +141,8 @@ struct Importer<'a> {
     /// The next transaction.
     pending: Vec<SourceKey>,
     report: ImportReport,
+    /// Only in a dry run.
+    preview: Option<ImportPreview>,
 }
 
 impl Importer<'_> {
@@ -138,7 +150,7 @@ impl Importer<'_> {
     async fn add(&mut self, key: SourceKey) -> Result<(), CliError> {
         if key.has_lease {
             self.report.left_out += 1;
-            return Ok(());
+            return self.preview.as_mut().map_or(Ok(()), |preview| preview.skip(&key.key));
         }
         // A transaction cannot set a key twice.
         let is_twice = self.pending.iter().any(|other| other.key == key.key);
@@ -168,6 +180,14 @@ impl Importer<'_> {
     /// Sends one request. Its idempotency key makes it safe to repeat. The inner result is the cluster's.
     async fn send(&mut self, keys: &[SourceKey]) -> Result<Result<(), ClientError>, CliError> {
         let name = random_idempotency_key()?;
+        if let Some(preview) = self.preview.as_mut().filter(|_| !keys.is_empty()) {
+            return match current_entries(&mut self.cluster, keys, &name).await {
+                Ok(entries) => {
+                    keys.iter().zip(entries).try_for_each(|(key, entry)| preview.compare(key, entry)).map(Ok)
+                }
+                Err(error) => Ok(Err(error)),
+            };
+        }
         let put = |SourceKey { key, value, .. }: &SourceKey| {
             OpRequest::Put(PutRequest { key: key.clone(), value: value.clone(), lease: None })
         };
@@ -194,12 +214,12 @@ impl Importer<'_> {
             [first, .., last] if first.line < last.line => format!("lines {} to {}", first.line, last.line),
             // An array may have all keys in one line.
             [first, ..] => {
-                let start: String =
-                    String::from_utf8_lossy(&first.key.0).chars().take(KEY_SHOWN_CHARS).collect();
-                format!("line {}, at the key {start:?}", first.line)
+                format!("line {}, at the key \"{}\"", first.line, shown_key(&first.key.0))
             }
             [] => "the end".to_owned(),
         };
-        self.flags.explain_write(error).reworded(|message| format!("{place}: {message}"))
+        let explained =
+            if self.preview.is_some() { self.flags.explain(error) } else { self.flags.explain_write(error) };
+        explained.reworded(|message| format!("{place}: {message}"))
     }
 }

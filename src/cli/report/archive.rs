@@ -25,8 +25,10 @@ impl Archive {
         Self { tar, folder, unix_seconds, files: 0, missing: String::new() }
     }
 
-    /// Adds a file. Parts of `path` that came from others are plain names after [`plain_name`].
+    /// Adds a file, without its keys and clients. Parts of `path` that came from others are plain names after [`plain_name`].
     pub(super) fn add(&mut self, path: &str, bytes: &[u8]) -> Result<(), CliError> {
+        let text = super::redaction::redacted(bytes);
+        let bytes = text.as_bytes();
         let mut header = Header::new_gnu();
         header.set_size(bytes.len() as u64);
         header.set_mode(0o600);

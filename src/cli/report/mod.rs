@@ -2,6 +2,7 @@
 
 mod archive;
 mod nodes;
+mod redaction;
 
 use std::fs::File;
 use std::io::{Read, Seek, SeekFrom};
@@ -57,8 +58,8 @@ pub(super) fn run(args: &ReportFlags) -> Result<(), CliError> {
     file.write(&bytes)?;
     file.finish()?;
     let told = format!(
-        "{}: {files} files, {} KiB\nIt contains no keys, values or secrets, but does contain names, \
-         addresses and logs: review it before you share it.\n",
+        "{}: {files} files, {} KiB\nIt contains no keys, values, secrets or clients' addresses, but does contain \
+         logs and the members' names and addresses: review it before you share it.\n",
         path.display(),
         bytes.len().div_ceil(1024)
     );
@@ -94,11 +95,16 @@ fn newest_bytes(path: &Path) -> Result<Vec<u8>, CliError> {
     let read = || {
         let mut file = File::open(path)?;
         // A pipe has no length, and is read from where it is.
+        let mut start = 0;
         if let Ok(length) = file.seek(SeekFrom::End(0)) {
-            file.seek(SeekFrom::Start(length.saturating_sub(LOG_BYTES_MAX)))?;
+            start = file.seek(SeekFrom::Start(length.saturating_sub(LOG_BYTES_MAX)))?;
         }
         let mut bytes = Vec::new();
         file.take(LOG_BYTES_MAX).read_to_end(&mut bytes)?;
+        if start > 0 {
+            // Without its beginning, a line could not be recognized as one that has a key.
+            bytes.drain(..bytes.iter().position(|byte| *byte == b'\n').map_or(bytes.len(), |at| at + 1));
+        }
         Ok(bytes)
     };
     read().map_err(|error| failed("read", path, &error))

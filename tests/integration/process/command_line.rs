@@ -44,13 +44,15 @@ fn keys_are_browsed_by_prefix() {
     assert_eq!(ok(&cluster, "get --prefix big -o json"), ok(&cluster, "list big -o json"));
     assert_eq!(ok(&cluster, "ls --tree app/"), "app/\n├── db/\n│   ├── host\n│   └── port\n└── name\n");
     assert_eq!(run(&cluster, "ls --tree -o json", "").0, 2);
-    let app = json!({"prefix": "app/", "keys": 3, "bytes": 38, "prefixes": [{"prefix": "app/db/", "keys": 2, "bytes": 27}]});
-    let big = json!({"prefix": "big/", "keys": 1, "bytes": 15});
-    let all = json!({"prefix": "", "keys": 5, "bytes": 57, "prefixes": [app, big]});
+    let group = |name, bytes| json!([{"name": name, "keys": 1, "bytes": bytes}]);
+    let app = json!({"prefix": "app/", "keys": 3, "bytes": 38, "prefixes": [{"prefix": "app/db/", "keys": 2, "bytes": 27}], "groups": group("app/name", 11)});
+    let big = json!({"prefix": "big/", "keys": 1, "bytes": 15, "groups": group("big/x", 15)});
+    let all =
+        json!({"prefix": "", "keys": 5, "bytes": 57, "prefixes": [app, big], "groups": group("top", 4)});
     assert_eq!(parsed(&cluster, "du --depth 2 -o json"), all);
     assert_eq!(parsed(&cluster, "du --depth 0 -o json"), json!({"prefix": "", "keys": 5, "bytes": 57}));
     let table = ok(&cluster, "du").split_whitespace().collect::<Vec<_>>().join(" ");
-    assert_eq!(table, "SIZE KEYS PREFIX 38 B 3 app/ 15 B 1 big/ 57 B 5 (total)");
+    assert_eq!(table, "SIZE KEYS PREFIX 38 B 3 app/ 15 B 1 big/ 4 B 1 top 57 B 5 (total)");
     ok(&cluster, "rm top");
     until("the quota is set", || ok(&cluster, "status -o table").contains(" quota (0%)").then_some(()));
     until("the keys are counted", || {

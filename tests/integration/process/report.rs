@@ -12,7 +12,7 @@ use crate::harness::{Cluster, fail, succeed};
 const NOBODY: &str = "127.0.0.1:9";
 
 /// Texts of the archive by path, without the folder that all are in.
-fn read(archive: &[u8]) -> BTreeMap<String, String> {
+pub(super) fn read(archive: &[u8]) -> BTreeMap<String, String> {
     let mut tar = tar::Archive::new(GzDecoder::new(archive));
     let text = |entry: std::io::Result<tar::Entry<'_, _>>| {
         let mut entry = entry.unwrap();

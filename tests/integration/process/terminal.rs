@@ -80,7 +80,7 @@ fn names_of_users_roles_and_quotas_forge_no_row() {
     }
     for kind in ["user", "role", "quota"] {
         let (_, shown) = on_terminal(&cluster, &[kind, "list"], "");
-        assert!(shown.contains(r"x\u{1b}[2J\nforged") && !shown.contains('\x1b'), "{shown:?}");
+        assert!(shown.contains(r"x\x1b[2J\nforged") && !shown.contains('\x1b'), "{shown:?}");
         assert!(shown.lines().all(|line| line.len() < 300), "{shown:?}");
     }
 }

@@ -7,6 +7,7 @@ import { counted, size } from '../format';
 import { type Permission, allows, identity, needsLogin, seesEverything } from '../login/session';
 import { LoginForm } from '../login/view';
 import { type Text, ancestors, idOf, relative, visible } from './bytes';
+import { RecentChanges } from './changes';
 import { linkTo, parseLink } from './links';
 import { KeyPanel } from './panel';
 import { type Page, browse, error, freshAfter, page } from './store';
@@ -67,6 +68,7 @@ function KeyBrowser() {
             <span class="soft">{`Page ${cursors.value.length + 1}`}</span>
           </p>
         )}
+        <RecentChanges prefix={prefix} />
       </section>
       <KeyPanel chosen={chosen} entry={entry} onChoose={choose} />
     </div>

@@ -1,12 +1,11 @@
 // Tenant quotas and their usage. The node returns only those that the user may see.
 
 import { useSignal } from '@preact/signals';
-import { useEffect } from 'preact/hooks';
-import { type Refused, askJson } from '../api';
 import { size, whole } from '../format';
 import { outage } from '../health/availability';
 import { type Text, visible, visibleName } from '../keys/bytes';
 import { allows, identity, needsLogin, seesEverything } from '../login/session';
+import { usePolled } from '../polling';
 import { Meter } from './meter';
 
 interface Tenant {
@@ -38,25 +37,10 @@ export function Tenants() {
 }
 
 function TenantTable() {
-  const tenants = useSignal<Tenant[] | null>(null);
-  const [error, showsAll] = [useSignal(''), useSignal(false)];
-  useEffect(() => {
-    let timer: ReturnType<typeof setTimeout> | undefined;
-    let isOver = false;
-    const load = async () => {
-      const found = await askJson<{ quotas: Tenant[] }>('/v1/auth/quotas').catch((refused: Refused) => refused);
-      if (isOver) return;
-      [tenants.value, error.value] = 'quotas' in found ? [found.quotas.sort((a, b) => fullness(b) - fullness(a)), ''] : [null, found.message];
-      timer = setTimeout(load, REFRESH_MS);
-    };
-    void load();
-    return () => {
-      isOver = true;
-      clearTimeout(timer);
-    };
-  }, [error, tenants]);
-  const all = tenants.value;
-  if (all === null) return <p class="soft">{error.value ? `Cannot load the tenants: ${error.value}` : 'Loading…'}</p>;
+  const { report, error } = usePolled<{ quotas: Tenant[] }>('/v1/auth/quotas', REFRESH_MS);
+  const showsAll = useSignal(false);
+  if (error || !report) return <p class="soft">{error ? `Cannot load the tenants: ${error}` : 'Loading…'}</p>;
+  const all = report.quotas.toSorted((a, b) => fullness(b) - fullness(a));
   if (all.length === 0) {
     return <p class="soft">{seesEverything.value ? <>There are no tenant quotas. Add one with <code>kuberaft quota set</code>.</> : 'None of your prefixes has a quota.'}</p>;
   }

@@ -5,14 +5,25 @@ import { capitalized } from '../format';
 import type { Movement, NodeState, Step, Story } from '../learn/story';
 import { leaderships } from './leaderships';
 
+interface Election {
+  term: number;
+  /** Null if all members that took part have restarted since. */
+  at: number | null;
+  winner: string | null;
+}
+
+/** A member also learns of a leader when it restarts, so only taking part dates an election. */
+function isPartOfElection({ kind, role, answer, pre_vote: isPreVote }: Happening): boolean {
+  return kind === 'election_started' || (kind === 'role_changed' && role === 'leader') || (kind === 'vote_answered' && answer === 'granted' && !isPreVote);
+}
+
 /** The terms with an election, the latest first. */
-export function elections(model: Model): { term: number; at: number; winner: string | null }[] {
-  const terms = new Map<number, { term: number; at: number; winner: string | null }>();
-  for (const one of model.happenings) {
-    if (one.term === undefined) continue;
-    if (one.kind === 'election_started' && !terms.has(one.term)) terms.set(one.term, { term: one.term, at: one.at, winner: null });
+export function elections(model: Model): Election[] {
+  const terms = new Map<number, Election>();
+  for (const { term, at } of model.happenings.filter(isPartOfElection)) {
+    if (term !== undefined && !terms.has(term)) terms.set(term, { term, at, winner: null });
   }
-  for (const { id, term, from } of leaderships(model)) terms.set(term, { term, at: terms.get(term)?.at ?? from, winner: nameOf(model, id) });
+  for (const { id, term } of leaderships(model)) terms.set(term, { term, at: terms.get(term)?.at ?? null, winner: nameOf(model, id) });
   return [...terms.values()].sort((a, b) => b.term - a.term);
 }
 

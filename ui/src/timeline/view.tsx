@@ -31,7 +31,7 @@ export function TimelineView() {
         <div class="chips">
           {held.slice(0, 20).map(({ term, at, winner }) => (
             <button key={term} type="button" aria-pressed={chosen.value === term} onClick={() => { chosen.value = term; }}>
-              {`Term ${term}, ${clock(at)}: ${winner ? `${winner} won` : 'no winner'}`}
+              {`Term ${term}, ${at === null ? 'time unknown' : clock(at)}: ${winner ? `${winner} won` : 'no winner'}`}
             </button>
           ))}
         </div>
@@ -55,6 +55,7 @@ function Bars({ known }: { known: Model }) {
   const lostAt = isConnected.value ? undefined : known.members.get(known.here ?? '')?.heardAt;
   const now = lostAt ?? Date.now();
   const spans = leaderships(known);
+  const undated = new Set(elections(known).filter(({ at }) => at === null).map(({ term }) => term));
   const first = Math.min(now - 60_000, ...known.happenings.slice(0, 1).map((one) => one.at));
   const begin = Math.max(first, now - HOUR_MS);
   const share = (at: number) => (100 * (Math.max(at, begin) - begin)) / (now - begin);
@@ -65,7 +66,7 @@ function Bars({ known }: { known: Model }) {
           <span class={`who ${isDown(member) ? 'bad' : ''}`}>{isDown(member) && '✕ '}{member.name} <span class="tag">{problemLabel(member)}</span></span>
           <span class="track">
             {spans.filter(({ id, to }) => id === member.id && (to ?? now) > begin).map(({ term, from, to }) => (
-              <span key={term} class={`term-${term % 6}`} style={{ left: `${share(from)}%`, width: `${share(to ?? now) - share(from)}%` }} title={`Leader of term ${term} from ${clock(from)}${to ? ` to ${clock(to)}` : ''}`} />
+              <span key={term} class={`term-${term % 6}`} style={{ left: `${share(from)}%`, width: `${share(to ?? now) - share(from)}%` }} title={`Leader of term ${term} from ${undated.has(term) ? 'before ' : ''}${clock(from)}${to ? ` to ${clock(to)}` : ''}`} />
             ))}
           </span>
         </div>

@@ -1,14 +1,15 @@
 //! What a sound etcd may hold and kuberaft cannot: very large values, and very long keys.
 
+use kuberaft_types::internal::shown_key;
+
 use crate::kv::internal::{StateMachine, StateRecord, StateView};
 use crate::kv::{Row, RowChange, Store, View};
 use crate::replica::snapshot::CHUNK_BYTES_MAX;
 
 /// Bytes of key and value together. A row of this size fits into one chunk of a snapshot, as it must to reach a new member.
 pub(crate) const ROW_BYTES_MAX: usize = CHUNK_BYTES_MAX - 128;
-/// Keys that a message names, and bytes of each.
+/// Keys that a message names.
 const NAMED_KEYS_MAX: usize = 10;
-const NAMED_BYTES_MAX: usize = 200;
 
 fn row_bytes(row: &Row) -> usize {
     row.key().len() + row.value_len()
@@ -39,15 +40,10 @@ fn name_keys(state: &View, bytes: fn(&Row) -> usize, bytes_max: usize) -> Option
         StateRecord::Row(row) if bytes(&row) > bytes_max && is_live(&row) => Some(row),
         _ => None,
     });
-    let line = |row: Row| format!("\n  {} ({} bytes)", name(&row), bytes(&row));
+    let line = |row: Row| format!("\n  {} ({} bytes)", shown_key(row.key()), bytes(&row));
     let mut lines: Vec<String> = rows.by_ref().take(NAMED_KEYS_MAX).map(line).collect();
     lines.extend(Some(rows.count()).filter(|more| *more > 0).map(|more| format!("\n  and {more} more")));
     (!lines.is_empty()).then(|| lines.concat())
-}
-
-fn name(row: &Row) -> String {
-    let (shown, rest) = row.key().split_at(row.key().len().min(NAMED_BYTES_MAX));
-    format!("{}{}", String::from_utf8_lossy(shown).escape_debug(), if rest.is_empty() { "" } else { "…" })
 }
 
 /// Compacts the history past the last change that needs a row that is too large. Returns the state, and a warning if so.
@@ -66,7 +62,7 @@ pub(super) fn without_large_history(state: View) -> (View, Option<String>) {
         "the history before revision {first_kept} is not imported: at revision {}, key {} and its value had {} bytes, and the \
          limit is {ROW_BYTES_MAX}. All current keys are imported",
         row.mod_revision(),
-        name(&row),
+        shown_key(row.key()),
         row_bytes(&row)
     );
     (store.view(), Some(warning))

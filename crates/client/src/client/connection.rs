@@ -270,6 +270,9 @@ impl Client {
     /// [`ClientError::NotSent`], [`ClientError::Broken`].
     pub async fn send(&mut self, mut request: ClientRequest) -> Result<Response<Incoming>, ClientError> {
         request.headers_mut().insert(header::HOST, self.host.clone());
+        let agent =
+            const { header::HeaderValue::from_static(concat!("kuberaft/", env!("CARGO_PKG_VERSION"))) };
+        request.headers_mut().entry(header::USER_AGENT).or_insert(agent);
         if let Some(credentials) = &self.credentials {
             request.headers_mut().insert(header::AUTHORIZATION, credentials.header());
         }
@@ -564,7 +567,15 @@ pub(super) async fn refused_by(response: Response<Incoming>) -> ClientError {
 
 fn refused(head: &Parts, body: &Bytes) -> ClientError {
     Problem::parse(head, body).map_or_else(
-        |_| unexpected(head.status, &format!("not a problem document: {}", body.trim_ascii().escape_ascii())),
+        |_| {
+            unexpected(
+                head.status,
+                &format!(
+                    "not a problem document: {}",
+                    kuberaft_types::internal::shown_key(body.trim_ascii())
+                ),
+            )
+        },
         ClientError::Problem,
     )
 }

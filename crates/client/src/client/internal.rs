@@ -12,6 +12,10 @@ use super::cluster::{ClusterClient, RequestKind};
 use super::connection::{
     Client, ClientError, parse_json, refused_by, request, status_request, timeout_parameter,
 };
+pub use super::diagnosis::{
+    ChangePage, ChangesFrom, KeyChange, MemberLatency, Percentiles, SizeReport, SizeRow, SlowRequest,
+    TopClient, TopCounts, TopKeys, TopReport, TopRow, TopTable, changes, sizes, top,
+};
 use super::wire::{ChangeResult, Consistency, StatusReport, StoreUsage};
 
 /// Whether the previous version can still run in this cluster.

@@ -38,6 +38,7 @@ mod admin;
 mod cluster;
 mod connection;
 mod credentials;
+mod diagnosis;
 mod endpoint;
 mod follow;
 mod inspection;

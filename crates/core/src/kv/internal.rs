@@ -20,14 +20,31 @@ pub use super::values::{
     whole_records,
 };
 pub use super::watch::compacted::{CompactedHistory, keep_compacted, release_compacted};
-use super::{Answer, Command, MigratedState, Model, Store, Submission, View};
+use super::{Answer, Command, Keys, MigratedState, Model, Row, Store, Submission, View, WatchHub, WatcherId};
 #[cfg_attr(clippy, expect(deprecated))]
 pub use crate::compat::{released_answer, released_record};
-use crate::types::{FeatureLevel, LogIndex, LogTime};
+use crate::types::{FeatureLevel, LogIndex, LogTime, Revision};
 pub use crate::wall_time::{
     CLOCK_TOLERANCE, ClockPeriod, ClockReading, TIME_LEVEL, TimeLocation, WallTime, locate, proposed_bytes,
     time_of, with_time, without_time,
 };
+
+/// Returns the rows of the keys that exist now, in their order.
+pub fn current_rows<'a>(view: &'a View, keys: &'a Keys) -> impl Iterator<Item = &'a Row> {
+    view.rows(keys)
+}
+
+/// Returns how many changes the history has after `revision`.
+#[must_use]
+pub fn changes_after(view: &View, revision: Revision) -> u64 {
+    view.history_counts(revision).0.changes
+}
+
+/// Returns what a watcher watches, unless it has ended.
+#[must_use]
+pub fn watched_keys(hub: &WatchHub, id: WatcherId) -> Option<&Keys> {
+    hub.keys_of(id)
+}
 
 /// Changes a [`Store`]. Each method is documented at the store's private method of the same name, and appends the records of
 /// what it changed to `changes`.

@@ -23,6 +23,15 @@ pub type HeardReports = BoxStream<'static, Result<String, MemberSilence>>;
 pub type ListenToMember = Arc<dyn Fn(NodeId) -> HeardReports + Send + Sync>;
 
 impl Service {
+    /// The other members, as far as this node knows them.
+    pub(crate) fn other_members(&self) -> Vec<(NodeId, String)> {
+        let Ok(replica) = self.handle() else { return Vec::new() };
+        let status = replica.status();
+        let members = status.configuration.members();
+        let others = members.iter().filter(|(id, _)| **id != status.node_id);
+        others.map(|(id, member)| (*id, member.name.clone())).collect()
+    }
+
     /// What another member says of itself from now on.
     ///
     /// # Errors

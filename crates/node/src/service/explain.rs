@@ -9,8 +9,7 @@ use crate::kv::access::{Need, Principal, Requirement, Right, TenantQuota, Tenant
 use crate::kv::{Action, Command, Keys, Submission, View, Work};
 
 fn shown_key(key: &[u8]) -> String {
-    let text = std::str::from_utf8(key).map_or_else(|_| key.escape_ascii().to_string(), str::to_owned);
-    format!("\"{}\"", shown_name(&text))
+    format!("\"{}\"", kuberaft_types::internal::shown_key(key))
 }
 
 pub(super) fn shown_keys(keys: &Keys) -> String {

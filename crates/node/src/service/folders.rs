@@ -47,11 +47,16 @@ impl Service {
         consistency: Consistency,
         deadline: Instant,
     ) -> Result<FolderPage, RequestError> {
-        let view = self.reading(permit, &Keys::prefix(&prefix), consistency, false, deadline).await?.view();
+        let keys = Keys::prefix(&prefix);
+        let view = self.reading(permit, &keys, consistency, false, deadline).await?.view();
         let list = move |is_cancelled: &dyn Fn() -> bool| {
             FolderScan { view: &view, rows_left: SCANNED_ROWS_MAX, is_cancelled }.page(&prefix, from, limit)
         };
-        self.run_long_read(permit.holder(), deadline, list).await
+        let page = self.scan_as(permit, deadline, list).await?;
+        let measured: u64 =
+            page.folders.iter().filter(|folder| folder.bytes.is_some()).map(|folder| folder.count).sum();
+        permit.trace.note(|notes| notes.read(&keys, measured + page.rows.len() as u64));
+        Ok(page)
     }
 }
 

@@ -10,7 +10,7 @@ use tokio::time::Instant;
 use super::{ErrorCode, Permit, RequestError, Service};
 use crate::driver::wall_time;
 use crate::kv::access::Need;
-use crate::kv::internal::{TimeError, WallTime, revision_at, time_of_revision};
+use crate::kv::internal::{TimeError, WallTime, changes_after, revision_at, time_of_revision};
 use crate::kv::{Keys, RevisionError, Row, RowChange, View};
 use crate::types::{Consistency, Revision};
 
@@ -51,8 +51,11 @@ impl Service {
             .reading(permit, &Keys::One(key.clone()), Consistency::Linearizable, true, deadline)
             .await?
             .view();
+        let changes =
+            changes_after(&view, since.unwrap_or_default().max(view.compact_revision()).min(view.revision()));
+        permit.trace.note(|notes| notes.read(&Keys::One(key.clone()), changes));
         let scan = move |is_cancelled: &dyn Fn() -> bool| page(&view, &key, since, is_cancelled).transpose();
-        self.run_long_read(permit.holder(), deadline, scan).await?
+        self.scan_as(permit, deadline, scan).await?
     }
 
     /// Returns when a revision was made, if that is still known.
@@ -92,7 +95,7 @@ impl Service {
                     .map(|revision| (revision, time_of_revision(&view, revision))),
             )
         };
-        let found = self.run_long_read(permit.holder(), deadline, scan).await?.map_err(unknown_time)?;
+        let found = self.scan_as(permit, deadline, scan).await?.map_err(unknown_time)?;
         // Behind a fence, another cluster may have had a later revision by then.
         if found.0 == last { is_current.map(|()| found) } else { Ok(found) }
     }

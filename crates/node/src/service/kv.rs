@@ -1,5 +1,7 @@
 //! Reading and writing keys.
 
+use std::cell::LazyCell;
+
 use bytes::Bytes;
 use kuberaft_types::internal::Backoff;
 use tokio::time::{Instant, sleep, timeout_at};
@@ -21,6 +23,7 @@ use crate::kv::{
     TxnLimits, TxnResult, Work,
 };
 use crate::ledger::{Holder, Resource, Share};
+use crate::traffic::{RequestStage, scanned_rows};
 use crate::types::{Consistency, Revision};
 
 /// Operations that a transaction may have, as in etcd.
@@ -59,6 +62,7 @@ impl Service {
                 return Box::pin(self.read_txn_as(permit, txn, Consistency::Linearizable, deadline)).await;
             }
             self.check_txn(txn)?;
+            self.trace_txn(permit, txn);
             self.hold_txn(permit, txn)?
         } else {
             Share::default()
@@ -74,6 +78,7 @@ impl Service {
             work: Work::Command(command),
         };
         if let Err(refusal) = self.judge_submission(permit, &submission) {
+            permit.trace.enter(RequestStage::ReadIndex);
             let checked = Box::pin(self.catch_up_before(refusal, deadline)).await;
             let checked = checked.and_then(|()| self.judge_submission(permit, &submission));
             checked.inspect_err(|error| {
@@ -95,7 +100,10 @@ impl Service {
         let forwarding =
             self.follower().map(|follower| Box::pin(self.forward(follower, permit, submission, deadline)));
         let written = match forwarding {
-            Some(forwarding) => forwarding.await,
+            Some(forwarding) => {
+                permit.trace.enter(RequestStage::Source);
+                forwarding.await
+            }
             None => self.propose_as(permit, encoded.clone(), deadline).await,
         };
         match written {
@@ -148,6 +156,7 @@ impl Service {
 
     /// Checks what a write reads of the history and of the disk.
     async fn check_reads(&self, permit: &Permit, txn: &Txn, deadline: Instant) -> Result<(), RequestError> {
+        permit.trace.enter(RequestStage::Scan);
         if txn.reads_history() {
             // Apply would read the state before the gap. Gaps are as old as the cluster, so checking here is enough.
             self.fresh(Consistency::Linearizable, deadline).await?.check_not_skipped(txn)?;
@@ -163,6 +172,15 @@ impl Service {
         judged.map_err(|refusal| {
             refusal.naming_permission(|| missing_for(&view, &permit.principal, submission))
         })
+    }
+
+    fn trace_txn(&self, permit: &Permit, txn: &Txn) {
+        let view = LazyCell::new(|| {
+            let view = self.handle().ok()?.store()?.view();
+            // A transaction that is refused scans nothing.
+            view.authorize(&permit.principal, Need::Txn(txn)).is_ok().then_some(view)
+        });
+        permit.trace.note(|notes| notes.txn(txn, &|| view.as_ref()));
     }
 
     fn check_txn(&self, txn: &Txn) -> Result<(), RequestError> {
@@ -191,6 +209,7 @@ impl Service {
         deadline: Instant,
     ) -> Result<TxnResult, RequestError> {
         self.check_txn(txn)?;
+        self.trace_txn(permit, txn);
         let _held = self.hold_txn(permit, txn)?;
         let view =
             self.readable(permit, Need::Txn(txn), consistency, deadline).await.map(|store| store.view());
@@ -213,7 +232,7 @@ impl Service {
         }
         let txn = txn.clone();
         Ok(self
-            .run_long_read(permit.holder(), deadline, move |is_cancelled| {
+            .scan_as(permit, deadline, move |is_cancelled| {
                 view.loading(|view| view.read_unless(&txn, is_cancelled)).transpose()
             })
             .await???)
@@ -234,6 +253,19 @@ impl Service {
         Box::pin(long_reads::run(self.budget(Resource::LongReads), holder, deadline, read)).await
     }
 
+    /// As [`Service::run_long_read`], as a stage of a request.
+    pub(super) async fn scan_as<T: Send + 'static>(
+        &self,
+        permit: &Permit,
+        deadline: Instant,
+        read: impl FnOnce(&dyn Fn() -> bool) -> Option<T> + Send + 'static,
+    ) -> Result<T, RequestError> {
+        permit.trace.enter(RequestStage::Scan);
+        let result = self.run_long_read(permit.holder(), deadline, read).await;
+        permit.trace.enter(RequestStage::Response);
+        result
+    }
+
     /// Proposes what is encoded and within the limits. The entry itself names the principal that apply checks.
     pub(crate) async fn propose_as(
         &self,
@@ -248,6 +280,7 @@ impl Service {
             return Err(RequestError::new(ErrorCode::ClusterVersion, detail));
         }
         let (replica, needed) = (self.handle()?, Command::feature_level(&encoded));
+        permit.trace.enter(RequestStage::Commit);
         let answer = loop {
             match replica.submit(permit.source(), encoded.clone(), left(deadline)?).await {
                 // The entry that raises the level is in this node's log, and is about to be committed.
@@ -267,6 +300,7 @@ impl Service {
                 answer => break answer?,
             }
         };
+        permit.trace.enter(RequestStage::Response);
         if let Some(explained) = answer.as_ref().err().and_then(|error| self.explain_holdings(permit, *error))
         {
             return Err(explained);
@@ -294,6 +328,7 @@ impl Service {
         is_timeless: bool,
         deadline: Instant,
     ) -> Result<StoreGuard<'_>, RequestError> {
+        permit.trace.note(|notes| notes.read(keys, 0));
         let mut store = self.readable(permit, Need::Keys(Right::Read, keys), consistency, deadline).await;
         if consistency == Consistency::Linearizable && !is_timeless {
             store = store.and_then(|store| self.check_current(&store).map(|()| store));
@@ -351,16 +386,15 @@ impl Service {
             store.view()
         };
         check_retained(&view, request.at)?;
+        permit.trace.note(|notes| notes.read(&request.keys, scanned_rows(&view, request)));
         let revision = view.revision();
         if view.is_brief_range(request) && request.sort.is_none_or(|sort| sort.by != SortBy::Value) {
             return Ok((view.range(request)?, revision));
         }
         let request = request.clone();
         Ok((
-            self.run_long_read(permit.holder(), deadline, move |_| {
-                Some(view.loading(|view| view.range(&request)))
-            })
-            .await???,
+            self.scan_as(permit, deadline, move |_| Some(view.loading(|view| view.range(&request))))
+                .await???,
             revision,
         ))
     }

@@ -14,8 +14,10 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
 use super::Service;
+use crate::client::internal::{MemberLatency, Percentiles};
 use crate::driver::{Handle, unix_ms};
 use crate::metrics::Metrics;
+use crate::traffic::TRAFFIC_WINDOW;
 
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(2);
 /// Five minutes.
@@ -132,6 +134,31 @@ impl LoadMeter {
         }
     }
 
+    /// Sums up the last minute, including what no sample has yet.
+    pub(super) fn latencies(&self) -> MemberLatency {
+        let ring = self.ring.borrow();
+        let mut sum = MemberLatency {
+            failed: self.failed.load(Ordering::Relaxed),
+            apply_lag: ring.samples.back().map_or(0, |sample| sample.apply_lag),
+            ..MemberLatency::default()
+        };
+        let [mut reads, mut writes, txns]: [LatencyCounts; 3] = self.latencies.each_ref().map(|buckets| {
+            (0..).map(bound_us).zip(buckets.iter().map(|count| count.load(Ordering::Relaxed))).collect()
+        });
+        writes.extend(txns);
+        let mut age = SAMPLE_INTERVAL;
+        for sample in ring.samples.iter().rev() {
+            age += Duration::from_millis(sample.interval_ms);
+            if age > TRAFFIC_WINDOW {
+                break;
+            }
+            reads.extend(&sample.reads);
+            writes.extend(sample.writes.iter().chain(&sample.txns));
+            sum.failed += sample.failed;
+        }
+        MemberLatency { reads: percentiles(reads), writes: percentiles(writes), ..sum }
+    }
+
     fn keep(&self, sample: LoadSample) {
         self.ring.send_modify(|ring| {
             if ring.samples.len() == SAMPLES_KEPT {
@@ -141,6 +168,19 @@ impl LoadMeter {
             ring.taken += 1;
         });
     }
+}
+
+fn percentiles(mut buckets: LatencyCounts) -> Percentiles {
+    buckets.sort_unstable();
+    let count: u64 = buckets.iter().map(|(_, count)| count).sum();
+    let at = |percent: u64| {
+        let mut seen = 0;
+        buckets.iter().find_map(|(bound_us, within)| {
+            seen += within;
+            (seen > 0 && seen * 100 >= count * percent).then_some(*bound_us)
+        })
+    };
+    Percentiles { count, p50_us: at(50), p99_us: at(99) }
 }
 
 /// The bucket of a duration: its power of two, then the two bits below the highest.
@@ -208,6 +248,8 @@ mod tests {
         sample();
         let first = samples.next().await.unwrap();
         assert_eq!((&first.reads[..], &first.txns[..]), (&[(112, 2)][..], &[(1_024, 1)][..]));
+        let MemberLatency { reads, writes, failed, .. } = service.load.latencies();
+        assert_eq!((reads.count, reads.p50_us, writes.p99_us, failed), (2, Some(112), Some(1_024), 1));
         assert_eq!((first.writes.len(), first.failed, first.interval_ms), (0, 1, 2_000));
         for _ in 0..SAMPLES_KEPT {
             sample();

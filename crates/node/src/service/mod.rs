@@ -9,6 +9,7 @@ mod archive;
 mod audit;
 mod auth_settings;
 mod catching_up;
+mod changes;
 mod charges;
 mod cluster;
 mod compaction_hashes;
@@ -38,11 +39,13 @@ mod rule_settings;
 #[cfg(any(test, feature = "fuzzing"))]
 mod sample;
 mod settings;
+mod sizes;
 mod slow;
 mod snapshot_slots;
 #[cfg(test)]
 mod tests;
 mod time;
+mod top;
 mod upgrade;
 mod users;
 mod values;
@@ -58,6 +61,7 @@ pub use alarms::Alarm;
 pub(crate) use archive::{ArchiveProgress, ArchiveState};
 pub use audit::{AuditLevel, AuditLog};
 pub use auth_settings::AuthSettings;
+pub(crate) use changes::ChangeQuery;
 pub(crate) use cluster::{HeardReports, ListenToMember};
 
 #[cfg_attr(clippy, expect(deprecated))]
@@ -104,6 +108,7 @@ pub mod internal {
         HealthRound, backup_unix_ms, health_round, note_blocked_repair, note_zone_transfer, set_health_round,
         set_repairs, staleness, take_zone_transfer,
     };
+    pub use super::top::{gather_traffic_by, own_traffic};
     pub use super::upgrade::{ConnectedLevel, facts, set_facts, set_levels};
     pub use crate::ledger::limits_table;
 
@@ -124,6 +129,7 @@ use crate::ledger::{Ledger, Resource};
 use crate::member_urls::MemberUrls;
 use crate::membership::Administrator;
 use crate::metrics::Metrics;
+use crate::traffic::Traffic;
 use crate::types::NodeId;
 use auth_settings::Authenticator;
 use catching_up::CatchUp;
@@ -186,6 +192,9 @@ pub struct Service {
     log_reader: tokio::sync::Mutex<()>,
     slow_requests: Mutex<SlowRequests>,
     load: Arc<LoadMeter>,
+    pub(crate) traffic: Arc<Traffic>,
+    traffic_reader: Arc<tokio::sync::Mutex<()>>,
+    ask_for_traffic: OnceLock<top::AskForTraffic>,
     /// What an archiver last reported to this node, and when.
     archive_progress: Mutex<Option<(ArchiveProgress, tokio::time::Instant)>>,
     auth: Authenticator,
@@ -230,6 +239,9 @@ impl Service {
             log_reader: tokio::sync::Mutex::default(),
             slow_requests: Mutex::default(),
             load: Arc::default(),
+            traffic: Arc::default(),
+            traffic_reader: Arc::default(),
+            ask_for_traffic: OnceLock::new(),
             archive_progress: Mutex::default(),
             auth: Authenticator::new(AuthSettings::default(), &ledger),
             ledger,

@@ -20,6 +20,7 @@ use crate::kv::View;
 use crate::kv::access::{AccessError, Need, Principal};
 use crate::ledger::{ConnectionAccount, Holder};
 use crate::membership::{AdminError, AdminReason};
+use crate::traffic::{RequestStage, RequestTrace};
 use crate::types::Consistency;
 
 /// Characters of a path that the audit log shows.
@@ -123,6 +124,7 @@ pub(crate) struct Permit {
     may_set_up: bool,
     /// Its write is proposed again if a change of leaders has dropped it. etcd's clients never repeat a write themselves.
     pub(crate) waits_for_leader: bool,
+    pub(crate) trace: RequestTrace,
 }
 
 /// What the audit log says of a request.
@@ -234,6 +236,7 @@ impl Service {
         credentials: Credentials<'_>,
         call: (&str, &str),
         route: RouteNeed,
+        trace: &RequestTrace,
         deadline: Instant,
     ) -> Result<Permit, RequestError> {
         let named = || {
@@ -241,7 +244,8 @@ impl Service {
             Arc::new(AuditedCall { name, change: OnceLock::new() })
         };
         let (call, connection) = (self.audit.is_on().then(named), credentials.connection);
-        let mut permit = Permit { address: credentials.address, call, ..Permit::default() };
+        let mut permit =
+            Permit { address: credentials.address, call, trace: trace.clone(), ..Permit::default() };
         if route == RouteNeed::Nothing {
             // A login claims the connection for its user.
             (permit.holder, permit.connection) =
@@ -269,6 +273,9 @@ impl Service {
         match identified {
             Ok(identified) => (permit.principal, permit.method) = identified,
             Err(failure) => permit.failure = Some(Arc::new(failure)),
+        }
+        if let Principal::User { name, .. } = &permit.principal {
+            trace.set_user(name);
         }
         let checked = match route {
             RouteNeed::Nothing | RouteNeed::Open | RouteNeed::Deferred => Ok(()),
@@ -416,7 +423,11 @@ impl Service {
         consistency: Consistency,
         deadline: Instant,
     ) -> Result<StoreGuard<'_>, RequestError> {
-        let checked = |store| self.judge(&store as &StoreGuard<'_>, permit, need).map(|()| store);
+        permit.trace.enter(RequestStage::ReadIndex);
+        let checked = |store| {
+            permit.trace.enter(RequestStage::Response);
+            self.judge(&store as &StoreGuard<'_>, permit, need).map(|()| store)
+        };
         if consistency == Consistency::Linearizable {
             return checked(self.current(deadline).await?);
         }

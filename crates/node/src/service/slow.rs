@@ -1,13 +1,20 @@
-//! A log line for requests that took long.
+//! Describes requests that took long, for the log and for `kuberaft top`.
 
 use std::fmt;
+use std::ops::Range;
 use std::sync::PoisonError;
 use std::time::Duration;
 
 use tokio::time::Instant;
 
 use super::Service;
+use super::explain::shown_keys;
+use crate::client::internal::SlowRequest;
+use crate::driver::unix_ms;
+use crate::traffic::RequestNotes;
 
+/// People notice far less than what is worth a warning in the log.
+const SLOW_IN_TOP: Duration = Duration::from_millis(100);
 /// Shortest time between two lines: under load that is too high, all requests are slow.
 const LINE_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -34,15 +41,87 @@ impl SlowRequests {
 impl Service {
     /// Logs that a request took `duration` if that is long. `request` says what it asked for, without keys or values.
     pub fn note_duration(&self, request: impl fmt::Display, status: impl fmt::Display, duration: Duration) {
-        if duration < self.settings.slow_request {
+        self.log_slow(duration, || SlowRequest {
+            request: request.to_string(),
+            status: status.to_string(),
+            took_ms: millis(duration),
+            ..SlowRequest::default()
+        });
+    }
+
+    pub(crate) fn is_slow(&self, took: Duration) -> bool {
+        took >= SLOW_IN_TOP.min(self.settings.slow_request)
+    }
+
+    /// Offers a slow request to the log and, if it `is_for_top`, to `top`. `describe` returns its name and status.
+    #[cold]
+    pub(crate) fn note_slow(
+        &self,
+        notes: &RequestNotes,
+        time: Range<Instant>,
+        is_for_top: bool,
+        describe: &dyn Fn() -> (String, String),
+    ) {
+        let took = time.end - time.start;
+        let describe = || {
+            let (request, status) = describe();
+            let (stage, in_stage) = notes.longest_stage(time.start, time.end);
+            let client = notes.client.shown();
+            let keys = notes
+                .main_keys()
+                .map(|(keys, has_more)| shown_keys(&keys) + if has_more { " and others" } else { "" });
+            SlowRequest {
+                time_ms: unix_ms(),
+                member: self.node.name.clone(),
+                request,
+                status,
+                took_ms: millis(took),
+                stage: stage.into(),
+                stage_ms: millis(in_stage),
+                user: client.user,
+                address: notes.address,
+                user_agent: client.user_agent,
+                keys,
+                request_bytes: notes.request_bytes,
+                response_bytes: notes.response_bytes,
+                scanned_rows: notes.scanned_rows,
+            }
+        };
+        if is_for_top {
+            self.traffic.keep_slow(millis(took), time.end, describe);
+        }
+        self.log_slow(took, describe);
+    }
+
+    fn log_slow(&self, took: Duration, describe: impl FnOnce() -> SlowRequest) {
+        if took < self.settings.slow_request {
             return;
         }
         let noted = self.slow_requests.lock().unwrap_or_else(PoisonError::into_inner).note(Instant::now());
-        if let Some(more) = noted {
-            let took_ms = u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
-            tracing::warn!(%request, %status, took_ms, more_since_the_last_line = more, "slow request");
-        }
+        let Some(more) = noted else { return };
+        let slow = describe();
+        // `kuberaft report` cuts a line at `client`, so all that clients chose comes after it.
+        tracing::warn!(
+            request = %slow.request,
+            status = %slow.status,
+            took_ms = slow.took_ms,
+            more_since_the_last_line = more,
+            stage = %slow.stage,
+            stage_ms = slow.stage_ms,
+            request_bytes = slow.request_bytes,
+            response_bytes = slow.response_bytes,
+            scanned_rows = slow.scanned_rows,
+            client = %slow.address.map_or_else(|| "unknown".into(), |address| address.to_string()),
+            user = slow.user,
+            user_agent = slow.user_agent,
+            key_range = slow.keys,
+            "slow request"
+        );
     }
+}
+
+fn millis(duration: Duration) -> u64 {
+    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
 #[cfg(test)]

@@ -15,10 +15,11 @@ use super::permit::Permit;
 use super::{RequestError, Service};
 use crate::driver::Handle;
 use crate::kv::access::Need;
-use crate::kv::internal::{CompactedHistory, keep_compacted, release_compacted};
+use crate::kv::internal::{CompactedHistory, keep_compacted, release_compacted, watched_keys};
 use crate::kv::{Delivery, Keys, Store, WatchHub, WatcherId};
 use crate::ledger::{Budget, Resource, Share};
 use crate::metrics::{IntGauge, Metered, Metrics, MutexMeter};
+use crate::traffic::{KeysName, RequestTrace, Traffic, TrafficTables};
 use crate::types::{self, LogIndex, Revision};
 
 /// About as much is delivered at one time, in bytes of keys and values.
@@ -59,6 +60,8 @@ struct State {
 struct ReadyWatchers {
     ids: Mutex<BTreeSet<WatcherId>>,
     added: Notify,
+    /// Names their client.
+    trace: RequestTrace,
 }
 
 /// Watchers of one client, who receives what each of them has to deliver in turn. They end when it is dropped.
@@ -66,6 +69,7 @@ pub struct WatchStream {
     watchers: Arc<Watchers>,
     replica: Handle,
     permit: Permit,
+    traffic: Arc<Traffic>,
     is_auth_required: bool,
     /// Each with the revision that it begins after, which may be in the future.
     ids: BTreeMap<WatcherId, Revision>,
@@ -97,10 +101,11 @@ impl Service {
         Ok(WatchStream {
             watchers: Arc::clone(&running.watchers),
             replica: running.replica.clone(),
+            ready: Arc::new(ReadyWatchers { trace: permit.trace.clone(), ..ReadyWatchers::default() }),
             permit,
+            traffic: Arc::clone(&self.traffic),
             is_auth_required: self.auth.settings.is_required,
             ids: BTreeMap::new(),
-            ready: Arc::default(),
             last: None,
             looks: 0,
             begins: BTreeSet::new(),
@@ -117,6 +122,7 @@ impl Service {
         keys: &Keys,
         deadline: Instant,
     ) -> Result<(), RequestError> {
+        permit.trace.note(|notes| notes.read(keys, 0));
         self.await_state(deadline).await?;
         self.await_audit_room(permit, deadline).await?;
         let checked = match self.check_unexpired(permit, deadline).await {
@@ -179,6 +185,29 @@ impl Watchers {
             }
         });
         watchers
+    }
+
+    /// Counts the open watchers by client and keys.
+    pub(super) fn census(&self) -> TrafficTables {
+        /// Deliveries wait for the lock, so it is held for this many at a time.
+        const BATCH: usize = 256;
+        let mut tables = TrafficTables::default();
+        let mut after = Bound::Unbounded;
+        loop {
+            let state = self.state();
+            let batch = state.streams.range((after, Bound::Unbounded)).filter_map(|(id, (ready, _))| {
+                Some((*id, ready.trace.clone(), KeysName::of(watched_keys(&state.hub, *id)?)))
+            });
+            let batch: Vec<_> = batch.take(BATCH).collect();
+            drop(state);
+            for (id, trace, keys) in &batch {
+                tables.add_watcher(trace, keys);
+                after = Bound::Excluded(*id);
+            }
+            if batch.len() < BATCH {
+                return tables;
+            }
+        }
     }
 
     /// Frees compacted history as soon as the hub can do without it.
@@ -342,6 +371,9 @@ impl WatchStream {
                         _ = self.draining.wait_for(|draining| *draining) => return None,
                     }
                 };
+                if let Ok(delivery) = &delivery {
+                    self.traffic.count_events(&self.permit.trace, &delivery.changes);
+                }
                 match &delivery {
                     Ok(delivery) if delivery.more => self.ready.add(id),
                     Ok(_) => {}

@@ -35,6 +35,7 @@ mod settings;
 mod snapshot_convert;
 mod snapshot_sender;
 mod snapshot_service;
+mod traffic;
 mod witness;
 
 pub use administration::Asker;
@@ -65,6 +66,7 @@ pub mod internal {
     pub use super::repair_service::{RepairPort, serve_repairs};
     pub use super::reports::member_reports;
     pub use super::service::serve_peers;
+    pub use super::traffic::{member_traffic, serve_traffic};
     pub use super::witness::{Testify, Witness};
     pub use crate::member_urls::{AdvertisedUrls, MemberUrls, dialled};
 

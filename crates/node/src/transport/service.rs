@@ -64,6 +64,7 @@ pub(super) struct PeerServiceState {
     pub(super) listeners: Listeners,
     pub(super) witness: WitnessState,
     pub(super) repairs: OnceLock<RepairPort>,
+    pub(super) traffic: OnceLock<super::traffic::LocalTraffic>,
     /// One for each member that may be fetching values.
     pub(super) value_reads: Arc<Semaphore>,
     /// Held while something is made durable, so that membership is accepted once.
@@ -94,6 +95,7 @@ impl PeerService {
             listeners: Listeners::default(),
             witness: WitnessState::default(),
             repairs: OnceLock::new(),
+            traffic: OnceLock::new(),
             value_reads: Arc::new(Semaphore::new(MEMBERS_MAX)),
             bootstrap: Mutex::new(bootstrap),
             entered: watch::Sender::new(None),
@@ -463,6 +465,15 @@ impl peer_server::Peer for PeerService {
     ) -> Result<Response<Self::FetchStateStream>, Status> {
         let (connection, route) = (connection(&request), request.get_ref().route);
         self.answer("request for the state", &sender(route), self.on_fetch_state(route, &connection).await)
+    }
+
+    async fn traffic(
+        &self,
+        request: Request<proto::ObserveRequest>,
+    ) -> Result<Response<proto::TrafficReport>, Status> {
+        let connection = connection(&request);
+        let route = request.into_inner().route;
+        self.answer("request for the traffic", &sender(route), self.on_traffic(route, &connection).await)
     }
 
     type ObserveStream = BoxStream<'static, Result<proto::Report, Status>>;

@@ -138,10 +138,6 @@ impl Definition {
         self.with(|argument| argument.hide(true))
     }
 
-    pub(super) fn long_help_only(self) -> Self {
-        self.with(|argument| argument.hide_short_help(true))
-    }
-
     pub(super) fn lists_choices(self) -> Self {
         self.with(|argument| argument.hide_possible_values(false))
     }

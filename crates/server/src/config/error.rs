@@ -3,7 +3,10 @@
 use std::error::Error;
 use std::fmt;
 use std::io;
+use std::num::{IntErrorKind, ParseFloatError, ParseIntError};
 use std::path::PathBuf;
+
+use kuberaft_types::internal::{on_one_line, shortened, shown_name};
 
 use super::limits::{KEY_BYTES_MAX, REQUEST_BYTES_MAX, REQUEST_OVERHEAD_BYTES};
 use super::{Setting, Size, Span};
@@ -229,7 +232,7 @@ impl Error for SettingError {}
 
 /// A text that is no value of its setting.
 #[derive(Debug, thiserror::Error)]
-#[error("invalid value `{value}`{reason}")]
+#[error("invalid value `{}`{reason}", shown_name(value))]
 pub struct ValueError {
     pub(super) value: String,
     pub(super) reason: ValueReason,
@@ -238,8 +241,8 @@ pub struct ValueError {
 impl ValueError {
     /// Returns the error that `value` was rejected because of `cause`.
     #[must_use]
-    pub fn new(value: String, cause: &dyn Error) -> Self {
-        Self { value, reason: ValueReason::Rejected(cause.to_string()) }
+    pub fn new(value: String, cause: &(dyn Error + 'static)) -> Self {
+        Self { value, reason: ValueReason::Rejected(explain_number(cause)) }
     }
 }
 
@@ -260,13 +263,13 @@ pub(super) enum ValueReason {
 pub enum TomlError {
     #[error("it {0}")]
     Encoding(Box<dyn Error + Send + Sync>),
-    #[error(transparent)]
+    #[error("{}", explain_toml(.0))]
     Syntax(toml::de::Error),
-    #[error("unknown key `{0}`; tables are not supported: put each key at the top level")]
+    #[error("unknown key `{}`; tables are not supported: put each key at the top level", shown_name(.0))]
     Table(String),
     #[error("unknown key `{key}`; did you mean `{nearest}`?")]
     Misspelt { key: String, nearest: String },
-    #[error("unknown key `{key}`; the keys are: {}", known.join(", "))]
+    #[error("unknown key `{}`; the keys are: {}", shown_name(key), known.join(", "))]
     Unknown { key: String, known: Vec<&'static str> },
     #[error("`{}` must be a string or a list of strings", .0.name())]
     NotAList(Setting),
@@ -276,4 +279,30 @@ pub enum TomlError {
     Fraction(Setting),
     #[error("`{}`: {}", .0.name(), .1)]
     Value(Setting, ValueError),
+}
+
+/// Describes a mistake in TOML. The parser quotes the whole line, which is left out if it would not fit on a screen.
+#[must_use]
+pub fn explain_toml(error: &toml::de::Error) -> String {
+    const LINE_CHARS_MAX: usize = 300;
+    let text = error.to_string();
+    if text.lines().all(|line| line.len() <= LINE_CHARS_MAX) {
+        return text;
+    }
+    let place = text.lines().next().filter(|_| error.span().is_some()).unwrap_or("TOML parse error");
+    shortened(&on_one_line(&format!("{place}: {}", error.message())), LINE_CHARS_MAX)
+}
+
+/// Describes why a value was rejected. For a number, it says what is expected instead of what the parser has found.
+#[must_use]
+pub fn explain_number(cause: &(dyn Error + 'static)) -> String {
+    match cause.downcast_ref::<ParseIntError>().map(ParseIntError::kind) {
+        Some(IntErrorKind::PosOverflow) => "the number is too large".into(),
+        Some(IntErrorKind::Zero) => "expected a number above zero".into(),
+        Some(_) => "expected a whole number in plain digits, such as 50000".into(),
+        None if cause.is::<ParseFloatError>() => {
+            "expected a number in plain digits, such as 50000 or 0.5".into()
+        }
+        None => cause.to_string(),
+    }
 }

@@ -16,6 +16,18 @@ const LAYERS: &str = "Every flag can also be set as an environment variable (--c
     the file.\nDurations look like 300ms, 1.5s or 1h30m; sizes like 4096, 512Mi, 1.5MiB or 1GB. The address \
     :7001 listens on all interfaces.";
 
+/// What `-h` shows, on one screen.
+const COMMON: [Setting; 8] = [
+    Setting::ConfigFile,
+    Setting::Name,
+    Setting::InitialCluster,
+    Setting::DataDir,
+    Setting::ClientAddr,
+    Setting::PeerAddr,
+    Setting::QuotaBytes,
+    Setting::PeerSecretFile,
+];
+
 /// The flags of `serve` that are on the command line, each value well-formed on its own.
 #[derive(Clone, Debug)]
 pub struct Flags(BTreeMap<Setting, OsString>);
@@ -28,9 +40,13 @@ impl Args for Flags {
     fn augment_args(command: Command) -> Command {
         let command = command.group(ArgGroup::new("Flags").multiple(true));
         command
-            .args(Setting::ALL.iter().map(|setting| setting.argument()))
-            .next_line_help(true)
-            .after_help(LAYERS)
+            .args(
+                Setting::ALL
+                    .iter()
+                    .map(|setting| setting.argument().hide_short_help(!COMMON.contains(setting))),
+            )
+            .after_help("These are the common flags. `--help` lists all, and their variables.")
+            .after_long_help(LAYERS)
     }
 
     fn augment_args_for_update(command: Command) -> Command {

@@ -239,15 +239,15 @@ settings! {
 
     /// Maximum size of what stays in memory: keys, values below 512 bytes, and leases [default: a quarter of the memory
     /// limit, or more with a larger --quota-bytes]
-    MemoryQuotaBytes("memory-quota-bytes") => size(|s, v| s.node.memory_quota_bytes = Some(v as u64)).under(STORAGE).long_help_only(),
+    MemoryQuotaBytes("memory-quota-bytes") => size(|s, v| s.node.memory_quota_bytes = Some(v as u64)).under(STORAGE),
 
     /// Size of the cache for values of 512 bytes or more [default: an eighth of the memory limit, at most 1GiB]
-    ValueMemory("value-memory") => size(|s, v| s.node.value_memory_bytes = Some(v)).under(STORAGE).long_help_only(),
+    ValueMemory("value-memory") => size(|s, v| s.node.value_memory_bytes = Some(v)).under(STORAGE),
 
     /// Minimum amount of log to retain while disk space allows, so that `kuberaft archive` can catch up after
     /// an interruption
     LogRetentionBytes("log-retention-bytes") =>
-        size(|s, v| s.node.log_retention_bytes = v as u64).default("0").under(STORAGE).long_help_only(),
+        size(|s, v| s.node.log_retention_bytes = v as u64).default("0").under(STORAGE),
 
     /// How to interpret --auto-compaction-retention: periodic (a duration) or revision (a number of
     /// revisions)
@@ -393,36 +393,36 @@ settings! {
 
     /// CA certificates that verify the source [default: the system's]
     FollowTlsCa("follow-tls-ca") =>
-        path("FILE", |s, v| s.source.tls.ca = Some(v)).under(FOLLOWING).long_help_only(),
+        path("FILE", |s, v| s.source.tls.ca = Some(v)).under(FOLLOWING),
 
     /// Client certificate for the source
     FollowTlsCert("follow-tls-cert") =>
-        path("FILE", |s, v| s.source.cert = Some(v)).under(FOLLOWING).long_help_only(),
+        path("FILE", |s, v| s.source.cert = Some(v)).under(FOLLOWING),
 
     /// Private key of that certificate
     FollowTlsKey("follow-tls-key") =>
-        path("FILE", |s, v| s.source.key = Some(v)).under(FOLLOWING).long_help_only(),
+        path("FILE", |s, v| s.source.key = Some(v)).under(FOLLOWING),
 
     /// Name to expect in the source's certificates [default: the host of each URL]
     FollowTlsServerName("follow-tls-server-name") =>
-        text("NAME", |s, v| s.source.tls.server_name = Some(v)).under(FOLLOWING).long_help_only(),
+        text("NAME", |s, v| s.source.tls.server_name = Some(v)).under(FOLLOWING),
 
     /// User at the source, which needs the role root
     FollowUser("follow-user") =>
-        text("NAME", |s, v| s.source.user = Some(v)).under(FOLLOWING).long_help_only(),
+        text("NAME", |s, v| s.source.user = Some(v)).under(FOLLOWING),
 
     /// File with that user's password
     FollowPasswordFile("follow-password-file") =>
-        path("FILE", |s, v| s.source.password_file = Some(v)).under(FOLLOWING).long_help_only(),
+        path("FILE", |s, v| s.source.password_file = Some(v)).under(FOLLOWING),
 
     /// File with the peer secret of a kuberaft source, instead of a user
     FollowSecretFile("follow-secret-file") =>
-        path("FILE", |s, v| s.source.tls.administrator = Some(v)).under(FOLLOWING).long_help_only(),
+        path("FILE", |s, v| s.source.tls.administrator = Some(v)).under(FOLLOWING),
 
     /// Time between comparisons of the hashes; each makes one member of the source read all its data [default: 5m for
     /// each 64MiB of data, and at least 5m]
     FollowVerifyInterval("follow-verify-interval") =>
-        duration(|s, v| s.source.verify_interval = Some(v)).under(FOLLOWING).long_help_only(),
+        duration(|s, v| s.source.verify_interval = Some(v)).under(FOLLOWING),
 
     /// File with a secret shared by all members, which enables peer TLS with no further setup
     ///
@@ -458,7 +458,7 @@ settings! {
     /// Kubernetes Secret that holds the peer secret under the key `secret`; if empty, the first member fills
     /// it
     KubePeerSecret("kube-peer-secret") =>
-        text("NAME", |s, v| s.tls.kube_peer_secret = Some(v)).under(KUBERNETES).long_help_only(),
+        text("NAME", |s, v| s.tls.kube_peer_secret = Some(v)).under(KUBERNETES),
 
     /// Allow peer traffic without TLS on an address that other machines can reach (true or false)
     ///
@@ -492,31 +492,31 @@ settings! {
 
     /// Namespace of this pod
     KubeNamespace("kube-namespace") =>
-        text("NAME", |s, v| s.pod.namespace = v).under(KUBERNETES).long_help_only(),
+        text("NAME", |s, v| s.pod.namespace = v).under(KUBERNETES),
 
     /// StatefulSet of this pod, whose name is given by --name
     KubeStatefulset("kube-statefulset") =>
-        text("NAME", |s, v| s.pod.stateful_set = v).under(KUBERNETES).long_help_only(),
+        text("NAME", |s, v| s.pod.stateful_set = v).under(KUBERNETES),
 
     /// Headless Service of the StatefulSet
-    KubeService("kube-service") => text("NAME", |s, v| s.pod.service = v).under(KUBERNETES).long_help_only(),
+    KubeService("kube-service") => text("NAME", |s, v| s.pod.service = v).under(KUBERNETES),
 
     /// Latch ConfigMap, which records the ID of the formed cluster; it must exist
-    KubeLatch("kube-latch") => text("NAME", |s, v| s.pod.latch = v).under(KUBERNETES).long_help_only(),
+    KubeLatch("kube-latch") => text("NAME", |s, v| s.pod.latch = v).under(KUBERNETES),
 
     /// Maximum number of pods that become members
     KubeMaxMembers("kube-max-members") =>
         value("COUNT", value_parser!(u32).range(1..=9), |s, v| s.pod.members_max = Some(v))
-            .default("9").under(KUBERNETES).long_help_only(),
+            .default("9").under(KUBERNETES),
 
     /// IP address of this pod, advertised unless --advertise-client-addr is set
     PodIp("pod-ip") =>
-        value("IP", IpAddr::from_str, |s, v| s.pod.ip = Some(v)).under(KUBERNETES).long_help_only(),
+        value("IP", IpAddr::from_str, |s, v| s.pod.ip = Some(v)).under(KUBERNETES),
 
     /// Number of cores to use, if fewer than are available; sets the default of --worker-threads
     Cpus("cpus") =>
         value("COUNT", value_parser!(u16).range(1..), |s, v| s.cpus = Some(v))
-            .under(PROCESS).long_help_only(),
+            .under(PROCESS),
 
     /// Number of threads serving clients [default: half the cores, from 2 to 16; 1 on a single core]
     ///
@@ -529,7 +529,7 @@ settings! {
     /// A higher value gives the busy one more throughput while others write.
     FairnessSlack("fairness-slack") =>
         value("PERCENT", value_parser!(u16).range(10..=10_000), |s, v| s.node.fairness_slack_percent = v)
-            .default("50").under(PROCESS).long_help_only(),
+            .default("50").under(PROCESS),
 
     /// Format of the log on standard error: text, or json (one object per line)
     LogFormat("log-format") => choice("FORMAT", |s, v| s.node.log.format = v).default("text").under(PROCESS),

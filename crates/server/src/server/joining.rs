@@ -30,12 +30,13 @@ use crate::replica::internal::{heed, set_trailing_bytes};
 use crate::replica::recovery::RecoveredReplica;
 use crate::replica::turn::LaneLimits;
 use crate::service::internal::{ProcessCalls, keep_following, set_source};
+use crate::service::internal::{gather_traffic_by, own_traffic};
 use crate::service::{Administration, JoinRules};
 use crate::storage::data_dir::internal::recorded_contacts;
 use crate::storage::files::OsFiles;
 use crate::storage::state::internal::SledStore;
 use crate::supervision::Spawned;
-use crate::transport::internal::{Witness, member_reports, peers_of};
+use crate::transport::internal::{Witness, member_reports, member_traffic, peers_of, serve_traffic};
 use crate::transport::{
     self, BootstrapError, Neighbours, PeerService, Peers, PeersContext, ReplicaPort, Surroundings,
     SurroundingsFuture, bootstrap,
@@ -440,6 +441,10 @@ impl Joining {
                 Arc::new(move || own_reports(Arc::clone(&service)))
             },
         });
+        let own = Arc::clone(service);
+        serve_traffic(&self.peer_service, Box::new(move || own_traffic(Arc::clone(&own))));
+        let others = peers.clone();
+        gather_traffic_by(service, Box::new(move |member| member_traffic(others.clone(), member)));
         let others = peers.clone();
         service.serve_from(
             handle.clone(),

@@ -91,6 +91,10 @@ impl WatchHub {
         self.revision
     }
 
+    pub(super) fn keys_of(&self, id: WatcherId) -> Option<&Keys> {
+        self.watchers.get(&id).map(|watcher| &watcher.keys)
+    }
+
     /// Number of watchers.
     #[must_use]
     pub fn len(&self) -> usize {

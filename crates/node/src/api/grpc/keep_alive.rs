@@ -127,6 +127,7 @@ impl KeepAliveCall {
             responses.put_uint(response.encoded_len() as u64, PREFIX_BYTES);
             response.encode(&mut responses).expect("a vector grows");
         }
+        self.api.service.count_messages(&self.api.permit, leases.len(), self.failure.is_some());
         Ok(responses.into())
     }
 }

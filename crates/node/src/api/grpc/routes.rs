@@ -15,10 +15,12 @@ use super::counters::{CountedCall, MethodCounters, count_requests};
 use super::methods::{METHODS, Method, MethodHandler, UNKNOWN};
 use super::{Call, CallTerms, GrpcResult, PREFIX_BYTES};
 use crate::api::request::body::{Framing, STREAMED_BYTES_MAX, discard, receive};
-use crate::api::request::call::{RequestRecord, admit, finish};
+use crate::api::request::call::admit;
 use crate::api::request::operation::{Operation, RequestKind};
+use crate::api::request::record::{RequestEnd, RequestRecord, trace_of};
 use crate::etcd::DESCRIPTORS;
 use crate::service::{RequestClass, RouteNeed, Service};
+use crate::traffic::{RequestStage, RequestTrace};
 
 /// A lock or campaign up to this size holds no share of the memory for requests while it waits.
 const QUEUED_FREE_BYTES: usize = 2 << 10;
@@ -38,10 +40,10 @@ pub(in crate::api) struct MethodRoute {
 }
 
 /// A call that counts as begun.
-pub(super) struct BegunCall {
+pub(super) struct BegunCall<'a> {
     method: &'static Method,
     counted: Option<CountedCall>,
-    arrived: Instant,
+    record: RequestRecord<'a>,
 }
 
 impl MethodRoute {
@@ -49,12 +51,16 @@ impl MethodRoute {
         &self.method.operation
     }
 
-    pub(super) fn begin(self) -> BegunCall {
-        let arrived = Instant::now();
+    pub(super) fn begin(
+        self,
+        service: &Arc<Service>,
+        trace: RequestTrace,
+        arrived: Instant,
+    ) -> BegunCall<'_> {
         BegunCall {
             method: self.method,
             counted: self.counters.map(|counters| counters.begin(arrived)),
-            arrived,
+            record: RequestRecord::new(service, &self.method.operation, None, trace, arrived),
         }
     }
 }
@@ -77,9 +83,10 @@ impl GrpcRoutes {
     }
 
     pub(in crate::api) async fn respond(&self, route: MethodRoute, request: Request<Body>) -> Response<Body> {
-        let begun = route.begin();
         let (head, body) = request.into_parts();
-        let admitted = self.check_head(&begun.method.operation, &head, begun.arrived).await;
+        let begun = route.begin(&self.service, trace_of(&head), Instant::now());
+        let admitted =
+            self.check_head(&begun.method.operation, &head, &begun.record.trace, begun.record.started).await;
         drop(head);
         self.run(begun, admitted, body).await.unwrap_or_else(Status::into_http)
     }
@@ -89,10 +96,11 @@ impl GrpcRoutes {
         &self,
         operation: &Operation,
         head: &Parts,
+        trace: &RequestTrace,
         arrived: Instant,
     ) -> Result<Call, Status> {
         let terms = CallTerms::of_metadata(&self.service, operation.kind, &head.headers, arrived)?;
-        let admitted = admit(&self.service, operation, ("", head), terms).await;
+        let admitted = admit(&self.service, operation, ("", head), terms, trace).await;
         let mut call = admitted.map_err(|error| terms.explain(error.into()))?;
         call.permit.waits_for_leader = !terms.requires_leader;
         Ok(call)
@@ -101,7 +109,7 @@ impl GrpcRoutes {
     /// Runs the handler of a call if it was admitted, and records the outcome.
     pub(super) async fn run(
         &self,
-        begun: BegunCall,
+        mut begun: BegunCall<'_>,
         mut admitted: Result<Call, Status>,
         mut body: Body,
     ) -> GrpcResult {
@@ -124,16 +132,7 @@ impl GrpcRoutes {
             }
             Err(status) => Err(Self::refuse(body, status.clone())),
         };
-        let code = result.as_ref().map_or_else(Status::code, |_| Code::Ok);
-        let is_unserved = matches!(
-            code,
-            Code::Unavailable | Code::DeadlineExceeded | Code::ResourceExhausted | Code::Internal
-        );
-        let took = begun.arrived.elapsed();
-        finish(
-            &self.service,
-            &RequestRecord { operation, method: "", took, status: code.into(), is_unserved },
-        );
+        begun.record.finish(RequestEnd::Grpc(result.as_ref().map_or_else(Status::code, |_| Code::Ok)));
         match begun.counted {
             Some(counted) => counted.respond(result),
             None => result,
@@ -154,7 +153,7 @@ impl GrpcRoutes {
                 service.settings.request_bytes_max + PREFIX_BYTES
             };
             let received =
-                receive(body, Framing::Grpc, bytes_max, call.time(terms.timeout), (service, permit.holder()));
+                receive(body, Framing::Grpc, bytes_max, call.time(terms.timeout), (service, permit));
             let received = received.await.map_err(|error| terms.explain(error.into()))?;
             service.metrics.etcd_network_client_grpc_received_bytes_total.inc_by(received.bytes.len() as u64);
             Ok::<_, Status>(received)
@@ -165,6 +164,7 @@ impl GrpcRoutes {
                 let message = handler(call, request.bytes, request.deadline)
                     .await
                     .map_err(|status| terms.explain(status))?;
+                permit.trace.note(|notes| notes.response_bytes += message.size_bytes() as u64);
                 call.reply(message, request.deadline).await.map_err(|error| {
                     let may_have_written =
                         matches!(operation.class, Some(RequestClass::Write | RequestClass::Txn));
@@ -173,6 +173,7 @@ impl GrpcRoutes {
             }
             MethodHandler::Request(handler) => {
                 let request = receive(body).await?;
+                permit.trace.enter(RequestStage::Response);
                 // Thousands of calls may wait for a lock, for hours. The memory for streams accounts for small ones.
                 let is_charged =
                     operation.kind != RequestKind::Queued || request.bytes.len() > QUEUED_FREE_BYTES;

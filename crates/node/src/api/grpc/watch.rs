@@ -206,6 +206,7 @@ impl WatchCall {
                     Err(error) if request.start_revision >= 0 => Err(refusal_reason(&error)?),
                     _ => self.begin(&request, keys, now),
                 };
+                self.api.service.count_messages(&self.api.permit, 1, !matches!(begun, Ok((_, Some(_)))));
                 let response = WatchResponse { created: true, ..self.response(NO_WATCHER, now)? };
                 match begun {
                     Ok((watch_id, id)) => {

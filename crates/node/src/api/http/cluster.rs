@@ -43,7 +43,7 @@ pub(super) async fn cluster(call: &Call, request: Request, has_keys: bool) -> Ht
     let own = async {
         (call.service.node_id(), call.service.node.name.clone(), Ok(status_now(&call.service)), asked)
     };
-    let others = join_all(others(&call.service).into_iter().map(|(id, name)| async move {
+    let others = join_all(call.service.other_members().into_iter().map(|(id, name)| async move {
         let told = match call.service.listen_to_member(id) {
             Ok(mut reports) => next_of(&mut reports).await,
             Err(error) => Err(MemberSilence::unexplained(error.detail)),
@@ -75,15 +75,6 @@ pub(super) fn events(call: &Call, request: &Request) -> HttpResult {
     let events = call.service.limit_event_stream(call.permit.holder(), stream::unfold(reports, next))?;
     let events = events.map(|report| Ok::<_, Infallible>(Event::default().data(report)));
     Ok(Sse::new(events).keep_alive(KeepAlive::new().interval(KEEP_ALIVE)).into_response())
-}
-
-/// The other members, as far as this node knows them.
-fn others(service: &Service) -> Vec<(NodeId, String)> {
-    let Ok(replica) = service.handle() else { return Vec::new() };
-    let status = replica.status();
-    let members = status.configuration.members();
-    let others = members.iter().filter(|(id, _)| **id != status.node_id);
-    others.map(|(id, member)| (*id, member.name.clone())).collect()
 }
 
 const NO_REPORT: &str = "it sent an invalid report";
@@ -143,7 +134,7 @@ impl ClusterReports {
 
     /// Listens to new members. The streams of those that are none any more end by themselves.
     fn follow_members(&mut self) {
-        let others = others(&self.service);
+        let others = self.service.other_members();
         self.followed.retain(|id| others.iter().any(|(other, _)| other == id));
         for (id, name) in others {
             if self.followed.insert(id) {
@@ -171,7 +162,7 @@ impl HeardMember {
         if std::mem::take(&mut self.is_silent) {
             sleep(Backoff::OUTAGE.first()).await;
         }
-        if !others(&self.service).iter().any(|(id, _)| *id == self.id) {
+        if !self.service.other_members().iter().any(|(id, _)| *id == self.id) {
             return None;
         }
         let reports = match &mut self.reports {

@@ -15,6 +15,7 @@ use crate::api::request::body::{Framing, ReceivedBody, SMALL_BYTES, body_of, hel
 use crate::input;
 use crate::kv::Row;
 use crate::service::{Permit, RequestError, Service, Share, Time};
+use crate::traffic::RequestStage;
 
 /// An answer.
 pub(super) fn json(body: &impl Serialize) -> Response<Body> {
@@ -113,8 +114,8 @@ pub(super) async fn read_json(
     time: Time,
 ) -> Result<ReceivedBody, Problem> {
     let is_json = is_json(request.headers());
-    let received =
-        receive(request.into_body(), Framing::Plain, bytes_max, time, (service, permit.holder())).await?;
+    let received = receive(request.into_body(), Framing::Plain, bytes_max, time, (service, permit)).await?;
+    permit.trace.enter(RequestStage::Response);
     if !received.bytes.is_empty() && !is_json {
         return Err(Problem::unsupported_media_type());
     }

@@ -111,14 +111,9 @@ pub(super) async fn kv_put(call: &Call, request: Request) -> HttpResult {
     let time = call.time(parameters.timeout);
     let body_bytes_max = check_target(&call.service, &request)?.min(call.service.settings.value_bytes_max);
     // The share is kept until the request is answered.
-    let ReceivedBody { bytes: value, share: _share, deadline } = receive(
-        request.into_body(),
-        Framing::Plain,
-        body_bytes_max,
-        time,
-        (&call.service, call.permit.holder()),
-    )
-    .await?;
+    let ReceivedBody { bytes: value, share: _share, deadline } =
+        receive(request.into_body(), Framing::Plain, body_bytes_max, time, (&call.service, &call.permit))
+            .await?;
     let txn = Txn::put(key, value, condition);
     let action = match (parameters.lease, parameters.ttl_seconds) {
         (Some(_), Some(_)) => return Err(Problem::bad_request("`lease` and `ttl` are mutually exclusive")),

@@ -185,6 +185,11 @@ impl Lines {
         }
         self.left = self.left.saturating_sub(page.rows.len() as u64);
         self.next = page.next;
+        permit.trace.note(|notes| {
+            notes.read(&Keys::prefix(&self.selection.prefix), 0);
+            notes.response_bytes += text.len() as u64;
+        });
+        self.service.count_messages(permit, 0, false);
         Ok(Some((encoded_body(&self.service, permit, text, share, deadline).await?, self)))
     }
 }

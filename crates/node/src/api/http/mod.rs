@@ -9,6 +9,7 @@ mod buffers;
 mod cluster;
 mod compact;
 mod declaration;
+mod diagnosis;
 mod etcd_metrics;
 mod events;
 mod executor;

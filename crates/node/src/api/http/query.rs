@@ -28,6 +28,7 @@ pub(super) struct Parameters {
     pub(super) prefix: Option<Bytes>,
     pub(super) cursor: Option<String>,
     pub(super) limit: Option<u64>,
+    pub(super) last: Option<u64>,
     pub(super) from: Option<LogIndex>,
     pub(super) seed: Option<u64>,
     pub(super) revision: Option<Revision>,
@@ -37,6 +38,8 @@ pub(super) struct Parameters {
     pub(super) ttl_seconds: Option<u64>,
     pub(super) keys_only: bool,
     pub(super) count_only: bool,
+    pub(super) is_history: bool,
+    pub(super) only_deletes: bool,
     pub(super) is_dry_run: bool,
     /// Version 2 of the encoding of commands is asked for, which only tests of upgrades do.
     pub(super) is_encoding_2: bool,
@@ -74,6 +77,9 @@ impl Parameters {
                 }
                 "cursor" => parameters.cursor = Some(value.into_owned()),
                 "limit" => parameters.limit = Some(parse_positive("limit", &value)?),
+                "last" => parameters.last = Some(parse_positive("last", &value)?),
+                "history" => parameters.is_history = parse_flag("history", &value)?,
+                "deleted" => parameters.only_deletes = parse_flag("deleted", &value)?,
                 "from" => parameters.from = Some(LogIndex(parse_positive("from", &value)?)),
                 "seed" => parameters.seed = Some(parse_positive("seed", &value)?),
                 "revision" => parameters.revision = Some(Revision(parse_positive("revision", &value)?)),

@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use axum::body::{Body, HttpBody};
 use axum::extract::Request;
-use axum::http::{HeaderValue, Method, Response, StatusCode, header};
+use axum::http::request::Parts;
+use axum::http::{HeaderValue, Method, Response, header};
 use axum::response::IntoResponse;
 use tokio::time::Instant;
 
@@ -17,9 +18,10 @@ use super::routes::{FOR_CLIENTS, NO_METHOD, NO_PATH, REPORTS, Route, RouteHandle
 use super::{HttpResult, Problem, Scenarios};
 use crate::api::grpc::Gateway;
 use crate::api::request::body::discard;
-use crate::api::request::call::{CallTerms, RequestRecord, admit, finish};
+use crate::api::request::call::{CallTerms, admit};
 use crate::api::request::leader::{check_leader, while_led};
 use crate::api::request::operation::{Operation, RequestKind};
+use crate::api::request::record::{RequestEnd, RequestRecord, trace_of};
 use crate::client::wire::KV_PREFIX;
 use crate::service::{RouteNeed, Service};
 
@@ -45,6 +47,7 @@ pub(super) struct HttpRoute {
 
 const NO_PATH_ROW: usize = 0;
 const NO_METHOD_ROW: usize = 1;
+const FIRST_REPORT_ROW: usize = 2;
 
 impl HttpRoutes {
     pub(super) fn new(service: Arc<Service>, scenarios: Scenarios, gateway: Option<Gateway>) -> Self {
@@ -53,7 +56,7 @@ impl HttpRoutes {
         let rows: Vec<_> =
             routes.map(|route| (route, RouteMetrics::new(&route.operation, &service.metrics))).collect();
         let mut numbers = BTreeMap::<&str, Vec<usize>>::new();
-        for (number, (route, _)) in rows.iter().enumerate().skip(NO_METHOD_ROW + 1) {
+        for (number, (route, _)) in rows.iter().enumerate().skip(FIRST_REPORT_ROW) {
             numbers.entry(route.path).or_default().push(number);
             // The wildcard does not match an empty key. The handlers say what is wrong with it.
             if route.path.starts_with(KV_PREFIX) {
@@ -83,12 +86,13 @@ impl HttpRoutes {
             Err(_) => (NO_PATH_ROW, None),
         };
         let route = self.rows[row].0;
-        let operation = match (&self.gateway, route.handler) {
+        let mut operation = match (&self.gateway, route.handler) {
             // The operations port is plain text, so it takes no credentials.
             (None, _) => Operation { need: RouteNeed::Nothing, ..route.operation },
             (Some(gateway), RouteHandler::Gateway) => route.operation.lasting(gateway.kind_of(path)),
             _ => route.operation,
         };
+        operation.is_monitoring |= (FIRST_REPORT_ROW..FIRST_REPORT_ROW + REPORTS.len()).contains(&row);
         HttpRoute { operation, row, allowed }
     }
 
@@ -99,21 +103,22 @@ impl HttpRoutes {
         let method = request.method().clone();
         let started = Instant::now();
         let pending = metrics.begin(started);
-        let mut response = match (route.handler, &self.gateway) {
-            (RouteHandler::Gateway, Some(gateway)) => Box::pin(translate(gateway, request)).await,
-            (handler, _) => self.run(operation, handler, request, started).await.into_response(),
+        let (mut response, took) = match (route.handler, &self.gateway) {
+            // Its gRPC call has the record.
+            (RouteHandler::Gateway, Some(gateway)) => {
+                (Box::pin(translate(gateway, request)).await, started.elapsed())
+            }
+            (handler, _) => {
+                let (head, body) = request.into_parts();
+                let mut record =
+                    RequestRecord::new(&self.service, operation, Some(&method), trace_of(&head), started);
+                let response = self.run(operation, handler, head, body, &record).await.into_response();
+                record.trace.note(|notes| notes.response_bytes += response.size_hint().lower());
+                let took = record.finish(RequestEnd::Http(response.status()));
+                (response, took)
+            }
         };
-        let (status, took) = (response.status(), started.elapsed());
-        pending.finish(status, took);
-        let is_unserved = status.is_server_error() || status == StatusCode::TOO_MANY_REQUESTS;
-        let record = RequestRecord {
-            operation,
-            method: method.as_str(),
-            took,
-            status: status.as_u16().into(),
-            is_unserved,
-        };
-        finish(&self.service, &record);
+        pending.finish(response.status(), took);
         response.headers_mut().extend(found.allowed.map(|methods| (header::ALLOW, methods)));
         // A response to HEAD keeps the length of the body that it omits.
         if let Some(bytes) = response.size_hint().exact() {
@@ -126,16 +131,18 @@ impl HttpRoutes {
         &self,
         operation: &Operation,
         handler: RouteHandler,
-        request: Request,
-        started: Instant,
+        head: Parts,
+        body: Body,
+        record: &RequestRecord<'_>,
     ) -> HttpResult {
         let service = &self.service;
-        let (head, body) = request.into_parts();
         // The handler parses the query. Only the wait for a state is long enough to need the client's timeout before that.
         let timeout = head.uri.query().filter(|_| !service.knows_access()).and_then(timeout_in);
-        let terms = CallTerms { kind: operation.kind, started, timeout, requires_leader: false };
-        let admitted =
-            admit(service, operation, (head.method.as_str(), &head), terms).await.and_then(|mut call| {
+        let terms =
+            CallTerms { kind: operation.kind, started: record.started, timeout, requires_leader: false };
+        let admitted = admit(service, operation, (head.method.as_str(), &head), terms, &record.trace)
+            .await
+            .and_then(|mut call| {
                 call.terms.requires_leader = check_leader(service, &head.headers, operation.kind)?;
                 Ok(call)
             });

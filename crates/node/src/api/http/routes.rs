@@ -8,8 +8,8 @@ use super::page::{self, PAGE, PAGE_SCRIPT, PAGE_STYLE};
 use super::problem::ProblemKinds;
 use super::router::HttpRoutes;
 use super::{
-    Call, HttpResult, Problem, auth, cluster, compact, events, exposition, folders, follow, history, kv,
-    leases, listing, log, log_level, members, snapshot, status, txn, watch,
+    Call, HttpResult, Problem, auth, cluster, compact, diagnosis, events, exposition, folders, follow,
+    history, kv, leases, listing, log, log_level, members, snapshot, status, txn, watch,
 };
 use crate::api::request::operation::RequestKind::{self, Events, Snapshot, Stream};
 use crate::api::request::operation::{Operation, StartWait};
@@ -84,6 +84,9 @@ pub(super) const FOR_CLIENTS: &[Route] = &[
     route(GET, "/v1/watch", User, later!(watch::watch)).lasting(Events),
     route(GET, "/v1/folders", User, later!(folders::folders)),
     route(GET, "/v1/history", User, later!(history::history)),
+    route(GET, "/v1/changes", User, later!(diagnosis::changes)),
+    route(GET, "/v1/sizes", User, later!(diagnosis::sizes)),
+    route(GET, "/v1/top", Report, later!(diagnosis::top)).monitoring(),
     route(GET, "/v1/revision", User, later!(history::revision)),
     route("POST", "/v1/compact", Change, later!(compact::compact)),
     route(GET, "/v1/leases", User, later!(leases::list)),
@@ -132,6 +135,10 @@ impl Route {
 
     const fn lasting(self, kind: RequestKind) -> Self {
         Self { operation: self.operation.lasting(kind), ..self }
+    }
+
+    const fn monitoring(self) -> Self {
+        Self { operation: Operation { is_monitoring: true, ..self.operation }, ..self }
     }
 
     const fn counted(self, class: RequestClass) -> Self {

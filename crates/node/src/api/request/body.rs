@@ -14,6 +14,7 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::ledger::Holder;
 use crate::service::{ErrorCode, Permit, RequestError, Service, Share, Time};
+use crate::traffic::RequestStage;
 
 /// How much of a refused body is still taken, so that the client reads the answer instead of a reset.
 const DISCARD_BYTES_MAX: usize = 8 << 20;
@@ -67,15 +68,20 @@ pub(in crate::api) async fn receive(
     framing: Framing,
     bytes_max: usize,
     time: Time,
-    (service, holder): (&Service, &Holder),
+    (service, permit): (&Service, &Permit),
 ) -> Result<ReceivedBody, RequestError> {
+    permit.trace.enter(RequestStage::Upload);
     let received = if body.size_hint().lower() > bytes_max as u64 {
         Err(RequestError::too_large("body", bytes_max))
     } else {
-        read_shared(&mut body, framing, bytes_max, time, (service, holder)).await
+        read_shared(&mut body, framing, bytes_max, time, (service, permit.holder())).await
     };
     match received {
-        Ok((bytes, share)) => Ok(ReceivedBody { bytes, share, deadline: time.deadline_from_now() }),
+        Ok((bytes, share)) => {
+            // The gateway receives a request twice, as JSON and as its translation.
+            permit.trace.note(|notes| notes.request_bytes = bytes.len() as u64);
+            Ok(ReceivedBody { bytes, share, deadline: time.deadline_from_now() })
+        }
         Err(error) => {
             discard(body);
             Err(error)

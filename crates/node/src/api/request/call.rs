@@ -1,6 +1,5 @@
-//! The path of every request, whatever its protocol: [`admit`], the handler, and [`finish`].
+//! The path of every request, whatever its protocol: [`admit`], the handler, and its [record](super::record).
 
-use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,6 +9,7 @@ use tokio::time::Instant;
 use super::caller::credentials;
 use super::operation::{Operation, RequestKind, StartWait};
 use crate::service::{Credentials, Permit, RequestError, RequestFailure, Service, Time};
+use crate::traffic::{RequestStage, RequestTrace};
 
 /// Longest wait of a call for a node that starts. Its client retries after that.
 const START_WAIT_MAX: Duration = Duration::from_mins(1);
@@ -46,6 +46,7 @@ pub(in crate::api) async fn admit(
     operation: &Operation,
     (method, head): (&str, &Parts),
     mut terms: CallTerms,
+    trace: &RequestTrace,
 ) -> Result<Call, RequestError> {
     if operation.waits_for >= StartWait::Readiness && service.is_starting() {
         let longest = terms.timeout.map_or(START_WAIT_MAX, |timeout| timeout.min(START_WAIT_MAX));
@@ -67,34 +68,11 @@ pub(in crate::api) async fn admit(
         is_for_stream: operation.takes_stream,
         ..credentials(&head.headers, head.extensions.get())
     };
-    let permit = service.authorize(credentials, (method, head.uri.path()), operation.need, deadline).await?;
+    let permit =
+        service.authorize(credentials, (method, head.uri.path()), operation.need, trace, deadline).await?;
+    // Requests for keys enter their next stage at once, and need not read the clock twice.
+    if operation.class.is_none() {
+        trace.enter(RequestStage::Response);
+    }
     Ok(Call { service: Arc::clone(service), permit, terms, is_https: head.uri.scheme_str() == Some("https") })
-}
-
-/// What has become of a request by the time its response begins.
-pub(in crate::api) struct RequestRecord<'a> {
-    pub(in crate::api) operation: &'a Operation,
-    /// Empty for gRPC.
-    pub(in crate::api) method: &'a str,
-    pub(in crate::api) took: Duration,
-    /// HTTP's status, or gRPC's code.
-    pub(in crate::api) status: i32,
-    /// It has failed for a reason other than its own content.
-    pub(in crate::api) is_unserved: bool,
-}
-
-/// Feeds all that observes requests across protocols: the load samples and the log of slow requests.
-pub(in crate::api) fn finish(service: &Service, record: &RequestRecord<'_>) {
-    if let Some(class) = record.operation.class {
-        service.count_request(class, record.took, record.is_unserved);
-    }
-    if record.operation.kind != RequestKind::Queued {
-        service.note_duration(record, record.status, record.took);
-    }
-}
-
-impl fmt::Display for RequestRecord<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(format!("{} {}", self.method, self.operation.name).trim_start())
-    }
 }

@@ -7,3 +7,4 @@ pub(super) mod caller;
 pub(super) mod headers;
 pub(super) mod leader;
 pub(super) mod operation;
+pub(super) mod record;

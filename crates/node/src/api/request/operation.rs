@@ -50,6 +50,8 @@ pub(in crate::api) struct Operation {
     pub(in crate::api) takes_stream: bool,
     /// It sends messages that no request asks for, which give way to replies on a full connection.
     pub(in crate::api) sends_events: bool,
+    /// Probes, scrapes and `top` itself would lead the tables of `top` on a quiet cluster, so they count only if refused.
+    pub(in crate::api) is_monitoring: bool,
 }
 
 impl Operation {
@@ -62,6 +64,7 @@ impl Operation {
             waits_for,
             takes_stream: false,
             sends_events: false,
+            is_monitoring: false,
         }
     }
 

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use kuberaft_backup::follow::ports::FollowHost;
+use kuberaft_types::internal::shown_key;
 use tokio::time::timeout;
 
 use super::Follower;
@@ -11,7 +12,6 @@ use crate::source::SourceKind;
 
 /// The status must not wait for a source that is down.
 const SOURCE_TIMEOUT: Duration = Duration::from_secs(2);
-const NAMED_KEY_BYTES_MAX: usize = 60;
 /// Rows that a scan holds at a time.
 const PAGE_ROWS: u64 = 4_096;
 
@@ -38,9 +38,7 @@ impl Excess {
     fn add(&mut self, row: &Row, bytes: usize, bytes_max: usize) {
         self.count += u64::from(bytes > bytes_max);
         if bytes > bytes_max.max(self.largest.0) {
-            let (shown, rest) = row.key().split_at(row.key().len().min(NAMED_KEY_BYTES_MAX));
-            self.largest =
-                (bytes, format!("{}{}", shown.escape_ascii(), if rest.is_empty() { "" } else { "…" }));
+            self.largest = (bytes, shown_key(row.key()));
         }
     }
 }
@@ -68,7 +66,7 @@ pub(super) fn warnings_about_limits(
         let Excess { count, largest: (bytes, key) } = keys;
         format!(
             "clients of this cluster cannot read, write or delete keys above --key-bytes-max, {key_bytes_max} bytes. The source has \
-             {count}; the longest, {key}, has {bytes}. Raise that flag on all members"
+             {count}; the longest, the key {key}, has {bytes}. Raise that flag on all members"
         )
     });
     let about_values = (values.count > 0).then(|| {

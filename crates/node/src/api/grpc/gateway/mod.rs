@@ -30,9 +30,11 @@ use super::status::DETAIL;
 use super::{Call, GrpcRoutes, MethodRoute, PREFIX_BYTES, SMALL_BYTES, STREAMED_BYTES_MAX};
 use crate::api::request::body::{FREE_BYTES, Framing, discard, held, receive};
 use crate::api::request::operation::RequestKind;
+use crate::api::request::record::trace_of;
 use crate::input;
 use crate::ledger::{Holder, Resource, Share};
 use crate::service::{RouteNeed, Service};
+use crate::traffic::RequestTrace;
 
 /// A message takes several times its size while it becomes JSON.
 const ANSWER_BYTES_MAX: usize = 32 << 20;
@@ -57,7 +59,12 @@ pub(in crate::api) struct Gateway {
 }
 
 /// The result of the check that comes before the body is read.
-struct Authorized(Result<Call, Status>, MethodRoute);
+struct Authorized {
+    admitted: Result<Call, Status>,
+    route: MethodRoute,
+    trace: RequestTrace,
+    arrived: Instant,
+}
 
 impl Gateway {
     pub(in crate::api) fn new(grpc: Arc<GrpcRoutes>, scheme: Scheme) -> Self {
@@ -100,7 +107,7 @@ impl Gateway {
             return self.upgrade(route, method, parts).await;
         }
         let mut authorized = self.authorize(route, &mut parts).await;
-        let messages = if let Ok(Call { terms, permit, .. }) = &mut authorized.0 {
+        let messages = if let Ok(Call { terms, permit, .. }) = &mut authorized.admitted {
             let is_open = matches!(route.operation().need, RouteNeed::Nothing | RouteNeed::Optional)
                 || *permit.holder() == Holder::Strangers;
             let bytes_max =
@@ -108,7 +115,7 @@ impl Gateway {
             let time = self.service.time(Instant::now(), None);
             // Base64 takes a third more than bytes.
             let received =
-                receive(body, Framing::Plain, 2 * bytes_max, time, (&self.service, permit.holder())).await?;
+                receive(body, Framing::Plain, 2 * bytes_max, time, (&self.service, &*permit)).await?;
             // A slow upload does not count against the call's time.
             terms.started = Instant::now();
             if method.is_client_streaming() && received.bytes.len() > SMALL_BYTES {
@@ -148,7 +155,10 @@ impl Gateway {
         let target =
             Uri::builder().scheme(self.scheme.clone()).authority("localhost").path_and_query(operation.name);
         parts.uri = target.build().expect("the names of methods are ASCII");
-        Authorized(self.grpc.check_head(operation, parts, Instant::now()).await, route.clone())
+        let trace = trace_of(parts);
+        let arrived = Instant::now();
+        let admitted = self.grpc.check_head(operation, parts, &trace, arrived).await;
+        Authorized { admitted, route: route.clone(), trace, arrived }
     }
 
     /// Makes the gRPC call, with these messages as gRPC sends them.
@@ -159,8 +169,9 @@ impl Gateway {
         messages: Body,
     ) -> Result<Answers, Status> {
         let (service, holder) = (Arc::clone(&self.service), authorized.holder());
-        let Authorized(admitted, route) = authorized;
-        let body = self.grpc.run(route.begin(), admitted, messages).await?.into_body();
+        let Authorized { admitted, route, trace, arrived } = authorized;
+        let body =
+            self.grpc.run(route.begin(&self.service, trace, arrived), admitted, messages).await?.into_body();
         Ok(Answers {
             service,
             holder,
@@ -175,7 +186,7 @@ impl Gateway {
 
 impl Authorized {
     fn holder(&self) -> Holder {
-        self.0.as_ref().map_or(Holder::Strangers, |call| call.permit.holder().clone())
+        self.admitted.as_ref().map_or(Holder::Strangers, |call| call.permit.holder().clone())
     }
 }
 

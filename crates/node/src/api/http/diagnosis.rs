@@ -1,0 +1,55 @@
+//! `GET /v1/top`, `/v1/sizes` and `/v1/changes`: what makes the load, what takes the room, and what was changed.
+
+use axum::extract::Request;
+
+use super::json::json_held;
+use super::problem::ProblemKinds;
+use super::query::Parameters;
+use super::{Call, HttpResult, Problem};
+use crate::client::internal::ChangesFrom;
+use crate::service::ChangeQuery;
+use crate::traffic::LEADERS;
+
+const ROWS: u64 = 10;
+const LARGEST_MAX: usize = 1_000;
+
+fn limit(parameters: &Parameters, most: usize) -> Result<usize, Problem> {
+    let limit = usize::try_from(parameters.limit.unwrap_or(ROWS)).ok().filter(|limit| *limit <= most);
+    limit.ok_or_else(|| Problem::bad_request(format!("`limit` must be at most {most}")))
+}
+
+pub(super) async fn top(call: &Call, request: Request) -> HttpResult {
+    let parameters = Parameters::parse(request.uri().query(), &["limit", "timeout"])?;
+    let deadline = call.time(parameters.timeout).deadline();
+    json_held(call, &call.service.top(limit(&parameters, LEADERS)?, deadline).await, deadline).await
+}
+
+pub(super) async fn sizes(call: &Call, request: Request) -> HttpResult {
+    let parameters = Parameters::parse(request.uri().query(), &["prefix", "limit", "history", "timeout"])?;
+    let deadline = call.time(parameters.timeout).deadline();
+    let limit = limit(&parameters, LARGEST_MAX)?;
+    let prefix = parameters.prefix.unwrap_or_default();
+    json_held(
+        call,
+        &call.service.sizes_as(&call.permit, prefix, limit, parameters.is_history, deadline).await?,
+        deadline,
+    )
+    .await
+}
+
+pub(super) async fn changes(call: &Call, request: Request) -> HttpResult {
+    let parameters =
+        Parameters::parse(request.uri().query(), &["prefix", "deleted", "last", "cursor", "timeout"])?;
+    let deadline = call.time(parameters.timeout).deadline();
+    let from = match (parameters.last, parameters.cursor) {
+        (Some(_), Some(_)) => return Err(Problem::bad_request("`last` and `cursor` are mutually exclusive")),
+        (Some(count), None) => ChangesFrom::Last(count),
+        (None, cursor) => cursor.map_or(ChangesFrom::Oldest, ChangesFrom::Cursor),
+    };
+    let query = ChangeQuery {
+        prefix: parameters.prefix.unwrap_or_default(),
+        only_deletes: parameters.only_deletes,
+        from,
+    };
+    json_held(call, &call.service.changes_as(&call.permit, query, deadline).await?, deadline).await
+}

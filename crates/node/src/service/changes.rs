@@ -1,0 +1,101 @@
+//! Lists the retained changes below a prefix, without their values.
+
+use bytes::Bytes;
+use kuberaft_backup::internal::rfc3339;
+use tokio::time::Instant;
+
+use super::history::compacted;
+use super::{ErrorCode, Permit, RequestError, Service};
+use crate::client::internal::{ChangePage, ChangesFrom, KeyChange};
+use crate::client::wire::Text;
+use crate::kv::internal::{changes_after, time_of_revision};
+use crate::kv::{Keys, RowChange, View};
+use crate::types::{Consistency, Revision};
+
+/// A page may end inside a revision: one delete can have a million keys.
+const PAGE_CHANGES: usize = 5_000;
+const PAGE_KEY_BYTES: usize = 1 << 20;
+/// Changes that are scanned between two checks for cancellation.
+const BATCH_CHANGES: usize = 4_096;
+
+pub(crate) struct ChangeQuery {
+    pub(crate) prefix: Bytes,
+    pub(crate) only_deletes: bool,
+    pub(crate) from: ChangesFrom,
+}
+
+impl Service {
+    pub(crate) async fn changes_as(
+        &self,
+        permit: &Permit,
+        query: ChangeQuery,
+        deadline: Instant,
+    ) -> Result<ChangePage, RequestError> {
+        let keys = Keys::prefix(&query.prefix);
+        let view = self.reading(permit, &keys, Consistency::Linearizable, true, deadline).await?.view();
+        if !matches!(query.from, ChangesFrom::Cursor(_)) {
+            permit.trace.note(|notes| notes.read(&keys, changes_after(&view, view.compact_revision())));
+        }
+        self.scan_as(permit, deadline, move |is_cancelled| {
+            Some(query.page(&view, is_cancelled)).filter(|_| !is_cancelled())
+        })
+        .await?
+    }
+}
+
+impl ChangeQuery {
+    /// The page is incomplete if it was cancelled.
+    fn page(&self, view: &View, is_cancelled: &dyn Fn() -> bool) -> Result<ChangePage, RequestError> {
+        let floor = view.compact_revision();
+        let matching = |from| {
+            let all = view.changes(from).map_err(|_| compacted(floor))?.map(RowChange::row).enumerate();
+            let rows = all
+                .map_while(|(scanned, row)| (scanned % BATCH_CHANGES != 0 || !is_cancelled()).then_some(row));
+            Ok::<_, RequestError>(rows.filter(|row| {
+                row.key().starts_with(&self.prefix) && (row.is_deletion() || !self.only_deletes)
+            }))
+        };
+        let (from, skipped) = match &self.from {
+            ChangesFrom::Oldest => (floor, 0),
+            ChangesFrom::Last(count) => (
+                floor,
+                matching(floor)?.count().saturating_sub(usize::try_from(*count).unwrap_or(usize::MAX)),
+            ),
+            ChangesFrom::Cursor(cursor) => parse_cursor(cursor).ok_or_else(|| {
+                RequestError::new(ErrorCode::Invalid, "`cursor` does not come from a listing of changes")
+            })?,
+        };
+        let mut page =
+            ChangePage { revision: view.revision(), compact_revision: floor, ..ChangePage::default() };
+        let mut key_bytes = 0;
+        // A cursor counts only the matching changes of its revision, so it reveals nothing about other tenants' keys.
+        let mut revision = from;
+        let mut revision_start = 0;
+        for (at, row) in matching(from)?.enumerate() {
+            if row.mod_revision() != revision {
+                revision = row.mod_revision();
+                revision_start = at;
+            }
+            if page.changes.len() == PAGE_CHANGES || key_bytes >= PAGE_KEY_BYTES {
+                page.cursor = Some(format!("{revision}.{}", at - revision_start));
+                break;
+            }
+            if at >= skipped {
+                key_bytes += row.key().len();
+                page.changes.push(KeyChange {
+                    revision,
+                    time: time_of_revision(view, revision).map(rfc3339),
+                    key: Text::new(row.key()),
+                    deleted: row.is_deletion(),
+                    value_bytes: row.value_len(),
+                });
+            }
+        }
+        Ok(page)
+    }
+}
+
+fn parse_cursor(cursor: &str) -> Option<(Revision, usize)> {
+    let (revision, skipped) = cursor.split_once('.')?;
+    Some((Revision(revision.parse().ok()?), skipped.parse().ok()?))
+}

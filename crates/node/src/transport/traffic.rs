@@ -1,0 +1,58 @@
+//! Carries a member's part of `kuberaft top`. It names keys and clients, so it is not among the reports that anyone may follow.
+
+use futures_util::future::BoxFuture;
+use tonic::{Code, Status};
+
+use super::dial::{self, DialError};
+use super::incoming::PeerConnection;
+use super::peers::Peers;
+use super::proto;
+use super::service::PeerService;
+use crate::client::internal::TopReport;
+use crate::types::NodeId;
+
+pub(super) type LocalTraffic = Box<dyn Fn() -> BoxFuture<'static, TopReport> + Send + Sync>;
+
+/// Has `service` give the result of `report` to members that ask.
+pub fn serve_traffic(service: &PeerService, report: LocalTraffic) {
+    let _ = service.0.traffic.set(report);
+}
+
+impl PeerService {
+    pub(super) async fn on_traffic(
+        &self,
+        route: Option<proto::Route>,
+        connection: &PeerConnection,
+    ) -> Result<proto::TrafficReport, Status> {
+        let route = self.admit_known(route, connection).await?;
+        let report =
+            self.0.traffic.get().ok_or_else(|| Status::unavailable("this node is not running yet"))?;
+        if !self.is_member(NodeId(route.from)) {
+            return Err(Status::permission_denied("only members can ask for the traffic"));
+        }
+        Ok(proto::TrafficReport {
+            json: serde_json::to_string(&report().await).expect("reports have only string keys"),
+        })
+    }
+}
+
+/// Returns the last minute of another member, or why it is unknown. The caller sets the timeout.
+#[must_use]
+pub fn member_traffic(peers: Peers, of: NodeId) -> BoxFuture<'static, Result<TopReport, String>> {
+    let asked = async move {
+        let context = peers.context();
+        let name = peers.name(of).ok_or_else(|| DialError::NoAddress(of.to_string()))?;
+        let (mut client, _) = dial::connect(&name, &context.resolver, 0, &context.settings).await?;
+        let route = Some(proto::Route::new(context.cluster_id, context.local.node_id, of));
+        Ok(client.traffic(proto::ObserveRequest { route }).await?.into_inner())
+    };
+    Box::pin(async move {
+        match asked.await {
+            Ok(report) => serde_json::from_str(&report.json).map_err(|_| "it sent an invalid report".into()),
+            Err(DialError::Status(status)) if status.code() == Code::Unimplemented => {
+                Err("it runs an older version, which does not count requests".into())
+            }
+            Err(error) => Err(error.silence().why),
+        }
+    })
+}

@@ -1,0 +1,114 @@
+//! Finding out what takes the room and what was deleted, and the errors that a new user meets on the way.
+
+use serde_json::json;
+
+use crate::harness::{Cluster, Folder, fail, succeed};
+
+/// Returns the lines of the output, with single spaces.
+fn lines(cluster: &Cluster, line: &str) -> Vec<String> {
+    let output = cluster.command(&line.split(' ').collect::<Vec<_>>());
+    assert!(output.status.success(), "{line}: {}", String::from_utf8_lossy(&output.stderr));
+    String::from_utf8(output.stdout)
+        .unwrap()
+        .lines()
+        .map(|line| line.split_whitespace().collect::<Vec<_>>().join(" "))
+        .collect()
+}
+
+#[test]
+fn du_accounts_for_keys_without_a_slash_and_for_the_history() {
+    let cluster = Cluster::start(1);
+    let put = |key: &str, bytes: usize| cluster.nodes[0].put(key, vec![0; bytes - key.len()]).unwrap();
+    put("app/color", 13);
+    put("session:1", 600);
+    put("session:2", 200);
+    for letter in 'a'..='l' {
+        put(&letter.to_string(), 2);
+    }
+    let rows = lines(&cluster, "du --depth 2");
+    assert_eq!(rows[1..5], ["800 B 2 session:*", "13 B 1 app/", "13 B 1 app/color", "2 B 1 a"]);
+    assert_eq!(rows[13..], ["6 B 3 (other)", "837 B 15 (total)"]);
+    assert_eq!(
+        lines(&cluster, "du --largest 2")[1..],
+        ["600 B 1 session:1", "200 B 1 session:2", "37 B 13 (other)", "837 B 15 (total)"]
+    );
+    put("app/color", 20);
+    put("app/color", 30);
+    lines(&cluster, "del --prefix session:");
+    assert_eq!(lines(&cluster, "du --history")[1..], ["800 B 2 session:", "33 B 2 app/", "833 B 4 (total)"]);
+    assert_eq!(lines(&cluster, "du app/ --history --largest 1")[1..], ["33 B 2 app/color", "33 B 2 (total)"]);
+    lines(&cluster, &format!("compact {}", put("last", 9).revision));
+    assert_eq!(lines(&cluster, "du --history")[1..], ["0 B 0 (total)"]);
+}
+
+#[test]
+fn a_delete_of_more_keys_than_a_page_holds_is_listed_and_its_undo_is_previewed() {
+    let cluster = Cluster::start(1);
+    let node = &cluster.nodes[0];
+    let keys: Vec<_> = (0..5_100).map(|at| json!({ "key": format!("app/{at:04}"), "value": "v" })).collect();
+    std::fs::write(cluster.directory.path().join("keys"), json!(keys).to_string()).unwrap();
+    lines(&cluster, "import keys");
+    let deleted_at = node.put("other", "v").unwrap().revision.0 + 1;
+    lines(&cluster, "del --prefix app/");
+    let deletes: Vec<_> = (0..5_100).map(|at| format!("{deleted_at} delete app/{at:04}")).collect();
+    assert_eq!(lines(&cluster, "history --prefix app/ --limit 5050"), deletes[50..]);
+    // Together, these do not fit into one response.
+    for at in 0..9 {
+        node.put(&format!("app/{at:04}"), vec![0; 1 << 20]).unwrap();
+    }
+    let last = node.put("app/0009", "v").unwrap().revision;
+    assert_eq!(lines(&cluster, "history --prefix app/ --deleted"), deletes);
+    assert_eq!(lines(&cluster, "history --prefix app/").len(), 10_210);
+    let preview = lines(&cluster, "import keys --dry-run");
+    assert_eq!(preview[8..10], ["overwrite app/0008", "create app/0010"]);
+    assert!(preview[5_099].contains("5090 to create, 9 to overwrite, 1 unchanged"), "{}", preview[5_099]);
+    assert_eq!(lines(&cluster, "history --prefix app/ --limit 1"), [format!("{last} put app/0009")]);
+}
+
+#[test]
+fn no_listing_lets_a_key_reverse_its_line() {
+    let cluster = Cluster::start(1);
+    cluster.nodes[0].put("a\u{202e}gnp.exe", "v").unwrap();
+    for command in [
+        "list",
+        "list --tree",
+        "du",
+        "du --largest 1",
+        "history --prefix a",
+        "watch --since 1 --count 1",
+        "top",
+    ] {
+        let text = lines(&cluster, command).concat();
+        assert!(text.contains(r"a\u{202e}gnp") && !text.contains('\u{202e}'), "{command}: {text}");
+    }
+}
+
+#[test]
+fn a_mistake_gets_a_short_message_that_leads_on() {
+    let folder = Folder::new();
+    let long = "x".repeat(1 << 20);
+    for (name, text) in [
+        ("syntax", format!("{{\"{long}\"}}")),
+        ("value", format!("join = '{long}'")),
+        ("key", format!("{long} = 1")),
+    ] {
+        std::fs::write(folder.path().join(name), text).unwrap();
+    }
+    for (line, part) in [
+        ("backup", "kuberaft snapshot save"),
+        ("restore file", "kuberaft snapshot restore"),
+        ("quota set a --prefix a --max-keys 50k", "whole number in plain digits, such as 50000"),
+        ("serve --config syntax", "line 1, column 1"),
+        ("serve --config value", "use one of auto"),
+        ("serve --config key", "unknown key"),
+    ] {
+        let said = fail(folder.path(), &line.split(' ').collect::<Vec<_>>(), 2);
+        assert!(
+            said.len() < 3_000 && said.contains(part) && !said.contains("similar"),
+            "{line}: {said:.3000}"
+        );
+    }
+    let help = succeed(folder.path(), &["serve", "-h"]);
+    assert!(help.lines().count() <= 40 && help.contains("--data-dir"), "{help}");
+    assert!(succeed(folder.path(), &["serve", "--help"]).contains("--pre-vote"));
+}

@@ -1,0 +1,224 @@
+//! `kuberaft top` names the causes that are planted in a cluster, to administrators only.
+
+use std::io::{Read, Write};
+use std::net::TcpStream;
+
+use futures_util::{StreamExt, stream};
+use kuberaft::etcd::etcdserverpb::kv_client::KvClient;
+use kuberaft::etcd::etcdserverpb::watch_client::WatchClient;
+use kuberaft::etcd::etcdserverpb::watch_request::RequestUnion;
+use kuberaft::etcd::etcdserverpb::{PutRequest, RangeRequest, WatchCreateRequest, WatchRequest};
+use serde_json::{Value, json};
+use tonic::transport::{Channel, Endpoint};
+
+use crate::harness::{Cluster, Node, runtime, until};
+
+const KEYS: u64 = 2_000;
+
+fn run(cluster: &Cluster, line: &str) -> String {
+    let output = cluster.command(&line.split(' ').collect::<Vec<_>>());
+    assert!(output.status.success(), "{line}: {}", String::from_utf8_lossy(&output.stderr));
+    String::from_utf8(output.stdout).unwrap()
+}
+
+/// A client of one member, in one of the two protocols.
+struct Culprit<'a> {
+    node: &'a Node,
+    agent: &'a str,
+    token: String,
+    grpc: Option<Channel>,
+}
+
+impl<'a> Culprit<'a> {
+    fn new(node: &'a Node, agent: &'a str, user: &str, is_grpc: bool) -> Self {
+        let (_, login) = node.call_etcd("auth/authenticate", &json!({ "name": user, "password": "secret" }));
+        let token = serde_json::from_str::<Value>(&login).unwrap()["token"].as_str().unwrap().to_owned();
+        let endpoint = Endpoint::from_shared(format!("http://{}", node.client.address()))
+            .unwrap()
+            .user_agent(agent)
+            .unwrap();
+        Self { node, agent, token, grpc: is_grpc.then(|| runtime().block_on(endpoint.connect()).unwrap()) }
+    }
+
+    fn request<T>(&self, message: T) -> tonic::Request<T> {
+        let mut request = tonic::Request::new(message);
+        request.metadata_mut().insert("token", self.token.parse().unwrap());
+        request
+    }
+
+    /// Returns once the response has begun.
+    fn http(&self, line: &str, body: &str) -> TcpStream {
+        let Self { agent, token, .. } = self;
+        let head = format!(
+            "Host: x\r\nUser-Agent: {agent}\r\nAuthorization: Bearer {token}\r\nContent-Length: {}",
+            body.len()
+        );
+        let mut stream = TcpStream::connect(self.node.client.address()).unwrap();
+        stream.write_all(format!("{line} HTTP/1.1\r\n{head}\r\n\r\n{body}").as_bytes()).unwrap();
+        stream.read_exact(&mut [0]).unwrap();
+        stream
+    }
+
+    fn put(&self, key: &str, value: &str) {
+        let Some(channel) = self.grpc.clone() else {
+            return drop(self.http(&format!("PUT /v1/kv/{key}"), value));
+        };
+        let put = PutRequest {
+            key: key.to_owned().into(),
+            value: value.to_owned().into(),
+            ..PutRequest::default()
+        };
+        drop(runtime().block_on(KvClient::new(channel).put(self.request(put))));
+    }
+
+    fn scan(&self) {
+        let Some(channel) = self.grpc.clone() else {
+            return drop(self.http("GET /v1/kv?prefix=/registry/pods/&limit=5000", ""));
+        };
+        let sorted = RangeRequest {
+            key: "/registry/pods/".into(),
+            range_end: "/registry/pods0".into(),
+            limit: 1,
+            sort_order: 2,
+            sort_target: 3,
+            ..RangeRequest::default()
+        };
+        runtime().block_on(KvClient::new(channel).range(self.request(sorted))).unwrap();
+    }
+
+    fn watch(&self) -> Box<dyn Send> {
+        let Some(channel) = self.grpc.clone() else {
+            return Box::new(self.http("GET /v1/watch?key=hot/a", ""));
+        };
+        let create = WatchCreateRequest { key: "hot/a".into(), ..WatchCreateRequest::default() };
+        let requests =
+            stream::iter([WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) }])
+                .chain(stream::pending());
+        let mut responses =
+            runtime().block_on(WatchClient::new(channel).watch(self.request(requests))).unwrap().into_inner();
+        assert!(runtime().block_on(responses.message()).unwrap().unwrap().created);
+        Box::new(responses)
+    }
+}
+
+fn each_cause_leads_its_table(is_grpc: bool) {
+    let cluster = Cluster::start_with(3, &["--bcrypt-cost=4", "--election-timeout=2s"]);
+    // More distinct keys than the sketches hold.
+    let pods: Vec<_> =
+        (0..KEYS).map(|at| json!({ "key": format!("/registry/pods/{at}/a"), "value": "" })).collect();
+    let access = "{enabled: true, users: [{name: root, passwordFile: word, roles: [root]}, {name: tenant, passwordFile: word}]}";
+    for (name, text) in [("pods", json!(pods).to_string().as_str()), ("word", "secret"), ("access", access)] {
+        std::fs::write(cluster.directory.path().join(name), text).unwrap();
+    }
+    run(&cluster, "import pods");
+    cluster.insist(&["auth", "apply", "access"], &[]);
+    let client = |node: usize, agent, user| Culprit::new(&cluster.nodes[node], agent, user, is_grpc);
+    let background = client(0, "background", "root");
+    for at in 0..500 {
+        background.http(&format!("GET /v1/kv/idle/{at}?consistency=stale"), "");
+    }
+    let leaker = client(1, "leaker", "root");
+    let watches: Vec<_> = (0..8).map(|_| leaker.watch()).collect();
+    for node in 0..3 {
+        let hammer = client(node, "hammer", "root");
+        let denied = client(node, "denied", "tenant");
+        for at in 0..5 {
+            hammer.put("hot/a", "private");
+            denied.put(&format!("forbidden/{at}"), "private");
+        }
+    }
+    client(2, "uploader", "root").put("blob:1", &"private".repeat(150_000));
+    client(0, "scanner", "root").scan();
+
+    let top = |node: &Node| {
+        let text =
+            run(&cluster, &format!("top -o json --user root:secret --endpoints {}", node.client.address()));
+        assert!(!text.contains("private") && !text.contains("secret"), "{text}");
+        serde_json::from_str::<Value>(&text).unwrap()
+    };
+    for node in &cluster.nodes {
+        let report = until("all members have counted all", || {
+            Some(top(node)).filter(|top| {
+                top["clients"]["total"]["watch_events"] == 8 * 15
+                    && !top["members"].to_string().contains("silent")
+            })
+        });
+        let leader = |table: &str, measure: &str| {
+            report[table]["rows"].as_array().unwrap().iter().max_by_key(|row| row[measure].as_u64()).unwrap()
+        };
+        for (measure, agent, prefix, least) in [
+            ("scanned_rows", "scanner", "/registry/pods/", KEYS),
+            ("bytes", "uploader", "blob:", 1_050_000),
+            ("watchers", "leaker", "hot/", 8),
+            ("watch_events", "leaker", "hot/", 120),
+            ("errors", "denied", "forbidden/", 15),
+        ] {
+            let client = leader("clients", measure);
+            assert!(client["user_agent"].as_str().unwrap().starts_with(agent), "{measure}: {report}");
+            assert!(
+                (least..=least + least / 100).contains(&client[measure].as_u64().unwrap()),
+                "{measure}: {client}"
+            );
+            assert_eq!(
+                (&client["address"], &leader("prefixes", measure)["prefix"]),
+                (&json!("127.0.0.1"), &json!(prefix))
+            );
+        }
+        assert_eq!(leader("clients", "errors")["user"], "tenant");
+        assert_eq!(leader("keys", "requests")["key"], "hot/a");
+        assert_eq!(node.fetch("/v1/top").0, 401);
+        for open in ["/metrics", "/v1/cluster"] {
+            assert!(["hot/a", "hammer"].iter().all(|text| !node.fetch(open).1.contains(text)));
+        }
+    }
+    assert!(run(&cluster, "top --user root:secret").contains("tenant@127.0.0.1 denied"));
+    let refused = cluster.command(&["top", "--user", "tenant:secret"]);
+    assert!(!refused.status.success() && refused.stdout.is_empty());
+    drop(watches);
+    until("closed watches are not counted", || {
+        (top(&cluster.nodes[0])["clients"]["total"]["watchers"] == 0).then_some(())
+    });
+}
+
+#[test]
+fn each_cause_leads_its_table_over_http() {
+    each_cause_leads_its_table(false);
+}
+
+#[test]
+fn each_cause_leads_its_table_over_grpc() {
+    each_cause_leads_its_table(true);
+}
+
+#[test]
+fn a_write_that_waits_for_a_stalled_member_is_named_in_top_and_in_the_log_but_not_in_a_report() {
+    for format in ["--log-format=text", "--log-format=json"] {
+        let mut cluster = Cluster::start_with(2, &["--check-quorum=false", "--slow-request=500ms", format]);
+        let leader = cluster.leader();
+        cluster.nodes[1 - leader].pause();
+        let node = &cluster.nodes[leader];
+        let at = format!("--endpoints {}", node.client.address());
+        assert!(node.fetch("/set?key=culprit&value=private&timeout=1s").0 >= 500);
+        let top = run(&cluster, &format!("top {at}"));
+        let slow = top.lines().find(|line| line.contains("GET /set")).unwrap_or_else(|| panic!("{top}"));
+        assert!(
+            slow.contains(" commit ") && slow.contains("key \"culprit\"") && top.contains("is not included"),
+            "{top}"
+        );
+
+        let line = until("it is logged", || {
+            node.log().lines().find(|line| line.contains("culprit")).map(str::to_owned)
+        });
+        assert!(
+            ["127.0.0.1:", "commit", "request_bytes"].iter().all(|part| line.contains(part))
+                && !line.contains("private"),
+            "{line}"
+        );
+        std::fs::write(cluster.directory.path().join("log"), line).unwrap();
+        cluster.nodes[1 - leader].go_on();
+        run(&cluster, &format!("report report.tgz --log log {at}"));
+        let files = super::report::read(&std::fs::read(cluster.directory.path().join("report.tgz")).unwrap());
+        assert!(files["logs/1-log"].contains("commit") && !files["logs/1-log"].contains("127.0.0.1"));
+        assert!(files.values().all(|text| !text.contains("culprit")));
+    }
+}

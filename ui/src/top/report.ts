@@ -1,0 +1,52 @@
+// The response of `GET /v1/top`.
+
+export const MEASURES = {
+  requests: 'Requests',
+  bytes: 'Bytes',
+  scanned_rows: 'Scanned rows',
+  errors: 'Errors',
+  watch_events: 'Watch events',
+  watchers: 'Open watches',
+};
+
+export type Measure = keyof typeof MEASURES;
+
+export interface Client {
+  user: string | null;
+  address: string | null;
+  user_agent: string | null;
+}
+
+export interface Keys {
+  key?: string;
+  prefix?: string;
+}
+
+export interface Table<Name> {
+  rows: (Name & Record<Measure, number> & { estimated: boolean })[];
+}
+
+export interface Percentiles {
+  count: number;
+  p50_us: number | null;
+  p99_us: number | null;
+}
+
+export interface Slow extends Client {
+  time_ms: number;
+  member: string;
+  request: string;
+  status: string;
+  took_ms: number;
+  stage: string;
+  stage_ms: number;
+  keys: string | null;
+}
+
+export interface Top {
+  members: { name: string; silent?: string; leader: boolean; reads: Percentiles; writes: Percentiles; failed: number; apply_lag: number }[];
+  clients: Table<Client>;
+  prefixes: Table<Keys>;
+  keys: Table<Keys>;
+  slow: Slow[];
+}
