@@ -15,6 +15,7 @@ import { forgetUser, learnWhatIsAllowed } from './login/session';
 import { Account } from './login/view';
 import { MembersView } from './members/view';
 import { OverviewView } from './overview/view';
+import { PlaygroundView } from './playground/view';
 import { TimelineView } from './timeline/view';
 import { TopView } from './top/view';
 
@@ -26,6 +27,8 @@ const VIEWS = {
   members: { name: 'Members', View: MembersView },
   timeline: { name: 'Timeline', View: TimelineView },
   learn: { name: 'Learn', View: LearnView },
+  /** It is reached from Learn, and shares its tab. */
+  playground: { name: null, View: PlaygroundView },
 };
 
 type ViewName = keyof typeof VIEWS;
@@ -53,6 +56,7 @@ function Source() {
 /** Does not look at the cluster, which changes many times a second: only the parts that show it are drawn again. */
 function Page() {
   const { View } = VIEWS[current.value];
+  const tab = current.value === 'playground' ? 'learn' : current.value;
   useEffect(() => {
     document.documentElement.dataset['scheme'] = scheme.value;
     localStorage.setItem('scheme', scheme.value);
@@ -62,8 +66,8 @@ function Page() {
       <header>
         <h1>kuberaft</h1>
         <nav aria-label="Views">
-          {Object.entries(VIEWS).map(([id, { name }]) => (
-            <a key={id} href={`#${id}`} aria-current={id === current.value ? 'page' : undefined}>{name}</a>
+          {Object.entries(VIEWS).map(([id, { name }]) => name && (
+            <a key={id} href={`#${id}`} aria-current={id === tab ? 'page' : undefined}>{name}</a>
           ))}
         </nav>
         <label class="inline scheme soft">Theme
@@ -75,7 +79,7 @@ function Page() {
       </header>
       <main>
         {/* A scenario has a cluster of its own, which the banner would contradict. */}
-        {current.value !== 'learn' && <Health listsFindings={['overview', 'cluster'].includes(current.value)} />}
+        {tab !== 'learn' && <Health listsFindings={['overview', 'cluster'].includes(current.value)} />}
         <View />
       </main>
       <Source />

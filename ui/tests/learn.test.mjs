@@ -43,16 +43,19 @@ describe('learn', () => {
   test('it opens with a short lesson without jargon, which leads to the scenarios', async () => {
     const page = await open(url, 'learn');
     await page.locator('.caption').waitFor();
-    assert.doesNotMatch(await page.locator('.player').textContent(), /pre-vote|term|quorum/i);
+    assert.doesNotMatch(await page.locator('.player').textContent(), /pre-vote|quorum/i);
     const steps = await page.evaluate(stepThrough);
     assert.ok(steps.length <= 15);
     assert.match(steps[1].sentence, /the leader, decides the order/);
+    assert.match(steps.find(({ sentence }) => sentence.includes('term')).sentence, /is called a term/);
+    assert.equal(await page.locator('.logs .committed').count(), 6);
     for (const { sentence, movements } of steps) assert.equal(movements, 1, sentence);
     await page.getByRole('slider').fill('3');
     await inEveryLook(page, 'introduction', () => assertInView(page.getByRole('group', { name: 'Playback' })));
     await page.getByRole('slider').press('End');
     await button(page, 'Next lesson').click();
-    await page.getByText(scenarios[0].about).waitFor();
+    await page.getByText(scenarios.find(({ name }) => name === 'replicate-log-1').about).waitFor();
+    assert.match(page.url(), /#learn\?lesson=replicate-log-1$/);
     await close(page);
   });
 
@@ -82,7 +85,7 @@ describe('learn', () => {
   });
 
   test('every step of every scenario has one sentence and one movement', async () => {
-    const page = await open(url, 'learn', { reducedMotion: 'reduce' });
+    const page = await open(url, 'learn?all', { reducedMotion: 'reduce' });
     for (const scenario of scenarios) {
       await choose(page, scenario);
       const steps = await page.evaluate(stepThrough);
@@ -97,6 +100,20 @@ describe('learn', () => {
         assert.ok(new Set(changed.map((part) => /n\d/.exec(part)[0])).size <= 1, `${where} changes ${changed}`);
       }
     }
+    await close(page);
+  });
+
+  test('each lesson has its own address and about 20 steps, and all messages on request', async () => {
+    const page = await open(url, 'learn');
+    const steps = page.locator('.transcript button');
+    for (const { name, about } of scenarios) {
+      await page.goto(`${url}/ui#learn?lesson=${name}`);
+      await page.getByText(about).waitFor();
+      const count = await steps.count();
+      assert.ok(count >= 14 && count <= 25, `${name} has ${count} steps`);
+    }
+    await page.getByLabel('Show every message').click();
+    await steps.nth(50).waitFor();
     await close(page);
   });
 

@@ -46,6 +46,9 @@ test('the pictures of the manual', async (context) => {
   await page.getByText('3 of 3 members reporting').waitFor();
   await page.locator('table.tenants').waitFor();
   await capture(page, 'overview');
+  await visit(page, 'Top');
+  await page.getByText('Hottest keys').waitFor();
+  await capture(page, 'top');
   await visit(page, 'Cluster');
   await page.locator('.messages li').nth(5).waitFor();
   await capture(page, 'cluster');
@@ -56,8 +59,11 @@ test('the pictures of the manual', async (context) => {
   for (const part of ['.entries', '#key time']) await page.locator(part).waitFor();
   await capture(page, 'keys');
   await visit(page, 'Learn');
-  await page.getByRole('slider').fill('3');
+  await page.getByRole('slider').fill('4');
   await capture(page, 'learn');
+  await page.goto(`${cluster.url}/ui#playground?nodes=5&actions=1.expire.1,500000.cut.1,500001.write.1.1,1400000.write.3.2&at=1425000`);
+  await page.locator('.playground .logs').waitFor();
+  await capture(page, 'playground');
   await visit(page, 'Members');
   cluster.kill(cluster.nodes[2]);
   await says(page, 'Degraded');

@@ -1,6 +1,6 @@
 // A cluster as a ring of discs: the live one and those of the stories.
 
-import type { JSX } from 'preact';
+import type { ComponentChildren, JSX } from 'preact';
 import { useEffect, useRef } from 'preact/hooks';
 import type { Flights, Point, Tone } from './flights';
 import { atTick } from './tick';
@@ -11,8 +11,6 @@ export interface Disc {
   /** As in `leader`; `down` and `silent` are drawn as such. */
   role: string;
   term: number | null;
-  /** Shown in place of the term. */
-  value?: string;
   note?: string;
   isHere?: boolean;
   isSick?: boolean;
@@ -29,9 +27,9 @@ export function restartTimer(id: string): void {
   if (heard.has(id)) heard.set(id, performance.now());
 }
 
-const RADIUS = 46;
+export const RADIUS = 46;
 
-function places(count: number): Point[] {
+export function places(count: number): Point[] {
   const [across, down] = count === 1 ? [0, 0] : count <= 4 ? [150, 125] : [185, 135].map((length) => length * Math.max(1, count / 7));
   return Array.from({ length: count }, (_, at) => {
     const angle = (at / count) * 2 * Math.PI - Math.PI / 2;
@@ -48,7 +46,7 @@ function frame(count: number): { left: number; top: number; width: number; heigh
 }
 
 /** The point at `distance` from `start` on the way to `end`. */
-function toward(start: Point, end: Point, distance: number): Point {
+export function toward(start: Point, end: Point, distance: number): Point {
   const share = distance / (Math.hypot(end.x - start.x, end.y - start.y) || 1);
   return { x: start.x + share * (end.x - start.x), y: start.y + share * (end.y - start.y) };
 }
@@ -84,9 +82,11 @@ interface RingProps {
   arrows?: Arrow[];
   heightRem: number;
   label: string;
+  /** Drawn on top, in the coordinates of `places`. */
+  children?: ComponentChildren;
 }
 
-export function Ring({ discs, edges, flights, arrows = [], heightRem, label }: RingProps) {
+export function Ring({ discs, edges, flights, arrows = [], heightRem, label, children }: RingProps) {
   const at = places(discs.length);
   const { left, top, width, height } = frame(discs.length);
   return (
@@ -103,6 +103,7 @@ export function Ring({ discs, edges, flights, arrows = [], heightRem, label }: R
         })}
         {discs.map((disc, index) => <DiscView key={disc.id} disc={disc} at={at[index]!} />)}
         {arrows.length > 0 && <g class="arrows">{arrows.map((arrow, index) => <ArrowView key={index} arrow={arrow} at={at} />)}</g>}
+        {children}
       </svg>
       {flights && <div class="flights" aria-hidden="true" ref={flights.attach} />}
     </div>
@@ -132,7 +133,7 @@ function ArrowView({ arrow: { from, to, tone, label, isLost }, at }: { arrow: Ar
 }
 
 function DiscView({ disc, at }: { disc: Disc; at: { x: number; y: number } }): JSX.Element {
-  const { id, name, role, term, value, note, isHere, isSick, timer, isLit } = disc;
+  const { id, name, role, term, note, isHere, isSick, timer, isLit } = disc;
   const words = role === 'silent' ? 'unreachable' : role.replace('_', '-');
   return (
     <g class={`disc ${role} ${isHere ? 'here' : ''} ${isSick ? 'sick' : ''} ${isLit ? 'lit' : ''}`} transform={`translate(${at.x} ${at.y})`}>
@@ -141,7 +142,6 @@ function DiscView({ disc, at }: { disc: Disc; at: { x: number; y: number } }): J
       <text class="name" y={-10} textLength={name.length > 9 ? 80 : undefined} lengthAdjust="spacingAndGlyphs">{name.length > 11 ? `…${name.slice(-10)}` : name}</text>
       <text class="role" y={8}>{role === 'leader' ? '★ leader' : words}</text>
       {term !== null && <text class="small" y={25}>{`term ${term}`}</text>}
-      {value && <text y={27}>{value}</text>}
       {note && <text class="small note" y={RADIUS + 22}>{note}</text>}
       <title>{`${name}: ${words}${term === null ? '' : `, term ${term}`}${note ? `, ${note}` : ''}`}</title>
     </g>

@@ -6,6 +6,7 @@ import { useEffect, useRef } from 'preact/hooks';
 import { toneOf } from '../cluster/flights';
 import { type Arrow, type Edge, Ring } from '../cluster/ring';
 import { Strips } from '../cluster/strip';
+import { Logs } from './logs';
 import type { Movement, Step, Story } from './story';
 
 const STEP_MS = 2_400;
@@ -56,9 +57,9 @@ export function Player({ story, onContinue, children }: { story: Story; onContin
 }
 
 /** It is mounted anew for each step, which restarts the animation. */
-function Stage({ story: { names, showsLogs }, step: { nodes, movement, cutLinks } }: { story: Story; step: Step }) {
+function Stage({ story: { names, showsLogs, contents }, step: { nodes, movement, cutLinks } }: { story: Story; step: Step }) {
   const moves = (kind: Movement['kind'], at: number) => movement.kind === kind && 'node' in movement && movement.node === at;
-  const discs = nodes.map(({ role, term, value }, at) => ({ id: String(at), name: names[at]!, role, value, term: role === 'down' || value ? null : term, isLit: moves('node', at) }));
+  const discs = nodes.map(({ role, term }, at) => ({ id: String(at), name: names[at]!, role, term: role === 'down' || term === 0 ? null : term, isLit: moves('node', at) }));
   const edges = nodes.flatMap((_, from) => nodes.slice(0, from).map((__, to): Edge => {
     const isCut = cutLinks.some((link) => Math.max(link.from, link.to) === from && Math.min(link.from, link.to) === to);
     return { from, to, state: isCut ? 'cut' : 'idle' };
@@ -68,8 +69,9 @@ function Stage({ story: { names, showsLogs }, step: { nodes, movement, cutLinks 
   }));
   return (
     <div class={`stage ${movement.kind === 'cluster' ? 'lit' : ''}`}>
-      <Ring discs={discs} edges={edges} arrows={arrowsOf(movement)} heightRem={showsLogs ? 20 : 24} label="The nodes at this step" />
+      <Ring discs={discs} edges={edges} arrows={arrowsOf(movement)} heightRem={showsLogs || contents ? 20 : 24} label="The nodes at this step" />
       {showsLogs && <Strips logs={logs} cells={8} />}
+      {contents && <Logs logs={nodes.map(({ log, commit }) => ({ commit, entries: log.map((term, at) => [at + 1, term, contents[at]!]) }))} />}
     </div>
   );
 }

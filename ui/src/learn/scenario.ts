@@ -4,7 +4,7 @@
 // keeps a state of its own, and each step copies only the part that its sentence is about.
 
 import { capitalized } from '../format';
-import type { Message, Movement, NodeState, Step, Story } from './story';
+import type { Message, Movement, NodeState, Step, Story, Topic } from './story';
 
 /** Nodes are numbered from 1. */
 interface TraceStep {
@@ -33,7 +33,7 @@ const LOG_KINDS = new Set(['append', 'durable', 'commit', 'apply']);
 const VOTE_RESPONSES = new Set(['PreVoteGranted', 'VoteGranted', 'VoteRefused']);
 
 /** Node names stay in lower case. */
-const sentenceOf = (text: string) => `${/^n\d/.test(text) ? text : capitalized(text)}.`;
+export const sentenceOf = (text: string) => `${/^n\d/.test(text) ? text : capitalized(text)}.`;
 const isNewCluster = ({ state }: TraceStep) => state.every(({ role }) => role === 'down');
 
 export function storyOf(trace: Trace): Story {
@@ -50,14 +50,31 @@ export function storyOf(trace: Trace): Story {
     } else {
       if (step.kind === 'act') cutLinks = messagesOf(step);
       if (step.kind === 'ask') client = step.node! - 1;
+      const before = nodes;
       nodes = advance(nodes, step);
       const movement = step.detail ? null : movementOf(trace.steps, at, client);
       const sentence = sentenceOf(step.text);
       // Retries teach nothing new.
-      if (movement && sentence !== steps.at(-1)?.sentence) steps.push({ chapter, sentence, movement, nodes, cutLinks, checks: [] });
+      if (movement && sentence !== steps.at(-1)?.sentence) steps.push({ topic: topicOf(step, movement, before, nodes), chapter, sentence, movement, nodes, cutLinks, checks: [] });
     }
   }
   return { names: nodes.map((_, at) => `n${at + 1}`), steps, showsLogs: steps.some(({ movement }) => movement.kind === 'log') };
+}
+
+const MESSAGE_TOPICS: Record<string, Topic> = { VoteGranted: 'vote', VoteRefused: 'denial', AppendEntries: 'entries', Appended: 'acknowledgement' };
+const ROLE_TOPICS: Record<string, Topic> = { pre_candidate: 'timeout', candidate: 'candidacy', follower: 'following' };
+
+function topicOf(step: TraceStep, movement: Movement, before: NodeState[], after: NodeState[]): Topic | undefined {
+  if (movement.kind === 'message') return MESSAGE_TOPICS[movement.messages[0]!.kind];
+  if (movement.kind !== 'node' && movement.kind !== 'log') return 'plot';
+  const was = before[movement.node]!;
+  const is = after[movement.node]!;
+  const leads = is.role === 'leader';
+  if (leads !== (was.role === 'leader') || is.log.length < was.log.length) return 'plot';
+  if (step.kind === 'append') return leads ? 'append' : 'copy';
+  if (step.kind === 'commit') return leads ? 'commit' : 'commit-notice';
+  if (step.kind === 'role') return step.term === null ? 'contact' : ROLE_TOPICS[is.role];
+  return undefined;
 }
 
 /** A message to a node that is down is lost too. */

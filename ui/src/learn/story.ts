@@ -7,8 +7,6 @@ export interface NodeState {
   log: number[];
   commit: number;
   applied: number;
-  /** The data on the node, shown in place of its term. */
-  value?: string;
 }
 
 /** Nodes are numbered from 0. */
@@ -28,7 +26,12 @@ export type Movement =
   /** A fault, a repair, or time that passes. */
   | { kind: 'cluster' };
 
+/** What a step of a scenario is about. */
+export type Topic = 'plot' | 'timeout' | 'candidacy' | 'vote' | 'denial' | 'following' | 'contact'
+  | 'append' | 'entries' | 'copy' | 'acknowledgement' | 'commit' | 'commit-notice';
+
 export interface Step {
+  topic?: Topic;
   chapter: string;
   sentence: string;
   movement: Movement;
@@ -49,4 +52,6 @@ export interface Story {
   names: string[];
   steps: Step[];
   showsLogs: boolean;
+  /** The content of the entry at each index, to draw logs with it. */
+  contents?: string[];
 }

@@ -1,13 +1,15 @@
 // An introduction to Raft, and the scenarios, which the node runs on its own code.
 
-import { useSignal } from '@preact/signals';
+import { useComputed, useSignal } from '@preact/signals';
 import { useEffect } from 'preact/hooks';
+import { fragment, navigate } from '../address';
 import { type Refused, askJson, post } from '../api';
 import { isConnected, model } from '../cluster/feed';
 import { leaderOf } from '../cluster/model';
 import { outage } from '../health/availability';
 import { Health } from '../health/view';
 import { allows } from '../login/session';
+import { COURSE, abridged } from './course';
 import { INTRODUCTION } from './introduction';
 import { Player } from './player';
 import { type Trace, storyOf } from './scenario';
@@ -15,7 +17,10 @@ import type { Lesson } from './story';
 
 export function LearnView() {
   const titles = useSignal<{ name: string; title: string }[]>([]);
-  const chosen = useSignal(INTRODUCTION.name);
+  const given = useComputed(() => new URLSearchParams(fragment.value.split('?')[1]));
+  const chosen = useComputed(() => given.value.get('lesson') || INTRODUCTION.name);
+  const showsAll = given.value.has('all');
+  const choose = (name: string, all = showsAll) => navigate(`#learn?lesson=${name}${all ? '&all' : ''}`, 'push');
   const loaded = useSignal<Lesson>(INTRODUCTION);
   const error = useSignal('');
   useEffect(() => {
@@ -30,24 +35,28 @@ export function LearnView() {
       loaded.value = INTRODUCTION;
       return;
     }
-    askJson<Trace>(`/v1/scenarios/${name}`)
+    askJson<Trace>(`/v1/scenarios/${encodeURIComponent(name)}`)
       .then((trace) => { if (chosen.value === name) [loaded.value, error.value] = [{ name, about: trace.about, story: storyOf(trace) }, '']; })
       .catch((refused: Refused) => { error.value = refused.message; });
   }, [chosen.value, isConnected.value]);
-  const lessons = [INTRODUCTION, ...titles.value];
+  const lessons = [INTRODUCTION, ...Object.keys(COURSE).flatMap((name) => titles.value.filter((one) => one.name === name))];
+  const topics = COURSE[loaded.value.name];
+  const brief = abridged(loaded.value.story, topics ?? []);
   const next = lessons[lessons.findIndex(({ name }) => name === loaded.value.name) + 1];
   return (
     <>
       <section class="learn" aria-labelledby="scenarios">
         <div class="card-head">
           <h2 id="scenarios">How Raft works</h2>
-          <select aria-label="Scenario" value={chosen.value} onChange={(event) => { chosen.value = event.currentTarget.value; }}>
-            {lessons.map(({ name, title }) => <option key={name} value={name}>{title}</option>)}
+          <select aria-label="Scenario" value={chosen.value} onChange={(event) => choose(event.currentTarget.value)}>
+            {lessons.map(({ name, title }, at) => <option key={name} value={name}>{`${at + 1}. ${title}`}</option>)}
           </select>
+          <a href={topics ? `#playground?scenario=${loaded.value.name}` : '#playground'}>{topics ? 'Continue in the playground' : 'Open the playground'}</a>
         </div>
         {error.value && <p role="alert" class="bad">{error.value}</p>}
-        <Player key={loaded.value.name} story={loaded.value.story} onContinue={next && (() => { chosen.value = next.name; })}>
+        <Player key={`${loaded.value.name} ${showsAll}`} story={showsAll ? loaded.value.story : brief} onContinue={next && (() => choose(next.name))}>
           <p class="about">{loaded.value.about}</p>
+          {brief !== loaded.value.story && <label class="inline soft"><input type="checkbox" checked={showsAll} onChange={() => choose(loaded.value.name, !showsAll)} /> Show every message</label>}
         </Player>
       </section>
       <TryIt />

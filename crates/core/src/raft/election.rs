@@ -238,3 +238,19 @@ impl Node {
 pub(super) fn ignored_vote(to: NodeId, term: Term, pre_vote: bool) -> Observation {
     Observation::VoteAnswered { to, term, pre_vote, answer: VoteAnswer::LeaderAlive }
 }
+
+/// Returns when `raft` starts an election or, if it leads, sends its next heartbeat.
+#[must_use]
+pub fn role_deadline(raft: &Raft) -> Instant {
+    match &raft.role {
+        Role::Follower(follower) => follower.election_deadline,
+        Role::PreCandidate(candidate) => candidate.election_deadline,
+        Role::Candidate(candidate) => candidate.election_deadline,
+        Role::Leader(leader) => leader.next_heartbeat,
+    }
+}
+
+/// Turns pre-votes on or off from the next timeout on, for the playground.
+pub fn set_pre_vote(raft: &mut Raft, is_on: bool) {
+    raft.node.settings.pre_vote = is_on;
+}

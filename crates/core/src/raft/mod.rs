@@ -75,6 +75,7 @@ pub use crate::types::WriteOutcome;
 #[doc(hidden)]
 pub mod internal {
     pub use super::caution::{Caution, Promised};
+    pub use super::election::{role_deadline, set_pre_vote};
     pub use super::failover::note_refused;
     pub use super::room::{DiskRoom, ReserveLeft, is_stalled, rejects_growth, set_room};
     pub use super::succession::{ElectionCause, Succession, succession};

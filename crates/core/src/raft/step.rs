@@ -124,12 +124,8 @@ impl Raft {
     /// When to call [`Raft::step`] with [`Event::Timeout`] at the latest.
     #[must_use]
     pub fn next_deadline(&self) -> Instant {
-        let (role, admin) = match &self.role {
-            Role::Follower(follower) => (follower.election_deadline, None),
-            Role::PreCandidate(candidate) => (candidate.election_deadline, None),
-            Role::Candidate(candidate) => (candidate.election_deadline, None),
-            Role::Leader(leader) => (leader.next_heartbeat, leader.admin_deadline()),
-        };
+        let role = super::election::role_deadline(self);
+        let admin = if let Role::Leader(leader) = &self.role { leader.admin_deadline() } else { None };
         let others = [
             self.node.proposals.next_deadline(),
             self.node.reads.next_deadline(),

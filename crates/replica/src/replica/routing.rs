@@ -116,6 +116,10 @@ impl Core {
         crate::raft::internal::note_refused(&mut self.raft, now, peer);
     }
 
+    pub(super) fn set_pre_vote(&mut self, is_on: bool) {
+        crate::raft::internal::set_pre_vote(&mut self.raft, is_on);
+    }
+
     pub(super) fn set_wall_clock(&mut self, now: Instant, time: WallTime) {
         crate::raft::internal::set_wall_clock(&mut self.raft, now, time);
     }

@@ -1,9 +1,11 @@
 //! What the client port is told of this node's settings and surroundings.
 
+use kuberaft_sim::sim::internal::PlaygroundScript;
 use serde_json::json;
 
 use super::descriptors::Connections;
 use super::memory::part;
+use crate::api::http::internal::{PlaygroundQuery, with_playground};
 use crate::api::http::{AllowedHost, ConnectionSettings, HttpSettings, Scenarios};
 use crate::config::NodeSettings;
 use crate::raft;
@@ -80,9 +82,13 @@ pub(super) fn connection_settings(mut settings: ConnectionSettings) -> Connectio
 fn scenarios() -> Scenarios {
     let list = SCENARIOS
         .map(|&Scenario { name, title, about, .. }| json!({ "name": name, "title": title, "about": about }));
-    Scenarios::new(json!({ "scenarios": list }).to_string(), |name, seed| {
+    let scenarios = Scenarios::new(json!({ "scenarios": list }).to_string(), |name, seed| {
         let story = Scenario::find(name)?.tell(seed);
         Some(serde_json::to_string(&story).expect("a story has only string keys"))
+    });
+    with_playground(scenarios, |&PlaygroundQuery { seed, nodes, scenario, actions, until_us }| {
+        let script = PlaygroundScript::parse(seed, nodes, scenario, actions, until_us)?;
+        Ok(Box::new(move || script.play()))
     })
 }
 

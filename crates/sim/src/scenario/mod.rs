@@ -5,6 +5,7 @@ mod election_2;
 mod election_3;
 mod election_4;
 mod narrator;
+pub(crate) mod playground;
 mod replicate_log_1;
 mod replicate_log_2;
 mod replicate_log_3;
@@ -65,6 +66,11 @@ impl Scenario {
     }
 
     fn tell_tampered(&self, seed: u64, planted: Planted, tamper: stage::Tamper) -> Story {
+        self.staged(seed, planted, tamper).story
+    }
+
+    /// Plays it, and returns the stage as it is left.
+    fn staged(&self, seed: u64, planted: Planted, tamper: stage::Tamper) -> Stage {
         let Self { name, title, about, .. } = *self;
         let bug = planted.get().map(Plant::name);
         let story = Story {
@@ -84,6 +90,6 @@ impl Scenario {
             stage.check("no node asserts against its state", false, &panic_message(&*panic))
         });
         stage.story.ok &= told.is_ok();
-        stage.story
+        stage
     }
 }

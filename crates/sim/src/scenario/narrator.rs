@@ -7,8 +7,8 @@ use super::story::{Sent, StepKind};
 use super::words;
 use crate::raft::{Message, MessageSummary, Observation, Promise, RoleName, Signal, VoteAnswer};
 use crate::sim::clients::ClientCall;
-use crate::sim::trace::Happening;
-use crate::types::{Instant, LogIndex, NodeId, Term};
+use crate::sim::trace::{Happening, Trace};
+use crate::types::{Instant, LogIndex, LogPosition, NodeId, Term};
 
 /// A step to be.
 pub(super) struct Draft {
@@ -54,6 +54,8 @@ pub(super) struct Narrator {
     waiting_since: BTreeMap<usize, Instant>,
     /// What each entry is for.
     entries: BTreeMap<(Term, LogIndex), String>,
+    /// The term of the entry before each entry.
+    preceding: BTreeMap<(Term, LogIndex), Term>,
     /// Entries of each log, by term.
     logs: BTreeMap<usize, BTreeMap<LogIndex, Term>>,
     committed: BTreeMap<usize, LogIndex>,
@@ -75,17 +77,10 @@ impl Narrator {
     }
 
     /// Tells what happened in one step of the cluster.
-    pub(super) fn tell(&mut self, happenings: &[(Instant, Happening)]) -> Vec<Draft> {
-        for (_, happening) in happenings {
-            if let Happening::Sent { message, .. } = happening {
-                for entry in words::entries(message) {
-                    self.entries.insert((entry.term, entry.index), words::payload(&entry.payload));
-                }
-            }
-        }
+    pub(super) fn tell(&mut self, happenings: &[(Instant, Happening)], trace: &Trace) -> Vec<Draft> {
         for (at, happening) in happenings {
             self.now = *at;
-            self.one(happening);
+            self.one(happening, trace);
         }
         for draft in &mut self.drafts {
             if draft.kind == StepKind::Message {
@@ -106,6 +101,23 @@ impl Narrator {
             known.is_some_and(|known| *known >= index)
         };
         (0..self.nodes).filter(|node| holds(*node)).collect()
+    }
+
+    /// Returns the index, term and content of up to `count` entries at the end of a node's log.
+    pub(super) fn last_entries(&self, node: usize, count: usize) -> Vec<(u64, u64, String)> {
+        let log = &self.logs[&node];
+        let last = log.iter().skip(log.len().saturating_sub(count));
+        last.map(|(index, term)| {
+            (index.0, term.0, self.entries.get(&(*term, *index)).cloned().unwrap_or_default())
+        })
+        .collect()
+    }
+
+    /// An entry determines all before it (paper, 5.3).
+    fn log_ending_at(&self, last: LogPosition) -> BTreeMap<LogIndex, Term> {
+        let before =
+            |&(index, term): &(LogIndex, Term)| Some((index.prev(), *self.preceding.get(&(term, index))?));
+        std::iter::successors(Some((last.index, last.term)), before).collect()
     }
 
     /// Who voted for a candidate, as far as it knows.
@@ -131,14 +143,14 @@ impl Narrator {
         }
     }
 
-    fn one(&mut self, happening: &Happening) {
+    fn one(&mut self, happening: &Happening, trace: &Trace) {
         match happening {
             Happening::Sent { from, to, message } => self.sent(*from, *to, message),
             Happening::Delivered { from, to, message } => self.delivered(*from, *to, message),
             Happening::Lost { from, to, .. } => self.lost(*from, *to),
             Happening::Observed { node, observation } => self.observed(*node, observation),
             Happening::Appending { node, hard_state, truncate_from, after, last } => {
-                self.appending(*node, hard_state.term, *truncate_from, *after, *last);
+                self.appending(*node, hard_state.term, *truncate_from, *after, *last, trace);
             }
             Happening::Durable { node, last } => self.on_durable(*node, *last),
             Happening::Committed { node, index, term } => self.on_committed(*node, *index, *term),
@@ -158,6 +170,9 @@ impl Narrator {
                 self.drafts.push(Draft { at, node, kind, text, term, index, messages, detail: false });
             }
             Happening::Started { node, term, last, applied } => {
+                // A power loss takes what was not flushed, which may be a truncation too.
+                self.logs.insert(*node, self.log_ending_at(*last));
+                self.durable.insert(*node, last.index);
                 let last = words::position(*last);
                 let text =
                     format!("{} starts as a follower in term {term}, with a log up to {last}", name(*node));
@@ -416,6 +431,7 @@ impl Narrator {
         truncate_from: Option<LogIndex>,
         after: LogIndex,
         last: LogIndex,
+        trace: &Trace,
     ) {
         let me = name(node);
         if let Some(from) = truncate_from {
@@ -429,12 +445,12 @@ impl Narrator {
         if last <= after {
             return;
         }
-        // A follower's new entries may be of an earlier leader's term: as in the log of who leads this term.
-        let mut leads = self.roles.iter().filter(|(_, role)| **role == (RoleName::Leader, term));
-        let source = leads.next().and_then(|(leader, _)| self.logs.get(leader)).cloned().unwrap_or_default();
         let log = self.logs.entry(node).or_default();
-        for index in (after.next().0..=last.0).map(LogIndex) {
-            log.insert(index, source.get(&index).copied().unwrap_or(term));
+        for entry in (after.next().0..=last.0).filter_map(|index| trace.appended(node, LogIndex(index))) {
+            self.preceding
+                .extend(log.get(&entry.index.prev()).map(|before| ((entry.term, entry.index), *before)));
+            log.insert(entry.index, entry.term);
+            self.entries.insert((entry.term, entry.index), words::payload(&entry.payload));
         }
         let entry_term = log.get(&last).copied().unwrap_or(term);
         let what = self.range(node, after, last);
@@ -457,6 +473,9 @@ impl Narrator {
             let term = log.and_then(|log| log.get(&index));
             term.map_or_else(|| format!("entry {index}"), |term| self.entry(*term, index))
         };
+        if last.0 - after.0 > 3 {
+            return format!("entries {} to {last}", after.next());
+        }
         (after.0 + 1..=last.0).map(one).collect::<Vec<_>>().join(" and ")
     }
 

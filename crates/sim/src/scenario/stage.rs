@@ -50,13 +50,14 @@ pub(super) struct Stage {
 impl Stage {
     pub(super) fn new(story: Story, planted: Planted, tamper: Tamper) -> Self {
         let (past, details, sections) = (Vec::new(), Details::Nothing, 0);
-        let (cluster, narrator) = (new_cluster(story.seed, planted, tamper, |_| ()), Narrator::new(NODES));
+        let (cluster, narrator) =
+            (new_cluster(story.seed, NODES, planted, tamper, |_| ()), Narrator::new(NODES));
         Self { cluster, narrator, past, story, details, planted, tamper, sections }
     }
 
     /// Begins a section on a new cluster.
     pub(super) fn begin(&mut self, title: &str, change: impl FnOnce(&mut Setup)) {
-        self.cluster = new_cluster(self.story.seed, self.planted, self.tamper, change);
+        self.cluster = new_cluster(self.story.seed, NODES, self.planted, self.tamper, change);
         self.narrator = Narrator::new(NODES);
         self.past.clear();
         self.section(title);
@@ -118,7 +119,7 @@ impl Stage {
 
     fn listen(&mut self) {
         let happened = self.cluster.trace.take();
-        for mut draft in self.narrator.tell(&happened) {
+        for mut draft in self.narrator.tell(&happened, &self.cluster.trace) {
             draft.detail |= self.is_detail(&draft);
             let is_down = |sent: &Sent| !self.cluster.is_running(sent.to - 1);
             let down: Vec<usize> =
@@ -293,8 +294,14 @@ impl Stage {
     }
 }
 
-fn new_cluster(seed: u64, planted: Planted, tamper: Tamper, change: impl FnOnce(&mut Setup)) -> Cluster {
-    let mut setup = Setup::calm(seed, NODES);
+pub(super) fn new_cluster(
+    seed: u64,
+    nodes: usize,
+    planted: Planted,
+    tamper: Tamper,
+    change: impl FnOnce(&mut Setup),
+) -> Cluster {
+    let mut setup = Setup::calm(seed, nodes);
     // Part of no story.
     setup.raft.state_check_interval = std::time::Duration::ZERO;
     setup.raft.rules = planted.into();

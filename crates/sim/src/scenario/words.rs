@@ -1,7 +1,7 @@
 //! Raft's messages and entries in plain words.
 
 use crate::kv::{Action, Command, Op};
-use crate::raft::{Append, Entry, Message, Payload, Promise, Refusal, RefusalReason, Signal, WriteOutcome};
+use crate::raft::{Append, Message, Payload, Promise, Refusal, RefusalReason, Signal, WriteOutcome};
 use crate::sim::clients::Ending;
 use crate::types::LogPosition;
 
@@ -88,14 +88,6 @@ fn operation(op: &Op) -> String {
         Op::Delete(keys) => format!("delete {}", keys.first().escape_ascii()),
         Op::Range(request) => format!("read {}", request.keys.first().escape_ascii()),
         Op::Txn(_) => "a transaction".to_owned(),
-    }
-}
-
-/// The entries of an append, if the message is one.
-pub(super) fn entries(message: &Message) -> &[Entry] {
-    match message {
-        Message::Signal(Signal::Append(append)) => &append.entries,
-        _ => &[],
     }
 }
 

@@ -172,6 +172,20 @@ impl Agenda {
         self.heap.push(Reverse((at, self.sequence, slot)));
     }
 
+    /// Returns all events, in no order, each with its time and its number.
+    pub(super) fn pending(&self) -> impl Iterator<Item = (Instant, u64, &SimEvent)> {
+        self.heap
+            .iter()
+            .filter_map(|Reverse((at, number, slot))| Some((*at, *number, self.slots[*slot].as_ref()?)))
+    }
+
+    pub(super) fn cancel(&mut self, cancelled: u64) {
+        self.heap.retain(|Reverse((_, number, slot))| {
+            self.free.extend((*number == cancelled).then_some(slot));
+            *number != cancelled
+        });
+    }
+
     pub(super) fn next_at(&self) -> Option<Instant> {
         self.heap.peek().map(|Reverse((at, ..))| *at)
     }

@@ -157,6 +157,12 @@ impl Clients {
         }
     }
 
+    /// Adds a client for questions asked by hand, and returns its number.
+    pub(super) fn add(&mut self) -> usize {
+        self.all.push(SimClient::default());
+        self.all.len() - 1
+    }
+
     /// How many ask by themselves.
     #[must_use]
     pub fn automatic(&self) -> usize {

@@ -54,7 +54,7 @@ pub struct InvariantViolation {
 pub struct Cluster {
     pub(super) setup: Setup,
     pub(super) now: Instant,
-    agenda: Agenda,
+    pub(super) agenda: Agenda,
     pub(super) machines: Vec<Machine>,
     /// Links between nodes.
     pub network: Network,

@@ -26,6 +26,7 @@ pub mod faults;
 mod files;
 mod follow;
 mod founding;
+mod hands_on;
 mod health;
 pub mod hunt;
 pub mod invariants;
@@ -56,6 +57,7 @@ pub mod internal {
     pub use super::follow::run_follow;
     pub use super::run::damage::run_damage;
     pub use super::run::sick::run_sick;
+    pub use crate::scenario::playground::PlaygroundScript;
 }
 
 #[cfg(test)]

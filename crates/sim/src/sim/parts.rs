@@ -176,6 +176,7 @@ impl Cluster {
             self.check(checked);
             let after = append.entries.first().map_or(LogIndex(0), |entry| entry.index.prev());
             let last = append.entries.last().map_or(after, |entry| entry.index);
+            self.trace.note_entries(node, &append.entries);
             self.trace.note(self.now, [21, after.0, last.0], || Happening::Appending {
                 node,
                 hard_state: append.hard_state,

@@ -1,10 +1,11 @@
 //! What happens in a run: a hash over all of it, and, where wanted, every happening for a reader or a narrator.
 
+use std::collections::BTreeMap;
 use std::fmt;
 
 use super::clients::{ClientCall, Ending};
 use super::disk::Crash;
-use crate::raft::{HardState, Message, Observation, Promise, Refusal, RoleName, Signal};
+use crate::raft::{Entry, HardState, Message, Observation, Promise, Refusal, RoleName, Signal};
 use crate::types::{Instant, LogIndex, LogPosition, NodeId, Term};
 
 /// Something that happened. Nodes are numbered from 0, shown from 1.
@@ -346,6 +347,8 @@ fn state(f: &mut fmt::Formatter<'_>, seen: &Observation) -> fmt::Result {
 #[derive(Default)]
 pub struct Trace {
     hash: u64,
+    /// What each node has last appended at each index. [`Happening::Appending`] is released without it.
+    appended: BTreeMap<(usize, LogIndex), Entry>,
     happenings: Option<Vec<(Instant, Happening)>>,
 }
 
@@ -358,6 +361,16 @@ impl Trace {
     /// Takes what was kept since the last call.
     pub fn take(&mut self) -> Vec<(Instant, Happening)> {
         self.happenings.as_mut().map(std::mem::take).unwrap_or_default()
+    }
+
+    pub(super) fn note_entries(&mut self, node: usize, entries: &[Entry]) {
+        if self.happenings.is_some() {
+            self.appended.extend(entries.iter().map(|entry| ((node, entry.index), entry.clone())));
+        }
+    }
+
+    pub(crate) fn appended(&self, node: usize, index: LogIndex) -> Option<&Entry> {
+        self.appended.get(&(node, index))
     }
 
     /// A digest of everything so far: equal for equal runs.

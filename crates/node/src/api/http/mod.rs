@@ -63,6 +63,7 @@ pub use settings::{ConnectionSettings, HttpSettings};
 #[doc(hidden)]
 pub mod internal {
     pub use super::port::{PortAccess, PortListener};
+    pub use super::scenarios::{PlaygroundQuery, with_playground};
     pub use super::serve::serve_port;
 }
 

@@ -47,7 +47,6 @@ pub(super) struct HttpRoute {
 
 const NO_PATH_ROW: usize = 0;
 const NO_METHOD_ROW: usize = 1;
-const FIRST_REPORT_ROW: usize = 2;
 
 impl HttpRoutes {
     pub(super) fn new(service: Arc<Service>, scenarios: Scenarios, gateway: Option<Gateway>) -> Self {
@@ -56,7 +55,7 @@ impl HttpRoutes {
         let rows: Vec<_> =
             routes.map(|route| (route, RouteMetrics::new(&route.operation, &service.metrics))).collect();
         let mut numbers = BTreeMap::<&str, Vec<usize>>::new();
-        for (number, (route, _)) in rows.iter().enumerate().skip(FIRST_REPORT_ROW) {
+        for (number, (route, _)) in rows.iter().enumerate().skip(NO_METHOD_ROW + 1) {
             numbers.entry(route.path).or_default().push(number);
             // The wildcard does not match an empty key. The handlers say what is wrong with it.
             if route.path.starts_with(KV_PREFIX) {
@@ -86,13 +85,12 @@ impl HttpRoutes {
             Err(_) => (NO_PATH_ROW, None),
         };
         let route = self.rows[row].0;
-        let mut operation = match (&self.gateway, route.handler) {
+        let operation = match (&self.gateway, route.handler) {
             // The operations port is plain text, so it takes no credentials.
             (None, _) => Operation { need: RouteNeed::Nothing, ..route.operation },
             (Some(gateway), RouteHandler::Gateway) => route.operation.lasting(gateway.kind_of(path)),
             _ => route.operation,
         };
-        operation.is_monitoring |= (FIRST_REPORT_ROW..FIRST_REPORT_ROW + REPORTS.len()).contains(&row);
         HttpRoute { operation, row, allowed }
     }
 

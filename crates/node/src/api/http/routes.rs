@@ -48,25 +48,26 @@ const AUTH: &str = "/v1/auth";
 /// What reports on the node and its cluster. None shows a key or changes anything, so the operations port has them too.
 #[rustfmt::skip]
 pub(super) const REPORTS: &[Route] = &[
-    route(GET, "/v1/status", Nothing, Now(|_, call, request| status::status(&call.service, request))),
-    route(GET, "/v1/alarms", Nothing, Now(|_, call, request| status::alarms(&call.service, request))),
-    route(GET, "/v1/members", Nothing, Now(|_, call, request| members::list(&call.service, request))),
-    route(GET, "/v1/events", Open, Now(|_, call, request| events::events(call, request))).lasting(Events),
-    route(GET, "/v1/cluster", Deferred, Later(|port, call, request| Box::pin(cluster::cluster(call, request, port.has_keys())))),
-    route(GET, "/v1/cluster/events", Open, Now(|_, call, request| cluster::events(call, request))).lasting(Events),
-    route(GET, "/v1/scenarios", Nothing, Now(|port, _, request| port.scenarios.list(request))),
-    route(GET, "/v1/scenarios/{name}", Nothing, Later(|port, _, request| Box::pin(port.scenarios.tell(request)))),
-    route(GET, "/v1/openapi.json", Nothing, Now(|_, _, request| page::openapi(request))),
-    route(GET, "/livez", Nothing, Now(|_, call, request| Ok(status::livez(&call.service, request)))),
-    route(GET, "/readyz", Nothing, Now(|_, call, request| Ok(status::readyz(&call.service, request)))),
-    route(GET, "/livez/{name}", Nothing, Now(|_, call, request| status::check(&call.service, request))).named("/livez"),
-    route(GET, "/readyz/{name}", Nothing, Now(|_, call, request| status::check(&call.service, request))).named("/readyz"),
-    route(GET, "/version", Nothing, Now(|_, call, _| Ok(status::version(&call.service)))),
-    route(GET, "/health", Nothing, later!(status::health)),
-    route(GET, "/metrics", Open, Now(|port, call, _| exposition::metrics(call, port.has_keys()))),
-    route(GET, "/ui", Nothing, Now(|_, _, _| Ok(page::file("text/html; charset=utf-8", PAGE)))),
-    route(GET, "/ui/page.css", Nothing, Now(|_, _, _| Ok(page::file("text/css; charset=utf-8", PAGE_STYLE)))).named("/ui"),
-    route(GET, "/ui/page.js", Nothing, Now(|_, _, _| Ok(page::file("text/javascript; charset=utf-8", PAGE_SCRIPT)))).named("/ui"),
+    report("/v1/status", Nothing, Now(|_, call, request| status::status(&call.service, request))),
+    report("/v1/alarms", Nothing, Now(|_, call, request| status::alarms(&call.service, request))),
+    report("/v1/members", Nothing, Now(|_, call, request| members::list(&call.service, request))),
+    report("/v1/events", Open, Now(|_, call, request| events::events(call, request))).lasting(Events),
+    report("/v1/cluster", Deferred, Later(|port, call, request| Box::pin(cluster::cluster(call, request, port.has_keys())))),
+    report("/v1/cluster/events", Open, Now(|_, call, request| cluster::events(call, request))).lasting(Events),
+    report("/v1/scenarios", Nothing, Now(|port, _, request| port.scenarios.list(request))),
+    route(GET, "/v1/scenarios/{name}", Open, Later(|port, call, request| Box::pin(port.scenarios.tell(call, request)))),
+    route(GET, "/v1/playground", Open, Later(|port, call, request| Box::pin(port.scenarios.playground(call, request)))),
+    report("/v1/openapi.json", Nothing, Now(|_, _, request| page::openapi(request))),
+    report("/livez", Nothing, Now(|_, call, request| Ok(status::livez(&call.service, request)))),
+    report("/readyz", Nothing, Now(|_, call, request| Ok(status::readyz(&call.service, request)))),
+    report("/livez/{name}", Nothing, Now(|_, call, request| status::check(&call.service, request))).named("/livez"),
+    report("/readyz/{name}", Nothing, Now(|_, call, request| status::check(&call.service, request))).named("/readyz"),
+    report("/version", Nothing, Now(|_, call, _| Ok(status::version(&call.service)))),
+    report("/health", Nothing, later!(status::health)),
+    report("/metrics", Open, Now(|port, call, _| exposition::metrics(call, port.has_keys()))),
+    report("/ui", Nothing, Now(|_, _, _| Ok(page::file("text/html; charset=utf-8", PAGE)))),
+    report("/ui/page.css", Nothing, Now(|_, _, _| Ok(page::file("text/css; charset=utf-8", PAGE_STYLE)))).named("/ui"),
+    report("/ui/page.js", Nothing, Now(|_, _, _| Ok(page::file("text/javascript; charset=utf-8", PAGE_SCRIPT)))).named("/ui"),
 ];
 
 /// What only the clients' port has.
@@ -86,7 +87,7 @@ pub(super) const FOR_CLIENTS: &[Route] = &[
     route(GET, "/v1/history", User, later!(history::history)),
     route(GET, "/v1/changes", User, later!(diagnosis::changes)),
     route(GET, "/v1/sizes", User, later!(diagnosis::sizes)),
-    route(GET, "/v1/top", Report, later!(diagnosis::top)).monitoring(),
+    report("/v1/top", Report, later!(diagnosis::top)),
     route(GET, "/v1/revision", User, later!(history::revision)),
     route("POST", "/v1/compact", Change, later!(compact::compact)),
     route(GET, "/v1/leases", User, later!(leases::list)),
@@ -128,6 +129,12 @@ const fn route(methods: &'static str, path: &'static str, need: RouteNeed, handl
     Route { methods, path, operation: Operation::new(path, need, StartWait::Nothing), handler }
 }
 
+const fn report(path: &'static str, need: RouteNeed, handler: RouteHandler) -> Route {
+    let mut row = route(GET, path, need, handler);
+    row.operation.is_monitoring = true;
+    row
+}
+
 impl Route {
     const fn named(self, name: &'static str) -> Self {
         Self { operation: Operation { name, ..self.operation }, ..self }
@@ -135,10 +142,6 @@ impl Route {
 
     const fn lasting(self, kind: RequestKind) -> Self {
         Self { operation: self.operation.lasting(kind), ..self }
-    }
-
-    const fn monitoring(self) -> Self {
-        Self { operation: Operation { is_monitoring: true, ..self.operation }, ..self }
     }
 
     const fn counted(self, class: RequestClass) -> Self {

@@ -1,21 +1,27 @@
-//! `GET /v1/scenarios` and `GET /v1/scenarios/{name}`: stories of what Raft does, played on this node by the code that it
+//! `GET /v1/scenarios` and `GET /v1/playground`: stories of what Raft does, played on this node by the code that it
 //! runs itself.
 
 use std::collections::VecDeque;
 use std::fmt;
-use std::sync::Arc;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use axum::extract::Request;
 use axum::http::header;
 use axum::response::IntoResponse;
 use bytes::Bytes;
+use rustix::time::{ClockId, clock_gettime};
 use tokio::sync::{Mutex, Semaphore};
 use tokio::task::spawn_blocking;
+use tokio::time::{Instant, sleep, timeout_at};
 
 use super::problem::ProblemKinds;
 use super::query::Parameters;
-use super::{HttpResult, Problem};
+use super::{Call, HttpResult, Problem};
+use crate::api::request::body::body_of;
 use crate::service::{ErrorCode, RequestError};
+use crate::time_slice::in_background;
 
 /// Path before a scenario's name.
 pub(super) const SCENARIOS_PREFIX: &str = "/v1/scenarios/";
@@ -23,6 +29,32 @@ pub(super) const SCENARIOS_PREFIX: &str = "/v1/scenarios/";
 const KEPT: usize = 16;
 /// Requests that may wait for their story: one is played at a time.
 const WAITING_MAX: usize = 8;
+/// Simulations get one part in this many of a core, once they have used up the CPU time of a burst.
+const CORE_SHARE: u32 = 10;
+const BURST: Duration = Duration::from_millis(500);
+
+/// The parameters of `GET /v1/playground`.
+#[allow(missing_docs)]
+pub struct PlaygroundQuery<'a> {
+    pub seed: u64,
+    pub nodes: u64,
+    pub scenario: Option<&'a str>,
+    pub actions: &'a str,
+    pub until_us: u64,
+}
+
+/// Checks a run. Returns a function that plays it and returns JSON, or why it is refused.
+type PrepareRun = fn(&PlaygroundQuery<'_>) -> Result<Box<dyn FnOnce() -> Vec<u8> + Send>, String>;
+
+/// By name and seed, the latest last.
+type ToldStories = VecDeque<(String, u64, Bytes)>;
+
+#[derive(Default)]
+struct SimulatorState {
+    told: ToldStories,
+    /// When the CPU time used so far is within the share.
+    paid_off_at: Option<Instant>,
+}
 
 /// Plays the scenario of this name with this seed; JSON, or `None` if there is none.
 type Play = dyn Fn(&str, u64) -> Option<String> + Send + Sync;
@@ -34,8 +66,8 @@ pub struct Scenarios(Arc<ScenarioState>);
 struct ScenarioState {
     list: String,
     play: Box<Play>,
-    /// By name and seed, the latest last.
-    told: Arc<Mutex<VecDeque<(String, u64, Bytes)>>>,
+    playground: OnceLock<PrepareRun>,
+    simulator: Arc<Mutex<SimulatorState>>,
     waiting: Semaphore,
 }
 
@@ -44,7 +76,13 @@ impl Scenarios {
     #[must_use]
     pub fn new(list: String, play: impl Fn(&str, u64) -> Option<String> + Send + Sync + 'static) -> Self {
         let waiting = Semaphore::new(WAITING_MAX);
-        Self(Arc::new(ScenarioState { list, play: Box::new(play), told: Arc::default(), waiting }))
+        Self(Arc::new(ScenarioState {
+            list,
+            play: Box::new(play),
+            playground: OnceLock::new(),
+            simulator: Arc::default(),
+            waiting,
+        }))
     }
 
     pub(super) fn list(&self, request: &Request) -> HttpResult {
@@ -52,16 +90,11 @@ impl Scenarios {
         Ok(([(header::CONTENT_TYPE, "application/json")], self.0.list.clone()).into_response())
     }
 
-    pub(super) async fn tell(&self, request: Request) -> HttpResult {
+    pub(super) async fn tell(&self, call: &Call, request: Request) -> HttpResult {
         let seed = Parameters::parse(request.uri().query(), &["seed"])?.seed.unwrap_or(1);
         let name = request.uri().path().strip_prefix(SCENARIOS_PREFIX).unwrap_or_default().to_owned();
-        let _turn =
-            self.0.waiting.try_acquire().map_err(|_| {
-                RequestError::new(ErrorCode::Overloaded, "too many concurrent scenario requests")
-            })?;
-        let (state, mut told) = (Arc::clone(&self.0), Arc::clone(&self.0.told).lock_owned().await);
-        // The lock is kept until the story is told, also if its client is gone by then.
-        let story = spawn_blocking(move || {
+        let state = Arc::clone(&self.0);
+        let story = self.simulate(call, move |told| {
             if let Some((.., story)) = told.iter().find(|(known, of, _)| (known, *of) == (&name, seed)) {
                 return Some(story.clone());
             }
@@ -72,9 +105,75 @@ impl Scenarios {
             told.push_back((name, seed, story.clone()));
             Some(story)
         });
-        let story = story.await.map_err(|error| Problem::internal(error.to_string()))?;
-        story.map(answer).ok_or_else(|| Problem::not_found("no such scenario"))
+        answer(call, story.await?.ok_or_else(|| Problem::not_found("no such scenario"))?).await
     }
+
+    pub(super) async fn playground(&self, call: &Call, request: Request) -> HttpResult {
+        let given =
+            Parameters::parse(request.uri().query(), &["seed", "nodes", "scenario", "actions", "until"])?;
+        let prepare =
+            self.0.playground.get().ok_or_else(|| Problem::not_found("this node has no playground"))?;
+        // Before it waits for its turn, so that a run which is too long is refused at once.
+        let play = prepare(&PlaygroundQuery {
+            seed: given.seed.unwrap_or(1),
+            nodes: given.nodes.unwrap_or(3),
+            scenario: given.scenario.as_deref(),
+            actions: given.actions.as_deref().unwrap_or_default(),
+            until_us: given.until.unwrap_or(1_000_000),
+        })
+        .map_err(Problem::bad_request)?;
+        answer(call, self.simulate(call, |_| play().into_boxed_slice()).await?.into()).await
+    }
+
+    /// Runs one simulation at a time, within their share of the CPU. They need no credentials, so they get no thread that a
+    /// read of keys could be waiting for.
+    async fn simulate<T: Send + 'static>(
+        &self,
+        call: &Call,
+        run: impl FnOnce(&mut ToldStories) -> T + Send + 'static,
+    ) -> Result<T, Problem> {
+        let busy = || RequestError::new(ErrorCode::Overloaded, "too many concurrent scenario requests");
+        let _place = self.0.waiting.try_acquire().map_err(|_| busy())?;
+        let turn = timeout_at(call.time(None).deadline(), async {
+            let simulator = Arc::clone(&self.0.simulator).lock_owned().await;
+            sleep(simulator.pause_at(Instant::now())).await;
+            simulator
+        });
+        let mut simulator = turn.await.map_err(|_| busy())?;
+        // The lock is kept until the end, also if the client is gone by then.
+        let result = spawn_blocking(move || {
+            let before = thread_time();
+            let result = in_background(|| catch_unwind(AssertUnwindSafe(|| run(&mut simulator.told))));
+            simulator.charge(Instant::now(), thread_time().saturating_sub(before));
+            result.ok()
+        });
+        result
+            .await
+            .ok()
+            .flatten()
+            .ok_or_else(|| Problem::internal("the simulation has failed; the node's log says why"))
+    }
+}
+
+/// Adds the playground to `scenarios`.
+#[must_use]
+pub fn with_playground(scenarios: Scenarios, prepare: PrepareRun) -> Scenarios {
+    let _ = scenarios.0.playground.set(prepare);
+    scenarios
+}
+
+impl SimulatorState {
+    fn pause_at(&self, now: Instant) -> Duration {
+        self.paid_off_at.map_or(Duration::ZERO, |at| at - (now + BURST * CORE_SHARE))
+    }
+
+    fn charge(&mut self, now: Instant, cpu: Duration) {
+        self.paid_off_at = Some(self.paid_off_at.unwrap_or(now).max(now) + cpu * CORE_SHARE);
+    }
+}
+
+fn thread_time() -> Duration {
+    clock_gettime(ClockId::ThreadCPUTime).try_into().unwrap_or_default()
 }
 
 /// None at all.
@@ -90,6 +189,27 @@ impl fmt::Debug for Scenarios {
     }
 }
 
-fn answer(story: Bytes) -> axum::http::Response<axum::body::Body> {
-    ([(header::CONTENT_TYPE, "application/json")], story).into_response()
+async fn answer(call: &Call, json: Bytes) -> HttpResult {
+    let bytes = json.len();
+    let body = body_of(&call.service, &call.permit, json, bytes, call.time(None).deadline_from_now()).await?;
+    Ok(([(header::CONTENT_TYPE, "application/json")], body).into_response())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn simulations_without_a_break_get_a_tenth_of_the_time() {
+        let mut simulator = SimulatorState::default();
+        let start = Instant::now();
+        let mut now = start;
+        let each = Duration::from_millis(50);
+        for run in 0..1_000 {
+            assert!(run > 9 || simulator.pause_at(now).is_zero());
+            now += simulator.pause_at(now) + each;
+            simulator.charge(now, each);
+        }
+        assert_eq!((now - start).as_secs(), 494);
+    }
 }

@@ -38,3 +38,8 @@ pub(super) fn memory_quota_entry(bytes: u64) -> bytes::Bytes {
     }
     .encode()
 }
+
+/// Turns pre-votes on or off, for the playground.
+pub fn set_pre_vote<W: Waiters>(dispatcher: &mut Dispatcher<W>, is_on: bool) {
+    dispatcher.core.set_pre_vote(is_on);
+}

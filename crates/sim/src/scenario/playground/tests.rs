@@ -1,0 +1,93 @@
+use super::script::ACTIONS_MAX;
+use super::*;
+use crate::random::Random;
+use crate::scenario::SCENARIOS;
+
+fn record(actions: &str, until: u64) -> Recording {
+    PlaygroundScript::parse(1, 3, None, actions, until).unwrap().record()
+}
+
+fn says(recording: &Recording, part: &str) -> bool {
+    recording.events.iter().any(|event| event.text.contains(part))
+}
+
+#[test]
+fn random_actions_break_nothing_and_the_drawn_logs_agree_once_all_is_restored() {
+    let seeds = std::env::var("KUBERAFT_PLAYGROUND_SEEDS").map_or(40, |count| count.parse().unwrap());
+    for seed in 1..=seeds {
+        let mut random = Random::new(seed, 1);
+        let scenario = SCENARIOS.get(usize::try_from(seed % 20).unwrap()).map(|scenario| scenario.name);
+        let nodes = if scenario.is_some() { 3 } else { random.pick(&[3, 5]) };
+        let mut at = 0;
+        let mut actions = Vec::new();
+        for _ in 0..random.between(1, 85) {
+            at += random.pick(&[0, 1, 300, 5_000, 20_000, 60_000, 400_000]);
+            let node = random.between(1, nodes);
+            let action = match random.pick(&[
+                "write", "write", "stop", "start", "start", "expire", "cut", "restore", "restore", "drop",
+                "prevote",
+            ]) {
+                "write" => format!("write.{node}.{}", actions.len()),
+                "cut" if random.chance(700) => format!("cut.{node}.{}", node % nodes + 1),
+                "drop" => format!("drop.{}", random.below(at / 3_000 + 30)),
+                "prevote" => format!("prevote.{}", random.pick(&["on", "off"])),
+                verb => format!("{verb}.{node}"),
+            };
+            actions.push(format!("{at}.{action}"));
+        }
+        actions.extend((1..=nodes).map(|node| format!("{at}.start.{node},{at}.restore.{node}")));
+        let recording = PlaygroundScript::parse(seed, nodes, scenario, &actions.join(","), at + 10_000_000)
+            .unwrap()
+            .record();
+        assert_eq!(recording.failure, None, "seed {seed}");
+        assert!(!says(&recording, "NO majority"), "seed {seed}");
+        let log = recording.nodes[0].log.last().unwrap();
+        for node in &recording.nodes {
+            assert_eq!(
+                (node.log.last().unwrap(), node.state.last().unwrap().commit),
+                (log, log.last().unwrap().0),
+                "seed {seed}"
+            );
+        }
+    }
+}
+
+#[test]
+fn an_action_changes_nothing_before_it() {
+    let calm = record("", 700_000);
+    let stopped = record("700000.stop.1", 2_000_000);
+    assert_eq!(calm.events, stopped.events[..calm.events.len()]);
+}
+
+#[test]
+fn a_dropped_message_does_not_arrive() {
+    let asked = record("1.expire.1", 25_000);
+    assert!(says(&asked, "n2 grants n1"));
+    let id = asked.messages[0].id.unwrap();
+    let dropped = record(&format!("1.expire.1,9.drop.{id},9.drop.{id}"), 25_000);
+    assert!(
+        says(&dropped, "n3 grants n1") && !says(&dropped, "n2 grants n1") && says(&dropped, "not in flight")
+    );
+}
+
+#[test]
+fn the_longest_run_is_played_and_a_longer_one_is_refused_without_playing() {
+    let writes: Vec<_> = (1..=ACTIONS_MAX).map(|at| format!("{}.write.1.abcdef", at * 290_000)).collect();
+    let parse = |actions: &str, until| PlaygroundScript::parse(1, 5, None, actions, until);
+    let longest = parse(&writes.join(","), RUN_MICROS_MAX).unwrap().record();
+    assert_eq!(longest.until, RUN_MICROS_MAX);
+    assert!(serde_json::to_vec(&longest).unwrap().len() < 3 << 19);
+    assert!(parse("", RUN_MICROS_MAX + 1).is_err());
+    for actions in [
+        &"1.stop.1,".repeat(ACTIONS_MAX + 1),
+        "30000001.stop.1",
+        "2.stop.1,1.stop.2",
+        "1.stop.0",
+        "1.stop.6",
+        "1.cut.1.1",
+        "1.write.1.<b>",
+        ",",
+    ] {
+        assert!(parse(actions, 1).is_err(), "{actions}");
+    }
+}

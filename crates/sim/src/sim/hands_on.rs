@@ -1,0 +1,67 @@
+//! What the playground sees of a cluster and does to it, beyond what scripts need.
+
+use bytes::Bytes;
+
+use super::agenda::SimEvent;
+use super::clients::ClientCall;
+use super::cluster::Cluster;
+use crate::kv::Txn;
+use crate::raft::internal::role_deadline;
+use crate::replica::internal::set_pre_vote;
+use crate::types::{Condition, Instant};
+
+/// A message between two nodes that has not arrived yet.
+pub(crate) struct InFlight {
+    /// Rises in the order of sending, and is the same in every replay.
+    pub(crate) id: u64,
+    pub(crate) from: usize,
+    pub(crate) to: usize,
+    pub(crate) arrives: Instant,
+}
+
+impl Cluster {
+    /// Returns the messages in flight that were sent after the one with the id `after`, in their order.
+    pub(crate) fn in_flight(&self, after: u64) -> Vec<InFlight> {
+        let messages = self.agenda.pending().filter_map(|(arrives, id, event)| match *event {
+            SimEvent::Deliver { from, to, .. } if id > after => Some(InFlight { id, from, to, arrives }),
+            _ => None,
+        });
+        let mut messages: Vec<_> = messages.collect();
+        messages.sort_by_key(|message| message.id);
+        messages
+    }
+
+    /// Loses a message, without telling its sender.
+    pub(crate) fn drop_message(&mut self, id: u64) {
+        self.agenda.cancel(id);
+    }
+
+    /// Returns when a running node starts an election or, if it leads, sends its next heartbeat.
+    pub(crate) fn timer(&self, node: usize) -> Option<Instant> {
+        let machine = &self.machines[node];
+        let process = machine.process.as_ref().filter(|process| process.runs)?;
+        Some(machine.clock.when(role_deadline(process.raft())))
+    }
+
+    /// As [`Cluster::time_out`], but past any earlier deadline, such as that of a write.
+    pub(crate) fn expire_timer(&mut self, node: usize) {
+        if let Some(expires) = self.timer(node) {
+            self.machines[node].clock.jump(expires.0.saturating_sub(self.now.0));
+            self.time_out(node);
+        }
+    }
+
+    pub(crate) fn set_pre_vote(&mut self, is_on: bool) {
+        self.setup.raft.pre_vote = is_on;
+        for process in self.machines.iter_mut().filter_map(|machine| machine.process.as_mut()) {
+            set_pre_vote(&mut process.dispatcher, is_on);
+        }
+    }
+
+    /// As [`Cluster::put`], by a new client, so that earlier writes still get their responses.
+    pub(crate) fn put_as_new_client(&mut self, node: usize, key: &'static str, value: &str) {
+        let client = self.clients.add();
+        let put = Txn::put(key.into(), Bytes::from(value.to_owned()), Condition::Always);
+        self.ask_as(client, node, ClientCall::Write(put.into()));
+    }
+}

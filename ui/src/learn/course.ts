@@ -1,0 +1,38 @@
+// The order of the lessons, and which steps of its scenario each one shows at first.
+
+import type { Step, Story, Topic } from './story';
+
+/** From easy to hard. Every lesson also shows its plot: faults, requests, changes of the leader, and discarded entries. */
+export const COURSE: Record<string, Topic[]> = {
+  'replicate-log-1': ['append', 'entries', 'copy', 'acknowledgement', 'commit', 'commit-notice'],
+  'election-3': ['timeout', 'candidacy', 'vote'],
+  'election-2': ['timeout', 'candidacy', 'vote', 'denial', 'commit'],
+  'replicate-log-2': ['contact', 'append', 'entries', 'copy', 'acknowledgement', 'commit', 'commit-notice'],
+  'election-4': ['contact', 'timeout', 'candidacy', 'vote', 'following'],
+  'replicate-log-3': ['append', 'commit'],
+  'election-1': ['timeout', 'candidacy', 'denial'],
+};
+
+/** A story of this length is shown whole. */
+const STEPS_WANTED = 20;
+
+/** Keeps the plot, and one step on each of `topics` in each stretch between two of its steps. */
+export function abridged(story: Story, topics: Topic[]): Story {
+  if (story.steps.length <= STEPS_WANTED) return story;
+  const chosen = new Map<string, Step>();
+  let stretch = 0;
+  for (const step of story.steps) {
+    if (step.topic === 'plot') stretch += 1;
+    else if (!step.topic || !topics.includes(step.topic)) continue;
+    const place = `${stretch} ${step.chapter} ${step.topic}`;
+    // Of several candidacies, the last one shows how far the terms have risen.
+    if (!chosen.has(place) || step.topic === 'candidacy') chosen.set(place, step);
+  }
+  const kept = new Set(chosen.values());
+  const steps: Step[] = [];
+  for (const step of story.steps) {
+    if (kept.has(step)) steps.push({ ...step, checks: [] });
+    steps.at(-1)?.checks.push(...step.checks);
+  }
+  return { ...story, steps };
+}

@@ -1,0 +1,112 @@
+// A run of the playground, and the learner's place in it. The address holds both, so it is the link that reproduces the run.
+
+import { batch, signal } from '@preact/signals';
+import { navigate } from '../address';
+import { type Refused, askJson } from '../api';
+import type { Recording, Told } from './recording';
+
+/** How far the node plays ahead of the learner. It is longer than any timeout, so a run without an event in it is at rest. */
+const AHEAD_US = 3_000_000;
+
+export class Run {
+  readonly recording = signal<Recording | null>(null);
+  readonly now = signal(0);
+  /** The index of the current event. Several events can have the same time. */
+  readonly event = signal(0);
+  readonly showsDetails = signal(false);
+  readonly isPlaying = signal(false);
+  readonly pending = signal(0);
+  readonly error = signal('');
+  readonly hint = signal('');
+  readonly cluster: URLSearchParams;
+  /** The address that it came from or wrote last. */
+  address: string;
+  #actions: string[];
+  #queue: Promise<void> = Promise.resolve();
+
+  constructor(address: string) {
+    const given = new URLSearchParams(address.split('?')[1]);
+    this.address = address;
+    this.cluster = new URLSearchParams([...given].filter(([name]) => ['seed', 'nodes', 'scenario'].includes(name)));
+    this.#actions = given.get('actions')?.split(',').filter(Boolean) ?? [];
+    const at = Math.max(0, Math.floor(Number(given.get('at'))) || 0);
+    this.#enqueue(async () => {
+      await this.#load(this.#actions, Math.max(at, AHEAD_US));
+      this.#moveTo(at);
+    });
+  }
+
+  isShown = (event: Told): boolean => this.showsDetails.value || event.weight !== 'detail';
+
+  /** Acts now. If the learner has gone back, this replaces the later actions. */
+  act(action: string): void {
+    this.#enqueue(async () => {
+      // A time of its own, so that Back can return to just before it.
+      const at = this.now.value + 1;
+      const actions = [...this.#actions.filter((one) => Number.parseInt(one, 10) < at), `${at}.${action}`];
+      const { events } = await this.#load(actions, at + AHEAD_US);
+      this.#moveTo(at, events.findIndex((event) => event.at === at && event.weight === 'action'));
+    });
+  }
+
+  step(direction: 1 | -1): void {
+    this.isPlaying.value = false;
+    this.#enqueue(async () => {
+      const find = ({ events }: Recording): number => (direction === 1
+        ? events.findIndex((event, index) => index > this.event.value && event.at >= this.now.value && this.isShown(event))
+        : Math.max(0, events.findLastIndex((event, index) => (index < this.event.value || event.at < this.now.value) && this.isShown(event))));
+      const recording = find(this.recording.value!) >= 0 ? this.recording.value! : await this.#reach(this.now.value + AHEAD_US);
+      const index = find(recording);
+      if (index >= 0) this.#moveTo(recording.events[index]!.at, index);
+      else this.hint.value = 'Nothing new will happen by itself, so write a value, stop a node or change a link.';
+    });
+  }
+
+  goTo(time: (now: number) => number): void {
+    this.#enqueue(async () => {
+      const at = Math.round(time(this.now.value));
+      await this.#reach(at);
+      this.#moveTo(at);
+    });
+  }
+
+  /** Commands run in order, each on the result of the one before, however quickly they are typed. */
+  #enqueue(command: () => Promise<void>): void {
+    this.pending.value = this.pending.peek() + 1;
+    this.#queue = this.#queue.then(command).catch((refused: Refused) => {
+      this.error.value = refused.message;
+      this.isPlaying.value = false;
+    }).finally(() => { this.pending.value -= 1; });
+  }
+
+  #query(actions: string[]): string {
+    return [`${this.cluster}`, `actions=${actions.map(encodeURIComponent).join(',')}`].filter(Boolean).join('&');
+  }
+
+  async #load(actions: string[], until: number): Promise<Recording> {
+    const recording = await askJson<Recording>(`/v1/playground?${this.#query(actions)}&until=${Math.min(until, this.recording.value?.limit ?? until)}`);
+    this.#actions = actions;
+    this.recording.value = recording;
+    return recording;
+  }
+
+  async #reach(at: number): Promise<Recording> {
+    const known = this.recording.value!;
+    return Math.min(at, known.limit) <= known.until ? known : this.#load(this.#actions, at + AHEAD_US);
+  }
+
+  #moveTo(at: number, event = -1): void {
+    const { events, until, limit } = this.recording.value!;
+    batch(() => {
+      this.now.value = Math.min(at, until);
+      this.event.value = event >= 0 ? event : events.findLastIndex((one) => one.at <= at && this.isShown(one));
+      this.error.value = '';
+      this.hint.value = at >= limit ? 'This run has reached its end, so go back or start again.' : '';
+      if (at >= limit) this.isPlaying.value = false;
+    });
+    // Browsers limit how often the address may change. And the learner may have left while a request was under way.
+    if ((this.isPlaying.value && event < 0) || location.hash !== this.address) return;
+    this.address = `#playground?${this.#query(this.#actions)}&at=${this.now.value}`;
+    navigate(this.address, 'replace');
+  }
+}
