@@ -1,4 +1,4 @@
-// Measures what the page costs a browser while 200 keys a second change, and writes docs/measured/page.md.
+// Measures what the page costs a browser while 200 keys a second change, and writes docs/measured/web-ui.md.
 //
 // usage: KUBERAFT=target/release/kuberaft CHROMIUM=$(command -v chromium) node ui/measure.mjs [MINUTES]
 import { spawn } from 'node:child_process';
@@ -47,7 +47,7 @@ without a graphics card. Machine: ${cpus().length} cores, ${cpus()[0].model}.
 | --- | ---: | ---: | ---: | ---: | ---: | ---: |
 ${rows.join('\n')}
 `;
-  writeFileSync(new URL('../docs/measured/page.md', import.meta.url), text);
+  writeFileSync(new URL('../docs/measured/web-ui.md', import.meta.url), text);
   console.log(text);
 } finally {
   load.kill();

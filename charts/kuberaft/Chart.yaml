@@ -26,7 +26,7 @@ annotations:
     - name: Kubernetes guide
       url: https://github.com/kuberaft/kuberaft/blob/main/docs/kubernetes.md
     - name: Backup, restore, recovery
-      url: https://github.com/kuberaft/kuberaft/blob/main/docs/operations.md
+      url: https://github.com/kuberaft/kuberaft/blob/main/docs/backup.md
     - name: Runbooks
       url: https://github.com/kuberaft/kuberaft/tree/main/docs/runbooks
     - name: support

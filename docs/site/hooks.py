@@ -19,8 +19,17 @@ PUBLISHED = ["*.md", "docs/**/*.md", "docs/**/*.png", "docs/**/*.svg", "docs/sit
              "charts/kuberaft/README.md", "charts/kuberaft/icon.svg"]
 INDEX = "docs/README.md"
 CLICKS_MAX = 3
-# Removed pages, and the page that replaces each.
-REDIRECTS = {"docs/found-bugs.md": "docs/simulator.md", "docs/etcd-corners.md": "docs/etcd.md"}
+# Removed pages, and the page that replaces each. GitHub has no redirects, so one that is still linked stays there as a stub.
+REDIRECTS = {
+    "docs/found-bugs.md": "docs/simulator.md",
+    "docs/etcd-corners.md": "docs/etcd.md",
+    "docs/operations.md": "docs/backup.md",
+    "docs/page.md": "docs/web-ui.md",
+    "docs/scaling.md": "docs/capacity.md",
+    "docs/parity.md": "docs/hashicorp-raft.md",
+    "docs/measured/page.md": "docs/measured/web-ui.md",
+}
+STUB = "# Moved\n"
 # Sections that left a page which still exists: by page and old anchor, the new address relative to docs/.
 MOVED = {
     "docs/etcd.md": {
@@ -45,7 +54,7 @@ MOVED = {
         "copied-volumes": "recovery.md#copied-volumes",
         "tls": "tls.md#in-kubernetes",
     },
-    "docs/operations.md": {
+    "docs/backup.md": {
         "data-of-etcd": "migration.md",
         "recovery-after-the-loss-of-a-majority": "recovery.md",
         "an-entry-that-cannot-be-applied": "recovery.md#an-entry-that-cannot-be-applied",
@@ -89,6 +98,7 @@ def site_file(path, config):
 
 def on_files(files, config):
     paths = sorted(path.relative_to(ROOT).as_posix() for pattern in PUBLISHED for path in ROOT.glob(pattern))
+    paths = [path for path in paths if path not in REDIRECTS]
     check_clicks({path for path in paths if path.endswith(".md")})
     of_theme = [file for file in files if file.src_dir != config.docs_dir]
     return Files(of_theme + [site_file(path, config) for path in paths])
@@ -131,12 +141,14 @@ def check_redirects(config):
 def write_redirects(config):
     """Writes a redirect at the address of each removed page."""
     for old, new in REDIRECTS.items():
-        if (ROOT / old).exists() or not (ROOT / new).exists():
-            log.warning(f"cannot redirect {old} to {new}: the first must be gone, and the second must exist")
+        if (ROOT / old).exists() and not read(old).startswith(STUB) or not (ROOT / new).exists():
+            log.warning(f"cannot redirect {old} to {new}: the first must be gone or a stub, and the second must exist")
             continue
         source = site_file(old, config)
         url = site_file(new, config).url_relative_to(source)
         html = f'<!doctype html><meta http-equiv="refresh" content="0; url={url}"><title>Moved</title><a href="{url}">Moved</a>\n'
+        # Unlike the refresh, a script keeps the anchor.
+        html += f"<script>location.replace({json.dumps(url)} + location.hash)</script>\n"
         write_file(html.encode(), source.abs_dest_path)
 
 
@@ -169,6 +181,7 @@ def on_page_markdown(markdown, page, files, **_):
             return found[0]
         if not (ROOT / path).exists():
             log.warning(f"{here} links to {path}, which does not exist")
+        path = REDIRECTS.get(path, path)
         target = posixpath.relpath(path, posixpath.dirname(here) or ".") if path in files.src_uris else REPOSITORY + path
         return f"]({target}{found[2] or ''})"
 
