@@ -46,7 +46,6 @@ MOVED = {
     "docs/kubernetes.md": {
         "backups": "kubernetes-backup.md#backups",
         "to-an-object-store": "kubernetes-backup.md#to-an-object-store",
-        "restore": "kubernetes-backup.md#restore",
         "into-an-existing-release": "kubernetes-backup.md#into-an-existing-release",
         "archive": "kubernetes-backup.md#archive",
         "restore-to-a-point-in-time": "kubernetes-backup.md#restore-to-a-point-in-time",
