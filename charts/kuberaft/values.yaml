@@ -322,7 +322,7 @@ metrics:
       certificateDays: 7
       # KuberaftArchiveStale: time since the archive was last up to date; at least twice archive.interval
       archiveSeconds: 120
-      # KuberaftFollowLagging: time since a follower last had all of its source's writes
+      # KuberaftFollowLagging: time since a secondary last had all of its source's writes
       followLagSeconds: 30
     # Base URL of the runbooks
     runbookUrl: https://github.com/kuberaft/kuberaft/blob/main/docs/runbooks
@@ -511,7 +511,7 @@ repairJob:
 
 waitJob:
   # Add a hook that makes `helm install` and `helm upgrade` wait until all pods are updated and ready, or fail. null
-  # waits only when a parent chart installs this one, and not for a restore or a follower
+  # waits only when a parent chart installs this one, and not for a restore or a secondary
   enabled: null
   # How long to wait; keep it below Helm's own --timeout, which defaults to 5 minutes
   timeoutSeconds: 270

@@ -63,6 +63,7 @@ MOVED = {
         "a-report-of-a-bug": "troubleshooting.md#reporting-a-bug",
     },
     "docs/compatibility.md": {"converting-format-5": "compatibility.md#converting-formats-5-and-6"},
+    "docs/simulator.md": {"a-follower": "simulator.md#a-secondary"},
     "docs/tls.md": {"upgrading-members-that-know-no-comments": "compatibility.md#comments-in-the-peer-secret-file"},
 }
 REPOSITORY = "https://github.com/kuberaft/kuberaft/blob/main/"
