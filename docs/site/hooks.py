@@ -62,7 +62,16 @@ MOVED = {
         "logs-descriptors-liveness": "troubleshooting.md#logs",
         "a-report-of-a-bug": "troubleshooting.md#reporting-a-bug",
     },
-    "docs/compatibility.md": {"converting-format-5": "compatibility.md#converting-formats-5-and-6"},
+    "docs/compatibility.md": {
+        "converting-format-5": "compatibility.md#converting-formats-5-and-6",
+        "the-rust-api": "releases.md#the-rust-api",
+        "the-rust-client": "rust-client.md#other-import-paths",
+        "recording-a-release": "releases.md#recording-a-release",
+    },
+    "docs/capacity.md": {"members": "sizing.md#members", "keys": "sizing.md#sizing-a-member"},
+    "docs/disk.md": {"sizing-a-volume": "sizing.md#sizing-a-volume"},
+    "docs/memory.md": {"sizing-a-member": "sizing.md#sizing-a-member"},
+    "docs/tuning.md": {"choosing-machines": "sizing.md#choosing-machines", "measuring-a-cluster": "sizing.md#measuring-a-cluster"},
     "docs/simulator.md": {"a-follower": "simulator.md#a-secondary"},
     "docs/tls.md": {"upgrading-members-that-know-no-comments": "compatibility.md#comments-in-the-peer-secret-file"},
 }

@@ -13,6 +13,8 @@ ON_KUBERNETES = "Install on Kubernetes"
 GUIDE = ["docs/kubernetes.md", "docs/kubernetes-backup.md"]
 # machines.py runs this one.
 THREE_MACHINES = "docs/install.md"
+# The sections of the index whose commands are run.
+TASKS = ["Start", "Install", "Move from etcd", "Operate", "Protect data", "Repair"]
 # Any other fenced block counts as commands, so that a new spelling of "shell" cannot hide one.
 NOT_COMMANDS = {"json", "text", "toml", "yaml"}
 HEADING_OR_BLOCK = re.compile(r"^#+ ([^\n]*)|^ *(<!-- needs: [^\n]+ -->\n *)?```(\w*)\n(.*?)^ *```", re.DOTALL | re.MULTILINE)
@@ -28,9 +30,9 @@ def read(page):
 
 
 def task_pages():
-    """The README, the pages that the index lists under Start and Operate, and the runbooks."""
+    """The README, the pages that the index lists under an operator's tasks, and the runbooks."""
     shelves = dict(shelf.split("\n", 1) for shelf in read("docs/README.md").split("\n## ")[1:])
-    listed = re.findall(r"\]\(([^)#]+\.md)", shelves["Start"] + shelves["Operate"])
+    listed = re.findall(r"\]\(([^)#]+\.md)", "".join(shelves[task] for task in TASKS))
     runbooks = sorted(glob.glob("docs/runbooks/*.md", root_dir=ROOT))
     return list(dict.fromkeys(["README.md", *(os.path.normpath(f"docs/{page}") for page in listed), *runbooks]))
 

@@ -42,7 +42,7 @@ The sizes of the claims for backups and the archive. Unless noted, a template ta
 {{- divf (mulf (include "kuberaft.quotaBytes" .root) $copies 1.1) 1073741824 | ceil | int64 }}
 {{- end }}
 
-{{/* The members' quota: the given one, or the default that they derive by the formula of docs/disk.md. Takes the context. */}}
+{{/* The members' quota: the given one, or the default that they derive by the formula of docs/sizing.md. Takes the context. */}}
 {{- define "kuberaft.quotaBytes" -}}
 {{- $gib := 1073741824 }}
 {{- $most := mul 8 $gib }}
