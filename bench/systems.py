@@ -93,7 +93,7 @@ def spread(ratios):
 def cost(ratios: list[float]) -> str:
     """Like `spread`, but gives no median if the rounds disagree on which side is faster."""
     if min(ratios) <= 1 <= max(ratios):
-        return f"no measurable cost ({min(ratios):.2f}–{max(ratios):.2f})"
+        return f"inconclusive ({min(ratios):.2f}–{max(ratios):.2f})"
     return spread(ratios)
 
 

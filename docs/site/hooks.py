@@ -72,7 +72,7 @@ MOVED = {
     "docs/disk.md": {"sizing-a-volume": "sizing.md#sizing-a-volume"},
     "docs/memory.md": {"sizing-a-member": "sizing.md#sizing-a-member"},
     "docs/tuning.md": {"choosing-machines": "sizing.md#choosing-machines", "measuring-a-cluster": "sizing.md#measuring-a-cluster"},
-    "docs/simulator.md": {"a-follower": "simulator.md#a-secondary"},
+    "docs/simulator.md": {"a-follower": "simulator.md#a-secondary", "results": "simulator.md#regular-runs"},
     "docs/tls.md": {"upgrading-members-that-know-no-comments": "compatibility.md#comments-in-the-peer-secret-file"},
 }
 REPOSITORY = "https://github.com/kuberaft/kuberaft/blob/main/"

@@ -59,7 +59,8 @@ def figures() -> str:
     for name, (load, clients) in WORKLOADS.items():
         line = find(rf"^\| {load} \| {clients} \| etcd .*\n(.*\| kuberaft .*)", compared)[1]
         ours = dict(zip(columns, cells(line), strict=True))
-        lines.append(f"| {name} | {ours['per second']} | {ours['ratio'].split()[0]} |")
+        ratio = ours["ratio"].split()[0].replace("inconclusive", "A tie, within the noise")
+        lines.append(f"| {name} | {ours['per second']} | {ratio} |")
 
     size = find(r"with ([\d,]+ MiB) of", "docs/measured/restart.md")[1]
     lines += ["", f"| One node with {size} of large values | kuberaft | etcd |", "| --- | ---: | ---: |"]
