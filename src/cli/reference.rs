@@ -127,8 +127,11 @@ fn limits() -> String {
     ] {
         writeln!(page, "| {resource} | {} |", HumanCount(maximum)).unwrap();
     }
+    let tables = crate::service::internal::limits_table();
+    let (resources, reserves) = tables.split_once("\n\n").unwrap();
     page + &HOLDING
-        .replace("{table}\n", &crate::service::internal::limits_table())
+        .replace("{table}", resources)
+        .replace("{reserves}\n", reserves)
         .replace("{leases}", &HumanCount(tenant_leases_max(256 << 20)).to_string())
         .replace("{outcome}", &(OUTCOME_BYTES_MAX >> 20).to_string())
         .replace("{outcomes}", &(OUTCOMES_BYTES_MAX / 1_000_000).to_string())

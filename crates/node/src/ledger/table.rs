@@ -327,17 +327,19 @@ impl LimitRow {
     }
 }
 
-/// Renders the table in Markdown.
+/// Renders two tables in Markdown, separated by an empty line: the limits, and their reserves.
 #[must_use]
 pub fn limits_table() -> String {
-    let mut text =
-        "| Resource | Counts | Limit | Reserves | At the limit |\n| --- | --- | --- | --- | --- |\n"
-            .to_owned();
-    for LimitRow { name, counts, bound, reserves, at_limit, .. } in TABLE {
-        let Reserves { small, tenants, administrators, strangers } = reserves;
-        let (bound, reserves) =
-            (bound.describe(), format!("{tenants}, {administrators}, {strangers}, {small}"));
-        let _ = writeln!(text, "| `{name}` | {counts} | {bound} | {reserves} | {at_limit} |");
+    let mut text = "| Resource | Counts | Limit | At the limit |\n| --- | --- | --- | --- |\n".to_owned();
+    for LimitRow { name, counts, bound, at_limit, .. } in TABLE {
+        let _ = writeln!(text, "| `{name}` | {counts} | {} | {at_limit} |", bound.describe());
+    }
+    text += "\n| Resource | Light clients | Root | Unauthenticated | Small requests |\n";
+    text += "| --- | ---: | ---: | ---: | ---: |\n";
+    for LimitRow { name, reserves, .. } in TABLE {
+        let parts = [reserves.tenants, reserves.administrators, reserves.strangers, reserves.small];
+        let cells = parts.map(|sixteenths| format!("{}%", sixteenths * 100 / 16));
+        let _ = writeln!(text, "| `{name}` | {} |", cells.join(" | "));
     }
     text
 }
