@@ -112,6 +112,8 @@ fn take_care<F: Files, S: CheckpointStore>(
         segments: Mutex::default(),
         log_failures: Mutex::default(),
     });
+    // The start may have found damage, and a peer must not take this member for sound until the first round.
+    keeper.publish_damage();
     let (scrubs, repairs) = (Arc::clone(&keeper), Arc::clone(&keeper));
     threads.spawn("scrub", move |_| scrub_thread::run(&scrubs))?;
     threads.spawn("repair", move |_| repairs.keep_repairing())?;

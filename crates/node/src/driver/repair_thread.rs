@@ -82,6 +82,17 @@ impl<F: Files, S: CheckpointStore> Caretaker<F, S> {
         Ok(())
     }
 
+    /// Shows the damage that the store knows of to findings, metrics and peers, and returns it.
+    pub(super) fn publish_damage(&self) -> (bool, usize) {
+        // Under the state's lock, so that an older result cannot overwrite a newer one.
+        let publish = |sled: &mut SledStore| {
+            let damage = sled.damage();
+            *locked(self.room.file_damage()) = damage;
+            damage
+        };
+        with_sled(&self.state, publish).unwrap_or_default()
+    }
+
     pub(super) fn keep_repairing(&self) -> Result<(), ReplicaFailure> {
         let (mut round, mut damaged_rounds) = (0_u64, 0_u64);
         let (mut failing_since, mut has_given_up) = (None, false);
@@ -100,8 +111,7 @@ impl<F: Files, S: CheckpointStore> Caretaker<F, S> {
                 // Values that are lost for good must not keep all members busy.
                 retry_at = Instant::now() + (began.elapsed() * 10).min(GIVE_UP_DISK_AFTER / 3);
             }
-            let damage = with_sled(&self.state, |sled| sled.damage()).unwrap_or_default();
-            *locked(self.room.file_damage()) = damage;
+            let damage = self.publish_damage();
             damaged_rounds = if damage == (false, 0) { 0 } else { damaged_rounds + 1 };
             if damaged_rounds % REWRITE_ROUNDS_MAX == 1 && self.cache.repairs.is_enabled() {
                 with_sled(&self.state, SledStore::repair).transpose()?;

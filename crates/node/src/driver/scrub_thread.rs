@@ -108,6 +108,7 @@ impl<F: Files, S: CheckpointStore> Scrubber<'_, F, S> {
         }
         while let Some((part, from)) = self.place.next.filter(|(part, _)| *part < parts.len()) {
             parts[part](self, from)?;
+            self.care.publish_damage();
             if !self.care.waits(Duration::ZERO) {
                 return Ok(());
             }
