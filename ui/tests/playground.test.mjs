@@ -69,7 +69,7 @@ describe('playground', () => {
 
     test(`a stale node loses an election, by ${by}`, async () => {
       const { page, play } = await begin(hand);
-      await play('n1: Expire timer', SKIP, 'n3: Stop', 'n1: Write', SKIP, 'n1: Stop', SKIP, 'n3: Restart', 'Step', 'Turn PreVote off', 'n3: Expire timer', SKIP, SKIP, SKIP);
+      await play('n1: Expire timer', SKIP, 'n3: Stop', 'n1: Write', SKIP, 'n1: Stop', SKIP, 'n3: Restart', 'Turn PreVote off', 'n3: Expire timer', SKIP, SKIP, SKIP);
       assert.match(await story(page), /n2 denies n3 a vote because n3's log is behind/);
       assert.match(`${await roles(page)}`, /n1: down,n2: leader.*n3: follower/);
       assert.match((await logs(page))[2], /x = 1 term 2, committed/);

@@ -7,6 +7,7 @@ use flate2::write::GzEncoder;
 use tar::{Builder, Header};
 
 use super::super::CliError;
+use super::redaction::Redactor;
 
 /// An archive that grows in memory.
 pub(super) struct Archive {
@@ -17,17 +18,18 @@ pub(super) struct Archive {
     files: usize,
     /// What is not there, and why.
     missing: String,
+    redactor: Redactor,
 }
 
 impl Archive {
     pub(super) fn new(folder: String, unix_seconds: u64) -> Self {
         let tar = Builder::new(GzEncoder::new(Vec::new(), Compression::default()));
-        Self { tar, folder, unix_seconds, files: 0, missing: String::new() }
+        Self { tar, folder, unix_seconds, files: 0, missing: String::new(), redactor: Redactor::new() }
     }
 
     /// Adds a file, without its keys and clients. Parts of `path` that came from others are plain names after [`plain_name`].
     pub(super) fn add(&mut self, path: &str, bytes: &[u8]) -> Result<(), CliError> {
-        let text = super::redaction::redacted(bytes);
+        let text = self.redactor.redacted(bytes);
         let bytes = text.as_bytes();
         let mut header = Header::new_gnu();
         header.set_size(bytes.len() as u64);

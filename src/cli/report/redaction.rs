@@ -2,8 +2,6 @@
 //!
 //! It knows how this and earlier versions write them: in the fields below, in audit lines, and after the word "key".
 
-use std::sync::LazyLock;
-
 use regex::Regex;
 use serde_json::Value;
 
@@ -11,78 +9,89 @@ const REMOVED: &str = "[removed]";
 const CLIENT_FIELDS: [&str; 4] = ["client", "user", "user_agent", "key_range"];
 
 /// In each, what lies between the two groups is removed. A key may hold any text, so they reach as far as they can.
-static PRIVATE_TEXT: LazyLock<[Regex; 6]> = LazyLock::new(|| {
-    [
-        r"( client=).*()",
-        r"((?:refused a connection|before its handshake).* from=)\S+()",
-        r"(value of key ).*()",
-        r"(, key ).*( and its value had)",
-        r"((?:the longest|the largest), ).*(, has \d+)",
-        r"((?m:^)  |\\n  ).*( \(\d+ bytes\))",
-    ]
-    .map(|pattern| Regex::new(pattern).expect("the patterns are valid"))
-});
+const PRIVATE_TEXT: [&str; 6] = [
+    r"( client=).*()",
+    r"((?:refused a connection|before its handshake).* from=)\S+()",
+    r"(value of key ).*()",
+    r"(, key ).*( and its value had)",
+    r"((?:the longest|the largest), ).*(, has \d+)",
+    r"((?m:^)  |\\n  ).*( \(\d+ bytes\))",
+];
 
-pub(super) fn redacted(file: &[u8]) -> String {
-    String::from_utf8_lossy(file).split('\n').map(redacted_line).collect::<Vec<_>>().join("\n")
-}
+pub(super) struct Redactor([Regex; PRIVATE_TEXT.len()]);
 
-fn redacted_line(line: &str) -> String {
-    // The patterns are slow in a build without optimization, and most lines have none of their words.
-    let words = ["client", "from", "key", "the l", "bytes)", "outcome"];
-    if !words.iter().any(|word| line.contains(word)) {
-        return line.to_owned();
+impl Redactor {
+    pub(super) fn new() -> Self {
+        Self(PRIVATE_TEXT.map(|pattern| Regex::new(pattern).expect("the patterns are valid")))
     }
-    let line = console::strip_ansi_codes(line);
-    // A timestamp of Kubernetes or journald may precede the object.
-    let (head, rest) = line.split_at(line.find("{\"").unwrap_or(line.len()));
-    let in_head = redacted_text(head);
-    match serde_json::from_str::<Value>(rest) {
-        Ok(audit) if audit.get("call").is_some() && audit.get("outcome").is_some() => {
-            format!("{in_head}[audit line removed]")
+
+    pub(super) fn redacted(&self, file: &[u8]) -> String {
+        String::from_utf8_lossy(file)
+            .split('\n')
+            .map(|line| self.redacted_line(line))
+            .collect::<Vec<_>>()
+            .join("\n")
+    }
+
+    fn redacted_line(&self, line: &str) -> String {
+        // The patterns are slow in a build without optimization, and most lines have none of their words.
+        let words = ["client", "from", "key", "the l", "bytes)", "address"];
+        if !words.iter().any(|word| line.contains(word)) {
+            return line.to_owned();
         }
-        Ok(mut object) if in_head == head => {
-            if redact_json(&mut object) {
-                format!("{head}{object}")
-            } else {
-                line.into_owned()
+        let line = console::strip_ansi_codes(line);
+        // A timestamp of Kubernetes or journald may precede the object.
+        let (head, rest) = line.split_at(line.find("{\"").unwrap_or(line.len()));
+        let in_head = self.redacted_text(head);
+        match serde_json::from_str::<Value>(rest) {
+            Ok(audit) if audit.get("call").is_some() && audit.get("outcome").is_some() => {
+                format!("{in_head}[audit line removed]")
             }
-        }
-        // The last line of a log may be cut off.
-        _ if ["\"client\":", "\"from\":", "\"outcome\":"].iter().any(|field| rest.contains(field)) => {
-            in_head + REMOVED
-        }
-        _ => redacted_text(&line),
-    }
-}
-
-fn redacted_text(text: &str) -> String {
-    let replacement = format!("${{1}}{REMOVED}${{2}}");
-    PRIVATE_TEXT
-        .iter()
-        .fold(text.to_owned(), |text, pattern| pattern.replace_all(&text, &replacement).into_owned())
-}
-
-/// Returns whether anything was removed.
-fn redact_json(value: &mut Value) -> bool {
-    match value {
-        Value::String(text) => {
-            let redacted = redacted_text(text);
-            std::mem::replace(text, redacted) != *text
-        }
-        Value::Array(items) => items.iter_mut().fold(false, |changed, item| redact_json(item) | changed),
-        Value::Object(fields) => {
-            let is_about_connection = fields.contains_key("port");
-            fields.iter_mut().fold(false, |changed, (name, value)| {
-                let is_private =
-                    CLIENT_FIELDS.contains(&name.as_str()) || (is_about_connection && name == "from");
-                if is_private {
-                    *value = REMOVED.into();
+            Ok(mut object) if in_head == head => {
+                if self.redact_json(&mut object) {
+                    format!("{head}{object}")
+                } else {
+                    line.into_owned()
                 }
-                redact_json(value) | is_private | changed
-            })
+            }
+            // The last line of a log may be cut off.
+            _ if ["\"client\":", "\"from\":", "\"address\":"].iter().any(|field| rest.contains(field)) => {
+                in_head + REMOVED
+            }
+            _ => self.redacted_text(&line),
         }
-        Value::Null | Value::Bool(_) | Value::Number(_) => false,
+    }
+
+    fn redacted_text(&self, text: &str) -> String {
+        let replacement = format!("${{1}}{REMOVED}${{2}}");
+        self.0
+            .iter()
+            .fold(text.to_owned(), |text, pattern| pattern.replace_all(&text, &replacement).into_owned())
+    }
+
+    /// Returns whether anything was removed.
+    fn redact_json(&self, value: &mut Value) -> bool {
+        match value {
+            Value::String(text) => {
+                let redacted = self.redacted_text(text);
+                std::mem::replace(text, redacted) != *text
+            }
+            Value::Array(items) => {
+                items.iter_mut().fold(false, |changed, item| self.redact_json(item) | changed)
+            }
+            Value::Object(fields) => {
+                let is_about_connection = fields.contains_key("port");
+                fields.iter_mut().fold(false, |changed, (name, value)| {
+                    let is_private =
+                        CLIENT_FIELDS.contains(&name.as_str()) || (is_about_connection && name == "from");
+                    if is_private {
+                        *value = REMOVED.into();
+                    }
+                    self.redact_json(value) | is_private | changed
+                })
+            }
+            Value::Null | Value::Bool(_) | Value::Number(_) => false,
+        }
     }
 }
 
@@ -92,6 +101,7 @@ mod tests {
 
     #[test]
     fn keys_and_clients_go_and_the_rest_of_their_lines_stays() {
+        let redactor = Redactor::new();
         for line in [
             r#"WARN slow request request=PUT /v1/kv/{key} stage=kept client=secret:1 key_range="key \"secret {"a":1}"#,
             "kept \x1b[3mclient\x1b[0m\x1b[2m=\x1b[0msecret",
@@ -106,10 +116,10 @@ mod tests {
             "kept:\n  secret (9000 bytes)",
             r#"{"message":"kept:\n  secret (9000 bytes)\n  secret (9001 bytes)"}"#,
         ] {
-            let left = redacted(line.as_bytes());
+            let left = redactor.redacted(line.as_bytes());
             assert!(left.contains("kept") && !left.contains("secret"), "{left}");
         }
         let harmless = "receiving a snapshot from=7 keys=3\n{\"keys\":3, \"client_addr\":\"a:1\"}\n";
-        assert_eq!(redacted(harmless.as_bytes()), harmless);
+        assert_eq!(redactor.redacted(harmless.as_bytes()), harmless);
     }
 }

@@ -3,7 +3,7 @@
 use std::io::{Read, Write};
 use std::net::TcpStream;
 
-use futures_util::{StreamExt, stream};
+use futures_util::stream;
 use kuberaft::etcd::etcdserverpb::kv_client::KvClient;
 use kuberaft::etcd::etcdserverpb::watch_client::WatchClient;
 use kuberaft::etcd::etcdserverpb::watch_request::RequestUnion;
@@ -92,8 +92,7 @@ impl<'a> Culprit<'a> {
         };
         let create = WatchCreateRequest { key: "hot/a".into(), ..WatchCreateRequest::default() };
         let requests =
-            stream::iter([WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) }])
-                .chain(stream::pending());
+            stream::iter([WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) }]);
         let mut responses =
             runtime().block_on(WatchClient::new(channel).watch(self.request(requests))).unwrap().into_inner();
         assert!(runtime().block_on(responses.message()).unwrap().unwrap().created);

@@ -3,7 +3,7 @@
 import { batch, signal } from '@preact/signals';
 import { navigate } from '../address';
 import { type Refused, askJson } from '../api';
-import type { Recording, Told } from './recording';
+import { type Recording, type Told, valueAt } from './recording';
 
 /** How far the node plays ahead of the learner. It is longer than any timeout, so a run without an event in it is at rest. */
 const AHEAD_US = 3_000_000;
@@ -44,8 +44,10 @@ export class Run {
       // A time of its own, so that Back can return to just before it.
       const at = this.now.value + 1;
       const actions = [...this.#actions.filter((one) => Number.parseInt(one, 10) < at), `${at}.${action}`];
-      const { events } = await this.#load(actions, at + AHEAD_US);
-      this.#moveTo(at, events.findIndex((event) => event.at === at && event.weight === 'action'));
+      const { events, nodes } = await this.#load(actions, at + AHEAD_US);
+      // A restarted node reads its disk for a few milliseconds, and could not be acted on until then.
+      const started = nodes.filter(({ state }) => valueAt(state, at).role === 'starting').map(({ state }) => state.find(([since]) => since > at)?.[0] ?? at);
+      this.#moveTo(Math.max(at, ...started), events.findIndex((event) => event.at === at && event.weight === 'action'));
     });
   }
 

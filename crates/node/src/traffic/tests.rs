@@ -1,3 +1,5 @@
+//! What is counted, for how long, and when it is an estimate.
+
 use super::*;
 use crate::kv::{Condition, Keys, Txn};
 

@@ -89,7 +89,7 @@ pub(super) const METHODS: &[Method] = &[
     method("/etcdserverpb.Cluster/MemberList", User, unary!(member_list), &["cluster/member/list"]),
     method("/etcdserverpb.Cluster/MemberPromote", Membership, unary!(member_promote), &["cluster/member/promote"]),
     method("/etcdserverpb.Maintenance/Alarm", User, unary!(alarm), &["maintenance/alarm"]),
-    method("/etcdserverpb.Maintenance/Status", User, unary!(status), &["maintenance/status"]),
+    method("/etcdserverpb.Maintenance/Status", User, unary!(status), &["maintenance/status"]).monitoring(),
     method("/etcdserverpb.Maintenance/Defragment", Administrator, unary!(defragment), &["maintenance/defragment"]),
     method("/etcdserverpb.Maintenance/Hash", Root, unary!(hash), &["maintenance/hash"]),
     method("/etcdserverpb.Maintenance/HashKV", Root, unary!(hash_kv), &["maintenance/hashkv"]),
@@ -122,7 +122,7 @@ pub(super) const METHODS: &[Method] = &[
     // As in etcd, which has it, the permission is checked first.
     method("/etcdserverpb.Maintenance/Downgrade", Root, Unknown, &[]),
     method(ACCESS_CALL, Report, keys!(access_for_standby), &[]),
-    method("/grpc.health.v1.Health/Check", Nothing, unary!(check_health), &[]).at_once(),
+    method("/grpc.health.v1.Health/Check", Nothing, unary!(check_health), &[]).at_once().monitoring(),
     method("/grpc.health.v1.Health/Watch", Nothing, responses!(watch_health), &[]).lasting(Stream).at_once(),
     method("/grpc.reflection.v1.ServerReflection/ServerReflectionInfo", Nothing, Reflection, &[]).at_once(),
 ];
@@ -156,6 +156,10 @@ impl Method {
 
     const fn at_once(self) -> Self {
         Self { operation: Operation { waits_for: StartWait::Nothing, ..self.operation }, ..self }
+    }
+
+    const fn monitoring(self) -> Self {
+        Self { operation: Operation { is_monitoring: true, ..self.operation }, ..self }
     }
 
     const fn only_replying(self) -> Self {

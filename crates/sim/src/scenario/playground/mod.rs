@@ -22,7 +22,7 @@ use script::{LearnerAction, RUN_MICROS_MAX};
 
 /// A hundred times that of a data centre, so that messages and timers can be seen at the same speed.
 const DELAY_MICROS: u64 = 15_000;
-/// Bounds the CPU time, whatever the actions set off. The longest runs of five nodes take about a third of it.
+/// Bounds the CPU time, whatever the actions set off.
 const STEPS_MAX: u64 = 100_000;
 const ENTRIES_SHOWN: usize = 8;
 

@@ -1,3 +1,5 @@
+//! Runs of the playground: random ones, replays, and the limits.
+
 use super::script::ACTIONS_MAX;
 use super::*;
 use crate::random::Random;
