@@ -5,11 +5,13 @@ mod nodes;
 mod redaction;
 
 use std::fs::File;
-use std::io::{Read, Seek, SeekFrom};
+use std::io::{self, Read, Seek, SeekFrom};
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use clap::Args;
+use flate2::read::MultiGzDecoder;
 
 use super::client::{ClientFlags, block_on, unless_interrupted};
 use super::file::{Destination, FileWriter, failed};
@@ -19,6 +21,8 @@ use archive::Archive;
 
 /// The newest part of each log file.
 const LOG_BYTES_MAX: u64 = 8 << 20;
+const NAME_PREFIX: &str = "kuberaft-report-";
+const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
 
 /// The flags of `report`.
 #[derive(Clone, Debug, Args)]
@@ -38,15 +42,23 @@ pub(super) struct ReportFlags {
 /// Asks nodes and Kubernetes, and writes what they said.
 pub(super) fn run(args: &ReportFlags) -> Result<(), CliError> {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    let name = format!("kuberaft-report-{}", stamp(u64::try_from(now.as_millis()).unwrap_or(u64::MAX)));
+    let name = format!("{NAME_PREFIX}{}", stamp(u64::try_from(now.as_millis()).unwrap_or(u64::MAX)));
     let path = args.file.clone().unwrap_or_else(|| format!("{name}.tar.gz").into());
+    if !args.logs.is_empty() && is_other_file(&path) {
+        // The shell makes `--log a.log b.log` of `--log *.log`.
+        return Err(CliError::Usage(format!(
+            "{} exists and is not a report; to include it, give it a --log of its own",
+            path.display()
+        )));
+    }
     let destination = Destination::of(&path)?;
     let is_output = matches!(destination, Destination::Output);
 
     let mut archive = Archive::new(name, now.as_secs());
     for (at, log) in args.logs.iter().enumerate() {
         let file_name = log.file_name().unwrap_or_default().to_string_lossy();
-        archive.add(&format!("logs/{}-{file_name}", at + 1), &newest_bytes(log)?)?;
+        archive
+            .add(&format!("logs/{}-{}", at + 1, file_name.trim_end_matches(".gz")), &newest_bytes(log)?)?;
     }
     block_on(unless_interrupted(collect(args, &mut archive)))?;
     if archive.is_empty() {
@@ -91,16 +103,37 @@ async fn collect(args: &ReportFlags, archive: &mut Archive) -> Result<(), CliErr
     }
 }
 
+/// Whether `path` is a file with other content than a report, which begins with the name of its folder.
+fn is_other_file(path: &Path) -> bool {
+    let is_report = || {
+        let mut start = [0; NAME_PREFIX.len()];
+        File::open(path).and_then(|file| MultiGzDecoder::new(file).read_exact(&mut start)).is_ok()
+            && start == NAME_PREFIX.as_bytes()
+    };
+    let has_archive_name = [".tar.gz", ".tgz"].iter().any(|end| path.to_string_lossy().ends_with(end));
+    !has_archive_name && path.metadata().is_ok_and(|file| file.is_file() && file.len() > 0) && !is_report()
+}
+
 fn newest_bytes(path: &Path) -> Result<Vec<u8>, CliError> {
     let read = || {
         let mut file = File::open(path)?;
-        // A pipe has no length, and is read from where it is.
-        let mut start = 0;
-        if let Ok(length) = file.seek(SeekFrom::End(0)) {
-            start = file.seek(SeekFrom::Start(length.saturating_sub(LOG_BYTES_MAX)))?;
-        }
+        let mut magic = [0; 2];
         let mut bytes = Vec::new();
-        file.take(LOG_BYTES_MAX).read_to_end(&mut bytes)?;
+        let mut start = 0;
+        if file.read_exact_at(&mut magic, 0).is_ok() && magic == GZIP_MAGIC {
+            // A rotated log. Its keys can be removed only from the text.
+            start = io::copy(&mut MultiGzDecoder::new(&file), &mut io::sink())?.saturating_sub(LOG_BYTES_MAX);
+            file.rewind()?;
+            let mut text = MultiGzDecoder::new(file);
+            io::copy(&mut text.by_ref().take(start), &mut io::sink())?;
+            text.read_to_end(&mut bytes)?;
+        } else {
+            // A pipe has no length, and is read from where it is.
+            if let Ok(length) = file.seek(SeekFrom::End(0)) {
+                start = file.seek(SeekFrom::Start(length.saturating_sub(LOG_BYTES_MAX)))?;
+            }
+            file.take(LOG_BYTES_MAX).read_to_end(&mut bytes)?;
+        }
         if start > 0 {
             // Without its beginning, a line could not be recognized as one that has a key.
             bytes.drain(..bytes.iter().position(|byte| *byte == b'\n').map_or(bytes.len(), |at| at + 1));

@@ -26,7 +26,9 @@ impl Redactor {
     }
 
     pub(super) fn redacted(&self, file: &[u8]) -> String {
+        // PowerShell saves a log as UTF-16, in which no pattern would match.
         String::from_utf8_lossy(file)
+            .replace('\0', "")
             .split('\n')
             .map(|line| self.redacted_line(line))
             .collect::<Vec<_>>()
@@ -73,7 +75,8 @@ impl Redactor {
     fn redact_json(&self, value: &mut Value) -> bool {
         match value {
             Value::String(text) => {
-                let redacted = self.redacted_text(text);
+                // Docker and journald wrap a whole line, which may itself be JSON, in a string.
+                let redacted = self.redacted(text.as_bytes());
                 std::mem::replace(text, redacted) != *text
             }
             Value::Array(items) => {
@@ -113,6 +116,8 @@ mod tests {
             r#"{"error":["kept at the value of key \"secret\", revision 2"]}"#,
             "the largest, of the key secret, has 1 secret, has 9. kept",
             "at revision 3, key secret and its value had 9 bytes, kept",
+            "kept\0 \0c\0l\0i\0e\0n\0t\0=\0secret",
+            r#"{"log":"{\"stage\":\"kept\",\"client\":\"secret\"}\n"}"#,
             "kept:\n  secret (9000 bytes)",
             r#"{"message":"kept:\n  secret (9000 bytes)\n  secret (9001 bytes)"}"#,
         ] {

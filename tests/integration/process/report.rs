@@ -45,6 +45,9 @@ fn a_report_has_what_nodes_say_and_no_data() {
     assert!(files["missing.txt"].contains(&NOBODY.replace(':', "_")), "{files:?}");
     assert!(!files.values().any(|text| text.contains("private")), "{files:?}");
 
+    let told = fail(directory, &["report", "--log", "node.log", "node.log", "--endpoints", &endpoints], 2);
+    assert!(told.contains("is not a report"), "{told}");
+
     let told = fail(directory, &["report", "b.tar.gz", "--endpoints", NOBODY], 1);
     assert!(told.contains("no node responds"), "{told}");
     assert!(!directory.join("b.tar.gz").exists());

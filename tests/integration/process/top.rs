@@ -100,9 +100,8 @@ impl<'a> Culprit<'a> {
     }
 }
 
-fn each_cause_leads_its_table(is_grpc: bool) {
+fn with_pods_and_users() -> Cluster {
     let cluster = Cluster::start_with(3, &["--bcrypt-cost=4", "--election-timeout=2s"]);
-    // More distinct keys than the sketches hold.
     let pods: Vec<_> =
         (0..KEYS).map(|at| json!({ "key": format!("/registry/pods/{at}/a"), "value": "" })).collect();
     let access = "{enabled: true, users: [{name: root, passwordFile: word, roles: [root]}, {name: tenant, passwordFile: word}]}";
@@ -111,13 +110,19 @@ fn each_cause_leads_its_table(is_grpc: bool) {
     }
     run(&cluster, "import pods");
     cluster.insist(&["auth", "apply", "access"], &[]);
+    cluster
+}
+
+fn each_cause_leads_its_table(is_grpc: bool) {
+    let cluster = with_pods_and_users();
     let client = |node: usize, agent, user| Culprit::new(&cluster.nodes[node], agent, user, is_grpc);
     let background = client(0, "background", "root");
+    // More distinct keys than a sketch holds.
     for at in 0..500 {
         background.http(&format!("GET /v1/kv/idle/{at}?consistency=stale"), "");
     }
-    let leaker = client(1, "leaker", "root");
-    let watches: Vec<_> = (0..8).map(|_| leaker.watch()).collect();
+    let watcher_leak = client(1, "leaker", "root");
+    let watches: Vec<_> = (0..8).map(|_| watcher_leak.watch()).collect();
     for node in 0..3 {
         let hammer = client(node, "hammer", "root");
         let denied = client(node, "denied", "tenant");
@@ -213,11 +218,16 @@ fn a_write_that_waits_for_a_stalled_member_is_named_in_top_and_in_the_log_but_no
                 && !line.contains("private"),
             "{line}"
         );
+        let rotated = std::fs::File::create(cluster.directory.path().join("log.gz")).unwrap();
+        flate2::write::GzEncoder::new(rotated, flate2::Compression::fast())
+            .write_all(line.as_bytes())
+            .unwrap();
         std::fs::write(cluster.directory.path().join("log"), line).unwrap();
         cluster.nodes[1 - leader].go_on();
-        run(&cluster, &format!("report report.tgz --log log {at}"));
+        run(&cluster, &format!("report report.tgz --log log --log log.gz {at}"));
         let files = super::report::read(&std::fs::read(cluster.directory.path().join("report.tgz")).unwrap());
         assert!(files["logs/1-log"].contains("commit") && !files["logs/1-log"].contains("127.0.0.1"));
+        assert_eq!(files["logs/1-log"], files["logs/2-log"]);
         assert!(files.values().all(|text| !text.contains("culprit")));
     }
 }
