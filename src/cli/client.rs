@@ -89,9 +89,10 @@ impl ClientFlags {
     /// As [`ClientFlags::explain`], for a route that earlier versions lack and that has no other reason for status 404.
     pub(super) fn explain_new_route(&self, error: &ClientError) -> CliError {
         match error {
-            ClientError::Problem(problem) if problem.status == 404 => CliError::Failed(
-                "this endpoint is an ops port, or a member that is too old for this command: ask another one, or upgrade it".into(),
-            ),
+            ClientError::Problem(problem) if problem.status == 404 => CliError::Failed(format!(
+                "one of {} is an ops port, or too old for this command: set --endpoints to an upgraded member",
+                self.endpoints.names()
+            )),
             _ => self.explain(error),
         }
     }

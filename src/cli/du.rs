@@ -6,7 +6,7 @@ use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt;
 
 use bytes::Bytes;
-use clap::{Args, value_parser};
+use clap::{Arg, ArgAction, Args, value_parser};
 use indicatif::{BinaryBytes, HumanCount};
 use kuberaft_types::internal::{Column, Table, key_group};
 use serde::Serialize;
@@ -22,7 +22,7 @@ use crate::client::{ClientError, ClusterClient, Listing};
 const DETAILS: &str =
     "Groups the keys by the next `/`, largest first. Keys without one are grouped by the start of their
 names, as in `session:*`. A size is the bytes of keys and current values. The rows of each level add
-up to their parent, and the last line is the total. ~ marks an estimate, which may be too low.
+up to their parent, and the last line is the total.
 
 Examples:
   kuberaft du
@@ -36,6 +36,8 @@ const GROUPS_MAX: usize = 10;
 /// The flags of `du`.
 #[derive(Clone, Debug, Args)]
 #[command(after_help = DETAILS)]
+// `del` and `history` need this flag, so people give it here, too.
+#[command(arg(Arg::new("is_prefix").long("prefix").action(ArgAction::SetTrue).hide(true)))]
 pub(super) struct DuFlags {
     /// Only count keys with this prefix
     #[arg(default_value = "", hide_default_value = true)]
@@ -110,15 +112,8 @@ fn show_largest(args: &DuFlags) -> Result<(), CliError> {
     }
     let (rows, heading) =
         if args.largest.is_some() { (&report.largest, "KEY") } else { (&report.prefixes, "PREFIX") };
-    let mut lines = Vec::new();
-    for row in rows {
-        let [size, count, name] = line(row.bytes, row.count, &shown(&row.name.0));
-        lines.push(if row.estimated {
-            [format!("~{size}"), format!("~{count}"), name]
-        } else {
-            [size, count, name]
-        });
-    }
+    let mut lines: Vec<_> =
+        rows.iter().map(|row| line(row.bytes, row.count, &pattern(&row.name, row.is_prefix))).collect();
     lines.extend(remainder((report.bytes, report.count), rows.iter().map(|row| (row.bytes, row.count)), ""));
     lines.push(line(report.bytes, report.count, "(total)"));
     print_table(if args.history { "VERSIONS" } else { "KEYS" }, heading, lines)
@@ -183,9 +178,10 @@ fn lines_below(usage: &PrefixUsage) -> Vec<[String; 3]> {
         .prefixes
         .iter()
         .map(|inner| (inner.bytes, inner.keys, shown(&inner.prefix.0), lines_below(inner)));
-    let groups = usage.groups.iter().map(|group| {
-        (group.bytes, group.keys, shown(&group.name.0) + if group.keys > 1 { "*" } else { "" }, Vec::new())
-    });
+    let groups = usage
+        .groups
+        .iter()
+        .map(|group| (group.bytes, group.keys, pattern(&group.name, group.keys > 1), Vec::new()));
     let mut rows: Vec<_> = folders.chain(groups).collect();
     rows.sort_by_key(|(bytes, ..)| Reverse(*bytes));
     let sizes = rows.iter().map(|(bytes, keys, ..)| (*bytes, *keys));
@@ -195,6 +191,16 @@ fn lines_below(usage: &PrefixUsage) -> Vec<[String; 3]> {
         .into_iter()
         .flat_map(|(bytes, keys, name, below)| [line(bytes, keys, &name)].into_iter().chain(below));
     lines.chain(rest).collect()
+}
+
+/// Shows which keys a row stands for. A group that does not end at a separator ends before a number.
+fn pattern(Text(name): &Text, is_group: bool) -> String {
+    let rest = match name.last().filter(|_| is_group) {
+        None | Some(b'/') => "",
+        Some(b':') => "*",
+        Some(_) => "[0-9]*",
+    };
+    shown(name) + rest
 }
 
 /// Returns the row that makes `rows` add up to `total`, if they need one. Both have bytes and a count.

@@ -31,7 +31,7 @@ pub(super) fn with_meant_command(mut error: clap::Error) -> clap::Error {
 }
 
 pub(super) fn usage_message(error: &clap::Error) -> String {
-    let text = error.to_string();
+    let text = error.to_string().replace(&format!("is not in 1..{}", u64::MAX), "is less than 1");
     let cause = std::error::Error::source(error);
     presentable(&cause.map(|cause| text.replace(&cause.to_string(), &explain_number(cause))).unwrap_or(text))
 }

@@ -138,7 +138,9 @@ impl HistoryFlags {
         let end = page.revision;
         note_compaction(page.compact_revision);
         if page.events.is_empty() {
-            return Err(no_such_key(key));
+            return Err(
+                no_such_key(key).reworded(|message| message + "; for the keys below it, add --prefix")
+            );
         }
         loop {
             for event in page.events.iter().filter(|event| event.revision <= end) {

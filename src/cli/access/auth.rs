@@ -138,7 +138,7 @@ fn apply(ApplyFlags { file, dry_run, mut common }: ApplyFlags) -> Result<(), Cli
         archiver::warn();
     }
     let end = if dry_run { " (dry run)\n" } else { "\n" };
-    let lines: Vec<_> = changes.iter().map(|change| on_one_line(change)).collect();
+    let lines: Vec<_> = changes.iter().map(on_one_line).collect();
     let text = if lines.is_empty() { "no changes".to_owned() } else { lines.join(end) } + end;
     common.show(&json!({ "changes": changes, "dry_run": dry_run }), &text)
 }

@@ -35,7 +35,7 @@ fn du_accounts_for_keys_without_a_slash_and_for_the_history() {
     put("app/color", 20);
     put("app/color", 30);
     lines(&cluster, "del --prefix session:");
-    assert_eq!(lines(&cluster, "du --history")[1..], ["800 B 2 session:", "33 B 2 app/", "833 B 4 (total)"]);
+    assert_eq!(lines(&cluster, "du --history")[1..], ["800 B 2 session:*", "33 B 2 app/", "833 B 4 (total)"]);
     assert_eq!(lines(&cluster, "du app/ --history --largest 1")[1..], ["33 B 2 app/color", "33 B 2 (total)"]);
     lines(&cluster, &format!("compact {}", put("last", 9).revision));
     assert_eq!(lines(&cluster, "du --history")[1..], ["0 B 0 (total)"]);
@@ -56,6 +56,7 @@ fn a_delete_of_more_keys_than_a_page_holds_is_listed_and_its_undo_is_previewed()
     for at in 0..9 {
         node.put(&format!("app/{at:04}"), vec![0; 1 << 20]).unwrap();
     }
+    assert_eq!(lines(&cluster, "du --history --prefix app/")[1], "8.79 KiB 1,000 app/0[0-9]*");
     let last = node.put("app/0009", "v").unwrap().revision;
     assert_eq!(lines(&cluster, "history --prefix app/ --deleted"), deletes);
     assert_eq!(lines(&cluster, "history --prefix app/").len(), 10_210);

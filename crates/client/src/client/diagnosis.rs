@@ -73,13 +73,13 @@ impl TopCounts {
 impl std::ops::AddAssign for TopCounts {
     #[inline]
     fn add_assign(&mut self, other: Self) {
-        // Another member's report is not trusted to be small.
-        self.requests = self.requests.saturating_add(other.requests);
-        self.bytes = self.bytes.saturating_add(other.bytes);
-        self.scanned_rows = self.scanned_rows.saturating_add(other.scanned_rows);
-        self.errors = self.errors.saturating_add(other.errors);
-        self.watch_events = self.watch_events.saturating_add(other.watch_events);
-        self.watchers = self.watchers.saturating_add(other.watchers);
+        // No report of another member can make this panic.
+        self.requests = self.requests.wrapping_add(other.requests);
+        self.bytes = self.bytes.wrapping_add(other.bytes);
+        self.scanned_rows = self.scanned_rows.wrapping_add(other.scanned_rows);
+        self.errors = self.errors.wrapping_add(other.errors);
+        self.watch_events = self.watch_events.wrapping_add(other.watch_events);
+        self.watchers = self.watchers.wrapping_add(other.watchers);
     }
 }
 
@@ -156,7 +156,7 @@ pub struct SizeRow {
     pub name: Text,
     pub count: u64,
     pub bytes: u64,
-    pub estimated: bool,
+    pub is_prefix: bool,
 }
 
 /// One page of the changes below a prefix, oldest first.

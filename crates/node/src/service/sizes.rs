@@ -1,18 +1,17 @@
 //! Finds what takes the room below a prefix. It reads no value.
 
 use std::cmp::Reverse;
-use std::collections::BinaryHeap;
+use std::collections::{BinaryHeap, HashMap};
 
 use bytes::Bytes;
 use kuberaft_types::internal::key_group;
 use tokio::time::Instant;
 
 use super::{Permit, RequestError, Service};
-use crate::client::internal::{SizeReport, SizeRow, TopCounts};
+use crate::client::internal::{SizeReport, SizeRow};
 use crate::client::wire::Text;
 use crate::kv::internal::{changes_after, current_rows};
 use crate::kv::{Keys, Row, View};
-use crate::traffic::Sketch;
 use crate::types::Consistency;
 
 /// Rows that are read between two checks for cancellation.
@@ -49,26 +48,19 @@ fn of_values(
 ) -> Option<SizeReport> {
     let keys = Keys::prefix(prefix);
     let mut report = SizeReport::default();
-    // The smallest is on top.
-    let mut largest = BinaryHeap::new();
+    let mut largest = LargestRows::new(limit);
     for (scanned, row) in current_rows(view, &keys).enumerate() {
         if scanned % BATCH_ROWS == 0 && is_cancelled() {
             return None;
         }
         report.count += 1;
         report.bytes += size_of(row);
-        let entry = (Reverse(size_of(row)), row.key());
-        if largest.len() < limit {
-            largest.push(entry);
-        } else if let Some(mut smallest) = largest.peek_mut().filter(|smallest| entry.0 < smallest.0) {
-            *smallest = entry;
-        }
+        largest.offer((Reverse(size_of(row)), row.key(), false, 1));
     }
-    let row = |(Reverse(bytes), key)| SizeRow { name: Text::new(key), count: 1, bytes, estimated: false };
-    Some(SizeReport { largest: largest.into_sorted_vec().into_iter().map(row).collect(), ..report })
+    Some(SizeReport { largest: largest.into_rows(), ..report })
 }
 
-/// The history is ordered by revision. Exact sums by key would take memory for each key, so sketches make them.
+/// The sums borrow their keys, and take a fraction of the memory that the history has for them.
 fn of_history(
     view: &View,
     prefix: &[u8],
@@ -76,8 +68,8 @@ fn of_history(
     is_cancelled: &dyn Fn() -> bool,
 ) -> Option<SizeReport> {
     let mut report = SizeReport::default();
-    let mut keys = Sketch::<&[u8]>::default();
-    let mut prefixes = Sketch::<&[u8]>::default();
+    let mut keys = Sums::default();
+    let mut prefixes = Sums::default();
     for (scanned, change) in view.changes(view.compact_revision().next()).into_iter().flatten().enumerate() {
         if scanned % BATCH_ROWS == 0 && is_cancelled() {
             return None;
@@ -85,20 +77,56 @@ fn of_history(
         let Some(row) = change.previous().filter(|row| row.key().starts_with(prefix)) else { continue };
         report.count += 1;
         report.bytes += size_of(row);
-        let counts = TopCounts { scanned_rows: 1, bytes: size_of(row), ..TopCounts::default() };
-        keys.add(&row.key(), counts);
-        prefixes.add(&key_group(row.key(), prefix.len()), counts);
+        let group = key_group(row.key(), prefix.len());
+        for (sums, name) in
+            [(&mut keys, (row.key(), false)), (&mut prefixes, (group, group.len() < row.key().len()))]
+        {
+            let (bytes, count) = sums.entry(name).or_default();
+            *bytes += size_of(row);
+            *count += 1;
+        }
     }
-    let largest = |sketch: Sketch<&[u8]>| {
-        let mut rows = sketch.into_table(|name| name).rows;
-        rows.sort_by_key(|row| (Reverse(row.counts.bytes), row.name));
-        let sized = rows.iter().take(limit).map(|row| SizeRow {
-            name: Text::new(row.name),
-            count: row.counts.scanned_rows,
-            bytes: row.counts.bytes,
-            estimated: row.estimated,
-        });
-        sized.collect()
+    let largest = |sums: Sums<'_>| {
+        let mut largest = LargestRows::new(limit);
+        for ((name, is_prefix), (bytes, count)) in sums {
+            largest.offer((Reverse(bytes), name, is_prefix, count));
+        }
+        largest.into_rows()
     };
     Some(SizeReport { largest: largest(keys), prefixes: largest(prefixes), ..report })
+}
+
+/// Bytes and versions, by name and whether that is a prefix.
+type Sums<'a> = HashMap<(&'a [u8], bool), (u64, u64), foldhash::fast::RandomState>;
+/// The same, in the order of a report.
+type RankedRow<'a> = (Reverse<u64>, &'a [u8], bool, u64);
+
+struct LargestRows<'a> {
+    limit: usize,
+    /// The smallest is on top.
+    heap: BinaryHeap<RankedRow<'a>>,
+}
+
+impl<'a> LargestRows<'a> {
+    fn new(limit: usize) -> Self {
+        Self { limit, heap: BinaryHeap::new() }
+    }
+
+    fn offer(&mut self, row: RankedRow<'a>) {
+        if self.heap.len() < self.limit {
+            self.heap.push(row);
+        } else if let Some(mut smallest) = self.heap.peek_mut().filter(|smallest| row < **smallest) {
+            *smallest = row;
+        }
+    }
+
+    fn into_rows(self) -> Vec<SizeRow> {
+        let row = |(Reverse(bytes), name, is_prefix, count)| SizeRow {
+            name: Text::new(name),
+            is_prefix,
+            count,
+            bytes,
+        };
+        self.heap.into_sorted_vec().into_iter().map(row).collect()
+    }
 }

@@ -19,7 +19,8 @@ use tokio::time::Instant;
 use crate::client::internal::{SlowRequest, TopCounts, TopKeys, TopReport};
 use crate::kv::RowChange;
 pub(crate) use merge::merged;
-pub(crate) use sketch::{LEADERS, Sketch};
+pub(crate) use sketch::LEADERS;
+use sketch::Sketch;
 use trace::{ClientName, cut, shown_text};
 pub(crate) use trace::{KeysName, RequestNotes, RequestStage, RequestTrace, scanned_rows};
 

@@ -48,6 +48,8 @@ impl<N> Default for Sketch<N> {
 }
 
 impl<N: Hash + Eq> Sketch<N> {
+    // Most counts are constant zeros at each caller.
+    #[inline]
     pub(crate) fn add<Q: Hash + Eq + ToOwned<Owned = N> + ?Sized>(&mut self, name: &Q, counts: TopCounts)
     where
         N: Borrow<Q>,

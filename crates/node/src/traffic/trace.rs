@@ -67,10 +67,17 @@ pub(super) fn shown_text(text: &[u8]) -> String {
 }
 
 /// A key, or the prefix that covers a range. All pages of a listing have the same.
-#[derive(Clone, PartialEq, Eq, Hash)]
+#[derive(PartialEq, Eq, Hash)]
 pub(crate) struct KeysName {
     pub(super) text: SmallVec<[u8; 48]>,
     pub(super) is_range: bool,
+}
+
+/// A derived clone would copy byte by byte, for every key that is new to a sketch.
+impl Clone for KeysName {
+    fn clone(&self) -> Self {
+        Self::new(&self.text, self.is_range)
+    }
 }
 
 impl KeysName {
@@ -192,12 +199,14 @@ pub(crate) struct RequestTrace(Option<Arc<Mutex<RequestNotes>>>);
 
 impl RequestTrace {
     pub(crate) fn new(address: Option<SocketAddr>, agent: &[u8]) -> Self {
-        let client = ClientName {
-            user: None,
-            address: address.map(|address| address.ip().to_canonical()),
-            agent: SmallVec::from_slice(cut(agent)),
-        };
-        Self(Some(Arc::new(Mutex::new(RequestNotes { client, address, ..RequestNotes::default() }))))
+        // Filled in place: the notes are several hundred bytes, which would be copied twice.
+        let trace = Self(Some(Arc::default()));
+        trace.note(|notes| {
+            notes.address = address;
+            notes.client.address = address.map(|address| address.ip().to_canonical());
+            notes.client.agent = SmallVec::from_slice(cut(agent));
+        });
+        trace
     }
 
     pub(crate) fn notes(&self) -> Option<MutexGuard<'_, RequestNotes>> {

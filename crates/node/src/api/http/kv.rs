@@ -12,7 +12,7 @@ use super::{Call, HttpResult, Problem, leases};
 use crate::api::request::body::{Framing, ReceivedBody, SMALL_BYTES, held, is_empty, receive};
 use crate::client::wire::{KV_PREFIX, X_CREATE_REVISION, X_REVISION, X_VERSION};
 use crate::kv::Row;
-use crate::kv::{Action, Command, Condition, OpResult, Txn, TxnResult};
+use crate::kv::{Action, Command, Condition, Keys, OpResult, Txn, TxnResult};
 use crate::service::{Permit, Share};
 use crate::service::{RequestError, Service};
 use crate::types::{LeaseId, Revision};
@@ -106,6 +106,7 @@ pub(super) async fn kv_put(call: &Call, request: Request) -> HttpResult {
     let key = key_of(&request)?;
     // Before the body is read.
     call.service.validate_key(&key)?;
+    call.permit.trace.note(|notes| notes.read(&Keys::One(key.clone()), 0));
     let condition = parse_condition(request.headers())?;
     let idempotency_key = parse_idempotency_key(request.headers())?;
     let time = call.time(parameters.timeout);

@@ -17,6 +17,7 @@ use crate::kv::{
 };
 use crate::service::{ErrorCode, Permit, RequestError, RequestFailure, Service, random_id};
 use crate::source::SourceConnection;
+use crate::traffic::RequestStage;
 use crate::types::{LeaseId, LogIndex, Revision};
 
 /// How long a write that has succeeded waits to come back through the watch.
@@ -232,7 +233,9 @@ impl Service {
         let unique = Txn { failure: (0..u64::BITS).map(spelled).collect(), ..Txn::default() };
         let work = Work::Command(Command { action: unique.into(), idempotency_key });
         let claim = Submission { principal: Some(permit.principal.clone()), shown: Vec::new(), work };
-        match self.propose_as(permit, claim.encode(), deadline).await {
+        let claimed = self.propose_as(permit, claim.encode(), deadline).await;
+        permit.trace.enter(RequestStage::Source);
+        match claimed {
             Err(error) if error.code() == ErrorCode::IdempotencyConflict => {
                 let detail = "a write with this idempotency key was already forwarded to the source, which does not remember its outcome";
                 Err(RequestError {
