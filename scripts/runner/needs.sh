@@ -88,6 +88,11 @@ need_clippy() {
 # build_program debug|planted|release: builds it, and copies it out of the reach of later builds.
 build_program() {
     local start=$SECONDS
+    if [[ $1 == release && -n $prebuilt ]]; then
+        echo "== taking $prebuilt as the release program"
+        install -D "$prebuilt" "$work/release/kuberaft"
+        return
+    fi
     echo "== building the $1 program"
     provide rust && mkdir "$work/$1" && case $1 in
         # `cargo build` would compile much of it a second time, without the features that only the tests need.

@@ -40,6 +40,7 @@ run_suite() {
     local suite=$1 log=$target/suites/$1.log start=$SECONDS commit=$copied_commit result=passed began took_s
     # Cargo builds from the work tree as it is now, and does not use the copy of the program.
     [[ ${command_of[$suite]} != *'cargo '* ]] || commit=$(current_commit)
+    [[ -z $prebuilt || " ${needs_of[$suite]} " != *' release '* ]] || commit+=-prebuilt
     echo "== $suite started"
     execute "$suite" >"$log" 2>&1 </dev/null || result=failed
     if [ $result = passed ] && ran_no_test "$log"; then

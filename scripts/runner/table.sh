@@ -102,10 +102,10 @@ print_list() {
 # Fails unless the last run of every selected suite has passed.
 print_status() {
     local suite at commit took_s passing=0
-    printf '%-22s %-17s %-16s %6s\n' SUITE 'LAST PASSED ON' AT TIME
+    printf '%-22s %-25s %-16s %6s\n' SUITE 'LAST PASSED ON' AT TIME
     for suite in "${selected[@]}"; do
         read -r at commit took_s < <(recorded "$suite" passed)
-        printf '%-22s %-17s' "$suite" "$commit"
+        printf '%-22s %-25s' "$suite" "$commit"
         [ "$at" = 0 ] || printf ' %(%F %R)T %6s' "$at" "$(duration "$took_s")"
         if [ -e "$cache/results/$suite.failed" ]; then
             printf '  FAILED on %s' "$(recorded "$suite" failed | cut -d' ' -f2)"
