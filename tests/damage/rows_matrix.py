@@ -138,8 +138,12 @@ def run_case(case: Case, setup: Callable[[Trial], None], t: Trial) -> None:
     else:
         t.until(f"{victim} repairs itself", victim.repairs)
     t.settle()
-    equal(victim.repairs() - case.repairs(), set())
-    t.finish(replaced=victim if "replacement" in victim.repairs() else None)
+    repairs = victim.repairs()
+    if case.kind == "disposable" and case.moment == "running":
+        # The member still counts the one of `create_all_files`. Another would change its ID, which `finish` checks.
+        repairs.discard("replacement")
+    equal(repairs - case.repairs(), set())
+    t.finish(replaced=victim if "replacement" in repairs else None)
 
 
 @row
