@@ -93,6 +93,7 @@ class Archive:
         self.store = store
         self.archivers = [Archiver("archiver-1", 7101), Archiver("archiver-2", 7102)]
         self.claims: list[Claim] = []
+        self.last_damage_us = 0
 
     def running(self) -> list[Archiver]:
         return [archiver for archiver in self.archivers if archiver.process]

@@ -184,6 +184,7 @@ def damaging(cluster: Cluster, random: Random) -> Iterator[None]:
         archive.kill_archivers()
     stops = random.random() < 0.3
     yield
+    archive.last_damage_us = now_us()
     for archiver in archive.running():
         archiver.may_be_stale = True
     if stops and archive.running():
@@ -247,10 +248,13 @@ def damage_base(cluster: Cluster, random: Random) -> None:
         name = damage(cluster, BASE, random)
         bases = archive.store.names(name.rsplit("-", 2)[1], BASE)
         previous_us = max((taken_us(base) for base in bases if base < name), default=0)
+        # Names are rounded down. But after damage, a window that begins within that second may rest on the base that repaired it.
+        if archive.last_damage_us < previous_us:
+            previous_us += SECOND_US
         # A window needs only its first base: a restore must go around a later one. It begins with that base's last
         # entry, which can be older than the base's name.
         archive.claims = [claim for claim in archive.claims
-                          if is_of_other_cluster(cluster, claim) or claim.window.since_us <= previous_us + SECOND_US]
+                          if is_of_other_cluster(cluster, claim) or claim.window.since_us <= previous_us]
 
 
 def damage_log(cluster: Cluster, random: Random) -> None:
