@@ -3,12 +3,17 @@ package robustness
 import (
 	"bytes"
 	"encoding/json"
+	"errors"
 	"fmt"
+	"io/fs"
 	"maps"
+	"os"
 	"os/exec"
+	"path/filepath"
 	"reflect"
 	"slices"
 	"strconv"
+	"strings"
 
 	"go.etcd.io/etcd/tests/v3/framework/e2e"
 	"go.etcd.io/etcd/tests/v3/robustness/model"
@@ -84,7 +89,33 @@ func persistedRequests(program string, cluster *e2e.EtcdProcessCluster) (request
 	return requests, nil
 }
 
+// A log's first segment is small, so a long round fills it, and the member drops it after a checkpoint. No round fills the second.
+// The hard links that keep it are inside the data directory, so that they go with a member that is replaced.
+const logFolder, keptFolder = "wal", "kept-wal"
+
+// keepSegments must be called before the traffic begins.
+func keepSegments(dataDir string) error {
+	if err := os.Mkdir(filepath.Join(dataDir, keptFolder), 0o700); err != nil {
+		return err
+	}
+	return linkSegments(filepath.Join(dataDir, logFolder), filepath.Join(dataDir, keptFolder))
+}
+
+func linkSegments(from, to string) error {
+	names, err := fs.Glob(os.DirFS(from), strings.Repeat("[0-9a-f]", 16))
+	for _, name := range names {
+		if failure := os.Link(filepath.Join(from, name), filepath.Join(to, name)); !errors.Is(failure, fs.ErrExist) {
+			err = errors.Join(err, failure)
+		}
+	}
+	return err
+}
+
 func readLog(program, dataDir string) (map[uint64]entry, error) {
+	// If the member has installed a snapshot since, the program ignores the segments before it.
+	if err := linkSegments(filepath.Join(dataDir, keptFolder), filepath.Join(dataDir, logFolder)); err != nil {
+		return nil, err
+	}
 	text, err := exec.Command(program, "debug", "log", "-o", "json", dataDir).Output()
 	if err != nil {
 		return nil, err

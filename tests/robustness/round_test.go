@@ -180,6 +180,11 @@ func (r *round) start(fault fault, rate traffic.KeyValue) traffic.Profile {
 	_, err = e2e.StartEtcdProcessCluster(ctx, r.t, r.cluster, config)
 	require.NoError(r.t, err)
 	r.keepLogs()
+	if *kuberaft != "" {
+		for _, member := range r.cluster.Procs {
+			require.NoError(r.t, keepSegments(member.Config().DataDirPath))
+		}
+	}
 	rate.MinimalQPS = 0 // Speed is not judged. `record` waits for revisions instead.
 	return traffic.Profile{KeyValue: &rate, Watch: &traffic.WatchDefault, Compaction: compaction}
 }
