@@ -66,15 +66,20 @@ func TestMigrationThereAndBack(t *testing.T) {
 		t.Log(succeed(t, etcdutlPath(), "snapshot", "status", file))
 		// hashkv opens the file for writing.
 		check(t, os.WriteFile(file+".copy", must(os.ReadFile(file)), 0o600))
-		printed := succeed(t, etcdutlPath(), "hashkv", file+".copy", "--write-out=json")
+		printed := succeed(t, etcdutlPath(), "hashkv", file+".copy", "--rev=1501", "--write-out=json")
 		check(t, json.Unmarshal([]byte(printed[strings.LastIndex(printed, "{"):]), &hash))
 		return hash
+	}
+	revision := func() int64 {
+		var response struct{ Header struct{ Revision int64 } }
+		check(t, json.Unmarshal([]byte(succeed(t, n.etcdctl("--user=root:sesame", "get", "a", "--write-out=json")...)), &response))
+		return response.Header.Revision
 	}
 	before, hashBefore := state(), hashOfFile()
 
 	n.moveToKuberaft(t)
 	check(t, unless(state() == before, "kuberaft has\n%.900s\nand etcd had\n%.900s", state(), before))
-	hashAfter := hashOfFile()
+	hashAfter, raised := hashOfFile(), revision()
 	check(t, unless(hashAfter == hashBefore && hashAfter.HashRevision == 1501, "the files have %v and %v", hashBefore, hashAfter))
 
 	n.end(syscall.SIGTERM)
@@ -83,8 +88,9 @@ func TestMigrationThereAndBack(t *testing.T) {
 	n.program = []string{etcdPath()}
 	n.launch(t, cluster{n}, "new")
 	check(t, unless(state() == before, "etcd has\n%.900s\nand had\n%.900s", state(), before))
+	check(t, unless(revision() == raised, "etcd starts at revision %d, and kuberaft was at %d", revision(), raised))
 	// These rebalance and split the pages that kuberaft wrote.
-	for _, line := range []string{"del a/ --prefix", "put a/1 v", "compact 1503 --physical", "defrag", "get a/1"} {
+	for _, line := range []string{"del a/ --prefix", "put a/1 v", fmt.Sprint("compact --physical ", raised+2), "defrag", "get a/1"} {
 		succeed(t, n.etcdctl(strings.Fields("--user=root:sesame "+line)...)...)
 	}
 }
