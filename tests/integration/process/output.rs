@@ -106,18 +106,19 @@ fn the_log_level_changes_while_a_node_runs() {
 }
 
 #[test]
-fn a_request_that_takes_long_is_logged_without_its_key() {
+fn a_request_that_takes_long_is_logged_with_its_key_and_without_its_value() {
     let mut cluster = Cluster::prepare(1, &["--slow-request=0s"]);
     cluster.start_all();
     cluster.ready();
-    cluster.insist(&["put", "my-secret", "value"], &[]);
+    cluster.insist(&["put", "my-key", "my-secret"], &[]);
     // Other requests may have had the line of this second.
     let line = until("a write is logged", || {
-        cluster.nodes[0].put("my-secret", "value").unwrap();
+        cluster.nodes[0].put("my-key", "my-secret").unwrap();
         let log = cluster.nodes[0].log();
         log.lines().find(|line| line.contains("slow request") && line.contains("PUT")).map(str::to_owned)
     });
     assert!(line.contains("request=PUT /v1/kv/{key} status=200 took_ms="), "{line}");
+    assert!(line.contains("my-key"), "{line}");
     assert!(!cluster.nodes[0].log().contains("my-secret"));
 }
 
