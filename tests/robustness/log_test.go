@@ -91,29 +91,33 @@ func persistedRequests(program string, cluster *e2e.EtcdProcessCluster) (request
 
 // A log's first segment is small, so a long round fills it, and the member drops it after a checkpoint. No round fills the second.
 // The hard links that keep it are inside the data directory, so that they go with a member that is replaced.
-const logFolder, keptFolder = "wal", "kept-wal"
+const logFolder, keptFolder = "data/wal", "kept-wal"
 
 // keepSegments must be called before the traffic begins.
 func keepSegments(dataDir string) error {
 	if err := os.Mkdir(filepath.Join(dataDir, keptFolder), 0o700); err != nil {
 		return err
 	}
-	return linkSegments(filepath.Join(dataDir, logFolder), filepath.Join(dataDir, keptFolder))
+	count, err := linkSegments(filepath.Join(dataDir, logFolder), filepath.Join(dataDir, keptFolder))
+	if count == 0 {
+		return fmt.Errorf("%s has no segment in %s", dataDir, logFolder)
+	}
+	return err
 }
 
-func linkSegments(from, to string) error {
+func linkSegments(from, to string) (int, error) {
 	names, err := fs.Glob(os.DirFS(from), strings.Repeat("[0-9a-f]", 16))
 	for _, name := range names {
 		if failure := os.Link(filepath.Join(from, name), filepath.Join(to, name)); !errors.Is(failure, fs.ErrExist) {
 			err = errors.Join(err, failure)
 		}
 	}
-	return err
+	return len(names), err
 }
 
 func readLog(program, dataDir string) (map[uint64]entry, error) {
 	// If the member has installed a snapshot since, the program ignores the segments before it.
-	if err := linkSegments(filepath.Join(dataDir, keptFolder), filepath.Join(dataDir, logFolder)); err != nil {
+	if _, err := linkSegments(filepath.Join(dataDir, keptFolder), filepath.Join(dataDir, logFolder)); err != nil {
 		return nil, err
 	}
 	text, err := exec.Command(program, "debug", "log", "-o", "json", dataDir).Output()
