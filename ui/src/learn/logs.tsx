@@ -15,7 +15,7 @@ export function Logs({ logs }: { logs: ShownLog[] }): JSX.Element {
   const indexes = Array.from({ length: last }, (_, at) => at + 1).slice(-COLUMNS_MAX);
   return (
     <table class="logs">
-      <caption class="soft">An entry is filled once its node knows that it is committed.</caption>
+      <caption class="soft">A filled entry is known to be committed.</caption>
       <thead><tr><th scope="col">Log</th>{indexes.map((index) => <th key={index} scope="col">{index}</th>)}</tr></thead>
       <tbody>
         {logs.map(({ commit, entries }, node) => (
