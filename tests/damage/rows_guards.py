@@ -135,11 +135,17 @@ def flip_old_record(member: Member) -> None:
     damage.flip(member.files(damage.SEGMENTS)[-2], damage.IN_FIRST_RECORD)
 
 
+def truncate_value_files(member: Member) -> None:
+    """A killed repair can leave a file that holds nothing in use, so harming only the first may need no repair."""
+    for path in member.files(damage.VALUES):
+        damage.truncate(path)
+
+
 HARMS: dict[str, Callable[[Member], None]] = {
     "replacement": Member.lose_log_end,
     "snapshot": Member.lose_state,
     "state": Member.lose_state,
-    "value_file": lambda member: damage.truncate(member.files(damage.VALUES)[0]),
+    "value_file": truncate_value_files,
     "log": flip_old_record,
 }
 
