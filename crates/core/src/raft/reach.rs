@@ -17,6 +17,17 @@ impl Follower {
 }
 
 impl Raft {
+    /// Notes that `from` has responded to a question or a forwarded write of this node.
+    pub(super) fn note_response(&mut self, from: NodeId) {
+        // A leader takes only the responses to its appends for contact. Those may be a heartbeat away, after a stream has just
+        // opened, or queued behind large forwarded writes. Its own response proves sooner that it hears this node.
+        if let Role::Follower(follower) = &mut self.role
+            && follower.leader == Some(from)
+        {
+            follower.unheard_since = None;
+        }
+    }
+
     /// A message to `to` was dropped. Forwarded writes that never left are free to be sent again.
     pub(super) fn on_send_dropped(&mut self, now: Instant, to: NodeId, unsent: &[ProposalId]) {
         let before = self.node.log.before().index;

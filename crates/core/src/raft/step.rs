@@ -281,11 +281,13 @@ impl Raft {
             }
             Message::Signal(Signal::Forward { proposals }) => self.on_forward(now, from, proposals, out),
             Message::Signal(Signal::Forwarded { answers }) => {
+                self.note_response(from);
                 let (handed, rules) = (self.node.log.handed(), self.node.settings.rules);
                 self.node.proposals.on_forwarded(answers, handed, rules, out);
             }
             Message::Signal(Signal::ReadIndex { id }) => self.on_read_index(now, from, id, out),
             Message::Signal(Signal::ReadIndexAt { id, term, index }) => {
+                self.note_response(from);
                 // Late if this node follows nobody any more: it has asked a leader.
                 if let Some(mut following) = self.following() {
                     following.on_read_index_at(now, id, term, index, out);
