@@ -195,6 +195,20 @@ fn each_cause_leads_its_table_over_grpc() {
 }
 
 #[test]
+fn a_malformed_call_of_the_json_gateway_counts_as_an_error_of_its_client() {
+    let cluster = Cluster::start(1);
+    let node = &cluster.nodes[0];
+    assert_eq!(node.call_etcd("kv/put", &json!({ "key": "not base64!" })).0, 400);
+    let top: Value = serde_json::from_str(&run(&cluster, "top -o json")).unwrap();
+    assert_eq!(top["clients"]["total"]["errors"], 1, "{top}");
+    let metrics = node.fetch("/metrics").1;
+    let is_counted = |line: &str| {
+        line.contains(r#"grpc_code="InvalidArgument",grpc_method="Put""#) && line.ends_with(" 1")
+    };
+    assert!(metrics.lines().any(is_counted), "{metrics}");
+}
+
+#[test]
 fn a_write_that_waits_for_a_stalled_member_is_named_in_top_and_in_the_log_but_not_in_a_report() {
     for format in ["--log-format=text", "--log-format=json"] {
         let mut cluster = Cluster::start_with(2, &["--check-quorum=false", "--slow-request=500ms", format]);

@@ -28,7 +28,7 @@ use tonic::{Code, Status};
 use super::methods::METHODS;
 use super::status::DETAIL;
 use super::{Call, GrpcRoutes, MethodRoute, PREFIX_BYTES, SMALL_BYTES, STREAMED_BYTES_MAX};
-use crate::api::request::body::{FREE_BYTES, Framing, discard, held, receive};
+use crate::api::request::body::{FREE_BYTES, Framing, held, receive};
 use crate::api::request::operation::RequestKind;
 use crate::api::request::record::trace_of;
 use crate::input;
@@ -107,34 +107,15 @@ impl Gateway {
             return self.upgrade(route, method, parts).await;
         }
         let mut authorized = self.authorize(route, &mut parts).await;
-        let messages = if let Ok(Call { terms, permit, .. }) = &mut authorized.admitted {
-            let is_open = matches!(route.operation().need, RouteNeed::Nothing | RouteNeed::Optional)
-                || *permit.holder() == Holder::Strangers;
-            let bytes_max =
-                if is_open { STREAMED_BYTES_MAX } else { self.service.settings.request_bytes_max };
-            let time = self.service.time(Instant::now(), None);
-            // Base64 takes a third more than bytes.
-            let received =
-                receive(body, Framing::Plain, 2 * bytes_max, time, (&self.service, &*permit)).await?;
-            // A slow upload does not count against the call's time.
-            terms.started = Instant::now();
-            if method.is_client_streaming() && received.bytes.len() > SMALL_BYTES {
-                // It can hold a message in every two bytes.
-                let (method, deadline) = (method.clone(), received.deadline);
-                let json = received.bytes.clone();
-                self.service
-                    .run_long_read(permit.holder(), deadline, move |_| Some(requests(&json, &method)))
-                    .await??
-            } else {
-                requests(&received.bytes, method)?
-            }
-        } else {
-            // The call is still made, so that it is refused and counted like any other.
-            discard(body);
-            Bytes::new()
+        let received = match &mut authorized.admitted {
+            Ok(call) => self.receive_requests(route, method, call, body).await,
+            Err(status) => Err(GrpcRoutes::refuse(body, status.clone())),
         };
-        // A call with one request takes its own share of the memory for requests, but may have to wait for it.
-        let waiting = self.service.hold(&authorized.holder(), messages.len().saturating_sub(FREE_BYTES))?;
+        // A call that has failed is still made, so that it is counted and recorded like any other.
+        let (messages, waiting) = received.unwrap_or_else(|status| {
+            authorized.admitted = Err(status);
+            Default::default()
+        });
         let mut answers = self.begin(method, authorized, Body::from(messages)).await?;
         if method.is_server_streaming() {
             return Ok(as_json(Body::from_stream(answers.lines().flat_map(move |(line, share)| {
@@ -147,6 +128,38 @@ impl Gateway {
         // The status follows. Without it, the call would count as cancelled.
         answers.next().await?;
         Ok(as_json(held(answer.into(), share)))
+    }
+
+    /// Returns the requests in `body` as gRPC sends them, and the share of memory that they hold until their call begins.
+    async fn receive_requests(
+        &self,
+        route: &MethodRoute,
+        method: &MethodDescriptor,
+        Call { terms, permit, .. }: &mut Call,
+        body: Body,
+    ) -> Result<(Bytes, Share), Status> {
+        let is_open = matches!(route.operation().need, RouteNeed::Nothing | RouteNeed::Optional)
+            || *permit.holder() == Holder::Strangers;
+        let bytes_max = if is_open { STREAMED_BYTES_MAX } else { self.service.settings.request_bytes_max };
+        let time = self.service.time(Instant::now(), None);
+        // Base64 takes a third more than bytes.
+        let received = receive(body, Framing::Plain, 2 * bytes_max, time, (&self.service, &*permit)).await?;
+        // A slow upload does not count against the call's time.
+        terms.started = Instant::now();
+        let messages = if method.is_client_streaming() && received.bytes.len() > SMALL_BYTES {
+            // It can hold a message in every two bytes.
+            let (method, deadline) = (method.clone(), received.deadline);
+            let json = received.bytes.clone();
+            self.service
+                .run_long_read(permit.holder(), deadline, move |_| Some(requests(&json, &method)))
+                .await??
+        } else {
+            requests(&received.bytes, method)?
+        };
+        drop(received);
+        // A call with one request takes its own share of the memory for requests, but may have to wait for it.
+        let waiting = self.service.hold(permit.holder(), messages.len().saturating_sub(FREE_BYTES))?;
+        Ok((messages, waiting))
     }
 
     /// Turns the head of a request into that of its gRPC call, and checks it.
