@@ -23,6 +23,17 @@ use archive::Archive;
 const LOG_BYTES_MAX: u64 = 8 << 20;
 const NAME_PREFIX: &str = "kuberaft-report-";
 const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
+/// How files begin that hold a log in a form other than text.
+const PACKED_FORMATS: [(&[u8], &str); 7] = [
+    (&GZIP_MAGIC, "gzip"),
+    (b"\x28\xb5\x2f\xfd", "zstd"),
+    (b"\xfd7zXZ\0", "xz"),
+    (b"BZh", "bzip2"),
+    (b"\x04\x22\x4d\x18", "LZ4"),
+    (b"PK\x03\x04", "ZIP"),
+    (b"LPKSHHRH", "journald's"),
+];
+const MAGIC_BYTES_MAX: usize = 8;
 
 /// The flags of `report`.
 #[derive(Clone, Debug, Args)]
@@ -117,10 +128,10 @@ fn is_other_file(path: &Path) -> bool {
 fn newest_bytes(path: &Path) -> Result<Vec<u8>, CliError> {
     let read = || {
         let mut file = File::open(path)?;
-        let mut magic = [0; 2];
+        let mut magic = [0; MAGIC_BYTES_MAX];
         let mut bytes = Vec::new();
         let mut start = 0;
-        if file.read_exact_at(&mut magic, 0).is_ok() && magic == GZIP_MAGIC {
+        if file.read_at(&mut magic, 0).is_ok() && magic.starts_with(&GZIP_MAGIC) {
             // A rotated log. Its keys can be removed only from the text.
             start = io::copy(&mut MultiGzDecoder::new(&file), &mut io::sink())?.saturating_sub(LOG_BYTES_MAX);
             file.rewind()?;
@@ -128,6 +139,7 @@ fn newest_bytes(path: &Path) -> Result<Vec<u8>, CliError> {
             io::copy(&mut text.by_ref().take(start), &mut io::sink())?;
             text.read_to_end(&mut bytes)?;
         } else {
+            check_is_text(&magic)?;
             // A pipe has no length, and is read from where it is.
             if let Ok(length) = file.seek(SeekFrom::End(0)) {
                 start = file.seek(SeekFrom::Start(length.saturating_sub(LOG_BYTES_MAX)))?;
@@ -137,8 +149,20 @@ fn newest_bytes(path: &Path) -> Result<Vec<u8>, CliError> {
         if start > 0 {
             // Without its beginning, a line could not be recognized as one that has a key.
             bytes.drain(..bytes.iter().position(|byte| *byte == b'\n').map_or(bytes.len(), |at| at + 1));
+        } else {
+            // The beginning of a pipe is seen only now.
+            check_is_text(&bytes)?;
         }
         Ok(bytes)
     };
     read().map_err(|error| failed("read", path, &error))
+}
+
+/// Fails for the beginning of a packed file. Redaction would miss its keys, and destroy the rest.
+fn check_is_text(beginning: &[u8]) -> io::Result<()> {
+    PACKED_FORMATS.iter().find(|(magic, _)| beginning.starts_with(magic)).map_or(Ok(()), |(_, format)| {
+        Err(io::Error::other(format!(
+            "it is in {format} format, from which keys cannot be removed; convert it to plain text first"
+        )))
+    })
 }

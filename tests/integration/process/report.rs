@@ -48,6 +48,11 @@ fn a_report_has_what_nodes_say_and_no_data() {
     let told = fail(directory, &["report", "--log", "node.log", "node.log", "--endpoints", &endpoints], 2);
     assert!(told.contains("is not a report"), "{told}");
 
+    // A zstd frame with one block that is stored as it is.
+    fs::write(directory.join("old.zst"), b"\x28\xb5\x2f\xfd\x20\x07\x39\0\0private").unwrap();
+    let told = fail(directory, &["report", "b.tar.gz", "--log", "old.zst", "--endpoints", &endpoints], 1);
+    assert!(told.contains("old.zst: it is in zstd format"), "{told}");
+
     let told = fail(directory, &["report", "b.tar.gz", "--endpoints", NOBODY], 1);
     assert!(told.contains("no node responds"), "{told}");
     assert!(!directory.join("b.tar.gz").exists());
