@@ -53,7 +53,7 @@ def helm_test(test):
     return f"passed in {time.monotonic() - began:.1f} s"
 
 
-@row(is_quick=True)
+@row()
 def reinstall(test):
     """Uninstalled with volumes kept, installed again: the old cluster starts again."""
     cluster = test.cluster

@@ -14,7 +14,7 @@ def command(test, *words):
     return subprocess.run(words, check=True, capture_output=True, text=True, timeout=60).stdout
 
 
-@row(is_quick=True)
+@row()
 def from_outside(test):
     """`--kube`: a key written and read, the state of all pods, and the page."""
     command(test, "put", "outside", "hello")

@@ -37,7 +37,7 @@ def leader_deleted(test):
     return str(delete(test, "leader", [test.cluster.leader()]))
 
 
-@row(is_quick=True)
+@row()
 def leader_deleted_by_force(test):
     """The leader's pod is deleted without grace, as if it had died."""
     return str(delete(test, "leader-forced", [test.cluster.leader()], force=True))

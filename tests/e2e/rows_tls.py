@@ -163,7 +163,7 @@ def only_members_are_served(cluster):
         expect(not answer, f"a stranger with {name} gets {answer!r} at the peer port")
 
 
-@row(is_quick=True, is_fresh=True)
+@row(is_fresh=True)
 def peers_by_default(test):
     """The chart's defaults: members make themselves a secret and refuse strangers; an upgrade keeps it; installed again over
     kept volumes, they make another one and are the same cluster."""

@@ -41,7 +41,7 @@ def expect_one_move(cluster, before):
            f"{moves} terms passed since term {before[0]}; the rollout should move the leader once: {election_counts(cluster)}")
 
 
-@row(is_quick=True)
+@row()
 def upgrade_after_scale(test):
     """`helm upgrade` keeps what `kubectl scale` set."""
     cluster = test.cluster
@@ -59,7 +59,7 @@ def upgrade_after_scale(test):
     return "5 replicas stay, no pod restarts"
 
 
-@row(is_quick=True)
+@row()
 def rollout(test):
     """A new template by `helm upgrade`: N-1 members serve all the time, and the leader moves once."""
     cluster = test.cluster

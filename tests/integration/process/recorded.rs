@@ -14,7 +14,7 @@ use serde_json::Value;
 
 use super::access::check_tenants;
 use super::released::converge;
-use crate::harness::{Cluster, Node, fail, succeed};
+use crate::harness::{Cluster, Node, fail, is_quick, succeed};
 
 /// Add a folder here after recording it.
 const RECORDED: [&str; 6] = [
@@ -108,6 +108,14 @@ impl Fixture {
         self.check_lists(node);
     }
 
+    /// Checks all members, or only the one at `sample` in a quick run. Their state hashes are compared in any run.
+    fn check_members(&self, cluster: &Cluster, sample: usize) {
+        let nodes = if is_quick() { &cluster.nodes[sample..=sample] } else { &cluster.nodes[..] };
+        for node in nodes {
+            self.check(node);
+        }
+    }
+
     fn check_lists(&self, node: &Node) {
         for (name, recorded) in &self.expected.lists {
             let listed = ask(node, &[name, "list", "--output=json"]);
@@ -140,8 +148,8 @@ fn the_recorded_members_continue_and_keep_everything_through_a_restart() {
         }
         cluster.start_all();
         converge(&cluster);
+        fixture.check_members(&cluster, 0);
         for node in &cluster.nodes {
-            fixture.check(node);
             assert_eq!(node.status().unwrap().revision.0, fixture.expected.revision);
         }
         check_tenants(&cluster);
@@ -153,9 +161,7 @@ fn the_recorded_members_continue_and_keep_everything_through_a_restart() {
         cluster.nodes.iter_mut().for_each(Node::stop);
         cluster.start_all();
         converge(&cluster);
-        for node in &cluster.nodes {
-            fixture.check(node);
-        }
+        fixture.check_members(&cluster, 1);
         assert!(cluster.command(&["get", "overwritten", ROOT]).stdout.starts_with(value.as_bytes()));
     }
 }
