@@ -24,10 +24,12 @@ const LOG_BYTES_MAX: u64 = 8 << 20;
 const NAME_PREFIX: &str = "kuberaft-report-";
 const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
 /// How files begin that hold a log in a form other than text.
-const PACKED_FORMATS: [(&[u8], &str); 7] = [
+const PACKED_FORMATS: [(&[u8], &str); 9] = [
     (&GZIP_MAGIC, "gzip"),
     (b"\x28\xb5\x2f\xfd", "zstd"),
     (b"\xfd7zXZ\0", "xz"),
+    (b"\x5d\0\0", "LZMA"),
+    (b"\x1f\x9d", "LZW"),
     (b"BZh", "bzip2"),
     (b"\x04\x22\x4d\x18", "LZ4"),
     (b"PK\x03\x04", "ZIP"),
@@ -162,7 +164,7 @@ fn newest_bytes(path: &Path) -> Result<Vec<u8>, CliError> {
 fn check_is_text(beginning: &[u8]) -> io::Result<()> {
     PACKED_FORMATS.iter().find(|(magic, _)| beginning.starts_with(magic)).map_or(Ok(()), |(_, format)| {
         Err(io::Error::other(format!(
-            "it is in {format} format, from which keys cannot be removed; convert it to plain text first"
+            "it is in {format} format; convert it to plain text first, so that its keys can be removed"
         )))
     })
 }
