@@ -18,8 +18,9 @@ use crate::service::take_cached;
 
 /// A piece ends with the row that makes it this long.
 pub(super) const PIECE_BYTES: usize = 64 << 10;
-/// Stubs are loaded this many bytes at a time.
-const WINDOW_BYTES: usize = 256 << 10;
+/// Stubs are loaded this many bytes at a time. A response is charged for a window until it ends, and the memory for responses
+/// of a member with 1 GiB must serve a hundred large lists at once.
+const WINDOW_BYTES: usize = 128 << 10;
 /// A longer value is a piece of its own, without a copy.
 const COPIED_BYTES_MAX: usize = 16 << 10;
 // Numbers of fields: of `KeyValue`, of `Event`, and of `WatchResponse`.
@@ -151,6 +152,12 @@ impl LateMessage {
     /// What a window takes at most once it is loaded.
     pub(super) fn window_bytes(&self) -> usize {
         if self.stub_bytes_max == 0 { 0 } else { self.bytes.min(WINDOW_BYTES + self.stub_bytes_max) }
+    }
+
+    /// Takes all rows from the cache. Returns false at the first one that is not there.
+    pub(super) fn take_all_cached(&mut self) -> bool {
+        self.stub_bytes_max == 0
+            || self.lists.iter_mut().flat_map(|(_, list)| list.shown(usize::MAX)).all(take_cached)
     }
 
     /// Takes the next rows from the cache, and returns those that are not there.

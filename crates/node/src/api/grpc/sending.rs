@@ -54,8 +54,8 @@ impl Call {
         if message.size_bytes() <= super::SMALL_BYTES && message.window_bytes() > 0 {
             self.service.load_values(holder, message.window(), deadline).await?;
         }
-        // Values from the disk share no memory with the store, so only a few are free. One window covers `free_bytes`.
-        if message.size_bytes() <= free_bytes && message.window().is_empty() {
+        // Values from the disk share no memory with the store, so only a few are free.
+        if message.size_bytes() <= free_bytes && message.take_all_cached() {
             return Ok(Either::Left(stream::iter(message.map(|piece| Ok(Frame::data(piece))))));
         }
         let compacted = self.service.handle()?.summary().compact_revision;
