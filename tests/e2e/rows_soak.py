@@ -12,6 +12,8 @@ WRITERS = 128
 IDLE_CONNECTIONS = 2000
 MEMORY_SHARE_MAX = 0.8
 MILLION_SHARE_MAX = 0.6
+# The bench writes each key once before its duration begins. This allows for a thousand writes a second.
+MILLION_FILL_S = 1000
 PAUSE_S = 2
 # The volumes may be folders of one disk: a tail of 10,000 entries of 1 MiB on each of three members would fill that.
 TRAILING_ENTRIES = 200
@@ -113,14 +115,14 @@ def bytes_of(quantity):
     return int(quantity[:-2]) * units[quantity[-2:]]
 
 
-def watched(test, pods):
+def watched(test, pods, fill_s=0):
     """Runs the pods to their end. Returns the peaks, and what each pod prints."""
     cluster, peaks, told = test.cluster, Peaks(), {}
     waiting = [each["metadata"]["name"] for each in pods]
     try:
         for each in pods:
             cluster.kubectl("apply", "-f", "-", input=json.dumps(each))
-        until = time.monotonic() + SOAK_S + STUCK_S
+        until = time.monotonic() + fill_s + SOAK_S + STUCK_S
         while waiting:
             expect(time.monotonic() < until, f"not at their end: {waiting}\n{cluster.picture()}")
             peaks.look(cluster)
@@ -182,7 +184,7 @@ def million_keys(test):
     limit, before = memory_limit(cluster), cluster.starts()
     # A mixed load writes all keys first.
     words = ["--protocol=etcd", "--op=mixed", "--read-percent=0", "--clients=256", "--keys=1000000"]
-    peaks, told = watched(test, [bench(cluster, "e2e-million", test.load.node(), *words)])
+    peaks, told = watched(test, [bench(cluster, "e2e-million", test.load.node(), *words)], MILLION_FILL_S)
     share, report = peaks.resident / bytes_of(limit), told["e2e-million"]
     figures = (f"{SOAK_S} s: at most {peaks.resident / 2 ** 20:.0f} MiB resident, {100 * share:.0f} % of {limit}; "
                f"{per_second(report)} writes/s, failed {report['errors'] or 'none'}")
