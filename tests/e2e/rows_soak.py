@@ -88,6 +88,13 @@ def ended(cluster, name):
     return "terminated" in Pod(cluster.api(f"/api/v1/namespaces/{cluster.namespace}/pods/{name}")).container()
 
 
+def has_finished(cluster, name):
+    """Whether it has succeeded, or failed again after four restarts. The first failures may be those that `pod` expects."""
+    status = cluster.api(f"/api/v1/namespaces/{cluster.namespace}/pods/{name}")["status"].get("containerStatuses", [{}])[0]
+    end = status.get("state", {}).get("terminated")
+    return end is not None and (end["exitCode"] == 0 or status["restartCount"] >= 4)
+
+
 def working_sets(cluster):
     """Bytes that the kubelet counts towards the limit, by member."""
     found = {}
@@ -126,7 +133,7 @@ def watched(test, pods, fill_s=0):
         while waiting:
             expect(time.monotonic() < until, f"not at their end: {waiting}\n{cluster.picture()}")
             peaks.look(cluster)
-            waiting = [name for name in waiting if not ended(cluster, name)]
+            waiting = [name for name in waiting if not has_finished(cluster, name)]
             test.sleep(PAUSE_S)
         for each in pods:
             name = each["metadata"]["name"]
