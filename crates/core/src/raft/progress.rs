@@ -140,8 +140,9 @@ impl Progress {
         self.next_index = self.next_index.max(self.match_index.next());
         match &mut self.flow {
             Flow::Replicate(window) => window.release(self.match_index),
-            // It does not need the snapshot (any more) once the log continues where it is.
-            Flow::Snapshot(_) if self.match_index < before => {}
+            // It does not need the snapshot (any more) once the log continues where it is. A probe asks about an entry of
+            // the log, so this is not its response: heartbeats of a transfer are still acknowledged after its end.
+            Flow::Probe | Flow::Snapshot(_) if self.match_index < before => {}
             Flow::Probe | Flow::Snapshot(_) => {
                 self.next_index = self.match_index.next();
                 self.flow = Flow::Replicate(Window::default());
@@ -151,9 +152,10 @@ impl Progress {
     }
 
     /// What was sent is lost. Of a follower that this leader has not heard yet nothing is known: it is asked about what
-    /// would come next, and its rejection leads back, seldom to the log's first entry.
+    /// would come next, and its rejection leads back, seldom to the log's first entry. So is one whose last known entry was
+    /// compacted: it may have a snapshot that it has not acknowledged yet, and asking costs less than sending another.
     pub(super) fn on_send_dropped(&mut self, before: LogIndex) {
-        let is_known = self.match_index > LogIndex(0);
+        let is_known = self.match_index > LogIndex(0) && self.match_index >= before;
         self.probe_from(if is_known { self.match_index.next() } else { self.next_index }, before);
     }
 
