@@ -161,8 +161,8 @@ const TABLE: &[LimitRow; Resource::ALL.len()] = &[
     LimitRow {
         name: "watchers",
         noun: "the memory for watchers",
-        counts: "256 bytes for each watcher, and its keys",
-        bound: Bound::Bytes(128 << 20),
+        counts: "512 bytes for each watcher, and twice its keys",
+        bound: Bound::Bytes(256 << 20),
         reserves: LASTING,
         least: 1,
         at_limit: "The new watcher gets 429, or is cancelled",

@@ -36,7 +36,7 @@ fn above_the_total_the_limits_shrink_and_the_reserves_stay() {
     let budget = ledger.of(Resource::Watchers);
     assert!(budget.try_acquire(&greedy, budget.bound()).is_ok(), "a lone request may be as large as ever");
     let held: Vec<_> = std::iter::from_fn(|| budget.take_if_free(&greedy, 1 << 20)).collect();
-    assert_eq!(held.len(), 128 / 8 + 16 / 4, "an eighth of the limit, and a quarter of the reserve");
+    assert_eq!(held.len(), 256 / 8 + 32 / 4, "an eighth of the limit, and a quarter of the reserve");
     assert!(budget.try_acquire(&greedy, 1).unwrap_err().detail.contains("too much memory in total"));
     assert!(budget.try_acquire(&user("other"), 1 << 20).is_ok());
     drop(sockets);

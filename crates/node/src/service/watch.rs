@@ -26,8 +26,8 @@ use crate::types::{self, LogIndex, Revision};
 const DELIVERY_BYTES: usize = 128 << 10;
 /// After this many looks into the history, a stream lets other tasks run.
 const LOOKS_MAX: usize = 64;
-/// What a watcher takes in addition to its keys.
-const WATCHER_BYTES: usize = 256;
+/// What a watcher takes in addition to its keys, in the maps of the hub, of its stream and of its call.
+const WATCHER_BYTES: usize = 512;
 
 /// Between two checks whether a replica without watchers has stopped.
 const IDLE_INTERVAL: Duration = Duration::from_millis(100);
@@ -311,7 +311,8 @@ impl WatchStream {
         if self.first_available(from) > from {
             return Err(compacted(self.first_available(from)));
         }
-        let bytes = WATCHER_BYTES + keys.size_bytes();
+        // The limit is sized for many short keys. Keys count twice, so that long ones can take only half of it.
+        let bytes = WATCHER_BYTES + 2 * keys.size_bytes();
         self.memory.merge(self.watchers.memory.try_acquire(self.permit.holder(), bytes)?);
         let mut state = self.watchers.state();
         let is_first = state.hub.is_empty();

@@ -40,7 +40,8 @@ pub struct WatcherId(u64);
 pub struct WatchHub {
     /// All changes up to this revision were offered to the watchers.
     revision: Revision,
-    watchers: BTreeMap<WatcherId, Watcher>,
+    /// Boxed, because rising IDs leave the nodes of a B-tree half empty.
+    watchers: BTreeMap<WatcherId, Box<Watcher>>,
     interest: Interest,
     next_id: u64,
     queued_bytes: usize,
@@ -115,7 +116,7 @@ impl WatchHub {
         self.next_id += 1;
         self.interest.add(id, &keys);
         let queue = (next > self.revision).then(VecDeque::new);
-        self.watchers.insert(id, Watcher { keys, next, queue, queued_bytes: 0 });
+        self.watchers.insert(id, Box::new(Watcher { keys, next, queue, queued_bytes: 0 }));
         id
     }
 
