@@ -140,10 +140,15 @@ async def many(crowd: Crowd) -> None:
     await crowd.repeat(64, lambda: crowd.api.put(KEY, b"v").having({"idempotency-key": unique()}))
 
 
-@load("watchers", STREAMING, slow=JSON_STREAMING)
+@load("watchers", (GRPC, WEBSOCKET), slow=(WEBSOCKET,))
 async def long_keys(crowd: Crowd) -> None:
-    count = 200 if crowd.protocol is GATEWAY else 6
-    await send_messages(crowd, count, crowd.api.watch(KEY.ljust(4 * KIB, "k")), reads=True, body_bytes=MIB)
+    await send_messages(crowd, 6, crowd.api.watch(KEY.ljust(4 * KIB, "k")), reads=True, body_bytes=0)
+
+
+# A call of the gateway is charged for its body until it ends, and that has all the keys once more.
+@load("watchers", (GATEWAY,), or_fills=("streams",), slow=(GATEWAY,))
+async def long_bodies(crowd: Crowd) -> None:
+    await send_messages(crowd, 200, crowd.api.watch(KEY.ljust(4 * KIB, "k")), reads=True, body_bytes=MIB)
 
 
 @load("watchers", STREAMING, is_long=True)
