@@ -348,8 +348,11 @@ impl Cluster {
         self.invariants.open_configurations().iter().all(|configuration| {
             let voters: BTreeSet<NodeId> = configuration.voters.keys().copied().collect();
             let outgoing: BTreeSet<NodeId> = configuration.outgoing.keys().copied().collect();
-            // Learners may become voters; the worst is that those do whose disks are gone.
-            let gone = configuration.learners.keys().filter(|id| !intact.contains(id));
+            // Learners may become voters, and so may nodes that are being added; the worst is that those do whose disks
+            // are gone. A removed node is never taken again.
+            let added = asked.iter().flat_map(|change| &change.add).map(|member| &member.id);
+            let added = added.filter(|id| !configuration.removed.contains_key(id));
+            let gone = configuration.learners.keys().chain(added).filter(|id| !intact.contains(id));
             let grown: BTreeSet<NodeId> = voters.iter().chain(gone).copied().collect();
             let sets =
                 [&voters, &grown].into_iter().flat_map(|all| leaving.iter().map(move |leave| all - leave));

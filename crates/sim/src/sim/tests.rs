@@ -50,6 +50,13 @@ fn no_fault_takes_a_disk_that_a_configuration_in_a_message_needs() {
     assert_eq!(outcome.failure, None);
 }
 
+/// One of four voters has lost its disk. The administrator would replace another with a node whose disk went back.
+#[test]
+fn no_change_adds_a_lost_disk_that_a_majority_would_need() {
+    let outcome = run(&RunPlan { nodes: 5, ..plan(41_116) }, false);
+    assert_eq!(outcome.failure, None);
+}
+
 #[test]
 fn a_seed_says_it_all() {
     for seed in [3, 4, 5] {
