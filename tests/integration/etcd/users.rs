@@ -101,6 +101,8 @@ impl Calls {
             self.pick(&["a", "b", "b\0", "c", "d", "e", "f"]),
             self.pick(&["", "", "", "\0", "c", "e", "g"]),
         );
+        // Whether etcd permits a range that ends before its start depends on the shape of its interval tree.
+        let end = if end != "\0" && end < key { "" } else { end };
         json!({"key": BASE64_STANDARD.encode(key), "range_end": BASE64_STANDARD.encode(end), "prev_kv": self.0.below(3) == 0})
     }
 
