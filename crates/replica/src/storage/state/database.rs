@@ -30,7 +30,7 @@ const CACHE_BYTES: u64 = 2 << 20;
 /// of 103 MiB after writing, 76 instead of 271 MiB after reading, in the same time.
 const READS_PER_VALUE: usize = 4;
 const META: &str = "meta";
-/// How often the directory was opened: something to write for the check of the flush.
+/// How often the directory was opened: something to write for the checks of [`Database::open`].
 const OPENED: &str = "opened";
 
 /// An open sled directory. Writes are plain inserts and one flush, never batches or transactions: those flush
@@ -48,14 +48,30 @@ pub(in crate::storage) struct Database {
 }
 
 impl Database {
-    /// Opens or creates the directory `path`, and proves that a flush reaches the disk.
+    /// Opens or creates the directory `path`, and proves that a flush reaches the disk, where the next start finds it.
     pub(in crate::storage) fn open(path: &Path) -> Result<Self, StorageError> {
+        let before = prune_snapshots(path)?;
+        let (database, opened) = Self::open_counted(path)?;
+        // sled makes a new snapshot if it finds records after the last one, and each start writes a record.
+        if before.is_none() || prune_snapshots(path)? != before {
+            return Ok(database);
+        }
+        // Either the last start was killed, or the header of the newest segment is damaged. In that case sled goes on
+        // appending to the segment, but never reads it again. Only another start tells the two apart.
+        drop(database);
+        match Self::open_counted(path)? {
+            (database, again) if again > opened => Ok(database),
+            _ => Err(StorageError::damaged(&path.join("db"), "records that were just written are lost")),
+        }
+    }
+
+    /// Also returns how often the directory was opened before.
+    fn open_counted(path: &Path) -> Result<(Self, u64), StorageError> {
         let config = sled::Config::new()
             .path(path)
             .segment_size(segment_bytes(path))
             .cache_capacity(CACHE_BYTES)
             .flush_every_ms(None);
-        remove_unfinished(path)?;
         let name = path.join("db");
         // After a failed flush, Linux keeps the unwritten pages as clean. sled would build on them, and lose all at the next boot.
         if let Ok(file) = OsFiles.open_read_only(&name) {
@@ -70,7 +86,7 @@ impl Database {
             database.put(OPENED, &(opened + 1))?;
             database.flush()
         })?;
-        Ok(database)
+        Ok((database, opened))
     }
 
     /// Opens a directory that must be there: sled makes what is missing, so it is looked for first.
@@ -213,21 +229,24 @@ fn allocate(_: &File, _: u64, _: u64) -> io::Result<()> {
 }
 
 /// Removes snapshots that sled began and a crash cut short. sled would take the newest for a finished one and call it
-/// damaged; without it, sled uses the one before or reads its whole log.
-fn remove_unfinished(path: &Path) -> Result<(), StorageError> {
+/// damaged; without it, sled uses the one before or reads its whole log. Returns the name of the newest finished one.
+fn prune_snapshots(path: &Path) -> Result<Option<String>, StorageError> {
     let entries = match wait_for(path, || std::fs::read_dir(path)) {
         Ok(entries) => entries,
-        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
         Err(error) => return Err(StorageError::disk("list", path)(error)),
     };
+    let mut newest = None;
     for entry in entries {
         let file = entry.map_err(StorageError::disk("list", path))?.path();
         let name = file.file_name().map(|name| name.to_string_lossy().into_owned()).unwrap_or_default();
         if name.starts_with("snap.") && name.ends_with(".generating") {
             std::fs::remove_file(&file).map_err(StorageError::disk("unlink", &file))?;
+        } else if name.starts_with("snap.") {
+            newest = newest.max(Some(name));
         }
     }
-    Ok(())
+    Ok(newest)
 }
 
 /// Opens once sled's own lock is free: its threads release it a moment after the last handle is dropped, so
@@ -335,6 +354,59 @@ mod tests {
         drop(sled::Config::new().path(&path).segment_size(2 * SEGMENT_BYTES).open().unwrap());
         let database = Database::open(&path).unwrap();
         assert_eq!(database.get::<u64>(OPENED).unwrap(), Some(1));
+    }
+
+    /// Returns the files of a directory that has records before and after sled's snapshot.
+    fn used_files() -> Vec<(std::ffi::OsString, Vec<u8>)> {
+        let directory = tempfile::tempdir().unwrap();
+        // Each start writes a whole segment, so small ones keep the tests quick.
+        drop(sled::Config::new().path(directory.path()).segment_size(8192).open().unwrap());
+        for round in 0..2 {
+            let database = Database::open(directory.path()).unwrap();
+            database.put("item", &round).unwrap();
+            database.flush().unwrap();
+        }
+        let entries = std::fs::read_dir(directory.path()).unwrap().map(Result::unwrap);
+        entries.filter_map(|entry| Some((entry.file_name(), std::fs::read(entry.path()).ok()?))).collect()
+    }
+
+    #[test]
+    fn a_directory_that_opens_after_a_flipped_bit_keeps_new_writes() {
+        let files = used_files();
+        let log = &files.iter().find(|(name, _)| name == "db").unwrap().1;
+        let written_bytes = log.iter().rposition(|byte| *byte != 0).unwrap() + 1;
+        let mut opened = 0;
+        let loses_writes = |offset: &usize| {
+            let directory = tempfile::tempdir().unwrap();
+            for (name, mut content) in files.clone() {
+                if name == "db" {
+                    content[*offset] ^= 4;
+                }
+                std::fs::write(directory.path().join(name), content).unwrap();
+            }
+            let database = match Database::open_existing(directory.path()) {
+                Err(StorageError::Damaged(_)) => return false,
+                database => database.unwrap(),
+            };
+            opened += 1;
+            database.put("item", &7).unwrap();
+            database.flush().unwrap();
+            drop(database);
+            let read = Database::open_existing(directory.path()).and_then(|database| database.get("item"));
+            !matches!(read, Ok(Some(7)))
+        };
+        assert_eq!((0..written_bytes).filter(loses_writes).collect::<Vec<_>>(), [0; 0]);
+        assert!(opened > 0, "a flip in the last record looks like a crash");
+    }
+
+    #[test]
+    fn a_start_that_was_killed_before_its_first_write_is_no_damage() {
+        let directory = tempfile::tempdir().unwrap();
+        for (name, content) in used_files() {
+            std::fs::write(directory.path().join(name), content).unwrap();
+        }
+        drop(sled::Config::new().path(directory.path()).segment_size(8192).open().unwrap());
+        assert_eq!(Database::open_existing(directory.path()).unwrap().get("item").unwrap(), Some(1));
     }
 
     #[test]
