@@ -40,6 +40,8 @@ KINDS = {
     "open_segment": Kind((damage.SEGMENTS,), damage.IN_FIRST_RECORD),
     "open_header": Kind((damage.SEGMENTS,), damage.IN_SEGMENT_HEADER, -1, ("flip",)),
     "disposable": Kind(DISPOSABLE, 1),
+    "identity_header": Kind((damage.IDENTITY,), 4, -1, ("flip",)),
+    "state_header": Kind((damage.STATE,), 4, -1, ("flip",)),
 }
 SETUPS = (lambda _: None, Trial.use_tls, Trial.use_etcd, lambda _: None, Trial.use_wal_dir)
 QUICK = {
@@ -118,7 +120,8 @@ def run_case(case: Case, setup: Callable[[Trial], None], t: Trial) -> None:
     t.begin()
     if case.kind == "disposable":
         create_all_files(t, victim)
-    elif case.kind.endswith("_snap"):
+    elif case.kind.endswith(("_snap", "identity_header", "state_header")):
+        # sled writes its snapshot at a start.
         restart(t, victim)
     t.lead(t.members[0])
     t.checkpoint()
