@@ -58,6 +58,11 @@ impl Generator {
         }
     }
 
+    /// The sides have new watch streams, whose IDs begin again.
+    pub(super) fn forget_watchers(&mut self) {
+        self.watchers = 1;
+    }
+
     fn below(&mut self, limit: i64) -> i64 {
         i64::try_from(self.random.below(limit.unsigned_abs())).unwrap()
     }

@@ -31,6 +31,8 @@ use crate::harness::{Authority, Cluster, Folder, Port, Process, program_or_skip,
 
 /// The stores' hashes and the watchers are compared after so many operations.
 const SYNC_INTERVAL: u64 = 100;
+/// More watchers are created than cancelled, so on one connection the time would grow with the square of the operations.
+const OPERATIONS_PER_CONNECTION: u64 = 2_000;
 /// These tests do not repeat a request, so a busy machine must not cause an election.
 const STEADY: &str = "--election-timeout=3s";
 
@@ -83,14 +85,26 @@ fn the_same_operations_have_the_same_answers_as_in_etcd() {
     runtime().block_on(async {
         let mut ours = Side::connect(&node.client.address(), node.tls.as_ref()).await;
         let mut theirs = Side::connect(&etcd_address, None).await;
-        compare(&mut ours, &mut theirs, operations, seed).await;
+        let mut generator = Generator::new(seed);
+        for done in (0..operations).step_by(OPERATIONS_PER_CONNECTION.try_into().unwrap()) {
+            let numbers = done + 1..=operations.min(done + OPERATIONS_PER_CONNECTION);
+            compare(&mut ours, &mut theirs, &mut generator, numbers, seed).await;
+            ours = ours.reconnect(&node.client.address(), node.tls.as_ref()).await;
+            theirs = theirs.reconnect(&etcd_address, None).await;
+            generator.forget_watchers();
+        }
     });
     report(format!("{operations} operations of seed {seed} had the same answers as in etcd"));
 }
 
-async fn compare(ours: &mut Side, theirs: &mut Side, operations: u64, seed: u64) {
-    let mut generator = Generator::new(seed);
-    for number in 1..=operations {
+async fn compare(
+    ours: &mut Side,
+    theirs: &mut Side,
+    generator: &mut Generator,
+    numbers: impl Iterator<Item = u64>,
+    seed: u64,
+) {
+    for number in numbers {
         let operation = generator.next();
         // etcd delivers old changes when it comes to it, and then lacks what was compacted meanwhile. What was not delivered to
         // a watcher before its end is not delivered at all.

@@ -117,6 +117,14 @@ impl Side {
         }
     }
 
+    /// Ends all watchers, and keeps what is known of the store.
+    pub(super) async fn reconnect(self, address: &str, tls: Option<&Connector>) -> Self {
+        let Self { compacted, revision, nested, .. } = self;
+        let mut side = Self { compacted, revision, nested, ..Self::connect(address, tls).await };
+        while !side.hear().await.created {}
+        side
+    }
+
     pub(super) async fn call(&mut self, operation: &Operation) -> Result<Answer, Refused> {
         let answer = match operation.clone() {
             Operation::Range(request) => {
