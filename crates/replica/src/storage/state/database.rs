@@ -56,7 +56,7 @@ impl Database {
         if before.is_none() || prune_snapshots(path)? != before {
             return Ok(database);
         }
-        // Either the last start was killed, or the header of the newest segment is damaged. In that case sled goes on
+        // Either the last start was killed, or the header of the newest segment is damaged. With such a header sled goes on
         // appending to the segment, but never reads it again. Only another start tells the two apart.
         drop(database);
         match Self::open_counted(path)? {
