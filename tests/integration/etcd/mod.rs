@@ -124,4 +124,5 @@ async fn compare(
             "operation {number} of seed {seed}: {operation:#?}\nkuberaft: {our:#?}\netcd: {their:#?}"
         );
     }
+    assert_eq!(ours.sync().await, theirs.sync().await, "what watchers saw at their end, with seed {seed}");
 }
