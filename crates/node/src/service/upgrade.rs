@@ -7,7 +7,7 @@ use tokio::time::Instant;
 
 use super::{RequestError, Service};
 use crate::client::internal::RollbackReport;
-use crate::driver::Change;
+use crate::driver::{Change, Handle, ReplicaStatus};
 use crate::membership::{AdminError, AdminReason, AdminRequest};
 use crate::types::{FeatureLevel, LogIndex, NodeId};
 
@@ -34,20 +34,27 @@ pub fn facts(service: &Service) -> Arc<ClusterFacts> {
 }
 
 impl Service {
-    /// Returns whether a rollback is possible, once this node has the cluster's state.
-    pub(crate) fn rollback(&self) -> Option<RollbackReport> {
-        self.check_state().ok()?;
-        let may_be_stale = !self.has_caught_up();
-        let level = self.handle().ok()?.feature_level();
+    /// Returns the replica's status and, once this node has the cluster's state, whether a rollback is possible.
+    ///
+    /// They come together because the feature level can rise between two reads, and a response would contradict itself.
+    pub(crate) fn status_and_rollback(&self) -> (Option<ReplicaStatus>, Option<RollbackReport>) {
+        // Read first, so that a level from before this node caught up is not taken as current.
+        let (has_state, may_be_stale) = (self.check_state().is_ok(), !self.has_caught_up());
+        let status = self.handle().ok().map(Handle::status);
+        let level = status.as_ref().filter(|_| has_state).map(|status| status.configuration.feature_level);
+        (status, level.map(|level| self.rollback(level, may_be_stale)))
+    }
+
+    fn rollback(&self, level: FeatureLevel, may_be_stale: bool) -> RollbackReport {
         let own = self.settings.feature_level;
         if may_be_stale && level < own {
             let summary = format!(
                 "A rollback to a version with feature level {level} is possible, unless the upgrade was finalized while this \
                  member was down."
             );
-            return Some(RollbackReport { possible: true, summary, finalizes_in_s: None });
+            return RollbackReport { possible: true, summary, finalizes_in_s: None };
         }
-        Some(describe(level, own, facts(self).finalization))
+        describe(level, own, facts(self).finalization)
     }
 
     /// Raises the cluster to its members' level, and returns the index of the configuration that has it.

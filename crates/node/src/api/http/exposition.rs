@@ -128,10 +128,10 @@ fn of_cluster(service: &Service) -> ClusterMetrics {
         }
     }
     if service.has_caught_up()
-        && let (Some(rollback), Ok(replica)) = (service.rollback(), service.handle())
+        && let (Some(status), Some(rollback)) = service.status_and_rollback()
     {
         let gauge = |value: u64| i64::try_from(value).unwrap_or(i64::MAX);
-        metrics.feature_level.with_label_values(NO_LABELS).set(gauge(replica.feature_level().0));
+        metrics.feature_level.with_label_values(NO_LABELS).set(gauge(status.configuration.feature_level.0));
         metrics.rollback_possible.with_label_values(NO_LABELS).set(rollback.possible.into());
         if let Some(left_s) = rollback.finalizes_in_s {
             metrics

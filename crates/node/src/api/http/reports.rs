@@ -98,7 +98,8 @@ pub fn own_reports(service: Arc<Service>) -> BoxStream<'static, String> {
 
 /// The status of a node as it is now.
 pub(super) fn status_now(service: &Service) -> String {
-    let (status, reason_codes, health) = report(service);
+    let (replica, rollback) = service.status_and_rollback();
+    let (status, reason_codes, health) = report(service, replica.as_ref());
     let mut event = StatusEvent {
         kind: "status",
         time_ms: unix_ms(),
@@ -111,12 +112,11 @@ pub(super) fn status_now(service: &Service) -> String {
         is_space_low: false,
         archive: service.archive_state(),
         follow: service.following(),
-        rollback: service.rollback(),
+        rollback,
         quota: service.fuller_quota(),
         health,
     };
-    if let Ok(replica) = service.handle() {
-        let status = replica.status();
+    if let Some(status) = replica {
         event.is_space_low = status.is_space_low;
         event.election_timeout_ms = millis(status.election_timeout);
         event.leader_silent_ms = status.leader_silent_for().map(millis);

@@ -35,12 +35,13 @@ pub(super) fn status(service: &Service, request: &Request) -> HttpResult {
     [usage.keys, usage.bytes, usage.history_bytes, usage.quota_bytes] =
         [&metrics.kv_keys, &metrics.kv_bytes, &metrics.kv_history_bytes, &metrics.kv_quota_bytes]
             .map(|gauge| gauge.get().unsigned_abs());
-    let (status, _, health) = report(service);
+    let (replica, rollback) = service.status_and_rollback();
+    let (status, _, health) = report(service, replica.as_ref());
     let extras = StatusExtras {
         usage: Some(usage),
         quota: service.fuller_quota(),
         health: Some(health),
-        rollback: service.rollback(),
+        rollback,
         awaits_auth: service.awaits_auth(),
     };
     Ok(json(&FullStatus { status, extras }))
@@ -163,11 +164,13 @@ fn probe(request: &Request, checks: &[(&str, Vec<String>)]) -> Response<Body> {
 }
 
 /// Returns the status, the code of each of its reasons, and the cluster's health.
-pub(super) fn report(service: &Service) -> (StatusReport, Vec<Option<ReasonCode>>, HealthReport) {
+pub(super) fn report(
+    service: &Service,
+    status: Option<&ReplicaStatus>,
+) -> (StatusReport, Vec<Option<ReasonCode>>, HealthReport) {
     let replica = service.handle().ok();
-    let status = replica.map(Handle::status);
-    let obstacles = service.coded_reasons(status.as_ref());
-    let health = service.health_report(status.as_ref());
+    let obstacles = service.coded_reasons(status);
+    let health = service.health_report(status);
     let healthy = obstacles.is_empty();
     let alarms = service.coded_alarms().map(|(alarm, code)| (alarm.detail, Some(code)));
     let mentioned = service.mentioned().map(|text| (text, None));
@@ -202,9 +205,9 @@ pub(super) fn report(service: &Service) -> (StatusReport, Vec<Option<ReasonCode>
         report.commit_index = status.commit_index;
         report.applied_index = status.applied_index;
         report.last_log_index = status.last_log_index;
-        report.leader = status.leader.map(|leader| leader_report(service, &status, leader));
-        report.voters = members(service, &status, &status.configuration.voters);
-        report.learners = members(service, &status, &status.configuration.learners);
+        report.leader = status.leader.map(|leader| leader_report(service, status, leader));
+        report.voters = members(service, status, &status.configuration.voters);
+        report.learners = members(service, status, &status.configuration.learners);
     }
     // The core learns of an applied batch later. Whoever compares members needs the index, revision and digest of one moment.
     if let Some(stamp) = replica.and_then(Handle::applied_stamp) {

@@ -5,7 +5,7 @@ use std::time::Instant;
 use super::*;
 use crate::driver::RoleName;
 use crate::service::Permit;
-use crate::types::LogIndex;
+use crate::types::{FeatureLevel, LogIndex};
 
 #[tokio::test]
 async fn status_has_the_documented_fields() {
@@ -59,6 +59,25 @@ async fn status_has_the_documented_fields() {
         expected["health"]["findings"].as_array().unwrap().iter().map(|found| &found["code"]).collect();
     assert_eq!(codes, ["no_authentication", "no_client_tls", "no_recent_backup"]);
     assert_eq!(reply.json(), expected);
+}
+
+#[tokio::test]
+async fn the_feature_level_and_the_rollback_agree_while_the_level_changes() {
+    let server = TestServer::start().await;
+    let (status, running) = (Arc::clone(&server.replica.status), Arc::new(()));
+    let test = Arc::downgrade(&running);
+    std::thread::spawn(move || {
+        for level in [7, 8].into_iter().cycle().take_while(|_| test.strong_count() > 0) {
+            Arc::make_mut(&mut status.write().unwrap().configuration).feature_level = FeatureLevel(level);
+            std::thread::sleep(std::time::Duration::from_micros(10));
+        }
+    });
+    for _ in 0..200 {
+        let event = crate::api::http::reports::status_now(&server.service);
+        for status in [server.get("/v1/status").await.json(), serde_json::from_str(&event).unwrap()] {
+            assert_eq!(status["rollback"]["possible"], status["cluster_feature_level"] != 8, "{status}");
+        }
+    }
 }
 
 #[tokio::test]
