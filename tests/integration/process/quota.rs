@@ -2,12 +2,9 @@
 
 use kuberaft::client::{ClientError, WriteOutcome};
 
-use crate::harness::{Cluster, Node, Port, fail, report, until};
+use crate::harness::{Cluster, Node, Port, fail, is_quick, report, until};
 
 const QUOTA_MIB: u64 = 128;
-const VALUE_BYTES: usize = 64 << 10;
-/// So many values fill the quota.
-const VALUES: u64 = (QUOTA_MIB << 20) / VALUE_BYTES as u64;
 
 /// Waits until a node shows the alarm, or does not.
 fn has_alarm(node: &Node, wanted: bool) {
@@ -20,11 +17,14 @@ fn has_alarm(node: &Node, wanted: bool) {
 fn a_client_that_writes_without_end_is_refused_until_keys_are_deleted() {
     let cluster = Cluster::start_with(3, &["--quota-bytes=128MiB"]);
     let node = &cluster.nodes[cluster.other(cluster.leader())];
-    let put = |key: String| node.put(&key, vec![b'v'; VALUE_BYTES]);
-    for number in 0..2 * VALUES {
+    // A debug build spends its time per request, not per byte.
+    let value_bytes: usize = if is_quick() { 256 << 10 } else { 64 << 10 };
+    let values_in_quota = (QUOTA_MIB << 20) / value_bytes as u64;
+    let put = |key: String| node.put(&key, vec![b'v'; value_bytes]);
+    for number in 0..2 * values_in_quota {
         put(format!("few/{}", number % 10)).unwrap();
     }
-    let refused = (0..VALUES).find_map(|number| put(format!("many/{number}")).err());
+    let refused = (0..values_in_quota).find_map(|number| put(format!("many/{number}")).err());
     let Some(ClientError::Problem(problem)) = refused else { panic!("{refused:?}") };
     assert_eq!((problem.status, &*problem.code), (503, "no_space"));
     assert_eq!(problem.outcome, Some(WriteOutcome::NotApplied));
