@@ -12,6 +12,7 @@ use crate::raft;
 use crate::random::Random;
 use crate::sim::clients::ClientCall;
 use crate::sim::cluster::Cluster;
+use crate::sim::disk::DiskTraits;
 use crate::sim::health::{Affliction, Illness};
 use crate::sim::invariants::{Broken, CheckResult};
 use crate::sim::mix::Mix;
@@ -183,15 +184,27 @@ impl Runner {
             "a lease has not ended".to_owned()
         })?;
 
-        cluster.tell(|| "all are well again".to_owned());
-        cluster.network.mend();
-        let all_well = |cluster: &Cluster| {
-            (0..nodes)
-                .all(|node| cluster.health_of(node).is_some_and(|health| health.remedies.sick.is_empty()))
-        };
-        let have_recovered = cluster.run_until(until.after(RECOVERY_DEADLINE), all_well);
-        demand(have_recovered, "a well member is fit", || "a member still counts as sick".to_owned())
+        must_count_as_well(cluster, until.after(RECOVERY_DEADLINE))
     }
+}
+
+/// Ends all delays, and demands that no member counts as sick by `deadline`.
+fn must_count_as_well(cluster: &mut Cluster, deadline: Instant) -> CheckResult {
+    let nodes = cluster.setup().nodes;
+    let usual = cluster.setup().disk;
+    let set_disks = |cluster: &mut Cluster, traits: DiskTraits| {
+        (0..nodes).for_each(|node| cluster.with_disk(node, |disk| disk.traits = traits));
+    };
+    cluster.tell(|| "all are well again".to_owned());
+    cluster.network.mend();
+    // With few writes, a disk's occasional slow flush is the median of its window: a new symptom, which rightly delays the recovery.
+    set_disks(cluster, DiskTraits { slow_of_thousand: 0, ..usual });
+    let all_well = |cluster: &Cluster| {
+        (0..nodes).all(|node| cluster.health_of(node).is_some_and(|health| health.remedies.sick.is_empty()))
+    };
+    let have_recovered = cluster.run_until(deadline, all_well);
+    set_disks(cluster, usual);
+    demand(have_recovered, "a well member is fit", || "a member still counts as sick".to_owned())
 }
 
 impl SickPhase {

@@ -12,6 +12,14 @@ fn fixed_seeds_bear_a_sick_member() {
     }
 }
 
+/// With its disk's occasional slow flushes, the leader would have one of 77 ms, 11 s after its illness.
+#[test]
+fn no_new_delay_falls_into_the_time_for_recovery() {
+    let plan = RunPlan { time: Duration::from_mins(1), ..plan(343_236_550) };
+    assert!(SickPhase::of(&plan).is_some());
+    assert_eq!(crate::sim::run::run(&plan, false).failure, None);
+}
+
 #[test]
 fn an_hour_in_which_whoever_leads_is_slow_has_three_transfers_and_nobody_unready() {
     let phase = SickPhase {
