@@ -79,6 +79,13 @@ impl Restore<'_> {
                 }
             }
         }
+        let catalog = self.reader.catalog();
+        // A heartbeat shows that the writes after it were still in flight at `time`, so the state without them is right too. The
+        // archiver has reported that state as restorable, and it must stay so if those writes arrive behind a gap.
+        found.retain(|(object, id)| {
+            !showing.iter().any(|heartbeat| was_in_flight_during(heartbeat, object))
+                || Router::new(&catalog, Evidence::Listed).route(object.timeline.number, *id).is_some()
+        });
         let Some(&(best, id)) = found.iter().max_by_key(|(object, id)| (object.timeline.number, id.index))
         else {
             let (object, failure) = unread.swap_remove(0);
@@ -88,7 +95,6 @@ impl Restore<'_> {
                 shortfall: Some(PointError::Damaged(failure)),
             });
         };
-        let catalog = self.reader.catalog();
         let agrees = |object: &LogObject, own: EntryId| {
             // Objects that overlap differ only if the cluster went back after `time`, and one of them lacks what was lost.
             let overlaps = object.timeline.number == best.timeline.number
@@ -272,12 +278,26 @@ impl Restore<'_> {
 /// Whether `next` takes over from `object`, by the same clock. Their periods then overlap only for writes that were in flight.
 fn borders_on(catalog: &Catalog, object: &LogObject, next: &LogObject) -> bool {
     let timeline = next.timeline.number;
-    let Some((period, next_period)) = object.period().zip(next.period()) else { return false };
-    let was_set_back = period.until.is_well_after(next_period.from) && next_period.from > period.from;
+    let Some(period) = object.period() else { return false };
     let chain = Router::new(catalog, Evidence::Listed).continuation(timeline, object.last);
     let is_same_moment = |between: &&LogObject| {
         between.period().map_or(between.times == ObjectTimes::NoCommands, |own| own.until <= period.until)
     };
     let end = chain.iter().take_while(is_same_moment).last().unwrap_or(object).last;
-    object.timeline.number == timeline && end.index >= next.before.index && !was_set_back
+    has_same_clock(object, next) && end.index >= next.before.index
+}
+
+/// Whether `object`, whose period overlaps that of `heartbeat`, has only entries that were committed after that heartbeat.
+fn was_in_flight_during(heartbeat: &LogObject, object: &LogObject) -> bool {
+    heartbeat.is_heartbeat()
+        && !object.is_heartbeat()
+        && object.before.index >= heartbeat.last.index
+        && has_same_clock(heartbeat, object)
+}
+
+/// Whether two objects are of one timeline, and the clock was not set back between them.
+fn has_same_clock(object: &LogObject, later: &LogObject) -> bool {
+    let Some((period, later_period)) = object.period().zip(later.period()) else { return false };
+    let was_set_back = period.until.is_well_after(later_period.from) && later_period.from > period.from;
+    object.timeline.number == later.timeline.number && !was_set_back
 }

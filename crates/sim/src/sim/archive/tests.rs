@@ -30,6 +30,12 @@ fn restores_are_exact_under_faults() {
     assert!(restores > 500, "only {restores} restores have succeeded");
 }
 
+/// Writes are in flight during a heartbeat. When the archiver gets them, no member has the entry before them to compare.
+#[test]
+fn a_time_within_a_heartbeat_stays_restorable_when_a_gap_follows() {
+    assert_eq!(run_archive(&plan(2451), false).failure, None);
+}
+
 #[test]
 fn a_seed_runs_the_same_way_twice() {
     assert_eq!(run_archive(&plan(3), false).hash, run_archive(&plan(3), true).hash);
