@@ -227,10 +227,13 @@ impl<'a> Recorder<'a> {
     }
 
     fn member(&mut self, node: usize) -> MemberFrame {
-        let leader = self
-            .cluster
-            .leader()
-            .filter(|leader| self.cluster.status(*leader).is_some_and(|status| status.has_quorum));
+        // A barrier waits for an entry of the leader's term. Until then, older entries may yet be committed, long after they were made.
+        let applied_term = self.history.states.last().map(|state| state.entry.term);
+        let leader = self.cluster.leader().filter(|leader| {
+            self.cluster
+                .status(*leader)
+                .is_some_and(|status| status.has_quorum && Some(status.term) == applied_term)
+        });
         let leader = leader.map(|leader| self.cluster.machines[leader].id);
         let serves =
             leader.is_some() && self.cluster.status(node).is_some_and(|status| status.leader == leader);

@@ -36,6 +36,12 @@ fn a_time_within_a_heartbeat_stays_restorable_when_a_gap_follows() {
     assert_eq!(run_archive(&plan(2451), false).failure, None);
 }
 
+/// A new leader inherits writes that are five seconds old. After a barrier before them, they would look like those of a wrong clock.
+#[test]
+fn no_barrier_passes_before_a_new_leader_has_committed() {
+    assert_eq!(run_archive(&plan(2732), false).failure, None);
+}
+
 #[test]
 fn a_seed_runs_the_same_way_twice() {
     assert_eq!(run_archive(&plan(3), false).hash, run_archive(&plan(3), true).hash);
