@@ -1,5 +1,7 @@
 #![no_main]
 
+use kuberaft::fuzzing::run;
+use kuberaft_fuzz::write_samples;
 use libfuzzer_sys::fuzz_target;
 
-fuzz_target!(|data: &[u8]| kuberaft::fuzzing::run("legacy", data));
+fuzz_target!(init: write_samples("legacy"), |data: &[u8]| run("legacy", data));
