@@ -186,24 +186,7 @@ metrics! {
 /// For the other crates of the workspace. Not part of the API.
 #[doc(hidden)]
 pub mod internal {
-    use std::time::Duration;
-
-    use prometheus::core::Collector;
-
-    use super::{Encoder, GaugeVec, IntCounterVec, IntGaugeVec, Make, Metrics, Registry, TextEncoder};
-
-    /// Returns the use of each certificate that is loaded, and the Unix time of its expiry.
-    #[must_use]
-    pub fn certificate_expiries(metrics: &Metrics) -> Vec<(String, Duration)> {
-        let families = metrics.tls_certificate_expiry_seconds.collect();
-        let series = families.iter().flat_map(prometheus::proto::MetricFamily::get_metric);
-        let expiries = series.filter_map(|one| {
-            let name = one.get_label().first()?.value();
-            let seconds = metrics.tls_certificate_expiry_seconds.with_label_values(&[name]).get();
-            Some((name.to_owned(), Duration::from_secs(seconds.try_into().ok()?)))
-        });
-        expiries.collect()
-    }
+    use super::{Encoder, GaugeVec, IntCounterVec, IntGaugeVec, Make, Registry, TextEncoder};
 
     metrics! {
         /// What outlasts the process, or is computed on demand. It is filled anew for each scrape, and a vector that was not set has no series.

@@ -14,6 +14,7 @@ pub mod plant;
 pub mod raft;
 #[doc(hidden)]
 pub mod random;
+mod supervisor;
 mod wall_time;
 
 use kuberaft_types::types;
@@ -23,4 +24,5 @@ use kuberaft_types::types;
 pub mod internal {
     pub use super::bulletin::*;
     pub use super::health::*;
+    pub use super::supervisor::*;
 }

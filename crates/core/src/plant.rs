@@ -403,6 +403,18 @@ pub mod internal {
         NoticeUnchecked,
         /// A follower's question confirms its reads, even if it and the leader are no quorum.
         AnyQuestionConfirms,
+        /// A member that cannot apply stops voting until a majority is sound without it.
+        ExitWithoutState,
+        /// A member deletes its state for a snapshot before the leader has verified its own.
+        DiscardUnverified,
+        /// A member turns clients away on account of one that does so too.
+        RelyOnUnfit,
+        /// A copy at another address replaces a member as soon as that is silent.
+        CopyReplacesAtOnce,
+        /// A long list counts as one read, and so as a stalled disk.
+        ListIsOneRead,
+        /// A member that has done no such work counts as better than a stalled leader.
+        IdleSuccessor,
     }
 
     impl StatePlant {
@@ -420,7 +432,7 @@ pub mod internal {
     }
 }
 
-const STATE_BUGS: [(StatePlant, &str, &str); 11] = [
+const STATE_BUGS: [(StatePlant, &str, &str); 17] = [
     (
         StatePlant::NoticeUnchecked,
         "notice-unchecked",
@@ -475,6 +487,36 @@ const STATE_BUGS: [(StatePlant, &str, &str); 11] = [
         StatePlant::SetAsideBeforeRemoval,
         "set-aside-before-removal",
         "A damaged member sets its data aside before its removal is committed",
+    ),
+    (
+        StatePlant::ExitWithoutState,
+        "exit-without-state",
+        "A member that cannot apply stops voting until a majority is sound without it",
+    ),
+    (
+        StatePlant::DiscardUnverified,
+        "discard-unverified",
+        "A member deletes its state for a snapshot before the leader has verified its own",
+    ),
+    (
+        StatePlant::RelyOnUnfit,
+        "rely-on-unfit",
+        "A member turns clients away on account of one that does so too",
+    ),
+    (
+        StatePlant::CopyReplacesAtOnce,
+        "copy-replaces-at-once",
+        "A copy at another address replaces a member as soon as that is silent",
+    ),
+    (
+        StatePlant::ListIsOneRead,
+        "list-is-one-read",
+        "A long list counts as one read, and so as a stalled disk",
+    ),
+    (
+        StatePlant::IdleSuccessor,
+        "idle-successor",
+        "A member that has done no such work counts as better than a stalled leader",
     ),
 ];
 

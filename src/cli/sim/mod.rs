@@ -15,7 +15,7 @@ use super::{CliError, file, plant, print};
 use crate::config::Span;
 use crate::plant::Planted;
 use crate::sim::faults::FaultKind;
-use crate::sim::internal::{run_archive, run_damage, run_follow, run_sick};
+use crate::sim::internal::{run_archive, run_damage, run_follow, run_mixed, run_sick};
 use crate::sim::lies::WireCodec;
 use crate::sim::mix::Mix;
 use crate::sim::run::{RunFailure, RunOutcome, RunPlan, run, shrink};
@@ -65,6 +65,9 @@ pub(super) struct Sim {
     /// Damage the members' files after the faults, and check that they repair them (with at least 3 nodes)
     #[arg(long, conflicts_with_all = ["mix", "plant", "archive", "follow", "sick"])]
     damage: bool,
+    /// Give every seed the phase in which several lasting conditions meet, and nobody helps (with at least 3 nodes)
+    #[arg(long, conflicts_with_all = ["mix", "plant", "archive", "follow", "sick", "damage"])]
+    mixed: bool,
     /// Kinds of faults to disable
     #[arg(long, value_name = "KIND,…", value_parser = list(parse_fault))]
     without: Vec<CommaSeparated<FaultKind>>,
@@ -168,6 +171,8 @@ impl Sim {
             run_sick(plan, keep)
         } else if self.damage {
             run_damage(plan, keep).0
+        } else if self.mixed {
+            run_mixed(plan, keep).0
         } else {
             run(plan, keep)
         }
@@ -180,6 +185,7 @@ impl Sim {
             (self.follow, "follow"),
             (self.sick, "sick"),
             (self.damage, "damage"),
+            (self.mixed, "mixed"),
         ];
         modes.into_iter().find_map(|(is_set, flag)| is_set.then_some(flag))
     }

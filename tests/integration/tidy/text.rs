@@ -52,6 +52,37 @@ const RULES: &[Rule] = &[
         applies_to_tests: false,
     },
     Rule {
+        reason: "supervision sleeps in one place: give the supervisor a timer",
+        words: &["interval(", "sleep", "sleep_until"],
+        within: &[
+            "crates/core/src/",
+            "crates/server/src/server/",
+            "/service/findings.rs",
+            "/service/oversight.rs",
+        ],
+        except: &[
+            "/server/supervising/mod.rs",
+            // No replica runs yet, or it is about to stop.
+            "/server/data.rs",
+            "/server/hand_over.rs",
+            "/server/overtaken.rs",
+            "/server/repair/",
+            "/server/seeding.rs",
+            "/server/serving.rs",
+            // These announce and apply what others have decided.
+            "/server/kubernetes/",
+            "/server/ready.rs",
+        ],
+        applies_to_tests: false,
+    },
+    Rule {
+        reason: "the simulator runs the supervisor, and has no wiring of its own",
+        words: &["BulletinBoard", "HealthMonitor", "MonitorInput", "RepairTime", "Sacrifice"],
+        within: &["crates/sim/"],
+        except: &[],
+        applies_to_tests: true,
+    },
+    Rule {
         reason: "only `backup` knows bbolt's format",
         words: &["0xED0C_DAED", "0xed0c_daed", "0xed0c_daed_u32", "BOLT_MAGIC", "bolt::", "mod bolt"],
         within: &[".rs"],
@@ -95,6 +126,11 @@ const COMPAT_ATTRIBUTE: &str =
 
 /// Files that allow `deprecated` for a dependency's items: a key type of age.
 const OTHER_DEPRECATIONS: &[&str] = &["/keyring.rs"];
+
+/// Where a member decides, and the files in there that only show what they read.
+const DECIDING: &[&str] =
+    &["crates/core/src/", "crates/runtime/src/", "crates/node/src/service/", "crates/server/src/"];
+const SHOWING: &[&str] = &["/driver/handle/internal.rs", "/load.rs"];
 
 /// Returns the files below `folder` that are text, with their paths from the root.
 fn read(folder: &str) -> Vec<(String, String)> {
@@ -152,6 +188,41 @@ fn compat_violation(path: &str, lines: &[&str], at: usize) -> Option<&'static st
         .then_some("only re-exports and tests may allow `deprecated`")
 }
 
+/// Metrics and sentences are outputs: a series may be dropped or reset, and a sentence reworded.
+fn decision_violation(path: &str, lines: &[&str], at: usize) -> Option<&'static str> {
+    let is_in = |parts: &[&str]| parts.iter().any(|part| path.contains(part));
+    if !is_in(DECIDING) || is_in(SHOWING) {
+        return None;
+    }
+    // rustfmt breaks a long chain before each dot.
+    let first = (0..=at).rev().find(|line| !lines[*line].starts_with('.')).unwrap_or(at);
+    let chain = lines[first..=at].concat();
+    let is_metric = |before: &str| {
+        let receiver =
+            before.rsplit([' ', '!', '{']).flat_map(|word| word.rsplit(".set(")).next().unwrap_or_default();
+        ["metrics.", "gauge", "counter"].iter().any(|word| receiver.contains(word))
+    };
+    let reads = |getter: &&str| {
+        lines[at].contains(*getter) && chain.match_indices(*getter).any(|(end, _)| is_metric(&chain[..end]))
+    };
+    let is_compared = |text: &&str| {
+        [" ==", " !=", ".contains(", ".starts_with("]
+            .iter()
+            .any(|test| lines[at].contains(&format!("{text}{test}")))
+            || lines[at]
+                .split_once("== ")
+                .is_some_and(|(_, right)| right.split(' ').next().is_some_and(|right| right.contains(*text)))
+    };
+    if [".get()", ".get_sample_"].iter().any(reads) {
+        Some("no decision reads a metric")
+    } else {
+        [".to_string()", ".message()", ".summary", ".detail"]
+            .iter()
+            .any(is_compared)
+            .then_some("no decision compares a sentence")
+    }
+}
+
 fn violations(path: &str, text: &str) -> Vec<String> {
     let lines: Vec<&str> = text.lines().map(str::trim).collect();
     let is_rust = Path::new(path).extension().is_some_and(|extension| extension == "rs");
@@ -168,7 +239,9 @@ fn violations(path: &str, text: &str) -> Vec<String> {
             .iter()
             .filter(|rule| is_product || rule.applies_to_tests)
             .filter(|rule| rule.words.iter().any(|word| line.contains(word.trim()) && mentions(line, word)));
-        let compat = is_product.then(|| compat_violation(path, &lines, at)).flatten();
+        let compat = is_product
+            .then(|| compat_violation(path, &lines, at).or_else(|| decision_violation(path, &lines, at)))
+            .flatten();
         found.extend(
             broken.map(|rule| rule.reason).chain(compat).map(|reason| format!("{path}:{}: {reason}", at + 1)),
         );
@@ -181,7 +254,12 @@ fn the_source_follows_the_rules() {
     let files: Vec<_> =
         ["bench", "crates", "scripts", "src", "tests", "ui"].into_iter().flat_map(read).collect();
     // A move must not switch a rule off.
-    for part in RULES.iter().flat_map(|rule| rule.within.iter().chain(rule.except)).chain(OTHER_DEPRECATIONS)
+    for part in RULES
+        .iter()
+        .flat_map(|rule| rule.within.iter().chain(rule.except))
+        .chain(OTHER_DEPRECATIONS)
+        .chain(DECIDING)
+        .chain(SHOWING)
     {
         assert!(files.iter().any(|(path, _)| path.contains(part)), "no path has `{part}`");
     }
@@ -198,6 +276,11 @@ fn each_rule_tells_a_bad_snippet_from_a_good_one() {
         ("crates/node/src/service/a.rs", "use tonic::Code;", "#[cfg(test)]\nmod tests {\nuse tonic::Code;"),
         ("crates/node/src/credentials/a.rs", "crate::service::f();", "peer_service::f();"),
         ("crates/core/src/raft/a.rs", "if plant::is_on() {}", "transplant();"),
+        ("crates/server/src/server/a.rs", "sleep(SECOND).await;", "timeout(SECOND, work).await;"),
+        ("crates/sim/src/a.rs", "HealthMonitor::new(now)", "Supervisor::new(now)"),
+        ("crates/server/src/a.rs", "if self.metrics\n.keys\n.get() > 0 {}", "metrics.keys.set(cell.get());"),
+        ("crates/server/src/a.rs", "why == Guard::Busy.to_string();", "why == Guard::Busy;"),
+        ("crates/runtime/src/a.rs", "status.message() == STARTING", "status.code() == STARTING"),
         ("src/cli/a.rs", "magic == 0xed0c_daed", "\"there is no bbolt database\""),
         ("crates/sim/tests/a.rs", "#![allow(unsafe_code)]", "#![allow(dead_code)]"),
         ("crates/sim/src/a.rs", "    static A: u8 = 0;", "const A: &'static str = \"a static list\";"),

@@ -27,6 +27,12 @@ const SPEAK_TLS: &[u8] = b"HTTP/1.1 400 Bad Request\r\nContent-Type: text/plain\
 #[derive(Clone)]
 pub struct Acceptor(Arc<AcceptorState>);
 
+/// Returns the port whose certificate `acceptor` shows.
+#[must_use]
+pub fn accepted_port(acceptor: &Acceptor) -> Arc<Port> {
+    Arc::clone(&acceptor.0.port)
+}
+
 struct AcceptorState {
     port: Arc<Port>,
     /// Those that speak plain HTTP are told that this is not understood.

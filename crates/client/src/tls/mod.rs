@@ -44,7 +44,8 @@ pub use wire::{PeerCertificate, Wire};
 pub mod internal {
     pub use super::explain::is_about_certificate;
     pub use super::policy::dial_with;
-    pub use super::port::peer_port_without_ca;
+    pub use super::port::{certificate_expiry, peer_port_without_ca};
+    pub use super::{accept::accepted_port, peer::dialled_port};
 }
 
 #[cfg(test)]

@@ -25,6 +25,12 @@ pub struct PeerTls {
     host_of: Option<HostOf>,
 }
 
+/// Returns the port whose certificate `tls` shows.
+#[must_use]
+pub fn dialled_port(tls: &PeerTls) -> Arc<Port> {
+    Arc::clone(&tls.port)
+}
+
 /// What a certificate says of the member that its holder claims to be.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Proof {

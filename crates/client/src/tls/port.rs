@@ -246,6 +246,12 @@ impl Port {
     }
 }
 
+/// Returns what the certificate of `port` is used for, and the Unix time of its expiry in seconds.
+#[must_use]
+pub fn certificate_expiry(port: &Port) -> (&'static str, i64) {
+    (port.files.expiry_use(), port.material().not_after)
+}
+
 /// A peer port that verifies those it dials with the system's CAs, and if it `is_mutual`, also those that connect.
 ///
 /// # Errors

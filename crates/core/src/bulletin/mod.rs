@@ -21,6 +21,7 @@ use self::window::{WindowClock, WindowPeer, WindowReport};
 use crate::health::{MemberConditions, Vitals};
 use crate::raft::Configuration;
 use crate::raft::internal::{ElectionCause, Succession};
+use crate::supervisor::RepairNews;
 use crate::types::{FeatureLevel, Instant, NodeId, Term};
 
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -28,6 +29,8 @@ const INTERVAL: Duration = Duration::from_secs(1);
 const SHORT_INTERVAL: Duration = Duration::from_millis(50);
 /// A member whose bulletins take longer is not waited for. Those of version 0.1.0 send none.
 pub const SILENCE_MAX: Duration = Duration::from_secs(3);
+/// Smaller differences between the two clocks are drift, and not worth a write of the notes.
+const CLOCK_STEP_MIN_MS: u64 = 1_000;
 const CLOCK_LEAD_MAX_MS: u64 = 3_600_000;
 
 /// What a member tells all others.
@@ -43,8 +46,10 @@ pub struct Bulletin {
     #[serde(skip_serializing_if = "Option::is_none")]
     window: Option<WindowReport>,
     backup_unix_ms: Option<u64>,
-    /// The board leaves it to the caller.
-    pub health: Option<Box<(Vitals, MemberConditions)>>,
+    /// The board leaves these two to the supervisor.
+    pub(crate) health: Option<Box<(Vitals, MemberConditions)>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) repair: Option<RepairNews>,
 }
 
 impl Bulletin {
@@ -72,7 +77,7 @@ pub struct Notes {
 }
 
 /// What a round takes into account.
-pub struct BoardInput<'a> {
+pub(crate) struct BoardInput<'a> {
     pub now: Instant,
     pub unix_ms: u64,
     pub configuration: &'a Configuration,
@@ -97,7 +102,7 @@ pub struct ClusterFacts {
 }
 
 /// The result of a round.
-pub struct BoardOutput {
+pub(crate) struct BoardOutput {
     pub bulletin: Bulletin,
     pub facts: ClusterFacts,
     /// Until the next round, unless the leader changes.
@@ -105,19 +110,21 @@ pub struct BoardOutput {
 }
 
 /// One member's side of the exchange.
-pub struct BulletinBoard {
+pub(crate) struct BulletinBoard {
     id: NodeId,
     level: FeatureLevel,
     finalize_after: Option<Duration>,
     notes: Notes,
     witnessed: Option<Election>,
     is_compared: bool,
+    /// An instant and its time of day, from which the rollback window counts on by the monotonic clock.
+    origin: Option<(Instant, u64)>,
 }
 
 impl BulletinBoard {
     /// Continues from `notes`, for a member whose log ended in `log_term` when it started.
     #[must_use]
-    pub fn new(
+    pub(crate) fn new(
         id: NodeId,
         level: FeatureLevel,
         finalize_after: Option<Duration>,
@@ -129,16 +136,16 @@ impl BulletinBoard {
             notes.window = WindowClock::Unknown;
             notes.term = log_term;
         }
-        Self { id, level, finalize_after, notes, witnessed: None, is_compared: false }
+        Self { id, level, finalize_after, notes, witnessed: None, is_compared: false, origin: None }
     }
 
     #[must_use]
-    pub fn notes(&self) -> &Notes {
+    pub(crate) fn notes(&self) -> &Notes {
         &self.notes
     }
 
     /// Takes in what has happened, and returns what to tell the others.
-    pub fn round(&mut self, input: &BoardInput<'_>) -> BoardOutput {
+    pub(crate) fn round(&mut self, input: &BoardInput<'_>) -> BoardOutput {
         for theirs in input.heard.values().filter_map(|bulletin| bulletin.elections.as_ref()) {
             self.notes.elections.merge(theirs);
         }
@@ -166,6 +173,7 @@ impl BulletinBoard {
                 window,
                 backup_unix_ms,
                 health: None,
+                repair: None,
             },
             facts: ClusterFacts {
                 elections: self.is_compared.then_some(elections),
@@ -228,7 +236,15 @@ impl BulletinBoard {
         };
         let others = input.configuration.members().into_keys().filter(|id| *id != self.id);
         let peers: Vec<WindowPeer> = others.map(peer).collect();
-        let own = self.notes.window.advance(input.unix_ms, self.level, self.finalize_after, &peers);
+        let (at, origin_ms) = self.origin.get_or_insert((input.now, input.unix_ms));
+        let mut steady_ms = origin_ms.saturating_add(millis(input.now.since(*at)));
+        // A restart has only the time of day. So the stored start follows it forward, which keeps the age, and never backward.
+        if let lead_ms @ CLOCK_STEP_MIN_MS.. = input.unix_ms.saturating_sub(steady_ms) {
+            *origin_ms = origin_ms.saturating_add(lead_ms);
+            steady_ms = input.unix_ms;
+            self.notes.window.postpone(lead_ms);
+        }
+        let own = self.notes.window.advance(steady_ms, self.level, self.finalize_after, &peers);
         (own, window::finalization(own, &peers))
     }
 }

@@ -66,6 +66,12 @@ pub(super) enum WindowClock {
 }
 
 impl WindowClock {
+    pub(super) fn postpone(&mut self, by_ms: u64) {
+        if let Self::Running { since_unix_ms, .. } = self {
+            *since_unix_ms = since_unix_ms.saturating_add(by_ms);
+        }
+    }
+
     /// Advances the clock of a member whose `level` is above its cluster's, and returns its report.
     pub(super) fn advance(
         &mut self,
@@ -81,7 +87,7 @@ impl WindowClock {
         let start = peers.iter().all(|peer| peer.is_heard).then_some(unix_ms);
         let since_unix_ms = match *self {
             Self::Upgrading => start?,
-            // The time of day may have been set back.
+            // The time of day may have been set back before this start.
             Self::Running { level: timed, since_unix_ms } if timed == level => since_unix_ms.min(unix_ms),
             Self::Unknown | Self::Running { .. } => {
                 let reports =

@@ -21,8 +21,9 @@ const DETAIL_CHARS_MAX: usize = 1_000;
 /// Something that a member has noticed by itself.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Condition {
-    /// A string, so that an unknown one does not spoil the bulletin of a later version.
-    code: String,
+    /// `None` for one of a later version, which must not spoil its bulletin.
+    #[serde(with = "wire_code")]
+    code: Option<FindingCode>,
     #[serde(default, skip_serializing_if = "String::is_empty")]
     detail: String,
     /// The member that it is about, if that is not the one that has noticed it.
@@ -30,14 +31,25 @@ pub struct Condition {
     subject: Option<String>,
 }
 
+mod wire_code {
+    use serde::{Deserialize, Deserializer, Serializer};
+
+    use super::FindingCode;
+
+    #[expect(clippy::ref_option, clippy::trivially_copy_pass_by_ref, reason = "serde's signature")]
+    pub(super) fn serialize<S: Serializer>(code: &Option<FindingCode>, to: S) -> Result<S::Ok, S::Error> {
+        to.serialize_str(code.map_or("", FindingCode::as_str))
+    }
+
+    pub(super) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Option<FindingCode>, D::Error> {
+        String::deserialize(from).map(|code| FindingCode::parse(&code))
+    }
+}
+
 impl Condition {
     #[must_use]
     pub fn new(code: FindingCode, detail: &str) -> Self {
-        Self {
-            code: code.as_str().into(),
-            detail: detail.chars().take(DETAIL_CHARS_MAX).collect(),
-            subject: None,
-        }
+        Self { code: Some(code), detail: detail.chars().take(DETAIL_CHARS_MAX).collect(), subject: None }
     }
 
     #[must_use]
@@ -75,8 +87,14 @@ impl MemberConditions {
     /// Returns whether the member has damage that is not repaired yet.
     #[must_use]
     pub fn has_damage(&self) -> bool {
-        let codes = [FindingCode::LogDamaged, FindingCode::StateDamaged, FindingCode::ValueDamaged];
-        self.noticed.iter().any(|noticed| codes.iter().any(|code| code.as_str() == noticed.code))
+        [FindingCode::LogDamaged, FindingCode::StateDamaged, FindingCode::ValueDamaged]
+            .into_iter()
+            .any(|code| self.has(code))
+    }
+
+    #[must_use]
+    pub fn has(&self, code: FindingCode) -> bool {
+        self.noticed.iter().any(|noticed| noticed.code == Some(code))
     }
 }
 
@@ -147,10 +165,7 @@ fn report(
 }
 
 fn finding(condition: &Condition, member: &str) -> Option<Finding> {
-    Some(
-        FindingCode::parse(&condition.code)?
-            .about(condition.subject.as_deref().unwrap_or(member), &condition.detail),
-    )
+    Some(condition.code?.about(condition.subject.as_deref().unwrap_or(member), &condition.detail))
 }
 
 impl ClusterPicture<'_> {
@@ -170,10 +185,7 @@ impl ClusterPicture<'_> {
         let conditions_of =
             |witness| self.heard().find(|(id, ..)| *id == witness).map(|(.., conditions)| conditions);
         // A member that has just come back knows that before the leader's next bulletin says so.
-        let is_in_touch = |own: &MemberConditions| {
-            own.noticed.iter().all(|noticed| noticed.code != FindingCode::CutOff.as_str())
-        };
-        if id == self.own && conditions_of(id).is_some_and(is_in_touch) {
+        if id == self.own && conditions_of(id).is_some_and(|own| !own.has(FindingCode::CutOff)) {
             return None;
         }
         let leader = self.leader.and_then(conditions_of).filter(|leader| leader.leads_in == Some(self.term));
@@ -203,12 +215,11 @@ impl ClusterPicture<'_> {
             );
             // Only a cause is named, and not each of its effects.
             let is_explained = self.leader.is_none() || vitals.ailment.is_some();
-            let effects = [FindingCode::CutOff, FindingCode::NotCaughtUp, FindingCode::Unapplied]
-                .map(FindingCode::as_str);
+            let effects = [FindingCode::CutOff, FindingCode::NotCaughtUp, FindingCode::Unapplied].map(Some);
             let causes = conditions
                 .noticed
                 .iter()
-                .filter(|noticed| !(is_explained && effects.contains(&&*noticed.code)));
+                .filter(|noticed| !(is_explained && effects.contains(&noticed.code)));
             findings.extend(causes.filter_map(|condition| finding(condition, name)));
 
             let cut = conditions

@@ -18,7 +18,7 @@ pub(super) struct FindingText {
 macro_rules! findings {
     ($($name:ident $code:literal $severity:ident $page:literal $summary:literal $advice:literal;)*) => {
         /// A kind of finding. Its code is part of the HTTP API and of the metrics.
-        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
         pub enum FindingCode { $($name),* }
 
         impl FindingCode {

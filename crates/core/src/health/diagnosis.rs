@@ -8,7 +8,7 @@ use super::vitals::{Ailment, Stage, Vitals};
 use crate::types::NodeId;
 
 /// A slow member takes this many times as long as a majority of the voters.
-pub(super) const SLOW_FACTOR: u32 = 5;
+pub(crate) const SLOW_FACTOR: u32 = 5;
 /// A single hiccup stays in the figures for one window, so it never gets this far.
 const SLOW_AFTER: Duration = WINDOW.saturating_mul(2);
 /// The most that one round adds. One long pause of the process is not slowness.

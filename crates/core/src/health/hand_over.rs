@@ -9,6 +9,7 @@ use super::pause::TransferPause;
 use super::vitals::{Ailment, ReadService, Stage, Vitals};
 use crate::plant::Planted;
 use crate::plant::internal::StatePlant;
+use crate::supervisor::Sacrifice;
 use crate::types::{Instant, NodeId};
 
 /// An attempt holds up writes, so this doubles with every second one that fails. On a lossy link, the first few often do.
@@ -49,8 +50,8 @@ impl HandOverPolicy {
             self.attempts.take_if(|attempts| attempts.next_at <= now);
             return None;
         };
-        // Followers write as much as their leader, so leading does not cause a stall. It stops all writes, and cannot wait.
-        let needs_proof = !ailment.is_stall();
+        // Followers write as much as their leader, so leading causes neither a stall nor damage. They cannot wait.
+        let needs_proof = !ailment.is_stall() && !members.own.is_stateless;
         let is_paused = needs_proof
             && !self.pause.allows_health_transfer(now)
             && !StatePlant::TransfersWithoutPause.is_in(planted);
@@ -83,20 +84,29 @@ impl HandOverPolicy {
 /// Returns the voters that would lead better, the best first.
 fn successors(input: &MonitorInput<'_>, members: &Comparison<'_>, planted: Planted) -> Vec<NodeId> {
     let own = members.own;
-    let stalled_ms =
-        own.ailment.filter(|ailment| ailment.is_stall()).map(|_| own.of_disk(|stage| stage.waiting_ms));
-    let is_better = |theirs: &Vitals| match stalled_ms {
-        // Even a slow member is better than a stalled one, unless its disk is nearly as bad.
-        Some(stalled_ms) => theirs.of_disk(|stage| stage.peak_ms) <= stalled_ms / SLOW_FACTOR,
+    let is_better = |theirs: &Vitals| match own.ailment.and_then(Ailment::stalled_stage) {
+        _ if own.is_stateless => theirs.ailment != Some(Ailment::LogStalled),
+        Some(stage) => {
+            let stalled_ms = own.of_disk(|stage| stage.waiting_ms);
+            // A leader without its log steps down in any case. And a follower that serves has applied what this leader has not.
+            let has_proved = stage == Stage::Log
+                || (own.service == ReadService::None && theirs.service == ReadService::Steady)
+                || Sacrifice::Leadership { stalled_ms, successor_ms: theirs.completed_ms(stage) }
+                    .is_allowed(planted);
+            // Even a slow member is better than a stalled one, unless its disk is nearly as bad.
+            has_proved && theirs.of_disk(|stage| stage.peak_ms) <= stalled_ms / SLOW_FACTOR
+        }
         None => theirs.ailment.is_none() && !theirs.has_symptoms,
     };
     let in_touch = members.others.iter().filter(|(id, _)| input.in_touch.contains(id));
     if StatePlant::HandOverToSick.is_in(planted) {
         return in_touch.map(|(id, _)| *id).collect();
     }
-    // Behind this leader's bad network, nobody may be able to serve.
-    let may_serve =
-        |theirs: &Vitals| theirs.service != ReadService::None || own.ailment == Some(Ailment::SlowNetwork);
+    // Behind this leader's bad network, or without its snapshots, nobody may be able to serve.
+    let is_excused = own.is_stateless || own.ailment == Some(Ailment::SlowNetwork);
+    let may_serve = |theirs: &Vitals| {
+        !theirs.is_stateless && !theirs.is_leaving && (theirs.service != ReadService::None || is_excused)
+    };
     let mut able: Vec<_> = in_touch.filter(|(_, theirs)| may_serve(theirs) && is_better(theirs)).collect();
     able.sort_by_key(|(id, theirs)| {
         let flush_ms = theirs.stage(Stage::Log).map_or(0, |log| log.median_ms);

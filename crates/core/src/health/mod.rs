@@ -26,7 +26,9 @@ mod vitals;
 
 pub use self::assess::{ArchiveNews, ClusterPicture, Condition, MemberConditions, MemberNews, assess};
 pub use self::catalog::FindingCode;
-pub use self::monitor::{HealthMonitor, HeardVitals, MonitorInput, Remedies};
+pub(crate) use self::diagnosis::SLOW_FACTOR;
+pub use self::monitor::Remedies;
+pub(crate) use self::monitor::{FRESH_FOR, HealthMonitor, HeardVitals, MonitorInput};
 pub use self::repairs::{RepairKind, RepairRecord};
-pub use self::timer::{StageSample, StageTimer};
+pub use self::timer::{StageOperations, StageSample, StageTimer};
 pub use self::vitals::{Ailment, Stage, Vitals};

@@ -5,22 +5,21 @@ use std::time::Duration;
 
 use super::diagnosis::{Comparison, SLOW_FACTOR, SlowScore};
 use super::hand_over::HandOverPolicy;
-use super::series::{RoundSpan, Series, millis};
+use super::series::{RoundSpan, Series, WINDOW, millis};
 use super::timer::StageSample;
 use super::vitals::{Ailment, DISK_STAGES, LinkVitals, ReadService, Stage, StageVitals, Vitals};
 use crate::plant::Planted;
 use crate::raft::{Configuration, Settings};
 use crate::random::Random;
+use crate::supervisor::{Fitness, PROBE_INTERVAL, Sacrifice};
 use crate::types::{Instant, NodeId};
 
 /// Between rounds, plus up to [`ALERT_INTERVAL`]. Regular rounds could fall into step with a CPU throttle, and never see it.
 const CALM_INTERVAL: Duration = Duration::from_millis(900);
 /// The same after any member has seen a delay. Telling packet loss from chance takes dozens of samples.
 const ALERT_INTERVAL: Duration = Duration::from_millis(100);
-/// Between the linearizable reads by which a member tests itself.
-const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 /// Older vitals do not show that their sender serves.
-const FRESH_FOR: Duration = Duration::from_secs(2);
+pub(crate) const FRESH_FOR: Duration = Duration::from_secs(2);
 /// They still serve for comparison, since a lossy link has gaps.
 const KEPT_FOR: Duration = Duration::from_secs(5);
 const FLOOR_MIN: Duration = Duration::from_millis(50);
@@ -29,16 +28,19 @@ const DELAY_PERCENTILE: u32 = 90;
 /// Messages queue behind entries, and only the leader's links carry any. So many bytes a second excuse a millisecond.
 const BYTES_PER_EXCUSED_MS: u64 = 40 << 10;
 
+/// After so many stall timeouts, a checkpoint is stalled even if no other member has done better.
+const CHECKPOINT_PATIENCE: u32 = 5;
+
 /// Another member's vitals.
 #[derive(Clone, Debug)]
-pub struct HeardVitals {
+pub(crate) struct HeardVitals {
     /// By this member's clock.
     pub received_at: Instant,
     pub vitals: Vitals,
 }
 
 /// What a round takes into account.
-pub struct MonitorInput<'a> {
+pub(crate) struct MonitorInput<'a> {
     pub now: Instant,
     pub configuration: &'a Configuration,
     pub leader: Option<NodeId>,
@@ -50,6 +52,9 @@ pub struct MonitorInput<'a> {
     pub staleness: Option<Duration>,
     /// Written to the log since the start.
     pub logged_bytes: u64,
+    /// See [`Vitals`].
+    pub is_stateless: bool,
+    pub is_leaving: bool,
     /// The latest of each member.
     pub heard: &'a BTreeMap<NodeId, HeardVitals>,
 }
@@ -82,7 +87,7 @@ struct PeerWatch {
 }
 
 /// One member's watch over its health.
-pub struct HealthMonitor {
+pub(crate) struct HealthMonitor {
     id: NodeId,
     stall_timeout: Duration,
     floor_ms: u32,
@@ -100,6 +105,7 @@ pub struct HealthMonitor {
     behind_since: Option<Instant>,
     others_served_at: Instant,
     turns_clients_away: bool,
+    last_stall: Option<Ailment>,
     slowness: SlowScore,
     policy: HandOverPolicy,
 }
@@ -107,7 +113,7 @@ pub struct HealthMonitor {
 impl HealthMonitor {
     /// Returns a monitor whose first round is due at `now`.
     #[must_use]
-    pub fn new(now: Instant, id: NodeId, settings: &Settings) -> Self {
+    pub(crate) fn new(now: Instant, id: NodeId, settings: &Settings) -> Self {
         Self {
             id,
             stall_timeout: settings.disk_stall_timeout.max(settings.election_timeout * 2),
@@ -126,23 +132,25 @@ impl HealthMonitor {
             behind_since: None,
             others_served_at: now,
             turns_clients_away: false,
+            last_stall: None,
             slowness: SlowScore::default(),
             policy: HandOverPolicy::default(),
         }
     }
 
     /// Counts a transfer to the preferred zone towards the shared pause.
-    pub fn note_zone_transfer(&mut self, now: Instant) {
+    pub(crate) fn note_zone_transfer(&mut self, now: Instant) {
         self.policy.pause.note_transfer(now, false);
     }
 
     /// Returns the vitals to send to all other members, and what to do.
-    pub fn round(&mut self, input: &MonitorInput<'_>) -> (Vitals, Remedies) {
+    pub(crate) fn round(&mut self, input: &MonitorInput<'_>) -> (Vitals, Remedies) {
         let now = input.now;
         let span = RoundSpan { now, length: now.since(std::mem::replace(&mut self.last_round, now)) };
         self.listen(span, input);
         let mut own = self.measure(span, input);
-        let stall = self.stall(&own, self.stall_timeout);
+        let stall = self.stall(&own, self.stall_timeout).filter(|stall| self.is_unusual(*stall, &own));
+        self.last_stall = stall;
         let mut remedies = self.judge_service(input, stall, &mut own);
 
         let voters = &input.configuration.voters;
@@ -209,7 +217,7 @@ impl HealthMonitor {
         let stage = |(series, sample): (&mut Series, StageSample)| {
             // While the whole process stood still, its disk was not to blame.
             let waiting_ms = millis(sample.waiting.saturating_sub(late));
-            series.advance(span, sample.mean.map(millis).max(Some(waiting_ms).filter(|ms| *ms > 0)));
+            series.advance(span, sample.mean().map(millis).max(Some(waiting_ms).filter(|ms| *ms > 0)));
             Some(StageVitals { waiting_ms, median_ms: series.percentile(50)?, peak_ms: series.peak() })
         };
         let stages: Vec<_> = self.stages.iter_mut().zip(input.stages).map(stage).collect();
@@ -226,6 +234,8 @@ impl HealthMonitor {
             late_ms: self.lateness.percentile(DELAY_PERCENTILE).unwrap_or(0),
             links: self.peers.iter().map(|(id, peer)| (*id, link(peer))).collect(),
             is_alert,
+            is_stateless: input.is_stateless,
+            is_leaving: input.is_leaving,
             ..Vitals::default()
         }
     }
@@ -234,6 +244,24 @@ impl HealthMonitor {
         let after_ms = millis(after).max(self.floor_ms);
         let is_stalled = |stage| vitals.stage(stage).is_some_and(|stage| stage.waiting_ms >= after_ms);
         DISK_STAGES.into_iter().find(|(stage, _)| is_stalled(*stage)).map(|(_, stall)| stall)
+    }
+
+    /// A checkpoint has many flushes and no client waits for it, so on equal disks a long one is only work.
+    fn is_unusual(&self, stall: Ailment, own: &Vitals) -> bool {
+        let waiting_ms = |stage| own.stage(stage).map_or(0, |stage| stage.waiting_ms);
+        let (stalled_ms, timeout_ms) = (waiting_ms(Stage::Checkpoint), millis(self.stall_timeout));
+        let is_better = |peer: &PeerWatch| {
+            // Disks that share a cause slow down together, so a checkpoint from before this one began proves nothing.
+            let is_later = stalled_ms > millis(WINDOW + CALM_INTERVAL + ALERT_INTERVAL);
+            let successor_ms = peer.heard.vitals.completed_ms(Stage::Checkpoint).filter(|_| is_later);
+            Sacrifice::Leadership { stalled_ms, successor_ms }.is_allowed(self.planted)
+        };
+        stall != Ailment::CheckpointStalled
+            || self.last_stall == Some(stall)
+            || self.peers.is_empty()
+            || self.peers.values().any(is_better)
+            || waiting_ms(Stage::Apply) >= timeout_ms / 3
+            || stalled_ms >= timeout_ms.saturating_mul(CHECKPOINT_PATIENCE)
     }
 
     /// Decides whether clients should come here.
@@ -247,7 +275,7 @@ impl HealthMonitor {
         // With less, the phases of the members' probes would decide who seems to be behind.
         let patience = self.stall_timeout.max(PROBE_INTERVAL * 3);
         let unserved_for = input.staleness.map(|staleness| staleness.saturating_sub(PROBE_INTERVAL));
-        let serves = unserved_for.is_some_and(|time| time <= patience / 3);
+        let serves = !input.is_stateless && unserved_for.is_some_and(|time| time <= patience / 3);
         self.serves_since = serves.then(|| self.serves_since.unwrap_or(now));
         own.service = match self.serves_since {
             None => ReadService::None,
@@ -258,23 +286,27 @@ impl HealthMonitor {
         let is_fresh_voter = |(id, peer): &(&NodeId, &PeerWatch)| {
             input.configuration.is_voter(**id) && now.since(peer.heard.received_at) <= FRESH_FOR
         };
-        let mut others = self.peers.iter().filter(is_fresh_voter).map(|(_, peer)| &peer.heard.vitals);
+        let others = self.peers.iter().filter(is_fresh_voter).map(|(_, peer)| &peer.heard.vitals);
         let peak_ms = |vitals: &Vitals, stage| vitals.stage(stage).map_or(0, |stage| stage.peak_ms);
-        let mut serving = others.clone().filter(|theirs| theirs.service == ReadService::Steady);
+        let is_steady = |theirs: &&Vitals| theirs.service == ReadService::Steady;
+        let is_delay_shared = !others.clone().any(|theirs| is_steady(&theirs))
+            && others.clone().any(|theirs| peak_ms(theirs, Stage::Apply) >= millis(patience / 3));
+
+        let is_stale = input.is_stateless || unserved_for.is_some_and(|time| time >= patience);
+        let fitness = if serves { Fitness::of(stall) } else { Fitness::Behind };
+        let is_fitter = |theirs: &&Vitals| {
+            let other =
+                Some(Fitness::of(theirs.ailment)).filter(|_| !theirs.is_leaving && !theirs.is_stateless);
+            Sacrifice::Clients { own: fitness, other }.is_allowed(self.planted)
+        };
+        let mut serving = others.clone().filter(is_fitter).filter(is_steady);
         let others_serve = serving.clone().next().is_some();
-        let is_delay_shared =
-            !others_serve && others.any(|theirs| peak_ms(theirs, Stage::Apply) >= millis(patience / 3));
 
         // After a pause or a partition, the member gets a moment to catch up.
         self.behind_since = (others_serve && !serves).then(|| self.behind_since.unwrap_or(now));
         let is_left_behind = self.behind_since.is_some_and(|since| now.since(since) >= PROBE_INTERVAL);
-        let is_stale = unserved_for.is_some_and(|time| time >= patience);
         // These two fail clients although the probe succeeds. A stalled checkpoint does no harm until apply waits for it.
-        let blocked = match stall {
-            Some(Ailment::LogStalled) => Some(Stage::Log),
-            Some(Ailment::ReadsStalled) => Some(Stage::Reads),
-            _ => None,
-        };
+        let blocked = stall.and_then(Ailment::stalled_stage).filter(|stage| *stage != Stage::Checkpoint);
         let is_blocked_alone = blocked.is_some_and(|stage| {
             serving.any(|theirs| peak_ms(theirs, stage) <= peak_ms(own, stage) / SLOW_FACTOR)
         });
@@ -283,13 +315,16 @@ impl HealthMonitor {
             self.others_served_at = now;
         }
         let may_others_serve = now.since(self.others_served_at) < patience * 3;
-        let is_still_unfit = self.turns_clients_away && may_others_serve && (is_stale || blocked.is_some());
+        let is_still_blocked = blocked.is_some() && others.clone().any(|theirs| is_fitter(&theirs));
+        let is_still_unfit = self.turns_clients_away && may_others_serve && (is_stale || is_still_blocked);
         self.turns_clients_away = is_blocked_alone || (is_stale && is_left_behind) || is_still_unfit;
         // A sole voter keeps leading with a stalled log, and its probe keeps succeeding.
         let stops_all_writes =
             blocked == Some(Stage::Log) && input.configuration.voters.keys().eq([&self.id]);
-        let is_unfit =
-            stops_all_writes || self.turns_clients_away || (is_stale && stall.is_some() && !is_delay_shared);
+        let is_unfit = stops_all_writes
+            || input.is_stateless
+            || self.turns_clients_away
+            || (is_stale && stall.is_some() && !is_delay_shared);
         Remedies {
             unfit: is_unfit.then(|| stall.unwrap_or(Ailment::Stuck)),
             turns_clients_away: self.turns_clients_away,

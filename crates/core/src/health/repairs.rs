@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use crate::raft::Configuration;
 use crate::types::NodeId;
 
 const DAY_MS: u64 = 86_400_000;
@@ -57,6 +58,9 @@ pub struct RepairRecord {
     kinds: BTreeMap<String, RepairHistory>,
     /// The ID under which this member has asked to be replaced. From then on, the old one must not run.
     pub successor: Option<NodeId>,
+    /// Another process has run as this member meanwhile. This directory must never take its place.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_copy: bool,
     /// The members' peer addresses by name. The configuration that has them may be what is damaged.
     pub contacts: BTreeMap<String, String>,
 }
@@ -69,6 +73,16 @@ struct RepairHistory {
 }
 
 impl RepairRecord {
+    /// Takes the members' addresses, unless `configuration` is empty.
+    pub fn note_contacts(&mut self, configuration: &Configuration) {
+        let members = configuration.members();
+        let contacts =
+            members.values().filter_map(|member| Some((member.name.clone(), member.peer_addr.clone()?)));
+        if !members.is_empty() {
+            self.contacts = contacts.collect();
+        }
+    }
+
     pub fn add(&mut self, kind: RepairKind, count: u64, now: u64) {
         let history = self.kinds.entry(kind.as_str().into()).or_default();
         history.total = history.total.saturating_add(count);

@@ -47,7 +47,11 @@ pub enum Ailment {
 
 impl Ailment {
     pub(super) fn is_stall(self) -> bool {
-        DISK_STAGES.iter().any(|(_, stall)| *stall == self)
+        self.stalled_stage().is_some()
+    }
+
+    pub(super) fn stalled_stage(self) -> Option<Stage> {
+        DISK_STAGES.iter().find(|(_, stall)| *stall == self).map(|(stage, _)| *stage)
     }
 
     /// Returns the reason that a member with this ailment gives for being unready.
@@ -98,6 +102,7 @@ pub(super) enum ReadService {
 /// One member's measurements of the last few seconds, and its diagnosis.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts, each with its name on the wire")]
 pub struct Vitals {
     /// By the sender's monotonic clock.
     pub(super) sent_us: u64,
@@ -115,6 +120,12 @@ pub struct Vitals {
     /// It is slow or stalled at the moment, however briefly.
     #[serde(skip_serializing_if = "Not::not")]
     pub(super) has_symptoms: bool,
+    /// It votes, but cannot apply until it gets another state.
+    #[serde(skip_serializing_if = "Not::not")]
+    pub(crate) is_stateless: bool,
+    /// It stops, or would like to. Nobody may count on it.
+    #[serde(skip_serializing_if = "Not::not")]
+    pub(crate) is_leaving: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ailment: Option<Ailment>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -124,6 +135,13 @@ pub struct Vitals {
 impl Vitals {
     pub(super) fn stage(&self, stage: Stage) -> Option<StageVitals> {
         *self.stages.get(stage as usize)?
+    }
+
+    /// Returns the longest that the work of `stage` has lately taken, if any was completed.
+    pub(super) fn completed_ms(&self, stage: Stage) -> Option<u32> {
+        // The wait for work that has just begun is in the peak too, and proves nothing.
+        let has_completed = |stage: &StageVitals| stage.waiting_ms == 0 || stage.waiting_ms < stage.peak_ms;
+        self.stage(stage).filter(has_completed).map(|stage| stage.peak_ms)
     }
 
     /// Returns the largest figure of the stages that use a disk.

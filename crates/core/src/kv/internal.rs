@@ -15,9 +15,9 @@ pub use super::record::{LeaseOwner, OwnerRecord, StateRecord};
 pub use super::submission::{SubmitError, SubmitResult};
 pub use super::times::{TimeError, TimeMark, mark_time, revision_at, stored_bytes, time_of_revision};
 pub use super::values::{
-    CacheUsage, Caching, LARGE_VALUE_BYTES, PeerCopy, PeerSearch, Repairs, ValueCache, ValueError,
-    ValueFault, ValueHome, ValueName, ValuePeers, ValueSource, copy_for_peer, load_rows, scrub_rows,
-    whole_records,
+    ApplyHold, CacheUsage, Caching, GIVE_UP_DISK_AFTER, GIVE_UP_FILE_AFTER, LARGE_VALUE_BYTES, PeerCopy,
+    PeerSearch, Repairs, ValueCache, ValueError, ValueFault, ValueHome, ValueName, ValuePeers, ValueSource,
+    copy_for_peer, load_rows, scrub_rows, verify_values, whole_records,
 };
 pub use super::watch::compacted::{CompactedHistory, keep_compacted, release_compacted};
 use super::{Answer, Command, Keys, MigratedState, Model, Row, Store, Submission, View, WatchHub, WatcherId};

@@ -23,7 +23,6 @@ mod new_member;
 mod reconcile;
 mod refounding;
 mod removal;
-mod repair;
 mod reservation;
 pub mod rollout;
 mod senders;
@@ -63,7 +62,7 @@ pub use workload::{MemberHealth, Pod, Workload, is_majority_on_one_node};
 #[doc(hidden)]
 pub mod internal {
     pub use super::reconcile::reconcile_with_pods;
-    pub use super::repair::{Loss, RepairAction, RepairCase, RepairGuard, Soundness, unless_repairing};
+    pub use super::rollout::unless_repairing;
     pub use super::silence::{MemberSilence, SilenceCause};
     pub use super::testimony::{Lineage, LogSummary, Testimony};
     pub use super::verdict::{

@@ -136,10 +136,24 @@ impl PodMembers<'_> {
     }
 }
 
+/// Holds a rollout back while the member `damaged` is not repaired yet.
+///
+/// A restart would take away the memory or the peer that the repair needs. A pod that is down has neither to give.
+#[must_use]
+pub fn unless_repairing(step: RolloutStep, damaged: Option<&str>, pods: &[Pod]) -> RolloutStep {
+    match (step, damaged) {
+        (RolloutStep::Evict { pod, .. }, Some(name))
+            if pods.iter().any(|seen| seen.name == pod && seen.is_ready) =>
+        {
+            RolloutStep::Wait { why: format!("{name} has damaged data that is not repaired yet") }
+        }
+        (step, _) => step,
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::membership::repair::unless_repairing;
     use crate::raft::Member;
 
     fn configuration() -> Configuration {

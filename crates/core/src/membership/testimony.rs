@@ -70,7 +70,7 @@ impl From<Status> for LogSummary {
 
 impl LogSummary {
     /// Returns the term of an entry, if the log has it and it is of one of the latest terms.
-    pub(super) fn term_at(&self, index: LogIndex) -> Option<Term> {
+    pub(crate) fn term_at(&self, index: LogIndex) -> Option<Term> {
         let run = self.terms.iter().rfind(|run| run.index <= index).filter(|_| index <= self.last);
         run.map(|run| run.term)
     }
@@ -122,7 +122,7 @@ impl Testimony {
     }
 
     /// Whether `other` is another node of the same cluster.
-    pub(super) fn is_peer_of(&self, other: &Self) -> bool {
+    pub(crate) fn is_peer_of(&self, other: &Self) -> bool {
         self.cluster_id == other.cluster_id && self.node_id != other.node_id
     }
 

@@ -7,7 +7,8 @@
 use super::follower::Following;
 use super::leader::Leading;
 use super::node::Node;
-use super::progress::{Flow, SnapshotTransfer};
+use super::progress::{Flow, Progress, SnapshotTransfer};
+use super::restoration::Restoration;
 use super::{
     ApplyInput, Effect, LogInput, Observation, Promise, Raft, Refusal, RefusalReason, Signal, Snapshot,
     WriteOutcome,
@@ -69,7 +70,9 @@ impl Following<'_> {
         out: &mut Vec<Effect>,
     ) {
         let position = snapshot.position;
-        if self.node.settings.rules.may_install(position, self.node.log.commit()) {
+        if self.node.settings.rules.may_install(position, self.node.log.commit())
+            || self.node.may_restore(position)
+        {
             self.install(from, snapshot, staged, out);
         } else {
             out.push(Effect::DropSnapshot { staged });
@@ -122,9 +125,16 @@ impl Leading<'_> {
     pub(super) fn start_transfers(&mut self, now: Instant, out: &mut Vec<Effect>) {
         let (term, from) = (self.node.hard_state.term, self.node.log.applied());
         let timeout = self.node.election_timeout();
+        if self.node.is_stateless() {
+            return;
+        }
         for (to, progress) in &mut self.leader.progress {
-            let is_active = progress.is_active(now, timeout);
-            if is_active && matches!(progress.flow, Flow::Snapshot(SnapshotTransfer::Due)) {
+            // A new transfer would break off the running one, whose end would then be taken for its own.
+            let is_free = !matches!(progress.restoration, Some(Restoration::Running(_)));
+            if is_free
+                && progress.is_active(now, timeout)
+                && matches!(progress.flow, Flow::Snapshot(SnapshotTransfer::Due))
+            {
                 progress.flow = Flow::Snapshot(SnapshotTransfer::Running { from });
                 let send = ApplyInput::SendSnapshot { to: *to, session: progress.session, term };
                 out.push(Effect::Apply(send));
@@ -147,12 +157,17 @@ impl Leading<'_> {
     ) -> bool {
         let (before, is_current) = (self.node.log.before().index, term == self.node.hard_state.term);
         // Late: the leadership, the follower's membership or the transfer has ended.
-        let Some(progress) = self.leader.progress.get_mut(&to).filter(|_| is_current) else { return false };
-        if session != progress.session
-            || !matches!(progress.flow, Flow::Snapshot(SnapshotTransfer::Running { .. }))
-        {
+        if !is_current || self.leader.progress.get(&to).is_none_or(|progress| progress.session != session) {
             return false;
         }
+        if self.end_restoration(now, to, sent.is_some()) {
+            out.push(Effect::Observe(Observation::SnapshotSent { to, index: sent.map(|sent| sent.index) }));
+            return false;
+        }
+        let is_running = |progress: &&mut Progress| {
+            matches!(progress.flow, Flow::Snapshot(SnapshotTransfer::Running { .. }))
+        };
+        let Some(progress) = self.leader.progress.get_mut(&to).filter(is_running) else { return false };
         match sent {
             // What follows may have been dropped meanwhile: then there will be another transfer.
             Some(position) => progress.resume_after_snapshot(now, position.index, before),

@@ -42,7 +42,7 @@ impl Raft {
                 (Some(leader.round), false)
             }
         };
-        let handed = (!self.node.log.is_installing()).then_some(self.node.log.handed());
+        let handed = self.node.log.is_applying().then_some(self.node.log.handed());
         self.node.reads.assert_invariants(round, follows, self.node.log.commit(), handed);
     }
 }

@@ -233,6 +233,7 @@ impl Leading<'_> {
             self.hand_over(now, out);
         }
         self.start_transfers(now, out);
+        self.restore_followers(now, out);
         let timeout = self.node.election_timeout();
         self.leader.next_heartbeat = now.after(self.node.settings.heartbeat_interval);
         self.leader.recent.note(now, self.node.log.last().index, timeout);

@@ -6,9 +6,12 @@
 //! - `before.index <= handed <= commit`; only what is committed is handed out. It is durable here too, unless apply runs ahead.
 //! - `before.index <= applied`, but while a snapshot is being installed: then nothing is handed out.
 //! - `durable <= last.index`; an index above `durable` may be lost by a crash.
-//! - Every entry above `applied` or `durable` is in the window, so applying never needs the disk.
+//! - Every entry above `applied` or `durable` is in the window, so applying needs no disk. The exception is a node whose apply has
+//!   stood still: see [`restoration`](super::restoration).
 //! - `runs` holds `before`, then the first index of every later term, so a term look-up never needs the disk. Terms
 //!   below `before` are not known.
+
+mod spill;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -66,6 +69,10 @@ pub(super) struct Log {
     applied: LogIndex,
     /// The last entry that a snapshot covers which is not the applied state yet.
     installing: Option<LogIndex>,
+    /// The last entry that has left the window before it was applied.
+    spilled: LogIndex,
+    /// False from a start without a state until a snapshot comes.
+    has_state: bool,
     /// Apply runs ahead of the flush while less than this is unflushed.
     pub(super) ahead_bytes_max: usize,
 }
@@ -124,6 +131,8 @@ impl Log {
             handed: recovered.applied,
             applied: recovered.applied,
             installing: None,
+            spilled: LogIndex(0),
+            has_state: true,
             ahead_bytes_max: 0,
         };
         log.begin_behind(recovered.before);
@@ -282,13 +291,13 @@ impl Log {
         self.begin_behind(LogPosition { index: through, term: self.run_of(through).term });
     }
 
-    /// Makes the log begin behind a snapshot that covers more than is committed here: what is above it stays if the
+    /// Makes the log begin behind a snapshot that covers more than is handed out: what is above it stays if the
     /// log holds its last entry (`keep_log`), else nothing. Appends on their way no longer make the discarded entries
     /// durable. Nothing is handed out until the snapshot is the applied state.
     pub(super) fn install(&mut self, snapshot: &Snapshot, keep_log: bool) {
         let position = snapshot.position;
         assert!(
-            position.index > self.commit,
+            position.index > if keep_log { self.handed } else { self.commit },
             "a snapshot at {position} would take back committed entries, up to {}",
             self.commit
         );
@@ -302,8 +311,9 @@ impl Log {
         self.configurations = self.rules.configurations_behind(&self.configurations, snapshot, keep_log);
         self.begin_behind(position);
         self.time = self.time.max(snapshot.time);
-        self.commit = position.index;
+        self.commit = self.commit.max(position.index);
         self.handed = position.index;
+        self.has_state = true;
         self.installing = Some(position.index);
     }
 
@@ -411,7 +421,7 @@ impl Log {
     /// Takes the next entries that may be applied and were not handed out before.
     pub(super) fn hand_out(&mut self, entries_max: usize) -> Vec<Entry> {
         let through = self.rules.may_apply_through(self);
-        if self.handed >= through || self.is_installing() {
+        if self.handed >= through || !self.is_applying() || self.has_gap() {
             return Vec::new();
         }
         let first = self.window_first();
@@ -444,8 +454,12 @@ impl Log {
 
     /// Whether apply waits for a durable commit index that no append is writing yet.
     pub(super) fn needs_commit_record(&self) -> bool {
-        if self.handed >= self.commit || self.is_installing() || self.commit_record.is_some() {
+        if self.handed >= self.commit || !self.is_applying() || self.commit_record.is_some() {
             return false;
+        }
+        if self.has_gap() {
+            // Any of the entries on the disk may be a change of access.
+            return self.durable_commit <= self.handed;
         }
         let place = usize::try_from(self.handed.next().0 - self.window_first().0).ok();
         place.and_then(|place| self.window.get(place)).is_some_and(|next| self.awaits_commit_record(next))
@@ -456,7 +470,7 @@ impl Log {
         self.commit_record = Some((self.last_io, self.commit));
     }
 
-    /// What the entries hold that are committed and not yet applied, in bytes. Counting ends at `limit`.
+    /// What the entries in memory hold that are committed and not yet applied, in bytes. Counting ends at `limit`.
     pub(super) fn backlog_bytes(&self, limit: usize) -> usize {
         self.bytes_between(self.applied, self.commit, limit)
     }
@@ -467,8 +481,9 @@ impl Log {
     }
 
     fn bytes_between(&self, after: LogIndex, through: LogIndex, limit: usize) -> usize {
+        let after = after.max(self.window_first().prev());
         let count = through.0.saturating_sub(after.0);
-        let start = after.next().0.saturating_sub(self.window_first().0);
+        let start = after.next().0 - self.window_first().0;
         let [start, count] = [start, count].map(|number| usize::try_from(number).unwrap_or(usize::MAX));
         let mut bytes = 0;
         for entry in self.window.range(start.min(self.window.len())..).take(count) {
@@ -485,14 +500,20 @@ impl Log {
     pub(super) fn on_applied(&mut self, index: LogIndex) -> bool {
         self.applied = self.applied.max(index.min(self.handed));
         let installed = self.installing.take_if(|position| *position <= index).is_some();
+        self.trim(self.applied);
+        installed
+    }
+
+    /// Drops durable entries up to `through` from memory, as far as they exceed the cache's size.
+    fn trim(&mut self, through: LogIndex) {
         while self.window_bytes > self.cache_bytes
-            && self.window.front().is_some_and(|entry| entry.index <= self.applied.min(self.durable))
+            && let Some(entry) = self.window.pop_front_if(|entry| entry.index <= through.min(self.durable))
         {
-            if let Some(entry) = self.window.pop_front() {
-                self.window_bytes -= entry.size_bytes();
+            self.window_bytes -= entry.size_bytes();
+            if entry.index > self.applied {
+                self.spilled = entry.index;
             }
         }
-        installed
     }
 
     /// Checks the invariants at the beginning of this file, and those of each field. It takes constant time: it scans
@@ -554,7 +575,7 @@ impl Log {
         let (before, last) = (self.before, self.last);
         let first = self.window_first();
         assert!(first > before.index, "entry {first} is in memory, but the log begins behind {before}");
-        let needed = self.applied.max(before.index).next();
+        let needed = self.applied.max(before.index).max(self.spilled).next();
         assert!(first <= needed, "the entries from {needed} on are needed, but memory begins at {first}");
         assert_eq!(
             self.window.len() as u64,

@@ -34,6 +34,7 @@ mod reads;
 mod reconfiguration;
 mod removal;
 mod replication;
+mod restoration;
 mod role;
 mod room;
 mod rules;
@@ -77,6 +78,7 @@ pub mod internal {
     pub use super::caution::{Caution, Promised};
     pub use super::election::{role_deadline, set_pre_vote};
     pub use super::failover::note_refused;
+    pub use super::restoration::{before_log, rewind_apply};
     pub use super::room::{DiskRoom, ReserveLeft, is_stalled, rejects_growth, set_room};
     pub use super::succession::{ElectionCause, Succession, succession};
     pub use super::trouble::{apply_ahead_of_flush, settled_index};

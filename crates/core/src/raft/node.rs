@@ -11,6 +11,7 @@ use super::log::{Log, RecoveredState};
 use super::proposals::{Proposals, Resolved};
 use super::reads::Reads;
 use super::removal::RemovalNotices;
+use super::restoration::ReplayLoad;
 use super::room::RoomState;
 use super::succession::LeaderHistory;
 use super::timing::Timing;
@@ -53,6 +54,7 @@ pub(super) struct Node {
     pub(super) covered: LogIndex,
     pub(super) trouble: DiskHealth,
     pub(super) room: RoomState,
+    pub(super) replay_load: ReplayLoad,
     pub(super) timing: Timing,
     /// Until when this node votes for nobody: it promised so to a leader, or may have before it started.
     pub(super) no_vote_until: Instant,
@@ -99,6 +101,7 @@ impl Node {
             covered,
             trouble: DiskHealth::default(),
             room: RoomState::default(),
+            replay_load: ReplayLoad::default(),
             timing,
             no_vote_until,
             lost_leader: None,
@@ -177,35 +180,48 @@ impl Node {
         out.push(Effect::Log(LogInput::Acknowledge { to, promise, after: self.log.last_io() }));
     }
 
-    pub(super) fn hand_out(&mut self, out: &mut Vec<Effect>) {
-        while self.log.handed().0 - self.log.applied().0 < UNAPPLIED_ENTRIES_MAX {
+    /// Gives apply what is committed, and the reads that have waited for it. If this node `leads`, nothing leaves the memory early:
+    /// its backlog is what holds up writes that nobody applies.
+    pub(super) fn hand_out(&mut self, now: Instant, leads: bool, out: &mut Vec<Effect>) {
+        let spills = self.spills();
+        // What is handed out stays in memory, so an apply that may not move gets one batch at a time.
+        let unapplied_max = if spills { 1 } else { UNAPPLIED_ENTRIES_MAX };
+        while self.log.handed().0 - self.log.applied().0 < unapplied_max {
             let entries = self.log.hand_out(APPLY_ENTRIES_MAX);
             if entries.is_empty() {
                 break;
             }
-            let mut committed = Vec::with_capacity(entries.len());
-            for entry in entries {
-                let Resolved { applied, superseded, misplaced } = self.proposals.resolve(&entry);
-                let lost = RefusalReason::LeadershipLost;
-                let superseded = superseded.into_iter().map(|id| (id, Refusal::not_applied(lost)));
-                let misplaced = misplaced.into_iter().map(|id| (id, Refusal::unknown(lost)));
-                for (id, refusal) in superseded.chain(misplaced) {
-                    out.push(Effect::ProposalFailed { id, refusal });
-                }
-                committed.push(Committed { entry, proposal: applied });
-            }
-            out.push(Effect::Apply(ApplyInput::Entries(committed)));
+            self.pass_to_apply(entries, out);
+        }
+        if spills && !leads {
+            self.log.spill();
         }
         if self.log.needs_commit_record() {
             self.append(None, Vec::new(), out);
             self.log.note_commit_record();
         }
-        if self.log.is_installing() {
-            // Its state is not the applied one yet, and is no part of what has been handed out.
+        self.load_for_apply(now, out);
+        if !self.log.is_applying() {
+            // The applied state is no part of what has been handed out.
             return;
         }
         while let Some((index, ids)) = self.reads.take_ready(self.log.handed()) {
             out.push(Effect::Apply(ApplyInput::Reads { ids, index }));
         }
+    }
+
+    pub(super) fn pass_to_apply(&mut self, entries: Vec<Entry>, out: &mut Vec<Effect>) {
+        let mut committed = Vec::with_capacity(entries.len());
+        for entry in entries {
+            let Resolved { applied, superseded, misplaced } = self.proposals.resolve(&entry);
+            let lost = RefusalReason::LeadershipLost;
+            let superseded = superseded.into_iter().map(|id| (id, Refusal::not_applied(lost)));
+            let misplaced = misplaced.into_iter().map(|id| (id, Refusal::unknown(lost)));
+            for (id, refusal) in superseded.chain(misplaced) {
+                out.push(Effect::ProposalFailed { id, refusal });
+            }
+            committed.push(Committed { entry, proposal: applied });
+        }
+        out.push(Effect::Apply(ApplyInput::Entries(committed)));
     }
 }

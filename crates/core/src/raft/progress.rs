@@ -6,6 +6,7 @@ use std::time::Duration;
 use super::compaction::FollowerLag;
 use super::log::Log;
 use super::read_ahead::ReadAhead;
+use super::restoration::Restoration;
 use super::timing::Samples;
 use crate::types::{Instant, LogIndex, Session};
 
@@ -66,6 +67,8 @@ pub(super) struct Progress {
     pub(super) lease_until: Instant,
     /// While it needs more than the trailing log.
     pub(super) lag: Option<FollowerLag>,
+    /// While it asks for the state although it has the log.
+    pub(super) restoration: Option<Restoration>,
 }
 
 /// How entries are sent.
@@ -113,6 +116,7 @@ impl Progress {
             forwarded_through: LogIndex(0),
             lease_until: Instant(0),
             lag: None,
+            restoration: None,
         }
     }
 

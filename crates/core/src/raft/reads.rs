@@ -243,7 +243,7 @@ impl Reads {
 
     /// Checks what waits against who this node is: reads are confirmed only by the leader of the present term, in a
     /// `round` that has begun, and questions go only to a leader that is known. `handed` was handed to apply; `None`
-    /// while a snapshot is installed.
+    /// while apply has no state, or is to get another.
     pub(super) fn assert_invariants(
         &self,
         round: Option<u64>,

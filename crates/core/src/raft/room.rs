@@ -12,12 +12,13 @@
 //! snapshot may not fit next to its state. So it catches up once the others have stopped growing.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use bytes::Bytes;
 
 use super::node::Node;
 use super::role::{Leader, Role};
-use super::{Effect, Entry, Payload, Raft};
+use super::{Configuration, Effect, Entry, Payload, Raft};
 use crate::types::{Instant, LogIndex, NodeId};
 
 /// Election timeouts without a commit after which a follower with a low disk uses its reserve. By then, the leader knows of that disk.
@@ -56,6 +57,14 @@ pub struct DiskRoom {
     pub sick: BTreeSet<NodeId>,
     /// Members whose disks have stalled. They may hold the whole log, but a majority that needs them will not commit for long.
     pub stalled: BTreeSet<NodeId>,
+    /// Members that cannot apply until they get another state. This node may be one.
+    pub stateless: BTreeSet<NodeId>,
+    /// Those of them that ask this leader for its state.
+    pub awaiting_state: BTreeSet<NodeId>,
+    /// This node's apply stands still, so committed entries must wait on the disk and not in memory.
+    pub holds_apply: bool,
+    /// The configuration at the beginning of this log, if it was lost with the state and a peer has supplied it.
+    pub covered_configuration: Option<(LogIndex, Arc<Configuration>)>,
     /// Members that have watchers, and so learn of each commit at once.
     pub watched: BTreeSet<NodeId>,
     /// Returns whether a command adds no keys or leases. Commands are opaque to the core.
@@ -74,6 +83,10 @@ impl Default for DiskRoom {
             watched: BTreeSet::new(),
             sick: BTreeSet::new(),
             stalled: BTreeSet::new(),
+            stateless: BTreeSet::new(),
+            awaiting_state: BTreeSet::new(),
+            holds_apply: false,
+            covered_configuration: None,
             frees_space: |_| false,
         }
     }
@@ -91,6 +104,9 @@ pub(super) struct RoomState {
 
 /// Tells the core what is known of disks now.
 pub fn set_room(raft: &mut Raft, now: Instant, room: DiskRoom, out: &mut Vec<Effect>) {
+    if let Some((index, configuration)) = &room.covered_configuration {
+        raft.node.log.adopt_configuration(*index, configuration);
+    }
     raft.node.room.disk = room;
     if matches!(raft.role, Role::Leader(_)) {
         raft.node.room.skipped_elections = 0;
@@ -197,7 +213,8 @@ impl Node {
             && !self.other_voters().is_empty()
     }
 
-    /// Whether a node with a low disk stands for election because no other one has won. Without a leader, nobody could delete.
+    /// Whether a node with a low disk or without a state stands for election because no other one has won. Without a leader, nobody
+    /// could delete, or get the entries that only this log has.
     pub(super) fn is_last_resort(&self) -> bool {
         !self.is_reserve_spent() && self.room.skipped_elections >= ELECTIONS_SKIPPED
     }

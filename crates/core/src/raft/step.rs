@@ -78,6 +78,9 @@ impl Raft {
                 });
             }
             Event::AppendFailed => out.push(Effect::Halt(HaltReason::DiskFailed)),
+            Event::Loaded { peer, entries } if peer == self.node.id => {
+                self.node.on_loaded_for_apply(now, entries, out);
+            }
             Event::Loaded { peer, entries } => {
                 // Late if the leadership that asked for them has ended.
                 if let Some(mut leading) = self.leading() {
@@ -113,7 +116,7 @@ impl Raft {
         }
         self.count_own_vote(now, out);
         self.node.write_hard_state(out);
-        self.node.hand_out(out);
+        self.node.hand_out(now, matches!(self.role, Role::Leader(_)), out);
         self.node.note_appends(now);
         self.node.tell_configuration(out);
         if cfg!(debug_assertions) || self.node.settings.self_checks {

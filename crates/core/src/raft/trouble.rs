@@ -209,8 +209,8 @@ impl Node {
         let alone = self.other_voters().is_empty();
         // Peers refuse a term at the ceiling: only `recover` starts terms again.
         let has_term_left = self.hard_state.term.next().0 < NUMBER_MAX;
-        let has_room = alone || !self.trouble.is_space_low || self.is_last_resort();
-        has_term_left && !self.disk_stalls(now) && has_room && self.has_reached_peers()
+        let is_able = alone || !(self.trouble.is_space_low || self.is_stateless()) || self.is_last_resort();
+        has_term_left && !self.disk_stalls(now) && is_able && self.has_reached_peers()
     }
 
     pub(super) fn is_space_low(&self) -> bool {

@@ -6,11 +6,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::stream::{BoxStream, Stream, StreamExt, TryStreamExt};
+use kuberaft_core::internal::{MemberState, PROBE_INTERVAL};
 use tokio::time::Instant;
 
 use super::ServiceError;
 use super::error::released;
-use crate::driver::{Handle, LogPage, NextEvent, StoreGuard};
+use crate::driver::internal::SupervisedReplica;
+use crate::driver::{self, Handle, LogPage, NextEvent, StoreGuard};
 use crate::kv::{Delivery, Keys, RevisionError, WatcherId};
 use crate::ledger::Holder;
 use crate::membership::internal::MemberSilence;
@@ -39,7 +41,33 @@ impl Service {
     /// Outside of a tokio runtime.
     pub fn start(&self, replica: Handle, administrator: Arc<dyn Administrator>, listen_to: ListenTo) {
         let listen_to = move |member| listen_to(member).map_err(MemberSilence::unexplained).boxed();
+        let is_first = self.handle().is_err();
         self.serve_from(replica, administrator, Arc::new(listen_to));
+        if is_first {
+            self.keep_confirming();
+        }
+    }
+
+    /// A program that starts a service by itself has no supervisor, and without its probe the node would never be ready.
+    pub(crate) fn keep_confirming(&self) {
+        let Ok(replica) = self.handle().cloned() else { return };
+        let (oversight, revision) = (Arc::clone(&self.oversight), replica.revision());
+        tokio::spawn(async move {
+            while revision.has_changed().is_ok() {
+                let began = driver::now();
+                let is_confirmed = replica.status().leader.is_some()
+                    && replica.read_barrier(Duration::from_mins(1)).await.is_ok();
+                if is_confirmed {
+                    let noticed = SupervisedReplica(&replica).damage().conditions().collect();
+                    oversight.publish(Arc::new(MemberState {
+                        confirmed: Some(began),
+                        noticed,
+                        ..MemberState::default()
+                    }));
+                }
+                tokio::time::sleep(if is_confirmed { PROBE_INTERVAL } else { PROBE_INTERVAL / 100 }).await;
+            }
+        });
     }
 
     /// Lets only administrators pass.

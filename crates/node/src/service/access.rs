@@ -62,7 +62,7 @@ impl Service {
                  opens it to all clients";
             return Err(RequestError::new(ErrorCode::Forbidden, detail));
         };
-        match &self.known().verify_token {
+        match self.auth.members_token() {
             Some(verify) if verify(token) => Ok(()),
             _ => {
                 let detail = "the bearer token is not an administrator token";

@@ -1,9 +1,9 @@
 //! How a node authenticates clients, and the state that it keeps for that.
 
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, OnceLock, PoisonError, RwLock};
 use std::time::Duration;
 
-use super::{AuditLog, Service};
+use super::{AuditLog, Service, VerifyToken};
 use crate::credentials::{JwtSettings, Passwords, ServiceAccounts, TokenSigner, VerifiedTokens};
 use crate::ledger::{Ledger, Resource};
 
@@ -38,6 +38,7 @@ pub(super) struct Authenticator {
     pub(super) registering: tokio::sync::Mutex<()>,
     pub(super) tokens: VerifiedTokens,
     pub(super) service_accounts: OnceLock<Arc<ServiceAccounts>>,
+    members_token: RwLock<Option<VerifyToken>>,
 }
 
 impl Authenticator {
@@ -57,8 +58,14 @@ impl Authenticator {
             registering: tokio::sync::Mutex::default(),
             tokens: VerifiedTokens::default(),
             service_accounts: OnceLock::new(),
+            members_token: RwLock::default(),
             settings,
         }
+    }
+
+    /// Returns the test for a token that is derived from the members' secret.
+    pub(super) fn members_token(&self) -> Option<VerifyToken> {
+        self.members_token.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 }
 
@@ -66,7 +73,17 @@ impl Service {
     /// The same service with other settings than the defaults, and with an audit log.
     #[must_use]
     pub fn with_auth(self, settings: AuthSettings, audit: AuditLog) -> Self {
-        Self { auth: Authenticator::new(settings, &self.ledger), audit, ..self }
+        let members_token = self.auth.members_token().into();
+        Self {
+            auth: Authenticator { members_token, ..Authenticator::new(settings, &self.ledger) },
+            audit,
+            ..self
+        }
+    }
+
+    /// Has callers be administrators, too, who have a bearer token for which `verify` says yes.
+    pub fn verify_tokens_by(&self, verify: VerifyToken) {
+        *self.auth.members_token.write().unwrap_or_else(PoisonError::into_inner) = Some(verify);
     }
 
     /// Accepts the tokens of service accounts from now on. The first call counts.

@@ -1,102 +1,69 @@
 //! What the node says of itself: who it is, whether it is alive and ready, and if not, why.
 
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, PoisonError, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use kuberaft_core::internal::ClusterFacts;
+use kuberaft_core::internal::{CodedReason, Currency, Obstacle, ReadinessFacts, STALENESS_MAX, obstacles};
 
-use super::readiness::{CodedReason, Currency, Obstacle, ReadinessFacts, STALENESS_MAX, obstacles};
-use super::remedies::{health_round, staleness};
-use super::upgrade::ConnectedLevel;
-use super::{ErrorCode, MemberAddress, RequestError, RequestFailure, Service, VerifyToken};
+use super::{ErrorCode, MemberAddress, RequestError, RequestFailure, Service};
+use crate::driver::internal::replica_facts;
 use crate::driver::{Handle, ReplicaStatus};
 use crate::kv::access::AccessError;
 use crate::supervision::ThreadMonitor;
 use crate::types::NodeId;
-
-/// Why a node has no state to read.
-pub(super) const LOADING: &str = "this node is loading a snapshot";
 
 /// Between two checks of a stream that requires a leader.
 const LEADER_INTERVAL: Duration = Duration::from_secs(1);
 /// Such a stream ends after so many checks without one, as in etcd: it outlasts an ordinary election.
 const CHECKS_WITHOUT_LEADER: u32 = 3;
 
-/// What the rest of the process has said so far.
-#[derive(Default)]
-pub(super) struct ProcessState {
-    pub(super) node_id: Option<NodeId>,
-    pub(super) verify_token: Option<VerifyToken>,
-    pub(super) threads: Vec<ThreadMonitor>,
-    pub(super) waiting: Option<String>,
-    pub(super) advice: Option<String>,
-    /// Why this node must not serve, whether it finds a leader or not.
-    pub(super) astray: Option<String>,
-    /// Why it finds no leader.
-    pub(super) lost: Option<String>,
-    pub(super) mentioned: Option<String>,
-    pub(super) had_leader: AtomicBool,
-    pub(super) facts: Arc<ClusterFacts>,
-    pub(super) levels: Option<ConnectedLevel>,
-}
-
 impl Service {
-    pub(super) fn known(&self) -> RwLockReadGuard<'_, ProcessState> {
-        self.known.read().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    pub(super) fn known_mut(&self) -> RwLockWriteGuard<'_, ProcessState> {
-        self.known.write().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Tells this node's identity from now on: the data directory is open.
     pub fn identify(&self, node_id: NodeId) {
-        self.known_mut().node_id = Some(node_id);
-    }
-
-    /// Has callers be administrators, too, who have a bearer token for which `verify` says yes.
-    pub fn verify_tokens_by(&self, verify: VerifyToken) {
-        self.known_mut().verify_token = Some(verify);
+        self.oversight.notices_mut().node_id = Some(node_id);
     }
 
     /// Has the liveness probe fail when one of these threads, too, stands still.
     pub fn watch_threads(&self, threads: ThreadMonitor) {
-        self.known_mut().threads.push(threads);
+        self.oversight.notices_mut().threads.push(threads);
     }
 
     /// Says why this node is not ready: what the bootstrap waits for, or that the process shuts down. `None` takes it back.
     pub fn set_waiting(&self, reason: Option<String>) {
-        self.known_mut().waiting = reason;
+        self.oversight.notices_mut().waiting = reason;
     }
 
     /// Says what can be done about a leader that is not found; told only while none is. `None` takes it back.
     pub fn advise(&self, advice: Option<String>) {
-        self.known_mut().advice = advice;
+        self.oversight.notices_mut().advice = advice;
     }
 
     /// Says that this node is in the wrong place (`astray`), and why it finds no leader (`lost`); `None` takes it back.
     pub fn report_trouble(&self, astray: Option<String>, lost: Option<String>) {
-        let mut known = self.known_mut();
+        let mut known = self.oversight.notices_mut();
         (known.astray, known.lost) = (astray, lost);
     }
 
     /// Says what this node waits for as the leader, though it is ready: only its status tells. `None` takes it back.
     pub fn mention(&self, waits: Option<String>) {
-        self.known_mut().mentioned = waits;
+        self.oversight.notices_mut().mentioned = waits;
     }
 
     /// This node's identity, once its data directory is open.
     #[must_use]
     pub fn node_id(&self) -> Option<NodeId> {
-        self.known().node_id
+        self.oversight.notices().node_id
     }
 
     /// What a ready leader waits for.
     #[must_use]
     pub fn mentioned(&self) -> Option<String> {
         let is_closed = self.auth.settings.is_required && self.handle().is_ok() && !self.is_auth_enabled();
-        self.known().mentioned.clone().or_else(|| is_closed.then(|| AccessError::NotEnabledYet.to_string()))
+        self.oversight
+            .notices()
+            .mentioned
+            .clone()
+            .or_else(|| is_closed.then(|| AccessError::NotEnabledYet.to_string()))
     }
 
     /// Whether keys are refused until authentication is enabled here. A follower cannot enable it: it has its source's users.
@@ -123,20 +90,19 @@ impl Service {
     /// Records that the node's start is complete: it has found a leader.
     #[doc(hidden)]
     pub fn establish(&self) {
-        self.known().had_leader.store(true, Ordering::Relaxed);
+        self.oversight.had_leader.store(true, Ordering::Relaxed);
     }
 
     /// Whether the node neither starts nor stops, so that a missing leader says something about the cluster.
     pub(crate) fn is_established(&self) -> bool {
-        let known = self.known();
-        known.waiting.is_none() && known.had_leader.load(Ordering::Relaxed)
+        self.oversight.notices().waiting.is_none() && self.oversight.had_leader.load(Ordering::Relaxed)
     }
 
     /// Fails if a stream that requires a leader would stay silent here although one is known.
     fn check_led(&self) -> Result<(), RequestError> {
-        self.check_fit()?;
+        self.oversight.check_fit()?;
         // No vitals may get through, for example if this node loses all large packets.
-        let is_behind = staleness(self).is_some_and(|age| age > STALENESS_MAX)
+        let is_behind = self.oversight.staleness().is_some_and(|age| age > STALENESS_MAX)
             && !self.reasons_where(None, |obstacle| *obstacle == Obstacle::Behind).is_empty();
         if is_behind {
             let error = RequestError::new(ErrorCode::NoLeader, Obstacle::Behind.to_string());
@@ -175,7 +141,7 @@ impl Service {
     #[must_use]
     pub fn troubles(&self) -> Vec<String> {
         let now = Instant::now();
-        self.known().threads.iter().flat_map(|threads| threads.troubles(now)).collect()
+        self.oversight.notices().threads.iter().flat_map(|threads| threads.troubles(now)).collect()
     }
 
     /// Why this node is not ready; empty when it is.
@@ -207,41 +173,49 @@ impl Service {
         status: Option<&ReplicaStatus>,
         is_wanted: impl Fn(&Obstacle<'_>) -> bool,
     ) -> Vec<String> {
-        self.coded_reasons_where(status, is_wanted).into_iter().map(|(text, _)| text).collect()
+        self.coded_reasons_where(status, is_wanted, true).into_iter().map(|(text, _)| text).collect()
     }
 
     /// As [`Service::reasons`], each with its code.
     pub(crate) fn coded_reasons(&self, status: Option<&ReplicaStatus>) -> Vec<CodedReason> {
-        self.coded_reasons_where(status, |_| true)
+        self.coded_reasons_where(status, |_| true, true)
     }
 
-    fn coded_reasons_where(
+    pub(super) fn coded_reasons_where(
         &self,
         status: Option<&ReplicaStatus>,
         is_wanted: impl Fn(&Obstacle<'_>) -> bool,
+        names_silent_members: bool,
     ) -> Vec<CodedReason> {
         // The replica may start at this moment: after the caller found no status, and before `waiting` is read. That would
         // leave no reason at all. `running` is set before `waiting` is cleared, so it is read afterwards.
-        let waiting = self.known().waiting.clone();
+        let waiting = self.oversight.notices().waiting.clone();
         let running = self.running.get();
         let late = running.filter(|_| status.is_none()).map(|running| running.replica.status());
         let is_loading = running.is_some_and(|running| running.replica.store().is_none());
-        let round = health_round(self);
-        let known = self.known();
+        let (status, state) = (status.or(late.as_ref()).map(replica_facts), self.oversight.state());
+        let currency = running.map_or(Currency::AsOf(Duration::ZERO), |_| self.oversight.currency());
+        let known = self.oversight.notices();
         let facts = ReadinessFacts {
             waiting: waiting.as_deref(),
             astray: known.astray.as_deref(),
-            status: status.or(late.as_ref()),
+            status: status.as_ref(),
             is_loading,
-            currency: running.map_or(Currency::AsOf(Duration::ZERO), |running| running.catch_up.currency()),
+            currency,
             lag_entries_max: self.settings.ready_lag_entries_max,
-            remedies: &round.remedies,
+            state: &state,
         };
         let mut reasons = Vec::new();
         for obstacle in obstacles(&facts).into_iter().filter(is_wanted) {
             reasons.push((obstacle.to_string(), obstacle.code()));
             if obstacle == Obstacle::NoLeader {
-                reasons.extend(known.advice.iter().chain(&known.lost).map(|text| (text.clone(), None)));
+                reasons.extend(
+                    known
+                        .advice
+                        .iter()
+                        .chain(known.lost.iter().filter(|_| names_silent_members))
+                        .map(|text| (text.clone(), None)),
+                );
             }
         }
         reasons

@@ -3,12 +3,12 @@
 use std::cell::LazyCell;
 
 use bytes::Bytes;
+use kuberaft_core::internal::LOADING;
 use kuberaft_types::internal::Backoff;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::audit::{AuditLevel, AuditLine, Subject};
 use super::explain::{missing_for, quotas_of};
-use super::health::LOADING;
 use super::history::check_retained;
 use super::leases::check_ttl;
 use super::long_reads;
@@ -54,7 +54,7 @@ impl Service {
         shown: Vec<Keys>,
         deadline: Instant,
     ) -> Result<TxnResult, RequestError> {
-        self.check_fit_to_write()?;
+        self.oversight.check_fit_to_write()?;
         if let Action::TxnWithLease { ttl_seconds, .. } = &command.action {
             check_ttl(*ttl_seconds)?;
         }
@@ -274,7 +274,7 @@ impl Service {
         encoded: Bytes,
         deadline: Instant,
     ) -> Result<TxnResult, RequestError> {
-        self.check_fit_to_write()?;
+        self.oversight.check_fit_to_write()?;
         if encoded.len() > EARLIER_ENTRY_BYTES_MAX && self.handle()?.feature_level() < ACCESS_LEVEL {
             let detail =
                 "a member runs a version that accepts at most 3 MiB per request: upgrade all members first";
@@ -427,7 +427,7 @@ impl Service {
         deadline: Instant,
     ) -> Result<StoreGuard<'_>, RequestError> {
         if consistency == Consistency::Linearizable {
-            self.check_fit()?;
+            self.oversight.check_fit()?;
             let allowed = left(deadline)?;
             let confirmed = self.handle()?.read_barrier(allowed).await;
             if confirmed.is_err() {

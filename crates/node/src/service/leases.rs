@@ -4,6 +4,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use kuberaft_core::internal::WitnessedTime;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout_at};
 
@@ -119,7 +120,7 @@ impl Service {
             }
         } else if !allowed.is_empty() {
             let renewing = async {
-                self.check_fit()?;
+                self.oversight.check_fit()?;
                 self.running()?.leases.renew(permit.holder(), allowed, deadline).await?;
                 // The entry is applied here.
                 self.loaded_store(deadline).await
@@ -326,12 +327,12 @@ async fn renew(
 /// Counts the time of leases until the replica stops. Whenever this node leads, it ends those whose time is over.
 async fn count(replica: Handle, timer: Arc<Mutex<LeaseTimer>>, was_overloaded: Arc<AtomicBool>) {
     let (revision, begin) = (replica.revision(), Instant::now());
-    let mut ticks = interval(COUNT_INTERVAL);
+    let (mut ticks, mut time) = (interval(COUNT_INTERVAL), WitnessedTime::default());
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     while revision.has_changed().is_ok() {
         ticks.tick().await;
         loop {
-            let (now, status) = (types::Instant(0).after(begin.elapsed()), replica.status());
+            let (now, status) = (time.advance(types::Instant(0).after(begin.elapsed())), replica.status());
             let leader = KnownLeader::new(status.node_id, status.term, status.leader, status.has_quorum);
             let started = Instant::now();
             let (actions, is_behind) = {

@@ -97,7 +97,7 @@ impl Service {
         {
             return Ok(identity_of(login));
         }
-        if self.known().verify_token.as_ref().is_some_and(|is_members| is_members(token)) {
+        if self.auth.members_token().is_some_and(|is_members| is_members(token)) {
             return Ok((Principal::Member, AuthMethod::MembersSecret));
         }
         let login = Box::pin(self.verify_token(permit, token, deadline)).await?;
@@ -238,7 +238,7 @@ impl Service {
         deadline: Instant,
     ) -> Result<String, RequestError> {
         // etcd's clients repeat a login by the rule for writes.
-        self.check_fit_to_write()?;
+        self.oversight.check_fit_to_write()?;
         self.latest_access(deadline).await?;
         let revision = self.verify_password(permit, name, password, deadline).await?;
         let (mut permit, user) =

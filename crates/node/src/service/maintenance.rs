@@ -80,10 +80,10 @@ impl Service {
         let replica = self.handle()?;
         let turn = self.snapshots.take(holder, self.settings.snapshot_pace_time, deadline).await?;
         // Even a stale one: it could hang halfway, when the client can no longer turn to another member.
-        self.check_fit()?;
+        self.oversight.check_fit()?;
         drop(self.fresh(consistency, deadline).await?);
         let save = replica.stale_snapshot(left(deadline)?).await.map_err(read_refused)?;
-        let health = Arc::clone(&self.health);
+        let oversight = Arc::clone(&self.oversight);
         let (cluster_id, revision) = (save.about().cluster_id, save.about().revision);
         let (pieces_in, pieces) = mpsc::channel(PIECES_AHEAD);
         let (end_in, end) = oneshot::channel();
@@ -92,7 +92,7 @@ impl Service {
             // What the snapshot holds is released before its slot is free.
             let is_whole = in_background(|| send(format, save, &runtime, &pieces_in, &turn));
             if is_whole && consistency == Consistency::Linearizable {
-                health.backup_unix_ms.store(unix_ms(), Ordering::Relaxed);
+                oversight.backup_unix_ms.store(unix_ms(), Ordering::Relaxed);
             }
             drop(turn);
             drop(pieces_in);
@@ -126,7 +126,7 @@ impl Service {
     pub(crate) async fn has_lost_quorum(&self) -> bool {
         self.read_barrier(Instant::now() + ELECTION_PATIENCE).await.is_err()
             && !self.has_quorum()
-            && self.check_fit().is_ok()
+            && self.oversight.check_fit().is_ok()
     }
 
     /// What this node observes, from behind the event of number `after` on, until the replica ends or the server stops.

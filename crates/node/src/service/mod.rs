@@ -29,11 +29,10 @@ mod login;
 mod long_reads;
 mod maintenance;
 mod members;
+mod oversight;
 mod permit;
 mod process_calls;
 mod queue;
-mod readiness;
-mod remedies;
 mod reservations;
 mod rule_settings;
 #[cfg(any(test, feature = "fuzzing"))]
@@ -51,7 +50,7 @@ mod users;
 mod values;
 mod watch;
 
-use std::sync::{Arc, Mutex, OnceLock, RwLock};
+use std::sync::{Arc, Mutex, OnceLock};
 
 #[cfg_attr(clippy, expect(deprecated))]
 pub use crate::compat::{ListenTo, MemberReports};
@@ -75,6 +74,7 @@ pub(crate) use error::{RequestError, RequestFailure};
 pub use crate::compat::nobody;
 pub(crate) use folders::FolderUsage;
 pub(crate) use follow::MemberFollowing;
+pub(crate) use kuberaft_core::internal::ReasonCode;
 pub use kv::TXN_OPS_MAX;
 pub use leases::LEASE_SECONDS_MAX;
 pub(crate) use leases::no_lease;
@@ -85,7 +85,6 @@ pub(crate) use maintenance::NATIVE_FORMAT;
 pub use members::{Administration, JoinRules};
 pub(crate) use permit::{Permit, RouteNeed};
 pub(crate) use queue::{ElectionObserver, QueueError, QueuePlace};
-pub(crate) use readiness::ReasonCode;
 pub use rule_settings::{ConnectedFor, RuleSettings};
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) use sample::no_members;
@@ -101,16 +100,18 @@ pub mod internal {
     pub use super::catching_up::{complete_start, until_ready};
     pub use super::cluster::{HeardReports, ListenToMember};
     pub use super::error::{RequestError, RequestFailure};
-    pub use super::findings::{keep_assessing, lasting_findings, latest_conditions};
+    pub use super::findings::survey;
     pub use super::follow::{keep_following, set_source};
+    pub use super::oversight::Oversight;
     pub use super::process_calls::ProcessCalls;
-    pub use super::remedies::{
-        HealthRound, backup_unix_ms, health_round, note_blocked_repair, note_zone_transfer, set_health_round,
-        set_repairs, staleness, take_zone_transfer,
-    };
     pub use super::top::{gather_traffic_by, own_traffic};
-    pub use super::upgrade::{ConnectedLevel, facts, set_facts, set_levels};
     pub use crate::ledger::limits_table;
+
+    /// Returns the part of the service that knows how its member is.
+    #[must_use]
+    pub fn oversight(service: &super::Service) -> &Oversight {
+        &service.oversight
+    }
 
     /// Has the service list members by these URLs.
     #[must_use]
@@ -125,19 +126,20 @@ pub mod internal {
 }
 
 use crate::driver::Handle;
-use crate::driver::internal::InternalHandle;
+use crate::driver::internal::{InternalHandle, SupervisedReplica, replica_facts};
+use crate::kv::internal::Repairs;
 use crate::ledger::{Ledger, Resource};
 use crate::membership::Administrator;
 use crate::metrics::Metrics;
 use crate::traffic::Traffic;
 use crate::types::NodeId;
 use auth_settings::Authenticator;
-use catching_up::CatchUp;
 use compaction_hashes::{CompactionHashes, HashState};
-use health::ProcessState;
+use kuberaft_core::internal::was_complete;
 use kuberaft_runtime::internal::MemberUrls;
 use leases::LeaseKeeper;
 use load::LoadMeter;
+use oversight::Oversight;
 use slow::SlowRequests;
 use snapshot_slots::SnapshotSlots;
 use watch::Watchers;
@@ -161,7 +163,6 @@ struct Running {
     listen_to: ListenToMember,
     watchers: Arc<Watchers>,
     leases: LeaseKeeper,
-    catch_up: Arc<CatchUp>,
 }
 
 /// What one node does for clients.
@@ -181,8 +182,7 @@ pub struct Service {
     /// Two scrapes at once would both add the same difference to a counter.
     measuring: std::sync::Mutex<()>,
     directory: MemberLookup,
-    known: RwLock<ProcessState>,
-    health: Arc<remedies::SharedHealth>,
+    pub(crate) oversight: Arc<Oversight>,
     running: OnceLock<Running>,
     draining: tokio::sync::watch::Sender<bool>,
     /// Whether the node has been ready since it started.
@@ -222,7 +222,8 @@ impl Service {
         let [request_memory, answer_memory, compacted_memory] =
             [Resource::RequestBodies, Resource::Responses, Resource::CompactedRows]
                 .map(|resource| ledger.of(resource).shared());
-        let waiting = Some("the replica is not running yet".into());
+        let oversight = Arc::<Oversight>::default();
+        oversight.notices_mut().waiting = Some("the replica is not running yet".into());
         Self {
             node,
             settings,
@@ -231,8 +232,7 @@ impl Service {
             answer_memory,
             compacted_memory,
             directory,
-            known: RwLock::new(ProcessState { waiting, ..ProcessState::default() }),
-            health: Arc::default(),
+            oversight,
             running: OnceLock::new(),
             draining: tokio::sync::watch::Sender::new(false),
             has_started: tokio::sync::watch::Sender::new(false),
@@ -268,23 +268,25 @@ impl Service {
         administrator: Arc<dyn Administrator>,
         listen_to: ListenToMember,
     ) {
-        self.start_with(replica, administrator, listen_to, |replica| {
-            let is_complete = !self.rules.waits_until_ready && readiness::was_complete(&replica.status())
-// The entries that are left may withdraw permissions.
-&& !crate::driver::internal::repairs_of(replica).is_some_and(crate::kv::internal::Repairs::has_cut_replay);
-            CatchUp::follow(replica, is_complete)
-        });
+        let is_complete = !self.rules.waits_until_ready
+            && was_complete(&replica_facts(&replica.status()))
+            // The entries that are left may withdraw permissions.
+            && !SupervisedReplica(&replica).repairs().is_some_and(Repairs::has_cut_replay);
+        self.start_with(replica, administrator, listen_to, is_complete);
     }
 
+    /// `is_complete`: the state may be read before a leader has confirmed it.
     fn start_with(
         &self,
         replica: Handle,
         administrator: Arc<dyn Administrator>,
         listen_to: ListenToMember,
-        catch_up: impl FnOnce(&Handle) -> Arc<CatchUp>,
+        is_complete: bool,
     ) {
         self.running.get_or_init(|| {
-            let catch_up = catch_up(&replica);
+            if is_complete {
+                self.oversight.complete();
+            }
             let watchers =
                 Watchers::follow(&replica, &self.metrics, self.budget(Resource::Watchers).shared());
             let leases = LeaseKeeper::start(
@@ -293,7 +295,7 @@ impl Service {
                 self.budget(Resource::Renewals).shared(),
             );
             self.load.start(replica.clone(), self.metrics.clone());
-            Running { replica, administrator, listen_to, watchers, leases, catch_up }
+            Running { replica, administrator, listen_to, watchers, leases }
         });
         self.follow_compactions();
         self.set_waiting(None);
@@ -309,7 +311,7 @@ impl Service {
 
     fn running(&self) -> Result<&Running, RequestError> {
         self.running.get().ok_or_else(|| {
-            let waiting = self.known().waiting.clone();
+            let waiting = self.oversight.notices().waiting.clone();
             RequestError::new(ErrorCode::NoLeader, waiting.unwrap_or_default())
         })
     }

@@ -350,7 +350,7 @@ impl Service {
 
     /// Whether this node's state tells who may do what. It does not while the node joins, and may not after a crash.
     pub(crate) fn knows_access(&self) -> bool {
-        self.running.get().is_some_and(|running| running.catch_up.is_complete())
+        self.running.get().is_some() && self.oversight.is_complete()
     }
 
     /// Whether `permit` may see the names and usage of all tenants.

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::StreamExt;
+use kuberaft_core::internal::MemberState;
 
-use super::catching_up::CatchUp;
 use super::{Administration, JoinRules, ListenToMember, MemberAddress, Service, ServiceSettings};
 use crate::driver::MemoryReplica;
 use crate::membership::{AdminError, AdminFuture, AdminReason, AdminRequest, ToLeader};
@@ -53,15 +53,18 @@ impl Service {
     #[cfg(test)]
     pub(crate) fn join_on(&self, replica: &MemoryReplica) {
         let administrator = Arc::new(Administration::alone(replica));
-        self.start_with(replica.handle.clone(), administrator, no_members(), |replica| {
-            CatchUp::follow(replica, false)
-        });
+        self.start_with(replica.handle.clone(), administrator, no_members(), false);
+        self.keep_confirming();
     }
 
     /// Serves from `replica`, which is to be kept.
     pub fn start_on(&self, replica: &MemoryReplica) {
         let administrator = Arc::new(Administration::alone(replica));
-        self.start_with(replica.handle.clone(), administrator, no_members(), |_| CatchUp::sample());
+        self.start_with(replica.handle.clone(), administrator, no_members(), true);
+        self.oversight.publish(Arc::new(MemberState {
+            confirmed: Some(crate::driver::now()),
+            ..MemberState::default()
+        }));
     }
 }
 

@@ -349,7 +349,7 @@ async fn a_read_waits_while_a_snapshot_loads_and_the_node_is_not_ready() {
     service.write_as(&Permit::default(), put("key", "old"), soon()).await.unwrap();
     let load = replica.begin_load().await;
     let reasons = || service.reasons(Some(&replica.handle.status()));
-    assert_eq!(reasons(), [health::LOADING]);
+    assert_eq!(reasons(), [kuberaft_core::internal::LOADING]);
     for consistency in [Consistency::Stale, Consistency::Linearizable] {
         let deadline = Instant::now() + Duration::from_millis(20);
         assert_eq!(

@@ -1,37 +1,16 @@
 //! Whether the last upgrade can be rolled back, and its finalization by an administrator.
 
-use std::sync::Arc;
-
-use kuberaft_core::internal::{ClusterFacts, Finalization};
+use kuberaft_core::internal::Finalization;
 use tokio::time::Instant;
 
 use super::{RequestError, Service};
 use crate::client::internal::RollbackReport;
 use crate::driver::{Change, Handle, ReplicaStatus};
 use crate::membership::{AdminError, AdminReason, AdminRequest};
-use crate::types::{FeatureLevel, LogIndex, NodeId};
+use crate::types::{FeatureLevel, LogIndex};
 
 /// The feature level of the previous release.
 const PREVIOUS_LEVEL: FeatureLevel = FeatureLevel(8);
-
-/// Returns the feature level of another member, if this node is connected to it.
-pub type ConnectedLevel = Arc<dyn Fn(NodeId) -> Option<FeatureLevel> + Send + Sync>;
-
-/// Tells the service where to look up the other members' levels.
-pub fn set_levels(service: &Service, levels: ConnectedLevel) {
-    service.known_mut().levels = Some(levels);
-}
-
-/// Tells the service what the members' bulletins say.
-pub fn set_facts(service: &Service, facts: ClusterFacts) {
-    service.known_mut().facts = Arc::new(facts);
-}
-
-/// Returns what the members' bulletins say.
-#[must_use]
-pub fn facts(service: &Service) -> Arc<ClusterFacts> {
-    Arc::clone(&service.known().facts)
-}
 
 impl Service {
     /// Returns the replica's status and, once this node has the cluster's state, whether a rollback is possible.
@@ -54,7 +33,7 @@ impl Service {
             );
             return RollbackReport { possible: true, summary, finalizes_in_s: None };
         }
-        describe(level, own, facts(self).finalization)
+        describe(level, own, self.oversight.state().facts.finalization)
     }
 
     /// Raises the cluster to its members' level, and returns the index of the configuration that has it.
@@ -63,10 +42,10 @@ impl Service {
         let status = self.handle()?.status();
         let own = self.settings.feature_level;
         let is_final = status.configuration.feature_level >= own;
-        let levels = self.known().levels.clone();
+        let state = self.oversight.state();
         for (id, member) in status.configuration.members().into_iter().filter(|(id, _)| *id != status.node_id)
         {
-            let obstacle = match levels.as_ref().and_then(|level_of| level_of(id)) {
+            let obstacle = match state.levels.get(&id).copied() {
                 // It may come back with the old version.
                 None if !is_final => "is not responding; start it or remove it first".to_owned(),
                 Some(level) if level != own => format!(

@@ -240,7 +240,7 @@ impl Service {
         let next = view.access().changed(&change)?;
         if next.is_enabled()
             && !next.users().values().any(User::is_root)
-            && self.known().verify_token.is_none()
+            && self.auth.members_token().is_none()
         {
             let detail = "the cluster would have no administrator: declare a user with the role `root`, or give the \
                  members a secret with --peer-secret-file";

@@ -3,7 +3,6 @@
 use kuberaft_core::internal::Ailment;
 use tokio::time::Instant;
 
-use super::remedies::health_round;
 use super::{ErrorCode, RequestError, RequestFailure, Service, long_reads};
 use crate::kv::access::Principal;
 use crate::kv::internal::{Caching, StateMachine, ValueError, load_rows};
@@ -83,7 +82,7 @@ impl Service {
         if rows.is_empty() {
             return Ok(());
         }
-        if health_round(self).remedies.unfit == Some(Ailment::ReadsStalled) {
+        if self.oversight.state().remedies.unfit == Some(Ailment::ReadsStalled) {
             // Each further read would hold a thread until the disk is back.
             let error = RequestError::new(ErrorCode::Timeout, Ailment::ReadsStalled.as_reason());
             return Err(RequestError { failure: RequestFailure::Unreadable, ..error });

@@ -5,6 +5,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use kuberaft_core::internal::RepairKind;
+
 use super::retention::{HistoryCut, Retention, RetentionSettings, TwoQuotas};
 use super::shared_store::StoreWriter;
 use super::snapshot::{Cut, PendingLoads};
@@ -12,8 +14,8 @@ use super::turn::Completion;
 use super::{BatchChanges, SharedStore, StoreGuard};
 use crate::kv::access::AccessChange;
 use crate::kv::internal::{
-    ClockReading, StateMachine, StateRecord, SubmitResult, ValueError, holds_previous, mark_time,
-    release_previous, stored_bytes, time_of,
+    ApplyHold, ClockReading, GIVE_UP_DISK_AFTER, StateMachine, StateRecord, SubmitResult, ValueCache,
+    ValueError, ValueFault, holds_previous, mark_time, release_previous, stored_bytes, time_of,
 };
 use crate::kv::{self, Action, BriefWork, Command, CommandError, Submission, TxnResult, Work};
 use crate::raft::{ApplyInput, Committed, Configuration, Event, Payload, Snapshot};
@@ -45,6 +47,19 @@ pub struct Apply {
     retention: Retention,
     /// Why the last batch has stopped, and what is left of it.
     interrupted: Option<(ValueError, Vec<ApplyInput>)>,
+    /// Leads to the replica's repairs, if they are on.
+    cache: Option<Arc<ValueCache>>,
+    standing: ApplyStanding,
+}
+
+/// Whether the state follows the entries.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum ApplyStanding {
+    Current,
+    /// An entry waits for a value.
+    Held,
+    /// The state is of no use, and entries are passed over until a snapshot replaces it.
+    Void,
 }
 
 /// A committed entry that this program cannot apply. Without it, the state would differ from the other replicas'.
@@ -133,6 +148,23 @@ impl Apply {
             view_wanted: Arc::default(),
             retention: Retention::default(),
             interrupted: None,
+            cache: None,
+            standing: ApplyStanding::Current,
+        }
+    }
+
+    /// Has apply wait for a value that it cannot read, or for a snapshot, instead of failing. Without `has_state`, it waits from now on.
+    pub(super) fn repair_through(&mut self, cache: Arc<ValueCache>, has_state: bool) {
+        self.cache = Some(cache);
+        if !has_state {
+            self.set_standing(ApplyStanding::Void, Some(ApplyHold::NoState));
+        }
+    }
+
+    fn set_standing(&mut self, standing: ApplyStanding, hold: Option<ApplyHold>) {
+        self.standing = standing;
+        if let Some(cache) = &self.cache {
+            cache.repairs.set_hold(hold);
         }
     }
 
@@ -215,6 +247,7 @@ impl Apply {
         let mut work = BriefWork::default();
         while let Some(input) = inputs.next() {
             match input {
+                ApplyInput::Entries(_) if self.standing == ApplyStanding::Void => {}
                 ApplyInput::Entries(entries) => {
                     let mut entries = entries.into_iter();
                     while let Some(committed) = entries.next() {
@@ -222,6 +255,12 @@ impl Apply {
                         if let Some(error) = self.apply(store, &mut work, &committed, out)? {
                             // The entry has changed nothing but a mark of the time, which it may set again.
                             (self.applied, self.time) = before;
+                            if self.cache.is_some() && self.loads.has_installed() {
+                                // The snapshot's own input may wait behind more jobs than the queue has room for.
+                                self.set_standing(ApplyStanding::Void, None);
+                                break;
+                            }
+                            self.set_standing(ApplyStanding::Held, Some(ApplyHold::Value(error.clone())));
                             let rest = ApplyInput::Entries(once(committed).chain(entries).collect());
                             self.interrupted = Some((error.clone(), once(rest).chain(inputs).collect()));
                             return Err(StorageError::from(error).into());
@@ -237,6 +276,11 @@ impl Apply {
             }
         }
         out.digest = store.digest();
+        match self.standing {
+            ApplyStanding::Current => {}
+            ApplyStanding::Held => self.set_standing(ApplyStanding::Current, None),
+            ApplyStanding::Void => return Ok(None),
+        }
         self.retention.set_level(self.configuration.1.feature_level);
         out.upkeep = self.retention.due(self.applied.term, self.time, store).map(Box::new);
         sweep(store, 1 + out.changes.len() / CHANGES_PER_SWEEP);
@@ -257,6 +301,10 @@ impl Apply {
             self.applied
         );
         out.changes.clear();
+        if let Some(cache) = self.cache.as_ref().filter(|_| self.standing == ApplyStanding::Void) {
+            cache.repairs.count(RepairKind::Snapshot, 1);
+        }
+        self.set_standing(ApplyStanding::Current, None);
         self.store.reload(|| self.loads.load(staged))?;
         (self.applied, self.time) = (position, time);
         self.configuration = (configuration_index, configuration);
@@ -396,8 +444,12 @@ pub trait BatchApply {
     /// A gap between entries.
     fn apply_batch(&mut self, inputs: Vec<ApplyInput>, out: &mut BatchOutput) -> Result<(), ApplyError>;
 
-    /// If the last batch has failed for lack of a value, returns why, and the rest of it. That may be applied with the same output.
-    fn take_interrupted(&mut self) -> Option<(ValueError, Vec<ApplyInput>)>;
+    /// If the last batch has failed for lack of a value, first `failing_for` ago, and is worth another attempt, returns the rest of it.
+    /// That may be applied with the same output.
+    fn take_interrupted(&mut self, failing_for: Duration) -> Option<Vec<ApplyInput>>;
+
+    /// Returns whether the state has all entries that apply was given. If not, no read may be served from it.
+    fn is_current(&self) -> bool;
 
     /// Returns what has cut history short since the last call.
     fn take_history_cuts(&mut self) -> Vec<HistoryCut>;
@@ -425,8 +477,16 @@ impl BatchApply for Apply {
         Ok(())
     }
 
-    fn take_interrupted(&mut self) -> Option<(ValueError, Vec<ApplyInput>)> {
-        self.interrupted.take()
+    fn take_interrupted(&mut self, failing_for: Duration) -> Option<Vec<ApplyInput>> {
+        let (error, rest) = self.interrupted.take()?;
+        // With repairs, only the supervisor knows whether the cluster can spare this member.
+        let may_pass =
+            self.cache.is_some() || (error.fault == ValueFault::Disk && failing_for < GIVE_UP_DISK_AFTER);
+        may_pass.then_some(rest)
+    }
+
+    fn is_current(&self) -> bool {
+        self.standing == ApplyStanding::Current
     }
 
     fn take_history_cuts(&mut self) -> Vec<HistoryCut> {

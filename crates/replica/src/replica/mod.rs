@@ -49,7 +49,7 @@ pub mod internal {
     pub use super::routing::heed;
     pub use super::shared_store::on_compacted_history;
     pub use super::snapshot::incoming::NoStaging;
-    pub use super::snapshot::receiving::set_replaced_bytes;
+    pub use super::snapshot::receiving::{expected_disk_bytes, set_replaced_bytes};
     pub use super::start::{ReplicaParts, StartSettings, recover_on_disk, start_replica};
     pub use super::turn::upkeep::{
         note_refused, request_upkeep, set_disk_room, set_pre_vote, set_wall_clock,

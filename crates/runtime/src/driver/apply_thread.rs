@@ -9,16 +9,15 @@ use tokio::sync::watch;
 use super::checkpoint::ChangesIn;
 use super::core_thread::CoreSender;
 use super::messages::{Callers, Completion};
-use super::repair_thread::GIVE_UP_DISK_AFTER;
+use super::room::SharedRoom;
 use super::shutdown::ReplicaFailure;
 use super::snapshots::SendSnapshot;
-use super::space_thread::SharedRoom;
 use super::stamps::Stamps;
 use super::unix_ms;
 use crate::kv::View;
-use crate::kv::internal::{PeerSearch, StateRecord, ValueError, ValueFault};
+use crate::kv::internal::StateRecord;
 use crate::metrics::{Metrics, MutexMeter};
-use crate::raft::ApplyInput;
+use crate::raft::{ApplyInput, Refusal, RefusalReason};
 use crate::replica::archive::StateStamp;
 use crate::replica::internal::{BatchApply, BatchOutput, HistoryCut};
 use crate::replica::turn::ApplyJob;
@@ -155,7 +154,7 @@ fn stamp(apply: &Apply) -> StateStamp {
     }
 }
 
-/// Applies a batch, and waits for a value as long as the disk or a peer may yet supply it. Returns false if the replica stops first.
+/// Applies a batch, and waits for a value as long as the disk, a peer or a snapshot may yet supply it. Returns false if the replica stops first.
 fn apply_patiently(
     apply: &mut Apply,
     mut inputs: Vec<ApplyInput>,
@@ -165,11 +164,7 @@ fn apply_patiently(
     let mut first_failure = None;
     while let Err(failure) = apply.apply_batch(inputs, out) {
         let failing_for = first_failure.get_or_insert_with(Instant::now).elapsed();
-        let may_pass = |(error, _): &(ValueError, _)| {
-            error.search == PeerSearch::Unanswered
-                || (error.fault == ValueFault::Disk && failing_for < GIVE_UP_DISK_AFTER)
-        };
-        inputs = apply.take_interrupted().filter(may_pass).ok_or(failure)?.1;
+        inputs = apply.take_interrupted(failing_for).ok_or(failure)?;
         // A restart would not help.
         beat.waits();
         if stop.recv_timeout(VALUE_RETRY_INTERVAL).is_err_and(|error| error.is_disconnected()) {
@@ -195,7 +190,7 @@ pub(super) fn run(
     let waiting = metrics.queue_length.with_label_values(&["checkpoint"]);
     let meter = MutexMeter::new(metrics, "store");
     let mut history = HistoryWatch::new(metrics);
-    let timer = &room.timers()[Stage::Apply];
+    let timer = &room.timers[Stage::Apply];
     while let Ok(job) = next_job(&mut apply, &jobs) {
         let started = Instant::now();
         let has_entries = job.inputs.iter().any(|input| matches!(input, ApplyInput::Entries(_)));
@@ -227,11 +222,12 @@ pub(super) fn run(
         for (reply, answer) in out.answer(job.writers) {
             reply.respond(Ok(answer));
         }
+        let outcome = apply.is_current().then_some(()).ok_or(Refusal::not_applied(RefusalReason::NoLeader));
         for reply in job.readers {
-            let _ = reply.send(Ok(()));
+            let _ = reply.send(outcome);
         }
         for reply in job.cuts {
-            let _ = reply.send(Ok(apply.cut()));
+            let _ = reply.send(outcome.map(|()| apply.cut()));
         }
         if done.send(apply.report_batch(&mut out)).is_err() {
             return Ok(());

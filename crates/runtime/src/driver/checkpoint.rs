@@ -8,8 +8,8 @@ use kuberaft_core::internal::Stage;
 
 use super::clock::now;
 use super::messages::Completion;
+use super::room::SharedRoom;
 use super::shutdown::ReplicaFailure;
-use super::space_thread::SharedRoom;
 use crate::metrics::{IntGauge, Metrics};
 use crate::raft::Event;
 use crate::replica::Checkpointer;
@@ -180,7 +180,7 @@ pub(super) fn run<S: CheckpointStore>(
                     checkpointer.work_on(now(), changes.take(), state)
                 }
             };
-            let written = room.timers()[Stage::Checkpoint]
+            let written = room.timers[Stage::Checkpoint]
                 .time(work, |written| matches!(written, Ok(Some(position)) if *position != before))?;
             let index = state.checkpoint().applied.index;
             metrics.raft_snapshot_index.set(i64::try_from(index.0).unwrap_or(i64::MAX));

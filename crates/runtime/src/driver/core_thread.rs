@@ -14,8 +14,8 @@ use crossbeam_channel::{Receiver, Select, SendError, Sender, TrySendError, bound
 
 use super::messages::{Callers, Completion, Deliveries, FromPeer, LogJob, Receipt, Request};
 use super::observe::Observer;
+use super::room::SharedRoom;
 use super::shutdown::ReplicaFailure;
-use super::space_thread::SharedRoom;
 use super::{ReplicaStatus, Send, clock};
 use crate::metrics::MutexMeter;
 use crate::raft::{self, HaltReason, PeerStatus, RoleName};
@@ -379,7 +379,7 @@ impl CoreTurns {
             .room
             .set_rejects_growth(raft::internal::rejects_growth(self.dispatcher.core().raft(), now));
         let observations = self.dispatcher.take_observations();
-        self.observer.observe(now, self.dispatcher.core(), &raft, observations);
+        self.observer.observe(now, self.dispatcher.core(), &raft, observations, &self.queues.room);
         let CoreQueues { done, messages, requests, .. } = &self.queues;
         let (log, apply) = self.dispatcher.jobs();
         let admission = self.dispatcher.queued_writes();
@@ -388,8 +388,16 @@ impl CoreTurns {
         let mut status = self.status.write().unwrap_or_else(PoisonError::into_inner);
         let peers = peers.unwrap_or_else(|| Arc::clone(&status.peers));
         let (ids, applied) = ((status.cluster_id, status.node_id), self.dispatcher.core().applied());
+        let urgent = |status: &ReplicaStatus| {
+            (status.term, status.leader, status.configuration_index, status.is_space_low)
+        };
+        let before = urgent(&status);
         *status = self::status(ids, applied, raft, peers, now);
+        let has_changed = before != urgent(&status);
         drop(status);
+        if has_changed {
+            self.queues.room.attention.notify_one();
+        }
         // Whoever is answered finds the outcome in the status.
         while let Some((reply, result)) = self.dispatcher.next_admin_answer() {
             let _ = reply.send(result);

@@ -59,7 +59,7 @@ pub(super) struct ReplicaFeeds {
     pub(super) samples: Samples,
     pub(super) stamps: Stamps,
     pub(super) cache: Option<Arc<kv::internal::ValueCache>>,
-    pub(super) room: super::space_thread::SharedRoom,
+    pub(super) room: super::room::SharedRoom,
 }
 
 /// A replica's state as of its latest turn.
@@ -148,7 +148,7 @@ impl Handle {
     ) -> Self {
         let (requests, gathering) = (requests.queue().clone(), Arc::new(Gathering::new(requests, metrics)));
         if let Some(cache) = &feeds.cache {
-            cache.time_reads(Arc::clone(&feeds.room.timers()[Stage::Reads]));
+            cache.time_reads(Arc::clone(&feeds.room.timers[Stage::Reads]));
         }
         Self { gathering, requests, store, revision, status, feeds }
     }
@@ -157,7 +157,11 @@ impl Handle {
         self.feeds.cache.as_deref()
     }
 
-    pub(super) fn room(&self) -> &super::space_thread::SharedRoom {
+    pub(super) fn succession(&self) -> Option<Succession> {
+        *self.feeds.events.succession().borrow()
+    }
+
+    pub(super) fn room(&self) -> &super::room::SharedRoom {
         &self.feeds.room
     }
 
@@ -322,12 +326,6 @@ impl Handle {
     pub fn samples(&self) -> SampleStream {
         self.feeds.samples.follow()
     }
-}
-
-/// Returns how the latest leader came to lead, to read it or to wait for the next one.
-#[must_use]
-pub fn successions(replica: &Handle) -> watch::Receiver<Option<Succession>> {
-    replica.feeds.events.succession().subscribe()
 }
 
 async fn await_answer<T>(

@@ -145,6 +145,10 @@ pub(crate) fn launch<F: Files, S: CheckpointStore>(
     let status = core_thread::status(ids, core.applied(), core.raft().status(begin), Arc::default(), begin);
     let status = Arc::new(RwLock::new(status));
     let mut threads = Threads::default();
+    let cache = locked(&state).value_cache();
+    let feeds =
+        ReplicaFeeds { cache, events: events.clone(), samples: samples.clone(), ..ReplicaFeeds::default() };
+    let (stamps, room) = (feeds.stamps.clone(), feeds.room.clone());
     let snapshots = Arc::new(SnapshotInbox {
         receiving: Mutex::new(receiving),
         state: Arc::clone(&state),
@@ -152,23 +156,19 @@ pub(crate) fn launch<F: Files, S: CheckpointStore>(
         done: done_in.clone(),
         failures: threads.reporter(),
         free_bytes: Arc::clone(&free_bytes),
+        room: room.clone(),
         metrics: metrics.clone(),
     });
     let waiting = inbox::InboxBudget::new(settings.message_queue_bytes);
     let inbox = Inbox::new(shared.sender(messages_in), waiting, done_in.clone(), snapshots.clone());
     let (revision, revisions) = watch::channel(apply.checkpoint().revision);
-    let cache = locked(&state).value_cache();
-    let feeds =
-        ReplicaFeeds { cache, events: events.clone(), samples: samples.clone(), ..ReplicaFeeds::default() };
-    let (stamps, room, reserve_bytes) =
-        (feeds.stamps.clone(), feeds.room.clone(), settings.disk_reserve_bytes);
     let (keeper, care_lives) = take_care(&mut threads, (&state, &store), &feeds, settings, &metrics)?;
     let to_core = shared.sender(requests_in.clone());
     let handle = Handle::new(to_core, store, revisions, Arc::clone(&status), feeds, &metrics);
     let Outlets { send, send_snapshot, on_configuration } = connect(&handle, &inbox);
     let (send, send_snapshot) = (samples.of_messages(send), samples.of_snapshots(send_snapshot));
 
-    let watch = FreeSpaceWatch::new(reserve_bytes, free_bytes, room.clone(), &metrics);
+    let watch = FreeSpaceWatch::new(settings.disk_reserve_bytes, free_bytes, room.clone(), &metrics);
     let space_lives = watch_space(&mut threads, watch, (&state, &apply), done_in.clone())?;
     threads.spawn("checkpoint", {
         let (done, metrics, room) = (done_in.clone(), metrics.clone(), room.clone());
@@ -189,7 +189,7 @@ pub(crate) fn launch<F: Files, S: CheckpointStore>(
         move |beat| {
             time_slice::shorten();
             let _ends_others = (care_lives, space_lives);
-            log_thread::run((log, reserve_bytes), &log_jobs, &done, &segments_in, &send, &keeper, beat)
+            log_thread::run(log, &log_jobs, &done, &segments_in, &send, &keeper, beat)
         }
     })?;
     threads.spawn("core", {

@@ -1,6 +1,7 @@
 //! The log's thread: group commit. Everything that waits is written and flushed at once.
 
 use std::iter::once;
+use std::sync::atomic::Ordering;
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::Instant;
 
@@ -23,7 +24,7 @@ use crate::supervision::Beat;
 
 /// Runs until the core drops the queue, or until the disk fails.
 pub(super) fn run<F: Files, S: CheckpointStore>(
-    (mut log, reserve_bytes): (ReplicaLog<F, S>, u64),
+    mut log: ReplicaLog<F, S>,
     jobs: &Receiver<LogJob>,
     done: &CoreSender<Completion>,
     segments: &Sender<SegmentJob<F>>,
@@ -35,13 +36,15 @@ pub(super) fn run<F: Files, S: CheckpointStore>(
     let waiting = metrics.queue_length.with_label_values(&["segments"]);
     let mut size_bytes = SizeGauge::new(&metrics.storage_bytes);
     let (mut surplus, mut tend_at) = (None, Instant::now());
-    let timer = &room.timers()[Stage::Log];
+    let timer = &room.timers[Stage::Log];
     loop {
         if Instant::now() >= tend_at {
             tend_at = Instant::now() + ROUND_INTERVAL;
             timer.time(|| care.tend_log(&mut log), |_| false)?;
         }
-        size_bytes.set(log.wal().size_bytes());
+        let log_bytes = log.wal().size_bytes();
+        size_bytes.set(log_bytes);
+        room.log_bytes.store(log_bytes, Ordering::Relaxed);
         hand_out(&mut log, segments, &waiting);
         let first = match jobs.recv_timeout(ROUND_INTERVAL) {
             Ok(first) => first,
@@ -57,11 +60,7 @@ pub(super) fn run<F: Files, S: CheckpointStore>(
                 LogJob::Read(read) => reads.push(read),
             }
         }
-        // What is retained goes well before the node would have to refuse writes. Zero means that it is not known.
-        let free_bytes = metrics.storage_free_bytes.get().unsigned_abs();
-        let wanted_bytes =
-            reserve_bytes.saturating_mul(2).saturating_add(metrics.storage_held_bytes.get().unsigned_abs());
-        log.set_short_of_space((1..wanted_bytes).contains(&free_bytes));
+        log.set_short_of_space(room.is_tight.load(Ordering::Relaxed));
         let started = Instant::now();
         let mut out = LogOutput::default();
         // A disk that does not answer is found out by the core, and no restart helps against it.
@@ -73,6 +72,7 @@ pub(super) fn run<F: Files, S: CheckpointStore>(
         }
         if let Some(flush) = out.flush.filter(|flush| flush.bytes > 0) {
             // Counted before anyone hears of it.
+            room.logged_bytes.fetch_add(flush.bytes as u64, Ordering::Relaxed);
             metrics.wal_write_bytes_total.inc_by(flush.bytes as u64);
             metrics.storage_flush_duration_seconds.observe(started.elapsed().as_secs_f64());
             metrics

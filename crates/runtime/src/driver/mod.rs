@@ -31,14 +31,15 @@ mod memory_replica;
 mod messages;
 mod observe;
 mod repair_thread;
+mod room;
 mod samples;
 mod scrub_thread;
 mod segments_thread;
 mod shutdown;
 mod snapshots;
 mod space_thread;
-mod stages;
 mod stamps;
+mod supervised;
 mod value_cache;
 
 use std::sync::Arc;
@@ -73,13 +74,10 @@ pub use space_thread::FreeBytes;
 pub mod internal {
     pub use super::clock::wall_time;
     pub use super::handle::internal::InternalHandle;
-    pub use super::handle::successions;
     pub use super::inbox::{PeerNews, note_news};
     pub(crate) use super::launch::launch;
     pub use super::launch::{ReplicaHost, launch_on_disk};
-    pub use super::repair_thread::{log_summary, repairs_of};
-    pub use super::space_thread::set_low_peers;
-    pub use super::stages::{sample_stages, set_sick_members};
+    pub use super::supervised::{SupervisedReplica, replica_facts};
     pub use crate::raft::internal::ElectionCause;
 }
 

@@ -83,6 +83,7 @@ impl Observer {
         core: &Core,
         status: &Status,
         observations: Vec<Observation>,
+        room: &super::room::SharedRoom,
     ) {
         self.watch_configuration(status);
         for observation in observations {
@@ -104,6 +105,7 @@ impl Observer {
             self.peers_due = now.after(PEERS_INTERVAL);
             self.show_role(status, silence);
             let differing = core.raft().differing_members();
+            room.state_differs.store(differing > 0, std::sync::atomic::Ordering::Relaxed);
             self.metrics.raft_differing_members.set(i64::try_from(differing).unwrap_or(i64::MAX));
             self.show_peers(now, core, status);
         }

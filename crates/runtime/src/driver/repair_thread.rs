@@ -6,13 +6,11 @@ use std::time::{Duration, Instant};
 use crossbeam_channel::{Receiver, RecvTimeoutError};
 use kuberaft_core::internal::RepairKind;
 
-use super::Handle;
-use super::handle::internal::InternalHandle;
+use super::clock;
+use super::room::SharedRoom;
 use super::shutdown::ReplicaFailure;
-use super::space_thread::SharedRoom;
 use crate::kv::View;
-use crate::kv::internal::{Repairs, ValueCache, stored_bytes};
-use crate::membership::internal::{LogSummary, Soundness};
+use crate::kv::internal::{GIVE_UP_DISK_AFTER, ValueCache};
 use crate::metrics::Metrics;
 use crate::replica::internal::{note_log_failure, tend_log};
 use crate::replica::{ReplicaLog, SharedStore};
@@ -22,15 +20,10 @@ use crate::storage::internal::{CheckpointStore, SegmentCheck, segment_checks};
 use crate::storage::state::internal::{SledStore, with_sled};
 
 pub(super) const ROUND_INTERVAL: Duration = Duration::from_secs(1);
-/// A file whose reads have failed for so long is written anew. After the second time, the disk has failed.
-pub(super) const GIVE_UP_FILE_AFTER: Duration = Duration::from_secs(5);
-pub(super) const GIVE_UP_DISK_AFTER: Duration = Duration::from_secs(30);
 /// Rounds between two checks that all files are there.
 const PRESENCE_ROUNDS: u64 = 5;
 /// Rounds between two attempts to rewrite, at most. Each one walks the whole state.
 const REWRITE_ROUNDS_MAX: u64 = 16;
-/// Within the time that the asker waits for a response.
-const BARRIER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// What the threads share that find and repair damage.
 pub(super) struct Caretaker<F, S> {
@@ -74,6 +67,7 @@ impl<F: Files, S: CheckpointStore> Caretaker<F, S> {
         let condition = tend_log(log)?;
         *locked(&self.segments) = segment_checks(log.wal()).into();
         self.metrics.storage_damaged_segments.set(i64::try_from(condition.damaged).unwrap_or(i64::MAX));
+        locked(&self.room.damage).in_log = condition.damaged > 0;
         if condition.damaged + condition.dropped > 0 {
             self.room.change(|room| room.damaged_through = condition.damaged_through);
         }
@@ -88,7 +82,8 @@ impl<F: Files, S: CheckpointStore> Caretaker<F, S> {
         // Under the state's lock, so that an older result cannot overwrite a newer one.
         let publish = |sled: &mut SledStore| {
             let damage = sled.damage();
-            *locked(self.room.file_damage()) = damage;
+            let mut found = locked(&self.room.damage);
+            (found.in_sled, found.value_files) = damage;
             damage
         };
         with_sled(&self.state, publish).unwrap_or_default()
@@ -96,7 +91,6 @@ impl<F: Files, S: CheckpointStore> Caretaker<F, S> {
 
     pub(super) fn keep_repairing(&self) -> Result<(), ReplicaFailure> {
         let (mut round, mut damaged_rounds) = (0_u64, 0_u64);
-        let (mut failing_since, mut has_given_up) = (None, false);
         let mut retry_at = Instant::now();
         while self.waits(ROUND_INTERVAL) {
             round += 1;
@@ -108,7 +102,7 @@ impl<F: Files, S: CheckpointStore> Caretaker<F, S> {
             }
             let began = Instant::now();
             if began >= retry_at {
-                self.retry_values(&mut failing_since, &mut has_given_up)?;
+                self.cache.repairs.tend(clock::now(), || self.view());
                 // Values that are lost for good must not keep all members busy.
                 retry_at = Instant::now() + (began.elapsed() * 10).min(GIVE_UP_DISK_AFTER / 3);
             }
@@ -132,69 +126,5 @@ impl<F: Files, S: CheckpointStore> Caretaker<F, S> {
             // Errors of the disk are left to reads and to the scrub.
             let _ = file.run(None);
         }
-    }
-
-    fn retry_values(
-        &self,
-        failing_since: &mut Option<Instant>,
-        has_given_up: &mut bool,
-    ) -> Result<(), StorageError> {
-        let repairs = &self.cache.repairs;
-        let failing_for = failing_since.map_or(Duration::ZERO, |since| since.elapsed());
-        // Without another copy, the file could not be written anew, and this member is better than none.
-        let is_supplied = failing_since.is_some() && repairs.has_peers() && repairs.missed().is_empty();
-        let gives_up =
-            is_supplied && failing_for >= GIVE_UP_FILE_AFTER && !std::mem::replace(has_given_up, true);
-        let view = (repairs.suspects() > 0).then(|| self.view()).flatten();
-        match view.and_then(|view| repairs.retry(&view, gives_up)) {
-            None => (*failing_since, *has_given_up) = (None, false),
-            Some(error) if is_supplied && failing_for >= GIVE_UP_DISK_AFTER => return Err(error.into()),
-            Some(_) if is_supplied => {}
-            Some(_) => *failing_since = Some(Instant::now()),
-        }
-        Ok(())
-    }
-}
-
-impl Handle {
-    /// Returns what a damaged member needs to know of this one.
-    pub(crate) async fn soundness(&self, metrics: &Metrics) -> Soundness {
-        let is_current = self.read_barrier(BARRIER_TIMEOUT).await.is_ok();
-        let is_intact = self.damage() == (false, 0) && metrics.storage_damaged_segments.get() == 0;
-        let status = self.status();
-        Soundness {
-            node_id: status.node_id,
-            version: env!("CARGO_PKG_VERSION").into(),
-            log: log_summary(self),
-            is_sound: is_current && is_intact && metrics.raft_differing_members.get() == 0,
-            is_repairing: is_current && !is_intact,
-            digest: self.applied_stamp().map(|stamp| (stamp.index, stamp.digest.value)),
-            // Value files take their content once, and sled up to 2.5 times, plus two segments.
-            copy_bytes: self.store().map_or(0, |store| {
-                stored_bytes(&store) / 16 * 17 + store.resident_bytes() / 2 * 3 + (8 << 20)
-            }),
-            in_touch: status.peers.iter().filter(|peer| peer.active).map(|peer| peer.id).collect(),
-        }
-    }
-}
-
-/// Returns what a replica on a disk knows of its repairs.
-#[must_use]
-pub fn repairs_of(replica: &Handle) -> Option<&Repairs> {
-    replica.value_cache().map(|cache| &cache.repairs)
-}
-
-/// Returns how far a replica's log reaches.
-#[must_use]
-pub fn log_summary(replica: &Handle) -> LogSummary {
-    let status = replica.status();
-    LogSummary {
-        term: status.term,
-        leader: status.leader,
-        last: status.last_log_index,
-        commit: status.commit_index,
-        terms: status.log_terms.to_vec(),
-        configuration: (*status.configuration).clone(),
-        configuration_index: status.configuration_index,
     }
 }

@@ -3,13 +3,16 @@
 use std::ops::ControlFlow;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use super::repair_thread::{Caretaker, GIVE_UP_DISK_AFTER, GIVE_UP_FILE_AFTER, ROUND_INTERVAL, locked};
+use super::repair_thread::{Caretaker, ROUND_INTERVAL, locked};
 use super::shutdown::ReplicaFailure;
 use super::{unix_ms, value_cache};
 use crate::kv::Row;
-use crate::kv::internal::scrub_rows;
+use crate::kv::internal::{
+    GIVE_UP_DISK_AFTER, GIVE_UP_FILE_AFTER, ValueError, ValueFault, scrub_rows, stored_bytes,
+};
 use crate::storage::StorageError;
 use crate::storage::data_dir::internal::ScrubPlace;
 use crate::storage::files::Files;
@@ -91,7 +94,10 @@ impl<F: Files, S: CheckpointStore> Scrubber<'_, F, S> {
             if !(is_due || is_alarmed) || !self.care.has_directory() {
                 continue;
             }
-            let needed_rate = metrics.storage_bytes.get().unsigned_abs().saturating_mul(2000) / interval_ms;
+            let state_bytes =
+                self.care.view().map_or(0, |view| stored_bytes(&view) + 2 * view.resident_bytes());
+            let all_bytes = state_bytes + self.care.room.log_bytes.load(Ordering::Relaxed);
+            let needed_rate = all_bytes.saturating_mul(2000) / interval_ms;
             self.rate = needed_rate.max(if is_alarmed { ALARMED_RATE } else { CALM_RATE });
             alarmed_at = is_alarmed.then(Instant::now).or(alarmed_at);
             self.pass()?;
@@ -120,6 +126,7 @@ impl<F: Files, S: CheckpointStore> Scrubber<'_, F, S> {
         }
         if !std::mem::take(&mut self.has_failed) {
             self.failing_since = None;
+            locked(&self.care.room.damage).failed_disk = None;
         }
         Ok(())
     }
@@ -147,35 +154,32 @@ impl<F: Files, S: CheckpointStore> Scrubber<'_, F, S> {
         if self.care.waits(pause) { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
     }
 
-    /// Runs a check, and repeats it while the disk cannot read. Returns the damage, and fails if new files are unreadable too.
-    fn check(
-        &mut self,
-        run: impl Fn(Pacer<'_>) -> Result<(), StorageError>,
-    ) -> Result<Option<StorageError>, StorageError> {
+    /// Runs a check, and repeats it while the disk cannot read. Returns the damage, and records it if new files are unreadable too.
+    fn check(&mut self, run: impl Fn(Pacer<'_>) -> Result<(), StorageError>) -> Option<StorageError> {
         let mut first_failure = None;
         loop {
-            let Err(error) = run(&mut |bytes| self.pace(bytes)) else { return Ok(None) };
-            let damage = match &error {
-                StorageError::Damaged(_) => return Ok(Some(error)),
-                StorageError::Disk { operation: "read", path, source } => {
-                    StorageError::damaged(path, format!("it cannot be read: {source}"))
-                }
-                _ => {
+            let (path, cause) = match run(&mut |bytes| self.pace(bytes)).err()? {
+                damage @ StorageError::Damaged(_) => return Some(damage),
+                StorageError::Disk { operation: "read", path, source } => (path, source),
+                error => {
                     tracing::warn!(%error, "a file was not scrubbed");
-                    return Ok(None);
+                    return None;
                 }
             };
             let since = *first_failure.get_or_insert_with(Instant::now);
             if since.elapsed() >= GIVE_UP_FILE_AFTER {
                 let is_again = !std::mem::replace(&mut self.has_failed, true);
-                if !self.care.cache.repairs.has_peers() {
-                    return Ok(Some(damage));
+                if self.care.cache.repairs.has_peers()
+                    && self.failing_since.get_or_insert(since).elapsed() >= GIVE_UP_DISK_AFTER
+                    && is_again
+                {
+                    locked(&self.care.room.damage).failed_disk =
+                        Some(ValueError::new(&path, ValueFault::Disk, cause.to_string()));
                 }
-                let has_lasted = self.failing_since.get_or_insert(since).elapsed() >= GIVE_UP_DISK_AFTER;
-                return if is_again && has_lasted { Err(error) } else { Ok(Some(damage)) };
+                return Some(StorageError::damaged(&path, format!("it cannot be read: {cause}")));
             }
             if !self.care.waits(ROUND_INTERVAL) {
-                return Ok(None);
+                return None;
             }
         }
     }
@@ -187,7 +191,7 @@ impl<F: Files, S: CheckpointStore> Scrubber<'_, F, S> {
             if !self.reaches(segment.sequence) {
                 break;
             }
-            let Some(damage) = self.check(|pace| segment.run(Some(pace)))? else { continue };
+            let Some(damage) = self.check(|pace| segment.run(Some(pace))) else { continue };
             // A segment that has just been compacted looks the same.
             let is_listed =
                 || locked(&care.segments).iter().any(|listed| listed.sequence == segment.sequence);
@@ -238,11 +242,12 @@ impl<F: Files, S: CheckpointStore> Scrubber<'_, F, S> {
         Ok(())
     }
 
+    #[expect(clippy::unnecessary_wraps, reason = "all parts have one signature")]
     fn scrub_indexes(&mut self, from: u64) -> Result<(), StorageError> {
         let files = with_sled(&self.care.state, |sled| sled.value_checks()).unwrap_or_default();
         for (at, file) in (0..).zip(files).filter(|(at, _)| *at >= from) {
             if self.reaches(at)
-                && let Some(StorageError::Damaged(damage)) = self.check(|pace| file.run(Some(pace)))?
+                && let Some(StorageError::Damaged(damage)) = self.check(|pace| file.run(Some(pace)))
             {
                 file.give_up(&damage.what);
             }
@@ -250,13 +255,13 @@ impl<F: Files, S: CheckpointStore> Scrubber<'_, F, S> {
         Ok(())
     }
 
+    #[expect(clippy::unnecessary_wraps, reason = "all parts have one signature")]
     fn scrub_sled(&mut self, from: u64) -> Result<(), StorageError> {
         let state = &self.care.state;
         for (at, part) in (0..).zip([SledPart::Identity, SledPart::Generation]).filter(|(at, _)| *at >= from)
         {
             if self.reaches(at)
-                && let Some(StorageError::Damaged(damage)) =
-                    self.check(|pace| scrub_sled(state, part, pace))?
+                && let Some(StorageError::Damaged(damage)) = self.check(|pace| scrub_sled(state, part, pace))
             {
                 with_sled(state, |sled| sled.give_up(part, &damage.what));
             }

@@ -1,5 +1,6 @@
 //! Snapshots that come in: taken by whichever thread the transport calls on, handed to the core when they are whole.
 
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 
 use crossbeam_channel::Sender;
@@ -7,6 +8,8 @@ use crossbeam_channel::Sender;
 use super::ReplicaStatus;
 use super::clock::now;
 use super::messages::Completion;
+use super::repair_thread::locked;
+use super::room::SharedRoom;
 use super::shutdown::{ReplicaFailure, Reporter};
 use super::space_thread::FreeBytes;
 use crate::metrics::Metrics;
@@ -28,6 +31,7 @@ pub(super) struct SnapshotInbox<S: CheckpointStore> {
     pub(super) done: Sender<Completion>,
     pub(super) failures: Reporter,
     pub(super) free_bytes: FreeBytes,
+    pub(super) room: SharedRoom,
     pub(super) metrics: Metrics,
 }
 
@@ -57,7 +61,10 @@ impl<S: CheckpointStore> SnapshotInbox<S> {
                 self.failures.report(ReplicaFailure::Storage(error));
                 return SnapshotRefused::NotNow("this node's disk failed");
             }
-            SnapshotRefused::NoRoom(_) => self.metrics.raft_snapshots_refused_total.inc(),
+            SnapshotRefused::NoRoom(_) => {
+                self.room.refused_snapshots.fetch_add(1, Ordering::Relaxed);
+                self.metrics.raft_snapshots_refused_total.inc();
+            }
             _ => {}
         }
         refused
@@ -69,8 +76,9 @@ impl<S: CheckpointStore> Receive for SnapshotInbox<S> {
         let term = self.status.read().unwrap_or_else(PoisonError::into_inner).term;
         let free_bytes = self.free_bytes();
         let stage = || self.state.lock().unwrap_or_else(PoisonError::into_inner).stage();
-        let replaced_bytes =
-            self.state.lock().unwrap_or_else(PoisonError::into_inner).size_bytes().unwrap_or(0);
+        let replaced_bytes = Some(locked(&self.state))
+            .filter(|state| !state.is_stand_in())
+            .map(|state| state.size_bytes().unwrap_or(0));
         let mut receiving = self.receiving();
         set_replaced_bytes(&mut receiving, replaced_bytes);
         let offered = receiving.offer(now(), term, free_bytes, from, header, stage);

@@ -1,22 +1,18 @@
-//! The thread that watches free space, and what the other threads share with the core about disks.
+//! The thread that watches free space.
 
-use std::collections::BTreeSet;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use crossbeam_channel::{Receiver, RecvTimeoutError, Sender};
 
-use super::Handle;
 use super::messages::Completion;
-use super::stages::StageTimers;
+use super::room::SharedRoom;
 use crate::metrics::{IntGauge, Metrics};
 use crate::raft::Event;
-use crate::raft::internal::DiskRoom;
 use crate::replica::internal::RoomGauge;
 use crate::storage::StorageError;
 use crate::storage::space::{Space, SpaceChange};
-use crate::types::NodeId;
 
 /// Time between two ticks of an idle replica.
 const TICK_INTERVAL: Duration = Duration::from_secs(1);
@@ -24,76 +20,11 @@ const TICK_INTERVAL: Duration = Duration::from_secs(1);
 /// Asks the file system for the bytes that are free to the data directory.
 pub type FreeBytes = Arc<dyn Fn() -> Result<u64, StorageError> + Send + Sync>;
 
-/// What several threads know of disks. The core takes it with its next turn, which comes within a heartbeat.
-#[derive(Clone, Default)]
-pub(super) struct SharedRoom(Arc<RoomFacts>);
-
-#[derive(Default)]
-struct RoomFacts {
-    room: Mutex<DiskRoom>,
-    has_changed: AtomicBool,
-    is_tick_due: AtomicBool,
-    /// From the checkpoint's thread: what a rewrite would need.
-    rewrite_bytes: AtomicU64,
-    /// From the core.
-    rejects_growth: AtomicBool,
-    /// Peers that have refused a connection. They come this way because the released events cannot carry them.
-    refused: Mutex<Vec<NodeId>>,
-    timers: StageTimers,
-    /// From the repair thread: whether sled is damaged, and how many value files are.
-    file_damage: Mutex<(bool, usize)>,
-}
-
-impl SharedRoom {
-    pub(super) fn file_damage(&self) -> &Mutex<(bool, usize)> {
-        &self.0.file_damage
-    }
-
-    pub(super) fn timers(&self) -> &StageTimers {
-        &self.0.timers
-    }
-
-    pub(super) fn change(&self, change: impl FnOnce(&mut DiskRoom)) {
-        change(&mut self.0.room.lock().unwrap_or_else(PoisonError::into_inner));
-        self.0.has_changed.store(true, Ordering::Release);
-    }
-
-    /// Returns the room if it may have changed since the last call, and whether a tick is due. Every turn asks, so it only reads.
-    pub(super) fn take(&self) -> Option<(DiskRoom, bool)> {
-        if !self.0.has_changed.load(Ordering::Relaxed) || !self.0.has_changed.swap(false, Ordering::Acquire) {
-            return None;
-        }
-        let room = self.0.room.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        Some((room, self.0.is_tick_due.swap(false, Ordering::Relaxed)))
-    }
-
-    pub(super) fn add_refused(&self, peer: NodeId) {
-        self.change(|_| self.0.refused.lock().unwrap_or_else(PoisonError::into_inner).push(peer));
-    }
-
-    pub(super) fn take_refused(&self) -> Vec<NodeId> {
-        std::mem::take(&mut self.0.refused.lock().unwrap_or_else(PoisonError::into_inner))
-    }
-
-    pub(super) fn set_rewrite_bytes(&self, bytes: u64) {
-        self.0.rewrite_bytes.store(bytes, Ordering::Relaxed);
-    }
-
-    pub(super) fn set_rejects_growth(&self, rejects: bool) {
-        if self.rejects_growth() != rejects {
-            self.0.rejects_growth.store(rejects, Ordering::Relaxed);
-        }
-    }
-
-    pub(super) fn rejects_growth(&self) -> bool {
-        self.0.rejects_growth.load(Ordering::Relaxed)
-    }
-}
-
 /// Watches free space.
 pub(super) struct FreeSpaceWatch {
     space: Space,
     gauge: RoomGauge,
+    reserve_bytes: u64,
     free_bytes: FreeBytes,
     pub(super) room: SharedRoom,
     free_gauge: IntGauge,
@@ -113,6 +44,7 @@ impl FreeSpaceWatch {
         Self {
             space: Space::new(reserve_bytes),
             gauge: RoomGauge::new(reserve_bytes),
+            reserve_bytes,
             free_bytes,
             room,
             free_gauge: metrics.storage_free_bytes.clone(),
@@ -134,10 +66,13 @@ impl FreeSpaceWatch {
             }
         };
         self.is_blind = false;
-        let reading = self.gauge.read(free_bytes, self.room.0.rewrite_bytes.load(Ordering::Relaxed));
+        let reading = self.gauge.read(free_bytes, self.room.rewrite_bytes.load(Ordering::Relaxed));
         self.next_look = reading.next_look;
         self.free_gauge.set(i64::try_from(free_bytes).unwrap_or(i64::MAX));
         self.held_gauge.set(i64::try_from(reading.held_bytes).unwrap_or(i64::MAX));
+        // What is retained goes well before the node would have to refuse writes.
+        let wanted_bytes = self.reserve_bytes.saturating_mul(2).saturating_add(reading.held_bytes);
+        self.room.is_tight.store(free_bytes < wanted_bytes, Ordering::Relaxed);
         self.room.change(|room| {
             room.reserve = reading.reserve;
             room.is_short = reading.is_short;
@@ -164,7 +99,7 @@ impl FreeSpaceWatch {
         loop {
             if ticked_at.elapsed() >= TICK_INTERVAL {
                 ticked_at = Instant::now();
-                self.room.0.is_tick_due.store(true, Ordering::Relaxed);
+                self.room.is_tick_due.store(true, Ordering::Relaxed);
                 self.room.change(|_| {});
             }
             let is_heard = self.look().is_none_or(|event| done.send(Completion::Event(event)).is_ok());
@@ -175,14 +110,10 @@ impl FreeSpaceWatch {
     }
 }
 
-/// Tells the core which members have low disks.
-pub fn set_low_peers(replica: &Handle, peers: BTreeSet<NodeId>) {
-    replica.room().change(|room| room.low_peers = peers);
-}
-
 #[cfg(test)]
 mod tests {
     use std::collections::VecDeque;
+    use std::sync::Mutex;
 
     use crossbeam_channel::{bounded, unbounded};
 

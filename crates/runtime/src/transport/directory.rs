@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::{Duration, Instant};
 
+use kuberaft_core::internal::PeerLink;
 use tokio::sync::watch;
 
 use super::proto;
@@ -81,6 +82,10 @@ impl PeerDirectory {
             since.remove(&id)
         };
         drop(since);
+        self.note_change();
+    }
+
+    pub(super) fn note_change(&self) {
         self.5.send_replace(());
     }
 
@@ -129,10 +134,17 @@ impl PeerDirectory {
     }
 }
 
-/// Returns why there is no stream to `id`.
+/// Returns what the transport knows of a peer.
 #[must_use]
-pub fn last_failure(directory: &PeerDirectory, id: NodeId) -> Option<MemberSilence> {
-    directory.4.lock().unwrap_or_else(PoisonError::into_inner).get(&id).cloned()
+pub fn link_to(directory: &PeerDirectory, id: NodeId) -> PeerLink {
+    // A request to join leaves an entry without a version.
+    let introduced = directory.get(id).filter(|peer| !peer.version.is_empty());
+    PeerLink {
+        connected_for: directory.connected_for(id),
+        level: introduced.as_ref().map(|peer| peer.feature_level),
+        has_other_version: introduced.is_some_and(|peer| peer.version != env!("CARGO_PKG_VERSION")),
+        silence: directory.4.lock().unwrap_or_else(PoisonError::into_inner).get(&id).cloned(),
+    }
 }
 
 /// A directory that advertises this node's `urls`, and records those of the others there.
@@ -141,7 +153,7 @@ pub fn directory_of(urls: MemberUrls) -> PeerDirectory {
     PeerDirectory(Arc::default(), Arc::default(), urls, None, Arc::default(), Arc::default())
 }
 
-/// Returns what changes whenever a stream to a peer opens or closes.
+/// Returns what changes whenever a stream to a peer opens or closes, or brings a bulletin.
 #[must_use]
 pub fn stream_changes(directory: &PeerDirectory) -> watch::Receiver<()> {
     directory.5.subscribe()

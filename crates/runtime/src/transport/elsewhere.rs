@@ -76,13 +76,19 @@ impl Asker<'_> {
         whom: impl AsyncFn() -> Option<MembershipQuery>,
         report: impl Fn(MembershipProblem) + Sync,
     ) -> Misplacement {
-        watch_with(
-            self,
-            whom,
-            |list, answers| astray(&self.local.name, self.cluster_id, list, answers),
-            report,
-        )
-        .await
+        let mut check = PlaceCheck::default();
+        loop {
+            tokio::time::sleep(ELSEWHERE_INTERVAL).await;
+            let judge_list = |list: &_, answers: &_| astray(&self.local.name, self.cluster_id, list, answers);
+            match whom().await {
+                None => report(MembershipProblem::default()),
+                Some(query) => {
+                    if let Some(misplacement) = check.round(self, &query, judge_list, &report).await {
+                        return misplacement;
+                    }
+                }
+            }
+        }
     }
 
     /// What one round of questions shows.
@@ -93,7 +99,7 @@ impl Asker<'_> {
         listed: Astray,
         claimed: &Claimed,
         said: &mut LoggedWarnings,
-        report: impl Fn(MembershipProblem),
+        report: impl FnOnce(MembershipProblem),
     ) -> Option<Misplacement> {
         let Round { answers, silent } = found;
         let mut trouble = MembershipProblem::default();
@@ -176,34 +182,35 @@ impl Claimed {
     }
 }
 
-/// As [`Asker::watch`]; `judge_list` decides what the answers of the expected members mean.
-pub async fn watch_with(
-    asker: &Asker<'_>,
-    whom: impl AsyncFn() -> Option<MembershipQuery>,
-    judge_list: impl Fn(&InitialCluster, &BTreeMap<String, HelloAnswer>) -> Astray + Sync,
-    report: impl Fn(MembershipProblem) + Sync,
-) -> Misplacement {
-    let claimed = Claimed::default();
-    let question = Question::new(asker.local, false, &claimed.resolver(asker.resolver), asker.settings);
-    // Each round asks at the next of each member's addresses: what a foreign directory's configuration says of them
-    // is not where the expected ones are.
-    let mut round = 0;
-    let mut said = LoggedWarnings::default();
-    loop {
-        tokio::time::sleep(ELSEWHERE_INTERVAL).await;
-        let Some(query) = whom().await else {
-            report(MembershipProblem::default());
-            continue;
-        };
+/// What one round of [`Asker::watch`] leaves to the next.
+#[derive(Default)]
+pub struct PlaceCheck {
+    claimed: Claimed,
+    /// Each round asks at the next of each member's addresses: what a foreign directory's configuration says of them is not where the
+    /// expected ones are.
+    round: usize,
+    said: LoggedWarnings,
+}
+
+impl PlaceCheck {
+    /// Asks once. `judge_list` decides what the answers of the expected members mean.
+    pub async fn round(
+        &mut self,
+        asker: &Asker<'_>,
+        query: &MembershipQuery,
+        judge_list: impl Fn(&InitialCluster, &BTreeMap<String, HelloAnswer>) -> Astray,
+        report: impl FnOnce(MembershipProblem),
+    ) -> Option<Misplacement> {
+        let Self { claimed, round, said } = self;
+        let question = Question::new(asker.local, false, &claimed.resolver(asker.resolver), asker.settings);
         let everyone = if query.is_lost { claimed.and(&query.everyone) } else { query.expected.clone() };
-        let found = question.ask_all(&everyone, round).await;
-        round += 1;
+        let found = question.ask_all(&everyone, *round).await;
+        *round += 1;
         let listed = judge_list(&query.expected, &found.answers);
-        if let Some(elsewhere) = asker.judge(&query, &found, listed, &claimed, &mut said, &report) {
-            return elsewhere;
+        let misplacement = asker.judge(query, &found, listed, claimed, said, report);
+        if misplacement.is_none() && query.is_lost && query.rejoins {
+            asker.rejoin(&found.answers, said).await;
         }
-        if query.is_lost && query.rejoins {
-            asker.rejoin(&found.answers, &mut said).await;
-        }
+        misplacement
     }
 }

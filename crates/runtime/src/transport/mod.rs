@@ -59,10 +59,10 @@ pub use snapshot_sender::{OnSnapshotEnd, StillLeads};
 #[doc(hidden)]
 pub mod internal {
     pub use super::administration::ask_for_change;
-    pub use super::directory::{directory_of, last_failure, reporting_news, stream_changes};
-    pub use super::elsewhere::watch_with;
+    pub use super::directory::{directory_of, link_to, reporting_news, stream_changes};
+    pub use super::elsewhere::PlaceCheck;
     pub use super::peers::{heard_bulletins, post_bulletin};
-    pub use super::repair_client::{Consultation, consult, fetch_state, value_peers};
+    pub use super::repair_client::{Consultation, consult, value_peers};
     pub use super::repair_service::{RepairPort, serve_repairs};
     pub use super::reports::member_reports;
     pub use super::service::serve_peers;

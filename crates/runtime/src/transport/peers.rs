@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicU32;
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
-use std::time::Duration;
 
 use bytes::Bytes;
+use kuberaft_core::internal::Bulletin;
 use tokio::sync::{Notify, watch};
 use tokio::task::AbortHandle;
 
@@ -90,7 +90,7 @@ struct PeerLink {
 }
 
 /// The latest bulletin on a peer's open stream, and when it came.
-type HeardBulletin = Arc<Mutex<Option<(types::Instant, Bytes)>>>;
+type HeardBulletin = Arc<Mutex<Option<(types::Instant, Arc<Bulletin>)>>>;
 
 /// Sends a bulletin to all peers.
 pub fn post_bulletin(peers: &Peers, bulletin: &Bytes) {
@@ -98,15 +98,12 @@ pub fn post_bulletin(peers: &Peers, bulletin: &Bytes) {
     links.values().for_each(|link| link.outbox.post(bulletin.clone()));
 }
 
-/// Returns the latest bulletin of each peer and the time of its arrival, unless it is older than `age_max`.
+/// Returns the latest bulletin of each peer, and the time of its arrival.
 #[must_use]
-pub fn heard_bulletins(peers: &Peers, age_max: Duration) -> Vec<(NodeId, types::Instant, Bytes)> {
+pub fn heard_bulletins(peers: &Peers) -> BTreeMap<NodeId, (types::Instant, Arc<Bulletin>)> {
     let links = peers.0.links.read().unwrap_or_else(PoisonError::into_inner);
-    let recent = |(id, link): (&NodeId, &PeerLink)| {
-        let (at, bulletin) = link.heard.lock().unwrap_or_else(PoisonError::into_inner).clone()?;
-        (driver::now().since(at) <= age_max).then_some((*id, at, bulletin))
-    };
-    links.iter().filter_map(recent).collect()
+    let heard = |link: &PeerLink| link.heard.lock().unwrap_or_else(PoisonError::into_inner).clone();
+    links.iter().filter_map(|(id, link)| Some((*id, heard(link)?))).collect()
 }
 
 impl Peers {
@@ -342,9 +339,9 @@ pub(super) struct Contact {
 
 impl Contact {
     pub(super) fn set_bulletin(&self, bulletin: Option<&[u8]>) {
-        // A copy, which does not keep the connection's whole buffer alive.
-        let heard = bulletin.map(|bytes| (driver::now(), Bytes::copy_from_slice(bytes)));
+        let heard = bulletin.and_then(|bytes| Some((driver::now(), Arc::new(Bulletin::decode(bytes)?))));
         *self.heard.lock().unwrap_or_else(PoisonError::into_inner) = heard;
+        self.peers.0.context.directory.note_change();
     }
 
     pub(super) fn report_watchers(&self, has_watchers: bool) {

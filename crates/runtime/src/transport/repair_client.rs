@@ -1,11 +1,10 @@
-//! What a damaged member asks of the others: values while it runs, and advice or the whole state while it cannot.
+//! What a damaged member asks of the others: values while it runs, and advice while it cannot.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use futures_util::future::BoxFuture;
-use tokio::task::spawn_blocking;
+use kuberaft_core::internal::Soundness;
 use tokio::time::timeout;
 use tonic::Code;
 use tonic::transport::Channel;
@@ -14,22 +13,16 @@ use super::administration::Asker;
 use super::dial::{self, DialError};
 use super::peers::Peers;
 use super::proto::{self, peer_client::PeerClient, value_copy::Outcome};
-use super::snapshot_convert::{chunk_from_wire, header_from_wire};
 use crate::kv::internal::{PeerCopy, ValueName, ValuePeers};
-use crate::membership::internal::Soundness;
-use crate::replica::admission::check_snapshot;
-use crate::replica::snapshot::{IncomingSnapshot, ReceivedSnapshot};
-use crate::storage::state::internal::SledStagingArea;
 use crate::types::NodeId;
 
-/// The refusal of a node that has no replica yet.
-pub(super) const STARTING: &str = "this node is still starting";
-pub(super) const FOREIGN: &str = "this node belongs to another cluster";
+/// Metadata of a refusal: the node has no replica yet, or it belongs to another cluster.
+pub(super) const STARTING: &str = "kuberaft-starting";
+pub(super) const FOREIGN: &str = "kuberaft-foreign";
 /// Short enough that a request with the default deadline gets to the next peer.
 const VALUES_TIMEOUT: Duration = Duration::from_secs(2);
 /// It doubles after each timeout up to this, for large values on a slow link.
 const VALUES_DOUBLINGS_MAX: u32 = 3;
-const STATE_PART_TIMEOUT: Duration = Duration::from_mins(1);
 
 struct ValueFetcher {
     peers: Peers,
@@ -145,11 +138,15 @@ impl Asker<'_> {
     }
 }
 
-/// Asks the node `name` how sound it is. If `blocked` is not empty, it is told instead why the asker gives up.
-pub async fn consult(asker: &Asker<'_>, name: &str, blocked: &str) -> Consultation {
+/// Asks the node `name` how sound it is, and with a `ticket` to verify its data. If `blocked` is not empty, it is told instead why the asker gives up.
+pub async fn consult(asker: &Asker<'_>, name: &str, ticket: Option<u64>, blocked: &str) -> Consultation {
     let asking = async {
         let (mut client, address) = dial::connect(name, asker.resolver, 0, asker.settings).await?;
-        let request = proto::ConsultRequest { route: Some(asker.route()), blocked: blocked.into() };
+        let request = proto::ConsultRequest {
+            route: Some(asker.route()),
+            blocked: blocked.into(),
+            ticket: ticket.unwrap_or(0),
+        };
         dial::ask(&address, asker.settings, client.consult(request)).await
     };
     match asking.await {
@@ -157,43 +154,8 @@ pub async fn consult(asker: &Asker<'_>, name: &str, blocked: &str) -> Consultati
             serde_json::from_slice(&response.soundness).map_or(Consultation::Older, Consultation::Member)
         }
         Err(error) if is_unknown_call(&error) => Consultation::Older,
-        Err(DialError::Status(status)) if status.message() == STARTING => Consultation::Starting,
-        Err(DialError::Status(status)) if status.message() == FOREIGN => Consultation::Foreign,
+        Err(DialError::Status(status)) if status.metadata().contains_key(STARTING) => Consultation::Starting,
+        Err(DialError::Status(status)) if status.metadata().contains_key(FOREIGN) => Consultation::Foreign,
         Err(_) => Consultation::Silent,
     }
-}
-
-/// Writes the state of the member `name` to `staging`, and verifies it. It is boxed so that it is compiled here, with optimization.
-#[must_use]
-pub fn fetch_state<'a>(
-    asker: &'a Asker<'_>,
-    (name, id): (&'a str, NodeId),
-    staging: SledStagingArea,
-) -> BoxFuture<'a, Result<ReceivedSnapshot<SledStagingArea>, super::StoreError>> {
-    Box::pin(async move {
-        let (mut client, _) = dial::connect(name, asker.resolver, 0, asker.settings).await?;
-        let opened = client.fetch_state(proto::StateRequest { route: Some(asker.route()) }).await;
-        let mut parts = opened.map_err(DialError::from)?.into_inner();
-        let mut part = next_part(&mut parts).await?;
-        let header = header_from_wire(part.header.as_ref().ok_or("the state has no header")?)?;
-        check_snapshot(&header.snapshot, asker.settings.feature_level)?;
-        let mut incoming = IncomingSnapshot::new(id, header, staging);
-        loop {
-            let chunk = chunk_from_wire(part.chunk.ok_or("a part of the state is empty")?)?;
-            let is_last;
-            (is_last, incoming) =
-                spawn_blocking(move || incoming.take(&chunk).map(|is_last| (is_last, incoming))).await??;
-            if is_last {
-                return Ok(spawn_blocking(move || incoming.finish()).await??);
-            }
-            part = next_part(&mut parts).await?;
-        }
-    })
-}
-
-async fn next_part(
-    parts: &mut tonic::Streaming<proto::StatePart>,
-) -> Result<proto::StatePart, super::StoreError> {
-    let part = timeout(STATE_PART_TIMEOUT, parts.message()).await?.map_err(DialError::from)?;
-    Ok(part.ok_or("the sender has ended the transfer; see its log")?)
 }

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::stream::{BoxStream, StreamExt};
-use tokio::sync::mpsc;
+use kuberaft_core::internal::{MemberState, News, Soundness};
+use tokio::sync::{mpsc, watch};
 use tokio::task::spawn_blocking;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
@@ -13,25 +14,47 @@ use tonic::Status;
 use super::convert::GRPC_BYTES_MAX;
 use super::incoming::PeerConnection;
 use super::proto::{self, value_copy::Outcome};
+use super::repair_client::{FOREIGN, STARTING};
 use super::service::PeerService;
 use super::snapshot_convert::{chunk_to_wire, header_to_wire};
 use crate::driver::Handle;
+use crate::driver::internal::{InternalHandle, SupervisedReplica, replica_facts};
 use crate::kv::internal::{PeerCopy, ValueName, copy_for_peer};
 use crate::metrics::Metrics;
 use crate::time_slice::in_background;
 use crate::types::{NodeId, Revision, RowRevision};
 
 const CUT_TIMEOUT: Duration = Duration::from_secs(5);
-
-type OnBlocked = Arc<dyn Fn(NodeId, &str) + Send + Sync>;
+/// Within the time that the asker waits for a response.
+const BARRIER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// What a running replica gives to the peer port for that.
 #[allow(missing_docs)]
 pub struct RepairPort {
     pub replica: Handle,
     pub metrics: Metrics,
-    /// Told why a member gives up its repair.
-    pub on_blocked: OnBlocked,
+    /// From the supervisor, and to it.
+    pub state: watch::Receiver<Arc<MemberState>>,
+    pub news: mpsc::Sender<News>,
+}
+
+impl RepairPort {
+    async fn soundness(&self) -> Soundness {
+        let is_current = self.replica.read_barrier(BARRIER_TIMEOUT).await.is_ok();
+        let (replica, state) = (SupervisedReplica(&self.replica), Arc::clone(&self.state.borrow()));
+        let facts = replica_facts(&self.replica.status());
+        Soundness {
+            digest: self.replica.applied_stamp().map(|stamp| (stamp.index, stamp.digest.value)),
+            // If apply hangs, it holds the store's lock.
+            copy_bytes: is_current.then(|| replica.copy_bytes()).flatten().unwrap_or(0),
+            ..Soundness::of(env!("CARGO_PKG_VERSION"), &facts, replica.damage(), &state, is_current)
+        }
+    }
+}
+
+fn marked(mut refusal: Status, key: &'static str) -> Status {
+    refusal.metadata_mut().insert(key, 1.into());
+    refusal
 }
 
 /// Has `service` help damaged members from now on.
@@ -48,10 +71,14 @@ impl PeerService {
         needs_member: bool,
     ) -> Result<(&RepairPort, NodeId), Status> {
         let route = self.check_route(route)?;
-        let port = self.0.repairs.get().ok_or_else(|| Status::unavailable(super::repair_client::STARTING))?;
+        let port = self
+            .0
+            .repairs
+            .get()
+            .ok_or_else(|| marked(Status::unavailable("this node is still starting"), STARTING))?;
         let (status, from) = (port.replica.status(), NodeId(route.from));
         if status.cluster_id.0 != route.cluster_id {
-            return Err(Status::failed_precondition(super::repair_client::FOREIGN));
+            return Err(marked(Status::failed_precondition("this node belongs to another cluster"), FOREIGN));
         }
         if needs_member {
             let member = status.configuration.member(from);
@@ -70,10 +97,14 @@ impl PeerService {
         let gives_up = !request.blocked.is_empty();
         let (port, from) = self.admit_damaged(request.route, connection, gives_up)?;
         if gives_up {
-            (port.on_blocked)(from, &request.blocked);
+            let _ = port.news.try_send(News::Blocked { member: from, why: request.blocked });
             return Ok(proto::ConsultResponse::default());
         }
-        let soundness = serde_json::to_vec(&port.replica.soundness(&port.metrics).await);
+        // A member that has been removed meanwhile must still learn of that.
+        if request.ticket > 0 && self.admit_damaged(request.route, connection, true).is_ok() {
+            let _ = port.news.try_send(News::VerificationWanted { member: from, ticket: request.ticket });
+        }
+        let soundness = serde_json::to_vec(&port.soundness().await);
         Ok(proto::ConsultResponse {
             soundness: soundness.map_err(|error| Status::internal(error.to_string()))?.into(),
         })
@@ -108,6 +139,7 @@ impl PeerService {
         Ok(proto::ValuesResponse { copies })
     }
 
+    /// Only members of 0.1.1 ask for it. Later ones get a snapshot.
     pub(super) async fn on_fetch_state(
         &self,
         route: Option<proto::Route>,

@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures_util::StreamExt;
 use kube::ResourceExt;
 use kube::runtime::{WatchStreamExt, watcher};
-use kuberaft_core::internal::MemberNews;
+use kuberaft_core::internal::{FindingCode, MemberNews, News};
 use kuberaft_core::membership::internal::{reconcile_with_pods, unless_repairing};
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until};
@@ -23,7 +23,7 @@ use crate::membership::latch::{self, Latch};
 use crate::membership::rollout::{self, RolloutStep};
 use crate::membership::{AdminRequest, MemberHealth, Pod, Reconciliation, Workload, is_majority_on_one_node};
 use crate::service::Service;
-use crate::service::internal::{ProcessCalls, RequestError, health_round, note_zone_transfer};
+use crate::service::internal::{ProcessCalls, RequestError, oversight};
 use crate::types::{ClusterId, LogIndex, NodeId};
 
 /// Time between looks while nothing happens.
@@ -117,7 +117,7 @@ impl Controller {
             } else {
                 self.labelled = None;
                 self.zone.interrupt();
-                self.service.metrics.kube_majority_on_one_node.set(0);
+                self.set_crowded(false);
                 self.go_on();
                 false
             };
@@ -178,7 +178,7 @@ impl Controller {
         if inside.is_empty() {
             self.announce("LeaderZoneEmpty", format!("no member runs in the preferred zone {zone}"), true);
         }
-        let round = health_round(&self.service);
+        let round = oversight(&self.service).state();
         let is_healthy = |health: &&MemberHealth| {
             let voter = led.configuration.voters.get(&health.id).filter(|voter| inside.contains(&voter.name));
             health.is_caught_up()
@@ -191,7 +191,7 @@ impl Controller {
         } else if let Some(to) =
             self.zone.successor(Instant::now(), &healthy, round.remedies.allows_zone_transfer)
         {
-            note_zone_transfer(&self.service);
+            oversight(&self.service).tell(News::ZoneTransfer);
             self.announce(
                 "LeaderMovesToZone",
                 format!("transferring leadership to a member in zone {zone}"),
@@ -279,7 +279,7 @@ impl Controller {
         pods: &[Pod],
         has_surplus: bool,
     ) -> Result<bool, KubeError> {
-        let round = health_round(&self.service);
+        let round = oversight(&self.service).state();
         let damaged = round
             .members
             .iter()
@@ -330,13 +330,16 @@ impl Controller {
     /// A majority on one Kubernetes node is lost with it: a metric as long as it is so, an Event when it begins.
     fn look_at_nodes(&self, configuration: &Configuration, pods: &[Pod]) {
         let is_so = is_majority_on_one_node(configuration, pods);
-        let gauge = &self.service.metrics.kube_majority_on_one_node;
-        let was_so = gauge.get() == 1;
-        gauge.set(i64::from(is_so));
-        if is_so && !was_so {
+        if self.set_crowded(is_so) && is_so {
             let note = "a majority of the voters runs on one node: losing that node stops the cluster".into();
             self.announce("MajorityOnOneNode", note, true);
         }
+    }
+
+    /// Returns whether that is a change.
+    fn set_crowded(&self, is_so: bool) -> bool {
+        self.service.metrics.kube_majority_on_one_node.set(is_so.into());
+        oversight(&self.service).flag(FindingCode::MajorityOnOneMachine, is_so)
     }
 
     async fn hand_over(&self, what: &'static str, to: NodeId) {

@@ -5,6 +5,7 @@ use std::io;
 use std::pin::pin;
 use std::sync::atomic::AtomicBool;
 
+use kuberaft_core::internal::News;
 use tokio::task::spawn_blocking;
 use tokio::time::Instant;
 
@@ -16,6 +17,7 @@ use super::serving::Serving;
 use super::signals::Signals;
 use super::{NodeExit, ServerError, at_once, overtaken};
 use crate::driver::RunningReplica;
+use crate::service::internal::oversight;
 use crate::storage::set_aside;
 use crate::types::LogIndex;
 
@@ -79,7 +81,8 @@ impl Draining {
     async fn stop(mut self, ports: ClientPorts, listeners: Listeners) -> Result<(), ServerError> {
         let Listening { service, config, directory, .. } = &self.serving.joined.listening;
         let directory = directory.clone();
-        let sick = crate::service::internal::health_round(service).remedies.sick.clone();
+        oversight(service).tell(News::Stopping);
+        let sick = oversight(service).state().remedies.sick.clone();
         let is_preferred = |id| directory.connected_for(id).is_some() && !sick.contains(&id);
         service.set_waiting(Some("this node is stopping".into()));
         let (handle, config) = (self.serving.handle.clone(), config.clone());

@@ -8,15 +8,15 @@ use tokio::task::{JoinHandle, spawn_blocking};
 
 use super::addresses::{PeerAddresses, initial_cluster, member_names};
 use super::bootstrap_store::{BootstrapRecords, standing};
-use super::bulletins::Bulletins;
 use super::kubernetes::{Kubernetes, PodSecret};
 use super::listen::Listeners;
 use super::listening::Listening;
 use super::overtaken::{self, Inquiry};
-use super::repair::{RepairWatch, check_not_replaced};
+use super::repair::check_not_replaced;
 use super::seeding::{self, Seeder};
 use super::serving::Serving;
-use super::{ServerError, access, clients, data, memory, ready, recovery, told, versions};
+use super::supervising::Supervision;
+use super::{ServerError, access, clients, data, memory, ready, recovery, told};
 use crate::api::http::own_reports;
 use crate::config::{Admit, Join};
 use crate::driver::internal::{ReplicaHost, launch_on_disk};
@@ -30,9 +30,9 @@ use crate::replica::internal::{heed, set_trailing_bytes};
 use crate::replica::recovery::RecoveredReplica;
 use crate::replica::turn::LaneLimits;
 use crate::service::internal::{ProcessCalls, keep_following, set_source};
-use crate::service::internal::{gather_traffic_by, own_traffic};
+use crate::service::internal::{gather_traffic_by, oversight, own_traffic};
 use crate::service::{Administration, JoinRules};
-use crate::storage::data_dir::internal::recorded_contacts;
+use crate::storage::data_dir::internal::{recorded_contacts, recorded_repairs};
 use crate::storage::files::OsFiles;
 use crate::storage::state::internal::SledStore;
 use crate::supervision::Spawned;
@@ -56,7 +56,9 @@ pub(super) struct Joining {
     pub(super) inquiry: Inquiry,
     /// Serves the peer port.
     pub(super) peer_port: JoinHandle<()>,
-    peer_service: PeerService,
+    pub(super) peer_service: PeerService,
+    /// Otherwise it starts with a stand-in.
+    has_state: bool,
     /// The data directory, until its log is opened.
     records: BootstrapRecords,
     seeder: Option<Arc<Seeder>>,
@@ -85,7 +87,7 @@ impl Surroundings for JoinOnly {
 
 impl Listening {
     /// Opens the data directory and serves the peer port.
-    pub(super) async fn open(self, listeners: &Listeners) -> Result<Joining, ServerError> {
+    pub(super) async fn open(self, listeners: &Listeners, has_state: bool) -> Result<Joining, ServerError> {
         let data = self.open_data_dir().await?;
         let (node_id, standing) = standing(&data);
         self.service.identify(node_id);
@@ -103,8 +105,11 @@ impl Listening {
         // A node that was displaced knows of a cluster that its flags do not name.
         let contacts = recorded_contacts(&self.config.data_dir)?;
         let may_form_cluster = self.config.may_form_cluster && contacts.is_none();
-        let listed = initial_cluster(&self.config)?;
-        let listed = contacts.map_or_else(|| listed.clone(), |contacts| listed.and(&contacts));
+        let mut listed = initial_cluster(&self.config)?.and(&contacts.unwrap_or_default());
+        if !has_state {
+            // The configuration may have been lost with it.
+            listed = listed.and(&recorded_repairs(&self.config.data_dir).contacts);
+        }
         let surroundings: Arc<dyn Surroundings> = match &kubernetes {
             Some(kubernetes) => Arc::new(kubernetes.stateful_set()),
             None if may_form_cluster => Arc::new(listed.clone()),
@@ -135,6 +140,7 @@ impl Listening {
             settings,
             kubernetes,
             peer_service,
+            has_state,
             records,
             seeder,
             _secret: secret,
@@ -173,6 +179,7 @@ impl Listening {
     pub(super) fn peer_settings(&self, pod_secret: Option<&PodSecret>) -> transport::TransportSettings {
         let tls = pod_secret.map(PodSecret::tls).or_else(|| self.tls.peer.clone());
         if let Some(tls) = tls.clone() {
+            oversight(&self.service).watch_certificate(crate::tls::internal::dialled_port(&tls));
             let has_token =
                 move |token: &str| tls.administrators().is_some_and(|known| known.has_token(token));
             self.service.verify_tokens_by(Arc::new(has_token));
@@ -241,14 +248,14 @@ impl Joining {
             return self.take_id(node_id).await.map(|()| None);
         }
         let Some(formed) = formed? else { return self.seed().await.map(|()| None) };
-        let Listening { config, metrics, service, directory, tasks, .. } = &self.listening;
+        let Listening { config, metrics, service, tasks, .. } = &self.listening;
         metrics.cluster_info.with_label_values(&[&formed.cluster_id.to_string()]).set(1);
         service.set_waiting(Some("reading the log".into()));
         let data = self.records.take().ok_or(ServerError::Ended("the bootstrap"))?;
-        let (mut recovered, lock) = recovery::recover(data, config).await?;
+        let (mut recovered, lock) = recovery::recover((data, self.has_state), config).await?;
         service.set_waiting(Some("asking the other members whether this node's data is up to date".into()));
         let status = recovered.core.raft().status(driver::now());
-        let log_term = status.latest_terms.last().map_or(status.term, |start| start.term);
+        let before_log = crate::raft::internal::before_log(recovered.core.raft());
         match self.ask_before_start(formed.cluster_id, status).await {
             Ok(caution) => heed(&mut recovered.core, caution),
             Err(verdict) => {
@@ -261,18 +268,13 @@ impl Joining {
         }
         let (handle, running) = self.run_replica(recovered, formed.cluster_id)?;
         let peers = peers_of(&self.peer_service).ok_or(ServerError::Ended("the peer service"))?;
-        let repairs = RepairWatch::start(&self.listening, &handle, &self.peer_service, peers.clone());
-        let bulletins = Bulletins::start(&self.listening, handle.clone(), peers, log_term);
-        self.inquiry.testify_to(handle.clone());
+        let supervision = Supervision::start(&self, &handle, peers, before_log);
         service.watch_threads(running.pulse());
         if let Some(kubernetes) = &mut self.kubernetes {
             kubernetes.control(&handle, service, config.access.config_map.clone());
         }
         let announcing = tasks
             .spawn("announcement", ready::announce(Arc::clone(service), config.advertise_peer_addr.clone()));
-        let raising = versions::keep_raising(Arc::clone(service), directory.clone());
-        let versions = tasks.spawn("feature level", raising);
-        let disks = tasks.spawn("followers' disks", super::disks::watch_followers(Arc::clone(service)));
         let (refuse, refused) = tokio::sync::watch::channel(false);
         let follower = keep_following(Arc::clone(service));
         let following = tasks.spawn("follower", async move {
@@ -281,18 +283,7 @@ impl Joining {
             std::future::pending::<()>().await;
         });
         Ok(Some((
-            Serving {
-                joined: self,
-                lock,
-                handle,
-                versions,
-                bulletins,
-                repairs,
-                disks,
-                announcing,
-                following,
-                refused,
-            },
+            Serving { joined: self, lock, handle, supervision, announcing, following, refused },
             running,
         )))
     }

@@ -10,13 +10,11 @@
 mod access;
 mod addresses;
 mod bootstrap_store;
-mod bulletins;
 mod clients;
 mod data;
 mod descriptors;
 mod disks;
 mod draining;
-mod elsewhere;
 mod error;
 mod hand_over;
 mod joining;
@@ -32,9 +30,8 @@ mod repair;
 mod seeding;
 mod serving;
 mod signals;
+mod supervising;
 mod tls;
-mod versions;
-mod vitals;
 
 use std::future::Future;
 
@@ -73,6 +70,8 @@ enum NodeExit {
     AtOnce,
     /// It starts again as another node: its cluster has removed it, has gone on without it, or has given it a reserved id.
     Again(Listeners),
+    /// It starts again with its log and votes, and waits for the leader's state.
+    WithoutState(Listeners),
     /// It starts again if its data can be repaired.
     Repair(Listeners, RepairCause),
 }
@@ -80,14 +79,14 @@ enum NodeExit {
 /// One life of a node. Each phase is made of the one before it: [`listening`], [`joining`], [`serving`], [`draining`].
 async fn live(
     config: NodeSettings,
-    listeners: Listeners,
+    (listeners, has_state): (Listeners, bool),
     process: &ProcessContext<'_>,
     signals: &mut Signals,
 ) -> Result<NodeExit, ServerError> {
     let NodeSettings { exits_when_removed, repairs, .. } = config;
     let (listening, ports) = Listening::start(config, &listeners, process)?;
     let tasks = listening.tasks.clone();
-    let joining = Box::pin(async { Box::pin(listening.open(&listeners).await?.join()).await });
+    let joining = Box::pin(async { Box::pin(listening.open(&listeners, has_state).await?.join()).await });
     let joined = tokio::select! {
         signal = signals.next() => {
             tracing::info!(signal, "stopping before this node was part of a cluster");
@@ -107,7 +106,7 @@ async fn live(
             return Ok(NodeExit::Again(listeners));
         }
         Err(error) => {
-            let cause = RepairCause::of(error, repairs)?;
+            let cause = RepairCause::of_start(error, repairs)?;
             ports.close().await;
             return Ok(NodeExit::Repair(listeners, cause));
         }

@@ -1,7 +1,7 @@
-//! Finds out whether the cluster has moved on without this directory: once before the replica starts, and for as long as it
-//! runs. The decisions are those of [`membership::internal`](crate::membership::internal).
+//! Finds out whether the cluster has moved on without this directory before the replica starts, and carries out such a
+//! verdict. The decisions are those of [`membership::internal`](crate::membership::internal).
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -9,29 +9,29 @@ use std::time::Duration;
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
+use kuberaft_core::internal::names_to_ask;
 use tokio::sync::broadcast;
 use tokio::task::spawn_blocking;
-use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout_at};
+use tokio::time::{Instant, sleep, timeout_at};
 
 use super::ServerError;
 use super::joining::Joining;
 use super::kubernetes;
 use crate::config::NodeSettings;
-use crate::driver::internal::{log_summary, successions};
+use crate::driver::internal::replica_facts;
 use crate::driver::{Handle, ReplicaFailure};
 use crate::membership::internal::{
-    LeaderCheck, Lineage, LogSummary, Testimony, Verdict, awaited_at_start, is_bystander, on_answer, on_call,
-    on_list, on_start,
+    Lineage, LogSummary, Testimony, Verdict, awaited_at_start, is_bystander, on_call, on_start,
 };
-use crate::membership::{Astray, HelloAnswer, InitialCluster, Local};
+use crate::membership::{InitialCluster, Local};
 use crate::raft::Status;
 use crate::raft::internal::{Caution, Promised};
 use crate::storage::data_dir::internal::{
     displace, fork_path, record_fork, record_successor, recorded_fork, recorded_successor, successor_path,
 };
 use crate::storage::{AuditRecord, Cause, Lock, StorageError};
-use crate::transport::internal::{Witness, stream_changes};
-use crate::transport::{Resolver, who_answers};
+use crate::transport::internal::Witness;
+use crate::transport::{Resolver, Silence, who_answers};
 use crate::types::{ClusterId, LogIndex};
 
 /// Longest delay of a start by members that neither respond nor refuse the connection, or that still read their logs.
@@ -40,16 +40,13 @@ const START_TIMEOUT: Duration = Duration::from_secs(2);
 const AFTER_LEADER_TIMEOUT: Duration = Duration::from_millis(200);
 /// Pause before a member that still reads its log is asked again.
 const STARTING_INTERVAL: Duration = Duration::from_millis(20);
-/// Pause between questions to a member that does not respond. It may be about to start with a disk that knows no other member.
-const ASK_INTERVAL: Duration = Duration::from_millis(100);
-/// The same while there is nobody to ask, unless a write, an election or a stream gives a reason to look sooner.
-const CALM_INTERVAL: Duration = Duration::from_secs(2);
-/// Other nodes without a stream are asked in one of so many rounds.
-const ROUNDS_PER_ASK: usize = 5;
+/// A sole voter waits so long for a listed node that takes connections and says nothing. It may be frozen, or another program.
+const UNCLEAR_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long a sole voter that restarts listens for such questions before it serves. Reading its log counts toward that.
 const LISTEN_TIME: Duration = Duration::from_millis(400);
-/// A member is also asked while its stream is this new: it may have come back with another disk.
-const NEW_STREAM: Duration = Duration::from_secs(2);
+
+/// The calls since the peer port opened. The start judges the first ones, and the supervisor the rest.
+pub(super) type WitnessCalls = Arc<tokio::sync::Mutex<broadcast::Receiver<Testimony>>>;
 
 /// This node's side of the exchange of testimony.
 pub(super) struct Inquiry {
@@ -57,10 +54,7 @@ pub(super) struct Inquiry {
     local: Local,
     home: Option<String>,
     lineage: Lineage,
-    /// The latest answer of each node that is being asked, by name.
-    known: Mutex<BTreeMap<String, Testimony>>,
-    /// The calls since the peer port opened.
-    calls: tokio::sync::Mutex<broadcast::Receiver<Testimony>>,
+    pub(super) calls: WitnessCalls,
     /// Until when a sole voter listens for calls. `None` if its cluster is new, so that nothing can have outgrown it.
     listens_until: Option<Instant>,
 }
@@ -76,8 +70,8 @@ impl Inquiry {
             }
         }
         let home = config.kubernetes.as_ref().map(|settings| kubernetes::place(settings).to_string());
-        let calls = witness.calls().into();
-        Self { witness, local, home, lineage, known: Mutex::default(), calls, listens_until: None }
+        let calls = Arc::new(witness.calls().into());
+        Self { witness, local, home, lineage, calls, listens_until: None }
     }
 
     /// Begins to testify for a directory that belonged to `cluster_id` before this start.
@@ -108,19 +102,10 @@ impl Inquiry {
 
     /// Testifies from now on to the state of a running replica.
     pub(super) fn testify_to(&self, handle: Handle) {
-        self.testify(handle.status().cluster_id, move || Some(log_summary(&handle)));
+        self.testify(handle.status().cluster_id, move || Some(replica_facts(&handle.status()).log_summary()));
     }
 
-    /// Judges what the nodes of the member list say of their clusters.
-    pub(super) fn judge_list(
-        &self,
-        list: &InitialCluster,
-        answers: &BTreeMap<String, HelloAnswer>,
-    ) -> Astray {
-        on_list(&self.own(), list, answers, &self.known.lock().unwrap_or_else(PoisonError::into_inner))
-    }
-
-    fn own(&self) -> Testimony {
+    pub(super) fn own(&self) -> Testimony {
         self.witness.own().expect("a member testifies before it asks or judges")
     }
 }
@@ -137,7 +122,9 @@ impl Joining {
         let is_alone = log.configuration.other_voters(self.local.node_id).next().is_none();
         self.inquiry.testify(cluster_id, move || Some(log.clone()));
         let own = self.inquiry.own();
-        let mut names = self.names_to_ask(&own);
+        let listed = self.addresses.listed().members().iter().filter(|_| self.kubernetes.is_none());
+        let mut names =
+            names_to_ask(&own, &listed.map(|member| member.name.clone()).collect::<Vec<_>>(), |_| None);
         let resolver = self.addresses.known_resolver();
         if is_alone {
             // The other pods may be members that this directory has never heard of.
@@ -178,9 +165,9 @@ impl Joining {
         Ok(caution)
     }
 
-    /// Waits, after a restart, for one of [`awaited_at_start`]. Returns the names of the other listed nodes, or pods.
+    /// Waits, after a restart, for one of [`awaited_at_start`], and for the testimony of any node that is up. Returns the names of the other listed nodes, or pods.
     async fn await_listed(&self, own: &Testimony, resolver: &Resolver) -> Vec<String> {
-        let mut is_logged = false;
+        let (began, mut is_logged) = (Instant::now(), false);
         loop {
             let list = match &self.kubernetes {
                 Some(kubernetes) => {
@@ -192,11 +179,16 @@ impl Joining {
                 None => Some(self.addresses.listed().clone()),
             };
             let Some(list) = list else { return Vec::new() };
-            let awaited = awaited_at_start(own, &list);
-            if self.inquiry.listens_until.is_none()
-                || awaited.is_empty()
-                || self.is_any_up(own, &list, resolver).await
-            {
+            let mut awaited: Vec<String> = Vec::new();
+            if self.inquiry.listens_until.is_some() {
+                let is_any_up;
+                (is_any_up, awaited) =
+                    self.survey_listed(own, &list, resolver, began.elapsed() < UNCLEAR_TIMEOUT).await;
+                if awaited.is_empty() && !is_any_up {
+                    awaited.extend(awaited_at_start(own, &list).into_iter().map(str::to_owned));
+                }
+            }
+            if awaited.is_empty() {
                 return list.others(&own.name).map(|other| other.name.clone()).collect();
             }
             let way_out = if self.kubernetes.is_some() {
@@ -217,32 +209,31 @@ impl Joining {
         }
     }
 
-    /// Whether a node of the list responds, and none of this cluster is still reading its log.
-    async fn is_any_up(&self, own: &Testimony, list: &InitialCluster, resolver: &Resolver) -> bool {
-        let mut is_any_up = false;
+    /// Returns whether a node of the list responds, and those that are up but cannot testify yet: they are of this cluster and still
+    /// read their logs or, if that `counts_unclear`, they take connections and say nothing.
+    async fn survey_listed(
+        &self,
+        own: &Testimony,
+        list: &InitialCluster,
+        resolver: &Resolver,
+        counts_unclear: bool,
+    ) -> (bool, Vec<String>) {
+        let (mut is_any_up, mut pending) = (false, Vec::new());
         for (name, hello) in who_answers(&self.local, list, resolver, &self.settings).await {
-            let Ok(hello) = hello else { continue };
-            if hello.cluster_id == Some(own.cluster_id)
-                && self
+            is_any_up |= hello.is_ok();
+            let is_pending = match hello {
+                Ok(hello) if hello.cluster_id == Some(own.cluster_id) => self
                     .inquiry
                     .witness
                     .ask(&name, resolver, 0)
                     .await
-                    .is_some_and(|answer| answer.log.is_none())
-            {
-                return false;
-            }
-            is_any_up = true;
+                    .is_some_and(|answer| answer.log.is_none()),
+                Ok(_) => false,
+                Err(silence) => silence == Silence::Unclear && counts_unclear,
+            };
+            pending.extend(is_pending.then_some(name));
         }
-        is_any_up
-    }
-
-    /// Returns once another node proves that this one must not go on.
-    pub(super) async fn overtaken(&self, replica: &Handle) -> Verdict {
-        tokio::select! {
-            verdict = self.judge_calls() => verdict,
-            verdict = self.keep_asking(replica) => verdict,
-        }
+        (is_any_up, pending)
     }
 
     async fn judge_calls(&self) -> Verdict {
@@ -257,89 +248,6 @@ impl Joining {
                 return verdict;
             }
         }
-    }
-
-    async fn keep_asking(&self, replica: &Handle) -> Verdict {
-        let known = || self.inquiry.known.lock().unwrap_or_else(PoisonError::into_inner);
-        let resolver = &self.addresses.known_resolver();
-        let ask = |name: String, attempt: usize| async move {
-            (self.inquiry.witness.ask(&name, resolver, attempt).await, name)
-        };
-        let mut ticks = interval(ASK_INTERVAL);
-        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        // Each node is asked on its own, so that one that hangs delays no other.
-        let mut asked = FuturesUnordered::new();
-        let mut awaited = BTreeSet::<String>::new();
-        let mut round = 0_usize;
-        let mut leaders = LeaderCheck::new(self.inquiry.own());
-        let mut revisions = replica.revision();
-        let mut elections = successions(replica);
-        let mut streams = stream_changes(&self.listening.directory);
-        let mut calm_rounds = 0;
-        loop {
-            let next_round = async {
-                // Not after the first, because a change is announced just before the status shows it.
-                if calm_rounds >= 2 {
-                    tokio::select! {
-                        Ok(()) = revisions.changed() => {}
-                        Ok(()) = elections.changed() => {}
-                        Ok(()) = streams.changed() => {}
-                        () = sleep(CALM_INTERVAL) => {}
-                    }
-                    calm_rounds = 0;
-                }
-                ticks.tick().await
-            };
-            tokio::select! {
-                Some((answer, name)) = asked.next() => {
-                    let (answer, name): (Option<Testimony>, String) = (answer, name);
-                    awaited.remove(&name);
-                    let Some(answer) = answer else {
-                        known().remove(&name);
-                        continue;
-                    };
-                    let own = self.inquiry.own();
-                    if let Some(verdict) = on_answer(&own, &answer).filter(|_| !is_bystander(&own, &name, &answer)) {
-                        return verdict;
-                    }
-                    known().insert(name, answer);
-                    let answers: Vec<_> = known().values().cloned().collect();
-                    if let Some(verdict) = leaders.judge(&answers) {
-                        return verdict;
-                    }
-                }
-                _ = next_round => {
-                    let own = self.inquiry.own();
-                    let mut names = self.names_to_ask(&own);
-                    names.extend(leaders.observe(&own));
-                    known().retain(|name, _| names.contains(name));
-                    calm_rounds = if names.is_empty() { calm_rounds + 1 } else { 0 };
-                    for name in names {
-                        // A pod finds its peers by itself, so it need not be called in a hurry.
-                        let is_missed = self.kubernetes.is_none() && is_member(&own, &name) && !known().contains_key(&name);
-                        if (is_missed || round.is_multiple_of(ROUNDS_PER_ASK)) && awaited.insert(name.clone()) {
-                            asked.push(ask(name, round));
-                        }
-                    }
-                    round += 1;
-                }
-            }
-        }
-    }
-
-    /// The members and listed nodes, except those that a stream has long been open to: a stream proves the same cluster.
-    fn names_to_ask(&self, own: &Testimony) -> BTreeSet<String> {
-        let listed = self.addresses.listed().members().iter().filter(|_| self.kubernetes.is_none());
-        let mut names: BTreeSet<String> = listed.map(|member| member.name.clone()).collect();
-        for (id, member) in own.log.iter().flat_map(|log| log.configuration.members()) {
-            if self.listening.directory.connected_for(id).is_some_and(|open| open > NEW_STREAM) {
-                names.remove(&member.name);
-            } else {
-                names.insert(member.name.clone());
-            }
-        }
-        names.remove(&own.name);
-        names
     }
 
     /// Returns the contacts through which a displaced node rejoins.
@@ -392,10 +300,6 @@ impl Joining {
             }
         }
     }
-}
-
-fn is_member(own: &Testimony, name: &str) -> bool {
-    own.log.iter().any(|log| log.configuration.members().values().any(|member| member.name == name))
 }
 
 /// Refuses a directory whose node has learned in an earlier run that it must not go on.

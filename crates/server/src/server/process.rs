@@ -82,10 +82,11 @@ async fn keep_living(
 ) -> Result<NodeExit, ServerError> {
     let (mut exit, mut repairs) = (NodeExit::Again(listeners), 0);
     loop {
+        let has_state = !matches!(exit, NodeExit::WithoutState(_));
         exit = match exit {
-            NodeExit::Again(listeners) => {
+            NodeExit::Again(listeners) | NodeExit::WithoutState(listeners) => {
                 let begun = Instant::now();
-                let exit = Box::pin(live(config.clone(), listeners, process, signals)).await?;
+                let exit = Box::pin(live(config.clone(), (listeners, has_state), process, signals)).await?;
                 repairs = if begun.elapsed() > SETTLED_AFTER { 0 } else { repairs };
                 exit
             }
@@ -95,7 +96,7 @@ async fn keep_living(
             }
             NodeExit::Repair(listeners, cause) => {
                 repairs += 1;
-                Box::pin(repair::run(config.clone(), (listeners, cause), process, signals)).await?
+                Box::pin(repair::run(config.clone(), (listeners, cause), repairs, process, signals)).await?
             }
             ended => return Ok(ended),
         };

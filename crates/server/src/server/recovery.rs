@@ -10,6 +10,7 @@ use crate::driver;
 use crate::raft;
 use crate::replica::internal::recover_on_disk;
 use crate::replica::recovery::{RecoveredReplica, RecoveryError, StoredReplica};
+use crate::storage::data_dir::internal::open_without_state;
 use crate::storage::files::OsFiles;
 use crate::storage::internal::{CheckpointStore, OpenedData};
 use crate::storage::state::internal::SledStore;
@@ -18,24 +19,27 @@ use crate::storage::{DataDir, Lock};
 
 /// The replica, and what keeps other processes out of its data directory.
 pub(super) async fn recover(
-    data: DataDir,
+    (data, has_state): (DataDir, bool),
     config: &NodeSettings,
 ) -> Result<(RecoveredReplica<OsFiles, SledStore>, Lock), ServerError> {
     let (settings, cache_bytes, repairs) =
         (clients::raft_settings(config), memory::cache_bytes(config), config.repairs);
-    tokio::task::spawn_blocking(move || read(data, settings, cache_bytes, repairs))
-        .await
-        .map_err(io::Error::other)?
+    tokio::task::spawn_blocking(move || {
+        let opened =
+            if has_state { OpenedData::with_repairs(data, repairs) } else { open_without_state(data) };
+        read(opened?, settings, cache_bytes, repairs)
+    })
+    .await
+    .map_err(io::Error::other)?
 }
 
 fn read(
-    data: DataDir,
+    opened: OpenedData,
     settings: raft::Settings,
     cache_bytes: usize,
     repairs: bool,
 ) -> Result<(RecoveredReplica<OsFiles, SledStore>, Lock), ServerError> {
-    let OpenedData { lock, identity, wal, recovered: found, state } =
-        OpenedData::with_repairs(data, repairs)?;
+    let OpenedData { lock, identity, wal, recovered: found, state } = opened;
     state.cache_values(cache_bytes);
     if let Some(cache) = state.value_cache().filter(|_| repairs) {
         cache.repairs.enable(Planted::from(settings.rules));

@@ -2,23 +2,24 @@
 //! longer a member.
 
 use std::io;
-use std::pin::pin;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use kuberaft_core::internal::Ending;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::ServerError;
-use super::bulletins::Bulletins;
 use super::draining::{Departure, Draining};
 use super::joining::Joining;
-use super::repair::{RepairCause, RepairWatch};
+use super::listening::Listening;
+use super::repair::RepairCause;
 use super::signals::Signals;
-use crate::config::Join;
+use super::supervising::{Dismissal, Supervision};
 use crate::driver::{Handle, ReplicaFailure, RunningReplica};
-use crate::storage::Lock;
-use crate::supervision::Spawned;
+use crate::kv::internal::{ApplyHold, ValueError};
+use crate::storage::{Lock, StorageError};
+use crate::supervision::{Spawned, Tasks};
 use crate::types::LogIndex;
 
 /// A task that ends because of the replica does so this much before it, at most.
@@ -32,12 +33,7 @@ pub(super) struct Serving {
     /// Keeps other processes out of the data directory.
     pub(super) lock: Lock,
     pub(super) handle: Handle,
-    /// Raises the cluster's feature level while this node leads.
-    pub(super) versions: Spawned,
-    pub(super) bulletins: Bulletins,
-    pub(super) repairs: RepairWatch,
-    /// Asks followers about their disks while this node leads.
-    pub(super) disks: Spawned,
+    pub(super) supervision: Supervision,
     /// Says once that clients are served.
     pub(super) announcing: Spawned,
     /// Follows the source while this node leads.
@@ -52,35 +48,56 @@ impl Serving {
     /// # Errors
     /// Something failed, or the data is of another cluster.
     pub(super) async fn run(
-        self,
+        mut self,
         mut running: RunningReplica,
         signals: &mut Signals,
     ) -> Result<Draining, ServerError> {
-        let rejoins = self.joined.listening.config.join != Some(Join::Wait);
-        let mut refused = self.refused.clone();
+        let Listening { config, tasks, .. } = &self.joined.listening;
         let departure = tokio::select! {
-            Ok(()) = refused.changed() => return Err(super::seeding::has_own_data(&self.joined.listening.config)),
+            Ok(()) = self.refused.changed() => return Err(super::seeding::has_own_data(config)),
             signal = signals.next() => {
                 tracing::info!(signal, "stopping");
                 None
             }
-            index = self.removed(&mut running) => Some(match index {
+            index = Self::removed(&mut running, tasks) => Some(match index {
                 Ok(index) => Departure::Removed(index),
-                Err(error) => Departure::Repair(RepairCause::of(error, self.joined.listening.config.repairs)?),
+                Err(error) => Departure::Repair(RepairCause::of(error, config.repairs)?),
             }),
-            () = self.outgrown() => Some(Departure::Repair(RepairCause::NoRoom)),
-            index = self.misplaced(rejoins) => Some(Departure::Removed(index?)),
-            verdict = self.joined.overtaken(&self.handle) => Some(Departure::Displaced(self.joined.accept(verdict).await?)),
+            Some(dismissal) = self.supervision.dismissals.recv() => Some(self.departure(dismissal).await?),
         };
         Ok(Draining { serving: self, running, departure })
     }
 
+    async fn departure(&self, dismissal: Dismissal) -> Result<Departure, ServerError> {
+        let failed = |error: ValueError| ServerError::Replica(ReplicaFailure::Storage(error.into()));
+        Ok(match dismissal {
+            Dismissal::Removed(index) => Departure::Removed(index),
+            Dismissal::Foreign(error) => return Err(error),
+            Dismissal::Decided(Ending::Overtaken(verdict)) => {
+                Departure::Displaced(self.joined.accept(verdict).await?)
+            }
+            Dismissal::Decided(Ending::MakeRoom) => Departure::Repair(RepairCause::NoRoom),
+            Dismissal::Decided(Ending::DiskFailed(error)) => return Err(failed(error)),
+            Dismissal::Decided(Ending::Unrepairable(hold, guard)) => {
+                let error = match hold {
+                    ApplyHold::Value(error) => failed(error),
+                    ApplyHold::NoState => StorageError::damaged(
+                        &self.joined.listening.config.data_dir,
+                        "its state cannot be read",
+                    )
+                    .into(),
+                };
+                return Err(super::repair::explained(error, &guard.to_string()));
+            }
+        })
+    }
+
     /// Waits until the cluster has removed this node, by the entry that is returned, or until something failed.
-    async fn removed(&self, running: &mut RunningReplica) -> Result<LogIndex, ServerError> {
+    async fn removed(running: &mut RunningReplica, tasks: &Tasks) -> Result<LogIndex, ServerError> {
         let failure = tokio::select! {
             failure = running.failed() => failure,
             // Tasks may end because the replica did.
-            ended = self.joined.listening.tasks.ended() => match timeout(CAUSE_TIMEOUT, running.failed()).await {
+            ended = tasks.ended() => match timeout(CAUSE_TIMEOUT, running.failed()).await {
                 Ok(failure) => failure,
                 Err(_) => return Err(ended.into()),
             },
@@ -94,7 +111,7 @@ impl Serving {
     /// Waits until `until`, and for as long as this pod is one of too many: as a member it is needed until those that
     /// stay have removed it. Returns the entry that did so. Meanwhile, `is_surplus` says whether it is such a pod.
     pub(super) async fn removed_before(
-        &self,
+        &mut self,
         running: &mut RunningReplica,
         until: Instant,
         is_surplus: &AtomicBool,
@@ -103,7 +120,6 @@ impl Serving {
             sleep_until(until).await;
             return Ok(None);
         };
-        let mut misplaced = pin!(self.misplaced(false));
         let mut reported = false;
         loop {
             let is_leaving = kubernetes.is_scaled_below().await;
@@ -120,17 +136,22 @@ impl Serving {
                     ReplicaFailure::Removed { index } => return Ok(Some(index)),
                     failure => return Err(failure.into()),
                 },
-                index = &mut misplaced => return Ok(index.ok()),
+                Some(dismissal) = self.supervision.dismissals.recv() => match dismissal {
+                    Dismissal::Removed(index) => return Ok(Some(index)),
+                    Dismissal::Foreign(_) => return Ok(None),
+                    // The next start finds it again.
+                    Dismissal::Decided(_) => {}
+                },
             }
         }
     }
 
     /// Ends the replica with its last flush, then the peer port. Nothing else uses the data directory then.
     pub(super) async fn stop(self, running: RunningReplica) -> Result<Lock, ServerError> {
-        drop((self.versions, self.disks, self.announcing, self.following, self.repairs));
+        drop((self.announcing, self.following));
         // Blocks until the threads have flushed.
         let stopped = spawn_blocking(|| running.stop()).await;
-        self.bulletins.finish().await;
+        self.supervision.finish().await;
         self.joined.listening.peers_stop.send_replace(true);
         if let Err(error) = self.joined.peer_port.await {
             tracing::error!(%error, "the peer port failed");

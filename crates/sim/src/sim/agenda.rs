@@ -8,8 +8,8 @@ use bytes::Bytes;
 use super::churn::Ask;
 use super::clients::{Reply, Token};
 use super::founding::{FounderEvent, Rpc};
-use super::health::HealthStep;
 use super::snapshots::{Heard, SnapshotMessage};
+use super::supervision::SupervisionStep;
 use crate::raft::Message;
 use crate::types::{Instant, LogPosition, NodeId, RequestId};
 
@@ -98,11 +98,15 @@ pub(super) enum SimEvent {
         asked: u64,
         said: Box<SnapshotMessage>,
     },
-    Health {
+    Treat {
+        node: usize,
+        incarnation: u64,
+    },
+    Supervision {
         node: usize,
         incarnation: u64,
         epoch: u64,
-        step: HealthStep,
+        step: SupervisionStep,
     },
     Restart {
         node: usize,

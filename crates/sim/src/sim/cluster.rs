@@ -23,6 +23,7 @@ use super::repair::ClusterRepairs;
 use super::rollback::Rollbacks;
 use super::setup::Setup;
 use super::state::SharedStateDisk;
+use super::supervision::ClusterSupervision;
 use super::trace::{Happening, Trace};
 use super::watchers::SimWatchers;
 use crate::kv::Row;
@@ -73,6 +74,7 @@ pub struct Cluster {
     pub(super) churn: Churn,
     pub(super) rollbacks: Rollbacks,
     pub(super) health: ClusterHealth,
+    pub(super) supervision: ClusterSupervision,
     pub(super) repairs: ClusterRepairs,
     /// A member that lies, if there is one.
     pub(super) liar: Option<Liar>,
@@ -99,8 +101,9 @@ impl Cluster {
         let seed = setup.seed;
         let ids: Vec<NodeId> = (1..=setup.nodes as u64).map(NodeId).collect();
         let feature_level = setup.feature_level();
-        let first = (!setup.founds)
-            .then(|| founding_record(&Configuration { feature_level, ..founders(&ids[..setup.voters]) }));
+        let first = (!setup.founds).then(|| {
+            founding_record(&Configuration { feature_level, ..founders(&ids[..setup.voters], &setup) })
+        });
         let machines = ids.iter().map(|id| new_machine(*id, &setup, first.as_ref())).collect();
         let churn = Churn::new(Random::new(seed, 9), setup.churn);
         let mut cluster = Self {
@@ -119,6 +122,7 @@ impl Cluster {
             churn,
             rollbacks: Rollbacks::default(),
             health: ClusterHealth::default(),
+            supervision: ClusterSupervision::default(),
             repairs: ClusterRepairs::default(),
             liar: None,
             had_liar: false,
@@ -223,6 +227,7 @@ impl Cluster {
             SimEvent::ComeBack { node, id } => self.come_back(node, id),
             SimEvent::DiskSpace { node, free_bytes } => self.on_disk_space(node, free_bytes),
             SimEvent::Restart { node } => self.restart_planned(node),
+            SimEvent::Treat { node, incarnation } => self.treat(node, incarnation),
             SimEvent::Founding { node, incarnation, step } => self.on_founding(node, incarnation, step),
             SimEvent::Rpc { from, to, rpc } => self.on_rpc(from, to, rpc),
             SimEvent::SnapshotSaid { from, incarnation, to, ids, asked, said } => {
@@ -242,7 +247,7 @@ impl Cluster {
             | SimEvent::Stopped { node, incarnation }
             | SimEvent::Checkpointed { node, incarnation, .. }
             | SimEvent::SnapshotHeard { node, incarnation, .. }
-            | SimEvent::Health { node, incarnation, .. }
+            | SimEvent::Supervision { node, incarnation, .. }
             | SimEvent::ReadStore { node, incarnation, .. } => {
                 let machine = &self.machines[node];
                 if machine.incarnation != incarnation || machine.process.is_none() {
@@ -276,7 +281,7 @@ impl Cluster {
             SimEvent::LogDone { .. } => self.on_log_done(node),
             SimEvent::ApplyDone { .. } => self.on_apply_done(node),
             SimEvent::Checkpoint { .. } => self.on_checkpoint(node),
-            SimEvent::Health { epoch, step, .. } => self.on_health(node, epoch, step),
+            SimEvent::Supervision { epoch, step, .. } => self.on_supervision(node, epoch, step),
             SimEvent::Publish { .. } => self.on_publish(node),
             SimEvent::PreparationFailed { why, .. } => self.halt(node, &why),
             SimEvent::Started { .. } => self.on_started(node),
@@ -422,9 +427,12 @@ impl Cluster {
     }
 }
 
-fn founders(ids: &[NodeId]) -> Configuration {
-    let member =
-        |id: &NodeId| (*id, Member { name: format!("n{}", id.0), session: Session(1), ..Member::default() });
+fn founders(ids: &[NodeId], setup: &Setup) -> Configuration {
+    let member = |id: &NodeId| {
+        // Only a repair looks at addresses.
+        let peer_addr = setup.failures.damages_files.then(|| format!("n{}:0", id.0));
+        (*id, Member { name: format!("n{}", id.0), session: Session(1), peer_addr, ..Member::default() })
+    };
     Configuration { voters: ids.iter().map(member).collect::<BTreeMap<_, _>>(), ..Configuration::default() }
 }
 

@@ -344,6 +344,18 @@ impl SimDisk {
         format!("{harm:?} {}, byte {at}", path.display())
     }
 
+    /// Returns whether one of the files has `bytes`.
+    pub(super) fn holds(&self, bytes: &[u8]) -> bool {
+        self.names
+            .values()
+            .any(|file| self.files[*file].cached.windows(bytes.len()).any(|found| found == bytes))
+    }
+
+    /// Returns how many files were ever made.
+    pub(super) fn files_made(&self) -> usize {
+        self.files.len()
+    }
+
     /// Flips a bit of `bytes` in each file that has them.
     pub(super) fn flip_within(&mut self, bytes: &[u8], random: &mut Random) {
         self.settle(self.free_at);

@@ -2,7 +2,7 @@
 
 use std::io;
 use std::path::Path;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use super::disk::SimDisk;
@@ -13,7 +13,7 @@ pub(super) const UNREADABLE: &str = "an unreadable sector";
 
 /// A node's disk, shared by its machine and the process on it.
 #[derive(Clone)]
-pub(super) struct SimFiles(Arc<Mutex<SimDisk>>, Arc<AtomicBool>);
+pub(super) struct SimFiles(Arc<Mutex<SimDisk>>, Arc<AtomicUsize>);
 
 /// An open file.
 pub(super) struct SimFile {
@@ -28,8 +28,9 @@ impl SimFiles {
         Self(Arc::new(Mutex::new(disk)), Arc::default())
     }
 
-    pub(super) fn set_unreadable(&self, is_unreadable: bool) {
-        self.1.store(is_unreadable, Ordering::Relaxed);
+    /// Has reads fail in the first so many files that were ever made. Returns the number before.
+    pub(super) fn set_unreadable(&self, files: usize) -> usize {
+        self.1.swap(files, Ordering::Relaxed)
     }
 
     /// The disk itself.
@@ -90,7 +91,7 @@ impl File for SimFile {
     }
 
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<()> {
-        if self.disk.1.load(Ordering::Relaxed) {
+        if self.file < self.disk.1.load(Ordering::Relaxed) {
             return Err(io::Error::other(UNREADABLE));
         }
         self.disk.disk().read(self.file, buffer, position(offset))

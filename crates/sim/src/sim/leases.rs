@@ -29,7 +29,7 @@ impl Cluster {
         // A jump lets an election begin at once. Clients have had no time then to renew leases.
         let (now, counted) = (clock.local(self.now), clock.without_jumps(self.now));
         let process = self.process(node);
-        let status = process.raft().status(now);
+        let (status, counted) = (process.raft().status(now), process.witnessed.advance(counted));
         let leader = KnownLeader::new(id, status.term, status.leader, status.has_quorum);
         let state = process.store().view();
         let (commit_index, last_index) = (status.commit_index, status.last_log_index);

@@ -6,6 +6,7 @@ use super::agenda::SimEvent;
 use super::clients::{Ending, Reply};
 use super::cluster::{Cluster, DIRECTORY, options};
 use super::disk::Crash;
+use super::files::UNREADABLE;
 use super::invariants::RestartState;
 use super::node::{MachineState, Process};
 use super::snapshots::RESERVE_BYTES;
@@ -34,6 +35,10 @@ impl Cluster {
     }
 
     pub(super) fn start(&mut self, node: usize) {
+        self.start_with(node, true);
+    }
+
+    pub(super) fn start_with(&mut self, node: usize, has_state: bool) {
         if self.waits_for_witnesses(node) {
             return;
         }
@@ -46,7 +51,7 @@ impl Cluster {
             return self.examine(node);
         }
         let recovered = match self.settle_directory(node) {
-            Ok(Some(cluster_id)) => self.recover(node, Owner { node_id: id, cluster_id }),
+            Ok(Some(cluster_id)) => self.recover(node, Owner { node_id: id, cluster_id }, has_state),
             Ok(None) => return self.start_founder(node),
             Err(error) => Err(error.into()),
         };
@@ -61,11 +66,15 @@ impl Cluster {
             Err(error) => {
                 let why = error.to_string();
                 self.trace.note(self.now, [8, node as u64, 0], || Happening::Down { node, why: why.clone() });
-                if let RecoveryError::Storage(StorageError::Disk { .. }) = error {
+                let is_repaired =
+                    self.machines[node].flipped && self.setup.failures.damages_files && has_state;
+                if matches!(error, RecoveryError::Storage(StorageError::Disk { .. }))
+                    && !(is_repaired && why.contains(UNREADABLE))
+                {
                     // As if the process had been killed while it started.
                     self.machines[node].files.disk().crash(self.now, Crash::Killed);
                     self.plan_restart(node);
-                } else if self.machines[node].flipped && self.setup.failures.damages_files {
+                } else if is_repaired {
                     self.examine(node);
                 } else if self.machines[node].flipped {
                     self.machines[node].standing = MachineState::Damaged;
@@ -77,21 +86,30 @@ impl Cluster {
     }
 
     /// Returns `None` if the other nodes prove that this one must not start.
-    fn recover(&mut self, node: usize, owner: Owner) -> Result<Option<Process>, RecoveryError> {
+    fn recover(
+        &mut self,
+        node: usize,
+        owner: Owner,
+        has_state: bool,
+    ) -> Result<Option<Process>, RecoveryError> {
         let node_id = owner.node_id;
         let machine = &self.machines[node];
         let (files, directory) = (machine.files.clone(), Path::new(DIRECTORY));
         let (wal, found) = Wal::open(files, directory, owner, options(&self.setup))?;
         let repairs = self.setup.failures.damages_files;
-        let state = if repairs { machine.state.open_for_repairs()? } else { machine.state.open() };
+        let state = match (has_state, repairs) {
+            (false, _) => machine.state.stand_in()?,
+            (true, true) => machine.state.open_for_repairs()?,
+            (true, false) => machine.state.open(),
+        };
         let state = state.started(self.setup.planted())?;
-        let begins_anew = check_fit(directory, &found, state.checkpoint())? == Fit::BeginsAnew;
+        let begins_anew = has_state && check_fit(directory, &found, state.checkpoint())? == Fit::BeginsAnew;
         let entries = match found.before.index.next() {
             first if first <= found.last.index => wal.read(first, found.last.index, usize::MAX)?,
             _ => Vec::new(),
         };
         let (mut hard_state, last) = (found.hard_state, found.last);
-        let RecoveredLog { commit_index, .. } = found;
+        let RecoveredLog { commit_index, before, .. } = found;
         let LogPosition { index: covered, term } = state.checkpoint().applied;
         if begins_anew && hard_state.term < term {
             // As recovery does.
@@ -105,7 +123,7 @@ impl Cluster {
             hard_state,
             before: found.before.index,
             entries: &entries,
-            applied: commit_index.max(covered),
+            applied: commit_index.max(covered).max(found.before.index),
             begins_anew: begins_anew.then_some(covered),
         };
         let checked = self.invariants.recovered(node, &found_there);
@@ -127,8 +145,8 @@ impl Cluster {
         let settings = raft::Settings { self_checks: self.applied_log.is_none(), ..self.setup.raft.clone() };
         let mut recovered = recover(disk, settings, seed, now)?;
         let applied = recovered.applied;
-        if cache.is_some_and(|cache| cache.repairs.has_cut_replay()) {
-            self.invariants.replayed_only(node, applied);
+        if !has_state || cache.is_some_and(|cache| cache.repairs.has_cut_replay()) {
+            self.invariants.replayed_only(node, applied.max(before.index), has_state);
         }
         self.trace.note(self.now, [9, node as u64, last.index.0], || Happening::Started {
             node,
@@ -139,7 +157,9 @@ impl Cluster {
         let view = recovered.apply.view();
         let found: Vec<_> = view.state_records().collect();
         let checked = self.invariants.check_records(node, &found);
-        let checked = checked.and_then(|()| self.invariants.stands_at(node, applied, view.hash()));
+        let checked = checked.and_then(|()| {
+            if has_state { self.invariants.stands_at(node, applied, view.hash()) } else { Ok(()) }
+        });
         self.check(checked);
         let may_start = self.ask_before_start(node, &mut recovered.core);
         Ok(may_start.then(|| Process::new(recovered, first_id, self.now, &self.setup)))
@@ -148,7 +168,7 @@ impl Cluster {
     pub(super) fn on_started(&mut self, node: usize) {
         self.process(node).runs = true;
         self.invariants.started(node);
-        self.start_monitor(node);
+        self.start_supervisor(node);
         self.start_repairs(node);
         self.prepare_segment(node);
         self.tell_rooms();

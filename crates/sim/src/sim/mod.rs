@@ -11,8 +11,8 @@
 //! 8. [`mix`], [`lies`], [`faults`], [`run`]: a seed from begin to verdict; [`hunt`]: seeds until one fails
 //! 9. `archive`: archivers, their store and restores, next to such a cluster
 //! 10. `follow`: a follower and its promotion, next to a simulated source
-//! 11. `health`: members that stay slow or stalled, and the monitors that deal with them
-//! 12. `repair`: what members do about damaged files
+//! 11. `health`: members that stay slow or stalled; `repair`: the threads that find damage, and a node that cannot start
+//! 12. `supervision`: production's supervisor on every node
 
 mod agenda;
 mod archive;
@@ -45,6 +45,7 @@ pub mod run;
 pub mod setup;
 mod snapshots;
 mod state;
+mod supervision;
 mod tenants;
 pub mod trace;
 mod watchers;
@@ -56,6 +57,7 @@ pub mod internal {
     pub use super::archive::run_archive;
     pub use super::follow::run_follow;
     pub use super::run::damage::run_damage;
+    pub use super::run::mixed::run_mixed;
     pub use super::run::sick::run_sick;
     pub use crate::scenario::playground::PlaygroundScript;
 }

@@ -7,19 +7,20 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
+use kuberaft_core::internal::WitnessedTime;
 
 use super::clients::{Reply, Token};
 use super::clock::Clock;
 use super::files::SimFiles;
 use super::founding::{Founder, SimDirectory};
-use super::health::NodeHealth;
 use super::repair::NodeRepairs;
 use super::setup::Setup;
 use super::snapshots::{RESERVE_BYTES, Snapshots};
 use super::state::{SharedStateDisk, SimStaging, SimState};
+use super::supervision::Supervised;
 use crate::kv::access::{Need, Principal, Right};
 use crate::kv::internal::WallTime;
-use crate::kv::internal::{PeerSearch, StateMachine, StateRecord, SubmitError, SubmitResult, ValueError};
+use crate::kv::internal::{StateMachine, StateRecord, SubmitError, SubmitResult};
 use crate::kv::{
     self, Delivery, LeaseTimer, OpResult, RangeRequest, RevisionError, TxnResult, WatchHub, WatcherId,
 };
@@ -131,27 +132,27 @@ pub(super) struct AppliedJob {
 pub(super) enum ApplyStop {
     /// It met a read that was made to fail.
     Unreadable,
-    /// A peer may yet supply a value.
+    /// A peer may yet supply a value, or a snapshot take its place.
     Waits,
-    Damaged(ValueError),
 }
 
 /// What is left of a job, and what it has led to so far.
 pub(super) struct ApplyProgress {
+    pub(super) began: Instant,
     inputs: Vec<ApplyInput>,
     places: BTreeMap<ProposalId, LogIndex>,
     out: BatchOutput,
 }
 
 impl ApplyProgress {
-    fn new(inputs: Vec<ApplyInput>) -> Self {
+    fn new(began: Instant, inputs: Vec<ApplyInput>) -> Self {
         let entries = inputs.iter().filter_map(|input| match input {
             ApplyInput::Entries(entries) => Some(entries),
             _ => None,
         });
         let places =
             entries.flatten().filter_map(|entry| Some((entry.proposal?, entry.entry.index))).collect();
-        Self { inputs, places, out: BatchOutput::default() }
+        Self { began, inputs, places, out: BatchOutput::default() }
     }
 }
 
@@ -169,6 +170,7 @@ pub(super) struct Process {
     pub(super) store: SharedStore,
     pub(super) hub: WatchHub,
     pub(super) leases: LeaseTimer,
+    pub(super) witnessed: WitnessedTime,
     /// When the hub will be told of changes, if there are any.
     pub(super) publishes_at: Option<Instant>,
     pub(super) state: Arc<Mutex<SimState>>,
@@ -183,7 +185,7 @@ pub(super) struct Process {
     pub(super) apply_job: Option<ApplyJob<Tokens>>,
     pub(super) changes: VecDeque<BatchChanges>,
     pub(super) checkpointer: Checkpointer,
-    pub(super) health: Option<NodeHealth>,
+    pub(super) supervised: Option<Supervised>,
     pub(super) repairs: Option<NodeRepairs>,
     /// Apply waits for a value.
     pub(super) interrupted: Option<ApplyProgress>,
@@ -228,6 +230,7 @@ impl Process {
             apply,
             store,
             leases: LeaseTimer::default(),
+            witnessed: WitnessedTime::default(),
             hub,
             publishes_at: None,
             state,
@@ -242,7 +245,7 @@ impl Process {
             apply_job: None,
             changes: VecDeque::new(),
             checkpointer,
-            health: None,
+            supervised: None,
             repairs: None,
             interrupted: None,
             waiting: BTreeSet::new(),
@@ -356,22 +359,25 @@ impl Process {
     }
 
     /// Carries out the job that apply has taken, or what is left of it.
-    pub(super) fn finish_apply_job(&mut self) -> Result<AppliedJob, ApplyStop> {
+    pub(super) fn finish_apply_job(&mut self, now: Instant) -> Result<AppliedJob, ApplyStop> {
         let mut job = self.apply_job.take().expect("a job is under way");
-        let ApplyProgress { inputs, places, mut out } =
-            self.interrupted.take().unwrap_or_else(|| ApplyProgress::new(std::mem::take(&mut job.inputs)));
+        let ApplyProgress { began, inputs, places, mut out } = self
+            .interrupted
+            .take()
+            .unwrap_or_else(|| ApplyProgress::new(now, std::mem::take(&mut job.inputs)));
         if let Err(failure) = self.apply.apply_batch(inputs, &mut out) {
             let why = failure.to_string();
-            return Err(match self.apply.take_interrupted() {
-                _ if why.contains(super::files::UNREADABLE) => ApplyStop::Unreadable,
-                Some((error, inputs)) if error.search == PeerSearch::Unanswered => {
-                    self.interrupted = Some(ApplyProgress { inputs, places, out });
-                    self.apply_job = Some(job);
-                    ApplyStop::Waits
-                }
-                Some((error, _)) if self.repairs.is_some() => ApplyStop::Damaged(error),
-                _ => panic!("{why}"),
-            });
+            return Err(
+                match self.apply.take_interrupted(now.since(began)).filter(|_| self.repairs.is_some()) {
+                    Some(inputs) => {
+                        self.interrupted = Some(ApplyProgress { began, inputs, places, out });
+                        self.apply_job = Some(job);
+                        ApplyStop::Waits
+                    }
+                    _ if why.contains(super::files::UNREADABLE) => ApplyStop::Unreadable,
+                    _ => panic!("{why}"),
+                },
+            );
         }
 
         let writers = job.writers.into_iter().map(|(id, token)| (id, (token, places.get(&id).copied())));
@@ -397,6 +403,11 @@ impl Process {
 
     pub(super) fn done(&mut self, done: Completion) {
         self.done.push_back(done);
+    }
+
+    /// Whether the state has all entries that apply was given.
+    pub(super) fn is_current(&self) -> bool {
+        self.apply.is_current()
     }
 
     /// Last index applied to the state.

@@ -13,7 +13,7 @@ use super::lies::LieVerdict;
 use super::network::Fate;
 use super::node::{AppliedJob, ApplyStop, Completion, Process, Tokens};
 use super::trace::{Happening, words};
-use crate::kv::internal::{PeerSearch, WallTime};
+use crate::kv::internal::WallTime;
 use crate::raft::{ApplyInput, Event, HaltReason, LogInput, Message, Observation, RoleName, Signal};
 use crate::replica::internal::set_wall_clock;
 use crate::replica::turn::{End, Task};
@@ -119,6 +119,7 @@ impl Cluster {
             self.check(checked);
             self.watch_leases();
         }
+        self.show_supervisor(node, &status);
         self.pass_on(node, tasks, local);
         self.wake(node);
     }
@@ -277,6 +278,10 @@ impl Cluster {
         self.check(checked);
         let ids = (self.machines[from].id, to);
         let to = Self::index_of(to);
+        if to >= self.machines.len() {
+            // Its place was reserved, and it has never started.
+            return false;
+        }
         self.trace.note(self.now, [2, (from * 8 + to) as u64, words(&message)], || Happening::Sent {
             from,
             to,
@@ -330,9 +335,12 @@ impl Cluster {
 
     fn finish_apply_job(&mut self, node: usize) -> Result<AppliedJob, ApplyStop> {
         let is_unreadable = self.setup.failures.fails_reads && self.clients_run && self.random.chance(20);
-        self.machines[node].state.set_unreadable(is_unreadable);
-        let applied = self.process(node).finish_apply_job();
-        self.machines[node].state.set_unreadable(false);
+        let (now, state) = (self.now, self.machines[node].state.clone());
+        let before = is_unreadable.then(|| state.set_unreadable(usize::MAX));
+        let applied = self.process(node).finish_apply_job(now);
+        if let Some(before) = before {
+            state.set_unreadable(before);
+        }
         applied
     }
 
@@ -497,7 +505,8 @@ impl Cluster {
         let index = self.process(node).applied();
         checked = checked.and_then(|()| self.invariants.check_records(node, &applied.changes));
         let digest = self.state_hash(node).unwrap_or_default();
-        if !self.machines[node].spoiled {
+        let is_current = self.process(node).is_current();
+        if is_current && !self.machines[node].spoiled {
             checked = checked.and_then(|()| self.invariants.stands_at(node, index, digest));
         }
         self.check(checked);
@@ -513,7 +522,11 @@ impl Cluster {
             if !self.lives_on(node) {
                 return;
             }
-            self.serve(node, token);
+            if is_current {
+                self.serve(node, token);
+            } else {
+                self.answer(node, token, Reply::Ended(super::clients::Ending::NotApplied));
+            }
         }
         for cut in applied.cuts {
             if !self.lives_on(node) {
@@ -536,11 +549,6 @@ impl Cluster {
                     VALUE_RETRY_MICROS,
                     SimEvent::ApplyDone { node, incarnation: self.incarnation(node) },
                 );
-            }
-            ApplyStop::Damaged(error) => {
-                self.repairs.stranded.extend((error.search == PeerSearch::Compacted).then_some(node));
-                self.end_process(node, Crash::Killed, &error.to_string());
-                self.examine(node);
             }
         }
     }

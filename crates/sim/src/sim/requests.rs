@@ -72,7 +72,10 @@ impl Cluster {
             self.on_read_store(node, token);
             return;
         }
-        let is_unfit = process.health.as_ref().is_some_and(|health| health.remedies.turns_clients_away);
+        let is_unfit = process
+            .supervised
+            .as_ref()
+            .is_some_and(|supervised| supervised.state.remedies.turns_clients_away);
         if is_unfit || process.requests.len() >= limit {
             self.reply(token, Reply::Ended(Ending::NotApplied));
             return;

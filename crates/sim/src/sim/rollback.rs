@@ -215,7 +215,7 @@ impl Cluster {
             .collect()
     }
 
-    fn testimony(&self, node: usize, status: Status, receiver: NodeId) -> Testimony {
+    pub(super) fn testimony(&self, node: usize, status: Status, receiver: NodeId) -> Testimony {
         let promised = self.rollbacks.promised.get(&(node, self.incarnation(node), receiver));
         Testimony {
             cluster_id: self.machines[node].directory.standing.cluster_id().unwrap_or(CLUSTER),

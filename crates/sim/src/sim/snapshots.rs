@@ -9,13 +9,14 @@ use kuberaft_core::internal::Stage;
 
 use super::agenda::SimEvent;
 use super::cluster::Cluster;
+use super::health::Illness;
 use super::network::Fate;
 use super::node::{Completion, Process};
 use super::state::SimStaging;
 use super::trace::Happening;
 use crate::raft::internal::DiskRoom;
 use crate::raft::{Event, RoleName};
-use crate::replica::internal::{CheckpointWork, RoomGauge, set_disk_room};
+use crate::replica::internal::{CheckpointWork, RoomGauge, set_disk_room, set_replaced_bytes};
 use crate::replica::snapshot::{Chunk, Cut, Header, Receiving, Sending, SnapshotRefused};
 use crate::storage::internal::CheckpointStore;
 use crate::types::{Instant, LogPosition, NodeId};
@@ -30,7 +31,8 @@ pub(super) const RESERVE_BYTES: u64 = 1 << 20;
 struct SnapshotSender {
     cut: Cut,
     header: Header,
-    chunks: Vec<Chunk>,
+    /// They are only read once the receiver wants them.
+    chunks: Option<Vec<Chunk>>,
     sending: Sending,
     /// Counts questions and breaks: an answer to an earlier question does not count.
     asked: u64,
@@ -71,7 +73,10 @@ impl Cluster {
     /// process may end.
     pub(super) fn on_checkpoint(&mut self, node: usize) {
         let (now, incarnation) = (self.now, self.incarnation(node));
-        let done_at = Instant(now.0 + self.random.between(200, self.setup.checkpoint_micros));
+        let mut done_at = Instant(now.0 + self.random.between(200, self.setup.checkpoint_micros));
+        if let Some((Illness::SlowCheckpoints { takes_ms }, _)) = self.illness(node) {
+            done_at = Instant(done_at.0 + takes_ms * 1000);
+        }
         self.machines[node].state.begin(now, done_at);
         let Process { checkpointer, changes, state, snapshots, .. } = self.process(node);
         snapshots.receiving.expire(now);
@@ -106,18 +111,12 @@ impl Cluster {
     pub(super) fn send_snapshot(&mut self, node: usize, cut: Cut) {
         let id = self.random.next_u64();
         let header = cut.header(id);
-        let mut chunks = Vec::new();
-        cut.chunks_of(self.setup.chunk_bytes, id, 0, |chunk| {
-            chunks.push(chunk);
-            ControlFlow::Continue(())
-        });
-        let (position, to, count) = (cut.snapshot.position, cut.to, chunks.len());
-        self.note_snapshot(node, || {
-            format!("n{} sends snapshot {position} to {to}, {count} chunks", node + 1)
-        });
+        let (position, to) = (cut.snapshot.position, cut.to);
+        self.note_snapshot(node, || format!("n{} sends snapshot {position} to {to}", node + 1));
         let outgoing = &mut self.process(node).snapshots.outgoing;
         let before = outgoing.iter().find(|(_, other)| other.cut.to == to).map(|(id, _)| *id);
-        outgoing.insert(id, SnapshotSender { cut, header, chunks, sending: Sending::default(), asked: 0 });
+        outgoing
+            .insert(id, SnapshotSender { cut, header, chunks: None, sending: Sending::default(), asked: 0 });
         if let Some(before) = before {
             self.end_sending(node, before, false);
         }
@@ -130,14 +129,23 @@ impl Cluster {
 
     /// Offers a snapshot, or sends a chunk of it.
     fn say(&mut self, node: usize, id: u64, chunk: Option<u64>) {
-        let (own, incarnation) = (self.machines[node].id, self.incarnation(node));
+        let (own, incarnation, chunk_bytes) =
+            (self.machines[node].id, self.incarnation(node), self.setup.chunk_bytes);
         let Some(outgoing) = self.process(node).snapshots.outgoing.get_mut(&id) else { return };
         outgoing.asked += 1;
         let said = Box::new(match chunk {
             Some(number) => {
                 let at = usize::try_from(number).expect("a chunk in memory");
+                let chunks = outgoing.chunks.get_or_insert_with(|| {
+                    let mut chunks = Vec::new();
+                    outgoing.cut.chunks_of(chunk_bytes, id, 0, |chunk| {
+                        chunks.push(chunk);
+                        ControlFlow::Continue(())
+                    });
+                    chunks
+                });
                 // The chunks end early at a value that cannot be read.
-                let Some(chunk) = outgoing.chunks.get(at) else { return self.end_sending(node, id, false) };
+                let Some(chunk) = chunks.get(at) else { return self.end_sending(node, id, false) };
                 SnapshotMessage::Chunk(id, chunk.clone())
             }
             None => SnapshotMessage::Offer(outgoing.header.clone()),
@@ -179,6 +187,11 @@ impl Cluster {
             Ok(next) => Heard::Lacks(next),
             Err(refused) => {
                 self.note_snapshot(to, || format!("n{} refuses a snapshot's {what}: {refused}", to + 1));
+                if let (SnapshotRefused::NoRoom(_), Some(supervised)) =
+                    (&refused, &mut self.process(to).supervised)
+                {
+                    supervised.refused_snapshots += 1;
+                }
                 if let SnapshotRefused::Malformed(error) = &refused {
                     let what = format!("n{} was sent a bad one: {error}", to + 1);
                     self.report("snapshots arrive as they were", what);
@@ -201,7 +214,9 @@ impl Cluster {
         let (now, free_bytes, local) = (self.now, machine.free_bytes, machine.clock.local(self.now));
         let Process { dispatcher, state, snapshots, .. } = self.process(node);
         let term = dispatcher.core().raft().status(local).term;
-        let stage = || state.lock().unwrap_or_else(PoisonError::into_inner).stage();
+        let state = state.lock().unwrap_or_else(PoisonError::into_inner);
+        set_replaced_bytes(&mut snapshots.receiving, (!state.is_stand_in()).then_some(0));
+        let stage = move || state.stage();
         let next = snapshots.receiving.offer(now, term, free_bytes, from, header, stage)?;
         if next == Some(0) && !self.is_calm && self.random.chance(250) {
             self.fill_disk_soon(node);
@@ -286,9 +301,9 @@ impl Cluster {
         self.tell_space(node);
     }
 
-    /// Tells each core whose disks are low, and whom its monitor takes for sick.
+    /// Tells each core whose disks are low, and what its supervisor advises.
     pub(super) fn tell_rooms(&mut self) {
-        // A real leader asks its followers for this.
+        // Without a supervisor, the truth stands in for the bulletins.
         let low = self.machines.iter().filter(|machine| machine.free_bytes < RESERVE_BYTES);
         let low_peers: BTreeSet<_> = low.map(|machine| machine.id).collect();
         // Only every other member, since one of an earlier release does not report its watchers.
@@ -297,18 +312,19 @@ impl Cluster {
         let now = self.now;
         for machine in &mut self.machines {
             let reading = RoomGauge::new(RESERVE_BYTES).read(machine.free_bytes, 0);
-            let room =
-                DiskRoom { reserve: reading.reserve, low_peers: low_peers.clone(), ..DiskRoom::default() };
+            let mut room = DiskRoom {
+                reserve: reading.reserve,
+                low_peers: low_peers.clone(),
+                watched: watched.clone(),
+                ..DiskRoom::default()
+            };
             if let Some(process) = machine.process.as_mut().filter(|process| process.runs) {
-                let sick =
-                    process.health.as_ref().map(|health| health.remedies.sick.clone()).unwrap_or_default();
-                let damaged_through =
+                room.damaged_through =
                     process.repairs.as_ref().map(|repairs| repairs.log.damaged_through).unwrap_or_default();
-                set_disk_room(
-                    &mut process.dispatcher,
-                    machine.clock.local(now),
-                    DiskRoom { sick, damaged_through, watched: watched.clone(), ..room },
-                );
+                if let Some(supervised) = &process.supervised {
+                    supervised.advice.clone().give_to(&mut room);
+                }
+                set_disk_room(&mut process.dispatcher, machine.clock.local(now), room);
             }
         }
     }

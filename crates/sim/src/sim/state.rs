@@ -119,6 +119,8 @@ pub(super) struct SimState {
     tolerates_damage: bool,
     has_bad_records: bool,
     is_repair_due: bool,
+    /// If this is a stand-in: the state whose place it holds.
+    home: Option<SharedStateDisk>,
 }
 
 /// A rewrite under way.
@@ -171,12 +173,13 @@ impl SharedStateDisk {
             tolerates_damage,
             has_bad_records: false,
             is_repair_due: false,
+            home: None,
         })
     }
 
-    /// Whether reads of value files fail.
-    pub(super) fn set_unreadable(&self, is_unreadable: bool) {
-        self.disk().files.set_unreadable(is_unreadable);
+    /// As [`SimFiles::set_unreadable`], for the value files.
+    pub(super) fn set_unreadable(&self, files: usize) -> usize {
+        self.disk().files.set_unreadable(files)
     }
 
     /// Whether there is room for nothing more.
@@ -270,7 +273,10 @@ impl SimState {
     /// Panics if a crash now would leave a checkpoint without one of its values. The next checkpoint hides such a loss within
     /// moments, so a random crash would hardly ever find it.
     fn assert_restorable(&self) {
-        let found = self.disk().find_values(self.tolerates_damage);
+        let disk = self.disk();
+        let unreadable = disk.files.set_unreadable(0);
+        let found = disk.find_values(self.tolerates_damage);
+        disk.files.set_unreadable(unreadable);
         found.expect("a collection keeps the values of the durable checkpoint");
     }
 
@@ -407,6 +413,11 @@ impl CheckpointStore for SimState {
         let replaced = mem::replace(&mut self.values, staging.values);
         self.values.discard(replaced);
         self.checkpoint = Checkpoint { installed: true, ..checkpoint };
+        if let Some(home) = self.home.take() {
+            let is_full = home.disk().is_full;
+            *home.disk() = StateDisk { is_full, ..mem::take(&mut self.disk()) };
+            self.disk = home.0;
+        }
         self.record();
         Ok(())
     }
@@ -414,7 +425,11 @@ impl CheckpointStore for SimState {
     fn needs_rewrite(&self, live_bytes: u64) -> Result<bool, StorageError> {
         let garbage = self.garbage(|stored| Garbage::estimate_live(stored, live_bytes, self.surveyed_blocks));
         self.is_due.set(self.is_repair_due || garbage.needs_collection() || garbage.needs_rewrite());
-        Ok(self.is_due.get())
+        Ok(self.is_due.get() && !self.is_stand_in())
+    }
+
+    fn is_stand_in(&self) -> bool {
+        self.home.is_some()
     }
 
     fn begin_rewrite(&mut self, at: LogPosition, live: LiveState) -> Result<(), StorageError> {

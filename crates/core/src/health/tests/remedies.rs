@@ -25,6 +25,8 @@ struct Faults {
     throttle: Option<Duration>,
     losses_per_thousand: u32,
     is_old: bool,
+    /// It reads no values, and writes no checkpoints.
+    is_idle: bool,
 }
 
 struct Played {
@@ -103,9 +105,12 @@ impl Trio {
             return;
         }
         let mut stages = [StageSample::default(); Stage::COUNT];
-        stages[Stage::Log as usize].mean = Some(faults.flush);
+        stages[Stage::Log as usize] = StageSample { done: 1, took: faults.flush, ..StageSample::default() };
+        for stage in [Stage::Reads, Stage::Checkpoint].into_iter().filter(|_| !faults.is_idle) {
+            stages[stage as usize] = StageSample { done: 1, took: ms(1), ..StageSample::default() };
+        }
         if let Some((stage, since)) = faults.hangs {
-            stages[stage as usize] = StageSample { waiting: now.since(since), mean: None };
+            stages[stage as usize] = StageSample { waiting: now.since(since), ..StageSample::default() };
         }
         (own.vitals, own.remedies) = own.monitor.round(&MonitorInput {
             now,
@@ -115,6 +120,8 @@ impl Trio {
             stages,
             staleness: Some(now.since(own.probed_at)),
             logged_bytes: 0,
+            is_stateless: false,
+            is_leaving: false,
             heard: &own.heard,
         });
         own.was_unfit |= own.remedies.unfit.is_some();
@@ -225,6 +232,28 @@ fn a_stalled_leader_hands_over_to_a_sound_member_and_is_unfit_if_clients_would_w
         trio.pass(1);
         assert_eq!((trio.ailments(), trio.members[0].remedies.unfit), ([None; 3], None), "{stage:?}");
     }
+}
+
+#[test]
+fn a_member_that_has_done_no_such_work_is_no_better_than_a_stalled_leader() {
+    for stage in [Stage::Reads, Stage::Checkpoint] {
+        let mut trio = Trio::new(0);
+        trio.set_all(Faults { is_idle: true, ..Faults::default() });
+        trio.pass(20);
+        trio.members[0].faults.hangs = Some((stage, trio.now));
+        trio.pass(10);
+        assert_eq!(trio.transfers, 0, "{stage:?}");
+    }
+}
+
+#[test]
+fn the_fittest_members_keep_their_clients_when_all_are_stalled() {
+    let mut trio = Trio::new(0);
+    for (member, stage) in trio.members.iter_mut().zip([Stage::Log, Stage::Reads, Stage::Reads]) {
+        member.faults.hangs = Some((stage, trio.now));
+    }
+    trio.pass(20);
+    assert_eq!([0, 1, 2].map(|at| trio.members[at].remedies.turns_clients_away), [true, false, false]);
 }
 
 #[test]

@@ -83,10 +83,11 @@ impl ValueCache {
         self.timer.get_or_init(|| timer);
     }
 
-    pub(super) fn timed<T>(&self, counts: bool, read: impl FnOnce() -> T) -> T {
+    /// Runs `reads`, which reports the size of each read that it has completed.
+    pub(super) fn timed<T>(&self, reads: impl FnOnce(&mut dyn FnMut(u64)) -> T) -> T {
         match self.timer.get() {
-            Some(timer) => timer.time(read, |_| counts),
-            None => read(),
+            Some(timer) => timer.time_reads(reads),
+            None => reads(&mut |_| ()),
         }
     }
 

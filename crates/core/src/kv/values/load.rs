@@ -12,6 +12,7 @@ const GAP_BYTES_MAX: u64 = 4 << 10;
 /// What [`whole_records`] loads at a time.
 pub(super) const BATCH_BYTES: usize = 1 << 20;
 const BATCH_RECORDS: usize = 1024;
+const HINTS_AT_ONCE: usize = 32;
 
 /// What a load means for the cache.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -67,7 +68,8 @@ pub(super) fn read(mut wanted: Vec<Wanted>, mut take: impl FnMut(&Wanted, &[u8])
         .collect();
     for (of_file, ranges) in files.iter().filter(|(_, ranges)| files.len() > 1 || ranges.len() > 1) {
         let ValueHome { source, cache } = &*of_file[0].home;
-        cache.timed(false, || source.announce(ranges));
+        // A hint waits while the disk's queue is full, and shows no progress of its own.
+        ranges.chunks(HINTS_AT_ONCE).for_each(|ranges| cache.timed(|_| source.announce(ranges)));
     }
     let mut failed = Vec::new();
     for (of_file, ranges) in files {
@@ -83,7 +85,7 @@ fn read_file(
     failed: &mut Vec<FailedRead>,
 ) {
     let ValueHome { source, cache } = &*wanted[0].home;
-    let content = match (cache.timed(true, || source.read(ranges)), wanted) {
+    let content = match (cache.timed(|on_read| source.read(ranges, on_read)), wanted) {
         (Ok(content), _) => content,
         (Err(error), [one]) => return failed.push((one.clone(), error)),
         // The neighbours of a bad sector may be the last good copies.
@@ -187,6 +189,25 @@ pub fn scrub_rows(rows: &[Row]) -> Result<(), ValueError> {
         of_file[0].home.source.evict();
     }
     repair(rows, read(wanted, |_, _| ())).map(drop)
+}
+
+/// Scrubs all values of `view`. Returns whether each one could be read or repaired before it `is_cancelled`.
+#[must_use]
+pub fn verify_values(view: &View, is_cancelled: &dyn Fn() -> bool) -> bool {
+    let (mut batch, mut bytes, mut is_intact) = (Vec::new(), 0, true);
+    for row in view.rows_by_revision().into_iter().filter(Row::is_stub) {
+        bytes += row.value_len();
+        batch.push(row);
+        if bytes >= BATCH_BYTES {
+            if is_cancelled() {
+                return false;
+            }
+            // It goes on after a failure, because the member that waits may have the last copies of later values.
+            is_intact &= scrub_rows(&std::mem::take(&mut batch)).is_ok();
+            bytes = 0;
+        }
+    }
+    scrub_rows(&batch).is_ok() && is_intact
 }
 
 /// The three places where the state machine looks into a value: a compare, a put that keeps it, and a sort. Not part of the API.

@@ -21,8 +21,11 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 pub use cache::{CacheUsage, ValueCache};
-pub use load::{Caching, load_rows, scrub_rows, whole_records};
-pub use repair::{PeerCopy, Repairs, ValueName, ValuePeers, copy_for_peer};
+pub use load::{Caching, load_rows, scrub_rows, verify_values, whole_records};
+pub use repair::{
+    ApplyHold, GIVE_UP_DISK_AFTER, GIVE_UP_FILE_AFTER, PeerCopy, Repairs, ValueName, ValuePeers,
+    copy_for_peer,
+};
 
 use super::Row;
 use crate::types::Revision;
@@ -82,11 +85,11 @@ pub trait ValueSource: Send + Sync + std::panic::RefUnwindSafe {
     /// Lets the disk work on these ranges side by side. A hint.
     fn announce(&self, _ranges: &[Range<u64>]) {}
 
-    /// Returns the bytes of each range.
+    /// Returns the bytes of each range, and tells `on_read` its size as soon as it is read.
     ///
     /// # Errors
     /// The file cannot be read.
-    fn read(&self, ranges: &[Range<u64>]) -> Result<Vec<Vec<u8>>, ValueError>;
+    fn read(&self, ranges: &[Range<u64>], on_read: &mut dyn FnMut(u64)) -> Result<Vec<Vec<u8>>, ValueError>;
 
     /// Returns the file's name, for messages.
     fn path(&self) -> &Path;

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::time::Duration;
 
 use bytes::Bytes;
 
@@ -13,12 +14,25 @@ use super::{PeerSearch, ValueError, ValueFault};
 use crate::health::RepairKind;
 use crate::kv::rules::StoreRules;
 use crate::kv::{Row, View};
-use crate::types::{NodeId, RowRevision};
+use crate::types::{Instant, NodeId, RowRevision};
 
 /// Values that are remembered for another attempt. Further ones wait for the next read or scrub.
 const SUSPECTS_MAX: usize = 1024;
 /// So many are in memory at a time during that attempt.
 const RETRY_BATCH: usize = 16;
+/// A file whose reads have failed for so long is written anew.
+pub const GIVE_UP_FILE_AFTER: Duration = Duration::from_secs(5);
+/// If reads still fail after so long, the disk has failed.
+pub const GIVE_UP_DISK_AFTER: Duration = Duration::from_secs(30);
+
+/// Why apply cannot go on.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ApplyHold {
+    /// The replica has started without a state.
+    NoState,
+    /// An entry needs a value that neither the disk nor a peer has supplied so far.
+    Value(ValueError),
+}
 
 /// Names a value on every member.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -63,6 +77,11 @@ struct RepairsState {
     suspects: BTreeMap<RowRevision, SuspectValue>,
     done: BTreeMap<RepairKind, u64>,
     has_cut_replay: bool,
+    hold: Option<ApplyHold>,
+    /// Since when reads have failed while the others have supplied the values.
+    failing_since: Option<Instant>,
+    has_given_up_files: bool,
+    failed_disk: Option<ValueError>,
 }
 
 struct SuspectValue {
@@ -128,6 +147,37 @@ impl Repairs {
     /// See [`Repairs::note_cut_replay`].
     pub fn has_cut_replay(&self) -> bool {
         self.state().has_cut_replay
+    }
+
+    /// Records why apply stands still, or that it goes on.
+    pub fn set_hold(&self, hold: Option<ApplyHold>) {
+        self.state().hold = hold;
+    }
+
+    /// See [`Repairs::set_hold`].
+    pub fn hold(&self) -> Option<ApplyHold> {
+        self.state().hold.clone()
+    }
+
+    /// Returns the error of a disk whose reads keep failing although its files were written anew.
+    pub fn failed_disk(&self) -> Option<ValueError> {
+        self.state().failed_disk.clone()
+    }
+
+    /// Tries the unreadable values of `state` again, and draws the conclusions from errors of the disk that last. Call it about once a
+    /// second. `state` is only asked for if there are such values.
+    pub fn tend(&self, now: Instant, state: impl FnOnce() -> Option<View>) {
+        // Without another copy, the file could not be written anew, and this member is better than none.
+        let is_supplied = self.has_peers() && self.missed().is_empty();
+        let failing_for = self.state().failing_since.filter(|_| is_supplied).map(|since| now.since(since));
+        let gives_up = failing_for >= Some(GIVE_UP_FILE_AFTER)
+            && !std::mem::replace(&mut self.state().has_given_up_files, true);
+        let error = (self.suspects() > 0).then(state).flatten().and_then(|view| self.retry(&view, gives_up));
+        let mut known = self.state();
+        known.has_given_up_files &= error.is_some();
+        known.failing_since =
+            error.as_ref().map(|_| known.failing_since.filter(|_| is_supplied).unwrap_or(now));
+        known.failed_disk = error.filter(|_| failing_for >= Some(GIVE_UP_DISK_AFTER));
     }
 
     /// Returns how many values are known to be unreadable here.

@@ -15,7 +15,7 @@ use crate::types::{LogIndex, LogTime, NodeId};
 struct MemoryFile(Mutex<Vec<u8>>);
 
 impl ValueSource for MemoryFile {
-    fn read(&self, ranges: &[Range<u64>]) -> Result<Vec<Vec<u8>>, ValueError> {
+    fn read(&self, ranges: &[Range<u64>], _: &mut dyn FnMut(u64)) -> Result<Vec<Vec<u8>>, ValueError> {
         let at = |offset| usize::try_from(offset).unwrap();
         Ok(ranges
             .iter()

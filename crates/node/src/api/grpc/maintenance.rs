@@ -183,7 +183,7 @@ impl Call {
     pub(super) async fn snapshot(&self, _: SnapshotRequest) -> Result<Messages<SnapshotResponse>, Status> {
         let replica = self.service.handle()?.clone();
         // After `Unavailable`, etcdctl would try this member again without end.
-        self.service.check_fit().map_err(|error| Status::failed_precondition(error.detail))?;
+        self.service.oversight.check_fit().map_err(|error| Status::failed_precondition(error.detail))?;
         // etcd sends a member's own state, and its users count on that to rescue a cluster.
         let consistency = if self.permit.waits_for_leader && self.service.has_lost_quorum().await {
             tracing::warn!("sending a backup without a quorum: it may lack acknowledged writes");
@@ -197,7 +197,7 @@ impl Call {
         let responses = backup.pieces.map(move |piece| match piece {
             Ok(blob) => Ok(SnapshotResponse { header, blob, version: version.clone(), ..Default::default() }),
             // After `Unavailable`, etcdctl would try this member again without end.
-            Err(_) if replica.damage().1 > 0 => Err(Status::data_loss(
+            Err(_) if replica.damaged_values() > 0 => Err(Status::data_loss(
                 "this member cannot read a value, and no other member supplied it: its log names the key; write that key again or delete it",
             )),
             Err(error) => {

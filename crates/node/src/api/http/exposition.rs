@@ -11,7 +11,6 @@ use crate::driver::internal::{ElectionCause, InternalHandle};
 use crate::driver::{Handle, unix_ms};
 use crate::metrics::internal::ClusterMetrics;
 use crate::service::Service;
-use crate::service::internal::facts;
 
 // Each list has beginnings of names.
 const OF_TENANTS: &[&str] = &["kuberaft_tenant_"];
@@ -103,16 +102,16 @@ fn of_cluster(service: &Service) -> ClusterMetrics {
         metrics.health_finding.with_label_values(&labels).set(1);
     }
     if let Ok(replica) = service.handle() {
-        let repairs = service.repairs();
+        let repairs = &service.oversight.state().repairs;
         for kind in kuberaft_core::internal::RepairKind::ALL {
             metrics.repairs_total.with_label_values(&[kind.as_str()]).inc_by(repairs.total(kind));
         }
         metrics
             .damaged_values
             .with_label_values::<&str>(&[])
-            .set(i64::try_from(replica.damage().1).unwrap_or(i64::MAX));
+            .set(i64::try_from(replica.damaged_values()).unwrap_or(i64::MAX));
     }
-    if let Some(elections) = &facts(service).elections {
+    if let Some(elections) = &service.oversight.state().facts.elections {
         for cause in ElectionCause::ALL {
             metrics.elections_total.with_label_values(&[cause.as_str()]);
         }

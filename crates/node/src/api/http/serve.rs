@@ -148,6 +148,9 @@ async fn run_port(
     connections: ConnectionSettings,
     shutdown: BoxFuture<'_, ()>,
 ) -> usize {
+    if let Some(acceptor) = &access.tls {
+        service.oversight.watch_certificate(crate::tls::internal::accepted_port(acceptor));
+    }
     let checked = CheckedRoutes::new(&access, &service, &settings, connections);
     let connections_max = if access.has_keys { settings.connections_max } else { settings.operations_max };
     let slots = PortConnections::new(&service.ledger, connections_max);
@@ -174,9 +177,9 @@ async fn send_clients_elsewhere(service: &Service, phase: &watch::Sender<ServePh
     // It takes several probes until the balancer stops sending them back here.
     const INTERVAL: Duration = Duration::from_secs(2);
     loop {
-        service.unfit().await;
+        service.oversight.unfit().await;
         sleep(INTERVAL).await;
-        if service.check_fit().is_err() {
+        if service.oversight.check_fit().is_err() {
             phase.send_replace(ServePhase::Reconnect);
         }
     }
@@ -307,7 +310,7 @@ impl CheckedRoutes {
                     let mut response = seal(self.http.respond(route, request).await, version);
                     if version == Version::HTTP_11
                         && response.status().is_server_error()
-                        && self.service.check_fit().is_err()
+                        && self.service.oversight.check_fit().is_err()
                     {
                         response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
                     }

@@ -17,8 +17,8 @@ use super::{Call, HttpResult, Problem};
 use crate::client::internal::StatusExtras;
 use crate::client::wire::{AlarmEntry, AlarmsReport, LeaderReport, MemberReport, StatusReport, StoreUsage};
 use crate::driver::internal::InternalHandle;
+use crate::driver::internal::SupervisedReplica;
 use crate::driver::{Handle, Member, ReplicaStatus};
-use crate::service::internal::health_round;
 use crate::service::{Alarm, ReasonCode, RequestError, Service};
 use crate::types::{FeatureLevel, LogIndex, NodeId, Revision, Term};
 
@@ -80,7 +80,7 @@ pub(super) fn check(service: &Service, request: &Request) -> HttpResult {
         ("/readyz", SERIALIZABLE_READ) => service.own_reasons(status.as_ref()),
         ("/readyz", LINEARIZABLE_READ) => service.reasons(status.as_ref()),
         ("/readyz", "data_corruption") => reason(
-            service.metrics.raft_differing_members.get() > 0,
+            service.handle().is_ok_and(|replica| SupervisedReplica(replica).damage().state_differs),
             "the state differs from another member's",
         ),
         ("/readyz", "non_learner") => {
@@ -114,7 +114,7 @@ pub(super) async fn health(call: &Call, request: Request) -> HttpResult {
     };
     let alarm = call.service.alarms().into_iter().find(|alarm| !excluded(alarm));
     let failure = |error: RequestError| format!("RANGE ERROR:{}", error.detail);
-    let unfit = health_round(&call.service).remedies.unfit.map_or("", Ailment::as_reason);
+    let unfit = call.service.oversight.state().remedies.unfit.map_or("", Ailment::as_reason);
     let reason = match alarm {
         Some(alarm) => format!("ALARM {}", alarm.name),
         None if has("serializable=true") => {
@@ -125,7 +125,7 @@ pub(super) async fn health(call: &Call, request: Request) -> HttpResult {
         None => {
             let read = tokio::select! {
                 read = call.service.read_barrier(call.time(None).deadline()) => read,
-                error = call.service.unfit() => Err(error),
+                error = call.service.oversight.unfit() => Err(error),
             };
             read.map_or_else(failure, |()| call.service.reasons_now().join("; "))
         }

@@ -28,11 +28,11 @@ pub(in crate::api) fn check_leader(
         }
     }
     if is_required && matches!(kind, RequestKind::Stream | RequestKind::Events) {
-        service.check_fit()?;
+        service.oversight.check_fit()?;
     }
     if is_required && !service.has_leader() {
         // After "no leader", etcd's clients give up instead of trying the members that have one.
-        service.check_fit_to_write()?;
+        service.oversight.check_fit_to_write()?;
         return Err(RequestError::new(ErrorCode::NoLeader, "no leader is known at this node"));
     }
     Ok(is_required)

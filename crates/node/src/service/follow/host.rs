@@ -167,7 +167,7 @@ impl FollowHost for Follower {
         self.replica
             .store()
             .map(|store| store.view())
-            .ok_or_else(|| FollowError::Delayed(crate::service::health::LOADING.into()))
+            .ok_or_else(|| FollowError::Delayed(kuberaft_core::internal::LOADING.into()))
     }
 
     fn state(&self) -> FollowState {

@@ -3,6 +3,7 @@
 mod survivor;
 
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use super::snapshot::Shelf;
 use super::{Apply, ApplyError, BatchOutput, Core, ReplicaLog, SharedStore, Unappliable};
@@ -104,7 +105,8 @@ pub fn recover<F: Files, S: CheckpointStore>(
     now: Instant,
 ) -> Result<RecoveredReplica<F, S>, RecoveryError> {
     let StoredReplica { node_id, mut wal, mut found, mut state } = disk;
-    if check_fit(wal.directory(), &found, state.checkpoint())? == Fit::BeginsAnew {
+    let has_state = !state.is_stand_in();
+    if has_state && check_fit(wal.directory(), &found, state.checkpoint())? == Fit::BeginsAnew {
         found = begin_anew(&mut wal, &found, state.checkpoint().applied)?;
     }
     found.configurations = with_covered(found.configurations, found.before.index, state.checkpoint());
@@ -125,10 +127,17 @@ pub fn recover<F: Files, S: CheckpointStore>(
     let shelf = Shelf::default();
     let mut apply = Apply::new(store.clone(), shelf.loads(), state.checkpoint());
     let checkpoint = apply.applied();
-    replay(&mut wal, &mut apply, found.commit_index, &mut state)?;
+    if let Some(cache) = state.value_cache().filter(|cache| cache.repairs.is_enabled()) {
+        apply.repair_through(cache, has_state);
+    }
+    if has_state {
+        replay(&mut wal, &mut apply, found.commit_index, &mut state)?;
+    }
     // Those were counted when they happened.
     apply.take_history_cuts();
     let applied = apply.applied();
+    // What apply has not reached stays on the disk, since there is no bound on it.
+    let committed = applied.max(found.commit_index).max(found.before.index);
     let log = raft::RecoveredState {
         before: found.before,
         last: found.last,
@@ -136,12 +145,13 @@ pub fn recover<F: Files, S: CheckpointStore>(
         time: found.time.max(state.checkpoint().time),
         runs: found.runs,
         configurations: found.configurations,
-        applied,
-        digest: Some(apply.store().digest()),
-        tail: read_all(&mut wal, applied, found.last.index)?,
+        applied: committed,
+        digest: (applied == committed && has_state).then(|| apply.store().digest()),
+        tail: read_all(&mut wal, committed, found.last.index)?,
     };
     let state = Arc::new(Mutex::new(state));
-    let raft = Raft::new(now, node_id, settings, seed, found.hard_state, log)?;
+    let mut raft = Raft::new(now, node_id, settings, seed, found.hard_state, log)?;
+    raft::internal::rewind_apply(&mut raft, has_state.then_some(applied));
     Ok(RecoveredReplica {
         core: Core::new(raft, applied),
         log: ReplicaLog::new(wal, Arc::clone(&state), shelf.clone()),
@@ -208,8 +218,10 @@ fn replay<F: Files, S: CheckpointStore>(
         let mut out = BatchOutput::default();
         let applied = apply.apply_batch(vec![ApplyInput::Entries(committed.collect())], &mut out);
         // The peers that have the value may be waiting for one of this member's, so only a running replica asks them.
-        let deferred =
-            apply.take_interrupted().and(state.value_cache()).filter(|cache| cache.repairs.is_enabled());
+        let deferred = apply
+            .take_interrupted(Duration::ZERO)
+            .and(state.value_cache())
+            .filter(|cache| cache.repairs.is_enabled());
         if deferred.is_none() {
             applied.map_err(ApplyError::into_cause::<RecoveryError>)?;
         }

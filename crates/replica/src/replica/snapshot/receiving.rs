@@ -30,6 +30,8 @@ pub struct Receiving<G> {
     replaced_bytes: u64,
     /// A snapshot took more room than was expected, so only the worst case counts from now on.
     has_misjudged: bool,
+    /// The node has no state, so a failed attempt costs it nothing that it has.
+    is_stateless: bool,
 }
 
 impl<G: StagingArea> Receiving<G> {
@@ -47,6 +49,7 @@ impl<G: StagingArea> Receiving<G> {
             is_short,
             replaced_bytes: 0,
             has_misjudged: false,
+            is_stateless: false,
         }
     }
 
@@ -151,12 +154,12 @@ impl<G: StagingArea> Receiving<G> {
         free_bytes: u64,
     ) -> Result<(), SnapshotRefused> {
         let whole_max = G::disk_bytes_max(header.bytes_max);
-        // The worst case is several times the usual one, and would shut a member out of a disk that has held the state before.
-        let has_large_values =
-            header.bytes_max / header.keys.max(1) >= LARGE_KEY_BYTES && !self.has_misjudged;
-        let likely =
-            G::disk_bytes_max(0).saturating_add(header.bytes_max).saturating_add(header.bytes_max / 8);
-        let whole = if has_large_values { likely.min(whole_max) } else { whole_max };
+        let whole = match () {
+            // It may have deleted its state for this snapshot, so only a disk that is really full may stop it.
+            () if self.is_stateless => header.bytes_max.min(whole_max),
+            () if self.has_misjudged => whole_max,
+            () => expected_disk_bytes::<G>(header.keys, header.bytes_max),
+        };
         let needed = u128::from(bytes_max) * u128::from(whole) / u128::from(whole_max.max(1));
         let reserve_bytes =
             if whole < self.replaced_bytes { self.reserve_bytes / 8 } else { self.reserve_bytes };
@@ -180,10 +183,20 @@ impl<G: StagingArea> Receiving<G> {
     }
 }
 
-/// Sets what the present state takes on disk. A smaller snapshot may use most of the reserve: it is how a member with a full
-/// disk learns of the deletes that have made room on the others.
-pub fn set_replaced_bytes<G>(receiving: &mut Receiving<G>, bytes: u64) {
-    receiving.replaced_bytes = bytes;
+/// Returns the disk space that a receiver demands for a snapshot of so many keys and stored bytes.
+#[must_use]
+pub fn expected_disk_bytes<G: StagingArea>(keys: u64, bytes: u64) -> u64 {
+    let worst = G::disk_bytes_max(bytes);
+    // The worst case is several times the usual one, and would shut a member out of a disk that has held the state before.
+    let likely = G::disk_bytes_max(0).saturating_add(bytes).saturating_add(bytes / 8);
+    if bytes / keys.max(1) >= LARGE_KEY_BYTES { likely.min(worst) } else { worst }
+}
+
+/// Sets what the present state takes on disk; `None` if there is none. A smaller snapshot may use most of the reserve: it is how a
+/// member with a full disk learns of the deletes that have made room on the others.
+pub fn set_replaced_bytes<G>(receiving: &mut Receiving<G>, bytes: Option<u64>) {
+    receiving.replaced_bytes = bytes.unwrap_or(0);
+    receiving.is_stateless = bytes.is_none();
 }
 
 #[cfg(test)]

@@ -98,6 +98,11 @@ impl<G> Shelf<G> {
 }
 
 impl PendingLoads {
+    /// Whether a snapshot has replaced the state on the disk, and waits to be loaded.
+    pub(crate) fn has_installed(&self) -> bool {
+        lock(&self.0).values().any(Option::is_some)
+    }
+
     /// Reads a snapshot into memory. Panics unless the log's part has installed it.
     pub(crate) fn load(&self, id: StagedId) -> Result<Store, StorageError> {
         let load = lock(&self.0).get_mut(&id).and_then(Option::take);

@@ -6,19 +6,21 @@
 //! <data-dir>/data.damaged/        the replaced member's data
 //! ```
 
+use std::fs::{self, File};
+use std::io::Write;
 use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use kuberaft_core::internal::RepairRecord;
-use kuberaft_core::membership::internal::Loss;
+use kuberaft_core::internal::{Loss, RepairRecord};
+use rustix::io::Errno;
 
 use super::overtaken::{CONTACTS, fork_path, successor_path, write};
 use super::set_aside::{finish, free_name, rename, size_bytes};
 use super::{Identity, Tombstone, exists, log_place, notes, prepare, read_identity, sync};
 use crate::raft::Configuration;
 use crate::storage::files::OsFiles;
-use crate::storage::state::{Database, SledStagingArea, SledStore};
+use crate::storage::state::{Database, SledStore};
 use crate::storage::wal::salvage::{any_owner, salvage_log};
 use crate::storage::wal::{Options, Owner, RecoveredLog, Wal, inspect};
 use crate::storage::{Checkpoint, CheckpointStore, Lock, StorageError, check_fit};
@@ -50,10 +52,39 @@ pub struct DamagedData {
     _lock: Lock,
 }
 
-fn unless_damaged<T>(result: Result<T, StorageError>) -> Result<Option<T>, StorageError> {
-    match result {
-        Err(StorageError::Damaged(_)) => Ok(None),
-        result => result.map(Some),
+/// Returns whether `error` is how ZFS and btrfs report a block that has changed, and a disk a bad sector.
+#[must_use]
+pub fn is_read_error(error: &StorageError) -> bool {
+    matches!(error, StorageError::Disk { operation: "read" | "read or write", source, .. }
+        if source.raw_os_error() == Some(Errno::IO.raw_os_error()))
+}
+
+/// Returns whether a new file in `directory` can be written, flushed and read back.
+#[must_use]
+pub fn takes_new_files(directory: &Path) -> bool {
+    let (path, content) = (directory.join("disk-check"), [0x5a; 1 << 16]);
+    let written =
+        File::create(&path).and_then(|mut file| file.write_all(&content).and_then(|()| file.sync_all()));
+    let works = written.and_then(|()| fs::read(&path)).is_ok_and(|read| read == content);
+    fs::remove_file(&path).is_ok() && works
+}
+
+/// What counts as damage.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum DamageSigns {
+    /// Content that is not what was written.
+    Content,
+    /// Also read errors, because they have lasted on a disk that otherwise works.
+    ContentAndReadErrors,
+}
+
+impl DamageSigns {
+    fn unless_damaged<T>(self, result: Result<T, StorageError>) -> Result<Option<T>, StorageError> {
+        match result {
+            Err(StorageError::Damaged(_)) => Ok(None),
+            Err(error) if self == Self::ContentAndReadErrors && is_read_error(&error) => Ok(None),
+            result => result.map(Some),
+        }
     }
 }
 
@@ -86,16 +117,16 @@ pub fn loss_of(log: Option<&RecoveredLog>, checkpoint: Option<&Checkpoint>) -> (
 /// Any but [`StorageError::Damaged`].
 pub fn examine(
     root: &Path,
-    options: Options,
+    (options, signs): (Options, DamageSigns),
     wait: &mut dyn FnMut(&str) -> ControlFlow<()>,
 ) -> Result<Examination, StorageError> {
     let mut lock = Lock::acquire(root, wait)?;
     let (data, wal) = (root.join("data"), root.join("data/wal"));
     let is_overtaken = exists(&successor_path(root))? || exists(&fork_path(root))?;
-    if is_overtaken || unless_damaged(log_place::lock_linked(&data, &mut lock))?.is_none() {
+    if is_overtaken || signs.unless_damaged(log_place::lock_linked(&data, &mut lock))?.is_none() {
         return Ok(Examination::Unrepairable);
     }
-    let (database, identity) = unless_damaged(open_identity(&data))?.unzip();
+    let (database, identity) = signs.unless_damaged(open_identity(&data))?.unzip();
     let owner = match identity {
         Some(identity) if identity.is_legacy() => None,
         Some(Identity { node_id, cluster_id: Some(cluster_id), .. }) => Some(Owner { node_id, cluster_id }),
@@ -104,16 +135,19 @@ pub fn examine(
     let Some(owner) = owner else { return Ok(Examination::Unrepairable) };
     SledStore::remove_scratch(&data)?;
     let (has_identity, has_log) = (database.is_some(), Wal::exists(&OsFiles, &wal)?);
-    let log = has_log.then(|| unless_damaged(inspect(&OsFiles, &wal, Some(owner), &mut |_| {})));
+    let log = has_log.then(|| signs.unless_damaged(inspect(&OsFiles, &wal, Some(owner), &mut |_| {})));
     let log = log.transpose()?.flatten().map(|inspected| inspected.recovered);
     let state = database
-        .map(|database| unless_damaged(SledStore::open_copy(database, &data, &data, true)))
+        .map(|database| signs.unless_damaged(SledStore::open_copy(database, &data, &data, true)))
         .transpose()?
         .flatten();
     if let Some(state) = state.as_ref().filter(|_| has_log && log.is_none()) {
         state.cache_values(0);
-        let is_intact = unless_damaged(state.restore(&mut drop))?.is_some();
-        if is_intact && salvage_log(&OsFiles, &wal, (owner, options), state.checkpoint())? {
+        let is_intact = signs.unless_damaged(state.restore(&mut drop))?.is_some();
+        if is_intact
+            && signs.unless_damaged(salvage_log(&OsFiles, &wal, (owner, options), state.checkpoint()))?
+                == Some(true)
+        {
             return Ok(Examination::LogRestarted(lock));
         }
     }
@@ -130,6 +164,11 @@ pub fn examine(
     })))
 }
 
+/// Returns a free name next to the directory `data`, for the state in it.
+pub(in crate::storage) fn place_for_damaged_state(data: &Path) -> Result<PathBuf, StorageError> {
+    free_name(&data.with_file_name(DAMAGED_STATE))
+}
+
 /// Returns the disk space that the state in `root` takes.
 ///
 /// # Errors
@@ -143,18 +182,6 @@ impl DamagedData {
     /// Deletes the state, to make room for a newer one.
     pub fn discard_state(&self) -> Result<(), StorageError> {
         SledStore::discard(&self.root.join("data"))
-    }
-
-    /// Returns the place for the leader's state.
-    pub fn stage(&self) -> Result<SledStagingArea, StorageError> {
-        let data = self.root.join("data");
-        SledStore::stage_fetched(&open_identity(&data)?.0, &data)
-    }
-
-    /// Sets the state aside, and installs a sealed `staging`. The next start fits the log to it, as after any snapshot.
-    pub fn install(&self, staging: SledStagingArea, checkpoint: &Checkpoint) -> Result<(), StorageError> {
-        let (data, aside) = (self.root.join("data"), free_name(&self.root.join(DAMAGED_STATE))?);
-        SledStore::install_fetched(&open_identity(&data)?.0, (&data, &aside), staging, checkpoint)
     }
 
     /// Sets the data of the member `name` aside, which the entry `removed_by` has removed. The new directory never forms a cluster.

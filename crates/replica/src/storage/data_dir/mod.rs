@@ -56,6 +56,7 @@ use crate::types::{ClusterId, NodeId};
 pub use crate::compat::Opened;
 pub(super) use audit::read as read_audit;
 pub use audit::{AuditRecord, Cause};
+pub(in crate::storage) use damaged::place_for_damaged_state;
 pub use foreign::refuse_foreign;
 pub(crate) use opened::OpenedData;
 pub use place::Place;
@@ -65,9 +66,11 @@ pub use set_aside::{Tombstone, kept_aside, set_aside};
 /// For the other crates of the workspace; not part of the API.
 #[doc(hidden)]
 pub mod internal {
-    pub use super::damaged::{DamagedData, Examination, examine, loss_of, state_bytes};
+    pub use super::damaged::{
+        DamageSigns, DamagedData, Examination, examine, is_read_error, loss_of, state_bytes, takes_new_files,
+    };
     pub use super::notes::{ScrubPlace, record_notes, record_repairs, recorded_notes, recorded_repairs};
-    pub use super::opened::OpenedData;
+    pub use super::opened::{OpenedData, open_without_state};
     pub use super::overtaken::{
         displace, fork_path, record_fork, record_successor, recorded_contacts, recorded_fork,
         recorded_successor, successor_path,

@@ -35,9 +35,7 @@ impl OpenedData {
     /// As [`OpenedData::of`]. With `repairs`, a member that has peers does without the value files that are damaged.
     #[allow(clippy::missing_errors_doc, clippy::missing_panics_doc)]
     pub fn with_repairs(mut directory: DataDir, repairs: bool) -> Result<Self, StorageError> {
-        let cluster_id = directory.identity.cluster_id.expect("only a member has a log");
-        let owner = Owner { node_id: directory.identity.node_id, cluster_id };
-        super::log_place::settle(&mut directory)?;
+        let owner = settle(&mut directory)?;
         let state =
             SledStore::open_copy(directory.database.clone(), &directory.data, &directory.data, repairs)?;
         let (wal, recovered) = Wal::open(OsFiles, &directory.wal_path(), owner, directory.options)?;
@@ -45,4 +43,21 @@ impl OpenedData {
         state.remove_others()?;
         Ok(Self { lock: directory.lock, identity: directory.identity, wal, recovered, state })
     }
+}
+
+/// Opens the log of a member whose state cannot be used, and gives it a stand-in.
+///
+/// # Errors
+/// Any [`StorageError`].
+pub fn open_without_state(mut directory: DataDir) -> Result<OpenedData, StorageError> {
+    let owner = settle(&mut directory)?;
+    let (wal, recovered) = Wal::open(OsFiles, &directory.wal_path(), owner, directory.options)?;
+    let state = SledStore::stand_in(directory.database.clone(), &directory.data)?;
+    Ok(OpenedData { lock: directory.lock, identity: directory.identity, wal, recovered, state })
+}
+
+fn settle(directory: &mut DataDir) -> Result<Owner, StorageError> {
+    let cluster_id = directory.identity.cluster_id.expect("only a member has a log");
+    super::log_place::settle(directory)?;
+    Ok(Owner { node_id: directory.identity.node_id, cluster_id })
 }

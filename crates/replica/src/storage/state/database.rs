@@ -1,6 +1,6 @@
 //! sled, set up so that its flush holds what it says, and so that damage is an error.
 
-use std::fs::File;
+use std::fs::{self, File};
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::MetadataExt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -11,6 +11,7 @@ use std::time::Duration;
 use crc32c::{crc32c, crc32c_append};
 use kuberaft_types::internal::Backoff;
 use rustix::fs::{CWD, RenameFlags, renameat_with};
+use rustix::io::Errno;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -45,6 +46,24 @@ pub(in crate::storage) struct Database {
     meta: sled::Tree,
     /// sled's file. It stays usable if its name is lost, until the directory has been written anew.
     file: Arc<File>,
+}
+
+/// The extension of a rewritten database that is whole, on a file system where it takes the place of the old one in two steps.
+const WHOLE: &str = "whole";
+
+/// Puts such a database in the place of the one at `path`, if there is one. A crash in between leaves it to the next start.
+fn finish_replacement(path: &Path) -> Result<(), StorageError> {
+    let (whole, old) = (path.with_extension(WHOLE), path.with_extension("new"));
+    if !whole.exists() {
+        return Ok(());
+    }
+    // It is renamed and not removed, because NFS cannot remove a directory with an open file. A start removes what has this name.
+    if path.exists() {
+        super::generation::remove(&old)?;
+        fs::rename(path, &old).map_err(StorageError::disk("rename", path))?;
+    }
+    fs::rename(&whole, path).map_err(StorageError::disk("rename", &whole))?;
+    sync(&path.with_file_name("."))
 }
 
 impl Database {
@@ -91,6 +110,7 @@ impl Database {
 
     /// Opens a directory that must be there: sled makes what is missing, so it is looked for first.
     pub(in crate::storage) fn open_existing(path: &Path) -> Result<Self, StorageError> {
+        finish_replacement(path)?;
         for file in [path.join("conf"), path.join("db")] {
             if !file.try_exists().map_err(StorageError::disk("stat", &file))? {
                 return Err(StorageError::damaged(&file, "the file is missing"));
@@ -143,8 +163,18 @@ impl Database {
             written => written?,
         }
         let flags = if self.path.exists() { RenameFlags::EXCHANGE } else { RenameFlags::empty() };
-        let exchanged = renameat_with(CWD, &new, CWD, &self.path, flags);
-        exchanged.map_err(|error| StorageError::disk("exchange", &self.path)(error.into()))?;
+        match renameat_with(CWD, &new, CWD, &self.path, flags) {
+            // NFS and CephFS cannot exchange.
+            Err(Errno::INVAL | Errno::NOSYS | Errno::OPNOTSUPP) => {
+                let whole = self.path.with_extension(WHOLE);
+                fs::rename(&new, &whole).map_err(StorageError::disk("rename", &new))?;
+                sync(&whole.join(".."))?;
+                finish_replacement(&self.path)?;
+            }
+            exchanged => {
+                exchanged.map_err(|error| StorageError::disk("exchange", &self.path)(error.into()))?
+            }
+        }
         sync(&self.path.join(".."))?;
         *self = Self::open_existing(&self.path)?;
         super::generation::remove(&new).map(|()| true)

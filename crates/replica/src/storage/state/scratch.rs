@@ -34,8 +34,8 @@ struct ScratchFile {
 }
 
 impl ValueSource for ScratchFile {
-    fn read(&self, ranges: &[Range<u64>]) -> Result<Vec<Vec<u8>>, ValueError> {
-        read_ranges(&self.file, ranges)
+    fn read(&self, ranges: &[Range<u64>], on_read: &mut dyn FnMut(u64)) -> Result<Vec<Vec<u8>>, ValueError> {
+        read_ranges(&self.file, ranges, on_read)
             .map_err(|error| ValueError::new(&self.path, ValueFault::Disk, error.to_string()))
     }
 

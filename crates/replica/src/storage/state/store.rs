@@ -115,6 +115,11 @@ pub trait CheckpointStore: Send + 'static {
         None
     }
 
+    /// Returns whether this store is empty, and only holds the place of one that cannot be used, until a snapshot is installed.
+    fn is_stand_in(&self) -> bool {
+        false
+    }
+
     /// Returns this store if it is the one on sled, whose files a node scrubs and repairs.
     fn as_sled(&mut self) -> Option<&mut super::SledStore> {
         None

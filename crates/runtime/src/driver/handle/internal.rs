@@ -8,9 +8,9 @@ use tokio::sync::oneshot;
 use super::{GRACE, Handle, Refusal, ReplicaStatus, RoleName, Save, WriteSource, await_answer};
 use crate::driver::clock;
 use crate::driver::messages::{Request, WriteReply};
-use crate::driver::repair_thread::{locked, repairs_of};
+use crate::driver::repair_thread::locked;
 use crate::kv;
-use crate::kv::internal::{Repairs, SubmitResult, ValueCache};
+use crate::kv::internal::{SubmitResult, ValueCache};
 use crate::metrics::Metrics;
 use crate::replica::archive::{ArchivePage, StateStamp};
 use crate::types::{LogIndex, Revision};
@@ -53,8 +53,8 @@ pub trait InternalHandle {
     /// Returns the applied index, and the revision and digest at that very index.
     fn applied_stamp(&self) -> Option<StateStamp>;
 
-    /// Returns whether sled is damaged, and how many values or value files are.
-    fn damage(&self) -> (bool, usize);
+    /// Returns how many values or value files are damaged.
+    fn damaged_values(&self) -> usize;
 
     /// Returns whether only writes that free space are taken, because this node's disk is low, or those of a leader's followers.
     fn rejects_growth(&self) -> bool;
@@ -133,9 +133,9 @@ impl InternalHandle for Handle {
         self.feeds.stamps.latest()
     }
 
-    fn damage(&self) -> (bool, usize) {
-        let (is_state_damaged, files) = *locked(self.room().file_damage());
-        (is_state_damaged, files + repairs_of(self).map_or(0, Repairs::suspects))
+    fn damaged_values(&self) -> usize {
+        let files = locked(&self.room().damage).value_files;
+        files + self.value_cache().map_or(0, |cache| cache.repairs.suspects())
     }
 
     fn rejects_growth(&self) -> bool {

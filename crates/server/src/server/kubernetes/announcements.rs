@@ -13,8 +13,6 @@ use tokio::sync::{Notify, watch};
 use crate::driver::{Configuration, Handle, NextEvent, Observation, ReplicaStatus, RoleName};
 use crate::k8s::{Announcement, Announcer};
 use crate::server::ServerError;
-use crate::service::Service;
-use crate::service::internal::lasting_findings;
 use crate::storage::StorageError;
 use crate::types::NodeId;
 
@@ -69,24 +67,17 @@ pub(super) async fn waits(announcer: Announcer, reasons: watch::Receiver<String>
     }
 }
 
-/// Announces lasting findings until dropped: those about this member, and all others while it leads or nobody does.
-pub(super) async fn findings(handle: Handle, service: Arc<Service>, announcer: Announcer) {
-    let mut lasting = lasting_findings(&service);
-    let mut before: Vec<Finding> = Vec::new();
-    while lasting.changed().await.is_ok() {
-        let now = lasting.borrow_and_update().clone();
-        let status = handle.status();
-        let speaks_for_all = status.leader.is_none_or(|leader| leader == status.node_id);
-        for finding in now.iter().filter(|finding| before.iter().all(|old| old.summary != finding.summary)) {
-            // What a member waits for has Events of its own, and is no warning during a rollout.
-            if (speaks_for_all || finding.subject == service.node.name)
-                && finding.code != FindingCode::Waiting.as_str()
-            {
-                announcer
-                    .announce(warning("HealthFinding", &format!("{} {}", finding.summary, finding.advice)));
-            }
-        }
-        before = now;
+/// Announces a finding that has lasted, if it is about this member, or while this member leads or nobody does.
+pub(in crate::server) fn announce_finding(
+    announcer: &Announcer,
+    finding: &Finding,
+    status: &ReplicaStatus,
+    name: &str,
+) {
+    let speaks_for_all = status.leader.is_none_or(|leader| leader == status.node_id);
+    // What a member waits for has Events of its own, and is no warning during a rollout.
+    if (speaks_for_all || finding.subject == name) && finding.code != FindingCode::Waiting.as_str() {
+        announcer.announce(warning("HealthFinding", &format!("{} {}", finding.summary, finding.advice)));
     }
 }
 

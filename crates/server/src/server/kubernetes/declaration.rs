@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use kuberaft_core::internal::FindingCode;
 use kuberaft_types::internal::on_one_line;
 use tokio::time::{Instant, sleep};
 
@@ -14,7 +15,7 @@ use crate::driver::{Handle, RoleName};
 use crate::k8s::{Announcement, Announcer, Kube};
 use crate::kv::access::{ACCESS_LEVEL, ROOT};
 use crate::service::Service;
-use crate::service::internal::ProcessCalls;
+use crate::service::internal::{ProcessCalls, oversight};
 
 /// Between two checks whether this node leads.
 const LEADER_INTERVAL: Duration = Duration::from_millis(250);
@@ -30,6 +31,10 @@ pub(super) async fn keep_declared(
     announcer: Announcer,
 ) {
     let (mut due, mut last_error) = (Instant::now(), None);
+    let set_failing = |is_failing: bool| {
+        oversight(&service).flag(FindingCode::AccessNotApplied, is_failing);
+        service.metrics.auth_declaration_failing.set(is_failing.into());
+    };
     loop {
         sleep(LEADER_INTERVAL).await;
         // During an upgrade, it waits until all members know access control. A follower has its source's users.
@@ -37,7 +42,7 @@ pub(super) async fn keep_declared(
             || replica.access().access().follow().is_passive()
             || replica.feature_level() < ACCESS_LEVEL
         {
-            service.metrics.auth_declaration_failing.set(0);
+            set_failing(false);
             continue;
         }
         if Instant::now() < due {
@@ -45,7 +50,7 @@ pub(super) async fn keep_declared(
         }
         let applied = apply(&kube, &name, &replica, &service).await;
         due = Instant::now() + READ_INTERVAL;
-        service.metrics.auth_declaration_failing.set(applied.is_err().into());
+        set_failing(applied.is_err());
         match &applied {
             Ok(changes) if changes.is_empty() => {}
             Ok(changes) => {

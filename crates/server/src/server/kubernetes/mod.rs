@@ -26,6 +26,7 @@ use crate::supervision::{Spawned, Tasks};
 use crate::transport::{Surroundings, SurroundingsFuture};
 use crate::types::ClusterId;
 
+pub(super) use announcements::announce_finding;
 use announcements::{follow, waits};
 pub use peer_secret::kept_secret;
 pub(super) use peer_secret::{PodSecret, write as write_private};
@@ -56,6 +57,10 @@ impl Kubernetes {
     /// As [`Kube::peer_secret`].
     pub(super) async fn peer_secret(&self, name: &str) -> Result<Vec<u8>, String> {
         self.kube.peer_secret(name).await
+    }
+
+    pub(super) fn announcer(&self) -> Announcer {
+        self.announcer.clone()
     }
 
     pub(super) fn clone_kube(&self) -> Kube {
@@ -90,8 +95,6 @@ impl Kubernetes {
         }
         let controller = Controller::new(self.kube.clone(), Arc::clone(service), announcer.clone());
         let following = follow(handle.clone(), Arc::clone(&wake), announcer.clone());
-        let findings = announcements::findings(handle.clone(), Arc::clone(service), announcer.clone());
-        self.tasks.push(self.watched.spawn("announced findings", findings));
         let advising = advise(self.kube.clone(), handle.clone(), Arc::clone(service), announcer);
         self.tasks.push(self.watched.spawn("controller", controller.run(wake)));
         self.tasks.push(self.watched.spawn("announcements", following));

@@ -28,6 +28,10 @@ pub(in crate::sim) enum Illness {
     PacketLoss {
         of_thousand: u32,
     },
+    /// Each checkpoint takes so long.
+    SlowCheckpoints {
+        takes_ms: u64,
+    },
     StalledLog,
     StalledCheckpoint,
     /// Apply hangs in a read of values.

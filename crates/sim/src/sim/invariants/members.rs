@@ -56,6 +56,11 @@ impl Invariants {
         broken("a voter keeps its data", format!("n{} sets its data aside, and is still a member", node + 1))
     }
 
+    /// Returns whether the newest committed configuration has this voter.
+    pub(in crate::sim) fn is_voter(&self, id: NodeId) -> bool {
+        self.members.committed.as_ref().is_some_and(|(_, configuration)| configuration.is_voter(id))
+    }
+
     /// A node of this id has a new disk: what an earlier one held does not count.
     pub(super) fn begins_empty(&mut self, id: NodeId) {
         self.members.gone.remove(&id);

@@ -86,6 +86,8 @@ struct NodeHistory {
     held: LogIndex,
     /// Last entry at the begin of that turn.
     turn_began_with: LogIndex,
+    /// It has started without a state, and so without the configurations up to this entry.
+    forgotten_through: LogIndex,
     /// How far its log reached earlier.
     pace: Pace,
     /// Configurations that it appended in its turn as leader.

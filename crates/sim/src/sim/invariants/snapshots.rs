@@ -59,48 +59,17 @@ impl Invariants {
         let (marks, configurations) = (Vec::new(), Vec::new());
         let write = Write { io, truncate_from: None, hard_state, marks, configurations, prefix, since };
         let this = &mut self.nodes[node];
+        this.forgotten_through = LogIndex(0);
         this.memory.take(&write);
         this.queued.push_back(write);
         Ok(())
     }
 
-    /// A node that does not run has taken the leader's state. Its log has the term and vote `found`.
-    ///
-    /// # Errors
-    /// The state is not committed, or the node could now vote against what it has promised.
-    pub(in crate::sim) fn fetched(
-        &mut self,
-        node: usize,
-        snapshot: &Snapshot,
-        found: HardState,
-    ) -> CheckResult {
-        let LogPosition { index, term } = snapshot.position;
-        // As recovery does.
-        let hard_state = if found.term < term { HardState { term, voted_for: None } } else { found };
+    /// A start has left the committed entries after `applied` to the running replica, or to a snapshot.
+    pub(in crate::sim) fn replayed_only(&mut self, node: usize, applied: LogIndex, has_state: bool) {
         let this = &mut self.nodes[node];
-        let promised = this.durable.hard_state;
-        if hard_state.term <= promised.term
-            && hard_state != promised
-            && (hard_state.term < promised.term || promised.voted_for.is_some())
-        {
-            return broken(
-                "a restart loses nothing",
-                format!("n{} goes on with {hard_state:?}; flushed was {promised:?}", node + 1),
-            );
-        }
-        if self.agreed.get(place(index)).is_some_and(|agreed| this.durable.has(index, agreed.mark)) {
-            return self.is_sound(node, snapshot);
-        }
-        // The next start finishes it, like an installation that a crash has cut short.
-        this.writing = this.queued.len() + 1;
-        self.installing(node, IoId(0), snapshot, hard_state, false, Instant(0))
-    }
-
-    /// A start has left the committed entries after `applied` to the running replica.
-    pub(in crate::sim) fn replayed_only(&mut self, node: usize, applied: LogIndex) {
-        let this = &mut self.nodes[node];
-        this.commit = applied;
         this.applied = applied;
+        this.forgotten_through = if has_state { LogIndex(0) } else { applied };
     }
 
     /// A snapshot is of what was agreed on.
@@ -157,7 +126,9 @@ impl Invariants {
     pub(super) fn follows_newest(&self, node: usize, status: &Status) -> CheckResult {
         let memory = &self.nodes[node].memory;
         let newest = memory.configurations.last().map_or(LogIndex(0), |(index, _)| *index);
-        if status.configuration_index == newest {
+        let is_forgotten =
+            status.configuration_index == LogIndex(0) && newest <= self.nodes[node].forgotten_through;
+        if status.configuration_index == newest || is_forgotten {
             return Ok(());
         }
         let what = format!(
@@ -212,6 +183,7 @@ impl Invariants {
             return broken("state-machine safety", what);
         }
         let this = &mut self.nodes[node];
+        this.forgotten_through = LogIndex(0);
         this.memory = log;
         this.held = this.memory.last().index;
         (this.commit, this.applied, this.term) = (applied, applied, hard_state.term);

@@ -4,15 +4,15 @@
 mod peers;
 mod treatment;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 use std::path::Path;
 use std::sync::{Arc, PoisonError};
 
-use kuberaft_core::internal::{RepairKind, RepairRecord};
+use kuberaft_core::internal::{KnownDamage, RepairGuard, RepairKind, StorageFacts};
 
 use self::peers::ValuePorts;
-use self::treatment::SimPatient;
+pub(super) use self::treatment::{REPLACE_AFTER, SimPatient};
 use super::cluster::{Cluster, DIRECTORY};
 use super::node::Process;
 use crate::kv::Row;
@@ -29,11 +29,12 @@ pub(super) struct ClusterRepairs {
     pub(super) ports: ValuePorts,
     /// The nodes whose process runs no replica, because it could not start one.
     pub(super) patients: BTreeMap<usize, SimPatient>,
-    /// The nodes that have to apply an entry whose value the others have compacted.
-    pub(super) stranded: BTreeSet<usize>,
-    pub(super) records: BTreeMap<usize, RepairRecord>,
-    /// The time for the daily limits.
-    pub(super) unix_ms: u64,
+    /// Why each has last exited.
+    pub(super) given_up: BTreeMap<usize, RepairGuard>,
+    /// How often each member has changed its address.
+    moves: BTreeMap<usize, u32>,
+    /// The values that are never overwritten. No action may destroy the last good copy of one.
+    pub(super) precious: Vec<String>,
     pub(super) counts: RepairCounts,
 }
 
@@ -52,8 +53,19 @@ impl ClusterRepairs {
 }
 
 impl NodeRepairs {
-    fn knows_damage(&self) -> bool {
-        self.has_damaged_files || self.log.damaged + self.cache.repairs.suspects() > 0
+    pub(super) fn damage(&self) -> KnownDamage {
+        KnownDamage {
+            in_log: self.log.damaged > 0,
+            in_state: self.has_damaged_files,
+            in_values: self.cache.repairs.suspects() > 0,
+            state_differs: false,
+        }
+    }
+
+    pub(super) fn take_facts(&self) -> StorageFacts {
+        let repairs = &self.cache.repairs;
+        let (repaired, hold, failed_disk) = (repairs.take_done(), repairs.hold(), repairs.failed_disk());
+        StorageFacts { repaired, hold, failed_disk, damage: self.damage(), ..StorageFacts::default() }
     }
 }
 
@@ -77,6 +89,7 @@ impl Cluster {
     /// One round of a running node. It checks that all files are there and, if it `scrubs`, reads them.
     pub(super) fn tend(&mut self, node: usize, scrubs: bool) {
         self.machines[node].files.disk().begin(self.now);
+        let local = self.machines[node].clock.local(self.now);
         let view = self.process(node).store().view();
         let Process { repairs: Some(repairs), log, log_job: None, state, .. } = self.process(node) else {
             return;
@@ -91,21 +104,26 @@ impl Cluster {
             // What stays damaged is tried again in each round.
             let _ = scrub_rows(&view.rows_by_revision());
         }
-        repairs.cache.repairs.retry(&view, false);
+        repairs.cache.repairs.tend(local, || Some(view));
         repairs.has_damaged_files = state.lock().unwrap_or_else(PoisonError::into_inner).check_files(scrubs);
         repairs.cache.repairs.count(RepairKind::Log, repairs.log.dropped);
-        for (kind, count) in repairs.cache.repairs.take_done().into_iter().filter(|(_, count)| *count > 0) {
-            self.note_repair(node, kind, count);
-        }
         self.tell_rooms();
         self.prepare_segment(node);
         self.wake(node);
     }
 
-    fn note_repair(&mut self, node: usize, kind: RepairKind, count: u64) {
-        self.tell(|| format!("n{} {}", node + 1, kind.deed()));
-        self.repairs.records.entry(node).or_default().add(kind, count, self.repairs.unix_ms);
-        self.repairs.count(kind.as_str(), count);
+    /// Checks that the data which a node is about to delete, or to leave behind, has no last good copy.
+    pub(super) fn check_copies(&mut self, node: usize) {
+        let holds = |holder: usize, value: &String| self.machines[holder].state.holds(value.as_bytes());
+        let is_last = |value: &&String| {
+            holds(node, value) && (0..self.machines.len()).all(|other| other == node || !holds(other, value))
+        };
+        if let Some(value) = self.repairs.precious.iter().find(is_last) {
+            self.report(
+                "the last copy stays",
+                format!("n{} gives up the last good copy of {}", node + 1, value.trim_end_matches('~')),
+            );
+        }
     }
 
     /// Loads a row as a response does, so that the model compares every byte. Returns false if the response fails.
@@ -143,7 +161,9 @@ impl Cluster {
 
     /// Returns whether a node runs, and knows of no damage.
     fn is_intact(&self, node: usize) -> bool {
-        let process = self.machines[node].process.as_ref().filter(|process| process.interrupted.is_none());
-        process.and_then(|process| process.repairs.as_ref()).is_some_and(|repairs| !repairs.knows_damage())
+        let process = self.machines[node].process.as_ref().filter(|process| process.is_current());
+        process
+            .and_then(|process| process.repairs.as_ref())
+            .is_some_and(|repairs| !repairs.damage().needs_repair())
     }
 }

@@ -1,6 +1,6 @@
 //! The other nodes as a source of values. A fetch takes no simulated time, because production blocks on it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use crate::kv::internal::{PeerCopy, ValueName, ValuePeers, copy_for_peer};
@@ -17,6 +17,10 @@ pub(in crate::sim) struct PortTable {
     pub(in crate::sim) stores: BTreeMap<usize, SharedStore>,
     /// This node neither gets nor sends values.
     pub(in crate::sim) silent: Option<usize>,
+    /// Nor do these.
+    pub(in crate::sim) cut_off: BTreeSet<usize>,
+    /// Reads fail at these, so they may not know whether they have a good copy.
+    pub(in crate::sim) unreadable: BTreeSet<usize>,
     /// This node sends each value with a wrong bit.
     pub(in crate::sim) liar: Option<usize>,
     pub(in crate::sim) lies: u64,
@@ -30,7 +34,8 @@ struct SimPeers {
 
 impl PortTable {
     fn view(&self, asker: usize, peer: usize) -> Option<View> {
-        let is_reached = asker != peer && self.silent.is_none_or(|silent| silent != asker && silent != peer);
+        let is_reached = asker != peer
+            && self.silent.iter().chain(&self.cut_off).all(|silent| *silent != asker && *silent != peer);
         Some(self.stores.get(&peer).filter(|_| is_reached)?.read()?.view())
     }
 }
@@ -57,6 +62,26 @@ impl ValuePorts {
     }
 }
 
+impl Cluster {
+    /// Returns whether a running node needs a value of which none that runs has a good copy, or knows that it is compacted.
+    pub(in crate::sim) fn has_lost_value(&self) -> bool {
+        let views: Vec<View> = self
+            .repairs
+            .ports
+            .table()
+            .stores
+            .values()
+            .filter_map(|store| Some(store.read()?.view()))
+            .collect();
+        views.iter().flat_map(View::rows_by_revision).filter(Row::is_stub).any(|row| {
+            let name = ValueName { key: row.key().to_vec().into(), revision: row.revision() };
+            views
+                .iter()
+                .all(|view| matches!(copy_for_peer(view, &name), PeerCopy::Damaged | PeerCopy::Unknown))
+        })
+    }
+}
+
 impl ValuePeers for SimPeers {
     fn members(&self) -> Vec<NodeId> {
         (1..self.nodes).map(|step| NodeId(((self.node + step) % self.nodes) as u64 + 1)).collect()
@@ -73,6 +98,7 @@ impl ValuePeers for SimPeers {
                 wrong[0] ^= 1;
                 PeerCopy::Value(wrong.into())
             }
+            PeerCopy::Unknown if table.unreadable.contains(&peer) => PeerCopy::Unknown,
             copy @ (PeerCopy::Compacted | PeerCopy::Unknown) => {
                 let has_it = view.rows_by_revision().iter().any(|row| row.revision() == name.revision);
                 assert!(!has_it, "n{} has {name:?}, and responds with {copy:?}", peer + 1);

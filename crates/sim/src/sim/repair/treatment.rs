@@ -1,35 +1,49 @@
-//! A node that cannot start examines its disks and carries out what [`RepairCase::judge`] decides, as `server/repair` does.
+//! A node that cannot start examines its disks, and carries out production's [`Diagnosis`] and [`Treatment`], as `server/repair` does.
 
-use std::ops::ControlFlow;
 use std::path::Path;
 use std::time::Duration;
 
-use kuberaft_core::internal::RepairKind;
+use kuberaft_core::internal::{
+    Diagnosis, News, RepairAction, RepairCase, RepairGuard, RepairKind, RepairPlan, RepairRecord, Soundness,
+    Treatment, TreatmentStep,
+};
 
-use crate::membership::internal::{Loss, RepairAction, RepairCase, RepairGuard, Soundness};
-use crate::replica::snapshot::IncomingSnapshot;
 use crate::replica::turn::Request;
+use crate::sim::agenda::SimEvent;
 use crate::sim::cluster::{CLUSTER, Cluster, DIRECTORY, options};
 use crate::sim::disk::Crash;
 use crate::sim::founding::IDS;
-use crate::sim::state::SharedStateDisk;
 use crate::storage::data_dir::internal::loss_of;
 use crate::storage::files::Files;
 use crate::storage::internal::{CheckpointStore, salvage_log};
 use crate::storage::wal::{Owner, RecoveredLog, Wal, inspect};
-use crate::types::{Instant, LogIndex, LogPosition, NodeId, RequestId};
+use crate::types::{LogIndex, LogPosition, NodeId, RequestId};
 
-/// After so long without a step, the process exits.
-const PATIENCE: Duration = Duration::from_secs(15);
+/// Shorter than production's default, so that a disk that was moved gets its turn within a run.
+pub(in crate::sim) const REPLACE_AFTER: Duration = Duration::from_secs(20);
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// A process that asks to be replaced.
 #[derive(Debug)]
 pub(in crate::sim) struct SimPatient {
-    loss: Loss,
+    id: NodeId,
+    address: String,
     committed: LogPosition,
     /// What the cluster had committed when this round began. A linearizable read waits for it.
     barrier: LogIndex,
-    hopeful_at: Instant,
+    treatment: Treatment,
+    record: RepairRecord,
     guard: Option<RepairGuard>,
+}
+
+impl SimPatient {
+    pub(in crate::sim) fn is_of(&self, member: NodeId) -> bool {
+        self.id == member
+    }
+
+    pub(in crate::sim) fn has_asked(&self) -> bool {
+        self.record.successor.is_some()
+    }
 }
 
 impl Cluster {
@@ -44,13 +58,12 @@ impl Cluster {
     }
 
     pub(in crate::sim) fn has_asked_for_replacement(&self, node: usize) -> bool {
-        self.repairs.records.get(&node).is_some_and(|record| record.successor.is_some())
+        self.supervision.records.get(&node).is_some_and(|record| record.successor.is_some() || record.is_copy)
     }
 
-    /// Finds out what a node has lost, after its start or its replica has failed.
+    /// Finds out what a node has lost, after its start or its replica has failed, and goes on as the plan says.
     pub(in crate::sim) fn examine(&mut self, node: usize) {
-        let machine = &self.machines[node];
-        let log = self.readable_log(node);
+        let (machine, log, record) = (&self.machines[node], self.readable_log(node), self.record_of(node));
         let state = machine.state.open_for_repairs().ok();
         if let Some(state) = state.as_ref().filter(|_| log.is_none()) {
             state.cache_values(0);
@@ -60,146 +73,214 @@ impl Cluster {
                     .expect("the disk works")
             {
                 self.repairs.count("log at a start", 1);
-                return self.note_repair(node, RepairKind::Log, 1);
+                self.note_repair(node, RepairKind::Log);
+                return self.start(node);
             }
         }
-        let (loss, committed) = loss_of(log.as_ref(), state.as_ref().map(CheckpointStore::checkpoint));
-        let loss = if self.has_asked_for_replacement(node) { Loss::Promises } else { loss };
-        self.tell(|| format!("n{} has lost: {loss:?}", node + 1));
-        let barrier = self.invariants.committed();
-        self.repairs
-            .patients
-            .insert(node, SimPatient { loss, committed, barrier, hopeful_at: self.now, guard: None });
-    }
-
-    fn soundness(&self, node: usize, barrier: LogIndex) -> Option<Soundness> {
-        let (machine, status) = (&self.machines[node], self.status(node)?);
-        let process = machine.process.as_ref()?;
-        let peers = process.raft().peers(machine.clock.local(self.now));
-        let is_current = status.leader.is_some() && process.applied() >= barrier;
-        Some(Soundness {
+        let checkpoint = state.as_ref().map(CheckpointStore::checkpoint);
+        let (loss, committed) = loss_of(log.as_ref(), checkpoint);
+        let in_log = log.as_ref().and_then(|log| Some(&*log.configurations.last()?.1));
+        let diagnosis = Diagnosis {
             node_id: machine.id,
-            version: String::new(),
-            is_sound: is_current && self.is_intact(node),
-            is_repairing: is_current && !self.is_intact(node),
-            log: status.into(),
-            digest: Some((process.applied(), process.store().hash())),
-            copy_bytes: 0,
-            in_touch: peers.iter().filter(|peer| peer.active).map(|peer| peer.id).collect(),
-        })
-    }
-
-    /// One round of a patient: it asks the others, and takes a step if it may.
-    pub(in crate::sim) fn treat(&mut self, node: usize) {
-        let Some(mut patient) = self.repairs.patients.remove(&node) else { return };
-        let barrier = std::mem::replace(&mut patient.barrier, self.invariants.committed());
-        let reached = (0..self.machines.len()).filter(|other| !self.network.is_cut(node, *other));
-        let others: Vec<_> = reached.filter_map(|other| self.soundness(other, barrier)).collect();
-        let node_id = self.machines[node].id;
-        let case = RepairCase {
-            node_id,
-            name: &format!("n{}", node + 1),
-            version: "",
-            loss: patient.loss,
-            committed: patient.committed,
-            room_bytes: u64::MAX,
-            record: self.repairs.records.entry(node).or_default(),
-            unix_ms: self.repairs.unix_ms,
-            new_id: NodeId(node_id.0 + IDS),
-            others: &others,
-            has_older_peer: false,
+            loss,
+            configuration: in_log.or(checkpoint.map(|checkpoint| &*checkpoint.configuration)),
+            record: &record,
+            has_listed_peers: true,
             planted: self.setup.planted(),
         };
-        let judgement = case.judge();
-        self.tell(|| format!("n{} judges {judgement:?}", node + 1));
-        patient.guard = judgement.clone().err();
-        let is_over = match judgement {
-            Ok(action) => {
-                patient.hopeful_at = self.now;
-                self.take_step(node, action)
+        let plan = diagnosis.plan();
+        self.tell(|| format!("n{} has lost {loss:?}: {plan:?}", node + 1));
+        match plan {
+            RepairPlan::StartWithoutState => {
+                if log.is_none() {
+                    self.empty_log(node);
+                }
+                self.repairs.count("start without state", 1);
+                self.start_with(node, false);
             }
-            // No run gives a reason for one.
-            Err(guard) if guard.is_final() => {
-                return self.report("damage heals", format!("n{} gives up, because {guard}", node + 1));
+            RepairPlan::Replace => {
+                let patient = self.new_patient(node, committed, record);
+                self.repairs.patients.insert(node, patient);
+                self.add(self.now, SimEvent::Treat { node, incarnation: self.incarnation(node) });
             }
-            Err(_) => self.now.since(patient.hopeful_at) > PATIENCE,
-        };
-        if !is_over {
-            self.repairs.patients.insert(node, patient);
+            RepairPlan::GiveUp(guard) => self.give_up(node, guard),
         }
     }
 
-    /// Returns whether the node can start.
-    fn take_step(&mut self, node: usize, action: RepairAction) -> bool {
-        let kind = match action {
-            RepairAction::Fetch { leader_id, .. } => {
-                self.fetch_state(node, leader_id).then_some(RepairKind::Snapshot)
+    fn new_patient(&self, node: usize, committed: LogPosition, record: RepairRecord) -> SimPatient {
+        let (id, address) = (self.machines[node].id, self.address_of(node));
+        let treatment = Treatment::new(self.now, self.unix_ms(node));
+        SimPatient {
+            id,
+            address,
+            committed,
+            barrier: self.invariants.committed(),
+            treatment,
+            record,
+            guard: None,
+        }
+    }
+
+    fn address_of(&self, node: usize) -> String {
+        format!("n{}:{}", node + 1, self.repairs.moves.get(&node).unwrap_or(&0))
+    }
+
+    fn note_repair(&mut self, node: usize, kind: RepairKind) {
+        self.tell(|| format!("n{} {}", node + 1, kind.deed()));
+        let unix_ms = self.unix_ms(node);
+        self.supervision.records.entry(node).or_default().add(kind, 1, unix_ms);
+        self.repairs.count(kind.as_str(), 1);
+    }
+
+    fn give_up(&mut self, node: usize, guard: RepairGuard) {
+        self.tell(|| format!("n{} gives up, because {guard}", node + 1));
+        for other in (0..self.machines.len()).filter(|other| self.reaches(node, *other)).collect::<Vec<_>>() {
+            self.tell_supervisor(
+                other,
+                self.now,
+                News::Blocked { member: self.machines[node].id, why: guard.to_string() },
+            );
+        }
+        self.repairs.given_up.insert(node, guard);
+        self.halt(node, "it cannot repair itself");
+    }
+
+    fn consult(&mut self, node: usize, patient: &SimPatient) -> Option<Soundness> {
+        let (facts, process) = (self.replica_facts(node)?, self.machines[node].process.as_ref()?);
+        let is_current =
+            facts.leader.is_some() && process.is_current() && process.applied() >= patient.barrier;
+        let (damage, state) = (process.repairs.as_ref()?.damage(), &process.supervised.as_ref()?.state);
+        let digest = Some((process.applied(), process.store().hash()));
+        let soundness = Soundness { digest, ..Soundness::of("", &facts, damage, state, is_current) };
+        if let Some(ticket) = patient.treatment.ticket() {
+            self.tell_supervisor(node, self.now, News::VerificationWanted { member: patient.id, ticket });
+        }
+        Some(soundness)
+    }
+
+    /// One round of questions to the nodes that it `reaches`.
+    fn ask_for_treatment(
+        &mut self,
+        node: usize,
+        patient: &mut SimPatient,
+        reaches: &dyn Fn(&Self, usize) -> bool,
+    ) -> TreatmentStep {
+        let responds =
+            |other: &usize| reaches(self, *other) && self.machines[*other].paused_until <= self.now;
+        let reached: Vec<_> = (0..self.machines.len()).filter(responds).collect();
+        let others: Vec<_> = reached.into_iter().filter_map(|other| self.consult(other, patient)).collect();
+        patient.barrier = self.invariants.committed();
+        let case = RepairCase {
+            node_id: patient.id,
+            name: &format!("n{}", node + 1),
+            peer_addr: Some(&patient.address),
+            version: "",
+            replace_after: REPLACE_AFTER,
+            committed: patient.committed,
+            room_bytes: u64::MAX,
+            record: &patient.record,
+            new_id: NodeId(patient.id.0 + IDS),
+            others: &others,
+            has_older_peer: false,
+            has_foreign_peer: false,
+            planted: self.setup.planted(),
+        };
+        let step = patient.treatment.round(self.now, &case, false);
+        let guard = if let TreatmentStep::Wait(guard) = &step { Some(guard.clone()) } else { None };
+        if std::mem::replace(&mut patient.guard, guard) != patient.guard || patient.guard.is_none() {
+            self.tell(|| format!("{} judges {step:?}", patient.address));
+        }
+        step
+    }
+
+    fn ask_for_replacement(&mut self, action: RepairAction) {
+        let RepairAction::Replace { leader, change, expected, .. } = action else { return };
+        let leader = leader[1..].parse::<usize>().expect("names are numbered") - 1;
+        let request = Request::ChangeMembers {
+            change,
+            expected: Some(expected),
+            timeout: CHANGE_TIMEOUT,
+            reply: RequestId(0),
+        };
+        self.process(leader).requests.push_back(request);
+        self.wake(leader);
+    }
+
+    fn set_aside(&mut self, node: usize, successor: Option<NodeId>) {
+        let checked = self.invariants.setting_aside(node);
+        self.check(checked);
+        self.provision(node);
+        assert_eq!(successor, Some(self.machines[node].id), "nobody else removes members");
+        self.supervision.records.entry(node).or_default().successor = None;
+        self.note_repair(node, RepairKind::Replacement);
+    }
+
+    pub(in crate::sim) fn treat(&mut self, node: usize, incarnation: u64) {
+        let is_current = incarnation == self.incarnation(node);
+        let Some(mut patient) = is_current.then(|| self.repairs.patients.remove(&node)).flatten() else {
+            return;
+        };
+        match self.ask_for_treatment(node, &mut patient, &|cluster, other| cluster.reaches(node, other)) {
+            TreatmentStep::Wait(_) => {}
+            TreatmentStep::GiveUp(guard) => return self.give_up(node, guard),
+            TreatmentStep::Take(RepairAction::SetAside { successor, .. }) => {
+                return self.set_aside(node, successor);
             }
-            RepairAction::Replace { leader, successor, change, expected } => {
-                self.repairs.records.entry(node).or_default().successor = Some(successor);
+            TreatmentStep::Take(action @ RepairAction::Replace { successor, .. }) => {
+                patient.record.successor = Some(successor);
+                self.supervision.records.insert(node, patient.record.clone());
                 if self.random.chance(200) {
                     self.crash(node, Crash::PowerLost, "before it asks for its replacement");
-                    return true;
+                    return self.start(node);
                 }
-                let leader = leader[1..].parse::<usize>().expect("names are numbered") - 1;
-                let request = Request::ChangeMembers {
-                    change,
-                    expected: Some(expected),
-                    timeout: PATIENCE,
-                    reply: RequestId(0),
-                };
-                self.process(leader).requests.push_back(request);
-                self.wake(leader);
-                None
+                self.check_copies(node);
+                self.ask_for_replacement(action);
             }
-            RepairAction::SetAside { successor, .. } => {
-                let checked = self.invariants.setting_aside(node);
-                self.check(checked);
-                self.provision(node);
-                assert_eq!(successor, Some(self.machines[node].id), "nobody else removes members");
-                self.repairs.records.entry(node).or_default().successor = None;
-                Some(RepairKind::Replacement)
-            }
-        };
-        let Some(kind) = kind else { return false };
-        self.repairs.stranded.remove(&node);
-        self.note_repair(node, kind, 1);
-        true
+        }
+        self.repairs.patients.insert(node, patient);
+        self.add(self.now.after(Treatment::INTERVAL), SimEvent::Treat { node, incarnation });
     }
 
-    /// Returns false if the leader cannot read one of its values.
-    fn fetch_state(&mut self, node: usize, leader: NodeId) -> bool {
-        let apply = &self.process(Self::index_of(leader)).apply;
-        let (cut, checkpoint) = (apply.cut(), apply.checkpoint());
-        let disk = SharedStateDisk::default();
-        let mut state = disk.open();
-        let mut incoming =
-            IncomingSnapshot::new(leader, cut.header(0), state.stage().expect("the disk works"));
-        let mut is_whole = false;
-        cut.chunks(0, 0, |chunk| {
-            is_whole = incoming.take(&chunk).expect("the leader's state is sound");
-            ControlFlow::Continue(())
-        });
-        if !is_whole {
-            return false;
+    /// Returns the process on an earlier copy of a member's directory, at another address. It has found that it went back.
+    pub(in crate::sim) fn start_copy(&self, node: usize) -> SimPatient {
+        let patient = self.new_patient(node, LogPosition::default(), RepairRecord::default());
+        SimPatient {
+            address: format!("n{}:{}", node + 1, self.repairs.moves.get(&node).unwrap_or(&0) + 1),
+            ..patient
         }
-        let received = incoming.finish().expect("the leader's state is sound");
-        state.install(received.staging, checkpoint).expect("the disk works");
-        self.machines[node].state = disk;
-        let log = self.readable_log(node).unwrap_or_else(|| self.empty_log(node));
-        let checked = self.invariants.fetched(node, &cut.snapshot, log.hard_state);
-        self.check(checked);
-        true
+    }
+
+    /// One round of such a copy, which is restarted whenever it exits. Returns whether it has asked for the member's place.
+    pub(in crate::sim) fn treat_copy(&mut self, node: usize, copy: &mut SimPatient) -> bool {
+        match self.ask_for_treatment(node, copy, &|cluster, other| cluster.is_running(other)) {
+            TreatmentStep::Wait(_) | TreatmentStep::Take(RepairAction::SetAside { .. }) => {}
+            TreatmentStep::GiveUp(guard) => {
+                copy.record.is_copy |= guard == RepairGuard::Running { is_certain: true };
+                copy.treatment = Treatment::new(self.now, self.unix_ms(node));
+            }
+            TreatmentStep::Take(action @ RepairAction::Replace { successor, .. }) => {
+                copy.record.successor = Some(successor);
+                self.ask_for_replacement(action);
+                return true;
+            }
+        }
+        false
+    }
+
+    /// Gives a copy the machine of the member that it has replaced. That one is gone for good.
+    pub(in crate::sim) fn let_copy_succeed(&mut self, node: usize) {
+        *self.repairs.moves.entry(node).or_default() += 1;
+        self.supervision.records.remove(&node);
+        self.set_aside(node, Some(NodeId(self.machines[node].id.0 + IDS)));
     }
 
     /// Lets a node run that a planted bug has left without a log.
-    fn empty_log(&self, node: usize) -> RecoveredLog {
+    fn empty_log(&self, node: usize) {
         let (files, directory) = (&self.machines[node].files, Path::new(DIRECTORY));
         for name in files.list(directory).expect("the disk works") {
             files.unlink(&directory.join(name)).expect("the disk works");
         }
         Wal::create(files.clone(), directory, self.owner(node), options(&self.setup), None)
             .expect("the disk works");
-        RecoveredLog::default()
     }
 }

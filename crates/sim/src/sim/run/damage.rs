@@ -9,6 +9,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use bytes::Bytes;
+use kuberaft_core::internal::RepairKind;
 
 use super::sick::{SickPhase, demand};
 use super::{RunOutcome, RunPlan, Runner};
@@ -24,6 +25,7 @@ use crate::sim::invariants::{Broken, CheckResult};
 use crate::sim::mix::Mix;
 use crate::sim::repair::RepairCounts;
 use crate::sim::setup::Setup;
+use crate::sim::supervision::Supervised;
 use crate::types::{Condition, Instant};
 
 const EPISODES: usize = 2;
@@ -34,13 +36,21 @@ const SERVICE_GAP_MAX: Duration = Duration::from_secs(5);
 const REPAIR_DEADLINE: Duration = Duration::from_mins(1);
 /// Long enough that blocked members exit and start again.
 const BLOCKED_TIME: Duration = Duration::from_secs(20);
-const DAY_MS: u64 = 86_400_000;
 /// Clients do not know these keys, so only a repair gets rid of damage to their values.
 const COLD_KEYS: usize = 8;
 
 /// As [`run`](super::run), with the phase after the faults. The network is the usual one, and there are at least three nodes.
 #[must_use]
 pub fn run_damage(plan: &RunPlan, keep: bool) -> (RunOutcome, RepairCounts) {
+    run_with_repairs(plan, keep, Runner::must_bear_damage)
+}
+
+/// Runs the faults on a cluster that repairs itself, and then `phase`.
+pub(super) fn run_with_repairs(
+    plan: &RunPlan,
+    keep: bool,
+    phase: impl FnOnce(&mut Runner) -> CheckResult,
+) -> (RunOutcome, RepairCounts) {
     let plan = &RunPlan { mix: Some(Mix::Usual), nodes: plan.nodes.max(3), ..plan.clone() };
     let without = plan.without.iter().copied().chain([FaultKind::BitFlip]).collect();
     let mut runner = Runner {
@@ -54,7 +64,7 @@ pub fn run_damage(plan: &RunPlan, keep: bool) -> (RunOutcome, RepairCounts) {
     }
     let panicked = catch_unwind(AssertUnwindSafe(|| {
         runner.suffer_faults(plan.time);
-        if let Err(Broken { rule, what }) = runner.must_bear_damage() {
+        if let Err(Broken { rule, what }) = phase(&mut runner) {
             runner.cluster.report(rule, format!("{what}: {}", runner.cluster.summary()));
         }
     }));
@@ -113,7 +123,6 @@ impl Runner {
     fn must_bear_damage(&mut self) -> CheckResult {
         let (nodes, patience) = (self.cluster.setup().nodes, self.patience());
         self.cluster.run_until(self.cluster.now().after(patience), Cluster::is_quiet);
-        self.cluster.monitor_health(true);
         for number in 1..=EPISODES {
             let Self { cluster, random, .. } = self;
             let (blight, count) = match random.below(10) {
@@ -131,11 +140,9 @@ impl Runner {
             if blight == Blight::Majority {
                 return episode.must_keep_data();
             }
-            if !episode.heals()? {
-                return Ok(());
-            }
+            episode.heals()?;
         }
-        self.cluster.monitor_health(false);
+        self.cluster.supervise(false);
 
         self.must_recover();
         Ok(())
@@ -153,7 +160,10 @@ impl Episode<'_> {
 
     /// Spreads the cold values over the files, and waits for a moment in which no disk works.
     fn prepare(&mut self, patience: Duration) -> CheckResult {
-        self.cluster.repairs.unix_ms += DAY_MS;
+        // As if a day had passed since the last repairs.
+        self.cluster.supervision.records.clear();
+        self.cluster.repairs.given_up.clear();
+        self.cluster.supervise(true);
         for (key, value) in (0..COLD_KEYS).map(cold) {
             if self.cluster.value(0, key.as_bytes()).is_none() {
                 self.cluster.put(0, &key, &value);
@@ -224,8 +234,8 @@ impl Episode<'_> {
         self.cluster.crash(node, self.random.pick(&[Crash::Killed, Crash::PowerLost]), "told to");
     }
 
-    /// Runs until all members are sound voters. Returns false if half of them need a value that the others have compacted.
-    fn heals(&mut self) -> Result<bool, Broken> {
+    /// Runs until all members are sound voters.
+    fn heals(&mut self) -> CheckResult {
         let onset = self.cluster.now();
         let trouble_ends = onset.after(self.random.up_to_twice(TROUBLE / 2));
         loop {
@@ -237,14 +247,9 @@ impl Episode<'_> {
             let unsound = self.nodes().find_map(|node| Some((node, self.cluster.audit(node).err()?)));
             let Some((node, why)) = unsound else {
                 self.cluster.machines.iter_mut().for_each(|machine| machine.flipped = false);
-                self.cluster.repairs.stranded.clear();
-                return Ok(true);
+                return Ok(());
             };
             let is_late = self.cluster.now().since(onset) >= REPAIR_DEADLINE;
-            if is_late && 2 * self.cluster.repairs.stranded.len() >= self.nodes().len() {
-                self.cluster.repairs.count("stranded majority", 1);
-                return Ok(false);
-            }
             demand(!is_late, "damage heals", || {
                 format!("{:?}: n{} is not sound after {REPAIR_DEADLINE:?}: {why}", self.blight, node + 1)
             })?;
@@ -254,9 +259,8 @@ impl Episode<'_> {
     fn must_keep_data(&mut self) -> CheckResult {
         self.cluster.repairs.count("damaged majority", 1);
         let records = |cluster: &Cluster| -> Vec<_> {
-            (0..cluster.setup().nodes)
-                .map(|node| cluster.repairs.records.get(&node).cloned().unwrap_or_default())
-                .collect()
+            let records = (0..cluster.setup().nodes).map(|node| cluster.record_of(node));
+            records.map(|record| (record.successor, RepairKind::ALL.map(|kind| record.total(kind)))).collect()
         };
         let (before, end) = (records(self.cluster), self.cluster.now().after(BLOCKED_TIME));
         while self.cluster.now() < end {
@@ -283,7 +287,6 @@ impl Episode<'_> {
             if self.cluster.is_running(node) {
                 self.cluster.tend(node, self.random.chance(300));
             } else {
-                self.cluster.treat(node);
                 self.cluster.restart(node);
             }
             if is_troubled
@@ -327,7 +330,7 @@ impl Episode<'_> {
     fn ask(&mut self, node: usize) {
         let (key, value) = cold(self.random.index(COLD_KEYS));
         let now = self.cluster.now();
-        if self.cluster.health_of(node).is_some_and(|health| now.since(health.written_at) > 5 * TICK) {
+        if self.cluster.supervised(node).is_some_and(|health| now.since(health.written_at) > 5 * TICK) {
             self.cluster.write_canary(node);
         } else if self.random.chance(100) {
             self.cluster.get(node, &key);
@@ -346,13 +349,15 @@ impl Episode<'_> {
         }
     }
 
-    /// While a majority is up, each of its members must complete writes and linearizable reads.
+    /// While a majority is up, each of its members that has a state must complete writes and linearizable reads.
     fn check_service(&mut self) -> CheckResult {
         let cluster = &*self.cluster;
         let is_up = |node: &usize| cluster.is_running(*node) && self.laggard != Some(*node);
         let has_majority = 2 * self.nodes().filter(is_up).count() > self.nodes().len();
         for node in self.nodes() {
-            let Some(health) = cluster.health_of(node).filter(|_| has_majority && is_up(&node)) else {
+            let is_able =
+                |supervised: &&Supervised| has_majority && is_up(&node) && !supervised.state.is_stateless;
+            let Some(health) = cluster.supervised(node).filter(is_able) else {
                 self.excused_at[node] = cluster.now();
                 continue;
             };

@@ -3,6 +3,7 @@
 
 pub(super) mod damage;
 mod endure;
+pub(super) mod mixed;
 pub(super) mod sick;
 
 use std::any::Any;
@@ -88,7 +89,13 @@ pub fn run(plan: &RunPlan, keep: bool) -> RunOutcome {
     if damage::is_in_repairs(plan.planted) {
         return damage::run_damage(plan, keep).0;
     }
-    run_phases(plan, plan.setup(), SickPhase::of(plan), keep)
+    if sick::is_in_hand_over(plan.planted) {
+        return sick::run_sick(plan, keep);
+    }
+    if mixed::is_due(plan) {
+        return mixed::run_mixed(plan, keep).0;
+    }
+    run_phases(plan, plan.setup(), None, keep)
 }
 
 /// Runs a plan with a cluster of another make than its seed says.
@@ -117,7 +124,7 @@ fn run_phases(plan: &RunPlan, mut setup: Setup, sickness: Option<SickPhase>, kee
     }
     runner.cluster.rollbacks.is_on =
         has_rollbacks(plan) && !runner.cluster.setup().founds && sickness.is_none();
-    runner.cluster.monitor_health(sickness.is_some());
+    runner.cluster.supervise(sickness.is_some());
     if keep {
         runner.cluster.trace.keep();
     }

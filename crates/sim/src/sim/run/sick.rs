@@ -8,6 +8,8 @@ use std::time::Duration;
 
 use super::{RunOutcome, RunPlan, Runner, run_phases};
 use crate::kv::Action;
+use crate::plant::Planted;
+use crate::plant::internal::StatePlant;
 use crate::raft;
 use crate::random::Random;
 use crate::sim::clients::ClientCall;
@@ -40,6 +42,11 @@ pub fn run_sick(plan: &RunPlan, keep: bool) -> RunOutcome {
     run_phases(plan, plan.setup(), Some(SickPhase::draw(plan)), keep)
 }
 
+/// Returns whether a bug shows only in this phase.
+pub(super) fn is_in_hand_over(planted: Planted) -> bool {
+    StatePlant::HandOverToSick.is_in(planted) || StatePlant::TransfersWithoutPause.is_in(planted)
+}
+
 /// Who is ill.
 #[derive(Clone, Copy, Debug)]
 enum Outbreak {
@@ -63,12 +70,6 @@ pub(super) struct SickPhase {
 }
 
 impl SickPhase {
-    /// Returns the phase of an ordinary run. Few have one, because it is longer than all the rest.
-    pub(super) fn of(plan: &RunPlan) -> Option<Self> {
-        let has_phase = plan.nodes >= 3 && plan.mix() == Mix::Usual && Random::new(plan.seed, 92).chance(120);
-        has_phase.then(|| Self::draw(plan))
-    }
-
     fn draw(plan: &RunPlan) -> Self {
         let random = &mut Random::new(plan.seed, 93);
         let illness = Illness::draw(random);
@@ -135,7 +136,7 @@ impl Runner {
             let what = format!("{:?}: {what}: {}", phase.outbreak, self.cluster.summary());
             self.cluster.report(rule, what);
         }
-        self.cluster.monitor_health(false);
+        self.cluster.supervise(false);
         self.cluster.clients.workload = usual;
     }
 
@@ -144,10 +145,10 @@ impl Runner {
         let limit = self.cluster.now().after(self.patience());
         let cluster = &mut self.cluster;
         // The faults may have earned a pause between transfers, which would excuse a slow leader.
-        cluster.monitor_health(false);
+        cluster.supervise(false);
 
         let has_settled = cluster.run_until(limit, Cluster::is_quiet);
-        cluster.monitor_health(true);
+        cluster.supervise(true);
         cluster.run_to(cluster.now().after(WARM_UP));
         let unsettled = || Broken { rule: "liveness", what: "nodes do not settle".to_owned() };
         cluster.leader().filter(|_| has_settled).ok_or_else(unsettled)
@@ -200,7 +201,8 @@ fn must_count_as_well(cluster: &mut Cluster, deadline: Instant) -> CheckResult {
     // With few writes, a disk's occasional slow flush is the median of its window: a new symptom, which rightly delays the recovery.
     set_disks(cluster, DiskTraits { slow_of_thousand: 0, ..usual });
     let all_well = |cluster: &Cluster| {
-        (0..nodes).all(|node| cluster.health_of(node).is_some_and(|health| health.remedies.sick.is_empty()))
+        (0..nodes)
+            .all(|node| cluster.supervised(node).is_some_and(|health| health.state.remedies.sick.is_empty()))
     };
     let have_recovered = cluster.run_until(deadline, all_well);
     set_disks(cluster, usual);
@@ -244,9 +246,9 @@ impl SickPhase {
     fn check_member(self, cluster: &Cluster, node: usize, onset: Instant) -> CheckResult {
         let number = node + 1;
         let health = cluster
-            .health_of(node)
+            .supervised(node)
             .ok_or_else(|| Broken { rule: "liveness", what: format!("n{number} has ended") })?;
-        let unfit = health.remedies.unfit;
+        let unfit = health.state.remedies.unfit;
         let gap = cluster.now().since(health.read_at.min(health.written_at).max(onset));
         // If every majority has a sick member, an election and each commit after it wait for that one.
         let gap_max = if self.is_majority_well(cluster) { SERVICE_GAP_MAX } else { SERVICE_GAP_MAX * 2 };
@@ -260,7 +262,7 @@ impl SickPhase {
     }
 
     fn check_leadership(self, cluster: &Cluster, onset: Instant, elections: usize) -> CheckResult {
-        let transfers = &cluster.health.transfers;
+        let transfers = &cluster.supervision.transfers;
         let transfers_max = match self.outbreak {
             Outbreak::Follower(_) | Outbreak::All(_) => 0,
             Outbreak::Leader(_) => 1,

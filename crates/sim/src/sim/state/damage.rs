@@ -3,7 +3,7 @@
 use std::ops::ControlFlow;
 use std::path::Path;
 
-use super::{SharedStateDisk, SimState, VALUE_BYTES_MIN};
+use super::{SharedStateDisk, SimState, StateDisk, VALUE_BYTES_MIN};
 use crate::kv::Store;
 use crate::kv::internal::{StateMachine, scrub_rows};
 use crate::random::Random;
@@ -15,6 +15,25 @@ impl SharedStateDisk {
     /// Opens it as a node with repairs does.
     pub(in crate::sim) fn open_for_repairs(&self) -> Result<SimState, StorageError> {
         self.open_tolerant(true)
+    }
+
+    /// Returns an empty state that takes this one's place with the first snapshot.
+    pub(in crate::sim) fn stand_in(&self) -> Result<SimState, StorageError> {
+        Ok(SimState { home: Some(self.clone()), ..Self::default().open_for_repairs()? })
+    }
+
+    pub(in crate::sim) fn discard(&self) {
+        *self.disk() = StateDisk { is_damaged: true, ..StateDisk::default() };
+    }
+
+    pub(in crate::sim) fn is_discarded(&self) -> bool {
+        let disk = self.disk();
+        disk.is_damaged && disk.records.is_empty()
+    }
+
+    /// Returns whether a value file has `bytes`.
+    pub(in crate::sim) fn holds(&self, bytes: &[u8]) -> bool {
+        self.harm_values(|disk, _| disk.holds(bytes))
     }
 
     pub(in crate::sim) fn harm_values<T>(&self, harm: impl FnOnce(&mut SimDisk, &Path) -> T) -> T {
@@ -54,7 +73,9 @@ impl SharedStateDisk {
 impl SimState {
     fn check_indexes(&self, scrubs: bool) {
         for file in self.values.checks() {
-            file.run(scrubs.then_some(&mut |_| ControlFlow::Continue(()))).expect("the disk works");
+            if let Err(error) = file.run(scrubs.then_some(&mut |_| ControlFlow::Continue(()))) {
+                file.give_up(&error.to_string());
+            }
         }
     }
 

@@ -238,8 +238,8 @@ fn a_snapshot_that_is_smaller_than_the_state_may_use_the_reserve() {
     let mut node = node();
     let cut = cut(5, 500);
     node.free_bytes = RESERVE / 2;
-    set_replaced_bytes(&mut node.receiving, needed(&cut));
+    set_replaced_bytes(&mut node.receiving, Some(needed(&cut)));
     refused_for_room(node.offer(&cut, 7));
-    set_replaced_bytes(&mut node.receiving, needed(&cut) + 1);
+    set_replaced_bytes(&mut node.receiving, Some(needed(&cut) + 1));
     assert_eq!(node.offer(&cut, 7).unwrap(), Some(0));
 }

@@ -1,8 +1,8 @@
 //! The state store on sled.
 
-mod fetched;
 mod reclaim;
 pub(super) mod repair;
+mod stand_in;
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -65,6 +65,8 @@ pub struct SledStore {
     /// What is to be written anew, and whether the next round attempts that.
     damaged: BTreeSet<SledPart>,
     is_repair_due: bool,
+    /// If this is a stand-in: the directory of the state whose place it holds.
+    home: Option<PathBuf>,
 }
 
 /// A staged generation of [`SledStore`]. Dropping it removes it.
@@ -101,6 +103,15 @@ impl SledStore {
         let places = (data, &*original.join(value_files::DIRECTORY));
         let (generation, newest) =
             Generation::open(places, current.generation, value_layout(&meta)?, &current.since, repairs)?;
+        Self::of(meta, data, generation, &newest)
+    }
+
+    fn of(
+        meta: Database,
+        data: &Path,
+        generation: Generation,
+        newest: &Recorded,
+    ) -> Result<Self, StorageError> {
         let last = generation::list(data)?.last().copied().unwrap_or_default();
         Ok(Self {
             data: data.to_owned(),
@@ -115,6 +126,7 @@ impl SledStore {
             next: AtomicU64::new(last + 1),
             damaged: BTreeSet::new(),
             is_repair_due: false,
+            home: None,
         })
     }
 
@@ -304,12 +316,18 @@ impl CheckpointStore for SledStore {
             let what = format!("{last:?} as {checkpoint:?} in place of {:?}", self.checkpoint);
             return Err(StorageError::Disorder { path: staging.generation().path().to_owned(), what });
         }
+        let (generation, checkpoint) =
+            (staging.into_generation(), Checkpoint { installed: true, ..checkpoint });
+        if let Some(home) = self.home.clone() {
+            return self.move_home(&home, generation, &checkpoint);
+        }
         self.reclaim.cancel(&mut self.generation.values.files);
-        self.switch(staging.into_generation(), Checkpoint { installed: true, ..checkpoint }, false)
+        self.switch(generation, checkpoint, false)
     }
 
     fn needs_rewrite(&self, live_bytes: u64) -> Result<bool, StorageError> {
-        self.is_survey_due(live_bytes)
+        // A rewrite would make the stand-in the current generation.
+        Ok(!self.is_stand_in() && self.is_survey_due(live_bytes)?)
     }
 
     fn begin_rewrite(&mut self, at: LogPosition, live: LiveState) -> Result<(), StorageError> {
@@ -340,6 +358,10 @@ impl CheckpointStore for SledStore {
 
     fn value_cache(&self) -> Option<Arc<ValueCache>> {
         self.generation.values.files.cache()
+    }
+
+    fn is_stand_in(&self) -> bool {
+        self.home.is_some()
     }
 
     fn as_sled(&mut self) -> Option<&mut Self> {

@@ -46,7 +46,7 @@ impl SledStore {
     /// Returns the directory that holds all of the replica's files.
     #[must_use]
     pub fn directory(&self) -> PathBuf {
-        self.data.clone()
+        self.home.as_ref().unwrap_or(&self.data).clone()
     }
 
     /// Returns a check for each value file.

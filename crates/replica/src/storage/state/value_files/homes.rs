@@ -142,11 +142,11 @@ impl<F: Files> ValueSource for FileSource<F> {
         }
     }
 
-    fn read(&self, ranges: &[Range<u64>]) -> Result<Vec<Vec<u8>>, ValueError> {
+    fn read(&self, ranges: &[Range<u64>], on_read: &mut dyn FnMut(u64)) -> Result<Vec<Vec<u8>>, ValueError> {
         if ranges.iter().any(|range| range.start >= NOWHERE) {
             return Err(ValueError::new(&self.path, ValueFault::Missing, "the file is damaged"));
         }
-        read_ranges(&*self.open()?, ranges).map_err(|error| self.failed(&error))
+        read_ranges(&*self.open()?, ranges, on_read).map_err(|error| self.failed(&error))
     }
 
     fn path(&self) -> &Path {
@@ -190,10 +190,13 @@ impl<F: Files> ValueSource for FileSource<F> {
 pub(in crate::storage) fn read_ranges(
     file: &impl File,
     ranges: &[Range<u64>],
+    on_read: &mut dyn FnMut(u64),
 ) -> std::io::Result<Vec<Vec<u8>>> {
     let read = |range: &Range<u64>| {
         let mut bytes = vec![0; usize::try_from(range.end - range.start).map_err(std::io::Error::other)?];
-        file.read_at(&mut bytes, range.start).map(|()| bytes)
+        file.read_at(&mut bytes, range.start)?;
+        on_read(range.end - range.start);
+        Ok(bytes)
     };
     ranges.iter().map(read).collect()
 }

@@ -1,7 +1,5 @@
 //! Seeds with damage, and the bugs that they must find.
 
-use kuberaft_core::internal::RepairKind;
-
 use super::*;
 
 fn plan(seed: u64) -> RunPlan {
@@ -11,7 +9,14 @@ fn plan(seed: u64) -> RunPlan {
 #[test]
 fn fixed_seeds_heal_with_every_kind_of_repair() {
     let mut missing = RepairKind::ALL.map(RepairKind::as_str).to_vec();
-    missing.extend(["log at a start", "wait for a value", "cut replay", "wrong value", "damaged majority"]);
+    missing.extend([
+        "log at a start",
+        "wait for a value",
+        "cut replay",
+        "wrong value",
+        "damaged majority",
+        "start without state",
+    ]);
     for seed in 0..200 {
         // Any change to the protocol changes which seeds meet the rarest kinds.
         if seed >= 24 && missing.is_empty() {

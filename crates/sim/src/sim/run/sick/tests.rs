@@ -16,8 +16,7 @@ fn fixed_seeds_bear_a_sick_member() {
 #[test]
 fn no_new_delay_falls_into_the_time_for_recovery() {
     let plan = RunPlan { time: Duration::from_mins(1), ..plan(343_236_550) };
-    assert!(SickPhase::of(&plan).is_some());
-    assert_eq!(crate::sim::run::run(&plan, false).failure, None);
+    assert_eq!(run_sick(&plan, false).failure, None);
 }
 
 #[test]
@@ -36,17 +35,14 @@ fn an_hour_in_which_whoever_leads_is_slow_has_three_transfers_and_nobody_unready
 #[cfg(feature = "planted-bugs")]
 #[test]
 fn planted_bugs_of_the_hand_over_are_caught() {
-    use crate::plant::internal::StatePlant;
     use crate::sim::run::run;
 
     for (bug, rule) in [
         (StatePlant::HandOverToSick, "a successor is well"),
         (StatePlant::TransfersWithoutPause, "few transfers"),
     ] {
-        // Ordinary seeds, as in `kuberaft sim --plant all`.
-        let plans = (0..2_000).map(|seed| RunPlan { planted: bug.planted(), ..plan(seed) });
-        let failure =
-            plans.filter(|plan| SickPhase::of(plan).is_some()).find_map(|plan| run(&plan, false).failure);
+        let mut plans = (0..2_000).map(|seed| RunPlan { planted: bug.planted(), ..plan(seed) });
+        let failure = plans.find_map(|plan| run(&plan, false).failure);
         assert_eq!(failure.as_ref().map(|failure| &*failure.rule), Some(rule), "{bug:?}: {failure:?}");
     }
 }

@@ -1,30 +1,23 @@
-//! Whether a member that cannot start may take its data out of use, judging by what the others say of themselves.
+//! Whether a member that may have forgotten its promises can be replaced, judging by what the others say of themselves.
 //!
 //! The member runs no replica meanwhile, so it neither votes nor leads. It asks again after each step, and keeps nothing between two
 //! steps but its [`RepairRecord`]. So it can be killed at any point.
-#![allow(missing_docs, reason = "fields whose names say it")]
+
+use std::collections::BTreeMap;
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::removed_by;
-use super::rollout::RolloutStep;
-use super::testimony::LogSummary;
-use super::voting::awaits_promotion;
-use super::workload::Pod;
+use super::sparing::Sacrifice;
+use super::timers::{COPY_PROOF_AFTER, NEWCOMER_PATIENCE};
+use super::{MemberState, ReplicaFacts};
 use crate::health::{RepairKind, RepairRecord};
+use crate::membership::internal::{LogSummary, awaits_promotion};
+use crate::membership::removed_by;
 use crate::plant::Planted;
 use crate::plant::internal::StatePlant;
-use crate::raft::{Change, NewMember};
+use crate::raft::{Change, Member, NewMember};
 use crate::types::{LogIndex, LogPosition, NodeId};
-
-/// What a directory lacks.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Loss {
-    /// Its log and votes are intact.
-    State,
-    /// It may have forgotten a vote, or an entry that it acknowledged.
-    Promises,
-}
 
 /// What a running member says of itself to a damaged one. On the wire it is JSON, and a later version may add fields.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -42,33 +35,84 @@ pub struct Soundness {
     pub copy_bytes: u64,
     /// At a leader: the members that respond to it.
     pub in_touch: Vec<NodeId>,
+    /// At a leader: for how long each member has been silent, or else for how long it has led.
+    #[serde(default)]
+    pub silent_for: BTreeMap<NodeId, Duration>,
+    /// At a leader: the members that have acknowledged an entry to it.
+    #[serde(default)]
+    pub followers: Vec<NodeId>,
+    /// The askers' tickets for which it has read and verified all of its data.
+    #[serde(default)]
+    pub verified: BTreeMap<NodeId, u64>,
+    #[serde(default)]
+    pub is_verifying: bool,
+}
+
+impl Soundness {
+    /// Returns that of a member which `is_current` if it has just completed a linearizable read. The caller adds what only the store
+    /// knows: `digest` and `copy_bytes`.
+    #[must_use]
+    pub fn of(
+        version: &str,
+        replica: &ReplicaFacts,
+        damage: super::KnownDamage,
+        state: &MemberState,
+        is_current: bool,
+    ) -> Self {
+        let followers = replica.followers.iter();
+        Self {
+            node_id: replica.id,
+            version: version.into(),
+            log: replica.log_summary(),
+            is_sound: is_current && damage == super::KnownDamage::default() && !state.is_leaving,
+            is_repairing: is_current && damage.needs_repair(),
+            digest: None,
+            copy_bytes: 0,
+            in_touch: followers.clone().filter(|peer| peer.active).map(|peer| peer.id).collect(),
+            silent_for: followers.clone().map(|peer| (peer.id, peer.silent_for)).collect(),
+            followers: followers.filter(|peer| peer.match_index > LogIndex(0)).map(|peer| peer.id).collect(),
+            verified: state.verified.clone(),
+            is_verifying: state.is_verifying,
+        }
+    }
 }
 
 /// A damaged member, and what it has heard in one round of questions.
 pub struct RepairCase<'a> {
     pub node_id: NodeId,
     pub name: &'a str,
+    /// Where its peers would reach this process.
+    pub peer_addr: Option<&'a str>,
     pub version: &'a str,
-    pub loss: Loss,
+    pub replace_after: Duration,
     /// The last entry that its data shows to be committed.
     pub committed: LogPosition,
-    /// The space for a new copy, beyond the disk's reserve.
+    /// The space for a new state, beyond the disk's reserve and a new log.
     pub room_bytes: u64,
     pub record: &'a RepairRecord,
-    pub unix_ms: u64,
     /// Random. It is used unless the record names a successor.
     pub new_id: NodeId,
     pub others: &'a [Soundness],
     /// A member has responded that does not know the question.
     pub has_older_peer: bool,
+    /// A node of another cluster has responded at a member's address.
+    pub has_foreign_peer: bool,
     pub planted: Planted,
+}
+
+/// How long a repair has been going on.
+#[derive(Clone, Copy)]
+pub(super) struct RepairTime {
+    pub(super) unix_ms: u64,
+    /// No replica has run on the directory for at least so long.
+    pub(super) idle_for: Duration,
+    /// With which it has asked the leader to verify its data, if it has.
+    pub(super) ticket: Option<u64>,
 }
 
 /// What the damaged member does next. `leader` is a name.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RepairAction {
-    /// Install the leader's state, and start.
-    Fetch { leader: String, leader_id: NodeId },
     /// Record `successor` durably, have the leader make this change, and ask again.
     Replace { leader: String, successor: NodeId, change: Change, expected: LogIndex },
     /// Set the data aside, and start as `successor`. Without one, somebody else has removed the member.
@@ -106,12 +150,29 @@ pub enum RepairGuard {
     #[error("the cluster has no member with its ID and name. Give this node its own directory, or a new one")]
     Stranger,
     #[error("another process runs as this member, so this directory is a copy. Stop this node for good")]
-    Running,
-    #[error("another member is being added or replaced. Wait for it, or remove it")]
-    Busy {
-        /// That member responds, so the wait will end.
-        is_progressing: bool,
+    Running {
+        /// It is at another address, and has been heard since this one stopped.
+        is_certain: bool,
     },
+    #[error(
+        "the member was last known at another address, and has not been away for --replace-after yet. If it still runs there, this \
+         directory is a copy: stop this node for good"
+    )]
+    Elsewhere,
+    #[error("the leader has yet to read and verify all of its data")]
+    Unverified,
+    #[error(
+        "no member that responds has a state to send. Start those that are down. If all are damaged, keep their directories, and \
+         restore a backup"
+    )]
+    NoState,
+    #[error(
+        "an entry needs a value of which no member has a good copy. Its log names the key. Compact the history at a member that \
+         serves, or else restore a backup"
+    )]
+    ValueLost,
+    #[error("another member is being added or replaced. Wait for it, or remove it")]
+    Busy,
     #[error("it has too little disk space: a new copy needs {} MiB more. Enlarge the disk, or delete data that was set aside", .0.div_ceil(1 << 20))]
     NoRoom(u64),
     #[error(
@@ -122,27 +183,30 @@ pub enum RepairGuard {
 
 impl RepairGuard {
     /// Returns whether the others are at work on what is in the way.
-    #[must_use]
-    pub fn is_progressing(&self) -> bool {
-        matches!(self, Self::Busy { is_progressing: true } | Self::OtherRepairing(_))
+    pub(super) fn is_progressing(&self) -> bool {
+        matches!(self, Self::Busy | Self::OtherRepairing(_) | Self::Elsewhere)
     }
 
     /// Returns whether waiting for the others is of no use.
-    #[must_use]
-    pub fn is_final(&self) -> bool {
+    pub(super) fn is_final(&self) -> bool {
         matches!(
             self,
-            Self::TooFewVoters | Self::OtherVersion | Self::Forked(_) | Self::NoRoom(_) | Self::UsedUp
+            Self::TooFewVoters
+                | Self::OtherVersion
+                | Self::Forked(_)
+                | Self::NoRoom(_)
+                | Self::UsedUp
+                | Self::Running { is_certain: true }
         )
     }
 }
 
 impl RepairCase<'_> {
-    /// Returns the next step.
-    ///
-    /// # Errors
-    /// The guard that forbids it.
-    pub fn judge(&self) -> Result<RepairAction, RepairGuard> {
+    /// Returns the next step, or the guard that forbids it.
+    pub(super) fn judge(&self, time: RepairTime) -> Result<RepairAction, RepairGuard> {
+        if self.record.is_copy {
+            return Err(RepairGuard::Running { is_certain: true });
+        }
         let leads = |other: &&Soundness| other.is_sound && other.log.leader == Some(other.node_id);
         let leader = self.others.iter().filter(leads).max_by_key(|other| other.log.term);
         if let Some(LogSummary { configuration, configuration_index, commit, .. }) =
@@ -158,8 +222,17 @@ impl RepairCase<'_> {
         }
         let leader =
             leader.filter(|leader| self.has_sound_majority(leader)).ok_or_else(|| self.without_majority())?;
-        self.check_guards(leader)?;
-        self.action(leader).ok_or(RepairGuard::Stranger)
+        let (log, committed) = (&leader.log, self.committed);
+        if log.last < committed.index
+            || log.term_at(committed.index).is_some_and(|term| term != committed.term)
+        {
+            return Err(RepairGuard::Forked(committed.index));
+        }
+        let own = log.configuration.member(self.node_id).filter(|own| own.name == self.name);
+        let own = own.ok_or(RepairGuard::Stranger)?;
+        self.check_identity(leader, own, time)?;
+        self.check_means(leader, time)?;
+        self.action(leader, own).ok_or(RepairGuard::Stranger)
     }
 
     fn has_sound_majority(&self, leader: &Soundness) -> bool {
@@ -170,7 +243,7 @@ impl RepairCase<'_> {
         };
         let counts =
             |id| id != self.node_id && self.others.iter().any(|other| other.node_id == id && agrees(other));
-        leader.log.configuration.has_quorum(counts)
+        Sacrifice::Vote { configuration: &leader.log.configuration, stays: &counts }.is_allowed(self.planted)
     }
 
     fn without_majority(&self) -> RepairGuard {
@@ -178,7 +251,12 @@ impl RepairCase<'_> {
         let known = newest.map(|log| &log.configuration).filter(|known| known.is_voter(self.node_id));
         match known {
             Some(known) if !known.has_quorum(|id| id != self.node_id) => RepairGuard::TooFewVoters,
-            _ => self.repairing().map_or(RepairGuard::NoSoundMajority, RepairGuard::OtherRepairing),
+            _ => match self.repairing() {
+                Some(name) => RepairGuard::OtherRepairing(name),
+                // Damage is a likely reason for a recovery. To advise another one would make a second cluster.
+                None if self.has_foreign_peer => RepairGuard::OtherCluster,
+                None => RepairGuard::NoSoundMajority,
+            },
         }
     }
 
@@ -188,41 +266,47 @@ impl RepairCase<'_> {
         Some(other.log.configuration.member(other.node_id)?.name.clone())
     }
 
-    fn check_guards(&self, leader: &Soundness) -> Result<(), RepairGuard> {
-        let (log, committed) = (&leader.log, self.committed);
-        if log.last < committed.index
-            || log.term_at(committed.index).is_some_and(|term| term != committed.term)
-        {
-            return Err(RepairGuard::Forked(committed.index));
+    fn check_identity(&self, leader: &Soundness, own: &Member, time: RepairTime) -> Result<(), RepairGuard> {
+        let is_own_address =
+            own.peer_addr.as_deref().zip(self.peer_addr).is_none_or(|(known, here)| known == here);
+        let away_for = leader.silent_for.get(&self.node_id).copied().unwrap_or_default();
+        // A new leader counts from its election, so only an acknowledgement shows that the member was there.
+        let is_certain = !is_own_address
+            && leader.followers.contains(&self.node_id)
+            && away_for + COPY_PROOF_AFTER < time.idle_for
+            && !StatePlant::CopyReplacesAtOnce.is_in(self.planted);
+        if is_certain || leader.in_touch.contains(&self.node_id) {
+            return Err(RepairGuard::Running { is_certain });
         }
-        if leader.in_touch.contains(&self.node_id) {
-            return Err(RepairGuard::Running);
-        }
-        let mut members = log.configuration.members().into_keys();
-        // Two new members that are both damaged would wait for each other, and neither has a vote to lose.
-        let is_voter = log.configuration.is_voter(self.node_id);
-        if let Some(new) =
-            members.find(|id| is_voter && *id != self.node_id && awaits_promotion(&log.configuration, *id))
-        {
-            return Err(RepairGuard::Busy { is_progressing: leader.in_touch.contains(&new) });
-        }
-        let kind = if self.loss == Loss::State { RepairKind::Snapshot } else { RepairKind::Replacement };
-        if self.record.is_used_up(kind, self.unix_ms) {
-            return Err(RepairGuard::UsedUp);
-        }
-        match leader.copy_bytes.saturating_sub(self.room_bytes) {
-            0 => Ok(()),
-            missing => Err(RepairGuard::NoRoom(missing)),
-        }
+        let identity = Sacrifice::Identity { is_own_address, away_for, replace_after: self.replace_after };
+        identity.is_allowed(self.planted).then_some(()).ok_or(RepairGuard::Elsewhere)
     }
 
-    fn action(&self, leader: &Soundness) -> Option<RepairAction> {
-        let LogSummary { configuration, configuration_index: expected, .. } = &leader.log;
-        let own = configuration.member(self.node_id).filter(|own| own.name == self.name)?;
-        let name = configuration.member(leader.node_id)?.name.clone();
-        if self.loss == Loss::State || StatePlant::VoteAfterLostLog.is_in(self.planted) {
-            return Some(RepairAction::Fetch { leader: name, leader_id: leader.node_id });
+    fn check_means(&self, leader: &Soundness, time: RepairTime) -> Result<(), RepairGuard> {
+        let configuration = &leader.log.configuration;
+        // A place that was reserved for a node which never starts endangers nothing.
+        let is_coming = |id: &NodeId| {
+            awaits_promotion(configuration, *id)
+                && leader.silent_for.get(id).is_none_or(|silent_for| *silent_for < NEWCOMER_PATIENCE)
+        };
+        // Two new members that are both damaged would wait for each other, and neither has a vote to lose.
+        if configuration.is_voter(self.node_id) && configuration.members().keys().any(is_coming) {
+            return Err(RepairGuard::Busy);
         }
+        if self.record.is_used_up(RepairKind::Replacement, time.unix_ms) {
+            return Err(RepairGuard::UsedUp);
+        }
+        if let missing @ 1.. = leader.copy_bytes.saturating_sub(self.room_bytes) {
+            return Err(RepairGuard::NoRoom(missing));
+        }
+        let copy =
+            Sacrifice::Copy { ticket: time.ticket, verified: leader.verified.get(&self.node_id).copied() };
+        copy.is_allowed(self.planted).then_some(()).ok_or(RepairGuard::Unverified)
+    }
+
+    fn action(&self, leader: &Soundness, own: &Member) -> Option<RepairAction> {
+        let LogSummary { configuration, configuration_index: expected, .. } = &leader.log;
+        let name = configuration.member(leader.node_id)?.name.clone();
         if self.record.successor.is_some() && StatePlant::SetAsideBeforeRemoval.is_in(self.planted) {
             return Some(RepairAction::SetAside { removed_by: *expected, successor: self.record.successor });
         }
@@ -232,26 +316,12 @@ impl RepairCase<'_> {
         let new = NewMember {
             id: successor,
             name: own.name.clone(),
-            peer_addr: own.peer_addr.clone(),
+            // The disk may have been moved.
+            peer_addr: self.peer_addr.map(str::to_owned).or_else(|| own.peer_addr.clone()),
             stays_learner,
         };
         let change = Change { remove: vec![self.node_id], add: vec![new], ..Change::default() };
         Some(RepairAction::Replace { leader: name, successor, change, expected: *expected })
-    }
-}
-
-/// Holds a rollout back while the member `damaged` is not repaired yet.
-///
-/// A restart would take away the memory or the peer that the repair needs. A pod that is down has neither to give.
-#[must_use]
-pub fn unless_repairing(step: RolloutStep, damaged: Option<&str>, pods: &[Pod]) -> RolloutStep {
-    match (step, damaged) {
-        (RolloutStep::Evict { pod, .. }, Some(name))
-            if pods.iter().any(|seen| seen.name == pod && seen.is_ready) =>
-        {
-            RolloutStep::Wait { why: format!("{name} has damaged data that is not repaired yet") }
-        }
-        (step, _) => step,
     }
 }
 

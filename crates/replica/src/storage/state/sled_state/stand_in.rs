@@ -1,18 +1,18 @@
-//! Puts another member's state in the place of one that cannot be opened. No replica runs meanwhile.
+//! An empty state that holds the place of one that cannot be used, so that the replica can run and vote until a snapshot comes.
 //!
-//! The new state is staged in `data/fetched`, so nothing is moved before it is whole and verified. A crash during the exchange leaves
-//! no current generation, which is damage, and the next start fetches again.
+//! It lives in `data/fetched`, where the snapshot is staged too, so nothing is moved before that is whole and verified. A crash during
+//! the exchange leaves no current generation, which is damage, and the next start has a stand-in again.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use super::{CURRENT, SledStagingArea, SledStore};
+use super::{CURRENT, SledStore};
 use crate::storage::StorageError;
-use crate::storage::data_dir::{exists, sync, value_layout};
+use crate::storage::data_dir::{exists, place_for_damaged_state, sync, value_layout};
 use crate::storage::files::OsFiles;
 use crate::storage::state::generation::{self, Generation};
 use crate::storage::state::value_files::{DIRECTORY, ValueFiles};
-use crate::storage::state::{Checkpoint, CurrentGeneration, Database, Recorded};
+use crate::storage::state::{Checkpoint, CheckpointStore, Contents, CurrentGeneration, Database, Recorded};
 
 pub(super) const FETCHED: &str = "fetched";
 
@@ -41,33 +41,41 @@ impl SledStore {
         Self::remove_scratch(data)
     }
 
-    pub(in crate::storage) fn stage_fetched(
-        meta: &Database,
-        data: &Path,
-    ) -> Result<SledStagingArea, StorageError> {
+    /// Returns a stand-in for the state in `data`, which stays as it is.
+    pub(in crate::storage) fn stand_in(meta: Database, data: &Path) -> Result<Self, StorageError> {
         Self::remove_scratch(data)?;
         let place = data.join(FETCHED);
         let files = ValueFiles::open(OsFiles, &place.join(DIRECTORY), &[])?;
-        let generation =
-            Generation::create(&place, Self::current_generation(meta)? + 1, value_layout(meta)?, files)?;
-        Ok(SledStagingArea { generation: Some(generation), flushed_effort: 0 })
+        let mut generation =
+            Generation::create(&place, Self::current_generation(&meta)? + 1, value_layout(&meta)?, files)?;
+        generation.seal()?;
+        let empty = Recorded::new(&Checkpoint::default(), Contents::default());
+        Ok(Self { home: Some(data.to_owned()), ..Self::of(meta, &place, generation, &empty)? })
     }
 
-    /// Moves the state in `data` to `aside`, and makes a sealed `staging` current.
-    pub(in crate::storage) fn install_fetched(
-        meta: &Database,
-        (data, aside): (&Path, &Path),
-        staging: SledStagingArea,
+    /// Sets the state in `home` aside, and makes `new` current there.
+    pub(super) fn move_home(
+        &mut self,
+        home: &Path,
+        mut new: Generation,
         checkpoint: &Checkpoint,
     ) -> Result<(), StorageError> {
-        let new = staging.into_generation();
+        new.seal()?;
         let since = Recorded { values: new.values.recorded(), ..Recorded::new(checkpoint, new.written) };
         let current = CurrentGeneration { generation: new.number, since };
         drop(new.close());
-        move_state(data, aside)?;
-        move_state(&data.join(FETCHED), data)?;
-        meta.put(CURRENT, &current)?;
-        meta.flush()
+        move_state(home, &place_for_damaged_state(home)?)?;
+        // The stand-in's own generation comes along, and goes with the other leftovers.
+        move_state(&self.data, home)?;
+        self.meta.put(CURRENT, &current)?;
+        self.meta.flush()?;
+        let mut moved = Self::open_copy(self.meta.clone(), home, home, true)?;
+        if let Some(cache) = self.value_cache() {
+            moved.generation.values.files.set_cache(cache);
+        }
+        moved.set_disk_limits(self.reclaim.reserve_bytes, self.reclaim.file_bytes);
+        drop(std::mem::replace(self, moved));
+        self.remove_others()
     }
 }
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::*;
-use crate::driver::{Configuration, Member};
+use crate::raft::{Configuration, Member};
 use crate::types::{NodeId, Session};
 
 const CURRENT: Currency = Currency::AsOf(Duration::ZERO);
@@ -17,16 +17,22 @@ fn voters(ids: &[u64]) -> Configuration {
 }
 
 /// Node 1, which follows node 2 and has applied all that it knows to be committed.
-fn follower(configuration: Configuration) -> ReplicaStatus {
+fn follower(configuration: Configuration) -> ReplicaFacts {
     let configuration = Arc::new(configuration);
-    ReplicaStatus { leader: Some(NodeId(2)), has_quorum: true, configuration, ..ReplicaStatus::sample() }
+    ReplicaFacts {
+        leader: Some(NodeId(2)),
+        has_quorum: true,
+        is_heard: true,
+        configuration,
+        ..ReplicaFacts::blank(NodeId(1))
+    }
 }
 
-fn judge(status: &ReplicaStatus, currency: Currency) -> Vec<Obstacle<'_>> {
+fn judge(status: &ReplicaFacts, currency: Currency) -> Vec<Obstacle<'_>> {
     judge_with(status, currency, Remedies::default())
 }
 
-fn judge_with(status: &ReplicaStatus, currency: Currency, remedies: Remedies) -> Vec<Obstacle<'_>> {
+fn judge_with(status: &ReplicaFacts, currency: Currency, remedies: Remedies) -> Vec<Obstacle<'_>> {
     let status = Some(status);
     obstacles(&ReadinessFacts {
         waiting: None,
@@ -35,7 +41,7 @@ fn judge_with(status: &ReplicaStatus, currency: Currency, remedies: Remedies) ->
         is_loading: false,
         currency,
         lag_entries_max: 5,
-        remedies: Box::leak(Box::new(remedies)),
+        state: Box::leak(Box::new(MemberState { remedies, ..MemberState::default() })),
     })
 }
 
@@ -47,10 +53,10 @@ fn a_follower_is_ready_only_while_a_leader_has_recently_confirmed_its_state() {
     assert_eq!(judge(&status, Currency::Unconfirmed), [Obstacle::Behind]);
     assert_eq!(judge(&status, Currency::AsOf(STALENESS_MAX)), []);
     assert_eq!(judge(&status, old), [Obstacle::Behind]);
-    let leader = ReplicaStatus { role: RoleName::Leader, ..status.clone() };
+    let leader = ReplicaFacts { leader: Some(NodeId(1)), ..status.clone() };
     assert_eq!(judge(&leader, old), []);
     assert_eq!(judge(&leader, Currency::Unconfirmed), [Obstacle::Behind]);
-    assert_eq!(judge(&ReplicaStatus { leader: None, ..status }, old), [Obstacle::NoLeader]);
+    assert_eq!(judge(&ReplicaFacts { leader: None, ..status }, old), [Obstacle::NoLeader]);
 }
 
 #[test]
@@ -69,7 +75,7 @@ fn a_member_that_was_added_as_a_voter_is_ready_once_its_promotion_is_complete() 
 #[test]
 fn a_recovered_state_is_complete_from_the_entry_that_added_the_member() {
     let at = |applied, configuration| {
-        was_complete(&ReplicaStatus { applied_index: LogIndex(applied), ..follower(configuration) })
+        was_complete(&ReplicaFacts { applied: LogIndex(applied), ..follower(configuration) })
     };
     assert!(!at(40, voters(&[2, 3])));
     assert!(!at(49, voters(&[1, 2, 3])));
@@ -82,12 +88,12 @@ fn a_recovered_state_is_complete_from_the_entry_that_added_the_member() {
 
 #[test]
 fn a_delay_counts_only_if_the_others_do_not_share_it() {
-    let status = ReplicaStatus { commit_index: LogIndex(9), ..follower(voters(&[1, 2, 3])) };
+    let status = ReplicaFacts { commit: LogIndex(9), ..follower(voters(&[1, 2, 3])) };
     let old = Currency::AsOf(2 * STALENESS_MAX);
     assert_eq!(judge(&status, old), [Obstacle::Unapplied(9), Obstacle::Behind]);
     assert_eq!(judge_with(&status, old, Remedies { is_delay_shared: true, ..Remedies::default() }), []);
 
-    let leader = ReplicaStatus { role: RoleName::Leader, ..follower(voters(&[1, 2, 3])) };
+    let leader = ReplicaFacts { leader: Some(NodeId(1)), ..follower(voters(&[1, 2, 3])) };
     let with = |ailment| judge_with(&leader, old, Remedies { unfit: Some(ailment), ..Remedies::default() });
     assert_eq!(with(Ailment::Stuck), [Obstacle::Behind]);
     assert_eq!(with(Ailment::ReadsStalled), [Obstacle::Stalled(Ailment::ReadsStalled)]);

@@ -1,0 +1,133 @@
+//! A member whose log and votes are whole keeps voting and acknowledging, even if it cannot apply.
+//!
+//! ```text
+//! apply stands still    committed entries leave the memory, so that only the disk bounds the log
+//! it needs a new state  the leader sends a snapshot next to the entries, which never pause
+//! apply goes on         what has left the memory is read back from the log
+//! ```
+//!
+//! Such a member stands for election only if nobody else has won, because its log may have entries that the others need.
+
+use std::time::Duration;
+
+use super::leader::Leading;
+use super::node::{APPLY_ENTRIES_MAX, Node};
+use super::{ApplyInput, Effect, Entry, LogInput, Observation, Payload, Raft};
+use crate::types::{Instant, LogIndex, LogPosition, NodeId};
+
+/// Until a failed read of the log is repeated.
+const LOAD_RETRY: Duration = Duration::from_secs(1);
+/// A follower's request outlives the transfer that has met it, until the leader has its next bulletin.
+const RESEND_AFTER: Duration = Duration::from_secs(5);
+
+/// The read of the own log for apply.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) enum ReplayLoad {
+    #[default]
+    Idle,
+    Running,
+    FailedAt(Instant),
+}
+
+/// A snapshot for a follower that has the log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Restoration {
+    /// It is cut once this entry is applied, which the follower cannot have handed to its own apply.
+    Due(LogIndex),
+    Running(LogIndex),
+    SentAt(Instant),
+}
+
+/// Tells a core that has just been made that apply stands at `applied`, below the commit index. `None`: there is no state.
+pub fn rewind_apply(raft: &mut Raft, applied: Option<LogIndex>) {
+    raft.node.log.rewind(applied);
+}
+
+/// Returns the entry before the first one of the log.
+#[must_use]
+pub fn before_log(raft: &Raft) -> LogPosition {
+    raft.node.log.before()
+}
+
+impl Node {
+    pub(super) fn is_stateless(&self) -> bool {
+        !self.log.has_state() || self.room.disk.stateless.contains(&self.id)
+    }
+
+    /// Whether committed entries leave the memory before they are applied.
+    pub(super) fn spills(&self) -> bool {
+        self.room.disk.holds_apply || !self.log.has_state() || self.log.is_replaying()
+    }
+
+    /// Whether a snapshot may replace the state although the log has all of its entries. It must lie beyond what apply has been
+    /// given, because apply may get the value that it waits for at any moment.
+    pub(super) fn may_restore(&self, snapshot: LogPosition) -> bool {
+        self.is_stateless() && !self.log.is_installing() && snapshot.index > self.log.handed()
+    }
+
+    /// Reads the next entries for apply from the disk, if they are no longer in memory.
+    pub(super) fn load_for_apply(&mut self, now: Instant, out: &mut Vec<Effect>) {
+        let is_free = match self.replay_load {
+            ReplayLoad::Idle => true,
+            ReplayLoad::Running => false,
+            ReplayLoad::FailedAt(at) => now.since(at) >= LOAD_RETRY,
+        };
+        if let Some((from, through)) = self.log.next_to_load().filter(|_| is_free) {
+            let through = through.min(LogIndex(from.0 + APPLY_ENTRIES_MAX as u64 - 1));
+            let bytes_max = self.settings.window_bytes;
+            out.push(Effect::Log(LogInput::Load { peer: self.id, from, through, bytes_max }));
+            self.replay_load = ReplayLoad::Running;
+        }
+    }
+
+    pub(super) fn on_loaded_for_apply(&mut self, now: Instant, entries: Vec<Entry>, out: &mut Vec<Effect>) {
+        self.replay_load = if entries.is_empty() { ReplayLoad::FailedAt(now) } else { ReplayLoad::Idle };
+        if self.log.hand_out_loaded(&entries) {
+            self.pass_to_apply(entries, out);
+        }
+    }
+}
+
+impl Leading<'_> {
+    /// Sends the state to the followers that ask for it. Their entries keep flowing, since the quorum may depend on them.
+    pub(super) fn restore_followers(&mut self, now: Instant, out: &mut Vec<Effect>) {
+        let (term, timeout) = (self.node.hard_state.term, self.node.election_timeout());
+        let (handed, next) = (self.node.log.handed(), self.node.log.last().index.next());
+        let is_able = !self.node.is_stateless() && self.leader.transfer.is_none();
+        let mut needs_entry = false;
+        for (to, progress) in &mut self.leader.progress {
+            let is_asked = self.node.room.disk.awaiting_state.contains(to);
+            let may_begin =
+                is_asked && is_able && progress.is_active(now, timeout) && !progress.gets_snapshot();
+            progress.restoration = match progress.restoration {
+                Some(Restoration::SentAt(at)) if now.since(at) >= RESEND_AFTER => None,
+                Some(Restoration::Due(_)) if !is_asked => None,
+                Some(Restoration::Due(index)) if may_begin && index <= handed => {
+                    out.push(Effect::Apply(ApplyInput::SendSnapshot {
+                        to: *to,
+                        session: progress.session,
+                        term,
+                    }));
+                    out.push(Effect::Observe(Observation::SnapshotStarted { to: *to }));
+                    Some(Restoration::Running(index))
+                }
+                None if may_begin => {
+                    needs_entry = true;
+                    Some(Restoration::Due(next))
+                }
+                unchanged => unchanged,
+            };
+        }
+        if needs_entry {
+            self.append_batch(now, vec![Payload::Noop], out);
+        }
+    }
+
+    /// Takes the end of a transfer to `to`. Returns false if it was not one of these.
+    pub(super) fn end_restoration(&mut self, now: Instant, to: NodeId, is_sent: bool) -> bool {
+        let Some(progress) = self.leader.progress.get_mut(&to) else { return false };
+        let Some(Restoration::Running(index)) = progress.restoration else { return false };
+        progress.restoration = Some(if is_sent { Restoration::SentAt(now) } else { Restoration::Due(index) });
+        true
+    }
+}

@@ -1,0 +1,300 @@
+//! What goes into a supervisor's step, and what comes out.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use kuberaft_types::internal::Finding;
+
+use super::RepairGuard;
+use crate::bulletin::{Bulletin, ClusterFacts, Notes};
+use crate::health::{
+    ArchiveNews, Condition, MemberNews, Remedies, RepairKind, RepairRecord, Stage, StageSample,
+};
+use crate::kv::internal::{ApplyHold, ValueError};
+use crate::membership::internal::{LogSummary, MemberSilence, Testimony, Verdict};
+use crate::raft::internal::{DiskRoom, Succession};
+use crate::raft::{Configuration, LatestTerms, PeerStatus};
+use crate::types::{FeatureLevel, Instant, LogIndex, NodeId, Term};
+
+/// Where a replica stands.
+#[derive(Clone, Debug)]
+pub struct ReplicaFacts {
+    pub id: NodeId,
+    pub term: Term,
+    pub leader: Option<NodeId>,
+    pub last: LogIndex,
+    pub commit: LogIndex,
+    pub applied: LogIndex,
+    pub terms: LatestTerms,
+    /// Empty until it has joined, or if it was lost with the state.
+    pub configuration: Arc<Configuration>,
+    pub configuration_index: LogIndex,
+    /// Empty unless it leads.
+    pub followers: Arc<[PeerStatus]>,
+    pub has_quorum: bool,
+    pub is_heard: bool,
+    pub is_space_low: bool,
+}
+
+impl ReplicaFacts {
+    /// Returns those of a replica that has not joined.
+    #[must_use]
+    pub fn blank(id: NodeId) -> Self {
+        Self {
+            id,
+            term: Term::default(),
+            leader: None,
+            last: LogIndex(0),
+            commit: LogIndex(0),
+            applied: LogIndex(0),
+            terms: LatestTerms::default(),
+            configuration: Arc::default(),
+            configuration_index: LogIndex(0),
+            followers: Arc::default(),
+            has_quorum: false,
+            is_heard: false,
+            is_space_low: false,
+        }
+    }
+
+    #[must_use]
+    pub fn leads(&self) -> bool {
+        self.leader == Some(self.id)
+    }
+
+    #[must_use]
+    pub fn log_summary(&self) -> LogSummary {
+        LogSummary {
+            term: self.term,
+            leader: self.leader,
+            last: self.last,
+            commit: self.commit,
+            terms: self.terms.to_vec(),
+            configuration: (*self.configuration).clone(),
+            configuration_index: self.configuration_index,
+        }
+    }
+}
+
+/// What a replica has found wrong with its data, and has not repaired yet.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "any of them can be so at once")]
+pub struct KnownDamage {
+    pub in_log: bool,
+    pub in_state: bool,
+    pub in_values: bool,
+    /// Another member has told of another digest.
+    pub state_differs: bool,
+}
+
+impl KnownDamage {
+    #[must_use]
+    pub fn needs_repair(self) -> bool {
+        self.in_log || self.in_state || self.in_values
+    }
+}
+
+/// What a replica's threads have recorded. Reading it waits for none of them.
+#[derive(Clone, Debug, Default)]
+pub struct StorageFacts {
+    /// Since the last step, in the order of [`Stage`].
+    pub stages: [StageSample; Stage::COUNT],
+    /// Since the last step.
+    pub repaired: BTreeMap<RepairKind, u64>,
+    /// Since the start.
+    pub logged_bytes: u64,
+    /// For lack of room, since the start.
+    pub refused_snapshots: u64,
+    pub damage: KnownDamage,
+    pub hold: Option<ApplyHold>,
+    pub failed_disk: Option<ValueError>,
+}
+
+/// What the transport knows of a peer.
+#[derive(Clone, Debug, Default)]
+pub struct PeerLink {
+    pub connected_for: Option<Duration>,
+    /// With which it last introduced itself.
+    pub level: Option<FeatureLevel>,
+    pub has_other_version: bool,
+    /// Why there is no stream.
+    pub silence: Option<MemberSilence>,
+}
+
+/// What is measured before each step.
+pub struct Measurements<'a> {
+    pub unix_ms: u64,
+    pub replica: ReplicaFacts,
+    pub succession: Option<Succession>,
+    pub storage: StorageFacts,
+    /// The latest one on each open stream, and when it came.
+    pub bulletins: &'a BTreeMap<NodeId, (Instant, Arc<Bulletin>)>,
+    pub link_to: &'a dyn Fn(NodeId) -> PeerLink,
+}
+
+/// What takes the store's lock to find out, or is known only to the service.
+#[derive(Clone, Debug, Default)]
+pub struct Survey {
+    pub noticed: Vec<Condition>,
+    /// What every member can read from the replicated state.
+    pub of_state: Vec<Condition>,
+    pub machine: Option<u32>,
+    pub archive: Option<ArchiveNews>,
+    /// When this process last sent a whole backup.
+    pub backup_unix_ms: Option<u64>,
+    /// What a copy of the state takes on a disk.
+    pub copy_bytes: Option<u64>,
+}
+
+/// How an errand has ended, or what others tell the supervisor.
+#[derive(Debug)]
+pub enum News {
+    /// The index that was applied then, unless the read has failed.
+    Probed(Option<LogIndex>),
+    Surveyed(Survey),
+    /// Whether every value could be read or repaired.
+    Verified(bool),
+    /// The free space beyond the reserve may be negative.
+    RoomMeasured {
+        free_bytes: i64,
+        state_bytes: u64,
+    },
+    Answered {
+        name: String,
+        testimony: Option<Box<Testimony>>,
+    },
+    PlaceChecked {
+        has_problem: bool,
+    },
+    LatchRead,
+    /// Or it was refused.
+    LevelRaised,
+    Stored(bool),
+
+    /// A node has asked for this one's testimony, and given its own.
+    Called(Box<Testimony>),
+    /// A member that cannot start wants to leave its copy behind.
+    VerificationWanted {
+        member: NodeId,
+        ticket: u64,
+    },
+    /// A member gives up its repair and exits, so the others speak for it.
+    Blocked {
+        member: NodeId,
+        why: String,
+    },
+    /// This leader moves the leadership to the preferred zone.
+    ZoneTransfer,
+    /// The process was told to stop.
+    Stopping,
+}
+
+/// What to do.
+#[derive(Debug)]
+pub enum Action {
+    Advise(Advice),
+    Post(Arc<Bulletin>),
+    Publish(Arc<MemberState>),
+    Warn(String),
+    /// Findings that have lasted, and those of them that have ended.
+    Report {
+        begun: Vec<Finding>,
+        ended: Vec<Finding>,
+    },
+    End(Ending),
+    Errand(Errand),
+}
+
+/// An action that may hang. It runs by itself, and all but the last two must end in their [`News`].
+#[derive(Debug)]
+pub enum Errand {
+    /// Make a linearizable read.
+    Probe,
+    Survey,
+    /// Read all values from the disk, and repair them.
+    Verify,
+    MeasureRoom,
+    /// Exchange testimony with a node, beginning at its `attempt`th address.
+    Ask {
+        name: String,
+        attempt: usize,
+    },
+    /// Ask the expected members about their cluster. `known` has the latest testimony of each, by name.
+    CheckPlace {
+        known: BTreeMap<String, Testimony>,
+        rejoins: bool,
+    },
+    /// Look whether Kubernetes' latch names this cluster.
+    ReadLatch,
+    RaiseLevel {
+        level: FeatureLevel,
+        expected: LogIndex,
+    },
+    /// Write those that are given.
+    Store {
+        notes: Option<Box<Notes>>,
+        record: Option<RepairRecord>,
+    },
+    Transfer(NodeId),
+    Announce(RepairKind),
+}
+
+/// Why a replica must stop.
+#[derive(Clone, Debug)]
+pub enum Ending {
+    Overtaken(Verdict),
+    /// Delete the state, and start again without one.
+    MakeRoom,
+    /// Exit, because reads keep failing.
+    DiskFailed(ValueError),
+    /// Exit, because nobody can send a state.
+    Unrepairable(ApplyHold, RepairGuard),
+}
+
+/// What the consensus core is told. Each field is described at [`DiskRoom`].
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Advice {
+    pub sick: BTreeSet<NodeId>,
+    pub stalled: BTreeSet<NodeId>,
+    pub low_peers: BTreeSet<NodeId>,
+    pub stateless: BTreeSet<NodeId>,
+    pub awaiting_state: BTreeSet<NodeId>,
+    pub holds_apply: bool,
+    pub covered_configuration: Option<(LogIndex, Arc<Configuration>)>,
+}
+
+impl Advice {
+    pub fn give_to(self, room: &mut DiskRoom) {
+        Self {
+            sick: room.sick,
+            stalled: room.stalled,
+            low_peers: room.low_peers,
+            stateless: room.stateless,
+            awaiting_state: room.awaiting_state,
+            holds_apply: room.holds_apply,
+            covered_configuration: room.covered_configuration,
+        } = self;
+    }
+}
+
+/// What a supervisor has concluded. The rest of the member only reads it.
+#[derive(Clone, Debug, Default)]
+pub struct MemberState {
+    pub remedies: Remedies,
+    /// When the latest probe began that has completed. The state holds all that was committed then.
+    pub confirmed: Option<Instant>,
+    pub is_stateless: bool,
+    pub is_leaving: bool,
+    /// Including this one.
+    pub members: BTreeMap<NodeId, MemberNews>,
+    /// This member's conditions, apart from those of a [`Survey`].
+    pub noticed: Vec<Condition>,
+    pub facts: ClusterFacts,
+    pub repairs: RepairRecord,
+    /// Of the members that it is connected to.
+    pub levels: BTreeMap<NodeId, FeatureLevel>,
+    /// See [`Soundness`](super::Soundness).
+    pub verified: BTreeMap<NodeId, u64>,
+    pub is_verifying: bool,
+}

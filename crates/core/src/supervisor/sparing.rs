@@ -1,0 +1,72 @@
+//! The one rule for giving something up. Every automatic action that takes capacity away asks it first.
+//!
+//! No answer is not an answer: an error, a timeout or a member of an older version permits nothing. And no two members can both rely
+//! on each other, for the reason that each variant gives.
+
+use std::time::Duration;
+
+use crate::health::{Ailment, SLOW_FACTOR};
+use crate::plant::Planted;
+use crate::plant::internal::StatePlant;
+use crate::raft::Configuration;
+use crate::types::NodeId;
+
+/// How much a member can do for clients, the most first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Fitness {
+    Whole,
+    /// It serves all that needs no large value from the disk.
+    ReadsStalled,
+    /// It serves until apply is a window ahead of the log.
+    LogStalled,
+    /// It completes no linearizable read.
+    Behind,
+}
+
+impl Fitness {
+    /// Returns that of a member whose linearizable reads complete.
+    pub(crate) fn of(ailment: Option<Ailment>) -> Self {
+        match ailment {
+            Some(Ailment::ReadsStalled) => Self::ReadsStalled,
+            Some(Ailment::LogStalled) => Self::LogStalled,
+            _ => Self::Whole,
+        }
+    }
+}
+
+/// What a member would give up, with the evidence.
+#[derive(Clone, Copy)]
+pub(crate) enum Sacrifice<'a> {
+    /// Its clients, to another member, which is `None` if it takes none. The order is strict, so the fittest member keeps them.
+    Clients { own: Fitness, other: Option<Fitness> },
+    /// The leadership, because some work has stalled. The successor has lately completed such work in `successor_ms`, or has had none.
+    Leadership { stalled_ms: u32, successor_ms: Option<u32> },
+    /// Its vote. A member that would like to leave says so first, and then no longer `stays`.
+    Vote { configuration: &'a Configuration, stays: &'a dyn Fn(NodeId) -> bool },
+    /// Its copy of the data. It has asked the leader with `ticket`, and a leader that stays has `verified` all data since for that one.
+    Copy { ticket: Option<u64>, verified: Option<u64> },
+    /// The identity of a member that may be another process.
+    Identity { is_own_address: bool, away_for: Duration, replace_after: Duration },
+}
+
+impl Sacrifice<'_> {
+    /// Returns whether the cluster can spare it.
+    pub(crate) fn is_allowed(self, planted: Planted) -> bool {
+        match self {
+            Self::Clients { own, other } => {
+                other.is_some_and(|other| other < own || StatePlant::RelyOnUnfit.is_in(planted))
+            }
+            Self::Leadership { stalled_ms, successor_ms } => match successor_ms {
+                Some(successor_ms) => successor_ms <= stalled_ms / SLOW_FACTOR,
+                None => StatePlant::IdleSuccessor.is_in(planted),
+            },
+            Self::Vote { configuration, stays } => configuration.has_quorum(stays),
+            Self::Copy { ticket, verified } => {
+                (ticket.is_some() && ticket == verified) || StatePlant::DiscardUnverified.is_in(planted)
+            }
+            Self::Identity { is_own_address, away_for, replace_after } => {
+                is_own_address || away_for >= replace_after || StatePlant::CopyReplacesAtOnce.is_in(planted)
+            }
+        }
+    }
+}

@@ -1,0 +1,242 @@
+//! Supervisors on virtual time, whose replicas and errands a script plays. The simulator's mixed phase has the overlapping faults.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use super::*;
+use crate::bulletin::Bulletin;
+use crate::health::FindingCode;
+use crate::kv::internal::{ApplyHold, ValueError, ValueFault};
+use crate::membership::internal::Lineage;
+use crate::raft::internal::Promised;
+use crate::raft::{Configuration, Member, PeerStatus};
+use crate::types::{ClusterId, FeatureLevel, LogIndex};
+
+const TICK: Duration = Duration::from_millis(100);
+const WINDOW: Duration = Duration::from_hours(1);
+
+pub(super) fn follower(id: u64, active: bool) -> PeerStatus {
+    PeerStatus {
+        id: NodeId(id),
+        match_index: LogIndex(0),
+        next_index: LogIndex(1),
+        is_learner: false,
+        active,
+        caught_up: true,
+        silent_for: Duration::ZERO,
+        in_flight: (0, 0),
+        gets_snapshot: false,
+    }
+}
+
+struct Played {
+    supervisor: Supervisor,
+    replica: ReplicaFacts,
+    storage: StorageFacts,
+    is_up: bool,
+    news: Vec<News>,
+    state: Arc<MemberState>,
+    ending: Option<Ending>,
+}
+
+/// Three members, whose IDs are their places. The first one leads.
+struct Script {
+    members: Vec<Played>,
+    bulletins: BTreeMap<NodeId, (Instant, Arc<Bulletin>)>,
+    now: Instant,
+    unix_ms: u64,
+    /// How a verification of the leader's values ends.
+    is_intact: bool,
+    raised_at: Option<Instant>,
+}
+
+fn start(id: NodeId, configuration: &Arc<Configuration>, unix_ms: u64) -> Played {
+    let followers = [1, 2].into_iter().filter(|_| id == NodeId(0)).map(|id| follower(id, true)).collect();
+    let replica = ReplicaFacts {
+        leader: Some(NodeId(0)),
+        configuration: Arc::clone(configuration),
+        followers,
+        has_quorum: true,
+        is_heard: true,
+        ..ReplicaFacts::blank(id)
+    };
+    let testimony = Testimony {
+        cluster_id: ClusterId(1),
+        node_id: id,
+        name: id.0.to_string(),
+        peer_addr: None,
+        home: None,
+        lineage: Lineage::default(),
+        log: Some(replica.log_summary()),
+        promised: Promised::default(),
+        reached_at: None,
+    };
+    let start = SupervisorStart {
+        raft: &Settings::default(),
+        finalize_after: Some(WINDOW),
+        repairs: true,
+        testimony,
+        before_log: LogPosition::default(),
+        listed: Some(Vec::new()),
+        notes: Notes::default(),
+        record: RepairRecord::default(),
+    };
+    let supervisor = Supervisor::new(Instant(0), unix_ms, start);
+    Played {
+        supervisor,
+        replica,
+        storage: StorageFacts::default(),
+        is_up: true,
+        news: Vec::new(),
+        state: Arc::default(),
+        ending: None,
+    }
+}
+
+impl Script {
+    fn new(feature_level: FeatureLevel) -> Self {
+        let voters =
+            (0..3).map(|id| (NodeId(id), Member { name: id.to_string(), ..Member::default() })).collect();
+        let (configuration, unix_ms) =
+            (Arc::new(Configuration { voters, feature_level, ..Configuration::default() }), 1 << 40);
+        let members = (0..3).map(|id| start(NodeId(id), &configuration, unix_ms)).collect();
+        let mut script = Self {
+            members,
+            bulletins: BTreeMap::new(),
+            now: Instant(0),
+            unix_ms,
+            is_intact: true,
+            raised_at: None,
+        };
+        script.pass(10);
+        script
+    }
+
+    fn pass(&mut self, seconds: u64) {
+        for _ in 0..seconds * 10 {
+            (self.now, self.unix_ms) = (self.now.after(TICK), self.unix_ms + 100);
+            (0..3).for_each(|at| self.step(at));
+        }
+    }
+
+    fn step(&mut self, at: usize) {
+        let own = &mut self.members[at];
+        if !own.is_up || own.ending.is_some() {
+            return;
+        }
+        let link = PeerLink {
+            connected_for: Some(WINDOW),
+            level: Some(Settings::default().feature_level),
+            ..PeerLink::default()
+        };
+        let (replica, storage) = (own.replica.clone(), own.storage.clone());
+        let measured = Measurements {
+            unix_ms: self.unix_ms,
+            replica,
+            succession: None,
+            storage,
+            bulletins: &self.bulletins,
+            link_to: &|_| link.clone(),
+        };
+        // So a refusal, once it has begun, repeats itself.
+        own.storage.refused_snapshots += own.storage.refused_snapshots.min(1);
+        for action in own.supervisor.step(self.now, &measured, std::mem::take(&mut own.news)) {
+            match action {
+                Action::Post(bulletin) => {
+                    let carried = Bulletin::decode(&bulletin.encode()).unwrap();
+                    self.bulletins.insert(own.replica.id, (self.now, Arc::new(carried)));
+                }
+                Action::Publish(state) => own.state = state,
+                Action::End(ending) => own.ending = Some(ending),
+                Action::Errand(Errand::RaiseLevel { .. }) => self.raised_at = Some(self.now),
+                Action::Errand(Errand::Probe) => own.news.push(News::Probed(Some(LogIndex(0)))),
+                Action::Errand(Errand::Survey) => {
+                    own.news.push(News::Surveyed(Survey { copy_bytes: Some(100), ..Survey::default() }))
+                }
+                Action::Errand(Errand::Verify) => own.news.push(News::Verified(self.is_intact)),
+                Action::Errand(Errand::MeasureRoom) => {
+                    own.news.push(News::RoomMeasured { free_bytes: 10, state_bytes: 90 })
+                }
+                _ => {}
+            }
+        }
+    }
+
+    fn finds(&self, code: FindingCode) -> bool {
+        let own = &self.members[0];
+        let report = own.state.assess("0", &own.replica, &Survey::default(), self.unix_ms);
+        report.findings.iter().any(|finding| finding.code == code.as_str())
+    }
+
+    fn have_ended(&self) -> [bool; 3] {
+        [0, 1, 2].map(|at| self.members[at].ending.is_some())
+    }
+}
+
+fn current() -> Script {
+    Script::new(Settings::default().feature_level)
+}
+
+#[test]
+fn flushes_are_judged_by_a_recent_window() {
+    let mut script = current();
+    for (done, each_ms, seconds, is_slow) in [(100_000, 1, 300, false), (1, 40, 70, true), (1, 1, 70, false)]
+    {
+        let sample =
+            StageSample { done, took: Duration::from_millis(each_ms) * done, ..StageSample::default() };
+        script.members[0].storage.stages[Stage::Log as usize] = sample;
+        script.pass(seconds);
+        assert_eq!(script.finds(FindingCode::SlowFlushes), is_slow, "{each_ms} ms");
+    }
+}
+
+#[test]
+fn a_clock_that_is_stepped_does_not_close_the_rollback_window() {
+    let mut script = Script::new(FeatureLevel(Settings::default().feature_level.0 - 1));
+    for days in [-2_i64, 2, 3] {
+        script.unix_ms = script.unix_ms.saturating_add_signed(days * 86_400_000);
+        script.pass(10);
+    }
+    script.pass(WINDOW.as_secs() - 60);
+    assert_eq!(script.raised_at, None);
+    script.pass(60);
+    assert!(script.raised_at.is_some());
+}
+
+#[test]
+fn a_state_is_deleted_for_a_snapshot_only_after_the_leader_has_verified_its_own() {
+    let mut script = current();
+    (script.is_intact, script.members[2].storage.refused_snapshots) = (false, 1);
+    script.pass(60);
+    assert_eq!(script.have_ended(), [false; 3]);
+    script.is_intact = true;
+    script.pass(15);
+    assert!(matches!(script.members[2].ending, Some(Ending::MakeRoom)));
+}
+
+#[test]
+fn a_failed_disk_ends_its_member_only_if_the_others_stay_and_form_a_quorum() {
+    let failure = Some(ValueError::new(Path::new("values"), ValueFault::Disk, "I/O error"));
+    let mut script = current();
+    script.members[1..].iter_mut().for_each(|member| member.storage.failed_disk.clone_from(&failure));
+    script.pass(60);
+    assert_eq!(script.have_ended(), [false; 3], "neither may rely on the other");
+    (script.members[1].storage.failed_disk, script.members[1].is_up) = (None, false);
+    script.pass(60);
+    assert_eq!(script.have_ended(), [false; 3], "no answer is not an answer");
+    script.members[1].is_up = true;
+    script.pass(10);
+    assert_eq!(script.have_ended(), [false, false, true]);
+}
+
+#[test]
+fn members_without_a_state_stay_for_their_votes_and_say_why_nobody_can_help() {
+    let mut script = current();
+    script.members.iter_mut().for_each(|member| member.storage.hold = Some(ApplyHold::NoState));
+    script.pass(60);
+    assert_eq!(script.have_ended(), [false; 3]);
+    assert!(
+        script.members.iter().all(|member| member.state.is_stateless)
+            && script.finds(FindingCode::RepairBlocked)
+    );
+}

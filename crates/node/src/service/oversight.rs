@@ -1,0 +1,148 @@
+//! What the supervisor has concluded about this member, and what the rest of the process has noticed. Requests only read it.
+
+use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::time::Duration;
+
+use kuberaft_core::internal::{Ailment, Currency, FindingCode, MemberState, News};
+use tokio::sync::{mpsc, watch};
+
+use super::{ErrorCode, RequestError, RequestFailure};
+use crate::driver;
+use crate::supervision::ThreadMonitor;
+use crate::tls::Port;
+use crate::types::NodeId;
+
+/// The part of a service that knows how its member is.
+#[derive(Default)]
+pub struct Oversight {
+    /// Receivers are only woken when `turns_clients_away` changes, because each open stream has one.
+    state: watch::Sender<Arc<MemberState>>,
+    /// A copy from `state`, for the path of every request.
+    turns_clients_away: AtomicBool,
+    /// Whether the state may be read without a leader. It never becomes false again.
+    is_complete: AtomicBool,
+    pub(super) had_leader: AtomicBool,
+    /// Zero for never.
+    pub(super) backup_unix_ms: AtomicU64,
+    pub(super) machine: OnceLock<Option<u32>>,
+    notices: RwLock<ProcessNotices>,
+    supervisor: OnceLock<mpsc::Sender<News>>,
+}
+
+/// The texts are only shown.
+#[derive(Default)]
+pub(super) struct ProcessNotices {
+    pub(super) node_id: Option<NodeId>,
+    pub(super) threads: Vec<ThreadMonitor>,
+    pub(super) certificates: Vec<Arc<Port>>,
+    pub(super) flags: BTreeSet<FindingCode>,
+    pub(super) waiting: Option<String>,
+    pub(super) advice: Option<String>,
+    /// Why this node must not serve, whether it finds a leader or not.
+    pub(super) astray: Option<String>,
+    /// Why it finds no leader.
+    pub(super) lost: Option<String>,
+    pub(super) mentioned: Option<String>,
+}
+
+impl Oversight {
+    pub(super) fn notices(&self) -> RwLockReadGuard<'_, ProcessNotices> {
+        self.notices.read().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn notices_mut(&self) -> RwLockWriteGuard<'_, ProcessNotices> {
+        self.notices.write().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Connects the supervisor, and returns the state that it will publish.
+    pub fn connect(&self, supervisor: mpsc::Sender<News>) -> watch::Receiver<Arc<MemberState>> {
+        let _ = self.supervisor.set(supervisor);
+        self.state.subscribe()
+    }
+
+    /// Passes news on to the supervisor, if there is one.
+    pub fn tell(&self, news: News) {
+        let _ = self.supervisor.get().map(|supervisor| supervisor.try_send(news));
+    }
+
+    /// Puts the supervisor's conclusions into effect.
+    pub fn publish(&self, state: Arc<MemberState>) {
+        if state.confirmed.is_some() {
+            self.complete();
+        }
+        let turns_away = state.remedies.turns_clients_away;
+        self.state.send_if_modified(|latest| {
+            *latest = state;
+            self.turns_clients_away.swap(turns_away, Ordering::Relaxed) != turns_away
+        });
+    }
+
+    /// Returns the latest conclusions.
+    pub fn state(&self) -> Arc<MemberState> {
+        Arc::clone(&self.state.borrow())
+    }
+
+    /// Raises or clears a condition that only another task can notice. Returns whether that is a change.
+    pub fn flag(&self, code: FindingCode, is_so: bool) -> bool {
+        let flags = &mut self.notices_mut().flags;
+        if is_so { flags.insert(code) } else { flags.remove(&code) }
+    }
+
+    /// Warns from now on before the certificate of `port` expires.
+    pub fn watch_certificate(&self, port: Arc<Port>) {
+        let known = &mut self.notices_mut().certificates;
+        if !known.iter().any(|other| Arc::ptr_eq(other, &port)) {
+            known.push(port);
+        }
+    }
+
+    pub(super) fn complete(&self) {
+        self.is_complete.store(true, Ordering::Release);
+    }
+
+    pub(super) fn is_complete(&self) -> bool {
+        self.is_complete.load(Ordering::Acquire)
+    }
+
+    /// Returns how long ago the latest probe began that has completed.
+    pub(crate) fn staleness(&self) -> Option<Duration> {
+        self.state.borrow().confirmed.map(|began| driver::now().since(began))
+    }
+
+    pub(super) fn currency(&self) -> Currency {
+        if self.is_complete() {
+            self.staleness().map_or(Currency::Unconfirmed, Currency::AsOf)
+        } else {
+            Currency::Incomplete
+        }
+    }
+
+    /// Fails if this member cannot serve and others can.
+    pub(crate) fn check_fit(&self) -> Result<(), RequestError> {
+        if !self.turns_clients_away.load(Ordering::Relaxed) {
+            return Ok(());
+        }
+        let why = self.state().remedies.unfit.unwrap_or(Ailment::Stuck).as_reason();
+        let error = RequestError::new(ErrorCode::NoLeader, format!("{why}; use another member"));
+        Err(RequestError { failure: RequestFailure::Unfit, ..error })
+    }
+
+    /// As [`Oversight::check_fit`], before any part of a write is done.
+    pub(crate) fn check_fit_to_write(&self) -> Result<(), RequestError> {
+        self.check_fit().map_err(|error| RequestError { failure: RequestFailure::WriteTurnedAway, ..error })
+    }
+
+    /// Completes with the error of [`Oversight::check_fit`], once there is one.
+    pub(crate) async fn unfit(&self) -> RequestError {
+        let mut states = self.state.subscribe();
+        loop {
+            if let Err(error) = self.check_fit() {
+                return error;
+            }
+            // The sender lives as long as this does.
+            let _ = states.changed().await;
+        }
+    }
+}

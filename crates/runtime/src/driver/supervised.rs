@@ -1,0 +1,111 @@
+//! What a supervisor measures of a replica, and does to it.
+
+use std::sync::atomic::Ordering;
+
+use kuberaft_core::internal::{Advice, KnownDamage, ReplicaFacts, StorageFacts};
+
+use super::handle::internal::InternalHandle;
+use super::repair_thread::locked;
+use super::{Handle, ReplicaStatus};
+use crate::kv::internal::{Repairs, stored_bytes, verify_values};
+use crate::raft::internal::Succession;
+use crate::replica::internal::expected_disk_bytes;
+use crate::storage::state::internal::SledStagingArea;
+use crate::time_slice::in_background;
+
+/// Returns a status as the supervisor's rules take it.
+#[must_use]
+pub fn replica_facts(status: &ReplicaStatus) -> ReplicaFacts {
+    let ReplicaStatus {
+        node_id, term, leader, configuration_index, has_quorum, is_heard, is_space_low, ..
+    } = *status;
+    ReplicaFacts {
+        id: node_id,
+        term,
+        leader,
+        last: status.last_log_index,
+        commit: status.commit_index,
+        applied: status.applied_index,
+        terms: status.log_terms.clone(),
+        configuration: status.configuration.clone(),
+        configuration_index,
+        followers: status.peers.clone(),
+        has_quorum,
+        is_heard,
+        is_space_low,
+    }
+}
+
+/// A replica, as its supervisor sees it.
+#[derive(Clone, Copy)]
+pub struct SupervisedReplica<'a>(pub &'a Handle);
+
+impl<'a> SupervisedReplica<'a> {
+    /// Returns what a replica on a disk knows of its repairs.
+    #[must_use]
+    pub fn repairs(self) -> Option<&'a Repairs> {
+        self.0.value_cache().map(|cache| &cache.repairs)
+    }
+
+    /// Returns how the latest leader came to lead.
+    #[must_use]
+    pub fn succession(self) -> Option<Succession> {
+        self.0.succession()
+    }
+
+    /// Returns what is not repaired yet.
+    #[must_use]
+    pub fn damage(self) -> KnownDamage {
+        let found = locked(&self.0.room().damage).clone();
+        KnownDamage {
+            in_log: found.in_log,
+            in_state: found.in_sled,
+            in_values: self.0.damaged_values() > 0,
+            state_differs: self.0.room().state_differs.load(Ordering::Relaxed),
+        }
+    }
+
+    /// Takes what the threads have recorded since the last call.
+    #[must_use]
+    pub fn take_storage_facts(self) -> StorageFacts {
+        let (room, repairs) = (self.0.room(), self.repairs());
+        let failed_scrub = locked(&room.damage).failed_disk.clone();
+        StorageFacts {
+            stages: room.timers.0.each_ref().map(|timer| timer.take_sample()),
+            repaired: repairs.map(Repairs::take_done).unwrap_or_default(),
+            logged_bytes: room.logged_bytes.load(Ordering::Relaxed),
+            refused_snapshots: room.refused_snapshots.load(Ordering::Relaxed),
+            damage: self.damage(),
+            hold: repairs.and_then(Repairs::hold),
+            failed_disk: repairs.and_then(Repairs::failed_disk).or(failed_scrub),
+        }
+    }
+
+    /// Completes once the leader, the members or the disk's standing have changed since the last call.
+    pub async fn needs_attention(self) {
+        self.0.room().attention.notified().await;
+    }
+
+    /// Passes advice on to the core.
+    pub fn advise(self, advice: Advice) {
+        self.0.room().change(|room| advice.give_to(room));
+    }
+
+    /// Returns the disk space with which another member could take this state, and go on accepting writes. It takes the store's lock.
+    #[must_use]
+    pub fn copy_bytes(self) -> Option<u64> {
+        let store = self.0.store()?;
+        let bytes = stored_bytes(&store);
+        // Value files take their content once, and sled up to 2.5 times, plus two segments.
+        let taken = bytes / 16 * 17 + store.resident_bytes() / 2 * 3 + (8 << 20);
+        let held = self.0.room().rewrite_bytes.load(Ordering::Relaxed);
+        Some((taken + held).max(expected_disk_bytes::<SledStagingArea>(store.len() as u64, bytes)))
+    }
+
+    /// Reads all values from the disk, and repairs them. Returns whether they are whole. It blocks, until the replica stops at most.
+    #[must_use]
+    pub fn verify(self) -> bool {
+        let (view, revision) = (self.0.store().map(|store| store.view()), self.0.revision());
+        view.is_some_and(|view| in_background(|| verify_values(&view, &|| revision.has_changed().is_err())))
+    }
+}

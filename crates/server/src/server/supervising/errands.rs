@@ -1,0 +1,150 @@
+//! The supervisor's actions that wait for a disk, a peer or the store's lock. Each one runs as a task of its own.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use kuberaft_core::internal::{Errand, News};
+use kuberaft_types::internal::Finding;
+use tokio::runtime;
+use tokio::task::spawn_blocking;
+
+use super::Dismissal;
+use super::place::PlaceWatch;
+use crate::config::NodeSettings;
+use crate::driver::internal::{InternalHandle, SupervisedReplica};
+use crate::driver::{Change, Handle};
+use crate::k8s::Announcer;
+use crate::server::joining::Joining;
+use crate::server::overtaken::WitnessCalls;
+use crate::server::{kubernetes, repair};
+use crate::service::Service;
+use crate::service::internal::survey;
+use crate::storage::StorageError;
+use crate::storage::data_dir::internal::{record_notes, record_repairs, state_bytes};
+use crate::storage::space::free_bytes;
+use crate::types::NodeId;
+
+/// Long, so that a learner that is always some seconds behind still gets to serve stale reads.
+const PROBE_TIMEOUT: Duration = Duration::from_mins(1);
+/// The core gives up a transfer after an election timeout. This only bounds the wait for its outcome, and for that of a change.
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
+
+pub(super) struct Errands {
+    pub(super) replica: Handle,
+    pub(super) service: Arc<Service>,
+    pub(super) calls: WitnessCalls,
+    config: NodeSettings,
+    place: PlaceWatch,
+    announcer: Option<Announcer>,
+    client_io: runtime::Handle,
+}
+
+impl Errands {
+    pub(super) fn new(node: &Joining, replica: Handle) -> Self {
+        Self {
+            place: PlaceWatch::new(node, replica.clone()),
+            replica,
+            service: Arc::clone(&node.listening.service),
+            calls: node.inquiry.calls.clone(),
+            config: node.listening.config.clone(),
+            announcer: node.kubernetes.as_ref().map(kubernetes::Kubernetes::announcer),
+            client_io: runtime::Handle::current(),
+        }
+    }
+
+    /// Heartbeats must not wait for the store's lock, and a probe must not wait for clients: overload is not sickness.
+    pub(super) fn runtime_for(&self, errand: &Errand) -> runtime::Handle {
+        match errand {
+            Errand::Probe | Errand::Transfer(_) => runtime::Handle::current(),
+            _ => self.client_io.clone(),
+        }
+    }
+
+    pub(super) async fn run(self: Arc<Self>, errand: Errand) -> Result<Option<News>, Dismissal> {
+        let replica = &self.replica;
+        Ok(Some(match errand {
+            Errand::Probe => {
+                News::Probed(replica.read_barrier(PROBE_TIMEOUT).await.ok().map(|()| replica.applied_index()))
+            }
+            Errand::Survey => News::Surveyed(survey(&self.service)),
+            Errand::Verify => News::Verified(
+                self.blocking(|own| Ok(SupervisedReplica(&own.replica).verify())).await == Some(true),
+            ),
+            Errand::MeasureRoom => {
+                let (free_bytes, state_bytes) = self.blocking(Self::measure_room).await.unwrap_or_default();
+                News::RoomMeasured { free_bytes, state_bytes }
+            }
+            Errand::Ask { name, attempt } => {
+                News::Answered { testimony: self.place.ask(&name, attempt).await.map(Box::new), name }
+            }
+            Errand::CheckPlace { known, rejoins } => {
+                News::PlaceChecked { has_problem: self.place.check(&known, rejoins).await? }
+            }
+            Errand::ReadLatch => self.place.read_latch().await.map(|()| News::LatchRead)?,
+            Errand::RaiseLevel { level, expected } => {
+                let change = Change { feature_level: Some(level), ..Change::default() };
+                match replica.change_members(change, Some(expected), CHANGE_TIMEOUT).await {
+                    Ok(index) => {
+                        tracing::info!(%level, index = index.0, "raised the cluster's feature level")
+                    }
+                    Err(error) => tracing::debug!(%error, "the feature level is not raised now"),
+                }
+                News::LevelRaised
+            }
+            Errand::Store { notes, record } => {
+                let store = move |own: &Self| {
+                    let root = &own.config.data_dir;
+                    notes.map_or(Ok(()), |notes| record_notes(root, &notes))?;
+                    record.map_or(Ok(()), |record| record_repairs(root, &record))
+                };
+                News::Stored(self.blocking(store).await.is_some())
+            }
+            Errand::Transfer(to) => return Ok(self.hand_over(to).await),
+            Errand::Announce(kind) => {
+                repair::announce(&self.config, kind).await;
+                return Ok(None);
+            }
+        }))
+    }
+
+    async fn blocking<T: Send + 'static>(
+        self: Arc<Self>,
+        work: impl FnOnce(&Self) -> Result<T, StorageError> + Send + 'static,
+    ) -> Option<T> {
+        let result = spawn_blocking(move || work(&self)).await.ok()?;
+        result.inspect_err(|error| tracing::debug!(%error, "an errand of the supervisor has failed")).ok()
+    }
+
+    fn measure_room(&self) -> Result<(i64, u64), StorageError> {
+        let root = &self.config.data_dir;
+        let free = i64::try_from(free_bytes(root)?).unwrap_or(i64::MAX);
+        Ok((free.saturating_sub_unsigned(self.config.disk_reserve_bytes), state_bytes(root)?))
+    }
+
+    async fn hand_over(&self, to: NodeId) -> Option<News> {
+        let successor = self.replica.status().configuration.member(to).map(|member| member.name.clone());
+        tracing::warn!(successor, "this leader is slow or stalled: transferring leadership");
+        if let Err(refusal) = self.replica.transfer_leadership(Some(to), CHANGE_TIMEOUT).await {
+            tracing::info!("leadership was not handed over: {refusal}");
+        }
+        None
+    }
+
+    /// Logs the beginning and the end of findings that have lasted.
+    pub(super) fn report(&self, begun: &[Finding], ended: &[Finding]) {
+        for finding @ Finding { code, summary, advice, .. } in begun {
+            tracing::warn!(code, "{summary} {advice}");
+            if let Some(announcer) = &self.announcer {
+                kubernetes::announce_finding(
+                    announcer,
+                    finding,
+                    &self.replica.status(),
+                    &self.service.node.name,
+                );
+            }
+        }
+        for Finding { code, summary, .. } in ended {
+            tracing::info!(code, "resolved: {summary}");
+        }
+    }
+}

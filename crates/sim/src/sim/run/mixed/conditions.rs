@@ -1,0 +1,423 @@
+//! What is done to the members, and what is therefore true of each.
+
+use std::path::Path;
+use std::time::Duration;
+
+use kuberaft_core::internal::Stage;
+
+use super::{COLD_KEYS, MixedPhase, cold};
+use crate::kv::{Action, Compare, CompareTarget, Keys, Relation, Txn};
+use crate::raft::{Change, NewMember};
+use crate::random::Random;
+use crate::replica::turn::Request;
+use crate::sim::cluster::DIRECTORY;
+use crate::sim::disk::{Crash, FileHarm};
+use crate::sim::founding::IDS;
+use crate::sim::health::{Affliction, Illness};
+use crate::sim::invariants::CheckResult;
+use crate::sim::repair::{REPLACE_AFTER, SimPatient};
+use crate::sim::run::sick::demand;
+use crate::sim::snapshots::RESERVE_BYTES;
+use crate::types::{Condition, Instant, LeaseId, NodeId, RequestId};
+
+/// No machine has this ID.
+const RESERVED: NodeId = NodeId(IDS);
+/// No client knows this lease, so nobody renews it.
+const LEASE: LeaseId = LeaseId(1_000);
+const LEASE_SECONDS: u64 = 8;
+
+/// What befalls one member. Unless it says otherwise, it lasts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Trouble {
+    Down,
+    /// For so many seconds.
+    Away(u64),
+    Back,
+    CutOff,
+    Ill(Illness),
+    /// A client's read never ends, although apply goes on.
+    HungRead,
+    /// A list that takes many seconds on a healthy disk.
+    LongList,
+    /// The cold values that are never overwritten, and whether a scrub finds that at once.
+    ColdValues {
+        is_known: bool,
+    },
+    /// The other one, while apply is held up for a moment.
+    ReplayedValue,
+    /// These two are met by a restart.
+    State,
+    Log,
+    /// In the files that are there, or in all that will ever be.
+    ReadErrors {
+        in_new_files: bool,
+    },
+    /// It falls behind, and a snapshot fits only in the place of its state.
+    Cramped,
+    /// Below the reserve.
+    LowDisk,
+    /// An earlier copy of its directory runs elsewhere.
+    Copied,
+    /// By so many seconds.
+    SteppedClock(i64),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Blow {
+    At(usize, Trouble),
+    /// On every member alike.
+    Everywhere(Illness),
+    /// An entry compares the first cold value and overwrites it, and a compaction follows.
+    Overwrite,
+    Compaction,
+    /// For a member that never starts.
+    Reservation,
+    /// A lease is granted, all are paused for longer than it lasts, and it must still be there.
+    Grant,
+    PausedHost,
+    LeaseCheck,
+}
+
+impl Blow {
+    /// Returns whether it makes no member worse than another.
+    pub(super) fn is_even(self) -> bool {
+        matches!(self, Self::At(_, Trouble::LongList | Trouble::SteppedClock(_)))
+            || !matches!(self, Self::At(..))
+    }
+}
+
+/// What the oracle knows of a member, whatever that reports.
+#[derive(Default)]
+#[expect(clippy::struct_excessive_bools, reason = "any of them can be so at once")]
+pub(super) struct MemberTruth {
+    pub(super) is_down: bool,
+    pub(super) is_cut_off: bool,
+    pub(super) illness: Option<(Illness, Instant)>,
+    /// Until it has a new state.
+    pub(super) lacks_room: bool,
+    pub(super) is_low: bool,
+    /// The ID whose log was damaged.
+    pub(super) lost_log: Option<NodeId>,
+    /// It may need a new state.
+    pub(super) has_damage: bool,
+    has_failed_disk: bool,
+    copy: Option<SimPatient>,
+    /// When it last ran where its leader could hear it.
+    present_at: Instant,
+}
+
+impl MemberTruth {
+    pub(super) fn new(now: Instant) -> Self {
+        Self { present_at: now, ..Self::default() }
+    }
+}
+
+type Blows = Vec<(Duration, Blow)>;
+
+/// Draws two or three conditions. Most seeds take them from one family, because related ones meet in more ways.
+pub(super) fn draw(random: &mut Random, nodes: usize, leader: usize) -> Blows {
+    let family = random.below(6);
+    // Each condition takes the next members of this order, so that few fall on the same one.
+    let first = if random.chance(300) { leader } else { random.index(nodes) };
+    let mut order = (0..nodes).cycle().skip(first);
+    let mut blows = Blows::new();
+    for _ in 0..random.between(2, 3) {
+        let at = Duration::from_millis(random.below(6_000));
+        let family = if family == 5 { random.below(5) } else { family };
+        if family == 4 {
+            blows.extend(draw_even(random, at, nodes));
+            continue;
+        }
+        let trouble = draw_trouble(random, family);
+        let count = if random.chance(450) { random.index(nodes - 1) + 1 } else { 1 };
+        let count = if trouble == Trouble::Copied { 1 } else { count };
+        let skipped = usize::from(random.chance(200));
+        for node in order.by_ref().skip(skipped).take(count) {
+            blows.push((at, Blow::At(node, trouble)));
+            if trouble == Trouble::Copied {
+                // The member restarts, or its disk was really moved.
+                let absence =
+                    if random.chance(700) { Trouble::Away(random.between(1, 8)) } else { Trouble::Down };
+                blows.push((Duration::from_millis(random.below(12_000)), Blow::At(node, absence)));
+            }
+        }
+        if trouble == Trouble::ReplayedValue {
+            blows.push((at, Blow::Overwrite));
+        }
+    }
+    blows
+}
+
+fn draw_trouble(random: &mut Random, family: u64) -> Trouble {
+    let absence = [Trouble::Down, Trouble::CutOff, Trouble::Away(random.between(1, 8))];
+    let cold_values = Trouble::ColdValues { is_known: random.chance(300) };
+    let read_errors = Trouble::ReadErrors { in_new_files: random.chance(300) };
+    let (absence, illness) = (random.pick(&absence), Trouble::Ill(Illness::draw(random)));
+    match family {
+        0 => random.pick(&[
+            absence,
+            illness,
+            illness,
+            Trouble::Ill(Illness::StalledLog),
+            Trouble::HungRead,
+            Trouble::HungRead,
+        ]),
+        1 => random.pick(&[
+            absence,
+            Trouble::ReplayedValue,
+            Trouble::ReplayedValue,
+            Trouble::State,
+            Trouble::Log,
+            read_errors,
+        ]),
+        2 => random.pick(&[
+            cold_values,
+            cold_values,
+            cold_values,
+            Trouble::Cramped,
+            Trouble::Cramped,
+            Trouble::LowDisk,
+            Trouble::Log,
+        ]),
+        _ => random.pick(&[absence, Trouble::Copied, Trouble::Copied, Trouble::Log, Trouble::State, illness]),
+    }
+}
+
+fn draw_even(random: &mut Random, at: Duration, nodes: usize) -> Blows {
+    let node = random.index(nodes);
+    match random.below(7) {
+        0 | 1 => vec![(at, Blow::At(node, Trouble::LongList))],
+        2 => {
+            vec![(at, Blow::Everywhere(Illness::SlowCheckpoints { takes_ms: random.between(3_500, 5_000) }))]
+        }
+        3 => vec![(at, Blow::At(node, Trouble::SteppedClock(random.pick(&[-7_200, -30, 30, 172_800]))))],
+        4 => vec![(at, Blow::Compaction)],
+        5 => vec![(at, Blow::Reservation)],
+        _ => vec![(at, Blow::Grant)],
+    }
+}
+
+impl MixedPhase<'_> {
+    fn plan(&mut self, after: Duration, blow: Blow) {
+        self.blows.push((self.cluster.now().after(after), blow));
+    }
+
+    pub(super) fn strike(&mut self, blow: Blow) -> CheckResult {
+        self.cluster.tell(|| format!("condition: {blow:?}"));
+        let (leader, now) = (self.cluster.leader(), self.cluster.now());
+        match (blow, leader) {
+            (Blow::At(node, trouble), _) => self.trouble(node, trouble),
+            (Blow::Everywhere(illness), _) => {
+                self.nodes().for_each(|node| self.afflict(node, illness, self.until))
+            }
+            (Blow::Overwrite, Some(leader)) => {
+                let (key, value) = cold(0);
+                let target = CompareTarget::Value(value.into());
+                let compare =
+                    Compare { keys: Keys::One(key.clone().into()), relation: Relation::Equal, target };
+                let put = Txn::put(key.into(), format!("overwritten {}", now.0).into(), Condition::Always);
+                self.cluster
+                    .write_unasked(leader, Txn { compares: [compare].into_iter().collect(), ..put }.into());
+                self.plan(Duration::from_millis(500), Blow::Compaction);
+            }
+            (Blow::Compaction, Some(leader)) => {
+                let revision = self.cluster.process(leader).store().revision();
+                self.cluster.write_unasked(leader, Action::Compact(revision).into());
+            }
+            (Blow::Reservation, Some(leader)) => {
+                let new = NewMember {
+                    id: RESERVED,
+                    name: "reserved".into(),
+                    peer_addr: None,
+                    stays_learner: false,
+                };
+                let change = Change { add: vec![new], ..Change::default() };
+                let request = Request::ChangeMembers {
+                    change,
+                    expected: None,
+                    timeout: Duration::from_secs(5),
+                    reply: RequestId(0),
+                };
+                self.cluster.process(leader).requests.push_back(request);
+                self.cluster.wake(leader);
+            }
+            (Blow::Grant, Some(leader)) if !self.cluster.invariants.lease_exists(LEASE) => {
+                self.cluster
+                    .write_unasked(leader, Action::Grant { lease: LEASE, ttl_seconds: LEASE_SECONDS }.into());
+                self.plan(Duration::from_secs(1), Blow::PausedHost);
+            }
+            (Blow::PausedHost, _) if self.cluster.invariants.lease_exists(LEASE) => {
+                let pause = LEASE_SECONDS + 2;
+                self.nodes().for_each(|node| self.cluster.pause(node, pause * 1_000_000));
+                self.plan(Duration::from_secs(pause + 2), Blow::LeaseCheck);
+            }
+            (Blow::LeaseCheck, _) => {
+                self.cluster.repairs.count("paused lease", 1);
+                let what = || "a lease has ended while no client could renew it".to_owned();
+                return demand(self.cluster.invariants.lease_exists(LEASE), "no lease ends early", what);
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    /// A member keeps the first of its illnesses.
+    fn afflict(&mut self, node: usize, illness: Illness, until: Instant) {
+        if self.truth[node].illness.is_none_or(|(_, end)| end <= self.cluster.now()) {
+            self.truth[node].illness = Some((illness, until));
+            self.cluster.afflict(node, Affliction { illness, only_as_leader: false, until });
+        }
+    }
+
+    fn take_down(&mut self, node: usize, seconds: Option<u64>) {
+        self.cluster.crash(node, self.random.pick(&[Crash::Killed, Crash::PowerLost]), "told to");
+        self.cluster.keep_down(node);
+        if !std::mem::replace(&mut self.truth[node].is_down, true)
+            && let Some(seconds) = seconds
+        {
+            self.plan(Duration::from_secs(seconds), Blow::At(node, Trouble::Back));
+        }
+    }
+
+    fn trouble(&mut self, node: usize, trouble: Trouble) {
+        let (now, is_running) = (self.cluster.now(), self.cluster.is_running(node));
+        match trouble {
+            Trouble::Down => self.take_down(node, None),
+            Trouble::Away(seconds) => self.take_down(node, Some(seconds)),
+            Trouble::Back => {
+                self.truth[node].is_down = false;
+                self.cluster.restart(node);
+            }
+            Trouble::CutOff => {
+                self.truth[node].is_cut_off = true;
+                self.cluster.network.split(|other| other == node);
+                self.cluster.repairs.ports.table().cut_off.insert(node);
+            }
+            Trouble::Ill(illness) => self.afflict(node, illness, self.until),
+            Trouble::HungRead if is_running => self.cluster.time_stage(node, Stage::Reads, self.until),
+            Trouble::LongList if is_running => {
+                self.cluster.time_pieces(
+                    node,
+                    Stage::Reads,
+                    Duration::from_millis(5),
+                    now.after(Duration::from_secs(8)),
+                );
+            }
+            Trouble::HungRead | Trouble::LongList => {}
+            Trouble::Cramped => {
+                self.take_down(node, Some(5));
+                self.truth[node].lacks_room = true;
+                self.cluster.set_free_bytes(node, RESERVE_BYTES + 1);
+            }
+            Trouble::LowDisk => {
+                self.truth[node].is_low = true;
+                self.cluster.set_free_bytes(node, RESERVE_BYTES / 2);
+            }
+            Trouble::Copied => self.truth[node].copy = Some(self.cluster.start_copy(node)),
+            Trouble::SteppedClock(seconds) => {
+                let origin = &mut self.cluster.machines[node].wall_origin;
+                origin.0 = origin.0.saturating_add_signed(seconds * 1_000_000);
+            }
+            _ => self.damage(node, trouble),
+        }
+    }
+
+    fn damage(&mut self, node: usize, trouble: Trouble) {
+        if matches!(trouble, Trouble::State | Trouble::Log) {
+            self.take_down(node, Some(1));
+        }
+        self.cluster.machines[node].flipped = true;
+        let (machine, truth, random) =
+            (&self.cluster.machines[node], &mut self.truth[node], &mut *self.random);
+        truth.has_damage = true;
+        let mut flip =
+            |number| machine.state.harm_values(|disk, _| disk.flip_within(cold(number).1.as_bytes(), random));
+        match trouble {
+            Trouble::ColdValues { is_known } => {
+                (1..COLD_KEYS).for_each(flip);
+                if is_known && self.cluster.is_running(node) {
+                    self.cluster.tend(node, true);
+                }
+            }
+            Trouble::ReplayedValue => {
+                flip(0);
+                self.afflict(
+                    node,
+                    Illness::StalledReads,
+                    self.cluster.now().after(Duration::from_millis(1_500)),
+                );
+            }
+            Trouble::ReadErrors { in_new_files } => {
+                truth.has_failed_disk |= in_new_files;
+                self.cluster.repairs.ports.table().unreadable.insert(node);
+                machine.state.set_unreadable(machine.state.harm_values(|disk, _| disk.files_made()));
+                if self.cluster.is_running(node) {
+                    self.cluster.tend(node, true);
+                }
+            }
+            Trouble::Log => {
+                truth.lost_log = Some(machine.id);
+                machine.files.disk().harm(Path::new(DIRECTORY), FileHarm::DeleteNewest, random);
+            }
+            _ => machine.state.harm_records(),
+        }
+    }
+
+    /// Does what a member's conditions need in each tick.
+    pub(super) fn keep_striking(&mut self, node: usize) -> CheckResult {
+        let (now, cluster, truth) = (self.cluster.now(), &mut *self.cluster, &mut self.truth[node]);
+        if truth.has_failed_disk {
+            cluster.machines[node].state.set_unreadable(usize::MAX);
+        }
+        truth.lacks_room &= cluster.machines[node].free_bytes <= RESERVE_BYTES + 1;
+        let is_heard = |leader| leader == node || cluster.reaches(leader, node);
+        if cluster.leader().is_some_and(is_heard)
+            && cluster.machines[node].paused_until <= now
+            && truth.illness.is_none()
+        {
+            truth.present_at = now;
+        }
+        let Some(copy) = truth.copy.as_mut().filter(|_| self.ticks.is_multiple_of(3)) else { return Ok(()) };
+        if copy.is_of(cluster.machines[node].id)
+            && cluster.invariants.setting_aside(node).is_ok()
+            && copy.has_asked()
+        {
+            cluster.repairs.count("moved disk", 1);
+            cluster.let_copy_succeed(node);
+            *truth = MemberTruth {
+                is_cut_off: truth.is_cut_off,
+                illness: truth.illness,
+                is_low: truth.is_low,
+                ..MemberTruth::new(now)
+            };
+            return Ok(());
+        }
+        // Clocks differ in pace, and a message may have been on its way.
+        let away_for = now.since(truth.present_at);
+        demand(
+            !cluster.treat_copy(node, copy) || away_for >= REPLACE_AFTER * 3 / 4,
+            "a member keeps its place",
+            || format!("a copy has n{} replaced, which was there {away_for:?} ago", node + 1),
+        )
+    }
+
+    /// Ends all conditions. Damage stays.
+    pub(super) fn relieve(&mut self) {
+        self.cluster.tell(|| "all conditions end".to_owned());
+        self.blows.clear();
+        self.cluster.network.mend();
+        self.cluster.repairs.ports.table().cut_off.clear();
+        self.cluster.repairs.ports.table().unreadable.clear();
+        for node in self.nodes() {
+            let MemberTruth { lost_log, has_damage, present_at, copy, .. } =
+                std::mem::take(&mut self.truth[node]);
+            // One that has asked may get the place yet.
+            let copy = copy.filter(SimPatient::has_asked);
+            self.truth[node] =
+                MemberTruth { lost_log, has_damage, copy, present_at, ..MemberTruth::default() };
+            self.cluster.machines[node].state.set_unreadable(0);
+            self.cluster.set_free_bytes(node, u64::MAX);
+            self.cluster.restart(node);
+        }
+    }
+}

@@ -1,0 +1,126 @@
+//! Seeds of the mixed phase, the cases that it was made for, and the old rules that it must find.
+
+use super::conditions::Trouble;
+use super::*;
+use crate::sim::health::Illness;
+
+fn plan(seed: u64) -> RunPlan {
+    RunPlan { time: Duration::from_secs(1), nodes: RunPlan::nodes_of(seed), ..crate::sim::tests::plan(seed) }
+}
+
+/// Runs three members, of which 0 leads at first, and returns how often each thing has happened. Each blow has its second.
+fn bear(blows: &[(u64, Blow)]) -> RepairCounts {
+    let mut all = RepairCounts::new();
+    for seed in [1, 2, 3] {
+        let script = |_: &mut Random, nodes, leader| {
+            let turned = |blow| {
+                if let Blow::At(node, trouble) = blow {
+                    Blow::At((node + leader) % nodes, trouble)
+                } else {
+                    blow
+                }
+            };
+            blows.iter().map(|(second, blow)| (Duration::from_secs(*second), turned(*blow))).collect()
+        };
+        let (outcome, counts) = run_with_repairs(&plan(seed), false, |runner| runner.must_do_no_harm(script));
+        assert_eq!(outcome.failure, None, "seed {seed}");
+        counts
+            .into_iter()
+            .filter(|(_, count)| *count > 0)
+            .for_each(|(what, count)| *all.entry(what).or_default() += count);
+    }
+    all
+}
+
+#[test]
+fn followers_that_need_a_compacted_value_keep_voting_and_get_the_leaders_state() {
+    let counts = bear(&[
+        (0, Blow::At(1, Trouble::ReplayedValue)),
+        (0, Blow::At(2, Trouble::ReplayedValue)),
+        (0, Blow::Overwrite),
+    ]);
+    assert_eq!((counts.get("snapshot"), counts.get("exit")), (Some(&6), None), "{counts:?}");
+}
+
+#[test]
+fn a_member_that_the_quorum_needs_keeps_acknowledging_while_it_is_repaired() {
+    let counts = bear(&[
+        (0, Blow::At(1, Trouble::Down)),
+        (1, Blow::At(2, Trouble::ReplayedValue)),
+        (1, Blow::Overwrite),
+    ]);
+    assert_eq!((counts.get("snapshot"), counts.get("exit")), (Some(&3), None), "{counts:?}");
+    let counts = bear(&[(0, Blow::At(1, Trouble::Down)), (1, Blow::At(2, Trouble::State))]);
+    assert_eq!(counts.get("start without state"), Some(&3), "{counts:?}");
+}
+
+#[test]
+fn a_member_makes_room_only_after_the_leader_has_fetched_its_last_copy() {
+    let damage = Trouble::ColdValues { is_known: false };
+    let counts =
+        bear(&[(0, Blow::At(2, Trouble::Cramped)), (1, Blow::At(0, damage)), (1, Blow::At(1, damage))]);
+    assert!(counts.contains_key("state deleted") && !counts.contains_key("value lost"), "{counts:?}");
+}
+
+#[test]
+fn some_member_serves_while_one_log_and_two_reads_hang() {
+    for stalled in [0, 1] {
+        let trouble =
+            |node| if node == stalled { Trouble::Ill(Illness::StalledLog) } else { Trouble::HungRead };
+        bear(&[0, 1, 2].map(|node| (0, Blow::At(node, trouble(node)))));
+    }
+}
+
+#[test]
+fn a_copy_leaves_a_restarting_member_alone_and_a_moved_disk_becomes_a_voter() {
+    let counts = bear(&[(0, Blow::At(1, Trouble::Copied)), (1, Blow::At(1, Trouble::Away(8)))]);
+    assert!(!counts.contains_key("replacement"), "{counts:?}");
+    let counts = bear(&[(0, Blow::At(1, Trouble::Down)), (1, Blow::At(1, Trouble::Copied))]);
+    assert_eq!(counts.get("moved disk"), Some(&3), "{counts:?}");
+}
+
+#[test]
+fn long_lists_and_equally_slow_checkpoints_are_no_sickness() {
+    bear(&[
+        (0, Blow::At(0, Trouble::LongList)),
+        (10, Blow::Everywhere(Illness::SlowCheckpoints { takes_ms: 4_000 })),
+    ]);
+}
+
+#[test]
+fn a_lease_outlasts_a_pause_of_all_members() {
+    assert_eq!(bear(&[(0, Blow::Grant)]).get("paused lease"), Some(&3));
+}
+
+#[test]
+fn a_failed_disk_ends_only_a_member_that_the_others_can_spare() {
+    let failure = (1, Blow::At(2, Trouble::ReadErrors { in_new_files: true }));
+    assert!(!bear(&[(0, Blow::At(1, Trouble::Down)), failure]).contains_key("exit"));
+}
+
+#[test]
+fn fixed_seeds_do_no_harm() {
+    for seed in 0..16 {
+        assert_eq!(run_mixed(&plan(seed), false).0.failure, None, "seed {seed}");
+    }
+    assert_eq!(run_mixed(&plan(1), false).0.hash, run_mixed(&plan(1), true).0.hash);
+}
+
+#[cfg(feature = "planted-bugs")]
+#[test]
+fn planted_old_rules_are_caught() {
+    let calm = "no remedy without a cause";
+    let rules = [
+        "some member serves",
+        "the last copy stays",
+        "some member serves",
+        "a member keeps its place",
+        calm,
+        calm,
+    ];
+    for (bug, rule) in PLANTS.into_iter().zip(rules) {
+        let plans = (0..2_000).map(|seed| RunPlan { planted: bug.planted(), ..plan(seed) });
+        let mut failures = plans.filter_map(|plan| crate::sim::run::run(&plan, false).failure);
+        assert!(failures.any(|failure| failure.rule == rule), "{bug:?}");
+    }
+}
