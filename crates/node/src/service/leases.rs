@@ -8,8 +8,8 @@ use kuberaft_core::internal::WitnessedTime;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout_at};
 
+use super::access::permit::Permit;
 use super::audit::{AuditLevel, Subject};
-use super::permit::Permit;
 use super::{ErrorCode, RequestError, Service, random_id};
 use crate::driver::internal::InternalHandle;
 use crate::driver::{Handle, Refusal, RefusalReason, WriteSource};

@@ -4,50 +4,28 @@
 //! A [`Service`] answers from the first moment, and serves keys once it has been given a replica.
 
 mod access;
-mod alarms;
-mod archive;
 mod audit;
-mod auth_settings;
-mod catching_up;
-mod changes;
 mod charges;
-mod cluster;
-mod compaction_hashes;
-mod differences;
 mod error;
-mod explain;
 mod findings;
-mod folders;
 mod follow;
 mod health;
-mod history;
-mod holdings;
-mod kv;
+mod keys;
 mod leases;
-mod load;
-mod login;
-mod long_reads;
+mod lifecycle;
 mod maintenance;
 mod members;
+mod meters;
 mod oversight;
-mod permit;
 mod process_calls;
 mod queue;
-mod reservations;
 mod rule_settings;
 #[cfg(any(test, feature = "fuzzing"))]
 mod sample;
 mod settings;
-mod sizes;
-mod slow;
-mod snapshot_slots;
 #[cfg(test)]
 mod tests;
 mod time;
-mod top;
-mod upgrade;
-mod users;
-mod values;
 mod watch;
 
 use std::sync::{Arc, Mutex, OnceLock};
@@ -55,13 +33,13 @@ use std::sync::{Arc, Mutex, OnceLock};
 #[cfg_attr(clippy, expect(deprecated))]
 pub use crate::compat::{ListenTo, MemberReports};
 pub use crate::ledger::{Budget, Share};
-pub use access::{AdminAccess, Caller, VerifyToken};
-pub use alarms::Alarm;
-pub(crate) use archive::{ArchiveProgress, ArchiveState};
+pub use access::AuthSettings;
+pub use access::administrators::{AdminAccess, Caller, VerifyToken};
 pub use audit::{AuditLevel, AuditLog};
-pub use auth_settings::AuthSettings;
-pub(crate) use changes::ChangeQuery;
-pub(crate) use cluster::{HeardReports, ListenToMember};
+pub use health::alarms::Alarm;
+pub(crate) use keys::changes::ChangeQuery;
+pub(crate) use maintenance::archive::{ArchiveProgress, ArchiveState};
+pub(crate) use maintenance::log::{HeardReports, ListenToMember};
 
 #[cfg_attr(clippy, expect(deprecated))]
 pub use crate::compat::ServiceError;
@@ -72,39 +50,39 @@ pub(crate) use error::{RequestError, RequestFailure};
 #[doc(hidden)]
 #[cfg_attr(clippy, expect(deprecated))]
 pub use crate::compat::nobody;
-pub(crate) use folders::FolderUsage;
+pub(crate) use access::login::{Credentials, Presented};
+pub(crate) use access::permit::{Permit, RouteNeed};
+pub use access::users::DesiredAccess;
 pub(crate) use follow::MemberFollowing;
+pub use keys::TXN_OPS_MAX;
+pub(crate) use keys::folders::FolderUsage;
+pub(crate) use keys::values::take_cached;
 pub(crate) use kuberaft_core::internal::ReasonCode;
-pub use kv::TXN_OPS_MAX;
 pub use leases::LEASE_SECONDS_MAX;
 pub(crate) use leases::no_lease;
-pub(crate) use load::{LoadSample, RequestClass};
-pub(crate) use login::{Credentials, Presented};
 pub use maintenance::Backup;
 pub(crate) use maintenance::NATIVE_FORMAT;
 pub use members::{Administration, JoinRules};
-pub(crate) use permit::{Permit, RouteNeed};
+pub(crate) use meters::load::{LoadSample, RequestClass};
 pub(crate) use queue::{ElectionObserver, QueueError, QueuePlace};
 pub use rule_settings::{ConnectedFor, RuleSettings};
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) use sample::no_members;
 pub use settings::ServiceSettings;
 pub use time::Time;
-pub use users::DesiredAccess;
-pub(crate) use values::take_cached;
 pub use watch::{Watch, WatchStream};
 
 /// For the other crates of the workspace. Not part of the API.
 #[doc(hidden)]
 pub mod internal {
-    pub use super::catching_up::{complete_start, until_ready};
-    pub use super::cluster::{HeardReports, ListenToMember};
     pub use super::error::{RequestError, RequestFailure};
     pub use super::findings::survey;
     pub use super::follow::{keep_following, set_source};
+    pub use super::lifecycle::{complete_start, until_ready};
+    pub use super::maintenance::log::{HeardReports, ListenToMember};
+    pub use super::meters::{gather_traffic_by, own_traffic};
     pub use super::oversight::Oversight;
     pub use super::process_calls::ProcessCalls;
-    pub use super::top::{gather_traffic_by, own_traffic};
     pub use crate::ledger::limits_table;
 
     /// Returns the part of the service that knows how its member is.
@@ -133,15 +111,15 @@ use crate::membership::Administrator;
 use crate::metrics::Metrics;
 use crate::traffic::Traffic;
 use crate::types::NodeId;
-use auth_settings::Authenticator;
-use compaction_hashes::{CompactionHashes, HashState};
+use access::Authenticator;
 use kuberaft_core::internal::was_complete;
 use kuberaft_runtime::internal::MemberUrls;
 use leases::LeaseKeeper;
-use load::LoadMeter;
+use maintenance::compaction_hashes::{CompactionHashes, HashState};
+use maintenance::snapshot_slots::SnapshotSlots;
+use meters::load::LoadMeter;
+use meters::slow::SlowRequests;
 use oversight::Oversight;
-use slow::SlowRequests;
-use snapshot_slots::SnapshotSlots;
 use watch::Watchers;
 
 /// What clients are told of a member.
@@ -195,7 +173,7 @@ pub struct Service {
     load: Arc<LoadMeter>,
     pub(crate) traffic: Arc<Traffic>,
     traffic_reader: Arc<tokio::sync::Mutex<()>>,
-    ask_for_traffic: OnceLock<top::AskForTraffic>,
+    ask_for_traffic: OnceLock<meters::AskForTraffic>,
     /// What an archiver last reported to this node, and when.
     archive_progress: Mutex<Option<(ArchiveProgress, tokio::time::Instant)>>,
     auth: Authenticator,

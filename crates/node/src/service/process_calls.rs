@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::cluster::{HeardReports, ListenToMember};
+use super::maintenance::log::{HeardReports, ListenToMember};
 use super::{DesiredAccess, RequestError, Service};
 use crate::driver::Handle;
 use crate::membership::{AdminRequest, Administrator};

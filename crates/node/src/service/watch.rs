@@ -9,9 +9,9 @@ use tokio::sync::{Notify, mpsc, watch};
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, timeout};
 
+use super::access::permit::Permit;
 use super::audit::{AuditLevel, Subject};
-use super::history::compacted;
-use super::permit::Permit;
+use super::keys::history::compacted;
 use super::{RequestError, Service};
 use crate::driver::Handle;
 use crate::driver::internal::InternalHandle;

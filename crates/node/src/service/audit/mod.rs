@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep};
 pub use queue::AuditLog;
 pub(super) use subject::Subject;
 
-use super::permit::{Permit, RouteNeed};
+use super::access::permit::{Permit, RouteNeed};
 use super::{ErrorCode, RequestError, RequestFailure, Service};
 use crate::driver::WriteOutcome;
 use crate::kv::Keys;

@@ -6,10 +6,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::runtime::Handle as Runtime;
 use tokio::sync::watch;
 
-use super::Service;
 use crate::driver::Handle;
 use crate::driver::internal::InternalHandle;
 use crate::kv::View;
+use crate::service::Service;
 use crate::time_slice::in_background;
 use crate::types::Revision;
 
@@ -28,11 +28,11 @@ struct CompactionHash {
 
 /// The hashes of the latest compactions since this process started.
 #[derive(Clone, Default)]
-pub(super) struct CompactionHashes(Arc<Mutex<VecDeque<CompactionHash>>>);
+pub(in crate::service) struct CompactionHashes(Arc<Mutex<VecDeque<CompactionHash>>>);
 
 impl CompactionHashes {
     /// Hashes the state before each compaction of `replica`, in the background.
-    pub(super) fn follow(&self, replica: &Handle, hash_state: HashState) {
+    pub(in crate::service) fn follow(&self, replica: &Handle, hash_state: HashState) {
         let (hashes, runtime) = (self.clone(), Runtime::current());
         replica.on_compaction(move |view, revision| {
             let mut hashes = hashes.lock();
@@ -58,14 +58,14 @@ impl CompactionHashes {
 }
 
 impl Service {
-    /// Sets how compactions are hashed if [`RuleSettings::hashes_compactions`](super::RuleSettings) asks for it.
+    /// Sets how compactions are hashed if [`RuleSettings::hashes_compactions`](crate::service::RuleSettings) asks for it.
     pub(crate) fn hash_compactions_with(&self, hash_state: HashState) {
         let _ = self.hash_state.set(hash_state);
         self.follow_compactions();
     }
 
     /// Does nothing until both the hash function and the replica are there.
-    pub(super) fn follow_compactions(&self) {
+    pub(in crate::service) fn follow_compactions(&self) {
         if let (true, Some(hash_state), Ok(replica)) =
             (self.rules.hashes_compactions, self.hash_state.get(), self.handle())
         {

@@ -1,5 +1,12 @@
 //! How a node authenticates clients, and the state that it keeps for that.
 
+pub(super) mod administrators;
+mod differences;
+pub(super) mod explain;
+pub(super) mod login;
+pub(super) mod permit;
+pub(super) mod users;
+
 use std::sync::{Arc, OnceLock, PoisonError, RwLock};
 use std::time::Duration;
 

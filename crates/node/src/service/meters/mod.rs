@@ -1,5 +1,8 @@
 //! Gathers the [traffic](crate::traffic) of all members.
 
+pub(super) mod load;
+pub(super) mod slow;
+
 use std::sync::Arc;
 use std::time::Duration;
 

@@ -3,11 +3,12 @@
 use kuberaft_core::internal::Ailment;
 use tokio::time::Instant;
 
-use super::{ErrorCode, RequestError, RequestFailure, Service, long_reads};
+use super::long_reads;
 use crate::kv::access::Principal;
 use crate::kv::internal::{Caching, StateMachine, ValueError, load_rows};
 use crate::kv::{Command, Row, Store, Submission, Txn, Work};
 use crate::ledger::{Holder, Resource};
+use crate::service::{ErrorCode, RequestError, RequestFailure, Service};
 use crate::types::LogTime;
 
 impl From<ValueError> for RequestError {

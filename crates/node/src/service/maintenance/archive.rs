@@ -9,10 +9,10 @@ use kuberaft_core::internal::ArchiveNews;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 
-use super::kv::read_refused;
-use super::time::left;
-use super::{ErrorCode, Permit, RequestError, Service};
 use crate::driver::internal::InternalHandle;
+use crate::service::keys::read_refused;
+use crate::service::time::left;
+use crate::service::{ErrorCode, Permit, RequestError, Service};
 use crate::types::{ClusterId, LogIndex};
 
 /// The pause between two pages once the reader has caught up. Empty pages tell it that the member is in touch.
@@ -39,7 +39,7 @@ pub(crate) struct ArchiveState {
 }
 
 impl ArchiveState {
-    pub(super) fn news(&self) -> ArchiveNews {
+    pub(in crate::service) fn news(&self) -> ArchiveNews {
         let ArchiveProgress { interval_ms, base_time_ms, .. } = self.progress;
         ArchiveNews { age_ms: self.age_ms, interval_ms, has_base: base_time_ms.is_some() }
     }

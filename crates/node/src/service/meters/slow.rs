@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::Service;
-use super::explain::shown_keys;
 use crate::client::internal::SlowRequest;
 use crate::driver::unix_ms;
+use crate::service::Service;
+use crate::service::access::explain::shown_keys;
 use crate::traffic::RequestNotes;
 
 /// People notice far less than what is worth a warning in the log.
@@ -20,7 +20,7 @@ const LINE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// What was logged of slow requests.
 #[derive(Debug, Default)]
-pub(super) struct SlowRequests {
+pub(in crate::service) struct SlowRequests {
     logged_at: Option<Instant>,
     /// Since then, without a line.
     more: u64,

@@ -4,8 +4,8 @@ use tokio::sync::oneshot;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, timeout_at};
 
-use super::{ErrorCode, RequestError};
 use crate::ledger::{Budget, Holder};
+use crate::service::{ErrorCode, RequestError};
 use crate::time_slice::in_background;
 
 /// Runs `read` on one of the `threads` and returns its result, or an error at `deadline`.

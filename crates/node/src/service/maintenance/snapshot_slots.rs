@@ -7,10 +7,10 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use super::RequestError;
 use crate::ledger::{Budget, Holder, Share};
+use crate::service::RequestError;
 
-/// A client that takes less, averaged over [`ServiceSettings::snapshot_pace_time`](super::ServiceSettings), may keep its slot only
+/// A client that takes less, averaged over [`ServiceSettings::snapshot_pace_time`](crate::service::ServiceSettings), may keep its slot only
 /// while nobody else wants it.
 const PACE_BYTES_PER_S: u64 = 1 << 20;
 
@@ -48,7 +48,7 @@ struct DownloadRate {
 }
 
 impl SnapshotSlots {
-    pub(super) fn new(budget: Budget) -> Arc<Self> {
+    pub(in crate::service) fn new(budget: Budget) -> Arc<Self> {
         Arc::new(Self { budget, taken: Mutex::default() })
     }
 

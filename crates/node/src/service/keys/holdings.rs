@@ -1,13 +1,13 @@
 //! Tells users what they hold of leases and idempotency outcomes, and why apply has refused them more.
 
-use super::permit::Permit;
-use super::{ErrorCode, RequestError, Service};
 use crate::kv::access::{AccessError, Need, Principal};
 use crate::kv::internal::{
     HOLDINGS_LEVEL, Holding, OUTCOME_BYTES_MAX, OUTCOMES_BYTES_MAX, SubmitError, lease_bytes, leases_of_user,
     outcomes_of_user,
 };
 use crate::kv::{TxnError, View};
+use crate::service::access::permit::Permit;
+use crate::service::{ErrorCode, RequestError, Service};
 
 impl Service {
     /// The leases and the outcomes of a tenant, as far as this node has applied.

@@ -5,7 +5,7 @@ use std::time::Duration;
 use kuberaft_core::internal::Obstacle;
 use tokio::time::{Instant, sleep, timeout_at};
 
-use super::kv::read_refused;
+use super::keys::read_refused;
 use super::time::left;
 use super::{ErrorCode, RequestError, Service};
 use crate::driver::Handle;

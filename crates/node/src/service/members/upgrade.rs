@@ -3,10 +3,10 @@
 use kuberaft_core::internal::Finalization;
 use tokio::time::Instant;
 
-use super::{RequestError, Service};
 use crate::client::internal::RollbackReport;
 use crate::driver::{Change, Handle, ReplicaStatus};
 use crate::membership::{AdminError, AdminReason, AdminRequest};
+use crate::service::{RequestError, Service};
 use crate::types::{FeatureLevel, LogIndex};
 
 /// The feature level of the previous release.

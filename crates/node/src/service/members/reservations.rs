@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::{RequestError, Service, random_id};
 use crate::driver::Change;
 use crate::membership::{AdminError, AdminReason, AdminRequest, Reservation};
+use crate::service::{RequestError, Service, random_id};
 use crate::types::{LogIndex, NodeId};
 
 /// A change of members may take longer than other requests.

@@ -1,5 +1,7 @@
 //! What the node says of itself: who it is, whether it is alive and ready, and if not, why.
 
+pub(super) mod alarms;
+
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 

@@ -6,13 +6,13 @@ use std::sync::Arc;
 use tokio::task::spawn_blocking;
 use tokio::time::Instant;
 
-use super::audit::{AuditLevel, Subject};
 use super::permit::{AuthMethod, Permit};
-use super::{Caller, ErrorCode, RequestError, Service};
 use crate::credentials::{AccountRefusal, Busy, Jws, Login, SignedToken, TokenKind, unix_seconds};
 use crate::kv::access::{AccessChange, AccessError, Principal, User};
 use crate::kv::internal::is_ahead_of_restored;
 use crate::ledger::{ConnectionAccount, Holder, Resource};
+use crate::service::audit::{AuditLevel, Subject};
+use crate::service::{Caller, ErrorCode, RequestError, Service};
 use crate::types::Password;
 
 /// Longer tokens are refused unread.
@@ -78,7 +78,7 @@ impl Service {
     }
 
     /// Fails if the token with which a stream was opened has expired since.
-    pub(super) async fn check_unexpired(
+    pub(in crate::service) async fn check_unexpired(
         &self,
         permit: &Permit,
         deadline: Instant,

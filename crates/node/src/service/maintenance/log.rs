@@ -5,15 +5,15 @@ use std::sync::Arc;
 use futures_util::stream::{BoxStream, Stream, StreamExt};
 use tokio::time::Instant;
 
-use super::kv::read_refused;
-use super::time::left;
-use super::{ErrorCode, Permit, RequestError, Service};
 use crate::driver::{Entry, LogPage, Payload};
 use crate::kv::Command;
 use crate::kv::access::{ACCESS_LEVEL, Principal};
 use crate::kv::internal::without_time;
 use crate::ledger::{Holder, Resource};
 use crate::membership::internal::MemberSilence;
+use crate::service::keys::read_refused;
+use crate::service::time::left;
+use crate::service::{ErrorCode, Permit, RequestError, Service};
 use crate::types::{LogIndex, NodeId};
 
 /// What another member says of itself from now on: JSON objects, then the reason why nothing more comes.

@@ -10,16 +10,16 @@ use std::sync::{Arc, OnceLock};
 use kuberaft_types::internal::{Backoff, shown_name};
 use tokio::time::{Instant, sleep};
 
-use super::audit::{AuditLevel, Subject};
 use super::explain::missing;
 use super::login::{Credentials, Presented};
-use super::{Caller, ErrorCode, RequestError, RequestFailure, Service};
 use crate::credentials::source_of;
 use crate::driver::{RoleName, StoreGuard, WriteSource};
 use crate::kv::View;
 use crate::kv::access::{AccessError, Need, Principal};
 use crate::ledger::{ConnectionAccount, Holder};
 use crate::membership::{AdminError, AdminReason};
+use crate::service::audit::{AuditLevel, Subject};
+use crate::service::{Caller, ErrorCode, RequestError, RequestFailure, Service};
 use crate::traffic::{RequestStage, RequestTrace};
 use crate::types::Consistency;
 
@@ -109,14 +109,14 @@ impl AuthMethod {
 /// its permit is refused.
 #[derive(Clone, Default)]
 pub(crate) struct Permit {
-    pub(super) principal: Principal,
-    pub(super) method: AuthMethod,
+    pub(in crate::service) principal: Principal,
+    pub(in crate::service) method: AuthMethod,
     /// Why the credentials are not valid. It counts only once a check needs a user.
     failure: Option<Arc<RequestError>>,
     address: Option<SocketAddr>,
     /// `None` without an audit log.
-    pub(super) call: Option<Arc<AuditedCall>>,
-    pub(super) holder: Holder,
+    pub(in crate::service) call: Option<Arc<AuditedCall>>,
+    pub(in crate::service) holder: Holder,
     pub(super) connection: Option<Arc<ConnectionAccount>>,
     /// The token of a stream, which may expire before the stream's next request.
     pub(super) token: Option<Arc<str>>,
@@ -128,16 +128,16 @@ pub(crate) struct Permit {
 }
 
 /// What the audit log says of a request.
-pub(super) struct AuditedCall {
+pub(in crate::service) struct AuditedCall {
     /// The method and path.
-    pub(super) name: String,
+    pub(in crate::service) name: String,
     /// Set by a handler whose route writes the line.
-    pub(super) change: OnceLock<String>,
+    pub(in crate::service) change: OnceLock<String>,
 }
 
 impl Permit {
     /// For what the node does by itself.
-    pub(super) fn member() -> Self {
+    pub(in crate::service) fn member() -> Self {
         Self {
             principal: Principal::Member,
             holder: Holder::Members,
@@ -154,12 +154,12 @@ impl Permit {
         self.method
     }
 
-    pub(super) fn address(&self) -> Option<SocketAddr> {
+    pub(in crate::service) fn address(&self) -> Option<SocketAddr> {
         self.address
     }
 
     /// Its address, as far as a client cannot choose it.
-    pub(super) fn network(&self) -> Option<IpAddr> {
+    pub(in crate::service) fn network(&self) -> Option<IpAddr> {
         self.address.map(|address| source_of(address.ip()))
     }
 
@@ -176,7 +176,7 @@ impl Permit {
     }
 
     /// Whose share its writes count against: the user's or, without one, the connection's.
-    pub(super) fn source(&self) -> WriteSource {
+    pub(in crate::service) fn source(&self) -> WriteSource {
         let hasher = BuildHasherDefault::<DefaultHasher>::new();
         match &self.principal {
             _ if self.method == AuthMethod::Node => WriteSource::System,
@@ -215,7 +215,7 @@ impl Permit {
     }
 
     /// Runs `check` on `view` for this principal. With `is_required`, a state without authentication serves only members.
-    pub(super) fn judge(
+    pub(in crate::service) fn judge(
         &self,
         view: &View,
         is_required: bool,
@@ -359,7 +359,7 @@ impl Service {
             && self.handle().is_ok_and(|replica| self.judge(&replica.access(), permit, Need::Root).is_ok())
     }
 
-    pub(super) fn has_quorum(&self) -> bool {
+    pub(in crate::service) fn has_quorum(&self) -> bool {
         self.handle().is_ok_and(|replica| replica.status().has_quorum)
     }
 
@@ -376,7 +376,12 @@ impl Service {
     }
 
     /// Checks a permit against `view`.
-    pub(super) fn judge(&self, view: &View, permit: &Permit, need: Need<'_>) -> Result<(), RequestError> {
+    pub(in crate::service) fn judge(
+        &self,
+        view: &View,
+        permit: &Permit,
+        need: Need<'_>,
+    ) -> Result<(), RequestError> {
         let is_required =
             self.auth.settings.is_required && !(permit.may_set_up && matches!(need, Need::Root));
         let judged = permit.judge(view, is_required, |principal| view.authorize(principal, need));
@@ -384,7 +389,7 @@ impl Service {
     }
 
     /// Checks a need that is not about leases, without waiting for apply.
-    pub(super) async fn check(
+    pub(in crate::service) async fn check(
         &self,
         permit: &Permit,
         need: Need<'_>,
@@ -402,7 +407,7 @@ impl Service {
     }
 
     /// This node may not have applied a grant yet that its client already knows of. Without a quorum, its own state decides.
-    pub(super) async fn catch_up_before(
+    pub(in crate::service) async fn catch_up_before(
         &self,
         refusal: RequestError,
         deadline: Instant,
@@ -416,7 +421,7 @@ impl Service {
     }
 
     /// The state, once it is as fresh as `consistency` asks, if the permit meets `need` in that very state.
-    pub(super) async fn readable(
+    pub(in crate::service) async fn readable(
         &self,
         permit: &Permit,
         need: Need<'_>,

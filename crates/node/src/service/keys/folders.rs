@@ -5,8 +5,8 @@
 use bytes::Bytes;
 use tokio::time::Instant;
 
-use super::{Permit, RequestError, Service};
 use crate::kv::{Keys, RangeRequest, Row, View};
+use crate::service::{Permit, RequestError, Service};
 use crate::types::{Consistency, Revision};
 
 /// Rows that one listing may scan for sizes: a few tenths of a second.

@@ -2,16 +2,16 @@
 
 use std::collections::BTreeSet;
 
-use super::{ReasonCode, Service};
 use crate::client::wire::FollowStage;
 use crate::driver::StoreSummary;
 use crate::kv::access::AccessError;
+use crate::service::{ReasonCode, Service};
 
 /// As in etcd.
 const NO_SPACE: &str = "NOSPACE";
 
 /// Why writes are refused while an alarm that a client raised stands.
-pub(super) const RAISED: &str = "an administrator has raised the alarm NOSPACE: nothing can be added until `etcdctl alarm disarm` clears it";
+pub(in crate::service) const RAISED: &str = "an administrator has raised the alarm NOSPACE: nothing can be added until `etcdctl alarm disarm` clears it";
 
 /// An active alarm. Unless a client raised it, it clears by itself once its cause is gone.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -66,7 +66,7 @@ impl Service {
     }
 
     /// Says what helps, if the memory quota is exceeded.
-    pub(super) fn memory_alarm(&self) -> Option<String> {
+    pub(in crate::service) fn memory_alarm(&self) -> Option<String> {
         let store = self.handle().ok()?.store()?;
         let quota = store.memory_quota().filter(|quota| quota.is_exceeded)?;
         Some(format!(

@@ -1,5 +1,13 @@
 //! Reading and writing keys.
 
+pub(super) mod changes;
+pub(super) mod folders;
+pub(super) mod history;
+mod holdings;
+mod long_reads;
+mod sizes;
+pub(super) mod values;
+
 use std::cell::LazyCell;
 
 use bytes::Bytes;
@@ -7,12 +15,10 @@ use kuberaft_core::internal::LOADING;
 use kuberaft_types::internal::Backoff;
 use tokio::time::{Instant, sleep, timeout_at};
 
+use super::access::explain::{missing_for, quotas_of};
+use super::access::permit::Permit;
 use super::audit::{AuditLevel, AuditLine, Subject};
-use super::explain::{missing_for, quotas_of};
-use super::history::check_retained;
 use super::leases::check_ttl;
-use super::long_reads;
-use super::permit::Permit;
 use super::time::left;
 use super::{ErrorCode, RequestError, RequestFailure, Service};
 use crate::driver::internal::InternalHandle;
@@ -26,6 +32,7 @@ use crate::kv::{
 use crate::ledger::{Holder, Resource, Share};
 use crate::traffic::{RequestStage, scanned_rows};
 use crate::types::{Consistency, Revision};
+use history::check_retained;
 
 /// Operations that a transaction may have, as in etcd.
 pub const TXN_OPS_MAX: usize = 128;
@@ -309,7 +316,7 @@ impl Service {
         answer.map_err(|error| match error {
             SubmitError::Denied { refusal, .. } => permit.explain(refusal),
             SubmitError::Txn(TxnError::QuotaExceeded) if !self.raised_alarms().is_empty() => {
-                RequestError::new(ErrorCode::NoSpace, super::alarms::RAISED)
+                RequestError::new(ErrorCode::NoSpace, super::health::alarms::RAISED)
             }
             SubmitError::Txn(error @ TxnError::QuotaExceeded) => self
                 .memory_alarm()

@@ -8,16 +8,16 @@ use bytes::Bytes;
 use kuberaft_types::internal::Backoff;
 use tokio::time::Instant;
 
-use super::audit::{AuditLevel, Subject};
 use super::differences::{differences, effects};
 use super::permit::Permit;
-use super::{ErrorCode, RequestError, Service};
 use crate::credentials::is_bcrypt;
 use crate::driver::Handle;
 use crate::kv::access::{
     ACCESS_LEVEL, AccessChange, AccessError, Declaration, Need, Principal, Right, Role, TenantUsage, User,
 };
 use crate::kv::{Keys, Submission, View, Work};
+use crate::service::audit::{AuditLevel, Subject};
+use crate::service::{ErrorCode, RequestError, Service};
 use crate::types::{Consistency, Password, Revision};
 
 /// What a declaration may take for each password, in addition to the request timeout.

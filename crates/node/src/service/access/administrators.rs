@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use clap::ValueEnum;
 
-use super::{ErrorCode, RequestError, Service};
+use crate::service::{ErrorCode, RequestError, Service};
 
 /// Where requests of administrators are taken from.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]

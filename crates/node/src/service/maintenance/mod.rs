@@ -1,5 +1,10 @@
 //! Snapshots of the state, and what the node observes.
 
+pub(super) mod archive;
+pub(super) mod compaction_hashes;
+pub(super) mod log;
+pub(super) mod snapshot_slots;
+
 use std::io;
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -13,8 +18,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::task::spawn_blocking;
 use tokio::time::Instant;
 
-use super::kv::read_refused;
-use super::snapshot_slots::DownloadSlot;
+use super::keys::read_refused;
 use super::time::left;
 use super::{ErrorCode, Permit, RequestError, Service};
 use crate::driver::internal::InternalHandle;
@@ -23,6 +27,7 @@ use crate::ledger::Holder;
 use crate::logging;
 use crate::time_slice::in_background;
 use crate::types::{ClusterId, Consistency, Revision};
+use snapshot_slots::DownloadSlot;
 
 /// Pieces that wait for the client; one has up to 256 KiB, or is one large record.
 const PIECES_AHEAD: usize = 2;

@@ -7,11 +7,11 @@ use bytes::Bytes;
 use kuberaft_backup::internal::rfc3339;
 use tokio::time::Instant;
 
-use super::{ErrorCode, Permit, RequestError, Service};
 use crate::driver::internal::wall_time;
 use crate::kv::access::Need;
 use crate::kv::internal::{TimeError, WallTime, changes_after, revision_at, time_of_revision};
 use crate::kv::{Keys, RevisionError, Row, RowChange, View};
+use crate::service::{ErrorCode, Permit, RequestError, Service};
 use crate::types::{Consistency, Revision};
 
 /// A page ends with the revision that makes its changes this many, or their values this long.
@@ -107,7 +107,7 @@ pub(super) fn check_retained(view: &View, at: Revision) -> Result<(), RequestErr
 }
 
 /// Returns the error for a revision that is gone. `next` is the first later one that is not.
-pub(super) fn compacted(next: Revision) -> RequestError {
+pub(in crate::service) fn compacted(next: Revision) -> RequestError {
     let error = RevisionError::Compacted;
     RequestError::new(
         ErrorCode::Compacted,

@@ -1,5 +1,8 @@
 //! Changes of members and leaders, and joining: done here, if this node leads, else at the leader.
 
+mod reservations;
+mod upgrade;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;

@@ -5,11 +5,11 @@ use kuberaft_backup::internal::rfc3339;
 use tokio::time::Instant;
 
 use super::history::compacted;
-use super::{ErrorCode, Permit, RequestError, Service};
 use crate::client::internal::{ChangePage, ChangesFrom, KeyChange};
 use crate::client::wire::Text;
 use crate::kv::internal::{changes_after, time_of_revision};
 use crate::kv::{Keys, RowChange, View};
+use crate::service::{ErrorCode, Permit, RequestError, Service};
 use crate::types::{Consistency, Revision};
 
 /// A page may end inside a revision: one delete can have a million keys.

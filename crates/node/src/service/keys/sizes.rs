@@ -7,11 +7,11 @@ use bytes::Bytes;
 use kuberaft_types::internal::key_group;
 use tokio::time::Instant;
 
-use super::{Permit, RequestError, Service};
 use crate::client::internal::{SizeReport, SizeRow};
 use crate::client::wire::Text;
 use crate::kv::internal::{changes_after, current_rows};
 use crate::kv::{Keys, Row, View};
+use crate::service::{Permit, RequestError, Service};
 use crate::types::Consistency;
 
 /// Rows that are read between two checks for cancellation.

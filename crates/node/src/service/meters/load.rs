@@ -13,10 +13,10 @@ use serde::Serialize;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
-use super::Service;
 use crate::client::internal::{MemberLatency, Percentiles};
 use crate::driver::{Handle, unix_ms};
 use crate::metrics::Metrics;
+use crate::service::Service;
 use crate::traffic::TRAFFIC_WINDOW;
 
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(2);
@@ -70,7 +70,7 @@ struct SampleRing {
 }
 
 /// Counts requests, and keeps the samples.
-pub(super) struct LoadMeter {
+pub(in crate::service) struct LoadMeter {
     latencies: [[AtomicU64; BUCKETS]; 3],
     failed: AtomicU64,
     ring: watch::Sender<SampleRing>,
@@ -85,7 +85,7 @@ impl Default for LoadMeter {
 
 impl LoadMeter {
     /// Takes samples in the background until the meter is dropped.
-    pub(super) fn start(self: &Arc<Self>, replica: Handle, metrics: Metrics) {
+    pub(in crate::service) fn start(self: &Arc<Self>, replica: Handle, metrics: Metrics) {
         let (meter, mut ring) = (Arc::downgrade(self), self.ring.subscribe());
         tokio::spawn(async move {
             let mut since = Instant::now();
