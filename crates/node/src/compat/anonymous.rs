@@ -18,7 +18,7 @@ impl Service {
     /// # Errors
     /// It is malformed or too large, or it was not applied, or that is not known.
     pub async fn write(&self, command: Command, deadline: Instant) -> Result<TxnResult, ServiceError> {
-        self.write_as(&Permit::default(), command, deadline).await.map_err(released)
+        self.keys().write(&Permit::default(), command, deadline).await.map_err(released)
     }
 
     /// As [`Service::write`], for a command that is encoded and within the limits.
@@ -26,7 +26,7 @@ impl Service {
     /// # Errors
     /// It was not applied, or that is not known.
     pub async fn propose(&self, command: Bytes, deadline: Instant) -> Result<TxnResult, ServiceError> {
-        self.propose_as(&Permit::default(), command, deadline).await.map_err(released)
+        self.keys().propose(&Permit::default(), command, deadline).await.map_err(released)
     }
 
     /// What a transaction reads that changes nothing. It needs no entry of the log.
@@ -39,7 +39,7 @@ impl Service {
         consistency: Consistency,
         deadline: Instant,
     ) -> Result<TxnResult, ServiceError> {
-        self.read_txn_as(&Permit::default(), txn, consistency, deadline).await.map_err(released)
+        self.keys().read_txn(&Permit::default(), txn, consistency, deadline).await.map_err(released)
     }
 
     /// What a key holds at a revision, or now, and the revision of the store.
@@ -53,7 +53,8 @@ impl Service {
         consistency: Consistency,
         deadline: Instant,
     ) -> Result<(Option<Row>, Revision), ServiceError> {
-        self.read_as(&Permit::default(), Bytes::copy_from_slice(key), at, consistency, deadline)
+        self.keys()
+            .read(&Permit::default(), Bytes::copy_from_slice(key), at, consistency, deadline)
             .await
             .map_err(released)
     }
@@ -68,7 +69,7 @@ impl Service {
         consistency: Consistency,
         deadline: Instant,
     ) -> Result<(RangeResult, Revision), ServiceError> {
-        self.range_as(&Permit::default(), request, consistency, deadline).await.map_err(released)
+        self.keys().range(&Permit::default(), request, consistency, deadline).await.map_err(released)
     }
 
     /// Grants a lease for `ttl_seconds`, and returns its id: the `wanted` one, or one that nobody can guess.
@@ -81,7 +82,7 @@ impl Service {
         ttl_seconds: u64,
         deadline: Instant,
     ) -> Result<LeaseId, ServiceError> {
-        self.grant_lease_as(&Permit::default(), wanted, ttl_seconds, deadline).await.map_err(released)
+        self.leasing().grant(&Permit::default(), wanted, ttl_seconds, deadline).await.map_err(released)
     }
 
     /// Renews a lease: its time begins again. Returns how many seconds it lives.
@@ -89,7 +90,7 @@ impl Service {
     /// # Errors
     /// The lease has ended, or it was not renewed, or that is not known.
     pub async fn renew_lease(&self, lease: LeaseId, deadline: Instant) -> Result<u64, ServiceError> {
-        self.renew_lease_as(&Permit::default(), lease, deadline).await.map_err(released)
+        self.leasing().renew(&Permit::default(), lease, deadline).await.map_err(released)
     }
 
     /// Ends a lease. Returns the revision of the store after that, and how many keys were deleted.
@@ -101,7 +102,7 @@ impl Service {
         lease: LeaseId,
         deadline: Instant,
     ) -> Result<(Revision, u64), ServiceError> {
-        self.revoke_lease_as(&Permit::default(), lease, deadline).await.map_err(released)
+        self.leasing().revoke(&Permit::default(), lease, deadline).await.map_err(released)
     }
 
     /// A lease, and how long it still lives; `None` if there is none with this id.
@@ -113,7 +114,7 @@ impl Service {
         lease: LeaseId,
         deadline: Instant,
     ) -> Result<Option<(Lease, Duration)>, ServiceError> {
-        self.lease_as(&Permit::default(), lease, true, deadline).await.map_err(released)
+        self.leasing().get(&Permit::default(), lease, true, deadline).await.map_err(released)
     }
 
     /// All leases, by id.
@@ -121,7 +122,7 @@ impl Service {
     /// # Errors
     /// No leader has confirmed the read.
     pub async fn leases(&self, deadline: Instant) -> Result<Vec<Lease>, ServiceError> {
-        self.leases_as(&Permit::default(), deadline).await.map_err(released)
+        self.leasing().list(&Permit::default(), deadline).await.map_err(released)
     }
 
     /// A stream without watchers yet.
@@ -129,7 +130,7 @@ impl Service {
     /// # Errors
     /// There are too many, or no replica runs yet.
     pub fn watch_stream(&self) -> Result<WatchStream, ServiceError> {
-        self.watch_stream_as(Permit::default()).map_err(released)
+        self.watches().stream(Permit::default()).map_err(released)
     }
 
     /// Watches keys, from behind the revision `after` on or, without it, from now on.

@@ -1,8 +1,8 @@
 //! The calls that return a [`ServiceError`], or the reason for a member's silence as a mere text.
 
-use std::io;
 use std::sync::Arc;
 use std::time::Duration;
+use std::{fmt, io};
 
 use bytes::Bytes;
 use futures_util::stream::{BoxStream, Stream, StreamExt, TryStreamExt};
@@ -11,14 +11,18 @@ use tokio::time::Instant;
 
 use super::ServiceError;
 use super::error::released;
+use crate::client::internal::SlowRequest;
 use crate::driver::internal::SupervisedReplica;
 use crate::driver::{self, Handle, LogPage, NextEvent, StoreGuard};
 use crate::kv::{Delivery, Keys, RevisionError, WatcherId};
 use crate::ledger::Holder;
 use crate::membership::internal::MemberSilence;
 use crate::membership::{AdminRequest, Administrator};
-use crate::service::{Backup, Budget, Caller, DesiredAccess, Service, Share, Watch, WatchStream};
-use crate::types::{LogIndex, NodeId, Revision};
+use crate::service::{
+    Backup, Budget, Caller, DesiredAccess, MaintenanceOps, NATIVE_FORMAT, Service, Share, Watch, WatchStream,
+    millis,
+};
+use crate::types::{Consistency, LogIndex, NodeId, Revision};
 
 /// What another member says of itself from now on: JSON objects, then the reason why nothing more comes.
 pub type MemberReports = BoxStream<'static, Result<String, String>>;
@@ -42,7 +46,7 @@ impl Service {
     pub fn start(&self, replica: Handle, administrator: Arc<dyn Administrator>, listen_to: ListenTo) {
         let listen_to = move |member| listen_to(member).map_err(MemberSilence::unexplained).boxed();
         let is_first = self.handle().is_err();
-        self.serve_from(replica, administrator, Arc::new(listen_to));
+        self.lifecycle().serve_from(replica, administrator, Arc::new(listen_to));
         if is_first {
             self.keep_confirming();
         }
@@ -75,7 +79,7 @@ impl Service {
     /// # Errors
     /// `Forbidden`, or `Unauthenticated` if the caller has a token that is not an administrator's.
     pub fn check_administrator(&self, caller: Caller<'_>) -> Result<(), ServiceError> {
-        self.require_administrator(caller).map_err(released)
+        self.access().require_administrator(caller).map_err(released)
     }
 
     /// At most `entries_max` entries of this node's log from `from` on.
@@ -88,7 +92,7 @@ impl Service {
         entries_max: usize,
         deadline: Instant,
     ) -> Result<LogPage, ServiceError> {
-        self.log_page(from, entries_max, deadline).await.map_err(released)
+        self.maintenance().log_page(from, entries_max, deadline).await.map_err(released)
     }
 
     /// Counts `events` among the event streams, and ends it when the server stops.
@@ -99,7 +103,7 @@ impl Service {
         &self,
         events: S,
     ) -> Result<impl Stream<Item = S::Item> + Send + use<S>, ServiceError> {
-        self.limit_event_stream(&Holder::default(), events).map_err(released)
+        self.lifecycle().limit_event_stream(&Holder::default(), events).map_err(released)
     }
 
     /// Runs a read that scans many rows off the I/O threads. `read` may poll its argument, and return `None` once that is
@@ -112,7 +116,7 @@ impl Service {
         deadline: Instant,
         read: impl FnOnce(&dyn Fn() -> bool) -> Option<T> + Send + 'static,
     ) -> Result<T, ServiceError> {
-        self.run_long_read(&Holder::default(), deadline, read).await.map_err(released)
+        self.keys().run_long_read(&Holder::default(), deadline, read).await.map_err(released)
     }
 
     /// Waits until this node holds all that was acknowledged before.
@@ -120,7 +124,7 @@ impl Service {
     /// # Errors
     /// No leader has confirmed it.
     pub async fn catch_up(&self, deadline: Instant) -> Result<(), ServiceError> {
-        self.read_barrier(deadline).await.map_err(released)
+        self.keys().read_barrier(deadline).await.map_err(released)
     }
 
     /// The state of this node, which may be stale. Waits while a snapshot loads. Apply waits for the guard.
@@ -128,7 +132,7 @@ impl Service {
     /// # Errors
     /// No replica runs yet, or the snapshot is not loaded by `deadline`.
     pub async fn store(&self, deadline: Instant) -> Result<StoreGuard<'_>, ServiceError> {
-        self.loaded_store(deadline).await.map_err(released)
+        self.keys().loaded_store(deadline).await.map_err(released)
     }
 
     /// Refuses a key that is empty or too long.
@@ -136,7 +140,7 @@ impl Service {
     /// # Errors
     /// Which of them.
     pub fn check_key(&self, key: &[u8]) -> Result<(), ServiceError> {
-        self.validate_key(key).map_err(released)
+        self.keys().validate_key(key).map_err(released)
     }
 
     /// Changes what this process logs, until it ends.
@@ -144,7 +148,7 @@ impl Service {
     /// # Errors
     /// The level is malformed.
     pub fn set_log_level(level: &str) -> Result<(), ServiceError> {
-        Self::change_log_level(level).map_err(released)
+        MaintenanceOps::change_log_level(level).map_err(released)
     }
 
     /// A linearizable snapshot, streamed while the cluster continues to serve.
@@ -155,7 +159,11 @@ impl Service {
         &self,
         deadline: Instant,
     ) -> Result<Backup<impl Stream<Item = io::Result<Bytes>> + use<>>, ServiceError> {
-        self.native_snapshot(deadline).await.map_err(released)
+        let holder = Holder::default();
+        self.maintenance()
+            .snapshot_by(&holder, NATIVE_FORMAT, Consistency::Linearizable, deadline)
+            .await
+            .map_err(released)
     }
 
     /// What this node observes, from behind the event of number `after` on, until the replica ends or the server stops.
@@ -166,7 +174,7 @@ impl Service {
         &self,
         after: Option<u64>,
     ) -> Result<impl Stream<Item = NextEvent> + Send + use<>, ServiceError> {
-        self.follow_events(&Holder::default(), after).map_err(released)
+        self.maintenance().follow_events(&Holder::default(), after).map_err(released)
     }
 
     /// Changes members or leaders, wherever the leader is. Returns the index of the entry that did it.
@@ -178,7 +186,7 @@ impl Service {
         request: AdminRequest,
         deadline: Instant,
     ) -> Result<LogIndex, ServiceError> {
-        self.change_cluster(request, deadline).await.map_err(released)
+        self.members().change_cluster(request, deadline).await.map_err(released)
     }
 
     /// As [`Service::administer`], once and only while this node leads: for what a leader does by itself.
@@ -190,7 +198,7 @@ impl Service {
         request: AdminRequest,
         timeout: Duration,
     ) -> Result<LogIndex, ServiceError> {
-        self.change_cluster_here(request, timeout).await.map_err(released)
+        self.members().change_cluster_here(request, timeout).await.map_err(released)
     }
 
     /// A member by its name, or by its id in 16 hex digits; an id need not be a member's.
@@ -198,7 +206,7 @@ impl Service {
     /// # Errors
     /// No member is called so, or no replica runs yet.
     pub fn find_member(&self, text: &str) -> Result<NodeId, ServiceError> {
-        self.resolve_member(text).map_err(released)
+        self.members().resolve(text).map_err(released)
     }
 
     /// The replica.
@@ -219,7 +227,7 @@ impl Service {
         stays_learner: bool,
         deadline: Instant,
     ) -> Result<NodeId, ServiceError> {
-        self.add_reservation(peer_addr, stays_learner, deadline).await.map_err(released)
+        self.members().add_reservation(peer_addr, stays_learner, deadline).await.map_err(released)
     }
 
     /// Removes a member or a reservation.
@@ -227,7 +235,7 @@ impl Service {
     /// # Errors
     /// As [`Service::administer`].
     pub async fn remove_member(&self, id: NodeId, deadline: Instant) -> Result<(), ServiceError> {
-        self.remove_by_id(id, deadline).await.map_err(released)
+        self.members().remove_by_id(id, deadline).await.map_err(released)
     }
 
     /// Changes the address of a member or a reservation.
@@ -240,7 +248,7 @@ impl Service {
         peer_addr: String,
         deadline: Instant,
     ) -> Result<(), ServiceError> {
-        self.move_by_id(id, peer_addr, deadline).await.map_err(released)
+        self.members().move_by_id(id, peer_addr, deadline).await.map_err(released)
     }
 
     /// Makes a learner a voter.
@@ -248,7 +256,7 @@ impl Service {
     /// # Errors
     /// Its node has not started, or as [`Service::administer`].
     pub async fn promote_member(&self, id: NodeId, deadline: Instant) -> Result<(), ServiceError> {
-        self.promote_by_id(id, deadline).await.map_err(released)
+        self.members().promote_by_id(id, deadline).await.map_err(released)
     }
 
     /// Makes `desired` the declared access, with one entry if it differs. Returns what changed, for people.
@@ -256,7 +264,7 @@ impl Service {
     /// # Errors
     /// The declaration is refused or was not applied, or that is not known.
     pub async fn declare(&self, desired: &DesiredAccess) -> Result<Vec<String>, ServiceError> {
-        self.apply_declaration(desired).await.map_err(released)
+        self.access().apply_declaration(desired).await.map_err(released)
     }
 
     /// What another member says of itself from now on.
@@ -264,7 +272,17 @@ impl Service {
     /// # Errors
     /// No replica runs yet.
     pub fn reports_of(&self, member: NodeId) -> Result<MemberReports, ServiceError> {
-        Ok(self.listen_to_member(member).map_err(released)?.map_err(|silence| silence.why).boxed())
+        Ok(self.members().listen_to(member).map_err(released)?.map_err(|silence| silence.why).boxed())
+    }
+
+    /// Logs that a request took `duration` if that is long. `request` says what it asked for, without keys or values.
+    pub fn note_duration(&self, request: impl fmt::Display, status: impl fmt::Display, duration: Duration) {
+        self.meters().log_slow(duration, || SlowRequest {
+            request: request.to_string(),
+            status: status.to_string(),
+            took_ms: millis(duration),
+            ..SlowRequest::default()
+        });
     }
 }
 

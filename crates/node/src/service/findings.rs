@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use kuberaft_core::internal::{Condition, FindingCode, ReplicaFacts, Survey, condition_of};
 use kuberaft_types::internal::HealthReport;
 
-use super::Service;
+use super::{HealthOps, Service};
 use crate::client::internal::QuotaUsage;
 use crate::driver::internal::{SupervisedReplica, replica_facts};
 use crate::driver::{Handle, ReplicaStatus, unix_ms};
@@ -27,33 +27,34 @@ fn machine() -> Option<u32> {
 /// Returns a survey for the supervisor. It waits for the store's lock.
 #[must_use]
 pub fn survey(service: &Service) -> Survey {
-    service.survey(service.handle().ok().map(Handle::status).as_ref())
+    service.health().survey(service.handle().ok().map(Handle::status).as_ref())
 }
 
-impl Service {
+impl HealthOps<'_> {
     /// Returns the cluster's health, with this member's part as of `status`.
-    pub(crate) fn health_report(&self, status: Option<&ReplicaStatus>) -> HealthReport {
+    pub(crate) fn report(self, status: Option<&ReplicaStatus>) -> HealthReport {
         let facts = status.map_or_else(|| ReplicaFacts::blank(NodeId(0)), replica_facts);
-        self.oversight.state().assess(&self.node.name, &facts, &self.survey(status), unix_ms())
+        self.0.oversight.state().assess(&self.0.node.name, &facts, &self.survey(status), unix_ms())
     }
 
-    fn survey(&self, status: Option<&ReplicaStatus>) -> Survey {
+    fn survey(self, status: Option<&ReplicaStatus>) -> Survey {
         // Each silent member has a finding of its own.
         let mut reasons = self.coded_reasons_where(status, |_| true, false);
         reasons.extend(self.coded_alarms().map(|(alarm, code)| (alarm.detail, Some(code))));
-        reasons.extend(self.mentioned().map(|text| (text, None)));
+        reasons.extend(self.0.mentioned().map(|text| (text, None)));
         Survey {
             noticed: reasons.iter().filter_map(condition_of).chain(self.process_conditions()).collect(),
             of_state: self.state_conditions(),
-            machine: *self.oversight.machine.get_or_init(machine),
-            archive: self.archive_state().map(|state| state.news()),
-            backup_unix_ms: Some(self.oversight.backup_unix_ms.load(Ordering::Relaxed)).filter(|at| *at > 0),
-            copy_bytes: self.handle().ok().and_then(|replica| SupervisedReplica(replica).copy_bytes()),
+            machine: *self.0.oversight.machine.get_or_init(machine),
+            archive: self.0.maintenance.archive.latest().map(|state| state.news()),
+            backup_unix_ms: Some(self.0.oversight.backup_unix_ms.load(Ordering::Relaxed))
+                .filter(|at| *at > 0),
+            copy_bytes: self.0.handle().ok().and_then(|replica| SupervisedReplica(replica).copy_bytes()),
         }
     }
 
-    fn process_conditions(&self) -> Vec<Condition> {
-        let notices = self.oversight.notices();
+    fn process_conditions(self) -> Vec<Condition> {
+        let notices = self.0.oversight.notices();
         let certificates: Vec<_> = notices.certificates.iter().map(|port| certificate_expiry(port)).collect();
         let is_plain = certificates.iter().all(|(port, _)| *port != "client");
         let flags = notices.flags.iter().copied().chain(is_plain.then_some(FindingCode::NoClientTls));
@@ -74,10 +75,11 @@ impl Service {
     }
 
     /// Returns what every member can read from the replicated state.
-    fn state_conditions(&self) -> Vec<Condition> {
+    fn state_conditions(self) -> Vec<Condition> {
         let is_raised = !self.raised_alarms().is_empty();
-        let is_open = !self.is_auth_enabled();
-        let Some(store) = self.check_state().and(self.handle()).ok().and_then(Handle::store) else {
+        let is_open = !self.0.access().is_enabled();
+        let Some(store) = self.0.lifecycle().check_state().and(self.0.handle()).ok().and_then(Handle::store)
+        else {
             return Vec::new();
         };
         let is_near = |used: u64, limit: Option<u64>| {
@@ -113,8 +115,8 @@ impl Service {
     }
 
     /// Returns the quota that will be reached first.
-    pub(crate) fn fuller_quota(&self) -> Option<QuotaUsage> {
-        let [total, memory] = quotas(&*self.handle().ok()?.store()?);
+    pub(crate) fn fuller_quota(self) -> Option<QuotaUsage> {
+        let [total, memory] = quotas(&*self.0.handle().ok()?.store()?);
         Some(if memory.percent() > total.percent() { memory } else { total })
             .filter(|usage| usage.quota_bytes > 0)
     }

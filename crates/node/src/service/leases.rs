@@ -10,7 +10,7 @@ use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout_at};
 
 use super::access::permit::Permit;
 use super::audit::{AuditLevel, Subject};
-use super::{ErrorCode, RequestError, Service, random_id};
+use super::{ErrorCode, LeaseOps, RequestError, random_id};
 use crate::driver::internal::InternalHandle;
 use crate::driver::{Handle, Refusal, RefusalReason, WriteSource};
 use crate::kv::access::{Need, Right};
@@ -49,10 +49,10 @@ struct Renewal {
     done: oneshot::Sender<Result<(), RequestError>>,
 }
 
-impl Service {
+impl LeaseOps<'_> {
     /// Grants a lease for `ttl_seconds`, and returns its id: the `wanted` one, or one that nobody can guess.
-    pub(crate) async fn grant_lease_as(
-        &self,
+    pub(crate) async fn grant(
+        self,
         permit: &Permit,
         wanted: Option<LeaseId>,
         ttl_seconds: u64,
@@ -64,50 +64,54 @@ impl Service {
             // Positive also as a signed number, as etcd's clients have it.
             _ => LeaseId((random_id()? >> 1).max(1)),
         };
-        self.write_as(permit, Action::Grant { lease, ttl_seconds }.into(), deadline).await?;
+        self.0.keys().write(permit, Action::Grant { lease, ttl_seconds }.into(), deadline).await?;
         Ok(lease)
     }
 
     /// Renews a lease: its time begins again. Returns how many seconds it lives.
-    pub(crate) async fn renew_lease_as(
-        &self,
+    pub(crate) async fn renew(
+        self,
         permit: &Permit,
         lease: LeaseId,
         deadline: Instant,
     ) -> Result<u64, RequestError> {
-        self.renew_leases_as(permit, &[lease], deadline).await.swap_remove(0)
+        self.renew_all(permit, &[lease], deadline).await.swap_remove(0)
     }
 
     /// Renews several leases with one entry. Returns, for each of them, how many seconds it lives.
-    pub(crate) async fn renew_leases_as(
-        &self,
+    pub(crate) async fn renew_all(
+        self,
         permit: &Permit,
         leases: &[LeaseId],
         deadline: Instant,
     ) -> Vec<Result<u64, RequestError>> {
         let need = |lease| Need::LeaseKeys(Right::Write, lease);
-        if let Err(error) = self.await_audit_room(permit, deadline).await {
+        if let Err(error) = self.0.audit().await_room(permit, deadline).await {
             return vec![Err(error); leases.len()];
         }
         // A holder that has stayed behind a fence must learn that it has lost its locks.
         let unexpired = self
+            .0
+            .access()
             .check_unexpired(permit, deadline)
             .await
-            .and_then(|()| self.check_current(&self.handle()?.access()));
+            .and_then(|()| self.0.following().check_current(&self.0.handle()?.access()));
         let mut results: Vec<_> =
             leases.iter().map(|lease| unexpired.clone().and(check_id(*lease)).map(|()| 0)).collect();
-        let lines: Vec<_> =
-            leases.iter().map(|lease| self.begin(permit, AuditLevel::All, Subject::Lease(*lease))).collect();
+        let lines: Vec<_> = leases
+            .iter()
+            .map(|lease| self.0.audit().begin(permit, AuditLevel::All, Subject::Lease(*lease)))
+            .collect();
         // The entry is shared with other clients and names none, so apply cannot check it.
-        if self.is_auth_enabled() || self.auth.settings.is_required {
+        if self.0.access().is_enabled() || self.0.access().is_required() {
             for (lease, result) in leases.iter().zip(&mut results).filter(|(_, result)| result.is_ok()) {
-                let checking = self.readable(permit, need(*lease), Consistency::Stale, deadline);
+                let checking = self.0.access().readable(permit, need(*lease), Consistency::Stale, deadline);
                 *result = Box::pin(checking).await.map(|_| 0);
             }
         }
         let allowed = leases.iter().zip(&results).filter(|(_, result)| result.is_ok());
         let allowed: Vec<_> = allowed.map(|(lease, _)| *lease).collect();
-        let forwarded = match self.follower().filter(|_| !allowed.is_empty()) {
+        let forwarded = match self.0.following().follower().filter(|_| !allowed.is_empty()) {
             Some(follower) => Box::pin(follower.renew(&allowed, deadline)).await.transpose(),
             None => None,
         };
@@ -120,16 +124,16 @@ impl Service {
             }
         } else if !allowed.is_empty() {
             let renewing = async {
-                self.oversight.check_fit()?;
-                self.running()?.leases.renew(permit.holder(), allowed, deadline).await?;
+                self.0.oversight.check_fit()?;
+                self.0.running()?.leases.renew(permit.holder(), allowed, deadline).await?;
                 // The entry is applied here.
-                self.loaded_store(deadline).await
+                self.0.keys().loaded_store(deadline).await
             };
             let store = renewing.await;
             for (lease, result) in leases.iter().zip(&mut results).filter(|(_, result)| result.is_ok()) {
                 *result = store.as_ref().map_err(Clone::clone).and_then(|store| {
-                    self.judge(store, permit, need(*lease))?;
-                    self.check_current(store)?;
+                    self.0.access().judge(store, permit, need(*lease))?;
+                    self.0.following().check_current(store)?;
                     store.lease(*lease).map(|lease| lease.record().ttl_seconds).ok_or_else(no_lease)
                 });
             }
@@ -141,14 +145,14 @@ impl Service {
     }
 
     /// Ends a lease. Returns the revision of the store after that, and how many keys were deleted.
-    pub(crate) async fn revoke_lease_as(
-        &self,
+    pub(crate) async fn revoke(
+        self,
         permit: &Permit,
         lease: LeaseId,
         deadline: Instant,
     ) -> Result<(Revision, u64), RequestError> {
         check_id(lease)?;
-        let result = self.write_as(permit, Action::Revoke(lease).into(), deadline).await?;
+        let result = self.0.keys().write(permit, Action::Revoke(lease).into(), deadline).await?;
         let deleted = match result.results.first() {
             Some(OpResult::Delete { deleted, .. }) => *deleted,
             _ => 0,
@@ -157,27 +161,22 @@ impl Service {
     }
 
     /// A lease, and how long it still lives; `None` if there is none with this id. The caller says whether it `shows_keys`.
-    pub(crate) async fn lease_as(
-        &self,
+    pub(crate) async fn get(
+        self,
         permit: &Permit,
         lease: LeaseId,
         shows_keys: bool,
         deadline: Instant,
     ) -> Result<Option<(Lease, Duration)>, RequestError> {
         let need = if shows_keys { Need::LeaseKeys(Right::Read, lease) } else { Need::AnyUser };
-        let view = self.current(deadline).await?.view();
-        let checked = self.judge(&view, permit, need);
-        self.note(
-            permit,
-            AuditLevel::All,
-            Subject::Lease(lease),
-            checked.as_ref().map(|()| Some(view.revision())),
-        );
+        let view = self.0.keys().current(deadline).await?.view();
+        let checked = self.0.access().judge(&view, permit, need);
+        self.0.audit().note_read(permit, Subject::Lease(lease), checked.as_ref().map(|()| view.revision()));
         checked?;
-        if self.follower().is_some() && view.access().follow().fences.is_empty() {
-            self.check_current(&view)?;
+        if self.0.following().follower().is_some() && view.access().follow().fences.is_empty() {
+            self.0.following().check_current(&view)?;
         }
-        if let Some(follower) = self.follower()
+        if let Some(follower) = self.0.following().follower()
             && let Some(mut found) = Box::pin(follower.leases(&view, Some(lease), deadline)).await?
         {
             return Ok(found
@@ -185,28 +184,24 @@ impl Service {
                 .map(|lease| (lease.clone(), Duration::from_secs(lease.record().remaining_seconds))));
         }
         let view = self.after_promotion(view, permit, need, deadline).await?;
-        let remaining = self.running()?.leases.timer().remaining(lease, &view);
+        let remaining = self.0.running()?.leases.timer().remaining(lease, &view);
         // Behind a fence, the standby still needs the granted TTL.
-        let remaining =
-            remaining.map(|left| if self.check_current(&view).is_ok() { left } else { Duration::ZERO });
+        let remaining = remaining
+            .map(|left| if self.0.following().check_current(&view).is_ok() { left } else { Duration::ZERO });
         Ok(view.lease(lease).cloned().zip(remaining))
     }
 
     /// All leases, by id.
-    pub(crate) async fn leases_as(
-        &self,
-        permit: &Permit,
-        deadline: Instant,
-    ) -> Result<Vec<Lease>, RequestError> {
-        let view = self.current(deadline).await?.view();
-        let checked = self.judge(&view, permit, Need::AllLeases);
-        self.note(permit, AuditLevel::All, Subject::None, checked.as_ref().map(|()| Some(view.revision())));
+    pub(crate) async fn list(self, permit: &Permit, deadline: Instant) -> Result<Vec<Lease>, RequestError> {
+        let view = self.0.keys().current(deadline).await?.view();
+        let checked = self.0.access().judge(&view, permit, Need::AllLeases);
+        self.0.audit().note_read(permit, Subject::None, checked.as_ref().map(|()| view.revision()));
         checked?;
         // A fenced cluster lists them, because its standby copies them once more.
         if view.access().follow().fences.is_empty() {
-            self.check_current(&view)?;
+            self.0.following().check_current(&view)?;
         }
-        if let Some(follower) = self.follower()
+        if let Some(follower) = self.0.following().follower()
             && let Some(found) = Box::pin(follower.leases(&view, None, deadline)).await?
         {
             return Ok(found);
@@ -216,7 +211,7 @@ impl Service {
 
     /// A view from before the promotion may lack leases.
     async fn after_promotion(
-        &self,
+        self,
         view: View,
         permit: &Permit,
         need: Need<'_>,
@@ -225,7 +220,9 @@ impl Service {
         if view.access().follow().following().is_none() {
             return Ok(view);
         }
-        Ok(Box::pin(self.readable(permit, need, Consistency::Linearizable, deadline)).await?.view())
+        Ok(Box::pin(self.0.access().readable(permit, need, Consistency::Linearizable, deadline))
+            .await?
+            .view())
     }
 }
 

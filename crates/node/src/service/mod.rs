@@ -1,7 +1,8 @@
 //! What clients may ask of a node, whatever protocol they speak. It owns limits, deadlines, the read barrier, proposing,
 //! changes of members, snapshots, and the question of who asks. `api` only translates.
 //!
-//! A [`Service`] answers from the first moment, and serves keys once it has been given a replica.
+//! A [`Service`] answers from the first moment, and serves keys once it has been given a replica. It is a facade: the work is
+//! done by its parts, which `parts.rs` lists.
 
 mod access;
 mod audit;
@@ -17,7 +18,7 @@ mod maintenance;
 mod members;
 mod meters;
 mod oversight;
-mod process_calls;
+mod parts;
 mod queue;
 mod rule_settings;
 #[cfg(any(test, feature = "fuzzing"))]
@@ -28,7 +29,7 @@ mod tests;
 mod time;
 mod watch;
 
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, OnceLock};
 
 #[cfg_attr(clippy, expect(deprecated))]
 pub use crate::compat::{ListenTo, MemberReports};
@@ -38,8 +39,8 @@ pub use access::administrators::{AdminAccess, Caller, VerifyToken};
 pub use audit::{AuditLevel, AuditLog};
 pub use health::alarms::Alarm;
 pub(crate) use keys::changes::ChangeQuery;
-pub(crate) use maintenance::archive::{ArchiveProgress, ArchiveState};
-pub(crate) use maintenance::log::{HeardReports, ListenToMember};
+pub(crate) use maintenance::archive::{ArchiveState, archive_pages};
+pub(crate) use members::{HeardReports, ListenToMember};
 
 #[cfg_attr(clippy, expect(deprecated))]
 pub use crate::compat::ServiceError;
@@ -63,7 +64,10 @@ pub(crate) use leases::no_lease;
 pub use maintenance::Backup;
 pub(crate) use maintenance::NATIVE_FORMAT;
 pub use members::{Administration, JoinRules};
+pub(crate) use meters::cluster_traffic;
 pub(crate) use meters::load::{LoadSample, RequestClass};
+pub(crate) use meters::slow::millis;
+pub(crate) use parts::{AccessOps, MaintenanceOps};
 pub(crate) use queue::{ElectionObserver, QueueError, QueuePlace};
 pub use rule_settings::{ConnectedFor, RuleSettings};
 #[cfg(any(test, feature = "fuzzing"))]
@@ -77,12 +81,11 @@ pub use watch::{Watch, WatchStream};
 pub mod internal {
     pub use super::error::{RequestError, RequestFailure};
     pub use super::findings::survey;
-    pub use super::follow::{keep_following, set_source};
-    pub use super::lifecycle::{complete_start, until_ready};
-    pub use super::maintenance::log::{HeardReports, ListenToMember};
-    pub use super::meters::{gather_traffic_by, own_traffic};
+    pub use super::follow::keep_following;
+    pub use super::members::{HeardReports, ListenToMember};
+    pub use super::meters::own_traffic;
     pub use super::oversight::Oversight;
-    pub use super::process_calls::ProcessCalls;
+    pub use super::parts::{AccessOps, FollowOps, LifecycleOps, MemberOps, MeterOps};
     pub use crate::ledger::limits_table;
 
     /// Returns the part of the service that knows how its member is.
@@ -93,33 +96,33 @@ pub mod internal {
 
     /// Has the service list members by these URLs.
     #[must_use]
-    pub fn with_urls(service: super::Service, urls: super::MemberUrls) -> super::Service {
-        super::Service { urls, ..service }
+    pub fn with_urls(mut service: super::Service, urls: super::MemberUrls) -> super::Service {
+        service.members.urls = urls;
+        service
     }
 
-    /// Has calls of etcd's API wait until [`complete_start`], and trusts no state from before the start, as etcd does.
+    /// Has calls of etcd's API wait until [`LifecycleOps::complete_start`], and trusts no state from before the start, as etcd does.
     pub fn wait_until_ready(rules: &mut super::RuleSettings) {
         rules.waits_until_ready = true;
     }
 }
 
 use crate::driver::Handle;
-use crate::driver::internal::{InternalHandle, SupervisedReplica, replica_facts};
-use crate::kv::internal::Repairs;
 use crate::ledger::{Ledger, Resource};
-use crate::membership::Administrator;
 use crate::metrics::Metrics;
-use crate::traffic::Traffic;
 use crate::types::NodeId;
 use access::Authenticator;
-use kuberaft_core::internal::was_complete;
 use kuberaft_runtime::internal::MemberUrls;
 use leases::LeaseKeeper;
-use maintenance::compaction_hashes::{CompactionHashes, HashState};
-use maintenance::snapshot_slots::SnapshotSlots;
-use meters::load::LoadMeter;
-use meters::slow::SlowRequests;
+use lifecycle::Milestones;
+use maintenance::Upkeep;
+use members::{MemberLinks, Roster};
+use meters::Meters;
 use oversight::Oversight;
+use parts::{
+    AuditOps, ChargeOps, FollowOps, HealthOps, KeyOps, LeaseOps, LifecycleOps, MemberOps, MeterOps, QueueOps,
+    WatchOps,
+};
 use watch::Watchers;
 
 /// What clients are told of a member.
@@ -137,8 +140,7 @@ pub type MemberLookup = Arc<dyn Fn(NodeId) -> Option<MemberAddress> + Send + Syn
 /// What exists once the node has a replica.
 struct Running {
     replica: Handle,
-    administrator: Arc<dyn Administrator>,
-    listen_to: ListenToMember,
+    members: MemberLinks,
     watchers: Arc<Watchers>,
     leases: LeaseKeeper,
 }
@@ -157,34 +159,18 @@ pub struct Service {
     pub answer_memory: Budget,
     /// As much again for rows that slow clients keep after a compaction.
     pub compacted_memory: Budget,
-    /// Two scrapes at once would both add the same difference to a counter.
-    measuring: std::sync::Mutex<()>,
-    directory: MemberLookup,
     pub(crate) oversight: Arc<Oversight>,
-    running: OnceLock<Running>,
-    draining: tokio::sync::watch::Sender<bool>,
-    /// Whether the node has been ready since it started.
-    has_started: tokio::sync::watch::Sender<bool>,
-    pub(crate) snapshots: Arc<SnapshotSlots>,
     pub(crate) ledger: Arc<Ledger>,
-    /// Held by the one who reads the log.
-    log_reader: tokio::sync::Mutex<()>,
-    slow_requests: Mutex<SlowRequests>,
-    load: Arc<LoadMeter>,
-    pub(crate) traffic: Arc<Traffic>,
-    traffic_reader: Arc<tokio::sync::Mutex<()>>,
-    ask_for_traffic: OnceLock<meters::AskForTraffic>,
-    /// What an archiver last reported to this node, and when.
-    archive_progress: Mutex<Option<(ArchiveProgress, tokio::time::Instant)>>,
+    pub(crate) maintenance: Upkeep,
+    pub(crate) members: Roster,
+    pub(crate) meters: Meters,
+    rules: RuleSettings,
+    running: OnceLock<Running>,
+    lifecycle: Milestones,
     auth: Authenticator,
     audit: AuditLog,
-    rules: RuleSettings,
-    pub(crate) connected_for: Option<ConnectedFor>,
-    pub(crate) urls: MemberUrls,
-    hash_state: OnceLock<HashState>,
     /// Only with `--follow`.
     follower: OnceLock<follow::Follower>,
-    compaction_hashes: CompactionHashes,
 }
 
 impl Service {
@@ -209,74 +195,18 @@ impl Service {
             request_memory,
             answer_memory,
             compacted_memory,
-            directory,
             oversight,
-            running: OnceLock::new(),
-            draining: tokio::sync::watch::Sender::new(false),
-            has_started: tokio::sync::watch::Sender::new(false),
-            snapshots: SnapshotSlots::new(ledger.of(Resource::Snapshots).shared()),
-            log_reader: tokio::sync::Mutex::default(),
-            slow_requests: Mutex::default(),
-            load: Arc::default(),
-            traffic: Arc::default(),
-            traffic_reader: Arc::default(),
-            ask_for_traffic: OnceLock::new(),
-            archive_progress: Mutex::default(),
-            auth: Authenticator::new(AuthSettings::default(), &ledger),
-            ledger,
-            audit: AuditLog::default(),
+            maintenance: Upkeep::new(&ledger),
+            members: Roster { directory, connected_for: None, urls: MemberUrls::default() },
+            meters: Meters::default(),
             rules: RuleSettings::default(),
-            connected_for: None,
-            measuring: std::sync::Mutex::default(),
-            urls: MemberUrls::default(),
-            hash_state: OnceLock::new(),
+            running: OnceLock::new(),
+            lifecycle: Milestones::default(),
+            auth: Authenticator::new(AuthSettings::default(), &ledger),
+            audit: AuditLog::default(),
             follower: OnceLock::new(),
-            compaction_hashes: CompactionHashes::default(),
+            ledger,
         }
-    }
-
-    /// Serves keys from `replica`, has `administrator` change members, and hears of other members by `listen_to`, from now on.
-    /// The first call counts.
-    ///
-    /// # Panics
-    /// Outside of a tokio runtime.
-    pub(crate) fn serve_from(
-        &self,
-        replica: Handle,
-        administrator: Arc<dyn Administrator>,
-        listen_to: ListenToMember,
-    ) {
-        let is_complete = !self.rules.waits_until_ready
-            && was_complete(&replica_facts(&replica.status()))
-            // The entries that are left may withdraw permissions.
-            && !SupervisedReplica(&replica).repairs().is_some_and(Repairs::has_cut_replay);
-        self.start_with(replica, administrator, listen_to, is_complete);
-    }
-
-    /// `is_complete`: the state may be read before a leader has confirmed it.
-    fn start_with(
-        &self,
-        replica: Handle,
-        administrator: Arc<dyn Administrator>,
-        listen_to: ListenToMember,
-        is_complete: bool,
-    ) {
-        self.running.get_or_init(|| {
-            if is_complete {
-                self.oversight.complete();
-            }
-            let watchers =
-                Watchers::follow(&replica, &self.metrics, self.budget(Resource::Watchers).shared());
-            let leases = LeaseKeeper::start(
-                &replica,
-                self.settings.request_timeout,
-                self.budget(Resource::Renewals).shared(),
-            );
-            self.load.start(replica.clone(), self.metrics.clone());
-            Running { replica, administrator, listen_to, watchers, leases }
-        });
-        self.follow_compactions();
-        self.set_waiting(None);
     }
 
     /// The replica.
@@ -296,21 +226,15 @@ impl Service {
 
     /// Ends what would never end, such as streams of events: the server stops.
     pub fn drain(&self) {
-        self.draining.send_replace(true);
+        self.lifecycle.draining.send_replace(true);
     }
 
-    /// Completes the figures that are not kept up to date by themselves.
-    pub fn measure_memory(&self) {
-        self.measure_following();
-        if let Ok(replica) = self.handle() {
-            let _alone = self.measuring.lock();
-            replica.measure_values(&self.metrics);
-        }
-        for (kind, budget) in [("requests", &self.request_memory), ("answers", &self.answer_memory)] {
-            let gauge = |bytes: usize| i64::try_from(bytes).unwrap_or(i64::MAX);
-            self.metrics.http_memory_bytes.with_label_values(&[kind]).set(gauge(budget.taken_bytes()));
-            self.metrics.http_memory_max_bytes.with_label_values(&[kind]).set(gauge(budget.bound()));
-        }
+    pub(crate) fn budget(&self, resource: Resource) -> &Budget {
+        self.ledger.of(resource)
+    }
+
+    fn has_quorum(&self) -> bool {
+        self.handle().is_ok_and(|replica| replica.status().has_quorum)
     }
 }
 

@@ -6,9 +6,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use smallvec::smallvec;
-use tokio::time::Instant;
 
-use super::{Permit, RequestError, Service, Watch};
+use super::{Permit, QueueOps, RequestError, Service, Watch};
 use crate::kv::{
     Compare, CompareTarget, Filter, Keys, Op, OpResult, Ops, RangeRequest, Relation, Row, Sort, SortBy, Txn,
     TxnResult,
@@ -68,43 +67,37 @@ impl Drop for LeaveOnDrop {
         if let Some(place) = self.place.take() {
             let (service, permit) = (Arc::clone(&self.service), self.permit.clone());
             // If this fails, the place ends with its lease.
-            tokio::spawn(async move { drop(service.leave(&permit, &place).await) });
+            tokio::spawn(async move { drop(service.queues().leave(&permit, &place).await) });
         }
     }
 }
 
-impl Service {
-    /// Waiting has no deadline, but each read or write on the way has one.
-    fn step_deadline(&self) -> Instant {
-        self.time(Instant::now(), None).deadline()
-    }
-
+impl QueueOps<'_> {
     /// Waits until a client has the lock, or leads. One that is in the queue already keeps its place, and the value that it has.
     pub(crate) async fn acquire(
-        self: &Arc<Self>,
+        self,
         permit: &Permit,
         name: &[u8],
         lease: LeaseId,
         value: Bytes,
     ) -> Result<QueuePlace, QueueError> {
         // A client that could join the queue and not wait in it would hold up all others.
-        self.check_watch(permit, &queue(name), self.step_deadline()).await?;
+        self.0.watches().check(permit, &queue(name), self.0.step_deadline()).await?;
         let lease = match lease {
-            LeaseId::NONE => self.grant_lease_as(permit, None, TTL_SECONDS, self.step_deadline()).await?,
+            LeaseId::NONE => {
+                self.0.leasing().grant(permit, None, TTL_SECONDS, self.0.step_deadline()).await?
+            }
             lease => lease,
         };
         let place = self.join(permit, name, lease, value).await?;
         let mut waiting =
-            LeaveOnDrop { service: Arc::clone(self), permit: permit.clone(), place: Some(place) };
+            LeaveOnDrop { service: Arc::clone(self.0), permit: permit.clone(), place: Some(place) };
         let place = waiting.place.as_ref().expect("set above");
         while let Some((before, revision)) = self.before(permit, name, place.created).await? {
             self.wait_for_deletion(permit, before, revision).await?;
         }
         // The lease may have ended meanwhile.
-        let found = self
-            .read_as(permit, place.key.clone(), None, Consistency::Linearizable, self.step_deadline())
-            .await?
-            .0;
+        let found = self.read(permit, place).await?.0;
         if found.is_none_or(|row| row.create_revision() != place.created) {
             waiting.place = None;
             return Err(QueueError::Expired);
@@ -112,8 +105,16 @@ impl Service {
         Ok(waiting.place.take().expect("set above"))
     }
 
+    fn read(
+        self,
+        permit: &Permit,
+        place: &QueuePlace,
+    ) -> impl Future<Output = Result<(Option<Row>, Revision), RequestError>> {
+        self.0.keys().read(permit, place.key.clone(), None, Consistency::Linearizable, self.0.step_deadline())
+    }
+
     async fn join(
-        &self,
+        self,
         permit: &Permit,
         name: &[u8],
         lease: LeaseId,
@@ -126,7 +127,8 @@ impl Service {
             success: smallvec![put],
             failure: smallvec![Op::Range(Box::new(RangeRequest::new(Keys::One(key.clone()))))],
         };
-        let TxnResult { mut results, .. } = self.write_as(permit, txn.into(), self.step_deadline()).await?;
+        let TxnResult { mut results, .. } =
+            self.0.keys().write(permit, txn.into(), self.0.step_deadline()).await?;
         let created = match results.pop() {
             Some(OpResult::Put { create_revision, .. }) => create_revision,
             Some(OpResult::Range(found)) => found.rows.first().map_or(Revision(0), Row::create_revision),
@@ -137,7 +139,7 @@ impl Service {
 
     /// The key that was created last before `created`, and the revision at which this was seen.
     async fn before(
-        &self,
+        self,
         permit: &Permit,
         name: &[u8],
         created: Revision,
@@ -148,19 +150,15 @@ impl Service {
             sort: Some(Sort { by: SortBy::CreateRevision, descending: true }),
             ..RangeRequest::new(queue(name))
         };
-        let read = self.range_as(permit, &request, Consistency::Linearizable, self.step_deadline());
+        let read = self.0.keys().range(permit, &request, Consistency::Linearizable, self.0.step_deadline());
         let (found, revision) = read.await?;
         Ok(found.rows.first().map(|row| (row.shared_key(), revision)))
     }
 
-    async fn wait_for_deletion(
-        &self,
-        permit: &Permit,
-        key: Bytes,
-        since: Revision,
-    ) -> Result<(), QueueError> {
-        let mut watch = self.watch_as(permit, Keys::One(key), Some(since), self.step_deadline()).await?;
-        while let Some(delivery) = watch.next_audited(self).await? {
+    async fn wait_for_deletion(self, permit: &Permit, key: Bytes, since: Revision) -> Result<(), QueueError> {
+        let mut watch =
+            self.0.watches().watch(permit, Keys::One(key), Some(since), self.0.step_deadline()).await?;
+        while let Some(delivery) = watch.next_audited(self.0).await? {
             if delivery.changes.iter().any(|change| change.row().is_deletion()) {
                 return Ok(());
             }
@@ -169,27 +167,25 @@ impl Service {
     }
 
     /// Leaves the queue; the next client has the lock.
-    pub(crate) async fn leave(&self, permit: &Permit, place: &QueuePlace) -> Result<Revision, RequestError> {
+    pub(crate) async fn leave(self, permit: &Permit, place: &QueuePlace) -> Result<Revision, RequestError> {
         let delete = Op::Delete(Keys::One(place.key.clone()));
         let compares = smallvec![is_created_at(&place.key, place.created)];
         let txn = Txn { compares, success: smallvec![delete], failure: Ops::new() };
-        Ok(self.write_as(permit, txn.into(), self.step_deadline()).await?.revision)
+        Ok(self.0.keys().write(permit, txn.into(), self.0.step_deadline()).await?.revision)
     }
 
     /// Waits until a client leads with this value.
     pub(crate) async fn campaign(
-        self: &Arc<Self>,
+        self,
         permit: &Permit,
         name: &[u8],
         lease: LeaseId,
         value: Bytes,
     ) -> Result<QueuePlace, QueueError> {
         let place = self.acquire(permit, name, lease, value.clone()).await?;
-        let (row, _) = self
-            .read_as(permit, place.key.clone(), None, Consistency::Linearizable, self.step_deadline())
-            .await?;
+        let (row, _) = self.read(permit, &place).await?;
         if let Some(row) = row
-            && self.load_value(permit.holder(), row, self.step_deadline()).await?.value() != value
+            && self.0.keys().load_value(permit.holder(), row, self.0.step_deadline()).await?.value() != value
         {
             // It was in the queue before, with another value.
             self.proclaim(permit, &place, value).await?;
@@ -199,7 +195,7 @@ impl Service {
 
     /// Changes the value of a client that leads, or of one that waits.
     pub(crate) async fn proclaim(
-        &self,
+        self,
         permit: &Permit,
         place: &QueuePlace,
         value: Bytes,
@@ -207,13 +203,13 @@ impl Service {
         let put = Op::Put { key: place.key.clone(), value: Some(value), lease: Some(place.lease) };
         let compares = smallvec![is_created_at(&place.key, place.created)];
         let txn = Txn { compares, success: smallvec![put], failure: Ops::new() };
-        let result = self.write_as(permit, txn.into(), self.step_deadline()).await?;
+        let result = self.0.keys().write(permit, txn.into(), self.0.step_deadline()).await?;
         if result.unmet.is_some() { Err(QueueError::NotQueued) } else { Ok(result.revision) }
     }
 
     /// The clients that want to lead, by the time when they began, and the store's revision.
     pub(crate) async fn candidates(
-        &self,
+        self,
         permit: &Permit,
         name: &[u8],
         limit: u64,
@@ -221,18 +217,19 @@ impl Service {
         let sort = Some(Sort { by: SortBy::CreateRevision, descending: false });
         let request = RangeRequest { limit, sort, ..RangeRequest::new(queue(name)) };
         let (found, revision) =
-            self.range_as(permit, &request, Consistency::Linearizable, self.step_deadline()).await?;
+            self.0.keys().range(permit, &request, Consistency::Linearizable, self.0.step_deadline()).await?;
         Ok((found.rows, revision))
     }
 
     /// Follows who leads, beginning with the present leader.
     pub(crate) async fn observe(
-        &self,
+        self,
         permit: &Permit,
         name: &[u8],
     ) -> Result<ElectionObserver, RequestError> {
         let (found, revision) = self.candidates(permit, name, 0).await?;
-        let watch = self.watch_as(permit, queue(name), Some(revision), self.step_deadline()).await?;
+        let watch =
+            self.0.watches().watch(permit, queue(name), Some(revision), self.0.step_deadline()).await?;
         let candidates = found.into_iter().map(|row| (row.create_revision(), row)).collect();
         let mut observer =
             ElectionObserver { watch, candidates, leaders: VecDeque::new(), latest: Revision(0) };
@@ -266,6 +263,7 @@ impl ElectionObserver {
         loop {
             if let Some(leader) = self.leaders.pop_front() {
                 return Ok(service
+                    .keys()
                     .load_value(self.watch.permit().holder(), leader, service.step_deadline())
                     .await?);
             }

@@ -38,7 +38,8 @@ impl Default for RuleSettings {
 impl Service {
     /// The same service with other limits than the defaults.
     #[must_use]
-    pub fn with_rules(self, rules: RuleSettings, connected_for: ConnectedFor) -> Self {
-        Self { rules, connected_for: Some(connected_for), ..self }
+    pub fn with_rules(mut self, rules: RuleSettings, connected_for: ConnectedFor) -> Self {
+        self.members.connected_for = Some(connected_for);
+        Self { rules, ..self }
     }
 }

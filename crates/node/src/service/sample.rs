@@ -53,14 +53,14 @@ impl Service {
     #[cfg(test)]
     pub(crate) fn join_on(&self, replica: &MemoryReplica) {
         let administrator = Arc::new(Administration::alone(replica));
-        self.start_with(replica.handle.clone(), administrator, no_members(), false);
+        self.lifecycle().start_with(replica.handle.clone(), administrator, no_members(), false);
         self.keep_confirming();
     }
 
     /// Serves from `replica`, which is to be kept.
     pub fn start_on(&self, replica: &MemoryReplica) {
         let administrator = Arc::new(Administration::alone(replica));
-        self.start_with(replica.handle.clone(), administrator, no_members(), true);
+        self.lifecycle().start_with(replica.handle.clone(), administrator, no_members(), true);
         self.oversight.publish(Arc::new(MemberState {
             confirmed: Some(crate::driver::now()),
             ..MemberState::default()

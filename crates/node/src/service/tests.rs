@@ -17,7 +17,7 @@ use crate::kv::internal::StateMachine;
 use crate::kv::{Action, Command, Condition, Keys, OpResult, Store, Txn};
 use crate::ledger::Holder;
 use crate::membership::{
-    AdminError, AdminFuture, AdminOutcome, AdminReason, AdminRequest, JoinOrigin, ToLeader,
+    AdminError, AdminFuture, AdminOutcome, AdminReason, AdminRequest, Administrator, JoinOrigin, ToLeader,
 };
 use crate::types::{Consistency, LogIndex, LogTime, Revision};
 
@@ -37,11 +37,18 @@ fn put(key: impl Into<Bytes>, value: impl Into<Bytes>) -> Command {
     Txn::put(key.into(), value.into(), Condition::Always).into()
 }
 
+async fn snapshot_of(service: &Service) -> Result<Backup<impl Sized + use<>>, RequestError> {
+    service
+        .maintenance()
+        .snapshot_by(&Holder::default(), NATIVE_FORMAT, Consistency::Linearizable, soon())
+        .await
+}
+
 #[tokio::test]
 async fn limits_hold_at_the_edge_and_what_is_too_large_is_not_proposed() {
     let limits = ServiceSettings { key_bytes_max: 3, value_bytes_max: 10, ..ServiceSettings::default() };
     let (service, replica) = started(limits);
-    let written = service.write_as(&Permit::default(), put("key", "0123456789"), soon()).await;
+    let written = service.keys().write(&Permit::default(), put("key", "0123456789"), soon()).await;
     assert!(matches!(written.unwrap().results[..], [OpResult::Put { .. }]));
     let delete = Txn::delete("long".into(), Condition::Always).into();
     for (command, code) in [
@@ -50,13 +57,14 @@ async fn limits_hold_at_the_edge_and_what_is_too_large_is_not_proposed() {
         (put("key", "0123456789a"), ErrorCode::TooLarge),
         (delete, ErrorCode::TooLarge),
     ] {
-        let error = service.write_as(&Permit::default(), command, soon()).await.unwrap_err();
+        let error = service.keys().write(&Permit::default(), command, soon()).await.unwrap_err();
         assert_eq!((error.code(), error.outcome, error.retry_after), (code, WriteOutcome::NotApplied, None));
     }
     assert_eq!(replica.proposals.load(Ordering::SeqCst), 1);
     let read = async |key: &[u8]| {
         service
-            .read_as(&Permit::default(), Bytes::copy_from_slice(key), None, Consistency::Linearizable, soon())
+            .keys()
+            .read(&Permit::default(), Bytes::copy_from_slice(key), None, Consistency::Linearizable, soon())
             .await
     };
     assert_eq!(read(b"key").await.unwrap().0.unwrap().value(), b"0123456789");
@@ -81,24 +89,30 @@ async fn a_refusal_says_what_is_wrong_whether_it_may_be_done_and_when_to_come_ag
         for outcome in [WriteOutcome::NotApplied, WriteOutcome::Unknown] {
             replica.refuse(Some(Refusal { reason, outcome }));
             let retry_after = passes.then_some(SECOND);
-            let write = service.write_as(&Permit::default(), put("a", "1"), soon()).await.unwrap_err();
+            let write = service.keys().write(&Permit::default(), put("a", "1"), soon()).await.unwrap_err();
             assert_eq!((write.code(), write.outcome, write.retry_after), (code, outcome, retry_after));
             // A read never applies anything.
             let read = service
-                .read_as(&Permit::default(), "a".into(), None, Consistency::Linearizable, soon())
+                .keys()
+                .read(&Permit::default(), "a".into(), None, Consistency::Linearizable, soon())
                 .await
                 .unwrap_err();
             assert_eq!(
                 (read.code(), read.outcome, read.retry_after),
                 (code, WriteOutcome::NotApplied, retry_after)
             );
-            let snapshot = service.native_snapshot(soon()).await.err().unwrap();
+            let snapshot = snapshot_of(&service).await.err().unwrap();
             assert_eq!((snapshot.code(), snapshot.outcome), (code, WriteOutcome::NotApplied));
         }
     }
     // Whoever takes what this node has needs no leader.
     assert_eq!(
-        service.read_as(&Permit::default(), "a".into(), None, Consistency::Stale, soon()).await.unwrap().0,
+        service
+            .keys()
+            .read(&Permit::default(), "a".into(), None, Consistency::Stale, soon())
+            .await
+            .unwrap()
+            .0,
         None
     );
 }
@@ -116,7 +130,7 @@ async fn a_named_write_waits_until_the_level_that_it_needs_is_committed() {
         replica.refuse(None);
     };
     let permit = Permit::member();
-    tokio::join!(service.write_as(&permit, put("a", "1"), soon()), commit).0.unwrap();
+    tokio::join!(service.keys().write(&permit, put("a", "1"), soon()), commit).0.unwrap();
 }
 
 #[tokio::test]
@@ -128,11 +142,12 @@ async fn a_client_can_only_shorten_its_time_and_what_is_late_is_not_proposed() {
         [deadline(None), deadline(Some(SECOND)), deadline(Some(9 * SECOND))],
         [5, 1, 5].map(|n| n * SECOND)
     );
-    let late = service.write_as(&Permit::default(), put("a", "1"), now).await.unwrap_err();
+    let late = service.keys().write(&Permit::default(), put("a", "1"), now).await.unwrap_err();
     assert_eq!((late.code(), late.outcome), (ErrorCode::Timeout, WriteOutcome::NotApplied));
     assert_eq!(
         service
-            .read_as(&Permit::default(), "a".into(), None, Consistency::Linearizable, now)
+            .keys()
+            .read(&Permit::default(), "a".into(), None, Consistency::Linearizable, now)
             .await
             .unwrap_err()
             .code(),
@@ -147,12 +162,16 @@ async fn before_a_replica_runs_every_request_learns_what_the_node_waits_for() {
     service.set_waiting(Some("2 of 3 peers have not answered".into()));
     let transfer = AdminRequest::Transfer { to: None };
     for error in [
-        service.write_as(&Permit::default(), put("a", "1"), soon()).await.unwrap_err(),
-        service.read_as(&Permit::default(), "a".into(), None, Consistency::Stale, soon()).await.unwrap_err(),
-        service.change_cluster(transfer.clone(), soon()).await.unwrap_err(),
-        service.change_cluster_here(transfer, SECOND).await.unwrap_err(),
-        service.native_snapshot(soon()).await.err().unwrap(),
-        service.follow_events(&Holder::default(), None).err().unwrap(),
+        service.keys().write(&Permit::default(), put("a", "1"), soon()).await.unwrap_err(),
+        service
+            .keys()
+            .read(&Permit::default(), "a".into(), None, Consistency::Stale, soon())
+            .await
+            .unwrap_err(),
+        service.members().change_cluster(transfer.clone(), soon()).await.unwrap_err(),
+        service.members().change_cluster_here(transfer, SECOND).await.unwrap_err(),
+        snapshot_of(&service).await.err().unwrap(),
+        service.maintenance().follow_events(&Holder::default(), None).err().unwrap(),
     ] {
         assert_eq!((error.code(), error.outcome), (ErrorCode::NoLeader, WriteOutcome::NotApplied));
         assert_eq!(error.detail, "2 of 3 peers have not answered");
@@ -163,17 +182,17 @@ async fn before_a_replica_runs_every_request_learns_what_the_node_waits_for() {
 async fn streams_of_events_and_snapshots_are_bounded() {
     let (service, _replica) = started(ServiceSettings::default());
     let streams: Vec<_> =
-        (0..1_000).map(|_| service.follow_events(&Holder::default(), None).unwrap()).collect();
-    assert_eq!(service.follow_events(&Holder::default(), None).err().unwrap().code(), ErrorCode::Overloaded);
+        (0..1_000).map(|_| service.maintenance().follow_events(&Holder::default(), None).unwrap()).collect();
+    assert_eq!(
+        service.maintenance().follow_events(&Holder::default(), None).err().unwrap().code(),
+        ErrorCode::Overloaded
+    );
     drop(streams);
-    assert!(service.follow_events(&Holder::default(), None).is_ok());
+    assert!(service.maintenance().follow_events(&Holder::default(), None).is_ok());
     // Nobody takes their pieces, so both are on their way.
-    let backups = [
-        service.native_snapshot(soon()).await.ok().unwrap(),
-        service.native_snapshot(soon()).await.ok().unwrap(),
-    ];
+    let backups = [snapshot_of(&service).await.ok().unwrap(), snapshot_of(&service).await.ok().unwrap()];
     assert_eq!(backups[0].cluster_id.0, 0xc1);
-    assert_eq!(service.native_snapshot(soon()).await.err().unwrap().code(), ErrorCode::Overloaded);
+    assert_eq!(snapshot_of(&service).await.err().unwrap().code(), ErrorCode::Overloaded);
 }
 
 #[tokio::test]
@@ -224,9 +243,9 @@ fn a_node_is_ready_with_a_leader_a_majority_and_few_entries_to_apply() {
 #[tokio::test]
 async fn a_member_is_found_by_its_name_and_any_node_by_its_id() {
     let (service, _replica) = started(ServiceSettings::default());
-    assert_eq!(service.resolve_member("kuberaft-1"), Ok(NodeId(2)));
-    assert_eq!(service.resolve_member("0000000000000009"), Ok(NodeId(9)));
-    let error = service.resolve_member("nobody").unwrap_err();
+    assert_eq!(service.members().resolve("kuberaft-1"), Ok(NodeId(2)));
+    assert_eq!(service.members().resolve("0000000000000009"), Ok(NodeId(9)));
+    let error = service.members().resolve("nobody").unwrap_err();
     assert_eq!(error.code(), ErrorCode::Administration(AdminReason::NotAMember));
 }
 
@@ -234,7 +253,7 @@ async fn a_member_is_found_by_its_name_and_any_node_by_its_id() {
 fn administrators_are_local_certified_or_have_a_token() {
     let service = Service::sample(ServiceSettings::default());
     let nobody = Caller { is_local: false, is_certified: false, token: None };
-    let check = |caller| service.require_administrator(caller).map_err(|error| error.code());
+    let check = |caller| service.access().require_administrator(caller).map_err(|error| error.code());
     assert_eq!(check(Caller { is_local: true, ..nobody }), Ok(()));
     assert_eq!(check(Caller { is_certified: true, ..nobody }), Ok(()));
     assert_eq!(check(nobody), Err(ErrorCode::Forbidden));
@@ -244,7 +263,7 @@ fn administrators_are_local_certified_or_have_a_token() {
     assert_eq!(check(secret), Ok(()));
     assert_eq!(check(Caller { token: Some("other"), ..nobody }), Err(ErrorCode::Unauthenticated));
     let open = ServiceSettings { admin_access: AdminAccess::Network, ..ServiceSettings::default() };
-    assert_eq!(Service::sample(open).require_administrator(nobody), Ok(()));
+    assert_eq!(Service::sample(open).access().require_administrator(nobody), Ok(()));
 }
 
 /// The leader, which gives these answers, the last one first, and remembers whether an attempt came before.
@@ -268,9 +287,10 @@ async fn through_a_follower(mut answers: Vec<AdminOutcome>) -> (Result<LogIndex,
     let leader = Arc::new(FakeLeader(Mutex::new((answers, Vec::new()))));
     let to_leader = Arc::clone(&leader) as _;
     let administration = Administration { to_leader, ..Administration::alone(&replica) };
-    service.serve_from(replica.handle.clone(), Arc::new(administration), sample::no_members());
+    service.lifecycle().serve_from(replica.handle.clone(), Arc::new(administration), sample::no_members());
     let change = Change { remove: vec![NodeId(3)], ..Change::default() };
-    let outcome = service.change_cluster(AdminRequest::Change { change, expected: None }, soon()).await;
+    let outcome =
+        service.members().change_cluster(AdminRequest::Change { change, expected: None }, soon()).await;
     let asked = leader.0.lock().unwrap().1.clone();
     (outcome, asked)
 }
@@ -304,8 +324,8 @@ async fn a_leader_changes_its_members_itself_and_does_nothing_twice() {
     let (service, replica) = started(ServiceSettings::default());
     let change = |change| AdminRequest::Change { change, expected: None };
     let remove = change(Change { remove: vec![NodeId(3)], ..Change::default() });
-    assert_eq!(service.change_cluster(remove.clone(), soon()).await, Ok(LogIndex(12)));
-    assert_eq!(service.change_cluster_here(remove, SECOND).await, Ok(LogIndex(12)));
+    assert_eq!(service.members().change_cluster(remove.clone(), soon()).await, Ok(LogIndex(12)));
+    assert_eq!(service.members().change_cluster_here(remove, SECOND).await, Ok(LogIndex(12)));
     let promote = change(Change { promote: vec![NodeId(2)], ..Change::default() });
     let administration = Administration::alone(&replica);
     let again = administration.at_leader(promote.clone(), true, SECOND).await;
@@ -313,7 +333,7 @@ async fn a_leader_changes_its_members_itself_and_does_nothing_twice() {
     assert_eq!(administration.at_leader(promote, false, SECOND).await, Ok(LogIndex(12)));
     let nameless = NewMember { id: NodeId(9), name: String::new(), peer_addr: None, stays_learner: false };
     let add = change(Change { add: vec![nameless], ..Change::default() });
-    assert_eq!(service.change_cluster(add, soon()).await.unwrap_err().code(), ErrorCode::Invalid);
+    assert_eq!(service.members().change_cluster(add, soon()).await.unwrap_err().code(), ErrorCode::Invalid);
 }
 
 #[tokio::test]
@@ -346,7 +366,7 @@ fn state_of(values: &[&'static str]) -> Store {
 #[tokio::test]
 async fn a_read_waits_while_a_snapshot_loads_and_the_node_is_not_ready() {
     let (service, replica) = started(ServiceSettings::default());
-    service.write_as(&Permit::default(), put("key", "old"), soon()).await.unwrap();
+    service.keys().write(&Permit::default(), put("key", "old"), soon()).await.unwrap();
     let load = replica.begin_load().await;
     let reasons = || service.reasons(Some(&replica.handle.status()));
     assert_eq!(reasons(), [kuberaft_core::internal::LOADING]);
@@ -354,7 +374,8 @@ async fn a_read_waits_while_a_snapshot_loads_and_the_node_is_not_ready() {
         let deadline = Instant::now() + Duration::from_millis(20);
         assert_eq!(
             service
-                .read_as(&Permit::default(), "key".into(), None, consistency, deadline)
+                .keys()
+                .read(&Permit::default(), "key".into(), None, consistency, deadline)
                 .await
                 .unwrap_err()
                 .code(),
@@ -363,8 +384,13 @@ async fn a_read_waits_while_a_snapshot_loads_and_the_node_is_not_ready() {
     }
 
     let permit = Permit::default();
-    let mut read =
-        pin!(service.read_as(&permit, "key".into(), None, Consistency::Stale, Instant::now() + 600 * SECOND));
+    let mut read = pin!(service.keys().read(
+        &permit,
+        "key".into(),
+        None,
+        Consistency::Stale,
+        Instant::now() + 600 * SECOND
+    ));
     assert!(read.as_mut().now_or_never().is_none());
     load.send(state_of(&["old", "new"])).unwrap();
     assert_eq!(read.await.unwrap().0.unwrap().value(), b"new");
@@ -375,10 +401,10 @@ async fn a_read_waits_while_a_snapshot_loads_and_the_node_is_not_ready() {
 async fn watches_continue_without_a_gap_after_a_snapshot_is_loaded() {
     let (service, replica) = started(ServiceSettings::default());
     let watch = |after| {
-        Watch::new(service.watch_stream_as(Permit::default()).unwrap(), Keys::prefix(b""), after).unwrap()
+        Watch::new(service.watches().stream(Permit::default()).unwrap(), Keys::prefix(b""), after).unwrap()
     };
     let before = watch(None);
-    service.write_as(&Permit::default(), put("key", "a"), soon()).await.unwrap();
+    service.keys().write(&Permit::default(), put("key", "a"), soon()).await.unwrap();
     let load = replica.begin_load().await;
     let all: &[&str] = &["a", "b", "c"];
     let mut watches = [(before, all), (watch(Some(Revision(1))), all), (watch(None), &all[1..])];
@@ -401,7 +427,7 @@ async fn watches_continue_without_a_gap_after_a_snapshot_is_loaded() {
 async fn a_watch_ends_if_the_loaded_snapshot_lacks_its_history_or_the_server_stops() {
     let (service, replica) = started(ServiceSettings::default());
     let watch =
-        || Watch::new(service.watch_stream_as(Permit::default()).unwrap(), Keys::prefix(b""), None).unwrap();
+        || Watch::new(service.watches().stream(Permit::default()).unwrap(), Keys::prefix(b""), None).unwrap();
     let (mut behind, mut new) = (watch(), state_of(&["a", "b", "c"]));
     new.execute_command(LogIndex(4), LogTime(4), Action::Compact(Revision(4)).into(), &mut Vec::new())
         .unwrap();

@@ -23,6 +23,11 @@ impl Service {
         let request_timeout = self.settings.request_timeout;
         Time { started, asked: asked.filter(|asked| *asked < request_timeout), request_timeout }
     }
+
+    /// Waiting has no deadline, but each read or write on the way has one.
+    pub(super) fn step_deadline(&self) -> Instant {
+        self.time(Instant::now(), None).deadline()
+    }
 }
 
 impl Time {

@@ -12,7 +12,7 @@ use tokio::time::{Instant, timeout};
 use super::access::permit::Permit;
 use super::audit::{AuditLevel, Subject};
 use super::keys::history::compacted;
-use super::{RequestError, Service};
+use super::{RequestError, Service, WatchOps};
 use crate::driver::Handle;
 use crate::driver::internal::InternalHandle;
 use crate::kv::access::Need;
@@ -94,56 +94,56 @@ pub struct Watch {
     keys: Keys,
 }
 
-impl Service {
+impl WatchOps<'_> {
     /// A stream without watchers yet. Each delivery checks `permit` again.
-    pub(crate) fn watch_stream_as(&self, permit: Permit) -> Result<WatchStream, RequestError> {
-        let running = self.running()?;
-        let turn = self.budget(Resource::WatchStreams).try_acquire(permit.holder(), 1)?;
+    pub(crate) fn stream(self, permit: Permit) -> Result<WatchStream, RequestError> {
+        let running = self.0.running()?;
+        let turn = self.0.budget(Resource::WatchStreams).try_acquire(permit.holder(), 1)?;
         Ok(WatchStream {
             watchers: Arc::clone(&running.watchers),
             replica: running.replica.clone(),
             ready: Arc::new(ReadyWatchers { trace: permit.trace.clone(), ..ReadyWatchers::default() }),
             permit,
-            traffic: Arc::clone(&self.traffic),
-            is_auth_required: self.auth.settings.is_required,
+            traffic: Arc::clone(&self.0.meters.traffic),
+            is_auth_required: self.0.access().is_required(),
             ids: BTreeMap::new(),
             last: None,
             looks: 0,
             begins: BTreeSet::new(),
-            draining: self.draining.subscribe(),
+            draining: self.0.lifecycle.draining.subscribe(),
             memory: Share::default(),
             _turn: turn,
         })
     }
 
     /// Checks that `permit` may watch `keys`, and that this node knows what "from now on" means, before a watcher is added.
-    pub(crate) async fn check_watch(
-        &self,
+    pub(crate) async fn check(
+        self,
         permit: &Permit,
         keys: &Keys,
         deadline: Instant,
     ) -> Result<(), RequestError> {
         permit.trace.note(|notes| notes.read(keys, 0));
-        self.await_state(deadline).await?;
-        self.await_audit_room(permit, deadline).await?;
-        let checked = match self.check_unexpired(permit, deadline).await {
-            Ok(()) => self.check(permit, Need::Watch(keys), deadline).await,
+        self.0.lifecycle().await_state(deadline).await?;
+        self.0.audit().await_room(permit, deadline).await?;
+        let checked = match self.0.access().check_unexpired(permit, deadline).await {
+            Ok(()) => self.0.access().check(permit, Need::Watch(keys), deadline).await,
             expired => expired,
         };
-        self.note(permit, AuditLevel::All, Subject::Read(keys), checked.as_ref().map(|()| None));
+        self.0.audit().note(permit, AuditLevel::All, Subject::Read(keys), checked.as_ref().map(|()| None));
         checked
     }
 
     /// Watches keys, from behind the revision `after` on or, without it, from now on.
-    pub(crate) async fn watch_as(
-        &self,
+    pub(crate) async fn watch(
+        self,
         permit: &Permit,
         keys: Keys,
         after: Option<Revision>,
         deadline: Instant,
     ) -> Result<Watch, RequestError> {
-        self.check_watch(permit, &keys, deadline).await?;
-        Watch::new(self.watch_stream_as(permit.clone())?, keys, after)
+        self.check(permit, &keys, deadline).await?;
+        Watch::new(self.stream(permit.clone())?, keys, after)
     }
 }
 
@@ -476,7 +476,7 @@ impl Watch {
     pub(crate) async fn next_audited(&mut self, service: &Service) -> Result<Option<Delivery>, RequestError> {
         self.next_changes()
             .await
-            .inspect_err(|error| service.note_cancelled(self.permit(), Some(&self.keys), error))
+            .inspect_err(|error| service.audit().note_cancelled(self.permit(), Some(&self.keys), error))
     }
 
     /// Waits for the next changes. `None` when the server stops. Dropping the future loses nothing.

@@ -18,12 +18,12 @@ use super::leader_zone::{LEADER_ZONE, ZonePreference};
 use super::role_label::FOLLOWER;
 use super::workload::wishes;
 use super::{Kube, KubeError, WATCH_SECONDS};
-use crate::driver::{Configuration, Handle, ReplicaStatus, RoleName};
+use crate::driver::{Configuration, ReplicaStatus, RoleName};
 use crate::membership::latch::{self, Latch};
 use crate::membership::rollout::{self, RolloutStep};
 use crate::membership::{AdminRequest, MemberHealth, Pod, Reconciliation, Workload, is_majority_on_one_node};
 use crate::service::Service;
-use crate::service::internal::{ProcessCalls, RequestError, oversight};
+use crate::service::internal::{MemberOps, RequestError, oversight};
 use crate::types::{ClusterId, LogIndex, NodeId};
 
 /// Time between looks while nothing happens.
@@ -111,7 +111,7 @@ impl Controller {
                 () = wake.notified() => {}
                 Some(_) = changes.next() => {}
             }
-            let status = self.service.handle().map(Handle::status);
+            let status = MemberOps(&self.service).status();
             let busy = if let Some(led) = status.ok().and_then(Led::new) {
                 self.try_to_look(&led).await
             } else {
@@ -259,7 +259,7 @@ impl Controller {
                 let members = configuration.members();
                 let names: Vec<_> = change.remove.iter().map(|id| members[id].name.clone()).collect();
                 let request = AdminRequest::Change { change, expected: Some(*index) };
-                match self.service.change_cluster_here(request, CHANGE_TIMEOUT).await {
+                match MemberOps(&self.service).change_cluster_here(request, CHANGE_TIMEOUT).await {
                     Ok(_) => {
                         let note =
                             format!("removed {}: scaled to {} replicas", names.join(", "), workload.replicas);
@@ -344,7 +344,7 @@ impl Controller {
 
     async fn hand_over(&self, what: &'static str, to: NodeId) {
         let request = AdminRequest::Transfer { to: Some(to) };
-        if let Err(error) = self.service.change_cluster_here(request, CHANGE_TIMEOUT).await {
+        if let Err(error) = MemberOps(&self.service).change_cluster_here(request, CHANGE_TIMEOUT).await {
             report(what, &error);
         }
     }

@@ -29,8 +29,8 @@ use crate::replica::RetentionSettings;
 use crate::replica::internal::{heed, set_trailing_bytes};
 use crate::replica::recovery::RecoveredReplica;
 use crate::replica::turn::LaneLimits;
-use crate::service::internal::{ProcessCalls, keep_following, set_source};
-use crate::service::internal::{gather_traffic_by, oversight, own_traffic};
+use crate::service::internal::{FollowOps, LifecycleOps, MeterOps};
+use crate::service::internal::{keep_following, oversight, own_traffic};
 use crate::service::{Administration, JoinRules};
 use crate::storage::data_dir::internal::{recorded_contacts, recorded_repairs};
 use crate::storage::files::OsFiles;
@@ -375,8 +375,7 @@ impl Joining {
         };
         launch_on_disk(recovered, host, &limits, &|handle, inbox| {
             if let Some(seeder) = &self.seeder {
-                set_source(
-                    &self.listening.service,
+                FollowOps(&self.listening.service).set_source(
                     handle.clone(),
                     Arc::clone(&seeder.source),
                     config.is_verify_interval_set,
@@ -435,9 +434,9 @@ impl Joining {
         let own = Arc::clone(service);
         serve_traffic(&self.peer_service, Box::new(move || own_traffic(Arc::clone(&own))));
         let others = peers.clone();
-        gather_traffic_by(service, Box::new(move |member| member_traffic(others.clone(), member)));
+        MeterOps(service).gather_traffic_by(Box::new(move |member| member_traffic(others.clone(), member)));
         let others = peers.clone();
-        service.serve_from(
+        LifecycleOps(service).serve_from(
             handle.clone(),
             administration,
             Arc::new(move |member| member_reports(&others, member)),

@@ -13,7 +13,7 @@ use crate::etcd::authpb::permission::Type;
 use crate::etcd::{authpb, etcdserverpb as pb};
 use crate::kv::Keys;
 use crate::kv::access::{AccessChange, AccessError, Permission, ROOT, Rights};
-use crate::service::{RequestError, Service};
+use crate::service::{AccessOps, RequestError};
 use crate::types::Password;
 
 type Reply<M> = Result<M, Status>;
@@ -21,7 +21,7 @@ type Reply<M> = Result<M, Status>;
 impl Call {
     /// Makes a change, and returns the header of its response.
     async fn change_access(&self, change: AccessChange) -> Result<Option<pb::ResponseHeader>, Status> {
-        self.header(self.service.change_access(&self.permit, change, self.deadline()).await?)
+        self.header(self.service.access().change(&self.permit, change, self.deadline()).await?)
     }
 
     /// The hash of `password` or, if that is empty, the one that the client has made.
@@ -30,9 +30,9 @@ impl Call {
             return Err(Status::unknown("bcrypt: password length exceeds 72 bytes"));
         }
         if password.is_empty() && !hashed.is_empty() {
-            return Ok(Service::given_hash(BASE64_STANDARD.decode(hashed).ok())?);
+            return Ok(AccessOps::given_hash(BASE64_STANDARD.decode(hashed).ok())?);
         }
-        Ok(self.service.hash_password(&Password::new(password), deadline).await?)
+        Ok(self.service.access().hash_password(&Password::new(password), deadline).await?)
     }
 }
 
@@ -59,7 +59,7 @@ impl Call {
     }
 
     pub(super) async fn auth_status(&self, _: pb::AuthStatusRequest) -> Reply<pb::AuthStatusResponse> {
-        let view = self.service.latest_access(self.deadline()).await?;
+        let view = self.service.access().latest(self.deadline()).await?;
         let (enabled, auth_revision) = (view.access().is_enabled(), view.access().revision());
         Ok(pb::AuthStatusResponse { header: self.header_now()?, enabled, auth_revision })
     }
@@ -69,8 +69,11 @@ impl Call {
         request: pb::AuthenticateRequest,
     ) -> Reply<pb::AuthenticateResponse> {
         let pb::AuthenticateRequest { name, password } = request;
-        let token =
-            self.service.login(&self.permit, &name, &Password::new(password), self.deadline()).await?;
+        let token = self
+            .service
+            .access()
+            .login(&self.permit, &name, &Password::new(password), self.deadline())
+            .await?;
         Ok(pb::AuthenticateResponse { header: self.header_now()?, token })
     }
 
@@ -86,9 +89,9 @@ impl Call {
 
     pub(super) async fn user_get(&self, request: pb::AuthUserGetRequest) -> Reply<pb::AuthUserGetResponse> {
         let pb::AuthUserGetRequest { name } = request;
-        let visible = self.service.visible_access(&self.permit, self.deadline()).await?;
+        let visible = self.service.access().visible(&self.permit, self.deadline()).await?;
         if !visible.shows_user(&name) {
-            return Err(self.service.deny(&self.permit).into());
+            return Err(self.service.access().deny(&self.permit).into());
         }
         let user =
             visible.view.access().users().get(&name).ok_or(RequestError::from(AccessError::UserNotFound))?;
@@ -97,7 +100,7 @@ impl Call {
     }
 
     pub(super) async fn user_list(&self, _: pb::AuthUserListRequest) -> Reply<pb::AuthUserListResponse> {
-        let visible = self.service.visible_access(&self.permit, self.deadline()).await?;
+        let visible = self.service.access().visible(&self.permit, self.deadline()).await?;
         let users = visible.users().map(|(name, _)| name.clone()).collect();
         Ok(pb::AuthUserListResponse { header: self.header(visible.view.revision())?, users })
     }
@@ -153,9 +156,9 @@ impl Call {
 
     pub(super) async fn role_get(&self, request: pb::AuthRoleGetRequest) -> Reply<pb::AuthRoleGetResponse> {
         let pb::AuthRoleGetRequest { role: name } = request;
-        let visible = self.service.visible_access(&self.permit, self.deadline()).await?;
+        let visible = self.service.access().visible(&self.permit, self.deadline()).await?;
         if !visible.shows_role(&name) {
-            return Err(self.service.deny(&self.permit).into());
+            return Err(self.service.access().deny(&self.permit).into());
         }
         let role =
             visible.view.access().roles().get(&name).ok_or(RequestError::from(AccessError::RoleNotFound))?;
@@ -166,7 +169,7 @@ impl Call {
     }
 
     pub(super) async fn role_list(&self, _: pb::AuthRoleListRequest) -> Reply<pb::AuthRoleListResponse> {
-        let visible = self.service.visible_access(&self.permit, self.deadline()).await?;
+        let visible = self.service.access().visible(&self.permit, self.deadline()).await?;
         let roles = visible.roles().map(|(name, _)| name.clone()).collect();
         Ok(pb::AuthRoleListResponse { header: self.header(visible.view.revision())?, roles })
     }

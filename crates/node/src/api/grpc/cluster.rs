@@ -48,7 +48,7 @@ impl Call {
     }
 
     fn urls_of(&self, id: NodeId, own: NodeId) -> AdvertisedUrls {
-        if id == own { self.service.urls.own().clone() } else { self.service.urls.of(id) }
+        if id == own { self.service.members.urls.own().clone() } else { self.service.members.urls.of(id) }
     }
 
     /// The address that the configuration gets for a member with these URLs. The member itself advertises the others.
@@ -87,7 +87,7 @@ impl Call {
         self.permit.describe_change(|| {
             format!("add a {} at {address}", if is_learner { "learner" } else { "member" })
         });
-        let NodeId(id) = self.service.add_reservation(address, is_learner, self.deadline()).await?;
+        let NodeId(id) = self.service.members().add_reservation(address, is_learner, self.deadline()).await?;
         let members = self.members()?;
         let peer_ur_ls = request.peer_ur_ls;
         let member = Some(Member { id, peer_ur_ls, is_learner, ..Member::default() });
@@ -99,7 +99,7 @@ impl Call {
         request: MemberRemoveRequest,
     ) -> Result<MemberRemoveResponse, Status> {
         self.permit.describe_change(|| format!("remove member {}", NodeId(request.id)));
-        self.service.remove_by_id(NodeId(request.id), self.deadline()).await?;
+        self.service.members().remove_by_id(NodeId(request.id), self.deadline()).await?;
         let members = self.members()?;
         Ok(MemberRemoveResponse { header: self.members_header()?, members })
     }
@@ -117,14 +117,14 @@ impl Call {
             ));
         }
         self.permit.describe_change(|| format!("move member {} to {address}", NodeId(request.id)));
-        self.service.move_by_id(NodeId(request.id), address, self.deadline()).await?;
+        self.service.members().move_by_id(NodeId(request.id), address, self.deadline()).await?;
         let members = self.members()?;
         Ok(MemberUpdateResponse { header: self.members_header()?, members })
     }
 
     pub(super) async fn member_list(&self, request: MemberListRequest) -> Result<MemberListResponse, Status> {
         if request.linearizable {
-            self.service.read_barrier(self.deadline()).await?;
+            self.service.keys().read_barrier(self.deadline()).await?;
         }
         let members = self.members()?;
         Ok(MemberListResponse { header: self.members_header()?, members })
@@ -135,7 +135,7 @@ impl Call {
         request: MemberPromoteRequest,
     ) -> Result<MemberPromoteResponse, Status> {
         self.permit.describe_change(|| format!("promote member {}", NodeId(request.id)));
-        self.service.promote_by_id(NodeId(request.id), self.deadline()).await?;
+        self.service.members().promote_by_id(NodeId(request.id), self.deadline()).await?;
         self.service.metrics.learner_promote_successes.inc();
         let members = self.members()?;
         Ok(MemberPromoteResponse { header: self.members_header()?, members })

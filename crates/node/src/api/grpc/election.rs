@@ -32,7 +32,7 @@ fn place(leader: Option<LeaderKey>) -> Result<QueuePlace, Status> {
 impl Call {
     pub(super) async fn campaign(&self, request: CampaignRequest) -> Result<CampaignResponse, Status> {
         let CampaignRequest { name, lease, value } = request;
-        let place = self.service.campaign(&self.permit, &name, lease_id(lease), value).await?;
+        let place = self.service.queues().campaign(&self.permit, &name, lease_id(lease), value).await?;
         let leader = LeaderKey {
             name,
             key: place.key,
@@ -44,22 +44,23 @@ impl Call {
 
     pub(super) async fn proclaim(&self, request: ProclaimRequest) -> Result<ProclaimResponse, Status> {
         let ProclaimRequest { leader, value } = request;
-        let revision = self.service.proclaim(&self.permit, &place(leader)?, value).await?;
+        let revision = self.service.queues().proclaim(&self.permit, &place(leader)?, value).await?;
         Ok(ProclaimResponse { header: self.header(revision)? })
     }
 
     pub(super) async fn leader(&self, request: LeaderRequest) -> Result<LeaderResponse, Status> {
         let LeaderRequest { name } = request;
-        let (found, revision) = self.service.candidates(&self.permit, &name, 1).await?;
+        let (found, revision) = self.service.queues().candidates(&self.permit, &name, 1).await?;
         let leader = found.first().ok_or_else(|| Status::unknown("election: no leader"))?;
-        let leader = &self.service.load_value(self.permit.holder(), leader.clone(), self.deadline()).await?;
+        let leader =
+            &self.service.keys().load_value(self.permit.holder(), leader.clone(), self.deadline()).await?;
         let (header, kv) = (self.header(revision)?, Some(key_value(leader, false)));
         Ok(LeaderResponse { header, kv })
     }
 
     pub(super) async fn observe(&self, request: LeaderRequest) -> Result<Messages<LeaderResponse>, Status> {
         let LeaderRequest { name } = request;
-        let observer = self.service.observe(&self.permit, &name).await?;
+        let observer = self.service.queues().observe(&self.permit, &name).await?;
         let leaders = stream::unfold(Some((self.clone(), observer)), |state| async move {
             let (api, mut observer) = state?;
             match api.next_leader(&mut observer).await {
@@ -72,7 +73,7 @@ impl Call {
 
     pub(super) async fn resign(&self, request: ResignRequest) -> Result<ResignResponse, Status> {
         let ResignRequest { leader } = request;
-        let revision = self.service.leave(&self.permit, &place(leader)?).await?;
+        let revision = self.service.queues().leave(&self.permit, &place(leader)?).await?;
         Ok(ResignResponse { header: self.header(revision)? })
     }
 }

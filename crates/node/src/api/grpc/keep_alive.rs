@@ -112,7 +112,8 @@ impl KeepAliveCall {
     async fn renew(&mut self, leases: &[LeaseId]) -> Result<Bytes, Status> {
         // Made first: a lease may end right after its renewal, and then at a later revision than the client hears.
         let header = self.api.header_now()?;
-        let renewed = self.api.service.renew_leases_as(&self.api.permit, leases, self.api.deadline()).await;
+        let renewed =
+            self.api.service.leasing().renew_all(&self.api.permit, leases, self.api.deadline()).await;
         let mut responses = Vec::with_capacity(RESPONSE_BYTES * leases.len());
         for (lease, renewed) in leases.iter().zip(renewed) {
             let ttl = match renewed {
@@ -127,7 +128,7 @@ impl KeepAliveCall {
             responses.put_uint(response.encoded_len() as u64, PREFIX_BYTES);
             response.encode(&mut responses).expect("a vector grows");
         }
-        self.api.service.count_messages(&self.api.permit, leases.len(), self.failure.is_some());
+        self.api.service.meters().count_messages(&self.api.permit, leases.len(), self.failure.is_some());
         Ok(responses.into())
     }
 }

@@ -38,6 +38,7 @@ impl Call {
         let txn = Txn { success: smallvec![op], ..Txn::default() };
         let TxnResult { revision, mut results, .. } = self
             .service
+            .keys()
             .write_showing(&self.permit, txn.into(), shown.into_iter().collect(), deadline)
             .await?;
         Ok((revision, results.pop()))
@@ -49,8 +50,11 @@ impl Call {
         deadline: Instant,
     ) -> Result<LateMessage, Status> {
         let wanted = keys::range(&request)?;
-        let (found, revision) =
-            self.service.range_as(&self.permit, &wanted, consistency(request.serializable), deadline).await?;
+        let (found, revision) = self
+            .service
+            .keys()
+            .range(&self.permit, &wanted, consistency(request.serializable), deadline)
+            .await?;
         keys::range_response(&request, found, self.header(revision)?).framed()
     }
 
@@ -67,8 +71,11 @@ impl Call {
         if wanted.filter != Filter::default() {
             return Err(Status::unimplemented("RangeStream does not support revision filters"));
         }
-        let (found, revision) =
-            self.service.range_as(&self.permit, &wanted, consistency(request.serializable), deadline).await?;
+        let (found, revision) = self
+            .service
+            .keys()
+            .range(&self.permit, &wanted, consistency(request.serializable), deadline)
+            .await?;
         let response = |found, header| {
             LateMessage::default().with_message(RANGE_RESPONSE, keys::range_response(&request, found, header))
         };
@@ -115,9 +122,10 @@ impl Call {
     pub(super) async fn txn(&self, request: TxnRequest, deadline: Instant) -> Result<LateMessage, Status> {
         let txn = keys::txn(&request)?;
         let result = if txn.is_read_only() && keys::is_serializable(&request) {
-            self.service.read_txn_as(&self.permit, &txn, Consistency::Stale, deadline).await?
+            self.service.keys().read_txn(&self.permit, &txn, Consistency::Stale, deadline).await?
         } else {
             self.service
+                .keys()
                 .write_showing(&self.permit, txn.into(), keys::shown_by_txn(&request), deadline)
                 .await?
         };
@@ -132,7 +140,8 @@ impl Call {
     ) -> Result<LateMessage, Status> {
         // Everything before revision 1 is compacted from the start.
         let revision = Revision(u64::try_from(request.revision).unwrap_or(0));
-        let result = self.service.write_as(&self.permit, Action::Compact(revision).into(), deadline).await?;
+        let result =
+            self.service.keys().write(&self.permit, Action::Compact(revision).into(), deadline).await?;
         let replica = self.service.handle()?;
         while request.physical && replica.store().is_some_and(|store| !store.is_swept()) {
             if Instant::now() >= deadline {

@@ -20,7 +20,7 @@ impl Call {
             return Err(refuse(LONG_LEASE));
         }
         let wanted = (id != 0).then(|| keys::lease_id(id));
-        let lease = self.service.grant_lease_as(&self.permit, wanted, ttl, self.deadline()).await?;
+        let lease = self.service.leasing().grant(&self.permit, wanted, ttl, self.deadline()).await?;
         Ok(LeaseGrantResponse {
             header: self.header_now()?,
             id: lease.0.cast_signed(),
@@ -35,7 +35,7 @@ impl Call {
     ) -> Result<LeaseRevokeResponse, Status> {
         let LeaseRevokeRequest { id } = request;
         let (revision, _) =
-            self.service.revoke_lease_as(&self.permit, keys::lease_id(id), self.deadline()).await?;
+            self.service.leasing().revoke(&self.permit, keys::lease_id(id), self.deadline()).await?;
         Ok(LeaseRevokeResponse { header: self.header(revision)? })
     }
 
@@ -45,7 +45,7 @@ impl Call {
     ) -> Result<LeaseTimeToLiveResponse, Status> {
         let LeaseTimeToLiveRequest { id, keys } = request;
         let lease =
-            self.service.lease_as(&self.permit, self::keys::lease_id(id), keys, self.deadline()).await?;
+            self.service.leasing().get(&self.permit, self::keys::lease_id(id), keys, self.deadline()).await?;
         let header = self.header_now()?;
         let Some((lease, remaining)) = lease else {
             return Ok(LeaseTimeToLiveResponse { header, id, ttl: -1, ..Default::default() });
@@ -57,7 +57,7 @@ impl Call {
     }
 
     pub(super) async fn lease_leases(&self, _: LeaseLeasesRequest) -> Result<LeaseLeasesResponse, Status> {
-        let leases = self.service.leases_as(&self.permit, self.deadline()).await?;
+        let leases = self.service.leasing().list(&self.permit, self.deadline()).await?;
         let leases = leases.iter().map(|lease| LeaseStatus { id: lease.record().id.0.cast_signed() });
         Ok(LeaseLeasesResponse { header: self.header_now()?, leases: leases.collect() })
     }

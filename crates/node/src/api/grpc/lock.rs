@@ -12,14 +12,14 @@ use crate::types::Condition;
 impl Call {
     pub(super) async fn lock(&self, request: LockRequest) -> Result<LockResponse, Status> {
         let LockRequest { name, lease } = request;
-        let place = self.service.acquire(&self.permit, &name, lease_id(lease), Bytes::new()).await?;
+        let place = self.service.queues().acquire(&self.permit, &name, lease_id(lease), Bytes::new()).await?;
         Ok(LockResponse { header: self.header_now()?, key: place.key })
     }
 
     pub(super) async fn unlock(&self, request: UnlockRequest) -> Result<UnlockResponse, Status> {
         let UnlockRequest { key } = request;
         let delete = Txn::delete(key, Condition::Always);
-        let result = self.service.write_as(&self.permit, delete.into(), self.deadline()).await?;
+        let result = self.service.keys().write(&self.permit, delete.into(), self.deadline()).await?;
         Ok(UnlockResponse { header: self.header(result.revision)? })
     }
 }

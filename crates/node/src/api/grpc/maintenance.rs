@@ -39,7 +39,7 @@ impl Call {
     async fn fences(&self, asked: (AlarmAction, AlarmType), id: u64) -> Result<Vec<AlarmMember>, Status> {
         let raised = self.service.handle()?.access().access().follow().fences.clone();
         let change = async |change| {
-            self.service.change_following(&self.permit, change, self.deadline()).await.map(|()| vec![id])
+            self.service.following().change(&self.permit, change, self.deadline()).await.map(|()| vec![id])
         };
         let ids = match asked {
             (AlarmAction::Get, AlarmType::None | AlarmType::Corrupt) => raised,
@@ -57,9 +57,9 @@ impl Call {
 
     /// Serves [`ACCESS_CALL`](crate::source::ACCESS_CALL).
     pub(super) async fn access_for_standby(&self, (): (), deadline: Instant) -> Result<LateMessage, Status> {
-        self.service.read_barrier(deadline).await?;
+        self.service.keys().read_barrier(deadline).await?;
         let encoded = self.service.handle()?.access().access().encode().into();
-        self.service.require_root(&self.permit, deadline).await?;
+        self.service.access().require_root(&self.permit, deadline).await?;
         LateMessage::of(&AccessResponse { encoded }).framed()
     }
 
@@ -67,22 +67,22 @@ impl Call {
     pub(super) async fn alarm(&self, request: AlarmRequest) -> Result<AlarmResponse, Status> {
         let AlarmRequest { action, alarm: wanted, member_id } = request;
         if action != i32::from(AlarmAction::Get) {
-            self.service.require_root(&self.permit, self.deadline()).await?;
+            self.service.access().require_root(&self.permit, self.deadline()).await?;
         }
         // `etcdctl endpoint health` is a linearizable read and this call. Its user may stop the next voter afterwards.
-        self.service.await_promotion(self.deadline()).await?;
-        self.service.check_place()?;
+        self.service.lifecycle().await_promotion(self.deadline()).await?;
+        self.service.lifecycle().check_place()?;
         let (Ok(action), Ok(wanted)) = (AlarmAction::try_from(action), AlarmType::try_from(wanted)) else {
             return Err(Status::invalid_argument("unknown alarm action or type"));
         };
         if wanted == AlarmType::Corrupt {
             // A standby relies on this list, so it must not be stale for lack of a quorum.
-            self.service.read_barrier(self.deadline()).await?;
+            self.service.keys().read_barrier(self.deadline()).await?;
         }
-        let mut members = self.service.latest_access(self.deadline()).await?.access().alarms().clone();
-        let own = self.service.space_alarms().into_iter().next();
+        let mut members = self.service.access().latest(self.deadline()).await?.access().alarms().clone();
+        let own = self.service.health().space_alarms().into_iter().next();
         let change = async |change| {
-            let changed = self.service.change_access(&self.permit, change, self.deadline()).await;
+            let changed = self.service.access().change(&self.permit, change, self.deadline()).await;
             changed.map(|_| BTreeSet::from([member_id]))
         };
         let fences = self.fences((action, wanted), member_id).await?;
@@ -148,7 +148,7 @@ impl Call {
     }
 
     pub(super) async fn hash_kv(&self, request: HashKvRequest) -> Result<HashKvResponse, Status> {
-        let view = self.service.loaded_store(self.deadline()).await?.view();
+        let view = self.service.keys().loaded_store(self.deadline()).await?.view();
         let (now, compacted) = (view.revision(), view.compact_revision());
         let (at, named) = match u64::try_from(request.revision) {
             Ok(0) | Err(_) => (now, false),
@@ -157,7 +157,7 @@ impl Call {
         if at > now {
             return Err(RequestError::from(RevisionError::Future).into());
         }
-        let (hash, compacted) = match self.service.compaction_hash(at).await {
+        let (hash, compacted) = match self.service.maintenance.hashes.of(at).await {
             Some(cached) if named => cached,
             _ if at < compacted => return Err(RequestError::from(RevisionError::Compacted).into()),
             _ => {
@@ -165,6 +165,7 @@ impl Call {
                 let hashing = move |_: &dyn Fn() -> bool| Some(etcd_hash(&view, at));
                 let hash = self
                     .service
+                    .keys()
                     .run_long_read(self.permit.holder(), Instant::now() + HASH_TIMEOUT, hashing)
                     .await?;
                 (hash.map_err(RequestError::from)?, compacted)
@@ -185,14 +186,17 @@ impl Call {
         // After `Unavailable`, etcdctl would try this member again without end.
         self.service.oversight.check_fit().map_err(|error| Status::failed_precondition(error.detail))?;
         // etcd sends a member's own state, and its users count on that to rescue a cluster.
-        let consistency = if self.permit.waits_for_leader && self.service.has_lost_quorum().await {
+        let consistency = if self.permit.waits_for_leader && self.service.health().has_lost_quorum().await {
             tracing::warn!("sending a backup without a quorum: it may lack acknowledged writes");
             Consistency::Stale
         } else {
             Consistency::Linearizable
         };
-        let backup =
-            self.service.snapshot_as(&self.permit, write_etcd_snapshot, consistency, self.deadline()).await?;
+        let backup = self
+            .service
+            .maintenance()
+            .snapshot(&self.permit, write_etcd_snapshot, consistency, self.deadline())
+            .await?;
         let (header, version) = (self.header(backup.revision)?, self.service.settings.etcd_version.clone());
         let responses = backup.pieces.map(move |piece| match piece {
             Ok(blob) => Ok(SnapshotResponse { header, blob, version: version.clone(), ..Default::default() }),
@@ -219,7 +223,7 @@ impl Call {
         }
         if to != status.node_id {
             let transfer = AdminRequest::Transfer { to: Some(to) };
-            self.service.change_cluster(transfer, Instant::now() + TRANSFER_TIMEOUT).await?;
+            self.service.members().change_cluster(transfer, Instant::now() + TRANSFER_TIMEOUT).await?;
         }
         Ok(MoveLeaderResponse { header: None })
     }

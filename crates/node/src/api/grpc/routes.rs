@@ -67,7 +67,9 @@ impl MethodRoute {
 
 impl GrpcRoutes {
     pub(in crate::api) fn new(service: Arc<Service>) -> Self {
-        service.hash_compactions_with(|view, at| kuberaft_backup::internal::etcd_hash(view, at).ok());
+        service
+            .maintenance()
+            .hash_compactions_with(|view, at| kuberaft_backup::internal::etcd_hash(view, at).ok());
         let (described, metrics) = (super::descriptors(), Arc::new(service.metrics.clone()));
         let route = |method: &'static Method| {
             let path = method.operation.name;
@@ -123,7 +125,7 @@ impl GrpcRoutes {
                     }
                     body = count_requests(&self.service.metrics, begun.counted.as_ref(), body);
                 }
-                let line = self.service.begin_route(&call.permit, operation.need);
+                let line = self.service.audit().begin_route(&call.permit, operation.need);
                 let result = self.handle(begun.method, call, body).await;
                 if let Some(line) = line {
                     line.end_route(result.as_ref().err().map(Status::message));

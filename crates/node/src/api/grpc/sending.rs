@@ -52,7 +52,7 @@ impl Call {
     ) -> Result<impl Stream<Item = BodyFrame> + Send + use<>, RequestError> {
         let holder = self.permit.holder();
         if message.size_bytes() <= super::SMALL_BYTES && message.window_bytes() > 0 {
-            self.service.load_values(holder, message.window(), deadline).await?;
+            self.service.keys().load_values(holder, message.window(), deadline).await?;
         }
         // Values from the disk share no memory with the store, so only a few are free.
         if message.size_bytes() <= free_bytes && message.take_all_cached() {
@@ -61,9 +61,10 @@ impl Call {
         let compacted = self.service.handle()?.summary().compact_revision;
         // The connection has one piece, and the next one waits for it.
         let bytes = message.window_bytes() + message.own_bytes() + message.size_bytes().min(2 * PIECE_BYTES);
-        let share = self.service.response_share(holder, bytes, message.own_bytes(), deadline).await?;
+        let share =
+            self.service.charges().response_share(holder, bytes, message.own_bytes(), deadline).await?;
         // Until the first frame, a failure can still have a status.
-        self.service.load_values(holder, message.window(), deadline).await?;
+        self.service.keys().load_values(holder, message.window(), deadline).await?;
         let (frames_in, mut frames) = mpsc::channel(1);
         // A body is not polled while its client does not read, so only a task can release the rows then.
         tokio::spawn(feed(Arc::clone(&self.service), holder.clone(), (message, compacted), share, frames_in));
@@ -100,7 +101,7 @@ async fn send_all(
                     piece = next;
                     if piece.is_empty() {
                         let deadline = service.time(Instant::now(), None).deadline();
-                        service.load_values(holder, message.window(), deadline).await?;
+                        service.keys().load_values(holder, message.window(), deadline).await?;
                     }
                 }
                 // Otherwise the client has left, or the connection has all of it.

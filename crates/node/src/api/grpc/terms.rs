@@ -31,7 +31,7 @@ impl CallTerms {
         let requires_leader = check_leader(service, headers, kind).map_err(|error| match error.code() {
             // etcd's clients give up a stream for good on the exact text "no leader". An etcd never sends it while it
             // starts or stops, because it does not listen then.
-            ErrorCode::NoLeader if kind == RequestKind::Stream && !service.is_established() => {
+            ErrorCode::NoLeader if kind == RequestKind::Stream && !service.health().is_established() => {
                 refuse(NO_LEADER_YET)
             }
             _ => error.into(),
@@ -62,8 +62,8 @@ impl CallTerms {
             tokio::select! {
                 biased;
                 () = deadline => deadline_exceeded(),
-                () = service.stopping(), if is_open_ended => refuse(STOPPED),
-                error = service.leader_lost(), if is_open_ended && self.requires_leader => error.into(),
+                () = service.lifecycle().stopping(), if is_open_ended => refuse(STOPPED),
+                error = service.health().leader_lost(), if is_open_ended && self.requires_leader => error.into(),
             }
         })
     }

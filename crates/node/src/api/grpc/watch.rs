@@ -35,7 +35,7 @@ const LIMIT_PAUSE: Duration = Duration::from_millis(20);
 impl Call {
     /// Begins a call. As with `KV`, the gRPC library does not encode the responses: one revision can be very large.
     pub(super) fn watch(&self, body: Body) -> GrpcResult {
-        let stream = match self.service.watch_stream_as(self.permit.clone()) {
+        let stream = match self.service.watches().stream(self.permit.clone()) {
             Ok(stream) => stream,
             // etcd's Go client ends a watch for good on the text "no leader". It tries again after any other text.
             Err(error) if error.code() == ErrorCode::NoLeader => {
@@ -200,13 +200,14 @@ impl WatchCall {
             RequestUnion::CreateRequest(request) => {
                 let keys = watched_keys(&request);
                 let checked =
-                    self.api.service.check_watch(&self.api.permit, &keys, self.api.deadline()).await;
+                    self.api.service.watches().check(&self.api.permit, &keys, self.api.deadline()).await;
                 let now = self.stream.revision();
                 let begun = match checked {
                     Err(error) if request.start_revision >= 0 => Err(refusal_reason(&error)?),
                     _ => self.begin(&request, keys, now),
                 };
-                self.api.service.count_messages(&self.api.permit, 1, !matches!(begun, Ok((_, Some(_)))));
+                let has_failed = !matches!(begun, Ok((_, Some(_))));
+                self.api.service.meters().count_messages(&self.api.permit, 1, has_failed);
                 let response = WatchResponse { created: true, ..self.response(NO_WATCHER, now)? };
                 match begun {
                     Ok((watch_id, id)) => {
@@ -327,7 +328,7 @@ impl WatchCall {
         if !error.is_denial() {
             return self.end_compacted(watch_id, next);
         }
-        self.api.service.note_cancelled(&self.api.permit, keys.as_deref(), error);
+        self.api.service.audit().note_cancelled(&self.api.permit, keys.as_deref(), error);
         let cancel_reason = refusal_reason(error)?;
         self.send(&WatchResponse { canceled: true, cancel_reason, ..self.response(watch_id, next.prev())? });
         Ok(())

@@ -37,13 +37,13 @@ async fn body<T: DeserializeOwned>(call: &Call, request: Request) -> Result<(T, 
 /// `GET /v1/auth`. A caller without credentials learns whether it needs some.
 pub(super) async fn whoami(call: &Call, request: Request) -> HttpResult {
     let deadline = deadline(call, &request)?;
-    let view = call.service.latest_access(deadline).await?;
+    let view = call.service.access().latest(deadline).await?;
     let access = view.access();
     let mut report = AuthReport::default();
     (report.enabled, report.auth_revision) = (access.is_enabled(), access.revision());
     (report.method, report.root) =
         (call.permit.method().as_str().into(), *call.permit.principal() == Principal::Member);
-    if let Some((leases, outcomes)) = call.service.holdings_of(&call.permit) {
+    if let Some((leases, outcomes)) = call.service.keys().holdings_of(&call.permit) {
         let usage = report.usage.get_or_insert_default();
         (usage.leases, usage.max_leases) = (leases.held, leases.limit);
         (usage.outcome_bytes, usage.max_outcome_bytes) = (outcomes.held, outcomes.limit);
@@ -63,7 +63,9 @@ pub(super) async fn whoami(call: &Call, request: Request) -> HttpResult {
 /// `POST /v1/auth/login`.
 pub(super) async fn login(call: &Call, request: Request) -> HttpResult {
     let (LoginRequest { name, password }, deadline) = body(call, request).await?;
-    Ok(json(&LoginReport { token: call.service.login(&call.permit, &name, &password, deadline).await? }))
+    Ok(json(&LoginReport {
+        token: call.service.access().login(&call.permit, &name, &password, deadline).await?,
+    }))
 }
 
 /// `POST /v1/auth/check`.
@@ -75,15 +77,18 @@ pub(super) async fn check(call: &Call, request: Request) -> HttpResult {
         Rights::Write => &[Right::Write],
         Rights::ReadWrite => &[Right::Read, Right::Write],
     };
-    let allowed =
-        call.service.would_allow(&call.permit, user.as_deref(), (rights, &asked.keys), deadline).await?;
+    let allowed = call
+        .service
+        .access()
+        .would_allow(&call.permit, user.as_deref(), (rights, &asked.keys), deadline)
+        .await?;
     Ok(json(&CheckReport { allowed }))
 }
 
 /// `GET /v1/auth/users`.
 pub(super) async fn users(call: &Call, request: Request) -> HttpResult {
     let deadline = deadline(call, &request)?;
-    let visible = call.service.visible_access(&call.permit, deadline).await?;
+    let visible = call.service.access().visible(&call.permit, deadline).await?;
     let users = visible.users().map(|(name, user)| {
         let mut entry = UserEntry::default();
         (entry.name, entry.roles) = (name.clone(), user.roles().iter().cloned().collect());
@@ -96,7 +101,7 @@ pub(super) async fn users(call: &Call, request: Request) -> HttpResult {
 /// `GET /v1/auth/roles`.
 pub(super) async fn roles(call: &Call, request: Request) -> HttpResult {
     let deadline = deadline(call, &request)?;
-    let visible = call.service.visible_access(&call.permit, deadline).await?;
+    let visible = call.service.access().visible(&call.permit, deadline).await?;
     let roles = visible.roles().map(|(name, role)| {
         let mut entry = RoleEntry::default();
         (entry.name, entry.declared) = (name.clone(), role.is_declared());
@@ -109,7 +114,7 @@ pub(super) async fn roles(call: &Call, request: Request) -> HttpResult {
 /// `GET /v1/auth/quotas`.
 pub(super) async fn quotas(call: &Call, request: Request) -> HttpResult {
     let deadline = deadline(call, &request)?;
-    let visible = call.service.visible_access(&call.permit, deadline).await?;
+    let visible = call.service.access().visible(&call.permit, deadline).await?;
     let quotas = visible.quotas().map(|TenantUsage { name, quota, bytes, keys }| {
         let mut entry = QuotaEntry::default();
         entry.quota = QuotaLimits::new(name, &quota.prefix, quota.bytes_max, quota.keys_max);
@@ -149,7 +154,7 @@ pub(super) async fn change(call: &Call, request: Request) -> HttpResult {
         AccessRequest::DeleteQuota { name } => AccessChange::DeleteQuota(name),
         _ => return Err(Problem::bad_request("this node does not support the requested change")),
     };
-    call.service.change_access(&call.permit, change, deadline).await?;
+    call.service.access().change(&call.permit, change, deadline).await?;
     Ok(json(&AccessChangeReport::default()))
 }
 
@@ -157,7 +162,7 @@ async fn hash(service: &Service, password: &Password, deadline: Instant) -> Resu
     if password.expose().is_empty() {
         return Err(Problem::bad_request("the password is empty"));
     }
-    Ok(service.hash_password(password, deadline).await?)
+    Ok(service.access().hash_password(password, deadline).await?)
 }
 
 /// `PUT /v1/auth/declared`. It takes as long as its passwords take to hash.
@@ -167,6 +172,6 @@ pub(super) async fn declare(call: &Call, request: Request) -> HttpResult {
     let desired = desired_access(&parse(&received.bytes)?).map_err(Problem::bad_request)?;
     drop(received);
     let mut report = AccessChangeReport::default();
-    report.changes = call.service.declare_as(&call.permit, &desired, is_dry_run).await?;
+    report.changes = call.service.access().declare(&call.permit, &desired, is_dry_run).await?;
     Ok(json(&report))
 }

@@ -114,7 +114,8 @@ impl Buffers {
 
     #[cfg(test)]
     pub(super) fn sample() -> Arc<Self> {
-        Self::new(crate::service::Service::sample(crate::service::ServiceSettings::default()).open_account())
+        let service = crate::service::Service::sample(crate::service::ServiceSettings::default());
+        Self::new(service.access().open_account())
     }
 
     /// An HTTP/2 frame of this type begins (RFC 9113, 6).

@@ -38,13 +38,13 @@ const MEMBERS_INTERVAL: Duration = Duration::from_secs(1);
 pub(super) async fn cluster(call: &Call, request: Request, has_keys: bool) -> HttpResult {
     Parameters::parse(request.uri().query(), &[])?;
     let caller = credentials(request.headers(), request.extensions().get()).caller;
-    let may_administer = has_keys && call.service.may_administer(&call.permit, caller);
+    let may_administer = has_keys && call.service.access().may_administer(&call.permit, caller);
     let asked = Instant::now();
     let own = async {
         (call.service.node_id(), call.service.node.name.clone(), Ok(status_now(&call.service)), asked)
     };
-    let others = join_all(call.service.other_members().into_iter().map(|(id, name)| async move {
-        let told = match call.service.listen_to_member(id) {
+    let others = join_all(call.service.members().others().into_iter().map(|(id, name)| async move {
+        let told = match call.service.members().listen_to(id) {
             Ok(mut reports) => next_of(&mut reports).await,
             Err(error) => Err(MemberSilence::unexplained(error.detail)),
         };
@@ -72,7 +72,8 @@ pub(super) fn events(call: &Call, request: &Request) -> HttpResult {
     Parameters::parse(request.uri().query(), &[])?;
     let reports = ClusterReports::new(Arc::clone(&call.service));
     let next = |mut reports: ClusterReports| async move { Some((reports.next().await, reports)) };
-    let events = call.service.limit_event_stream(call.permit.holder(), stream::unfold(reports, next))?;
+    let events =
+        call.service.lifecycle().limit_event_stream(call.permit.holder(), stream::unfold(reports, next))?;
     let events = events.map(|report| Ok::<_, Infallible>(Event::default().data(report)));
     Ok(Sse::new(events).keep_alive(KeepAlive::new().interval(KEEP_ALIVE)).into_response())
 }
@@ -134,7 +135,7 @@ impl ClusterReports {
 
     /// Listens to new members. The streams of those that are none any more end by themselves.
     fn follow_members(&mut self) {
-        let others = self.service.other_members();
+        let others = self.service.members().others();
         self.followed.retain(|id| others.iter().any(|(other, _)| other == id));
         for (id, name) in others {
             if self.followed.insert(id) {
@@ -162,12 +163,12 @@ impl HeardMember {
         if std::mem::take(&mut self.is_silent) {
             sleep(Backoff::OUTAGE.first()).await;
         }
-        if !self.service.other_members().iter().any(|(id, _)| *id == self.id) {
+        if !self.service.members().others().iter().any(|(id, _)| *id == self.id) {
             return None;
         }
         let reports = match &mut self.reports {
             Some(reports) => reports,
-            None => self.reports.insert(self.service.listen_to_member(self.id).ok()?),
+            None => self.reports.insert(self.service.members().listen_to(self.id).ok()?),
         };
         let told = next_of(reports).await;
         let report = told.and_then(|told| parsed(&told).ok_or_else(|| MemberSilence::unexplained(NO_REPORT)));

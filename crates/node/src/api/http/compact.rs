@@ -18,6 +18,6 @@ pub(super) async fn compact(call: &Call, request: Request) -> HttpResult {
     let time = call.time(parameters.timeout);
     let ReceivedBody { bytes, deadline, .. } = read_json(call, request, BODY_BYTES_MAX, time).await?;
     let CompactRequest { revision } = parse(&bytes)?;
-    call.service.write_as(&call.permit, Action::Compact(revision).into(), deadline).await?;
+    call.service.keys().write(&call.permit, Action::Compact(revision).into(), deadline).await?;
     Ok(json(&CompactReport { compact_revision: revision }))
 }

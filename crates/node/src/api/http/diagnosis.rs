@@ -7,7 +7,7 @@ use super::problem::ProblemKinds;
 use super::query::Parameters;
 use super::{Call, HttpResult, Problem};
 use crate::client::internal::ChangesFrom;
-use crate::service::ChangeQuery;
+use crate::service::{ChangeQuery, cluster_traffic};
 use crate::traffic::LEADERS;
 
 const ROWS: u64 = 10;
@@ -21,7 +21,8 @@ fn limit(parameters: &Parameters, most: usize) -> Result<usize, Problem> {
 pub(super) async fn top(call: &Call, request: Request) -> HttpResult {
     let parameters = Parameters::parse(request.uri().query(), &["limit", "timeout"])?;
     let deadline = call.time(parameters.timeout).deadline();
-    json_held(call, &call.service.top(limit(&parameters, LEADERS)?, deadline).await, deadline).await
+    json_held(call, &cluster_traffic(&call.service, limit(&parameters, LEADERS)?, deadline).await, deadline)
+        .await
 }
 
 pub(super) async fn sizes(call: &Call, request: Request) -> HttpResult {
@@ -31,7 +32,7 @@ pub(super) async fn sizes(call: &Call, request: Request) -> HttpResult {
     let prefix = parameters.prefix.unwrap_or_default();
     json_held(
         call,
-        &call.service.sizes_as(&call.permit, prefix, limit, parameters.is_history, deadline).await?,
+        &call.service.keys().sizes(&call.permit, prefix, limit, parameters.is_history, deadline).await?,
         deadline,
     )
     .await
@@ -51,5 +52,5 @@ pub(super) async fn changes(call: &Call, request: Request) -> HttpResult {
         only_deletes: parameters.only_deletes,
         from,
     };
-    json_held(call, &call.service.changes_as(&call.permit, query, deadline).await?, deadline).await
+    json_held(call, &call.service.keys().changes(&call.permit, query, deadline).await?, deadline).await
 }

@@ -48,7 +48,7 @@ pub(super) fn render(service: &Service) -> Result<Vec<u8>, String> {
         }
         for id in members.keys().filter(|id| **id != own) {
             let is_connected =
-                service.connected_for.as_ref().is_some_and(|connected| connected(*id).is_some());
+                service.members.connected_for.as_ref().is_some_and(|connected| connected(*id).is_some());
             add("etcd_network_active_peers", &pair(id.0), "gauge", &u8::from(is_connected));
         }
         add(

@@ -27,7 +27,7 @@ const LAST_EVENT_ID: HeaderName = HeaderName::from_static("last-event-id");
 pub(super) fn events(call: &Call, request: &Request) -> HttpResult {
     Parameters::parse(request.uri().query(), &[])?;
     let after = last_event_id(request.headers())?;
-    let events = call.service.follow_events(call.permit.holder(), after)?.map(|next| {
+    let events = call.service.maintenance().follow_events(call.permit.holder(), after)?.map(|next| {
         Ok::<_, Infallible>(match next {
             NextEvent::Event(observed) => event(&observed),
             NextEvent::Missed(count) => Event::default().event("missed").data(count.to_string()),

@@ -64,7 +64,7 @@ pub(super) fn metrics(call: &Call, is_client_port: bool) -> HttpResult {
     }
     text.extend(call.service.ledger.render_metrics().into_bytes());
     text.extend(etcd_metrics::render(&call.service).map_err(Problem::internal)?);
-    if is_client_port && !call.service.may_see_tenants(&call.permit) {
+    if is_client_port && !call.service.access().may_see_tenants(&call.permit) {
         withheld.extend(OF_TENANTS);
     }
     // All ports share one registry. A label's line breaks are escaped, so each series is one line.
@@ -81,8 +81,8 @@ fn unknown(service: &Service) -> Vec<&'static str> {
     let has_run = metrics.raft_election_timeout_seconds.get() > 0.0;
     let groups: [(bool, &[&str]); 7] = [
         (has_run, OF_REPLICA),
-        (service.check_state().is_ok(), OF_STATE),
-        (service.has_caught_up(), OF_PROGRESS),
+        (service.lifecycle().check_state().is_ok(), OF_STATE),
+        (service.lifecycle().has_caught_up(), OF_PROGRESS),
         (metrics.raft_term.get() > 0, &["kuberaft_raft_term"]),
         (metrics.storage_bytes.get() > 0, &["kuberaft_storage_bytes"]),
         (metrics.kv_quota_bytes.get() > 0, &["kuberaft_kv_quota_bytes"]),
@@ -95,7 +95,7 @@ fn of_cluster(service: &Service) -> ClusterMetrics {
     const NO_LABELS: &[&str] = &[];
     let metrics = ClusterMetrics::new();
     let seconds = |ms| Duration::from_millis(ms).as_secs_f64();
-    let health = service.health_report(service.handle().ok().map(Handle::status).as_ref());
+    let health = service.health().report(service.handle().ok().map(Handle::status).as_ref());
     metrics.health_state.with_label_values(&[&health.state]).set(1);
     for finding in &health.findings {
         let labels = [&finding.code, finding.severity.as_str(), &finding.subject, &finding.summary];
@@ -126,8 +126,8 @@ fn of_cluster(service: &Service) -> ClusterMetrics {
             }
         }
     }
-    if service.has_caught_up()
-        && let (Some(status), Some(rollback)) = service.status_and_rollback()
+    if service.lifecycle().has_caught_up()
+        && let (Some(status), Some(rollback)) = service.members().status_and_rollback()
     {
         let gauge = |value: u64| i64::try_from(value).unwrap_or(i64::MAX);
         metrics.feature_level.with_label_values(NO_LABELS).set(gauge(status.configuration.feature_level.0));

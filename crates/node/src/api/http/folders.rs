@@ -54,7 +54,8 @@ pub(super) async fn folders(call: &Call, request: Request) -> HttpResult {
     let limit = usize::try_from(limit).unwrap_or(usize::MAX);
     let page = call
         .service
-        .folders_as(&call.permit, (prefix, from), limit, parameters.consistency, deadline)
+        .keys()
+        .folders(&call.permit, (prefix, from), limit, parameters.consistency, deadline)
         .await?;
     let folder = |FolderUsage { prefix, count, bytes }| FolderEntry { prefix: Text(prefix), count, bytes };
     let key = |row: Row| SizedKey { entry: entry(&row, true), bytes: row.key().len() + row.value_len() };

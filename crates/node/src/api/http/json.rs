@@ -50,10 +50,10 @@ pub(super) async fn reserve_for(
     let share = if bytes <= SMALL_BYTES {
         Share::default()
     } else {
-        service.response_share(permit.holder(), bytes, own_bytes, deadline).await?
+        service.charges().response_share(permit.holder(), bytes, own_bytes, deadline).await?
     };
     if !keys_only {
-        service.load_values(permit.holder(), rows, deadline).await?;
+        service.keys().load_values(permit.holder(), rows, deadline).await?;
     }
     Ok(share)
 }

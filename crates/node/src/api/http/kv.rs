@@ -38,7 +38,8 @@ pub(super) async fn set(call: &Call, mut request: Request) -> HttpResult {
     let txn = Txn::put(key, value, Condition::Always);
     took_effect(
         call.service
-            .write_as(&call.permit, Command { action: txn.into(), idempotency_key }, deadline)
+            .keys()
+            .write(&call.permit, Command { action: txn.into(), idempotency_key }, deadline)
             .await?,
     )?;
     Ok(answer("ok".into(), TEXT))
@@ -50,7 +51,8 @@ pub(super) async fn get(call: &Call, request: Request) -> HttpResult {
     refuse_conditions(request.headers(), &[header::IF_MATCH])?;
     let key = parameters.key.ok_or_else(|| missing("key"))?;
     let deadline = call.time(parameters.timeout).deadline();
-    let (found, _) = call.service.read_as(&call.permit, key, None, parameters.consistency, deadline).await?;
+    let (found, _) =
+        call.service.keys().read(&call.permit, key, None, parameters.consistency, deadline).await?;
     let (value, share) =
         value_of(&call.service, &call.permit, found.ok_or_else(Problem::key_not_found)?, deadline).await?;
     let kind = if std::str::from_utf8(&value).is_ok() { TEXT } else { BYTES };
@@ -65,11 +67,11 @@ async fn value_of(
     deadline: Instant,
 ) -> Result<(Bytes, Option<Share>), RequestError> {
     let share = if row.value_len() > SMALL_BYTES {
-        Some(service.response_share(permit.holder(), row.value_len(), 0, deadline).await?)
+        Some(service.charges().response_share(permit.holder(), row.value_len(), 0, deadline).await?)
     } else {
         None
     };
-    Ok((service.load_value(permit.holder(), row, deadline).await?.shared_value(), share))
+    Ok((service.keys().load_value(permit.holder(), row, deadline).await?.shared_value(), share))
 }
 
 fn shared_body(value: Bytes, share: Option<Share>) -> Body {
@@ -87,7 +89,8 @@ pub(super) async fn kv_get(call: &Call, request: Request) -> HttpResult {
     let deadline = call.time(parameters.timeout).deadline();
     let (found, revision) = call
         .service
-        .read_as(&call.permit, key, parameters.revision, parameters.consistency, deadline)
+        .keys()
+        .read(&call.permit, key, parameters.revision, parameters.consistency, deadline)
         .await?;
     let row = found.ok_or_else(Problem::key_not_found)?;
     let (value, share) = value_of(&call.service, &call.permit, row.clone(), deadline).await?;
@@ -105,7 +108,7 @@ pub(super) async fn kv_put(call: &Call, request: Request) -> HttpResult {
     let parameters = Parameters::parse(request.uri().query(), &["timeout", "encoding", "lease", "ttl"])?;
     let key = key_of(&request)?;
     // Before the body is read.
-    call.service.validate_key(&key)?;
+    call.service.keys().validate_key(&key)?;
     call.permit.trace.note(|notes| notes.read(&Keys::One(key.clone()), 0));
     let condition = parse_condition(request.headers())?;
     let idempotency_key = parse_idempotency_key(request.headers())?;
@@ -126,9 +129,9 @@ pub(super) async fn kv_put(call: &Call, request: Request) -> HttpResult {
     };
     let command = Command { action, idempotency_key };
     let written = if parameters.is_encoding_2 {
-        Box::pin(call.service.write_encoding_2(&call.permit, command, deadline)).await?
+        Box::pin(call.service.keys().write_encoding_2(&call.permit, command, deadline)).await?
     } else {
-        call.service.write_as(&call.permit, command, deadline).await?
+        call.service.keys().write(&call.permit, command, deadline).await?
     };
     let (revision, OpResult::Put { create_revision, version, .. }) = took_effect(written)? else {
         return Err(Problem::internal("a put returned the result of a different operation"));
@@ -149,7 +152,7 @@ pub(super) async fn kv_delete(call: &Call, request: Request) -> HttpResult {
     let idempotency_key = parse_idempotency_key(request.headers())?;
     let deadline = call.time(parameters.timeout).deadline();
     let command = Command { action: Txn::delete(key, condition).into(), idempotency_key };
-    let (revision, _) = took_effect(call.service.write_as(&call.permit, command, deadline).await?)?;
+    let (revision, _) = took_effect(call.service.keys().write(&call.permit, command, deadline).await?)?;
     let mut response = answer(format!("{{\"revision\":{revision}}}\n").into(), JSON);
     response.headers_mut().insert(X_REVISION, revision.0.into());
     Ok(response)

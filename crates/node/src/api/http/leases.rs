@@ -25,7 +25,7 @@ pub(super) async fn grant(call: &Call, request: Request) -> HttpResult {
     let ReceivedBody { bytes, deadline, .. } = read_json(call, request, BODY_BYTES_MAX, time).await?;
     let LeaseRequest { ttl_seconds } = parse(&bytes)?;
     check_ttl(ttl_seconds)?;
-    let lease = call.service.grant_lease_as(&call.permit, None, ttl_seconds, deadline).await?;
+    let lease = call.service.leasing().grant(&call.permit, None, ttl_seconds, deadline).await?;
     Ok(json(&LeaseEntry { lease, ttl_seconds }))
 }
 
@@ -41,8 +41,8 @@ pub(super) fn check_ttl(ttl_seconds: u64) -> Result<(), Problem> {
 pub(super) async fn list(call: &Call, request: Request) -> HttpResult {
     let parameters = Parameters::parse(request.uri().query(), &["timeout"])?;
     let deadline = call.time(parameters.timeout).deadline();
-    let leases = call.service.leases_as(&call.permit, deadline).await?;
-    let shows = call.service.shows_lease_user(&call.permit);
+    let leases = call.service.leasing().list(&call.permit, deadline).await?;
+    let shows = call.service.keys().shows_lease_user(&call.permit);
     let entry = |lease: &crate::kv::Lease| {
         let record = lease.record();
         let mut listed = ListedLease::from(LeaseEntry { lease: record.id, ttl_seconds: record.ttl_seconds });
@@ -60,7 +60,7 @@ pub(super) async fn time(call: &Call, request: Request) -> HttpResult {
     let deadline = call.time(parameters.timeout).deadline();
     let id = lease_of(&request)?;
     let (lease, remaining) =
-        call.service.lease_as(&call.permit, id, false, deadline).await?.ok_or_else(no_lease)?;
+        call.service.leasing().get(&call.permit, id, false, deadline).await?.ok_or_else(no_lease)?;
     Ok(json(&LeaseTime::new(id, lease.record().ttl_seconds, remaining.as_secs())))
 }
 
@@ -71,7 +71,7 @@ pub(super) async fn renew(call: &Call, request: Request) -> HttpResult {
     let lease = lease_of(&request)?;
     Ok(json(&LeaseEntry {
         lease,
-        ttl_seconds: call.service.renew_lease_as(&call.permit, lease, deadline).await?,
+        ttl_seconds: call.service.leasing().renew(&call.permit, lease, deadline).await?,
     }))
 }
 
@@ -80,7 +80,7 @@ pub(super) async fn revoke(call: &Call, request: Request) -> HttpResult {
     let parameters = Parameters::parse(request.uri().query(), &["timeout"])?;
     let deadline = call.time(parameters.timeout).deadline();
     let (revision, deleted) =
-        call.service.revoke_lease_as(&call.permit, lease_of(&request)?, deadline).await?;
+        call.service.leasing().revoke(&call.permit, lease_of(&request)?, deadline).await?;
     Ok(json(&DeletedReport { revision, deleted }))
 }
 

@@ -138,7 +138,7 @@ impl Selection {
             ..RangeRequest::new(from.keys(&self.prefix))
         };
         let (RangeResult { mut rows, count, more }, now) =
-            service.range_as(&self.permit, &wanted, consistency, deadline).await?;
+            service.keys().range(&self.permit, &wanted, consistency, deadline).await?;
         let revision = if from.revision == Revision::default() { now } else { from.revision };
         let shown = page_len(&rows, self.keys_only, &mut 0);
         let more = more || shown < rows.len();
@@ -189,7 +189,7 @@ impl Lines {
             notes.read(&Keys::prefix(&self.selection.prefix), 0);
             notes.response_bytes += text.len() as u64;
         });
-        self.service.count_messages(permit, 0, false);
+        self.service.meters().count_messages(permit, 0, false);
         Ok(Some((encoded_body(&self.service, permit, text, share, deadline).await?, self)))
     }
 }
@@ -252,7 +252,8 @@ pub(super) async fn delete(call: &Call, request: Request) -> HttpResult {
     let txn = Txn { success: [Op::Delete(Keys::prefix(&prefix))].into_iter().collect(), ..Txn::default() };
     let result = call
         .service
-        .write_as(&call.permit, Command { action: txn.into(), idempotency_key }, deadline)
+        .keys()
+        .write(&call.permit, Command { action: txn.into(), idempotency_key }, deadline)
         .await?;
     let deleted = match result.results.first() {
         Some(OpResult::Delete { deleted, .. }) => *deleted,

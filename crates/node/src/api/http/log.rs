@@ -54,7 +54,8 @@ pub(super) async fn log(call: &Call, request: Request) -> HttpResult {
     let from = parameters.from.unwrap_or(LogIndex((last.0 + 1).saturating_sub(limit)));
     let page = call
         .service
-        .log_as(&call.permit, from, usize::try_from(limit).unwrap_or(usize::MAX), deadline)
+        .maintenance()
+        .log(&call.permit, from, usize::try_from(limit).unwrap_or(usize::MAX), deadline)
         .await?;
     let status = call.service.handle()?.status();
     Ok(json(&LogReport {

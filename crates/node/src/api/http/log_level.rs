@@ -9,7 +9,7 @@ use super::query::Parameters;
 use super::{Call, HttpResult, Problem};
 use crate::api::request::body::ReceivedBody;
 use crate::client::wire::LogLevel;
-use crate::service::Service;
+use crate::service::{MaintenanceOps, Service};
 
 /// Longest body: a level for each of many modules.
 const BODY_BYTES_MAX: usize = 2 << 10;
@@ -22,7 +22,7 @@ pub(super) async fn log_level(call: &Call, request: Request) -> HttpResult {
         let ReceivedBody { bytes, .. } = read_json(call, request, BODY_BYTES_MAX, time).await?;
         let LogLevel { level } = parse(&bytes)?;
         call.permit.describe_change(|| format!("set the log level to {level}"));
-        Service::change_log_level(&level)?;
+        MaintenanceOps::change_log_level(&level)?;
     }
     let level =
         Service::log_level().ok_or_else(|| Problem::not_found("logging is not enabled in this process"))?;

@@ -90,7 +90,7 @@ struct MissedEvent {
 pub fn own_reports(service: Arc<Service>) -> BoxStream<'static, String> {
     let mut ticks = interval(STATUS_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let load = service.load_samples().boxed();
+    let load = service.meters.load.samples().boxed();
     let reports = OwnReports { service, ticks, load, followed: None };
     let next = |mut reports: OwnReports| async move { Some((reports.next().await?, reports)) };
     stream::unfold(reports, next).boxed()
@@ -98,7 +98,7 @@ pub fn own_reports(service: Arc<Service>) -> BoxStream<'static, String> {
 
 /// The status of a node as it is now.
 pub(super) fn status_now(service: &Service) -> String {
-    let (replica, rollback) = service.status_and_rollback();
+    let (replica, rollback) = service.members().status_and_rollback();
     let (status, reason_codes, health) = report(service, replica.as_ref());
     let mut event = StatusEvent {
         kind: "status",
@@ -110,10 +110,10 @@ pub(super) fn status_now(service: &Service) -> String {
         log_terms: Vec::new(),
         peers: Vec::new(),
         is_space_low: false,
-        archive: service.archive_state(),
-        follow: service.following(),
+        archive: service.maintenance.archive.latest(),
+        follow: service.following().own_status(),
         rollback,
-        quota: service.fuller_quota(),
+        quota: service.health().fuller_quota(),
         health,
     };
     if let Some(status) = replica {

@@ -135,7 +135,7 @@ impl HttpRoutes {
     ) -> HttpResult {
         let service = &self.service;
         // The handler parses the query. Only the wait for a state is long enough to need the client's timeout before that.
-        let timeout = head.uri.query().filter(|_| !service.knows_access()).and_then(timeout_in);
+        let timeout = head.uri.query().filter(|_| !service.access().knows_access()).and_then(timeout_in);
         let terms =
             CallTerms { kind: operation.kind, started: record.started, timeout, requires_leader: false };
         let admitted = admit(service, operation, (head.method.as_str(), &head), terms, &record.trace)
@@ -152,7 +152,7 @@ impl HttpRoutes {
             }
         };
         let request = Request::from_parts(head, body);
-        let line = service.begin_route(&call.permit, operation.need);
+        let line = service.audit().begin_route(&call.permit, operation.need);
         let result = match handler {
             RouteHandler::Now(handler) => handler(self, &call, &request),
             RouteHandler::Later(handler) => handler(self, &call, request).await,

@@ -200,7 +200,7 @@ async fn accept(
         match listener.accept().await {
             Ok((tcp, from)) => {
                 backoff.reset();
-                let account = checked.service.open_account();
+                let account = checked.service.access().open_account();
                 let activity = Activity::new(from, Buffers::new(Arc::clone(&account)));
                 let slot = slots.admit(Arc::clone(&account), Arc::clone(&activity) as Arc<dyn Idle>).await;
                 let (checked, mut phase, idle) = (checked.clone(), phase.subscribe(), settings.idle_timeout);
@@ -337,7 +337,7 @@ pub(super) async fn serve_stream(
         caller: crate::service::Caller::new(address, false),
         address,
         common_name: None,
-        account: service.open_account(),
+        account: service.access().open_account(),
     };
     let (_phase, phase) = watch::channel(ServePhase::Serve);
     let activity = Activity::new(address, Buffers::new(Arc::clone(&origin.account)));

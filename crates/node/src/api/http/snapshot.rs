@@ -15,7 +15,7 @@ use super::query::Parameters;
 use super::{Call, HttpResult};
 use crate::client::wire::X_REVISION;
 use crate::driver::internal::wall_time;
-use crate::service::Backup;
+use crate::service::{Backup, archive_pages};
 
 /// The cluster's id, 16 hex digits.
 pub(super) const X_CLUSTER: HeaderName = HeaderName::from_static("x-kuberaft-cluster");
@@ -32,7 +32,8 @@ pub(super) async fn snapshot(call: &Call, request: Request) -> HttpResult {
     let deadline = call.time(parameters.timeout).deadline();
     let Backup { cluster_id, revision, pieces } = call
         .service
-        .snapshot_as(&call.permit, crate::service::NATIVE_FORMAT, parameters.consistency, deadline)
+        .maintenance()
+        .snapshot(&call.permit, crate::service::NATIVE_FORMAT, parameters.consistency, deadline)
         .await?;
     let file = format!("attachment; filename=\"kuberaft-{cluster_id}-{revision}.snapshot\"");
     let headers = [
@@ -50,7 +51,7 @@ pub(super) async fn archive(call: &Call, request: Request) -> HttpResult {
     let deadline = call.time(parameters.timeout).deadline();
     // Read before the barrier, so that the first page has all that was acknowledged by this time.
     let time = rfc3339(wall_time());
-    let pages = call.service.clone().archive_as(call.permit.clone(), parameters.from, deadline).await?;
+    let pages = archive_pages(call.service.clone(), call.permit.clone(), parameters.from, deadline).await?;
     let body = Body::from_stream(pages.map(Ok::<_, Infallible>));
     Ok(([(header::CONTENT_TYPE, "application/octet-stream".to_owned()), (X_TIME, time)], body)
         .into_response())
@@ -60,6 +61,6 @@ pub(super) async fn archive(call: &Call, request: Request) -> HttpResult {
 pub(super) async fn progress(call: &Call, request: Request) -> HttpResult {
     let time = call.time(Parameters::parse(request.uri().query(), &["timeout"])?.timeout);
     let body = read_json(call, request, PROGRESS_BYTES_MAX, time).await?;
-    call.service.note_archive(parse(&body.bytes)?)?;
+    call.service.maintenance().note_archive(parse(&body.bytes)?)?;
     Ok(json(&serde_json::json!({})))
 }

@@ -36,14 +36,14 @@ pub(super) fn status(service: &Service, request: &Request) -> HttpResult {
     [usage.keys, usage.bytes, usage.history_bytes, usage.quota_bytes] =
         [&metrics.kv_keys, &metrics.kv_bytes, &metrics.kv_history_bytes, &metrics.kv_quota_bytes]
             .map(|gauge| gauge.get().unsigned_abs());
-    let (replica, rollback) = service.status_and_rollback();
+    let (replica, rollback) = service.members().status_and_rollback();
     let (status, _, health) = report(service, replica.as_ref());
     let extras = StatusExtras {
         usage: Some(usage),
-        quota: service.fuller_quota(),
+        quota: service.health().fuller_quota(),
         health: Some(health),
         rollback,
-        awaits_auth: service.awaits_auth(),
+        awaits_auth: service.access().awaits_auth(),
     };
     Ok(json(&FullStatus { status, extras }))
 }
@@ -85,7 +85,7 @@ pub(super) fn check(service: &Service, request: &Request) -> HttpResult {
         ),
         ("/readyz", "non_learner") => {
             let is_voter = status.is_some_and(|status| status.configuration.is_voter(status.node_id));
-            reason(!is_voter || service.awaits_promotion(), "this node is not a voter")
+            reason(!is_voter || service.lifecycle().awaits_promotion(), "this node is not a voter")
         }
         _ => return Err(Problem::not_found("no such check")),
     };
@@ -118,16 +118,16 @@ pub(super) async fn health(call: &Call, request: Request) -> HttpResult {
     let reason = match alarm {
         Some(alarm) => format!("ALARM {}", alarm.name),
         None if has("serializable=true") => {
-            call.service.check_state().err().map_or_else(String::new, failure)
+            call.service.lifecycle().check_state().err().map_or_else(String::new, failure)
         }
-        None if !call.service.has_leader() => "RAFT NO LEADER".into(),
+        None if !call.service.health().has_leader() => "RAFT NO LEADER".into(),
         None if !unfit.is_empty() => unfit.into(),
         None => {
             let read = tokio::select! {
-                read = call.service.read_barrier(call.time(None).deadline()) => read,
+                read = call.service.keys().read_barrier(call.time(None).deadline()) => read,
                 error = call.service.oversight.unfit() => Err(error),
             };
-            read.map_or_else(failure, |()| call.service.reasons_now().join("; "))
+            read.map_or_else(failure, |()| call.service.health().reasons_now().join("; "))
         }
     };
     let is_healthy = reason.is_empty();
@@ -170,10 +170,10 @@ pub(super) fn report(
     status: Option<&ReplicaStatus>,
 ) -> (StatusReport, Vec<Option<ReasonCode>>, HealthReport) {
     let replica = service.handle().ok();
-    let obstacles = service.coded_reasons(status);
-    let health = service.health_report(status);
+    let obstacles = service.health().coded_reasons(status);
+    let health = service.health().report(status);
     let healthy = obstacles.is_empty();
-    let alarms = service.coded_alarms().map(|(alarm, code)| (alarm.detail, Some(code)));
+    let alarms = service.health().coded_alarms().map(|(alarm, code)| (alarm.detail, Some(code)));
     let mentioned = service.mentioned().map(|text| (text, None));
     let (reasons, codes) = obstacles.into_iter().chain(alarms).chain(mentioned).unzip();
     let mut report = StatusReport {

@@ -28,7 +28,7 @@ pub(super) async fn txn(call: &Call, request: Request) -> HttpResult {
         read_json(call, request, call.service.settings.request_bytes_max, time).await?;
     let wanted: TxnRequest = parse(&bytes)?;
     let command = Command { action: parse_txn(&wanted)?.into(), idempotency_key };
-    let mut result = call.service.write_as(&call.permit, command, deadline).await?;
+    let mut result = call.service.keys().write(&call.permit, command, deadline).await?;
     let mut stubs = Vec::new();
     shown_stubs(&wanted, &mut result, &mut 0, &mut stubs);
     let share = reserve_for(&call.service, &call.permit, stubs, false, deadline)

@@ -39,7 +39,7 @@ pub(super) async fn watch(call: &Call, request: Request) -> HttpResult {
     let parameters = Parameters::parse(request.uri().query(), &["key", "prefix", "since"])?;
     let keys = match (parameters.key, parameters.prefix) {
         (Some(key), None) => {
-            call.service.validate_key(&key)?;
+            call.service.keys().validate_key(&key)?;
             Keys::One(key)
         }
         (None, prefix) => Keys::prefix(&prefix.unwrap_or_default()),
@@ -48,7 +48,7 @@ pub(super) async fn watch(call: &Call, request: Request) -> HttpResult {
         }
     };
     let since = last_event_id(request.headers())?.map(Revision).or(parameters.since);
-    let watch = call.service.watch_as(&call.permit, keys, since, call.time(None).deadline()).await?;
+    let watch = call.service.watches().watch(&call.permit, keys, since, call.time(None).deadline()).await?;
     // A client whose connection breaks before the first change knows from where to continue, too.
     let begin = stream::once(ready(progress(&watch)));
     let feed = EventFeed {
@@ -122,7 +122,7 @@ impl EventFeed {
         while bytes > SMALL_BYTES && self.share.amount() == 0 {
             self.share = service.answer_memory.acquire(holder, bytes, deadline()).await.unwrap_or_default();
         }
-        service.load_values(holder, rows, deadline()).await.map(|()| count)
+        service.keys().load_values(holder, rows, deadline()).await.map(|()| count)
     }
 
     /// The data of each event is a [`WatchEvent`](crate::client::wire::WatchEvent).

@@ -48,12 +48,14 @@ pub(in crate::api) async fn admit(
     mut terms: CallTerms,
     trace: &RequestTrace,
 ) -> Result<Call, RequestError> {
-    if operation.waits_for >= StartWait::Readiness && service.is_starting() {
+    if operation.waits_for >= StartWait::Readiness && service.lifecycle().is_starting() {
         let longest = terms.timeout.map_or(START_WAIT_MAX, |timeout| timeout.min(START_WAIT_MAX));
-        Box::pin(service.await_start(terms.started + longest)).await.map_err(|error| RequestError {
-            failure: RequestFailure::Unfit,
-            detail: format!("this node is not ready: {error}").into(),
-            ..error
+        Box::pin(service.lifecycle().await_start(terms.started + longest)).await.map_err(|error| {
+            RequestError {
+                failure: RequestFailure::Unfit,
+                detail: format!("this node is not ready: {error}").into(),
+                ..error
+            }
         })?;
         // The wait counts against the client's deadline, but not against the node's.
         let now = Instant::now();
@@ -62,14 +64,16 @@ pub(in crate::api) async fn admit(
     }
     let deadline = service.time(terms.started, terms.timeout).deadline();
     if operation.waits_for == StartWait::Replica {
-        service.await_replica(deadline).await;
+        service.lifecycle().await_replica(deadline).await;
     }
     let credentials = Credentials {
         is_for_stream: operation.takes_stream,
         ..credentials(&head.headers, head.extensions.get())
     };
-    let permit =
-        service.authorize(credentials, (method, head.uri.path()), operation.need, trace, deadline).await?;
+    let permit = service
+        .access()
+        .authorize(credentials, (method, head.uri.path()), operation.need, trace, deadline)
+        .await?;
     // Requests for keys enter their next stage at once, and need not read the clock twice.
     if operation.class.is_none() {
         trace.enter(RequestStage::Response);

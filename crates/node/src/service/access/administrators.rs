@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use clap::ValueEnum;
 
-use crate::service::{ErrorCode, RequestError, Service};
+use crate::service::{AccessOps, ErrorCode, RequestError};
 
 /// Where requests of administrators are taken from.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
@@ -45,13 +45,13 @@ impl Caller<'_> {
     }
 }
 
-impl Service {
+impl AccessOps<'_> {
     /// Lets only administrators pass.
     ///
     /// # Errors
     /// `Forbidden`, or `Unauthenticated` if the caller has a token that is not an administrator's.
-    pub(crate) fn require_administrator(&self, caller: Caller<'_>) -> Result<(), RequestError> {
-        let is_open = self.settings.admin_access == AdminAccess::Network;
+    pub(crate) fn require_administrator(self, caller: Caller<'_>) -> Result<(), RequestError> {
+        let is_open = self.0.settings.admin_access == AdminAccess::Network;
         if is_open || caller.is_local || caller.is_certified {
             return Ok(());
         }
@@ -62,7 +62,7 @@ impl Service {
                  opens it to all clients";
             return Err(RequestError::new(ErrorCode::Forbidden, detail));
         };
-        match self.auth.members_token() {
+        match self.0.auth.members_token() {
             Some(verify) if verify(token) => Ok(()),
             _ => {
                 let detail = "the bearer token is not an administrator token";

@@ -12,7 +12,7 @@ fn shown_key(key: &[u8]) -> String {
     format!("\"{}\"", kuberaft_types::internal::shown_key(key))
 }
 
-pub(in crate::service) fn shown_keys(keys: &Keys) -> String {
+pub(crate) fn shown_keys(keys: &Keys) -> String {
     match (keys, keys.as_prefix()) {
         (_, Some(prefix)) if prefix.is_empty() => "all keys".into(),
         (_, Some(prefix)) => format!("prefix {}", shown_key(&prefix)),
@@ -53,11 +53,7 @@ pub(super) fn missing(view: &View, principal: &Principal, need: Need<'_>) -> Opt
     }
 }
 
-pub(in crate::service) fn missing_for(
-    view: &View,
-    principal: &Principal,
-    submission: &Submission,
-) -> Option<String> {
+pub(crate) fn missing_for(view: &View, principal: &Principal, submission: &Submission) -> Option<String> {
     let need = match &submission.work {
         Work::Command(command) => Need::Action(&command.action),
         Work::Access(_) => Need::Root,
@@ -67,7 +63,7 @@ pub(in crate::service) fn missing_for(
 }
 
 /// The limits and usage of the quotas that `submission` puts keys under.
-pub(in crate::service) fn quotas_of(view: &View, submission: &Submission) -> Option<String> {
+pub(crate) fn quotas_of(view: &View, submission: &Submission) -> Option<String> {
     let Work::Command(Command { action: Action::Txn(txn) | Action::TxnWithLease { txn, .. }, .. }) =
         &submission.work
     else {

@@ -1,4 +1,4 @@
-//! How a node authenticates clients, and the state that it keeps for that.
+//! Who asks, and what they may do. Here is how a node authenticates clients, and the state that it keeps for that.
 
 pub(super) mod administrators;
 mod differences;
@@ -10,9 +10,10 @@ pub(super) mod users;
 use std::sync::{Arc, OnceLock, PoisonError, RwLock};
 use std::time::Duration;
 
-use super::{AuditLog, Service, VerifyToken};
+use super::{AccessOps, AuditLog, Service, VerifyToken};
 use crate::credentials::{JwtSettings, Passwords, ServiceAccounts, TokenSigner, VerifiedTokens};
-use crate::ledger::{Ledger, Resource};
+use crate::kv::access::{Need, Principal};
+use crate::ledger::{ConnectionAccount, Holder, Ledger, Resource};
 
 /// How a node authenticates clients.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -38,13 +39,13 @@ impl Default for AuthSettings {
 }
 
 pub(super) struct Authenticator {
-    pub(super) settings: AuthSettings,
-    pub(super) passwords: Arc<Passwords>,
-    pub(super) signer: TokenSigner,
+    settings: AuthSettings,
+    passwords: Arc<Passwords>,
+    signer: TokenSigner,
     /// Held while the signer's key is proposed.
-    pub(super) registering: tokio::sync::Mutex<()>,
-    pub(super) tokens: VerifiedTokens,
-    pub(super) service_accounts: OnceLock<Arc<ServiceAccounts>>,
+    registering: tokio::sync::Mutex<()>,
+    tokens: VerifiedTokens,
+    service_accounts: OnceLock<Arc<ServiceAccounts>>,
     members_token: RwLock<Option<VerifyToken>>,
 }
 
@@ -71,8 +72,51 @@ impl Authenticator {
     }
 
     /// Returns the test for a token that is derived from the members' secret.
-    pub(super) fn members_token(&self) -> Option<VerifyToken> {
+    fn members_token(&self) -> Option<VerifyToken> {
         self.members_token.read().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+}
+
+impl AccessOps<'_> {
+    /// Whether keys are refused while authentication is disabled.
+    pub(super) fn is_required(self) -> bool {
+        self.0.auth.settings.is_required
+    }
+
+    fn needs_credentials(self) -> bool {
+        self.0.auth.settings.is_required || self.is_enabled()
+    }
+
+    pub(crate) fn open_account(self) -> Arc<ConnectionAccount> {
+        ConnectionAccount::open(&self.0.ledger, self.needs_credentials())
+    }
+
+    /// Returns who is charged for the requests of `principal`, and gives it their connection.
+    fn claim(self, principal: &Principal, connection: Option<&Arc<ConnectionAccount>>) -> Holder {
+        let view = self.0.running.get().map(|running| running.replica.access());
+        let holder = match (principal, view.filter(|view| view.access().is_enabled())) {
+            (Principal::Member, _) => Holder::Members,
+            (Principal::User { name, .. }, Some(view))
+                if view.authorize(principal, Need::AnyUser).is_ok() =>
+            {
+                let is_root = view.authorize(principal, Need::Root).is_ok();
+                if is_root { Holder::Administrator(Arc::clone(name)) } else { Holder::User(Arc::clone(name)) }
+            }
+            (_, None) if !self.0.auth.settings.is_required => {
+                connection.map_or_else(Holder::default, |connection| Holder::Connection(connection.id()))
+            }
+            _ => Holder::Strangers,
+        };
+        if let Some(connection) = connection {
+            connection.claim(&holder);
+        }
+        holder
+    }
+
+    /// Whether keys are refused until authentication is enabled here. A follower cannot enable it: it has its source's users.
+    pub(crate) fn awaits_auth(self) -> bool {
+        let is_own = self.0.handle().is_ok_and(|replica| !replica.access().access().follow().is_passive());
+        self.0.auth.settings.is_required && is_own && !self.is_enabled()
     }
 }
 
@@ -96,5 +140,11 @@ impl Service {
     /// Accepts the tokens of service accounts from now on. The first call counts.
     pub fn trust_service_accounts(&self, accounts: Arc<ServiceAccounts>) {
         self.auth.service_accounts.get_or_init(|| accounts);
+    }
+
+    /// The audit log.
+    #[must_use]
+    pub fn audit_log(&self) -> &AuditLog {
+        &self.audit
     }
 }

@@ -1,6 +1,6 @@
 //! The check that every request passes, and the permit that it yields.
 //!
-//! [`Service::authorize`] authenticates a request and checks what its route needs. The methods that touch keys take the
+//! [`AccessOps::authorize`] authenticates a request and checks what its route needs. The methods that touch keys take the
 //! [`Permit`], and check it against the very state that they read. Apply checks each write once more.
 
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
@@ -19,7 +19,7 @@ use crate::kv::access::{AccessError, Need, Principal};
 use crate::ledger::{ConnectionAccount, Holder};
 use crate::membership::{AdminError, AdminReason};
 use crate::service::audit::{AuditLevel, Subject};
-use crate::service::{Caller, ErrorCode, RequestError, RequestFailure, Service};
+use crate::service::{AccessOps, Caller, ErrorCode, RequestError, RequestFailure};
 use crate::traffic::{RequestStage, RequestTrace};
 use crate::types::Consistency;
 
@@ -41,7 +41,7 @@ pub(crate) enum RouteNeed {
     User,
     /// The role `root`; everyone while authentication is disabled.
     Root,
-    /// The role `root`; an [administrator](Service::check_administrator) while authentication is disabled. This node serves
+    /// The role `root`; an [administrator](crate::service::Service::check_administrator) while authentication is disabled. This node serves
     /// it by itself, also without a quorum.
     Administrator,
     /// The same, for a periodic report that changes no stored state. It would flood the audit log, so only refusals go there.
@@ -105,7 +105,7 @@ impl AuthMethod {
     }
 }
 
-/// Proof that a request passed [`Service::authorize`]. The default is that of a request without credentials, so code that loses
+/// Proof that a request passed [`AccessOps::authorize`]. The default is that of a request without credentials, so code that loses
 /// its permit is refused.
 #[derive(Clone, Default)]
 pub(crate) struct Permit {
@@ -116,7 +116,7 @@ pub(crate) struct Permit {
     address: Option<SocketAddr>,
     /// `None` without an audit log.
     pub(in crate::service) call: Option<Arc<AuditedCall>>,
-    pub(in crate::service) holder: Holder,
+    pub(super) holder: Holder,
     pub(super) connection: Option<Arc<ConnectionAccount>>,
     /// The token of a stream, which may expire before the stream's next request.
     pub(super) token: Option<Arc<str>>,
@@ -229,10 +229,10 @@ impl Permit {
     }
 }
 
-impl Service {
+impl<'a> AccessOps<'a> {
     /// Authenticates a request for `call`, which is its method and path, and checks what the route needs.
     pub(crate) async fn authorize(
-        &self,
+        self,
         credentials: Credentials<'_>,
         call: (&str, &str),
         route: RouteNeed,
@@ -243,7 +243,7 @@ impl Service {
             let name = format!("{} {:.CALL_CHARS_MAX$}", call.0, call.1).trim_start().into();
             Arc::new(AuditedCall { name, change: OnceLock::new() })
         };
-        let (call, connection) = (self.audit.is_on().then(named), credentials.connection);
+        let (call, connection) = (self.0.audit.is_on().then(named), credentials.connection);
         let mut permit =
             Permit { address: credentials.address, call, trace: trace.clone(), ..Permit::default() };
         if route == RouteNeed::Nothing {
@@ -254,20 +254,20 @@ impl Service {
         }
         // In an empty state, authentication is disabled and no user is known.
         if route.needs_state() && !self.knows_access() {
-            self.running()?;
-            self.await_state(deadline).await?;
+            self.0.running()?;
+            self.0.lifecycle().await_state(deadline).await?;
         }
         if let (Some(Presented::Token(token)), true) = (&credentials.secret, credentials.is_for_stream) {
             permit.token = Some((*token).into());
         }
         permit.may_set_up = route == RouteNeed::Change
             && credentials.caller.is_local
-            && !self.auth.settings.has_own_declaration;
+            && !self.0.auth.settings.has_own_declaration;
         let had_state = self.knows_access();
         let mut identified = self.authenticate(&permit, &credentials, deadline).await;
         // That failure would be returned after the real state has arrived.
         if identified.is_err() && !had_state && route != RouteNeed::Open {
-            self.await_state(deadline).await?;
+            self.0.lifecycle().await_state(deadline).await?;
             identified = Box::pin(self.authenticate(&permit, &credentials, deadline)).await;
         }
         match identified {
@@ -287,43 +287,43 @@ impl Service {
         if checked.is_ok() && permit.may_set_up && permit.holder == Holder::Strangers {
             permit.holder = Holder::Members;
         }
-        self.await_audit_room(&permit, deadline).await?;
+        self.0.audit().await_room(&permit, deadline).await?;
         checked.map_err(|refusal| self.refuse(&permit, refusal)).map(|()| permit)
     }
 
     /// Records a refusal, and returns it.
-    pub(crate) fn refuse(&self, permit: &Permit, refusal: RequestError) -> RequestError {
-        self.note(permit, AuditLevel::All, Subject::None, Err(&refusal));
+    pub(crate) fn refuse(self, permit: &Permit, refusal: RequestError) -> RequestError {
+        self.0.audit().note(permit, AuditLevel::All, Subject::None, Err(&refusal));
         refusal
     }
 
     /// A certificate or a service account that names no user passes, so that it can learn who it is taken for.
-    async fn check_credentials(&self, permit: &Permit, deadline: Instant) -> Result<(), RequestError> {
+    async fn check_credentials(self, permit: &Permit, deadline: Instant) -> Result<(), RequestError> {
         if permit.failure.is_none() && !matches!(permit.principal, Principal::User { login: Some(_), .. }) {
             return Ok(());
         }
-        let view = self.latest_access(deadline).await?;
+        let view = self.latest(deadline).await?;
         view.authorize(&permit.principal, Need::AnyUser).map_err(|refusal| permit.explain(refusal))
     }
 
     async fn check_root(
-        &self,
+        self,
         permit: &Permit,
         caller: Caller<'_>,
         route: RouteNeed,
         deadline: Instant,
     ) -> Result<(), RequestError> {
         let is_member = permit.principal == Principal::Member;
-        if self.is_auth_enabled() {
-            if !is_member && self.has_quorum() && route != RouteNeed::Change {
-                self.read_barrier(deadline).await?;
+        if self.is_enabled() {
+            if !is_member && self.0.has_quorum() && route != RouteNeed::Change {
+                self.0.keys().read_barrier(deadline).await?;
             }
         } else if route != RouteNeed::Root
             && let Err(refusal) = self.require_administrator(caller)
         {
             // A user's credentials may be ahead of this member's state.
-            let may_be_ahead = matches!(permit.principal, Principal::User { .. }) && self.has_quorum();
-            if !may_be_ahead || self.read_barrier(deadline).await.is_err() || !self.is_auth_enabled() {
+            let may_be_ahead = matches!(permit.principal, Principal::User { .. }) && self.0.has_quorum();
+            if !may_be_ahead || self.0.keys().read_barrier(deadline).await.is_err() || !self.is_enabled() {
                 return Err(refusal);
             }
         }
@@ -334,12 +334,12 @@ impl Service {
     }
 
     /// A member that has just joined has an empty state, in which authentication is disabled. Waits through an election.
-    async fn catch_up_as_follower(&self, deadline: Instant) -> Result<(), RequestError> {
-        let replica = self.handle()?;
+    async fn catch_up_as_follower(self, deadline: Instant) -> Result<(), RequestError> {
+        let replica = self.0.handle()?;
         let mut backoff = Backoff::LEADER;
         while replica.status().role != RoleName::Leader || !self.knows_access() {
             let pause = backoff.pause();
-            match self.read_barrier(deadline).await {
+            match self.0.keys().read_barrier(deadline).await {
                 Ok(()) => break,
                 Err(_) if Instant::now() + pause < deadline => sleep(pause).await,
                 Err(error) => return Err(AdminError::new(AdminReason::NoLeader, error.detail).into()),
@@ -349,54 +349,53 @@ impl Service {
     }
 
     /// Whether this node's state tells who may do what. It does not while the node joins, and may not after a crash.
-    pub(crate) fn knows_access(&self) -> bool {
-        self.running.get().is_some() && self.oversight.is_complete()
+    pub(crate) fn knows_access(self) -> bool {
+        self.0.running.get().is_some() && self.0.oversight.is_complete()
     }
 
     /// Whether `permit` may see the names and usage of all tenants.
-    pub(crate) fn may_see_tenants(&self, permit: &Permit) -> bool {
-        self.knows_access()
-            && self.handle().is_ok_and(|replica| self.judge(&replica.access(), permit, Need::Root).is_ok())
+    pub(crate) fn may_see_tenants(self, permit: &Permit) -> bool {
+        self.knows_access() && self.is_root(permit)
     }
 
-    pub(in crate::service) fn has_quorum(&self) -> bool {
-        self.handle().is_ok_and(|replica| replica.status().has_quorum)
+    /// Whether `permit` may do what root may, as far as this node has applied.
+    pub(in crate::service) fn is_root(self, permit: &Permit) -> bool {
+        self.0.handle().is_ok_and(|replica| self.judge(&replica.access(), permit, Need::Root).is_ok())
     }
 
     /// Whether requests need a user, as far as this node has applied.
-    pub(crate) fn is_auth_enabled(&self) -> bool {
-        self.handle().is_ok_and(|replica| replica.access().access().is_enabled())
+    pub(crate) fn is_enabled(self) -> bool {
+        self.0.handle().is_ok_and(|replica| replica.access().access().is_enabled())
     }
 
     /// Whether the sender of a request may change members and leaders, as far as this node knows.
-    pub(crate) fn may_administer(&self, permit: &Permit, caller: Caller<'_>) -> bool {
+    pub(crate) fn may_administer(self, permit: &Permit, caller: Caller<'_>) -> bool {
         let is_root = |view: Arc<View>| self.judge(&view, permit, Need::Root).is_ok();
-        (self.is_auth_enabled() || self.require_administrator(caller).is_ok())
-            && self.handle().ok().is_none_or(|replica| is_root(replica.access()))
+        (self.is_enabled() || self.require_administrator(caller).is_ok())
+            && self.0.handle().ok().is_none_or(|replica| is_root(replica.access()))
     }
 
     /// Checks a permit against `view`.
     pub(in crate::service) fn judge(
-        &self,
+        self,
         view: &View,
         permit: &Permit,
         need: Need<'_>,
     ) -> Result<(), RequestError> {
-        let is_required =
-            self.auth.settings.is_required && !(permit.may_set_up && matches!(need, Need::Root));
+        let is_required = self.is_required() && !(permit.may_set_up && matches!(need, Need::Root));
         let judged = permit.judge(view, is_required, |principal| view.authorize(principal, need));
         judged.map_err(|refusal| refusal.naming_permission(|| missing(view, &permit.principal, need)))
     }
 
     /// Checks a need that is not about leases, without waiting for apply.
     pub(in crate::service) async fn check(
-        &self,
+        self,
         permit: &Permit,
         need: Need<'_>,
         deadline: Instant,
     ) -> Result<(), RequestError> {
         // Without a replica, there is only the log level to protect. Whatever else has passed is checked again.
-        let Some(running) = self.running.get() else { return Ok(()) };
+        let Some(running) = self.0.running.get() else { return Ok(()) };
         match self.judge(&running.replica.access(), permit, need) {
             Ok(()) => Ok(()),
             Err(refusal) => {
@@ -408,13 +407,13 @@ impl Service {
 
     /// This node may not have applied a grant yet that its client already knows of. Without a quorum, its own state decides.
     pub(in crate::service) async fn catch_up_before(
-        &self,
+        self,
         refusal: RequestError,
         deadline: Instant,
     ) -> Result<(), RequestError> {
         // A password that was not checked in time has used up the deadline, and the barrier would hide that.
-        if self.has_quorum() && refusal.code() != ErrorCode::Overloaded {
-            self.read_barrier(deadline).await
+        if self.0.has_quorum() && refusal.code() != ErrorCode::Overloaded {
+            self.0.keys().read_barrier(deadline).await
         } else {
             Err(refusal)
         }
@@ -422,25 +421,25 @@ impl Service {
 
     /// The state, once it is as fresh as `consistency` asks, if the permit meets `need` in that very state.
     pub(in crate::service) async fn readable(
-        &self,
+        self,
         permit: &Permit,
         need: Need<'_>,
         consistency: Consistency,
         deadline: Instant,
-    ) -> Result<StoreGuard<'_>, RequestError> {
+    ) -> Result<StoreGuard<'a>, RequestError> {
         permit.trace.enter(RequestStage::ReadIndex);
         let checked = |store| {
             permit.trace.enter(RequestStage::Response);
             self.judge(&store as &StoreGuard<'_>, permit, need).map(|()| store)
         };
         if consistency == Consistency::Linearizable {
-            return checked(self.current(deadline).await?);
+            return checked(self.0.keys().current(deadline).await?);
         }
-        let refusal = match checked(self.fresh(consistency, deadline).await?) {
+        let refusal = match checked(self.0.keys().fresh(consistency, deadline).await?) {
             Err(refusal) => refusal,
             decided => return decided,
         };
         Box::pin(self.catch_up_before(refusal, deadline)).await?;
-        checked(self.loaded_store(deadline).await?)
+        checked(self.0.keys().loaded_store(deadline).await?)
     }
 }

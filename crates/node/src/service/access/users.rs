@@ -11,13 +11,12 @@ use tokio::time::Instant;
 use super::differences::{differences, effects};
 use super::permit::Permit;
 use crate::credentials::is_bcrypt;
-use crate::driver::Handle;
 use crate::kv::access::{
     ACCESS_LEVEL, AccessChange, AccessError, Declaration, Need, Principal, Right, Role, TenantUsage, User,
 };
 use crate::kv::{Keys, Submission, View, Work};
 use crate::service::audit::{AuditLevel, Subject};
-use crate::service::{ErrorCode, RequestError, Service};
+use crate::service::{AccessOps, ErrorCode, RequestError};
 use crate::types::{Consistency, Password, Revision};
 
 /// What a declaration may take for each password, in addition to the request timeout.
@@ -74,10 +73,10 @@ impl VisibleAccess {
     }
 }
 
-impl Service {
+impl AccessOps<'_> {
     /// The hash to store for a new password.
     pub(crate) async fn hash_password(
-        &self,
+        self,
         password: &Password,
         deadline: Instant,
     ) -> Result<Bytes, RequestError> {
@@ -85,7 +84,7 @@ impl Service {
             let detail = format!("a password can be at most {} bytes long", Password::BYTES_MAX);
             return Err(RequestError::new(ErrorCode::Invalid, detail));
         }
-        Ok(self.auth.passwords.hash(password, deadline).await?)
+        Ok(self.0.auth.passwords.hash(password, deadline).await?)
     }
 
     /// Checks a hash that a client has made by itself.
@@ -97,21 +96,21 @@ impl Service {
     }
 
     /// Has a change replicated and applied. Returns the store's revision, which it does not change.
-    pub(crate) async fn change_access(
-        &self,
+    pub(crate) async fn change(
+        self,
         permit: &Permit,
         change: AccessChange,
         deadline: Instant,
     ) -> Result<Revision, RequestError> {
-        let (text, effects) = (change.to_string(), effects(self.handle()?.access().access(), &change));
-        let line = self.begin(permit, AuditLevel::Admin, Subject::Change(&text, &effects));
+        let (text, effects) = (change.to_string(), effects(self.0.handle()?.access().access(), &change));
+        let line = self.0.audit().begin(permit, AuditLevel::Admin, Subject::Change(&text, &effects));
         let changed = self.propose_change(permit, change, deadline).await;
         line.end(changed.as_ref().map(|revision| Some(*revision)));
         changed
     }
 
     pub(super) async fn propose_change(
-        &self,
+        self,
         permit: &Permit,
         change: AccessChange,
         deadline: Instant,
@@ -122,12 +121,12 @@ impl Service {
             work: Work::Access(change),
         };
         self.await_access_level(deadline).await;
-        Ok(self.propose_as(permit, submission.encode(), deadline).await?.revision)
+        Ok(self.0.keys().propose(permit, submission.encode(), deadline).await?.revision)
     }
 
     /// A new cluster raises its feature level just after its first election, and set-up scripts are quicker than that.
-    async fn await_access_level(&self, deadline: Instant) {
-        let Ok(replica) = self.handle() else { return };
+    async fn await_access_level(self, deadline: Instant) {
+        let Ok(replica) = self.0.handle() else { return };
         let until = Instant::now() + deadline.saturating_duration_since(Instant::now()) / 2;
         let mut backoff = Backoff::LEADER;
         while replica.feature_level() < ACCESS_LEVEL && Instant::now() < until {
@@ -137,18 +136,18 @@ impl Service {
 
     /// Users and roles as of now or, without a quorum, as this node has them. Clients must be able to log in and see a
     /// node's status during an outage.
-    pub(crate) async fn latest_access(&self, deadline: Instant) -> Result<Arc<View>, RequestError> {
-        let replica = self.handle()?;
-        self.await_state(deadline).await?;
-        if self.has_quorum() {
-            self.read_barrier(deadline).await?;
+    pub(crate) async fn latest(self, deadline: Instant) -> Result<Arc<View>, RequestError> {
+        let replica = self.0.handle()?;
+        self.0.lifecycle().await_state(deadline).await?;
+        if self.0.has_quorum() {
+            self.0.keys().read_barrier(deadline).await?;
         }
         Ok(replica.access())
     }
 
     /// What `permit` may see of users, roles and quotas as of now.
-    pub(crate) async fn visible_access(
-        &self,
+    pub(crate) async fn visible(
+        self,
         permit: &Permit,
         deadline: Instant,
     ) -> Result<VisibleAccess, RequestError> {
@@ -157,7 +156,7 @@ impl Service {
     }
 
     /// Refuses a request that its handler found to be outside of what `permit` may see.
-    pub(crate) fn deny(&self, permit: &Permit) -> RequestError {
+    pub(crate) fn deny(self, permit: &Permit) -> RequestError {
         self.refuse(
             permit,
             permit.explain(AccessError::PermissionDenied).naming_permission(|| Some("the role root".into())),
@@ -165,19 +164,19 @@ impl Service {
     }
 
     /// Refuses `permit` unless it holds the role `root`.
-    pub(crate) async fn require_root(&self, permit: &Permit, deadline: Instant) -> Result<(), RequestError> {
+    pub(crate) async fn require_root(self, permit: &Permit, deadline: Instant) -> Result<(), RequestError> {
         self.check(permit, Need::Root, deadline).await.map_err(|refusal| self.refuse(permit, refusal))
     }
 
     /// Whether `user`, or else the caller, has these rights on `keys`.
     pub(crate) async fn would_allow(
-        &self,
+        self,
         permit: &Permit,
         user: Option<&str>,
         (rights, keys): (&[Right], &Keys),
         deadline: Instant,
     ) -> Result<bool, RequestError> {
-        let visible = self.visible_access(permit, deadline).await?;
+        let visible = self.visible(permit, deadline).await?;
         let view = &visible.view;
         let principal = match user {
             None => permit.principal.clone(),
@@ -194,21 +193,18 @@ impl Service {
     ///
     /// # Errors
     /// The declaration is refused or was not applied, or that is not known.
-    pub(crate) async fn apply_declaration(
-        &self,
-        desired: &DesiredAccess,
-    ) -> Result<Vec<String>, RequestError> {
+    pub async fn apply_declaration(self, desired: &DesiredAccess) -> Result<Vec<String>, RequestError> {
         self.reconcile(&Permit::member(), desired, false).await
     }
 
-    /// As [`Service::declare`], for a client. A dry run only says what would change.
-    pub(crate) async fn declare_as(
-        &self,
+    /// As [`AccessOps::apply_declaration`], for a client. A dry run only says what would change.
+    pub(crate) async fn declare(
+        self,
         permit: &Permit,
         desired: &DesiredAccess,
         is_dry_run: bool,
     ) -> Result<Vec<String>, RequestError> {
-        if self.auth.settings.has_own_declaration {
+        if self.0.auth.settings.has_own_declaration {
             let detail =
                 "this cluster's access control is declared in its Helm values, which would undo the change";
             return Err(RequestError::new(ErrorCode::Invalid, detail));
@@ -217,22 +213,22 @@ impl Service {
     }
 
     async fn reconcile(
-        &self,
+        self,
         permit: &Permit,
         DesiredAccess { declaration, passwords }: &DesiredAccess,
         is_dry_run: bool,
     ) -> Result<Vec<String>, RequestError> {
         let hashing = TIME_PER_PASSWORD.saturating_mul(u32::try_from(passwords.len()).unwrap_or(u32::MAX));
-        let deadline = Instant::now() + self.settings.request_timeout + hashing;
-        self.read_barrier(deadline).await?;
-        let (view, mut declaration) = (self.handle()?.access(), declaration.clone());
+        let deadline = Instant::now() + self.0.settings.request_timeout + hashing;
+        self.0.keys().read_barrier(deadline).await?;
+        let (view, mut declaration) = (self.0.handle()?.access(), declaration.clone());
         self.judge(&view, permit, Need::Root)?;
         for (name, user) in &mut declaration.users {
             let Some(password) = passwords.get(name) else { continue };
             // A new salt would void the user's tokens.
             let known = view.access().users().get(name).and_then(User::password_hash);
             let is_same = known.is_some()
-                && self.auth.passwords.verify(None, (password, known), &false.into(), deadline).await?;
+                && self.0.auth.passwords.verify(None, (password, known), &false.into(), deadline).await?;
             user.password_hash =
                 if is_same { known.cloned() } else { Some(self.hash_password(password, deadline).await?) };
         }
@@ -240,40 +236,15 @@ impl Service {
         let next = view.access().changed(&change)?;
         if next.is_enabled()
             && !next.users().values().any(User::is_root)
-            && self.auth.members_token().is_none()
+            && self.0.auth.members_token().is_none()
         {
             let detail = "the cluster would have no administrator: declare a user with the role `root`, or give the \
                  members a secret with --peer-secret-file";
             return Err(RequestError::new(ErrorCode::Invalid, detail));
         }
         if next != *view.access() && !is_dry_run {
-            self.change_access(permit, change, deadline).await?;
+            self.change(permit, change, deadline).await?;
         }
         Ok(differences(view.access(), &next))
-    }
-
-    /// Sets the gauges of authentication and of each tenant quota.
-    pub fn measure_access(&self) {
-        let Some(view) = self.handle().ok().and_then(Handle::store).map(|store| store.view()) else {
-            return;
-        };
-        let metrics = &self.metrics;
-        metrics.auth_enabled.set(view.access().is_enabled().into());
-        let gauges = [
-            &metrics.tenant_bytes,
-            &metrics.tenant_keys,
-            &metrics.tenant_max_bytes,
-            &metrics.tenant_max_keys,
-        ];
-        for gauge in gauges {
-            gauge.reset();
-        }
-        for usage in view.tenant_usage() {
-            let values = [Some(usage.bytes), Some(usage.keys), usage.quota.bytes_max, usage.quota.keys_max];
-            for (gauge, value) in gauges.iter().zip(values).filter_map(|(gauge, value)| Some((gauge, value?)))
-            {
-                gauge.with_label_values(&[usage.name]).set(i64::try_from(value).unwrap_or(i64::MAX));
-            }
-        }
     }
 }

@@ -13,7 +13,7 @@ pub use queue::AuditLog;
 pub(super) use subject::Subject;
 
 use super::access::permit::{Permit, RouteNeed};
-use super::{ErrorCode, RequestError, RequestFailure, Service};
+use super::{AuditOps, ErrorCode, RequestError, RequestFailure, Service};
 use crate::driver::WriteOutcome;
 use crate::kv::Keys;
 use crate::kv::access::{AccessError, Principal};
@@ -62,12 +62,12 @@ pub(super) struct PasswordAttempt<'a> {
 
 impl AuditLine<'_> {
     pub(super) fn end(mut self, result: Result<Option<Revision>, &RequestError>) {
-        self.service.finish(self.permit, self.level, self.subject.take(), Subject::None, result);
+        self.service.audit().finish(self.permit, self.level, self.subject.take(), Subject::None, result);
     }
 
     /// As [`AuditLine::end`], for a request that can still be refused, which is recorded at every level.
     pub(super) fn end_about(mut self, subject: Subject<'_>, result: Result<Option<Revision>, &RequestError>) {
-        self.service.finish(self.permit, self.level, self.subject.take(), subject, result);
+        self.service.audit().finish(self.permit, self.level, self.subject.take(), subject, result);
     }
 
     /// Ends the line of a route with the error that its client gets.
@@ -77,7 +77,7 @@ impl AuditLine<'_> {
 
     fn push(&mut self, outcome: &str, error: Option<&str>) {
         if let Some(subject) = self.subject.take() {
-            self.service.push_line(self.permit, self.permit.holder(), &subject, (outcome, error));
+            self.service.audit().push_line(self.permit, self.permit.holder(), &subject, (outcome, error));
         }
     }
 }
@@ -93,7 +93,9 @@ impl Drop for PasswordAttempt<'_> {
         let Self { service, permit, user, has_missed, result } = &*self;
         let outcome = match result {
             Some(Ok(())) => return,
-            Some(Err(error)) => (service.count_refusal(error).unwrap_or("failed"), Some(&*error.detail)),
+            Some(Err(error)) => {
+                (service.audit().count_refusal(error).unwrap_or("failed"), Some(&*error.detail))
+            }
             None => ("unknown", None),
         };
         if service.audit.is_on() {
@@ -105,32 +107,22 @@ impl Drop for PasswordAttempt<'_> {
             } else {
                 Holder::Strangers
             };
-            service.push_line(permit, &holder, &subject, outcome);
+            service.audit().push_line(permit, &holder, &subject, outcome);
         }
     }
 }
 
-impl Service {
-    /// The audit log.
-    #[must_use]
-    pub fn audit_log(&self) -> &AuditLog {
-        &self.audit
-    }
-
+impl<'a> AuditOps<'a> {
     /// Holds a client back while its own lines fill the queue, since they could otherwise displace that of its next action. A log
     /// that has stalled must not stop the store, and no client can make it stall.
-    pub(super) async fn await_audit_room(
-        &self,
-        permit: &Permit,
-        deadline: Instant,
-    ) -> Result<(), RequestError> {
-        let (budget, holder) = (self.budget(Resource::AuditQueue), permit.holder());
+    pub(super) async fn await_room(self, permit: &Permit, deadline: Instant) -> Result<(), RequestError> {
+        let (budget, holder) = (self.0.budget(Resource::AuditQueue), permit.holder());
         // Clients without credentials can only log in, and must not wait for each other to do so.
         if budget.is_calm() || *holder == Holder::Strangers || budget.held_and_room(holder).0 == 0 {
             return Ok(());
         }
         let stalled = async {
-            while !self.audit.has_stalled() {
+            while !self.0.audit.has_stalled() {
                 sleep(STALL_INTERVAL).await;
             }
         };
@@ -141,35 +133,26 @@ impl Service {
     }
 
     /// Begins the line of a route, if routes with this need have one.
-    pub(crate) fn begin_route<'a>(&'a self, permit: &'a Permit, need: RouteNeed) -> Option<AuditLine<'a>> {
+    pub(crate) fn begin_route(self, permit: &'a Permit, need: RouteNeed) -> Option<AuditLine<'a>> {
         Some(self.begin(permit, need.audit_level()?, Subject::None))
     }
 
     /// Begins the line of a request that may take effect although its client does not wait for it.
-    pub(super) fn begin<'a>(
-        &'a self,
-        permit: &'a Permit,
-        level: AuditLevel,
-        about: Subject<'_>,
-    ) -> AuditLine<'a> {
-        let mut subject = self.audit.records(level).then(Fields::default);
+    pub(super) fn begin(self, permit: &'a Permit, level: AuditLevel, about: Subject<'_>) -> AuditLine<'a> {
+        let mut subject = self.0.audit.records(level).then(Fields::default);
         if let Some(subject) = &mut subject {
             about.describe(subject, true);
         }
-        AuditLine { service: self, permit, level, subject }
+        AuditLine { service: self.0, permit, level, subject }
     }
 
-    pub(super) fn begin_attempt<'a>(
-        &'a self,
-        permit: &'a Permit,
-        user: Option<&'a str>,
-    ) -> PasswordAttempt<'a> {
-        PasswordAttempt { service: self, permit, user, has_missed: AtomicBool::new(false), result: None }
+    pub(super) fn begin_attempt(self, permit: &'a Permit, user: Option<&'a str>) -> PasswordAttempt<'a> {
+        PasswordAttempt { service: self.0, permit, user, has_missed: AtomicBool::new(false), result: None }
     }
 
     /// Records a request that has ended.
     pub(super) fn note(
-        &self,
+        self,
         permit: &Permit,
         level: AuditLevel,
         subject: Subject<'_>,
@@ -178,15 +161,25 @@ impl Service {
         self.finish(permit, level, None, subject, result);
     }
 
+    /// Records a read that has ended, with the revision that it saw.
+    pub(super) fn note_read(
+        self,
+        permit: &Permit,
+        about: Subject<'_>,
+        seen: Result<Revision, &RequestError>,
+    ) {
+        self.note(permit, AuditLevel::All, about, seen.map(Some));
+    }
+
     /// Records that a watch has ended, if it has lost its permission.
-    pub(crate) fn note_cancelled(&self, permit: &Permit, keys: Option<&Keys>, error: &RequestError) {
+    pub(crate) fn note_cancelled(self, permit: &Permit, keys: Option<&Keys>, error: &RequestError) {
         if error.is_denial() {
             self.note(permit, AuditLevel::All, keys.map_or(Subject::None, Subject::Read), Err(error));
         }
     }
 
     /// Counts a refusal by access control, and returns its outcome.
-    fn count_refusal(&self, error: &RequestError) -> Option<&'static str> {
+    fn count_refusal(self, error: &RequestError) -> Option<&'static str> {
         let reason = match error.code() {
             ErrorCode::Forbidden => "denied",
             ErrorCode::Unauthenticated => "unauthenticated",
@@ -195,12 +188,12 @@ impl Service {
             }
             _ => return None,
         };
-        self.metrics.auth_refusals_total.with_label_values(&[reason]).inc();
+        self.0.metrics.auth_refusals_total.with_label_values(&[reason]).inc();
         Some(reason)
     }
 
     fn finish(
-        &self,
+        self,
         permit: &Permit,
         level: AuditLevel,
         begun: Option<Fields>,
@@ -216,7 +209,7 @@ impl Service {
             return;
         }
         let refusal = result.err().and_then(|error| self.count_refusal(error));
-        if !self.audit.records(if refusal.is_some() { AuditLevel::Admin } else { level }) {
+        if !self.0.audit.records(if refusal.is_some() { AuditLevel::Admin } else { level }) {
             return;
         }
         let mut subject = begun.unwrap_or_default();
@@ -237,7 +230,7 @@ impl Service {
     }
 
     fn push_line(
-        &self,
+        self,
         permit: &Permit,
         holder: &Holder,
         subject: &Fields,
@@ -248,7 +241,7 @@ impl Service {
             Principal::Anonymous | Principal::Member => None,
         };
         let mut line = Fields::default();
-        line.add("member", &self.node.name);
+        line.add("member", &self.0.node.name);
         line.add("user", user);
         line.add("method", permit.method.as_str());
         line.add("address", permit.address());
@@ -262,15 +255,15 @@ impl Service {
         }
         let time = format!("{:.3}", jiff::Timestamp::try_from(SystemTime::now()).unwrap_or_default());
         let line = ["{\"time\":\"", &time, "\"", &line.0, &subject.0, "}\n"].concat();
-        let budget = self.budget(Resource::AuditQueue);
+        let budget = self.0.budget(Resource::AuditQueue);
         // The request has happened. The excess is bounded, because its sender's next requests wait.
-        let must_keep = || *holder != Holder::Strangers && !self.audit.has_stalled();
+        let must_keep = || *holder != Holder::Strangers && !self.0.audit.has_stalled();
         let share = budget
             .take_if_free(holder, line.len())
             .or_else(|| must_keep().then(|| budget.overdraw(holder, line.len())));
         if share.is_none() {
             budget.count_refusal();
         }
-        self.audit.push(line, share);
+        self.0.audit.push(line, share);
     }
 }

@@ -11,19 +11,19 @@ use crate::driver::unix_ms;
 use crate::kv::access::{AccessChange, AccessError};
 use crate::kv::follow::{FollowChange, FollowFault, FollowState, SourceLink};
 use crate::membership::first_revision;
-use crate::service::{Permit, RequestError, RequestFailure, Service, random_id};
+use crate::service::{FollowOps, Permit, RequestError, RequestFailure, random_id};
 use crate::types::Revision;
 
-impl Service {
+impl FollowOps<'_> {
     /// Records a command. The leader carries out a promotion or an abort afterwards.
-    pub(crate) async fn command_follower(
-        &self,
+    pub(crate) async fn command(
+        self,
         permit: &Permit,
         action: FollowAction,
         deadline: Instant,
     ) -> Result<(), RequestError> {
-        self.read_barrier(deadline).await?;
-        let replica = self.handle()?;
+        self.0.keys().read_barrier(deadline).await?;
+        let replica = self.0.handle()?;
         let state = replica.access().access().follow().clone();
         if matches!(action, FollowAction::Promote | FollowAction::Forward)
             && state.following().is_some_and(|link| link.fault.is_none())
@@ -48,14 +48,14 @@ impl Service {
             FollowAction::Unfence => state.fences.iter().copied().map(FollowChange::Unfence).collect(),
         };
         for change in changes {
-            self.change_following(permit, change, deadline).await?;
+            self.change(permit, change, deadline).await?;
         }
         Ok(())
     }
 
     /// Fails unless the source shows that it is not fenced. A recovery has forgotten whether this cluster had fenced it.
-    async fn check_no_fence_left(&self, link: &SourceLink, deadline: Instant) -> Result<(), RequestError> {
-        let found = match self.follower.get() {
+    async fn check_no_fence_left(self, link: &SourceLink, deadline: Instant) -> Result<(), RequestError> {
+        let found = match self.0.follower.get() {
             Some(follower) => timeout_at(deadline, follower.look_for_fence(link)).await.map_or_else(
                 |_| Err("it does not respond".into()),
                 |found| found.map_err(|error| error.to_string()),
@@ -72,17 +72,17 @@ impl Service {
         Err(RequestError::refused(AccessError::WrongPhase, why))
     }
 
-    pub(crate) async fn change_following(
-        &self,
+    pub(crate) async fn change(
+        self,
         permit: &Permit,
         change: FollowChange,
         deadline: Instant,
     ) -> Result<(), RequestError> {
-        match self.change_access(permit, AccessChange::Follow(change.into()), deadline).await {
+        match self.0.access().change(permit, AccessChange::Follow(change.into()), deadline).await {
             Err(error) if error.failure == RequestFailure::Denied(AccessError::WrongPhase) => {
                 Err(RequestError::refused(
                     AccessError::WrongPhase,
-                    obstacle(self.handle()?.access().access().follow()),
+                    obstacle(self.0.handle()?.access().access().follow()),
                 ))
             }
             changed => changed.map(drop),

@@ -14,7 +14,7 @@ use crate::driver::WriteOutcome;
 use crate::kv::access::AccessError;
 use crate::kv::follow::SourceLink;
 use crate::kv::{Keys, RangeRequest, View};
-use crate::service::{RequestError, Service};
+use crate::service::{FollowOps, RequestError};
 use crate::types::Revision;
 
 const FENCE_INTERVAL: Duration = Duration::from_secs(2);
@@ -55,25 +55,25 @@ pub(super) fn left_fence(id: u64) -> String {
     )
 }
 
-impl Service {
+impl FollowOps<'_> {
     /// Whether the response to a range stays true when another cluster takes over. A follower makes such reads to drain a fenced source.
-    pub(in crate::service) fn is_timeless(&self, request: &RangeRequest) -> bool {
+    pub(in crate::service) fn is_timeless(self, request: &RangeRequest) -> bool {
         let asks_only_for_revision =
             request.count_only && matches!(&request.keys, Keys::One(key) if key[..] == [0]);
         // A follower of this cluster sees its fence by itself. It would not see that of this cluster's source.
         let shows_its_fence =
-            || self.handle().is_ok_and(|replica| replica.access().access().follow().following().is_none());
+            || self.0.handle().is_ok_and(|replica| replica.access().access().follow().following().is_none());
         request.at != Revision(0) || asks_only_for_revision && shows_its_fence()
     }
 
     /// Fails if `state` may lack writes that another cluster has acknowledged.
-    pub(in crate::service) fn check_current(&self, state: &View) -> Result<(), RequestError> {
+    pub(in crate::service) fn check_current(self, state: &View) -> Result<(), RequestError> {
         let state = state.access().follow();
         if !state.fences.is_empty() {
             return Err(AccessError::Fenced.into());
         }
         let Some(link) = state.following() else { return Ok(()) };
-        let why = match (link.fault, self.follower.get().and_then(Follower::source_fence)) {
+        let why = match (link.fault, self.0.follower.get().and_then(Follower::source_fence)) {
             (Some(fault), _) => FollowError::Fault(fault).to_string(),
             (None, Some(_)) => {
                 "the source is fenced, so another cluster may have taken over: see `kuberaft follow status`"

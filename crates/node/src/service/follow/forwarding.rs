@@ -15,7 +15,7 @@ use crate::kv::{
     Action, Command, IdempotencyKey, Lease, LeaseRecord, Op, OpResult, Row, Store, Submission, Txn,
     TxnResult, View, Work,
 };
-use crate::service::{ErrorCode, Permit, RequestError, RequestFailure, Service, random_id};
+use crate::service::{ErrorCode, FollowOps, Permit, RequestError, RequestFailure, random_id};
 use crate::source::SourceConnection;
 use crate::traffic::RequestStage;
 use crate::types::{LeaseId, LogIndex, Revision};
@@ -155,41 +155,41 @@ fn has_changed(result: &TxnResult) -> bool {
     })
 }
 
-impl Service {
+impl<'a> FollowOps<'a> {
     /// Returns the follower, unless this member knows that its cluster takes writes itself.
-    pub(in crate::service) fn follower(&self) -> Option<&Follower> {
-        self.follower.get().filter(|follower| {
+    pub(in crate::service) fn follower(self) -> Option<&'a Follower> {
+        self.0.follower.get().filter(|follower| {
             let view = follower.replica.access();
-            view.access().follow().following().is_some() || !self.knows_access()
+            view.access().follow().following().is_some() || !self.0.access().knows_access()
         })
     }
 
     /// Waits until this member has all that the source has acknowledged.
     pub(in crate::service) async fn catch_up_with_source(
-        &self,
+        self,
         deadline: Instant,
     ) -> Result<(), RequestError> {
         let follower =
-            self.follower.get().ok_or_else(|| unavailable(NO_FLAG.into(), WriteOutcome::NotApplied))?;
+            self.0.follower.get().ok_or_else(|| unavailable(NO_FLAG.into(), WriteOutcome::NotApplied))?;
         bounded(RequestKind::Read, deadline, catch_up(follower, deadline - follower.started)).await
     }
 
     /// Has the source carry out a client's write, or this cluster if it has taken over by then.
     pub(in crate::service) async fn forward(
-        &self,
+        self,
         follower: &Follower,
         permit: &Permit,
         mut submission: Submission,
         deadline: Instant,
     ) -> Result<TxnResult, RequestError> {
-        if self.is_auth_enabled() {
+        if self.0.access().is_enabled() {
             // Apply never sees this write, and the check depends on the keys of leases.
-            let store = self.current(deadline).await?;
+            let store = self.0.keys().current(deadline).await?;
             store.authorize_submission(&submission).map_err(|refusal| permit.explain(refusal))?;
         }
         if let Work::Command(Command { action, idempotency_key }) = &mut submission.work {
             if idempotency_key.is_some() {
-                self.read_barrier(deadline).await?;
+                self.0.keys().read_barrier(deadline).await?;
                 match follower.state().following().map(|link| link.forwards) {
                     Some(true) => self.claim_key(permit, idempotency_key.take(), deadline).await?,
                     Some(false) => return Err(AccessError::ReadOnly.into()),
@@ -211,12 +211,12 @@ impl Service {
                 return Ok(result);
             }
         }
-        self.propose_as(permit, submission.encode(), deadline).await
+        self.0.keys().propose(permit, submission.encode(), deadline).await
     }
 
     /// etcd's API has no idempotency keys. To forward a write at most once, the key is used up here, by a request that nothing equals.
     async fn claim_key(
-        &self,
+        self,
         permit: &Permit,
         idempotency_key: Option<IdempotencyKey>,
         deadline: Instant,
@@ -233,7 +233,7 @@ impl Service {
         let unique = Txn { failure: (0..u64::BITS).map(spelled).collect(), ..Txn::default() };
         let work = Work::Command(Command { action: unique.into(), idempotency_key });
         let claim = Submission { principal: Some(permit.principal.clone()), shown: Vec::new(), work };
-        let claimed = self.propose_as(permit, claim.encode(), deadline).await;
+        let claimed = self.0.keys().propose(permit, claim.encode(), deadline).await;
         permit.trace.enter(RequestStage::Source);
         match claimed {
             Err(error) if error.code() == ErrorCode::IdempotencyConflict => {

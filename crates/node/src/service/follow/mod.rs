@@ -16,18 +16,20 @@ use tokio::time::sleep;
 
 pub(super) use self::host::Follower;
 pub(crate) use self::status::MemberFollowing;
-use super::Service;
+use super::{FollowOps, Service};
 use crate::driver::Handle;
 use crate::source::SourceClient;
 
 /// A new leader resumes within this time.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Gives a service its source. Call it before the service gets its replica.
-///
-/// Unless `is_interval_set`, the time between two comparisons of hashes grows with the store.
-pub fn set_source(service: &Service, replica: Handle, source: Arc<SourceClient>, is_interval_set: bool) {
-    service.follower.get_or_init(|| Follower::new(replica, source, is_interval_set));
+impl FollowOps<'_> {
+    /// Gives the service its source. Call it before the service gets its replica.
+    ///
+    /// Unless `is_interval_set`, the time between two comparisons of hashes grows with the store.
+    pub fn set_source(self, replica: Handle, source: Arc<SourceClient>, is_interval_set: bool) {
+        self.0.follower.get_or_init(|| Follower::new(replica, source, is_interval_set));
+    }
 }
 
 /// Follows whenever this member leads. Returns only if the cluster turns out to have data of its own, so that `--follow` is wrong.

@@ -20,7 +20,7 @@ use crate::driver::unix_ms;
 use crate::kv::View;
 use crate::kv::follow::{FollowFault, FollowPhase, FollowState};
 use crate::kv::internal::time_of_revision;
-use crate::service::{Permit, RequestError, Service};
+use crate::service::{FollowOps, Permit, RequestError};
 use crate::types::{LeaseId, NodeId, Revision};
 
 /// An idle API server writes every 10 s.
@@ -97,14 +97,14 @@ impl Follower {
     }
 }
 
-impl Service {
-    fn leading_follower(&self) -> Option<&Follower> {
-        self.follower.get().filter(|follower| follower.replica.leads(follower.replica.identity().2))
+impl<'a> FollowOps<'a> {
+    fn leading_follower(self) -> Option<&'a Follower> {
+        self.0.follower.get().filter(|follower| follower.replica.leads(follower.replica.identity().2))
     }
 
     /// Returns what this member knows; nothing in an ordinary cluster.
-    pub(crate) fn following(&self) -> Option<MemberFollowing> {
-        let replica = self.handle().ok()?;
+    pub(crate) fn own_status(self) -> Option<MemberFollowing> {
+        let replica = self.0.handle().ok()?;
         let state = Some(replica.access().access().follow().clone())
             .filter(|state| *state != FollowState::default())?;
         let mut report = FollowReport::default();
@@ -114,7 +114,7 @@ impl Service {
             report.source_cluster_id = Some(link.cluster_id);
             report.verified_revision = link.verified;
             report.abort_reason.clone_from(&link.abort_reason);
-            let fence = self.follower.get().and_then(Follower::source_fence);
+            let fence = self.0.follower.get().and_then(Follower::source_fence);
             report.problem = link.fault.map(|fault| match fence.filter(|_| fault == FollowFault::Restored) {
                 Some(id) => format!("{}. Also, {}", FollowError::Fault(fault), left_fence(id)),
                 None => FollowError::Fault(fault).to_string(),
@@ -124,7 +124,7 @@ impl Service {
                 report.source_revision = Some(last);
             }
         }
-        if state.following().is_some() && self.follower.get().is_none() {
+        if state.following().is_some() && self.0.follower.get().is_none() {
             report.problem.get_or_insert(NO_FLAG.into());
         }
         if let Some(follower) = self.leading_follower().filter(|_| !state.is_passive()) {
@@ -148,23 +148,23 @@ impl Service {
     }
 
     /// Returns what all members know together.
-    pub(crate) async fn follow_status(
-        &self,
+    pub(crate) async fn status(
+        self,
         permit: &Permit,
         deadline: Instant,
     ) -> Result<FollowReport, RequestError> {
-        self.read_barrier(deadline).await?;
-        self.require_root(permit, deadline).await?;
-        let view = self.loaded_store(deadline).await?.view();
-        let status = self.handle()?.status();
+        self.0.keys().read_barrier(deadline).await?;
+        self.0.access().require_root(permit, deadline).await?;
+        let view = self.0.keys().loaded_store(deadline).await?.view();
+        let status = self.0.handle()?.status();
         let mut members = Vec::new();
         if *view.access().follow() != FollowState::default() {
             sleep(RESPONSE_TIME).await;
             members =
                 join_all(status.configuration.members().into_keys().map(|id| self.following_of(id))).await;
         }
-        let mut report = self.following().map(|own| own.report).unwrap_or_default();
-        report.revision = self.handle()?.summary().revision;
+        let mut report = self.own_status().map(|own| own.report).unwrap_or_default();
+        report.revision = self.0.handle()?.summary().revision;
         let members: Vec<MemberFollowing> = members.into_iter().flatten().collect();
         for MemberFollowing { report: other, .. } in
             members.iter().filter(|member| member.report.phase == report.phase)
@@ -177,17 +177,19 @@ impl Service {
         let is_before_promotion = matches!(report.phase, FollowStage::Shadow | FollowStage::Forwarding);
         if is_before_promotion {
             let (view, keys, values) =
-                (view.clone(), self.settings.key_bytes_max, self.settings.value_bytes_max);
+                (view.clone(), self.0.settings.key_bytes_max, self.0.settings.value_bytes_max);
             let scan = move |_: &dyn Fn() -> bool| Some(warnings_about_limits(&view, keys, values));
-            report.warnings = self.run_long_read(permit.holder(), deadline, scan).await?;
+            report.warnings = self.0.keys().run_long_read(permit.holder(), deadline, scan).await?;
         }
         if view.access().follow().following().is_some() {
             report.unforwarded_writes = Some(
-                self.run_long_read(permit.holder(), deadline, move |_| Some(unforwarded(&view, &members)))
+                self.0
+                    .keys()
+                    .run_long_read(permit.holder(), deadline, move |_| Some(unforwarded(&view, &members)))
                     .await?,
             );
         }
-        if let Some(follower) = self.follower.get().filter(|_| is_before_promotion) {
+        if let Some(follower) = self.0.follower.get().filter(|_| is_before_promotion) {
             report
                 .warnings
                 .extend(timeout_at(deadline, follower.warning_about_source()).await.ok().flatten());
@@ -195,22 +197,23 @@ impl Service {
         Ok(report)
     }
 
-    async fn following_of(&self, member: NodeId) -> Option<MemberFollowing> {
+    async fn following_of(self, member: NodeId) -> Option<MemberFollowing> {
         #[derive(Deserialize)]
         struct FollowField {
             follow: MemberFollowing,
         }
-        if self.node_id() == Some(member) {
-            return self.following();
+        if self.0.node_id() == Some(member) {
+            return self.own_status();
         }
         // A member's reports begin with its status.
-        let first = timeout(MEMBER_TIMEOUT, self.listen_to_member(member).ok()?.next()).await.ok()??.ok()?;
+        let first =
+            timeout(MEMBER_TIMEOUT, self.0.members().listen_to(member).ok()?.next()).await.ok()??.ok()?;
         serde_json::from_str::<FollowField>(&first).ok().map(|status| status.follow)
     }
 
-    pub(in crate::service) fn measure_following(&self) {
-        let report = self.following().map(|own| own.report).unwrap_or_default();
-        let metrics = &self.metrics;
+    pub(in crate::service) fn measure(self) {
+        let report = self.own_status().map(|own| own.report).unwrap_or_default();
+        let metrics = &self.0.metrics;
         for stage in FollowStage::ALL {
             metrics.follow_phase.with_label_values(&[stage.as_str()]).set((*stage == report.phase).into());
         }
@@ -225,7 +228,7 @@ impl Service {
         metrics.follow_lag_revisions.set(report.lag_revisions.unwrap_or(0).cast_signed());
         metrics.follow_verified_revision.set(report.verified_revision.unwrap_or_default().0.cast_signed());
         // Until there is a replica, seeding sets it.
-        if self.handle().is_ok() {
+        if self.0.handle().is_ok() {
             metrics.follow_has_problem.set(report.problem.is_some().into());
         }
     }

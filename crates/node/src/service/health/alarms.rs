@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use crate::client::wire::FollowStage;
 use crate::driver::StoreSummary;
 use crate::kv::access::AccessError;
-use crate::service::{ReasonCode, Service};
+use crate::service::{HealthOps, ReasonCode};
 
 /// As in etcd.
 const NO_SPACE: &str = "NOSPACE";
@@ -24,15 +24,9 @@ pub struct Alarm {
     pub detail: String,
 }
 
-impl Service {
-    /// The alarms of the cluster and of this node.
-    #[must_use]
-    pub fn alarms(&self) -> Vec<Alarm> {
-        self.coded_alarms().map(|(alarm, _)| alarm).collect()
-    }
-
-    /// As [`Service::alarms`], each with its cause.
-    pub(crate) fn coded_alarms(&self) -> impl Iterator<Item = (Alarm, ReasonCode)> + use<> {
+impl HealthOps<'_> {
+    /// As [`Service::alarms`](crate::service::Service::alarms), each with its cause.
+    pub(crate) fn coded_alarms(self) -> impl Iterator<Item = (Alarm, ReasonCode)> + use<> {
         let is_raised = !self.raised_alarms().is_empty();
         let raised = is_raised.then(|| Alarm { name: NO_SPACE, member: None, detail: RAISED.into() });
         self.coded_space_alarms()
@@ -42,8 +36,8 @@ impl Service {
     }
 
     /// A follower stays ready without its source, so that it can be reached for a forced promotion.
-    fn follow_alarm(&self) -> Option<(Alarm, ReasonCode)> {
-        let report = self.following()?.report;
+    fn follow_alarm(self) -> Option<(Alarm, ReasonCode)> {
+        let report = self.0.following().own_status()?.report;
         let (name, detail, code) = if report.phase == FollowStage::Fenced {
             ("CORRUPT", AccessError::Fenced.to_string(), ReasonCode::Fenced)
         } else if report.phase == FollowStage::Promoted {
@@ -56,18 +50,18 @@ impl Service {
     }
 
     /// The member IDs for which a client has raised the alarm.
-    pub(crate) fn raised_alarms(&self) -> BTreeSet<u64> {
-        self.handle().map(|replica| replica.access().access().alarms().clone()).unwrap_or_default()
+    pub(crate) fn raised_alarms(self) -> BTreeSet<u64> {
+        self.0.handle().map(|replica| replica.access().access().alarms().clone()).unwrap_or_default()
     }
 
     /// The alarms that follow from the quota and the disk.
-    pub(crate) fn space_alarms(&self) -> Vec<Alarm> {
+    pub(crate) fn space_alarms(self) -> Vec<Alarm> {
         self.coded_space_alarms().into_iter().map(|(alarm, _)| alarm).collect()
     }
 
     /// Says what helps, if the memory quota is exceeded.
-    pub(in crate::service) fn memory_alarm(&self) -> Option<String> {
-        let store = self.handle().ok()?.store()?;
+    pub(in crate::service) fn memory_alarm(self) -> Option<String> {
+        let store = self.0.handle().ok()?.store()?;
         let quota = store.memory_quota().filter(|quota| quota.is_exceeded)?;
         Some(format!(
             "the store has reached its memory quota: keys, small values and leases take {} KiB, and --memory-quota-bytes is {} KiB. \
@@ -77,8 +71,8 @@ impl Service {
         ))
     }
 
-    fn coded_space_alarms(&self) -> Vec<(Alarm, ReasonCode)> {
-        let Ok(replica) = self.handle() else { return Vec::new() };
+    fn coded_space_alarms(self) -> Vec<(Alarm, ReasonCode)> {
+        let Ok(replica) = self.0.handle() else { return Vec::new() };
         let StoreSummary { quota, live_bytes, .. } = replica.summary();
         let quota = quota.filter(|quota| quota.is_exceeded).map(|quota| {
             let detail = format!(
@@ -93,7 +87,7 @@ impl Service {
             let detail = "free disk space is below --disk-reserve: this member takes only deletes and \
                  compactions. Delete keys and compact, enlarge the disk, or delete other files";
             (
-                Alarm { name: NO_SPACE, member: Some(self.node.name.clone()), detail: detail.into() },
+                Alarm { name: NO_SPACE, member: Some(self.0.node.name.clone()), detail: detail.into() },
                 ReasonCode::DiskLow,
             )
         });

@@ -7,13 +7,16 @@ use std::time::{Duration, Instant};
 
 use kuberaft_core::internal::{CodedReason, Currency, Obstacle, ReadinessFacts, STALENESS_MAX, obstacles};
 
-use super::{ErrorCode, MemberAddress, RequestError, RequestFailure, Service};
+use super::{Alarm, ErrorCode, HealthOps, MemberAddress, RequestError, RequestFailure, Service};
 use crate::driver::internal::replica_facts;
 use crate::driver::{Handle, ReplicaStatus};
 use crate::kv::access::AccessError;
+use crate::logging;
 use crate::supervision::ThreadMonitor;
 use crate::types::NodeId;
 
+/// An ordinary election is over by then.
+const ELECTION_PATIENCE: Duration = Duration::from_secs(3);
 /// Between two checks of a stream that requires a leader.
 const LEADER_INTERVAL: Duration = Duration::from_secs(1);
 /// Such a stream ends after so many checks without one, as in etcd: it outlasts an ordinary election.
@@ -60,7 +63,7 @@ impl Service {
     /// What a ready leader waits for.
     #[must_use]
     pub fn mentioned(&self) -> Option<String> {
-        let is_closed = self.auth.settings.is_required && self.handle().is_ok() && !self.is_auth_enabled();
+        let is_closed = self.access().is_required() && self.handle().is_ok() && !self.access().is_enabled();
         self.oversight
             .notices()
             .mentioned
@@ -68,75 +71,16 @@ impl Service {
             .or_else(|| is_closed.then(|| AccessError::NotEnabledYet.to_string()))
     }
 
-    /// Whether keys are refused until authentication is enabled here. A follower cannot enable it: it has its source's users.
-    pub(crate) fn awaits_auth(&self) -> bool {
-        let is_own = self.handle().is_ok_and(|replica| !replica.access().access().follow().is_passive());
-        self.auth.settings.is_required && is_own && !self.is_auth_enabled()
-    }
-
     /// Another member from the directory, or this node itself.
     #[must_use]
     pub fn find(&self, status: &ReplicaStatus, id: NodeId) -> Option<MemberAddress> {
-        if id == status.node_id { Some(self.node.clone()) } else { (self.directory)(id) }
-    }
-
-    /// Whether this node knows a leader now.
-    pub(crate) fn has_leader(&self) -> bool {
-        let has_leader = self.handle().is_ok_and(|replica| replica.status().leader.is_some());
-        if has_leader {
-            self.establish();
-        }
-        has_leader
+        if id == status.node_id { Some(self.node.clone()) } else { (self.members.directory)(id) }
     }
 
     /// Records that the node's start is complete: it has found a leader.
     #[doc(hidden)]
     pub fn establish(&self) {
         self.oversight.had_leader.store(true, Ordering::Relaxed);
-    }
-
-    /// Whether the node neither starts nor stops, so that a missing leader says something about the cluster.
-    pub(crate) fn is_established(&self) -> bool {
-        self.oversight.notices().waiting.is_none() && self.oversight.had_leader.load(Ordering::Relaxed)
-    }
-
-    /// Fails if a stream that requires a leader would stay silent here although one is known.
-    fn check_led(&self) -> Result<(), RequestError> {
-        self.oversight.check_fit()?;
-        // No vitals may get through, for example if this node loses all large packets.
-        let is_behind = self.oversight.staleness().is_some_and(|age| age > STALENESS_MAX)
-            && !self.reasons_where(None, |obstacle| *obstacle == Obstacle::Behind).is_empty();
-        if is_behind {
-            let error = RequestError::new(ErrorCode::NoLeader, Obstacle::Behind.to_string());
-            return Err(RequestError { failure: RequestFailure::Unfit, ..error });
-        }
-        Ok(())
-    }
-
-    /// Completes when this node has been without a leader for longer than an election takes, or cannot keep up with it, or
-    /// when its cluster is no longer the current one.
-    pub(crate) async fn leader_lost(&self) -> RequestError {
-        let mut checks = 0;
-        let mut stale = None;
-        while checks < CHECKS_WITHOUT_LEADER {
-            tokio::time::sleep(LEADER_INTERVAL).await;
-            if let Err(error) = self.check_led() {
-                return error;
-            }
-            // Behind a fence, the same delay lets a standby drain its watch.
-            stale = self.handle().ok().and_then(|replica| self.check_current(&replica.access()).err());
-            checks = if self.has_leader() && stale.is_none() { 0 } else { checks + 1 };
-        }
-        RequestError::new(
-            ErrorCode::NoLeader,
-            stale.map_or("no leader is known at this node".into(), |error| error.detail),
-        )
-    }
-
-    /// Completes after [`Service::drain`].
-    pub(crate) async fn stopping(&self) {
-        // The sender lives as long as the service.
-        let _ = self.draining.subscribe().wait_for(|draining| *draining).await;
     }
 
     /// Why the process is not alive: the threads that stand still. A restart helps against them.
@@ -149,29 +93,91 @@ impl Service {
     /// Why this node is not ready; empty when it is.
     #[must_use]
     pub fn reasons(&self, status: Option<&ReplicaStatus>) -> Vec<String> {
-        self.reasons_where(status, |_| true)
-    }
-
-    /// As [`Service::reasons`], with the replica's present status.
-    pub(crate) fn reasons_now(&self) -> Vec<String> {
-        let status = self.handle().ok().map(Handle::status);
-        self.reasons(status.as_ref())
+        self.health().reasons_where(status, |_| true)
     }
 
     /// Those of them that are about this node alone.
     #[must_use]
     pub fn own_reasons(&self, status: Option<&ReplicaStatus>) -> Vec<String> {
-        self.reasons_where(status, |obstacle| !obstacle.is_about_cluster())
+        self.health().reasons_where(status, |obstacle| !obstacle.is_about_cluster())
     }
 
     /// Those of them by which the cluster, as this node sees it, confirms no read.
     #[must_use]
     pub fn cluster_reasons(&self, status: Option<&ReplicaStatus>) -> Vec<String> {
-        self.reasons_where(status, |obstacle| obstacle.is_about_cluster())
+        self.health().reasons_where(status, |obstacle| obstacle.is_about_cluster())
+    }
+
+    /// The alarms of the cluster and of this node.
+    #[must_use]
+    pub fn alarms(&self) -> Vec<Alarm> {
+        self.health().coded_alarms().map(|(alarm, _)| alarm).collect()
+    }
+
+    /// What this process logs; `None` if it writes no log.
+    #[must_use]
+    pub fn log_level() -> Option<String> {
+        logging::filter()
+    }
+}
+
+impl HealthOps<'_> {
+    /// Whether this node knows a leader now.
+    pub(crate) fn has_leader(self) -> bool {
+        let has_leader = self.0.handle().is_ok_and(|replica| replica.status().leader.is_some());
+        if has_leader {
+            self.0.establish();
+        }
+        has_leader
+    }
+
+    /// Whether the node neither starts nor stops, so that a missing leader says something about the cluster.
+    pub(crate) fn is_established(self) -> bool {
+        self.0.oversight.notices().waiting.is_none() && self.0.oversight.had_leader.load(Ordering::Relaxed)
+    }
+
+    /// Fails if a stream that requires a leader would stay silent here although one is known.
+    fn check_led(self) -> Result<(), RequestError> {
+        self.0.oversight.check_fit()?;
+        // No vitals may get through, for example if this node loses all large packets.
+        let is_behind = self.0.oversight.staleness().is_some_and(|age| age > STALENESS_MAX)
+            && !self.reasons_where(None, |obstacle| *obstacle == Obstacle::Behind).is_empty();
+        if is_behind {
+            let error = RequestError::new(ErrorCode::NoLeader, Obstacle::Behind.to_string());
+            return Err(RequestError { failure: RequestFailure::Unfit, ..error });
+        }
+        Ok(())
+    }
+
+    /// Completes when this node has been without a leader for longer than an election takes, or cannot keep up with it, or
+    /// when its cluster is no longer the current one.
+    pub(crate) async fn leader_lost(self) -> RequestError {
+        let mut checks = 0;
+        let mut stale = None;
+        while checks < CHECKS_WITHOUT_LEADER {
+            tokio::time::sleep(LEADER_INTERVAL).await;
+            if let Err(error) = self.check_led() {
+                return error;
+            }
+            // Behind a fence, the same delay lets a standby drain its watch.
+            stale = (self.0.handle().ok())
+                .and_then(|replica| self.0.following().check_current(&replica.access()).err());
+            checks = if self.has_leader() && stale.is_none() { 0 } else { checks + 1 };
+        }
+        RequestError::new(
+            ErrorCode::NoLeader,
+            stale.map_or("no leader is known at this node".into(), |error| error.detail),
+        )
+    }
+
+    /// As [`Service::reasons`], with the replica's present status.
+    pub(crate) fn reasons_now(self) -> Vec<String> {
+        let status = self.0.handle().ok().map(Handle::status);
+        self.0.reasons(status.as_ref())
     }
 
     fn reasons_where(
-        &self,
+        self,
         status: Option<&ReplicaStatus>,
         is_wanted: impl Fn(&Obstacle<'_>) -> bool,
     ) -> Vec<String> {
@@ -179,32 +185,32 @@ impl Service {
     }
 
     /// As [`Service::reasons`], each with its code.
-    pub(crate) fn coded_reasons(&self, status: Option<&ReplicaStatus>) -> Vec<CodedReason> {
+    pub(crate) fn coded_reasons(self, status: Option<&ReplicaStatus>) -> Vec<CodedReason> {
         self.coded_reasons_where(status, |_| true, true)
     }
 
     pub(super) fn coded_reasons_where(
-        &self,
+        self,
         status: Option<&ReplicaStatus>,
         is_wanted: impl Fn(&Obstacle<'_>) -> bool,
         names_silent_members: bool,
     ) -> Vec<CodedReason> {
         // The replica may start at this moment: after the caller found no status, and before `waiting` is read. That would
         // leave no reason at all. `running` is set before `waiting` is cleared, so it is read afterwards.
-        let waiting = self.oversight.notices().waiting.clone();
-        let running = self.running.get();
+        let waiting = self.0.oversight.notices().waiting.clone();
+        let running = self.0.running.get();
         let late = running.filter(|_| status.is_none()).map(|running| running.replica.status());
         let is_loading = running.is_some_and(|running| running.replica.store().is_none());
-        let (status, state) = (status.or(late.as_ref()).map(replica_facts), self.oversight.state());
-        let currency = running.map_or(Currency::AsOf(Duration::ZERO), |_| self.oversight.currency());
-        let known = self.oversight.notices();
+        let (status, state) = (status.or(late.as_ref()).map(replica_facts), self.0.oversight.state());
+        let currency = running.map_or(Currency::AsOf(Duration::ZERO), |_| self.0.oversight.currency());
+        let known = self.0.oversight.notices();
         let facts = ReadinessFacts {
             waiting: waiting.as_deref(),
             astray: known.astray.as_deref(),
             status: status.as_ref(),
             is_loading,
             currency,
-            lag_entries_max: self.settings.ready_lag_entries_max,
+            lag_entries_max: self.0.settings.ready_lag_entries_max,
             state: &state,
         };
         let mut reasons = Vec::new();
@@ -221,5 +227,12 @@ impl Service {
             }
         }
         reasons
+    }
+
+    /// Returns whether this node has no quorum, and not only for the moment of an election.
+    pub(crate) async fn has_lost_quorum(self) -> bool {
+        self.0.keys().read_barrier(tokio::time::Instant::now() + ELECTION_PATIENCE).await.is_err()
+            && !self.0.has_quorum()
+            && self.0.oversight.check_fit().is_ok()
     }
 }

@@ -9,7 +9,7 @@ use crate::client::internal::{ChangePage, ChangesFrom, KeyChange};
 use crate::client::wire::Text;
 use crate::kv::internal::{changes_after, time_of_revision};
 use crate::kv::{Keys, RowChange, View};
-use crate::service::{ErrorCode, Permit, RequestError, Service};
+use crate::service::{ErrorCode, KeyOps, Permit, RequestError};
 use crate::types::{Consistency, Revision};
 
 /// A page may end inside a revision: one delete can have a million keys.
@@ -24,9 +24,9 @@ pub(crate) struct ChangeQuery {
     pub(crate) from: ChangesFrom,
 }
 
-impl Service {
-    pub(crate) async fn changes_as(
-        &self,
+impl KeyOps<'_> {
+    pub(crate) async fn changes(
+        self,
         permit: &Permit,
         query: ChangeQuery,
         deadline: Instant,
@@ -36,7 +36,7 @@ impl Service {
         if !matches!(query.from, ChangesFrom::Cursor(_)) {
             permit.trace.note(|notes| notes.read(&keys, changes_after(&view, view.compact_revision())));
         }
-        self.scan_as(permit, deadline, move |is_cancelled| {
+        self.scan(permit, deadline, move |is_cancelled| {
             Some(query.page(&view, is_cancelled)).filter(|_| !is_cancelled())
         })
         .await?

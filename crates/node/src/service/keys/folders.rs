@@ -6,7 +6,7 @@ use bytes::Bytes;
 use tokio::time::Instant;
 
 use crate::kv::{Keys, RangeRequest, Row, View};
-use crate::service::{Permit, RequestError, Service};
+use crate::service::{KeyOps, Permit, RequestError};
 use crate::types::{Consistency, Revision};
 
 /// Rows that one listing may scan for sizes: a few tenths of a second.
@@ -37,10 +37,10 @@ pub(crate) struct FolderPage {
     pub(crate) next: Option<Bytes>,
 }
 
-impl Service {
+impl KeyOps<'_> {
     /// Returns at most `limit` folders and keys below `prefix`, starting at the key `from`, which must have that prefix.
-    pub(crate) async fn folders_as(
-        &self,
+    pub(crate) async fn folders(
+        self,
         permit: &Permit,
         (prefix, from): (Bytes, Bytes),
         limit: usize,
@@ -52,7 +52,7 @@ impl Service {
         let list = move |is_cancelled: &dyn Fn() -> bool| {
             FolderScan { view: &view, rows_left: SCANNED_ROWS_MAX, is_cancelled }.page(&prefix, from, limit)
         };
-        let page = self.scan_as(permit, deadline, list).await?;
+        let page = self.scan(permit, deadline, list).await?;
         let measured: u64 =
             page.folders.iter().filter(|folder| folder.bytes.is_some()).map(|folder| folder.count).sum();
         permit.trace.note(|notes| notes.read(&keys, measured + page.rows.len() as u64));
@@ -139,7 +139,7 @@ mod tests {
     use super::*;
     use crate::driver::MemoryReplica;
     use crate::kv::{Condition, Txn};
-    use crate::service::ServiceSettings;
+    use crate::service::{Service, ServiceSettings};
 
     #[tokio::test]
     async fn a_folder_beyond_the_scan_limit_has_a_count_and_no_size() {
@@ -148,9 +148,9 @@ mod tests {
         let deadline = Instant::now() + Duration::from_hours(1);
         for key in ["a/1", "a/2", "b/1", "b/2", "c/1"] {
             let put = Txn::put(key.into(), "v".into(), Condition::Always);
-            service.write_as(&Permit::default(), put.into(), deadline).await.unwrap();
+            service.keys().write(&Permit::default(), put.into(), deadline).await.unwrap();
         }
-        let view = service.loaded_store(deadline).await.unwrap().view();
+        let view = service.keys().loaded_store(deadline).await.unwrap().view();
         let page =
             |is_cancelled| FolderScan { view: &view, rows_left: 3, is_cancelled }.page(b"", Bytes::new(), 9);
         let usage: Vec<_> =

@@ -11,7 +11,7 @@ use crate::driver::internal::wall_time;
 use crate::kv::access::Need;
 use crate::kv::internal::{TimeError, WallTime, changes_after, revision_at, time_of_revision};
 use crate::kv::{Keys, RevisionError, Row, RowChange, View};
-use crate::service::{ErrorCode, Permit, RequestError, Service};
+use crate::service::{ErrorCode, KeyOps, Permit, RequestError};
 use crate::types::{Consistency, Revision};
 
 /// A page ends with the revision that makes its changes this many, or their values this long.
@@ -37,10 +37,10 @@ pub(crate) struct KeyHistory {
     pub(crate) next: Option<Revision>,
 }
 
-impl Service {
+impl KeyOps<'_> {
     /// Returns the changes of `key` after `since`, or else all that are retained.
-    pub(crate) async fn history_as(
-        &self,
+    pub(crate) async fn history(
+        self,
         permit: &Permit,
         key: Bytes,
         since: Option<Revision>,
@@ -55,17 +55,18 @@ impl Service {
             changes_after(&view, since.unwrap_or_default().max(view.compact_revision()).min(view.revision()));
         permit.trace.note(|notes| notes.read(&Keys::One(key.clone()), changes));
         let scan = move |is_cancelled: &dyn Fn() -> bool| page(&view, &key, since, is_cancelled).transpose();
-        self.scan_as(permit, deadline, scan).await?
+        self.scan(permit, deadline, scan).await?
     }
 
     /// Returns when a revision was made, if that is still known.
-    pub(crate) async fn time_of_revision_as(
-        &self,
+    pub(crate) async fn time_of_revision(
+        self,
         permit: &Permit,
         revision: Revision,
         deadline: Instant,
     ) -> Result<Option<WallTime>, RequestError> {
-        let store = self.readable(permit, Need::AnyUser, Consistency::Linearizable, deadline).await?;
+        let store =
+            self.0.access().readable(permit, Need::AnyUser, Consistency::Linearizable, deadline).await?;
         if revision > store.revision() {
             return Err(RevisionError::Future.into());
         }
@@ -73,8 +74,8 @@ impl Service {
     }
 
     /// Returns the revision that the store had at `time`, and when that was made.
-    pub(crate) async fn revision_at_as(
-        &self,
+    pub(crate) async fn revision_at(
+        self,
         permit: &Permit,
         time: WallTime,
         deadline: Instant,
@@ -87,15 +88,20 @@ impl Service {
         }
         // Until then, a write could still change the result.
         tokio::time::sleep(time.since(now)).await;
-        let view = self.readable(permit, Need::AnyUser, Consistency::Linearizable, deadline).await?.view();
-        let (last, is_current) = (view.revision(), self.check_current(&view));
+        let view = self
+            .0
+            .access()
+            .readable(permit, Need::AnyUser, Consistency::Linearizable, deadline)
+            .await?
+            .view();
+        let (last, is_current) = (view.revision(), self.0.following().check_current(&view));
         let scan = move |_: &dyn Fn() -> bool| {
             Some(
                 revision_at(&view, time, wall_time())
                     .map(|revision| (revision, time_of_revision(&view, revision))),
             )
         };
-        let found = self.scan_as(permit, deadline, scan).await?.map_err(unknown_time)?;
+        let found = self.scan(permit, deadline, scan).await?.map_err(unknown_time)?;
         // Behind a fence, another cluster may have had a later revision by then.
         if found.0 == last { is_current.map(|()| found) } else { Ok(found) }
     }

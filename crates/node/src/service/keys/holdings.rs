@@ -1,37 +1,36 @@
 //! Tells users what they hold of leases and idempotency outcomes, and why apply has refused them more.
 
-use crate::kv::access::{AccessError, Need, Principal};
+use crate::kv::access::{AccessError, Principal};
 use crate::kv::internal::{
     HOLDINGS_LEVEL, Holding, OUTCOME_BYTES_MAX, OUTCOMES_BYTES_MAX, SubmitError, lease_bytes, leases_of_user,
     outcomes_of_user,
 };
 use crate::kv::{TxnError, View};
 use crate::service::access::permit::Permit;
-use crate::service::{ErrorCode, RequestError, Service};
+use crate::service::{ErrorCode, KeyOps, RequestError};
 
-impl Service {
+impl KeyOps<'_> {
     /// The leases and the outcomes of a tenant, as far as this node has applied.
-    pub(crate) fn holdings_of(&self, permit: &Permit) -> Option<(Holding, Holding)> {
+    pub(crate) fn holdings_of(self, permit: &Permit) -> Option<(Holding, Holding)> {
         let Principal::User { name, .. } = permit.principal() else { return None };
-        let replica = self.handle().ok().filter(|replica| replica.feature_level() >= HOLDINGS_LEVEL)?;
+        let replica = self.0.handle().ok().filter(|replica| replica.feature_level() >= HOLDINGS_LEVEL)?;
         let store = replica.store()?;
         let is_tenant = store.access().is_enabled() && !store.access().users().get(&**name)?.is_root();
         is_tenant.then(|| (leases_of_user(&store, name), outcomes_of_user(&store, name)))
     }
 
     /// Returns a test of whether `permit` may learn that a lease is a certain user's.
-    pub(crate) fn shows_lease_user(&self, permit: &Permit) -> impl Fn(&str) -> bool {
-        let is_root =
-            self.handle().is_ok_and(|replica| self.judge(&replica.access(), permit, Need::Root).is_ok());
+    pub(crate) fn shows_lease_user(self, permit: &Permit) -> impl Fn(&str) -> bool {
+        let is_root = self.0.access().is_root(permit);
         move |user| is_root || matches!(permit.principal(), Principal::User { name, .. } if **name == *user)
     }
 
     /// Puts the numbers into a refusal, if it is about leases or outcomes.
-    pub(super) fn explain_holdings(&self, permit: &Permit, error: SubmitError) -> Option<RequestError> {
+    pub(super) fn explain_holdings(self, permit: &Permit, error: SubmitError) -> Option<RequestError> {
         let refusal = match error {
             SubmitError::Denied { refusal, .. } => refusal,
             SubmitError::Txn(TxnError::QuotaExceeded) => {
-                return full_of_leases(&*self.handle().ok()?.store()?);
+                return full_of_leases(&*self.0.handle().ok()?.store()?);
             }
             SubmitError::Txn(_) => return None,
         };

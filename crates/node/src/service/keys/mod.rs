@@ -20,14 +20,14 @@ use super::access::permit::Permit;
 use super::audit::{AuditLevel, AuditLine, Subject};
 use super::leases::check_ttl;
 use super::time::left;
-use super::{ErrorCode, RequestError, RequestFailure, Service};
+use super::{ErrorCode, KeyOps, RequestError, RequestFailure};
 use crate::driver::internal::InternalHandle;
 use crate::driver::{Refusal, RefusalReason, StoreGuard, WriteOutcome};
 use crate::kv::access::{ACCESS_LEVEL, AccessError, Need, Principal, Right};
 use crate::kv::internal::SubmitError;
 use crate::kv::{
     Action, Command, Keys, RangeRequest, RangeResult, Row, ShapeError, SortBy, Submission, Txn, TxnError,
-    TxnLimits, TxnResult, Work,
+    TxnLimits, TxnResult, View, Work,
 };
 use crate::ledger::{Holder, Resource, Share};
 use crate::traffic::{RequestStage, scanned_rows};
@@ -42,10 +42,10 @@ const EARLIER_ENTRY_BYTES_MAX: usize = 3 << 20;
 /// After this time etcd repeats its request for a read index.
 const SLOW_READ_INDEX: std::time::Duration = std::time::Duration::from_millis(500);
 
-impl Service {
+impl<'a> KeyOps<'a> {
     /// Has a command replicated and applied, and returns what it did. A transaction that only reads is not replicated.
-    pub(crate) fn write_as(
-        &self,
+    pub(crate) fn write(
+        self,
         permit: &Permit,
         command: Command,
         deadline: Instant,
@@ -53,25 +53,25 @@ impl Service {
         self.write_showing(permit, command, Vec::new(), deadline)
     }
 
-    /// As [`Service::write_as`], for a client that will be shown what the keys `shown` held before.
+    /// As [`KeyOps::write`], for a client that will be shown what the keys `shown` held before.
     pub(crate) async fn write_showing(
-        &self,
+        self,
         permit: &Permit,
         command: Command,
         shown: Vec<Keys>,
         deadline: Instant,
     ) -> Result<TxnResult, RequestError> {
-        self.oversight.check_fit_to_write()?;
+        self.0.oversight.check_fit_to_write()?;
         if let Action::TxnWithLease { ttl_seconds, .. } = &command.action {
             check_ttl(*ttl_seconds)?;
         }
         let _held = if let Action::Txn(txn) | Action::TxnWithLease { txn, .. } = &command.action {
             if txn.is_read_only() {
-                return Box::pin(self.read_txn_as(permit, txn, Consistency::Linearizable, deadline)).await;
+                return Box::pin(self.read_txn(permit, txn, Consistency::Linearizable, deadline)).await;
             }
             self.check_txn(txn)?;
             self.trace_txn(permit, txn);
-            self.hold_txn(permit, txn)?
+            self.0.charges().hold_txn(permit, txn)?
         } else {
             Share::default()
         };
@@ -79,7 +79,7 @@ impl Service {
             if matches!(command.action, Action::Compact(_)) { AuditLevel::Admin } else { AuditLevel::Writes };
         // An entry without a principal counts as anonymous, except for a compaction, which then counts as a member's.
         let is_named = permit.principal != Principal::Anonymous || level == AuditLevel::Admin;
-        let is_named = is_named && self.handle()?.feature_level() >= ACCESS_LEVEL;
+        let is_named = is_named && self.0.handle()?.feature_level() >= ACCESS_LEVEL;
         let submission = Submission {
             principal: is_named.then(|| permit.principal.clone()),
             shown,
@@ -87,10 +87,10 @@ impl Service {
         };
         if let Err(refusal) = self.judge_submission(permit, &submission) {
             permit.trace.enter(RequestStage::ReadIndex);
-            let checked = Box::pin(self.catch_up_before(refusal, deadline)).await;
+            let checked = Box::pin(self.0.access().catch_up_before(refusal, deadline)).await;
             let checked = checked.and_then(|()| self.judge_submission(permit, &submission));
             checked.inspect_err(|error| {
-                self.note(permit, level, Subject::Submission(&submission), Err(error));
+                self.0.audit().note(permit, level, Subject::Submission(&submission), Err(error));
             })?;
         }
         if let Work::Command(Command { action: Action::Txn(txn) | Action::TxnWithLease { txn, .. }, .. }) =
@@ -99,20 +99,20 @@ impl Service {
         {
             let checked = Box::pin(self.check_reads(permit, txn, deadline)).await;
             checked.inspect_err(|error| {
-                self.note(permit, level, Subject::Submission(&submission), Err(error));
+                self.0.audit().note(permit, level, Subject::Submission(&submission), Err(error));
             })?;
         }
         let (line, encoded) =
-            (self.begin(permit, level, Subject::Submission(&submission)), submission.encode());
+            (self.0.audit().begin(permit, level, Subject::Submission(&submission)), submission.encode());
         // What it was made of takes as much memory, and is dropped here unless it is forwarded.
-        let forwarding =
-            self.follower().map(|follower| Box::pin(self.forward(follower, permit, submission, deadline)));
+        let forwarding = (self.0.following().follower())
+            .map(|follower| Box::pin(self.0.following().forward(follower, permit, submission, deadline)));
         let written = match forwarding {
             Some(forwarding) => {
                 permit.trace.enter(RequestStage::Source);
                 forwarding.await
             }
-            None => self.propose_as(permit, encoded.clone(), deadline).await,
+            None => self.propose(permit, encoded.clone(), deadline).await,
         };
         match written {
             Err(refusal) if refusal.is_denial() => Err(self.end_denied(permit, line, &encoded, refusal)),
@@ -123,16 +123,16 @@ impl Service {
         }
     }
 
-    /// As [`Service::write_as`], in the encoding that only tests of upgrades ask for. It names no principal.
+    /// As [`KeyOps::write`], in the encoding that only tests of upgrades ask for. It names no principal.
     pub(crate) async fn write_encoding_2(
-        &self,
+        self,
         permit: &Permit,
         command: Command,
         deadline: Instant,
     ) -> Result<TxnResult, RequestError> {
         let (encoded, submission) = (command.encode_2(), Submission::from(command));
-        let line = self.begin(permit, AuditLevel::Writes, Subject::Submission(&submission));
-        let written = self.propose_as(permit, encoded, deadline).await;
+        let line = self.0.audit().begin(permit, AuditLevel::Writes, Subject::Submission(&submission));
+        let written = self.propose(permit, encoded, deadline).await;
         line.end_about(
             Subject::Submission(&submission),
             written.as_ref().map(|result| Some(result.revision)),
@@ -142,14 +142,14 @@ impl Service {
 
     /// Records that apply has refused an entry, and adds the permission or quota to the refusal.
     fn end_denied(
-        &self,
+        self,
         permit: &Permit,
         line: AuditLine<'_>,
         encoded: &Bytes,
         mut refusal: RequestError,
     ) -> RequestError {
         let submission = Submission::decode(encoded).ok();
-        let view = self.handle().ok().and_then(|replica| Some(replica.store()?.view()));
+        let view = self.0.handle().ok().and_then(|replica| Some(replica.store()?.view()));
         if let (Some(submission), Some(view)) = (&submission, &view) {
             refusal = refusal.naming_permission(|| missing_for(view, &permit.principal, submission));
             if refusal.failure == RequestFailure::Denied(AccessError::OverQuota)
@@ -163,7 +163,7 @@ impl Service {
     }
 
     /// Checks what a write reads of the history and of the disk.
-    async fn check_reads(&self, permit: &Permit, txn: &Txn, deadline: Instant) -> Result<(), RequestError> {
+    async fn check_reads(self, permit: &Permit, txn: &Txn, deadline: Instant) -> Result<(), RequestError> {
         permit.trace.enter(RequestStage::Scan);
         if txn.reads_history() {
             // Apply would read the state before the gap. Gaps are as old as the cluster, so checking here is enough.
@@ -173,27 +173,27 @@ impl Service {
     }
 
     /// Keeps a write out of the log that apply would refuse. Only apply knows the keys of leases.
-    fn judge_submission(&self, permit: &Permit, submission: &Submission) -> Result<(), RequestError> {
-        let view = self.handle()?.access();
+    fn judge_submission(self, permit: &Permit, submission: &Submission) -> Result<(), RequestError> {
+        let view = self.0.handle()?.access();
         let judged =
-            permit.judge(&view, self.auth.settings.is_required, |_| view.authorize_submission(submission));
+            permit.judge(&view, self.0.access().is_required(), |_| view.authorize_submission(submission));
         judged.map_err(|refusal| {
             refusal.naming_permission(|| missing_for(&view, &permit.principal, submission))
         })
     }
 
-    fn trace_txn(&self, permit: &Permit, txn: &Txn) {
+    fn trace_txn(self, permit: &Permit, txn: &Txn) {
         let view = LazyCell::new(|| {
-            let view = self.handle().ok()?.store()?.view();
+            let view = self.0.handle().ok()?.store()?.view();
             // A transaction that is refused scans nothing.
             view.authorize(&permit.principal, Need::Txn(txn)).is_ok().then_some(view)
         });
         permit.trace.note(|notes| notes.txn(txn, &|| view.as_ref()));
     }
 
-    fn check_txn(&self, txn: &Txn) -> Result<(), RequestError> {
-        let (key_bytes, value_bytes) = (self.settings.key_bytes_max, self.settings.value_bytes_max);
-        let ops = self.rules.txn_ops_max;
+    fn check_txn(self, txn: &Txn) -> Result<(), RequestError> {
+        let (key_bytes, value_bytes) = (self.0.settings.key_bytes_max, self.0.settings.value_bytes_max);
+        let ops = self.0.rules.txn_ops_max;
         let limits = TxnLimits { ops, key_bytes, value_bytes };
         txn.check(&limits).map_err(|error| match error {
             ShapeError::LongKey => RequestError::too_large("key", key_bytes),
@@ -209,8 +209,8 @@ impl Service {
     }
 
     /// What a transaction reads that changes nothing. It needs no entry of the log.
-    pub(crate) async fn read_txn_as(
-        &self,
+    pub(crate) async fn read_txn(
+        self,
         permit: &Permit,
         txn: &Txn,
         consistency: Consistency,
@@ -218,29 +218,29 @@ impl Service {
     ) -> Result<TxnResult, RequestError> {
         self.check_txn(txn)?;
         self.trace_txn(permit, txn);
-        let _held = self.hold_txn(permit, txn)?;
-        let view =
-            self.readable(permit, Need::Txn(txn), consistency, deadline).await.map(|store| store.view());
+        let _held = self.0.charges().hold_txn(permit, txn)?;
+        let view = self
+            .0
+            .access()
+            .readable(permit, Need::Txn(txn), consistency, deadline)
+            .await
+            .map(|store| store.view());
         // As in etcd, one without operations counts as stale. But it is how clients ask whether they still hold a lock.
         let accepts_stale =
             consistency == Consistency::Stale && !(txn.success.is_empty() && txn.failure.is_empty());
-        let view = view
-            .and_then(|view| if accepts_stale { Ok(view) } else { self.check_current(&view).map(|()| view) });
-        self.note(
-            permit,
-            AuditLevel::All,
-            Subject::Txn(txn),
-            view.as_ref().map(|view| Some(view.revision())),
-        );
+        let view = view.and_then(|view| {
+            if accepts_stale { Ok(view) } else { self.0.following().check_current(&view).map(|()| view) }
+        });
+        self.0.audit().note_read(permit, Subject::Txn(txn), view.as_ref().map(View::revision));
         let view = view?;
-        self.metrics.mvcc_range_total.inc();
+        self.0.metrics.mvcc_range_total.inc();
         view.check_not_skipped(txn)?;
         if view.is_brief_txn(txn) && !view.reads_stubs(txn) {
             return Ok(view.read(txn)?);
         }
         let txn = txn.clone();
         Ok(self
-            .scan_as(permit, deadline, move |is_cancelled| {
+            .scan(permit, deadline, move |is_cancelled| {
                 view.loading(|view| view.read_unless(&txn, is_cancelled)).transpose()
             })
             .await???)
@@ -252,18 +252,18 @@ impl Service {
     /// # Errors
     /// It did not finish before `deadline`.
     pub(crate) async fn run_long_read<T: Send + 'static>(
-        &self,
+        self,
         holder: &Holder,
         deadline: Instant,
         read: impl FnOnce(&dyn Fn() -> bool) -> Option<T> + Send + 'static,
     ) -> Result<T, RequestError> {
         // The box keeps the future of each brief read small.
-        Box::pin(long_reads::run(self.budget(Resource::LongReads), holder, deadline, read)).await
+        Box::pin(long_reads::run(self.0.budget(Resource::LongReads), holder, deadline, read)).await
     }
 
-    /// As [`Service::run_long_read`], as a stage of a request.
-    pub(super) async fn scan_as<T: Send + 'static>(
-        &self,
+    /// As [`KeyOps::run_long_read`], as a stage of a request.
+    pub(super) async fn scan<T: Send + 'static>(
+        self,
         permit: &Permit,
         deadline: Instant,
         read: impl FnOnce(&dyn Fn() -> bool) -> Option<T> + Send + 'static,
@@ -275,19 +275,19 @@ impl Service {
     }
 
     /// Proposes what is encoded and within the limits. The entry itself names the principal that apply checks.
-    pub(crate) async fn propose_as(
-        &self,
+    pub(crate) async fn propose(
+        self,
         permit: &Permit,
         encoded: Bytes,
         deadline: Instant,
     ) -> Result<TxnResult, RequestError> {
-        self.oversight.check_fit_to_write()?;
-        if encoded.len() > EARLIER_ENTRY_BYTES_MAX && self.handle()?.feature_level() < ACCESS_LEVEL {
+        self.0.oversight.check_fit_to_write()?;
+        if encoded.len() > EARLIER_ENTRY_BYTES_MAX && self.0.handle()?.feature_level() < ACCESS_LEVEL {
             let detail =
                 "a member runs a version that accepts at most 3 MiB per request: upgrade all members first";
             return Err(RequestError::new(ErrorCode::ClusterVersion, detail));
         }
-        let (replica, needed) = (self.handle()?, Command::feature_level(&encoded));
+        let (replica, needed) = (self.0.handle()?, Command::feature_level(&encoded));
         permit.trace.enter(RequestStage::Commit);
         let answer = loop {
             match replica.submit(permit.source(), encoded.clone(), left(deadline)?).await {
@@ -315,10 +315,12 @@ impl Service {
         }
         answer.map_err(|error| match error {
             SubmitError::Denied { refusal, .. } => permit.explain(refusal),
-            SubmitError::Txn(TxnError::QuotaExceeded) if !self.raised_alarms().is_empty() => {
+            SubmitError::Txn(TxnError::QuotaExceeded) if !self.0.health().raised_alarms().is_empty() => {
                 RequestError::new(ErrorCode::NoSpace, super::health::alarms::RAISED)
             }
             SubmitError::Txn(error @ TxnError::QuotaExceeded) => self
+                .0
+                .health()
                 .memory_alarm()
                 .map_or_else(|| error.into(), |detail| RequestError::new(ErrorCode::NoSpace, detail)),
             SubmitError::Txn(error) => error.into(),
@@ -329,31 +331,27 @@ impl Service {
     ///
     /// If the read `is_timeless`, as one of an earlier revision is, a fenced cluster serves it too.
     pub(super) async fn reading(
-        &self,
+        self,
         permit: &Permit,
         keys: &Keys,
         consistency: Consistency,
         is_timeless: bool,
         deadline: Instant,
-    ) -> Result<StoreGuard<'_>, RequestError> {
+    ) -> Result<StoreGuard<'a>, RequestError> {
         permit.trace.note(|notes| notes.read(keys, 0));
-        let mut store = self.readable(permit, Need::Keys(Right::Read, keys), consistency, deadline).await;
+        let mut store =
+            self.0.access().readable(permit, Need::Keys(Right::Read, keys), consistency, deadline).await;
         if consistency == Consistency::Linearizable && !is_timeless {
-            store = store.and_then(|store| self.check_current(&store).map(|()| store));
+            store = store.and_then(|store| self.0.following().check_current(&store).map(|()| store));
         }
-        self.metrics.mvcc_range_total.inc_by(store.is_ok().into());
-        self.note(
-            permit,
-            AuditLevel::All,
-            Subject::Read(keys),
-            store.as_ref().map(|store| Some(store.revision())),
-        );
+        self.0.metrics.mvcc_range_total.inc_by(store.is_ok().into());
+        self.0.audit().note_read(permit, Subject::Read(keys), store.as_ref().map(|store| store.revision()));
         store
     }
 
     /// What a key holds at a revision, or now, and the revision of the store. The row may be a stub.
-    pub(crate) async fn read_as(
-        &self,
+    pub(crate) async fn read(
+        self,
         permit: &Permit,
         key: Bytes,
         at: Option<Revision>,
@@ -377,16 +375,16 @@ impl Service {
     }
 
     /// The keys of a range, and the revision of the store.
-    pub(crate) async fn range_as(
-        &self,
+    pub(crate) async fn range(
+        self,
         permit: &Permit,
         request: &RangeRequest,
         consistency: Consistency,
         deadline: Instant,
     ) -> Result<(RangeResult, Revision), RequestError> {
         let view = {
-            let store =
-                self.reading(permit, &request.keys, consistency, self.is_timeless(request), deadline).await?;
+            let is_timeless = self.0.following().is_timeless(request);
+            let store = self.reading(permit, &request.keys, consistency, is_timeless, deadline).await?;
             if matches!(request.keys, Keys::One(_)) && request.at == Revision(0) {
                 return Ok((store.range(request)?, store.revision()));
             }
@@ -401,8 +399,7 @@ impl Service {
         }
         let request = request.clone();
         Ok((
-            self.scan_as(permit, deadline, move |_| Some(view.loading(|view| view.range(&request))))
-                .await???,
+            self.scan(permit, deadline, move |_| Some(view.loading(|view| view.range(&request)))).await???,
             revision,
         ))
     }
@@ -411,41 +408,41 @@ impl Service {
     ///
     /// # Errors
     /// No leader has confirmed it.
-    pub(crate) async fn read_barrier(&self, deadline: Instant) -> Result<(), RequestError> {
+    pub(crate) async fn read_barrier(self, deadline: Instant) -> Result<(), RequestError> {
         self.fresh(Consistency::Linearizable, deadline).await.map(drop)
     }
 
     /// The state with all acknowledged writes, including those of the source if this cluster follows one.
-    pub(super) async fn current(&self, deadline: Instant) -> Result<StoreGuard<'_>, RequestError> {
-        if self.follower().is_none() {
+    pub(super) async fn current(self, deadline: Instant) -> Result<StoreGuard<'a>, RequestError> {
+        if self.0.following().follower().is_none() {
             let store = self.fresh(Consistency::Linearizable, deadline).await?;
             if store.access().follow().following().is_none() {
                 return Ok(store);
             }
         }
-        Box::pin(self.catch_up_with_source(deadline)).await?;
+        Box::pin(self.0.following().catch_up_with_source(deadline)).await?;
         self.loaded_store(deadline).await
     }
 
     /// The state, once it is as fresh as `consistency` asks.
     pub(super) async fn fresh(
-        &self,
+        self,
         consistency: Consistency,
         deadline: Instant,
-    ) -> Result<StoreGuard<'_>, RequestError> {
+    ) -> Result<StoreGuard<'a>, RequestError> {
         if consistency == Consistency::Linearizable {
-            self.oversight.check_fit()?;
+            self.0.oversight.check_fit()?;
             let allowed = left(deadline)?;
-            let confirmed = self.handle()?.read_barrier(allowed).await;
+            let confirmed = self.0.handle()?.read_barrier(allowed).await;
             if confirmed.is_err() {
-                self.metrics.read_indexes_failed_total.inc();
+                self.0.metrics.read_indexes_failed_total.inc();
             }
             if allowed.saturating_sub(left(deadline).unwrap_or_default()) > SLOW_READ_INDEX {
-                self.metrics.slow_read_indexes_total.inc();
+                self.0.metrics.slow_read_indexes_total.inc();
             }
             confirmed.map_err(read_refused)?;
         } else {
-            self.await_state(deadline).await?;
+            self.0.lifecycle().await_state(deadline).await?;
         }
         self.loaded_store(deadline).await
     }
@@ -454,8 +451,8 @@ impl Service {
     ///
     /// # Errors
     /// No replica runs yet, or the snapshot is not loaded by `deadline`.
-    pub(crate) async fn loaded_store(&self, deadline: Instant) -> Result<StoreGuard<'_>, RequestError> {
-        let replica = self.handle()?;
+    pub(crate) async fn loaded_store(self, deadline: Instant) -> Result<StoreGuard<'a>, RequestError> {
+        let replica = self.0.handle()?;
         loop {
             if let Some(store) = replica.store() {
                 return Ok(store);
@@ -470,12 +467,12 @@ impl Service {
     ///
     /// # Errors
     /// Which of them.
-    pub(crate) fn validate_key(&self, key: &[u8]) -> Result<(), RequestError> {
+    pub(crate) fn validate_key(self, key: &[u8]) -> Result<(), RequestError> {
         if key.is_empty() {
             return Err(RequestError::new(ErrorCode::EmptyKey, "the key is empty"));
         }
-        if key.len() > self.settings.key_bytes_max {
-            return Err(RequestError::too_large("key", self.settings.key_bytes_max));
+        if key.len() > self.0.settings.key_bytes_max {
+            return Err(RequestError::too_large("key", self.0.settings.key_bytes_max));
         }
         Ok(())
     }

@@ -11,16 +11,16 @@ use crate::client::internal::{SizeReport, SizeRow};
 use crate::client::wire::Text;
 use crate::kv::internal::{changes_after, current_rows};
 use crate::kv::{Keys, Row, View};
-use crate::service::{Permit, RequestError, Service};
+use crate::service::{KeyOps, Permit, RequestError};
 use crate::types::Consistency;
 
 /// Rows that are read between two checks for cancellation.
 const BATCH_ROWS: usize = 4_096;
 
-impl Service {
+impl KeyOps<'_> {
     /// Returns the `limit` largest keys below `prefix`, by their current values or by those that only the history has.
-    pub(crate) async fn sizes_as(
-        &self,
+    pub(crate) async fn sizes(
+        self,
         permit: &Permit,
         prefix: Bytes,
         limit: usize,
@@ -32,7 +32,7 @@ impl Service {
         let rows = if is_history { changes_after(&view, view.compact_revision()) } else { view.count(&keys) };
         permit.trace.note(|notes| notes.read(&keys, rows));
         let scan = if is_history { of_history } else { of_values };
-        self.scan_as(permit, deadline, move |is_cancelled| scan(&view, &prefix, limit, is_cancelled)).await
+        self.scan(permit, deadline, move |is_cancelled| scan(&view, &prefix, limit, is_cancelled)).await
     }
 }
 

@@ -8,7 +8,7 @@ use crate::kv::access::Principal;
 use crate::kv::internal::{Caching, StateMachine, ValueError, load_rows};
 use crate::kv::{Command, Row, Store, Submission, Txn, Work};
 use crate::ledger::{Holder, Resource};
-use crate::service::{ErrorCode, RequestError, RequestFailure, Service};
+use crate::service::{ErrorCode, KeyOps, RequestError, RequestFailure};
 use crate::types::LogTime;
 
 impl From<ValueError> for RequestError {
@@ -38,16 +38,16 @@ pub(crate) fn take_cached(row: &mut Row) -> bool {
     !row.is_stub() || row.cached().map(|whole| *row = whole).is_some()
 }
 
-impl Service {
+impl KeyOps<'_> {
     /// Tries a write that looks into values on a copy of the state. An entry that needs a value of which no member has a good copy
     /// would end them all, at each start.
     pub(super) async fn rehearse(
-        &self,
+        self,
         holder: &Holder,
         txn: &Txn,
         deadline: Instant,
     ) -> Result<(), RequestError> {
-        let status = self.handle()?.status();
+        let status = self.0.handle()?.status();
         let is_alone = status.configuration.voters.len() == 1;
         // A cached value is a good copy, and the others will have applied the entry long before a restart could lose it.
         let is_in_doubt = |row: &Row| row.is_stub() && (is_alone || row.cached().is_none());
@@ -74,7 +74,7 @@ impl Service {
 
     /// Replaces stubs with their whole rows. The caller bounds their size.
     pub(crate) async fn load_values(
-        &self,
+        self,
         holder: &Holder,
         mut rows: Vec<&mut Row>,
         deadline: Instant,
@@ -83,7 +83,7 @@ impl Service {
         if rows.is_empty() {
             return Ok(());
         }
-        if self.oversight.state().remedies.unfit == Some(Ailment::ReadsStalled) {
+        if self.0.oversight.state().remedies.unfit == Some(Ailment::ReadsStalled) {
             // Each further read would hold a thread until the disk is back.
             let error = RequestError::new(ErrorCode::Timeout, Ailment::ReadsStalled.as_reason());
             return Err(RequestError { failure: RequestFailure::Unreadable, ..error });
@@ -91,7 +91,7 @@ impl Service {
         let mut cold: Vec<Row> = rows.iter().map(|row| Row::clone(row)).collect();
         let read = move |_: &dyn Fn() -> bool| Some(load_rows(&mut cold, Caching::Fill).map(|()| cold));
         let loaded =
-            Box::pin(long_reads::run_promptly(self.budget(Resource::DiskReads), holder, deadline, read))
+            Box::pin(long_reads::run_promptly(self.0.budget(Resource::DiskReads), holder, deadline, read))
                 .await??;
         for (row, whole) in rows.into_iter().zip(loaded) {
             *row = whole;
@@ -99,9 +99,9 @@ impl Service {
         Ok(())
     }
 
-    /// As [`Service::load_values`], for one row.
+    /// As [`KeyOps::load_values`], for one row.
     pub(crate) async fn load_value(
-        &self,
+        self,
         holder: &Holder,
         mut row: Row,
         deadline: Instant,

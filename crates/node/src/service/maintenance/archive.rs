@@ -1,6 +1,6 @@
 //! The stream of applied entries from which `kuberaft archive` makes its objects, and the progress that it reports back.
 
-use std::sync::{Arc, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep};
 use crate::driver::internal::InternalHandle;
 use crate::service::keys::read_refused;
 use crate::service::time::left;
-use crate::service::{ErrorCode, Permit, RequestError, Service};
+use crate::service::{ErrorCode, MaintenanceOps, Permit, RequestError, Service};
 use crate::types::{ClusterId, LogIndex};
 
 /// The pause between two pages once the reader has caught up. Empty pages tell it that the member is in touch.
@@ -45,56 +45,63 @@ impl ArchiveState {
     }
 }
 
-impl Service {
+/// What an archiver last reported to this node, and when.
+#[derive(Default)]
+pub(crate) struct ArchiveReports(Mutex<Option<(ArchiveProgress, Instant)>>);
+
+impl ArchiveReports {
+    /// Returns the latest report that this node has received since it started.
+    pub(crate) fn latest(&self) -> Option<ArchiveState> {
+        let (progress, at) = (*self.0.lock().unwrap_or_else(PoisonError::into_inner))?;
+        Some(ArchiveState { progress, age_ms: u64::try_from(at.elapsed().as_millis()).unwrap_or(u64::MAX) })
+    }
+}
+
+impl MaintenanceOps<'_> {
     /// Keeps an archiver's report in this node's memory. It is not replicated, because the archiver would then have to archive it.
-    pub(crate) fn note_archive(&self, progress: ArchiveProgress) -> Result<(), RequestError> {
-        let (cluster_id, ..) = self.handle()?.identity();
+    pub(crate) fn note_archive(self, progress: ArchiveProgress) -> Result<(), RequestError> {
+        let (cluster_id, ..) = self.0.handle()?.identity();
         if progress.cluster_id != cluster_id {
             let detail =
                 format!("the report is about cluster {}, but this is {cluster_id}", progress.cluster_id);
             return Err(RequestError::new(ErrorCode::Invalid, detail));
         }
-        *self.archive_progress.lock().unwrap_or_else(PoisonError::into_inner) =
+        *self.0.maintenance.archive.0.lock().unwrap_or_else(PoisonError::into_inner) =
             Some((progress, Instant::now()));
         Ok(())
     }
 
-    /// Returns the latest report that this node has received since it started.
-    pub(crate) fn archive_state(&self) -> Option<ArchiveState> {
-        let (progress, at) = (*self.archive_progress.lock().unwrap_or_else(PoisonError::into_inner))?;
-        Some(ArchiveState { progress, age_ms: u64::try_from(at.elapsed().as_millis()).unwrap_or(u64::MAX) })
-    }
-
-    /// Streams pages of applied entries from `from` on, or from now on. The stream ends when this member loses its quorum, or
-    /// `permit` the role `root`.
-    pub(crate) async fn archive_as(
-        self: Arc<Self>,
-        permit: Permit,
-        from: Option<LogIndex>,
-        deadline: Instant,
-    ) -> Result<impl Stream<Item = Bytes> + Send + use<>, RequestError> {
-        let (first, next, has_more) = self.archive_page(&permit, from, deadline).await?;
-        let state = (Arc::clone(&self), permit.clone(), next, has_more);
-        let rest = stream::unfold(state, |(service, permit, next, has_more)| async move {
-            if !has_more {
-                sleep(PAGE_INTERVAL).await;
-            }
-            let deadline = service.time(Instant::now(), None).deadline();
-            let (page, next, has_more) = service.archive_page(&permit, Some(next), deadline).await.ok()?;
-            Some((page, (service, permit, next, has_more)))
-        });
-        self.limit_event_stream(permit.holder(), stream::iter([first]).chain(rest))
-    }
-
     async fn archive_page(
-        &self,
+        self,
         permit: &Permit,
         from: Option<LogIndex>,
         deadline: Instant,
     ) -> Result<(Bytes, LogIndex, bool), RequestError> {
-        self.read_barrier(deadline).await?;
-        let page = self.handle()?.archive_page(from, left(deadline)?).await.map_err(read_refused)?;
+        self.0.keys().read_barrier(deadline).await?;
+        let page = self.0.handle()?.archive_page(from, left(deadline)?).await.map_err(read_refused)?;
         // The page may hold the entry that enables authentication, or that revokes the role.
-        self.require_root(permit, deadline).await.map(|()| page)
+        self.0.access().require_root(permit, deadline).await.map(|()| page)
     }
+}
+
+/// Streams pages of applied entries from `from` on, or from now on. The stream ends when this member loses its quorum, or
+/// `permit` the role `root`.
+pub(crate) async fn archive_pages(
+    service: Arc<Service>,
+    permit: Permit,
+    from: Option<LogIndex>,
+    deadline: Instant,
+) -> Result<impl Stream<Item = Bytes> + Send + use<>, RequestError> {
+    let (first, next, has_more) = service.maintenance().archive_page(&permit, from, deadline).await?;
+    let state = (Arc::clone(&service), permit.clone(), next, has_more);
+    let rest = stream::unfold(state, |(service, permit, next, has_more)| async move {
+        if !has_more {
+            sleep(PAGE_INTERVAL).await;
+        }
+        let deadline = service.time(Instant::now(), None).deadline();
+        let (page, next, has_more) =
+            service.maintenance().archive_page(&permit, Some(next), deadline).await.ok()?;
+        Some((page, (service, permit, next, has_more)))
+    });
+    service.lifecycle().limit_event_stream(permit.holder(), stream::iter([first]).chain(rest))
 }

@@ -1,7 +1,7 @@
 //! The hashes that etcd computes during its compactions. `HashKV` returns them for those revisions afterwards.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use tokio::runtime::Handle as Runtime;
 use tokio::sync::watch;
@@ -9,7 +9,7 @@ use tokio::sync::watch;
 use crate::driver::Handle;
 use crate::driver::internal::InternalHandle;
 use crate::kv::View;
-use crate::service::Service;
+use crate::service::MaintenanceOps;
 use crate::time_slice::in_background;
 use crate::types::Revision;
 
@@ -28,11 +28,14 @@ struct CompactionHash {
 
 /// The hashes of the latest compactions since this process started.
 #[derive(Clone, Default)]
-pub(in crate::service) struct CompactionHashes(Arc<Mutex<VecDeque<CompactionHash>>>);
+pub(crate) struct CompactionHashes {
+    latest: Arc<Mutex<VecDeque<CompactionHash>>>,
+    hash_state: OnceLock<HashState>,
+}
 
 impl CompactionHashes {
     /// Hashes the state before each compaction of `replica`, in the background.
-    pub(in crate::service) fn follow(&self, replica: &Handle, hash_state: HashState) {
+    fn follow(&self, replica: &Handle, hash_state: HashState) {
         let (hashes, runtime) = (self.clone(), Runtime::current());
         replica.on_compaction(move |view, revision| {
             let mut hashes = hashes.lock();
@@ -53,32 +56,32 @@ impl CompactionHashes {
     }
 
     fn lock(&self) -> MutexGuard<'_, VecDeque<CompactionHash>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.latest.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns the hash of the compaction to `revision`, if it is known, and the compact revision before it.
+    pub(crate) async fn of(&self, revision: Revision) -> Option<(u32, Revision)> {
+        let known =
+            |each: &CompactionHash| (each.revision == revision).then(|| (each.hash.clone(), each.previous));
+        let (mut hash, previous) = self.lock().iter().find_map(known)?;
+        let hash = *hash.wait_for(Option::is_some).await.ok()?;
+        Some((hash?, previous))
     }
 }
 
-impl Service {
+impl MaintenanceOps<'_> {
     /// Sets how compactions are hashed if [`RuleSettings::hashes_compactions`](crate::service::RuleSettings) asks for it.
-    pub(crate) fn hash_compactions_with(&self, hash_state: HashState) {
-        let _ = self.hash_state.set(hash_state);
+    pub(crate) fn hash_compactions_with(self, hash_state: HashState) {
+        let _ = self.0.maintenance.hashes.hash_state.set(hash_state);
         self.follow_compactions();
     }
 
     /// Does nothing until both the hash function and the replica are there.
-    pub(in crate::service) fn follow_compactions(&self) {
+    pub(in crate::service) fn follow_compactions(self) {
         if let (true, Some(hash_state), Ok(replica)) =
-            (self.rules.hashes_compactions, self.hash_state.get(), self.handle())
+            (self.0.rules.hashes_compactions, self.0.maintenance.hashes.hash_state.get(), self.0.handle())
         {
-            self.compaction_hashes.follow(replica, *hash_state);
+            self.0.maintenance.hashes.follow(replica, *hash_state);
         }
-    }
-
-    /// Returns the hash of the compaction to `revision`, if it is known, and the compact revision before it.
-    pub(crate) async fn compaction_hash(&self, revision: Revision) -> Option<(u32, Revision)> {
-        let known =
-            |each: &CompactionHash| (each.revision == revision).then(|| (each.hash.clone(), each.previous));
-        let (mut hash, previous) = self.compaction_hashes.lock().iter().find_map(known)?;
-        let hash = *hash.wait_for(Option::is_some).await.ok()?;
-        Some((hash?, previous))
     }
 }

@@ -1,43 +1,62 @@
 //! Snapshots of the state, and what the node observes.
 
 pub(super) mod archive;
-pub(super) mod compaction_hashes;
-pub(super) mod log;
-pub(super) mod snapshot_slots;
+mod compaction_hashes;
+mod log;
+mod snapshot_slots;
 
 use std::io;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::{Stream, stream};
 use tokio::runtime::Handle;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{Mutex, mpsc, oneshot};
 use tokio::task::spawn_blocking;
 use tokio::time::Instant;
 
+use self::archive::ArchiveReports;
+use self::compaction_hashes::CompactionHashes;
+use self::snapshot_slots::{DownloadSlot, SnapshotSlots};
 use super::keys::read_refused;
 use super::time::left;
-use super::{ErrorCode, Permit, RequestError, Service};
+use super::{ErrorCode, MaintenanceOps, Permit, RequestError};
 use crate::driver::internal::InternalHandle;
 use crate::driver::{NextEvent, Save, unix_ms};
-use crate::ledger::Holder;
+use crate::ledger::{Holder, Ledger, Resource};
 use crate::logging;
 use crate::time_slice::in_background;
 use crate::types::{ClusterId, Consistency, Revision};
-use snapshot_slots::DownloadSlot;
 
 /// Pieces that wait for the client; one has up to 256 KiB, or is one large record.
 const PIECES_AHEAD: usize = 2;
-/// An ordinary election is over by then.
-const ELECTION_PATIENCE: Duration = Duration::from_secs(3);
 
 /// Writes a state in some format, piece by piece, until the end or until the receiver breaks. True if it was the end.
 pub(crate) type WriteBackup = fn(Save, &mut dyn FnMut(Bytes) -> ControlFlow<()>) -> bool;
 /// kuberaft's own format.
 pub(crate) const NATIVE_FORMAT: WriteBackup = |save, take| save.write(take);
+
+/// What a node keeps for backups, archives and checks of its state.
+pub(crate) struct Upkeep {
+    pub(crate) snapshots: Arc<SnapshotSlots>,
+    pub(crate) archive: ArchiveReports,
+    pub(crate) hashes: CompactionHashes,
+    /// Held by the one who reads the log.
+    log_reader: Mutex<()>,
+}
+
+impl Upkeep {
+    pub(super) fn new(ledger: &Ledger) -> Self {
+        Self {
+            snapshots: SnapshotSlots::new(ledger.of(Resource::Snapshots).shared()),
+            archive: ArchiveReports::default(),
+            hashes: CompactionHashes::default(),
+            log_reader: Mutex::default(),
+        }
+    }
+}
 
 /// The whole state as a file.
 pub struct Backup<S> {
@@ -49,13 +68,7 @@ pub struct Backup<S> {
     pub pieces: S,
 }
 
-impl Service {
-    /// What this process logs; `None` if it writes no log.
-    #[must_use]
-    pub fn log_level() -> Option<String> {
-        logging::filter()
-    }
-
+impl MaintenanceOps<'_> {
     /// Changes what this process logs, until it ends.
     ///
     /// # Errors
@@ -64,31 +77,22 @@ impl Service {
         logging::set_filter(level).map_err(|error| RequestError::new(ErrorCode::Invalid, error.to_string()))
     }
 
-    /// A linearizable snapshot, streamed while the cluster continues to serve.
-    ///
-    /// # Errors
-    /// Too many are sent already, or no leader has confirmed the read.
-    pub(crate) async fn native_snapshot(
-        &self,
-        deadline: Instant,
-    ) -> Result<Backup<impl Stream<Item = io::Result<Bytes>> + use<>>, RequestError> {
-        self.snapshot_by(&Holder::default(), NATIVE_FORMAT, Consistency::Linearizable, deadline).await
-    }
-
-    async fn snapshot_by(
-        &self,
+    /// A snapshot, streamed while the cluster continues to serve.
+    pub(crate) async fn snapshot_by(
+        self,
         holder: &Holder,
         format: WriteBackup,
         consistency: Consistency,
         deadline: Instant,
     ) -> Result<Backup<impl Stream<Item = io::Result<Bytes>> + use<>>, RequestError> {
-        let replica = self.handle()?;
-        let turn = self.snapshots.take(holder, self.settings.snapshot_pace_time, deadline).await?;
+        let replica = self.0.handle()?;
+        let turn =
+            self.0.maintenance.snapshots.take(holder, self.0.settings.snapshot_pace_time, deadline).await?;
         // Even a stale one: it could hang halfway, when the client can no longer turn to another member.
-        self.oversight.check_fit()?;
-        drop(self.fresh(consistency, deadline).await?);
+        self.0.oversight.check_fit()?;
+        drop(self.0.keys().fresh(consistency, deadline).await?);
         let save = replica.stale_snapshot(left(deadline)?).await.map_err(read_refused)?;
-        let oversight = Arc::clone(&self.oversight);
+        let oversight = Arc::clone(&self.0.oversight);
         let (cluster_id, revision) = (save.about().cluster_id, save.about().revision);
         let (pieces_in, pieces) = mpsc::channel(PIECES_AHEAD);
         let (end_in, end) = oneshot::channel();
@@ -115,23 +119,16 @@ impl Service {
         Ok(Backup { cluster_id, revision, pieces })
     }
 
-    /// As [`Service::native_snapshot`], if `permit` holds the role `root` in a state that is no older than the snapshot.
-    pub(crate) async fn snapshot_as(
-        &self,
+    /// As [`MaintenanceOps::snapshot_by`], if `permit` holds the role `root` in a state that is no older than the snapshot.
+    pub(crate) async fn snapshot(
+        self,
         permit: &Permit,
         format: WriteBackup,
         consistency: Consistency,
         deadline: Instant,
     ) -> Result<Backup<impl Stream<Item = io::Result<Bytes>> + use<>>, RequestError> {
         let backup = self.snapshot_by(permit.holder(), format, consistency, deadline).await?;
-        self.require_root(permit, deadline).await.map(|()| backup)
-    }
-
-    /// Returns whether this node has no quorum, and not only for the moment of an election.
-    pub(crate) async fn has_lost_quorum(&self) -> bool {
-        self.read_barrier(Instant::now() + ELECTION_PATIENCE).await.is_err()
-            && !self.has_quorum()
-            && self.oversight.check_fit().is_ok()
+        self.0.access().require_root(permit, deadline).await.map(|()| backup)
     }
 
     /// What this node observes, from behind the event of number `after` on, until the replica ends or the server stops.
@@ -139,12 +136,12 @@ impl Service {
     /// # Errors
     /// There are too many such streams, or no replica runs yet.
     pub(crate) fn follow_events(
-        &self,
+        self,
         holder: &Holder,
         after: Option<u64>,
     ) -> Result<impl Stream<Item = NextEvent> + Send + use<>, RequestError> {
-        let events = self.handle()?.events(after);
-        self.limit_event_stream(
+        let events = self.0.handle()?.events(after);
+        self.0.lifecycle().limit_event_stream(
             holder,
             stream::unfold(events, |mut events| async move {
                 let next = events.next().await?;

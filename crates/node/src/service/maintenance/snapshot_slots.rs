@@ -48,7 +48,7 @@ struct DownloadRate {
 }
 
 impl SnapshotSlots {
-    pub(in crate::service) fn new(budget: Budget) -> Arc<Self> {
+    pub(super) fn new(budget: Budget) -> Arc<Self> {
         Arc::new(Self { budget, taken: Mutex::default() })
     }
 

@@ -7,13 +7,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::stream::BoxStream;
+use kuberaft_runtime::internal::MemberUrls;
 use kuberaft_types::internal::Backoff;
 use tokio::time::{Instant, sleep};
 
 use super::time::left;
-use super::{ErrorCode, RequestError, Service};
-use crate::driver::{Configuration, Handle, NewMember};
-use crate::membership::internal::replacement;
+use super::{ConnectedFor, ErrorCode, MemberLookup, MemberOps, RequestError};
+use crate::driver::{Configuration, Handle, NewMember, ReplicaStatus};
+use crate::membership::internal::{MemberSilence, replacement};
 use crate::membership::{
     AdminError, AdminFuture, AdminOutcome, AdminReason, AdminRequest, Administrator, Admission, ClusterView,
     JoinOrigin, JoinStep, PodCheck, RemovedBy, ToLeader, check_new_member, check_peer_addr, is_done, on_join,
@@ -23,6 +25,25 @@ use crate::types::{FeatureLevel, LogIndex, NodeId};
 
 /// Changes that joining may take: the old node out, the new one in; once more if others change the members meanwhile.
 const JOIN_STEPS_MAX: usize = 4;
+
+/// What another member says of itself from now on: JSON objects, then the reason why nothing more comes.
+pub type HeardReports = BoxStream<'static, Result<String, MemberSilence>>;
+
+/// How other members are listened to.
+pub type ListenToMember = Arc<dyn Fn(NodeId) -> HeardReports + Send + Sync>;
+
+/// What this node knows of the members besides their configuration.
+pub(crate) struct Roster {
+    pub(super) directory: MemberLookup,
+    pub(crate) connected_for: Option<ConnectedFor>,
+    pub(crate) urls: MemberUrls,
+}
+
+/// The ways to the other members, once there is a replica.
+pub(super) struct MemberLinks {
+    pub(super) administrator: Arc<dyn Administrator>,
+    pub(super) listen_to: ListenToMember,
+}
 
 /// What a running replica does for administrators and for nodes that join.
 pub struct Administration {
@@ -46,13 +67,21 @@ pub struct JoinRules {
     pub pods: Option<Arc<dyn PodCheck>>,
 }
 
-impl Service {
+impl MemberOps<'_> {
+    /// Returns the replica's status.
+    ///
+    /// # Errors
+    /// What this node waits for before it has a replica.
+    pub fn status(self) -> Result<ReplicaStatus, RequestError> {
+        Ok(self.0.handle()?.status())
+    }
+
     /// Changes members or leaders, wherever the leader is. Returns the index of the entry that did it.
     ///
     /// # Errors
     /// Why it was not done, or that this is not known.
     pub(crate) async fn change_cluster(
-        &self,
+        self,
         request: AdminRequest,
         deadline: Instant,
     ) -> Result<LogIndex, RequestError> {
@@ -61,20 +90,20 @@ impl Service {
             change.add.iter().try_for_each(check_new_member).map_err(invalid)?;
             change.addresses.iter().try_for_each(|(_, address)| check_peer_addr(address)).map_err(invalid)?;
         }
-        let administrator = &self.running()?.administrator;
+        let administrator = &self.0.running()?.members.administrator;
         Ok(administrator.anywhere(request, left(deadline)?).await?)
     }
 
-    /// As [`Service::change_cluster`], once and only while this node leads: for what a leader does by itself.
+    /// As [`Service::administer`](crate::service::Service::administer), once and only while this node leads: for what a leader does by itself.
     ///
     /// # Errors
     /// Why it was not done, or that this is not known.
-    pub(crate) async fn change_cluster_here(
-        &self,
+    pub async fn change_cluster_here(
+        self,
         request: AdminRequest,
         timeout: Duration,
     ) -> Result<LogIndex, RequestError> {
-        let administrator = &self.running()?.administrator;
+        let administrator = &self.0.running()?.members.administrator;
         Ok(administrator.at_leader(request, false, timeout).await?)
     }
 
@@ -82,13 +111,30 @@ impl Service {
     ///
     /// # Errors
     /// No member is called so, or no replica runs yet.
-    pub(crate) fn resolve_member(&self, text: &str) -> Result<NodeId, RequestError> {
-        let configuration = self.handle()?.status().configuration;
+    pub(crate) fn resolve(self, text: &str) -> Result<NodeId, RequestError> {
+        let configuration = self.status()?.configuration;
         let members = configuration.members();
         let named = members.iter().find(|(_, member)| member.name == text).map(|(id, _)| *id);
         named.or_else(|| text.parse().ok()).ok_or_else(|| {
             AdminError::new(AdminReason::NotAMember, format!("no member is named {text:?}")).into()
         })
+    }
+
+    /// The other members, as far as this node knows them.
+    pub(crate) fn others(self) -> Vec<(NodeId, String)> {
+        let Ok(replica) = self.0.handle() else { return Vec::new() };
+        let status = replica.status();
+        let members = status.configuration.members();
+        let others = members.iter().filter(|(id, _)| **id != status.node_id);
+        others.map(|(id, member)| (*id, member.name.clone())).collect()
+    }
+
+    /// What another member says of itself from now on.
+    ///
+    /// # Errors
+    /// No replica runs yet.
+    pub(crate) fn listen_to(self, member: NodeId) -> Result<HeardReports, RequestError> {
+        Ok((self.0.running()?.members.listen_to)(member))
     }
 }
 

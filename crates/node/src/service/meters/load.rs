@@ -16,7 +16,6 @@ use tokio::time::{Instant, sleep};
 use crate::client::internal::{MemberLatency, Percentiles};
 use crate::driver::{Handle, unix_ms};
 use crate::metrics::Metrics;
-use crate::service::Service;
 use crate::traffic::TRAFFIC_WINDOW;
 
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(2);
@@ -70,7 +69,7 @@ struct SampleRing {
 }
 
 /// Counts requests, and keeps the samples.
-pub(in crate::service) struct LoadMeter {
+pub(crate) struct LoadMeter {
     latencies: [[AtomicU64; BUCKETS]; 3],
     failed: AtomicU64,
     ring: watch::Sender<SampleRing>,
@@ -168,6 +167,27 @@ impl LoadMeter {
             ring.taken += 1;
         });
     }
+
+    /// Counts a finished key request. `has_failed` is for faults of the cluster, not for those of the request.
+    pub(crate) fn count(&self, class: RequestClass, duration: Duration, has_failed: bool) {
+        self.latencies[class as usize][bucket_of(duration)].fetch_add(1, Ordering::Relaxed);
+        if has_failed {
+            self.failed.fetch_add(1, Ordering::Relaxed);
+        }
+    }
+
+    /// Streams the samples that are kept, oldest first, and then each new one. A slow reader skips those that were dropped.
+    pub(crate) fn samples(&self) -> impl Stream<Item = Arc<LoadSample>> + Send + use<> {
+        stream::unfold((self.ring.subscribe(), 0), |(mut receiver, sent)| async move {
+            let (sample, sent) = {
+                let ring = receiver.wait_for(|ring| ring.taken > sent).await.ok()?;
+                let dropped = ring.taken - ring.samples.len();
+                let next = sent.max(dropped);
+                (Arc::clone(&ring.samples[next - dropped]), next + 1)
+            };
+            Some((sample, (receiver, sent)))
+        })
+    }
 }
 
 fn percentiles(mut buckets: LatencyCounts) -> Percentiles {
@@ -196,36 +216,13 @@ fn bound_us(bucket: u64) -> u64 {
     (bucket - 4 * shift + 1) << shift
 }
 
-impl Service {
-    /// Counts a finished key request. `has_failed` is for faults of the cluster, not for those of the request.
-    pub(crate) fn count_request(&self, class: RequestClass, duration: Duration, has_failed: bool) {
-        self.load.latencies[class as usize][bucket_of(duration)].fetch_add(1, Ordering::Relaxed);
-        if has_failed {
-            self.load.failed.fetch_add(1, Ordering::Relaxed);
-        }
-    }
-
-    /// Streams the samples that are kept, oldest first, and then each new one. A slow reader skips those that were dropped.
-    pub(crate) fn load_samples(&self) -> impl Stream<Item = Arc<LoadSample>> + Send + use<> {
-        stream::unfold((self.load.ring.subscribe(), 0), |(mut receiver, sent)| async move {
-            let (sample, sent) = {
-                let ring = receiver.wait_for(|ring| ring.taken > sent).await.ok()?;
-                let dropped = ring.taken - ring.samples.len();
-                let next = sent.max(dropped);
-                (Arc::clone(&ring.samples[next - dropped]), next + 1)
-            };
-            Some((sample, (receiver, sent)))
-        })
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use futures_util::StreamExt;
 
     use super::*;
     use crate::driver::MemoryReplica;
-    use crate::service::ServiceSettings;
+    use crate::service::{Service, ServiceSettings};
 
     #[test]
     fn a_bucket_overstates_a_duration_by_at_most_a_quarter() {
@@ -239,16 +236,16 @@ mod tests {
     #[tokio::test]
     async fn a_request_is_in_one_sample_and_a_late_reader_gets_the_last_five_minutes() {
         let (service, replica) = (Service::sample(ServiceSettings::default()), MemoryReplica::leader());
-        let sample =
-            || service.load.keep(service.load.take(&replica.handle, &service.metrics, SAMPLE_INTERVAL));
-        let mut samples = Box::pin(service.load_samples());
-        service.count_request(RequestClass::Read, Duration::from_micros(100), false);
-        service.count_request(RequestClass::Read, Duration::from_micros(101), false);
-        service.count_request(RequestClass::Txn, Duration::from_millis(1), true);
+        let load = &service.meters.load;
+        let sample = || load.keep(load.take(&replica.handle, &service.metrics, SAMPLE_INTERVAL));
+        let mut samples = Box::pin(load.samples());
+        load.count(RequestClass::Read, Duration::from_micros(100), false);
+        load.count(RequestClass::Read, Duration::from_micros(101), false);
+        load.count(RequestClass::Txn, Duration::from_millis(1), true);
         sample();
         let first = samples.next().await.unwrap();
         assert_eq!((&first.reads[..], &first.txns[..]), (&[(112, 2)][..], &[(1_024, 1)][..]));
-        let MemberLatency { reads, writes, failed, .. } = service.load.latencies();
+        let MemberLatency { reads, writes, failed, .. } = load.latencies();
         assert_eq!((reads.count, reads.p50_us, writes.p99_us, failed), (2, Some(112), Some(1_024), 1));
         assert_eq!((first.writes.len(), first.failed, first.interval_ms), (0, 1, 2_000));
         for _ in 0..SAMPLES_KEPT {
@@ -256,7 +253,7 @@ mod tests {
             let next = samples.next().await.unwrap();
             assert_eq!((next.reads.len(), next.failed), (0, 0));
         }
-        let late = service.load_samples().collect::<Vec<_>>();
+        let late = load.samples().collect::<Vec<_>>();
         drop(service);
         let kept = late.await;
         assert!(kept.len() == SAMPLES_KEPT && kept.iter().all(|sample| sample.reads.is_empty()));

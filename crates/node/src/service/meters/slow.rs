@@ -1,6 +1,5 @@
 //! Describes requests that took long, for the log and for `kuberaft top`.
 
-use std::fmt;
 use std::ops::Range;
 use std::sync::PoisonError;
 use std::time::Duration;
@@ -9,7 +8,7 @@ use tokio::time::Instant;
 
 use crate::client::internal::SlowRequest;
 use crate::driver::unix_ms;
-use crate::service::Service;
+use crate::service::MeterOps;
 use crate::service::access::explain::shown_keys;
 use crate::traffic::RequestNotes;
 
@@ -20,7 +19,7 @@ const LINE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// What was logged of slow requests.
 #[derive(Debug, Default)]
-pub(in crate::service) struct SlowRequests {
+pub(super) struct SlowRequests {
     logged_at: Option<Instant>,
     /// Since then, without a line.
     more: u64,
@@ -38,25 +37,15 @@ impl SlowRequests {
     }
 }
 
-impl Service {
-    /// Logs that a request took `duration` if that is long. `request` says what it asked for, without keys or values.
-    pub fn note_duration(&self, request: impl fmt::Display, status: impl fmt::Display, duration: Duration) {
-        self.log_slow(duration, || SlowRequest {
-            request: request.to_string(),
-            status: status.to_string(),
-            took_ms: millis(duration),
-            ..SlowRequest::default()
-        });
-    }
-
-    pub(crate) fn is_slow(&self, took: Duration) -> bool {
-        took >= SLOW_IN_TOP.min(self.settings.slow_request)
+impl MeterOps<'_> {
+    pub(crate) fn is_slow(self, took: Duration) -> bool {
+        took >= SLOW_IN_TOP.min(self.0.settings.slow_request)
     }
 
     /// Offers a slow request to the log and, if it `is_for_top`, to `top`. `describe` returns its name and status.
     #[cold]
     pub(crate) fn note_slow(
-        &self,
+        self,
         notes: &RequestNotes,
         time: Range<Instant>,
         is_for_top: bool,
@@ -72,7 +61,7 @@ impl Service {
                 .map(|(keys, has_more)| shown_keys(&keys) + if has_more { " and others" } else { "" });
             SlowRequest {
                 time_ms: unix_ms(),
-                member: self.node.name.clone(),
+                member: self.0.node.name.clone(),
                 request,
                 status,
                 took_ms: millis(took),
@@ -88,16 +77,17 @@ impl Service {
             }
         };
         if is_for_top {
-            self.traffic.keep_slow(millis(took), time.end, describe);
+            self.0.meters.traffic.keep_slow(millis(took), time.end, describe);
         }
         self.log_slow(took, describe);
     }
 
-    fn log_slow(&self, took: Duration, describe: impl FnOnce() -> SlowRequest) {
-        if took < self.settings.slow_request {
+    pub(crate) fn log_slow(self, took: Duration, describe: impl FnOnce() -> SlowRequest) {
+        if took < self.0.settings.slow_request {
             return;
         }
-        let noted = self.slow_requests.lock().unwrap_or_else(PoisonError::into_inner).note(Instant::now());
+        let noted =
+            self.0.meters.slow_requests.lock().unwrap_or_else(PoisonError::into_inner).note(Instant::now());
         let Some(more) = noted else { return };
         let slow = describe();
         // `kuberaft report` cuts a line at `client`, so all that clients chose comes after it.
@@ -120,7 +110,7 @@ impl Service {
     }
 }
 
-fn millis(duration: Duration) -> u64 {
+pub(crate) fn millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 

@@ -13,10 +13,14 @@ use crate::service::ServiceSettings;
 async fn a_watcher_that_is_cancelled_while_it_is_woken_is_not_delivered_to() {
     let (service, replica) = (Service::sample(ServiceSettings::default()), MemoryReplica::leader());
     service.start_on(&replica);
-    let mut stream = service.watch_stream_as(Permit::default()).unwrap();
+    let mut stream = service.watches().stream(Permit::default()).unwrap();
     let id = stream.add_watcher(Keys::One("key".into()), None).unwrap();
     let put = Txn::put("key".into(), "value".into(), Condition::Always);
-    service.write_as(&Permit::default(), put.into(), Instant::now() + Duration::from_mins(1)).await.unwrap();
+    service
+        .keys()
+        .write(&Permit::default(), put.into(), Instant::now() + Duration::from_mins(1))
+        .await
+        .unwrap();
 
     // This thread plays the publisher, which holds the lock when the cancellation begins.
     let (watchers, ready) = (Arc::clone(&stream.watchers), Arc::clone(&stream.ready));

@@ -15,7 +15,7 @@ use crate::driver::{Handle, RoleName};
 use crate::k8s::{Announcement, Announcer, Kube};
 use crate::kv::access::{ACCESS_LEVEL, ROOT};
 use crate::service::Service;
-use crate::service::internal::{ProcessCalls, oversight};
+use crate::service::internal::{AccessOps, oversight};
 
 /// Between two checks whether this node leads.
 const LEADER_INTERVAL: Duration = Duration::from_millis(250);
@@ -93,5 +93,8 @@ async fn apply(kube: &Kube, name: &str, replica: &Handle, service: &Service) -> 
             roles: vec![ROOT.into()],
         });
     }
-    service.apply_declaration(&desired_access(&declaration)?).await.map_err(|error| error.to_string())
+    AccessOps(service)
+        .apply_declaration(&desired_access(&declaration)?)
+        .await
+        .map_err(|error| error.to_string())
 }

@@ -151,6 +151,7 @@ impl Gateway {
             let (method, deadline) = (method.clone(), received.deadline);
             let json = received.bytes.clone();
             self.service
+                .keys()
                 .run_long_read(permit.holder(), deadline, move |_| Some(requests(&json, &method)))
                 .await??
         } else {
@@ -158,7 +159,8 @@ impl Gateway {
         };
         drop(received);
         // A call with one request takes its own share of the memory for requests, but may have to wait for it.
-        let waiting = self.service.hold(permit.holder(), messages.len().saturating_sub(FREE_BYTES))?;
+        let waiting =
+            self.service.charges().hold(permit.holder(), messages.len().saturating_sub(FREE_BYTES))?;
         Ok((messages, waiting))
     }
 
@@ -342,7 +344,10 @@ impl Answers {
         }
         // It may be the result of a write or the changes of a watch, so it is not given up easily.
         let deadline = Instant::now() + TRANSLATION_TIMEOUT;
-        self.service.run_long_read(&self.holder, deadline, move |_| Some(to_json(kind, message))).await?
+        self.service
+            .keys()
+            .run_long_read(&self.holder, deadline, move |_| Some(to_json(kind, message)))
+            .await?
     }
 
     /// The messages, a line for each; the last line may be an error.

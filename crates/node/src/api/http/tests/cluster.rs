@@ -26,7 +26,7 @@ fn node_2_says(report: &'static str) -> ListenToMember {
 async fn among(others: ListenToMember, access: Access) -> TestServer {
     let server = TestServer::start_as(TestSettings::default(), access).await;
     let administration = Arc::new(Administration::alone(&server.replica));
-    server.service.serve_from(server.replica.handle.clone(), administration, others);
+    server.service.lifecycle().serve_from(server.replica.handle.clone(), administration, others);
     server
 }
 

@@ -101,7 +101,8 @@ async fn an_alarm_stands_while_the_quota_or_the_disk_keeps_clients_from_writing(
     let deadline = tokio::time::Instant::now() + std::time::Duration::from_secs(5);
     server
         .service
-        .write_as(&Permit::default(), crate::kv::Action::SetQuota(1 << 20).into(), deadline)
+        .keys()
+        .write(&Permit::default(), crate::kv::Action::SetQuota(1 << 20).into(), deadline)
         .await
         .unwrap();
     assert_eq!(write("PUT", "a", &vec![b'v'; 1 << 20]).await.status, 200);

@@ -24,7 +24,7 @@ async fn a_snapshot_is_a_whole_file_and_says_what_it_is() {
 #[tokio::test]
 async fn two_snapshots_are_sent_at_a_time_and_none_without_a_quorum() {
     let server = TestServer::start().await;
-    let slots = &server.service.snapshots;
+    let slots = &server.service.maintenance.snapshots;
     let soon = tokio::time::Instant::now() + Duration::from_secs(5);
     let minute = Duration::from_mins(1);
     let turns = [

@@ -124,7 +124,7 @@ async fn a_client_that_takes_nothing_loses_its_connection_in_the_end() {
     let (access, service) = (Access::Clients(None), Arc::clone(&server.service));
     tokio::spawn(crate::api::http::serve(listener, access, service, settings, std::future::pending()));
     stream.peek(&mut [0]).await.unwrap();
-    eventually("its slot is free again", async || !server.service.snapshots.is_in_use()).await;
+    eventually("its slot is free again", async || !server.service.maintenance.snapshots.is_in_use()).await;
 }
 
 #[tokio::test]

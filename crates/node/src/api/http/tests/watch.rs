@@ -74,7 +74,7 @@ async fn a_watch_continues_at_another_node_where_it_broke() {
 async fn a_watch_from_the_last_revision_of_all_waits() {
     let server = TestServer::start().await;
     let watch = Watch::new(
-        server.service.watch_stream_as(Permit::default()).unwrap(),
+        server.service.watches().stream(Permit::default()).unwrap(),
         crate::kv::Keys::prefix(b""),
         Some(Revision(u64::MAX)),
     )
