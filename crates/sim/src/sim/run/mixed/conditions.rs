@@ -121,7 +121,15 @@ pub(super) fn draw(random: &mut Random, nodes: usize, leader: usize) -> Blows {
     let first = if random.chance(300) { leader } else { random.index(nodes) };
     let mut order = (0..nodes).cycle().skip(first);
     let mut blows = Blows::new();
-    for _ in 0..random.between(2, 3) {
+    let mut conditions = random.between(2, 3);
+    if let Some((of_one, of_rest)) = draw_pair(random, family) {
+        let troubles = std::iter::once(of_one).chain(std::iter::repeat_n(of_rest, nodes - 1));
+        for (trouble, node) in troubles.zip(order.by_ref()) {
+            blows.push((Duration::from_millis(random.below(3_000)), Blow::At(node, trouble)));
+        }
+        conditions -= 2;
+    }
+    for _ in 0..conditions {
         let at = Duration::from_millis(random.below(6_000));
         let family = if family == 5 { random.below(5) } else { family };
         if family == 4 {
@@ -146,6 +154,18 @@ pub(super) fn draw(random: &mut Random, nodes: usize, leader: usize) -> Blows {
         }
     }
     blows
+}
+
+/// Sometimes draws a trouble for one member and another for all the rest. Then no member is well, and none can be relied on blindly.
+fn draw_pair(random: &mut Random, family: u64) -> Option<(Trouble, Trouble)> {
+    let (any, other) = (draw_trouble(random, family), draw_trouble(random, family));
+    let (of_one, of_rest) = match family {
+        0 => (Trouble::Ill(Illness::StalledLog), Trouble::HungRead),
+        2 => (random.pick(&[Trouble::Cramped, Trouble::Log]), Trouble::ColdValues { is_known: false }),
+        _ => return None,
+    };
+    let pair = (random.pick(&[of_one, of_one, any]), random.pick(&[of_rest, of_rest, other]));
+    random.chance(400).then_some(pair)
 }
 
 fn draw_trouble(random: &mut Random, family: u64) -> Trouble {

@@ -101,7 +101,9 @@ impl MixedPhase<'_> {
 
     /// Returns a member that is not a sound voter, and why.
     pub(super) fn unsound(&self) -> Option<(usize, String)> {
-        self.nodes().find_map(|node| Some((node, self.cluster.audit(node).err()?)))
+        // A lost log comes first, because it can leave intact members in the middle of a change.
+        let lost = self.nodes().filter(|node| !self.has_whole_log(*node));
+        lost.chain(self.nodes()).find_map(|node| Some((node, self.cluster.audit(node).err()?)))
     }
 
     /// Returns why no safe action of a member can make all sound again.
