@@ -70,6 +70,7 @@ const RULES: &[Rule] = &[
             "/server/seeding.rs",
             "/server/serving.rs",
             // These announce and apply what others have decided.
+            "/server/access.rs",
             "/server/kubernetes/",
             "/server/ready.rs",
         ],
@@ -127,10 +128,11 @@ const COMPAT_ATTRIBUTE: &str =
 /// Files that allow `deprecated` for a dependency's items: a key type of age.
 const OTHER_DEPRECATIONS: &[&str] = &["/keyring.rs"];
 
-/// Where a member decides, and the files in there that only show what they read.
+/// Where a member decides, and the files in there that only show what they read. One parses a number, and one words a diagnosis.
 const DECIDING: &[&str] =
     &["crates/core/src/", "crates/runtime/src/", "crates/node/src/service/", "crates/server/src/"];
-const SHOWING: &[&str] = &["/driver/handle/internal.rs", "/load.rs"];
+const SHOWING: &[&str] =
+    &["/driver/handle/internal.rs", "/load.rs", "/membership/workload.rs", "/transport/dial.rs"];
 
 /// Returns the files below `folder` that are text, with their paths from the root.
 fn read(folder: &str) -> Vec<(String, String)> {

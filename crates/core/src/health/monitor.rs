@@ -31,6 +31,10 @@ const BYTES_PER_EXCUSED_MS: u64 = 40 << 10;
 /// After so many stall timeouts, a checkpoint is stalled even if no other member has done better.
 const CHECKPOINT_PATIENCE: u32 = 5;
 
+/// A member that is behind only because of load gets so many times the patience. Probes follow each other, so the latest is up to
+/// twice as old as a request takes. Requests then time out anyway.
+const OVERLOAD_PATIENCE: u32 = 3;
+
 /// Another member's vitals.
 #[derive(Clone, Debug)]
 pub(crate) struct HeardVitals {
@@ -292,7 +296,13 @@ impl HealthMonitor {
         let is_delay_shared = !others.clone().any(|theirs| is_steady(&theirs))
             && others.clone().any(|theirs| peak_ms(theirs, Stage::Apply) >= millis(patience / 3));
 
-        let is_stale = input.is_stateless || unserved_for.is_some_and(|time| time >= patience);
+        // A quorum commits at the pace of its quicker members, so a flood of writes leaves a sound one behind.
+        let is_overloaded = self.load.percentile(DELAY_PERCENTILE) > Some(self.floor_ms)
+            && stall.is_none()
+            && own.stage(Stage::Apply).is_some_and(|apply| apply.waiting_ms < millis(patience / 3));
+        let stale_after =
+            if is_overloaded && !self.turns_clients_away { patience * OVERLOAD_PATIENCE } else { patience };
+        let is_stale = input.is_stateless || unserved_for.is_some_and(|time| time >= stale_after);
         let fitness = if serves { Fitness::of(stall) } else { Fitness::Behind };
         let is_fitter = |theirs: &&Vitals| {
             let other =

@@ -140,7 +140,9 @@ impl Leading<'_> {
                     && !self.node.is_stalled(**id)
                     && self.leader.is_caught_up(**id, last, rules))
         };
-        let (active, voters) = (next.voters.keys().filter(is_there).count(), next.voters.len());
+        // One without a state acknowledges entries, but a member that leaves may take the last state with it.
+        let with_state = next.voters.keys().filter(|id| !self.node.room.disk.stateless.contains(id));
+        let (active, voters) = (with_state.filter(is_there).count(), next.voters.len());
         if rules.may_enter_joint(active, voters) {
             Ok(())
         } else {

@@ -160,6 +160,8 @@ pub enum News {
         free_bytes: i64,
         state_bytes: u64,
     },
+    /// Whether the file can be read now.
+    Reread(bool),
     Answered {
         name: String,
         testimony: Option<Box<Testimony>>,
@@ -215,6 +217,8 @@ pub enum Errand {
     /// Read all values from the disk, and repair them.
     Verify,
     MeasureRoom,
+    /// Read the file whose error made this replica start without its state, if that was the reason.
+    Reread,
     /// Exchange testimony with a node, beginning at its `attempt`th address.
     Ask {
         name: String,
@@ -246,6 +250,8 @@ pub enum Ending {
     Overtaken(Verdict),
     /// Delete the state, and start again without one.
     MakeRoom,
+    /// Start again, with the state that can now be read.
+    Reopen,
     /// Exit, because reads keep failing.
     DiskFailed(ValueError),
     /// Exit, because nobody can send a state.

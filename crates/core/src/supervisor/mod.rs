@@ -61,7 +61,7 @@ pub(crate) use self::sparing::{Fitness, Sacrifice};
 pub(crate) use self::state_repair::RepairNews;
 use self::state_repair::StateRepair;
 pub use self::timers::PROBE_INTERVAL;
-use self::timers::{LEAVE_NOTICE, Timer, Timers};
+use self::timers::{LEAVE_NOTICE, RENEWED_LEAVE_NOTICE, Timer, Timers};
 pub use self::treatment::{Diagnosis, Loss, RepairPlan, Treatment, TreatmentStep};
 use self::verification::Verification;
 pub use self::witnessed::WitnessedTime;
@@ -140,7 +140,8 @@ struct SupervisorParts {
     told: Option<UrgentNews>,
     advice: Advice,
     state: MemberState,
-    disk_failed_at: Option<Instant>,
+    /// When a failed disk ends the process, if the others can spare it until then.
+    leave_at: Option<Instant>,
     is_raising_level: bool,
 }
 
@@ -178,7 +179,7 @@ impl Supervisor {
             told: None,
             advice: Advice::default(),
             state: MemberState::default(),
-            disk_failed_at: None,
+            leave_at: None,
             is_raising_level: false,
         };
         Self { timers: Timers::new(now), planted: raft.rules.into(), origin: (now, unix_ms), parts }
@@ -233,7 +234,7 @@ impl SupervisorParts {
             repair: self.verification.offer(
                 &self.peers,
                 self.conditions.survey.copy_bytes,
-                self.repair.request(),
+                &self.repair.request,
             ),
         };
         if step.fires(Timer::Round) || self.told.as_ref() != Some(&urgent) {
@@ -262,10 +263,11 @@ impl SupervisorParts {
             News::Verified(is_intact) => self.verification.end(step, is_intact),
             News::VerificationWanted { member, ticket } => self.verification.request(step, member, ticket),
             News::RoomMeasured { free_bytes, state_bytes } => {
-                self.repair.take_room(step, free_bytes, state_bytes)
+                self.repair.take_room(step, free_bytes, state_bytes);
             }
+            News::Reread(is_readable) => self.repair.end_reread(step, is_readable),
             News::Answered { name, testimony } => {
-                self.inquiry.take_answer(step, name, testimony.map(|given| *given))
+                self.inquiry.take_answer(step, name, testimony.map(|given| *given));
             }
             News::Called(caller) => self.inquiry.take_call(step, &caller),
             News::PlaceChecked { has_problem } => self.inquiry.end_place_check(step, has_problem),
@@ -298,16 +300,20 @@ impl SupervisorParts {
 
     /// Ends the process if its disk has failed and the others can do without it. Returns whether it would like to.
     fn leave_failed_disk(&mut self, step: &mut Step<'_>) -> bool {
-        let failure = step.storage.failed_disk.as_ref();
-        self.disk_failed_at = failure.map(|_| self.disk_failed_at.unwrap_or(step.now));
+        let Some(error) = &step.storage.failed_disk else {
+            self.leave_at = None;
+            return false;
+        };
+        // With the process go its clients, and a state that may be the only one.
+        let has_heir = self.peers.with_state().into_iter().any(|id| self.peers.stays(step.now, id));
+        if !(has_heir && self.may_stop_voting(step)) {
+            self.leave_at = Some(step.now.after(RENEWED_LEAVE_NOTICE));
+        }
         // It tells the others first. So two members with failed disks never count on each other.
-        if let Some((error, at)) = failure.zip(self.disk_failed_at)
-            && step.now.since(at) >= LEAVE_NOTICE
-            && self.may_stop_voting(step)
-        {
+        if *self.leave_at.get_or_insert(step.now.after(LEAVE_NOTICE)) <= step.now {
             step.actions.push(Action::End(Ending::DiskFailed(error.clone())));
         }
-        failure.is_some()
+        true
     }
 
     /// Judges this member's health, and tells the others.

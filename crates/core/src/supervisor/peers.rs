@@ -135,6 +135,11 @@ impl Peers {
         self.those(|peer| Some(peer.health()?.1.0.is_stateless))
     }
 
+    /// Returns those that are heard and have a state.
+    pub(super) fn with_state(&self) -> BTreeSet<NodeId> {
+        self.those(|peer| Some(!peer.health()?.1.0.is_stateless))
+    }
+
     pub(super) fn awaiting_state(&self) -> BTreeSet<NodeId> {
         self.those(|peer| Some(peer.repair()?.wants_state))
     }

@@ -162,8 +162,8 @@ pub enum RepairGuard {
     #[error("the leader has yet to read and verify all of its data")]
     Unverified,
     #[error(
-        "no member that responds has a state to send. Start those that are down. If all are damaged, keep their directories, and \
-         restore a backup"
+        "no member that responds has a state to send. Start those that are down. If all are damaged, even after a restart, keep \
+         their directories, and restore a backup"
     )]
     NoState,
     #[error(

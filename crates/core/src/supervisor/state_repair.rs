@@ -9,7 +9,9 @@ use serde::{Deserialize, Serialize};
 
 use super::peers::Peers;
 use super::sparing::Sacrifice;
-use super::timers::{NO_ROOM_AFTER, PATIENCE, REFUSAL_VALID_FOR, REPLAY_PATIENCE, ROOM_INTERVAL, Timer};
+use super::timers::{
+    NO_ROOM_AFTER, PATIENCE, REFUSAL_VALID_FOR, REPLAY_PATIENCE, REREAD_INTERVAL, ROOM_INTERVAL, Timer,
+};
 use super::{Action, Ending, Errand, RepairGuard, Step};
 use crate::health::{RepairKind, RepairRecord, Stage};
 use crate::kv::internal::{ApplyHold, GIVE_UP_DISK_AFTER, PeerSearch, ValueFault};
@@ -44,12 +46,13 @@ pub(super) struct StateRepair {
     pub(super) holds_apply: bool,
     /// What keeps a member that cannot apply from being repaired.
     pub(super) blocked: Option<RepairGuard>,
-    request: RepairNews,
+    pub(super) request: RepairNews,
     /// The applied index, and since when it has been that, or all that is committed.
     progress: (LogIndex, Instant),
     held_since: Option<Instant>,
-    /// When this member last knew a leader that has a state.
+    /// When this member last knew of one that has a state.
     source_seen_at: Instant,
+    is_rereading: bool,
     room: RoomShortage,
 }
 
@@ -76,12 +79,9 @@ impl StateRepair {
             progress: (LogIndex(0), now),
             held_since: None,
             source_seen_at: now,
+            is_rereading: false,
             room: RoomShortage::default(),
         }
-    }
-
-    pub(super) fn request(&self) -> RepairNews {
-        self.request.clone()
     }
 
     pub(super) fn take_room(&mut self, step: &mut Step<'_>, free_bytes: i64, state_bytes: u64) {
@@ -96,8 +96,15 @@ impl StateRepair {
         self.observe(step);
         let source =
             step.replica.leader.filter(|id| *id != step.replica.id && !peers.stateless().contains(id));
-        if source.is_some() || !self.is_stateless {
+        if source.is_some() || !self.is_stateless || !peers.with_state().is_empty() {
             self.source_seen_at = step.now;
+        }
+        // A storage that all members share may have failed only while they started.
+        if !step.timers.is_pending(Timer::Reread, step.now)
+            && self.lacks_source(step)
+            && !std::mem::replace(&mut self.is_rereading, true)
+        {
+            step.start(Errand::Reread);
         }
         let guard = if record.is_used_up(RepairKind::Snapshot, step.steady_unix_ms) {
             Some(RepairGuard::UsedUp)
@@ -123,6 +130,20 @@ impl StateRepair {
         };
         if let Some(hold) = step.storage.hold.as_ref().filter(|hold| self.is_hopeless(step, hold)) {
             step.actions.push(Action::End(Ending::Unrepairable(hold.clone(), RepairGuard::TooFewVoters)));
+        }
+    }
+
+    fn lacks_source(&self, step: &Step<'_>) -> bool {
+        step.storage.hold == Some(ApplyHold::NoState)
+            && step.now.since(self.source_seen_at) >= REREAD_INTERVAL
+    }
+
+    /// The restart takes this member's vote away for a moment, but without a state anywhere, nobody is served anyway.
+    pub(super) fn end_reread(&mut self, step: &mut Step<'_>, is_readable: bool) {
+        self.is_rereading = false;
+        step.set(Timer::Reread, REREAD_INTERVAL);
+        if is_readable && self.lacks_source(step) {
+            step.actions.push(Action::End(Ending::Reopen));
         }
     }
 

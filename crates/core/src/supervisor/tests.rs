@@ -47,6 +47,8 @@ struct Script {
     unix_ms: u64,
     /// How a verification of the leader's values ends.
     is_intact: bool,
+    /// Whether states that could not be read now can.
+    is_readable: bool,
     raised_at: Option<Instant>,
 }
 
@@ -106,6 +108,7 @@ impl Script {
             now: Instant(0),
             unix_ms,
             is_intact: true,
+            is_readable: false,
             raised_at: None,
         };
         script.pass(10);
@@ -151,11 +154,12 @@ impl Script {
                 Action::Errand(Errand::RaiseLevel { .. }) => self.raised_at = Some(self.now),
                 Action::Errand(Errand::Probe) => own.news.push(News::Probed(Some(LogIndex(0)))),
                 Action::Errand(Errand::Survey) => {
-                    own.news.push(News::Surveyed(Survey { copy_bytes: Some(100), ..Survey::default() }))
+                    own.news.push(News::Surveyed(Survey { copy_bytes: Some(100), ..Survey::default() }));
                 }
                 Action::Errand(Errand::Verify) => own.news.push(News::Verified(self.is_intact)),
+                Action::Errand(Errand::Reread) => own.news.push(News::Reread(self.is_readable)),
                 Action::Errand(Errand::MeasureRoom) => {
-                    own.news.push(News::RoomMeasured { free_bytes: 10, state_bytes: 90 })
+                    own.news.push(News::RoomMeasured { free_bytes: 10, state_bytes: 90 });
                 }
                 _ => {}
             }
@@ -226,7 +230,20 @@ fn a_failed_disk_ends_its_member_only_if_the_others_stay_and_form_a_quorum() {
     assert_eq!(script.have_ended(), [false; 3], "no answer is not an answer");
     script.members[1].is_up = true;
     script.pass(10);
+    assert_eq!(script.have_ended(), [false; 3], "its reads may work again too");
+    script.pass(5);
     assert_eq!(script.have_ended(), [false, false, true]);
+}
+
+#[test]
+fn the_only_member_with_a_state_stays_despite_a_failed_disk_and_is_known_to_have_one() {
+    let mut script = current();
+    script.members[..2].iter_mut().for_each(|member| member.storage.hold = Some(ApplyHold::NoState));
+    script.members[2].storage.failed_disk =
+        Some(ValueError::new(Path::new("values"), ValueFault::Disk, "I/O error"));
+    script.is_readable = true;
+    script.pass(60);
+    assert_eq!((script.have_ended(), script.finds(FindingCode::RepairBlocked)), ([false; 3], false));
 }
 
 #[test]
@@ -239,4 +256,7 @@ fn members_without_a_state_stay_for_their_votes_and_say_why_nobody_can_help() {
         script.members.iter().all(|member| member.state.is_stateless)
             && script.finds(FindingCode::RepairBlocked)
     );
+    script.is_readable = true;
+    script.pass(5);
+    assert!(script.members.iter().all(|member| matches!(member.ending, Some(Ending::Reopen))));
 }

@@ -40,6 +40,10 @@ pub(super) const LATCH_INTERVAL: Duration = millis(5_000);
 
 /// A member that wants to leave says so for this long first. The others' bulletins are older than their own wish for less time.
 pub(super) const LEAVE_NOTICE: Duration = millis(5_000);
+/// The same after the others could not spare it. Failed reads are tried again within less, so errors that all had are seen to end.
+pub(super) const RENEWED_LEAVE_NOTICE: Duration = millis(12_000);
+/// Between two looks at a state that could not be read, while no member has another.
+pub(super) const REREAD_INTERVAL: Duration = millis(2_000);
 /// If apply gets no further for so long although it is idle, it cannot read the damaged log.
 pub(super) const REPLAY_PATIENCE: Duration = millis(5_000);
 /// Snapshots must have been refused, and nothing applied, for this long. Space is often short only for a moment.
@@ -74,6 +78,7 @@ pub(super) enum Timer {
     Inquiry,
     Place,
     Latch,
+    Reread,
     Room,
 }
 

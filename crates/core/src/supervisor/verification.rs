@@ -84,8 +84,8 @@ impl Verification {
     }
 
     /// Adds what this member offers to its own `request`.
-    pub(super) fn offer(&self, peers: &Peers, copy_bytes: Option<u64>, request: RepairNews) -> RepairNews {
+    pub(super) fn offer(&self, peers: &Peers, copy_bytes: Option<u64>, request: &RepairNews) -> RepairNews {
         let is_asked = peers.repair_news().any(|(_, news)| news.lacks_room);
-        RepairNews { copy_bytes: copy_bytes.filter(|_| is_asked), verified: self.verified(), ..request }
+        RepairNews { copy_bytes: copy_bytes.filter(|_| is_asked), verified: self.verified(), ..*request }
     }
 }

@@ -37,6 +37,8 @@ pub(super) enum Departure {
     Displaced(BTreeMap<String, String>),
     /// Its replica cannot go on with its data.
     Repair(RepairCause),
+    /// It runs without the state that it can now read.
+    Reopen,
 }
 
 impl Draining {
@@ -57,6 +59,12 @@ impl Draining {
             match departure {
                 Departure::Removed(index) => Box::pin(self.leave(ports, index)).await?,
                 Departure::Displaced(contacts) => Box::pin(self.make_way(ports, contacts)).await?,
+                Departure::Reopen => {
+                    tracing::info!(
+                        "no member has a state, and this one's can be read again: starting with it"
+                    );
+                    tokio::join!(ports.close(), Box::pin(self.serving.stop(self.running))).1?;
+                }
                 Departure::Repair(cause) => {
                     // Other threads may have failed on the same damage, which the repair examines anew.
                     let _ = tokio::join!(ports.close(), Box::pin(self.serving.stop(self.running)));

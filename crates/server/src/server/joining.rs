@@ -12,7 +12,7 @@ use super::kubernetes::{Kubernetes, PodSecret};
 use super::listen::Listeners;
 use super::listening::Listening;
 use super::overtaken::{self, Inquiry};
-use super::repair::check_not_replaced;
+use super::repair::{Stateless, check_not_replaced};
 use super::seeding::{self, Seeder};
 use super::serving::Serving;
 use super::supervising::Supervision;
@@ -57,8 +57,8 @@ pub(super) struct Joining {
     /// Serves the peer port.
     pub(super) peer_port: JoinHandle<()>,
     pub(super) peer_service: PeerService,
-    /// Otherwise it starts with a stand-in.
-    has_state: bool,
+    /// If so, it starts with a stand-in.
+    pub(super) stateless: Option<Stateless>,
     /// The data directory, until its log is opened.
     records: BootstrapRecords,
     seeder: Option<Arc<Seeder>>,
@@ -87,7 +87,11 @@ impl Surroundings for JoinOnly {
 
 impl Listening {
     /// Opens the data directory and serves the peer port.
-    pub(super) async fn open(self, listeners: &Listeners, has_state: bool) -> Result<Joining, ServerError> {
+    pub(super) async fn open(
+        self,
+        listeners: &Listeners,
+        stateless: Option<Stateless>,
+    ) -> Result<Joining, ServerError> {
         let data = self.open_data_dir().await?;
         let (node_id, standing) = standing(&data);
         self.service.identify(node_id);
@@ -106,7 +110,7 @@ impl Listening {
         let contacts = recorded_contacts(&self.config.data_dir)?;
         let may_form_cluster = self.config.may_form_cluster && contacts.is_none();
         let mut listed = initial_cluster(&self.config)?.and(&contacts.unwrap_or_default());
-        if !has_state {
+        if stateless.is_some() {
             // The configuration may have been lost with it.
             listed = listed.and(&recorded_repairs(&self.config.data_dir).contacts);
         }
@@ -140,7 +144,7 @@ impl Listening {
             settings,
             kubernetes,
             peer_service,
-            has_state,
+            stateless,
             records,
             seeder,
             _secret: secret,
@@ -252,7 +256,7 @@ impl Joining {
         metrics.cluster_info.with_label_values(&[&formed.cluster_id.to_string()]).set(1);
         service.set_waiting(Some("reading the log".into()));
         let data = self.records.take().ok_or(ServerError::Ended("the bootstrap"))?;
-        let (mut recovered, lock) = recovery::recover((data, self.has_state), config).await?;
+        let (mut recovered, lock) = recovery::recover((data, self.stateless.is_none()), config).await?;
         service.set_waiting(Some("asking the other members whether this node's data is up to date".into()));
         let status = recovered.core.raft().status(driver::now());
         let before_log = crate::raft::internal::before_log(recovered.core.raft());

@@ -51,7 +51,7 @@ pub use error::ServerError;
 pub use kubernetes::kept_secret;
 use listen::Listeners;
 use listening::Listening;
-use repair::RepairCause;
+use repair::{RepairCause, Stateless};
 use signals::Signals;
 
 /// What all lives of a node in this process share.
@@ -71,7 +71,7 @@ enum NodeExit {
     /// It starts again as another node: its cluster has removed it, has gone on without it, or has given it a reserved id.
     Again(Listeners),
     /// It starts again with its log and votes, and waits for the leader's state.
-    WithoutState(Listeners),
+    WithoutState(Listeners, Stateless),
     /// It starts again if its data can be repaired.
     Repair(Listeners, RepairCause),
 }
@@ -79,14 +79,14 @@ enum NodeExit {
 /// One life of a node. Each phase is made of the one before it: [`listening`], [`joining`], [`serving`], [`draining`].
 async fn live(
     config: NodeSettings,
-    (listeners, has_state): (Listeners, bool),
+    (listeners, stateless): (Listeners, Option<Stateless>),
     process: &ProcessContext<'_>,
     signals: &mut Signals,
 ) -> Result<NodeExit, ServerError> {
     let NodeSettings { exits_when_removed, repairs, .. } = config;
     let (listening, ports) = Listening::start(config, &listeners, process)?;
     let tasks = listening.tasks.clone();
-    let joining = Box::pin(async { Box::pin(listening.open(&listeners, has_state).await?.join()).await });
+    let joining = Box::pin(async { Box::pin(listening.open(&listeners, stateless).await?.join()).await });
     let joined = tokio::select! {
         signal = signals.next() => {
             tracing::info!(signal, "stopping before this node was part of a cluster");

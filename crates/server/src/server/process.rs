@@ -82,11 +82,11 @@ async fn keep_living(
 ) -> Result<NodeExit, ServerError> {
     let (mut exit, mut repairs) = (NodeExit::Again(listeners), 0);
     loop {
-        let has_state = !matches!(exit, NodeExit::WithoutState(_));
+        let stateless = if let NodeExit::WithoutState(_, why) = &exit { Some(why.clone()) } else { None };
         exit = match exit {
-            NodeExit::Again(listeners) | NodeExit::WithoutState(listeners) => {
+            NodeExit::Again(listeners) | NodeExit::WithoutState(listeners, _) => {
                 let begun = Instant::now();
-                let exit = Box::pin(live(config.clone(), (listeners, has_state), process, signals)).await?;
+                let exit = Box::pin(live(config.clone(), (listeners, stateless), process, signals)).await?;
                 repairs = if begun.elapsed() > SETTLED_AFTER { 0 } else { repairs };
                 exit
             }

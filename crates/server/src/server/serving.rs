@@ -77,6 +77,7 @@ impl Serving {
                 Departure::Displaced(self.joined.accept(verdict).await?)
             }
             Dismissal::Decided(Ending::MakeRoom) => Departure::Repair(RepairCause::NoRoom),
+            Dismissal::Decided(Ending::Reopen) => Departure::Reopen,
             Dismissal::Decided(Ending::DiskFailed(error)) => return Err(failed(error)),
             Dismissal::Decided(Ending::Unrepairable(hold, guard)) => {
                 let error = match hold {

@@ -129,6 +129,7 @@ pub(super) struct AppliedJob {
 }
 
 /// Why a job was not finished.
+#[derive(Clone, Copy)]
 pub(super) enum ApplyStop {
     /// It met a read that was made to fail.
     Unreadable,

@@ -216,8 +216,7 @@ impl Cluster {
         let term = dispatcher.core().raft().status(local).term;
         let state = state.lock().unwrap_or_else(PoisonError::into_inner);
         set_replaced_bytes(&mut snapshots.receiving, (!state.is_stand_in()).then_some(0));
-        let stage = move || state.stage();
-        let next = snapshots.receiving.offer(now, term, free_bytes, from, header, stage)?;
+        let next = snapshots.receiving.offer(now, term, free_bytes, from, header, move || state.stage())?;
         if next == Some(0) && !self.is_calm && self.random.chance(250) {
             self.fill_disk_soon(node);
         }

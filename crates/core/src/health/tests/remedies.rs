@@ -27,6 +27,8 @@ struct Faults {
     is_old: bool,
     /// It reads no values, and writes no checkpoints.
     is_idle: bool,
+    /// What it logs and applies.
+    bytes_per_second: u64,
 }
 
 struct Played {
@@ -109,6 +111,9 @@ impl Trio {
         for stage in [Stage::Reads, Stage::Checkpoint].into_iter().filter(|_| !faults.is_idle) {
             stages[stage as usize] = StageSample { done: 1, took: ms(1), ..StageSample::default() };
         }
+        if faults.bytes_per_second > 0 {
+            stages[Stage::Apply as usize] = StageSample { done: 1, took: ms(20), ..StageSample::default() };
+        }
         if let Some((stage, since)) = faults.hangs {
             stages[stage as usize] = StageSample { waiting: now.since(since), ..StageSample::default() };
         }
@@ -119,7 +124,7 @@ impl Trio {
             in_touch: &[0, 1, 2].map(NodeId),
             stages,
             staleness: Some(now.since(own.probed_at)),
-            logged_bytes: 0,
+            logged_bytes: faults.bytes_per_second * now.0 / 1_000_000,
             is_stateless: false,
             is_leaving: false,
             heard: &own.heard,
@@ -205,7 +210,7 @@ fn slowness_that_follows_the_leadership_moves_it_three_times_an_hour() {
     assert!(trio.members.iter().all(|member| !member.remedies.allows_zone_transfer));
 
     trio.members[trio.leader].faults.hangs = Some((Stage::Checkpoint, trio.now));
-    trio.pass(5);
+    trio.pass(6);
     assert_eq!(trio.transfers, 4, "a stall does not wait for the pause");
 }
 
@@ -221,7 +226,8 @@ fn a_stalled_leader_hands_over_to_a_sound_member_and_is_unfit_if_clients_would_w
         let mut trio = Trio::new(0);
         trio.members[0].faults = Faults { hangs: Some((stage, trio.now)), is_blocked, ..Faults::default() };
         trio.members[1].faults.hangs = Some((Stage::Checkpoint, trio.now));
-        trio.pass(5);
+        // A checkpoint that holds nobody up is first compared with later ones of the others.
+        trio.pass(if is_unfit { 5 } else { 6 });
         assert_eq!(
             (trio.leader, trio.transfers, trio.were_unfit()),
             (2, 1, [is_unfit, false, false]),
@@ -232,6 +238,23 @@ fn a_stalled_leader_hands_over_to_a_sound_member_and_is_unfit_if_clients_would_w
         trio.pass(1);
         assert_eq!((trio.ailments(), trio.members[0].remedies.unfit), ([None; 3], None), "{stage:?}");
     }
+}
+
+#[test]
+fn a_follower_that_a_flood_of_writes_leaves_behind_keeps_its_clients_until_their_requests_would_time_out() {
+    let mut trio = Trio::new(0);
+    trio.set_all(Faults { bytes_per_second: 40 << 20, ..Faults::default() });
+    trio.pass(10);
+    trio.members[1].faults.is_blocked = true;
+    trio.pass(8);
+    assert_eq!((trio.were_unfit(), trio.ailments()), ([false; 3], [None; 3]));
+    trio.pass(4);
+    assert!(trio.members[1].remedies.turns_clients_away);
+
+    trio.members[2].faults =
+        Faults { is_blocked: true, hangs: Some((Stage::Apply, trio.now)), ..trio.members[0].faults };
+    trio.pass(5);
+    assert!(trio.members[2].remedies.turns_clients_away, "load does not excuse one that gets no further");
 }
 
 #[test]

@@ -46,7 +46,7 @@ impl MeterOps<'_> {
     /// Counts what a stream has done since its response began, or since the last call.
     pub(crate) fn count_messages(self, permit: &Permit, requests: usize, has_failed: bool) {
         permit.trace.note(|notes| {
-            self.0.meters.traffic.count(notes, requests as u64, has_failed.into(), Instant::now())
+            self.0.meters.traffic.count(notes, requests as u64, has_failed.into(), Instant::now());
         });
     }
 }

@@ -9,6 +9,7 @@
 use std::fs::{self, File};
 use std::io::Write;
 use std::ops::ControlFlow;
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -59,10 +60,30 @@ pub fn is_read_error(error: &StorageError) -> bool {
         if source.raw_os_error() == Some(Errno::IO.raw_os_error()))
 }
 
+/// Returns whether a file, or all files below a directory, can be read to their ends.
+#[must_use]
+pub fn is_readable(path: &Path) -> bool {
+    if path.is_dir() {
+        fs::read_dir(path)
+            .is_ok_and(|mut entries| entries.all(|entry| entry.is_ok_and(|entry| is_readable(&entry.path()))))
+    } else {
+        // By offset, as the storage itself reads.
+        let (mut buffer, mut offset) = (vec![0; 1 << 20], 0);
+        let Ok(file) = File::open(path) else { return false };
+        loop {
+            match file.read_at(&mut buffer, offset) {
+                Ok(0) => return true,
+                Ok(bytes) => offset += bytes as u64,
+                Err(_) => return false,
+            }
+        }
+    }
+}
+
 /// Returns whether a new file in `directory` can be written, flushed and read back.
 #[must_use]
 pub fn takes_new_files(directory: &Path) -> bool {
-    let (path, content) = (directory.join("disk-check"), [0x5a; 1 << 16]);
+    let (path, content) = (directory.join("disk-check"), vec![0x5a; 1 << 16]);
     let written =
         File::create(&path).and_then(|mut file| file.write_all(&content).and_then(|()| file.sync_all()));
     let works = written.and_then(|()| fs::read(&path)).is_ok_and(|read| read == content);

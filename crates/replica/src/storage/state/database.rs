@@ -172,7 +172,7 @@ impl Database {
                 finish_replacement(&self.path)?;
             }
             exchanged => {
-                exchanged.map_err(|error| StorageError::disk("exchange", &self.path)(error.into()))?
+                exchanged.map_err(|error| StorageError::disk("exchange", &self.path)(error.into()))?;
             }
         }
         sync(&self.path.join(".."))?;

@@ -5,6 +5,7 @@ mod replacing;
 
 use std::io;
 use std::ops::ControlFlow;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use kuberaft_core::internal::{Diagnosis, Loss, RepairKind, RepairPlan, RepairRecord};
@@ -40,8 +41,12 @@ pub(super) enum RepairCause {
     NoRoom,
 }
 
-/// How the next life begins.
-type NextLife = fn(Listeners) -> NodeExit;
+/// Why a life begins without a state.
+#[derive(Clone)]
+pub(super) struct Stateless {
+    /// The file or database that could not be read, which may pass.
+    pub(super) unreadable: Option<PathBuf>,
+}
 
 impl RepairCause {
     /// Gives back an error that no repair is meant for.
@@ -124,7 +129,10 @@ pub(super) async fn run(
 ) -> Result<NodeExit, ServerError> {
     let (node, ports) = Listening::start(config, &listeners, process)?;
     let exit = tokio::select! {
-        next = Box::pin(node.repair(cause, attempt)) => next?(listeners),
+        next = Box::pin(node.repair(cause, attempt)) => match next? {
+            Some(stateless) => NodeExit::WithoutState(listeners, stateless),
+            None => NodeExit::Again(listeners),
+        },
         signal = signals.next() => {
             tracing::info!(signal, "stopping during a repair, which the next start takes up");
             NodeExit::Stopped
@@ -141,9 +149,9 @@ async fn blocking<T: Send + 'static>(
 }
 
 impl Listening {
-    async fn repair(&self, cause: RepairCause, attempt: usize) -> Result<NextLife, ServerError> {
+    async fn repair(&self, cause: RepairCause, attempt: usize) -> Result<Option<Stateless>, ServerError> {
         let (config, what) = (&self.config, cause.describe());
-        let again = |()| NodeExit::Again as NextLife;
+        let again = |()| None;
         self.service.set_waiting(Some("repairing its data: examining the data directory".into()));
         if let RepairCause::Unreadable(error) = &cause {
             let root = config.data_dir.clone();
@@ -153,7 +161,7 @@ impl Listening {
             if attempt < UNREADABLE_STARTS {
                 tracing::warn!(%error, "starting again, in case the error passes");
                 tokio::time::sleep(UNREADABLE_PAUSE).await;
-                return Ok(NodeExit::Again);
+                return Ok(None);
             }
         }
         tracing::warn!("trying a repair, because {what}");
@@ -169,7 +177,7 @@ impl Listening {
                     tracing::warn!(%error, "cannot store the record of repairs");
                 }
                 announce(config, RepairKind::Log).await;
-                return Ok(NodeExit::Again);
+                return Ok(None);
             }
             Examination::Incomplete(data) => data,
         };
@@ -188,7 +196,11 @@ impl Listening {
                 if matches!(cause, RepairCause::NoRoom) {
                     blocking(move || data.discard_state()).await?;
                 }
-                return Ok(NodeExit::WithoutState);
+                let unreadable = match cause {
+                    RepairCause::Unreadable(StorageError::Disk { path, .. }) => Some(path),
+                    _ => None,
+                };
+                return Ok(Some(Stateless { unreadable }));
             }
             RepairPlan::GiveUp(guard) => Some(guard.to_string()),
             RepairPlan::Replace => replacing::run(self, data, record).await?,

@@ -1,5 +1,6 @@
 //! The supervisor's actions that wait for a disk, a peer or the store's lock. Each one runs as a task of its own.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -20,7 +21,7 @@ use crate::server::{kubernetes, repair};
 use crate::service::Service;
 use crate::service::internal::survey;
 use crate::storage::StorageError;
-use crate::storage::data_dir::internal::{record_notes, record_repairs, state_bytes};
+use crate::storage::data_dir::internal::{is_readable, record_notes, record_repairs, state_bytes};
 use crate::storage::space::free_bytes;
 use crate::types::NodeId;
 
@@ -34,6 +35,7 @@ pub(super) struct Errands {
     pub(super) service: Arc<Service>,
     pub(super) calls: WitnessCalls,
     config: NodeSettings,
+    unreadable: Option<PathBuf>,
     place: PlaceWatch,
     announcer: Option<Announcer>,
     client_io: runtime::Handle,
@@ -47,6 +49,7 @@ impl Errands {
             service: Arc::clone(&node.listening.service),
             calls: node.inquiry.calls.clone(),
             config: node.listening.config.clone(),
+            unreadable: node.stateless.as_ref().and_then(|why| why.unreadable.clone()),
             announcer: node.kubernetes.as_ref().map(kubernetes::Kubernetes::announcer),
             client_io: runtime::Handle::current(),
         }
@@ -74,6 +77,10 @@ impl Errands {
                 let (free_bytes, state_bytes) = self.blocking(Self::measure_room).await.unwrap_or_default();
                 News::RoomMeasured { free_bytes, state_bytes }
             }
+            Errand::Reread => News::Reread(
+                self.blocking(|own| Ok(own.unreadable.as_deref().is_some_and(is_readable))).await
+                    == Some(true),
+            ),
             Errand::Ask { name, attempt } => {
                 News::Answered { testimony: self.place.ask(&name, attempt).await.map(Box::new), name }
             }
@@ -85,7 +92,7 @@ impl Errands {
                 let change = Change { feature_level: Some(level), ..Change::default() };
                 match replica.change_members(change, Some(expected), CHANGE_TIMEOUT).await {
                     Ok(index) => {
-                        tracing::info!(%level, index = index.0, "raised the cluster's feature level")
+                        tracing::info!(%level, index = index.0, "raised the cluster's feature level");
                     }
                     Err(error) => tracing::debug!(%error, "the feature level is not raised now"),
                 }
@@ -123,7 +130,7 @@ impl Errands {
 
     async fn hand_over(&self, to: NodeId) -> Option<News> {
         let successor = self.replica.status().configuration.member(to).map(|member| member.name.clone());
-        tracing::warn!(successor, "this leader is slow or stalled: transferring leadership");
+        tracing::warn!(successor, "this leader is slow, stalled or without a state: transferring leadership");
         if let Err(refusal) = self.replica.transfer_leadership(Some(to), CHANGE_TIMEOUT).await {
             tracing::info!("leadership was not handed over: {refusal}");
         }

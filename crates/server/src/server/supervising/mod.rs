@@ -137,7 +137,7 @@ impl SupervisorTask {
         }
         drop(calls);
         drop((self, errands, stop));
-        std::future::pending().await
+        std::future::pending::<()>().await;
     }
 
     fn step(&mut self, news: Vec<News>) {

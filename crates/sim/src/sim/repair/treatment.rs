@@ -167,8 +167,8 @@ impl Cluster {
     ) -> TreatmentStep {
         let responds =
             |other: &usize| reaches(self, *other) && self.machines[*other].paused_until <= self.now;
-        let reached: Vec<_> = (0..self.machines.len()).filter(responds).collect();
-        let others: Vec<_> = reached.into_iter().filter_map(|other| self.consult(other, patient)).collect();
+        let asked: Vec<_> = (0..self.machines.len()).filter(responds).collect();
+        let others: Vec<_> = asked.into_iter().filter_map(|other| self.consult(other, patient)).collect();
         patient.barrier = self.invariants.committed();
         let case = RepairCase {
             node_id: patient.id,

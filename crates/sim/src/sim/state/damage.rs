@@ -17,6 +17,11 @@ impl SharedStateDisk {
         self.open_tolerant(true)
     }
 
+    /// Returns whether a start could load it.
+    pub(in crate::sim) fn opens(&self) -> bool {
+        self.open_for_repairs().is_ok_and(|state| state.restore(&mut drop).is_ok())
+    }
+
     /// Returns an empty state that takes this one's place with the first snapshot.
     pub(in crate::sim) fn stand_in(&self) -> Result<SimState, StorageError> {
         Ok(SimState { home: Some(self.clone()), ..Self::default().open_for_repairs()? })

@@ -63,6 +63,7 @@ impl Cluster {
                     state_bytes: if machine.state.is_discarded() { 0 } else { STATE_BYTES },
                 }
             }
+            Errand::Reread => News::Reread(self.machines[node].state.opens()),
             Errand::Ask { name, .. } => {
                 let other = (0..self.machines.len())
                     .find(|other| name == format!("n{}", other + 1) && self.reaches(node, *other));
@@ -98,6 +99,11 @@ impl Cluster {
                 self.set_free_bytes(node, self.machines[node].free_bytes.saturating_add(STATE_BYTES));
                 self.examine(node);
             }
+            Ending::Reopen => {
+                self.repairs.count("state read again", 1);
+                self.end_process(node, Crash::Killed, "its state can be read again");
+                self.start(node);
+            }
             Ending::DiskFailed(_) | Ending::Unrepairable(..) => {
                 self.repairs.count("exit", 1);
                 self.halt(node, &format!("{ending:?}"));
@@ -112,7 +118,7 @@ impl Cluster {
         match (&mut self.process(node).supervised, reply) {
             (Some(supervised), None) if is_probe => supervised.read_at = now,
             (Some(supervised), Some(Reply::Ended(clients::Ending::Answered(_)))) if token == CANARY => {
-                supervised.written_at = now
+                supervised.written_at = now;
             }
             _ => {}
         }

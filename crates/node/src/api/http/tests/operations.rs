@@ -46,7 +46,6 @@ async fn status_has_the_documented_fields() {
         "reasons": [],
         "usage": {"keys": 1, "bytes": 2, "history_bytes": 3, "quota_bytes": 4},
         "rollback": {"possible": true, "summary": "A rollback to a version with feature level 0 is possible."},
-        "quota": {"name": "quota", "flag": "--quota-bytes", "bytes": 2, "quota_bytes": 4},
         "health": {
             "state": "healthy",
             "headline": "Healthy",
@@ -110,6 +109,10 @@ async fn an_alarm_stands_while_the_quota_or_the_disk_keeps_clients_from_writing(
     let (code, detail) = refused.problem(503);
     assert!(code == "no_space" && detail.contains("--quota-bytes"), "{code}: {detail}");
     assert_eq!(refused.json()["outcome"], "not_applied");
+    let bytes = server.service.handle().unwrap().summary().live_bytes;
+    let quota =
+        serde_json::json!({"name": "quota", "flag": "--quota-bytes", "bytes": bytes, "quota_bytes": 1 << 20});
+    assert_eq!(server.get("/v1/status").await.json()["quota"], quota);
 
     let health = async |query: &str| {
         let reply = server.get(&format!("/health{query}")).await;

@@ -228,7 +228,7 @@ impl MixedPhase<'_> {
         match (blow, leader) {
             (Blow::At(node, trouble), _) => self.trouble(node, trouble),
             (Blow::Everywhere(illness), _) => {
-                self.nodes().for_each(|node| self.afflict(node, illness, self.until))
+                self.nodes().for_each(|node| self.afflict(node, illness, self.until));
             }
             (Blow::Overwrite, Some(leader)) => {
                 let (key, value) = cold(0);

@@ -111,8 +111,10 @@ impl MixedPhase<'_> {
         let cluster = &*self.cluster;
         let is_whole =
             |id| self.nodes().any(|node| cluster.machines[node].id == id && self.has_whole_log(node));
-        let has_state =
-            |node: usize| cluster.machines[node].process.as_ref().is_some_and(|process| process.is_current());
+        let has_state = |node: usize| {
+            let machine = &cluster.machines[node];
+            machine.process.as_ref().is_some_and(|process| process.is_current() || machine.state.opens())
+        };
         if cluster
             .invariants
             .open_configurations()

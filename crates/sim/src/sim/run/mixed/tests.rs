@@ -10,8 +10,12 @@ fn plan(seed: u64) -> RunPlan {
 
 /// Runs three members, of which 0 leads at first, and returns how often each thing has happened. Each blow has its second.
 fn bear(blows: &[(u64, Blow)]) -> RepairCounts {
+    bear_in(1..4, blows)
+}
+
+fn bear_in(seeds: std::ops::Range<u64>, blows: &[(u64, Blow)]) -> RepairCounts {
     let mut all = RepairCounts::new();
-    for seed in [1, 2, 3] {
+    for seed in seeds {
         let script = |_: &mut Random, nodes, leader| {
             let turned = |blow| {
                 if let Blow::At(node, trouble) = blow {
@@ -22,7 +26,8 @@ fn bear(blows: &[(u64, Blow)]) -> RepairCounts {
             };
             blows.iter().map(|(second, blow)| (Duration::from_secs(*second), turned(*blow))).collect()
         };
-        let (outcome, counts) = run_with_repairs(&plan(seed), false, |runner| runner.must_do_no_harm(script));
+        let plan = RunPlan { nodes: 3, ..plan(seed) };
+        let (outcome, counts) = run_with_repairs(&plan, false, |runner| runner.must_do_no_harm(script));
         assert_eq!(outcome.failure, None, "seed {seed}");
         counts
             .into_iter()
@@ -57,8 +62,9 @@ fn a_member_that_the_quorum_needs_keeps_acknowledging_while_it_is_repaired() {
 #[test]
 fn a_member_makes_room_only_after_the_leader_has_fetched_its_last_copy() {
     let damage = Trouble::ColdValues { is_known: false };
-    let counts =
-        bear(&[(0, Blow::At(2, Trouble::Cramped)), (1, Blow::At(0, damage)), (1, Blow::At(1, damage))]);
+    let blows = [(0, Blow::At(2, Trouble::Cramped)), (1, Blow::At(0, damage)), (1, Blow::At(1, damage))];
+    // Only some seeds keep so little of the log that the member needs a snapshot.
+    let counts = bear_in(1..11, &blows);
     assert!(counts.contains_key("state deleted") && !counts.contains_key("value lost"), "{counts:?}");
 }
 
@@ -95,7 +101,17 @@ fn a_lease_outlasts_a_pause_of_all_members() {
 #[test]
 fn a_failed_disk_ends_only_a_member_that_the_others_can_spare() {
     let failure = (1, Blow::At(2, Trouble::ReadErrors { in_new_files: true }));
-    assert!(!bear(&[(0, Blow::At(1, Trouble::Down)), failure]).contains_key("exit"));
+    assert!(bear(&[failure]).contains_key("exit"));
+    // The oracle demands service, for which this member's log is needed.
+    bear(&[(0, Blow::At(1, Trouble::Down)), failure]);
+}
+
+#[test]
+fn states_that_no_member_could_read_at_its_start_are_used_once_the_errors_end() {
+    let errors = Trouble::ReadErrors { in_new_files: false };
+    let blows = [0, 1, 2].map(|node| [(0, Blow::At(node, Trouble::Away(2))), (1, Blow::At(node, errors))]);
+    let counts = bear(blows.as_flattened());
+    assert!(counts.contains_key("state read again") && !counts.contains_key("states lost"), "{counts:?}");
 }
 
 #[test]
