@@ -1,6 +1,7 @@
 """Earlier copies of a directory, and restored copies of the cluster."""
 
 import shutil
+import signal
 import time
 from pathlib import Path
 
@@ -50,6 +51,43 @@ def old_copy_waits(t: Trial) -> None:
     # Another node under a member's name waits for --replace-after.
     for member in others:
         member.start(replace_after="2s")
+    t.finish(replaced=first)
+
+
+@row
+def restored_copy_asks_first(t: Trial) -> None:
+    """A restored sole voter grows. An earlier copy of it waits for a listed member that is up, and slow to answer."""
+    first, slow, absent = t.members
+    t.use_one_member()
+    t.begin()
+    t.cli("snapshot", "save", t.folder / "backup")
+    first.stop()
+    shutil.rmtree(first.dir)
+    t.cli("snapshot", "restore", t.folder / "backup", "--data-dir", first.dir, "--name", first.name)
+    first.listed += [slow, absent]
+    first.start()
+    t.settle()
+    copy = stop_and_copy(t, first)
+    t.members += [slow, absent]
+    for member in t.members:
+        member.start()
+    t.settle()
+    t.ids = {member: member.status()["node_id"] for member in t.members}
+    t.write({COLD: b"new"})
+    t.checkpoint()
+    first.kill()
+    absent.kill()
+
+    put_back(first, copy)
+    assert slow.process
+    slow.process.send_signal(signal.SIGSTOP)
+    first.start()
+    t.until("the copy responds", first.status)
+    if poll(lambda: first.request("GET", f"/v1/kv/{COLD}?timeout=1s").status == 200, OBSERVATION_S):
+        raise Failed("the old copy serves")
+    slow.process.send_signal(signal.SIGCONT)
+    absent.start()
+    t.expect_repair(first, "replacement")
     t.finish(replaced=first)
 
 

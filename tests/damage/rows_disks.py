@@ -116,6 +116,56 @@ def no_fallocate(t: Trial) -> None:
     equal(os.strerror(errno.ENOSYS) in member.output(), False)
 
 
+@row
+def no_rename_exchange(t: Trial) -> None:
+    """A member rewrites its identity where directories cannot be exchanged, as on NFS."""
+    require("strace", "strace", "--output=/dev/null", "true")
+    member = t.use_one_member()
+    member.settings |= SCRUBBING
+    # With -D, the member stays the child that the trial signals.
+    member.wrapper = ["strace", "-D", "-f", "-qq", "--seccomp-bpf", "--output=/dev/null", "--trace=renameat2", "--inject=renameat2:error=EINVAL"]
+    t.begin()
+    identity = member.dir / "data/sled"
+    (identity / "conf").unlink()
+    t.until("the identity is written again", (identity / "conf").exists)
+    t.check_sound()
+    # This is what a crash between the two renames leaves.
+    member.stop()
+    shutil.copytree(identity, identity.with_suffix(".whole"))
+    identity.rename(identity.with_suffix(".new"))
+    member.start()
+    t.finish()
+
+
+@row
+def unreadable_state_at_start(t: Trial) -> None:
+    """A block that gives EIO at every read, as a changed one does on ZFS, is damage."""
+    *_, victim = t.begin()
+    victim.stop()
+    victim.intercept_disk()
+    [state] = victim.files(damage.STATE)
+    with victim.failing("read", str(state.relative_to(victim.dir)), errno.EIO):
+        victim.start()
+        t.expect_repair(victim, "snapshot")
+        t.finish()
+
+
+@row
+def read_errors_at_all_starts(t: Trial) -> None:
+    """Shared storage fails while all members start. They use their states once it works again."""
+    for member in t.begin():
+        member.kill()
+        member.intercept_disk()
+    with contextlib.ExitStack() as errors:
+        for member in t.members:
+            errors.enter_context(member.failing("read", damage.STATE, errno.EIO))
+            member.start()
+        for member in t.members:
+            t.expect_finding("state_damaged", member)
+    t.finish()
+    equal([member.set_aside() for member in t.members], [[], [], []])
+
+
 @long_row
 def no_free_inodes(t: Trial) -> None:
     """A disk without inodes counts as low, and the member goes on when some are free."""
@@ -171,6 +221,22 @@ def no_room_for_two_copies(t: Trial) -> None:
     filler = fill(victim.volume, 30 * MIB)
     expect_refusal([victim], "space|room")
     t.expect_finding("repair_blocked", victim)
+    filler.unlink()
+    victim.start()
+    t.finish(replaced=victim)
+
+
+@long_row
+def no_room_for_a_new_log(t: Trial) -> None:
+    """A replacement that has room for the state, but not for the log too, changes nothing."""
+    victim = t.members[-1]
+    mount_tmpfs(t, victim.volume)
+    t.begin()
+    victim.stop()
+    victim.lose_log_end()
+    victim.settings |= {"log_segment_bytes": "16MiB", "disk_reserve": "48MiB"}
+    filler = fill(victim.volume, 60 * MIB)
+    expect_refusal([victim], "space|room")
     filler.unlink()
     victim.start()
     t.finish(replaced=victim)

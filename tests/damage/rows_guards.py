@@ -54,15 +54,15 @@ def two_damaged_logs(t: Trial) -> None:
 
 @long_row
 def other_member_down(t: Trial) -> None:
-    """A state is not replaced while another member is down. The next start tries again."""
+    """A member without a state completes the quorum while another is down, and gets a snapshot."""
     _, absent, victim = t.begin()
     absent.stop()
     victim.stop()
     victim.lose_state()
-    expect_refusal([victim], "majority")
-    absent.start()
-    t.write({"quorum": b"is back"})
     victim.start()
+    t.write({"quorum": b"is back"})
+    t.expect_repair(victim, "snapshot")
+    absent.start()
     t.finish()
 
 
@@ -82,7 +82,8 @@ def wal_dir_missing(t: Trial) -> None:
 
 
 def exceed_limit(t: Trial, harm: Callable[[Member], None], allowed: int) -> None:
-    leader, _, victim = t.begin()
+    """Harms the last member once more than it may be repaired, and leaves it stopped."""
+    *_, victim = t.begin()
     for _ in range(allowed):
         victim.stop()
         harm(victim)
@@ -90,24 +91,31 @@ def exceed_limit(t: Trial, harm: Callable[[Member], None], allowed: int) -> None
         t.check_sound()
         t.fill("more", 30)
         t.checkpoint()
-    voters = voter_ids(leader)
     victim.stop()
     harm(victim)
-    expect_refusal([victim], "already", WAY_OUT)
-    t.expect_finding("repair_blocked", victim)
-    equal(voter_ids(leader), voters)
 
 
 @row
 def one_replacement_a_day(t: Trial) -> None:
     """A second replacement is refused, and the others report that."""
     exceed_limit(t, Member.lose_log_end, 1)
+    leader, _, victim = t.members
+    voters = voter_ids(leader)
+    expect_refusal([victim], "already", WAY_OUT)
+    t.expect_finding("repair_blocked", victim)
+    equal(voter_ids(leader), voters)
 
 
 @long_row
 def three_snapshots_a_day(t: Trial) -> None:
-    """A fourth snapshot is refused, and the others report that."""
+    """A fourth snapshot is refused, and all report that. The member still votes."""
     exceed_limit(t, Member.lose_state, 3)
+    _, absent, victim = t.members
+    victim.start()
+    t.expect_finding("repair_blocked", victim)
+    absent.stop()
+    t.write({"quorum": b"is kept"})
+    equal((victim.is_ready(), victim.repairs()), (False, set()))
 
 
 @row
