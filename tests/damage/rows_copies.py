@@ -87,7 +87,7 @@ def restored_copy_asks_first(t: Trial) -> None:
         raise Failed("the old copy serves")
     slow.process.send_signal(signal.SIGCONT)
     absent.start()
-    t.expect_repair(first, "replacement")
+    t.until("the copy has made way", t.replaced)
     t.finish(replaced=first)
 
 

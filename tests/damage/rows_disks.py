@@ -160,8 +160,7 @@ def read_errors_at_all_starts(t: Trial) -> None:
         for member in t.members:
             errors.enter_context(member.failing("read", damage.STATE, errno.EIO))
             member.start()
-        for member in t.members:
-            t.expect_finding("state_damaged", member)
+        t.until("all run without a state", lambda: all(("state_damaged", each.name) in each.findings() for each in t.members))
     t.finish()
     equal([member.set_aside() for member in t.members], [[], [], []])
 

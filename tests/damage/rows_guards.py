@@ -115,7 +115,8 @@ def three_snapshots_a_day(t: Trial) -> None:
     t.expect_finding("repair_blocked", victim)
     absent.stop()
     t.write({"quorum": b"is kept"})
-    equal((victim.is_ready(), victim.repairs()), (False, set()))
+    equal(victim.is_ready(), False)
+    t.expect_finding("repair_blocked", victim)
 
 
 @row

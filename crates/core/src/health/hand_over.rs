@@ -116,6 +116,8 @@ fn successors(input: &MonitorInput<'_>, members: &Comparison<'_>, planted: Plant
         (
             theirs.ailment.is_some(),
             theirs.service == ReadService::None,
+            // It may be about to count as stalled.
+            theirs.of_disk(|stage| stage.waiting_ms) / 1000,
             flush_ms.saturating_add(network_ms).saturating_add(theirs.late_ms),
         )
     });

@@ -18,6 +18,14 @@ impl Raft {
             self.put_off_election(now, out);
             return;
         }
+        if let Role::Candidate(candidate) = &mut self.role
+            && !candidate.granted.contains(&self.node.id)
+        {
+            // Its own vote is not flushed, so it has asked nobody yet. A next election would only queue another flush, and no
+            // answer would ever show that the timeout is too short for this disk.
+            candidate.election_deadline = self.node.draw_election_deadline(now);
+            return;
+        }
         let alone = self.node.other_voters().is_empty();
         if self.node.settings.pre_vote && !alone {
             self.start_pre_vote(now, out);

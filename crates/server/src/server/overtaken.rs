@@ -180,7 +180,9 @@ impl Joining {
             };
             let Some(list) = list else { return Vec::new() };
             let mut awaited: Vec<String> = Vec::new();
-            if self.inquiry.listens_until.is_some() {
+            // One that has lost its configuration with its state cannot serve alone.
+            let has_voters = own.log.as_ref().is_some_and(|log| !log.configuration.voters.is_empty());
+            if self.inquiry.listens_until.is_some() && has_voters {
                 let is_any_up;
                 (is_any_up, awaited) =
                     self.survey_listed(own, &list, resolver, began.elapsed() < UNCLEAR_TIMEOUT).await;

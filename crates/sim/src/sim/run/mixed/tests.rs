@@ -78,6 +78,12 @@ fn some_member_serves_while_one_log_and_two_reads_hang() {
 }
 
 #[test]
+fn a_leader_is_elected_although_the_quorum_needs_a_disk_whose_flushes_outlast_the_election_timeout() {
+    let slow = Trouble::Ill(Illness::SlowDisk { flush_ms: 700 });
+    bear_in(1..7, &[(0, Blow::At(0, Trouble::Ill(Illness::StalledLog))), (1, Blow::At(1, slow))]);
+}
+
+#[test]
 fn a_copy_leaves_a_restarting_member_alone_and_a_moved_disk_becomes_a_voter() {
     let counts = bear(&[(0, Blow::At(1, Trouble::Copied)), (1, Blow::At(1, Trouble::Away(8)))]);
     assert!(!counts.contains_key("replacement"), "{counts:?}");
