@@ -35,6 +35,8 @@ pub(super) struct ClusterRepairs {
     moves: BTreeMap<usize, u32>,
     /// The values that are never overwritten. No action may destroy the last good copy of one.
     pub(super) precious: Vec<String>,
+    /// When a member last verified its values for another.
+    pub(super) verified_at: Option<crate::types::Instant>,
     pub(super) counts: RepairCounts,
 }
 

@@ -50,6 +50,7 @@ impl Cluster {
             Errand::Verify => {
                 let view = self.process(node).store().view();
                 self.repairs.count("verification", 1);
+                self.repairs.verified_at = Some(self.now);
                 done_at = done_at.after(Duration::from_millis(self.random.between(1, 500)));
                 News::Verified(verify_values(&view, &|| false))
             }

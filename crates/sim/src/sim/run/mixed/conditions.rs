@@ -25,6 +25,8 @@ const RESERVED: NodeId = NodeId(IDS);
 /// No client knows this lease, so nobody renews it.
 const LEASE: LeaseId = LeaseId(1_000);
 const LEASE_SECONDS: u64 = 8;
+/// No member can know of damage between a verification and the action that it permits. So values are harmed before or after those.
+const VERIFIED_FOR: Duration = Duration::from_secs(3);
 
 /// What befalls one member. Unless it says otherwise, it lasts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -337,6 +339,11 @@ impl MixedPhase<'_> {
             Trouble::SteppedClock(seconds) => {
                 let origin = &mut self.cluster.machines[node].wall_origin;
                 origin.0 = origin.0.saturating_add_signed(seconds * 1_000_000);
+            }
+            Trouble::ColdValues { .. }
+                if self.cluster.repairs.verified_at.is_some_and(|at| now.since(at) < VERIFIED_FOR) =>
+            {
+                self.plan(VERIFIED_FOR, Blow::At(node, trouble));
             }
             _ => self.damage(node, trouble),
         }
