@@ -123,7 +123,8 @@ def no_rename_exchange(t: Trial) -> None:
     member = t.use_one_member()
     member.settings |= SCRUBBING
     # With -D, the member stays the child that the trial signals.
-    member.wrapper = ["strace", "-D", "-f", "-qq", "--seccomp-bpf", "--output=/dev/null", "--trace=renameat2", "--inject=renameat2:error=EINVAL"]
+    member.wrapper = ["strace", "-D", "-f", "-qq", "--seccomp-bpf", "--output=/dev/null",
+                      "--trace=renameat2", "--inject=renameat2:error=EINVAL"]
     t.begin()
     identity = member.dir / "data/sled"
     (identity / "conf").unlink()

@@ -62,7 +62,7 @@ pub use workload::{MemberHealth, Pod, Workload, is_majority_on_one_node};
 #[doc(hidden)]
 pub mod internal {
     pub use super::reconcile::reconcile_with_pods;
-    pub use super::rollout::unless_repairing;
+    pub use super::rollout::repairing::unless_repairing;
     pub use super::silence::{MemberSilence, SilenceCause};
     pub use super::testimony::{Lineage, LogSummary, Testimony};
     pub use super::verdict::{

@@ -136,23 +136,29 @@ impl PodMembers<'_> {
     }
 }
 
-/// Holds a rollout back while the member `damaged` is not repaired yet.
-///
-/// A restart would take away the memory or the peer that the repair needs. A pod that is down has neither to give.
-#[must_use]
-pub fn unless_repairing(step: RolloutStep, damaged: Option<&str>, pods: &[Pod]) -> RolloutStep {
-    match (step, damaged) {
-        (RolloutStep::Evict { pod, .. }, Some(name))
-            if pods.iter().any(|seen| seen.name == pod && seen.is_ready) =>
-        {
-            RolloutStep::Wait { why: format!("{name} has damaged data that is not repaired yet") }
+/// Keeps its function out of the public API.
+pub(super) mod repairing {
+    use super::{Pod, RolloutStep};
+
+    /// Holds a rollout back while the member `damaged` is not repaired yet.
+    ///
+    /// A restart would take away the memory or the peer that the repair needs. A pod that is down has neither to give.
+    #[must_use]
+    pub fn unless_repairing(step: RolloutStep, damaged: Option<&str>, pods: &[Pod]) -> RolloutStep {
+        match (step, damaged) {
+            (RolloutStep::Evict { pod, .. }, Some(name))
+                if pods.iter().any(|seen| seen.name == pod && seen.is_ready) =>
+            {
+                RolloutStep::Wait { why: format!("{name} has damaged data that is not repaired yet") }
+            }
+            (step, _) => step,
         }
-        (step, _) => step,
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use super::repairing::unless_repairing;
     use super::*;
     use crate::raft::Member;
 

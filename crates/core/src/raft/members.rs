@@ -141,8 +141,11 @@ impl Leading<'_> {
                     && self.leader.is_caught_up(**id, last, rules))
         };
         // One without a state acknowledges entries, but a member that leaves may take the last state with it.
-        let with_state = next.voters.keys().filter(|id| !self.node.room.disk.stateless.contains(id));
-        let (active, voters) = (with_state.filter(is_there).count(), next.voters.len());
+        // A promotion must go ahead, because the learner may have that state.
+        let loses_voter = self.configuration().voters.keys().any(|id| !next.voters.contains_key(id));
+        let counts = |id: &&NodeId| !(loses_voter && self.node.room.disk.stateless.contains(id));
+        let (active, voters) =
+            (next.voters.keys().filter(counts).filter(is_there).count(), next.voters.len());
         if rules.may_enter_joint(active, voters) {
             Ok(())
         } else {

@@ -39,6 +39,7 @@ pub(crate) struct RepairNews {
     pub(super) verified: BTreeMap<NodeId, u64>,
 }
 
+#[expect(clippy::struct_excessive_bools, reason = "any of them can be so at once")]
 pub(super) struct StateRepair {
     is_enabled: bool,
     stall_timeout: Duration,

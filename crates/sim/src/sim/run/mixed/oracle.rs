@@ -13,6 +13,7 @@ use std::time::Duration;
 use kuberaft_core::internal::Survey;
 
 use super::MixedPhase;
+use crate::raft::internal::before_log;
 use crate::sim::health::Illness;
 use crate::sim::invariants::CheckResult;
 use crate::sim::run::sick::demand;
@@ -56,6 +57,14 @@ impl MixedPhase<'_> {
         self.has_working_log(node)
             && !self.truth[node].has_damage
             && !self.illness(node).is_some_and(Illness::is_stall)
+            // No snapshot can be made while one of its values has no copy that can be read.
+            && !(self.needs_snapshot(node) && self.cluster.has_lost_value())
+    }
+
+    fn needs_snapshot(&self, node: usize) -> bool {
+        let leader = self.cluster.leader().and_then(|leader| self.cluster.machines[leader].process.as_ref());
+        let own = self.cluster.status(node);
+        leader.zip(own).is_some_and(|(leader, own)| own.last_log_index < before_log(leader.raft()).index)
     }
 
     pub(super) fn check_service(&mut self) -> CheckResult {

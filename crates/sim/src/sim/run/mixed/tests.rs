@@ -121,6 +121,16 @@ fn states_that_no_member_could_read_at_its_start_are_used_once_the_errors_end() 
 }
 
 #[test]
+fn voters_without_a_state_promote_the_learner_that_has_one() {
+    let counts = bear(&[
+        (0, Blow::At(1, Trouble::Log)),
+        (3, Blow::At(0, Trouble::State)),
+        (3, Blow::At(2, Trouble::State)),
+    ]);
+    assert!(counts.contains_key("replacement") && !counts.contains_key("states lost"), "{counts:?}");
+}
+
+#[test]
 fn fixed_seeds_do_no_harm() {
     for seed in 0..16 {
         assert_eq!(run_mixed(&plan(seed), false).0.failure, None, "seed {seed}");
