@@ -57,14 +57,19 @@ impl MixedPhase<'_> {
         self.has_working_log(node)
             && !self.truth[node].has_damage
             && !self.illness(node).is_some_and(Illness::is_stall)
-            // No snapshot can be made while one of its values has no copy that can be read.
-            && !(self.needs_snapshot(node) && self.cluster.has_lost_value())
+            && !self.is_stranded(node)
     }
 
-    fn needs_snapshot(&self, node: usize) -> bool {
-        let leader = self.cluster.leader().and_then(|leader| self.cluster.machines[leader].process.as_ref());
-        let own = self.cluster.status(node);
-        leader.zip(own).is_some_and(|(leader, own)| own.last_log_index < before_log(leader.raft()).index)
+    /// Returns whether only a snapshot can bring a member up to date, and none can be made: no member that is ahead has a state, or a
+    /// value has no copy that can be read.
+    fn is_stranded(&self, node: usize) -> bool {
+        let last = |node| self.cluster.status(node).map(|status| status.last_log_index);
+        let Some(own) = last(node) else { return false };
+        let ahead = self.nodes().filter(|other| last(*other) > Some(own));
+        let ahead: Vec<_> = ahead.filter_map(|other| self.cluster.machines[other].process.as_ref()).collect();
+        !ahead.is_empty()
+            && ahead.iter().all(|other| own < before_log(other.raft()).index)
+            && (ahead.iter().all(|other| !other.is_current()) || self.cluster.has_lost_value())
     }
 
     pub(super) fn check_service(&mut self) -> CheckResult {
@@ -134,7 +139,7 @@ impl MixedPhase<'_> {
         } else if cluster.has_lost_value() {
             Some("value lost")
         } else {
-            (!self.nodes().any(has_state)).then_some("states lost")
+            (!self.nodes().any(|node| has_state(node) && !self.is_stranded(node))).then_some("states lost")
         }
     }
 
