@@ -97,6 +97,8 @@ impl Cluster {
                 self.check_copies(node);
                 self.repairs.count("state deleted", 1);
                 self.machines[node].state.discard();
+                // Until it has the new state, its starts meet damage.
+                self.machines[node].flipped = true;
                 self.set_free_bytes(node, self.machines[node].free_bytes.saturating_add(STATE_BYTES));
                 self.examine(node);
             }

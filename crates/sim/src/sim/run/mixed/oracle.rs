@@ -14,6 +14,7 @@ use kuberaft_core::internal::Survey;
 
 use super::MixedPhase;
 use crate::raft::internal::before_log;
+use crate::sim::founding::IDS;
 use crate::sim::health::Illness;
 use crate::sim::invariants::CheckResult;
 use crate::sim::run::sick::demand;
@@ -136,6 +137,9 @@ impl MixedPhase<'_> {
             .any(|configuration| !configuration.has_quorum(is_whole))
         {
             Some("logs lost")
+        } else if self.nodes().any(|node| !self.has_whole_log(node) && cluster.machines[node].id.0 > IDS) {
+            // One replacement a day: a disk that loses a second log is failing.
+            Some("log lost twice")
         } else if cluster.has_lost_value() {
             Some("value lost")
         } else {
