@@ -193,7 +193,11 @@ fn what_a_full_queue_of_the_log_cannot_take_waits_and_is_not_lost() {
     let (mut node, first) = follower_without_credit();
     // Two elections, each with a vote to write.
     let at = node.next_deadline();
-    assert!(ask(&mut node, at, Vec::new()).iter().any(|task| matches!(task, Task::Log(_))));
+    let tasks = ask(&mut node, at, Vec::new());
+    let [Task::Log(vote)] = &tasks[..] else { panic!("{} tasks", tasks.len()) };
+    // A candidate stands again only once its own vote is durable. This report frees no place in the queue.
+    let Completion::Log { events, .. } = flushed(vote) else { unreachable!() };
+    report(&mut node, at, Completion::Log { jobs: 0, events });
     assert_eq!(node.jobs(), (CREDITS.log + 1, 0));
     let at = node.next_deadline();
     assert!(!ask(&mut node, at, Vec::new()).iter().any(|task| matches!(task, Task::Log(_))));
