@@ -66,9 +66,6 @@ def figures() -> str:
     lines += ["", f"| One node with {size} of large values | kuberaft | etcd |", "| --- | ---: | ---: |"]
     for beginning in ["First read after a restart", "(peak )?resident memory"]:
         lines.append(f"| {' | '.join(row('restart.md', beginning)[:3])} |")
-
-    at_rest = find(r"^\|.*1,000,000 keys.*at rest.*\| ([\d,]+)( MiB)? \|$", "docs/measured/state.md")[1]
-    lines += ["", f"A million small keys take {at_rest} MiB of memory per member."]
     return "\n".join(lines)
 
 
