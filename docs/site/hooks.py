@@ -63,7 +63,14 @@ MOVED = {
         "a-report-of-a-bug": "troubleshooting.md#reporting-a-bug",
     },
     "docs/compatibility.md": {
-        "converting-format-5": "compatibility.md#converting-formats-5-and-6",
+        "converting-format-5": "early-releases.md#converting-formats-5-and-6",
+        "rolling-back-below-level-7": "early-releases.md#rolling-back-below-level-7",
+        "from-feature-level-3": "early-releases.md#from-feature-level-3",
+        "from-feature-level-0": "early-releases.md#from-feature-level-0",
+        "continuing-an-archive-of-format-1": "early-releases.md#continuing-an-archive-of-format-1",
+        "converting-formats-5-and-6": "early-releases.md#converting-formats-5-and-6",
+        "migrating-format-2": "early-releases.md#migrating-format-2",
+        "comments-in-the-peer-secret-file": "early-releases.md#comments-in-the-peer-secret-file",
         "the-rust-api": "releases.md#the-rust-api",
         "the-rust-client": "rust-client.md#other-import-paths",
         "recording-a-release": "releases.md#recording-a-release",
@@ -73,7 +80,7 @@ MOVED = {
     "docs/memory.md": {"sizing-a-member": "sizing.md#sizing-a-member"},
     "docs/tuning.md": {"choosing-machines": "sizing.md#choosing-machines", "measuring-a-cluster": "sizing.md#measuring-a-cluster"},
     "docs/simulator.md": {"a-follower": "simulator.md#a-secondary", "results": "simulator.md#regular-runs"},
-    "docs/tls.md": {"upgrading-members-that-know-no-comments": "compatibility.md#comments-in-the-peer-secret-file"},
+    "docs/tls.md": {"upgrading-members-that-know-no-comments": "early-releases.md#comments-in-the-peer-secret-file"},
 }
 REPOSITORY = "https://github.com/kuberaft/kuberaft/blob/main/"
 # Code, which stays as it is, or the target of a link with its anchor.
