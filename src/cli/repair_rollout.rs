@@ -9,7 +9,7 @@ use super::CliError;
 use super::client::{block_on, unless_interrupted};
 use super::forwarding::find;
 use crate::config::Span;
-use kuberaft_server::internal::{Release, RepairStep, RolloutRepair};
+use kuberaft_server::internal::{Release, RepairStep, RolloutRepair, repair_rollout};
 
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -35,7 +35,7 @@ pub(super) fn run(args: &RepairRolloutFlags) -> Result<(), CliError> {
         let (mut repair, began, mut said) = (RolloutRepair::default(), Instant::now(), String::new());
         loop {
             let step = match Release::read(&admin, &name).await {
-                Ok(Some(release)) => repair.step(&admin, &release, began.elapsed()).await,
+                Ok(Some(release)) => repair_rollout(&mut repair, &admin, &release, began.elapsed()).await,
                 Ok(None) => return Err(CliError::Failed(format!("there is no StatefulSet {name}"))),
                 Err(error) => Err(error),
             };

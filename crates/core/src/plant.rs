@@ -415,6 +415,14 @@ pub mod internal {
         ListIsOneRead,
         /// A member that has done no such work counts as better than a stalled leader.
         IdleSuccessor,
+        /// A scale-down leaves the data to a member whose pod or claim is being deleted.
+        RelyOnDeletedPod,
+        /// No pod is replaced while a scale-down waits, even if it waits for that pod.
+        ScalingBlocksRollout,
+        /// A surplus pod exits when the API server does not respond.
+        SilenceEndsWait,
+        /// A surplus pod is unready, even if no other pod serves.
+        SurplusTurnsClientsAway,
     }
 
     impl StatePlant {
@@ -432,7 +440,7 @@ pub mod internal {
     }
 }
 
-const STATE_BUGS: [(StatePlant, &str, &str); 17] = [
+const STATE_BUGS: [(StatePlant, &str, &str); 21] = [
     (
         StatePlant::NoticeUnchecked,
         "notice-unchecked",
@@ -517,6 +525,26 @@ const STATE_BUGS: [(StatePlant, &str, &str); 17] = [
         StatePlant::IdleSuccessor,
         "idle-successor",
         "A member that has done no such work counts as better than a stalled leader",
+    ),
+    (
+        StatePlant::RelyOnDeletedPod,
+        "rely-on-deleted-pod",
+        "A scale-down leaves the data to a member whose pod or claim is being deleted",
+    ),
+    (
+        StatePlant::ScalingBlocksRollout,
+        "scaling-blocks-rollout",
+        "No pod is replaced while a scale-down waits, even if it waits for that pod",
+    ),
+    (
+        StatePlant::SilenceEndsWait,
+        "silence-ends-wait",
+        "A surplus pod exits when the API server does not respond",
+    ),
+    (
+        StatePlant::SurplusTurnsClientsAway,
+        "surplus-turns-clients-away",
+        "A surplus pod is unready, even if no other pod serves",
     ),
 ];
 

@@ -35,7 +35,9 @@ pub mod internal {
     };
     pub use crate::k8s::quorum_recovery::{RecoveryAdmin, RecoveryRecord, RecoveryStepError};
     pub use crate::k8s::release::Release;
-    pub use crate::k8s::repair::{RepairStep, RolloutRepair};
+    pub use kuberaft_core::internal::{RepairStep, RolloutRepair};
+
+    pub use crate::k8s::repair::repair_rollout;
     pub use crate::recovery::interruption::InterruptibleRecovery;
     pub use crate::server::process::{Program, hold_early_signals, run_node};
 }

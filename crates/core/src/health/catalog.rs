@@ -85,6 +85,7 @@ findings! {
     ValueDamaged "value_damaged" Warning "runbooks/value-damaged.md" "{} has failed to read a value from its disk."
         "It takes another member's copy if it can. If this lasts, its log names the key and the way out.";
     RepairBlocked "repair_blocked" Warning "runbooks/repair-blocked.md" "{} is damaged and cannot repair itself." "";
+    PodStuck "pod_stuck" Warning "runbooks/member-down.md" "The pod of {} is stuck." "";
     NearQuota "near_quota" Warning "runbooks/near-quota.md" "The store is near its quota."
         "At the quota, new data is rejected. Delete keys, or raise --quota-bytes on all members.";
     NearMemoryQuota "near_memory_quota" Warning "runbooks/near-quota.md" "The store is near its memory quota."
@@ -118,6 +119,8 @@ findings! {
         "One voter fewer would tolerate as many failures.";
     MajorityOnOneMachine "majority_on_one_machine" Advice "runbooks/majority-on-one-node.md" "A majority of the voters runs on one machine."
         "Losing that machine stops the cluster.";
+    MajorityInOneZone "majority_in_one_zone" Advice "runbooks/majority-on-one-node.md" "A majority of the voters runs in one zone."
+        "Losing that zone stops the cluster. Spread the members over three zones.";
     SlowFlushes "slow_flushes" Advice "runbooks/slow-flush.md" "Flushes take over 25 ms on {}."
         "Every write waits for a majority to flush. Use a faster disk.";
 }

@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::join::{ClusterView, JoinStep, on_join};
-use super::reconcile::{Reconciliation, reconcile};
 use super::rollout::{self, RolloutStep};
 use super::stranded::stranded;
 use super::workload::{MemberHealth, Pod, Workload, is_majority_on_one_node};
+use super::{Reconciliation, reconcile};
 use crate::raft::{Configuration, MEMBERS_MAX, Member, NewMember};
 use crate::types::{LogIndex, NodeId, Session};
 use kuberaft_types::fuzz_input::Input;

@@ -33,6 +33,8 @@ mod verdict;
 mod voting;
 mod workload;
 
+#[cfg_attr(clippy, expect(deprecated))]
+pub use crate::compat::reconcile::reconcile;
 pub use admin::{
     AdminError, AdminFuture, AdminOutcome, AdminReason, AdminRequest, Administrator, JoinOrigin, PodCheck,
     ToLeader, is_done,
@@ -47,7 +49,7 @@ pub use join::{
     silent_before_replaced,
 };
 pub use new_member::{NewMemberError, check_new_member, check_peer_addr};
-pub use reconcile::{Reconciliation, reconcile};
+pub use reconcile::Reconciliation;
 pub use refounding::{
     LONG_REVISION, Refounding, RefoundingSource, WasRemoved, first_revision, refound,
     revision_after_refounding,
@@ -61,8 +63,6 @@ pub use workload::{MemberHealth, Pod, Workload, is_majority_on_one_node};
 /// For the other crates of the workspace. Not part of the API.
 #[doc(hidden)]
 pub mod internal {
-    pub use super::reconcile::reconcile_with_pods;
-    pub use super::rollout::repairing::unless_repairing;
     pub use super::silence::{MemberSilence, SilenceCause};
     pub use super::testimony::{Lineage, LogSummary, Testimony};
     pub use super::verdict::{

@@ -286,12 +286,15 @@ impl Advice {
 
 /// What a supervisor has concluded. The rest of the member only reads it.
 #[derive(Clone, Debug, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub struct MemberState {
     pub remedies: Remedies,
     /// When the latest probe began that has completed. The state holds all that was committed then.
     pub confirmed: Option<Instant>,
     pub is_stateless: bool,
     pub is_leaving: bool,
+    /// The other voters that stay form a quorum.
+    pub can_be_spared: bool,
     /// Including this one.
     pub members: BTreeMap<NodeId, MemberNews>,
     /// This member's conditions, apart from those of a [`Survey`].

@@ -17,6 +17,7 @@
 //! | [`treatment`], [`replacement`] | what a member does that cannot start |
 //! | [`identity`] | whether the cluster has moved on without this directory |
 //! | [`upgrade`] | when the feature level rises |
+//! | [`workload`] | how members and pods follow their StatefulSet; the controller's task runs it, because it waits for the API server |
 //!
 //! Whatever can hang is an errand, so a stalled disk or a silent peer never holds up a step.
 #![allow(missing_docs, reason = "fields whose names say it")]
@@ -38,6 +39,7 @@ mod treatment;
 mod upgrade;
 mod verification;
 mod witnessed;
+mod workload;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -65,6 +67,11 @@ use self::timers::{LEAVE_NOTICE, RENEWED_LEAVE_NOTICE, Timer, Timers};
 pub use self::treatment::{Diagnosis, Loss, RepairPlan, Treatment, TreatmentStep};
 use self::verification::Verification;
 pub use self::witnessed::WitnessedTime;
+pub use self::workload::{
+    Course, ExitWait, GracePeriod, HandOverRounds, MemberProcess, PodFacts, PodFate, ReleaseStep,
+    ReleaseView, RepairStep, RolloutRepair, Steering, ZoneSpread, surplus_pods,
+};
+pub(crate) use self::workload::{MemberRoll, Rollout, next_scaling_step};
 use crate::bulletin::{BoardInput, BulletinBoard, Notes};
 use crate::health::{HealthMonitor, MonitorInput, RepairRecord, Stage, StageSample};
 use crate::membership::internal::Testimony;
@@ -388,6 +395,7 @@ impl SupervisorParts {
         self.state.confirmed = self.probe.confirmed;
         self.state.repairs.clone_from(&self.records.record);
         self.state.verified = self.verification.verified();
+        self.state.can_be_spared = self.may_stop_voting(step);
         self.state.is_verifying = self.verification.is_busy();
         step.actions.push(Action::Publish(Arc::new(self.state.clone())));
     }

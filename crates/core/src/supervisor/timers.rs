@@ -68,6 +68,29 @@ pub(super) const COPY_PROOF_AFTER: Duration = millis(3_000);
 /// Of the time between two looks of a task that runs several times a second, no more than this has passed for clients.
 pub(super) const WITNESSED_STEP_MAX: Duration = millis(500);
 
+/// Between two looks of a leader at its StatefulSet: while nothing happens, while something is under way, and while it verifies.
+pub(super) const CALM_LOOK_INTERVAL: Duration = millis(10_000);
+pub(super) const BUSY_LOOK_INTERVAL: Duration = millis(1_000);
+pub(super) const VERIFICATION_LOOK_INTERVAL: Duration = millis(50);
+/// The same without a leader, or while a pod may be about to count as stuck. An election is over in less.
+pub(super) const LEADERLESS_LOOK_INTERVAL: Duration = millis(5_000);
+/// Kubernetes ends, creates and schedules a pod in less.
+pub(super) const POD_STUCK_AFTER: Duration = millis(15_000);
+/// A start may include pulling the image and attaching the volume.
+pub(super) const POD_START_PATIENCE: Duration = millis(30_000);
+/// How long a removal waits for a remaining pod to become the Service's endpoint.
+pub(super) const ENDPOINT_PATIENCE: Duration = millis(15_000);
+/// A removal takes no more precautions once so little of a surplus pod's grace period is left.
+pub(super) const GRACE_RESERVE: Duration = millis(60_000);
+/// A stopping pod believes that its role is gone once the API server has denied access for so long.
+pub(super) const REFUSAL_PATIENCE: Duration = millis(15_000);
+/// One that led meanwhile may be stopping, too: where all are, the leadership moves no faster than this.
+pub(super) const HAND_OVER_ROUND: Duration = millis(1_000);
+/// How long no member must have served before the upgrade's Job replaces a pod. An election takes far less.
+pub(super) const LEADERLESS_FOR: Duration = millis(15_000);
+/// How long members must have served before it leaves the rest to them. One that runs out of memory may serve for a moment.
+pub(super) const LED_FOR: Duration = millis(30_000);
+
 #[derive(Clone, Copy)]
 pub(super) enum Timer {
     Round,

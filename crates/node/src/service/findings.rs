@@ -71,7 +71,11 @@ impl HealthOps<'_> {
                 &format!("the {port} certificate has {} hours left", left_s.unwrap_or(0) / 3600),
             ))
         });
-        flags.map(|code| Condition::new(code, "")).chain(expiring).collect()
+        flags
+            .map(|code| Condition::new(code, ""))
+            .chain(expiring)
+            .chain(notices.stuck_pods.iter().cloned())
+            .collect()
     }
 
     /// Returns what every member can read from the replicated state.

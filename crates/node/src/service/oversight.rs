@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use std::time::Duration;
 
-use kuberaft_core::internal::{Ailment, Currency, FindingCode, MemberState, News};
+use kuberaft_core::internal::{Ailment, Condition, Currency, FindingCode, MemberState, News};
 use tokio::sync::{mpsc, watch};
 
 use super::{ErrorCode, RequestError, RequestFailure};
@@ -38,6 +38,7 @@ pub(super) struct ProcessNotices {
     pub(super) threads: Vec<ThreadMonitor>,
     pub(super) certificates: Vec<Arc<Port>>,
     pub(super) flags: BTreeSet<FindingCode>,
+    pub(super) stuck_pods: Vec<Condition>,
     pub(super) waiting: Option<String>,
     pub(super) advice: Option<String>,
     /// Why this node must not serve, whether it finds a leader or not.
@@ -88,6 +89,11 @@ impl Oversight {
     pub fn flag(&self, code: FindingCode, is_so: bool) -> bool {
         let flags = &mut self.notices_mut().flags;
         if is_so { flags.insert(code) } else { flags.remove(&code) }
+    }
+
+    /// Replaces the conditions of the pods that need a person.
+    pub fn set_stuck_pods(&self, conditions: Vec<Condition>) {
+        self.notices_mut().stuck_pods = conditions;
     }
 
     /// Warns from now on before the certificate of `port` expires.

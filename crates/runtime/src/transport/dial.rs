@@ -142,11 +142,7 @@ impl DialError {
 
     /// The explanation, with the cause for programs.
     pub(super) fn silence(&self) -> MemberSilence {
-        let is_refused = |cause: &(dyn std::error::Error + 'static)| {
-            cause
-                .downcast_ref::<io::Error>()
-                .is_some_and(|error| error.kind() == io::ErrorKind::ConnectionRefused)
-        };
+        let kind = innermost(self).downcast_ref::<io::Error>().map(io::Error::kind);
         let cause = match self {
             Self::NoAddress(_) | Self::Lookup { .. } | Self::NoIpAddress(_) => Some(SilenceCause::Unresolved),
             Self::Timeout(_) | Self::Unanswered(_) => Some(SilenceCause::Timeout),
@@ -159,7 +155,11 @@ impl DialError {
             Self::Status(status) if status.code() == tonic::Code::PermissionDenied => {
                 Some(SilenceCause::Certificate)
             }
-            _ if is_refused(innermost(self)) => Some(SilenceCause::Refused),
+            _ if kind == Some(io::ErrorKind::ConnectionRefused) => Some(SilenceCause::Refused),
+            // On a local network, a machine that is off shows as this before any timeout.
+            _ if matches!(kind, Some(io::ErrorKind::HostUnreachable | io::ErrorKind::NetworkUnreachable)) => {
+                Some(SilenceCause::Timeout)
+            }
             _ => is_about_certificate(innermost(self)).then_some(SilenceCause::Certificate),
         };
         MemberSilence { cause, why: self.explain() }

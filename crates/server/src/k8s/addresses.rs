@@ -1,6 +1,6 @@
 //! Peers' addresses, from the headless Service's `EndpointSlice`s; by DNS where those do not tell.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::pin::pin;
 use std::sync::{Arc, PoisonError, RwLock};
@@ -51,6 +51,17 @@ impl PodAddresses {
     pub fn has(&self, pod: &str, ip: IpAddr) -> bool {
         let slices = self.slices.read().unwrap_or_else(PoisonError::into_inner);
         slices.values().filter_map(|pods| pods.get(pod)).flatten().any(|known| known.to_canonical() == ip)
+    }
+
+    /// Returns the names of the pods that have an address.
+    pub(crate) fn names(&self) -> BTreeSet<String> {
+        self.slices
+            .read()
+            .unwrap_or_else(PoisonError::into_inner)
+            .values()
+            .flat_map(BTreeMap::keys)
+            .cloned()
+            .collect()
     }
 
     /// The address that DNS knows the pod by, `host:port`.

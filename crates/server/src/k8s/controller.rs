@@ -1,35 +1,34 @@
-//! The leader's work in Kubernetes: members follow the StatefulSet, pods follow their template, the label follows the
-//! leader. Runs on every member and acts only where this node leads; the StatefulSet is read again before each step.
+//! A member's work in Kubernetes: members follow the StatefulSet, pods follow their template, the label follows the leader.
+//! [`Steering`] decides; this reads the release anew for each step, and carries it out.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::StreamExt;
+use k8s_openapi::api::apps::v1::StatefulSet;
 use kube::ResourceExt;
 use kube::runtime::{WatchStreamExt, watcher};
-use kuberaft_core::internal::{FindingCode, MemberNews, News};
-use kuberaft_core::membership::internal::{reconcile_with_pods, unless_repairing};
+use kuberaft_core::internal::{
+    Condition, Course, FindingCode, News, ReleaseStep, ReleaseView, ReplicaFacts, Steering, ZoneSpread,
+};
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until};
 
 use super::events::{Announcement, Announcer};
 use super::leader_zone::{LEADER_ZONE, ZonePreference};
+use super::placement::{OtherZones, READS_NODES};
 use super::role_label::FOLLOWER;
-use super::workload::wishes;
 use super::{Kube, KubeError, WATCH_SECONDS};
-use crate::driver::{Configuration, ReplicaStatus, RoleName};
+use crate::driver::internal::replica_facts;
+use crate::driver::{self, Change, ReplicaStatus};
 use crate::membership::latch::{self, Latch};
-use crate::membership::rollout::{self, RolloutStep};
-use crate::membership::{AdminRequest, MemberHealth, Pod, Reconciliation, Workload, is_majority_on_one_node};
+use crate::membership::{AdminRequest, Pod, is_majority_on_one_node};
 use crate::service::Service;
 use crate::service::internal::{MemberOps, RequestError, oversight};
 use crate::types::{ClusterId, LogIndex, NodeId};
 
-/// Time between looks while nothing happens.
-const LOOK_INTERVAL: Duration = Duration::from_secs(10);
-/// Time between looks while something is under way.
-const BUSY_INTERVAL: Duration = Duration::from_secs(1);
 /// Reason of the Event that says what a rollout waits for.
 const ROLLOUT_WAITS: &str = "RolloutWaits";
 /// How long a change of members or leaders is waited for.
@@ -37,62 +36,39 @@ const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The label is asserted again this often.
 const LABEL_INTERVAL: Duration = Duration::from_secs(30);
 
-/// A cluster's members, as its leader sees them.
-struct Led {
-    cluster_id: ClusterId,
-    node_id: NodeId,
-    configuration: Arc<Configuration>,
-    /// The entry that says so.
-    index: LogIndex,
-    /// How they are, the leader included.
-    health: Vec<MemberHealth>,
-}
-
-impl Led {
-    /// `None` where this node does not lead.
-    fn new(status: ReplicaStatus) -> Option<Self> {
-        if status.role != RoleName::Leader {
-            return None;
-        }
-        let ReplicaStatus { cluster_id, node_id, configuration, configuration_index: index, peers, .. } =
-            status;
-        let health = |id: NodeId| match peers.iter().find(|peer| peer.id == id) {
-            Some(peer) => MemberHealth { id, in_touch: peer.active, caught_up: peer.caught_up },
-            // A new leader has not heard of the others yet.
-            None => MemberHealth { id, in_touch: id == node_id, caught_up: true },
-        };
-        let health = configuration.members().into_keys().map(health).collect();
-        Some(Self { cluster_id, node_id, configuration, index, health })
-    }
-}
-
 /// Runs the leader's work.
 pub struct Controller {
     kube: Kube,
     service: Arc<Service>,
     announcer: Announcer,
+    steering: Steering,
     /// What was last said to be waited for.
     waiting: String,
+    /// The warnings of the latest look, each with the reason of its Event.
+    warned: BTreeSet<(&'static str, String)>,
     /// The API server did not answer at the latest look.
     is_api_away: bool,
     /// When the labels are asserted again, as of which configuration they were.
     labelled: Option<(Instant, LogIndex)>,
     zone: ZonePreference,
+    other_zones: OtherZones,
 }
 
 impl Controller {
     /// Nothing happens before [`Controller::run`].
     #[must_use]
     pub fn new(kube: Kube, service: Arc<Service>, announcer: Announcer) -> Self {
-        let (waiting, labelled) = (String::new(), None);
         Self {
             kube,
             service,
             announcer,
-            waiting,
+            steering: Steering::default(),
+            waiting: String::new(),
+            warned: BTreeSet::new(),
             is_api_away: false,
-            labelled,
+            labelled: None,
             zone: ZonePreference::default(),
+            other_zones: OtherZones::default(),
         }
     }
 
@@ -111,23 +87,32 @@ impl Controller {
                 () = wake.notified() => {}
                 Some(_) = changes.next() => {}
             }
-            let status = MemberOps(&self.service).status();
-            let busy = if let Some(led) = status.ok().and_then(Led::new) {
-                self.try_to_look(&led).await
-            } else {
-                self.labelled = None;
-                self.zone.interrupt();
-                self.set_crowded(false);
-                self.go_on();
-                false
+            let status = MemberOps(&self.service).status().ok();
+            if !status.as_ref().is_some_and(|status| replica_facts(status).leads()) {
+                self.step_back();
+            }
+            let pause = match status
+                .filter(|status| self.steering.should_look(driver::now(), &replica_facts(status)))
+            {
+                Some(status) => self.try_to_look(&status).await,
+                None => self.warn(&Course::IDLE),
             };
-            next = Instant::now() + if busy { BUSY_INTERVAL } else { LOOK_INTERVAL };
+            next = Instant::now() + pause;
         }
     }
 
+    /// Takes back all that only a leader says.
+    fn step_back(&mut self) {
+        self.labelled = None;
+        self.zone.interrupt();
+        self.set_crowded(false);
+        oversight(&self.service).flag(FindingCode::MajorityInOneZone, false);
+        self.go_on();
+    }
+
     /// Looks, and says once when the API server lets no look end, and once when it does again.
-    async fn try_to_look(&mut self, led: &Led) -> bool {
-        let looked = self.look(led).await;
+    async fn try_to_look(&mut self, status: &ReplicaStatus) -> Duration {
+        let looked = self.look(status).await;
         let was_away = std::mem::replace(&mut self.is_api_away, looked.is_err());
         match &looked {
             Err(error) if !was_away => {
@@ -136,57 +121,180 @@ impl Controller {
             Ok(_) if was_away => tracing::info!("the Kubernetes API answers again"),
             Ok(_) | Err(_) => {}
         }
-        looked.unwrap_or(true)
+        looked.unwrap_or(Course::RETRY)
     }
 
-    /// One look, and at most one step. Returns whether the next look is due soon.
-    async fn look(&mut self, led: &Led) -> Result<bool, KubeError> {
-        let Some(set) = self.kube.stateful_set().await? else { return Ok(false) };
-        let workload = wishes(&set);
-        let is_labelled = self.label(led, &workload).await;
-        self.keep_latch(led.cluster_id).await;
-        let members_max = self.kube.settings().members_max;
-        let has_surplus = workload.replicas > members_max;
-        if has_surplus {
+    /// One look, and at most one step. Returns the time until the next one.
+    async fn look(&mut self, before: &ReplicaStatus) -> Result<Duration, KubeError> {
+        let mut is_labelled = true;
+        let replica = replica_facts(before);
+        if replica.leads() {
+            is_labelled = self.label(&replica).await?;
+            self.keep_latch(before.cluster_id).await;
+        }
+        let Some(set) = self.kube.stateful_set().await? else { return Ok(self.warn(&Course::IDLE)) };
+        let view = self.kube.release_view(&set, &before.configuration).await?;
+        // The reads may have taken seconds.
+        let Ok(status) = MemberOps(&self.service).status() else { return Ok(Course::RETRY) };
+        let replica = replica_facts(&status);
+        let course = self.steering.decide(driver::now(), &view, &replica, &oversight(&self.service).state());
+        let pause = self.warn(&course);
+        if !replica.leads() {
+            return Ok(pause);
+        }
+        if view.workload.replicas > view.members_max {
             let note = format!(
-                "{} replicas are requested, but only {members_max} members may join (maxMembers)",
-                workload.replicas
+                "{} replicas are requested, but only {} members may join (maxMembers)",
+                view.workload.replicas, view.members_max
             );
             self.announce("TooManyReplicas", note, true);
         }
-        // Pods beyond that never get ready, and the role does not cover them.
-        let covered = workload.at_most(members_max);
-        // Read after the StatefulSet, so that a scale-down sees every deletion that preceded it.
-        let pods = self.kube.pods_named(&covered.pods()).await?;
-        if let Some(busy) = self.scale(led, &workload, &pods).await {
+        let is_settled = course.step == ReleaseStep::Settled;
+        self.take(course.step, &replica, &view).await?;
+        self.look_at_nodes(&replica, &view);
+        // Scaling and rollouts move the leadership by their own rules.
+        if is_settled {
+            self.look_at_zones(&set, &replica, &view).await;
+        } else {
             self.zone.interrupt();
-            return Ok(busy);
         }
-        self.look_at_nodes(&led.configuration, &pods);
-        let is_rolling = self.roll_out(led, &covered, &pods, has_surplus).await?;
-        // A rollout moves the leadership by its own rules.
-        match set.annotations().get(LEADER_ZONE).filter(|_| !is_rolling) {
-            Some(zone) => self.move_to_zone(led, zone, &pods).await?,
+        Ok(if is_labelled { pause } else { pause.min(Course::RETRY) })
+    }
+
+    async fn take(
+        &mut self,
+        step: ReleaseStep,
+        replica: &ReplicaFacts,
+        view: &ReleaseView,
+    ) -> Result<(), KubeError> {
+        match step {
+            ReleaseStep::Settled => self.go_on(),
+            ReleaseStep::Pause => {
+                self.mention("waiting for a remaining pod to become ready before the scale-down")
+            }
+            ReleaseStep::ScaleDownWaits(why) => self.wait("ScaleDownWaits", why),
+            ReleaseStep::RolloutWaits(why) => self.wait(ROLLOUT_WAITS, why),
+            ReleaseStep::Verify { ticket } => {
+                oversight(&self.service).tell(News::VerificationWanted { member: replica.id, ticket });
+                self.mention("verifying this member's data before the scale-down");
+            }
+            ReleaseStep::HandOver(to) => self.hand_over("hand over before this pod stops", to).await,
+            ReleaseStep::Remove { change, expected } => self.remove(change, expected, replica, view).await,
+            ReleaseStep::Replace { pod, uid, overrides_budget } => {
+                self.replace(&pod, &uid, overrides_budget).await?
+            }
+        }
+        Ok(())
+    }
+
+    async fn remove(&self, change: Change, expected: LogIndex, replica: &ReplicaFacts, view: &ReleaseView) {
+        let members = replica.configuration.members();
+        let names: Vec<_> = change.remove.iter().map(|id| members[id].name.clone()).collect();
+        let request = AdminRequest::Change { change, expected: Some(expected) };
+        match MemberOps(&self.service).change_cluster_here(request, CHANGE_TIMEOUT).await {
+            Ok(_) => {
+                let note =
+                    format!("removed {}: scaled to {} replicas", names.join(", "), view.workload.replicas);
+                self.announce("MembersRemoved", note, false);
+            }
+            Err(error) => report("remove members", &error),
+        }
+    }
+
+    async fn replace(&mut self, pod: &str, uid: &str, overrides_budget: bool) -> Result<(), KubeError> {
+        let mut replaced = self.kube.evict(pod, uid).await;
+        if overrides_budget && replaced.as_ref().is_err_and(|error| error.code() == Some(429)) {
+            replaced = self.kube.delete_pod(pod, uid).await;
+        }
+        match replaced {
+            Ok(()) => {
+                self.announce("PodEvicted", format!("updating {pod} to the latest pod template"), false)
+            }
+            // The budget says no, the pod is another one now, or two budgets cover it.
+            Err(error) if error.code().is_some() => {
+                self.wait(ROLLOUT_WAITS, format!("{pod} cannot be evicted yet: {error}"));
+            }
+            Err(error) => return Err(error),
+        }
+        Ok(())
+    }
+
+    /// Shows what needs a person: as findings while it lasts, and as an Event when it begins. Returns the course's pause.
+    fn warn(&mut self, course: &Course) -> Duration {
+        let stuck =
+            course.stuck.iter().map(|(pod, advice)| Condition::new(FindingCode::PodStuck, advice).about(pod));
+        oversight(&self.service).set_stuck_pods(stuck.collect());
+        self.service.advise(course.too_few_replicas.clone());
+        let stuck = course.stuck.values().map(|advice| ("PodStuck", advice.clone()));
+        let warnings: BTreeSet<_> =
+            stuck.chain(course.too_few_replicas.clone().map(|why| ("TooFewReplicas", why))).collect();
+        for (reason, note) in warnings.difference(&self.warned) {
+            tracing::warn!("{note}");
+            self.announce(reason, note.clone(), true);
+        }
+        self.warned = warnings;
+        course.pause
+    }
+
+    /// A majority on one Kubernetes node is lost with it: a metric as long as it is so, an Event when it begins.
+    fn look_at_nodes(&self, replica: &ReplicaFacts, view: &ReleaseView) {
+        let pods: Vec<Pod> = view.pods.iter().map(|facts| facts.pod.clone()).collect();
+        let is_so = is_majority_on_one_node(&replica.configuration, &pods);
+        if self.set_crowded(is_so) && is_so {
+            let note = "a majority of the voters runs on one node: losing that node stops the cluster".into();
+            self.announce("MajorityOnOneNode", note, true);
+        }
+    }
+
+    /// Returns whether that is a change.
+    fn set_crowded(&self, is_so: bool) -> bool {
+        self.service.metrics.kube_majority_on_one_node.set(is_so.into());
+        oversight(&self.service).flag(FindingCode::MajorityOnOneMachine, is_so)
+    }
+
+    async fn look_at_zones(&mut self, set: &StatefulSet, replica: &ReplicaFacts, view: &ReleaseView) {
+        let Ok(zones) = self.kube.zones().await else { return self.zone.interrupt() };
+        let crowded = match ZoneSpread::of(&replica.configuration, &zones) {
+            ZoneSpread::Crowded(zone) => Some(zone),
+            ZoneSpread::Single(zone) if set.annotations().contains_key(READS_NODES) => {
+                self.other_zones.exist(&self.kube, &zone).await.then_some(zone)
+            }
+            ZoneSpread::Single(_) | ZoneSpread::Fine => None,
+        };
+        let is_new = oversight(&self.service).flag(FindingCode::MajorityInOneZone, crowded.is_some());
+        if let Some(zone) = crowded.filter(|_| is_new) {
+            let note =
+                format!("a majority of the voters runs in zone {zone}: losing that zone stops the cluster");
+            self.announce("MajorityInOneZone", note, true);
+        }
+        match set.annotations().get(LEADER_ZONE) {
+            Some(zone) => self.move_to_zone(zone, &zones, replica, view).await,
             None => self.zone.interrupt(),
         }
-        Ok(is_rolling || !is_labelled)
     }
 
     /// Hands over to a voter in the preferred zone, once that has been healthy for long enough.
-    async fn move_to_zone(&mut self, led: &Led, zone: &str, pods: &[Pod]) -> Result<(), KubeError> {
-        let inside = self.kube.pods_in_zone(zone).await.inspect_err(|_| self.zone.interrupt())?;
-        if inside.is_empty() {
+    async fn move_to_zone(
+        &mut self,
+        zone: &str,
+        zones: &BTreeMap<String, String>,
+        replica: &ReplicaFacts,
+        view: &ReleaseView,
+    ) {
+        let is_inside = |pod: &String| zones.get(pod).is_some_and(|other| other == zone);
+        if !zones.keys().any(is_inside) {
             self.announce("LeaderZoneEmpty", format!("no member runs in the preferred zone {zone}"), true);
         }
         let round = oversight(&self.service).state();
-        let is_healthy = |health: &&MemberHealth| {
-            let voter = led.configuration.voters.get(&health.id).filter(|voter| inside.contains(&voter.name));
-            health.is_caught_up()
-                && !round.remedies.ailing.contains(&health.id)
-                && voter.is_some_and(|voter| pods.iter().any(|pod| pod.name == voter.name && pod.is_ready))
+        let is_healthy = |id: &NodeId| {
+            let voter = replica.configuration.voters.get(id).filter(|voter| is_inside(&voter.name));
+            let is_ready =
+                |name: &String| view.pods.iter().any(|facts| facts.pod.name == *name && facts.pod.is_ready);
+            !round.remedies.ailing.contains(id) && voter.is_some_and(|voter| is_ready(&voter.name))
         };
-        let healthy: Vec<NodeId> = led.health.iter().filter(is_healthy).map(|health| health.id).collect();
-        if inside.contains(&self.kube.settings().pod) {
+        let caught_up = replica.followers.iter().filter(|peer| peer.active && peer.caught_up);
+        let healthy: Vec<NodeId> = caught_up.map(|peer| peer.id).filter(is_healthy).collect();
+        if is_inside(&self.kube.settings().pod) {
             self.zone.interrupt();
         } else if let Some(to) =
             self.zone.successor(Instant::now(), &healthy, round.remedies.allows_zone_transfer)
@@ -199,30 +307,30 @@ impl Controller {
             );
             self.hand_over("hand over to the preferred zone", to).await;
         }
-        Ok(())
     }
 
     /// Asserts the labels when they are due, or members have changed. They are hints: nothing else waits for them.
-    async fn label(&mut self, led: &Led, workload: &Workload) -> bool {
+    async fn label(&mut self, replica: &ReplicaFacts) -> Result<bool, KubeError> {
         let now = Instant::now();
-        if self.labelled.is_some_and(|(due, index)| now < due && index == led.index) {
-            return true;
+        if self.labelled.is_some_and(|(due, index)| now < due && index == replica.configuration_index) {
+            return Ok(true);
         }
+        let Some(workload) = self.kube.workload().await? else { return Ok(true) };
         let learners: Vec<&str> =
-            led.configuration.learners.values().map(|member| member.name.as_str()).collect();
-        let members = led.configuration.members();
+            replica.configuration.learners.values().map(|member| member.name.as_str()).collect();
+        let members = replica.configuration.members();
         let is_learner =
             |pod: &str| members.values().any(|member| member.name == pod).then(|| learners.contains(&pod));
-        match self.kube.take_leader_label(workload, is_learner).await {
+        Ok(match self.kube.take_leader_label(&workload, is_learner).await {
             Ok(()) => {
-                self.labelled = Some((now + LABEL_INTERVAL, led.index));
+                self.labelled = Some((now + LABEL_INTERVAL, replica.configuration_index));
                 true
             }
             Err(error) => {
                 tracing::debug!(%error, "the role labels cannot be set; trying again");
                 false
             }
-        }
+        })
     }
 
     /// A leader writes its cluster's id into an empty latch, and says so where it finds another one's, or none that it can
@@ -243,105 +351,6 @@ impl Controller {
         }
     }
 
-    async fn scale(&mut self, led: &Led, workload: &Workload, pods: &[Pod]) -> Option<bool> {
-        let Led { node_id, configuration, index, health, .. } = led;
-        match reconcile_with_pods(*node_id, configuration, health, workload, pods) {
-            Reconciliation::Settled => None,
-            Reconciliation::Wait { why } => {
-                self.wait("ScaleDownWaits", why);
-                Some(true)
-            }
-            Reconciliation::HandOver(to) => {
-                self.hand_over("hand over before leaving", to).await;
-                Some(true)
-            }
-            Reconciliation::Remove(change) => {
-                let members = configuration.members();
-                let names: Vec<_> = change.remove.iter().map(|id| members[id].name.clone()).collect();
-                let request = AdminRequest::Change { change, expected: Some(*index) };
-                match MemberOps(&self.service).change_cluster_here(request, CHANGE_TIMEOUT).await {
-                    Ok(_) => {
-                        let note =
-                            format!("removed {}: scaled to {} replicas", names.join(", "), workload.replicas);
-                        self.announce("MembersRemoved", note, false);
-                    }
-                    Err(error) => report("remove members", &error),
-                }
-                Some(true)
-            }
-        }
-    }
-
-    async fn roll_out(
-        &mut self,
-        led: &Led,
-        workload: &Workload,
-        pods: &[Pod],
-        has_surplus: bool,
-    ) -> Result<bool, KubeError> {
-        let round = oversight(&self.service).state();
-        let damaged = round
-            .members
-            .iter()
-            .find(|(_, news)| matches!(news, MemberNews::Heard(heard) if heard.1.has_damage()));
-        let damaged = damaged.and_then(|(id, _)| led.configuration.member(*id));
-        let step = rollout::next(led.node_id, &led.configuration, &led.health, workload, pods);
-        match unless_repairing(step, damaged.map(|member| member.name.as_str()), pods) {
-            RolloutStep::Done => {
-                self.go_on();
-                Ok(false)
-            }
-            RolloutStep::Wait { why } => {
-                self.wait(ROLLOUT_WAITS, why);
-                Ok(true)
-            }
-            RolloutStep::Evict { pod, uid } => {
-                let mut replaced = self.kube.evict(&pod, &uid).await;
-                // Pods that are down, or above `maxMembers`, use up the disruption budget, and only the rollout can
-                // change that. It has checked the quorum itself.
-                let is_down = pods.iter().any(|seen| seen.name == pod && !seen.is_ready);
-                if (is_down || has_surplus) && replaced.as_ref().is_err_and(|error| error.code() == Some(429))
-                {
-                    replaced = self.kube.delete_pod(&pod, &uid).await;
-                }
-                match replaced {
-                    Ok(()) => {
-                        self.announce(
-                            "PodEvicted",
-                            format!("updating {pod} to the latest pod template"),
-                            false,
-                        );
-                    }
-                    // The budget says no, the pod is another one now, or two budgets cover it.
-                    Err(error) if error.code().is_some() => {
-                        self.wait(ROLLOUT_WAITS, format!("{pod} cannot be evicted yet: {error}"));
-                    }
-                    Err(error) => return Err(error),
-                }
-                Ok(true)
-            }
-            RolloutStep::HandOver(to) => {
-                self.hand_over("hand over for the rollout", to).await;
-                Ok(true)
-            }
-        }
-    }
-
-    /// A majority on one Kubernetes node is lost with it: a metric as long as it is so, an Event when it begins.
-    fn look_at_nodes(&self, configuration: &Configuration, pods: &[Pod]) {
-        let is_so = is_majority_on_one_node(configuration, pods);
-        if self.set_crowded(is_so) && is_so {
-            let note = "a majority of the voters runs on one node: losing that node stops the cluster".into();
-            self.announce("MajorityOnOneNode", note, true);
-        }
-    }
-
-    /// Returns whether that is a change.
-    fn set_crowded(&self, is_so: bool) -> bool {
-        self.service.metrics.kube_majority_on_one_node.set(is_so.into());
-        oversight(&self.service).flag(FindingCode::MajorityOnOneMachine, is_so)
-    }
-
     async fn hand_over(&self, what: &'static str, to: NodeId) {
         let request = AdminRequest::Transfer { to: Some(to) };
         if let Err(error) = MemberOps(&self.service).change_cluster_here(request, CHANGE_TIMEOUT).await {
@@ -353,6 +362,12 @@ impl Controller {
     fn go_on(&mut self) {
         self.waiting.clear();
         self.service.mention(None);
+    }
+
+    /// Shows a short wait in the status alone.
+    fn mention(&mut self, what: &str) {
+        what.clone_into(&mut self.waiting);
+        self.service.mention(Some(what.to_owned()));
     }
 
     /// Says what is waited for, once.

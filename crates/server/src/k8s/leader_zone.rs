@@ -1,29 +1,16 @@
 //! The zone that the leader should be in: an annotation of the StatefulSet, so that changing it restarts nothing.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use kube::api::ListParams;
 use tokio::time::Instant;
 
-use super::{Kube, KubeError, answer};
 use crate::types::NodeId;
 
 /// The annotation that names the zone.
 pub(super) const LEADER_ZONE: &str = "kuberaft.io/leader-zone";
 /// How long a member must have been healthy before it gets the leadership.
 const PATIENCE: Duration = Duration::from_secs(30);
-
-impl Kube {
-    /// The pods in a zone. Their endpoints tell, so no right to read nodes is needed.
-    pub(super) async fn pods_in_zone(&self, zone: &str) -> Result<BTreeSet<String>, KubeError> {
-        let selector = format!("kubernetes.io/service-name={}", self.settings.service);
-        let slices = answer(self.endpoint_slices().list(&ListParams::default().labels(&selector))).await?;
-        let endpoints = slices.into_iter().flat_map(|slice| slice.endpoints);
-        let inside = endpoints.filter(|endpoint| endpoint.zone.as_deref() == Some(zone));
-        Ok(inside.filter_map(|endpoint| endpoint.target_ref?.name).collect())
-    }
-}
 
 /// Decides when a leader outside the zone hands over.
 #[derive(Debug, Default)]

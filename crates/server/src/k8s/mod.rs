@@ -1,8 +1,8 @@
 //! Kubernetes: where the other pods are, what their StatefulSet wants, which cluster was formed, and what people see.
 //!
 //! Raft never depends on the API server. What is read here are hints and wishes; while the API is away, the cluster
-//! continues to serve with what was known. Decisions are made in [`membership`](crate::membership); this module reads,
-//! writes and tries again.
+//! continues to serve with what was known. Decisions are made in [`membership`](crate::membership) and by the
+//! supervisor; this module reads, writes and tries again.
 
 mod access;
 mod addresses;
@@ -15,6 +15,7 @@ pub(crate) mod fuzzing;
 mod latch;
 mod leader_zone;
 mod peer_secret;
+mod placement;
 mod proxy;
 #[allow(missing_docs, clippy::missing_errors_doc, clippy::must_use_candidate, reason = "internal")]
 pub(crate) mod quorum_recovery;
@@ -83,6 +84,10 @@ impl KubeError {
             },
             Self::Config(_) | Self::Timeout => None,
         }
+    }
+
+    fn is_denial(&self) -> bool {
+        matches!(self.code(), Some(401 | 403))
     }
 }
 

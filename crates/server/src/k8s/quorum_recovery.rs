@@ -8,11 +8,13 @@ use k8s_openapi::api::core::v1::{
 };
 use kube::api::{LogParams, ObjectMeta, Patch, PatchParams, PostParams};
 use kube::{Api, ResourceExt};
+use kuberaft_core::internal::MemberProcess;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 
 use super::admin::insist;
-use super::release::{MemberProcess, Release};
+use super::release::Release;
+use super::workload::facts;
 use super::{Admin, Deletion, FIELD_MANAGER, KubeError, answer};
 use crate::types::ClusterId;
 
@@ -147,10 +149,7 @@ impl RecoveryAdmin {
     /// A member that serves, which shows that the cluster has a quorum.
     pub async fn serving_member(&self, release: &Release) -> Result<Option<String>, KubeError> {
         let pods = self.0.member_pods(release).await?;
-        Ok(pods
-            .iter()
-            .find(|pod| MemberProcess::of(pod) == MemberProcess::Serving)
-            .map(ResourceExt::name_any))
+        Ok(pods.iter().find(|pod| facts(pod).process == MemberProcess::Serving).map(ResourceExt::name_any))
     }
 
     /// Sets the replica count and the record in one step.

@@ -10,7 +10,7 @@ use super::{Admin, KubeError};
 use crate::membership::Workload;
 
 /// The name of the members' container.
-const CONTAINER: &str = "kuberaft";
+pub(super) const CONTAINER: &str = "kuberaft";
 const MEMBERS_MAX_DEFAULT: u32 = 9;
 
 /// A StatefulSet at one moment.
@@ -37,10 +37,15 @@ impl Release {
         self.container()?.env.iter().flatten().find(|variable| variable.name == name)?.value.as_deref()
     }
 
+    pub(super) fn members_max(&self) -> u32 {
+        self.variable("KUBERAFT_KUBE_MAX_MEMBERS")
+            .and_then(|text| text.parse().ok())
+            .unwrap_or(MEMBERS_MAX_DEFAULT)
+    }
+
     /// The names of all pods that can be members. The chart's roles cover no others.
     pub(super) fn member_names(&self) -> Vec<String> {
-        let given = self.variable("KUBERAFT_KUBE_MAX_MEMBERS").and_then(|text| text.parse().ok());
-        Workload { replicas: given.unwrap_or(MEMBERS_MAX_DEFAULT), ..self.workload.clone() }.pods()
+        Workload { replicas: self.members_max(), ..self.workload.clone() }.pods()
     }
 }
 
@@ -60,28 +65,5 @@ impl Admin {
             found.extend(insist(|| pods.get_opt(&name)).await?);
         }
         Ok(found)
-    }
-}
-
-/// What the kubelet last reported of a member's container.
-///
-/// The pod's `Ready` condition does not tell: the control plane clears it when it loses touch with a node, whose pods may
-/// well be serving.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum MemberProcess {
-    Down,
-    /// It runs, but does not pass the readiness probe, which needs a leader.
-    Started,
-    Serving,
-}
-
-impl MemberProcess {
-    pub(super) fn of(pod: &Pod) -> Self {
-        let mut statuses = pod.status.iter().flat_map(|status| status.container_statuses.iter().flatten());
-        match statuses.find(|status| status.name == CONTAINER) {
-            Some(status) if status.ready => Self::Serving,
-            Some(status) if status.started == Some(true) => Self::Started,
-            _ => Self::Down,
-        }
     }
 }

@@ -1,14 +1,21 @@
 //! The StatefulSet and its pods, read from the API server each time: a watch can be minutes behind and replays old
 //! states.
 
+use std::time::Duration;
+
+use futures_util::future::try_join_all;
 use k8s_openapi::api::apps::v1::StatefulSet;
-use k8s_openapi::api::core::v1::Pod as KubePod;
+use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod as KubePod};
 use k8s_openapi::api::policy::v1::Eviction;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{DeleteOptions, ObjectMeta, Preconditions};
-use kube::ResourceExt;
+use k8s_openapi::jiff::Timestamp;
 use kube::api::{DeleteParams, PostParams};
+use kube::{Api, ResourceExt};
+use kuberaft_core::internal::{GracePeriod, MemberProcess, PodFacts, PodFate, ReleaseView};
 
+use super::release::CONTAINER;
 use super::{Kube, KubeError, answer};
+use crate::driver::Configuration;
 use crate::membership::{Pod, Workload};
 
 /// Where the controller writes the revision of the template that a pod was made from.
@@ -51,14 +58,59 @@ impl Kube {
 
     /// Whether this pod stops for good, as its StatefulSet was scaled down. Without a sure sign it does not.
     pub async fn is_scaled_below(&self) -> bool {
-        let found = tokio::try_join!(self.workload(), self.owner_uid());
-        match found {
-            Ok((Some(workload), Some(owner))) => workload.is_scaled_below(&self.settings.pod, &owner),
-            Ok(_) => false,
-            Err(error) => {
-                tracing::debug!(%error, "the StatefulSet cannot be read; this is taken for a plain stop");
-                false
+        self.fate().await == PodFate::Surplus
+    }
+
+    /// Reads why this pod stops.
+    pub(crate) async fn fate(&self) -> PodFate {
+        match tokio::try_join!(self.workload(), self.owner_uid()) {
+            Ok((Some(workload), Some(owner))) if workload.is_scaled_below(&self.settings.pod, &owner) => {
+                PodFate::Surplus
             }
+            Ok(_) => PodFate::Stays,
+            Err(error) => {
+                tracing::debug!(%error, "the StatefulSet cannot be read");
+                if error.is_denial() { PodFate::Denied } else { PodFate::Unanswered }
+            }
+        }
+    }
+
+    /// Reads the pods and claims of `set` that matter to a cluster of this configuration, all at once, so that none of it is old.
+    pub(super) async fn release_view(
+        &self,
+        set: &StatefulSet,
+        configuration: &Configuration,
+    ) -> Result<ReleaseView, KubeError> {
+        let mut view = ReleaseView {
+            namespace: self.settings.namespace.clone(),
+            workload: wishes(set),
+            members_max: self.settings.members_max,
+            pods: Vec::new(),
+        };
+        let existing =
+            set.status.as_ref().and_then(|status| u32::try_from(status.replicas).ok()).unwrap_or(0);
+        let names = view.pods_to_read(existing, configuration);
+        let pods = try_join_all(names.iter().map(|name| self.pod_facts(name, &view.workload))).await?;
+        view.pods = pods.into_iter().flatten().collect();
+        Ok(view)
+    }
+
+    async fn pod_facts(&self, name: &String, workload: &Workload) -> Result<Option<PodFacts>, KubeError> {
+        let (pods, claims) = (self.pods(), workload.claims(std::slice::from_ref(name)));
+        let deletions = try_join_all(claims.iter().map(|claim| self.is_claim_deleted(claim)));
+        let (pod, deletions) = tokio::try_join!(answer(pods.get_opt(name)), deletions)?;
+        Ok(pod.map(|pod| PodFacts { loses_volume: deletions.contains(&true), ..facts(&pod) }))
+    }
+
+    async fn is_claim_deleted(&self, name: &str) -> Result<bool, KubeError> {
+        let claims: Api<PersistentVolumeClaim> =
+            Api::namespaced(self.client.clone(), &self.settings.namespace);
+        match answer(claims.get_opt(name)).await {
+            // Kubernetes keeps a claim for as long as a pod uses it, so a pod without one has no data.
+            Ok(claim) => Ok(claim.is_some_and(|claim| claim.metadata.deletion_timestamp.is_some())),
+            // The role of an earlier chart does not cover claims.
+            Err(error) if error.is_denial() => Ok(false),
+            Err(error) => Err(error),
         }
     }
 
@@ -133,5 +185,66 @@ pub(super) fn view(pod: &KubePod) -> Pod {
         is_ready: is_ready && !is_terminating,
         is_terminating,
         node: pod.spec.as_ref().and_then(|spec| spec.node_name.clone()).unwrap_or_default(),
+    }
+}
+
+/// The same, with what tells why it does not serve. Its claims are not read.
+pub(super) fn facts(pod: &KubePod) -> PodFacts {
+    let status = pod.status.clone().unwrap_or_default();
+    let conditions = status.conditions.unwrap_or_default();
+    let condition = |name: &str| conditions.iter().find(|condition| condition.type_ == name);
+    let container =
+        status.container_statuses.into_iter().flatten().find(|container| container.name == CONTAINER);
+    let process = match &container {
+        Some(container) if container.ready => MemberProcess::Serving,
+        Some(container) if container.started == Some(true) => MemberProcess::Started,
+        _ => MemberProcess::Down,
+    };
+    // A readiness gate also keeps a pod with ready containers unready, but then the kubelet gives that as the reason.
+    let is_node_lost = condition("ContainersReady").is_some_and(|containers| containers.status == "True")
+        && condition("Ready").is_some_and(|ready| {
+            ready.status != "True" && ready.reason.as_deref() != Some("ReadinessGatesNotReady")
+        });
+    let waiting = container.and_then(|container| container.state?.waiting?.reason);
+    let unscheduled = condition("PodScheduled").and_then(|scheduled| scheduled.message.clone());
+    PodFacts {
+        pod: view(pod),
+        process,
+        is_node_lost,
+        loses_volume: false,
+        grace: grace_period(&pod.metadata),
+        cause: unscheduled.or(waiting).unwrap_or_default(),
+    }
+}
+
+/// The deletion timestamp is the end of the grace period.
+fn grace_period(metadata: &ObjectMeta) -> Option<GracePeriod> {
+    let seconds = |seconds: i64| Duration::from_secs(u64::try_from(seconds).unwrap_or(0));
+    let left = metadata.deletion_timestamp.as_ref()?.0.as_second() - Timestamp::now().as_second();
+    Some(GracePeriod {
+        length: seconds(metadata.deletion_grace_period_seconds.unwrap_or(0)),
+        left: seconds(left),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_member_on_a_node_that_the_control_plane_has_lost_counts_as_serving() {
+        let read = |reason: Option<&str>| {
+            let container = json!({
+                "name": "kuberaft", "ready": true, "started": true, "restartCount": 0, "image": "", "imageID": ""
+            });
+            let conditions = json!([{"type": "Ready", "status": "False", "reason": reason}, {"type": "ContainersReady", "status": "True"}]);
+            let status = json!({"conditions": conditions, "containerStatuses": [container]});
+            let facts = facts(&serde_json::from_value(json!({"metadata": {}, "status": status})).unwrap());
+            (facts.process, facts.is_node_lost)
+        };
+        assert_eq!(read(None), (MemberProcess::Serving, true));
+        assert_eq!(read(Some("ReadinessGatesNotReady")), (MemberProcess::Serving, false));
     }
 }

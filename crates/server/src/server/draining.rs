@@ -21,6 +21,9 @@ use crate::service::internal::oversight;
 use crate::storage::set_aside;
 use crate::types::LogIndex;
 
+/// Why a node that stops is not ready.
+pub(super) const STOPPING: &str = "this node is stopping";
+
 /// A node that stops.
 pub(super) struct Draining {
     pub(super) serving: Serving,
@@ -92,7 +95,7 @@ impl Draining {
         oversight(service).tell(News::Stopping);
         let sick = oversight(service).state().remedies.sick.clone();
         let is_preferred = |id| directory.connected_for(id).is_some() && !sick.contains(&id);
-        service.set_waiting(Some("this node is stopping".into()));
+        service.set_waiting(Some(STOPPING.into()));
         let (handle, config) = (self.serving.handle.clone(), config.clone());
         let until = Instant::now() + config.shutdown_delay;
         hand_over(&handle, &config, is_preferred).await;
@@ -103,6 +106,7 @@ impl Draining {
             () = &mut handing_over => None,
         };
         drop(listeners);
+        self.serving.joined.listening.service.set_waiting(Some(STOPPING.into()));
         if let Some(index) = removed {
             return Box::pin(self.leave(ports, index)).await;
         }

@@ -5,27 +5,27 @@ use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use kuberaft_core::internal::Ending;
+use kuberaft_core::internal::{Ending, ExitWait};
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::ServerError;
-use super::draining::{Departure, Draining};
+use super::draining::{Departure, Draining, STOPPING};
 use super::joining::Joining;
 use super::listening::Listening;
 use super::repair::RepairCause;
 use super::signals::Signals;
 use super::supervising::{Dismissal, Supervision};
-use crate::driver::{Handle, ReplicaFailure, RunningReplica};
+use crate::driver::internal::replica_facts;
+use crate::driver::{self, Handle, ReplicaFailure, RunningReplica};
 use crate::kv::internal::{ApplyHold, ValueError};
+use crate::service::internal::oversight;
 use crate::storage::{Lock, StorageError};
 use crate::supervision::{Spawned, Tasks};
 use crate::types::LogIndex;
 
 /// A task that ends because of the replica does so this much before it, at most.
 const CAUSE_TIMEOUT: Duration = Duration::from_secs(1);
-/// Pause between two looks, while a pod stops, whether it was scaled down.
-const SCALE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A node that is part of its cluster. Its threads are apart from it, as [`RunningReplica`].
 pub(super) struct Serving {
@@ -121,18 +121,32 @@ impl Serving {
             sleep_until(until).await;
             return Ok(None);
         };
+        let Listening { config, service, .. } = &self.joined.listening;
+        let delay = until.saturating_duration_since(Instant::now());
+        let mut wait = ExitWait::new(driver::now(), delay, config.name.as_str(), config.raft.rules.into());
         let mut reported = false;
         loop {
-            let is_leaving = kubernetes.is_scaled_below().await;
-            is_surplus.store(is_leaving, Ordering::Relaxed);
-            if !is_leaving && Instant::now() >= until {
+            let fate = kubernetes.fate().await;
+            let (now, replica, state) =
+                (driver::now(), replica_facts(&self.handle.status()), oversight(service).state());
+            wait.note(now, fate);
+            is_surplus.store(wait.is_surplus(), Ordering::Relaxed);
+            let takes_clients = wait.takes_clients(now, &replica, &state);
+            service.set_waiting((!takes_clients).then(|| STOPPING.to_owned()));
+            if wait.may_exit(now, &replica, &state) {
                 return Ok(None);
             }
-            if is_leaving && !std::mem::replace(&mut reported, true) {
-                tracing::info!("the StatefulSet was scaled down: waiting to be removed from the cluster");
+            if (takes_clients || wait.is_surplus()) && !std::mem::replace(&mut reported, true) {
+                if wait.is_surplus() {
+                    tracing::info!("the StatefulSet was scaled down: waiting to be removed from the cluster");
+                } else {
+                    tracing::warn!(
+                        "the quorum needs this member: waiting for the Kubernetes API to tell why its pod stops"
+                    );
+                }
             }
             tokio::select! {
-                () = sleep(SCALE_INTERVAL) => {}
+                () = sleep(ExitWait::INTERVAL) => {}
                 failure = running.failed() => match failure {
                     ReplicaFailure::Removed { index } => return Ok(Some(index)),
                     failure => return Err(failure.into()),

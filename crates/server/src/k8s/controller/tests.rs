@@ -5,7 +5,7 @@ use std::sync::Mutex;
 use serde_json::json;
 
 use super::*;
-use crate::driver::{Change, Member, MemoryReplica, PeerStatus};
+use crate::driver::{Configuration, Member, MemoryReplica, PeerStatus};
 use crate::k8s::api_server::{ApiServer, Fault};
 use crate::k8s::tests::{eventually, kube, latch, pod, role, settings, stateful_set};
 use crate::membership::{AdminFuture, Administrator, RemovedBy};
@@ -35,7 +35,7 @@ impl Administrator for Fake {
             }
             AdminRequest::Transfer { to } => {
                 self.hand_overs.lock().unwrap().extend(to);
-                status.role = RoleName::Follower;
+                status.leader = to;
             }
             AdminRequest::Join { .. } => unreachable!("the controller adds nobody"),
         }
@@ -84,7 +84,7 @@ impl Fake {
     }
 
     fn follow(&self) {
-        self.replica.status.write().unwrap().role = RoleName::Follower;
+        self.replica.status.write().unwrap().leader = Some(NodeId(2));
     }
 
     fn waits_for(&self, what: &str) -> bool {
@@ -189,8 +189,30 @@ async fn nobody_is_removed_in_favour_of_a_pod_that_is_being_deleted() {
     control(&server, &cluster);
     looks(&server, 2).await;
     assert!(cluster.removed().is_empty());
-    assert!(cluster.waits_for("deleted pods do not count (kv-0)"));
+    assert!(cluster.waits_for("deleted pods and claims do not count (kv-0)"));
     server.put("pods", pod(0, None));
+    eventually("a change", || cluster.removed() == [[2, 3]]).await;
+}
+
+#[tokio::test]
+async fn a_claim_that_is_being_deleted_holds_up_a_scale_down_unless_the_role_hides_it() {
+    let server = server(3).await;
+    let metadata = json!({"name": "data-kv-0", "deletionTimestamp": "2027-01-01T00:00:00Z"});
+    server.put(
+        "persistentvolumeclaims",
+        json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": metadata}),
+    );
+    let mut set = stateful_set(1);
+    set["spec"]["volumeClaimTemplates"] = json!([{"metadata": {"name": "data"}}]);
+    server.put("statefulsets", set);
+    let cluster = Fake::leading(3, &[]);
+    control(&server, &cluster);
+    eventually("it waits", || cluster.waits_for("claims do not count (kv-0)")).await;
+    server.fail("GET", "persistentvolumeclaims", Fault::Status(500), usize::MAX);
+    looks(&server, 2).await;
+    assert!(cluster.removed().is_empty());
+    server.heal();
+    server.fail("GET", "persistentvolumeclaims", Fault::Status(403), usize::MAX);
     eventually("a change", || cluster.removed() == [[2, 3]]).await;
 }
 
@@ -230,7 +252,7 @@ async fn an_api_server_that_was_away_is_found_again() {
     server.set_away(true);
     server.put("statefulsets", stateful_set(3));
     // Longer than a look, and than the next one.
-    tokio::time::sleep(BUSY_INTERVAL * 3).await;
+    tokio::time::sleep(Course::RETRY * 3).await;
     assert!(cluster.removed().is_empty());
     server.set_away(false);
     eventually("a change", || cluster.removed() == [[4, 5]]).await;

@@ -3,12 +3,13 @@
 mod announcements;
 mod declaration;
 mod peer_secret;
-mod stranded;
 
+use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::pin::Pin;
 use std::sync::Arc;
 
+use kuberaft_core::internal::{PodFate, surplus_pods};
 use tokio::sync::{Notify, watch};
 
 use super::ServerError;
@@ -30,7 +31,6 @@ pub(super) use announcements::announce_finding;
 use announcements::{follow, waits};
 pub use peer_secret::kept_secret;
 pub(super) use peer_secret::{PodSecret, write as write_private};
-use stranded::advise;
 
 /// The Kubernetes that this node runs in.
 pub(super) struct Kubernetes {
@@ -94,16 +94,14 @@ impl Kubernetes {
             self.tasks.push(self.watched.spawn("declared access", declaring));
         }
         let controller = Controller::new(self.kube.clone(), Arc::clone(service), announcer.clone());
-        let following = follow(handle.clone(), Arc::clone(&wake), announcer.clone());
-        let advising = advise(self.kube.clone(), handle.clone(), Arc::clone(service), announcer);
+        let following = follow(handle.clone(), Arc::clone(&wake), announcer);
         self.tasks.push(self.watched.spawn("controller", controller.run(wake)));
         self.tasks.push(self.watched.spawn("announcements", following));
-        self.tasks.push(self.watched.spawn("advice", advising));
     }
 
-    /// Whether the pod stops since its StatefulSet was scaled down, by a fresh look.
-    pub(super) async fn is_scaled_below(&self) -> bool {
-        self.kube.is_scaled_below().await
+    /// Reads why this pod stops.
+    pub(super) async fn fate(&self) -> PodFate {
+        self.kube.fate().await
     }
 }
 
@@ -187,8 +185,28 @@ impl StatefulSet {
     /// The wanted pods that may become members, whether this one is among them or not; `None` if that is not known, or there
     /// are none.
     pub(super) async fn pods(&self) -> Option<InitialCluster> {
+        self.pods_and_surplus().await.map(|(wanted, _)| wanted)
+    }
+
+    /// The same, and the addresses of the surplus pods, by name.
+    pub(super) async fn pods_and_surplus(&self) -> Option<(InitialCluster, BTreeMap<String, String>)> {
         let workload = self.kube.workload().await.ok()??;
-        listed(member_pods(self.kube.settings(), &workload), &self.addresses).ok()
+        Some((
+            listed(member_pods(self.kube.settings(), &workload), &self.addresses).ok()?,
+            self.surplus(&workload),
+        ))
+    }
+
+    fn surplus(&self, workload: &Workload) -> BTreeMap<String, String> {
+        let names = surplus_pods(workload, self.addresses.names());
+        names.into_iter().map(|name| (name.clone(), self.addresses.by_name(&name))).collect()
+    }
+
+    async fn expected_members(&self, workload: &Workload) -> Result<InitialCluster, String> {
+        let (wanted, surplus) =
+            (members(self.kube.settings(), &self.addresses, workload)?, self.surplus(workload));
+        let is_formed = !surplus.is_empty() && matches!(self.kube.latch().await, Latch::Filled(_));
+        Ok(if is_formed { wanted.and(&surplus).founded_by_first() } else { wanted })
     }
 }
 
@@ -221,7 +239,7 @@ impl Surroundings for StatefulSet {
         Box::pin(async {
             let name = &self.kube.settings().stateful_set;
             match self.kube.workload().await {
-                Ok(Some(workload)) => members(self.kube.settings(), &self.addresses, &workload),
+                Ok(Some(workload)) => self.expected_members(&workload).await,
                 Ok(None) => Err(format!("there is no StatefulSet {name}")),
                 Err(error) => Err(format!("cannot read StatefulSet {name}: {error}")),
             }

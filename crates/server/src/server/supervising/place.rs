@@ -92,17 +92,17 @@ impl PlaceWatch {
     /// leader asks only if its cluster works without some of its list.
     async fn whom(&self, rejoins: bool) -> Option<MembershipQuery> {
         let pods = match &self.stateful_set {
-            Some(stateful_set) => stateful_set.pods().await,
+            Some(stateful_set) => stateful_set.pods_and_surplus().await,
             None => None,
         };
-        let (expected, status) =
-            (pods.unwrap_or_else(|| self.addresses.listed().clone()), self.replica.status());
+        let (expected, surplus) = pods.unwrap_or_else(|| (self.addresses.listed().clone(), BTreeMap::new()));
+        let status = self.replica.status();
         let (is_lost, members) = (status.leader.is_none(), status.configuration.members());
         let is_member = |name: &str| members.values().any(|member| member.name == name);
         if !is_lost && expected.members().iter().all(|listed| is_member(&listed.name)) {
             return None;
         }
-        let everyone = self.addresses.everyone(&expected);
+        let everyone = self.addresses.everyone(&expected).and(&surplus);
         // A voter was a member before it became one.
         let rejoins = rejoins && self.may_rejoin && !status.configuration.is_voter(status.node_id);
         Some(MembershipQuery {

@@ -1,9 +1,12 @@
-//! Released items that the product does not use. They convert to and from those of [`crate::kv::internal`].
+//! Released items that the product does not use. Those in this file convert to and from those of [`crate::kv::internal`].
 //!
 //! [`Record`] and [`TxnError`](crate::kv::TxnError) are exhaustive enums without a variant for access control. So here its state
 //! is an outcome, and a denial is a transaction whose compare failed at a revision that no store reaches. The times of
 //! revisions and the users of leases are left out: they are no part of the digest, so the other records still make an equal store.
 //! Evictions of outcomes are left out, too. They are only among changes, never among the records of a view.
+
+pub(crate) mod reconcile;
+pub(crate) mod rollout;
 
 use std::sync::Arc;
 

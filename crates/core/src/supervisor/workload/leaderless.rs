@@ -1,0 +1,139 @@
+//! A rollout without a leader. Only the leader replaces pods, so an upgrade could never correct a release that has none.
+//!
+//! While no member serves, there is no quorum to lose. Even so, a template that is broken, too, reaches a single pod, and outdated
+//! pods that run go one at a time.
+
+use std::time::Duration;
+
+use super::view::{MemberProcess, PodFacts, ReleaseView};
+use crate::supervisor::timers::{LEADERLESS_FOR, LED_FOR};
+
+/// The outcome of one look at the pods.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum RepairStep {
+    /// Nothing is left to do, for this reason.
+    Done(&'static str),
+    Wait(String),
+    Replace {
+        pod: String,
+        uid: String,
+    },
+}
+
+/// Remembers since when the cluster has, or has not, been serving.
+#[derive(Debug, Default)]
+pub struct RolloutRepair {
+    serving_since: Option<(bool, Duration)>,
+}
+
+impl RolloutRepair {
+    /// Returns the next step. `now` is the time since any fixed moment.
+    pub fn decide(&mut self, view: &ReleaseView, now: Duration) -> RepairStep {
+        if !view.workload.is_observed || view.workload.update_revision.is_empty() {
+            return RepairStep::Wait("Kubernetes has not observed the latest pod template yet".to_owned());
+        }
+        let is_serving = view.pods.iter().any(|facts| facts.process == MemberProcess::Serving);
+        let since = self.serving_since.filter(|(was, _)| *was == is_serving).map_or(now, |(_, since)| since);
+        self.serving_since = Some((is_serving, since));
+        let lasted = now.saturating_sub(since);
+        // A surplus pod goes by itself, and may be waiting for the very pod that has to be replaced.
+        let wanted: Vec<&PodFacts> =
+            view.pods.iter().filter(|facts| view.workload.wants(&facts.pod.name)).collect();
+        let (outdated, updated): (Vec<&PodFacts>, Vec<_>) =
+            wanted.iter().partition(|facts| view.is_outdated(facts));
+        let Some(PodFacts { pod: next, .. }) =
+            outdated.iter().min_by_key(|facts| (!facts.pod.is_terminating, facts.process))
+        else {
+            return RepairStep::Done("no pod is outdated");
+        };
+        if is_serving && lasted >= LED_FOR {
+            return RepairStep::Done("the cluster has a leader, which replaces the outdated pods");
+        }
+        // Once the template is known to start, a pod that is down need not wait for others, which may be stuck for reasons of their own.
+        let is_proven =
+            view.pods.iter().any(|facts| !view.is_outdated(facts) && facts.process > MemberProcess::Down);
+        let idle = outdated
+            .iter()
+            .find(|facts| is_proven && facts.process == MemberProcess::Down && !facts.pod.is_terminating);
+        let why = if is_serving {
+            "checking that the cluster keeps its leader".to_owned()
+        } else if lasted < LEADERLESS_FOR {
+            "no member is serving; waiting for an election".to_owned()
+        } else if let Some(PodFacts { pod, .. }) = idle {
+            return RepairStep::Replace { pod: pod.name.clone(), uid: pod.uid.clone() };
+        } else if next.is_terminating || wanted.len() < view.wanted().len() {
+            "a pod is being replaced".to_owned()
+        } else if let Some(facts) = updated.iter().find(|facts| facts.process == MemberProcess::Down) {
+            format!("{} has the latest pod template, but has not started", facts.pod.name)
+        } else {
+            return RepairStep::Replace { pod: next.name.clone(), uid: next.uid.clone() };
+        };
+        RepairStep::Wait(why)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::MemberProcess::{Down, Serving, Started};
+    use super::*;
+    use crate::membership::{Pod, Workload};
+
+    /// Looks at three wanted pods. Returns the pod to replace, `wait` or `done`.
+    fn look(repair: &mut RolloutRepair, seconds: u64, pods: &[(&str, MemberProcess)]) -> String {
+        let pod = |(ordinal, &(revision, process)): (usize, &(&str, MemberProcess))| {
+            let (name, is_terminating) = (format!("kv-{ordinal}"), revision == "leaving");
+            let pod = Pod { name, revision: revision.to_owned(), is_terminating, ..Pod::default() };
+            PodFacts { pod, process, ..PodFacts::default() }
+        };
+        let workload = Workload {
+            name: "kv".into(),
+            replicas: 3,
+            is_observed: true,
+            update_revision: "new".into(),
+            ..Workload::default()
+        };
+        let view = ReleaseView {
+            workload,
+            members_max: 9,
+            pods: pods.iter().enumerate().map(pod).collect(),
+            ..ReleaseView::default()
+        };
+        match repair.decide(&view, Duration::from_secs(seconds)) {
+            RepairStep::Done(_) => "done".to_owned(),
+            RepairStep::Wait(_) => "wait".to_owned(),
+            RepairStep::Replace { pod, .. } => pod,
+        }
+    }
+
+    #[test]
+    fn pods_are_replaced_one_at_a_time_and_those_that_are_down_first() {
+        let repair = &mut RolloutRepair::default();
+        let broken = [("old", Started), ("old", Down), ("old", Down)];
+        assert_eq!(look(repair, 0, &broken), "wait");
+        assert_eq!(look(repair, 15, &broken), "kv-1");
+        assert_eq!(look(repair, 16, &[("old", Started), ("leaving", Started), ("old", Down)]), "wait");
+        assert_eq!(look(repair, 17, &broken[..2]), "wait");
+        assert_eq!(look(repair, 999, &[("old", Started), ("new", Down), ("old", Down)]), "wait");
+        assert_eq!(look(repair, 1000, &[("old", Started), ("new", Started), ("old", Down)]), "kv-2");
+        assert_eq!(look(repair, 1001, &[("new", Started); 3]), "done");
+    }
+
+    #[test]
+    fn neither_a_surplus_pod_nor_one_that_is_stuck_holds_up_a_pod_that_is_down() {
+        let repair = &mut RolloutRepair::default();
+        let surplus = [("old", Down), ("old", Down), ("old", Started), ("leaving", Started)];
+        assert_eq!([look(repair, 0, &surplus), look(repair, 15, &surplus)], ["wait", "kv-0"]);
+        assert_eq!(look(repair, 16, &[("new", Started), ("new", Down), ("old", Down)]), "kv-2");
+        assert_eq!(look(repair, 17, &[("new", Started), ("new", Down), ("old", Started)]), "wait");
+    }
+
+    #[test]
+    fn nothing_is_replaced_while_a_member_serves_or_during_an_election() {
+        let repair = &mut RolloutRepair::default();
+        let (led, electing) = ([("old", Serving), ("old", Down), ("old", Started)], [("old", Started); 3]);
+        for (seconds, pods) in [(0, led), (29, led), (30, electing), (44, electing), (45, led), (74, led)] {
+            assert_eq!(look(repair, seconds, &pods), "wait", "{seconds}");
+        }
+        assert_eq!(look(repair, 75, &led), "done");
+    }
+}

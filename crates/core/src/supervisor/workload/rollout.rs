@@ -1,0 +1,152 @@
+//! A new pod template: which pod is replaced next, so that the rollout never has more than one member away.
+
+use super::view::{MemberRoll, PodFacts, ReleaseView};
+use crate::membership::internal::awaits_promotion;
+use crate::membership::rollout::RolloutStep;
+
+/// One look at the pods of an earlier template.
+pub(crate) struct Rollout<'a> {
+    pub(crate) members: &'a MemberRoll<'a>,
+    pub(crate) view: &'a ReleaseView,
+    /// Returns the way out for a pod that does not come back by itself.
+    pub(crate) advice: &'a dyn Fn(&str) -> Option<String>,
+}
+
+fn evict(facts: &PodFacts) -> RolloutStep {
+    RolloutStep::Evict { pod: facts.pod.name.clone(), uid: facts.pod.uid.clone() }
+}
+
+fn wait(why: String) -> RolloutStep {
+    RolloutStep::Wait { why }
+}
+
+impl Rollout<'_> {
+    /// Returns the next step: pods that are down first, then followers one at a time, and the leader last.
+    pub(crate) fn next(&self) -> RolloutStep {
+        let outdated = self.outdated();
+        if outdated.is_empty() {
+            return RolloutStep::Done;
+        }
+        if let Some(step) = self.replace_idle() {
+            return step;
+        }
+        if let Some(why) = self.view.wanted().iter().find_map(|name| self.absence(name)) {
+            return wait(why);
+        }
+        let is_own = |facts: &PodFacts| self.members.id(&facts.pod.name) == Some(self.members.own);
+        let next = outdated
+            .into_iter()
+            .min_by_key(|facts| (is_own(facts), facts.pod.is_ready))
+            .expect("there are some");
+        if let Some(why) = self.need_for(next) {
+            return wait(why);
+        }
+        let successor =
+            self.view.pods.iter().filter(|facts| !self.view.is_outdated(facts)).find_map(|facts| {
+                self.members
+                    .id(&facts.pod.name)
+                    .filter(|id| self.members.configuration.voters.contains_key(id))
+            });
+        match successor {
+            Some(successor) if is_own(next) => RolloutStep::HandOver(successor),
+            // Alone, the leader is evicted by itself.
+            _ => evict(next),
+        }
+    }
+
+    /// Replaces an outdated pod whose process does nothing for the cluster, if there is one. That costs no vote, so it need not wait
+    /// for a scale-down or for other pods, which may well be waiting for it.
+    pub(super) fn replace_idle(&self) -> Option<RolloutStep> {
+        let is_idle = |facts: &&PodFacts| {
+            !facts.pod.is_terminating && !facts.pod.is_ready && !self.members.responds(&facts.pod.name)
+        };
+        let idle = self.outdated().into_iter().find(is_idle)?;
+        if let Some(why) = self.doubt() {
+            return Some(wait(why));
+        }
+        let name = &idle.pod.name;
+        if !self.members.can_spare(name, |id| self.members.is_caught_up(id)) {
+            return Some(wait(format!("without {name}, no quorum is known to be caught up")));
+        }
+        Some(self.need_for_volume(idle).map_or_else(|| evict(idle), wait))
+    }
+
+    fn outdated(&self) -> Vec<&PodFacts> {
+        let workload = &self.view.workload;
+        // The revision in the status is that of the newest template only once the StatefulSet's controller has seen it.
+        let is_known = !workload.is_deleted && workload.is_observed && !workload.update_revision.is_empty();
+        self.view
+            .pods
+            .iter()
+            .filter(|facts| is_known && workload.wants(&facts.pod.name) && self.view.is_outdated(facts))
+            .collect()
+    }
+
+    /// Returns why the newest template must not reach another pod. One that is down may be about to recover, and a broken template
+    /// would make that outage last. So one pod at a time tries the template, until any is ready with it.
+    fn doubt(&self) -> Option<String> {
+        if self.view.pods.iter().any(|facts| !self.view.is_outdated(facts) && facts.pod.is_ready) {
+            return None;
+        }
+        let is_trying = |name: &&String| {
+            let has_template = self.view.pod(name).is_some_and(|facts| !facts.pod.is_terminating);
+            // A pod that Kubernetes cannot end or create says nothing about the template.
+            has_template || (self.advice)(name).is_none()
+        };
+        self.view.wanted().iter().filter(is_trying).find_map(|name| self.absence(name))
+    }
+
+    /// Returns what a wanted pod still has to do since it was last replaced.
+    fn absence(&self, name: &str) -> Option<String> {
+        let state = match self.view.pod(name) {
+            None => format!("{name} does not exist yet"),
+            Some(facts) if facts.pod.is_terminating => format!("{name} is being replaced"),
+            Some(facts) if !self.view.is_outdated(facts) && !facts.pod.is_ready => {
+                format!("{name} of the newest revision is not ready")
+            }
+            Some(_) => return None,
+        };
+        Some(match (self.advice)(name) {
+            Some(advice) => format!("{state}. {advice}"),
+            None => state,
+        })
+    }
+
+    /// Returns why the cluster needs a pod whose member responds. Readiness does not tell: the kubelet notices a change only after
+    /// several probes.
+    fn need_for(&self, facts: &PodFacts) -> Option<String> {
+        let members = self.members;
+        for (id, member) in members.configuration.members() {
+            let name = &member.name;
+            // The new template may be what an unready member needs to catch up.
+            if *name == facts.pod.name && !facts.pod.is_ready {
+                continue;
+            }
+            if !members.is_caught_up(id) {
+                return Some(format!("{name} is not caught up"));
+            }
+            if awaits_promotion(members.configuration, id) {
+                return Some(format!("{name} does not vote yet"));
+            }
+            if members.is_leaving(id) && *name != facts.pod.name {
+                return Some(format!("{name} is stopping"));
+            }
+        }
+        if let Some(name) = self.view.wanted().into_iter().find(|name| members.id(name).is_none()) {
+            return Some(format!("{name} has not joined yet"));
+        }
+        // A restart would take away the memory or the peer that the repair needs. A pod that is down has neither to give.
+        if let Some(damaged) = members.damaged.filter(|_| facts.pod.is_ready) {
+            return Some(format!("{} has damaged data that is not repaired yet", members.name(damaged)));
+        }
+        self.need_for_volume(facts)
+    }
+
+    /// One or two voters cannot avoid a pause, but an eviction must not lose their data.
+    fn need_for_volume(&self, facts: &PodFacts) -> Option<String> {
+        let name = &facts.pod.name;
+        (facts.loses_volume && !self.members.can_spare_volume(name, self.view)).then(|| {
+            format!("the claim of {name} is being deleted, and the other voters have no quorum without it")
+        })
+    }
+}

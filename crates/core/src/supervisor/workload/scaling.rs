@@ -1,0 +1,79 @@
+//! Scaling down: which members leave when the StatefulSet wants fewer pods, and when that is safe.
+//!
+//! All that leave go in one change. The StatefulSet deletes all surplus pods within milliseconds; removing one by one
+//! would get stuck, since after the first removal the next one to leave may be needed for the majority.
+
+use super::view::{MemberRoll, ReleaseView};
+use crate::membership::{Reconciliation, Workload};
+use crate::plant::internal::StatePlant;
+use crate::raft::{Change, Configuration};
+use crate::supervisor::Sacrifice;
+use crate::types::NodeId;
+
+/// Compares the members with what the StatefulSet wants. Members that are no pods of this StatefulSet are left alone.
+pub(crate) fn next_scaling_step(members: &MemberRoll<'_>, view: &ReleaseView) -> Reconciliation {
+    let configuration = members.configuration;
+    let leaves = |id: &NodeId| view.is_surplus(members.name(*id));
+    let leaving: Vec<NodeId> = configuration.members().into_keys().filter(leaves).collect();
+    // After a scale to zero or a deletion, the same members may start again.
+    if leaving.is_empty() || view.workload.is_deleted || view.workload.replicas == 0 {
+        return Reconciliation::Settled;
+    }
+    if configuration.is_joint() {
+        return Reconciliation::Wait { why: "another membership change is in progress".into() };
+    }
+    let mut voters = configuration.voters.clone();
+    voters.retain(|id, _| !leaves(id));
+    let remaining = Configuration { voters, ..Configuration::default() };
+    let stays = |id| is_heir(members, view, id);
+    let heir = remaining.voters.keys().copied().find(|id| stays(*id));
+    match heir
+        .filter(|_| Sacrifice::Vote { configuration: &remaining, stays: &stays }.is_allowed(members.planted))
+    {
+        None => Reconciliation::Wait { why: explain_wait(members, view, &remaining) },
+        Some(heir) if leaves(&members.own) => Reconciliation::HandOver(heir),
+        Some(_) => Reconciliation::Remove(Change { remove: leaving, ..Change::default() }),
+    }
+}
+
+/// Returns those of the `existing` pods that a node without a leader asks besides the wanted ones, once a cluster has been formed.
+///
+/// While a scale-down waits, they may be the only members that run: the pod that it waits for may have lost its volume, and has to
+/// join through them. They take no part in forming a cluster, because they are about to go.
+pub fn surplus_pods(workload: &Workload, existing: impl IntoIterator<Item = String>) -> Vec<String> {
+    existing.into_iter().filter(|name| workload.ordinal(name).is_some() && !workload.wants(name)).collect()
+}
+
+/// Returns whether the data may be left to a remaining voter.
+fn is_heir(members: &MemberRoll<'_>, view: &ReleaseView, id: NodeId) -> bool {
+    if StatePlant::RelyOnDeletedPod.is_in(members.planted) {
+        return members.is_caught_up(id);
+    }
+    members.is_able(id) && !is_deleted(view, members.name(id))
+}
+
+/// A member still responds while its pod drains, and its volume may go with that pod.
+fn is_deleted(view: &ReleaseView, name: &str) -> bool {
+    view.workload.wants(name)
+        && view.pod(name).is_none_or(|facts| facts.pod.is_terminating || facts.loses_volume)
+}
+
+fn explain_wait(members: &MemberRoll<'_>, view: &ReleaseView, remaining: &Configuration) -> String {
+    let able = remaining.voters.keys().filter(|id| is_heir(members, view, **id)).count();
+    let awaited = view.wanted().into_iter().filter(|name| {
+        members.id(name).is_none_or(|id| !remaining.is_voter(id) || !is_heir(members, view, id))
+    });
+    let (deleted, others): (Vec<_>, Vec<_>) = awaited.partition(|name| is_deleted(view, name));
+    let list = |what: &str, names: Vec<String>| {
+        if names.is_empty() { String::new() } else { format!("; {what} ({})", names.join(", ")) }
+    };
+    format!(
+        "waiting to scale down to {}: only {able} of the {} remaining voters are reachable and caught up{}{}. The surplus \
+         pods are killed when their grace period ends; to keep them, run {}",
+        view.workload.replicas,
+        remaining.voters.len(),
+        list("deleted pods and claims do not count", deleted),
+        list("some are down or behind", others),
+        view.scale_command(view.replicas_for(members.configuration)),
+    )
+}

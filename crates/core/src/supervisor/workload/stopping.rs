@@ -1,0 +1,139 @@
+//! A member that was told to stop: who leads in its place, and when it may exit.
+//!
+//! Kubernetes deletes the surplus pods of a scale-down before the cluster has removed their members. Until then the quorum may need
+//! them, so they wait, at most until they are killed.
+
+use std::cmp::Reverse;
+use std::time::Duration;
+
+use crate::plant::Planted;
+use crate::plant::internal::StatePlant;
+use crate::raft::PeerStatus;
+use crate::supervisor::timers::{BUSY_LOOK_INTERVAL, HAND_OVER_ROUND, LEAVE_NOTICE, REFUSAL_PATIENCE};
+use crate::supervisor::{MemberState, ReplicaFacts};
+use crate::types::{Instant, NodeId};
+
+/// What one look at its StatefulSet tells a pod that stops.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PodFate {
+    /// The StatefulSet was scaled below it.
+    Surplus,
+    /// It is restarted, or stops with all others.
+    Stays,
+    /// The API server denies access, as it does once the release is uninstalled.
+    Denied,
+    Unanswered,
+}
+
+/// The wait before a pod's exit.
+pub struct ExitWait {
+    began: Instant,
+    /// The time for Services and load balancers to drop the pod.
+    delay: Duration,
+    /// The first pod is never surplus.
+    is_first: bool,
+    /// `None` until the API server has answered.
+    is_surplus: Option<bool>,
+    has_seen_outage: bool,
+    denied_since: Option<Instant>,
+    planted: Planted,
+}
+
+impl ExitWait {
+    /// Between two looks.
+    pub const INTERVAL: Duration = BUSY_LOOK_INTERVAL;
+
+    #[must_use]
+    pub fn new(now: Instant, delay: Duration, pod: &str, planted: Planted) -> Self {
+        let is_first = pod.ends_with("-0");
+        Self {
+            began: now,
+            delay,
+            is_first,
+            is_surplus: None,
+            has_seen_outage: false,
+            denied_since: None,
+            planted,
+        }
+    }
+
+    pub fn note(&mut self, now: Instant, fate: PodFate) {
+        self.denied_since = (fate == PodFate::Denied).then(|| self.denied_since.unwrap_or(now));
+        match fate {
+            PodFate::Surplus | PodFate::Stays => self.is_surplus = Some(fate == PodFate::Surplus),
+            PodFate::Unanswered if StatePlant::SilenceEndsWait.is_in(self.planted) => {
+                self.is_surplus = Some(false)
+            }
+            // No answer is not an answer, so the last knowledge stands.
+            PodFate::Unanswered => self.has_seen_outage = true,
+            PodFate::Denied => {
+                // An API server that has just started denies everything until it has loaded the roles.
+                let is_doubtful = self.has_seen_outage || self.is_surplus == Some(true);
+                if !is_doubtful || self.denied_since.is_some_and(|since| now.since(since) >= REFUSAL_PATIENCE)
+                {
+                    self.is_surplus = Some(false);
+                }
+            }
+        }
+    }
+
+    /// Returns whether it is known to wait for its removal.
+    #[must_use]
+    pub fn is_surplus(&self) -> bool {
+        self.is_surplus == Some(true)
+    }
+
+    fn is_needed(&self, now: Instant, replica: &ReplicaFacts, state: &MemberState) -> bool {
+        // A newcomer that has received nothing cannot be a voter, and may never hear of a removal.
+        let is_blank = replica.configuration.voters.is_empty() && !state.is_stateless;
+        // Others that stop at the same time have said so once the notice is over.
+        let can_be_spared = now.since(self.began) >= LEAVE_NOTICE && state.can_be_spared;
+        !is_blank && self.is_surplus.unwrap_or(!self.is_first && !can_be_spared)
+    }
+
+    #[must_use]
+    pub fn may_exit(&self, now: Instant, replica: &ReplicaFacts, state: &MemberState) -> bool {
+        now.since(self.began) >= self.delay && !self.is_needed(now, replica, state)
+    }
+
+    /// Returns whether it passes its readiness probe, if it can serve. Kubernetes routes to a deleted pod only while the Service has
+    /// no other. That is more exact than asking the other members, whose pods become ready some probes after they do.
+    #[must_use]
+    pub fn takes_clients(&self, now: Instant, replica: &ReplicaFacts, state: &MemberState) -> bool {
+        let waits = self.is_surplus() || now.since(self.began) >= self.delay.max(LEAVE_NOTICE);
+        waits
+            && self.is_needed(now, replica, state)
+            && !StatePlant::SurplusTurnsClientsAway.is_in(self.planted)
+    }
+}
+
+/// Chooses the successors of a member that stops. Two that stop at the same time choose each other easily.
+#[derive(Default)]
+pub struct HandOverRounds {
+    /// Those that have led since it stops, the latest last.
+    former: Vec<NodeId>,
+    leads_since: Option<Instant>,
+}
+
+impl HandOverRounds {
+    /// Returns the voter to hand over to now, if this member leads: the furthest one that has not led since this one stops, or else
+    /// the one that led the longest time ago.
+    pub fn successor(&mut self, now: Instant, replica: &ReplicaFacts, is_surplus: bool) -> Option<NodeId> {
+        self.leads_since = replica.leads().then(|| self.leads_since.unwrap_or(now));
+        let Some(since) = self.leads_since else {
+            self.former.retain(|id| Some(*id) != replica.leader);
+            self.former.extend(replica.leader);
+            return None;
+        };
+        // Surplus pods wait for the remaining members, and one of those may first have to be replaced, which takes a steady
+        // leader. The controller hands over as soon as they can lead.
+        let may_go_round = now.since(since) >= HAND_OVER_ROUND && !is_surplus;
+        let led = |peer: &PeerStatus| self.former.iter().position(|id| *id == peer.id);
+        let able = replica.followers.iter().filter(|peer| {
+            peer.active
+                && replica.configuration.voters.contains_key(&peer.id)
+                && (may_go_round || led(peer).is_none())
+        });
+        able.min_by_key(|peer| (led(peer), Reverse(peer.match_index))).map(|peer| peer.id)
+    }
+}

@@ -1,0 +1,161 @@
+//! Pods that do not come back by themselves, and the commands that help. Members delete no claim, force no pod and taint no node:
+//! only a person can know that a node is off for good.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use super::view::{MemberProcess, MemberRoll, PodFacts, ReleaseView};
+use crate::supervisor::timers::{POD_START_PATIENCE, POD_STUCK_AFTER};
+use crate::types::Instant;
+
+/// An Event holds 500 characters, and the commands come first.
+const CAUSE_CHARS_MAX: usize = 160;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Trouble {
+    Missing,
+    /// Its process is silent, and its kubelet does not confirm that it has ended.
+    NodeSilent,
+    Unscheduled,
+    NotStarted,
+    /// Its claim waits for it to stop.
+    LosesVolume,
+}
+
+impl Trouble {
+    fn of(facts: Option<&PodFacts>, is_wanted: bool, members: &MemberRoll<'_>) -> Option<Self> {
+        let Some(facts) = facts else { return is_wanted.then_some(Self::Missing) };
+        let is_silent = !members.responds(&facts.pod.name);
+        // Kubernetes marks only pods that were ready when their node was lost.
+        let has_vanished = facts.process == MemberProcess::Started && members.is_unreachable(&facts.pod.name);
+        if is_silent && (facts.pod.is_terminating || facts.is_node_lost || has_vanished) {
+            Some(Self::NodeSilent)
+        } else if facts.pod.is_terminating || !is_wanted {
+            None
+        } else if facts.pod.node.is_empty() {
+            Some(Self::Unscheduled)
+        } else if facts.loses_volume {
+            Some(Self::LosesVolume)
+        } else {
+            (is_silent && facts.process == MemberProcess::Down).then_some(Self::NotStarted)
+        }
+    }
+
+    fn patience(self) -> Duration {
+        if self == Self::NotStarted { POD_START_PATIENCE } else { POD_STUCK_AFTER }
+    }
+}
+
+/// Since when each pod, by its name, has had its trouble. The uid tells it from the next pod of that name.
+#[derive(Default)]
+pub(super) struct TroubledPods(BTreeMap<String, (Trouble, String, Instant)>);
+
+impl TroubledPods {
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Returns the advice for each pod whose trouble has lasted.
+    pub(super) fn look(
+        &mut self,
+        now: Instant,
+        members: &MemberRoll<'_>,
+        view: &ReleaseView,
+        is_led: bool,
+    ) -> BTreeMap<String, String> {
+        let before = std::mem::take(&mut self.0);
+        let existing = view.pods.iter().map(|facts| facts.pod.name.clone());
+        for name in existing.chain(view.wanted()).filter(|_| !view.workload.is_deleted) {
+            let facts = view.pod(&name);
+            let Some(trouble) = Trouble::of(facts, view.workload.wants(&name), members) else { continue };
+            let uid = facts.map(|facts| facts.pod.uid.clone()).unwrap_or_default();
+            let known = before.get(&name).filter(|(was, of, _)| *was == trouble && *of == uid);
+            self.0.insert(name, (trouble, uid, known.map_or(now, |(.., since)| *since)));
+        }
+        let lasting =
+            self.0.iter().filter(|(_, (trouble, _, since))| now.since(*since) >= trouble.patience());
+        let missing: Vec<&str> = lasting
+            .clone()
+            .filter(|(_, (trouble, ..))| *trouble == Trouble::Missing)
+            .map(|(name, _)| &**name)
+            .collect();
+        let advise = |(name, (trouble, ..)): (&String, &(Trouble, _, _))| {
+            let advice = match view.pod(name) {
+                Some(facts) => advise_on_pod(
+                    *trouble,
+                    facts,
+                    view,
+                    is_led && members.can_spare_volume(name, view),
+                    is_led,
+                ),
+                None => advise_on_missing(&missing, members, view),
+            };
+            (name.clone(), advice)
+        };
+        lasting.map(advise).collect()
+    }
+}
+
+fn advise_on_missing(missing: &[&str], members: &MemberRoll<'_>, view: &ReleaseView) -> String {
+    let replicas = view.replicas_for(members.configuration);
+    let is_growth = missing.iter().all(|name| !view.workload.at_most(replicas).wants(name));
+    let retreat =
+        if is_growth { format!(", or go back with {}", view.scale_command(replicas)) } else { String::new() };
+    format!(
+        "Kubernetes has not created {}, and {} shows why. If a ResourceQuota is in the way, raise it{retreat}",
+        missing.join(", "),
+        view.kubectl(&format!("describe statefulset {}", view.workload.name)),
+    )
+}
+
+fn advise_on_pod(
+    trouble: Trouble,
+    facts: &PodFacts,
+    view: &ReleaseView,
+    can_spare_volume: bool,
+    is_led: bool,
+) -> String {
+    let (name, node) = (&facts.pod.name, &facts.pod.node);
+    let describe = view.kubectl(&format!("describe pod {name}"));
+    let delete = view.kubectl(&format!("delete pod {name}"));
+    let claims = view.workload.claims(std::slice::from_ref(name)).join(" ");
+    let advice = match trouble {
+        Trouble::Missing => unreachable!("the pod exists"),
+        Trouble::NodeSilent => format!(
+            "Pod {name} is silent on node {node}, and Kubernetes cannot replace it. If that node is off for good, free the pod with \
+             `kubectl taint node {node} node.kubernetes.io/out-of-service=nodeshutdown:NoExecute` or {}. Both keep its volume",
+            view.kubectl(&format!("delete pod {name} --force")),
+        ),
+        Trouble::Unscheduled if claims.is_empty() => {
+            format!("Pod {name} is not scheduled, and {describe} shows why")
+        }
+        Trouble::Unscheduled if can_spare_volume => format!(
+            "Pod {name} is not scheduled, and {describe} shows why. Only if its volume is bound to a node that is gone for good, \
+             replace the volume with {} and {delete}",
+            view.kubectl(&format!("delete pvc {claims}")),
+        ),
+        Trouble::Unscheduled => format!(
+            "Pod {name} is not scheduled, and {describe} shows why. Keep its claim: the other voters are not known to have a quorum"
+        ),
+        // A leader does that by itself, once it trusts the template.
+        Trouble::NotStarted if view.is_outdated(facts) && !is_led => {
+            format!(
+                "Pod {name} does not start, and no leader can update it. {delete} gives it the current pod template"
+            )
+        }
+        Trouble::NotStarted => format!(
+            "Pod {name} does not start, and {describe} shows why. If the pod template is at fault, correct it or run `helm rollback`"
+        ),
+        Trouble::LosesVolume if can_spare_volume => {
+            format!(
+                "The claim of pod {name} is being deleted. Finish the replacement of its volume with {delete}"
+            )
+        }
+        Trouble::LosesVolume => format!(
+            "The claim of pod {name} is being deleted, and the other voters have no quorum without it. Its data goes when the pod \
+             stops, so take a backup, and scale up or bring the others back before you run {delete}"
+        ),
+    };
+    let cause: String = facts.cause.chars().take(CAUSE_CHARS_MAX).collect();
+    if cause.is_empty() { advice } else { format!("{advice}. Kubernetes reports: {cause}") }
+}

@@ -1,0 +1,216 @@
+//! The one view of pods and members on which scaling and rollouts are decided.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use crate::health::MemberNews;
+use crate::membership::internal::SilenceCause;
+use crate::membership::{MemberHealth, Pod, Workload};
+use crate::plant::Planted;
+use crate::raft::Configuration;
+use crate::supervisor::{MemberState, ReplicaFacts, Sacrifice};
+use crate::types::NodeId;
+
+/// What the kubelet last reported of a member's container.
+///
+/// The pod's `Ready` condition does not tell: the control plane clears it when it loses touch with a node, whose pods may
+/// well be serving.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum MemberProcess {
+    #[default]
+    Down,
+    /// It runs, but does not pass the readiness probe, which needs a leader.
+    Started,
+    Serving,
+}
+
+/// The time that a deleted pod has until its process is killed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct GracePeriod {
+    pub length: Duration,
+    pub left: Duration,
+}
+
+/// A pod and its claims.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct PodFacts {
+    pub pod: Pod,
+    pub process: MemberProcess,
+    /// The control plane has marked it unready, although its kubelet last reported it as ready.
+    pub is_node_lost: bool,
+    /// A claim is being deleted. That waits only for the pod, so the data is gone at its next restart.
+    pub loses_volume: bool,
+    pub grace: Option<GracePeriod>,
+    /// Kubernetes' reason why it does not run. It is only shown.
+    pub cause: String,
+}
+
+/// A StatefulSet, and its pods as they were read after it. So a scale-down sees every deletion that preceded it.
+#[derive(Clone, Debug, Default)]
+pub struct ReleaseView {
+    pub namespace: String,
+    pub workload: Workload,
+    pub members_max: u32,
+    pub pods: Vec<PodFacts>,
+}
+
+impl ReleaseView {
+    /// Returns the names of the pods to read. `existing` is their number in the StatefulSet's status.
+    #[must_use]
+    pub fn pods_to_read(&self, existing: u32, configuration: &Configuration) -> Vec<String> {
+        // The role covers no pod beyond `members_max`.
+        let mut names = Workload { replicas: self.members_max, ..self.workload.clone() }.pods();
+        if existing <= self.workload.replicas {
+            let members = configuration.members();
+            names.retain(|name| {
+                self.workload.wants(name) || members.values().any(|member| member.name == *name)
+            });
+        }
+        names
+    }
+
+    /// Returns the names of the wanted pods that may become members.
+    pub(super) fn wanted(&self) -> Vec<String> {
+        self.workload.at_most(self.members_max).pods()
+    }
+
+    pub(super) fn pod(&self, name: &str) -> Option<&PodFacts> {
+        self.pods.iter().find(|facts| facts.pod.name == name)
+    }
+
+    pub(super) fn is_surplus(&self, name: &str) -> bool {
+        self.workload.ordinal(name).is_some() && !self.workload.wants(name)
+    }
+
+    pub(super) fn is_outdated(&self, facts: &PodFacts) -> bool {
+        facts.pod.revision != self.workload.update_revision
+    }
+
+    /// Returns a command for people to copy.
+    pub(super) fn kubectl(&self, arguments: &str) -> String {
+        match self.namespace.as_str() {
+            "" => format!("`kubectl {arguments}`"),
+            namespace => format!("`kubectl {arguments} -n {namespace}`"),
+        }
+    }
+
+    pub(super) fn scale_command(&self, replicas: u32) -> String {
+        self.kubectl(&format!("scale statefulset {} --replicas={replicas}", self.workload.name))
+    }
+
+    /// Returns the lowest replica count that includes the pods of all voters.
+    pub(super) fn replicas_for(&self, configuration: &Configuration) -> u32 {
+        let voters = configuration.voters.values().chain(configuration.outgoing.values());
+        let last = voters.filter_map(|voter| self.workload.ordinal(&voter.name)).max();
+        last.map_or(0, |last| last.saturating_sub(self.workload.first_ordinal) + 1)
+    }
+}
+
+/// The members, as one of them sees them.
+pub(crate) struct MemberRoll<'a> {
+    pub(super) own: NodeId,
+    pub(super) configuration: &'a Configuration,
+    health: BTreeMap<NodeId, MemberHealth>,
+    /// Those that say that they stop. A node that shuts down stops its pods without deleting them.
+    leaving: BTreeSet<NodeId>,
+    /// Those whose disk has stalled, or that have no state.
+    impaired: BTreeSet<NodeId>,
+    /// Those at whose address nothing responds, not even with a refusal.
+    unreachable: BTreeSet<NodeId>,
+    pub(super) damaged: Option<NodeId>,
+    pub(super) planted: Planted,
+}
+
+impl<'a> MemberRoll<'a> {
+    /// Returns a roll of members that say nothing about themselves, as those of the first release.
+    pub(crate) fn new(own: NodeId, configuration: &'a Configuration, health: &[MemberHealth]) -> Self {
+        Self {
+            own,
+            configuration,
+            health: health.iter().map(|health| (health.id, health.clone())).collect(),
+            leaving: BTreeSet::new(),
+            impaired: BTreeSet::new(),
+            unreachable: BTreeSet::new(),
+            damaged: None,
+            planted: Planted::NONE,
+        }
+    }
+
+    pub(super) fn of(replica: &'a ReplicaFacts, state: &MemberState, planted: Planted) -> Self {
+        let health = |id: NodeId| {
+            if let Some(peer) = replica.followers.iter().find(|peer| peer.id == id) {
+                return MemberHealth { id, in_touch: peer.active, caught_up: peer.caught_up };
+            }
+            // Only a leader gets responses. The others go by the bulletins.
+            let is_heard = !replica.leads()
+                && matches!(state.members.get(&id), Some(MemberNews::Heard(_) | MemberNews::Older));
+            MemberHealth { id, in_touch: id == replica.id || is_heard, caught_up: true }
+        };
+        let health: Vec<_> = replica.configuration.members().into_keys().map(health).collect();
+        let mut roll = Self {
+            impaired: state.remedies.stalled.clone(),
+            planted,
+            ..Self::new(replica.id, &replica.configuration, &health)
+        };
+        for (id, news) in &state.members {
+            if let MemberNews::Silent(silence) = news
+                && silence.as_ref().is_none_or(|silence| silence.cause == Some(SilenceCause::Timeout))
+            {
+                roll.unreachable.insert(*id);
+            }
+            let MemberNews::Heard(heard) = news else { continue };
+            let (vitals, conditions) = &**heard;
+            roll.leaving.extend(vitals.is_leaving.then_some(*id));
+            roll.impaired.extend(vitals.is_stateless.then_some(*id));
+            roll.damaged = roll.damaged.or(conditions.has_damage().then_some(*id));
+        }
+        roll
+    }
+
+    pub(super) fn id(&self, name: &str) -> Option<NodeId> {
+        self.configuration.members().into_iter().find_map(|(id, member)| (member.name == name).then_some(id))
+    }
+
+    pub(super) fn name(&self, id: NodeId) -> &'a str {
+        self.configuration.member(id).map_or("", |member| member.name.as_str())
+    }
+
+    pub(super) fn is_in_touch(&self, id: NodeId) -> bool {
+        id == self.own || self.health.get(&id).is_some_and(|health| health.in_touch)
+    }
+
+    /// Returns whether the process of a pod is a member that responds. Ready or not, its vote may be needed.
+    pub(super) fn responds(&self, pod: &str) -> bool {
+        self.id(pod).is_some_and(|id| self.is_in_touch(id))
+    }
+
+    pub(super) fn is_unreachable(&self, pod: &str) -> bool {
+        self.id(pod).is_some_and(|id| self.unreachable.contains(&id))
+    }
+
+    pub(super) fn is_caught_up(&self, id: NodeId) -> bool {
+        self.health.get(&id).is_some_and(MemberHealth::is_caught_up)
+    }
+
+    pub(super) fn is_leaving(&self, id: NodeId) -> bool {
+        self.leaving.contains(&id)
+    }
+
+    /// Returns whether a member can take part in commits now, and is not known to stop.
+    pub(super) fn is_able(&self, id: NodeId) -> bool {
+        self.is_caught_up(id) && !self.impaired.contains(&id) && !self.is_leaving(id)
+    }
+
+    /// Returns whether the voters for which `stays` holds form a quorum without the member of `pod`.
+    pub(super) fn can_spare(&self, pod: &str, stays: impl Fn(NodeId) -> bool) -> bool {
+        let stays = |id| self.name(id) != pod && stays(id);
+        Sacrifice::Vote { configuration: self.configuration, stays: &stays }.is_allowed(self.planted)
+    }
+
+    /// Returns whether the volume of `pod` may go: a quorum of the others is caught up, and keeps its own.
+    pub(super) fn can_spare_volume(&self, pod: &str, view: &ReleaseView) -> bool {
+        self.can_spare(pod, |id| {
+            self.is_caught_up(id) && view.pod(self.name(id)).is_none_or(|other| !other.loses_volume)
+        })
+    }
+}
