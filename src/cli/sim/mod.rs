@@ -15,7 +15,7 @@ use super::{CliError, file, plant, print};
 use crate::config::Span;
 use crate::plant::Planted;
 use crate::sim::faults::FaultKind;
-use crate::sim::internal::{run_archive, run_damage, run_follow, run_mixed, run_sick};
+use crate::sim::internal::{run_archive, run_damage, run_follow, run_kubernetes, run_mixed, run_sick};
 use crate::sim::lies::WireCodec;
 use crate::sim::mix::Mix;
 use crate::sim::run::{RunFailure, RunOutcome, RunPlan, run, shrink};
@@ -68,6 +68,9 @@ pub(super) struct Sim {
     /// Give every seed the phase in which several lasting conditions meet, and nobody helps (with at least 3 nodes)
     #[arg(long, conflicts_with_all = ["mix", "plant", "archive", "follow", "sick", "damage"])]
     mixed: bool,
+    /// Simulate a release on Kubernetes, whose operator scales, upgrades and loses nodes without waiting
+    #[arg(long, conflicts_with_all = ["mix", "plant", "archive", "follow", "sick", "damage", "mixed", "nodes", "tenants", "without", "time"])]
+    kubernetes: bool,
     /// Kinds of faults to disable
     #[arg(long, value_name = "KIND,…", value_parser = list(parse_fault))]
     without: Vec<CommaSeparated<FaultKind>>,
@@ -173,6 +176,8 @@ impl Sim {
             run_damage(plan, keep).0
         } else if self.mixed {
             run_mixed(plan, keep).0
+        } else if self.kubernetes {
+            run_kubernetes(plan, keep).0
         } else {
             run(plan, keep)
         }
@@ -186,6 +191,7 @@ impl Sim {
             (self.sick, "sick"),
             (self.damage, "damage"),
             (self.mixed, "mixed"),
+            (self.kubernetes, "kubernetes"),
         ];
         modes.into_iter().find_map(|(is_set, flag)| is_set.then_some(flag))
     }
@@ -309,6 +315,14 @@ fn run_seeds(args: &Sim) -> Result<(), CliError> {
     let found = found.into_inner().unwrap_or_else(std::sync::PoisonError::into_inner);
     let Some((plan, failure)) = found else { return failed.map_or(Ok(()), Err) };
     Err(CliError::Failed(match args.mode() {
+        Some("kubernetes") => {
+            let clients = plan.clients.map(|clients| format!(" --clients {clients}")).unwrap_or_default();
+            format!(
+                "{}\nreplay: kuberaft sim --replay {}{clients} --kubernetes",
+                failure_text(plan.seed, &failure),
+                plan.seed
+            )
+        }
         Some(flag) => format!("{}\nreplay: {} --{flag}", failure_text(plan.seed, &failure), command(&plan)),
         None => explain(plan, failure),
     }))

@@ -17,6 +17,7 @@ use super::founding::{IDS, SimDirectory};
 use super::node::{MachineState, Tokens};
 use super::state::SharedStateDisk;
 use super::trace::Happening;
+use crate::membership::Standing;
 use crate::plant::Plant;
 use crate::raft::{AdminRefusal, Change, Configuration, NewMember, RoleName};
 use crate::random::Random;
@@ -145,6 +146,11 @@ impl Cluster {
         let checked = self.invariants.told_removed(node);
         self.check(checked);
         self.end_process(node, Crash::Killed, "it was removed");
+        if let Some(cluster_id) =
+            self.machines[node].directory.standing.cluster_id().filter(|_| self.setup.is_on_kubernetes)
+        {
+            return self.empty_volume(node, Standing::Retired(cluster_id));
+        }
         self.machines[node].standing = MachineState::Removed;
         if self.churn.random.chance(400) {
             let (wait, id) = (self.churn.random.around(500_000), self.machines[node].id);

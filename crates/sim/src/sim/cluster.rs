@@ -16,6 +16,7 @@ use super::files::SimFiles;
 use super::founding::{Founding, IDS, SimDirectory};
 use super::health::ClusterHealth;
 use super::invariants::{Broken, CheckResult, Invariants};
+use super::kubernetes::ControlPlane;
 use super::lies::Liar;
 use super::network::Network;
 use super::node::{Machine, MachineState};
@@ -76,6 +77,7 @@ pub struct Cluster {
     pub(super) health: ClusterHealth,
     pub(super) supervision: ClusterSupervision,
     pub(super) repairs: ClusterRepairs,
+    pub(super) kubernetes: Option<Box<ControlPlane>>,
     /// A member that lies, if there is one.
     pub(super) liar: Option<Liar>,
     /// There was one: what nodes think implausible is no fault of theirs.
@@ -124,6 +126,7 @@ impl Cluster {
             health: ClusterHealth::default(),
             supervision: ClusterSupervision::default(),
             repairs: ClusterRepairs::default(),
+            kubernetes: None,
             liar: None,
             had_liar: false,
             is_calm: false,
@@ -136,7 +139,7 @@ impl Cluster {
         for node in 0..cluster.setup.voters {
             cluster.start(node);
         }
-        if cluster.setup.founds {
+        if cluster.setup.founds && !cluster.setup.is_on_kubernetes {
             cluster.begin_founding();
         }
         for client in 0..cluster.clients.automatic() {

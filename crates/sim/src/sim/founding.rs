@@ -16,6 +16,7 @@ use crate::membership::latch::{self, Latch};
 use crate::membership::{
     Bootstrap, BootstrapInput, BootstrapRecord, BootstrapStep, Entrance, Formed, HelloAnswer, InitialCluster,
     InitialMember, Intent, Invitation, JoinPolicy, Local, Permission, Round, Standing, founding_record,
+    silent_before_replaced,
 };
 use crate::plant::Plant;
 use crate::raft::Status;
@@ -26,7 +27,7 @@ use crate::types::{ClusterId, Instant, NodeId};
 
 /// How long answers and invitations are waited for, in microseconds.
 const ANSWERS_WITHIN: u64 = 100_000;
-/// Nobody joins here: this is about forming.
+/// Outside Kubernetes nobody joins here: this is about forming.
 const ENTRANCE: Entrance = Entrance {
     policy: JoinPolicy::Wait,
     name_in_use_max: Duration::ZERO,
@@ -49,7 +50,7 @@ pub(super) struct Founding {
     /// A node that takes itself for the founder until then: its list is corrected late.
     misled: Option<(usize, Instant)>,
     /// What names the cluster that was formed, if there is something outside of the nodes' disks that does.
-    latch: Option<Latch>,
+    pub(super) latch: Option<Latch>,
 }
 
 impl Founding {
@@ -206,7 +207,7 @@ impl Cluster {
     fn local(&self, node: usize) -> Local {
         Local {
             node_id: self.machines[node].id,
-            name: name(node),
+            name: self.setup.name_of(node),
             client_addr: String::new(),
             peer_addr: None,
         }
@@ -244,8 +245,11 @@ impl Cluster {
     }
 
     pub(super) fn start_founder(&mut self, node: usize) {
+        let name_in_use_max = silent_before_replaced(self.setup.raft.election_timeout);
+        let of_chart = Entrance { policy: JoinPolicy::Always, name_in_use_max, ..ENTRANCE };
+        let entrance = if self.setup.is_on_kubernetes { of_chart } else { ENTRANCE };
         let bootstrap =
-            Bootstrap::new(self.local(node), self.machines[node].directory.standing.clone(), ENTRANCE);
+            Bootstrap::new(self.local(node), self.machines[node].directory.standing.clone(), entrance);
         self.machines[node].founder = Some(Box::new(Founder {
             bootstrap,
             round: 0,
@@ -296,9 +300,12 @@ impl Cluster {
             }
             self.tell_founding(node, || format!("n{}: {step:?}", node + 1));
             input = match step {
+                BootstrapStep::ReadExpected if self.setup.is_on_kubernetes => {
+                    BootstrapInput::Expected(self.expected_pods(node))
+                }
                 BootstrapStep::ReadExpected => BootstrapInput::Expected(Ok(self.list(node))),
                 BootstrapStep::Consult(permission) => BootstrapInput::Permitted(self.permits(permission)),
-                BootstrapStep::Ask { forming, .. } => return self.ask_all(node, forming),
+                BootstrapStep::Ask { cluster, forming } => return self.ask_all(node, &cluster, forming),
                 BootstrapStep::Save(record) => return self.save(node, record),
                 BootstrapStep::Invite { intent, invitations } => {
                     return self.invite(node, &intent, invitations);
@@ -312,9 +319,8 @@ impl Cluster {
                     self.check_one_cluster();
                     return self.start(node);
                 }
-                step @ (BootstrapStep::Join { .. } | BootstrapStep::Fail(_)) => {
-                    unreachable!("nobody joins here: {step:?}")
-                }
+                BootstrapStep::Join { peers, .. } => BootstrapInput::Joined(self.ask_to_join(node, &peers)),
+                BootstrapStep::Fail(error) => return self.halt(node, &error.detail),
             };
         }
     }
@@ -322,7 +328,9 @@ impl Cluster {
     /// As a StatefulSet's latch does, or as a list without one.
     fn permits(&mut self, permission: Permission) -> Result<(), String> {
         let Some(latch) = self.founding.latch else { return permission.without_latch() };
-        if self.founding.is_rough && self.random.chance(100) {
+        if (self.founding.is_rough && self.random.chance(100))
+            || (self.setup.is_on_kubernetes && !self.reaches_api())
+        {
             return latch::permits(Latch::Unreachable, permission, "latch", &[]);
         }
         let latch = match permission {
@@ -344,14 +352,16 @@ impl Cluster {
         self.on_founding(node, self.incarnation(node), FounderEvent::Tick);
     }
 
-    fn ask_all(&mut self, node: usize, forming: bool) {
+    fn ask_all(&mut self, node: usize, listed: &InitialCluster, forming: bool) {
         let (asker, incarnation) = (self.machines[node].id, self.machines[node].incarnation);
         let Some(founder) = self.machines[node].founder.as_mut() else { return };
         founder.round += 1;
         founder.answers.clear();
         let round = founder.round;
         for other in (0..self.machines.len()).filter(|other| *other != node) {
-            self.send_rpc(node, other, Rpc::Hello { asker, incarnation, round, forming });
+            if listed.address(&self.setup.name_of(other)).is_some() {
+                self.send_rpc(node, other, Rpc::Hello { asker, incarnation, round, forming });
+            }
         }
         self.plan_step(node, ANSWERS_WITHIN, FounderEvent::AnswersDue { round });
     }
@@ -402,7 +412,7 @@ impl Cluster {
                 else {
                     return;
                 };
-                founder.answers.insert(name(from), answer);
+                founder.answers.insert(self.setup.name_of(from), answer);
                 if founder.answers.len() == others {
                     self.take_answers(to);
                 }
@@ -412,7 +422,7 @@ impl Cluster {
     }
 
     /// As the transport answers.
-    fn hello(&mut self, node: usize, asker: NodeId, forming: bool) -> HelloAnswer {
+    pub(super) fn hello(&mut self, node: usize, asker: NodeId, forming: bool) -> HelloAnswer {
         let members = self.status(node).and_then(|status| status.configuration);
         let nonce = self.random.next_u64();
         let local = self.local(node);
@@ -435,7 +445,9 @@ impl Cluster {
             self.add_in(wait, SimEvent::Founding { node, incarnation: 0, step: FounderEvent::Empty });
         }
         for Invitation { name: invited, node_id, nonce } in invitations {
-            let Some(to) = (0..self.machines.len()).find(|to| name(*to) == invited) else { continue };
+            let Some(to) = (0..self.machines.len()).find(|to| self.setup.name_of(*to) == invited) else {
+                continue;
+            };
             let rpc = Rpc::Form { target: node_id, nonce, offered: intent.clone().into() };
             if falls {
                 let wait = self.random.below(600_000);
@@ -472,7 +484,9 @@ impl Cluster {
     /// An earlier intent is abandoned only if one of its members no longer exists.
     fn check_intent(&mut self, node: usize, intent: &Intent) {
         let ids: BTreeSet<NodeId> = self.machines.iter().map(|machine| machine.id).collect();
+        // A StatefulSet may be scaled meanwhile. There, the latch is what keeps the cluster one.
         if let Some(earlier) = self.founding.intents.get(&self.machines[node].id)
+            && !self.setup.is_on_kubernetes
             && earlier.configuration.voters.keys().all(|id| ids.contains(id))
         {
             let what = format!(
@@ -525,8 +539,8 @@ impl Cluster {
     /// A member's message has come to a process that does not run yet: it may make that one a member.
     pub(super) fn on_first_contact(&mut self, from: usize, to: usize) {
         let members = self.status(from).and_then(|status| status.configuration);
-        let target =
-            members.and_then(|members| members.voters.keys().copied().find(|id| Self::index_of(*id) == to));
+        let target = Some(self.machines[to].id)
+            .filter(|id| members.is_some_and(|members| members.member(*id).is_some()));
         let cluster_id = self.machines[from].directory.standing.cluster_id();
         let (Some(target), Some(cluster_id)) = (target, cluster_id) else { return };
         let (sender, machine) = (self.machines[from].id, &self.machines[to]);

@@ -13,6 +13,7 @@
 //! 10. `follow`: a follower and its promotion, next to a simulated source
 //! 11. `health`: members that stay slow or stalled; `repair`: the threads that find damage, and a node that cannot start
 //! 12. `supervision`: production's supervisor on every node
+//! 13. `kubernetes`: a model of the control plane and the kubelets, whose pods are the nodes
 
 mod agenda;
 mod archive;
@@ -30,6 +31,7 @@ mod hands_on;
 mod health;
 pub mod hunt;
 pub mod invariants;
+mod kubernetes;
 mod leases;
 pub mod lies;
 mod lifecycle;
@@ -57,6 +59,7 @@ pub mod internal {
     pub use super::archive::run_archive;
     pub use super::follow::run_follow;
     pub use super::run::damage::run_damage;
+    pub use super::run::kubernetes::run_kubernetes;
     pub use super::run::mixed::run_mixed;
     pub use super::run::sick::run_sick;
     pub use crate::scenario::playground::PlaygroundScript;

@@ -220,7 +220,7 @@ impl Cluster {
         Testimony {
             cluster_id: self.machines[node].directory.standing.cluster_id().unwrap_or(CLUSTER),
             node_id: self.machines[node].id,
-            name: format!("n{}", node + 1),
+            name: self.setup.name_of(node),
             peer_addr: None,
             home: None,
             reached_at: None,

@@ -65,6 +65,8 @@ pub struct Setup {
     pub quota_bytes: Option<u64>,
     /// Clients and watchers are users whose permissions keep changing.
     pub(super) has_tenants: bool,
+    /// The nodes are the pods of a StatefulSet.
+    pub(super) is_on_kubernetes: bool,
     pub(super) failures: SystemFailures,
     /// The feature level, unless the seed chooses it.
     pub(super) level: Option<FeatureLevel>,
@@ -98,6 +100,11 @@ impl Setup {
         } else {
             FeatureLevel(0)
         }
+    }
+
+    /// Returns the name of the member on a machine.
+    pub(super) fn name_of(&self, node: usize) -> String {
+        if self.is_on_kubernetes { super::kubernetes::pod_name(node) } else { format!("n{}", node + 1) }
     }
 
     /// A calm cluster for scripts: nothing is lost, no client asks by itself, nothing is restarted.
@@ -143,6 +150,7 @@ impl Setup {
             founds: false,
             quota_bytes: None,
             has_tenants: false,
+            is_on_kubernetes: false,
             level: None,
             failures: SystemFailures::default(),
         }

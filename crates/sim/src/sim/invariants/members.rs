@@ -56,6 +56,10 @@ impl Invariants {
         broken("a voter keeps its data", format!("n{} sets its data aside, and is still a member", node + 1))
     }
 
+    pub(in crate::sim) fn committed_configuration(&self) -> Option<&Configuration> {
+        self.members.committed.as_ref().map(|(_, configuration)| &**configuration)
+    }
+
     /// Returns whether the newest committed configuration has this voter.
     pub(in crate::sim) fn is_voter(&self, id: NodeId) -> bool {
         self.members.committed.as_ref().is_some_and(|(_, configuration)| configuration.is_voter(id))

@@ -3,6 +3,7 @@
 
 pub(super) mod damage;
 mod endure;
+pub(super) mod kubernetes;
 pub(super) mod mixed;
 pub(super) mod sick;
 
@@ -88,6 +89,9 @@ pub struct RunFailure {
 pub fn run(plan: &RunPlan, keep: bool) -> RunOutcome {
     if damage::is_in_repairs(plan.planted) {
         return damage::run_damage(plan, keep).0;
+    }
+    if kubernetes::is_in_controller(plan.planted) {
+        return kubernetes::run_kubernetes(plan, keep).0;
     }
     if sick::is_in_hand_over(plan.planted) {
         return sick::run_sick(plan, keep);

@@ -67,15 +67,17 @@ impl Cluster {
             Errand::Reread => News::Reread(self.machines[node].state.opens()),
             Errand::Ask { name, .. } => {
                 let other = (0..self.machines.len())
-                    .find(|other| name == format!("n{}", other + 1) && self.reaches(node, *other));
+                    .find(|other| name == self.setup.name_of(*other) && self.reaches(node, *other));
                 let answer = other.and_then(|other| {
                     Some(self.testimony(other, self.status(other)?, self.machines[node].id))
                 });
                 done_at = if answer.is_some() { done_at } else { done_at.after(ASK_TIMEOUT) };
                 News::Answered { name, testimony: answer.map(Box::new) }
             }
-            // There is one cluster, and no Kubernetes.
-            Errand::CheckPlace { .. } => News::PlaceChecked { has_problem: false },
+            // There is one cluster. Outside Kubernetes, nobody is removed behind a supervisor's back.
+            Errand::CheckPlace { rejoins, .. } => News::PlaceChecked {
+                has_problem: self.setup.is_on_kubernetes && self.check_place(node, rejoins),
+            },
             Errand::ReadLatch => News::LatchRead,
             Errand::Store { notes, record } => {
                 self.supervision.notes.extend(notes.map(|notes| (node, *notes)));

@@ -33,6 +33,14 @@ pub(super) struct ClusterSupervision {
     pub(super) transfers: BTreeMap<Term, usize>,
 }
 
+impl ClusterSupervision {
+    /// A machine has lost what it had stored.
+    pub(super) fn forget(&mut self, node: usize) {
+        self.notes.remove(&node);
+        self.records.remove(&node);
+    }
+}
+
 pub(super) enum SupervisionStep {
     Due,
     Hear(NodeId, Arc<Bulletin>),
@@ -81,7 +89,8 @@ impl Cluster {
             finalize_after: None,
             repairs: self.setup.failures.damages_files,
             testimony: self.testimony(node, status, self.machines[node].id),
-            listed: Some((1..=self.machines.len()).map(|number| format!("n{number}")).collect()),
+            listed: (!self.setup.is_on_kubernetes)
+                .then(|| (0..self.machines.len()).map(|node| self.setup.name_of(node)).collect()),
             notes: self.supervision.notes.get(&node).cloned().unwrap_or_default(),
             record: self.record_of(node),
         };

@@ -1,0 +1,115 @@
+//! The kubelets: they start containers, probe them, pass on deletions, and report what they see.
+
+use std::time::Duration;
+
+use kuberaft_core::internal::MemberProcess;
+
+use super::member::PodMember;
+use super::{SimPod, pod_name};
+use crate::sim::cluster::Cluster;
+use crate::sim::disk::Crash;
+use crate::types::Instant;
+
+/// The chart's readiness probe.
+const PROBE_PERIOD: Duration = Duration::from_secs(2);
+const PROBE_FAILURES: u32 = 5;
+
+/// What only its kubelet knows of a pod.
+#[derive(Default)]
+pub(in crate::sim) struct Container {
+    pub(super) has_run: bool,
+    start_at: Option<Instant>,
+    probe_at: Instant,
+    failed_probes: u32,
+    probed: MemberProcess,
+    signalled_at: Option<Instant>,
+    /// What the process has in its memory.
+    pub(in crate::sim) member: Option<PodMember>,
+}
+
+impl Cluster {
+    pub(super) fn pod_mut(&mut self, node: usize) -> &mut SimPod {
+        self.kube_mut().pods[node].as_mut().expect("only a pod has a process")
+    }
+
+    fn is_alive(&self, node: usize) -> bool {
+        self.machines[node].process.is_some() || self.machines[node].founder.is_some()
+    }
+
+    pub(super) fn run_kubelet(&mut self, node: usize) {
+        let (now, kube) = (self.now, self.kube());
+        let Some((pod, host)) = kube.pods[node].as_ref().and_then(|pod| Some((pod, pod.host?))) else {
+            return;
+        };
+        let (is_up, grace, is_broken) = (kube.is_up(now), kube.grace, kube.broken[pod.template]);
+        if kube.hosts[host].off_since.is_some() {
+            if self.is_alive(node) {
+                self.crash(node, Crash::PowerLost, "its node is off");
+            }
+            let container = &mut self.pod_mut(node).container;
+            *container = Container { has_run: container.has_run, ..Container::default() };
+            return;
+        }
+        let is_deleted = pod.deleted_at.is_some();
+        let signalled_at = pod.container.signalled_at;
+        match signalled_at {
+            None if is_deleted && is_up => self.signal(node),
+            None if !self.is_alive(node) && !is_broken => self.start_container(node),
+            Some(at) if self.is_alive(node) && now.since(at) >= grace => {
+                self.crash(node, Crash::Killed, "its grace period is over");
+            }
+            Some(_) if !self.is_alive(node) && is_up && self.kube_mut().random.chance(200) => {
+                return self.kube_mut().remove(node);
+            }
+            _ => {}
+        }
+        self.probe(node);
+        if is_up && self.kube_mut().random.chance(500) {
+            let pod = self.pod_mut(node);
+            pod.reported = pod.container.probed;
+            pod.is_marked = false;
+        }
+    }
+
+    fn start_container(&mut self, node: usize) {
+        let now = self.now;
+        // Most starts are quick, and some pull an image first.
+        let random = &mut self.kube_mut().random;
+        let longest = if random.chance(100) { 12_000_000 } else { 2_000_000 };
+        let due = Instant(now.0 + random.between(300_000, longest));
+        let container = &mut self.pod_mut(node).container;
+        if *container.start_at.get_or_insert(due) <= now {
+            *container =
+                Container { has_run: true, probe_at: now.after(PROBE_PERIOD), ..Container::default() };
+            self.tell(|| format!("{} starts", pod_name(node)));
+            self.check_latch(node);
+            self.start(node);
+        }
+    }
+
+    fn signal(&mut self, node: usize) {
+        self.pod_mut(node).container.signalled_at = Some(self.now);
+        if self.is_running(node) {
+            self.begin_exit_wait(node);
+        } else if self.is_alive(node) {
+            self.crash(node, Crash::Killed, "it stops before it serves");
+        }
+    }
+
+    fn probe(&mut self, node: usize) {
+        let (now, is_alive) = (self.now, self.is_alive(node));
+        let is_due = now >= self.pod_mut(node).container.probe_at;
+        let passes = is_due && self.takes_clients(node) && self.is_ready(node);
+        let container = &mut self.pod_mut(node).container;
+        if !is_alive {
+            container.probed = MemberProcess::Down;
+        } else if is_due {
+            container.probe_at = now.after(PROBE_PERIOD);
+            container.failed_probes = if passes { 0 } else { container.failed_probes + 1 };
+            let was_serving =
+                container.probed == MemberProcess::Serving && container.failed_probes < PROBE_FAILURES;
+            container.probed =
+                if passes || was_serving { MemberProcess::Serving } else { MemberProcess::Started };
+        }
+    }
+}

@@ -1,0 +1,201 @@
+//! Judges a release by what is true of its pods and volumes, on top of the invariants of every run.
+//!
+//! | rule | what must hold |
+//! | --- | --- |
+//! | the data stays | a quorum of the voters has volumes that are neither being deleted nor on a node that is gone |
+//! | no step costs the quorum | no eviction takes it from three or more voters, and no surplus pod that it needs exits by itself |
+//! | the Service has an endpoint | while there is a quorum |
+//! | the release reaches its wishes | and stays there, once they stop changing and nothing needs a person |
+//! | an Event names the way out | if something does, a member that runs names the pod and the command |
+
+use std::time::Duration;
+
+use super::ReleaseRun;
+use super::obstacles::Obstacle;
+use super::operator::{COUNT_SETTLES, Operation};
+use crate::sim::cluster::Cluster;
+use crate::sim::invariants::{Broken, CheckResult};
+use crate::sim::kubernetes::{Deed, NODE_TOLERATION, PODS, SimPod, pod_name};
+use crate::sim::run::sick::demand;
+use crate::types::Instant;
+
+pub(super) const WISHES: &str = "the release reaches its wishes";
+const QUORUM: &str = "no step costs the quorum";
+
+/// No member can know of what has happened within this time: a response may be on its way, and a peer not yet missed.
+const REACTION: Duration = Duration::from_secs(2);
+/// An election, a probe and the kubelet's report.
+const ENDPOINT_GAP_MAX: Duration = Duration::from_secs(8);
+/// From the creation of one pod to the next. It allows for a slow start, and for the Job's wait for an election.
+const STEP_TIME_MAX: Duration = Duration::from_secs(45);
+/// A dead node has to be noticed first, and each new leader begins to count anew.
+const ADVICE_TIME_MAX: Duration = Duration::from_secs(70);
+/// Longer than a pause between two looks of the controller.
+const REST: Duration = Duration::from_secs(11);
+
+#[derive(Default)]
+pub(super) struct ReleaseWatch {
+    /// When each pod last ran, and was not about to stop.
+    staying_at: [Instant; PODS],
+    /// When each was last not surplus.
+    wanted_at: [Instant; PODS],
+    /// When the Service last had an endpoint, or did not have to.
+    served_at: Instant,
+    /// What stood in the way and how many pods had been created, and since when that has been so.
+    stage: (Vec<Obstacle>, u64),
+    stage_since: Instant,
+    /// How long the operator takes to read the Events this time.
+    delay: Duration,
+    settled_since: Option<Instant>,
+}
+
+impl ReleaseRun<'_> {
+    pub(super) fn check_safety(&mut self) -> CheckResult {
+        for deed in std::mem::take(&mut self.cluster.kube_mut().deeds) {
+            self.check_deed(deed)?;
+        }
+        let (now, cluster) = (self.cluster.now(), &*self.cluster);
+        let kube = cluster.kube();
+        let mut has_server = false;
+        for node in 0..PODS {
+            let is_surplus = kube.replicas > 0 && node >= kube.replicas;
+            if !is_surplus {
+                self.watch.wanted_at[node] = now;
+            }
+            if cluster.is_running(node)
+                && (is_surplus || kube.pods[node].as_ref().is_some_and(|pod| pod.deleted_at.is_none()))
+            {
+                self.watch.staying_at[node] = now;
+                has_server |= cluster.invariants.is_voter(cluster.machines[node].id);
+            }
+        }
+        let has_quorum = || {
+            cluster.leader().and_then(|leader| cluster.status(leader)).is_some_and(|status| status.has_quorum)
+        };
+        if kube.has_endpoint() || !kube.is_up(now) || !has_server || !has_quorum() {
+            self.watch.served_at = now;
+        }
+        let gap = now.since(self.watch.served_at);
+        demand(gap <= ENDPOINT_GAP_MAX, "the Service has an endpoint", || {
+            format!("it has had none for {gap:?}")
+        })?;
+
+        let lasts =
+            |id| cluster.machines[Cluster::index_of(id)].id == id && !self.is_doomed(Cluster::index_of(id));
+        let is_kept = cluster
+            .invariants
+            .committed_configuration()
+            .is_none_or(|configuration| configuration.has_quorum(lasts));
+        demand(is_kept, "the data stays", || "the voters have no quorum of volumes that last".to_owned())
+    }
+
+    fn check_deed(&self, deed: Deed) -> CheckResult {
+        let (now, cluster) = (self.cluster.now(), &*self.cluster);
+        let Some(configuration) = cluster.invariants.committed_configuration() else { return Ok(()) };
+        let (Deed::Replaced(node) | Deed::Exited(node, _)) = deed;
+        if !cluster.is_running(node) || !configuration.is_voter(cluster.machines[node].id) {
+            return Ok(());
+        }
+        match deed {
+            Deed::Replaced(_) => {
+                let stays = |id| {
+                    let other = Cluster::index_of(id);
+                    other != node && now.since(self.watch.staying_at[other]) <= REACTION
+                };
+                // One or two voters cannot be updated without a pause.
+                demand(cluster.kube().replicas <= 2 || configuration.has_quorum(stays), QUORUM, || {
+                    format!("{} is evicted although the quorum needs it", pod_name(node))
+                })
+            }
+            Deed::Exited(_, told_at) => {
+                let is_wanted = |id| Cluster::index_of(id) < cluster.kube().replicas;
+                demand(
+                    self.watch.wanted_at[node] >= told_at || configuration.has_quorum(is_wanted),
+                    QUORUM,
+                    || format!("{} exits unremoved, and the remaining pods have no quorum", pod_name(node)),
+                )
+            }
+        }
+    }
+
+    /// Returns whether the run is over. The operator removes an obstacle only once an Event has named it, or if no member could.
+    pub(super) fn check_progress(&mut self) -> Result<bool, Broken> {
+        let now = self.cluster.now();
+        let stage = (self.obstacles(), self.cluster.kube().creations());
+        let is_new = stage != self.watch.stage;
+        if is_new || !self.cluster.kube().is_up(now) {
+            self.watch.stage = stage;
+            self.watch.stage_since = now;
+            self.watch.delay = Duration::from_secs(self.random.pick(&[0, 0, 0, 35]));
+        }
+        let lasted = now.since(self.watch.stage_since);
+        if !self.watch.stage.0.is_empty() {
+            return self.follow_advice(lasted).map(|()| false);
+        }
+        if now.since(self.operator.scaled_at) < COUNT_SETTLES || !self.is_settled() {
+            demand(self.watch.settled_since.is_none(), WISHES, || "it does not stay there".to_owned())?;
+            demand(lasted <= STEP_TIME_MAX, WISHES, || format!("it has made no progress for {lasted:?}"))?;
+            return Ok(false);
+        }
+        if self.cluster.kube().replicas == 0 {
+            self.perform(Operation::Scale(self.operator.awake_replicas));
+            return Ok(false);
+        }
+        Ok(now.since(*self.watch.settled_since.get_or_insert(now)) >= REST)
+    }
+
+    fn follow_advice(&mut self, lasted: Duration) -> CheckResult {
+        let (now, cluster) = (self.cluster.now(), &*self.cluster);
+        let pods = (0..PODS)
+            .filter(|node| cluster.is_running(*node))
+            .filter_map(|node| cluster.kube().pods[node].as_ref());
+        let members: Vec<_> = pods.filter_map(|pod| pod.container.member.as_ref()).collect();
+        let obstacles = &self.watch.stage.0;
+        let is_named = |obstacle: &&Obstacle| {
+            members.iter().flat_map(|member| &member.warnings).any(|text| obstacle.is_named_by(text))
+        };
+        let next = if members.is_empty() && lasted >= Duration::from_secs(15) {
+            // Kubernetes' own Events have to do. A careful operator deletes a claim last.
+            obstacles.iter().min_by_key(|obstacle| matches!(obstacle, Obstacle::DeadVolume(_)))
+        } else {
+            obstacles.iter().find(is_named)
+        };
+        let could_tell = members.iter().any(|member| now.since(member.started_at) >= ADVICE_TIME_MAX);
+        // A pod that has not joined or started cannot be told from a slow one, until Kubernetes deletes it.
+        let is_newcomer = |obstacle: &Obstacle| {
+            let Obstacle::DeadNode(node, _) = *obstacle else { return false };
+            let has_started = cluster.kube().pods[node].as_ref().is_some_and(SimPod::has_started);
+            !(has_started && cluster.invariants.is_voter(cluster.machines[node].id))
+        };
+        let limit = if obstacles.iter().any(is_newcomer) {
+            ADVICE_TIME_MAX + NODE_TOLERATION
+        } else {
+            ADVICE_TIME_MAX
+        };
+        demand(next.is_some() || !could_tell || lasted <= limit, "an Event names the way out", || {
+            format!("none has named any of {obstacles:?} for {lasted:?}")
+        })?;
+        if let Some(obstacle) = next.copied().filter(|_| lasted >= self.watch.delay) {
+            self.remove(obstacle);
+        }
+        Ok(())
+    }
+
+    /// Returns whether exactly the wanted pods exist, ready and of the newest template, and are the voters.
+    fn is_settled(&self) -> bool {
+        let cluster = &*self.cluster;
+        let kube = cluster.kube();
+        let is_voter =
+            |node: usize| cluster.is_running(node) && cluster.invariants.is_voter(cluster.machines[node].id);
+        let is_right = |(node, pod): (usize, &Option<SimPod>)| match pod {
+            Some(pod) => {
+                node < kube.replicas && pod.is_ready() && pod.template == kube.template && is_voter(node)
+            }
+            None => node >= kube.replicas,
+        };
+        let has_no_others = cluster.invariants.committed_configuration().is_some_and(|configuration| {
+            !configuration.is_joint() && configuration.members().len() == kube.replicas
+        });
+        kube.pods.iter().enumerate().all(is_right) && (has_no_others || kube.replicas == 0)
+    }
+}

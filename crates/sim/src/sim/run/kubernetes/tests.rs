@@ -1,0 +1,92 @@
+//! Seeds on Kubernetes, the overlaps that the run was made for, and the old rules that it must find.
+
+use super::Operation::{
+    DeletePod, Drain, PowerOff, Quota, ReplaceVolume, Rollback, Scale, StopApiServer, Upgrade,
+};
+use super::*;
+use crate::sim::tests::plan;
+
+const BROKEN: Operation = Upgrade { is_broken: true, replicas: None };
+
+/// Installs so many replicas on local volumes, and returns what the operator has had to do on the Events' advice. Each operation has
+/// its second.
+fn remedies(replicas: usize, operations: &[(u64, Operation)]) -> Vec<&'static str> {
+    remedies_with(|kubernetes| kubernetes.replicas = replicas, operations)
+}
+
+fn remedies_with(shape: impl Fn(&mut ControlPlane), operations: &[(u64, Operation)]) -> Vec<&'static str> {
+    let mut all = RepairCounts::new();
+    for seed in 0..4 {
+        let mut kubernetes = ControlPlane::new(Random::new(seed, 95));
+        kubernetes.grace = Duration::from_mins(5);
+        kubernetes.has_local_volumes = true;
+        shape(&mut kubernetes);
+        // After the slowest start.
+        let agenda =
+            operations.iter().map(|(second, operation)| (Instant((20 + second) * 1_000_000), *operation));
+        let (outcome, counts) = run_release(&plan(seed), false, kubernetes, |_| agenda.collect());
+        assert_eq!(outcome.failure, None, "seed {seed}");
+        all.extend(counts);
+    }
+    all.into_keys().filter(|what| *what != "verification").collect()
+}
+
+#[test]
+fn a_scale_down_to_the_pod_whose_volume_is_being_replaced_finishes() {
+    assert_eq!(remedies(3, &[(0, ReplaceVolume(0, Some(0))), (1, Scale(1))]), ["volume replaced"]);
+    assert_eq!(
+        remedies(3, &[(0, ReplaceVolume(0, None)), (1, Scale(1))]),
+        ["pod deleted", "volume replaced"]
+    );
+}
+
+#[test]
+fn a_rollback_to_fewer_replicas_replaces_the_broken_pod_first() {
+    // The restart gives the first pod the broken template, whoever leads.
+    let operations = [(0, Scale(3)), (30, DeletePod(0)), (31, BROKEN), (60, Rollback(1))];
+    assert_eq!(remedies(1, &operations), [""; 0]);
+}
+
+#[test]
+fn the_job_of_an_upgrade_replaces_the_broken_pod_that_a_surplus_one_waits_for() {
+    let operations = [(0, BROKEN), (0, DeletePod(0)), (20, Upgrade { is_broken: false, replicas: Some(1) })];
+    assert_eq!(remedies(2, &operations), [""; 0]);
+}
+
+#[test]
+fn surplus_pods_wait_through_an_outage_of_the_api_server_and_serve_meanwhile() {
+    assert_eq!(remedies(3, &[(0, Drain(0, 40)), (8, Scale(1)), (12, StopApiServer(10))]), [""; 0]);
+}
+
+#[test]
+fn the_events_restore_the_member_of_a_dead_node_and_replace_only_a_local_volume() {
+    assert_eq!(remedies(3, &[(0, PowerOff(1, None))]), ["claim deleted", "pod freed"]);
+    let network =
+        |kubernetes: &mut ControlPlane| (kubernetes.replicas, kubernetes.has_local_volumes) = (3, false);
+    assert_eq!(remedies_with(network, &[(0, PowerOff(1, None))]), ["pod freed"]);
+    assert_eq!(remedies_with(network, &[(0, PowerOff(0, None)), (0, PowerOff(1, None))]), ["pod freed"]);
+}
+
+#[test]
+fn an_event_names_the_pods_that_a_quota_keeps_away() {
+    assert_eq!(remedies(3, &[(0, Quota), (1, Scale(5))]), ["quota raised"]);
+}
+
+#[test]
+fn fixed_seeds_reach_their_wishes() {
+    for seed in 0..24 {
+        assert_eq!(run_kubernetes(&plan(seed), false).0.failure, None, "seed {seed}");
+    }
+    assert_eq!(run_kubernetes(&plan(1), false).0.hash, run_kubernetes(&plan(1), true).0.hash);
+}
+
+#[cfg(feature = "planted-bugs")]
+#[test]
+fn planted_old_rules_are_caught() {
+    let rules = ["the data stays", oracle::WISHES, "no step costs the quorum", "the Service has an endpoint"];
+    for (bug, rule) in PLANTS.into_iter().zip(rules) {
+        let plans = (0..2_000).map(|seed| RunPlan { planted: bug.planted(), ..plan(seed) });
+        let mut failures = plans.filter_map(|plan| crate::sim::run::run(&plan, false).failure);
+        assert!(failures.any(|failure| failure.rule == rule), "{bug:?}");
+    }
+}
