@@ -233,7 +233,17 @@ fn go_on(
         *marker = Some(recovery.mark(invocation::current())?);
     }
     let (cluster_id, name) = (recovery.cluster_id, recovery.name.clone());
-    announce(args, (cluster_id, &name), recovery.carry_out()?, latch, report)
+    // The copy of a removed node stays where it is. What makes way is the empty directory that came after it.
+    let copy = recovery.removed_by().map(|_| args.data_dir().join("data.removed"));
+    let copy = copy.filter(|copy| copy.exists());
+    let outcome = recovery.carry_out()?;
+    announce(
+        args,
+        (cluster_id, &name),
+        RecoveryOutcome { before: copy.or(outcome.before), ..outcome },
+        latch,
+        report,
+    )
 }
 
 /// Records the new cluster in the latch, and says what was done and what comes next.
@@ -307,6 +317,13 @@ fn check(args: &Recover, recovery: &Recovery, latch: Option<&LatchBefore<'_>>) -
             unknown.join(", ")
         )));
     }
+    if *majority == Majority::There && !args.is_free() && recovery.removed_by().is_some() {
+        return Err(CliError::Failed(
+            "nothing was changed: this node was removed, and a majority of the remaining voters is available, so no recovery is \
+             needed. --force proceeds anyway: two clusters will then exist, and this one lacks the other's later writes"
+                .to_owned(),
+        ));
+    }
     if *majority == Majority::There && !args.is_free() {
         let latch = unfinished(args, recovery, latch).map(|latch| latch.told());
         return Err(CliError::Failed(format!(
@@ -359,6 +376,15 @@ fn describe(recovery: &Recovery) -> String {
             survivor.commit_index
         ),
     };
+    if let Some(index) = recovery.removed_by() {
+        let _ = writeln!(
+            text,
+            "\nWARNING: entry {index} removed this node from the cluster, and this is the copy that it left behind. It lacks all \
+             that the remaining members wrote after entry {}, and does not know members that joined later. Use it only if no \
+             member's data and no later backup is left.",
+            last.index
+        );
+    }
     for index in &recovery.skipped {
         let _ = writeln!(text, "Entry {index} is skipped: it cannot be applied.");
     }

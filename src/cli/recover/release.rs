@@ -131,6 +131,12 @@ impl ReleaseRecovery<'_> {
             "\n{survivor} has the latest log and will form a new cluster. All other volumes will be \
              deleted.\nAcknowledged writes that had not reached it will be lost.\n"
         ))?;
+        let is_copy = |content: &VolumeContent| matches!(content, VolumeContent::Member(data) if data.removed_by.is_some());
+        if volumes.iter().any(|(member, content)| member == survivor && is_copy(content)) {
+            print::text(
+                "It was removed from the cluster, so it lacks all that the remaining members wrote since.\n",
+            )?;
+        }
         if self.args.yes || is_agreed()? { Ok(survivor.to_owned()) } else { Err(unchanged("not confirmed")) }
     }
 

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
+use kuberaft_server::internal::InterruptibleRecovery;
 use serde::Serialize;
 
 use super::super::place::{LatchBefore, LatchReport};
@@ -33,6 +34,9 @@ pub(super) struct RecoveryReport {
     cluster_id: ClusterId,
     /// The last entry that the node holds.
     last: LogPosition,
+    /// The entry that removed the node from the old cluster, if this is the copy that it left behind.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    removed_by: Option<LogIndex>,
     /// Entries up to here are known to be committed.
     commit_index: LogIndex,
     /// Entries above, which count as committed from now on.
@@ -95,6 +99,7 @@ impl RecoveryReport {
             old_cluster_id: recovery.old_cluster_id,
             cluster_id: recovery.cluster_id,
             last: survivor.snapshot.position,
+            removed_by: recovery.removed_by(),
             commit_index: survivor.commit_index,
             uncommitted_entries: survivor.uncommitted(),
             skipped_entries: recovery.skipped.clone(),

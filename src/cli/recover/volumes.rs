@@ -2,7 +2,7 @@
 
 use serde::Deserialize;
 
-use crate::types::{ClusterId, LogPosition, NodeId, Revision};
+use crate::types::{ClusterId, LogIndex, LogPosition, NodeId, Revision};
 
 /// Parts of the errors by which `recover` says that a directory holds no member's data.
 const NO_DATA: [&str; 3] =
@@ -17,6 +17,8 @@ pub(super) struct MemberData {
     pub(super) old_cluster_id: ClusterId,
     pub(super) cluster_id: ClusterId,
     last: LogPosition,
+    /// The entry that removed the member, if this is the copy that it left behind.
+    pub(super) removed_by: Option<LogIndex>,
     revision: Revision,
     keys: usize,
     /// Absent if the pod runs an earlier release.
@@ -52,8 +54,12 @@ impl VolumeContent {
     pub(super) fn describe(&self, cluster: ClusterId) -> String {
         match self {
             Self::Member(data) if data.old_cluster_id == cluster => format!(
-                "term {}, index {}, revision {}, {} keys",
-                data.last.term, data.last.index, data.revision, data.keys
+                "term {}, index {}, revision {}, {} keys{}",
+                data.last.term,
+                data.last.index,
+                data.revision,
+                data.keys,
+                if data.removed_by.is_some() { ", left behind by a removed member" } else { "" }
             ),
             Self::Member(data) => format!("data of another cluster, {}", data.old_cluster_id),
             Self::Nothing => "no member's data".to_owned(),
@@ -72,6 +78,7 @@ pub(super) fn choose(
     for (member, content) in volumes {
         match content {
             VolumeContent::Member(data) if data.old_cluster_id == cluster => left.push((member, data)),
+            VolumeContent::Member(data) if data.removed_by.is_some() => {}
             VolumeContent::Nothing => {}
             _ if is_forced => {}
             _ => {
@@ -82,11 +89,14 @@ pub(super) fn choose(
             }
         }
     }
-    let latest = left.iter().max_by_key(|(_, data)| (data.last.term, data.last.index));
+    let latest =
+        left.iter().max_by_key(|(_, data)| (data.last.term, data.last.index, data.removed_by.is_none()));
     let (member, data) = latest.ok_or("no volume holds data of this cluster; restore a backup instead")?;
     let members = data.dropped.iter().map(|other| other.node_id).chain([data.node_id]);
     let voters = if data.voters.is_empty() { members.collect() } else { data.voters.clone() };
-    let present = voters.iter().filter(|id| left.iter().any(|(_, data)| data.node_id == **id)).count();
+    let has_data =
+        |id: &&NodeId| left.iter().any(|(_, data)| data.node_id == **id && data.removed_by.is_none());
+    let present = voters.iter().filter(has_data).count();
     if present > voters.len() / 2 && !is_forced {
         return Err(format!(
             "{present} of {} voters have their data, which is a quorum. Find out why their pods are not \
@@ -134,6 +144,20 @@ mod tests {
         let left = |third| [member(1, LOST, 2, 9), member(2, LOST, 2, 8), member(third, LOST, 2, 7)];
         assert!(chosen(&left(3), false).starts_with("3 of 5 voters"));
         assert_eq!([chosen(&left(3), true), chosen(&left(6), false)], ["0", "0"]);
+    }
+
+    #[test]
+    fn copies_of_removed_members_count_by_their_logs_and_form_no_quorum() {
+        let removed = |id, cluster, index| match member(id, cluster, 2, index) {
+            VolumeContent::Member(data) => {
+                VolumeContent::Member(Box::new(MemberData { removed_by: Some(LogIndex(9)), ..*data }))
+            }
+            other => other,
+        };
+        let copies =
+            [removed(1, LOST, 8), removed(2, LOST, 9), removed(3, LOST, 7), removed(4, ClusterId(9), 99)];
+        assert_eq!(chosen(&copies, false), "1");
+        assert_eq!(chosen(&[member(1, LOST, 2, 9), removed(2, LOST, 9)], false), "0");
     }
 
     #[test]

@@ -118,6 +118,38 @@ fn a_member_of_a_healthy_cluster_is_warned_and_not_recovered() {
     assert_eq!(cluster.nodes[2].fetch("/get?key=key"), (200, "kept".into()));
 }
 
+#[test]
+fn the_copy_of_a_removed_member_is_the_last_resort_and_says_what_it_lacks() {
+    let mut cluster = Cluster::start(2);
+    let directory = cluster.directory.path().to_owned();
+    for key in 0..KEYS {
+        cluster.nodes[0].put(&format!("key-{key}"), format!("value-{key}")).unwrap();
+    }
+    cluster.insist(&["member", "remove", "2"], &["no member is named"]);
+    cluster.nodes[1].gives_reason("was removed from cluster");
+    cluster.nodes[1].kill();
+    cluster.nodes[0].put("later", "lost").unwrap();
+    let data = cluster.nodes[1].data();
+    let told = fail(&directory, &recover(&data, &["--yes"]), 1);
+    assert!(
+        told.contains("this node was removed, and a majority of the remaining voters is available"),
+        "{told}"
+    );
+
+    cluster.nodes[0].kill_and_empty();
+    let (found, _) = document(&directory, &data, &[], 1);
+    assert!(found["removed_by"].is_u64() && found["keys"] == KEYS, "{found}");
+    let told = succeed(&directory, &recover(&data, &["--yes"]));
+    for said in ["It lacks all that the remaining members wrote after entry", "data.removed"] {
+        assert!(told.contains(said), "{said} is not in {told}");
+    }
+    cluster.nodes.iter_mut().for_each(Node::start);
+    cluster.ready();
+    cluster.settled(&["1", "2"]);
+    assert_keys(&cluster.nodes[0]);
+    assert!(cluster.nodes[0].get("later", Consistency::Linearizable).unwrap().is_none());
+}
+
 /// The one document that `recover` prints, and what it says in addition.
 fn document(directory: &Path, data: &Path, more: &[&str], code: i32) -> (Value, String) {
     let output = run(directory, &recover(data, &[&["-o", "json"], more].concat()));

@@ -1,10 +1,11 @@
-//! The steps around a recovery that make it safe to interrupt.
+//! What the command line needs of a recovery beyond the released API: mostly the steps that make it safe to interrupt.
 
 use kuberaft_backup::internal::Ownership;
 
 use super::{Recovery, RecoveryOutcome};
 use crate::storage::StorageError;
 use crate::storage::internal::{Invocation, Marker, abandon_recovery};
+use crate::types::LogIndex;
 
 /// The methods of a [`Recovery`] that are not released.
 pub trait InterruptibleRecovery {
@@ -22,6 +23,9 @@ pub trait InterruptibleRecovery {
 
     /// Does what is left of a recovery that was interrupted after it had replaced the data, which this one has surveyed.
     fn conclude(self) -> RecoveryOutcome;
+
+    /// Returns the entry that removed the node, if this is the data that it then set aside.
+    fn removed_by(&self) -> Option<LogIndex>;
 }
 
 impl InterruptibleRecovery for Recovery {
@@ -31,6 +35,10 @@ impl InterruptibleRecovery for Recovery {
 
     fn abandon(&self) -> Result<(), StorageError> {
         abandon_recovery(&self.root, &self.lock)
+    }
+
+    fn removed_by(&self) -> Option<LogIndex> {
+        self.removed_by
     }
 
     fn conclude(self) -> RecoveryOutcome {

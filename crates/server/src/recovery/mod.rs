@@ -13,10 +13,11 @@ use serde::Serialize;
 
 use crate::k8s;
 use crate::membership::{InitialClusterError, Refounding, RefoundingSource, WasRemoved, refound};
-use crate::raft::Snapshot;
+use crate::raft::{Configuration, Snapshot};
 use crate::replica::Unappliable;
 use crate::replica::recovery::{StoredReplica, Survivor, SurvivorError, survivor};
 use crate::replica::snapshot::file::FileError;
+use crate::storage::data_dir::internal::open_removed;
 use crate::storage::internal::OpenedData;
 use crate::storage::wal::Options;
 use crate::storage::{
@@ -153,6 +154,8 @@ pub struct Recovery {
     /// Whether the cluster needs a recovery.
     pub majority: Majority,
     audit: Vec<AuditRecord>,
+    /// The entry that removed the node from the old cluster.
+    removed_by: Option<LogIndex>,
 }
 
 /// Whether a majority of a cluster's voters is there, this node among them.
@@ -182,24 +185,52 @@ pub struct RecoveryOutcome {
 /// [`RefoundError`]; [`StorageError::Locked`] while a node runs on the directory; [`StorageError::Place`] and
 /// [`StorageError::Identity`] if it is at home elsewhere, or has another name, and is not to be adopted.
 pub fn survey(root: &Path, target: RecoveryTarget, peers: PeerSources) -> Result<Recovery, RefoundError> {
-    survey_with(root, target, peers, false)
+    let recovery = survey_with(root, target, peers, false)?;
+    // The released type has no way to tell what such a copy lacks.
+    recovery.removed_by.map_or(Ok(recovery), |index| Err(WasRemoved(index).into()))
 }
 
-/// As [`survey`]. If the state `has_stubs`, its large values stay in their files.
+/// As [`survey`], but takes the data of a removed node if there is no other. If the state `has_stubs`, its large values stay in their
+/// files.
 #[doc(hidden)]
 pub fn survey_with(
     root: &Path,
     target: RecoveryTarget,
-    peers: PeerSources,
+    mut peers: PeerSources,
     has_stubs: bool,
 ) -> Result<Recovery, RefoundError> {
-    let data = DataDir::open_existing(root, Options::default())?;
+    let opened = DataDir::open_existing(root, Options::default());
     // Opening migrates an earlier format, whether or not the recovery is carried out.
     if root.join("data.before-migration").exists()
+        && opened.is_ok()
         && let Some(warning) = Ownership::of(root).and_then(|owner| owner.restore())
     {
         tracing::warn!("{warning}");
     }
+    let refusal = match opened {
+        Ok(data) => match survey_data(root, (data, None), target.clone(), &mut peers, has_stubs) {
+            Err(refusal @ RefoundError::Nothing { .. }) => refusal,
+            surveyed => return surveyed,
+        },
+        Err(refusal @ StorageError::Identity { .. }) => refusal.into(),
+        Err(error) => return Err(error.into()),
+    };
+    match open_removed(root, Options::default())? {
+        Some((data, tombstone)) => {
+            survey_data(root, (data, Some(tombstone.removed_by)), target, &mut peers, has_stubs)
+        }
+        None => Err(refusal),
+    }
+}
+
+/// Takes `peers` only once it has found data.
+fn survey_data(
+    root: &Path,
+    (data, removed_by): (DataDir, Option<LogIndex>),
+    target: RecoveryTarget,
+    peers: &mut PeerSources,
+    has_stubs: bool,
+) -> Result<Recovery, RefoundError> {
     let nothing = |what| RefoundError::Nothing { path: root.to_owned(), what };
     let RecoveryTarget { place, name, adopt, skip } = target;
     if !adopt {
@@ -220,22 +251,19 @@ pub fn survey_with(
     if position.index.0 == 0 || configuration.members().is_empty() {
         return Err(nothing("its node was added to a cluster, but has not received any data yet"));
     }
-    let plan = refound(&RefoundingSource {
+    let mut source = RefoundingSource {
         node_id: identity.node_id,
         name: name.clone(),
         configuration: (**configuration).clone(),
         last: *position,
         time: *time,
-    })?;
-    let pod = peers.pods.as_ref().zip(place.as_ref()).map(|(pods, place)| as_pod(&name, place, pods));
-    let others = ask(&identity, old_cluster_id, configuration, peers, pod)?;
-    let is = |id: NodeId, presence| others.get(&id).is_some_and(|other| other.presence == presence);
-    let lives = |id| id == identity.node_id || is(id, Presence::Running);
-    let majority = match configuration.has_quorum(lives) {
-        true => Majority::There,
-        false if configuration.has_quorum(|id| lives(id) || is(id, Presence::Unknown)) => Majority::Unknown,
-        false => Majority::Lost,
     };
+    // The new cluster shares no message with the one that removed this id, so it may have it again.
+    let removed_by = source.configuration.removed.remove(&identity.node_id).or(removed_by);
+    let plan = refound(&source)?;
+    let pod = peers.pods.as_ref().zip(place.as_ref()).map(|(pods, place)| as_pod(&name, place, pods));
+    let others = ask(&identity, old_cluster_id, configuration, std::mem::take(peers), pod)?;
+    let majority = majority(configuration, identity.node_id, &others);
     let cluster_id = new_cluster_id()?;
     let root = root.to_owned();
     Ok(Recovery {
@@ -253,7 +281,18 @@ pub fn survey_with(
         others,
         majority,
         audit,
+        removed_by,
     })
+}
+
+fn majority(configuration: &Configuration, own: NodeId, others: &BTreeMap<NodeId, OtherMember>) -> Majority {
+    let is = |id: NodeId, presence| others.get(&id).is_some_and(|other| other.presence == presence);
+    let lives = |id| id == own || is(id, Presence::Running);
+    match configuration.has_quorum(lives) {
+        true => Majority::There,
+        false if configuration.has_quorum(|id| lives(id) || is(id, Presence::Unknown)) => Majority::Unknown,
+        false => Majority::Lost,
+    }
 }
 
 fn as_pod(name: &str, place: &Place, peers: &PeerPods) -> k8s::PodSettings {

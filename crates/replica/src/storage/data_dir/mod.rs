@@ -77,6 +77,7 @@ pub mod internal {
         recorded_successor, successor_path,
     };
     pub use super::remade::NewState;
+    pub use super::set_aside::open_removed;
 }
 
 /// The layout of the directory that this version reads and writes.
@@ -217,6 +218,16 @@ impl DataDir {
             database = Database::open_existing(&data.join("sled"))?;
             identity = read_identity(&database, &data)?;
         }
+        Self::at(data, lock, database, identity, options)
+    }
+
+    fn at(
+        data: PathBuf,
+        lock: Lock,
+        database: Database,
+        identity: Identity,
+        options: Options,
+    ) -> Result<Self, StorageError> {
         let intent = database.get(INTENT)?;
         let mut opened =
             Self { data, lock, database, identity, intent, options, log_place: log_place::LogPlace::AsFound };

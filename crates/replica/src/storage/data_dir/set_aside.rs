@@ -1,4 +1,4 @@
-//! The data of a node that was removed from its cluster: kept next to the new one, never used again.
+//! The data of a node that was removed from its cluster: kept next to the new one, and read again only by a recovery.
 //!
 //! ```text
 //! <data-dir>/data.new/      the new node's directory, being made
@@ -12,14 +12,16 @@
 //! new directory, which remembers the cluster, takes its place; an opening finishes what a crash cut short.
 
 use std::fs;
+use std::ops::ControlFlow;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 
+use super::super::wal::Options;
 use super::super::{Lock, StorageError};
 use super::{
-    Database, Identity, damaged, exists, migration, overtaken, prepare, read_identity, remade, sync,
+    DataDir, Database, Identity, damaged, exists, migration, overtaken, prepare, read_identity, remade, sync,
 };
 use crate::types::{ClusterId, LogIndex, NodeId};
 
@@ -57,6 +59,33 @@ pub fn set_aside(root: &Path, _lock: &Lock, removed_by: LogIndex) -> Result<Path
     drop(database);
     replace(root, &identity.name, tombstone)?;
     Ok(root.join("data.removed"))
+}
+
+/// Opens the data of the removed node in `root`, for a recovery. `None` if there is none, or the present node is of another cluster.
+///
+/// # Errors
+/// Any [`StorageError`].
+pub fn open_removed(root: &Path, options: Options) -> Result<Option<(DataDir, Tombstone)>, StorageError> {
+    let lock = Lock::acquire(root, &mut |_| ControlFlow::Break(()))?;
+    let mut cluster_id = None;
+    // It is still `data` if its process ended right after it had recorded the removal.
+    for data in ["data", "data.removed"].map(|name| root.join(name)) {
+        if !exists(&data)? {
+            break;
+        }
+        let database = Database::open_existing(&data.join("sled"))?;
+        let identity = read_identity(&database, &data)?;
+        cluster_id =
+            cluster_id.or(identity.cluster_id).or(identity.retired.map(|retired| retired.cluster_id));
+        let tombstone = database.get::<Tombstone>(TOMBSTONE)?;
+        // A migration works only on `data`.
+        if let Some(tombstone) =
+            tombstone.filter(|found| Some(found.cluster_id) == cluster_id && !identity.is_legacy())
+        {
+            return Ok(Some((DataDir::at(data, lock, database, identity, options)?, tombstone)));
+        }
+    }
+    Ok(None)
 }
 
 /// What is to become `data`, and where `data` goes then.
