@@ -164,7 +164,8 @@ persistentVolumeClaimRetentionPolicy:
   whenDeleted: Retain
   whenScaled: Retain
 
-# Resources of each member. The CPU limit, or else the CPU request, also sets the default number of I/O threads
+# Resources of each member. The default CPU request suits a light load and fits any node; request two cores for production. The
+# CPU limit, or else the CPU request, also sets the default number of I/O threads
 resources:
   requests:
     cpu: 100m
@@ -225,6 +226,11 @@ tolerations: []
 affinity: {}
 # Overrides the default soft spread across zones and nodes
 topologySpreadConstraints: []
+# Require a node for each member and an even spread across zones, instead of preferring them. A pod stays Pending if that is
+# impossible, or if the nodes have no zone label
+strictSpread: false
+# Let the members list nodes, through a ClusterRole, so that they can tell when they all run in one of several zones
+readNodeZones: false
 priorityClassName: ""
 
 serviceAccount:

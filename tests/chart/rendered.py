@@ -487,7 +487,10 @@ def check_rights(name, documents):
     reviews_tokens = {"name": "KUBERAFT_TOKEN_REVIEW", "value": "true"} in variables
     for key, document in documents.items():
         is_for_reviews = reviews_tokens and document.get("roleRef", {}).get("name") == "system:auth-delegator"
-        if document["kind"] in ("ClusterRole", "ClusterRoleBinding") and not is_for_reviews:
+        is_for_zones = "kuberaft.io/read-nodes" in documents["StatefulSet *"]["metadata"].get("annotations", {}) and (
+            document.get("rules") == [{"apiGroups": [""], "resources": ["nodes"], "verbs": ["list"]}]
+            or document.get("roleRef", {}).get("name", "").startswith(f"{full_name}-nodes-"))
+        if document["kind"] in ("ClusterRole", "ClusterRoleBinding") and not is_for_reviews and not is_for_zones:
             problem(f"{name}: {key} reaches beyond the namespace")
         for rule in document.get("rules", []) if document["kind"] == "Role" else []:
             resources, verbs = set(rule["resources"]), set(rule["verbs"])
@@ -515,6 +518,7 @@ def check_verbs(default):
         "statefulsets": {"get", "list", "watch"},
         "pods": {"get", "patch", "delete"},
         "pods/eviction": {"create"},
+        "persistentvolumeclaims": {"get"},
         "configmaps": {"get", "patch"},
         "secrets": {"get", "patch"},
         "endpointslices": {"list", "watch"},

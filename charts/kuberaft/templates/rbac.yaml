@@ -39,6 +39,16 @@ rules:
       - {{ $name }}-{{ $i }}
       {{- end }}
     verbs: [create]
+  {{- if .Values.persistence.enabled }}
+  # So that no scale-down or eviction relies on a volume that is being deleted.
+  - apiGroups: [""]
+    resources: [persistentvolumeclaims]
+    resourceNames:
+      {{- range $i := until (int .Values.maxMembers) }}
+      - data-{{ $name }}-{{ $i }}
+      {{- end }}
+    verbs: [get]
+  {{- end }}
   - apiGroups: [""]
     resources: [configmaps]
     resourceNames: [{{ include "kuberaft.latch" . }}]
@@ -89,3 +99,33 @@ subjects:
   - kind: ServiceAccount
     name: {{ include "kuberaft.serviceAccountName" . }}
     namespace: {{ .Release.Namespace }}
+{{- if .Values.readNodeZones }}
+{{- /* These objects have no namespace, so the hash tells releases of one name apart. */}}
+{{- $nodes := printf "%s-nodes-%s" $name (sha256sum .Release.Namespace | trunc 8) }}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: {{ $nodes }}
+  labels:
+    {{- include "kuberaft.labels" . | nindent 4 }}
+rules:
+  - apiGroups: [""]
+    resources: [nodes]
+    verbs: [list]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata:
+  name: {{ $nodes }}
+  labels:
+    {{- include "kuberaft.labels" . | nindent 4 }}
+roleRef:
+  apiGroup: rbac.authorization.k8s.io
+  kind: ClusterRole
+  name: {{ $nodes }}
+subjects:
+  - kind: ServiceAccount
+    name: {{ include "kuberaft.serviceAccountName" . }}
+    namespace: {{ .Release.Namespace }}
+{{- end }}

@@ -14,6 +14,9 @@
 {{- if and (.Values.backupEncryption).secretName (not (or .Values.backup.enabled (.Values.archive).enabled .Values.restore.url)) }}
 {{- fail "backupEncryption.secretName has no effect without backup.enabled, archive.enabled or restore.url" }}
 {{- end }}
+{{- if and .Values.strictSpread (or .Values.topologySpreadConstraints (.Values.affinity).podAntiAffinity) }}
+{{- fail "strictSpread has no effect with topologySpreadConstraints or affinity.podAntiAffinity, which replace the chart's rules: remove one of them" }}
+{{- end }}
 {{- include "kuberaft.follow.check" . }}
 {{- $sourceSecrets := include "kuberaft.follow.secrets" . | trim }}
 {{- $restoresWithKey := and .Values.restore.url (.Values.backupEncryption).secretName -}}
@@ -29,10 +32,13 @@ metadata:
   {{- $live := default dict (lookup "apps/v1" "StatefulSet" .Release.Namespace (include "kuberaft.fullname" .)) }}
   {{- $isNull := kindIs "invalid" .Values.replicaCount }}
   {{- $given := or (not $isNull) (dig "metadata" "annotations" "kuberaft.io/chart-replica-count" "" $live) }}
-  {{- if or $given .Values.leaderZone .Values.statefulSetAnnotations }}
+  {{- if or $given .Values.leaderZone .Values.readNodeZones .Values.statefulSetAnnotations }}
   annotations:
     {{- with .Values.leaderZone }}
     kuberaft.io/leader-zone: {{ . | quote }}
+    {{- end }}
+    {{- if .Values.readNodeZones }}
+    kuberaft.io/read-nodes: "true"
     {{- end }}
     {{- if $given }}
     kuberaft.io/chart-replica-count: {{ ternary "none" .Values.replicaCount $isNull | quote }}
@@ -203,9 +209,17 @@ spec:
         {{- toYaml . | nindent 8 }}
       {{- end }}
       affinity:
-        {{- if .Values.affinity }}
-        {{- toYaml .Values.affinity | nindent 8 }}
-        {{- else }}
+        {{- with .Values.affinity }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
+        {{- if .Values.strictSpread }}
+        podAntiAffinity:
+          requiredDuringSchedulingIgnoredDuringExecution:
+            - topologyKey: kubernetes.io/hostname
+              labelSelector:
+                matchLabels:
+                  {{- include "kuberaft.selectorLabels" . | nindent 18 }}
+        {{- else if not .Values.affinity }}
         podAntiAffinity:
           preferredDuringSchedulingIgnoredDuringExecution:
             - weight: 100
@@ -222,7 +236,7 @@ spec:
         {{- range list "topology.kubernetes.io/zone" "kubernetes.io/hostname" }}
         - maxSkew: 1
           topologyKey: {{ . }}
-          whenUnsatisfiable: ScheduleAnyway
+          whenUnsatisfiable: {{ if and $.Values.strictSpread (hasSuffix "zone" .) }}DoNotSchedule{{ else }}ScheduleAnyway{{ end }}
           labelSelector:
             matchLabels:
               {{- include "kuberaft.selectorLabels" $ | nindent 14 }}

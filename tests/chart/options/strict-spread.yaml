@@ -1,0 +1,3 @@
+strictSpread: true
+readNodeZones: true
+affinity: { nodeAffinity: {} }
