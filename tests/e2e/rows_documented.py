@@ -58,7 +58,13 @@ class Reader:
     def settle(self):
         """A reader continues with the next block once the pods have done what the previous one asked for."""
         if replicas := self.cluster.stateful_set()["spec"]["replicas"]:
+            self.cluster.wait_for("the rollout", self.is_rolled_out)
             self.cluster.settle(replicas)
+
+    def is_rolled_out(self):
+        found = self.cluster.stateful_set()
+        is_observed = found["status"]["observedGeneration"] == found["metadata"]["generation"]
+        return is_observed and all(pod.revision == found["status"]["updateRevision"] for pod in self.cluster.pods().values())
 
 
 @row(is_quick=True, is_fresh=True)

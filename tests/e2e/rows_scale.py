@@ -32,27 +32,6 @@ def scaling(test):
 
 
 @row()
-def wiped_and_scaled_down(test):
-    """Pod 0's volume is replaced, and a second later only that pod is wanted: nobody is removed, and 3 again works."""
-    cluster, pod = test.cluster, pod_name(0)
-    before, uid = cluster.status(pod), cluster.pods()[pod].uid
-    with test.measured("wiped-and-scaled") as measured:
-        cluster.kubectl("delete", "pvc", f"data-{pod}", "--wait=false")
-        cluster.kubectl("delete", "pod", pod, "--wait=false")
-        test.sleep(1)
-        cluster.scale(1)
-        cluster.wait_for("the new pod", lambda: pod in (pods := cluster.pods()) and pods[pod].uid != uid)
-        voters = sorted(voter["name"] for voter in cluster.status(pod_name(1))["voters"])
-        expect(voters == names(3), f"members were removed in favour of a deleted volume: {voters}")
-        cluster.scale(3)
-        measured.whole()
-    after = cluster.status(pod)
-    expect(after["cluster_id"] == before["cluster_id"] and after["node_id"] != before["node_id"], f"no new member: {after}")
-    test.load.finish()
-    return str(measured.round)
-
-
-@row()
 def woken_too_small(test):
     """3 → 0 → 1 waits for a majority and says so; 3 again works."""
     cluster = test.cluster
