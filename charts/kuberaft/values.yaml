@@ -54,7 +54,8 @@ extraContainers: []
 initContainers: []
 # Extra objects to deploy with the release, rendered as templates
 extraObjects: []
-# Labels for all objects except pods (see podLabels)
+# Labels for all objects and pods, except the members' claims; values may be templates. On a pod, the chart's own labels and
+# podLabels take precedence
 commonLabels: {}
 statefulSetAnnotations: {}
 

@@ -11,6 +11,7 @@ import subprocess
 import sys
 import tempfile
 from pathlib import Path
+from typing import Any
 
 import yaml
 from rendered import CHART, KUBE_RENDERED, ROOT, about, helms, pod_templates, problem, problems
@@ -108,6 +109,29 @@ def check_waiting(helm):
     expect("hooks", hooks, expected)
 
 
+def check_common_labels(helm: str) -> None:
+    """They reach every object and pod, but nothing that is immutable or that selects."""
+    values = EVERYTHING | {"podLabels": {"tier": "{{ .Chart.Name }}"}}
+    common = {"team": "{{ .Release.Name }}", "tier": "1", "app.kubernetes.io/component": "store",
+              "sidecar.istio.io/inject": "true"}
+    plain = render(helm, {"etcd": values}, "--is-upgrade")
+    found = render(helm, {"etcd": values | {"commonLabels": common}}, "--is-upgrade")
+    expect("objects without them", [key for key, each in found.items() if each["metadata"]["labels"].get("team") != "shop"], [])
+
+    def pod_labels(documents: dict[str, Any]) -> dict[str, dict[str, str]]:
+        specs = [each.get("spec", {}) for each in documents.values()]
+        pods = [spec.get("jobTemplate", {"spec": spec})["spec"].get("template") for spec in specs]
+        return {pod["metadata"]["labels"]["app.kubernetes.io/component"]: pod["metadata"]["labels"] for pod in pods if pod}
+
+    expected = {component: common | {"team": "shop"} | own for component, own in pod_labels(plain).items()}
+    expect("kinds of pods", sorted(expected), ["archive", "backup", "bind", "member", "repair", "wait"])
+    expect("the pods' labels", pod_labels(found), expected)
+    expect("the members' own label", expected["member"]["tier"], "etcd")
+    for key in found.keys() & plain.keys():
+        for field in ("selector", "podSelector", "volumeClaimTemplates"):
+            expect(f"{field} of {key}", found[key].get("spec", {}).get(field), plain[key].get("spec", {}).get(field))
+
+
 def check_numbers(helm):
     """Sizes and counts that come from etcd's settings have no unit."""
     found = render(helm, {"etcd": {"quotaBytes": "8589934592", "config": {"KUBERAFT_AUTO_COMPACTION_RETENTION": 10000000}}})
@@ -125,7 +149,8 @@ def check_manual(helm):
 
 def main():
     for helm in helms():
-        for check in (check_twice, check_collisions, check_globals, check_waiting, check_numbers, check_manual):
+        for check in (check_twice, check_collisions, check_globals, check_waiting, check_common_labels, check_numbers,
+                      check_manual):
             try:
                 check(helm)
             except Refused as error:

@@ -276,9 +276,37 @@ app.kubernetes.io/instance: {{ .Release.Name }}
 app.kubernetes.io/version: {{ .Chart.AppVersion | quote }}
 app.kubernetes.io/managed-by: {{ .Release.Service }}
 helm.sh/chart: {{ printf "%s-%s" (.Chart.Name | trunc 52 | trimAll "-_") .Chart.Version | replace "+" "_" }}
-{{- with .Values.commonLabels }}
+{{- with include "kuberaft.expandLabels" (list . .Values.commonLabels) | fromYaml }}
 {{ toYaml . }}
 {{- end }}
+{{- end }}
+
+{{/* Renders the templates in the values of labels. Takes the context and the labels. */}}
+{{- define "kuberaft.expandLabels" -}}
+{{- $labels := dict }}
+{{- range $name, $value := last . }}
+{{- if contains "{{" (toString $value) }}
+{{- $value = tpl $value (first $) }}
+{{- end }}
+{{- $_ := set $labels $name $value }}
+{{- end }}
+{{- toYaml $labels }}
+{{- end }}
+
+{{/*
+The labels that the values add to a pod. Takes the context, the pod's `podLabels`, and the names of any more labels that the chart
+sets on it. Selectors rely on the chart's labels, so `commonLabels` do not replace them.
+*/}}
+{{- define "kuberaft.addedPodLabels" -}}
+{{- $root := first . }}
+{{- $labels := include "kuberaft.expandLabels" (list $root $root.Values.commonLabels) | fromYaml }}
+{{- range concat (include "kuberaft.selectorLabels" $root | fromYaml | keys) (slice . 2) }}
+{{- $_ := unset $labels . }}
+{{- end }}
+{{- range $name, $value := include "kuberaft.expandLabels" (list $root (index . 1)) | fromYaml }}
+{{- $_ := set $labels $name $value }}
+{{- end }}
+{{- with $labels }}{{ toYaml . }}{{ end }}
 {{- end }}
 
 {{/*

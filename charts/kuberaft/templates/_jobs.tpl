@@ -34,6 +34,9 @@ spec:
         app.kubernetes.io/part-of: {{ $root.Release.Name }}
         app.kubernetes.io/component: {{ .component }}
         sidecar.istio.io/inject: "false"
+        {{- with include "kuberaft.addedPodLabels" (list $root dict "app.kubernetes.io/part-of" "sidecar.istio.io/inject") }}
+        {{- . | nindent 8 }}
+        {{- end }}
       annotations:
         linkerd.io/inject: disabled
     spec:

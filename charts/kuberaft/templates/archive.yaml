@@ -77,8 +77,8 @@ spec:
     metadata:
       labels:
         {{- include "kuberaft.archive.selectorLabels" . | nindent 8 }}
-        {{- with $archive.podLabels }}
-        {{- toYaml . | nindent 8 }}
+        {{- with include "kuberaft.addedPodLabels" (list . $archive.podLabels) }}
+        {{- . | nindent 8 }}
         {{- end }}
       {{- with $archive.podAnnotations }}
       annotations:

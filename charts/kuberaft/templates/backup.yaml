@@ -68,8 +68,8 @@ spec:
           labels:
             {{- include "kuberaft.jobLabels" . | nindent 12 }}
             app.kubernetes.io/component: backup
-            {{- with $backup.podLabels }}
-            {{- toYaml . | nindent 12 }}
+            {{- with include "kuberaft.addedPodLabels" (list . $backup.podLabels) }}
+            {{- . | nindent 12 }}
             {{- end }}
           {{- with $backup.podAnnotations }}
           annotations:

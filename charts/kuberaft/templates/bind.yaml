@@ -27,6 +27,9 @@ metadata:
     app.kubernetes.io/part-of: {{ quote .Release.Name }}
     app.kubernetes.io/component: bind
     sidecar.istio.io/inject: "false"
+    {{- with include "kuberaft.addedPodLabels" (list . dict "app.kubernetes.io/part-of" "sidecar.istio.io/inject") }}
+    {{- . | nindent 4 }}
+    {{- end }}
   annotations:
     linkerd.io/inject: disabled
 spec:

@@ -61,8 +61,8 @@ spec:
     metadata:
       labels:
         {{- include "kuberaft.selectorLabels" . | nindent 8 }}
-        {{- with .Values.podLabels }}
-        {{- toYaml . | nindent 8 }}
+        {{- with include "kuberaft.addedPodLabels" (list . .Values.podLabels) }}
+        {{- . | nindent 8 }}
         {{- end }}
       {{- with .Values.podAnnotations }}
       annotations:

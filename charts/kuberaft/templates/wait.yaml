@@ -28,6 +28,9 @@ spec:
       labels:
         {{- include "kuberaft.jobLabels" . | nindent 8 }}
         app.kubernetes.io/component: wait
+        {{- with include "kuberaft.addedPodLabels" (list . dict) }}
+        {{- . | nindent 8 }}
+        {{- end }}
     spec:
       restartPolicy: Never
       serviceAccountName: {{ $name }}

@@ -45,6 +45,8 @@ changed:
       is: storage
     metadata.annotations.a:
       is: b
+    spec.template.metadata.labels.team:
+      is: storage
     spec.template.spec.containers[kuberaft].env[KUBERAFT_SERVICE_ACCOUNT_AUDIENCE]:
       was:
         name: KUBERAFT_SERVICE_ACCOUNT_AUDIENCE
