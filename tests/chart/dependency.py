@@ -107,6 +107,9 @@ def check_waiting(helm):
     hooks = {key: each["metadata"]["annotations"]["helm.sh/hook"] for key, each in found.items() if each["kind"] == "Job"}
     expected = {"Job shop-default-wait": "post-install", "Job shop-always-wait": "post-install,post-upgrade,post-rollback"}
     expect("hooks", hooks, expected)
+    # Argo CD takes post-install for "after every sync", unless the object has a hook of Argo's own.
+    for_argo = {key: found[key]["metadata"]["annotations"].get("argocd.argoproj.io/hook") for key in hooks}
+    expect("hooks for Argo CD", for_argo, {"Job shop-default-wait": "Skip", "Job shop-always-wait": None})
 
 
 def check_common_labels(helm: str) -> None:

@@ -19,6 +19,10 @@ metadata:
     # Before the hooks of a parent chart, which may use the store.
     helm.sh/hook-weight: "-100"
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+    {{- if $isImplied }}
+    # Argo CD would run it after every sync. It waits for ready pods by itself.
+    argocd.argoproj.io/hook: Skip
+    {{- end }}
 spec:
   # The pod itself continues until the time is over; it is only replaced if it is evicted.
   backoffLimit: 3
