@@ -148,6 +148,9 @@ def check_manual(helm):
     expect("the manual's version", chart["dependencies"][0]["version"], about()["version"])
     for values in examples:
         render(helm, values)
+    # Behind the fence, Bitnami's pods are not ready, and only its headless Service still lists them.
+    sources = [url for values in examples for each in values.values() for url in each.get("follow", {}).get("endpoints", [])]
+    expect("the Services that the manual follows", {re.split("[./]", url)[-1] for url in sources}, {"shop-etcd-headless:2379"})
 
 
 def main():
