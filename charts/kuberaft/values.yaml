@@ -294,6 +294,7 @@ metrics:
   serviceMonitor:
     # Create a ServiceMonitor for the Prometheus operator
     enabled: false
+    # Scrape interval. The alerts adapt to it, and need at most 2m
     interval: 15s
     labels: {}
     relabelings: []

@@ -97,6 +97,9 @@ CASES: dict[str, tuple[list[Json], Json]] = {
     "members restart and catch up": (
         [series("raft_commit_index", "a", "9000+60x10"), series("raft_commit_index", "b", "9000+60x7 0 9540 9600"),
          series("raft_commit_index", "c", "5x9 9600")], {"Proposals": 1}),
+    "two members serve requests": (
+        [series("http_requests_total", pod, "0+60x10", route="/v1/kv", code=code) for pod in "ab" for code in (200, 503)],
+        {"Request rate": 4, "Failed requests": 0.5, "Requests": {'route="/v1/kv"': 4}, "Request errors": {'code="503"': 2}}),
     "a standby lags": (
         [*member("a", 1, tolerance=1), series("follow_phase", "a", 1, phase="shadow"), series("follow_lag_seconds", "a", 7),
          series("follow_lag_revisions", "a", 30)],
@@ -117,11 +120,17 @@ def expectation(title: str, wanted: float | dict[str, float]) -> Json:
             "exp_samples": [{"labels": f"{{{labels}}}", "value": value} for labels, value in samples.items()]}
 
 
+def with_dual_stack(given: list[Json]) -> list[Json]:
+    """Returns the series, and a copy of each from the pod's IPv6 address."""
+    return given + [each | {"series": each["series"].replace('instance="', 'instance="[::]')} for each in given]
+
+
 def check(folder: Path) -> None:
-    tests = [{"name": name, "interval": "1m", "input_series": given,
-              "promql_expr_test": [expectation(*each) for each in wanted.items()]} for name, (given, wanted) in CASES.items()]
+    tests = [{"name": name, "interval": "1m", "input_series": scraped,
+              "promql_expr_test": [expectation(*each) for each in wanted.items()]}
+             for name, (given, wanted) in CASES.items() for scraped in (given, with_dual_stack(given))]
     (folder / "cases.json").write_text(json.dumps({"tests": tests}))
     done = subprocess.run(["promtool", "test", "rules", folder / "cases.json"], capture_output=True, text=True, check=False)
     if done.returncode != 0:
         raise Failed(done.stdout + done.stderr)
-    print(f"ok: the panels have the right values in {len(CASES)} constructed cases")
+    print(f"ok: the panels have the right values in {len(CASES)} constructed cases, also with dual stack")

@@ -2,6 +2,7 @@
 # comment behind it: with that value of metrics.prometheusRule.thresholds, or with the memory limit.
 # Releases may share a Prometheus, so every selector names this release's objects, and every alert has its labels. Members
 # are selected by `service`, which any ServiceMonitor sets; only the chart's own sets `release`.
+# With dual stack, a pod may be scraped at two addresses, so counts and sums first merge the series that differ only in `instance`.
 groups:
   - name: kuberaft
     rules:
@@ -18,8 +19,8 @@ groups:
           runbook_url: RUNBOOKS/all-members-down.md
       - alert: KuberaftNotScraped
         expr: |
-          sum(kube_statefulset_status_replicas_ready{namespace="NAMESPACE", statefulset="FULLNAME"})
-            > (count(up{namespace="NAMESPACE", service="FULLNAME-peers"} == 1) or vector(0))
+          max(kube_statefulset_status_replicas_ready{namespace="NAMESPACE", statefulset="FULLNAME"})
+            > (count(group by (pod) (up{namespace="NAMESPACE", service="FULLNAME-peers"} == 1)) or vector(0))
         for: 10m
         labels: { severity: warning, namespace: "NAMESPACE", release: "RELEASE" }
         annotations:
@@ -65,7 +66,7 @@ groups:
         expr: |
           max by (namespace, release) (kuberaft_raft_voters{namespace="NAMESPACE", service="FULLNAME-peers"})
             + max by (namespace, release) (kuberaft_raft_learners{namespace="NAMESPACE", service="FULLNAME-peers"})
-            - count by (namespace, release) (kuberaft_raft_has_leader{namespace="NAMESPACE", service="FULLNAME-peers"} == 1) > 0
+            - count by (namespace, release) (group by (namespace, release, pod) (kuberaft_raft_has_leader{namespace="NAMESPACE", service="FULLNAME-peers"} == 1)) > 0
         for: 3m
         labels: { severity: warning, namespace: "NAMESPACE", release: "RELEASE" }
         annotations:
@@ -136,7 +137,9 @@ groups:
           description: It is not caught up or not steady, so it does not count for majorities.
           runbook_url: RUNBOOKS/learner-stuck.md
       - alert: KuberaftProposalsFailing
-        expr: sum by (namespace, release, reason) (rate(kuberaft_raft_proposals_failed_total{namespace="NAMESPACE", service="FULLNAME-peers"}[5m])) > 1 # failuresPerSecond
+        expr: |
+          sum by (namespace, release, reason) (max without (instance) (
+            rate(kuberaft_raft_proposals_failed_total{namespace="NAMESPACE", service="FULLNAME-peers"}[5m]))) > 1 # failuresPerSecond
         for: 5m
         labels: { severity: warning, namespace: "NAMESPACE", release: "RELEASE" }
         annotations:
@@ -148,14 +151,14 @@ groups:
       - alert: KuberaftRequestsFailing
         expr: |
           (label_replace(
-            sum by (namespace, release) (rate(grpc_server_handled_total{namespace="NAMESPACE", service="FULLNAME-peers", grpc_type="unary", grpc_method!~"Lock|Campaign",
-                grpc_code=~"Canceled|DataLoss|DeadlineExceeded|Internal|ResourceExhausted|Unavailable"}[5m]))
-              / sum by (namespace, release) (rate(grpc_server_handled_total{namespace="NAMESPACE", service="FULLNAME-peers", grpc_type="unary"}[5m])),
+            sum by (namespace, release) (max without (instance) (rate(grpc_server_handled_total{namespace="NAMESPACE", service="FULLNAME-peers", grpc_type="unary", grpc_method!~"Lock|Campaign",
+                grpc_code=~"Canceled|DataLoss|DeadlineExceeded|Internal|ResourceExhausted|Unavailable"}[5m])))
+              / sum by (namespace, release) (max without (instance) (rate(grpc_server_handled_total{namespace="NAMESPACE", service="FULLNAME-peers", grpc_type="unary"}[5m]))),
             "api", "etcd", "", "")
           or label_replace(
-            sum by (namespace, release) (rate(kuberaft_http_requests_total{namespace="NAMESPACE", service="FULLNAME-peers", route!~"/livez|/readyz|/health|/metrics|/v3/.*",
-                code=~"429|499|5.."}[5m]))
-              / sum by (namespace, release) (rate(kuberaft_http_requests_total{namespace="NAMESPACE", service="FULLNAME-peers", route!~"/livez|/readyz|/health|/metrics|/v3/.*"}[5m])),
+            sum by (namespace, release) (max without (instance) (rate(kuberaft_http_requests_total{namespace="NAMESPACE", service="FULLNAME-peers", route!~"/livez|/readyz|/health|/metrics|/v3/.*",
+                code=~"429|499|5.."}[5m])))
+              / sum by (namespace, release) (max without (instance) (rate(kuberaft_http_requests_total{namespace="NAMESPACE", service="FULLNAME-peers", route!~"/livez|/readyz|/health|/metrics|/v3/.*"}[5m]))),
             "api", "HTTP", "", "")
           ) > 0.05
         for: 5m
@@ -166,9 +169,9 @@ groups:
           runbook_url: RUNBOOKS/requests-failing.md
       - alert: KuberaftDiskFilling
         expr: |
-          predict_linear(kubelet_volume_stats_available_bytes{namespace="NAMESPACE", persistentvolumeclaim=~"data-FULLNAME-[0-9]+"}[1h], 6 * 3600) < 0
+          max without (instance) (predict_linear(kubelet_volume_stats_available_bytes{namespace="NAMESPACE", persistentvolumeclaim=~"data-FULLNAME-[0-9]+"}[1h], 6 * 3600) < 0
             and on (namespace, persistentvolumeclaim) kubelet_volume_stats_available_bytes{namespace="NAMESPACE", persistentvolumeclaim=~"data-FULLNAME-[0-9]+"}
-              / kubelet_volume_stats_capacity_bytes{namespace="NAMESPACE", persistentvolumeclaim=~"data-FULLNAME-[0-9]+"} < 0.4
+              / kubelet_volume_stats_capacity_bytes{namespace="NAMESPACE", persistentvolumeclaim=~"data-FULLNAME-[0-9]+"} < 0.4)
         for: 15m
         labels: { severity: warning, namespace: "NAMESPACE", release: "RELEASE" }
         annotations:

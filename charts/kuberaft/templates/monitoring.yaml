@@ -64,6 +64,14 @@ spec:
   {{- end }}
   {{- $rules = $rules | replace "NAMESPACE" .Release.Namespace | replace "RELEASE" (include "kuberaft.releaseLabel" .) }}
   {{- $rules = $rules | replace "FULLNAME" (include "kuberaft.fullname" .) | replace "RUNBOOKS" .Values.metrics.prometheusRule.runbookUrl }}
+  {{- /* The two shortest windows must hold one sample and two, even if a scrape is late. The next has 5m, and needs two. */}}
+  {{- $scrape := include "kuberaft.seconds" (default "15s" .Values.metrics.serviceMonitor.interval) | int }}
+  {{- if gt $scrape 120 }}
+  {{- fail (printf "the alerts need a metrics.serviceMonitor.interval of at most 2m, not %s" .Values.metrics.serviceMonitor.interval) }}
+  {{- end }}
+  {{- if gt $scrape 48 }}
+  {{- $rules = $rules | replace "[1m]" (printf "[%ds]" (div (mul 5 $scrape) 4)) | replace "[2m]" (printf "[%ds]" (div (mul 5 $scrape) 2)) }}
+  {{- end }}
   {{- $numbers := deepCopy (default dict .Values.metrics.prometheusRule.thresholds) }}
   {{- $excluded := default list .Values.metrics.prometheusRule.excludeRules }}
   {{- if and (.Values.archive).enabled .Values.archive.interval $numbers.archiveSeconds (not (has "KuberaftArchiveStale" $excluded)) }}

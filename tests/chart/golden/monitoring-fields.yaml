@@ -33,8 +33,8 @@ added:
             description: The other alerts see nothing of the members that are not scraped.
             runbook_url: https://github.com/kuberaft/kuberaft/blob/main/docs/runbooks/not-scraped.md
             summary: Prometheus reaches fewer members of default/kv-kuberaft than are ready
-          expr: "sum(kube_statefulset_status_replicas_ready{namespace=\"default\", statefulset=\"kv-kuberaft\"})\n  > (count(up{namespace=\"\
-            default\", service=\"kv-kuberaft-peers\"} == 1) or vector(0))\n"
+          expr: "max(kube_statefulset_status_replicas_ready{namespace=\"default\", statefulset=\"kv-kuberaft\"})\n  > (count(group\
+            \ by (pod) (up{namespace=\"default\", service=\"kv-kuberaft-peers\"} == 1)) or vector(0))\n"
           for: 10m
           labels:
             namespace: default
@@ -90,8 +90,8 @@ added:
             summary: '{{ $value }} member(s) of {{ $labels.namespace }}/{{ $labels.release }} do not follow a leader'
           expr: "max by (namespace, release) (kuberaft_raft_voters{namespace=\"default\", service=\"kv-kuberaft-peers\"})\n\
             \  + max by (namespace, release) (kuberaft_raft_learners{namespace=\"default\", service=\"kv-kuberaft-peers\"\
-            })\n  - count by (namespace, release) (kuberaft_raft_has_leader{namespace=\"default\", service=\"kv-kuberaft-peers\"\
-            } == 1) > 0\n"
+            })\n  - count by (namespace, release) (group by (namespace, release, pod) (kuberaft_raft_has_leader{namespace=\"\
+            default\", service=\"kv-kuberaft-peers\"} == 1)) > 0\n"
           for: 3m
           labels:
             namespace: default
@@ -186,8 +186,8 @@ added:
             runbook_url: https://github.com/kuberaft/kuberaft/blob/main/docs/runbooks/proposals-failing.md
             summary: '{{ $value | humanize }} writes/s of {{ $labels.namespace }}/{{ $labels.release }} fail: {{ $labels.reason
               }}'
-          expr: sum by (namespace, release, reason) (rate(kuberaft_raft_proposals_failed_total{namespace="default", service="kv-kuberaft-peers"}[5m]))
-            > 1
+          expr: "sum by (namespace, release, reason) (max without (instance) (\n  rate(kuberaft_raft_proposals_failed_total{namespace=\"\
+            default\", service=\"kv-kuberaft-peers\"}[5m]))) > 1 # failuresPerSecond\n"
           for: 5m
           labels:
             namespace: default
@@ -199,14 +199,15 @@ added:
             runbook_url: https://github.com/kuberaft/kuberaft/blob/main/docs/runbooks/requests-failing.md
             summary: '{{ $value | humanizePercentage }} of the {{ $labels.api }} requests to {{ $labels.namespace }}/{{ $labels.release
               }} fail'
-          expr: "(label_replace(\n  sum by (namespace, release) (rate(grpc_server_handled_total{namespace=\"default\", service=\"\
-            kv-kuberaft-peers\", grpc_type=\"unary\", grpc_method!~\"Lock|Campaign\",\n      grpc_code=~\"Canceled|DataLoss|DeadlineExceeded|Internal|ResourceExhausted|Unavailable\"\
-            }[5m]))\n    / sum by (namespace, release) (rate(grpc_server_handled_total{namespace=\"default\", service=\"kv-kuberaft-peers\"\
-            , grpc_type=\"unary\"}[5m])),\n  \"api\", \"etcd\", \"\", \"\")\nor label_replace(\n  sum by (namespace, release)\
-            \ (rate(kuberaft_http_requests_total{namespace=\"default\", service=\"kv-kuberaft-peers\", route!~\"/livez|/readyz|/health|/metrics|/v3/.*\"\
-            ,\n      code=~\"429|499|5..\"}[5m]))\n    / sum by (namespace, release) (rate(kuberaft_http_requests_total{namespace=\"\
-            default\", service=\"kv-kuberaft-peers\", route!~\"/livez|/readyz|/health|/metrics|/v3/.*\"}[5m])),\n  \"api\"\
-            , \"HTTP\", \"\", \"\")\n) > 0.05\n"
+          expr: "(label_replace(\n  sum by (namespace, release) (max without (instance) (rate(grpc_server_handled_total{namespace=\"\
+            default\", service=\"kv-kuberaft-peers\", grpc_type=\"unary\", grpc_method!~\"Lock|Campaign\",\n      grpc_code=~\"\
+            Canceled|DataLoss|DeadlineExceeded|Internal|ResourceExhausted|Unavailable\"}[5m])))\n    / sum by (namespace,\
+            \ release) (max without (instance) (rate(grpc_server_handled_total{namespace=\"default\", service=\"kv-kuberaft-peers\"\
+            , grpc_type=\"unary\"}[5m]))),\n  \"api\", \"etcd\", \"\", \"\")\nor label_replace(\n  sum by (namespace, release)\
+            \ (max without (instance) (rate(kuberaft_http_requests_total{namespace=\"default\", service=\"kv-kuberaft-peers\"\
+            , route!~\"/livez|/readyz|/health|/metrics|/v3/.*\",\n      code=~\"429|499|5..\"}[5m])))\n    / sum by (namespace,\
+            \ release) (max without (instance) (rate(kuberaft_http_requests_total{namespace=\"default\", service=\"kv-kuberaft-peers\"\
+            , route!~\"/livez|/readyz|/health|/metrics|/v3/.*\"}[5m]))),\n  \"api\", \"HTTP\", \"\", \"\")\n) > 0.05\n"
           for: 5m
           labels:
             namespace: default
@@ -218,10 +219,10 @@ added:
               compactions are accepted.
             runbook_url: https://github.com/kuberaft/kuberaft/blob/main/docs/runbooks/disk-filling.md
             summary: Volume {{ $labels.namespace }}/{{ $labels.persistentvolumeclaim }} is full in less than six hours
-          expr: "predict_linear(kubelet_volume_stats_available_bytes{namespace=\"default\", persistentvolumeclaim=~\"data-kv-kuberaft-[0-9]+\"\
-            }[1h], 6 * 3600) < 0\n  and on (namespace, persistentvolumeclaim) kubelet_volume_stats_available_bytes{namespace=\"\
+          expr: "max without (instance) (predict_linear(kubelet_volume_stats_available_bytes{namespace=\"default\", persistentvolumeclaim=~\"\
+            data-kv-kuberaft-[0-9]+\"}[1h], 6 * 3600) < 0\n  and on (namespace, persistentvolumeclaim) kubelet_volume_stats_available_bytes{namespace=\"\
             default\", persistentvolumeclaim=~\"data-kv-kuberaft-[0-9]+\"}\n    / kubelet_volume_stats_capacity_bytes{namespace=\"\
-            default\", persistentvolumeclaim=~\"data-kv-kuberaft-[0-9]+\"} < 0.4\n"
+            default\", persistentvolumeclaim=~\"data-kv-kuberaft-[0-9]+\"} < 0.4)\n"
           for: 15m
           labels:
             namespace: default

@@ -22,10 +22,10 @@ changed:
       is: max by (namespace, release, peer) (kuberaft_raft_peer_rtt_seconds{namespace="default", service="kv-kuberaft-peers"})
         > 0.05
     spec.groups[kuberaft].rules[12].expr:
-      was: sum by (namespace, release, reason) (rate(kuberaft_raft_proposals_failed_total{namespace="default", service="kv-kuberaft-peers"}[5m]))
-        > 1
-      is: sum by (namespace, release, reason) (rate(kuberaft_raft_proposals_failed_total{namespace="default", service="kv-kuberaft-peers"}[5m]))
-        > 0
+      was: "sum by (namespace, release, reason) (max without (instance) (\n  rate(kuberaft_raft_proposals_failed_total{namespace=\"\
+        default\", service=\"kv-kuberaft-peers\"}[5m]))) > 1 # failuresPerSecond\n"
+      is: "sum by (namespace, release, reason) (max without (instance) (\n  rate(kuberaft_raft_proposals_failed_total{namespace=\"\
+        default\", service=\"kv-kuberaft-peers\"}[5m]))) > 0 # failuresPerSecond\n"
     spec.groups[kuberaft].rules[15].expr:
       was: "min by (namespace, release, pod) (\n  clamp_min(kuberaft_storage_free_bytes{namespace=\"default\", service=\"\
         kv-kuberaft-peers\"}\n    - kuberaft_storage_held_bytes{namespace=\"default\", service=\"kv-kuberaft-peers\"}, 0)\n\

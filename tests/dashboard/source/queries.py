@@ -43,8 +43,9 @@ STATES = {"no_quorum": 1, "degraded": 2, "healthy": 3, "needs_attention": 4, "ou
 HEALTH = f"max({reported('kuberaft_health_state', 'state', STATES)}) or {INFERRED_HEALTH}"
 SEVERITIES = {"advice": 1, "warning": 2, "critical": 3}
 FINDINGS = f"max by (summary, code) ({reported('kuberaft_health_finding', 'severity', SEVERITIES)})"
-# Each series of a pod is one process, and each change within a series another.
-RESTARTS = "sum by (pod) (changes(process_start_time_seconds{%}[$__range]) + 1) - 1"
+# Each series of a pod is one process, and each change within a series another. With dual stack, each IP family has them all.
+STARTS = 'label_replace(changes(process_start_time_seconds{%}[$__range]) + 1, "family", "IPv6", "instance", "[[].*")'
+RESTARTS = f"max by (pod) (sum by (pod, family) ({STARTS})) - 1"
 
 
 def per_election(metric: str, window: str = "[$__range]") -> str:
@@ -70,8 +71,13 @@ COMMIT_RATE = (f"clamp_min(max({COMMIT}) - max({COMMIT} offset $__rate_interval)
                f" / (max(timestamp({COMMIT})) - max(timestamp({COMMIT} offset $__rate_interval)) > 0)")
 
 
+def rate_per_pod(selector: str) -> str:
+    """Returns each pod's rate once, although dual stack may have it scraped at two addresses."""
+    return f"max without (instance) (rate({selector}[$__rate_interval]))"
+
+
 def rate(labels: str, selector: str) -> str:
-    return f"sum by ({labels}) (rate({selector}[$__rate_interval]))"
+    return f"sum by ({labels}) ({rate_per_pod(selector)})"
 
 
 def quantile(share: float, labels: str, histogram: str, matchers: str = "%") -> str:
@@ -88,8 +94,8 @@ GRPC = 'grpc_server_handled_total{%, grpc_type="unary"}'
 WAITING = '"Lock|Campaign"'
 GRPC_FAILED = (f'grpc_server_handled_total{{%, grpc_type="unary", grpc_method!~{WAITING},'
                ' grpc_code=~"Canceled|DataLoss|DeadlineExceeded|Internal|ResourceExhausted|Unavailable"}')
-REQUESTS = f"sum(rate({HTTP}[$__rate_interval]) or rate({GRPC}[$__rate_interval]))"
-FAILED_SHARE = f"sum(rate({HTTP_FAILED}[$__rate_interval]) or rate({GRPC_FAILED}[$__rate_interval])) / ({REQUESTS} > 0)"
+REQUESTS = f"sum({rate_per_pod(HTTP)} or {rate_per_pod(GRPC)})"
+FAILED_SHARE = f"sum({rate_per_pod(HTTP_FAILED)} or {rate_per_pod(GRPC_FAILED)}) / ({REQUESTS} > 0)"
 
 
 def usage(used: str, limit: str, labels: str = "") -> str:
