@@ -55,6 +55,8 @@ def check_claims(helm, chart):
         claims = [found[f"PersistentVolumeClaim *-{each}"] for each in ("backup", "archive")]
         if (sizes := [each["spec"]["resources"]["requests"]["storage"] for each in claims]) != expected:
             problem(f"{helm}: {live}, {values}: {sizes}, expected {expected}")
+        if ["helm.sh/hook" in each["metadata"]["annotations"] for each in claims] != [live == ABSENT] * 2:
+            problem(f"{helm}: {live}: exactly the claims that are known to be new must be hooks, which rollbacks ignore")
         if ("Job *-bind-hash" in found) == is_bound:
             problem(f"{helm}: {live}: exactly the claims that may be unbound need a Job")
 

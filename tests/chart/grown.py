@@ -1,0 +1,101 @@
+#!/usr/bin/env python3
+"""Tests that Helm 3 and 4 roll back a release whose claims for backups and the archive have grown.
+
+usage: tests/chart/grown.py
+
+Uses an API server without controllers, like scaled.py. The test binds and resizes the claims in their place.
+"""
+
+import json
+import sys
+from pathlib import Path
+from typing import Any
+
+from scaled import Failed, Release, api_server, output, script, tool
+
+COMPONENTS = ("backup", "archive")
+CLASS = {"apiVersion": "storage.k8s.io/v1", "kind": "StorageClass", "metadata": {"name": "elastic"},
+         "provisioner": "example.org/none", "allowVolumeExpansion": True}
+
+
+def for_both(setting: str) -> str:
+    return ",".join(f"{component}.{setting}" for component in COMPONENTS)
+
+
+ENABLED = ",".join(map(for_both, ["enabled=true", "persistence.storageClassName=elastic", "persistence.size=10Gi"]))
+
+
+class Claims:
+    def __init__(self, release: Release) -> None:
+        self.release = release
+        self.names = [f"pvc/{release.name}-kuberaft-{component}" for component in COMPONENTS]
+        self.uids = [claim["metadata"]["uid"] for claim in self.read()]
+        self.bind("10Gi")
+
+    def read(self) -> list[dict[str, Any]]:
+        return json.loads(output(self.release.kubectl, "get", *self.names, "--output=json"))["items"]
+
+    def patch(self, change: dict[str, Any], *flags: str) -> None:
+        output(self.release.kubectl, "patch", *self.names, "--patch", json.dumps(change), *flags)
+
+    def bind(self, size: str) -> None:
+        self.patch({"status": {"phase": "Bound", "capacity": {"storage": size}}}, "--subresource=status")
+
+    def expect(self, command: list[str], tag: str, size: str) -> None:
+        """Runs a command that must succeed, and leave the same claims with this size."""
+        self.release.expect(command, 3, tag)
+        found = [(claim["metadata"]["uid"], claim["spec"]["resources"]["requests"]["storage"]) for claim in self.read()]
+        if found != [(uid, size) for uid in self.uids]:
+            raise Failed(f"{' '.join(command)} leaves {found}; expected {self.uids} with {size}")
+        self.bind(size)
+
+
+def check_grown_by_value(release: Release) -> None:
+    claims = Claims(release)
+    claims.expect(release.set(f"image.tag=bad,{for_both('persistence.size=20Gi')}"), "bad", "20Gi")
+    claims.expect(release.set("image.tag=worse"), "worse", "20Gi")
+    claims.expect(release.rollback(2), "bad", "20Gi")
+    claims.expect(release.rollback(1), "good", "20Gi")
+    claims.expect(release.set(for_both("persistence.size=30Gi")), "good", "30Gi")
+    # The manual's way to a revision that has recorded a smaller size.
+    Path("old.yaml").write_text(output(release.program, "get", "values", release.name, "--revision=2", "--output=yaml"))
+    claims.expect(release.upgrade("--reset-values", "--values=old.yaml"), "bad", "30Gi")
+
+
+def check_grown_by_kubectl(release: Release) -> None:
+    output(*release.set(ENABLED))
+    claims = Claims(release)
+    claims.expect(release.set("image.tag=bad"), "bad", "10Gi")
+    claims.patch({"spec": {"resources": {"requests": {"storage": "20Gi"}}}})
+    claims.bind("20Gi")
+    claims.expect(release.set("image.tag=worse"), "worse", "20Gi")
+    claims.expect(release.rollback(3), "bad", "20Gi")
+    claims.expect(release.rollback(1), "good", "20Gi")
+    claims.expect(release.rollback(2), "good", "20Gi")
+
+    claims.expect(release.set(for_both("persistence.annotations.team=shop")), "good", "20Gi")
+    if not all("team" in claim["metadata"]["annotations"] for claim in claims.read()):
+        raise Failed("a new annotation does not reach the claims")
+    output(release.program, "uninstall", release.name)
+    again = Release(release.program, release.kubectl, release.name, f"--set={ENABLED}")
+    claims.expect(again.set("image.tag=again"), "again", "20Gi")
+
+
+def main() -> None:
+    if len(sys.argv) > 1:
+        print(__doc__, file=sys.stderr)
+        sys.exit(2)
+    kubectl = tool("kubectl")
+    helms = {name: tool(name) for name in ("helm", "helm4")}
+    with api_server(kubectl):
+        Path("class.json").write_text(json.dumps(CLASS))
+        output(kubectl, "create", "--filename=class.json")
+        for name, helm in helms.items():
+            check_grown_by_value(Release(helm, kubectl, f"{name}-value", f"--set={ENABLED}"))
+            check_grown_by_kubectl(Release(helm, kubectl, f"{name}-kubectl"))
+            print(f"ok: {name} rolls back a release whose claims have grown", flush=True)
+
+
+if __name__ == "__main__":
+    with script():
+        main()
