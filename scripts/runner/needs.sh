@@ -5,9 +5,9 @@ declare -A packages_of=(
     [cc]='gcc libc6-dev' [make]=make [curl]=curl [strace]=strace [ip]=iproute2 [openssl]=openssl [pgrep]=procps
     [promtool]=prometheus [python3]='python3 python3-venv' [npm]='nodejs npm' [go]='golang-go ca-certificates'
     [chromium]=chromium [systemd-analyze]=systemd [valgrind]=valgrind [protoc]='protobuf-compiler libprotobuf-dev'
-    [patroni]='patroni python3-etcd postgresql' [nft]=nftables
+    [patroni]='patroni python3-etcd postgresql' [nft]=nftables [haproxy]=haproxy [nginx]=nginx
 )
-tools=' actionlint cargo-deny coredns helm helm4 kube-apiserver kubeadm kubectl shellcheck traefik '
+tools=' actionlint cargo-deny coredns helm helm4 kube-apiserver kubeadm kubectl shellcheck traefik vault weed '
 # What a need relies on. It is a table, so that all packages can be installed before the first suite starts.
 declare -A implied_by=(
     [rust]='cc make' [clippy]=rust [debug]=rust [release]=rust [planted]=rust [released]=rust [cargo-deny]=rust
@@ -24,6 +24,7 @@ is_installed() {
         cc) echo '#include <stdio.h>' | cc -E - ;;
         python3) python3 -c 'import ensurepip, venv' ;;
         chromium) command -v "${CHROMIUM:-chromium}" || command -v google-chrome ;;
+        haproxy | nginx) PATH=$PATH:/usr/sbin command -v "$1" ;;
         *) command -v "$1" ;;
     esac >/dev/null 2>&1
 }

@@ -2,6 +2,7 @@ package clients
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"net"
 	"net/http"
@@ -88,6 +89,93 @@ func TestRecipeTraefik(t *testing.T) {
 			body, err := httpGet(ctx, nil, fmt.Sprintf("http://%s/%d", address, round))
 			return unless(body == "hello", "%v", err)
 		})
+	})
+}
+
+const vaultConfig = `%s
+disable_mlock = true
+api_addr = "http://%[2]s"
+cluster_addr = "https://%[3]s"
+listener "tcp" {
+  address = "%[2]s"
+  cluster_address = "%[3]s"
+  tls_disable = true
+}
+`
+
+type vault struct {
+	*process
+	address string
+}
+
+func startVault(t *testing.T, c cluster) vault {
+	storage := documented(t, "etcd-recipes.md", "Vault", "http://kv-kuberaft:2379", c[0].url+","+c[1].url+","+c[2].url)
+	address := freeAddress()
+	file := writeFile(t, "vault.hcl", fmt.Sprintf(vaultConfig, storage, address, freeAddress()))
+	return vault{spawn(t, "vault", "server", "-config="+file), address}
+}
+
+// run repeats a command of Vault's until it succeeds, and returns its output.
+func (v vault) run(t *testing.T, token string, words ...string) (output string) {
+	waitFor(t, "vault "+words[0], func(context.Context) error {
+		var code int
+		output, code = execute(t, "", append([]string{"env", "VAULT_ADDR=http://" + v.address, "VAULT_TOKEN=" + token, "vault"}, words...)...)
+		return unless(code == 0, "%s", output)
+	})
+	return strings.TrimSpace(output)
+}
+
+func TestRecipeVault(t *testing.T) {
+	need(t, "vault", "version")
+	c := startKuberaft(t, false)
+	active := startVault(t, c)
+	var secrets struct {
+		Keys  []string `json:"unseal_keys_hex"`
+		Token string   `json:"root_token"`
+	}
+	check(t, json.Unmarshal([]byte(active.run(t, "", "operator", "init", "-key-shares=1", "-key-threshold=1", "-format=json")), &secrets))
+	active.run(t, "", "operator", "unseal", secrets.Keys[0])
+	active.run(t, secrets.Token, "secrets", "enable", "kv")
+	active.run(t, secrets.Token, "write", "kv/before", "value=1")
+	standby := startVault(t, c)
+	standby.run(t, "", "operator", "unseal", secrets.Keys[0])
+
+	cluster{c.find(t, true)}.kill(t)
+	active.end(syscall.SIGTERM)
+	standby.run(t, secrets.Token, "write", "kv/after", "value=2")
+	for path, expected := range map[string]string{"kv/before": "1", "kv/after": "2"} {
+		found := standby.run(t, secrets.Token, "read", "-field=value", path)
+		check(t, unless(found == expected, "%s is %q", path, found))
+	}
+}
+
+func TestRecipeSeaweedFS(t *testing.T) {
+	need(t, "weed", "version")
+	c := startKuberaft(t, false)
+	config := documented(t, "etcd-recipes.md", "SeaweedFS", "kv-kuberaft:2379", strings.Join(c.addresses(), ","))
+	folder := filepath.Dir(writeFile(t, "filer.toml", config))
+	words := []string{"weed", "-logtostderr", "-config_dir=" + folder, "server", "-ip=127.0.0.1", "-dir=" + folder, "-filer",
+		"-filer.localSocket=" + folder + "/filer.sock", "-master.telemetry=false", "-master.volumeSizeLimitMB=16", "-volume.minFreeSpace=0"}
+	var filer string
+	for _, flag := range []string{"master.port.grpc", "master.port", "volume.port.grpc", "volume.port", "filer.port.grpc", "filer.port"} {
+		filer = freeAddress()
+		_, port, _ := net.SplitHostPort(filer)
+		words = append(words, "-"+flag+"="+port)
+	}
+	spawn(t, words...)
+	files := "http://" + filer + "/files/"
+	beforeAndAfterCrash(t, c, func(round int) {
+		name := fmt.Sprint("file-", round)
+		waitFor(t, "an upload", func(ctx context.Context) error { return expectStatus(ctx, 201, "PUT", files+name, name) })
+		for _, name := range []string{"file-1", name} {
+			waitFor(t, name, func(ctx context.Context) error {
+				listing, _ := httpGet(ctx, nil, files)
+				content, err := httpGet(ctx, nil, files+name)
+				return unless(content == name && strings.Contains(listing, name), "%q, %v, in %s", content, err, listing)
+			})
+		}
+		// Without its configuration, the filer would use a local store.
+		check(t, unless(list(t, c.client(t), "seaweedfs./files").Count >= int64(round), "the files' entries are not in kuberaft"))
 	})
 }
 
