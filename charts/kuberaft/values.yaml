@@ -54,7 +54,8 @@ extraContainers: []
 initContainers: []
 # Extra objects to deploy with the release, rendered as templates
 extraObjects: []
-# Labels for all objects except pods (see podLabels)
+# Labels for all objects and pods, except the members' claims; values may be templates. On a pod, the chart's own labels and
+# podLabels take precedence
 commonLabels: {}
 statefulSetAnnotations: {}
 
@@ -299,6 +300,7 @@ metrics:
   serviceMonitor:
     # Create a ServiceMonitor for the Prometheus operator
     enabled: false
+    # Scrape interval. The alerts adapt to it, and need at most 2m
     interval: 15s
     labels: {}
     relabelings: []
