@@ -1,15 +1,20 @@
 //! `kuberaft bench`: its flags, progress and results.
 
 use std::io::IsTerminal;
+use std::time::Duration;
 
-use super::client::ReadMode;
+use futures_util::future::join_all;
+
+use super::client::{ReadMode, block_on, warn_of_silence};
 use super::endpoints::Endpoints;
 use super::output::Format;
 use super::{CliError, print};
 use crate::bench::{
     self, BenchOperation, BenchProgress, BenchSettings, Protocol, WatchSettings, WatchedKeys,
 };
+use crate::client::{Client, Endpoint};
 use crate::config::{Size, Span};
+use crate::tls::Connector;
 
 /// The flags of `bench`.
 #[derive(Clone, Debug, clap::Args)]
@@ -129,10 +134,40 @@ fn parse_rate(text: &str) -> Result<f64, String> {
     }
 }
 
+/// Whether the endpoint stays silent for `timeout`. An error is a sign of life: the endpoint may be an etcd.
+async fn hangs(endpoint: &Endpoint, tls: Option<&Connector>, timeout: Duration) -> bool {
+    let tls = tls.filter(|_| endpoint.is_tls);
+    let asking = async { Client::connect_with(&endpoint.address.to_string(), tls).await?.status().await };
+    tokio::time::timeout(timeout, asking).await.is_err()
+}
+
 impl Args {
+    /// Returns the endpoints without those that hang. Clients are spread over all of them, and theirs would only time out.
+    fn responsive_endpoints(&self) -> Result<Vec<Endpoint>, CliError> {
+        let endpoints = self.endpoints.all()?;
+        if endpoints.len() == 1 {
+            return Ok(endpoints);
+        }
+        let tls = self.endpoints.connector()?;
+        let probes = endpoints.iter().map(|endpoint| hangs(endpoint, tls.as_ref(), self.timeout.0));
+        let silences = block_on(async { Ok(join_all(probes).await) })?;
+        let mut responsive = Vec::new();
+        for (endpoint, is_silent) in endpoints.into_iter().zip(silences) {
+            if is_silent {
+                warn_of_silence(&endpoint.address.to_string(), self.timeout.0);
+            } else {
+                responsive.push(endpoint);
+            }
+        }
+        if responsive.is_empty() {
+            return Err(CliError::Failed("no node responded in time".to_owned()));
+        }
+        Ok(responsive)
+    }
+
     fn settings(&self) -> Result<BenchSettings, CliError> {
         Ok(BenchSettings {
-            endpoints: self.endpoints.all()?,
+            endpoints: self.responsive_endpoints()?,
             tls: self.endpoints.connector()?,
             protocol: self.protocol,
             op: self.op,

@@ -9,6 +9,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use super::CliError;
 use super::endpoints::Endpoints;
 use super::outcome::Outcome;
+use crate::client::internal::reporting_silence;
 use crate::client::wire::NO_CREDENTIALS;
 use crate::client::{self, ClientError, ClusterClient, WriteOutcome};
 use crate::config::Span;
@@ -58,6 +59,7 @@ impl ClientFlags {
         let endpoints = self.endpoints.all()?;
         let cluster = ClusterClient::new(endpoints.iter().map(ToString::to_string), self.timeout.0)
             .map_err(|error| CliError::Usage(error.to_string()))?;
+        let cluster = reporting_silence(cluster, warn_of_silence);
         let cluster = match self.endpoints.credentials()? {
             Some(credentials) => cluster.with_credentials(credentials),
             None => cluster,
@@ -106,6 +108,11 @@ impl ClientFlags {
             (explained, _) => explained,
         }
     }
+}
+
+/// Names an endpoint that hangs. The command goes on with the next one, so nothing else would show why it was slow.
+pub(super) fn warn_of_silence(endpoint: &str, waited: Duration) {
+    note!("warning: {endpoint} did not respond within {:.1} s", waited.as_secs_f64());
 }
 
 /// Describes a failure, with a hint if it is typical of an endpoint that is not a node's client port.

@@ -2,7 +2,7 @@
 
 use clap::Args;
 
-use super::client::{ClientFlags, block_on, unless_interrupted};
+use super::client::{ClientFlags, block_on, unless_interrupted, warn_of_silence};
 use super::forwarding::{Ports, forward};
 use super::{CliError, browser, print};
 use crate::client::Client;
@@ -42,15 +42,16 @@ async fn local(client: &ClientFlags) -> Result<(), CliError> {
     let tls = client.endpoints.connector()?;
     let mut why = None;
     for endpoint in client.endpoints.all()? {
-        let connect =
-            async { Client::connect_with(&endpoint.to_string(), tls.as_ref()).await?.status().await };
+        let address = endpoint.address.to_string();
+        let tls = tls.as_ref().filter(|_| endpoint.is_tls);
+        let connect = async { Client::connect_with(&address, tls).await?.status().await };
         match tokio::time::timeout(client.timeout.0, connect).await {
             Ok(Ok(_)) => {
                 let scheme = if endpoint.is_tls { "https" } else { "http" };
                 return print::text(&format!("{scheme}://{}/ui\n", endpoint.address));
             }
             Ok(Err(error)) => why = Some(client.explain(&error)),
-            Err(_elapsed) => {}
+            Err(_elapsed) => warn_of_silence(&address, client.timeout.0),
         }
     }
     Err(why.unwrap_or_else(|| CliError::Failed("no node responded in time".to_owned())))

@@ -2,8 +2,10 @@
 
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use crate::backup::{ArchiverEvent, EtcdSnapshot, RestoreNotice};
+use crate::client::Endpoint;
 use crate::kv::internal::WallTime;
 use crate::replica::snapshot::file::About;
 use crate::types::Revision;
@@ -67,6 +69,8 @@ pub enum ArchiveNotice<'a> {
     Replayed { revision: Revision, made: Option<WallTime>, unix_ms: u64 },
     /// The history of a key begins with this backup.
     TracedFrom(&'a About),
+    /// A member did not begin its snapshot in time, and the next one is asked.
+    Silent { endpoint: &'a Endpoint, waited: Duration },
     /// An upload could not be aborted, so its parts take up space.
     PartsRemain { url: &'a str, reason: &'a str },
     /// So many backups were not removed, because an archived log builds on them.

@@ -141,7 +141,10 @@ pub async fn download(
                 }
             }
             Ok(Err(error)) => refusals.push((endpoint.clone(), SnapshotRefusal::Client(error))),
-            Err(_) => refusals.push((endpoint.clone(), SnapshotRefusal::Timeout(access.timeout))),
+            Err(_) => {
+                observer.notice(ArchiveNotice::Silent { endpoint, waited: access.timeout });
+                refusals.push((endpoint.clone(), SnapshotRefusal::Timeout(access.timeout)));
+            }
         }
     }
     Err(broken.unwrap_or(SaveError::NoNode(refusals)))

@@ -10,6 +10,7 @@ use kuberaft_archiver::internal::{
 };
 use kuberaft_backup::internal::{ArchiverEvent, Backup, RestoreNotice, rfc3339};
 
+use super::super::client::warn_of_silence;
 use super::super::output::utc;
 use super::super::progress::{self, ProgressLine, ProgressUnit};
 use crate::service::ServiceSettings;
@@ -45,6 +46,9 @@ impl ArchiveObserver for StderrObserver {
                     base.revision,
                     utc(base.taken_unix_ms)
                 );
+            }
+            ArchiveNotice::Silent { endpoint, waited } => {
+                warn_of_silence(&endpoint.address.to_string(), waited)
             }
             ArchiveNotice::PartsRemain { url, reason } => {
                 note!("parts of an unfinished backup remain in {url}: {reason}");

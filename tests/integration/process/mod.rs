@@ -33,6 +33,7 @@ mod forward;
 mod founding;
 mod full_disk;
 mod history;
+mod hung_endpoint;
 mod input;
 mod interrupted;
 mod kills;

@@ -39,6 +39,7 @@ fn three_nodes_under_tls_serve_those_they_know_and_nobody_else() {
     for (arguments, said) in [
         (vec!["put", "k", "v"], "revision "),
         (vec!["get", "k"], "v"),
+        (vec!["ui"], "https://127.0.0.1:"),
         (vec!["status", "-o", "table"], "ok"),
         (vec!["member", "list", "-o", "table"], "voter"),
     ] {

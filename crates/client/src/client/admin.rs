@@ -106,7 +106,7 @@ impl ClusterClient {
         }
         let Some(leader) = leader else { return Ok(report) };
         let asked = async { self.connect_to(&leader).await?.members().await };
-        match tokio::time::timeout(self.timeout(), asked).await {
+        match tokio::time::timeout(self.share(), asked).await {
             Ok(Ok(told)) => Ok(told),
             Ok(Err(_)) | Err(_) => Ok(report),
         }

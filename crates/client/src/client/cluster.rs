@@ -4,28 +4,36 @@
 //! - A write is sent again only when it is certain that it was not applied: no connection, the request did
 //!   not leave, or the server said so (503 or 504 with `not_applied`, 429). Anything else is returned as it is.
 //! - A write with an idempotency key is repeated as a read is: it takes effect once.
+//! - Every write goes only to a node that has just responded, so that one that hangs does not take it.
 
 use std::io;
 use std::net::IpAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use hyper::Response;
+use http_body_util::BodyExt;
+use hyper::{Method, Response, StatusCode, header};
 use kuberaft_types::internal::Backoff;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 use super::Credentials;
 use super::connection::{
     Client, ClientError, ClientRequest, GetResult, PutResult, delete_request, get_request, host_of, named,
-    parse_delete, parse_get, parse_put, parse_status, put_request, status_request,
+    parse_delete, parse_get, parse_put, parse_status, put_request, request, status_request,
 };
-use super::wire::{Consistency, StatusReport, WriteOutcome};
+use super::silence::{SilenceReporter, SilentEndpoints};
+use super::watch::refusal;
+use super::wire::{Consistency, Problem, StatusReport, WriteOutcome};
 use crate::tls::Connector;
 use crate::types::{Condition, IdempotencyKey, Revision};
 
 /// A write with an idempotency key is not repeated for longer than this: well below the ten minutes for which its
 /// outcome is remembered.
 const REPEAT_MAX: Duration = Duration::from_mins(5);
+
+/// For so long after a response, a write needs no probe. A busy client then pays for none.
+const PROOF_LIFETIME: Duration = Duration::from_millis(100);
 
 /// A client of several nodes; uses one of them until it fails.
 #[derive(Debug)]
@@ -36,6 +44,9 @@ pub struct ClusterClient {
     /// The one in use.
     current: usize,
     client: Option<Client>,
+    /// When the last response came over `client`.
+    responded_at: Option<Instant>,
+    silent: Arc<SilentEndpoints>,
     timeout: Duration,
 }
 
@@ -70,7 +81,16 @@ impl ClusterClient {
         if endpoints.is_empty() {
             return Err(ClientError::Endpoint(String::new()));
         }
-        Ok(Self { endpoints, tls: None, credentials: None, current: 0, client: None, timeout })
+        Ok(Self {
+            endpoints,
+            tls: None,
+            credentials: None,
+            current: 0,
+            client: None,
+            responded_at: None,
+            silent: Arc::default(),
+            timeout,
+        })
     }
 
     /// By what nodes at `https://` are verified.
@@ -95,9 +115,19 @@ impl ClusterClient {
     /// Another client of the same cluster, which makes a connection of its own.
     #[must_use]
     pub fn another(&self) -> Self {
-        let Self { endpoints, tls, credentials, current, client: _, timeout } = self;
-        let (endpoints, tls, credentials) = (endpoints.clone(), tls.clone(), credentials.clone());
-        Self { endpoints, tls, credentials, current: *current, client: None, timeout: *timeout }
+        // A client that only hands out others never moves on by itself, and each of them would wait for the same node.
+        let mut in_turn = (self.current..self.endpoints.len()).chain(0..self.current);
+        let responsive = in_turn.find(|at| !self.silent.contains(&self.endpoints[*at].address));
+        Self {
+            endpoints: self.endpoints.clone(),
+            tls: self.tls.clone(),
+            credentials: self.credentials.clone(),
+            current: responsive.unwrap_or(self.current),
+            client: None,
+            responded_at: None,
+            silent: Arc::clone(&self.silent),
+            timeout: self.timeout,
+        }
     }
 
     /// The endpoint in use, `host:port`.
@@ -192,10 +222,46 @@ impl ClusterClient {
         self.timeout
     }
 
+    /// Returns how long one endpoint may take to respond: a silent one must leave time for the others.
+    pub(super) fn share(&self) -> Duration {
+        self.timeout / u32::try_from(self.endpoints.len()).unwrap_or(u32::MAX)
+    }
+
+    /// As [`ClusterClient::share`], but at most `longest` if there is another endpoint to ask.
+    pub(super) fn share_up_to(&self, longest: Duration) -> Duration {
+        if self.endpoints.len() > 1 { self.share().min(longest) } else { self.share() }
+    }
+
+    pub(super) fn reporting_silence(self, report: SilenceReporter) -> Self {
+        Self { silent: Arc::new(SilentEndpoints::reported_to(report)), ..self }
+    }
+
+    /// Notes that the endpoint in use has not responded, although it had `share` for that and was asked at `asked`.
+    pub(super) fn note_silence(&self, asked: Instant, share: Duration) {
+        // An attempt that the request's deadline cut short says little about the node.
+        if asked.elapsed() >= share / 2 {
+            self.silent.insert(self.endpoint(), asked.elapsed());
+        }
+    }
+
+    pub(super) fn note_response(&self) {
+        self.silent.remove(self.endpoint());
+    }
+
     /// Sends what `build` makes of the time left, again and again as `kind` allows.
     pub(super) async fn run(
         &mut self,
         kind: RequestKind,
+        build: impl Fn(Duration) -> Result<ClientRequest, ClientError>,
+    ) -> Result<Response<Bytes>, ClientError> {
+        self.run_with_share(kind, self.share(), build).await
+    }
+
+    /// As [`ClusterClient::run`], where each endpoint has `share` to respond.
+    pub(super) async fn run_with_share(
+        &mut self,
+        kind: RequestKind,
+        share: Duration,
         build: impl Fn(Duration) -> Result<ClientRequest, ClientError>,
     ) -> Result<Response<Bytes>, ClientError> {
         let started = Instant::now();
@@ -208,7 +274,12 @@ impl ClusterClient {
         // How the attempt before ended, if it certainly had no effect.
         let mut before: Option<ClientError> = None;
         loop {
-            let error = match (self.attempt(kind, deadline, &build).await, before.take()) {
+            let asked = Instant::now();
+            let attempted = self.attempt(kind, (share, deadline), failures, &build).await;
+            if matches!(attempted, Err(ClientError::Timeout { .. })) {
+                self.note_silence(asked, share);
+            }
+            let error = match (attempted, before.take()) {
                 (Ok(response), _) => return Ok(response),
                 // A follower forwards a write only once, and the last attempt has told how that ended.
                 (Err(ClientError::Problem(problem)), Some(before))
@@ -282,23 +353,34 @@ impl ClusterClient {
         Client::connect_with(address, Some(&tls)).await
     }
 
-    /// Once, at the endpoint in use.
+    /// Once, at the endpoint in use, which has `share` to respond. `failures` counts the attempts before this one.
     async fn attempt(
         &mut self,
         kind: RequestKind,
-        deadline: Instant,
+        (share, deadline): (Duration, Instant),
+        failures: usize,
         build: impl Fn(Duration) -> Result<ClientRequest, ClientError>,
     ) -> Result<Response<Bytes>, ClientError> {
-        // A silent endpoint must leave time for the others.
-        let share = self.timeout / u32::try_from(self.endpoints.len()).unwrap_or(u32::MAX);
         let share_end = deadline.min(Instant::now() + share);
         // A connection that was left open may have been closed by the server meanwhile.
-        let mut client = match self.client.take().filter(|client| !client.is_closed()) {
-            Some(client) => client,
-            None => timeout_at(share_end, self.connect())
-                .await
-                .map_err(|_elapsed| ClientError::Timeout { sent: false })??,
+        let open = self.client.take().filter(|client| !client.is_closed());
+        let is_proven = open.is_some() && self.responded_at.is_some_and(|at| at.elapsed() < PROOF_LIFETIME);
+        // The kernel accepts connections for a process that hangs, so only a response shows that a node lives.
+        // A write with an idempotency key needs that too: left at such a node, it would turn a refusal by the next one into
+        // an unknown outcome.
+        let needs_probe = kind != RequestKind::Read && self.endpoints.len() > 1 && !is_proven;
+        // If no other node is ready either, any may have the write: it waits for a leader, or says why it refuses.
+        let must_be_ready = failures + 1 < self.endpoints.len();
+        let connecting = async {
+            let client = match open {
+                Some(client) => client,
+                None => self.connect().await?,
+            };
+            if needs_probe { self.probe(client, must_be_ready).await } else { Ok(client) }
         };
+        let mut client = timeout_at(share_end, connecting)
+            .await
+            .map_err(|_elapsed| ClientError::Timeout { sent: false })??;
         let until = if kind == RequestKind::Write { deadline } else { share_end };
         // The server gets a little less, so that its definite answer comes before the own deadline.
         let request = build(until.saturating_duration_since(Instant::now()) * 9 / 10)?;
@@ -308,8 +390,31 @@ impl ClusterClient {
         // Only a connection whose last answer was read to its end can take the next request.
         if matches!(answer, Ok(_) | Err(ClientError::Problem(_))) {
             self.client = Some(client);
+            self.responded_at = Some(Instant::now());
+            self.note_response();
         }
         answer
+    }
+
+    /// Asks the node in use whether it is ready, and returns a connection for the write. No error means that the write has left.
+    async fn probe(&self, mut client: Client, must_be_ready: bool) -> Result<Client, ClientError> {
+        let response = match client.send(request(Method::GET, "/readyz".into(), Bytes::new())?).await {
+            Err(ClientError::Broken(error)) => return Err(ClientError::NotSent(error)),
+            response => response?,
+        };
+        let (head, body) = response.into_parts();
+        let reasons = body.collect().await.map_err(ClientError::NotSent)?.to_bytes();
+        self.note_response();
+        // Any other status is left to the write, whose error says more about an endpoint that is not a node.
+        if must_be_ready && head.status == StatusCode::SERVICE_UNAVAILABLE {
+            let reasons = String::from_utf8_lossy(&reasons).lines().collect::<Vec<_>>().join("; ");
+            let problem =
+                refusal(head.status, "no_leader", format!("{} is not ready: {reasons}", self.endpoint()));
+            return Err(Problem { outcome: Some(WriteOutcome::NotApplied), ..problem }.into());
+        }
+        // A write that crossed the end of the connection would have an unknown outcome.
+        let is_closing = head.headers.get(header::CONNECTION).is_some_and(|value| value == "close");
+        if is_closing { self.connect().await } else { Ok(client) }
     }
 }
 

@@ -16,6 +16,7 @@ pub use super::diagnosis::{
     ChangePage, ChangesFrom, KeyChange, MemberLatency, Percentiles, SizeReport, SizeRow, SlowRequest,
     TopClient, TopCounts, TopKeys, TopReport, TopRow, TopTable, changes, sizes, top,
 };
+pub use super::silence::SilenceReporter;
 use super::wire::{ChangeResult, Consistency, StatusReport, StoreUsage};
 
 /// Whether the previous version can still run in this cluster.
@@ -69,6 +70,12 @@ pub struct StatusExtras {
     /// Keys are refused until authentication is enabled in this cluster.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub awaits_auth: bool,
+}
+
+/// Returns the client, which calls `report` instead of logging a warning when an endpoint stops responding.
+#[must_use]
+pub fn reporting_silence(cluster: ClusterClient, report: SilenceReporter) -> ClusterClient {
+    cluster.reporting_silence(report)
 }
 
 /// Returns the node's whole status.

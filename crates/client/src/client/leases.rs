@@ -74,9 +74,17 @@ impl ClusterClient {
     /// # Errors
     /// The problem `lease_not_found` if it has ended; otherwise the last error before the deadline.
     pub async fn renew_lease(&mut self, lease: LeaseId) -> Result<LeaseEntry, ClientError> {
-        let path = format!("{LEASES_PREFIX}{lease}/keepalive");
+        self.renew_with_share(lease, self.share()).await
+    }
+
+    async fn renew_with_share(&mut self, lease: LeaseId, share: Duration) -> Result<LeaseEntry, ClientError> {
+        let post = |timeout| {
+            let target =
+                format!("{LEASES_PREFIX}{lease}/keepalive?timeout={}", timeout_parameter(Some(timeout)));
+            request(Method::POST, target, Bytes::new())
+        };
         // To renew twice does no harm.
-        self.ask_for_lease(RequestKind::Read, Method::POST, &path, &Bytes::new()).await
+        parse_json(&self.run_with_share(RequestKind::Read, share, post).await?)
     }
 
     /// Ends a lease and deletes its keys.
@@ -109,13 +117,15 @@ impl ClusterClient {
     /// Returns why it ended: the problem `lease_not_found`, or the last error if no renewal succeeded for its whole time.
     pub async fn keep_lease(&mut self, lease: LeaseEntry) -> ClientError {
         let ttl = Duration::from_secs(lease.ttl_seconds);
+        // A renewal begins with two thirds of the time left, and a node that hangs must not use up both.
+        let share = self.share_up_to(ttl / 3);
         let mut renewed_at = Instant::now();
         let mut failure = None;
         loop {
             let renewal = async {
                 sleep(ttl / 3).await;
                 let begun = Instant::now();
-                self.renew_lease(lease.lease).await.map(|_| begun)
+                self.renew_with_share(lease.lease, share).await.map(|_| begun)
             };
             // A request may take longer than the lease has left, and the caller must not count on the lease meanwhile.
             let Ok(renewed) = timeout(ttl.saturating_sub(renewed_at.elapsed()), renewal).await else {

@@ -47,6 +47,7 @@ pub mod internal;
 mod keys;
 mod leases;
 mod lock;
+mod silence;
 mod watch;
 pub mod wire;
 

@@ -57,6 +57,9 @@ impl KeyWatch {
                 none => none.insert(open(&mut self.cluster, &self.keys, self.through).await?),
             };
             let Some(event) = events.next().await else {
+                if events.is_silent {
+                    self.cluster.note_silence(events.heard_at, SILENCE_MAX);
+                }
                 self.events = None;
                 // The same member would break off at the same value again.
                 self.cluster.move_on(&mut 0, Instant::now() + self.cluster.timeout()).await;
@@ -86,6 +89,7 @@ async fn open(
     // A watch that requires a leader ends at a member that is cut off or stalled. Where none has a leader, any member will do.
     let mut prefers_leader = true;
     loop {
+        let asked = Instant::now();
         let attempt = async {
             let mut client = cluster.connect().await?;
             let mut request = request(Method::GET, target.clone(), Bytes::new())?;
@@ -93,19 +97,25 @@ async fn open(
                 request.headers_mut().insert("hasleader", HeaderValue::from_static("true"));
             }
             let response = client.send(request).await?;
+            cluster.note_response();
             if response.status() == StatusCode::OK {
                 return Ok(EventReader {
                     body: response.into_body(),
                     read: BytesMut::new(),
+                    heard_at: Instant::now(),
+                    is_silent: false,
                     _client: client,
                 });
             }
             Err(refused_by(response).await)
         };
-        let error = match timeout_at(deadline, attempt).await {
+        let error = match timeout_at(deadline.min(asked + cluster.share()), attempt).await {
             Ok(Ok(events)) => return Ok(events),
             Ok(Err(error)) => error,
-            Err(_elapsed) => return Err(ClientError::Timeout { sent: false }),
+            Err(_elapsed) => {
+                cluster.note_silence(asked, cluster.share());
+                ClientError::Timeout { sent: false }
+            }
         };
         if let ClientError::Problem(problem) = &error
             && problem.code == "no_leader"
@@ -138,6 +148,9 @@ pub(super) fn refusal(status: StatusCode, code: &'static str, detail: impl Into<
 struct EventReader {
     body: Incoming,
     read: BytesMut,
+    heard_at: Instant,
+    /// It was given up, although the connection is open.
+    is_silent: bool,
     /// The connection ends with it.
     _client: super::Client,
 }
@@ -161,7 +174,10 @@ impl EventReader {
             if self.read.len() > EVENT_BYTES_MAX {
                 return None;
             }
-            let frame = timeout(SILENCE_MAX, self.body.frame()).await.ok()??.ok()?;
+            let received = timeout(SILENCE_MAX, self.body.frame()).await;
+            self.is_silent = received.is_err();
+            let frame = received.ok()??.ok()?;
+            self.heard_at = Instant::now();
             if let Ok(data) = frame.into_data() {
                 self.read.extend_from_slice(&data);
             }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::{TcpListener, TcpSocket};
+use tokio::net::{TcpListener, TcpSocket, TcpStream};
 
 use super::TestServer;
 use crate::client::{ClientError, ClusterClient, Consistency, PutResult, WriteOutcome};
@@ -31,13 +31,21 @@ fn closed() -> (TcpSocket, String) {
     (socket, addr)
 }
 
-/// A node that reads a little of each request and then breaks the connection.
+/// Responds to the probes on a connection as a ready node does, until another request begins.
+async fn pass_probes(stream: &mut TcpStream) {
+    let mut request = [0; 1024];
+    while stream.read(&mut request).await.is_ok_and(|bytes| request[..bytes].starts_with(b"GET /readyz ")) {
+        let _ = stream.write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n").await;
+    }
+}
+
+/// A ready node that reads a little of each request and then breaks the connection.
 async fn breaking() -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let addr = listener.local_addr().unwrap().to_string();
     tokio::spawn(async move {
         while let Ok((mut stream, _)) = listener.accept().await {
-            let _ = stream.read_u8().await;
+            pass_probes(&mut stream).await;
         }
     });
     addr
@@ -51,6 +59,20 @@ async fn silent() -> String {
         let mut open = Vec::new();
         while let Ok(accepted) = listener.accept().await {
             open.push(accepted);
+        }
+    });
+    addr
+}
+
+/// A node that is ready, and hangs as soon as it has a request.
+async fn hanging_later() -> String {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let addr = listener.local_addr().unwrap().to_string();
+    tokio::spawn(async move {
+        let mut open = Vec::new();
+        while let Ok((mut stream, _)) = listener.accept().await {
+            pass_probes(&mut stream).await;
+            open.push(stream);
         }
     });
     addr
@@ -117,9 +139,9 @@ async fn a_write_that_may_have_left_is_never_repeated() {
 }
 
 #[tokio::test]
-async fn a_silent_node_costs_a_read_its_share_and_a_write_its_deadline() {
+async fn a_node_that_hangs_after_its_probe_costs_a_read_its_share_and_a_write_its_deadline() {
     let server = TestServer::start().await;
-    let endpoints = [silent().await, server.addr.to_string()];
+    let endpoints = [hanging_later().await, server.addr.to_string()];
     let mut cluster = ClusterClient::new(&endpoints, Duration::from_secs(1)).unwrap();
     let error = put(&mut cluster).await.unwrap_err();
     assert!(matches!(error, ClientError::Timeout { sent: true }), "{error}");
