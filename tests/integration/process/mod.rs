@@ -51,6 +51,7 @@ mod pods;
 mod pods_astray;
 mod poison;
 mod proof;
+mod quiet_watch;
 mod quorum;
 mod quota;
 mod readiness;

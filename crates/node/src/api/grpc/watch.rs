@@ -10,7 +10,7 @@ use futures_util::future::BoxFuture;
 use futures_util::{StreamExt, stream};
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at};
 use tonic::codec::BufferSettings;
-use tonic::{Status, Streaming};
+use tonic::{Code, Status, Streaming};
 use tonic_prost::ProstDecoder;
 
 use super::late::{LateEvent, LateMessage};
@@ -87,6 +87,8 @@ struct WatchCall {
     progress_request: ProgressRequest,
     progress_due: Interval,
     interruption: BoxFuture<'static, Status>,
+    /// Ends the call, after the responses.
+    end: Option<Status>,
 }
 
 /// What a client wants of its watcher.
@@ -96,6 +98,8 @@ struct Watcher {
     keys: Option<Box<Keys>>,
     /// The first revision that it has not received.
     next: Revision,
+    /// Its client knows of this revision: that of its last event, or the one before its start.
+    known: Revision,
     /// What was compacted when it was added. It does not hear what a key held before that revision, as in etcd: by this,
     /// Kubernetes tells its clients that they lack changes.
     compacted: Revision,
@@ -131,6 +135,7 @@ impl WatchCall {
             stream,
             progress_due,
             interruption: api.terms.interruption(Arc::clone(&api.service)),
+            end: None,
             api,
             requests,
             is_open: true,
@@ -152,6 +157,9 @@ impl WatchCall {
             if let Some(response) = self.responses.pop_front() {
                 return Ok(Some(response));
             }
+            if let Some(status) = self.end.take() {
+                return Err(status);
+            }
             if !self.is_open && self.watchers.is_empty() {
                 return Ok(None);
             }
@@ -163,12 +171,34 @@ impl WatchCall {
                 },
                 delivered = self.stream.next_or_why() => match delivered {
                     Some((id, delivery)) => self.deliver(id, delivery)?,
-                    None => return Err(refuse(STOPPED)),
+                    None => self.send_away(refuse(STOPPED))?,
                 },
                 _ = self.progress_due.tick() => self.note_progress()?,
-                status = &mut self.interruption => return Err(status),
+                status = &mut self.interruption => match status.code() {
+                    Code::DeadlineExceeded => return Err(status),
+                    _ => self.send_away(status)?,
+                },
             }
         }
+    }
+
+    /// Ends the call with `status`, after telling the watchers how far they are. A client resumes after the last revision that
+    /// it was sent, and for a quiet key that may have been compacted long ago.
+    fn send_away(&mut self, status: Status) -> Result<(), Status> {
+        self.end = Some(status);
+        // The revisions of a node in the wrong cluster say nothing about the one where the client resumes.
+        if self.api.service.lifecycle().check_place().is_err() {
+            return Ok(());
+        }
+        let (revision, synced) = self.stream.synced();
+        let compacted = self.stream.compact_revision();
+        // Each gets its own response: clients apply one for the stream to all watchers, also to those that are behind.
+        for (watch_id, watcher) in &self.watchers {
+            if synced.contains(&watcher.id) && watcher.needs_progress(revision, compacted) {
+                self.responses.push_back(LateMessage::of(&self.response(*watch_id, revision)?));
+            }
+        }
+        Ok(())
     }
 
     fn serve_progress_request(&mut self) -> Result<(), Status> {
@@ -281,6 +311,7 @@ impl WatchCall {
             let watcher = Watcher {
                 id,
                 next: from,
+                known: from.prev(),
                 keys: audited,
                 compacted: self.stream.compact_revision(),
                 shows: Shows {
@@ -349,6 +380,7 @@ impl WatchCall {
             return Ok(());
         }
         watcher.is_quiet = false;
+        watcher.known = events.last().map_or(watcher.known, |event| event.row.mod_revision());
         if !watcher.splits {
             self.responses.push_back(LateMessage::of(&response).with_events(events));
             return Ok(());
@@ -381,6 +413,15 @@ impl WatchCall {
 }
 
 impl Watcher {
+    /// Whether a client that is sent away should hear that this watcher has `reached` a revision.
+    fn needs_progress(&self, reached: Revision, compacted: Revision) -> bool {
+        // etcd sends a response without events only on request, and a program may rely on that. So the others get one only if
+        // their watch is about to end as compacted: half of the history is the margin for compactions until they resume.
+        let is_at_risk = compacted > Revision(0) && self.known.0 < compacted.0.midpoint(reached.0);
+        // Older Go clients resume at the revision of a progress response, and would get its events twice.
+        reached > self.known && (self.notes_progress || is_at_risk)
+    }
+
     /// A change as the client wants to see it, if it does.
     fn event(&self, change: &RowChange) -> Option<LateEvent> {
         let row = change.row();

@@ -89,7 +89,11 @@ impl EventFeed {
             self.changes = VecDeque::new();
             match timeout(PROGRESS_INTERVAL, self.watch.next_audited(&self.service)).await {
                 Err(_elapsed) => return Ok(Some(progress(&self.watch))),
-                Ok(Ok(None)) => return Ok(None),
+                Ok(Ok(None)) => {
+                    // The node stops. The client resumes elsewhere after this id, which must not be compacted by then.
+                    self.has_ended = true;
+                    return Ok(Some(progress(&self.watch)));
+                }
                 Ok(Ok(Some(delivery))) => self.changes = delivery.changes.into(),
                 Ok(Err(error)) => {
                     self.has_ended = true;

@@ -3,6 +3,7 @@
 
 use std::io;
 use std::pin::pin;
+use std::time::Duration;
 
 use axum::body::Body;
 use axum::http::request::Parts;
@@ -15,7 +16,7 @@ use prost_reflect::MethodDescriptor;
 use serde_json::json;
 use tokio::io::AsyncWriteExt;
 use tokio::sync::mpsc;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::Message;
@@ -29,6 +30,9 @@ use super::super::{MethodRoute, SMALL_BYTES, STREAMED_BYTES_MAX};
 use super::{Authorized, Gateway, TRANSLATION_TIMEOUT, report, requests};
 use crate::api::request::caller::ClientOrigin;
 use crate::ledger::Resource;
+
+/// When the node stops, a call has this long to send its last messages.
+const FAREWELL_TIME: Duration = Duration::from_secs(1);
 
 type Socket = WebSocketStream<TokioIo<Upgraded>>;
 
@@ -80,10 +84,14 @@ impl Gateway {
             let Ok(connection) = upgrade.await else { return };
             let mut turn = pin!(turn);
             let evicted = async { Some(origin.as_ref()?.account.must_close().await) };
+            let stopped = async {
+                turn.next().await;
+                sleep(FAREWELL_TIME).await;
+            };
             tokio::select! {
                 () = gateway.relay(&method, authorized, connection) => {}
                 Some(_) = evicted => {}
-                _ = turn.next() => {}
+                () = stopped => {}
             }
         });
         Ok(response)
@@ -158,7 +166,7 @@ impl Gateway {
                 Err(_) if budget.waits() == waits => {}
                 _ => {
                     // A closing frame must not pass for the rest of the message.
-                    let _ = timeout(std::time::Duration::ZERO, wire.shutdown()).await;
+                    let _ = timeout(Duration::ZERO, wire.shutdown()).await;
                     return Err(io::ErrorKind::BrokenPipe.into());
                 }
             }
