@@ -19,6 +19,7 @@ mod members;
 mod migration;
 mod shadow;
 mod side;
+mod stream_errors;
 mod users;
 
 use std::env;

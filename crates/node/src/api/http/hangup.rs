@@ -39,7 +39,9 @@ pub(super) enum HangupProbe {
 
 impl HangupProbe {
     pub(super) fn before_head(kind: RequestKind, version: Version) -> Option<Self> {
-        (kind == RequestKind::Queued && version != Version::HTTP_2).then_some(Self::StatusLine)
+        // A stream of the JSON gateway has no head until its first message.
+        let may_wait = matches!(kind, RequestKind::Queued | RequestKind::Stream);
+        (may_wait && version != Version::HTTP_2).then_some(Self::StatusLine)
     }
 
     pub(super) fn in_body(kind: RequestKind, version: Version) -> Option<Self> {

@@ -90,13 +90,7 @@ impl Gateway {
 
     /// Answers a request for a path below `/v3/`.
     pub(in crate::api) async fn answer(&self, request: Request<Body>) -> Response<Body> {
-        self.call(request).await.unwrap_or_else(|status| {
-            let code =
-                StatusCode::from_u16(http_status(status.code())).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
-            let detail =
-                status.metadata().get(DETAIL).and_then(|detail| Some([(DETAIL, detail.to_str().ok()?)]));
-            (code, detail, as_json(report(&status).to_string())).into_response()
-        })
+        self.call(request).await.unwrap_or_else(|status| failure(&status, report(&status).to_string()))
     }
 
     async fn call(&self, request: Request<Body>) -> Result<Response<Body>, Status> {
@@ -111,18 +105,23 @@ impl Gateway {
             Ok(call) => self.receive_requests(route, method, call, body).await,
             Err(status) => Err(GrpcRoutes::refuse(body, status.clone())),
         };
+        let is_unreadable = authorized.admitted.is_ok() && received.is_err();
         // A call that has failed is still made, so that it is counted and recorded like any other.
         let (messages, waiting) = received.unwrap_or_else(|status| {
             authorized.admitted = Err(status);
             Default::default()
         });
-        let mut answers = self.begin(method, authorized, Body::from(messages)).await?;
-        if method.is_server_streaming() {
-            return Ok(as_json(Body::from_stream(answers.lines().flat_map(move |(line, share)| {
-                let _kept = &waiting;
-                held(line, share).into_data_stream()
-            }))));
+        let begun = self.begin(method, authorized, Body::from(messages)).await;
+        // In etcd, a body that cannot be read is refused before there is a stream, so its error is that of a unary call.
+        if method.is_server_streaming() && !is_unreadable {
+            return Ok(stream_lines(begun, waiting).await.unwrap_or_else(|status| {
+                // etcd nests the error of a stream. The outer fields are for clients that read all errors alike.
+                let mut line = report(&status);
+                line["error"] = report(&status);
+                failure(&status, format!("{line}\n"))
+            }));
         }
+        let mut answers = begun?;
         let (answer, share) =
             answers.next().await?.ok_or_else(|| Status::internal("the call returned no response"))?;
         // The status follows. Without it, the call would count as cancelled.
@@ -203,6 +202,31 @@ impl Authorized {
     fn holder(&self) -> Holder {
         self.admitted.as_ref().map_or(Holder::Strangers, |call| call.permit.holder().clone())
     }
+}
+
+/// Responds with a line for each message. `waiting` is kept until the end.
+///
+/// As in etcd, the head waits for the first message, so that an error before it has its status. Clients take a renewal with
+/// status 200 and without a TTL for the end of their lease.
+async fn stream_lines(begun: Result<Answers, Status>, waiting: Share) -> Result<Response<Body>, Status> {
+    let mut answers = begun?;
+    let Some((json, share)) = answers.next().await? else { return Ok(as_json(Body::empty())) };
+    let lines = stream::iter([(result_line(&json), share)]).chain(answers.lines());
+    Ok(as_json(Body::from_stream(lines.flat_map(move |(line, share)| {
+        let _kept = &waiting;
+        held(line, share).into_data_stream()
+    }))))
+}
+
+fn result_line(json: &[u8]) -> Bytes {
+    [b"{\"result\":", json, b"}\n"].concat().into()
+}
+
+/// The response to a call that has ended with `status` before its first message.
+fn failure(status: &Status, body: String) -> Response<Body> {
+    let code = StatusCode::from_u16(http_status(status.code())).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
+    let detail = status.metadata().get(DETAIL).and_then(|detail| Some([(DETAIL, detail.to_str().ok()?)]));
+    (code, detail, as_json(body)).into_response()
 }
 
 fn as_json(body: impl Into<Body>) -> Response<Body> {
@@ -361,9 +385,7 @@ impl Answers {
             }
             match answers.next().await {
                 Ok(None) => None,
-                Ok(Some((json, share))) => {
-                    Some((([b"{\"result\":", &json[..], b"}\n"].concat().into(), share), Some(answers)))
-                }
+                Ok(Some((json, share))) => Some(((result_line(&json), share), Some(answers))),
                 Err(status) => Some((
                     (format!("{}\n", json!({"error": report(&status)})).into(), Share::default()),
                     None,

@@ -65,7 +65,9 @@ async fn a_quiet_stream_ends_when_its_client_closes_the_connection() {
     for (line, body, first_end) in [
         ("POST /v3/watch HTTP/1.1", WATCH, "}}\n\r\n"),
         ("POST /v3/watch HTTP/1.0", WATCH, "}}\n"),
-        ("POST /v3/election/observe HTTP/1.1", r#"{"name": "ZQ=="}"#, "\r\n\r\n"),
+        // Nobody leads, so not even the head of the response has come.
+        ("POST /v3/election/observe HTTP/1.1", r#"{"name": "ZQ=="}"#, ""),
+        ("POST /v3/election/observe HTTP/1.0", r#"{"name": "ZQ=="}"#, ""),
         ("GET /v1/watch?key=a HTTP/1.1", "", "\n\n\r\n"),
         ("GET /v1/watch?key=a HTTP/1.0", "", "\n\n"),
     ] {
