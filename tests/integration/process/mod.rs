@@ -50,6 +50,7 @@ mod peer_secret;
 mod pods;
 mod pods_astray;
 mod poison;
+mod probes;
 mod proof;
 mod quiet_watch;
 mod quorum;

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use futures_util::stream;
+use futures_util::{StreamExt, stream};
 use tokio::time::{MissedTickBehavior, interval};
 use tonic::Status;
 use tonic_health::pb::health_check_response::ServingStatus;
@@ -24,9 +24,8 @@ impl Call {
 }
 
 /// All services are as healthy as the node, whose name is empty.
-fn check_name(HealthCheckRequest { service }: &HealthCheckRequest) -> Result<(), Status> {
-    let is_known = service.is_empty() || service.starts_with("etcdserverpb.");
-    if is_known { Ok(()) } else { Err(Status::not_found("unknown service")) }
+fn is_known(HealthCheckRequest { service }: &HealthCheckRequest) -> bool {
+    service.is_empty() || service.starts_with("etcdserverpb.")
 }
 
 impl Call {
@@ -34,15 +33,18 @@ impl Call {
         &self,
         request: HealthCheckRequest,
     ) -> Result<HealthCheckResponse, Status> {
-        check_name(&request)?;
-        Ok(self.health())
+        if is_known(&request) { Ok(self.health()) } else { Err(Status::not_found("unknown service")) }
     }
 
     pub(super) async fn watch_health(
         &self,
         request: HealthCheckRequest,
     ) -> Result<Messages<HealthCheckResponse>, Status> {
-        check_name(&request)?;
+        if !is_known(&request) {
+            // Unlike `Check`, it must not fail, and must stay open (`health.proto`): a server may gain a service later.
+            let unknown = HealthCheckResponse { status: ServingStatus::ServiceUnknown.into() };
+            return Ok(Box::pin(stream::iter([Ok(unknown)]).chain(stream::pending())));
+        }
         let mut ticks = interval(WATCH_INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let state = (self.clone(), ticks, None);

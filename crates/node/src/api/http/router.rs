@@ -14,7 +14,7 @@ use tokio::time::Instant;
 use super::problem::ProblemKinds;
 use super::query::Parameters;
 use super::request_metrics::RouteMetrics;
-use super::routes::{FOR_CLIENTS, NO_METHOD, NO_PATH, REPORTS, Route, RouteHandler};
+use super::routes::{FOR_CLIENTS, NO_METHOD, NO_PATH, OPTIONS, REPORTS, Route, RouteHandler};
 use super::{HttpResult, Problem, Scenarios};
 use crate::api::grpc::Gateway;
 use crate::api::request::body::discard;
@@ -31,7 +31,7 @@ pub(super) struct HttpRoutes {
     pub(super) scenarios: Scenarios,
     /// Only clients' ports have it.
     gateway: Option<Gateway>,
-    /// Begins with the two that refuse.
+    /// Begins with the three that have no path of their own.
     rows: Vec<(&'static Route, RouteMetrics)>,
     /// The numbers of a path's rows, and all their methods.
     paths: matchit::Router<(Vec<usize>, HeaderValue)>,
@@ -47,15 +47,16 @@ pub(super) struct HttpRoute {
 
 const NO_PATH_ROW: usize = 0;
 const NO_METHOD_ROW: usize = 1;
+const OPTIONS_ROW: usize = 2;
 
 impl HttpRoutes {
     pub(super) fn new(service: Arc<Service>, scenarios: Scenarios, gateway: Option<Gateway>) -> Self {
         let for_clients = FOR_CLIENTS.iter().filter(|_| gateway.is_some());
-        let routes = [&NO_PATH, &NO_METHOD].into_iter().chain(REPORTS).chain(for_clients);
+        let routes = [&NO_PATH, &NO_METHOD, &OPTIONS].into_iter().chain(REPORTS).chain(for_clients);
         let rows: Vec<_> =
             routes.map(|route| (route, RouteMetrics::new(&route.operation, &service.metrics))).collect();
         let mut numbers = BTreeMap::<&str, Vec<usize>>::new();
-        for (number, (route, _)) in rows.iter().enumerate().skip(NO_METHOD_ROW + 1) {
+        for (number, (route, _)) in rows.iter().enumerate().skip(OPTIONS_ROW + 1) {
             numbers.entry(route.path).or_default().push(number);
             // The wildcard does not match an empty key. The handlers say what is wrong with it.
             if route.path.starts_with(KV_PREFIX) {
@@ -84,6 +85,7 @@ impl HttpRoutes {
                 .map_or_else(|| (NO_METHOD_ROW, Some(methods.clone())), |row| (*row, None)),
             Err(_) => (NO_PATH_ROW, None),
         };
+        let row = if method == Method::OPTIONS { OPTIONS_ROW } else { row };
         let route = self.rows[row].0;
         let operation = match (&self.gateway, route.handler) {
             // The operations port is plain text, so it takes no credentials.

@@ -125,6 +125,13 @@ pub(super) const NO_PATH: Route =
 pub(super) const NO_METHOD: Route =
     route("", "other", Nothing, Now(|_, _, _| Err(Problem::method_not_allowed())));
 
+/// `OPTIONS`, of any path. It is the default health check of `HAProxy`, which etcd passes. The response has no CORS headers,
+/// so a browser's preflight still fails.
+pub(super) const OPTIONS: Route = Route {
+    methods: "OPTIONS",
+    ..report("/readyz", Nothing, Now(|_, call, request| Ok(status::readyz(&call.service, request))))
+};
+
 const fn route(methods: &'static str, path: &'static str, need: RouteNeed, handler: RouteHandler) -> Route {
     Route { methods, path, operation: Operation::new(path, need, StartWait::Nothing), handler }
 }
