@@ -21,6 +21,7 @@ pub(super) fn etcd_flag(setting: Setting) -> &'static str {
         Setting::PeerTlsAllowedName => "--peer-cert-allowed-hostname",
         Setting::QuotaBytes => "--quota-backend-bytes",
         Setting::RequestBytesMax | Setting::ValueBytesMax => "--max-request-bytes",
+        Setting::TxnOpsMax => "--max-txn-ops",
         Setting::StreamsMax => "--max-concurrent-streams",
         Setting::TrailingEntries => "--snapshot-catchup-entries",
         Setting::WatchProgressInterval => "--watch-progress-notify-interval",

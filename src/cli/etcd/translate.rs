@@ -41,10 +41,11 @@ pub(super) type Store<T> = fn(&mut SettingsBuilder, T);
 type SetDefault = fn(&mut SettingsBuilder);
 
 /// etcd's defaults where those of `serve` differ. The variables of `serve` override them; its TOML file does not.
-const DEFAULTS: [(Setting, SetDefault); 6] = [
+const DEFAULTS: [(Setting, SetDefault); 7] = [
     (Setting::HeartbeatInterval, |s| s.node.raft.heartbeat_interval = Duration::from_millis(100)),
     (Setting::ElectionTimeout, |s| s.node.raft.election_timeout = Duration::from_secs(1)),
     (Setting::LogFormat, |s| s.node.log.format = LogFormat::Json),
+    (Setting::LongKeys, |s| s.node.has_long_keys = true),
     (Setting::InsecurePeers, |s| s.allows_insecure_peers = true),
     (Setting::AdminAccess, |s| s.node.clients.admin_access = AdminAccess::Network),
     (Setting::AllowedHosts, |s| s.node.clients.allowed_hosts.push(AllowedHost::Any)),
@@ -69,7 +70,6 @@ impl<'a> Translation<'a> {
     ) -> Result<Self, CliError> {
         let mut builder = SettingsBuilder::new(env("HOME"));
         builder.node.exits_when_removed = true;
-        builder.node.has_long_keys = true;
         wait_until_ready(&mut builder.node.rules);
         let mut translation =
             Self { given, builder, warnings: Vec::new(), wants_peer_tls: None, values: Vec::new() };
@@ -240,7 +240,8 @@ impl<'a> Translation<'a> {
         let (too_many, too_large) =
             (above("max-txn-ops", &TXN_OPS_MAX), above("max-request-bytes", &REQUEST_BYTES_MAX));
         if let Some((count, error)) = self.parsed::<usize>("max-txn-ops")?.zip(too_many) {
-            self.builder.node.rules.txn_ops_max = (count <= TXN_OPS_MAX).then_some(count).ok_or(error)?;
+            let count = (count <= TXN_OPS_MAX).then_some(count).ok_or(error)?;
+            self.set(Setting::TxnOpsMax, count, |s, count| s.node.rules.txn_ops_max = count);
         }
         self.builder.node.rules.hashes_compactions = true;
         self.builder.node.rules.settle_time =

@@ -55,6 +55,7 @@ mod proof;
 mod quiet_watch;
 mod quorum;
 mod quota;
+mod raised_limits;
 mod readiness;
 mod reclaim;
 mod recorded;

@@ -210,6 +210,16 @@ settings! {
     RequestBytesMax("request-bytes-max") =>
         size(|s, v| s.node.limits.request_bytes_max = v).default("2MiB").under(LIMITS),
 
+    /// Maximum compares in a transaction, and operations in each of its branches, up to 16384
+    TxnOpsMax("txn-ops-max") =>
+        value("COUNT", value_parser!(u16).range(1..=16_384), |s, v| s.node.rules.txn_ops_max = usize::from(v))
+            .default("128").under(LIMITS),
+
+    /// Accept keys as long as --value-bytes-max, whatever --key-bytes-max is, as etcd does (true or false)
+    ///
+    /// A URL of the HTTP API cannot name a key above 20KiB.
+    LongKeys("long-keys") => boolean(|s, v| s.node.has_long_keys = v).default("false").under(LIMITS),
+
     /// Number of log entries to keep behind the last checkpoint
     ///
     /// A node that lags by no more than this catches up from the log; otherwise it receives a snapshot.
