@@ -180,6 +180,19 @@ quotaBytes: ""
 memoryQuotaBytes: ""
 # Size of the cache for larger values; defaults to an eighth of the memory limit, at most 1GiB
 valueMemory: ""
+# Maximum compares in a transaction, and operations in each branch, as etcd's --max-txn-ops: up to 16384; defaults to 128
+txnOpsMax: null
+# Maximum size of a key, up to 20KiB; defaults to 4KiB
+keyBytesMax: ""
+# Accept keys as long as values, as etcd does. A URL of the HTTP API cannot name a key above 20KiB
+longKeys: false
+# Maximum size of a value, as etcd's --max-request-bytes; defaults to 1536KiB. Raise `requestBytesMax` with it
+valueBytesMax: ""
+# Maximum size of a request, up to 11MiB; defaults to 2MiB. Members do not start unless the largest key and value fit,
+# with 1KiB to spare
+requestBytesMax: ""
+# Maximum concurrent streams per connection, as etcd's --max-concurrent-streams; defaults to 65536
+streamsMax: null
 
 # How long to keep serving after SIGTERM, while Services and load balancers remove the pod
 shutdownDelay: 5s

@@ -195,6 +195,30 @@
 - name: KUBERAFT_QUOTA_BYTES
   value: {{ quote . }}
 {{- end }}
+{{- with .Values.txnOpsMax }}
+- name: KUBERAFT_TXN_OPS_MAX
+  value: {{ int64 . | quote }}
+{{- end }}
+{{- with .Values.keyBytesMax }}
+- name: KUBERAFT_KEY_BYTES_MAX
+  value: {{ quote . }}
+{{- end }}
+{{- with .Values.longKeys }}
+- name: KUBERAFT_LONG_KEYS
+  value: {{ quote . }}
+{{- end }}
+{{- with .Values.valueBytesMax }}
+- name: KUBERAFT_VALUE_BYTES_MAX
+  value: {{ quote . }}
+{{- end }}
+{{- with .Values.requestBytesMax }}
+- name: KUBERAFT_REQUEST_BYTES_MAX
+  value: {{ quote . }}
+{{- end }}
+{{- with .Values.streamsMax }}
+- name: KUBERAFT_STREAMS_MAX
+  value: {{ int64 . | quote }}
+{{- end }}
 {{- with (.Values.upgrade).finalizeAfter }}
 - name: KUBERAFT_FINALIZE_AFTER
   value: {{ quote . }}
