@@ -110,7 +110,9 @@ impl ReleaseRun<'_> {
             Deed::Exited(_, told_at) => {
                 let is_wanted = |id| Cluster::index_of(id) < cluster.kube().replicas;
                 demand(
-                    self.watch.wanted_at[node] >= told_at || configuration.has_quorum(is_wanted),
+                    node < cluster.kube().replicas
+                        || self.watch.wanted_at[node] >= told_at
+                        || configuration.has_quorum(is_wanted),
                     QUORUM,
                     || format!("{} exits unremoved, and the remaining pods have no quorum", pod_name(node)),
                 )
