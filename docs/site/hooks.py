@@ -24,6 +24,7 @@ REDIRECTS = {
     "docs/found-bugs.md": "docs/simulator.md",
     "docs/etcd-corners.md": "docs/etcd.md",
     "docs/operations.md": "docs/backup.md",
+    "docs/follow.md": "docs/live-migration.md",
     "docs/memory.md": "docs/disk.md",
     "docs/page.md": "docs/web-ui.md",
     "docs/scaling.md": "docs/capacity.md",
@@ -90,6 +91,14 @@ MOVED = {
         "sizing-a-member": "sizing.md#sizing-a-member",
     },
     "docs/tuning.md": {"choosing-machines": "sizing.md#choosing-machines", "measuring-a-cluster": "sizing.md#measuring-a-cluster"},
+    # These come from follow.md, whose redirect keeps the anchor.
+    "docs/live-migration.md": {
+        "phases": "standby.md#phases",
+        "when-copying-pauses-or-stops": "standby.md#when-copying-pauses-or-stops",
+        "behind-a-fence": "standby.md#behind-a-fence",
+        "forwarded-requests": "live-migration.md#2-move-the-clients",
+        "the-promotion": "live-migration.md#3-promote",
+    },
     "docs/simulator.md": {"a-follower": "simulator.md#a-secondary", "results": "simulator.md#regular-runs"},
     "docs/tls.md": {"upgrading-members-that-know-no-comments": "early-releases.md#comments-in-the-peer-secret-file"},
 }
