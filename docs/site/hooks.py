@@ -18,6 +18,7 @@ ROOT = Path(__file__).resolve().parents[2]
 PUBLISHED = ["*.md", "docs/**/*.md", "docs/**/*.png", "docs/**/*.svg", "docs/site/*.css",
              "charts/kuberaft/README.md", "charts/kuberaft/icon.svg"]
 INDEX = "docs/README.md"
+CONTRIBUTING = "CONTRIBUTING.md"
 CLICKS_MAX = 3
 # Removed pages, and the page that replaces each. GitHub has no redirects, so one that is still linked stays there as a stub.
 REDIRECTS = {
@@ -120,12 +121,18 @@ def read(page):
     return (ROOT / page).read_text(encoding="utf-8")
 
 
+def listed(page, text):
+    """Returns the pages in the first column of the tables in `text`, which is part of `page`, as entries of the navigation."""
+    links = re.findall(r"\[([^]]+)\]\(([^)]+\.md)\)", " ".join(re.findall(r"^\|([^|]*)", text, re.MULTILINE)))
+    return [{name: resolve(page, to)} for name, to in links]
+
+
 def on_config(config):
-    """The navigation is the index: its headings, and the pages in the first column of its tables."""
+    """The navigation is the index, by its headings, and then the pages for contributors."""
     config.nav = [{"Overview": "README.md"}, {"All pages": INDEX}]
     for shelf in read(INDEX).split("\n## ")[1:]:
-        links = re.findall(r"\[([^]]+)\]\(([^)]+\.md)\)", " ".join(re.findall(r"^\|([^|]*)", shelf, re.MULTILINE)))
-        config.nav.append({shelf.splitlines()[0]: [{name: resolve(INDEX, to)} for name, to in links]})
+        config.nav.append({shelf.splitlines()[0]: listed(INDEX, shelf)})
+    config.nav.append({"Contribute": [{"Contributing": CONTRIBUTING}, *listed(CONTRIBUTING, read(CONTRIBUTING))]})
 
 
 def site_file(path, config):
