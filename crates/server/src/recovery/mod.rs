@@ -7,6 +7,7 @@ pub(crate) mod interruption;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use kuberaft_backup::internal::{Ownership, RestoreError, Succession, new_cluster_id};
 use serde::Serialize;
@@ -246,21 +247,22 @@ fn survey_data(
     if has_stubs {
         state.cache_values(0);
     }
-    let survivor = survivor(StoredReplica { node_id: identity.node_id, wal, found, state }, &skip)?;
+    let mut survivor = survivor(StoredReplica { node_id: identity.node_id, wal, found, state }, &skip)?;
+    // The new cluster shares no message with the one that removed this id, so it may have it again. It starts from this
+    // configuration, which must not tell the node to set its data aside once more.
+    let removed_by =
+        Arc::make_mut(&mut survivor.snapshot.configuration).removed.remove(&identity.node_id).or(removed_by);
     let Snapshot { position, time, configuration, .. } = &survivor.snapshot;
     if position.index.0 == 0 || configuration.members().is_empty() {
         return Err(nothing("its node was added to a cluster, but has not received any data yet"));
     }
-    let mut source = RefoundingSource {
+    let plan = refound(&RefoundingSource {
         node_id: identity.node_id,
         name: name.clone(),
         configuration: (**configuration).clone(),
         last: *position,
         time: *time,
-    };
-    // The new cluster shares no message with the one that removed this id, so it may have it again.
-    let removed_by = source.configuration.removed.remove(&identity.node_id).or(removed_by);
-    let plan = refound(&source)?;
+    })?;
     let pod = peers.pods.as_ref().zip(place.as_ref()).map(|(pods, place)| as_pod(&name, place, pods));
     let others = ask(&identity, old_cluster_id, configuration, std::mem::take(peers), pod)?;
     let majority = majority(configuration, identity.node_id, &others);
