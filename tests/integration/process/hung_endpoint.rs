@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kuberaft::client::ClusterClient;
+use kuberaft::client::wire::Text;
 use kuberaft::types::{Condition, Revision};
 use rustix::process::Signal;
 
@@ -227,5 +228,27 @@ fn a_lease_outlives_a_hang_of_the_member_that_renews_it() {
         let kept = tokio::time::timeout(Duration::from_secs(14), keeper.keep_lease(lease)).await;
         assert!(kept.is_err(), "the lease was lost: {kept:?}");
         keeper.lease_time(lease.lease).await.unwrap();
+    });
+}
+
+/// Its watch gives the member up only after 40 s.
+#[test]
+fn a_waiter_whose_member_hangs_gets_the_lock_once_it_is_free() {
+    let mut outage = Outage::prepare();
+    let mut holder = ClusterClient::new(&outage.endpoints[1..], TIMEOUT).unwrap();
+    let mut waiter = ClusterClient::new(&outage.endpoints, Duration::from_secs(3)).unwrap();
+    let (held, mut waiting) = runtime().block_on(async {
+        let leases = [holder.grant_lease(600).await.unwrap(), holder.grant_lease(600).await.unwrap()];
+        holder.join_lock("lock", Text::new(b"first"), leases[0]).await.unwrap();
+        let ticket = waiter.join_lock("lock", Text::new(b"second"), leases[1]).await.unwrap();
+        let mut waiting = Box::pin(async move { ticket.wait(&waiter).await });
+        // It opens its watch meanwhile.
+        assert!(tokio::time::timeout(Duration::from_secs(1), &mut waiting).await.is_err());
+        (leases[0], waiting)
+    });
+    outage.begin();
+    runtime().block_on(async {
+        holder.revoke_lease(held.lease).await.unwrap();
+        tokio::time::timeout(Duration::from_secs(35), &mut waiting).await.unwrap().unwrap();
     });
 }

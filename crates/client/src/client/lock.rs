@@ -5,13 +5,17 @@
 //! that crashes loses it.
 
 use std::cmp::Ordering;
+use std::time::Duration;
 
 use hyper::StatusCode;
 
 use super::watch::refusal;
-use super::wire::{KeyEntry, LeaseEntry, OpReport, OpRequest, PutRequest, Text, TxnRequest};
+use super::wire::{Consistency, KeyEntry, LeaseEntry, OpReport, OpRequest, PutRequest, Text, TxnRequest};
 use super::{ClientError, ClusterClient, KeyWatch, Listing};
 use crate::types::{IdempotencyKey, Revision};
+
+/// About as often as a waiter renews its lease anyway.
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The place of a client in the queue for a lock.
 #[derive(Clone, Debug)]
@@ -77,7 +81,10 @@ impl LockTicket {
                 refusal(StatusCode::NOT_FOUND, "lease_not_found", "the lease has expired or was revoked")
             })?;
             let Some(previous) = previous else { return Ok(own) };
-            changed(cluster.another().watch_key(&previous.key.0, Some(revision))).await?;
+            tokio::select! {
+                changed = changed(cluster.another().watch_key(&previous.key.0, Some(revision))) => changed?,
+                () = deleted(cluster.another(), &previous.key.0) => {}
+            }
         }
     }
 }
@@ -134,6 +141,17 @@ async fn read_queue(
         cursor = page.cursor;
         if cursor.is_none() {
             return Ok(page.revision);
+        }
+    }
+}
+
+/// Polls until a key is gone. A watch needs most of a minute to notice that its member hangs, and a free lock must not wait for that.
+async fn deleted(mut cluster: ClusterClient, key: &[u8]) {
+    loop {
+        tokio::time::sleep(POLL_INTERVAL).await;
+        // The watch reports a lasting failure.
+        if matches!(cluster.get(key, Consistency::Linearizable).await, Ok(None)) {
+            return;
         }
     }
 }
