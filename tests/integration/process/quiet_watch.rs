@@ -8,6 +8,7 @@ use futures_util::{StreamExt, stream};
 use kuberaft::etcd::etcdserverpb::watch_client::WatchClient;
 use kuberaft::etcd::etcdserverpb::watch_request::RequestUnion;
 use kuberaft::etcd::etcdserverpb::{WatchCreateRequest, WatchRequest, WatchResponse};
+use rustix::process::Signal;
 use tonic::{Code, Streaming};
 
 use crate::harness::{Cluster, Node, PATIENCE, runtime};
@@ -92,6 +93,22 @@ fn a_quiet_watch_survives_a_restart_after_a_compaction() {
     cluster.start_all();
     let mut resumed = open(&cluster.nodes[0], vec![watcher(1, "quiet", revision + 1, false)]);
     read_through(&mut resumed, write(&cluster.nodes[0], "quiet"));
+}
+
+/// A load balancer cuts the connections of a member that is no longer ready, long before that ends them.
+#[test]
+fn watchers_are_told_as_soon_as_the_member_begins_to_stop() {
+    let mut cluster = Cluster::start_with(1, &["--shutdown-delay=1h"]);
+    let mut responses =
+        open(&cluster.nodes[0], vec![watcher(1, "quiet", 0, false), watcher(2, "busy", 0, false)]);
+    let revision = write(&cluster.nodes[0], "busy");
+    read_through(&mut responses, revision);
+    cluster.insist(&["compact", &revision.to_string()], &[]);
+    cluster.nodes[0].signal(Signal::TERM);
+    let told = runtime().block_on(async { tokio::time::timeout(PATIENCE, responses.message()).await });
+    let told = told.unwrap().unwrap().unwrap();
+    assert_eq!((told.watch_id, told.header.unwrap().revision), (1, revision));
+    cluster.nodes[0].kill();
 }
 
 /// A program that did not ask for progress may not expect a response without events.

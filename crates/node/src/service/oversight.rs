@@ -19,6 +19,8 @@ use crate::types::NodeId;
 pub struct Oversight {
     /// Receivers are only woken when `turns_clients_away` changes, because each open stream has one.
     state: watch::Sender<Arc<MemberState>>,
+    /// Changes when the process is told to stop.
+    stop_notice: watch::Sender<()>,
     /// A copy from `state`, for the path of every request.
     turns_clients_away: AtomicBool,
     /// Whether the state may be read without a leader. It never becomes false again.
@@ -65,6 +67,9 @@ impl Oversight {
 
     /// Passes news on to the supervisor, if there is one.
     pub fn tell(&self, news: News) {
+        if matches!(news, News::Stopping) {
+            self.stop_notice.send_replace(());
+        }
         let _ = self.supervisor.get().map(|supervisor| supervisor.try_send(news));
     }
 
@@ -78,6 +83,11 @@ impl Oversight {
             *latest = state;
             self.turns_clients_away.swap(turns_away, Ordering::Relaxed) != turns_away
         });
+    }
+
+    /// Returns a receiver that changes when this member begins to stop. A load balancer may cut its streams from then on.
+    pub(crate) fn stop_notice(&self) -> watch::Receiver<()> {
+        self.stop_notice.subscribe()
     }
 
     /// Returns the latest conclusions.

@@ -87,6 +87,7 @@ struct WatchCall {
     progress_request: ProgressRequest,
     progress_due: Interval,
     interruption: BoxFuture<'static, Status>,
+    stop_notice: tokio::sync::watch::Receiver<()>,
     /// Ends the call, after the responses.
     end: Option<Status>,
 }
@@ -135,6 +136,7 @@ impl WatchCall {
             stream,
             progress_due,
             interruption: api.terms.interruption(Arc::clone(&api.service)),
+            stop_notice: api.service.oversight.stop_notice(),
             end: None,
             api,
             requests,
@@ -174,6 +176,7 @@ impl WatchCall {
                     None => self.send_away(refuse(STOPPED))?,
                 },
                 _ = self.progress_due.tick() => self.note_progress()?,
+                Ok(()) = self.stop_notice.changed() => self.prepare_resumption()?,
                 status = &mut self.interruption => match status.code() {
                     Code::DeadlineExceeded => return Err(status),
                     _ => self.send_away(status)?,
@@ -182,10 +185,15 @@ impl WatchCall {
         }
     }
 
-    /// Ends the call with `status`, after telling the watchers how far they are. A client resumes after the last revision that
-    /// it was sent, and for a quiet key that may have been compacted long ago.
+    /// Ends the call with `status`, after its last responses.
     fn send_away(&mut self, status: Status) -> Result<(), Status> {
         self.end = Some(status);
+        self.prepare_resumption()
+    }
+
+    /// Tells the watchers how far they are. A client resumes after the last revision that it was sent, and for a quiet key that may
+    /// have been compacted long ago.
+    fn prepare_resumption(&mut self) -> Result<(), Status> {
         // The revisions of a node in the wrong cluster say nothing about the one where the client resumes.
         if self.api.service.lifecycle().check_place().is_err() {
             return Ok(());
@@ -193,10 +201,15 @@ impl WatchCall {
         let (revision, synced) = self.stream.synced();
         let compacted = self.stream.compact_revision();
         // Each gets its own response: clients apply one for the stream to all watchers, also to those that are behind.
-        for (watch_id, watcher) in &self.watchers {
+        let mut told = Vec::new();
+        for (watch_id, watcher) in &mut self.watchers {
             if synced.contains(&watcher.id) && watcher.needs_progress(revision, compacted) {
-                self.responses.push_back(LateMessage::of(&self.response(*watch_id, revision)?));
+                watcher.known = revision;
+                told.push(*watch_id);
             }
+        }
+        for watch_id in told {
+            self.responses.push_back(LateMessage::of(&self.response(watch_id, revision)?));
         }
         Ok(())
     }

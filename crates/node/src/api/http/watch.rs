@@ -54,6 +54,7 @@ pub(super) async fn watch(call: &Call, request: Request) -> HttpResult {
     let feed = EventFeed {
         service: Arc::clone(&call.service),
         watch,
+        stop_notice: call.service.oversight.stop_notice(),
         changes: VecDeque::new(),
         is_within_event: false,
         has_ended: false,
@@ -70,6 +71,7 @@ pub(super) async fn watch(call: &Call, request: Request) -> HttpResult {
 struct EventFeed {
     service: Arc<Service>,
     watch: Watch,
+    stop_notice: tokio::sync::watch::Receiver<()>,
     /// What is left of the last delivery.
     changes: VecDeque<RowChange>,
     is_within_event: bool,
@@ -87,7 +89,11 @@ impl EventFeed {
         }
         if self.changes.is_empty() {
             self.changes = VecDeque::new();
-            match timeout(PROGRESS_INTERVAL, self.watch.next_audited(&self.service)).await {
+            let delivered = tokio::select! {
+                delivered = timeout(PROGRESS_INTERVAL, self.watch.next_audited(&self.service)) => delivered,
+                Ok(()) = self.stop_notice.changed() => return Ok(Some(progress(&self.watch))),
+            };
+            match delivered {
                 Err(_elapsed) => return Ok(Some(progress(&self.watch))),
                 Ok(Ok(None)) => {
                     // The node stops. The client resumes elsewhere after this id, which must not be compacted by then.
