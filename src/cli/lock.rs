@@ -85,7 +85,7 @@ impl HoldFlags {
                 Ok((ticket.clone(), own))
             };
             let held = async {
-                let (ticket, own) = runner.wait_for(acquired).await?;
+                let (ticket, own) = Box::pin(runner.wait_for(acquired)).await?;
                 tokio::select! {
                     done = work(&mut runner, own) => done,
                     () = self.key_deleted(&ticket, &checker) => {

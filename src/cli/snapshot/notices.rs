@@ -48,7 +48,7 @@ impl ArchiveObserver for StderrObserver {
                 );
             }
             ArchiveNotice::Silent { endpoint, waited } => {
-                warn_of_silence(&endpoint.address.to_string(), waited)
+                warn_of_silence(&endpoint.address.to_string(), waited);
             }
             ArchiveNotice::PartsRemain { url, reason } => {
                 note!("parts of an unfinished backup remain in {url}: {reason}");

@@ -1,5 +1,8 @@
 //! Configurations of any bytes, and decisions about any members.
 
+// The released decisions stay fuzzed for as long as they are public.
+#![allow(deprecated)]
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 

@@ -170,7 +170,7 @@ impl Controller {
         match step {
             ReleaseStep::Settled => self.go_on(),
             ReleaseStep::Pause => {
-                self.mention("waiting for a remaining pod to become ready before the scale-down")
+                self.mention("waiting for a remaining pod to become ready before the scale-down");
             }
             ReleaseStep::ScaleDownWaits(why) => self.wait("ScaleDownWaits", why),
             ReleaseStep::RolloutWaits(why) => self.wait(ROLLOUT_WAITS, why),
@@ -181,7 +181,7 @@ impl Controller {
             ReleaseStep::HandOver(to) => self.hand_over("hand over before this pod stops", to).await,
             ReleaseStep::Remove { change, expected } => self.remove(change, expected, replica, view).await,
             ReleaseStep::Replace { pod, uid, overrides_budget } => {
-                self.replace(&pod, &uid, overrides_budget).await?
+                self.replace(&pod, &uid, overrides_budget).await?;
             }
         }
         Ok(())
@@ -208,7 +208,7 @@ impl Controller {
         }
         match replaced {
             Ok(()) => {
-                self.announce("PodEvicted", format!("updating {pod} to the latest pod template"), false)
+                self.announce("PodEvicted", format!("updating {pod} to the latest pod template"), false);
             }
             // The budget says no, the pod is another one now, or two budgets cover it.
             Err(error) if error.code().is_some() => {

@@ -24,8 +24,8 @@ const REPEAT_INTERVAL: Duration = Duration::from_mins(10);
 const REMEMBERED: usize = 32;
 /// So often an Event is tried while the API server is away.
 const TRIES: u32 = 5;
-/// Most characters of a note; the API server takes 1024 bytes.
-const NOTE_CHARS_MAX: usize = 500;
+/// The API server's limit. A note's commands fit into it even with the longest names.
+const NOTE_BYTES_MAX: usize = 1024;
 
 /// Something to tell.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -163,7 +163,7 @@ impl Publisher {
             event_time: Some(MicroTime(now)),
             action: Some(announcement.reason.into()),
             reason: Some(announcement.reason.into()),
-            note: Some(announcement.note.chars().take(NOTE_CHARS_MAX).collect()),
+            note: Some(announcement.note[..announcement.note.floor_char_boundary(NOTE_BYTES_MAX)].to_owned()),
             type_: Some(if announcement.is_warning { "Warning" } else { "Normal" }.into()),
             regarding: Some(ObjectReference {
                 api_version: Some("v1".into()),

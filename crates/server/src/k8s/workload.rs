@@ -63,16 +63,24 @@ impl Kube {
 
     /// Reads why this pod stops.
     pub(crate) async fn fate(&self) -> PodFate {
-        match tokio::try_join!(self.workload(), self.owner_uid()) {
-            Ok((Some(workload), Some(owner))) if workload.is_scaled_below(&self.settings.pod, &owner) => {
-                PodFate::Surplus
-            }
-            Ok(_) => PodFate::Stays,
-            Err(error) => {
-                tracing::debug!(%error, "the StatefulSet cannot be read");
-                if error.is_denial() { PodFate::Denied } else { PodFate::Unanswered }
-            }
+        self.read_fate().await.unwrap_or_else(|error| {
+            tracing::debug!(%error, "the StatefulSet cannot be read");
+            if error.is_denial() { PodFate::Denied } else { PodFate::Unanswered }
+        })
+    }
+
+    async fn read_fate(&self) -> Result<PodFate, KubeError> {
+        let pod = &self.settings.pod;
+        let (Some(workload), Some(owner)) = tokio::try_join!(self.workload(), self.owner_uid())? else {
+            return Ok(PodFate::Stays);
+        };
+        if workload.is_scaled_below(pod, &owner) {
+            return Ok(PodFate::Surplus);
         }
+        let loses_data = workload.wants(pod)
+            && !workload.is_deleted
+            && (workload.volumes.is_empty() || self.loses_volume(pod, &workload).await?);
+        Ok(if loses_data { PodFate::LosesData } else { PodFate::Stays })
     }
 
     /// Reads the pods and claims of `set` that matter to a cluster of this configuration, all at once, so that none of it is old.
@@ -96,10 +104,15 @@ impl Kube {
     }
 
     async fn pod_facts(&self, name: &String, workload: &Workload) -> Result<Option<PodFacts>, KubeError> {
-        let (pods, claims) = (self.pods(), workload.claims(std::slice::from_ref(name)));
-        let deletions = try_join_all(claims.iter().map(|claim| self.is_claim_deleted(claim)));
-        let (pod, deletions) = tokio::try_join!(answer(pods.get_opt(name)), deletions)?;
-        Ok(pod.map(|pod| PodFacts { loses_volume: deletions.contains(&true), ..facts(&pod) }))
+        let pods = self.pods();
+        let (pod, loses_volume) =
+            tokio::try_join!(answer(pods.get_opt(name)), self.loses_volume(name, workload))?;
+        Ok(pod.map(|pod| PodFacts { loses_volume, ..facts(&pod) }))
+    }
+
+    async fn loses_volume(&self, pod: &String, workload: &Workload) -> Result<bool, KubeError> {
+        let claims = workload.claims(std::slice::from_ref(pod));
+        Ok(try_join_all(claims.iter().map(|claim| self.is_claim_deleted(claim))).await?.contains(&true))
     }
 
     async fn is_claim_deleted(&self, name: &str) -> Result<bool, KubeError> {

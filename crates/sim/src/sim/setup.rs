@@ -16,6 +16,7 @@ use crate::types::FeatureLevel;
 
 /// A cluster to be.
 #[derive(Clone, Debug)]
+#[allow(clippy::struct_excessive_bools, reason = "independent traits of a world")]
 pub struct Setup {
     /// Everything random comes from here.
     pub seed: u64,

@@ -67,13 +67,31 @@ fn explain_wait(members: &MemberRoll<'_>, view: &ReleaseView, remaining: &Config
     let list = |what: &str, names: Vec<String>| {
         if names.is_empty() { String::new() } else { format!("; {what} ({})", names.join(", ")) }
     };
+    let cause = match remaining.voters.len() {
+        0 => "none of the remaining pods is a voter".to_owned(),
+        all => format!("only {able} of the {all} remaining voters are reachable and caught up"),
+    };
     format!(
-        "waiting to scale down to {}: only {able} of the {} remaining voters are reachable and caught up{}{}. The surplus \
-         pods are killed when their grace period ends; to keep them, run {}",
+        "waiting to scale down to {}: {cause}{}{}. The surplus pods are killed when their grace period ends{}",
         view.workload.replicas,
-        remaining.voters.len(),
         list("deleted pods and claims do not count", deleted),
         list("some are down or behind", others),
-        view.scale_command(view.replicas_for(members.configuration)),
+        way_back(members, view),
     )
+}
+
+/// A pod that is being deleted cannot be kept. Scaling back restarts it, which helps only if its data outlives it.
+fn way_back(members: &MemberRoll<'_>, view: &ReleaseView) -> String {
+    let configuration = members.configuration;
+    let stays = |id| {
+        let name = members.name(id);
+        let loses_data =
+            view.workload.volumes.is_empty() || view.pod(name).is_some_and(|facts| facts.loses_volume);
+        !(view.is_surplus(name) && loses_data)
+    };
+    if (Sacrifice::Vote { configuration, stays: &stays }).is_allowed(members.planted) {
+        format!("; to restart them as members, run {}", view.scale_command(view.replicas_for(configuration)))
+    } else {
+        ", and their data goes with them. Do not scale back: bring up the remaining pods, and save a backup now".to_owned()
+    }
 }

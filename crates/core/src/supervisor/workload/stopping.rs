@@ -20,6 +20,8 @@ pub enum PodFate {
     Surplus,
     /// It is restarted, or stops with all others.
     Stays,
+    /// It is restarted on an empty volume, because it has no claim or that is being deleted.
+    LosesData,
     /// The API server denies access, as it does once the release is uninstalled.
     Denied,
     Unanswered,
@@ -32,8 +34,9 @@ pub struct ExitWait {
     delay: Duration,
     /// The first pod is never surplus.
     is_first: bool,
-    /// `None` until the API server has answered.
+    /// `None` leaves it to the quorum whether it waits, as before the API server has answered.
     is_surplus: Option<bool>,
+    was_surplus: bool,
     has_seen_outage: bool,
     denied_since: Option<Instant>,
     planted: Planted,
@@ -51,6 +54,7 @@ impl ExitWait {
             delay,
             is_first,
             is_surplus: None,
+            was_surplus: false,
             has_seen_outage: false,
             denied_since: None,
             planted,
@@ -59,16 +63,21 @@ impl ExitWait {
 
     pub fn note(&mut self, now: Instant, fate: PodFate) {
         self.denied_since = (fate == PodFate::Denied).then(|| self.denied_since.unwrap_or(now));
+        self.was_surplus |= fate == PodFate::Surplus;
         match fate {
-            PodFate::Surplus | PodFate::Stays => self.is_surplus = Some(fate == PodFate::Surplus),
+            // A scale-down was called off. The pods that waited may hold the only copies, and would all exit at once.
+            PodFate::LosesData if self.was_surplus => self.is_surplus = None,
+            PodFate::Surplus | PodFate::Stays | PodFate::LosesData => {
+                self.is_surplus = Some(fate == PodFate::Surplus);
+            }
             PodFate::Unanswered if StatePlant::SilenceEndsWait.is_in(self.planted) => {
-                self.is_surplus = Some(false)
+                self.is_surplus = Some(false);
             }
             // No answer is not an answer, so the last knowledge stands.
             PodFate::Unanswered => self.has_seen_outage = true,
             PodFate::Denied => {
                 // An API server that has just started denies everything until it has loaded the roles.
-                let is_doubtful = self.has_seen_outage || self.is_surplus == Some(true);
+                let is_doubtful = self.has_seen_outage || self.was_surplus;
                 if !is_doubtful || self.denied_since.is_some_and(|since| now.since(since) >= REFUSAL_PATIENCE)
                 {
                     self.is_surplus = Some(false);

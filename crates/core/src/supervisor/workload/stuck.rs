@@ -8,7 +8,7 @@ use super::view::{MemberProcess, MemberRoll, PodFacts, ReleaseView};
 use crate::supervisor::timers::{POD_START_PATIENCE, POD_STUCK_AFTER};
 use crate::types::Instant;
 
-/// An Event holds 500 characters, and the commands come first.
+/// An Event holds 1,024 bytes, and the commands come first.
 const CAUSE_CHARS_MAX: usize = 160;
 
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -90,7 +90,9 @@ impl Release {
     }
 
     fn outdate(&mut self, pods: &[usize]) {
-        pods.iter().for_each(|at| self.view.pods[*at].pod.revision = "old".into());
+        for at in pods {
+            self.view.pods[*at].pod.revision = "old".into();
+        }
     }
 
     fn look(&mut self, second: u64) -> Course {
@@ -285,6 +287,34 @@ fn a_stopping_pod_takes_no_answer_for_an_answer() {
     // An uninstallation takes the role away.
     assert_eq!(exit_of("kv-1", false, &[Denied]), Some(2));
     assert_eq!(exit_of("kv-1", false, &[Surplus, Denied]), Some(16));
+}
+
+#[test]
+fn a_scale_down_that_is_called_off_ends_no_pod_that_holds_the_last_copies() {
+    use PodFate::{LosesData, Stays, Surplus};
+    assert_eq!(exit_of("kv-1", false, &[Surplus, LosesData]), None);
+    assert_eq!(exit_of("kv-1", true, &[Surplus, LosesData]), Some(5));
+    assert_eq!(exit_of("kv-1", false, &[Surplus, Stays]), Some(2));
+    assert_eq!(exit_of("kv-1", false, &[LosesData]), Some(2));
+}
+
+#[test]
+fn scaling_back_is_advised_only_if_a_quorum_keeps_its_data() {
+    let advice = |has_claims: bool, deleted: &[usize]| {
+        let mut release = Release::new(3, 1);
+        release.view.pods[0].pod.is_terminating = true;
+        release.view.workload.volumes.retain(|_| has_claims);
+        for at in deleted {
+            release.view.pods[*at].loses_volume = true;
+        }
+        let step = release.look(0).step;
+        let ReleaseStep::ScaleDownWaits(why) = step else { panic!("{step:?}") };
+        (why.contains("--replicas=3"), why.contains("Do not scale back"))
+    };
+    assert_eq!(advice(true, &[]), (true, false));
+    assert_eq!(advice(true, &[2]), (true, false));
+    assert_eq!(advice(true, &[1, 2]), (false, true));
+    assert_eq!(advice(false, &[]), (false, true));
 }
 
 #[test]

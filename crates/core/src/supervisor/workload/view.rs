@@ -58,7 +58,7 @@ impl ReleaseView {
     /// Returns the names of the pods to read. `existing` is their number in the StatefulSet's status.
     #[must_use]
     pub fn pods_to_read(&self, existing: u32, configuration: &Configuration) -> Vec<String> {
-        // The role covers no pod beyond `members_max`.
+        // The role may cover no pod beyond `members_max`.
         let mut names = Workload { replicas: self.members_max, ..self.workload.clone() }.pods();
         if existing <= self.workload.replicas {
             let members = configuration.members();

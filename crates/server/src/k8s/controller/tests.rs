@@ -187,9 +187,9 @@ async fn nobody_is_removed_in_favour_of_a_pod_that_is_being_deleted() {
     server.put("statefulsets", stateful_set(1));
     let cluster = Fake::leading(3, &[]);
     control(&server, &cluster);
+    eventually("it waits", || cluster.waits_for("deleted pods and claims do not count (kv-0)")).await;
     looks(&server, 2).await;
     assert!(cluster.removed().is_empty());
-    assert!(cluster.waits_for("deleted pods and claims do not count (kv-0)"));
     server.put("pods", pod(0, None));
     eventually("a change", || cluster.removed() == [[2, 3]]).await;
 }

@@ -77,7 +77,7 @@ impl Cluster {
         let leader = asked
             .leader
             .and_then(|id| self.replica_facts(Self::index_of(id)))
-            .filter(|leader| leader.leads());
+            .filter(kuberaft_core::internal::ReplicaFacts::leads);
         let leader = leader.ok_or_else(|| on_join_without_leader(&asked.configuration, &new))?;
         let election_timeout = self.setup.raft.election_timeout;
         let view = ClusterView {

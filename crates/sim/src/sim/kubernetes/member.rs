@@ -105,7 +105,7 @@ impl Cluster {
             | ReleaseStep::ScaleDownWaits(_)
             | ReleaseStep::RolloutWaits(_) => {}
             ReleaseStep::Verify { ticket } => {
-                self.tell_supervisor(node, now, News::VerificationWanted { member: own, ticket })
+                self.tell_supervisor(node, now, News::VerificationWanted { member: own, ticket });
             }
             ReleaseStep::HandOver(to) => self.transfer(node, to),
             ReleaseStep::Remove { change, expected } => self.change_members(node, change, expected),
@@ -166,6 +166,12 @@ impl Cluster {
             stopping.look_at = now.after(ExitWait::INTERVAL);
             let fate = match self.kube_mut().request(now) {
                 Ok(()) if self.kube().workload().is_scaled_below(&pod_name(node), "kv") => PodFate::Surplus,
+                Ok(())
+                    if self.kube().workload().wants(&pod_name(node))
+                        && self.kube().claims[node].is_deleted =>
+                {
+                    PodFate::LosesData
+                }
                 Ok(()) => PodFate::Stays,
                 Err(ApiError::Denied) => PodFate::Denied,
                 Err(ApiError::Unanswered) => PodFate::Unanswered,

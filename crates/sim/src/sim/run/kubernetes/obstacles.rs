@@ -114,7 +114,7 @@ impl ReleaseRun<'_> {
     }
 
     pub(super) fn remove(&mut self, obstacle: Obstacle) {
-        self.note(format!("a remedy for {obstacle:?}"));
+        self.note(&format!("a remedy for {obstacle:?}"));
         let (now, coin) = (self.cluster.now(), self.random.chance(500));
         let kube = self.cluster.kube_mut();
         let kind = match obstacle {

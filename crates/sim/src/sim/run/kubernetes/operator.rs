@@ -122,7 +122,7 @@ impl ReleaseRun<'_> {
         self.operator.agenda.push((self.cluster.now().after(Duration::from_secs(seconds)), operation));
     }
 
-    pub(super) fn note(&mut self, what: String) {
+    pub(super) fn note(&mut self, what: &str) {
         self.cluster.tell(|| format!("the operator: {what}"));
         self.operator.story.push(format!("{what} at {} s", self.cluster.now().0 / 1_000_000));
     }
@@ -130,7 +130,7 @@ impl ReleaseRun<'_> {
     pub(super) fn perform(&mut self, operation: Operation) {
         let now = self.cluster.now();
         if !matches!(operation, Operation::EvictFrom(_)) {
-            self.note(format!("{operation:?}"));
+            self.note(&format!("{operation:?}"));
         }
         let kube = self.cluster.kube_mut();
         let replicas = kube.replicas.max(1);
@@ -172,7 +172,7 @@ impl ReleaseRun<'_> {
             }
             Operation::PowerOn(host) => kube.hosts[host].off_since = None,
             Operation::StopApiServer(seconds) => {
-                kube.stop_api_server(now.after(Duration::from_secs(seconds)))
+                kube.stop_api_server(now.after(Duration::from_secs(seconds)));
             }
             Operation::Quota => kube.quota = kube.pod_count().max(1),
             Operation::DeletePodOfClaim(_) | Operation::EvictFrom(_) => {}
@@ -204,7 +204,7 @@ impl ReleaseRun<'_> {
 
     fn replace_volume(&mut self, pod: usize, pause: Option<u64>) {
         if !self.may_lose(|node| node == pod) {
-            return self.note("which is called off".to_owned());
+            return self.note("which is called off");
         }
         self.cluster.repairs.count("volume replaced", 1);
         self.cluster.kube_mut().claims[pod].is_deleted = true;
