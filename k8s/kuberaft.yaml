@@ -152,6 +152,20 @@ rules:
       - kv-kuberaft-7
       - kv-kuberaft-8
     verbs: [create]
+  # So that no scale-down or eviction relies on a volume that is being deleted.
+  - apiGroups: [""]
+    resources: [persistentvolumeclaims]
+    resourceNames:
+      - data-kv-kuberaft-0
+      - data-kv-kuberaft-1
+      - data-kv-kuberaft-2
+      - data-kv-kuberaft-3
+      - data-kv-kuberaft-4
+      - data-kv-kuberaft-5
+      - data-kv-kuberaft-6
+      - data-kv-kuberaft-7
+      - data-kv-kuberaft-8
+    verbs: [get]
   - apiGroups: [""]
     resources: [configmaps]
     resourceNames: [kv-kuberaft-cluster]

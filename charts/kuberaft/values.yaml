@@ -498,7 +498,7 @@ restore:
 
 follow:
   # Client URLs of an etcd or kuberaft, for example [https://etcd.example.org:2379]. A new cluster copies this source and
-  # follows it until `kuberaft follow promote` (docs/follow.md). An existing cluster can follow only after it was fenced
+  # follows it until `kuberaft follow promote` (docs/live-migration.md). An existing cluster can follow only after it was fenced
   endpoints: []
   tls:
     # Secret with the ca.crt that verifies the source; empty uses the system's CAs

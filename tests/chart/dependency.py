@@ -116,10 +116,12 @@ def check_common_labels(helm: str) -> None:
     """They reach every object and pod, but nothing that is immutable or that selects."""
     values = EVERYTHING | {"podLabels": {"tier": "{{ .Chart.Name }}"}}
     common = {"team": "{{ .Release.Name }}", "tier": "1", "app.kubernetes.io/component": "store",
-              "sidecar.istio.io/inject": "true"}
+              "sidecar.istio.io/inject": "true", "app.kubernetes.io/instance": "other"}
     plain = render(helm, {"etcd": values}, "--is-upgrade")
     found = render(helm, {"etcd": values | {"commonLabels": common}}, "--is-upgrade")
     expect("objects without them", [key for key, each in found.items() if each["metadata"]["labels"].get("team") != "shop"], [])
+    instances = {each["metadata"]["labels"]["app.kubernetes.io/instance"] for each in found.values()}
+    expect("the instances, by which ServiceMonitors select", instances, {"shop"})
 
     def pod_labels(documents: dict[str, Any]) -> dict[str, dict[str, str]]:
         specs = [each.get("spec", {}) for each in documents.values()]

@@ -114,6 +114,21 @@ def rolled_back_to_fewer(test: Test) -> str:
 
 
 @row(is_fresh=True)
+def max_members_lowered(test: Test) -> str:
+    """One upgrade lowers `maxMembers` with the replica count. The role still covers the surplus pods, so their members are removed."""
+    cluster = test.cluster
+    start_afresh(test)
+    cluster.install()
+    cluster.settle(3)
+    cluster.exec(FIRST, "put", "before", "kept")
+    cluster.upgrade("--set", "replicaCount=1,maxMembers=1")
+    cluster.settle(1)
+    expect(cluster.exec(FIRST, "get", "before").strip() == "kept", "the key is gone")
+    start_afresh(test)
+    return "one member is left"
+
+
+@row(is_fresh=True)
 def repaired_to_fewer(test: Test) -> str:
     """A bad image stops one of two pods, so nobody leads. The Job of an upgrade to one replica replaces it, past the surplus pod."""
     cluster = test.cluster

@@ -297,10 +297,18 @@ app.kubernetes.io/instance: {{ .Release.Name }}
 {{- define "kuberaft.labels" -}}
 app.kubernetes.io/name: {{ include "kuberaft.name" . }}
 app.kubernetes.io/instance: {{ .Release.Name }}
+{{- /* Selectors rely on these three, also those of the ServiceMonitors. No key may stand twice. */}}
+{{- $common := omit (include "kuberaft.expandLabels" (list . .Values.commonLabels) | fromYaml) "app.kubernetes.io/name" "app.kubernetes.io/instance" "app.kubernetes.io/component" }}
+{{- if not (hasKey $common "app.kubernetes.io/version") }}
 app.kubernetes.io/version: {{ .Chart.AppVersion | quote }}
+{{- end }}
+{{- if not (hasKey $common "app.kubernetes.io/managed-by") }}
 app.kubernetes.io/managed-by: {{ .Release.Service }}
+{{- end }}
+{{- if not (hasKey $common "helm.sh/chart") }}
 helm.sh/chart: {{ printf "%s-%s" (.Chart.Name | trunc 52 | trimAll "-_") .Chart.Version | replace "+" "_" }}
-{{- with include "kuberaft.expandLabels" (list . .Values.commonLabels) | fromYaml }}
+{{- end }}
+{{- with $common }}
 {{ toYaml . }}
 {{- end }}
 {{- end }}

@@ -102,11 +102,11 @@ subjects:
     namespace: {{ $root.Release.Namespace }}
 {{- end }}
 
-{{/* One name for each possible member, as a list. Takes the context and a format for the full name and the ordinal. */}}
+{{/* One name for each possible member under any maxMembers, as a list. Takes the context and a format for the full name and the ordinal. */}}
 {{- define "kuberaft.perMember" -}}
 {{- $root := index . 0 }}
 {{- $names := list }}
-{{- range $ordinal := until (int $root.Values.maxMembers) }}
+{{- range $ordinal := until 9 }}
 {{- $names = append $names (printf (index $ 1) (include "kuberaft.fullname" $root) $ordinal) }}
 {{- end }}
 {{- toJson $names }}

@@ -13,6 +13,8 @@ metadata:
 ---
 {{- end }}
 {{- $name := include "kuberaft.fullname" . }}
+{{- /* The schema's limit for maxMembers, not its value: an upgrade that lowers that still has the surplus members to remove. */}}
+{{- $pods := 9 }}
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
@@ -28,14 +30,14 @@ rules:
   - apiGroups: [""]
     resources: [pods]
     resourceNames:
-      {{- range $i := until (int .Values.maxMembers) }}
+      {{- range $i := until $pods }}
       - {{ $name }}-{{ $i }}
       {{- end }}
     verbs: [get, patch, delete]
   - apiGroups: [""]
     resources: [pods/eviction]
     resourceNames:
-      {{- range $i := until (int .Values.maxMembers) }}
+      {{- range $i := until $pods }}
       - {{ $name }}-{{ $i }}
       {{- end }}
     verbs: [create]
@@ -44,7 +46,7 @@ rules:
   - apiGroups: [""]
     resources: [persistentvolumeclaims]
     resourceNames:
-      {{- range $i := until (int .Values.maxMembers) }}
+      {{- range $i := until $pods }}
       - data-{{ $name }}-{{ $i }}
       {{- end }}
     verbs: [get]

@@ -125,6 +125,22 @@ changed:
       - apiGroups:
         - ''
         resources:
+        - persistentvolumeclaims
+        resourceNames:
+        - data-kv-kuberaft-0
+        - data-kv-kuberaft-1
+        - data-kv-kuberaft-2
+        - data-kv-kuberaft-3
+        - data-kv-kuberaft-4
+        - data-kv-kuberaft-5
+        - data-kv-kuberaft-6
+        - data-kv-kuberaft-7
+        - data-kv-kuberaft-8
+        verbs:
+        - get
+      - apiGroups:
+        - ''
+        resources:
         - configmaps
         resourceNames:
         - kv-kuberaft-cluster
@@ -199,6 +215,22 @@ changed:
         - kv-kuberaft-8
         verbs:
         - create
+      - apiGroups:
+        - ''
+        resources:
+        - persistentvolumeclaims
+        resourceNames:
+        - data-kv-kuberaft-0
+        - data-kv-kuberaft-1
+        - data-kv-kuberaft-2
+        - data-kv-kuberaft-3
+        - data-kv-kuberaft-4
+        - data-kv-kuberaft-5
+        - data-kv-kuberaft-6
+        - data-kv-kuberaft-7
+        - data-kv-kuberaft-8
+        verbs:
+        - get
       - apiGroups:
         - ''
         resources:

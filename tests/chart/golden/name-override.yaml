@@ -113,9 +113,36 @@ changed:
       was: kv-kuberaft-8
       is: kv-store-8
     rules[3].resourceNames[0]:
+      was: data-kv-kuberaft-0
+      is: data-kv-store-0
+    rules[3].resourceNames[1]:
+      was: data-kv-kuberaft-1
+      is: data-kv-store-1
+    rules[3].resourceNames[2]:
+      was: data-kv-kuberaft-2
+      is: data-kv-store-2
+    rules[3].resourceNames[3]:
+      was: data-kv-kuberaft-3
+      is: data-kv-store-3
+    rules[3].resourceNames[4]:
+      was: data-kv-kuberaft-4
+      is: data-kv-store-4
+    rules[3].resourceNames[5]:
+      was: data-kv-kuberaft-5
+      is: data-kv-store-5
+    rules[3].resourceNames[6]:
+      was: data-kv-kuberaft-6
+      is: data-kv-store-6
+    rules[3].resourceNames[7]:
+      was: data-kv-kuberaft-7
+      is: data-kv-store-7
+    rules[3].resourceNames[8]:
+      was: data-kv-kuberaft-8
+      is: data-kv-store-8
+    rules[4].resourceNames[0]:
       was: kv-kuberaft-cluster
       is: kv-store-cluster
-    rules[4].resourceNames[0]:
+    rules[5].resourceNames[0]:
       was: kv-kuberaft-peer
       is: kv-store-peer
   RoleBinding *:

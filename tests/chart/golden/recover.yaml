@@ -1,9 +1,9 @@
 added:
-  Job *-recover-d8f7f3:
+  Job *-recover-624afe:
     apiVersion: batch/v1
     kind: Job
     metadata:
-      name: kv-kuberaft-recover-d8f7f3
+      name: kv-kuberaft-recover-624afe
       namespace: default
       labels:
         app.kubernetes.io/name: kuberaft
@@ -93,6 +93,12 @@ added:
       - data-kv-kuberaft-0
       - data-kv-kuberaft-1
       - data-kv-kuberaft-2
+      - data-kv-kuberaft-3
+      - data-kv-kuberaft-4
+      - data-kv-kuberaft-5
+      - data-kv-kuberaft-6
+      - data-kv-kuberaft-7
+      - data-kv-kuberaft-8
       verbs:
       - get
       - delete
@@ -104,6 +110,12 @@ added:
       - kv-kuberaft-0
       - kv-kuberaft-1
       - kv-kuberaft-2
+      - kv-kuberaft-3
+      - kv-kuberaft-4
+      - kv-kuberaft-5
+      - kv-kuberaft-6
+      - kv-kuberaft-7
+      - kv-kuberaft-8
       verbs:
       - get
     - apiGroups:
@@ -114,6 +126,12 @@ added:
       - kv-kuberaft-recover-0
       - kv-kuberaft-recover-1
       - kv-kuberaft-recover-2
+      - kv-kuberaft-recover-3
+      - kv-kuberaft-recover-4
+      - kv-kuberaft-recover-5
+      - kv-kuberaft-recover-6
+      - kv-kuberaft-recover-7
+      - kv-kuberaft-recover-8
       verbs:
       - get
       - delete
@@ -125,6 +143,12 @@ added:
       - kv-kuberaft-recover-0
       - kv-kuberaft-recover-1
       - kv-kuberaft-recover-2
+      - kv-kuberaft-recover-3
+      - kv-kuberaft-recover-4
+      - kv-kuberaft-recover-5
+      - kv-kuberaft-recover-6
+      - kv-kuberaft-recover-7
+      - kv-kuberaft-recover-8
       verbs:
       - get
     - apiGroups:
@@ -168,37 +192,6 @@ added:
         helm.sh/chart: kuberaft-VERSION
         app.kubernetes.io/component: recover
 changed:
-  Role *:
-    rules[1].resourceNames:
-      was:
-      - kv-kuberaft-0
-      - kv-kuberaft-1
-      - kv-kuberaft-2
-      - kv-kuberaft-3
-      - kv-kuberaft-4
-      - kv-kuberaft-5
-      - kv-kuberaft-6
-      - kv-kuberaft-7
-      - kv-kuberaft-8
-      is:
-      - kv-kuberaft-0
-      - kv-kuberaft-1
-      - kv-kuberaft-2
-    rules[2].resourceNames:
-      was:
-      - kv-kuberaft-0
-      - kv-kuberaft-1
-      - kv-kuberaft-2
-      - kv-kuberaft-3
-      - kv-kuberaft-4
-      - kv-kuberaft-5
-      - kv-kuberaft-6
-      - kv-kuberaft-7
-      - kv-kuberaft-8
-      is:
-      - kv-kuberaft-0
-      - kv-kuberaft-1
-      - kv-kuberaft-2
   StatefulSet *:
     spec.template.spec.containers[kuberaft].env[KUBERAFT_KUBE_MAX_MEMBERS].value:
       was: '9'

@@ -1,9 +1,9 @@
 added:
-  Job *-repair-49e163:
+  Job *-repair-028cd6:
     apiVersion: batch/v1
     kind: Job
     metadata:
-      name: kv-kuberaft-repair-49e163
+      name: kv-kuberaft-repair-028cd6
       namespace: default
       labels:
         app.kubernetes.io/name: kuberaft
@@ -81,6 +81,12 @@ added:
       - kv-kuberaft-0
       - kv-kuberaft-1
       - kv-kuberaft-2
+      - kv-kuberaft-3
+      - kv-kuberaft-4
+      - kv-kuberaft-5
+      - kv-kuberaft-6
+      - kv-kuberaft-7
+      - kv-kuberaft-8
       verbs:
       - get
       - delete
@@ -119,37 +125,6 @@ added:
         helm.sh/chart: kuberaft-VERSION
         app.kubernetes.io/component: repair
 changed:
-  Role *:
-    rules[1].resourceNames:
-      was:
-      - kv-kuberaft-0
-      - kv-kuberaft-1
-      - kv-kuberaft-2
-      - kv-kuberaft-3
-      - kv-kuberaft-4
-      - kv-kuberaft-5
-      - kv-kuberaft-6
-      - kv-kuberaft-7
-      - kv-kuberaft-8
-      is:
-      - kv-kuberaft-0
-      - kv-kuberaft-1
-      - kv-kuberaft-2
-    rules[2].resourceNames:
-      was:
-      - kv-kuberaft-0
-      - kv-kuberaft-1
-      - kv-kuberaft-2
-      - kv-kuberaft-3
-      - kv-kuberaft-4
-      - kv-kuberaft-5
-      - kv-kuberaft-6
-      - kv-kuberaft-7
-      - kv-kuberaft-8
-      is:
-      - kv-kuberaft-0
-      - kv-kuberaft-1
-      - kv-kuberaft-2
   StatefulSet *:
     spec.template.spec.containers[kuberaft].env[KUBERAFT_KUBE_MAX_MEMBERS].value:
       was: '9'

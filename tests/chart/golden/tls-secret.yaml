@@ -420,6 +420,22 @@ changed:
       - apiGroups:
         - ''
         resources:
+        - persistentvolumeclaims
+        resourceNames:
+        - data-kv-kuberaft-0
+        - data-kv-kuberaft-1
+        - data-kv-kuberaft-2
+        - data-kv-kuberaft-3
+        - data-kv-kuberaft-4
+        - data-kv-kuberaft-5
+        - data-kv-kuberaft-6
+        - data-kv-kuberaft-7
+        - data-kv-kuberaft-8
+        verbs:
+        - get
+      - apiGroups:
+        - ''
+        resources:
         - configmaps
         resourceNames:
         - kv-kuberaft-cluster
@@ -494,6 +510,22 @@ changed:
         - kv-kuberaft-8
         verbs:
         - create
+      - apiGroups:
+        - ''
+        resources:
+        - persistentvolumeclaims
+        resourceNames:
+        - data-kv-kuberaft-0
+        - data-kv-kuberaft-1
+        - data-kv-kuberaft-2
+        - data-kv-kuberaft-3
+        - data-kv-kuberaft-4
+        - data-kv-kuberaft-5
+        - data-kv-kuberaft-6
+        - data-kv-kuberaft-7
+        - data-kv-kuberaft-8
+        verbs:
+        - get
       - apiGroups:
         - ''
         resources:
