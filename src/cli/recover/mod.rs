@@ -326,9 +326,12 @@ fn check(args: &Recover, recovery: &Recovery, latch: Option<&LatchBefore<'_>>) -
     }
     if *majority == Majority::There && !args.is_free() {
         let latch = unfinished(args, recovery, latch).map(|latch| latch.told());
+        // Without another running member, this directory may be the only copy, as it is after a recovery.
+        let has_others = !recovery.others_that_are(Presence::Running).is_empty();
+        let or_rejoin = if has_others { ", or move its directory aside so that it rejoins" } else { "" };
         return Err(CliError::Failed(format!(
             "nothing was changed: counting this node, a majority of the voters is available, so no recovery \
-             is needed. Restart this node, or move its directory aside so that it rejoins. --force \
+             is needed. Restart this node{or_rejoin}. --force \
              proceeds anyway: two clusters will then have the same data, and neither will see the other's \
              writes{}{}",
             if latch.is_some() { ". " } else { "" },

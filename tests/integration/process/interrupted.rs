@@ -155,7 +155,8 @@ fn a_command_that_refuses_its_input_leaves_the_directory_as_it_was() {
         assert!(!node.home().join("kuberaft-data").exists(), "{command:?}");
     }
     assert_eq!(plain_start(node), Ok(0));
-    assert!(fail(node.home(), &["recover", DATA, "--yes"], 1).contains("no recovery is needed"));
+    let told = fail(node.home(), &["recover", DATA, "--yes"], 1);
+    assert!(told.contains("no recovery is needed") && !told.contains("aside"), "{told}");
     fail(node.home(), &["recover", DATA, "--yes", "--name=other"], 5);
     fail(node.home(), &RESTORE, 5);
     assert_eq!(plain_start(node), Ok(0));
