@@ -97,7 +97,7 @@ def claim_deleted_and_scaled_down(test: Test) -> str:
 
 @row(is_fresh=True)
 def rolled_back_to_fewer(test: Test) -> str:
-    """A bad image stops at pod 0, and `helm rollback` goes back to one replica: that pod is replaced, and the scale-down follows."""
+    """A bad image stops at pod 0, and `helm rollback` goes back to one replica: that pod is replaced before the scale-down."""
     cluster = test.cluster
     start_afresh(test)
     cluster.install("--set", "replicaCount=1")
@@ -115,7 +115,7 @@ def rolled_back_to_fewer(test: Test) -> str:
 
 @row(is_fresh=True)
 def max_members_lowered(test: Test) -> str:
-    """One upgrade lowers `maxMembers` with the replica count. The role still covers the surplus pods, so their members are removed."""
+    """One upgrade lowers `maxMembers` with the replica count. The surplus members are still removed."""
     cluster = test.cluster
     start_afresh(test)
     cluster.install()
@@ -130,7 +130,7 @@ def max_members_lowered(test: Test) -> str:
 
 @row(is_fresh=True)
 def repaired_to_fewer(test: Test) -> str:
-    """A bad image stops one of two pods, so nobody leads. The Job of an upgrade to one replica replaces it, past the surplus pod."""
+    """A bad image stops one of two pods, so nobody leads. An upgrade to one replica replaces it, past the surplus pod."""
     cluster = test.cluster
     start_afresh(test)
     cluster.install("--set", "replicaCount=2")
@@ -148,7 +148,7 @@ def repaired_to_fewer(test: Test) -> str:
 
 @row()
 def scale_down_waits(test: Test) -> str:
-    """The pod that stays is Pending. The surplus pods take the Service's clients, and wait through an outage of the API server."""
+    """The pod that stays is Pending. The surplus pods take the Service's clients, and wait through an API server outage."""
     cluster, environment = test.cluster, test.environment
     environment.need_program()
     forget_events(cluster)
@@ -208,7 +208,7 @@ def dead_node_deleted(test: Test) -> str:
 
 @row(is_fresh=True)
 def zones(test: Test) -> str:
-    """Two nodes are in one zone, and the third in another. A majority in one zone is named; `strictSpread` allows no fourth pod."""
+    """Two of three nodes share a zone. A majority in one zone is named; `strictSpread` allows no fourth pod."""
     cluster = test.cluster
     start_afresh(test)
     nodes = cluster.nodes()
