@@ -117,6 +117,26 @@ fn a_learner_removed_before_it_had_received_anything_comes_back() {
 }
 
 #[test]
+fn a_pod_removed_before_it_had_heard_of_the_cluster_joins_under_another_id() {
+    let mut pods = Pods::prepare(2);
+    pods.server.put("statefulsets", stateful_set(1));
+    pods.cluster.nodes[0].start();
+    pods.cluster.ready();
+    let root = pods.cluster.nodes[1].data();
+    let data = DataDir::open(&root, "kv-1", Options::default(), &mut |_| ControlFlow::Break(())).unwrap();
+    let id = data.identity().node_id.to_string();
+    drop(data);
+    pods.cluster.insist(&["member", "add", "kv-1", "--id", &id], &["was removed permanently"]);
+    until("it is removed", || pods.is_announced("MembersRemoved").then_some(()));
+    pods.cluster.settled(&["kv-0"]);
+
+    pods.server.put("statefulsets", stateful_set(2));
+    pods.cluster.nodes[1].start();
+    pods.cluster.settled(&["kv-0", "kv-1"]);
+    assert_ne!(pods.cluster.nodes[1].status().unwrap().node_id.unwrap().to_string(), id);
+}
+
+#[test]
 fn an_intent_of_which_nobody_was_told_is_started_again_with_those_expected_now() {
     let mut pods = Pods::prepare(3);
     pods.server.fail("PATCH", "configmaps", Fault::Status(403), usize::MAX);

@@ -338,7 +338,15 @@ impl Bootstrap {
         let since = is_in_use.then(|| self.name_in_use_since.unwrap_or(now));
         self.name_in_use_since = since;
         let is_permanent = since.is_some_and(|since| now.since(since) > self.entrance.name_in_use_max);
-        if is_permanent || error.reason == AdminReason::FeatureLevel || error.assigned_id.is_some() {
+        // It was added and removed before it heard of either, so it has no data to set aside. It needs another id.
+        let is_id_spent = error.reason == AdminReason::Removed
+            && self.entrance.policy == JoinPolicy::Always
+            && !matches!(self.standing, Standing::Intent(_));
+        if is_permanent
+            || is_id_spent
+            || error.reason == AdminReason::FeatureLevel
+            || error.assigned_id.is_some()
+        {
             return BootstrapStep::Fail(error);
         }
         let why = format!("waiting to join cluster {cluster_id}: {error}");
@@ -474,6 +482,16 @@ mod tests {
         let formed = node.on_contact(Y, NodeId(1)).unwrap().unwrap();
         node.saved(BootstrapRecord::Membership(formed.clone()));
         assert_eq!(permit(&mut node), BootstrapStep::Done(formed));
+    }
+
+    #[test]
+    fn a_node_that_may_always_join_gives_up_an_id_that_was_removed() {
+        for (policy, gives_up) in [(JoinPolicy::Always, true), (JoinPolicy::Wait, false)] {
+            let mut node = start(Standing::Empty);
+            node.entrance.policy = policy;
+            let step = node.after_request(Instant(0), X, Err(AdminError::new(AdminReason::Removed, "no")));
+            assert_eq!(matches!(step, BootstrapStep::Fail(_)), gives_up, "{step:?}");
+        }
     }
 
     #[test]

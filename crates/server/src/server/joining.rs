@@ -22,8 +22,8 @@ use crate::config::{Admit, Join};
 use crate::driver::internal::{ReplicaHost, launch_on_disk};
 use crate::driver::{self, Configuration, Handle, Inbox, RunningReplica};
 use crate::membership::{
-    Bootstrap, Entrance, Formed, InitialCluster, JoinPolicy, Local, Permission, Standing,
-    silent_before_replaced,
+    AdminError, AdminReason, Bootstrap, Entrance, Formed, InitialCluster, JoinPolicy, Local, Permission,
+    Standing, silent_before_replaced,
 };
 use crate::replica::RetentionSettings;
 use crate::replica::internal::{heed, set_trailing_bytes};
@@ -247,7 +247,7 @@ impl Joining {
             None => self.belong().await,
         };
         if let Err(ServerError::Bootstrap(BootstrapError::Refused(refusal))) = &formed
-            && let Some(node_id) = refusal.assigned_id
+            && let Some(node_id) = next_id(refusal)?
         {
             return self.take_id(node_id).await.map(|()| None);
         }
@@ -307,7 +307,7 @@ impl Joining {
 
     /// Closes the peer port, so that nothing answers under the old id, and stores the new one.
     async fn take_id(self, node_id: NodeId) -> Result<(), ServerError> {
-        tracing::info!(%node_id, "starting again with the id that the cluster has reserved for this node");
+        tracing::info!(%node_id, "starting again with another id, because the cluster has reserved that or removed this one");
         self.listening.peers_stop.send_replace(true);
         self.peer_port.await.map_err(io::Error::other)?;
         let data = self.records.take().ok_or(ServerError::Ended("the bootstrap"))?;
@@ -452,4 +452,12 @@ impl Joining {
             on_configuration: Box::new(configure),
         }
     }
+}
+
+/// Returns the id under which a node that was refused can try again.
+fn next_id(refusal: &AdminError) -> io::Result<Option<NodeId>> {
+    if refusal.reason != AdminReason::Removed {
+        return Ok(refusal.assigned_id);
+    }
+    Ok(Some(NodeId(getrandom::u64().map_err(io::Error::other)?.max(1))))
 }

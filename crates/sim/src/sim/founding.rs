@@ -14,9 +14,9 @@ use super::network::Fate;
 use super::trace::Happening;
 use crate::membership::latch::{self, Latch};
 use crate::membership::{
-    Bootstrap, BootstrapInput, BootstrapRecord, BootstrapStep, Entrance, Formed, HelloAnswer, InitialCluster,
-    InitialMember, Intent, Invitation, JoinPolicy, Local, Permission, Round, Standing, founding_record,
-    silent_before_replaced,
+    AdminReason, Bootstrap, BootstrapInput, BootstrapRecord, BootstrapStep, Entrance, Formed, HelloAnswer,
+    InitialCluster, InitialMember, Intent, Invitation, JoinPolicy, Local, Permission, Round, Standing,
+    founding_record, silent_before_replaced,
 };
 use crate::plant::Plant;
 use crate::raft::Status;
@@ -320,7 +320,12 @@ impl Cluster {
                     return self.start(node);
                 }
                 BootstrapStep::Join { peers, .. } => BootstrapInput::Joined(self.ask_to_join(node, &peers)),
-                BootstrapStep::Fail(error) => return self.halt(node, &error.detail),
+                BootstrapStep::Fail(error) => {
+                    if error.reason == AdminReason::Removed {
+                        self.machines[node].id.0 += IDS;
+                    }
+                    return self.halt(node, &error.detail);
+                }
             };
         }
     }
