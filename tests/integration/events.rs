@@ -7,9 +7,12 @@ use std::path::Path;
 /// Other words of the same shape in the same files: Kubernetes' own.
 const NO_REASONS: &[&str] = &[
     "ConfigMap",
+    "ContainersReady",
     "EndpointSlice",
     "NotFound",
     "PodList",
+    "PodScheduled",
+    "ReadinessGatesNotReady",
     "ServiceUnavailable",
     "StatefulSet",
     "StatefulSetList",
