@@ -128,6 +128,8 @@ def check_common_labels(helm: str) -> None:
         pods = [spec.get("jobTemplate", {"spec": spec})["spec"].get("template") for spec in specs]
         return {pod["metadata"]["labels"]["app.kubernetes.io/component"]: pod["metadata"]["labels"] for pod in pods if pod}
 
+    # The chart keeps this label to itself, also on the pods of hooks, which have none.
+    del common["app.kubernetes.io/instance"]
     expected = {component: common | {"team": "shop"} | own for component, own in pod_labels(plain).items()}
     expect("kinds of pods", sorted(expected), ["archive", "backup", "bind", "member", "repair", "wait"])
     expect("the pods' labels", pod_labels(found), expected)
