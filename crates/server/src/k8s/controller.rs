@@ -170,7 +170,7 @@ impl Controller {
         match step {
             ReleaseStep::Settled => self.go_on(),
             ReleaseStep::Pause => {
-                self.mention("waiting for a remaining pod to become ready before the scale-down");
+                self.mention("waiting for the remaining pods to respond and be ready before the scale-down");
             }
             ReleaseStep::ScaleDownWaits(why) => self.wait("ScaleDownWaits", why),
             ReleaseStep::RolloutWaits(why) => self.wait(ROLLOUT_WAITS, why),

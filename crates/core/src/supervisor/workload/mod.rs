@@ -162,12 +162,13 @@ impl Steering {
                     Removal { members: &members, view, leaving: &change.remove, since: removable_since };
                 removal
                     .precaution(now, state)
+                    .or_else(|| (!removal.is_backed(now, replica)).then_some(ReleaseStep::Pause))
                     .unwrap_or(ReleaseStep::Remove { change, expected: replica.configuration_index })
             }
         };
         let pause = match step {
-            // Most stores are verified within milliseconds.
-            ReleaseStep::Verify { .. } => {
+            // Most stores are verified, and most members respond, within milliseconds.
+            ReleaseStep::Verify { .. } | ReleaseStep::Pause => {
                 now.since(removable_since).clamp(VERIFICATION_LOOK_INTERVAL, BUSY_LOOK_INTERVAL)
             }
             ReleaseStep::Settled if self.troubled.is_empty() => CALM_LOOK_INTERVAL,
@@ -224,6 +225,17 @@ struct Removal<'a> {
 }
 
 impl Removal<'_> {
+    /// Returns whether a majority of the remaining voters has responded since the removal became due. A member counts as in touch
+    /// for an election timeout after its death, and a change that needs it can be neither committed nor taken back.
+    fn is_backed(&self, now: Instant, replica: &ReplicaFacts) -> bool {
+        let mut remaining = self.members.configuration.clone();
+        remaining.voters.retain(|id, _| !self.leaving.contains(id));
+        let waited = now.since(self.since);
+        let has_responded =
+            |id| replica.followers.iter().any(|peer| peer.id == id && peer.silent_for <= waited);
+        remaining.has_quorum(|id| id == replica.id || has_responded(id))
+    }
+
     /// Returns what has to come first, because the surplus members take their copies and their clients with them.
     fn precaution(&self, now: Instant, state: &MemberState) -> Option<ReleaseStep> {
         let (members, view) = (self.members, self.view);

@@ -299,6 +299,18 @@ fn a_scale_down_that_is_called_off_ends_no_pod_that_holds_the_last_copies() {
 }
 
 #[test]
+fn a_removal_relies_only_on_members_that_have_responded_since_it_became_due() {
+    let mut release = Release::new(3, 2);
+    for second in 0..2 {
+        std::sync::Arc::make_mut(&mut release.replica.followers)[0].silent_for =
+            Duration::from_millis(second * 1000 + 100);
+        assert_eq!(release.step(second), "Pause");
+    }
+    std::sync::Arc::make_mut(&mut release.replica.followers)[0].silent_for = Duration::from_millis(100);
+    assert_eq!(release.step(2), "remove 1");
+}
+
+#[test]
 fn scaling_back_is_advised_only_if_a_quorum_keeps_its_data() {
     let advice = |has_claims: bool, deleted: &[usize]| {
         let mut release = Release::new(3, 1);

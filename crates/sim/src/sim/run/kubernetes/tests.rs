@@ -74,8 +74,8 @@ fn an_event_names_the_pods_that_a_quota_keeps_away() {
 
 #[test]
 fn fixed_seeds_reach_their_wishes() {
-    // In the last one, a founder is stopped and removed before it hears of the cluster.
-    for seed in (0..24).chain([500_648]) {
+    // In the last two, a founder is removed before it hears of the cluster, and a node dies just before a scale-down.
+    for seed in (0..24).chain([500_648, 504_013]) {
         assert_eq!(run_kubernetes(&plan(seed), false).0.failure, None, "seed {seed}");
     }
     assert_eq!(run_kubernetes(&plan(1), false).0.hash, run_kubernetes(&plan(1), true).0.hash);
