@@ -27,7 +27,7 @@ nameOverride: ""
 # Overrides the full resource name
 fullnameOverride: ""
 
-# Maximum number of members, which the pods' RBAC rules cover; replicas beyond it do not join the cluster
+# Maximum number of members; replicas beyond it do not join the cluster
 maxMembers: 9
 
 # Preferred `topology.kubernetes.io/zone` for the leader. Changing it does not restart pods
