@@ -397,7 +397,7 @@ backup:
     # Existing volume claim to use; if empty, one is created, and kept when the release is uninstalled
     existingClaim: ""
     # If empty, an existing claim keeps its size, and a new one fits the retention at the full quota, up to 100Gi. Argo CD
-    # and `helm template` cannot tell the two apart and get 10Gi, so set it there (docs/kubernetes-backup.md)
+    # and `helm template` cannot tell the two apart and get 10Gi, so set it there (docs/backup.md)
     size: ""
     # Storage class; empty uses the cluster's default
     storageClassName: ""

@@ -2,15 +2,17 @@
 
 import collections
 import glob
+import itertools
 import os
 import re
 import textwrap
 from collections.abc import Iterator
 
 ROOT = os.path.normpath(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", ".."))
-# This section of the README and these pages need a cluster, so the rows `readme` and `guide` of tests/e2e run them.
+# This section of the README needs a cluster, so the row `readme` of tests/e2e runs it.
 ON_KUBERNETES = "Install on Kubernetes"
-GUIDE = ["docs/kubernetes.md", "docs/kubernetes-backup.md"]
+# The row `guide` runs these pages in this order, each from the named section to its end.
+GUIDE = {"docs/kubernetes.md": "Install", "docs/backup.md": "Scheduled backups"}
 # machines.py runs this one.
 THREE_MACHINES = "docs/install.md"
 # The sections of the index whose commands are run.
@@ -54,6 +56,17 @@ def blocks(page: str) -> Iterator[Block]:
     """The same blocks, split into commands."""
     for section, text in shell_blocks(page):
         yield Block(section, [found[0] for found in COMMAND.finditer(text.replace("\\\n", ""))])
+
+
+def local_blocks(page: str) -> Iterator[Block]:
+    """The blocks that do not belong to the Kubernetes guide."""
+    return itertools.takewhile(lambda block: block.section != GUIDE.get(page), blocks(page))
+
+
+def guide_blocks() -> Iterator[Block]:
+    """The blocks of the Kubernetes guide."""
+    for page in GUIDE:
+        yield from list(blocks(page))[len(list(local_blocks(page))):]
 
 
 def mentions(page):

@@ -18,7 +18,7 @@ from rows import expect, row
 from rows_recovery import back_up, stop_all
 
 sys.path.append(os.path.join(ROOT, "tests", "docs"))
-from pages import GUIDE, ON_KUBERNETES, blocks  # noqa: E402
+from pages import ON_KUBERNETES, blocks, guide_blocks  # noqa: E402
 
 OPERATOR = "github.com/prometheus-operator/prometheus-operator@v0.80.1"
 
@@ -127,8 +127,8 @@ def lose_release(cluster):
 # The situation that the text assumes at the beginning of a section.
 BEFORE = {
     "The latch": lose_cluster,
-    "Backups": lambda cluster: cluster.exec(pod_name(0), "put", "greeting", "hello"),
-    "Restore": lose_release,
+    "Scheduled backups": lambda cluster: cluster.exec(pod_name(0), "put", "greeting", "hello"),
+    "Restoring a release": lose_release,
 }
 
 
@@ -139,7 +139,7 @@ def guide(test):
     cluster.purge()
     with ObjectStore(test) as store, contextlib.ExitStack() as cleanup:
         reader = Reader(cluster, cleanup)
-        reader.write("restore.yaml", block(cluster, "kubernetes-backup.md", "name: kuberaft-restore"))
+        reader.write("restore.yaml", block(cluster, "backup.md", "name: kuberaft-restore"))
         monitoring_types(cluster, cleanup)
         with socket.create_server(("127.0.0.1", 0)) as free:
             port = free.getsockname()[1]
@@ -152,7 +152,7 @@ def guide(test):
         cleanup.callback(cluster.purge)
         cleanup.callback(cluster.kubectl, "delete", "--ignore-not-found", "secret/backup-credentials", "pod/kuberaft-restore",
                          "job/backup-now", "job/to-object-store")
-        for section, lines in (each for page in GUIDE for each in blocks(page)):
+        for section, lines in guide_blocks():
             if step := before.pop(section, None):
                 step(cluster)
             for line in lines:

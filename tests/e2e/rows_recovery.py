@@ -1,4 +1,4 @@
-"""What is done once a majority is lost, as docs/recovery.md and docs/kubernetes-backup.md say it; and backups."""
+"""What is done once a majority is lost, as docs/recovery.md and docs/backup.md say it; and backups."""
 
 import json
 import time
@@ -64,7 +64,7 @@ def restore_steps(cluster, claim, pod):
 
 @row(is_fresh=True)
 def backup_and_restore(test):
-    """A backup by the CronJob, at once; all volumes lost; the restore of docs/kubernetes-backup.md; a failed backup; what
+    """A backup by the CronJob, at once; all volumes lost; the restore of docs/backup.md; a failed backup; what
     `helm uninstall` leaves."""
     cluster = test.cluster
     cluster.purge()
@@ -76,7 +76,7 @@ def backup_and_restore(test):
     backup = back_up(cluster, "e2e-backup")
     backed_up = time.monotonic() - began
     cluster.exec(pod_name(0), "put", "after", "backup")
-    claim, pod = manifests(cluster, "kubernetes-backup.md", "name: kuberaft-restore")
+    claim, pod = manifests(cluster, "backup.md", "name: kuberaft-restore")
     listed, inspected = (look_at_backups(cluster, pod, verb) for verb in ("list", "inspect"))
     expect([found["file"] for found in listed] == [backup["file"]] == [inspected["file"]], f"not one backup: {listed}")
 
