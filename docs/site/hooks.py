@@ -72,6 +72,7 @@ MOVED = {
         "archive": "archive.md#on-kubernetes",
         "restore-to-a-point-in-time": "archive.md#restore-to-a-point-in-time",
     },
+    "docs/api.md": {"event-streams": "routes.md#get-v1events"},
     "docs/archive.md": {"encryption": "backup.md#encryption"},
     "docs/compatibility.md": {
         "converting-format-5": "early-releases.md#converting-formats-5-and-6",
