@@ -72,7 +72,13 @@ MOVED = {
         "archive": "archive.md#on-kubernetes",
         "restore-to-a-point-in-time": "archive.md#restore-to-a-point-in-time",
     },
-    "docs/api.md": {"event-streams": "routes.md#get-v1events"},
+    "docs/api.md": {
+        "event-streams": "routes.md#get-v1events",
+        "room-for-leases": "limits.md#room-for-leases",
+        "room-for-outcomes": "limits.md#room-for-outcomes",
+        "slow-clients": "limits.md#slow-clients",
+        "http2-streams": "limits.md#http2-streams",
+    },
     "docs/archive.md": {"encryption": "backup.md#encryption"},
     "docs/compatibility.md": {
         "converting-format-5": "early-releases.md#converting-formats-5-and-6",
