@@ -40,13 +40,16 @@ MOVED = {
         "from-an-etcd-to-kuberaft": "migration.md",
         "with-a-snapshot": "migration.md#with-a-snapshot",
         "with-a-mirror": "migration.md#with-a-mirror",
+        "etcds-own-suites": "tested.md#etcds-own-suites",
     },
     "docs/etcd-replace.md": {
         "migrating-in-place": "migration.md#in-place",
         "going-back": "migration.md#going-back",
         "a-kubeadm-control-plane": "migration.md#a-kubeadm-control-plane",
-        "etcds-own-tests": "etcd.md#test-results",
+        "etcds-own-tests": "tested.md#etcds-own-suites",
     },
+    "docs/helm-dependency.md": {"what-is-tested": "tested.md#other-charts"},
+    "docs/load-balancers.md": {"what-is-tested": "tested.md#load-balancers"},
     "docs/kubernetes.md": {
         "backups": "backup.md#scheduled-backups",
         "to-an-object-store": "backup.md#to-an-object-store",
