@@ -59,6 +59,7 @@ MOVED = {
         "encryption": "backup.md#encryption",
         "copied-volumes": "recovery.md#copied-volumes",
         "tls": "tls.md#in-kubernetes",
+        "measured": "measured/kubernetes.md",
     },
     "docs/backup.md": {
         "data-of-etcd": "migration.md",
