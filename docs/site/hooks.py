@@ -49,7 +49,6 @@ MOVED = {
         "etcds-own-tests": "tested.md#etcds-own-suites",
     },
     "docs/helm-dependency.md": {"what-is-tested": "tested.md#other-charts"},
-    "docs/load-balancers.md": {"what-is-tested": "tested.md#load-balancers"},
     "docs/kubernetes.md": {
         "backups": "backup.md#scheduled-backups",
         "to-an-object-store": "backup.md#to-an-object-store",
