@@ -1,8 +1,11 @@
 //! `kuberaft bench`: its flags, progress and results.
 
-use std::io::IsTerminal;
+use std::fs;
+use std::io::{self, IsTerminal};
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures_util::future::join_all;
 
 use super::client::{ReadMode, block_on, warn_of_silence};
@@ -75,9 +78,15 @@ pub(super) struct Args {
     #[arg(long, value_name = "DURATION", default_value = "0s")]
     warmup: Span,
 
-    /// Size of each value
+    /// Size of each value, which consists of random bytes
     #[arg(long, value_name = "SIZE", default_value = "128")]
     value_bytes: Size,
+
+    /// Write the files of this directory as values, to measure with data that compresses as yours does
+    ///
+    /// Each client takes one file, in the order of their names.
+    #[arg(long, value_name = "DIR", conflicts_with_all = ["value_bytes", "kubernetes"])]
+    values: Option<PathBuf>,
 
     /// Number of distinct keys, chosen at random
     ///
@@ -194,6 +203,22 @@ impl Args {
     }
 }
 
+/// Returns the contents of the first files in `directory`, one for each client at most.
+fn read_values(directory: &Path, clients: u16) -> Result<Vec<Bytes>, CliError> {
+    let failed =
+        |path: &Path, error: io::Error| CliError::Failed(format!("cannot read {}: {error}", path.display()));
+    let listed = fs::read_dir(directory).and_then(|entries| entries.map(|entry| Ok(entry?.path())).collect());
+    let mut paths: Vec<PathBuf> = listed.map_err(|error| failed(directory, error))?;
+    // A pipe or a device might never end.
+    paths.retain(|path| path.is_file());
+    if paths.is_empty() {
+        return Err(CliError::Usage(format!("--values: {} has no files", directory.display())));
+    }
+    paths.sort();
+    let read = |path: &PathBuf| fs::read(path).map(Bytes::from).map_err(|error| failed(path, error));
+    paths.iter().take(clients.into()).map(read).collect()
+}
+
 /// Runs the load and prints the results.
 pub(super) fn run(args: &Args) -> Result<(), CliError> {
     if args.duration.0.is_zero() && args.requests.is_none() {
@@ -205,7 +230,7 @@ pub(super) fn run(args: &Args) -> Result<(), CliError> {
     let is_terminal = std::io::stderr().is_terminal();
     let name = args.op.name();
     let mut is_shown = false;
-    let show = |BenchProgress { seconds, done, failed }| {
+    let mut show = |BenchProgress { seconds, done, failed }| {
         if is_terminal {
             is_shown = true;
             note_part!("\r{seconds:>4} s  {done:>8} {name}/s  {failed} errors ");
@@ -213,11 +238,12 @@ pub(super) fn run(args: &Args) -> Result<(), CliError> {
     };
     let authorization = args.endpoints.credentials()?.map(|credentials| credentials.header());
     let authorization = authorization.as_ref().and_then(|header| header.to_str().ok());
+    let values = args.values.as_ref().map(|directory| read_values(directory, args.clients)).transpose()?;
     let settings = args.settings()?;
     let report = if args.kubernetes {
         bench::run_kubernetes(&settings, authorization, show)
     } else {
-        bench::run_as(&settings, authorization, show)
+        bench::internal::run_with_values(&settings, &values.unwrap_or_default(), authorization, &mut show)
     };
     if is_shown {
         note_part!("\r{:60}\r", "");

@@ -13,7 +13,7 @@ use tokio::task::{JoinSet, LocalSet};
 use super::etcd::Etcd;
 use super::http::Http;
 use super::http2::{Dialect, Http2Link};
-use super::kubernetes::{self, Controllers, ObjectWriter};
+use super::kubernetes::{Controllers, ObjectWriter};
 use super::multiplexed::Multiplexed;
 use super::schedule::Turn;
 use super::tally::{OperationKind, RunCounters, Tally};
@@ -26,6 +26,8 @@ use crate::tls::is_misunderstanding;
 pub(super) struct BenchThread<'a> {
     pub(super) settings: &'a BenchSettings,
     pub(super) is_kubernetes: bool,
+    /// Each client writes one of them, in turn.
+    pub(super) values: &'a [Bytes],
     pub(super) authorization: Option<&'a str>,
     pub(super) thread: usize,
     pub(super) threads: usize,
@@ -106,8 +108,7 @@ impl BenchThread<'_> {
     async fn connect(&self) -> Result<Vec<Connection>, BenchError> {
         let numbers = || (self.thread..usize::from(self.settings.clients)).step_by(self.threads);
         let endpoints: Arc<[_]> = self.settings.endpoints.clone().into();
-        let value =
-            value(if self.is_kubernetes { kubernetes::OBJECT_BYTES_MAX } else { self.settings.value_bytes });
+        let value = |number: usize| &self.values[number % self.values.len()];
         let consistency = self.settings.consistency;
         let tls = self.settings.tls.clone();
         if self.settings.protocol != Protocol::Http {
@@ -128,7 +129,7 @@ impl BenchThread<'_> {
             let revisions = Rc::default();
             let client = |number| {
                 let (links, at, load) =
-                    (Rc::clone(&links), number / self.threads, (value.clone(), consistency));
+                    (Rc::clone(&links), number / self.threads, (value(number).clone(), consistency));
                 match dialect {
                     Dialect::Grpc if self.is_kubernetes => Connection::Kubernetes(Box::new(
                         ObjectWriter::new(links, at, load.0, Rc::clone(&revisions)),
@@ -145,7 +146,7 @@ impl BenchThread<'_> {
                 Arc::clone(&endpoints),
                 (tls.clone(), self.authorization),
                 number,
-                (&value, consistency),
+                (value(number), consistency),
             );
             let mut failures = Vec::new();
             while let Err(error) = http.connect().await {
@@ -260,8 +261,8 @@ impl BenchClient {
     }
 }
 
-/// Printable bytes that do not repeat within a block, so that no layer can save work on them.
-fn value(bytes: usize) -> Bytes {
+/// Random bytes, so that neither compression nor any other layer can save work on them.
+pub(super) fn random_value(bytes: usize) -> Bytes {
     let mut random = Random::from_seed(1);
-    (0..bytes).map(|_| b'!' + u8::try_from(random.below(94)).expect("94 fits a byte")).collect()
+    (0..bytes).map(|_| u8::try_from(random.below(256)).expect("it is below 256")).collect()
 }

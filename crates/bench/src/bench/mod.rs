@@ -23,7 +23,7 @@ use clap::ValueEnum;
 use tokio::net::TcpStream;
 use tokio::runtime;
 
-use self::clients::BenchThread;
+use self::clients::{BenchThread, random_value};
 use self::etcd::Etcd;
 use self::http::Http;
 use self::kubernetes::ObjectWriter;
@@ -248,7 +248,7 @@ struct Run {
 /// # Errors
 /// No node is reached, a node and this client do not understand each other, or the keys cannot be written.
 pub fn run(settings: &BenchSettings, mut show: impl FnMut(BenchProgress)) -> Result<BenchReport, BenchError> {
-    run_threads(settings, false, None, &mut show)
+    run_as(settings, None, &mut show)
 }
 
 /// As [`run`], with this value of the header `Authorization` in each request. [`Protocol::Http2`] cannot send one.
@@ -260,10 +260,41 @@ pub fn run_as(
     authorization: Option<&str>,
     mut show: impl FnMut(BenchProgress),
 ) -> Result<BenchReport, BenchError> {
-    if authorization.is_some() && settings.protocol == Protocol::Http2 {
-        return Err(BenchError("--protocol http2 cannot send credentials: use http or etcd".into()));
+    internal::run_with_values(settings, &[], authorization, &mut show)
+}
+
+/// For the command line. Not part of the API.
+#[doc(hidden)]
+pub mod internal {
+    use bytes::Bytes;
+
+    use super::{BenchError, BenchProgress, BenchReport, BenchSettings, Protocol, random_value, run_threads};
+
+    /// As [`run_as`](super::run_as). The clients write `values`, or random bytes if there are none.
+    ///
+    /// # Errors
+    /// As [`run`](super::run).
+    pub fn run_with_values(
+        settings: &BenchSettings,
+        values: &[Bytes],
+        authorization: Option<&str>,
+        show: &mut dyn FnMut(BenchProgress),
+    ) -> Result<BenchReport, BenchError> {
+        if authorization.is_some() && settings.protocol == Protocol::Http2 {
+            return Err(BenchError("--protocol http2 cannot send credentials: use http or etcd".into()));
+        }
+        if values.is_empty() {
+            return run_threads(
+                settings,
+                (false, &[random_value(settings.value_bytes)]),
+                authorization,
+                show,
+            );
+        }
+        let clients = usize::from(settings.clients).max(1);
+        let value_bytes = values.iter().cycle().take(clients).map(Bytes::len).sum::<usize>() / clients;
+        run_threads(&BenchSettings { value_bytes, ..settings.clone() }, (false, values), authorization, show)
     }
-    run_threads(settings, false, authorization, &mut show)
 }
 
 /// As [`run_as`], with a load like that of a Kubernetes API server. It compacts the store's history.
@@ -285,14 +316,15 @@ pub fn run_kubernetes(
         watch: WatchSettings::default(),
         ..settings.clone()
     };
-    run_threads(&settings, true, authorization, &mut show).map(|report| report.named("kubernetes"))
+    let values = [random_value(kubernetes::OBJECT_BYTES_MAX)];
+    run_threads(&settings, (true, &values), authorization, &mut show).map(|report| report.named("kubernetes"))
 }
 
 /// Not generic, so that the load is compiled in this crate, which is optimized.
 #[inline(never)]
 fn run_threads(
     settings: &BenchSettings,
-    is_kubernetes: bool,
+    (is_kubernetes, values): (bool, &[bytes::Bytes]),
     authorization: Option<&str>,
     show: &mut dyn FnMut(BenchProgress),
 ) -> Result<BenchReport, BenchError> {
@@ -309,12 +341,14 @@ fn run_threads(
         let (start_tx, start_rx) = tokio::sync::oneshot::channel();
         let (settings, shared, fill, ready_tx) =
             (settings.clone(), Arc::clone(&shared), Arc::clone(&fill), ready_tx.clone());
-        let (times, authorization) = (Arc::clone(&times), authorization.map(str::to_owned));
+        let (times, values, authorization) =
+            (Arc::clone(&times), values.to_vec(), authorization.map(str::to_owned));
         let work = move || {
             let (settings, shared, fill, times) = (&settings, &shared, &fill, &times);
             let worker = BenchThread {
                 settings,
                 is_kubernetes,
+                values: &values,
                 authorization: authorization.as_deref(),
                 thread,
                 threads,
